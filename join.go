@@ -45,6 +45,14 @@ type JoinConfig struct {
 	// Dataplane makes Services reachable from this machine and its pods, such as that of proxy/nftables. It stays the caller's to close. Nil leaves them out.
 	Dataplane proxy.Dataplane
 
+	// Dial opens connections to control planes. Nil means TCP. With Dial and Listener in memory, a joined node runs in a
+	// testing/synctest bubble. Dial requires Node.Kubelet.Address.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+
+	// Listener accepts connections to the kubelet's server, instead of a socket at Node.Kubelet.Address and Port. The node
+	// closes it.
+	Listener net.Listener
+
 	// Logger is where the node reports; nil means nowhere.
 	Logger *zap.Logger
 }
@@ -71,6 +79,9 @@ func (c *JoinConfig) complete() error {
 	}
 	if c.Token != "" && !tokenForm.MatchString(c.Token) { // an error tells no token
 		return fmt.Errorf("keelson: Join: Token: it has %d characters, want 6, a dot and 16, lower-case letters and digits, as Cluster.JoinToken answers", len(c.Token))
+	}
+	if c.Dial != nil && c.Node.Kubelet.Address == "" {
+		return errors.New("keelson: Join: Node.Kubelet.Address: empty, want the node's IP address, which cannot be detected when Dial is set")
 	}
 	if c.DataDir == "" {
 		c.DataDir = "/var/lib/keelson"
@@ -102,7 +113,7 @@ func Join(ctx context.Context, cfg JoinConfig) (*Node, error) {
 }
 
 func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
-	n := &Node{name: cfg.Node.Name, runtime: cfg.Node.Runtime, network: cfg.Node.Network, log: cfg.Logger.Named("node").With(zap.String("node", cfg.Node.Name))}
+	n := &Node{name: cfg.Node.Name, runtime: cfg.Node.Runtime, network: cfg.Node.Network, listener: cfg.Listener, log: cfg.Logger.Named("node").With(zap.String("node", cfg.Node.Name))}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Close())
@@ -157,13 +168,17 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 
 // serveJoined opens the agent's server.
 func (n *Node) serveJoined(ctx context.Context, kcfg *kubelet.Config) error {
-	var lc net.ListenConfig
-	var err error
-	if n.listener, err = lc.Listen(ctx, "tcp", net.JoinHostPort(kcfg.Address, strconv.Itoa(int(kcfg.Port)))); err != nil {
-		return fmt.Errorf("Node.Kubelet: Address and Port: want an address of this machine and a free port of it: %w", err)
+	if n.listener == nil {
+		var lc net.ListenConfig
+		var err error
+		if n.listener, err = lc.Listen(ctx, "tcp", net.JoinHostPort(kcfg.Address, strconv.Itoa(int(kcfg.Port)))); err != nil {
+			return fmt.Errorf("Node.Kubelet: Address and Port: want an address of this machine and a free port of it: %w", err)
+		}
 	}
 	n.tls = n.membership.serverTLS()
-	kcfg.Port = int32(n.listener.Addr().(*net.TCPAddr).Port)
+	if at, err := netip.ParseAddrPort(n.listener.Addr().String()); err == nil {
+		kcfg.Port = int32(at.Port())
+	}
 	kcfg.Authorize = scraping(n.name, n.tls.ClientCAs, n.membership.client.Server)
 	return nil
 }

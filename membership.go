@@ -51,12 +51,13 @@ type membership struct {
 	authority  []byte   // PEM
 	own, serve *identity.Certificate
 	client     *https.Client // as the node
+	dial       func(ctx context.Context, network, address string) (net.Conn, error)
 	log        *zap.Logger
 }
 
 // newMembership takes what dir has, and asks the cluster for what it lacks.
 func newMembership(ctx context.Context, dir string, cfg *JoinConfig, log *zap.Logger) (_ *membership, err error) {
-	m := &membership{node: cfg.Node.Name, servers: cfg.Servers, log: log}
+	m := &membership{node: cfg.Node.Name, servers: cfg.Servers, dial: cfg.Dial, log: log}
 	if m.dir, err = os.OpenRoot(filepath.Join(dir, "pki")); err != nil {
 		return nil, err
 	}
@@ -108,7 +109,7 @@ func (m *membership) connect(cfg https.Config) (*https.Client, error) {
 	_, _ = hash.Write([]byte(m.node)) // never fails
 	first := int(hash.Sum32() % uint32(len(all)))
 	cfg.Server, cfg.Servers = all[first], append(slices.Clone(all[first+1:]), all[:first]...)
-	cfg.CAData, cfg.ServerName, cfg.UserAgent = m.authority, planeName, "keelson-node"
+	cfg.CAData, cfg.ServerName, cfg.UserAgent, cfg.Dial = m.authority, planeName, "keelson-node", m.dial
 	return https.New(cfg)
 }
 
@@ -162,7 +163,7 @@ func (m *membership) tryNode(ctx context.Context, cfg *NodeConfig) error {
 
 // discover asks for the cluster's authority, of somebody who may be anybody, and checks that it is the one that was named.
 func discover(ctx context.Context, cfg *JoinConfig) ([]byte, error) {
-	c, err := https.New(https.Config{Server: cfg.Servers[0], Servers: cfg.Servers[1:], Insecure: true})
+	c, err := https.New(https.Config{Server: cfg.Servers[0], Servers: cfg.Servers[1:], Insecure: true, Dial: cfg.Dial})
 	if err != nil {
 		return nil, err
 	}
