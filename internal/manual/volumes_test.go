@@ -1,0 +1,128 @@
+package manual_test
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/volumedriver"
+	"github.com/keelson-dev/keelson/kubelet"
+)
+
+// What docs/volumes.md shows and links to.
+
+// shares makes volumes that are directories of a file system which all machines have at dir.
+type shares struct {
+	csi.UnimplementedIdentityServer
+	csi.UnimplementedControllerServer
+	csi.UnimplementedNodeServer
+	dir, node string
+}
+
+func (s shares) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
+	made := &csi.Volume{VolumeId: r.Name, CapacityBytes: r.CapacityRange.GetRequiredBytes()}
+	dir := filepath.Join(s.dir, r.Name)
+	return &csi.CreateVolumeResponse{Volume: made}, errors.Join(os.MkdirAll(dir, 0o777), os.Chmod(dir, 0o777)) // whatever the umask
+}
+
+func (s shares) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
+	return &csi.DeleteVolumeResponse{}, os.RemoveAll(filepath.Join(s.dir, r.VolumeId))
+}
+
+func (s shares) NodePublishVolume(_ context.Context, r *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
+	err := os.Symlink(filepath.Join(s.dir, r.VolumeId), r.TargetPath)
+	if errors.Is(err, fs.ErrExist) { // every call may come again
+		err = nil
+	}
+	return &csi.NodePublishVolumeResponse{}, err
+}
+
+func (s shares) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolumeRequest) (*csi.NodeUnpublishVolumeResponse, error) {
+	err := os.Remove(r.TargetPath)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return &csi.NodeUnpublishVolumeResponse{}, err
+}
+
+func (s shares) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
+	makes := &csi.ControllerServiceCapability_RPC{Type: csi.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME}
+	return &csi.ControllerGetCapabilitiesResponse{Capabilities: []*csi.ControllerServiceCapability{
+		{Type: &csi.ControllerServiceCapability_Rpc{Rpc: makes}},
+	}}, nil
+}
+
+func (s shares) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRequest) (*csi.NodeGetCapabilitiesResponse, error) {
+	return &csi.NodeGetCapabilitiesResponse{}, nil // volumes are published at once
+}
+
+func (s shares) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
+	return &csi.NodeGetInfoResponse{NodeId: s.node}, nil
+}
+
+func withShares(dir string) keelson.Config {
+	return keelson.Config{
+		Nodes: []keelson.NodeConfig{{Name: "rack-1"}},
+		CSIDrivers: []keelson.CSIDriver{{
+			Config: volumedriver.Config{Name: "shares.example.com", Controller: shares{dir: dir}},
+			Node:   func(name string) kubelet.CSIDriver { return shares{dir: dir, node: name} },
+		}},
+	}
+}
+
+// TestSharedVolumes goes from the manifest of the page to a file in the driver's directory, and back.
+func TestSharedVolumes(t *testing.T) {
+	dir := t.TempDir()
+	cluster := start(t, withShares(dir))
+	manifest, err := os.ReadFile("testdata/volumes.yaml")
+	require.NoError(t, err)
+	page, err := os.ReadFile("../../docs/volumes.md")
+	require.NoError(t, err)
+	require.Contains(t, string(page), string(manifest))
+	c := cluster.Client()
+	_, err = client.Apply(t.Context(), c, cluster.Kinds(), manifest)
+	require.NoError(t, err)
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	w, err := client.For(c, kind.Pod).Watch(ctx, client.InNamespace("default"), client.FromRevision(0))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, w.Close()) }()
+	for phase := corev1.PodPending; phase != corev1.PodSucceeded; {
+		e, err := w.Next(ctx)
+		require.NoError(t, err)
+		if p, ok := e.Object.(*corev1.Pod); ok {
+			phase = p.Status.Phase
+			require.NotEqual(t, corev1.PodFailed, phase, "%+v", p.Status)
+		}
+	}
+	found, err := filepath.Glob(filepath.Join(dir, "*/answer"))
+	require.NoError(t, err)
+	require.Len(t, found, 1)
+
+	for _, err := range []error{
+		client.For(c, kind.Pod).Delete(ctx, "default", "count"), client.For(c, kind.PersistentVolumeClaim).Delete(ctx, "default", "results"),
+	} {
+		require.NoError(t, err)
+	}
+	volumes, err := client.For(c, kind.PersistentVolume).Watch(ctx, client.FromRevision(0))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, volumes.Close()) }()
+	for gone := false; !gone; {
+		e, err := volumes.Next(ctx)
+		require.NoError(t, err)
+		gone = e.Type == client.Deleted
+	}
+	require.NoDirExists(t, filepath.Dir(found[0]))
+}
