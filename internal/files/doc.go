@@ -1,2 +1,8 @@
-// Package files writes small files that have to be whole.
+// Package files writes files that survive a power cut and removes directory trees without crossing mount points.
+//
+// All state outside the store is either written with [Replace], in a directory made with [MkdirAll], or is rebuilt by its
+// owner when it is missing, empty or corrupt. All recursive removal goes through [RemoveAll]. A test in internal/layers
+// enforces both rules.
+//
+// The functions are safe for concurrent use, also from several processes.
 package files

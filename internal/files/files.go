@@ -1,14 +1,143 @@
 package files
 
 import (
+	"crypto/rand"
+	"errors"
+	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
 )
 
-// Replace writes a file of dir in one step: who reads it, and who starts after this program was killed, finds the old one or the new one. It writes name.new first.
+const (
+	// A temporary file is named ".NAME.RANDOM.new".
+	tempSuffix    = ".new"
+	tempNameLen   = 200 // of NAME at most, so that the whole fits in a directory entry
+	tempRandomLen = 12
+
+	// abandonedAfter is the age at which a temporary file no longer belongs to a concurrent writer.
+	abandonedAfter = time.Hour
+)
+
+// Replace atomically and durably writes the file name in dir, with exactly the given mode whatever the umask. A reader, or a
+// program that starts after a crash or power cut, finds the whole old content or the whole new content; once Replace has
+// returned nil, it finds the new. Of concurrent writers the last one wins.
+//
+// A crash can leave a temporary file whose name ends in ".new" beside the file. A later Replace removes it.
 func Replace(dir *os.Root, name string, data []byte, mode fs.FileMode) error {
-	if err := dir.WriteFile(name+".new", data, mode); err != nil {
+	if err := replace(dir, name, data, mode); err != nil {
+		return fmt.Errorf("write %s: %w", filepath.Join(dir.Name(), name), err)
+	}
+	return nil
+}
+
+// ReplacePath is [Replace] for a path, whose directory must exist.
+func ReplacePath(path string, data []byte, mode fs.FileMode) error {
+	dir, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	defer func() { _ = dir.Close() }()
+	return Replace(dir, filepath.Base(path), data, mode)
+}
+
+func replace(dir *os.Root, name string, data []byte, mode fs.FileMode) error {
+	parent, base := filepath.Dir(name), filepath.Base(name)
+	prefix := "." + strings.ToValidUTF8(base[:min(len(base), tempNameLen)], "") + "."
+	temp := filepath.Join(parent, prefix+rand.Text()[:tempRandomLen]+tempSuffix)
+	f, err := dir.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
 		return err
 	}
-	return dir.Rename(name+".new", name)
+	// The file system's clock dates the leftovers, so it also has to say what time it is now.
+	if info, err := f.Stat(); err == nil {
+		removeAbandoned(dir, parent, prefix, info.ModTime())
+	}
+	if _, err = f.Write(data); err == nil {
+		err = f.Chmod(mode)
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = dir.Rename(temp, name)
+	}
+	if err != nil {
+		_ = dir.Remove(temp)
+		return err
+	}
+	return syncDir(dir.Open, parent)
+}
+
+// removeAbandoned removes the temporary files of crashed writers. It is best effort: they only take up space.
+func removeAbandoned(dir *os.Root, parent, prefix string, now time.Time) {
+	names, _ := readNames(dir, parent)
+	for _, name := range names {
+		if len(name) != len(prefix)+tempRandomLen+len(tempSuffix) || !strings.HasPrefix(name, prefix) || !strings.HasSuffix(name, tempSuffix) {
+			continue
+		}
+		name = filepath.Join(parent, name)
+		if info, err := dir.Lstat(name); err == nil && now.Sub(info.ModTime()).Abs() > abandonedAfter {
+			_ = dir.Remove(name)
+		}
+	}
+}
+
+// MkdirAll is [os.MkdirAll], except that the directories it creates survive a power cut once it has returned.
+func MkdirAll(path string, mode fs.FileMode) error {
+	return mkdirAll(os.Stat, os.MkdirAll, os.Open, path, mode)
+}
+
+// MkdirAllIn is [MkdirAll] for the directory name in dir.
+func MkdirAllIn(dir *os.Root, name string, mode fs.FileMode) error {
+	return mkdirAll(dir.Stat, dir.MkdirAll, dir.Open, name, mode)
+}
+
+func mkdirAll(stat func(string) (fs.FileInfo, error), mkdir func(string, fs.FileMode) error, open func(string) (*os.File, error), path string, mode fs.FileMode) error {
+	var changed []string // the directories that gain an entry
+	for at := filepath.Clean(path); at != filepath.Dir(at); at = filepath.Dir(at) {
+		if _, err := stat(at); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		changed = append(changed, filepath.Dir(at))
+	}
+	if err := mkdir(path, mode); err != nil {
+		return err
+	}
+	for _, dir := range changed {
+		if err := syncDir(open, dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// syncDir makes the entries of a directory durable, where the system offers a way.
+func syncDir(open func(string) (*os.File, error), name string) error {
+	if runtime.GOOS == "windows" {
+		return nil // a directory opened for reading cannot be flushed
+	}
+	d, err := open(name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = d.Close() }()
+	if err := d.Sync(); !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) { // some network file systems
+		return err
+	}
+	return nil
+}
+
+// readNames lists a directory. Unlike io/fs, it accepts paths that are not UTF-8.
+func readNames(dir *os.Root, name string) ([]string, error) {
+	d, err := dir.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = d.Close() }()
+	return d.Readdirnames(-1)
 }

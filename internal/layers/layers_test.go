@@ -51,7 +51,7 @@ var rules = []rule{
 	{"apiserver/client/stream", []string{"apiserver/client", "internal/spdyclient"}, "the client's half of logs and exec"},
 	{"apiserver/client/https", []string{"apiserver/kind", "apiserver/client", "apiserver/client/stream"}, "a remote client links no server"},
 	{"apiserver/authn", []string{"internal/memory"}, "who somebody is does not depend on what they ask for"},
-	{"apiserver/authn/pki", []string{"internal/files"}, "certificates know no cluster"},
+	{"apiserver/authn/pki", nil, "certificates know no cluster"},
 	{"apiserver/authn/serviceaccount", []string{"internal/memory", "apiserver/kind", "apiserver/client", "apiserver/authn"}, "tokens refer to objects, which any client can read"},
 	{"apiserver/authn/bootstrap", []string{"apiserver/kind", "apiserver/client", "apiserver/authn"}, "tokens are Secrets, which any client can read"},
 	{"apiserver/authn/oidc", []string{"apiserver/authn"}, "a provider knows no cluster"},
@@ -85,10 +85,10 @@ var rules = []rule{
 	{"apiserver/usage", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/wire", "apiserver/usage/metrics"}, "an API server of its own, over what node agents say"},
 	{"scheduler", []string{"controller", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/expr/device", "scheduler/..."}, "the scheduler runs on any machine, over any client"},
 	{"scheduler/devices", []string{"controller", "apiserver/expr/device"}, "a choice among objects, by their selectors; it asks nobody"},
-	{"kubelet", []string{"controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/csivolume", "internal/files", "internal/memnet"}, "the node agent runs on any machine, over any client"},
+	{"kubelet", []string{"controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/csivolume", "internal/memnet"}, "the node agent runs on any machine, over any client"},
 	{"proxy", []string{"controller", "apiserver/kind", "apiserver/client", "proxy/..."}, "the proxy runs on any machine, over any client"},
 	{"runtime", []string{"runtime/...", "internal/spdyclient"}, "container runtimes know nothing of clusters"},
-	{"", []string{"watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/files", "internal/memnet"}, "the root assembles everything"},
+	{"", []string{"watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/memnet"}, "the root assembles everything"},
 	{"examples", []string{"", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
 }
 
@@ -163,6 +163,9 @@ func checkOurs(t *testing.T, imp imported) {
 	if !ok {
 		t.Errorf("package %q has no rule: add it to internal/layers with a reason", imp.pkg)
 		return
+	}
+	if target == "internal/files" && !under(imp.pkg, "examples") {
+		return // the one way to write and remove files
 	}
 	if !r.allows(target) {
 		t.Errorf("%q must not import %q: %s", imp.pkg, target, r.because)
