@@ -19,7 +19,6 @@ import (
 
 // followEvents wakes the workers of pods that the runtime reports about.
 func (k *Kubelet) followEvents(ctx context.Context) {
-	owners := map[string]types.UID{} // of sandboxes and containers, for events that don't say
 	told := false
 	for ctx.Err() == nil {
 		events := make(chan *runtimeapi.ContainerEventResponse, 64)
@@ -34,7 +33,7 @@ func (k *Kubelet) followEvents(ctx context.Context) {
 		for open := true; open; {
 			select {
 			case e := <-events:
-				k.runtimeEvent(e, owners)
+				k.runtimeEvent(e)
 			case err = <-ended:
 				open = false
 			}
@@ -57,24 +56,15 @@ func (k *Kubelet) followEvents(ctx context.Context) {
 	}
 }
 
-func (k *Kubelet) runtimeEvent(e *runtimeapi.ContainerEventResponse, owners map[string]types.UID) {
+func (k *Kubelet) runtimeEvent(e *runtimeapi.ContainerEventResponse) {
 	if node, ok := e.GetPodSandboxStatus().GetLabels()[labelNode]; ok && node != k.config.NodeName {
 		return // another agent's
 	}
-	uid := types.UID(e.GetPodSandboxStatus().GetMetadata().GetUid())
-	if uid == "" {
-		uid = owners[e.GetContainerId()]
-	} else {
-		owners[e.GetContainerId()] = uid
-	}
-	if e.GetContainerEventType() == runtimeapi.ContainerEventType_CONTAINER_DELETED_EVENT {
-		delete(owners, e.GetContainerId())
-	}
-	if w := k.worker(uid); w != nil {
+	if w := k.worker(types.UID(e.GetPodSandboxStatus().GetMetadata().GetUid())); w != nil {
 		token1(w.wake)
 		return
 	}
-	token1(k.relists)
+	token1(k.relists) // the event names no pod, or one without a worker
 }
 
 // relist compares all that the runtime has with the last time, wakes the workers of pods that changed, and finds pods
