@@ -38,3 +38,14 @@ func (k *Kubelet) Follow(ctx context.Context, to io.Writer, pod *corev1.Pod) err
 	_, seen, _ := k.worker(pod.UID).snapshot()
 	return logs.Copy(ctx, to, k.opener(pod, &seen.containers[0]), logs.Options{Follow: true})
 }
+
+// PodState counts the entries that the kubelet keeps for pods.
+func (k *Kubelet) PodState() int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.objects.mu.Lock()
+	defer k.objects.mu.Unlock()
+	k.volumes.mu.Lock()
+	defer k.volumes.mu.Unlock()
+	return len(k.workers) + len(k.byName) + len(k.objects.entries) + len(k.objects.byPod) + len(k.volumes.tokens) + len(k.volumes.issued) + len(k.volumes.places)
+}

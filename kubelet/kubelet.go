@@ -218,7 +218,6 @@ func (k *Kubelet) podChanged(ctx context.Context, old, new *corev1.Pod) {
 	if new == nil {
 		return
 	}
-	k.objects.use(new.UID, references(new))
 	if w := k.worker(new.UID); w != nil {
 		w.update(new, nil)
 		if old != nil && !(maps.Equal(old.Labels, new.Labels) && maps.Equal(old.Annotations, new.Annotations)) {

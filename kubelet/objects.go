@@ -51,7 +51,7 @@ type objectEntry struct {
 	bundles    *controller.Informer[*certificatesv1.ClusterTrustBundle]
 }
 
-// use says which objects a pod refers to, from now on; none forgets the pod.
+// use sets the objects that a pod refers to; none forgets the pod. Only the pod's worker calls it, so no watch outlives the worker.
 func (o *objects) use(uid types.UID, keys map[objectKey]bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -198,6 +198,14 @@ func (p podObjects) TrustBundles() ([]*certificatesv1.ClusterTrustBundle, error)
 		return nil, err
 	}
 	return e.bundles.List(), nil
+}
+
+// watched returns the objects to watch for a pod: none once the kubelet will start no more of its containers.
+func watched(d *desired) map[objectKey]bool {
+	if d.terminating() || d.over() {
+		return nil
+	}
+	return references(d.pod)
 }
 
 // references lists the ConfigMaps and Secrets that a pod's containers and volumes name.

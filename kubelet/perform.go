@@ -310,7 +310,6 @@ func (k *Kubelet) clean(ctx context.Context, pod *corev1.Pod, view *observed) er
 	if err := errors.Join(k.releaseDevices(ctx, pod), k.releaseVolumes(ctx, pod)); err != nil {
 		return err
 	}
-	k.objects.use(pod.UID, nil)
 	return errors.Join(k.forget(ctx, string(pod.UID)), k.root.RemoveAll(logDir(pod)))
 }
 

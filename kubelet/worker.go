@@ -194,6 +194,7 @@ func (w *worker) run(ctx context.Context) {
 	defer stopWriter()
 	defer w.probing.Wait()
 	defer w.stopProbers(nil)
+	defer k.objects.use(w.uid, nil)
 	defer func() {
 		if !w.isResting() {
 			close(w.resting)
@@ -205,6 +206,9 @@ func (w *worker) run(ctx context.Context) {
 	for {
 		now := time.Now()
 		d := w.desire(now)
+		if current == nil { // a step in progress may still read the objects
+			k.objects.use(w.uid, watched(&d))
+		}
 		var until time.Time
 		if current != nil {
 			if current.interrupted(&d) {
