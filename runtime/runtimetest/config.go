@@ -20,7 +20,8 @@ type Config struct {
 
 	// Exec tells what a command run inside a container does: its output, and an *runtime.ExitError for a code other
 	// than zero. It may block; its context ends with the call or the container. Nil means that Script is asked, and
-	// what it leaves running is taken to succeed at once.
+	// what it leaves running is taken to succeed at once. ExecSync reports a gRPC status error as a failure of the runtime, and
+	// any other error as exit code 1.
 	Exec func(ctx context.Context, process Process) (stdout, stderr []byte, err error)
 
 	// Forward serves a forwarded port; nil means that nobody listens: Unavailable.

@@ -18,8 +18,8 @@
 //
 // Config.Fault, or [Runtime.SetFault] later, is asked before each call what shall go wrong with it: a delay, a hang
 // until the call's context ends, an error, or a lie (the work is done and an error is returned all the same).
-// [Runtime.Restart] breaks event streams and, if told so, forgets everything. [Runtime.Faulted] counts spoiled calls,
-// so that a test can assert that its fault happened.
+// [Runtime.Restart] breaks event streams and, if told so, forgets everything. [Runtime.Reboot] kills every process and
+// keeps the records. [Runtime.Faulted] counts spoiled calls, so that a test can assert that its fault happened.
 //
 // # The suite
 //

@@ -3,6 +3,7 @@ package runtimetest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -25,6 +26,9 @@ func (r *Runtime) ExecSync(ctx context.Context, id string, cmd []string, timeout
 		defer cancel()
 	}
 	stdout, stderr, err = r.exec(ctx, id, cmd)
+	if _, isStatus := status.FromError(err); !isStatus && r.config.Exec != nil && !errors.As(err, new(*kruntime.ExitError)) {
+		err = fmt.Errorf("%w: %w", &kruntime.ExitError{Code: 1}, err)
+	}
 	return stdout, stderr, leave(err)
 }
 

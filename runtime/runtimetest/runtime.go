@@ -41,6 +41,7 @@ type sandbox struct {
 	addr    netip.Addr
 	host    bool
 	ready   bool
+	stopped bool // StopPodSandbox has released its address
 	created time.Time
 	seq     int
 
@@ -127,28 +128,6 @@ func (r *Runtime) ExitPod(pod, name string, code int32) int {
 		}
 	}
 	return n
-}
-
-// Restart is a restart of the runtime: event streams break. With forget it comes back knowing of no sandbox, no
-// container and no image, and their processes are gone.
-func (r *Runtime) Restart(forget bool) {
-	r.mu.Lock()
-	old := r.feed
-	r.feed = &kruntime.Feed{}
-	if forget {
-		for _, c := range r.containers {
-			c.stopTimers()
-			if c.status.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
-				close(c.exited)
-			}
-			c.status.State = runtimeapi.ContainerState_CONTAINER_UNKNOWN
-		}
-		r.pods = noPods()
-		clear(r.images)
-		clear(r.used)
-	}
-	r.mu.Unlock()
-	old.Close()
 }
 
 func (s *sandbox) pod() string {
@@ -306,11 +285,12 @@ func (r *Runtime) stopSandbox(id string) {
 		r.end(c, 137, "")
 	}
 	r.mu.Lock()
+	if !s.stopped && !s.host {
+		delete(r.used, s.addr)
+	}
+	s.stopped = true
 	if s.ready {
 		s.ready = false
-		if !s.host {
-			delete(r.used, s.addr)
-		}
 		r.publish(s, runtimeapi.ContainerEventType_CONTAINER_STOPPED_EVENT, s.id)
 	}
 	r.mu.Unlock()

@@ -242,3 +242,20 @@ func TestStoppedPodsHaveNoAddress(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, all, 50)
 }
+
+func TestReboot(t *testing.T) {
+	r := runtimetest.New(runtimetest.Config{Addresses: netip.MustParsePrefix("10.0.0.0/30")})
+	pod, c := run(t, r, "one")
+	run(t, r, "two")
+	r.Reboot()
+	require.Equal(t, runtimeapi.ContainerState_CONTAINER_EXITED, state(t, r, c).State)
+	require.EqualValues(t, 255, state(t, r, c).ExitCode)
+	s, err := r.PodSandboxStatus(t.Context(), pod, false)
+	require.NoError(t, err)
+	require.Equal(t, runtimeapi.PodSandboxState_SANDBOX_NOTREADY, s.Status.State)
+
+	_, err = r.RunPodSandbox(t.Context(), &runtimeapi.PodSandboxConfig{Metadata: &runtimeapi.PodSandboxMetadata{Name: "three"}}, "")
+	require.Equal(t, codes.ResourceExhausted, status.Code(err), "dead sandboxes hold their addresses")
+	require.NoError(t, r.StopPodSandbox(t.Context(), pod))
+	run(t, r, "three")
+}
