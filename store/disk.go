@@ -22,6 +22,25 @@ type MemoryDisk struct {
 	held   bool
 	newest *memorySnapshot
 	front  diskFront // nil means nothing
+	full   bool
+}
+
+// SetFull makes the disk report no free space, or plenty again. Within a second, the member that uses it raises or
+// clears AlarmDisk, as it would on a real disk (see Config.MinFreeBytes).
+func (d *MemoryDisk) SetFull(full bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.full = full
+}
+
+// free stands in for filesystem.Free. Unless the disk is full, its free space is unknown.
+func (d *MemoryDisk) free(string) (int64, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.full {
+		return 0, nil
+	}
+	return 0, errors.ErrUnsupported
 }
 
 // diskFront is what tests put in front of a memory disk, for the member that opens it.

@@ -30,7 +30,11 @@ type diskSpace struct {
 
 func newDiskSpace(cfg *Config) *diskSpace {
 	d := &diskSpace{dir: cfg.Dir, reserve: cfg.MinFreeBytes, free: cfg.free}
-	if d.free == nil {
+	switch {
+	case d.free != nil:
+	case cfg.MemoryDisk != nil:
+		d.dir, d.free = "memory disk", cfg.MemoryDisk.free
+	default:
 		d.free = filesystem.Free
 	}
 	d.left.Store(-1)
