@@ -24,8 +24,11 @@
 // Runtime has it open, whether pods run or not.
 //
 // A sandbox exists from the moment its record is on disk, which is before its supervisor is started. The supervisor
-// inherits a file lock; a lock that is free means that no supervisor lives. Processes are known by pid and start
-// time, and never killed on the word of a pid alone.
+// inherits a file lock; a lock that is free means that no supervisor lives. Processes are known by pid, start
+// time and boot ID, and never killed on the word of a pid alone.
+//
+// A sandbox's files are not synced. If a power cut or anything else makes its record unreadable, [New] logs that, ends the
+// sandbox's processes and removes it; the kubelet then starts the pod again. Other pods are not affected.
 //
 // In a program that does not call [Main] first thing, or with Config.InProcess, the agent itself supervises. Its pods
 // end with it: on Close after Config.StopGrace, and on Linux, by the parent-death signal, also when it is killed. On

@@ -2,11 +2,8 @@ package process
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -18,94 +15,8 @@ import (
 // pollTime is how often the end of a supervisor that is about to end is looked for.
 const pollTime = 5 * time.Millisecond
 
-// recover adopts what is in Root/pods. A directory without a record is a sandbox that was never promised to anybody.
-func (r *Runtime) recover() error {
-	dirs, err := os.ReadDir(filepath.Join(r.config.Root, "pods"))
-	if err != nil {
-		return err
-	}
-	type found struct {
-		sandbox *sandbox
-		link    *link
-		state   *podState
-	}
-	var mu sync.Mutex
-	var all []found
-	var failed error
-	var recovering sync.WaitGroup
-	for _, entry := range dirs {
-		recovering.Go(func() {
-			dir := filepath.Join(r.config.Root, "pods", entry.Name())
-			record, err := readRecord(dir)
-			if errors.Is(err, os.ErrNotExist) {
-				err = os.RemoveAll(dir)
-				record = nil
-			}
-			var f found
-			if err == nil && record != nil {
-				if f.sandbox, err = newSandbox(dir, record); err == nil {
-					f.link, f.state, err = r.locate(f.sandbox)
-				}
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				failed = errors.Join(failed, err)
-			} else if f.sandbox != nil {
-				all = append(all, f)
-			}
-		})
-	}
-	recovering.Wait()
-	for _, f := range all {
-		r.mu.Lock()
-		r.sandboxes[f.sandbox.id] = f.sandbox
-		r.names[sandboxName(f.sandbox.config.Metadata)] = f.sandbox.id
-		r.mu.Unlock()
-		if !f.sandbox.record.HostNetwork && addressPerPod {
-			r.addresses.claim(f.sandbox.addr)
-		}
-		if f.link != nil {
-			r.follow(f.sandbox, f.link, f.state)
-		}
-	}
-	return failed
-}
-
-// locate connects to a sandbox's supervisor, or establishes that there is none.
-func (r *Runtime) locate(s *sandbox) (*link, *podState, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
-	defer cancel()
-	var last error
-	for {
-		lock, free, err := lockDir(s.dir)
-		if err != nil {
-			return nil, nil, err
-		}
-		if free {
-			lock.Close()
-			state, err := readState(s.dir)
-			if err != nil {
-				return nil, nil, err
-			}
-			s.state = state
-			r.bury(s)
-			return nil, nil, nil
-		}
-		var l *link
-		var state *podState
-		if l, state, last = connect(ctx, s.dir); last == nil {
-			return l, state, nil
-		}
-		select {
-		case <-time.After(pollTime):
-		case <-ctx.Done():
-			return nil, nil, fmt.Errorf("sandbox %s: its supervisor lives but does not answer: %w", s.id, last)
-		}
-	}
-}
-
-// follow keeps the sandbox's state as its supervisor tells it, until the runtime closes or the supervisor ends.
+// follow keeps the sandbox's state as its supervisor tells it, until the runtime closes or the supervisor ends. l is nil if
+// the supervisor has not answered yet.
 func (r *Runtime) follow(s *sandbox, l *link, state *podState) {
 	s.mu.Lock()
 	s.link = l
@@ -114,22 +25,27 @@ func (r *Runtime) follow(s *sandbox, l *link, state *podState) {
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()
-		l.conn.close()
+		if l != nil {
+			l.conn.close()
+		}
 		return
 	}
 	r.wait.Add(1)
 	r.mu.Unlock()
 	go func() {
 		defer r.wait.Done()
+		if l == nil {
+			l = r.reconnect(s)
+		}
 		for l != nil {
 			l.read(func(state *podState) { r.apply(s, state) })
-			l = r.reconnect(s, l)
+			l = r.reconnect(s)
 		}
 	}()
 }
 
 // reconnect finds out why a connection ended. It returns nil when there is nobody to connect to any more.
-func (r *Runtime) reconnect(s *sandbox, old *link) *link {
+func (r *Runtime) reconnect(s *sandbox) *link {
 	s.mu.Lock()
 	s.link = nil
 	s.mu.Unlock()

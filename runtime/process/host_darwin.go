@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // host starts and ends the processes of one pod: process groups are all there is to hold them together.
@@ -147,10 +149,10 @@ func socketPath(dir string) (string, func(), error) {
 	}
 	link := filepath.Join(short, "d")
 	if err := os.Symlink(dir, link); err != nil {
-		os.RemoveAll(short)
+		_ = files.RemoveAll(short)
 		return "", nil, err
 	}
-	return filepath.Join(link, socketFile), func() { os.RemoveAll(short) }, nil
+	return filepath.Join(link, socketFile), func() { _ = files.RemoveAll(short) }, nil
 }
 
 // listeners is not asked here: pods share an address.

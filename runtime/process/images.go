@@ -4,16 +4,18 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // images is the list of names that were pulled. There is nothing else to an image here.
@@ -25,23 +27,22 @@ type images struct {
 	saving chan struct{} // one token: held while the file is written
 }
 
-func openImages(path string) (*images, error) {
+// openImages reads the list at path. An unreadable list counts as empty: the images are pulled again.
+func openImages(path string, log *zap.Logger) *images {
 	i := &images{path: path, names: map[string]bool{}, saving: make(chan struct{}, 1)}
 	i.saving <- struct{}{}
-	content, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return i, nil
-	} else if err != nil {
-		return nil, err
-	}
 	var names []string
-	if err := json.Unmarshal(content, &names); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(content, &names)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		log.Warn("ignoring the unreadable list of images", zap.String("file", path), zap.Error(err))
 	}
 	for _, name := range names {
 		i.names[name] = true
 	}
-	return i, nil
+	return i
 }
 
 func (i *images) set(name string, there bool) error {
@@ -59,7 +60,11 @@ func (i *images) set(name string, there bool) error {
 	if same {
 		return nil
 	}
-	return writeRecord(i.path, names)
+	content, err := json.Marshal(names)
+	if err != nil {
+		return err
+	}
+	return files.ReplacePath(i.path, content, 0o600)
 }
 
 func (i *images) list() []string {

@@ -106,7 +106,8 @@ func (i isolation) String() string {
 	}
 }
 
-// writeFile replaces the file in one step: whoever reads it, or the machine's end, finds the old or the new content.
+// writeFile replaces a sandbox's file atomically for readers and across a crash of the program. It does not sync, which would
+// slow every pod start: a power cut ends the pod's processes anyway, and [Runtime.recover] copes with what it leaves.
 func writeFile(path string, content []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), ".tmp-*")
 	if err != nil {

@@ -2,6 +2,7 @@ package process_test
 
 import (
 	"bufio"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -286,4 +287,129 @@ func commands(argument string) (out []string) {
 		}
 	}
 	return out
+}
+
+// A damaged file costs at most its own sandbox, and leaves no process of that sandbox behind.
+func TestDamagedFiles(t *testing.T) {
+	for name, c := range map[string]struct {
+		file, content string
+		rebooted      bool // the supervisor is gone
+		kept          bool
+	}{
+		"empty record":                   {file: "sandbox.json"},
+		"empty record after a reboot":    {file: "sandbox.json", rebooted: true},
+		"record of an unknown version":   {file: "sandbox.json", content: `{"version":99}`},
+		"record without an address":      {file: "sandbox.json", content: `{"version":1}`, rebooted: true},
+		"empty state":                    {file: "state.json", kept: true},
+		"zeroed state after a reboot":    {file: "state.json", content: "\x00\x00", rebooted: true, kept: true},
+		"empty list of images":           {file: "../../images.json", kept: true},
+		"file among sandbox directories": {file: "../stray", kept: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			root := filepath.Join(t.TempDir(), "root")
+			r := open(t, process.Config{Root: root})
+			damaged, other := newPod(t, r, "damaged"), newPod(t, r, "other")
+			_, info := damaged.status(damaged.start(containerConfig("c", "sleep", "1000")))
+			healthy := other.start(containerConfig("c", "sleep", "1000"))
+			if c.rebooted {
+				killSupervisor(t, r, damaged.id)
+			}
+			require.NoError(t, r.Close(t.Context()))
+			require.NoError(t, os.WriteFile(filepath.Join(root, "pods", damaged.id, c.file), []byte(c.content), 0o600))
+
+			r = open(t, process.Config{Root: root})
+			status, _ := (&pod2{t, r, other.id}).status(healthy)
+			require.Equal(t, runtimeapi.ContainerState_CONTAINER_RUNNING, status.State)
+			answer, err := r.PodSandboxStatus(t.Context(), damaged.id, false)
+			if c.kept {
+				require.NoError(t, err)
+				require.Equal(t, !c.rebooted, answer.Status.State == runtimeapi.PodSandboxState_SANDBOX_READY)
+				return
+			}
+			require.ErrorContains(t, err, "not found")
+			require.NoDirExists(t, filepath.Join(root, "pods", damaged.id))
+			require.Equal(t, 1, supervisors(root))
+			require.True(t, c.rebooted || !exists(info["pid"]), "the container of the discarded sandbox is still running")
+			newPod(t, r, "damaged")
+		})
+	}
+}
+
+func supervisorPID(t *testing.T, r *process.Runtime, id string) int {
+	answer, err := r.PodSandboxStatus(t.Context(), id, true)
+	require.NoError(t, err)
+	pid, err := strconv.Atoi(answer.Info["pid"])
+	require.NoError(t, err)
+	return pid
+}
+
+func killSupervisor(t *testing.T, r *process.Runtime, id string) {
+	require.NoError(t, syscall.Kill(supervisorPID(t, r, id), syscall.SIGKILL))
+	until(t, r, func() bool {
+		answer, err := r.PodSandboxStatus(t.Context(), id, false)
+		require.NoError(t, err)
+		return answer.Status.State == runtimeapi.PodSandboxState_SANDBOX_NOTREADY
+	})
+}
+
+// A supervisor that hangs does not keep the runtime from starting, and keeps its pod.
+func TestSupervisorAnswersLate(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "root")
+	r := open(t, process.Config{Root: root})
+	p := newPod(t, r, "one")
+	id := p.start(containerConfig("c", "sleep", "1000"))
+	pid := supervisorPID(t, r, p.id)
+	require.NoError(t, r.Close(t.Context()))
+	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
+	r = open(t, process.Config{Root: root})
+	require.NoError(t, syscall.Kill(pid, syscall.SIGCONT))
+	status, _ := (&pod2{t, r, p.id}).status(id)
+	require.Equal(t, runtimeapi.ContainerState_CONTAINER_RUNNING, status.State)
+	require.Eventually(t, func() bool { return r.StopContainer(t.Context(), id, 0) == nil }, time.Minute, 10*time.Millisecond)
+}
+
+// After a reboot, an unrelated process may have the PID and the start time that a record names.
+func TestRecordsOfAnEarlierBoot(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "root")
+	r := open(t, process.Config{Root: root})
+	p := newPod(t, r, "one")
+	killSupervisor(t, r, p.id)
+	require.NoError(t, r.Close(t.Context()))
+
+	unrelated := exec.Command("sleep", "1000")
+	require.NoError(t, unrelated.Start())
+	defer func() {
+		_ = unrelated.Process.Kill()
+		_ = unrelated.Wait()
+	}()
+	pid := strconv.Itoa(unrelated.Process.Pid)
+	stat, err := os.ReadFile("/proc/" + pid + "/stat")
+	require.NoError(t, err)
+	same := `{"pid":` + pid + `,"start":` + strings.Fields(string(stat))[21] + `,"boot":"earlier"}`
+	state := `{"version":1,"revision":3,"supervisor":` + same + `,"containers":[{"id":"c","state":1,"process":` + same + `}]}`
+	require.NoError(t, os.WriteFile(filepath.Join(root, "pods", p.id, "state.json"), []byte(state), 0o600))
+
+	r = open(t, process.Config{Root: root})
+	status, _ := (&pod2{t, r, p.id}).status("c")
+	require.Equal(t, runtimeapi.ContainerState_CONTAINER_EXITED, status.State)
+	require.NoError(t, unrelated.Process.Signal(syscall.SIGTERM))
+	require.EqualError(t, unrelated.Wait(), "signal: terminated", "it was neither killed nor reaped")
+}
+
+func TestRemovalKeepsMountedData(t *testing.T) {
+	root, data := filepath.Join(t.TempDir(), "root"), t.TempDir()
+	r := open(t, process.Config{Root: root})
+	p := newPod(t, r, "one")
+	target := filepath.Join(root, "pods", p.id, "volume")
+	require.NoError(t, errors.Join(os.Mkdir(target, 0o700), os.WriteFile(filepath.Join(data, "f"), nil, 0o600)))
+	if err := syscall.Mount(data, target, "", syscall.MS_BIND, ""); err != nil {
+		t.Skipf("bind mounts need root: %v", err)
+	}
+	defer func() { require.NoError(t, syscall.Unmount(target, 0)) }()
+	require.ErrorContains(t, r.RemovePodSandbox(t.Context(), p.id), target+": it is a mount point")
+	require.NoError(t, r.Close(t.Context()))
+	r, err := process.New(process.Config{Root: root})
+	require.NoError(t, err)
+	require.NoError(t, r.Close(t.Context()))
+	require.FileExists(t, filepath.Join(data, "f"))
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/files"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -99,7 +100,7 @@ func New(config Config) (*Runtime, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(filepath.Join(root, "pods"), 0o700); err != nil {
+	if err := files.MkdirAll(filepath.Join(root, "pods"), 0o700); err != nil {
 		return nil, fmt.Errorf("process: Config.Root: %w", err)
 	}
 	if err := os.Chmod(root, 0o700); err != nil {
@@ -124,10 +125,8 @@ func New(config Config) (*Runtime, error) {
 	if config.NoNamespaces || r.inProcess() {
 		r.levels = []isolation{{}}
 	}
-	if r.images, err = openImages(filepath.Join(root, "images.json")); err == nil {
-		err = r.recover()
-	}
-	if err != nil {
+	r.images = openImages(filepath.Join(root, "images.json"), r.log)
+	if err := r.recover(); err != nil {
 		r.Close(context.Background())
 		return nil, fmt.Errorf("process: %w", err)
 	}

@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // sandbox is what the agent knows of a pod: the record never changes, the state follows the supervisor.
@@ -161,7 +163,7 @@ func (r *Runtime) createSandbox(ctx context.Context, id string, config *runtimea
 	}
 	defer func() {
 		if err != nil {
-			os.RemoveAll(dir)
+			_ = files.RemoveAll(dir) // the next start removes what is left
 		}
 	}()
 	if config.LogDirectory != "" {
@@ -303,7 +305,7 @@ func (r *Runtime) RemovePodSandbox(ctx context.Context, id string) error {
 		}
 	}
 	state, _ := s.snapshot()
-	if err := os.RemoveAll(s.dir); err != nil {
+	if err := files.RemoveAll(s.dir); err != nil {
 		return status.Errorf(codes.Internal, "remove sandbox: %v", err)
 	}
 	r.mu.Lock()

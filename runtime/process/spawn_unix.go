@@ -184,7 +184,7 @@ func firstLines(s string) string {
 
 // collectEnded collects a process that has just ended or is about to, if it is a child of ours.
 func collectEnded(id processID) {
-	if start, _ := startTime(id.PID); id.PID > 0 && start == id.Start {
+	if start, _ := startTime(id.PID); id.PID > 0 && id.Boot == bootID() && start == id.Start {
 		collect(id.PID)
 	}
 }
