@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/devices"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -110,7 +111,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	if k.ran.Swap(true) {
 		return ErrAlreadyRun
 	}
-	if err := os.MkdirAll(k.config.Root, 0o755); err != nil {
+	if err := files.MkdirAll(k.config.Root, 0o755); err != nil {
 		return fmt.Errorf("kubelet: Config.Root: %w", err)
 	}
 	root, err := os.OpenRoot(k.config.Root)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // begin starts a step in a goroutine of its own, so that the worker hears of changes meanwhile. The step sees copies; what
@@ -310,7 +311,7 @@ func (k *Kubelet) clean(ctx context.Context, pod *corev1.Pod, view *observed) er
 	if err := errors.Join(k.releaseDevices(ctx, pod), k.releaseVolumes(ctx, pod)); err != nil {
 		return err
 	}
-	return errors.Join(k.forget(ctx, string(pod.UID)), k.root.RemoveAll(logDir(pod)))
+	return errors.Join(k.forget(ctx, string(pod.UID)), files.RemoveAllIn(k.root, logDir(pod)))
 }
 
 // forget removes what a pod has on the node beside its containers and their logs.

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -172,7 +173,7 @@ func (v *volumes) prepareDir(p *place, pod *corev1.Pod, group int) error {
 	case p.path != nil:
 		return hostPath(p.path)
 	case p.below != "":
-		if err := volume.MakeDir(v.root, p.below, 0o777); err != nil || group < 0 || p.readOnly {
+		if err := v.makeLocal(p.below); err != nil || group < 0 || p.readOnly {
 			return err
 		}
 		return volume.SetGroup(v.root, p.below, group, onRootMismatch(pod))
@@ -187,6 +188,20 @@ func (v *volumes) prepareDir(p *place, pod *corev1.Pod, group int) error {
 	}
 	defer root.Close()
 	return volume.SetGroup(root, ".", group, onRootMismatch(pod))
+}
+
+// makeLocal creates the directory of a local volume durably: data that a pod syncs is only as safe as the path to it.
+func (v *volumes) makeLocal(dir string) error {
+	if info, err := v.root.Lstat(dir); err == nil && info.IsDir() {
+		return nil
+	}
+	if err := files.MkdirAllIn(v.root, path.Dir(dir), 0o755); err != nil {
+		return err
+	}
+	if err := volume.MakeDir(v.root, dir, 0o777); err != nil {
+		return err
+	}
+	return errors.Join(files.SyncDir(v.root, dir), files.SyncDir(v.root, path.Dir(dir)))
 }
 
 // onRootMismatch tells whether a volume whose directory is the pod's group's already is left as it is: on request, and while the pod has an address,
@@ -271,6 +286,11 @@ func (k *Kubelet) serveRemoval(w http.ResponseWriter, r *http.Request) {
 	err := volume.Unlimit(k.root, localDir(name))
 	if err == nil {
 		err = volume.Remove(k.root, localDir(name))
+	}
+	if err == nil { // the PersistentVolume is deleted next, and nothing would remove a directory that came back
+		if err = files.SyncDir(k.root, path.Dir(localDir(name))); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

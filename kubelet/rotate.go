@@ -145,7 +145,7 @@ func (k *Kubelet) compress(name string) error {
 	}
 	packer := gzip.NewWriter(to)
 	_, err = io.Copy(packer, from)
-	if err = errors.Join(err, packer.Close(), to.Close()); err != nil {
+	if err = errors.Join(err, packer.Close(), to.Sync(), to.Close()); err != nil {
 		return errors.Join(err, k.root.Remove(name+unfinished))
 	}
 	if err := k.root.Rename(name+unfinished, name+compressed); err != nil {

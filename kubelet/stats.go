@@ -15,6 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // summary is the kubelet's stats API (stats/v1alpha1), as far as the machine and the runtime tell it.
@@ -275,20 +277,20 @@ func (k *Kubelet) logUsage(pod *corev1.Pod, c *container) *fsStats {
 }
 
 // roomOf adds up the files of a directory below the agent's root: their bytes and their number. What vanishes meanwhile counts for nothing.
-func (k *Kubelet) roomOf(dir string) (size, files uint64) {
-	_ = fs.WalkDir(k.root.FS(), dir, func(_ string, e fs.DirEntry, err error) error {
+func (k *Kubelet) roomOf(dir string) (size, count uint64) {
+	_ = files.Walk(k.root, dir, func(_ string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return nil //nolint:nilerr // the rest counts
 		}
 		if info, err := e.Info(); err == nil {
-			files++
+			count++
 			if info.Mode().IsRegular() {
 				size += uint64(info.Size())
 			}
 		}
 		return nil
 	})
-	return size, files
+	return size, count
 }
 
 func (k *Kubelet) serveStats(w http.ResponseWriter, r *http.Request) {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -59,7 +60,8 @@ func (k *Kubelet) idsOf(uid string) (uint32, error) {
 		}
 		first, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 32)
 		if err != nil || first == 0 || first%idsPerPod != 0 {
-			return 0, fmt.Errorf("%s: %q: want a multiple of %d", idsFile(p.Name()), text, idsPerPod)
+			k.logger.Warn("ignoring a corrupt record of a pod's user IDs", zap.String("file", idsFile(p.Name())))
+			continue // that pod gets new IDs when it next starts
 		}
 		if p.Name() == uid {
 			return uint32(first), nil
@@ -73,7 +75,7 @@ func (k *Kubelet) idsOf(uid string) (uint32, error) {
 	if first == 0 {
 		return 0, errors.New("all users of the machine are taken")
 	}
-	if err := k.root.MkdirAll(podDir(uid), 0o755); err != nil {
+	if err := files.MkdirAllIn(k.root, podDir(uid), 0o755); err != nil {
 		return 0, err
 	}
 	return first, files.Replace(k.root, idsFile(uid), []byte(strconv.FormatUint(uint64(first), 10)), 0o600)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
@@ -25,18 +26,21 @@ func TestUserNamespace(t *testing.T) {
 		require.Equal(t, []uint32{0, 65536}, []uint32{ns.Uids[0].ContainerId, ns.Uids[0].Length})
 		return ns.Uids[0].HostId
 	}
-	k := &Kubelet{root: root}
+	k := &Kubelet{root: root, logger: zap.NewNop()}
 	require.EqualValues(t, 65536, first(k, "a"))
 	require.EqualValues(t, 131072, first(k, "b"))
-	k = &Kubelet{root: root} // the agent has started again
+	k = &Kubelet{root: root, logger: zap.NewNop()} // the agent has started again
 	require.EqualValues(t, 131072, first(k, "b"))
 	require.EqualValues(t, 196608, first(k, "c"))
 	require.NoError(t, root.RemoveAll(podDir("a")))
 	require.EqualValues(t, 65536, first(k, "d"), "a pod has left it")
 
 	require.NoError(t, root.WriteFile(idsFile("b"), []byte("1000"), 0o600))
-	_, err = k.idsOf("e")
-	require.ErrorContains(t, err, `pods/b/userns: "1000": want a multiple of 65536`)
+	require.NoError(t, root.WriteFile(idsFile("c"), nil, 0o600))
+	require.EqualValues(t, 131072, first(k, "e"), "corrupt records do not stop other pods")
+	require.EqualValues(t, 196608, first(k, "b"))
+	require.EqualValues(t, 262144, first(k, "c"))
+	require.EqualValues(t, 196608, first(k, "b"), "the record was rewritten")
 
 	for _, spec := range []string{`{}`, `hostUsers: true`} {
 		ns, err := k.userNamespace(t.Context(), podWith(t, spec), able)

@@ -49,7 +49,7 @@ func podDir(uid string) string { return path.Join("pods", uid) }
 func volumeDir(uid, name string) string { return path.Join(podDir(uid), "volumes", name) }
 
 // prepare makes all volumes of a pod, or brings them up to date. again is when that has to be repeated; zero means only
-// when something the pod refers to changes.
+// when something the pod refers to changes. A volume that fails or is slow does not hold back the others.
 func (v *volumes) prepare(ctx context.Context, pod *corev1.Pod) (again time.Time, err error) {
 	if len(pod.Spec.Volumes) == 0 {
 		return again, nil
@@ -59,15 +59,26 @@ func (v *volumes) prepare(ctx context.Context, pod *corev1.Pod) (again time.Time
 		return again, err
 	}
 	group := v.groupOf(pod, f)
+	due, errs := make([]time.Time, len(pod.Spec.Volumes)), make([]error, len(pod.Spec.Volumes))
+	var mounting sync.WaitGroup
 	for i := range pod.Spec.Volumes {
 		vol := &pod.Spec.Volumes[i]
-		at, err := v.one(ctx, pod, vol, f, group)
-		if err != nil {
-			return again, fmt.Errorf("volume %q: %w", vol.Name, err)
+		refresh := func() {
+			if due[i], errs[i] = v.one(ctx, pod, vol, f, group); errs[i] != nil {
+				errs[i] = fmt.Errorf("volume %q: %w", vol.Name, errs[i])
+			}
 		}
+		if vol.PersistentVolumeClaim != nil || vol.Ephemeral != nil || vol.CSI != nil {
+			mounting.Go(refresh) // a driver may take minutes to answer
+		} else {
+			refresh()
+		}
+	}
+	mounting.Wait()
+	for _, at := range due {
 		again = earliest(again, at)
 	}
-	return again, nil
+	return again, errors.Join(errs...)
 }
 
 func (v *volumes) one(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, f *features, group int) (time.Time, error) {

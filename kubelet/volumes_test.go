@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -185,4 +186,19 @@ func TestSubPaths(t *testing.T) {
 		_, err = v.file(pod, "e", bad)
 		require.Error(t, err, bad)
 	}
+}
+
+func TestTokenIsRenewedBehindABrokenVolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v, _ := testVolumes(t, shelf{})
+		pod := podWith(t, `volumes: [{name: gone, configMap: {name: gone}}, {name: api, projected: {sources: [{serviceAccountToken: {path: token}}]}}]`)
+		for _, want := range []string{"token-1", "token-2"} {
+			again, err := v.prepare(t.Context(), pod)
+			require.ErrorContains(t, err, `volume "gone"`)
+			token, err := v.root.ReadFile(volumeDir(string(pod.UID), "api") + "/token")
+			require.NoError(t, err)
+			require.Contains(t, string(token), want)
+			time.Sleep(time.Until(again))
+		}
+	})
 }

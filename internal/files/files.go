@@ -116,6 +116,9 @@ func mkdirAll(stat func(string) (fs.FileInfo, error), mkdir func(string, fs.File
 	return nil
 }
 
+// SyncDir makes the mode and the entries of the directory name in dir durable, removed entries included.
+func SyncDir(dir *os.Root, name string) error { return syncDir(dir.Open, name) }
+
 // syncDir makes the entries of a directory durable, where the system offers a way.
 func syncDir(open func(string) (*os.File, error), name string) error {
 	if runtime.GOOS == "windows" {

@@ -77,16 +77,16 @@ func keyOf(driver, handle string) string { return driver + "^" + handle }
 // forgotten.
 func New(c Config) (*Manager, error) {
 	c.Timeout = cmp.Or(c.Timeout, 2*time.Minute)
-	if err := c.Root.MkdirAll(c.Dir, 0o700); err != nil {
+	if err := files.MkdirAllIn(c.Root, c.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("csi: %w", err)
 	}
 	m := &Manager{config: c, volumes: map[string]*record{}}
-	files, err := fs.ReadDir(c.Root.FS(), c.Dir)
+	entries, err := fs.ReadDir(c.Root.FS(), c.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("csi: %w", err)
 	}
 	var unread []error
-	for _, f := range files {
+	for _, f := range entries {
 		if !strings.HasSuffix(f.Name(), ".json") {
 			continue // one that was not finished
 		}
@@ -95,15 +95,20 @@ func New(c Config) (*Manager, error) {
 		if err == nil {
 			err = json.Unmarshal(data, &r)
 		}
-		for pod, u := range r.Pods {
-			if u.Target != "" && err == nil {
-				u.done, err = volume.Mounted(m.path(u.Target))
-				r.Pods[pod] = u
-			}
+		if err == nil && (r.Driver == "" || r.Pods == nil) {
+			err = errors.New("the record names no driver or no pods")
 		}
 		if err != nil {
 			unread = append(unread, fmt.Errorf("csi: %s: %w", f.Name(), err))
 			continue
+		}
+		for pod, u := range r.Pods {
+			if u.Target != "" {
+				// A broken mount, such as a stale NFS handle, is published again, and still has to be unpublished.
+				mounted, err := volume.Mounted(m.path(u.Target))
+				u.done = mounted && err == nil
+				r.Pods[pod] = u
+			}
 		}
 		m.volumes[keyOf(r.Driver, r.Handle)] = &r
 	}

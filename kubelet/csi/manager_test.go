@@ -204,3 +204,21 @@ func TestDriversThatFail(t *testing.T) {
 	_, err = nameless.Can(t.Context(), csitest.Name, csi.CanExpand)
 	require.EqualError(t, err, "driver csitest.example.com: NodeGetInfo: want a node_id")
 }
+
+func TestBrokenMountIsStillReleased(t *testing.T) {
+	m := newMachine(t, csitest.Config{Links: true})
+	v, details := m.volume("data", false)
+	require.NoError(t, m.agent().Mount(t.Context(), "one", v, false, details))
+
+	// While the kubelet starts, looking at the target fails with an error other than "does not exist".
+	require.NoError(t, m.root.Rename("pods", "away"))
+	require.NoError(t, m.root.Symlink("pods", "pods"))
+	agent := m.agent()
+	require.NoError(t, m.root.Remove("pods"))
+	require.NoError(t, m.root.Rename("away", "pods"))
+
+	require.False(t, agent.Mounted("one", v))
+	require.Equal(t, []csi.Handle{{Driver: csitest.Name, Handle: v.Handle}}, agent.Attached())
+	require.NoError(t, agent.Release(t.Context(), "one"))
+	m.clean(agent)
+}

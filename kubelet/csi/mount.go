@@ -56,10 +56,12 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 	if r, err = m.stage(ctx, d, r, v, more); err != nil {
 		return err
 	}
-	u.Target = v.Target(pod)
-	r = r.with(pod, u)
-	if err := m.save(r); err != nil {
-		return err
+	if u.Target != v.Target(pod) { // republishing changes nothing, and a save waits for the disk
+		u.Target = v.Target(pod)
+		r = r.with(pod, u)
+		if err := m.save(r); err != nil {
+			return err
+		}
 	}
 	if err := volume.MakeDir(m.config.Root, path.Dir(u.Target), 0o750); err != nil {
 		return err

@@ -44,16 +44,16 @@ type record struct {
 // New makes a manager that keeps its files in a directory below root, and takes over what is there. Drivers finds one by its name. An error that
 // comes with a manager names files that can't be read: what they were about is forgotten.
 func New(root *os.Root, dir string, drivers func(ctx context.Context, name string) (Driver, error)) (*Manager, error) {
-	if err := root.MkdirAll(dir, 0o700); err != nil {
+	if err := files.MkdirAllIn(root, dir, 0o700); err != nil {
 		return nil, fmt.Errorf("devices: %w", err)
 	}
 	m := &Manager{root: root, dir: dir, drivers: drivers, claims: map[types.UID]*record{}}
-	files, err := fs.ReadDir(root.FS(), dir)
+	entries, err := fs.ReadDir(root.FS(), dir)
 	if err != nil {
 		return nil, fmt.Errorf("devices: %w", err)
 	}
 	var unread []error
-	for _, f := range files {
+	for _, f := range entries {
 		if !strings.HasSuffix(f.Name(), ".json") {
 			continue // one that was not finished
 		}

@@ -44,7 +44,7 @@ type Certificate struct {
 	current atomic.Pointer[tls.Certificate] // nil: there is none yet
 }
 
-// Open reads the certificate that dir has, if there is one. dir stays the caller's to close, after the last use. log may be nil.
+// Open reads the certificate that dir has, if there is one; an empty or corrupt file counts as none. dir stays the caller's to close, after the last use. log may be nil.
 func Open(dir *os.Root, use Use, node string, log *zap.Logger) (*Certificate, error) {
 	if log == nil {
 		log = zap.NewNop()
@@ -59,7 +59,8 @@ func Open(dir *os.Root, use Use, node string, log *zap.Logger) (*Certificate, er
 	}
 	cert, err := tls.X509KeyPair(data, data)
 	if err != nil {
-		return nil, fmt.Errorf("identity: %s: %w", use.file(), err)
+		log.Warn("ignoring the node's corrupt certificate; a new one is needed", zap.String("file", use.file()), zap.Error(err))
+		return c, nil
 	}
 	if want := userPrefix + node; cert.Leaf.Subject.CommonName != want {
 		return nil, fmt.Errorf("identity: %s is the certificate of %q, want %q: another node has this directory", use.file(), cert.Leaf.Subject.CommonName, want)

@@ -36,6 +36,7 @@ func TestOutlived(t *testing.T) {
 		}))
 		cp.Start()
 		agent := cp.Server.Client(authn.User{Name: "system:node:rack-1", Groups: []string{authn.GroupNodes}})
+		require.NoError(t, dir.WriteFile("server.pem", nil, 0o600), "an empty file is as good as none")
 		for _, use := range []identity.Use{identity.Client, identity.Server} {
 			cert, err := identity.Open(dir, use, "rack-1", nil)
 			require.NoError(t, err)

@@ -6,7 +6,8 @@
 // symbolic link "..data" names the current one, and each visible name is a link through it. A reader that opened a file
 // keeps the old content, and sees the new one when it opens it again; it never sees a mixture.
 //
-// Directories are named by their content, so writing the same files again does nothing, also after a crash.
+// Writing the same files again does nothing. The files are not synced: Write compares their content, and replaces them if a
+// power cut has damaged them.
 //
 // # Owners
 //

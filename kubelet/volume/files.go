@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -9,13 +10,19 @@ import (
 	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // dataLink is the link to the current set of files; upstream's name, which some programs watch.
 const dataLink = "..data"
+
+// repairSuffix gives a set of files a second directory name, so that a damaged copy is replaced as atomically as an old one.
+const repairSuffix = "-repaired"
 
 // File is one file's content and permission bits.
 type File struct {
@@ -35,14 +42,14 @@ func Check(name string) error {
 	return nil
 }
 
-// Write makes dir hold exactly files and reports whether that changed anything. dir is made when missing.
-func Write(root *os.Root, dir string, files Files) (bool, error) {
-	return WriteFor(root, dir, files, -1)
+// Write makes dir hold exactly the files of set and reports whether that changed anything. dir is made when missing.
+func Write(root *os.Root, dir string, set Files) (bool, error) {
+	return WriteFor(root, dir, set, -1)
 }
 
 // WriteFor is Write with files that belong to a group, which may read them. A negative group leaves them to the writer's.
-func WriteFor(root *os.Root, dir string, files Files, group int) (bool, error) {
-	for name := range files {
+func WriteFor(root *os.Root, dir string, set Files, group int) (bool, error) {
+	for name := range set {
 		if err := Check(name); err != nil {
 			return false, err
 		}
@@ -50,19 +57,24 @@ func WriteFor(root *os.Root, dir string, files Files, group int) (bool, error) {
 	if err := MakeDir(root, dir, 0o755); err != nil {
 		return false, err
 	}
-	version := "..v" + fingerprint(files)
+	version := "..v" + fingerprint(set)
 	if group >= 0 {
 		version += "-" + strconv.Itoa(group)
 	}
 	current, err := root.Readlink(path.Join(dir, dataLink))
-	if err == nil && current == version {
-		return false, tidy(root, dir, version, files)
+	if err == nil && strings.TrimSuffix(current, repairSuffix) == version {
+		if holds(root, path.Join(dir, current), set) {
+			return false, tidy(root, dir, current, set)
+		}
+		if current == version {
+			version += repairSuffix
+		}
 	}
-	if err := fill(root, path.Join(dir, version), files, group); err != nil {
+	if err := fill(root, path.Join(dir, version), set, group); err != nil {
 		return false, err
 	}
 	temporary := path.Join(dir, "..data_next")
-	if err := root.RemoveAll(temporary); err != nil {
+	if err := Remove(root, temporary); err != nil {
 		return false, err
 	}
 	if err := root.Symlink(version, temporary); err != nil {
@@ -71,29 +83,48 @@ func WriteFor(root *os.Root, dir string, files Files, group int) (bool, error) {
 	if err := root.Rename(temporary, path.Join(dir, dataLink)); err != nil {
 		return false, err
 	}
-	return true, tidy(root, dir, version, files)
+	return true, tidy(root, dir, version, set)
 }
 
 // fingerprint names a set of files by their content.
-func fingerprint(files Files) string {
+func fingerprint(set Files) string {
 	h := sha256.New()
-	for _, name := range slices.Sorted(maps.Keys(files)) {
-		f := files[name]
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		f := set[name]
 		fmt.Fprintf(h, "%q %o %d\n", name, f.Mode, len(f.Data))
 		h.Write(f.Data)
 	}
 	return hex.EncodeToString(h.Sum(nil)[:12])
 }
 
+// holds reports whether dir has the content of set. The files are not synced, so a power cut can empty them while the name of
+// their directory survives.
+func holds(root *os.Root, dir string, set Files) bool {
+	for name, f := range set {
+		full := path.Join(dir, name)
+		if info, err := root.Lstat(full); err != nil || !info.Mode().IsRegular() || info.Size() != int64(len(f.Data)) {
+			return false
+		}
+		data, err := root.ReadFile(full)
+		if errors.Is(err, fs.ErrPermission) && f.Mode&0o400 == 0 {
+			continue // the requested mode keeps even the owner from reading it
+		}
+		if err != nil || !bytes.Equal(data, f.Data) {
+			return false
+		}
+	}
+	return true
+}
+
 // fill writes files into a fresh directory; what a crash left there goes first.
-func fill(root *os.Root, dir string, files Files, group int) error {
-	if err := root.RemoveAll(dir); err != nil {
+func fill(root *os.Root, dir string, set Files, group int) error {
+	if err := Remove(root, dir); err != nil {
 		return err
 	}
 	if err := MakeDir(root, dir, 0o755); err != nil {
 		return err
 	}
-	for name, f := range files {
+	for name, f := range set {
 		full := path.Join(dir, name)
 		if parent := path.Dir(name); parent != "." {
 			if err := MakeDir(root, path.Join(dir, parent), 0o755); err != nil {
@@ -118,9 +149,9 @@ func fill(root *os.Root, dir string, files Files, group int) error {
 }
 
 // tidy makes the visible names of the current version and removes everything else.
-func tidy(root *os.Root, dir, version string, files Files) error {
+func tidy(root *os.Root, dir, version string, set Files) error {
 	want := map[string]bool{}
-	for name := range files {
+	for name := range set {
 		first, _, _ := strings.Cut(name, "/")
 		want[first] = true
 	}
@@ -130,14 +161,16 @@ func tidy(root *os.Root, dir, version string, files Files) error {
 	}
 	for _, e := range entries {
 		name := e.Name()
-		if want[name] && e.Type() == fs.ModeSymlink {
-			delete(want, name)
-			continue
+		if want[name] {
+			if to, err := root.Readlink(path.Join(dir, name)); err == nil && filepath.ToSlash(to) == path.Join(dataLink, name) {
+				delete(want, name)
+				continue
+			}
 		}
 		if name == dataLink || name == version {
 			continue
 		}
-		if err := root.RemoveAll(path.Join(dir, name)); err != nil {
+		if err := Remove(root, path.Join(dir, name)); err != nil {
 			return err
 		}
 	}
@@ -162,24 +195,13 @@ func MakeDir(root *os.Root, dir string, mode fs.FileMode) error {
 }
 
 // Remove removes what is at name with all that is in it, directories included that a program made read-only. It is no error if nothing is there.
-func Remove(root *os.Root, name string) error {
-	err := root.RemoveAll(name)
-	if !errors.Is(err, fs.ErrPermission) {
-		return err
-	}
-	_ = fs.WalkDir(root.FS(), name, func(at string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() {
-			_ = root.Chmod(at, 0o700) // before it is read; what fails here fails below too
-		}
-		return nil
-	})
-	return root.RemoveAll(name)
-}
+// It never enters a mount point: that is left in place and named in the error.
+func Remove(root *os.Root, name string) error { return files.RemoveAllIn(root, name) }
 
 // Size is how many bytes of the disk a directory and all that is in it take, as far as it may be read.
 func Size(root *os.Root, dir string) (int64, error) {
 	var total int64
-	err := fs.WalkDir(root.FS(), dir, func(_ string, d fs.DirEntry, err error) error {
+	err := files.Walk(root, dir, func(_ string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // removed meanwhile, or a program's own
 			return nil
 		} else if err != nil {

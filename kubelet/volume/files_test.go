@@ -144,3 +144,24 @@ func TestRemove(t *testing.T) {
 	require.FileExists(t, filepath.Join(outside, "kept"))
 	require.NoError(t, volume.Remove(root, "v"))
 }
+
+func TestWriteRepairsDamagedFiles(t *testing.T) {
+	root, dir := open(t)
+	files := volume.Files{"a": {[]byte("12"), 0o644}, "b": {[]byte("3"), 0o644}}
+	_, err := volume.Write(root, "v", files)
+	require.NoError(t, err)
+	for name, damage := range map[string]func() error{
+		"empty":        func() error { return root.WriteFile("v/a", nil, 0o644) },
+		"zeroed":       func() error { return root.WriteFile("v/a", []byte{0, 0}, 0o644) },
+		"missing":      func() error { return root.Remove("v/..data/b") },
+		"no directory": func() error { to, _ := root.Readlink("v/..data"); return root.RemoveAll("v/" + to) },
+	} {
+		require.NoError(t, damage(), name)
+		for _, want := range []bool{true, false} {
+			changed, err := volume.Write(root, "v", files)
+			require.NoError(t, err, name)
+			require.Equal(t, want, changed, name)
+			require.Equal(t, map[string]string{"a": "12 -rw-r--r--", "b": "3 -rw-r--r--"}, visible(t, filepath.Join(dir, "v")), name)
+		}
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // What a group may do with a volume that it owns. New files in a directory with the set-group-ID bit belong to the directory's group.
@@ -27,7 +29,7 @@ func SetGroup(root *os.Root, dir string, group int, onMismatch bool) error {
 	if onMismatch && groupOf(top) == group && top.Mode()&fs.ModeSetgid != 0 && top.Mode()&groupDir == groupDir {
 		return nil
 	}
-	err = fs.WalkDir(inside.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+	err = files.Walk(inside, ".", func(name string, d fs.DirEntry, err error) error {
 		if name == "." {
 			return err
 		}

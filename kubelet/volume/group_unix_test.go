@@ -98,3 +98,19 @@ func TestMount(t *testing.T) {
 	require.DirExists(t, filepath.Join(dir, "pod/disk"))
 	require.NoError(t, volume.Unmount(filepath.Join(dir, "none")))
 }
+
+func TestNamesThatAreNotUTF8(t *testing.T) {
+	root, _ := open(t)
+	if err := root.MkdirAll("v/caf\351", 0o700); err != nil {
+		t.Skipf("this file system wants UTF-8: %v", err)
+	}
+	require.NoError(t, root.WriteFile("v/caf\351/f", make([]byte, 1<<16), 0o600))
+	require.NoError(t, volume.SetGroup(root, "v", aGroup(), false))
+	info, err := root.Stat("v/caf\351/f")
+	require.NoError(t, err)
+	require.Equal(t, fs.FileMode(0o660), info.Mode())
+	size, err := volume.Size(root, "v")
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, size, int64(1<<16))
+	require.NoError(t, volume.Remove(root, "v"))
+}

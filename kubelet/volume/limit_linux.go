@@ -12,6 +12,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // The kernel keeps a directory to a size by a project: a number that the directory has and hands on to all that is made in it, and for which the file
@@ -223,7 +225,7 @@ func newProject(f *os.File) (uint32, error) {
 // countable tells whether a project can have all that is in a directory, within a size.
 func countable(root *os.Root, dir string, size int64) (bool, error) {
 	plain := true
-	err := fs.WalkDir(root.FS(), dir, func(_ string, d fs.DirEntry, err error) error {
+	err := files.Walk(root, dir, func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && !d.Type().IsRegular() {
 			plain = false
 			return fs.SkipAll
@@ -240,7 +242,7 @@ func countable(root *os.Root, dir string, size int64) (bool, error) {
 // setAll changes the project of all that is in a directory, as far as possible; zero takes it out of any. The error is the first.
 func setAll(root *os.Root, dir string, project uint32) error {
 	var failed error
-	err := fs.WalkDir(root.FS(), dir, func(at string, d fs.DirEntry, err error) error {
+	err := files.Walk(root, dir, func(at string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}

@@ -44,7 +44,7 @@ func Mount(root *os.Root, dir, kind, options string) error {
 	below, err := f.ReadDir(-1) // by its descriptor, still the directory and not what is mounted on it
 	errs := []error{err}
 	for _, e := range below {
-		errs = append(errs, inside.RemoveAll(e.Name()))
+		errs = append(errs, Remove(inside, e.Name()))
 	}
 	return errors.Join(errs...)
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // Mutable is the parameter of volumes that may change, by a VolumeAttributesClass.
@@ -199,7 +201,7 @@ func (s *Storage) source(from *csi.VolumeContentSource) (string, error) {
 // fill makes a volume's data, again if a call before was interrupted.
 func (s *Storage) fill(v *volume, source string) error {
 	at := s.Data(v.spec.VolumeId)
-	if err := os.RemoveAll(at); err != nil {
+	if err := files.RemoveAll(at); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(at), 0o755); err != nil {
@@ -259,7 +261,7 @@ func (s *Storage) DeleteVolume(ctx context.Context, r *csi.DeleteVolumeRequest) 
 		if v == nil {
 			return &csi.DeleteVolumeResponse{}, nil
 		}
-		if err := os.RemoveAll(s.Data(r.VolumeId)); err != nil {
+		if err := files.RemoveAll(s.Data(r.VolumeId)); err != nil {
 			return nil, status.Errorf(codes.Internal, "%v", err)
 		}
 		return &csi.DeleteVolumeResponse{}, nil

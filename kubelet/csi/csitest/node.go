@@ -11,6 +11,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // ephemeralKey is what Kubernetes says of volumes that stand in a pod itself.
@@ -294,7 +296,7 @@ func (n *Node) NodeUnpublishVolume(ctx context.Context, r *csi.NodeUnpublishVolu
 		}
 		s.mu.Unlock()
 		if gone {
-			if err := os.RemoveAll(s.Data(r.VolumeId)); err != nil {
+			if err := files.RemoveAll(s.Data(r.VolumeId)); err != nil {
 				return nil, status.Errorf(codes.Internal, "%v", err)
 			}
 		}

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 func (s *Storage) snapshotData(id string) string { return filepath.Join(s.config.Dir, "snapshots", id) }
@@ -39,7 +41,7 @@ func (s *Storage) CreateSnapshot(ctx context.Context, r *csi.CreateSnapshotReque
 			return nil, err
 		}
 		at := s.snapshotData(id)
-		if err = os.RemoveAll(at); err == nil {
+		if err = files.RemoveAll(at); err == nil {
 			err = os.MkdirAll(filepath.Dir(at), 0o755)
 		}
 		if err == nil {
@@ -67,7 +69,7 @@ func (s *Storage) DeleteSnapshot(ctx context.Context, r *csi.DeleteSnapshotReque
 		delete(s.snapshots, r.SnapshotId)
 		s.mu.Unlock()
 		if known {
-			if err := os.RemoveAll(s.snapshotData(r.SnapshotId)); err != nil {
+			if err := files.RemoveAll(s.snapshotData(r.SnapshotId)); err != nil {
 				return nil, status.Errorf(codes.Internal, "%v", err)
 			}
 		}
