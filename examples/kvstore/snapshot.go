@@ -63,6 +63,10 @@ func (a *admin) save(ctx context.Context, file string, out io.Writer) (err error
 	if err := os.Rename(partial.Name(), file); err != nil {
 		return err
 	}
+	if dir, err := os.Open(filepath.Dir(file)); err == nil { // make the new name durable, on systems that can
+		_ = dir.Sync()
+		_ = dir.Close()
+	}
 	fmt.Fprintf(out, "%s: %d bytes\n", file, size)
 	return nil
 }

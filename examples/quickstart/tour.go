@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -53,7 +54,7 @@ func run(ctx context.Context, out io.Writer, parent string, keep bool) (err erro
 		if ctx.Err() != nil {
 			fmt.Fprintln(out, "\nstopping: the pods get their grace period")
 		}
-		removed := errors.Join(d.tearDown(), os.RemoveAll(dir))
+		removed := errors.Join(d.tearDown(), removeTree(dir))
 		switch {
 		case removed != nil:
 			err = errors.Join(err, fmt.Errorf("remove everything: %w", removed))
@@ -116,4 +117,22 @@ func (d *demo) keep(ctx context.Context, out io.Writer) error {
 	case err := <-d.ended:
 		return err
 	}
+}
+
+// removeTree is os.RemoveAll for a directory in which volumes may still be mounted. It enters a directory only when the system
+// has answered "not empty"; for a mount point the answer is "busy", so the volume's data stays.
+func removeTree(path string) error {
+	if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	entries, err := os.ReadDir(path)
+	for _, e := range entries {
+		err = errors.Join(err, removeTree(filepath.Join(path, e.Name())))
+	}
+	if err != nil {
+		return err
+	}
+	return os.Remove(path)
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // Kubeconfig is what kubectl needs to know to reach a server as one user: a file with one cluster, user and context.
@@ -95,22 +97,14 @@ func (k Kubeconfig) Encode() ([]byte, error) {
 	return data, nil
 }
 
-// Write writes the file in one step, readable by its owner alone, because it holds a key.
+// Write writes the file atomically and durably, readable by its owner alone, because it holds a key.
 func (k Kubeconfig) Write(path string) error {
 	data, err := k.Encode()
 	if err != nil {
 		return err
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*") // mode 0600
-	if err != nil {
+	if err := files.ReplacePath(path, data, 0o600); err != nil {
 		return fmt.Errorf("kubeconfig: %w", err)
-	}
-	_, err = tmp.Write(data)
-	if err = errors.Join(err, tmp.Close()); err == nil {
-		err = os.Rename(tmp.Name(), path)
-	}
-	if err != nil {
-		return fmt.Errorf("kubeconfig: %w", errors.Join(err, os.Remove(tmp.Name())))
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,6 +9,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // install puts this binary into a folder, under the name of each program, and prints the folder.
@@ -59,22 +60,9 @@ func version() string {
 
 // replace copies a program to a path in one step: who starts the one that is there meanwhile gets it whole.
 func replace(path, program string) error {
-	from, err := os.Open(program)
+	data, err := os.ReadFile(program)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = from.Close() }()
-	to, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(to, from)
-	err = errors.Join(err, to.Chmod(0o755), to.Close())
-	if err == nil {
-		err = os.Rename(to.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(to.Name()))
-	}
-	return nil
+	return files.ReplacePath(path, data, 0o755)
 }
