@@ -50,7 +50,7 @@ func restarts(policy corev1.RestartPolicy, code int32) bool {
 // observed is what is known about a pod on this node.
 type observed struct {
 	sandboxes  []sandbox   // oldest first
-	containers []container // of all sandboxes, oldest first
+	containers []container // of all sandboxes, by attempt; includes those that the runtime has forgotten
 
 	// What the worker remembers beside the runtime.
 	health   map[string]health // by container id
@@ -105,6 +105,8 @@ type container struct {
 	reason, message   string
 	heard             bool // message has what the container has left
 	logPath           string
+	lost              bool // the runtime no longer has it
+	interrupted       bool // StopPods terminated it
 }
 
 // live tells whether a process of the container may exist.
@@ -213,12 +215,30 @@ func (o *observed) unprepared(pod *corev1.Pod) []string {
 	return out
 }
 
-// outcome tells whether the pod has done its work, and how: every container ended and none is to be restarted, or an
-// init container failed that may not be tried again. Its sidecars may still run: they are ended then.
+// outcome reports whether the pod has finished, and its phase if so. Containers that still run, such as sidecars, are stopped then.
 func (o *observed) outcome(pod *corev1.Pod) (corev1.PodPhase, bool) {
 	if o.restartsAll(pod) != nil {
 		return "", false
 	}
+	if phase, ok := o.completed(pod); ok {
+		return phase, true
+	}
+	if o.current() == nil && runsOnce(pod) && o.began(pod) {
+		return corev1.PodFailed, true // a new sandbox would run the pod from its beginning
+	}
+	return "", false
+}
+
+// began reports whether a container or init container other than a sidecar has been started.
+func (o *observed) began(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(o.containers, func(c container) bool {
+		spec := containerNamed(pod, c.name)
+		return c.state != stateCreated && spec != nil && !sidecar(spec) && !isEphemeral(pod, c.name)
+	})
+}
+
+// completed reports whether all containers have exited and none is to be restarted, or an init container has failed permanently.
+func (o *observed) completed(pod *corev1.Pod) (corev1.PodPhase, bool) {
 	for i := range pod.Spec.InitContainers {
 		spec := &pod.Spec.InitContainers[i]
 		c := o.latest(spec.Name)

@@ -8,10 +8,18 @@
 // # How it works
 //
 // Each pod has one worker. A worker observes (the runtime's lists and statuses, the probes' results), asks a pure function
-// for the next step, next(desired, observed, now), performs that one step and observes again. What it knows after a
-// restart is what the runtime says, so that running containers are adopted and nothing runs twice. A worker wakes when the
+// for the next step, next(desired, observed, now), performs that one step and observes again. After a
+// restart it adopts the containers that the runtime reports. A worker wakes when the
 // API changes its pod, when the runtime reports an event, when a probe changes its mind, when a ConfigMap or Secret that the
 // pod uses changes, when a wait is over, and when the relisting (every 10 s) finds a difference.
+//
+// # Restarts and reboots
+//
+// A container that the runtime has forgotten is known from the pod's status and from a record below Config.Root. If it was running, it counts as
+// terminated with exit code 137 and reason ContainerStatusUnknown, and its restart policy decides what follows. The record is synced to disk before a
+// container starts that must not run twice, and when a container exits that is not to be restarted; pods with restartPolicy Always need none. A pod with
+// restartPolicy Never that loses its sandbox after it began to run fails. Other pods get a new sandbox and run their init containers again. Restart
+// counts never decrease, and a pod's phase never goes backwards.
 //
 // # Ordering
 //

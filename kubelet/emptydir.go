@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -125,14 +127,21 @@ func (v *volumes) groupOf(pod *corev1.Pod, f *features) int {
 
 // forgetLost removes what pods have left below the root that neither the API nor the runtime has any more: the agent was gone when they ended.
 func (k *Kubelet) forgetLost(ctx context.Context, sandboxes map[types.UID]string) error {
-	pods, err := fs.ReadDir(k.root.FS(), "pods")
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	errs := []error{err}
-	for _, p := range pods {
-		if uid := types.UID(p.Name()); k.worker(uid) == nil && sandboxes[uid] == "" {
-			errs = append(errs, k.forget(ctx, p.Name()))
+	var errs []error
+	for _, dir := range []string{"pods", recordsDir, "logs"} {
+		entries, err := fs.ReadDir(k.root.FS(), dir)
+		if !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+		for _, e := range entries {
+			uid := e.Name()[strings.LastIndex(e.Name(), "_")+1:] // logs are in NAMESPACE_NAME_UID
+			switch {
+			case k.worker(types.UID(uid)) != nil || sandboxes[types.UID(uid)] != "":
+			case dir == "logs":
+				errs = append(errs, files.RemoveAllIn(k.root, path.Join(dir, e.Name())))
+			case !strings.HasPrefix(uid, "."): // not a record that is being written
+				errs = append(errs, k.forget(ctx, uid))
+			}
 		}
 	}
 	return errors.Join(errs...)

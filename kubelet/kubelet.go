@@ -245,7 +245,9 @@ func (k *Kubelet) employ(ctx context.Context, w *worker) {
 		return // somebody was quicker
 	}
 	k.workers[w.uid] = w
-	k.byName[types.NamespacedName{Namespace: w.pod.Namespace, Name: w.pod.Name}] = w.uid
+	if !w.gone { // a leftover must not hide the pod that has its name now
+		k.byName[types.NamespacedName{Namespace: w.pod.Namespace, Name: w.pod.Name}] = w.uid
+	}
 	k.mu.Unlock()
 	k.jobs.Go(func() {
 		w.run(ctx)

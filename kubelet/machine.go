@@ -267,7 +267,7 @@ func (m *machine) attempt(d *desired, o *observed, name string) uint32 {
 		return c.attempt + 1
 	}
 	next := o.attempts[name]
-	if st := statusOf(&d.pod.Status, name); st != nil && st.ContainerID != "" {
+	if st := statusOf(&d.pod.Status, name); st != nil && (st.ContainerID != "" && st.State.Waiting == nil || st.LastTerminationState.Terminated != nil) {
 		next = max(next, uint32(st.RestartCount)+1)
 	}
 	return next

@@ -30,6 +30,19 @@ func (k *Kubelet) prefix() string {
 	return "runtime://"
 }
 
+// runtimeVersion returns the runtime's name and version, such as containerd://2.3.4, and sets the prefix of container IDs.
+func (k *Kubelet) runtimeVersion(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
+	defer cancel()
+	v, err := k.runtime.Version(ctx, "v1")
+	if err != nil {
+		return "", err
+	}
+	prefix := v.GetRuntimeName() + "://"
+	k.idPrefix.Store(&prefix)
+	return prefix + v.GetRuntimeVersion(), nil
+}
+
 // controllerAttaches is the annotation of a node whose volumes the control plane attaches, which is every one. Network plugins such as flannel add theirs
 // to a node's annotations, and fail where there is none.
 const controllerAttaches = "volumes.kubernetes.io/controller-managed-attach-detach"
@@ -208,12 +221,10 @@ func (k *Kubelet) nodeStatus(ctx context.Context) *corev1.NodeStatus {
 	query, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
 	defer cancel()
 	ready, reason, message := corev1.ConditionTrue, "KubeletReady", "the node agent is posting ready status"
-	if v, err := k.runtime.Version(query, "v1"); err != nil {
+	if version, err := k.runtimeVersion(query); err != nil {
 		ready, reason, message = corev1.ConditionFalse, "KubeletNotReady", "container runtime: "+err.Error()
 	} else {
-		st.NodeInfo.ContainerRuntimeVersion = v.GetRuntimeName() + "://" + v.GetRuntimeVersion()
-		p := v.GetRuntimeName() + "://"
-		k.idPrefix.Store(&p)
+		st.NodeInfo.ContainerRuntimeVersion = version
 		if r, err := k.runtime.Status(query, false); err != nil {
 			ready, reason, message = corev1.ConditionFalse, "KubeletNotReady", "container runtime: "+err.Error()
 		} else {

@@ -78,7 +78,7 @@ func (k *Kubelet) look(ctx context.Context, uid string, old sight) (sight, error
 	})
 	for _, c := range containers {
 		if i := slices.IndexFunc(old.containers, func(o container) bool { return o.id == c.Id }); i >= 0 &&
-			old.containers[i].state == stateExited {
+			old.containers[i].state == stateExited && !old.containers[i].lost {
 			out.containers = append(out.containers, old.containers[i])
 			continue
 		}
@@ -91,9 +91,6 @@ func (k *Kubelet) look(ctx context.Context, uid string, old sight) (sight, error
 		}
 		out.containers = append(out.containers, containerOf(c.PodSandboxId, resp.GetStatus()))
 	}
-	slices.SortFunc(out.containers, func(a, b container) int {
-		return cmp.Or(a.created.Compare(b.created), cmp.Compare(a.attempt, b.attempt), cmp.Compare(a.id, b.id))
-	})
 	return out, nil
 }
 

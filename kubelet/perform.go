@@ -29,7 +29,7 @@ func (w *worker) begin(ctx context.Context, d *desired, a action) *step {
 	s := &step{action: a, deadline: d.deadline, cancel: cancel, done: make(chan func(*worker), 1)}
 	view := observed{
 		sandboxes: slices.Clone(w.observed.sandboxes), containers: slices.Clone(w.observed.containers),
-		retries: maps.Clone(w.observed.retries),
+		retries: maps.Clone(w.observed.retries), attempts: maps.Clone(w.observed.attempts),
 	}
 	pod, final := d.pod, w.status
 	host := ""
@@ -69,8 +69,26 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 				attempt = s.attempt
 			}
 		}
-		err := k.start(ctx, k.addressed(pod, view), &a, attempt, host)
+		var begun, recorded bool
+		err := k.start(ctx, k.addressed(pod, view), &a, attempt, host, func(id string) error {
+			c := container{id: id, sandbox: a.sandbox, name: a.container.Name, attempt: a.attempt, state: stateRunning, started: time.Now()}
+			view.containers = append(view.containers, c)
+			if needsRecord(pod, &c) {
+				if err := saveRecord(k.root, string(pod.UID), view); err != nil {
+					return err
+				}
+				recorded = true
+			}
+			begun = true
+			return nil
+		})
 		return func(w *worker) {
+			if begun { // it may have run, even if the runtime forgets it before the next observation
+				w.observed.containers = view.containers
+			}
+			if recorded {
+				w.recorded = recordKey(pod, view.containers)
+			}
 			if a.delay > 0 {
 				w.observed.crashes[a.container.Name] = crash{a.delay}
 			}
@@ -100,18 +118,23 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		}
 		return func(w *worker) { w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...)) }
 	case actRemove:
-		var errs []error
+		var err error
+		var removed []string
 		for _, id := range a.ids {
-			errs = append(errs, k.removeContainer(ctx, pod, view, id))
+			if err = k.removeContainer(ctx, pod, view, id); err != nil {
+				break // the order matters to restartAll
+			}
+			removed = append(removed, id)
 		}
 		return func(w *worker) {
+			w.observed.containers = slices.DeleteFunc(slices.Clone(view.containers), func(c container) bool { return slices.Contains(removed, c.id) })
 			if a.container != nil {
 				w.observed.crashes[a.container.Name] = crash{a.delay}
 				for _, c := range view.containers {
 					w.observed.attempts[c.name] = c.attempt + 1
 				}
 			}
-			w.settle(ctx, pod, stepClean, "", errors.Join(errs...))
+			w.settle(ctx, pod, stepClean, "", err)
 		}
 	case actRemoveSandbox:
 		var errs []error
@@ -128,13 +151,17 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		err := k.clean(ctx, pod, view)
 		return func(w *worker) {
 			w.settle(ctx, pod, stepClean, "", err)
-			w.observed.cleaned = err == nil
+			if w.observed.cleaned = err == nil; w.observed.cleaned {
+				w.observed.containers = nil
+			}
 		}
 	case actFree:
 		err := k.clean(ctx, pod, view)
 		return func(w *worker) {
 			w.settle(ctx, pod, stepClean, "", err)
-			w.observed.freed = err == nil
+			if w.observed.freed = err == nil; w.observed.freed {
+				w.observed.containers = nil
+			}
 		}
 	case actDelete:
 		bounded, cancel := context.WithTimeout(ctx, apiTimeout)
@@ -272,20 +299,24 @@ func (k *Kubelet) runtimeHandler(ctx context.Context, pod *corev1.Pod) (string, 
 }
 
 func (k *Kubelet) removeContainer(ctx context.Context, pod *corev1.Pod, view *observed, id string) error {
-	if err := k.bounded(ctx, func(ctx context.Context) error { return k.runtime.RemoveContainer(ctx, id) }); err != nil {
+	c := &view.containers[slices.IndexFunc(view.containers, func(c container) bool { return c.id == id })]
+	if err := k.removeFromRuntime(ctx, c); err != nil || c.state != stateExited {
 		return err
 	}
-	for i := range view.containers {
-		if c := &view.containers[i]; c.id == id && c.state == stateExited {
-			if err := k.removeLog(pod, c); err != nil {
-				return err
-			}
-			if err := k.root.Remove(messageFile(pod, c.name, c.attempt)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return err
-			}
-		}
+	if err := k.removeLog(pod, c); err != nil {
+		return err
+	}
+	if err := k.root.Remove(messageFile(pod, c.name, c.attempt)); !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return nil
+}
+
+func (k *Kubelet) removeFromRuntime(ctx context.Context, c *container) error {
+	if c.lost {
+		return nil
+	}
+	return k.bounded(ctx, func(ctx context.Context) error { return k.runtime.RemoveContainer(ctx, c.id) })
 }
 
 func (k *Kubelet) removeSandbox(ctx context.Context, id string) error {
@@ -299,8 +330,8 @@ func (k *Kubelet) removeSandbox(ctx context.Context, id string) error {
 // clean removes everything of a pod from the node.
 func (k *Kubelet) clean(ctx context.Context, pod *corev1.Pod, view *observed) error {
 	var errs []error
-	for _, c := range view.containers {
-		errs = append(errs, k.bounded(ctx, func(ctx context.Context) error { return k.runtime.RemoveContainer(ctx, c.id) }))
+	for i := range view.containers {
+		errs = append(errs, k.removeFromRuntime(ctx, &view.containers[i]))
 	}
 	for _, s := range view.sandboxes {
 		errs = append(errs, k.removeSandbox(ctx, s.id))
@@ -324,7 +355,7 @@ func (k *Kubelet) forget(ctx context.Context, uid string) error {
 	if mounted := k.unmount(ctx, types.UID(uid)); mounted != nil { // what drivers have mounted is theirs to unmount
 		return errors.Join(err, mounted)
 	}
-	return errors.Join(err, k.volumes.forget(uid))
+	return errors.Join(err, k.volumes.forget(uid), removeRecord(k.root, uid))
 }
 
 // apiTimeout bounds one request to the API.

@@ -80,8 +80,8 @@ func (k *Kubelet) relist(ctx context.Context) {
 			k.compare(ctx, last, now, pods)
 			last = now
 			if !swept && k.synced() {
-				swept = true
-				if err := k.forgetLost(ctx, now); err != nil {
+				err := k.forgetLost(ctx, now)
+				if swept = err == nil; !swept {
 					k.logger.Warn("remove what lost pods have left", zap.Error(err))
 				}
 			}
@@ -166,7 +166,8 @@ func (k *Kubelet) compare(ctx context.Context, last, now map[types.UID]string, p
 }
 
 // StopPods ends all pods of the node within their grace periods, for a shutdown that leaves nothing behind. The API's
-// objects stay: the next agent starts them again. It returns when nothing runs any more, or with ctx's error. It works
+// objects stay: the next kubelet restarts their containers as their restart policies allow, so a pod with restartPolicy Never fails. A
+// container that was terminated this way never counts as having succeeded. It returns when nothing runs any more, or with ctx's error. It works
 // while Run runs (with preStop hooks and status) and after it (from the runtime alone).
 func (k *Kubelet) StopPods(ctx context.Context) error {
 	return errors.Join(k.stopPods(ctx), k.freeAll(ctx))
@@ -223,7 +224,7 @@ func (k *Kubelet) stopDirectly(ctx context.Context) error {
 		})
 	}
 	all.Wait()
-	if err := errors.Join(errs...); err != nil {
+	if err := errors.Join(errors.Join(errs...), k.rememberStopped(ctx, sandboxes, containers)); err != nil {
 		return fmt.Errorf("stop pods: %w", err)
 	}
 	return nil

@@ -29,6 +29,16 @@ func restartsContainer(pod *corev1.Pod, spec *corev1.Container, code int32) bool
 	return restarts(pod.Spec.RestartPolicy, code)
 }
 
+// runsOnce reports whether a pod must fail, rather than start again, when it loses its sandbox.
+func runsOnce(pod *corev1.Pod) bool {
+	return pod.Spec.RestartPolicy == corev1.RestartPolicyNever &&
+		!slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return restartsContainer(pod, &c, exitLost) })
+}
+
+func isInit(pod *corev1.Pod, name string) bool {
+	return slices.ContainsFunc(pod.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == name })
+}
+
 // restartsAll is a container whose end makes all containers of the pod start anew, from the first init container; nil: there is none. What did
 // so before was removed.
 func (o *observed) restartsAll(pod *corev1.Pod) *container {

@@ -154,8 +154,8 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 	return config, nil
 }
 
-// start pulls, creates and starts one container, and runs its postStart hook.
-func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandboxAttempt uint32, host string) error {
+// start pulls, creates and starts one container, and runs its postStart hook. The container does not start unless created returns nil.
+func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandboxAttempt uint32, host string, created func(id string) error) error {
 	spec := a.container
 	f, err := k.features(ctx)
 	if err != nil {
@@ -211,6 +211,9 @@ func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandbox
 		return &stepError{reasonCreate, err}
 	}
 	k.event(pod, corev1.EventTypeNormal, "Created", "Created container: %s", spec.Name)
+	if err := created(id); err != nil {
+		return &stepError{reasonRun, err}
+	}
 	if err := k.runtime.StartContainer(bounded, id); err != nil {
 		return &stepError{reasonRun, err}
 	}

@@ -105,12 +105,17 @@ func (in *statusInput) phase(st *corev1.PodStatus, initialized bool) {
 	case pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed:
 		st.Phase = pod.Status.Phase
 		return
+	case terminal(in.previous):
+		return
 	case d.failed != nil && !alive:
 		st.Phase, st.Reason, st.Message = corev1.PodFailed, d.failed.reason, d.failed.message
 		return
 	}
 	if phase, ok := o.outcome(pod); ok && !d.halt && !alive {
 		st.Phase = phase
+		if _, completed := o.completed(pod); !completed && pod.DeletionTimestamp == nil {
+			st.Reason, st.Message = "SandboxLost", "The pod's sandbox stopped before all its containers had run, and its restartPolicy is Never"
+		}
 		return
 	}
 	if pod.DeletionTimestamp != nil && in.allEnded(st) {
@@ -123,6 +128,9 @@ func (in *statusInput) phase(st *corev1.PodStatus, initialized bool) {
 		return
 	}
 	st.Phase = corev1.PodRunning
+	if in.previous.Phase == corev1.PodRunning {
+		return // even while its init containers run again in a new sandbox
+	}
 	if !initialized {
 		st.Phase = corev1.PodPending
 	}
@@ -178,7 +186,9 @@ func (in *statusInput) container(spec *corev1.Container, init, initialized bool,
 	}
 	if b := o.before(c); b != nil && b.state == stateExited {
 		st.LastTerminationState.Terminated = in.terminated(b)
-	} else if previous != nil && previous.ContainerID == st.ContainerID {
+	} else if previous != nil && previous.ContainerID != st.ContainerID && previous.State.Terminated != nil {
+		st.LastTerminationState.Terminated = previous.State.Terminated
+	} else if previous != nil {
 		st.LastTerminationState = previous.LastTerminationState
 	}
 	in.resources(&st, spec, c, previous)
@@ -203,17 +213,17 @@ func (in *statusInput) container(spec *corev1.Container, init, initialized bool,
 	return st
 }
 
-// unobserved is the status of a container that the runtime does not have: it has not been made yet, or the runtime
-// forgot it.
+// unobserved is the status of a container that the runtime does not have: it has not been made yet, or the kubelet
+// removed it.
 func (in *statusInput) unobserved(st *corev1.ContainerStatus, spec *corev1.Container, previous *corev1.ContainerStatus, init, initialized bool) {
 	d := in.desired
-	if previous != nil && previous.ContainerID != "" {
-		if d.terminating() || d.over() || previous.State.Terminated != nil && init {
+	if previous != nil {
+		if previous.ContainerID != "" && (d.terminating() || d.over() || previous.State.Terminated != nil && init) {
 			*st = *previous.DeepCopy()
 			st.Ready = init && previous.Ready && !sidecar(spec)
 			if st.State.Running != nil {
 				st.State = corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{
-					ExitCode: 137, Reason: "ContainerStatusUnknown", ContainerID: previous.ContainerID,
+					ExitCode: exitLost, Reason: reasonLost, ContainerID: previous.ContainerID,
 					Message: "the container was not found in the runtime when the pod ended",
 				}}
 				st.Started = new(bool)
@@ -226,7 +236,7 @@ func (in *statusInput) unobserved(st *corev1.ContainerStatus, spec *corev1.Conta
 			st.LastTerminationState.Terminated = previous.State.Terminated
 		case previous.State.Running != nil:
 			st.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{
-				ExitCode: 137, Reason: "ContainerStatusUnknown", ContainerID: previous.ContainerID,
+				ExitCode: exitLost, Reason: reasonLost, ContainerID: previous.ContainerID,
 				Message: "the container was not found in the runtime any more",
 			}
 		default:
@@ -361,9 +371,15 @@ func ours(c *corev1.PodCondition) bool {
 	return agentOwned(c.Type) || c.Type == corev1.DisruptionTarget && c.Reason == corev1.PodReasonTerminationByKubelet
 }
 
-// mergeStatus puts the agent's status into the API's current one: what others own there stays.
+// mergeStatus puts the agent's status into the API's current one: what others own there stays, and the phase never goes backwards.
 func mergeStatus(into, from *corev1.PodStatus) {
+	if terminal(into) && !terminal(from) {
+		return // from was computed before the kubelet saw the pod finish
+	}
 	merged := *from.DeepCopy()
+	if terminal(into) || into.Phase == corev1.PodRunning && from.Phase == corev1.PodPending {
+		merged.Phase = into.Phase
+	}
 	merged.Conditions = nil
 	for _, c := range into.Conditions {
 		if !ours(&c) {

@@ -43,6 +43,8 @@ type worker struct {
 	probers  map[string]context.CancelFunc
 	probing  sync.WaitGroup
 	renewAt  time.Time // volumes are stale then
+	restored bool      // what earlier kubelets knew has been merged into observed
+	recorded string    // recordKey of the pod's record on disk
 	compared string    // the object's version that was compared with status last
 }
 
@@ -215,7 +217,7 @@ func (w *worker) run(ctx context.Context) {
 				current.cancel()
 			}
 			w.publish(&d, now)
-		} else if err := w.observe(ctx); err != nil {
+		} else if err := w.observe(ctx, &d); err != nil {
 			if ctx.Err() != nil {
 				return
 			}
@@ -230,6 +232,7 @@ func (w *worker) run(ctx context.Context) {
 			}
 			a := k.machine.next(&d, &w.observed, now)
 			w.publish(&d, now)
+			w.remember(&d)
 			w.syncProbers(ctx, &d)
 			switch a.verb {
 			case actWait:
@@ -280,11 +283,22 @@ func (w *worker) isResting() bool {
 }
 
 // observe refreshes what the runtime says.
-func (w *worker) observe(ctx context.Context) error {
+func (w *worker) observe(ctx context.Context, d *desired) error {
+	if w.kubelet.idPrefix.Load() == nil { // container IDs in the status need it
+		if _, err := w.kubelet.runtimeVersion(ctx); err != nil {
+			return err
+		}
+	}
 	s, err := w.kubelet.look(ctx, string(w.uid), sight{w.observed.sandboxes, w.observed.containers})
 	if err != nil {
 		return err
 	}
+	known := w.observed.containers
+	if !w.restored {
+		known, w.restored = w.restore(d, s), true
+	}
+	s.containers = recall(s, known, time.Now())
+	noteInterruptions(d, s.containers)
 	for i := range s.containers {
 		c := &s.containers[i]
 		if c.state == stateExited && !c.heard {
