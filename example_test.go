@@ -39,8 +39,7 @@ func ExampleNew() {
 	// <nil>
 }
 
-// A node joins a cluster that runs already. Its pods would be processes; with the fake runtime they are only said to
-// run.
+// This example adds a node to a running cluster. The fake runtime simulates its pods.
 func ExampleCluster_NewNode() {
 	cluster, err := keelson.New(keelson.Config{})
 	if err != nil {
@@ -82,7 +81,7 @@ spec: {containers: [{name: web, image: web}]}
 	// <nil> <nil>
 }
 
-// The application's instances, each with a control plane of its own that shares the store, agree on one that does the billing.
+// This example uses the cluster's store for the application's own leader election.
 func ExampleCluster_Store() {
 	cluster, err := keelson.New(keelson.Config{})
 	if err != nil {
@@ -114,8 +113,7 @@ func ExampleCluster_Store() {
 	// <nil>
 }
 
-// An admission function says what may be written, here no more than one ConfigMap in the namespace default: to find out, it asks the cluster that
-// it is part of.
+// This admission plugin reads from its own cluster, to allow at most one ConfigMap in the default namespace.
 func ExampleConfig_admission() {
 	var cluster *keelson.Cluster
 	one := admission.Plugin{Name: "one", Validate: func(ctx context.Context, r *admission.Request) error {
@@ -149,7 +147,7 @@ func ExampleConfig_admission() {
 	// <nil>
 }
 
-// Without leaves parts out: here only the store and the API server are left.
+// This cluster has only the store and the API server.
 func ExamplePart() {
 	cluster, err := keelson.New(keelson.Config{Without: keelson.Controllers | keelson.Scheduler})
 	if err != nil {
@@ -167,7 +165,8 @@ func ExamplePart() {
 	// <nil>
 }
 
-// A program's next release stores v2, and the one after that needs v1 no more.
+// This example changes a kind's storage version over three releases of an application: the first stores v1, the second
+// migrates to v2, and the third drops v1.
 func ExampleCluster_Migrate() {
 	type oldSpec struct {
 		Name string `json:"name"`

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/devices"
 )
 
-// What docs/devices.md shows.
+// The code of docs/devices.md.
 
 type gpus struct{}
 
@@ -39,7 +39,7 @@ func withGPUs() keelson.Config {
 	}}}
 }
 
-// TestDevices goes from the manifest of the page to a process that knows its device, and back.
+// TestDevices applies the page's manifest, whose pod succeeds only if it is given the right device.
 func TestDevices(t *testing.T) {
 	cluster := start(t, withGPUs())
 	manifest, err := os.ReadFile("testdata/devices.yaml")

@@ -2,9 +2,11 @@ package manual_test
 
 import (
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,10 +18,13 @@ var (
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	mention = regexp.MustCompile(`\bdocs/[\w/-]+\.md\b`)
+
+	packageClause = regexp.MustCompile(`(?m)^package \w+$`)
+	packagePath   = regexp.MustCompile("`(?:go doc \\./)?((?:apiserver|controller|kubelet|proxy|runtime|scheduler|store)/[a-z/]+)`")
 )
 
-// sources are this repository's files with an ending, by path, those of nested modules among them. What can't be looked at is none of
-// them: the data of a cluster that runs here, for instance.
+// sources returns the contents of all files with a suffix below the current directory, by path. It skips directories that it
+// cannot read, such as the data of a cluster that runs as root.
 func sources(t *testing.T, ending string) map[string]string {
 	files := map[string]string{}
 	require.NoError(t, filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
@@ -33,7 +38,7 @@ func sources(t *testing.T, ending string) map[string]string {
 	return files
 }
 
-// unindented is text without the blanks around its lines, and with a line break before and after.
+// unindented trims every line of text, and adds a line break before and after.
 func unindented(text string) string {
 	var lines strings.Builder
 	for line := range strings.Lines(text) {
@@ -55,7 +60,7 @@ func anchor(heading string) string {
 	}, strings.ToLower(heading))
 }
 
-// TestSnippets holds the pages to what compiles: each of their Go snippets stands, line for line, in code that go test builds.
+// TestSnippets requires each Go snippet of a page to appear, line for line, in a file that go test compiles.
 func TestSnippets(t *testing.T) {
 	t.Chdir("../..") // the repository root
 	var code strings.Builder
@@ -74,7 +79,7 @@ func TestSnippets(t *testing.T) {
 	require.Positive(t, found)
 }
 
-// TestLinks follows what pages link to within the repository, and the pages that code names.
+// TestLinks checks links within the repository, and the pages that code mentions.
 func TestLinks(t *testing.T) {
 	t.Chdir("../..") // the repository root
 	pages := sources(t, ".md")
@@ -89,7 +94,7 @@ func TestLinks(t *testing.T) {
 				target = filepath.Join(filepath.Dir(page), file)
 			}
 			if _, err := os.Stat(target); err != nil {
-				t.Errorf("%s links to %s, which is not there", page, l[1])
+				t.Errorf("%s links to %s, which does not exist", page, l[1])
 				continue
 			}
 			var anchors []string
@@ -104,6 +109,52 @@ func TestLinks(t *testing.T) {
 	for file, text := range sources(t, ".go") {
 		for _, m := range mention.FindAllString(text, -1) {
 			require.Contains(t, pages, filepath.FromSlash(m), "%s names %s", file, m)
+		}
+	}
+}
+
+// TestPrograms requires a snippet with a package clause to be a whole file, so that a reader can save it and build it.
+func TestPrograms(t *testing.T) {
+	t.Chdir("../..") // the repository root
+	files := slices.Collect(maps.Values(sources(t, ".go")))
+	found := 0
+	for page, text := range sources(t, ".md") {
+		for _, s := range snippet.FindAllStringSubmatch(text, -1) {
+			if !packageClause.MatchString(s[1]) {
+				continue
+			}
+			found++
+			if !slices.Contains(files, s[1]) {
+				t.Errorf("%s shows a program that is not identical to any file:\n%s", page, s[1])
+			}
+		}
+	}
+	require.Positive(t, found)
+}
+
+// TestPackagePaths checks the packages that pages name, such as `apiserver/kind`.
+func TestPackagePaths(t *testing.T) {
+	t.Chdir("../..") // the repository root
+	for page, text := range sources(t, ".md") {
+		for _, p := range packagePath.FindAllStringSubmatch(text, -1) {
+			require.DirExists(t, p[1], "%s names a package that does not exist", page)
+		}
+	}
+}
+
+// TestTerms requires the manual to use the terms that a Kubernetes user would search for.
+func TestTerms(t *testing.T) {
+	t.Chdir("../../docs")
+	pages := strings.Join(slices.Collect(maps.Values(sources(t, ".md"))), "\n")
+	for _, term := range []string{
+		"backup", "cloud controller", "compaction", "CPU", "CRD", "disaster", "downgrade", "drain", "dual-stack",
+		"Dynamic Resource Allocation", "feature gate", "finalizer", "fsync", "HA", "Helm", "high availability", "HPA", "IPv6", "latency",
+		"learner", "logging", "operator", "owner reference", "PDB", "Pending", "permission", "PodDisruptionBudget",
+		"priority and fairness", "private registry", "quorum", "Raft", "rest.Config", "rollback", "server-side apply", "systemd",
+		"throughput", "topology spread", "unsupported", "ValidatingAdmissionPolicy", "version skew", "zap",
+	} {
+		if !regexp.MustCompile(`(?i)\b` + regexp.QuoteMeta(term) + `s?\b`).MatchString(pages) {
+			t.Errorf("no page under docs/ has %q on one line", term)
 		}
 	}
 }

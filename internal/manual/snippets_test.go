@@ -2,104 +2,158 @@ package manual_test
 
 import (
 	"context"
-	"errors"
 	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	autoscalingv1 "k8s.io/api/autoscaling/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/client-go/rest"
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authn/oidc"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/apiserver/table"
 	"github.com/keelson-dev/keelson/runtime/cri"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 	"github.com/keelson-dev/keelson/store"
 )
 
-// What README.md and docs/ show of Go, where no package has an example of it. TestSnippets sees to it that they show what stands here.
+// This file holds the Go snippets of the manual that no Example or example program has.
 
 type FleetSpec struct {
-	Servers int `json:"servers"`
+	Servers int32 `json:"servers"`
 }
 
 type FleetStatus struct {
-	Running int `json:"running"`
+	Ready int32 `json:"ready"`
 }
 
-var fleets = kind.Must(kind.Define[FleetSpec, FleetStatus]("games.example.com/v1", "Fleet")).With(kind.Strategy{Status: true})
+type Fleet = kind.Object[FleetSpec, FleetStatus]
 
-func addFleets(m *controller.Manager) error {
-	all := controller.InformerFor(m, fleets)
-	_, err := controller.New(m, "fleets", controller.ReconcilerFunc(func(ctx context.Context, key controller.Key) (controller.Result, error) {
-		f, ok := all.Get(key.Namespace, key.Name)
-		if !ok {
-			return controller.Result{}, nil // deleted: what it owned goes with it
+var fleets = kind.Must(kind.Define[FleetSpec, FleetStatus]("games.example.com/v1", "Fleet")).With(kind.Strategy{
+	Default: func(obj kind.Instance) {
+		if f := obj.(*Fleet); f.Spec.Servers == 0 {
+			f.Spec.Servers = 1
 		}
-		if age := time.Since(f.CreationTimestamp.Time); age < time.Hour {
-			return controller.Result{RequeueAfter: time.Hour - age}, nil
+	},
+	Validate: func(obj, _ kind.Instance) field.ErrorList {
+		if n := obj.(*Fleet).Spec.Servers; n > 100 {
+			return field.ErrorList{field.Invalid(field.NewPath("spec", "servers"), n, "must be at most 100")}
 		}
-		_, err := client.For(m.Client(), fleets).MutateStatus(ctx, key.Namespace, key.Name, func(f *kind.Object[FleetSpec, FleetStatus]) error {
-			f.Status.Running = f.Spec.Servers
-			return nil
-		})
-		return controller.Result{}, err
-	}), controller.Config{Workers: 4}, controller.For(fleets))
-	return err
+		return nil
+	},
+	Scale: &kind.Scale{ // for kubectl scale and HorizontalPodAutoscalers
+		Get: func(obj kind.Instance) autoscalingv1.Scale {
+			return autoscalingv1.Scale{Spec: autoscalingv1.ScaleSpec{Replicas: obj.(*Fleet).Spec.Servers}}
+		},
+		Set: func(obj kind.Instance, replicas int32) { obj.(*Fleet).Spec.Servers = replicas },
+	},
+	Columns: []kind.Column{ // all columns of kubectl get; table is the package apiserver/table
+		table.Name(),
+		{Name: "Ready", Type: "integer", Cell: func(obj kind.Instance, _ time.Time) any { return obj.(*Fleet).Status.Ready }},
+	},
+})
+
+func TestStrategy(t *testing.T) {
+	ctx, typed := t.Context(), client.For(start(t, keelson.Config{Kinds: []*kind.Kind{fleets.Kind()}}).Client(), fleets)
+	f := fleets.New()
+	f.Namespace, f.Name = "default", "duel"
+	f, err := typed.Create(ctx, f)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, f.Spec.Servers)
+	require.ErrorContains(t, typed.Scale(ctx, "default", "duel", 101), "must be at most 100")
 }
 
-const duel = `{apiVersion: games.example.com/v1, kind: Fleet, metadata: {name: duel, namespace: default}, spec: {servers: 3}}`
-
-func TestFleets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the hour takes no time
-		cp := controllertest.New(t, controllertest.Kinds(fleets.Kind()))
-		require.NoError(t, addFleets(cp.Manager))
-		cp.Start()
-		cp.Apply(duel)
-		time.Sleep(time.Hour)
-		cp.Idle() // every controller has done all there is to do
-		require.Equal(t, 3, controllertest.Get(cp, fleets, "default", "duel").Status.Running)
-	})
+func TestAdmission(t *testing.T) {
+	owned := admission.Plugin{Name: "team-label", Validate: func(_ context.Context, r *admission.Request) error {
+		if r.Verb == client.Create && r.Kind.Is(fleets.Kind()) && r.Object.GetLabels()["team"] == "" {
+			return admission.Forbidden(r, "a Fleet needs the label team")
+		}
+		return nil
+	}}
+	cluster := start(t, keelson.Config{Kinds: []*kind.Kind{fleets.Kind()}, Admission: []admission.Plugin{owned}})
+	f := fleets.New()
+	f.Namespace, f.Name = "default", "duel"
+	_, err := client.For(cluster.Client(), fleets).Create(t.Context(), f)
+	require.True(t, apierrors.IsForbidden(err), "%v", err)
+	f.Labels = map[string]string{"team": "red"}
+	_, err = client.For(cluster.Client(), fleets).Create(t.Context(), f)
+	require.NoError(t, err)
 }
 
-func kubeconfigs(ctx context.Context, dir string, checkSizes func(context.Context, *admission.Request) error) (err error) {
-	cluster, err := keelson.New(keelson.Config{ // the zero Config is a control plane in memory, without a socket
-		Kinds:       []*kind.Kind{fleets.Kind()},
-		Controllers: []func(*controller.Manager) error{addFleets},
-		Admission:   []admission.Plugin{{Name: "sizes", Validate: checkSizes}}, // a say in every write
-		Nodes:       []keelson.NodeConfig{{Name: "rack-1"}},                    // its pods are processes of this machine
-		DataDir:     dir,
-		Listen:      "127.0.0.1:0",
-	})
-	if err != nil {
-		return err
-	}
-	ctx, stop := context.WithCancel(ctx)
-	ended := make(chan error, 1)
-	go func() { ended <- cluster.Run(ctx) }()
-	defer func() { stop(); err = errors.Join(err, <-ended) }()
-	admin, err := cluster.Kubeconfig(ctx)
-	if err != nil {
-		return err
-	}
+func writeKubeconfig(ctx context.Context, cluster *keelson.Cluster, path string) error {
 	ann, err := cluster.KubeconfigFor(ctx, authn.User{Name: "ann", Groups: []string{"builders"}})
 	if err != nil {
 		return err
 	}
-	return errors.Join(admin.Write(filepath.Join(dir, "admin.kubeconfig")), ann.Write(filepath.Join(dir, "ann.kubeconfig")))
+	return ann.Write(path)
 }
 
-func TestKubeconfigs(t *testing.T) {
-	dir := t.TempDir()
-	require.NoError(t, kubeconfigs(t.Context(), dir, func(context.Context, *admission.Request) error { return nil }))
-	require.FileExists(t, filepath.Join(dir, "ann.kubeconfig"))
+func restConfig(ctx context.Context, cluster *keelson.Cluster) (*rest.Config, error) {
+	admin, err := cluster.Kubeconfig(ctx)
+	return &rest.Config{
+		Host:            admin.Server,
+		TLSClientConfig: rest.TLSClientConfig{CAData: admin.CAData, CertData: admin.CertData, KeyData: admin.KeyData},
+	}, err
+}
+
+func withOIDC(cfg *keelson.Config) error {
+	sso, err := oidc.New(oidc.Config{Issuer: "https://login.example.com", Audiences: []string{"my-cluster"}, GroupsClaim: "groups"})
+	cfg.Authenticators = append(cfg.Authenticators, sso)
+	return err
+}
+
+// TestCredentials uses the snippets about users on one cluster. No request has a token, so the OIDC provider is never contacted.
+func TestCredentials(t *testing.T) {
+	auditFile, err := os.Create(filepath.Join(t.TempDir(), "audit.log"))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, auditFile.Close()) }()
+	cfg := keelson.Config{Listen: "127.0.0.1:0"}
+	cfg.Audit = &audit.Config{Writer: auditFile} // without a Policy, every request is logged without its body
+	require.NoError(t, withOIDC(&cfg))
+	withCluster(t, cfg, func(cluster *keelson.Cluster) {
+		path := filepath.Join(t.TempDir(), "ann.kubeconfig")
+		require.NoError(t, writeKubeconfig(t.Context(), cluster, path))
+		require.FileExists(t, path)
+
+		config, err := restConfig(t.Context(), cluster)
+		require.NoError(t, err)
+		c, err := rest.HTTPClientFor(config)
+		require.NoError(t, err)
+		res, err := c.Get(config.Host + "/api/v1/secrets")
+		require.NoError(t, err)
+		require.NoError(t, res.Body.Close())
+		require.Equal(t, http.StatusOK, res.StatusCode)
+	})
+	logged, err := os.ReadFile(auditFile.Name())
+	require.NoError(t, err)
+	require.Contains(t, string(logged), "/api/v1/secrets")
+}
+
+func TestMetricsEndpoint(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	cfg := keelson.Config{Metrics: registry}
+	mux := http.NewServeMux() // serve it on a port of your own
+	mux.Handle("/metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+
+	require.NoError(t, start(t, cfg).Ready(t.Context()))
+	res := httptest.NewRecorder()
+	mux.ServeHTTP(res, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	require.Contains(t, res.Body.String(), "keelson_store_serving 1")
 }
 
 func inContainers(ctx context.Context, endpoint string) (*keelson.Cluster, *cri.Runtime, error) {
@@ -130,7 +184,7 @@ func TestInContainers(t *testing.T) {
 }
 
 func greet(ctx context.Context, dir string) (*store.KV, error) {
-	s, err := store.Open(ctx, store.Config{Dir: dir}) // "" keeps it in memory
+	s, err := store.Open(ctx, store.Config{Dir: dir}) // an empty Dir keeps the data in memory
 	if err != nil {
 		return nil, err
 	}

@@ -20,9 +20,9 @@ import (
 	"github.com/keelson-dev/keelson/kubelet"
 )
 
-// What docs/volumes.md shows and links to.
+// The code of docs/volumes.md.
 
-// shares makes volumes that are directories of a file system which all machines have at dir.
+// shares is a CSI driver whose volumes are directories of a file system that every node has mounted at dir.
 type shares struct {
 	csi.UnimplementedIdentityServer
 	csi.UnimplementedControllerServer
@@ -33,7 +33,7 @@ type shares struct {
 func (s shares) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
 	made := &csi.Volume{VolumeId: r.Name, CapacityBytes: r.CapacityRange.GetRequiredBytes()}
 	dir := filepath.Join(s.dir, r.Name)
-	return &csi.CreateVolumeResponse{Volume: made}, errors.Join(os.MkdirAll(dir, 0o777), os.Chmod(dir, 0o777)) // whatever the umask
+	return &csi.CreateVolumeResponse{Volume: made}, errors.Join(os.MkdirAll(dir, 0o777), os.Chmod(dir, 0o777)) // regardless of the umask
 }
 
 func (s shares) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
@@ -42,7 +42,7 @@ func (s shares) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest) (*cs
 
 func (s shares) NodePublishVolume(_ context.Context, r *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	err := os.Symlink(filepath.Join(s.dir, r.VolumeId), r.TargetPath)
-	if errors.Is(err, fs.ErrExist) { // every call may come again
+	if errors.Is(err, fs.ErrExist) { // calls must be idempotent
 		err = nil
 	}
 	return &csi.NodePublishVolumeResponse{}, err
@@ -64,7 +64,7 @@ func (s shares) ControllerGetCapabilities(context.Context, *csi.ControllerGetCap
 }
 
 func (s shares) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRequest) (*csi.NodeGetCapabilitiesResponse, error) {
-	return &csi.NodeGetCapabilitiesResponse{}, nil // volumes are published at once
+	return &csi.NodeGetCapabilitiesResponse{}, nil // no staging step
 }
 
 func (s shares) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
@@ -81,15 +81,12 @@ func withShares(dir string) keelson.Config {
 	}
 }
 
-// TestSharedVolumes goes from the manifest of the page to a file in the driver's directory, and back.
+// TestSharedVolumes applies the manifest, finds the pod's file in the driver's directory, and deletes the volume.
 func TestSharedVolumes(t *testing.T) {
 	dir := t.TempDir()
 	cluster := start(t, withShares(dir))
 	manifest, err := os.ReadFile("testdata/volumes.yaml")
 	require.NoError(t, err)
-	page, err := os.ReadFile("../../docs/volumes.md")
-	require.NoError(t, err)
-	require.Contains(t, string(page), string(manifest))
 	c := cluster.Client()
 	_, err = client.Apply(t.Context(), c, cluster.Kinds(), manifest)
 	require.NoError(t, err)

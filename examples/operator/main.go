@@ -1,0 +1,139 @@
+// Operator reconciles Buckets on the cluster that $KUBECONFIG names. Each Bucket gets a local directory, which stands
+// in for an external resource, and a ConfigMap with the directory's path.
+package main
+
+import (
+	"context"
+	"errors"
+	"log"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+)
+
+type BucketSpec struct {
+	SecretName string `json:"secretName"`
+}
+
+type BucketStatus struct {
+	Conditions []metav1.Condition `json:"conditions,omitempty" patchStrategy:"merge" patchMergeKey:"type"`
+}
+
+type Bucket = kind.Object[BucketSpec, BucketStatus]
+
+var buckets = kind.Must(kind.Define[BucketSpec, BucketStatus]("storage.example.com/v1", "Bucket"))
+
+const finalizer = "storage.example.com/directory"
+
+type reconciler struct {
+	client  client.Client
+	buckets *controller.Informer[*Bucket]
+	secrets *controller.Informer[*corev1.Secret]
+	root    string
+}
+
+func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
+	b, ok := r.buckets.Get(key.Namespace, key.Name)
+	if !ok {
+		return controller.Result{}, nil
+	}
+	dir := filepath.Join(r.root, string(b.UID))
+
+	// Finalizer: add it before creating the external resource, and remove it after deleting the resource.
+	if b.DeletionTimestamp != nil {
+		if err := os.RemoveAll(dir); err != nil {
+			return controller.Result{}, err
+		}
+		return controller.Result{}, r.setFinalizers(ctx, b, slices.DeleteFunc(slices.Clone(b.Finalizers), func(f string) bool { return f == finalizer }))
+	}
+	if !slices.Contains(b.Finalizers, finalizer) {
+		return controller.Result{}, r.setFinalizers(ctx, b, append(slices.Clone(b.Finalizers), finalizer)) // the update triggers a reconcile
+	}
+	if _, ok := r.secrets.Get(b.Namespace, b.Spec.SecretName); !ok {
+		return controller.Result{}, r.setReady(ctx, b, metav1.ConditionFalse, "SecretNotFound")
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return controller.Result{}, err
+	}
+
+	// Server-side apply, with an owner reference.
+	cm := kind.ConfigMap.New()
+	cm.Namespace, cm.Name, cm.Data = b.Namespace, b.Name, map[string]string{"path": dir}
+	controller.SetOwner(b, cm, buckets.Kind())
+	if _, err := client.For(r.client, kind.ConfigMap).Apply(ctx, cm, client.ManagedBy("buckets"), client.Force()); err != nil {
+		return controller.Result{}, err
+	}
+	return controller.Result{}, r.setReady(ctx, b, metav1.ConditionTrue, "Provisioned")
+}
+
+func (r *reconciler) setFinalizers(ctx context.Context, b *Bucket, finalizers []string) error {
+	b = buckets.Copy(b) // cached objects are read-only
+	b.Finalizers = finalizers
+	_, err := client.For(r.client, buckets).Update(ctx, b) // a conflict if the cache is stale
+	return client.IgnoreNotFound(err)
+}
+
+func (r *reconciler) setReady(ctx context.Context, b *Bucket, status metav1.ConditionStatus, reason string) error {
+	_, err := client.For(r.client, buckets).MutateStatus(ctx, b.Namespace, b.Name, func(latest *Bucket) error {
+		meta.SetStatusCondition(&latest.Status.Conditions, metav1.Condition{Type: "Ready", Status: status, Reason: reason, ObservedGeneration: b.Generation})
+		return nil
+	})
+	return client.IgnoreNotFound(err)
+}
+
+func addBuckets(m *controller.Manager, root string) error {
+	r := &reconciler{m.Client(), controller.InformerFor(m, buckets), controller.InformerFor(m, kind.Secret), root}
+
+	// Index: find the Buckets that refer to a Secret, and reconcile them when it changes.
+	err := r.buckets.AddIndex("secret", func(b *Bucket) []string { return []string{b.Namespace + "/" + b.Spec.SecretName} })
+	if err != nil {
+		return err
+	}
+	bucketsOf := func(s *corev1.Secret) (keys []controller.Key) {
+		for _, b := range r.buckets.ByIndex("secret", s.Namespace+"/"+s.Name) {
+			keys = append(keys, controller.KeyOf(b))
+		}
+		return keys
+	}
+	_, err = controller.New(m, "buckets", r, controller.Config{Workers: 4},
+		controller.For(buckets), controller.Owns(kind.ConfigMap, buckets), controller.Watches(kind.Secret, bucketsOf))
+	return err
+}
+
+func run(ctx context.Context, kubeconfig, root string) (err error) {
+	c, err := https.FromKubeconfig(kubeconfig)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	m, err := controller.NewManager(c, controller.ManagerConfig{
+		Logger:         zap.Must(zap.NewProduction()),
+		LeaderElection: &controller.LeaderElection{Name: "buckets", Namespace: "default"},
+	})
+	if err != nil {
+		return err
+	}
+	if err := addBuckets(m, root); err != nil {
+		return err
+	}
+	return m.Run(ctx)
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	if err := run(ctx, os.Getenv("KUBECONFIG"), "buckets"); err != nil {
+		log.Fatal(err)
+	}
+}
