@@ -72,8 +72,8 @@ func (f *feed) run(ctx context.Context) error {
 	select {
 	case <-f.server.ready:
 	default:
-		close(f.server.ready)
 		f.server.serving.Store(true)
+		close(f.server.ready)
 	}
 	for {
 		batch, err := w.Next(ctx)

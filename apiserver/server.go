@@ -102,6 +102,7 @@ type Server struct {
 	sharing    *sharing
 	verdicts   *verdicts
 	expiry     expiry
+	quorum     quorum
 
 	calls   sync.Pool // of *call, for what reads
 	running atomic.Bool
@@ -164,6 +165,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	s.handler, err = wire.New(wire.Config{
 		Kinds: kinds, Client: carrier, Authenticator: s.authenticator(self), Issuer: s.tokens, Authorizer: s.authorizer, AllowAnonymous: cfg.AllowAnonymous, Audit: cfg.Audit,
 		Gate: cfg.Gate, Count: s.count, Nodes: s.nodes, Connect: s.connect, Checks: s.checks(), Version: cfg.Version, Logger: s.log,
+		Unavailable: s.quorum.err,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("apiserver: %w", err)
@@ -205,11 +207,22 @@ func (s *Server) SetDelegates(all []wire.Delegate) { s.handler.SetDelegates(all)
 
 // Run fills the caches and keeps them current until ctx ends. It returns nil then, and an error when the store fails. A
 // server runs once.
+//
+// When the store is a member of a cluster and has had no quorum for five seconds, the server ends its watches and responds to new watches and to
+// HTTP requests with 503, until the quorum is back. Reads with resourceVersion 0 are still served, and other in-process requests wait.
 func (s *Server) Run(ctx context.Context) error {
 	if !s.running.CompareAndSwap(false, true) {
 		return errors.New("apiserver: Run was called before")
 	}
 	defer s.stop()
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if s.store.Name() != "" {
+		end := s.quorum.begin()
+		loops.Go(func() { s.quorum.run(ctx, end, s.store, s.log) })
+	}
 	for {
 		err := s.feed.run(ctx)
 		switch {
@@ -272,15 +285,3 @@ func (s *Server) Drain() { s.handler.Drain() }
 
 // Store is the store that the server was made with.
 func (s *Server) Store() *store.Store { return s.store }
-
-func (s *Server) checks() []wire.Check {
-	return append([]wire.Check{{Name: "caches", ReadyOnly: true, Run: func(ctx context.Context) error {
-		select {
-		case <-s.ready:
-			_, err := s.store.Revision(ctx)
-			return err
-		default:
-			return errors.New("the caches are being filled")
-		}
-	}}}, s.cfg.Checks...)
-}

@@ -109,7 +109,7 @@ func storeError(err error) error {
 		return status(http.StatusRequestEntityTooLarge, metav1.StatusReasonRequestEntityTooLarge, "%v", err)
 	case errors.Is(err, store.ErrUnknownOutcome):
 		return apierrors.NewTimeoutError(fmt.Sprintf("the write may or may not have happened: %v", err), 1)
-	case errors.Is(err, store.ErrNotLeader), errors.Is(err, store.ErrClosed), errors.Is(err, store.ErrFailed):
+	case errors.Is(err, store.ErrNotLeader), errors.Is(err, store.ErrClosed), errors.Is(err, store.ErrFailed), errors.Is(err, store.ErrNotMember):
 		return unavailable(err.Error())
 	case errors.Is(err, store.ErrQuota):
 		return status(http.StatusInsufficientStorage, metav1.StatusReasonInternalError, "%v", err)

@@ -39,6 +39,7 @@ type watcher struct {
 	log    *watch.Log[change]
 	cursor *watch.Cursor[change]
 	ctx    context.Context // bounds the stream, as client.Client promises
+	period context.Context // ends the stream when the quorum is lost
 
 	// the reader's
 	initial    []*entry // still to be sent as ADDED
@@ -61,6 +62,7 @@ type watcher struct {
 	timeout   *time.Timer // nil: none
 	rights    *time.Timer // nil: the user may do anything
 	detach    func() bool // from ctx
+	unbind    func() bool // from period
 	closing   sync.Once
 }
 
@@ -109,14 +111,12 @@ func (c *call) watch(ctx context.Context) (*watcher, error) {
 	if o.SendInitialEvents != nil {
 		initial = *o.SendInitialEvents
 	}
-	if revision != 0 && !initial {
-		if err := c.reachRevision(ctx, revision); err != nil { // a later one would hide the changes up to it
-			return nil, err
-		}
-		return c.follow(ctx, sel, c.cache.view(), revision)
-	}
-	if err := c.reach(ctx, o.ResourceVersion); err != nil {
+	period := c.server.quorum.current()
+	if err := during(ctx, period, func(ctx context.Context) error { return c.reach(ctx, o.ResourceVersion) }); err != nil {
 		return nil, err
+	}
+	if revision != 0 && !initial {
+		return c.follow(ctx, period, sel, c.cache.view(), revision)
 	}
 	v, err := c.readable(ctx, sel)
 	if err != nil {
@@ -127,7 +127,7 @@ func (c *call) watch(ctx context.Context) (*watcher, error) {
 			return nil, err
 		}
 	}
-	w, err := c.follow(ctx, sel, v, v.revision)
+	w, err := c.follow(ctx, period, sel, v, v.revision)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,11 @@ func (c *call) open(ctx context.Context) (*client.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.reach(ctx, o.ResourceVersion); err != nil {
+	period := c.server.quorum.current()
+	if o.ResourceVersion == "0" { // the authorizers' mirrors, which must work without quorum: health checks are authorized too
+		period = context.Background()
+	}
+	if err := during(ctx, period, func(ctx context.Context) error { return c.reach(ctx, o.ResourceVersion) }); err != nil {
 		return nil, err
 	}
 	v, err := c.readable(ctx, sel)
@@ -156,7 +160,7 @@ func (c *call) open(ctx context.Context) (*client.View, error) {
 	if err := c.convertScope(ctx, v, ""); err != nil {
 		return nil, err
 	}
-	w, err := c.follow(ctx, sel, v, v.revision)
+	w, err := c.follow(ctx, period, sel, v, v.revision)
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +168,7 @@ func (c *call) open(ctx context.Context) (*client.View, error) {
 }
 
 // follow opens a watcher for what happens after a revision.
-func (c *call) follow(ctx context.Context, sel *selector, v view, revision int64) (*watcher, error) {
+func (c *call) follow(ctx, period context.Context, sel *selector, v view, revision int64) (*watcher, error) {
 	cursor, err := v.log.Open(revision+1, sel.events(c))
 	if err != nil {
 		if errors.Is(err, watch.ErrCompacted) {
@@ -175,7 +179,7 @@ func (c *call) follow(ctx context.Context, sel *selector, v view, revision int64
 		}
 		return nil, unavailable("the server is stopping")
 	}
-	w := &watcher{call: c, sel: sel, log: v.log, cursor: cursor, ctx: ctx, start: revision, upTo: revision}
+	w := &watcher{call: c, sel: sel, log: v.log, cursor: cursor, ctx: ctx, period: period, start: revision, upTo: revision}
 	if c.req.List.AllowWatchBookmarks {
 		w.bookmarks = time.AfterFunc(bookmarkEvery, func() { w.wake(&w.tick) })
 	}
@@ -186,6 +190,7 @@ func (c *call) follow(ctx context.Context, sel *selector, v view, revision int64
 	if c.server.authorizer != nil && !c.user.In(authn.GroupMasters) {
 		w.rights = time.AfterFunc(rightsEvery, func() { w.wake(&w.doubtful) })
 	}
+	w.unbind = context.AfterFunc(period, func() { _ = cursor.Close() })
 	w.detach = context.AfterFunc(ctx, w.release) // last, because it reads the fields above
 	return w, nil
 }
@@ -242,7 +247,7 @@ func (w *watcher) due(ctx context.Context) (e client.Event, done bool, err error
 		w.rights.Reset(rightsEvery)
 	}
 	if w.progress.Swap(false) {
-		now, err := feed.current(ctx)
+		now, err := w.current(ctx)
 		if err != nil {
 			return e, true, err
 		}
@@ -271,6 +276,15 @@ func (w *watcher) due(ctx context.Context) (e client.Event, done bool, err error
 		return e, true, io.EOF
 	}
 	return e, false, nil
+}
+
+// current waits until the caches have all that the store has, and returns that revision.
+func (w *watcher) current(ctx context.Context) (revision int64, err error) {
+	err = during(ctx, w.period, func(ctx context.Context) (err error) {
+		revision, err = w.call.server.feed.current(ctx)
+		return err
+	})
+	return revision, err
 }
 
 // event is what a change means to this watcher, in its version; false when nothing.
@@ -312,6 +326,9 @@ func (w *watcher) ended(ctx context.Context, err error) error {
 	case errors.Is(err, watch.ErrClosed):
 		if err := w.ctx.Err(); err != nil && !w.closed.Load() {
 			return err
+		}
+		if w.period.Err() != nil && !w.closed.Load() {
+			return context.Cause(w.period)
 		}
 		return errClosed
 	case ctx.Err() != nil:
@@ -355,7 +372,7 @@ func (w *watcher) Wait(ctx context.Context) error {
 	if !w.progress.Swap(false) {
 		return nil
 	}
-	_, err := w.call.server.feed.current(ctx)
+	_, err := w.current(ctx)
 	return err
 }
 
@@ -410,6 +427,7 @@ func (w *watcher) Close() error {
 
 func (w *watcher) release() {
 	w.closing.Do(func() {
+		w.unbind()
 		_ = w.cursor.Close()
 		for _, timer := range []*time.Timer{w.bookmarks, w.timeout, w.rights} {
 			if timer != nil {

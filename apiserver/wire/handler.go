@@ -50,6 +50,10 @@ type Config struct {
 	Checks  []Check // the parts of /healthz, /livez and /readyz beside ping
 	Version string  // the Kubernetes version to claim, such as v1.37.2; empty: DefaultVersion
 
+	// Unavailable returns the status that requests for objects get at once, before they are authenticated, or nil while they can be served.
+	// Reads with resourceVersion 0 are exempt. Nil means always available.
+	Unavailable func() error
+
 	// FormBytes bounds the encoded objects that are kept for other clients that want the same; 0 means DefaultFormBytes, a
 	// negative number keeps none.
 	FormBytes int64
@@ -263,6 +267,9 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := h.available(w, r, segments); err != nil {
+		return err
+	}
 	public := isPublic(r.Method, segments)
 	user, err := h.identify(r, public)
 	w.known = err == nil && !public
@@ -322,6 +329,27 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		return err
 	}
 	return h.nonResource(w, r, segments)
+}
+
+// available rejects a request for objects while Config.Unavailable says so. It closes the connection, so that a client behind a load balancer
+// reaches another server with its next request.
+func (h *Handler) available(w *response, r *http.Request, segments []string) error {
+	if h.cfg.Unavailable == nil {
+		return nil
+	}
+	err := h.cfg.Unavailable()
+	if err == nil {
+		return nil
+	}
+	_, resource := parseResource(segments)
+	if !resource && r.URL.Path != client.TransactionPath {
+		return nil
+	}
+	if q := r.URL.Query(); r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch") {
+		return nil
+	}
+	w.Header().Set("Connection", "close")
+	return err
 }
 
 const maxHeader = 128 << 10

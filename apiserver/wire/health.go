@@ -17,12 +17,19 @@ type Check struct {
 
 	// ReadyOnly keeps the check out of /livez and /healthz: what will get well by waiting is no reason for a restart.
 	ReadyOnly bool
+	// Live replaces Run in /livez, for a check of which only some failures call for a restart. Nil means Run.
+	Live func(ctx context.Context) error
+	// Advisory makes a failure show at the check's own path and in the verbose report, without failing the whole endpoint.
+	Advisory bool
 }
 
 // checks are those of a path: healthz, livez or readyz.
 func (h *Handler) checks(path string) []Check {
 	out := []Check{{Name: "ping", Run: func(context.Context) error { return nil }}}
 	for _, c := range h.cfg.Checks {
+		if path == "livez" && c.Live != nil {
+			c.Run = c.Live
+		}
 		if path == "readyz" || !c.ReadyOnly {
 			out = append(out, c)
 		}
@@ -60,7 +67,11 @@ func (h *Handler) health(w http.ResponseWriter, r *http.Request, segments []stri
 			fmt.Fprintf(&report, "[+]%s excluded: ok\n", c.Name)
 			continue
 		}
-		if !h.healthy(r, c) {
+		if c.Advisory && c.Run(r.Context()) != nil {
+			fmt.Fprintf(&report, "[!]%s warning: reason withheld\n", c.Name)
+			continue
+		}
+		if !c.Advisory && !h.healthy(r, c) {
 			failed = true
 			fmt.Fprintf(&report, "[-]%s failed: reason withheld\n", c.Name)
 			continue
