@@ -181,7 +181,7 @@ func Open(ctx context.Context, c Client, req *Request) (*View, error) {
 func listAll(ctx context.Context, c Client, req *Request, limit int64) (*View, error) {
 	list := *req
 	list.Verb = List
-	list.List.Limit, list.List.Continue = limit, ""
+	list.List.Limit, list.List.Continue, list.List.TimeoutSeconds = limit, "", nil // the timeout is the watch's
 	if list.List.ResourceVersion != "" && list.List.ResourceVersionMatch == "" {
 		list.List.ResourceVersionMatch = metav1.ResourceVersionMatchNotOlderThan // with a limit and nothing said, a server takes it for exactly that one
 	}

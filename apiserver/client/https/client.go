@@ -1,7 +1,6 @@
 package https
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -43,7 +42,8 @@ type Config struct {
 	Server string // URL, such as https://127.0.0.1:6443
 
 	// Servers are the URLs of further control planes of the same cluster, which differ from Server in their hosts alone. When the one that is
-	// connected to fails, the next one is taken.
+	// connected to fails, by not responding or with 503, the client moves to the next one: reads are sent again, watches end with 503 so
+	// that their callers resume them, and writes in flight are canceled after five seconds.
 	Servers []string
 
 	CAData     []byte // PEM of the authorities that the server's certificate may chain to; empty: the system's
@@ -121,9 +121,13 @@ func New(cfg Config) (*Client, error) {
 	if cfg.UserAgent == "" {
 		cfg.UserAgent = defaultAgent
 	}
-	c := &Client{cfg: cfg, base: base, servers: servers{urls: distinct(all)}}
+	c := &Client{cfg: cfg, base: base}
+	c.servers.replace(all)
 	dial := func(secured *tls.Config) func(context.Context, string, string) (net.Conn, error) {
-		return func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dial(ctx, secured) }
+		return func(ctx context.Context, _, address string) (net.Conn, error) { return c.dial(ctx, address, secured) }
+	}
+	dialAny := func(secured *tls.Config) func(context.Context, string, string) (net.Conn, error) {
+		return func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dialAny(ctx, secured) }
 	}
 	c.transport = &http.Transport{
 		DialContext: dial(nil), DialTLSContext: dial(tlsConfig), ForceAttemptHTTP2: true, MaxIdleConnsPerHost: 32, IdleConnTimeout: 90 * time.Second,
@@ -132,7 +136,7 @@ func New(cfg Config) (*Client, error) {
 	c.http = over(c.transport)
 	upgradable := tlsConfig.Clone()
 	upgradable.NextProtos = []string{"http/1.1"}
-	c.upgrades = &http.Transport{DialContext: dial(nil), DialTLSContext: dial(upgradable), DisableKeepAlives: true}
+	c.upgrades = &http.Transport{DialContext: dialAny(nil), DialTLSContext: dialAny(upgradable), DisableKeepAlives: true}
 	c.stream = &http.Client{Transport: c.upgrades}
 	return c, nil
 }
@@ -206,64 +210,6 @@ func readAnswer(req *client.Request, resp *http.Response) ([]byte, error) {
 		return nil, fmt.Errorf("%s %s: the answer is longer than %d bytes; list with a limit", req.Verb, req.Kind, maxAnswer)
 	}
 	return body, nil
-}
-
-// message is a request ready to be sent, as often as needed.
-type message struct {
-	method string
-	url    *url.URL
-	header http.Header
-	body   []byte
-}
-
-// send sends a request and returns an answer that is no error. Reads are sent again after 429, and to each other server when one fails.
-func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
-	left := 0 // servers
-	for try := 0; ; try++ {
-		req, err := http.NewRequestWithContext(ctx, m.method, m.url.String(), bytes.NewReader(m.body))
-		if err != nil {
-			return nil, fmt.Errorf("https: %w", err)
-		}
-		req.Header = m.header.Clone()
-		c.identify(req.Header)
-		if f, ok := client.FenceOf(ctx); ok {
-			req.Header.Set(client.FenceHeader, f.String())
-		}
-		sender, err := c.connected()
-		if err != nil {
-			return nil, err
-		}
-		at, of := c.servers.current()
-		resp, err := sender.Do(req)
-		if err == nil && resp.StatusCode < 300 {
-			return resp, nil
-		}
-		silent := err != nil
-		if silent {
-			err = fmt.Errorf("https: %w", err)
-		} else {
-			err = failure(resp)
-			drain(resp.Body)
-		}
-		if silent || resp.StatusCode == http.StatusServiceUnavailable {
-			left++
-			if c.goOn(ctx, sender, at, err) && m.method == http.MethodGet && left < of {
-				continue
-			}
-			return nil, err
-		}
-		wait := retryAfter(resp)
-		if resp.StatusCode != http.StatusTooManyRequests || m.method != http.MethodGet || wait == 0 || try == maxRetries {
-			return nil, err
-		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return nil, err
-		case <-timer.C:
-		}
-	}
 }
 
 func (c *Client) identify(h http.Header) {
@@ -348,7 +294,7 @@ func escaped(segments []string) []string {
 func (c *Client) Logs(ctx context.Context, namespace, pod string, opts corev1.PodLogOptions) (io.ReadCloser, error) {
 	u := c.url(&client.Request{Verb: client.Get, Kind: kind.Pod.Kind(), Namespace: namespace, Name: pod, Subresource: "log"})
 	u.RawQuery = stream.LogQuery(opts).Encode()
-	resp, err := c.send(ctx, &message{method: http.MethodGet, url: u, header: http.Header{"Accept": {"text/plain, " + mediaJSON + ", */*"}}})
+	resp, err := c.send(ctx, &message{method: http.MethodGet, url: u, header: http.Header{"Accept": {"text/plain, " + mediaJSON + ", */*"}}, detached: true})
 	if err != nil {
 		return nil, err
 	}

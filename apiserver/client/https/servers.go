@@ -6,12 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
 // How long a server may take to accept a connection: the only one, and one that has others beside it.
@@ -25,6 +26,14 @@ type servers struct {
 	mu   sync.Mutex
 	urls []*url.URL // at least one
 	at   int        // the one to connect to
+	stay *stay      // at that one
+}
+
+// stay is the time for which the client uses one server.
+type stay struct {
+	url *url.URL
+	ctx context.Context // canceled when the client leaves the server, with a 503 status as the cause
+	end context.CancelCauseFunc
 }
 
 // parseServer checks a URL, which field has. first is the one that it may differ from in its host alone; nil means that it is the first.
@@ -39,20 +48,29 @@ func parseServer(field, text string, first *url.URL) (*url.URL, error) {
 	return u, nil
 }
 
-// current is the server that connections go to, and how many there are.
-func (s *servers) current() (at *url.URL, of int) {
+// current returns the stay at the server that requests go to, and the number of servers.
+func (s *servers) current() (at *stay, of int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.urls[s.at], len(s.urls)
+	return s.stay, len(s.urls)
 }
 
-// leave goes on to the next server, unless somebody has already left this one.
-func (s *servers) leave(failed *url.URL) {
+// leave moves to the next server, unless the stay is over already or there is no other server.
+func (s *servers) leave(failed *stay, cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.urls[s.at].Host == failed.Host {
-		s.at = (s.at + 1) % len(s.urls)
+	if s.stay == failed && len(s.urls) > 1 {
+		s.move((s.at+1)%len(s.urls), cause.Error())
 	}
+}
+
+// move ends the current stay and begins one at another server. The caller holds the lock.
+func (s *servers) move(to int, reason string) {
+	if s.stay != nil {
+		s.stay.end(apierrors.NewServiceUnavailable(fmt.Sprintf("moved from %s to %s: %s", s.stay.url.Host, s.urls[to].Host, reason)))
+	}
+	ctx, end := context.WithCancelCause(context.Background())
+	s.at, s.stay = to, &stay{url: s.urls[to], ctx: ctx, end: end}
 }
 
 // distinct leaves out what is named twice, so that nobody is asked again who has just failed.
@@ -66,67 +84,70 @@ func distinct(urls []*url.URL) []*url.URL {
 	return out
 }
 
-// replace has other servers from now on. It reports whether the current one is not among them.
-func (s *servers) replace(urls []*url.URL) (left bool) {
+// replace sets the servers. The client stays with the current one if that is among them.
+func (s *servers) replace(urls []*url.URL) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.urls[s.at].Host
 	s.urls = distinct(urls)
-	s.at = slices.IndexFunc(s.urls, func(u *url.URL) bool { return u.Host == now })
-	if s.at < 0 {
-		s.at = 0
-		return true
+	if s.at = slices.IndexFunc(s.urls, func(u *url.URL) bool { return s.stay != nil && u.Host == s.stay.url.Host }); s.at < 0 {
+		s.move(0, "it is no longer one of the servers")
 	}
-	return false
 }
 
-// dial connects to the current server, or to the next one that answers.
-func (c *Client) dial(ctx context.Context, secured *tls.Config) (net.Conn, error) {
+// dialAny connects to the current server, or to the next one that accepts.
+func (c *Client) dialAny(ctx context.Context, secured *tls.Config) (net.Conn, error) {
 	var errs []error
 	for {
 		at, of := c.servers.current()
-		conn, err := c.connect(ctx, at, secured)
+		address := at.url.Host
+		if at.url.Port() == "" {
+			address = net.JoinHostPort(at.url.Hostname(), map[string]string{"http": "80", "https": "443"}[at.url.Scheme])
+		}
+		conn, err := c.dial(ctx, address, secured)
 		if err == nil {
 			return conn, nil
 		}
-		if of > 1 {
-			err = fmt.Errorf("%s: %w", at.Host, err)
-		}
 		errs = append(errs, err)
-		c.servers.leave(at)
+		c.servers.leave(at, err)
 		if len(errs) >= of || ctx.Err() != nil {
-			return nil, &noAnswerError{errors.Join(errs...)}
+			return nil, errors.Join(errs...)
 		}
 	}
 }
 
-// noAnswerError says that no server could be connected to, so that trying again at the next one is of no use.
-type noAnswerError struct{ error }
+// dialError means that no connection was made, so that nothing was sent.
+type dialError struct{ error }
 
-func (e *noAnswerError) Unwrap() error { return e.error }
+func (e *dialError) Unwrap() error { return e.error }
 
-func (c *Client) connect(ctx context.Context, server *url.URL, secured *tls.Config) (net.Conn, error) {
+// dial connects to a server, with TLS unless secured is nil.
+func (c *Client) dial(ctx context.Context, address string, secured *tls.Config) (_ net.Conn, err error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = &dialError{fmt.Errorf("connect to port %s of %s: %w", port, host, err)}
+		}
+	}()
 	timeout := dialTimeout
 	if _, of := c.servers.current(); of > 1 {
 		timeout = nextTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	address := server.Host
-	if server.Port() == "" {
-		address = net.JoinHostPort(server.Hostname(), map[string]string{"http": "80", "https": "443"}[server.Scheme])
-	}
 	dial := c.cfg.Dial
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
 	plain, err := dial(ctx, "tcp", address)
-	if err != nil || server.Scheme == "http" {
+	if err != nil || secured == nil {
 		return plain, err
 	}
 	if secured.ServerName == "" {
 		secured = secured.Clone()
-		secured.ServerName = server.Hostname()
+		secured.ServerName = host
 	}
 	conn := tls.Client(plain, secured)
 	if err := conn.HandshakeContext(ctx); err != nil {
@@ -145,7 +166,7 @@ func ignoreClosed(err error) error {
 // Server is the URL of the control plane that requests go to at present.
 func (c *Client) Server() string {
 	at, _ := c.servers.current()
-	return at.String()
+	return at.url.String()
 }
 
 // SetServers replaces Config.Server and Config.Servers, for clients that learn where the control planes are. The connection stays where it is as long
@@ -161,27 +182,6 @@ func (c *Client) SetServers(urls ...string) error {
 			return err
 		}
 	}
-	if c.servers.replace(parsed) {
-		c.reconnect(nil)
-	}
+	c.servers.replace(parsed)
 	return nil
-}
-
-// goOn reports whether what has failed at a server, by an answer or by none, may go better at another one, which it connects to.
-func (c *Client) goOn(ctx context.Context, sender *http.Client, at *url.URL, err error) bool {
-	if _, of := c.servers.current(); of < 2 || errors.Is(ctx.Err(), context.Canceled) || errors.As(err, new(*noAnswerError)) {
-		return false
-	}
-	c.servers.leave(at)
-	c.reconnect(sender)
-	return ctx.Err() == nil
-}
-
-// reconnect has new connections for what is sent from now on, unless sender has been replaced already. What is under way keeps its own.
-func (c *Client) reconnect(sender *http.Client) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if sender == nil || sender == c.http {
-		c.renew()
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -141,4 +142,79 @@ func TestServerThatHangsIsLeft(t *testing.T) {
 	got, err := client.For(c, kind.ConfigMap).Get(long, "default", "any")
 	require.NoError(t, err)
 	require.Equal(t, "b", got.Name)
+}
+
+// muteConn stops sending, without any error, once mute is closed.
+type muteConn struct {
+	net.Conn
+	mute chan struct{}
+}
+
+func (c muteConn) Write(p []byte) (int, error) {
+	select {
+	case <-c.mute:
+		return len(p), nil
+	default:
+		return c.Conn.Write(p)
+	}
+}
+
+func TestEverythingMovesWithTheClient(t *testing.T) {
+	for _, fault := range []string{"503", "timeout", "dead connection", "SetServers"} {
+		t.Run(fault, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cfg, all := planes(t, "a", "b")
+				mute, dial := make(chan struct{}), cfg.Dial
+				cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+					conn, err := dial(ctx, network, address)
+					if err == nil && address == "a:443" {
+						conn = muteConn{conn, mute}
+					}
+					return conn, err
+				}
+				c := connect(t, cfg)
+				maps := client.For(c, kind.ConfigMap)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				var watchers []client.Watcher
+				for range 3 {
+					w, err := maps.Watch(t.Context(), client.FromRevision(1))
+					require.NoError(t, err)
+					watchers = append(watchers, w)
+				}
+				switch fault {
+				case "503":
+					close(all["a"].busy)
+					_, err := maps.Get(ctx, "default", "any")
+					require.NoError(t, err)
+				case "timeout":
+					close(all["a"].hung)
+					read, write := make(chan error, 1), make(chan error, 1)
+					go func() { _, err := maps.Get(ctx, "default", "any"); read <- err }()
+					go func() { _, err := maps.Create(ctx, kind.ConfigMap.New(), client.InNamespace("default")); write <- err }()
+					short, cancel := context.WithTimeout(ctx, time.Second)
+					defer cancel()
+					_, err := maps.Get(short, "default", "any")
+					require.ErrorContains(t, err, "https://a/")
+					require.NoError(t, <-read, "a read in flight is sent again")
+					require.ErrorContains(t, <-write, "moved from a to b", "a write is not")
+				case "dead connection":
+					close(mute)
+				case "SetServers":
+					require.NoError(t, c.SetServers("https://b"))
+				}
+				for _, w := range watchers {
+					_, err := w.Next(ctx)
+					require.Error(t, err)
+					require.NoError(t, ctx.Err(), "the watch stayed at the old server")
+					require.NoError(t, w.Close())
+				}
+				require.Equal(t, "https://b", c.Server())
+
+				close(all["b"].hung)
+				_, err := maps.Get(ctx, "default", "any")
+				require.ErrorContains(t, err, "https://b/", "the error names the server that failed")
+			})
+		})
+	}
 }

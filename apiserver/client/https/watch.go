@@ -82,6 +82,8 @@ func (w *watcher) read(ctx context.Context, body io.ReadCloser, d *decoder) {
 			w.end = err
 			if ctx.Err() != nil {
 				w.end = context.Cause(ctx)
+			} else if from, ok := body.(*responseBody); ok && apierrors.IsServiceUnavailable(err) {
+				from.leave(err)
 			}
 			return
 		}

@@ -1,0 +1,163 @@
+package https
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+)
+
+// writeGrace is how long a write in flight may still take at a server that the client has left. Canceling it makes its outcome unknown.
+const writeGrace = 5 * time.Second
+
+// message is a request ready to be sent, as often as needed.
+type message struct {
+	method string
+	url    *url.URL
+	header http.Header
+	body   []byte
+	// detached means that the response outlives a move to another server, as a container's log does.
+	detached bool
+}
+
+// send sends a request and returns a response that is no error. A server that fails is left for the next one. The request goes there too if
+// it is a read or was never sent. Reads are also sent again after 429.
+func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
+	var failures []error // one for each server that was tried
+	for throttled := 0; ; {
+		if err := ctx.Err(); err != nil {
+			return nil, fmt.Errorf("https: %w", err)
+		}
+		sender, err := c.connected()
+		if err != nil {
+			return nil, err
+		}
+		at, of := c.servers.current()
+		resp, err := c.sendTo(ctx, sender, at, m)
+		if err == nil && resp.StatusCode < 300 {
+			return resp, nil
+		}
+		silent := err != nil
+		if !silent {
+			err = failure(resp)
+			drain(resp.Body)
+		}
+		if silent || resp.StatusCode == http.StatusServiceUnavailable {
+			if !errors.Is(ctx.Err(), context.Canceled) {
+				c.servers.leave(at, err)
+			}
+			unsent := errors.As(err, new(*dialError))
+			if !silent && of > 1 {
+				err = fmt.Errorf("%s: %w", at.url.Host, err)
+			}
+			failures = append(failures, err)
+			switch {
+			case ctx.Err() == nil && len(failures) < of && (unsent || m.method == http.MethodGet):
+				continue
+			case len(failures) == 1 || !silent:
+				return nil, err
+			}
+			return nil, errors.Join(failures...)
+		}
+		wait := retryAfter(resp)
+		if resp.StatusCode != http.StatusTooManyRequests || m.method != http.MethodGet || wait == 0 || throttled == maxRetries {
+			return nil, err
+		}
+		throttled++
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(wait):
+		}
+	}
+}
+
+// sendTo sends a request to one server. When the client leaves that server, the request and the reading of its response are canceled.
+func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *message) (*http.Response, error) {
+	target := *m.url
+	target.Host = at.url.Host
+	ctx, cancel := context.WithCancelCause(ctx)
+	req, err := http.NewRequestWithContext(ctx, m.method, target.String(), bytes.NewReader(m.body))
+	if err != nil {
+		cancel(nil)
+		return nil, fmt.Errorf("https: %w", err)
+	}
+	req.Header = m.header.Clone()
+	c.identify(req.Header)
+	if f, ok := client.FenceOf(ctx); ok {
+		req.Header.Set(client.FenceHeader, f.String())
+	}
+	detach := context.AfterFunc(at.ctx, func() {
+		if m.method != http.MethodGet {
+			select {
+			case <-time.After(writeGrace):
+			case <-ctx.Done():
+			}
+		}
+		cancel(context.Cause(at.ctx))
+	})
+	body := &responseBody{ctx: ctx, servers: &c.servers, at: at, release: func() { detach(); cancel(nil) }}
+	resp, err := sender.Do(req)
+	if err != nil {
+		defer body.release()
+		if moved := body.moved(); moved != nil {
+			return nil, moved
+		}
+		return nil, fmt.Errorf("https: %w", err)
+	}
+	if m.detached {
+		detach()
+		body.servers = nil
+	}
+	body.ReadCloser, resp.Body = resp.Body, body
+	return resp, nil
+}
+
+// responseBody is a response's body that names its server in errors, and leaves the server when the connection breaks.
+type responseBody struct {
+	io.ReadCloser
+	ctx     context.Context // the request's
+	servers *servers        // nil: a broken body is no reason to leave
+	at      *stay
+	release func()
+}
+
+// moved returns why the client left the server, if that has canceled the request.
+func (b *responseBody) moved() error {
+	if cause := context.Cause(b.ctx); cause != nil && errors.Is(cause, context.Cause(b.at.ctx)) {
+		return cause
+	}
+	return nil
+}
+
+func (b *responseBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err == nil || errors.Is(err, io.EOF) {
+		return n, err
+	}
+	if moved := b.moved(); moved != nil {
+		return n, moved
+	}
+	if b.ctx.Err() == nil {
+		b.leave(err)
+	}
+	return n, fmt.Errorf("%s: %w", b.at.url.Host, err)
+}
+
+// leave leaves the server that sent the response.
+func (b *responseBody) leave(cause error) {
+	if b.servers != nil {
+		b.servers.leave(b.at, cause)
+	}
+}
+
+func (b *responseBody) Close() error {
+	defer b.release()
+	return b.ReadCloser.Close()
+}
