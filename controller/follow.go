@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,12 @@ const (
 	informerBaseDelay = 50 * time.Millisecond
 	informerMaxDelay  = 30 * time.Second
 	steadyStream      = 10 * time.Second // a stream that lasted this long was no failure: the next retry is quick again
+
+	// A watch over the network is renewed after between once and twice leastWatch, as client-go does, so that none stays deaf for good.
+	leastWatch = 5 * time.Minute
+	watchGrace = 30 * time.Second // how long the server may be late in ending it
+	// unavailableDelay bounds the pause after a 503 that ended a stream, or that came from a server in this process.
+	unavailableDelay = time.Second
 )
 
 // informer is Informer without its type. Two goroutines run it: one follows the stream, the other calls handlers, so that a slow handler, or
@@ -155,6 +162,9 @@ func (i *informer) follow(ctx context.Context) {
 		}
 		first := retry.failures == 0
 		delay := retry.next()
+		if apierrors.IsServiceUnavailable(err) && (opened || i.inProcess()) {
+			delay = min(delay, unavailableDelay)
+		}
 		if first && opened && (expired(err) || errors.Is(err, io.EOF)) {
 			continue // the server ended it in order, and is there
 		}
@@ -174,7 +184,14 @@ func (i *informer) follow(ctx context.Context) {
 func (i *informer) stream(ctx context.Context, anew bool) (opened bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w, err := i.open(ctx, anew)
+	var timeout *int64
+	if !i.inProcess() {
+		lasts := (leastWatch + rand.N(leastWatch)).Truncate(time.Second)
+		timeout = new(int64(lasts / time.Second))
+		ctx, cancel = context.WithTimeout(ctx, lasts+watchGrace)
+		defer cancel()
+	}
+	w, err := i.open(ctx, anew, timeout)
 	if err != nil {
 		return false, err
 	}
@@ -205,19 +222,27 @@ func (i *informer) stream(ctx context.Context, anew bool) (opened bool, err erro
 	return true, err
 }
 
-// open continues the watch where it ended or fills the cache anew and watches from there.
-func (i *informer) open(ctx context.Context, anew bool) (client.Watcher, error) {
+// inProcess reports whether the server is in this process, so that there is no connection that could die unnoticed.
+func (i *informer) inProcess() bool {
+	_, ok := i.client.(client.Viewer)
+	return ok
+}
+
+// open continues the watch where it ended or fills the cache anew and watches from there. timeout is the watch's, in seconds.
+func (i *informer) open(ctx context.Context, anew bool, timeout *int64) (client.Watcher, error) {
 	if revision := i.cache.revisionNow(); !anew && revision > 0 {
 		req := i.request(client.Watch)
 		req.List.ResourceVersion = client.FormatRevision(revision)
-		req.List.AllowWatchBookmarks = true
+		req.List.AllowWatchBookmarks, req.List.TimeoutSeconds = true, timeout
 		w, err := i.client.Watch(ctx, req)
 		if live, ok := w.(polled); ok {
 			i.cache.attach(live)
 		}
 		return w, err
 	}
-	view, err := client.Open(ctx, i.client, i.request(client.List))
+	req := i.request(client.List)
+	req.List.TimeoutSeconds = timeout
+	view, err := client.Open(ctx, i.client, req)
 	if err != nil {
 		return nil, err
 	}
