@@ -79,6 +79,7 @@ type sandbox struct {
 	id      string
 	attempt uint32
 	ready   bool
+	dead    bool // not ready, and not known to have been stopped: it may still hold addresses and host ports
 	created time.Time
 	ips     []string
 }

@@ -84,6 +84,11 @@ func (m *machine) next(d *desired, o *observed, now time.Time) action {
 	if ids := emptied(o, s); len(ids) > 0 {
 		return gated(o, stepClean, now, action{verb: actRemoveSandbox, ids: ids, until: a.until})
 	}
+	if ids := slices.DeleteFunc(standing(o), func(id string) bool { return id == s.id }); len(ids) > 0 {
+		if a = gated(o, stepStop, now, action{verb: actStopSandbox, ids: ids, until: a.until}); a.verb != actWait {
+			return a
+		}
+	}
 	if o.stale {
 		return gated(o, stepVolumes, now, action{verb: actVolumes, until: a.until})
 	}
@@ -112,15 +117,11 @@ func earliest(a, b time.Time) time.Time {
 // sandbox makes the pod a sandbox: the old ones are stopped first, and the volumes are there before it.
 func (m *machine) sandbox(o *observed, now time.Time) action {
 	var attempt uint32
-	var ready []string
 	for _, s := range o.sandboxes {
 		attempt = max(attempt, s.attempt+1)
-		if s.ready {
-			ready = append(ready, s.id)
-		}
 	}
-	if len(ready) > 0 {
-		return gated(o, stepStop, now, action{verb: actStopSandbox, ids: ready})
+	if ids := standing(o); len(ids) > 0 {
+		return gated(o, stepStop, now, action{verb: actStopSandbox, ids: ids})
 	}
 	if !o.volumes {
 		return gated(o, stepVolumes, now, action{verb: actVolumes})
@@ -388,7 +389,7 @@ func (m *machine) remaining(d *desired, o *observed, grace time.Duration) []stop
 func standing(o *observed) []string {
 	var out []string
 	for _, s := range o.sandboxes {
-		if s.ready {
+		if s.ready || s.dead {
 			out = append(out, s.id)
 		}
 	}

@@ -63,6 +63,7 @@ func (k *Kubelet) look(ctx context.Context, uid string, old sight) (sight, error
 			ready: s.State == runtimeapi.PodSandboxState_SANDBOX_READY, created: time.Unix(0, s.CreatedAt),
 		}
 		i := slices.IndexFunc(old.sandboxes, func(o sandbox) bool { return o.id == s.Id })
+		sb.dead = !sb.ready && (i < 0 || old.sandboxes[i].ready || old.sandboxes[i].dead)
 		switch {
 		case i >= 0 && len(old.sandboxes[i].ips) > 0:
 			sb.ips = old.sandboxes[i].ips

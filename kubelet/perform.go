@@ -113,10 +113,19 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		return func(w *worker) { w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...)) }
 	case actStopSandbox:
 		var errs []error
-		for _, id := range a.ids {
-			errs = append(errs, k.bounded(ctx, func(ctx context.Context) error { return k.runtime.StopPodSandbox(ctx, id) }))
+		for i := range view.sandboxes {
+			if s := &view.sandboxes[i]; slices.Contains(a.ids, s.id) {
+				if err := k.bounded(ctx, func(ctx context.Context) error { return k.runtime.StopPodSandbox(ctx, s.id) }); err != nil {
+					errs = append(errs, err)
+				} else {
+					s.ready, s.dead = false, false
+				}
+			}
 		}
-		return func(w *worker) { w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...)) }
+		return func(w *worker) {
+			w.observed.sandboxes = view.sandboxes
+			w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...))
+		}
 	case actRemove:
 		var err error
 		var removed []string
