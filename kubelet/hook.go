@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/kubelet/probe"
@@ -15,17 +17,7 @@ import (
 func (k *Kubelet) hook(ctx context.Context, spec *corev1.Container, id, host string, h *corev1.LifecycleHandler) error {
 	switch {
 	case h.Exec != nil:
-		timeout := k.config.RuntimeTimeout
-		if at, ok := ctx.Deadline(); ok {
-			timeout = time.Until(at)
-		}
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		_, stderr, err := k.runtime.ExecSync(ctx, id, h.Exec.Command, max(timeout, time.Second))
-		if err != nil {
-			return fmt.Errorf("exec %q: %w (%.200s)", h.Exec.Command, err, stderr)
-		}
-		return nil
+		return k.execHook(ctx, id, h.Exec.Command)
 	case h.HTTPGet != nil:
 		target, r, err := httpTarget(h.HTTPGet, spec, probe.Target{Host: host, Dial: k.config.Dial})
 		if err != nil {
@@ -44,6 +36,31 @@ func (k *Kubelet) hook(ctx context.Context, spec *corev1.Container, id, host str
 		}
 	}
 	return errors.New("the hook names no action: want exec, httpGet or sleep")
+}
+
+// execHook runs a hook's command, and tries again while the runtime is unavailable: that is no failure of the hook, and Kubernetes
+// delivers hooks at least once.
+func (k *Kubelet) execHook(ctx context.Context, id string, command []string) error {
+	for {
+		timeout := k.config.RuntimeTimeout
+		if at, ok := ctx.Deadline(); ok {
+			timeout = time.Until(at)
+		}
+		bounded, cancel := context.WithTimeout(ctx, timeout)
+		_, stderr, err := k.runtime.ExecSync(bounded, id, command, max(timeout, time.Second))
+		cancel()
+		if err == nil {
+			return nil
+		}
+		if status.Code(err) == codes.Unavailable {
+			select {
+			case <-time.After(time.Second):
+				continue
+			case <-ctx.Done():
+			}
+		}
+		return fmt.Errorf("exec %q: %w (%.200s)", command, err, stderr)
+	}
 }
 
 // stop ends one container: its preStop hook, SIGTERM, and SIGKILL when the grace is over.

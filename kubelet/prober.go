@@ -2,6 +2,7 @@ package kubelet
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -25,6 +28,7 @@ type prober struct {
 	first     health                              // what was known before
 	report    func(id string, h health)           // a verdict changed
 	unhealthy func(kind string, out probe.Result) // a probe failed once
+	errored   func(kind string, err error)        // a probe could not be run
 }
 
 // check is one of the container's probes.
@@ -95,11 +99,15 @@ func (p *prober) run(ctx context.Context) {
 			}
 		}
 		asked := time.Now()
-		result := p.ask(ctx, next)
+		result, err := p.ask(ctx, next)
 		if ctx.Err() != nil {
 			return
 		}
 		next.due = asked.Add(next.period())
+		if err != nil {
+			p.errored(next.kind, err)
+			continue
+		}
 		if !result.OK {
 			p.unhealthy(next.kind, result)
 		}
@@ -128,15 +136,20 @@ func (p *prober) verdict(h health, c *check, ok bool) health {
 	return h
 }
 
-// ask asks once, within the probe's time-out.
-func (p *prober) ask(ctx context.Context, c *check) probe.Result {
+// ask runs a probe once. An error means that there is no result, which counts neither as a success nor as a failure.
+func (p *prober) ask(ctx context.Context, c *check) (probe.Result, error) {
+	if c.spec.Exec != nil {
+		return p.kubelet.execProbe(ctx, p.container.id, c.spec.Exec.Command, c.timeout())
+	}
+	return p.networkProbe(ctx, c), nil
+}
+
+func (p *prober) networkProbe(ctx context.Context, c *check) probe.Result {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	target := probe.Target{Host: p.host, Dial: p.kubelet.config.Dial}
 	var err error
 	switch {
-	case c.spec.Exec != nil:
-		return p.kubelet.execProbe(ctx, p.container.id, c.spec.Exec.Command, c.timeout())
 	case c.spec.HTTPGet != nil:
 		var r probe.Request
 		if target, r, err = httpTarget(c.spec.HTTPGet, p.spec, target); err != nil {
@@ -162,19 +175,30 @@ func (p *prober) ask(ctx context.Context, c *check) probe.Result {
 	return probe.Result{Output: "the probe names no action: want exec, httpGet, tcpSocket or grpc"}
 }
 
-func (k *Kubelet) execProbe(ctx context.Context, id string, command []string, timeout time.Duration) probe.Result {
-	stdout, stderr, err := k.runtime.ExecSync(ctx, id, command, timeout)
+// execProbe runs a command in a container. Only its exit code and its timeout are results; an error of the runtime is not.
+func (k *Kubelet) execProbe(ctx context.Context, id string, command []string, timeout time.Duration) (probe.Result, error) {
+	bounded, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	stdout, stderr, err := k.runtime.ExecSync(bounded, id, command, timeout)
 	out := string(bytes.TrimSpace(append(stdout, stderr...)))
-	if err == nil {
-		return probe.Result{OK: true, Output: out}
+	var exit interface {
+		error
+		ExitStatus() int
 	}
-	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
-		return probe.Result{Output: fmt.Sprintf("command timed out after %v", timeout)}
+	switch {
+	case err == nil:
+		return probe.Result{OK: true, Output: out}, nil
+	case bounded.Err() != nil || errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded:
+		ping, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		if _, err := k.runtime.Version(ping, "v1"); err != nil { // a frozen runtime looks like a slow command
+			return probe.Result{}, fmt.Errorf("the container runtime does not respond: %w", err)
+		}
+		return probe.Result{Output: fmt.Sprintf("command timed out after %v", timeout)}, nil
+	case errors.As(err, &exit):
+		return probe.Result{Output: cmp.Or(out, err.Error())}, nil
 	}
-	if out == "" {
-		out = err.Error()
-	}
-	return probe.Result{Output: out}
+	return probe.Result{}, err
 }
 
 // httpTarget is where an HTTP action goes, for probes and hooks alike.

@@ -450,6 +450,9 @@ func (w *worker) syncProbers(ctx context.Context, d *desired) {
 			p.unhealthy = func(kind string, out probe.Result) {
 				w.kubelet.event(p.pod, corev1.EventTypeWarning, "Unhealthy", "%s probe failed: %s", kind, out.Output)
 			}
+			p.errored = func(kind string, err error) {
+				w.kubelet.event(p.pod, corev1.EventTypeWarning, "Unhealthy", "%s probe errored and has no result: %v", kind, err)
+			}
 			if len(s.ips) > 0 {
 				p.host = s.ips[0]
 			}

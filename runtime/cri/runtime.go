@@ -11,6 +11,7 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
@@ -127,6 +128,8 @@ func (r *Runtime) connect(endpoint string) (*grpc.ClientConn, error) {
 	if err != nil {
 		return nil, err
 	}
+	reconnect := backoff.DefaultConfig
+	reconnect.MaxDelay = 3 * time.Second // with gRPC's two minutes, a node would stay NotReady long after its runtime is back
 	options := append([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
@@ -134,6 +137,7 @@ func (r *Runtime) connect(endpoint string) (*grpc.ClientConn, error) {
 			var d net.Dialer
 			return d.DialContext(ctx, network, address)
 		}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 20 * time.Second}),
 		grpc.WithAuthority("localhost"),
 	}, r.config.DialOptions...)
 	conn, err := grpc.NewClient("passthrough:///"+address, options...)
