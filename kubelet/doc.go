@@ -21,6 +21,13 @@
 // restartPolicy Never that loses its sandbox after it began to run fails. Other pods get a new sandbox and run their init containers again. Restart
 // counts never decrease, and a pod's phase never goes backwards.
 //
+// # The Node
+//
+// The kubelet creates its Node if there is none, and retries for as long as that or a status update is rejected. A Node that is deleted through the API
+// stays deleted until the kubelet restarts, as in Kubernetes. One that is missing for another reason, such as a restore from an older backup, is
+// registered again, cordoned if it was. While the runtime is unavailable the Node is not ready, pod statuses stay as they are, and exec probes have no
+// result.
+//
 // # Ordering
 //
 // A pod's steps are in order, one at a time: volumes, sandbox, init containers one after another, containers. A

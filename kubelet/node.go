@@ -13,7 +13,6 @@ import (
 	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -56,72 +55,6 @@ func (k *Kubelet) labels() map[string]string {
 	return out
 }
 
-// registerNode creates the Node, or corrects its labels, and keeps its status current.
-func (k *Kubelet) registerNode(ctx context.Context) {
-	var written *corev1.NodeStatus
-	var at time.Time
-	ready, registered := false, false
-	delay := 200 * time.Millisecond
-	for ctx.Err() == nil {
-		wait := min(k.config.HeartbeatEvery, k.config.StatusInterval)
-		err := func() error {
-			ctx, cancel := context.WithTimeout(ctx, apiTimeout+k.config.queryTimeout())
-			defer cancel()
-			status := k.nodeStatus(ctx)
-			if !registered {
-				if err := k.ensureNode(ctx, status); err != nil {
-					return err
-				}
-				registered = true
-			}
-			if written != nil && equality.Semantic.DeepEqual(written, status) && time.Since(at) < k.config.StatusInterval {
-				if told, err := k.stillTold(ctx, status); told || err != nil && !apierrors.IsNotFound(err) {
-					return err
-				}
-			}
-			node, err := k.writeNode(ctx, status)
-			if apierrors.IsNotFound(err) {
-				registered = false
-			}
-			if err != nil {
-				return err
-			}
-			written, at = status, time.Now()
-			if now := conditionOf(status) == corev1.ConditionTrue; now != ready {
-				ready = now
-				reason := map[bool]string{true: "NodeReady", false: "NodeNotReady"}[ready]
-				k.recorder.Event(node, corev1.EventTypeNormal, reason, "Node %s status is now: %s", node.Name, reason)
-			}
-			return nil
-		}()
-		if err != nil && ctx.Err() == nil {
-			k.logger.Warn("write node status", zap.Error(err))
-			wait, delay = delay, min(2*delay, 10*time.Second)
-		} else {
-			delay = 200 * time.Millisecond
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
-	}
-}
-
-// stillTold says whether the server's conditions are what the agent last wrote. While the agent was cut off, the control
-// plane has declared them unknown, and only the agent can take that back.
-func (k *Kubelet) stillTold(ctx context.Context, status *corev1.NodeStatus) (bool, error) {
-	node, err := client.For(k.client, kind.Node).Get(ctx, "", k.config.NodeName)
-	if err != nil {
-		return false, err
-	}
-	for _, mine := range status.Conditions {
-		if !slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == mine.Type && c.Status == mine.Status }) {
-			return false, nil
-		}
-	}
-	return true, nil
-}
-
 func conditionOf(st *corev1.NodeStatus) corev1.ConditionStatus {
 	for _, c := range st.Conditions {
 		if c.Type == corev1.NodeReady {
@@ -129,29 +62,6 @@ func conditionOf(st *corev1.NodeStatus) corev1.ConditionStatus {
 		}
 	}
 	return corev1.ConditionUnknown
-}
-
-func (k *Kubelet) ensureNode(ctx context.Context, status *corev1.NodeStatus) error {
-	nodes := client.For(k.client, kind.Node)
-	node := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: k.config.NodeName, Labels: k.labels(), Annotations: map[string]string{controllerAttaches: "true"}},
-		Spec:       corev1.NodeSpec{Taints: slices.Clone(k.config.Taints)},
-	}
-	node.Status = *status.DeepCopy()
-	stamp(&node.Status, nil, time.Now())
-	_, err := nodes.Create(ctx, node)
-	if !apierrors.IsAlreadyExists(err) {
-		return err
-	}
-	_, err = nodes.Mutate(ctx, "", k.config.NodeName, func(n *corev1.Node) error {
-		if n.Labels == nil {
-			n.Labels = map[string]string{}
-		}
-		maps.Copy(n.Labels, k.labels())
-		metav1.SetMetaDataAnnotation(&n.ObjectMeta, controllerAttaches, "true")
-		return nil
-	})
-	return err
 }
 
 func (k *Kubelet) writeNode(ctx context.Context, status *corev1.NodeStatus) (*corev1.Node, error) {
@@ -255,7 +165,9 @@ func (k *Kubelet) heartbeat(ctx context.Context) {
 	for ctx.Err() == nil {
 		wait := k.config.HeartbeatEvery
 		if err := k.renew(ctx); err != nil && ctx.Err() == nil {
-			k.logger.Info("renew node lease", zap.Error(err))
+			if !apierrors.IsNotFound(err) { // registerNode reports a missing Node
+				k.logger.Info("renew node lease", zap.Error(err))
+			}
 			wait, delay = delay, min(2*delay, k.config.HeartbeatEvery)
 		} else {
 			delay = 200 * time.Millisecond
@@ -285,9 +197,11 @@ func (k *Kubelet) renew(ctx context.Context) error {
 		ObjectMeta: metav1.ObjectMeta{Namespace: leaseNamespace, Name: holder},
 		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: &seconds, RenewTime: &now},
 	}
-	if node, err := client.For(k.client, kind.Node).Get(ctx, "", holder); err == nil {
-		lease.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: holder, UID: node.UID}}
+	node, err := client.For(k.client, kind.Node).Get(ctx, "", holder)
+	if err != nil {
+		return err // a Lease without an owner would outlive the Node
 	}
+	lease.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: holder, UID: node.UID}}
 	_, err = leases.Create(ctx, lease)
 	return err
 }
