@@ -3,9 +3,12 @@ package volumeattachment
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -182,15 +185,22 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	return controller.Result{RequeueAfter: d.after}, errors.Join(errs...)
 }
 
-// abandon removes what refers to a volume that is not there.
+// abandon deletes the controller's attachments of a volume that does not exist. Those that others created are theirs to delete.
 func (r *reconciler) abandon(ctx context.Context, volume string) error {
 	var errs []error
 	for _, a := range r.attachments.ByIndex(byVolume, volume) {
-		if a.DeletionTimestamp == nil && volume != "" {
+		if a.DeletionTimestamp == nil && volume != "" && generated(a.Name) {
 			errs = append(errs, client.IgnoreNotFound(client.For(r.client, kind.VolumeAttachment).Delete(ctx, "", a.Name, client.IfUID(a.UID))))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// generated reports whether a name has the form of controller.AttachmentName.
+func generated(name string) bool {
+	digest, ok := strings.CutPrefix(name, "csi-")
+	sum, err := hex.DecodeString(digest)
+	return ok && err == nil && len(sum) == sha256.Size
 }
 
 func (r *reconciler) forget(volume string) {

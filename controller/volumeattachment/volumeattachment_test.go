@@ -162,3 +162,15 @@ func TestDriversThatAttachNothing(t *testing.T) {
 		require.Empty(t, attached(cp))
 	})
 }
+
+func TestOnlyOwnAttachmentsOfAMissingVolumeAreDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := begin(t)
+		for node, name := range map[string]string{"a": "by-hand", "b": controller.AttachmentName("disks.example.com", "gone", "b")} {
+			cp.Apply(`{apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: ` + name + `},
+  spec: {attacher: disks.example.com, nodeName: ` + node + `, source: {persistentVolumeName: gone}}}`)
+		}
+		cp.Idle()
+		require.Equal(t, "a", attached(cp))
+	})
+}
