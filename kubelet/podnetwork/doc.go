@@ -9,5 +9,8 @@
 // address. The CNI plugins bridge, host-local and portmap have to be installed, and machines must reach each other without a router in between: for
 // other networks use flannel or another plugin, and not this package.
 //
+// When a pod gets an address, its MAC address is announced to the node and to the node's other pods, which may still hold that of an earlier pod. When
+// a node is registered again and gets another pod CIDR, the pods that still run in the old one are deleted.
+//
 // It needs Linux and root; masquerading needs the nft program. Routes and rules stay when Run ends, so that pods stay connected; Remove takes them away.
 package podnetwork

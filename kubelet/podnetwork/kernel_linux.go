@@ -54,9 +54,7 @@ func route(p plan) error {
 		if kept[to] {
 			continue
 		}
-		err := netlink.RouteReplace(&netlink.Route{
-			Dst: &net.IPNet{IP: to.Addr().AsSlice(), Mask: net.CIDRMask(to.Bits(), to.Addr().BitLen())}, Gw: via.AsSlice(), Protocol: protocol,
-		})
+		err := netlink.RouteReplace(&netlink.Route{Dst: netOf(to), Gw: via.AsSlice(), Protocol: protocol})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("route to %s via %s: %w", to, via, err))
 		}
@@ -70,6 +68,42 @@ func ours() ([]netlink.Route, error) {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}
 	return routes, nil
+}
+
+func (l *linux) gateways() ([]netip.Prefix, error) {
+	link, err := netlink.LinkByName(bridge)
+	if errors.As(err, new(netlink.LinkNotFoundError)) {
+		return nil, nil // the first pod creates it
+	}
+	var addrs []netlink.Addr
+	if err == nil {
+		addrs, err = netlink.AddrList(link, netlink.FAMILY_ALL)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the addresses of %s: %w", bridge, err)
+	}
+	var out []netip.Prefix
+	for _, a := range addrs {
+		if p := prefixOf(a.IPNet); p.Addr().IsGlobalUnicast() && p.Addr() == p.Masked().Addr().Next() { // the one that host-local assigns
+			out = append(out, p)
+		}
+	}
+	return out, nil
+}
+
+func (l *linux) removeGateway(gateway netip.Prefix) error {
+	link, err := netlink.LinkByName(bridge)
+	if err == nil {
+		err = netlink.AddrDel(link, &netlink.Addr{IPNet: netOf(gateway)})
+	}
+	if err != nil {
+		return fmt.Errorf("remove %s from %s: %w", gateway, bridge, err)
+	}
+	return nil
+}
+
+func netOf(p netip.Prefix) *net.IPNet {
+	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
 func prefixOf(n *net.IPNet) netip.Prefix {

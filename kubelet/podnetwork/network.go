@@ -4,16 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // Config says where the runtime looks. CNIDir is required.
@@ -35,6 +40,13 @@ const lookEvery = time.Minute
 type kernel interface {
 	apply(ctx context.Context, p plan) error
 	remove(ctx context.Context) error
+
+	// gateways returns the bridge's addresses, and removeGateway removes one.
+	gateways() ([]netip.Prefix, error)
+	removeGateway(gateway netip.Prefix) error
+
+	// announce tells the node and its pods the MAC address of each new pod, until ctx ends or it cannot go on. It passes other errors to warn.
+	announce(ctx context.Context, warn func(error)) error
 }
 
 // Network is a machine's part of the pods' network. Run it once at a time.
@@ -58,7 +70,8 @@ func New(cfg Config) (*Network, error) {
 	return &Network{cfg, k}, nil
 }
 
-// Run keeps the network of a node as the cluster's nodes are, until ctx ends; it returns nil then. c must be able to list nodes.
+// Run keeps the network of a node as the cluster's nodes are, until ctx ends; it returns nil then. c must be able to list nodes, and to list and
+// delete the node's pods.
 func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
 	nodes := controller.NewInformer(c, kind.Node, controller.InformerConfig{Logger: n.cfg.Logger})
 	wake := make(chan struct{}, 1)
@@ -69,9 +82,11 @@ func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
 		}
 	})
 	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan error, 1)
-	go func() { ended <- nodes.Run(ctx) }()
-	defer func() { cancel(); <-ended }()
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() { _ = nodes.Run(ctx) }) // it survives errors, and ends with ctx
+	running.Go(func() { n.announce(ctx) })
 	if err := nodes.Wait(ctx); err != nil {
 		return nil // ctx has ended
 	}
@@ -80,7 +95,7 @@ func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
 	for {
 		p := planFor(node, nodes.List())
 		if !p.equal(done) || time.Since(at) >= lookEvery {
-			if err := errors.Join(n.configure(p), n.kernel.apply(ctx, p)); err != nil && ctx.Err() == nil {
+			if err := errors.Join(n.configure(p), n.kernel.apply(ctx, p), n.retire(ctx, c, node, p)); err != nil && ctx.Err() == nil {
 				n.cfg.Logger.Warn("pods of other nodes may not be reached", zap.Error(err))
 			}
 			done, at = p, time.Now()
@@ -94,6 +109,64 @@ func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
 	}
 }
 
+// announce keeps the kernel's announce running until ctx ends.
+func (n *Network) announce(ctx context.Context) {
+	warn := func(err error) {
+		n.cfg.Logger.Warn("a pod that reuses an IP address may be unreachable at first", zap.Error(err))
+	}
+	for ctx.Err() == nil {
+		if err := n.kernel.announce(ctx, warn); ctx.Err() == nil {
+			warn(err)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(lookEvery):
+		}
+	}
+}
+
+// retire gives up pod CIDRs that the node had before it was registered again. The bridge plugin starts no pod while the bridge has an
+// address of another CIDR. Pods that still run in the old one are deleted, since other nodes can no longer reach them.
+func (n *Network) retire(ctx context.Context, c client.Client, node string, p plan) error {
+	if len(p.own) == 0 {
+		return nil
+	}
+	gateways, err := n.kernel.gateways()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookEvery)
+	defer cancel()
+	for _, gateway := range gateways {
+		if slices.Contains(p.own, gateway.Masked()) {
+			continue
+		}
+		n.cfg.Logger.Warn("the node's pod CIDR has changed, deleting the pods of the old one", zap.Stringer("old", gateway.Masked()))
+		if err := deletePodsIn(ctx, client.For(c, kind.Pod), node, gateway.Masked()); err != nil {
+			return fmt.Errorf("delete the pods in %s: %w", gateway.Masked(), err)
+		}
+		if err := n.kernel.removeGateway(gateway); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func deletePodsIn(ctx context.Context, pods client.Typed[*corev1.Pod], node string, cidr netip.Prefix) error {
+	page, err := pods.List(ctx, client.Fields(fields.OneTermEqualSelector("spec.nodeName", node)))
+	errs := []error{err}
+	for _, pod := range page.Items {
+		inside := slices.ContainsFunc(pod.Status.PodIPs, func(ip corev1.PodIP) bool {
+			addr, err := netip.ParseAddr(ip.IP)
+			return err == nil && cidr.Contains(addr)
+		})
+		if inside && !pod.Spec.HostNetwork && !controller.PodEnded(pod) {
+			errs = append(errs, client.IgnoreNotFound(pods.Delete(ctx, pod.Namespace, pod.Name, client.IfUID(pod.UID))))
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // configure tells the runtime of the node's ranges, as soon as it has any. The file is replaced in one step.
 func (n *Network) configure(p plan) error {
 	if len(p.own) == 0 {
@@ -103,11 +176,7 @@ func (n *Network) configure(p plan) error {
 	if old, err := os.ReadFile(path); err == nil && string(old) == string(data) {
 		return nil
 	}
-	tmp := filepath.Join(n.cfg.CNIDir, "."+file+".new") // not among those that runtimes read
-	if err := os.WriteFile(tmp, data, 0o644); err != nil {
-		return err
-	}
-	return os.Rename(tmp, path)
+	return files.ReplacePath(path, data, 0o644)
 }
 
 // Remove takes away the routes, the rules and the CNI configuration. Pods that run lose what is beyond their machine.
