@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ type desired struct {
 	gone     bool        // the API has no such pod (any more)
 	halt     bool        // the agent stops all pods (StopPods); the API still wants it
 	deadline time.Time   // when a terminating pod's containers are killed; zero while it isn't terminating
+	started  time.Time   // the pod's start on the monotonic clock; zero if unknown
 	failed   *failure    // this agent refused or gave up the pod
 	evicted  bool        // it was given up for the machine's sake, and ends at once
 	released bool        // the disk that it holds is needed once it has ended
@@ -23,6 +25,18 @@ type failure struct{ reason, message string }
 
 func (d *desired) terminating() bool {
 	return d.gone || d.halt || d.pod.DeletionTimestamp != nil
+}
+
+// activeUntil is when the pod's activeDeadlineSeconds are over; zero means never.
+func (d *desired) activeUntil() time.Time {
+	limit, start := d.pod.Spec.ActiveDeadlineSeconds, d.started
+	if start.IsZero() && d.pod.Status.StartTime != nil {
+		start = d.pod.Status.StartTime.Time
+	}
+	if limit == nil || start.IsZero() {
+		return time.Time{}
+	}
+	return start.Add(time.Duration(*limit) * time.Second)
 }
 
 // over tells whether the pod was found to have ended for good earlier.
@@ -102,6 +116,7 @@ type container struct {
 	image, imageID    string
 	created           time.Time
 	started, finished time.Time
+	exited            time.Time // finished on the monotonic clock; zero if unknown
 	exitCode          int32
 	reason, message   string
 	heard             bool // message has what the container has left
@@ -112,6 +127,11 @@ type container struct {
 
 // live tells whether a process of the container may exist.
 func (c *container) live() bool { return c.state == stateRunning || c.state == stateUnknown }
+
+// restartAt is when a container that exited has waited for delay.
+func (c *container) restartAt(delay time.Duration) time.Time {
+	return cmp.Or(c.exited, c.finished).Add(delay)
+}
 
 // health is what probes found about one container.
 type health struct {

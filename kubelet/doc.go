@@ -28,6 +28,11 @@
 // registered again, cordoned if it was. While the runtime is unavailable the Node is not ready, pod statuses stay as they are, and exec probes have no
 // result.
 //
+// # Clocks
+//
+// Back-offs, probe delays, grace periods and active deadlines run on the monotonic clock, and containers are ordered by their restart count. A stored
+// time that lies in the future counts as now. When the wall clock jumps by more than 30 s, the pods' tokens and certificates are renewed.
+//
 // # Ordering
 //
 // A pod's steps are in order, one at a time: volumes, sandbox, init containers one after another, containers. A

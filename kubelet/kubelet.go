@@ -158,6 +158,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	spawn(k.heartbeat)
 	spawn(k.followEvents)
 	spawn(k.rotateLogs)
+	spawn(k.watchClock)
 	spawn(k.keepPlugins)
 	if k.ownsMachine {
 		spawn(k.keepMachine)

@@ -158,10 +158,7 @@ func grace(pod *corev1.Pod) time.Duration {
 
 // containers looks after the containers in the sandbox. When there is nothing to do now, it is false with the wait.
 func (m *machine) containers(d *desired, o *observed, s *sandbox, now time.Time) (action, bool) {
-	var until time.Time
-	if limit := d.pod.Spec.ActiveDeadlineSeconds; limit != nil && d.pod.Status.StartTime != nil {
-		until = d.pod.Status.StartTime.Add(time.Duration(*limit) * time.Second)
-	}
+	until := d.activeUntil()
 	a, ok := m.ephemeral(d, o, s, now)
 	if ok {
 		return a, true
@@ -229,7 +226,7 @@ func (m *machine) one(d *desired, o *observed, s *sandbox, spec *corev1.Containe
 		return wait(time.Time{}), false, false
 	}
 	delay := m.delay(o, c)
-	if until := c.finished.Add(delay); delay > 0 && until.After(now) {
+	if until := c.restartAt(delay); delay > 0 && until.After(now) {
 		return wait(until), false, false
 	}
 	start.delay = min(max(2*delay, m.base), m.limit)

@@ -36,6 +36,7 @@ type podCertificate struct {
 	key, chain string // PEM; empty before the first is issued
 	renewAt    time.Time
 	end        time.Time
+	jumps      int64 // volumes.clockJumps when it was last checked
 
 	asked    string // the name of the request that is under way; empty: none
 	askedKey string
@@ -53,6 +54,9 @@ func (p *payload) certificate(number int, src *corev1.PodCertificateProjection, 
 	}
 	v.mu.Unlock()
 	now := time.Now()
+	if jumps := v.clockJumps.Load(); c.jumps != jumps {
+		c.jumps, c.renewAt = jumps, time.Time{}
+	}
 	if !now.Before(c.renewAt) {
 		err := v.renew(p.ctx, p.pod, src, c)
 		if err != nil && !now.Before(c.end) {

@@ -71,7 +71,7 @@ func probed(c *corev1.Container) bool {
 
 // run asks until ctx ends or the container is to be ended.
 func (p *prober) run(ctx context.Context) {
-	from := p.container.started
+	from := anchor(p.container.started, time.Now())
 	startup := newCheck("Startup", p.spec.StartupProbe, from)
 	checks := []*check{newCheck("Liveness", p.spec.LivenessProbe, from), newCheck("Readiness", p.spec.ReadinessProbe, from)}
 	h := p.first

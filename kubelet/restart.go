@@ -66,7 +66,7 @@ func (m *machine) restartAll(d *desired, o *observed, c *container, now time.Tim
 		return gated(o, stepStop, now, action{verb: actStop, stops: stops})
 	}
 	delay := m.delay(o, c)
-	if until := c.finished.Add(delay); delay > 0 && until.After(now) {
+	if until := c.restartAt(delay); delay > 0 && until.After(now) {
 		return wait(until)
 	}
 	var ids []string

@@ -88,7 +88,7 @@ func (k *Kubelet) rotate(ctx context.Context, log, id string) error {
 		}
 	}
 	// The newest of the earlier files stays as it is: the runtime may still write to it, and others may read it to its end.
-	earlier := log + "." + time.Now().UTC().Format(rotatedTime)
+	earlier := rotatedName(log, files, time.Now())
 	if err := k.root.Rename(log, earlier); err != nil {
 		return err
 	}
@@ -96,6 +96,18 @@ func (k *Kubelet) rotate(ctx context.Context, log, id string) error {
 		return errors.Join(err, k.root.Rename(earlier, log))
 	}
 	return nil
+}
+
+// rotatedName names the next rotated file of a log. The name sorts after all existing ones, even if the clock has been set back.
+func rotatedName(log string, existing []string, now time.Time) string {
+	at := now.UTC().Truncate(time.Second)
+	for _, name := range existing {
+		stamp, _, _ := strings.Cut(strings.TrimPrefix(name, log+"."), ".")
+		if t, err := time.Parse(rotatedTime, stamp); err == nil && !t.Before(at) {
+			at = t.Add(time.Second)
+		}
+	}
+	return log + "." + at.Format(rotatedTime)
 }
 
 // rotated lists the earlier files of a log.

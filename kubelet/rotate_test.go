@@ -26,3 +26,14 @@ func TestRotation(t *testing.T) {
 		require.Equal(t, tc.compress, strings.Join(compress, " "), name)
 	}
 }
+
+func TestRotatedNamesGrowWhenTheClockIsSetBack(t *testing.T) {
+	for existing, want := range map[string]string{
+		"":                         "0.log.20260101-000000",
+		"0.log.20251231-000000.gz": "0.log.20260101-000000",
+		"0.log.20260101-000000":    "0.log.20260101-000001",
+		"0.log.20270101-000000.gz 0.log.20270101-235959 0.log.other": "0.log.20270102-000000",
+	} {
+		require.Equal(t, want, rotatedName("0.log", strings.Fields(existing), epoch))
+	}
+}

@@ -269,7 +269,7 @@ func (in *statusInput) waitsForRestart(st *corev1.ContainerStatus, spec *corev1.
 	var w corev1.ContainerStateWaiting
 	if r, ok := in.observed.retries[spec.Name]; ok && r.reason != "" {
 		w.Reason, w.Message = r.reason, r.message
-	} else if delay := in.machine.delay(in.observed, c); delay > 0 && c.finished.Add(delay).After(now) {
+	} else if delay := in.machine.delay(in.observed, c); delay > 0 && c.restartAt(delay).After(now) {
 		w.Reason = reasonCrashLoop
 		w.Message = fmt.Sprintf("back-off %v restarting failed container=%s pod=%s_%s(%s)",
 			delay, spec.Name, d.pod.Name, d.pod.Namespace, d.pod.UID)

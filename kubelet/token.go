@@ -18,6 +18,7 @@ type token struct {
 	value   string
 	renewAt time.Time // when four fifths of its time are over
 	end     time.Time
+	jumps   int64 // volumes.clockJumps when it was last requested
 }
 
 // tokenRetry is how long a token that could not be renewed in time is kept before the next try.
@@ -29,7 +30,7 @@ func (v *volumes) token(ctx context.Context, pod *corev1.Pod, purpose string, sr
 	v.mu.Lock()
 	t, ok := v.tokens[key]
 	v.mu.Unlock()
-	if now := time.Now(); !ok || !now.Before(t.renewAt) {
+	if now, jumps := time.Now(), v.clockJumps.Load(); !ok || !now.Before(t.renewAt) || t.jumps != jumps {
 		fresh, err := v.requestToken(ctx, pod, src)
 		switch {
 		case err == nil:
@@ -39,6 +40,7 @@ func (v *volumes) token(ctx context.Context, pod *corev1.Pod, purpose string, sr
 		default:
 			return token{}, err
 		}
+		t.jumps = jumps
 		v.mu.Lock()
 		v.tokens[key] = t
 		v.mu.Unlock()
@@ -77,6 +79,15 @@ func (v *volumes) requestToken(ctx context.Context, pod *corev1.Pod, src *corev1
 	if !ok || answer.Status.Token == "" {
 		return token{}, fmt.Errorf("token of service account %s/%s: the API server's answer holds none", pod.Namespace, account)
 	}
-	life := answer.Status.ExpirationTimestamp.Sub(now)
-	return token{answer.Status.Token, now.Add(life * 4 / 5), now.Add(life)}, nil
+	life := tokenLife(answer.Status.ExpirationTimestamp.Sub(now), time.Duration(seconds)*time.Second)
+	return token{value: answer.Status.Token, renewAt: now.Add(life * 4 / 5), end: now.Add(life)}, nil
+}
+
+// tokenLife is how long a new token lasts. left is the time until its expiration by this node's clock. The API server may shorten what was
+// requested, but a longer life, or almost none, means that its clock differs from the node's.
+func tokenLife(left, requested time.Duration) time.Duration {
+	if left < time.Minute || left > requested {
+		return requested
+	}
+	return left
 }

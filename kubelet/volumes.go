@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -37,6 +38,8 @@ type volumes struct {
 	objects func(ctx context.Context, pod *corev1.Pod) lookup
 	support func(ctx context.Context) (*features, error)                    // of the runtime
 	warn    func(pod *corev1.Pod, kind, reason, format string, args ...any) // as Kubelet.event
+
+	clockJumps atomic.Int64 // credentials that were issued before the last one are renewed
 
 	machine fs.FS // its root, to see what SELinux wants
 	csi     *csi.Manager

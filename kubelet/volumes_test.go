@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -201,4 +202,25 @@ func TestTokenIsRenewedBehindABrokenVolume(t *testing.T) {
 			time.Sleep(time.Until(again))
 		}
 	})
+}
+
+func TestTokensAreRenewedAfterAClockJump(t *testing.T) {
+	v, c := testVolumes(t, shelf{})
+	k := &Kubelet{volumes: v, logger: zap.NewNop()}
+	pod := podWith(t, `volumes: [{name: t, projected: {sources: [{serviceAccountToken: {path: token}}]}}]`)
+	for want := 1; want <= 2; want++ {
+		for range 2 {
+			_, err := v.prepare(t.Context(), pod)
+			require.NoError(t, err)
+			require.Equal(t, want, c.asked)
+		}
+		k.clockJumped(-time.Hour)
+	}
+}
+
+func TestTokenLifeIgnoresClockSkew(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	for left, want := range map[time.Duration]time.Duration{time.Hour: time.Hour, 10 * time.Minute: 10 * time.Minute, -year: time.Hour, 0: time.Hour, year: time.Hour} {
+		require.Equal(t, want, tokenLife(left, time.Hour), left)
+	}
 }

@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -37,6 +38,7 @@ type worker struct {
 
 	// The worker's goroutine alone uses what follows.
 	observed observed
+	started  time.Time // as in desired
 	deadline time.Time
 	graceFor int64 // the grace that deadline was computed from
 	status   *corev1.PodStatus
@@ -121,6 +123,10 @@ func (w *worker) desire(now time.Time) desired {
 	if !w.renewAt.IsZero() && !now.Before(w.renewAt) {
 		w.observed.stale, w.renewAt = true, time.Time{}
 	}
+	if start := cmp.Or(w.status, &d.pod.Status).StartTime; w.started.IsZero() && start != nil {
+		w.started = anchor(start.Time, now)
+	}
+	d.started = w.started
 	if f := overdue(&d, now); f != nil {
 		d.failed = f
 		w.mu.Lock()
@@ -135,9 +141,7 @@ func (w *worker) desire(now time.Time) desired {
 
 // overdue is the failure of a pod that has run for longer than it may; nil: it may go on.
 func overdue(d *desired, now time.Time) *failure {
-	limit := d.pod.Spec.ActiveDeadlineSeconds
-	if limit == nil || d.failed != nil || d.pod.Status.StartTime == nil || d.over() ||
-		now.Before(d.pod.Status.StartTime.Add(time.Duration(*limit)*time.Second)) {
+	if until := d.activeUntil(); until.IsZero() || d.over() || now.Before(until) {
 		return nil
 	}
 	return &failure{"DeadlineExceeded", "Pod was active on the node longer than the specified deadline"}
@@ -301,6 +305,9 @@ func (w *worker) observe(ctx context.Context, d *desired) error {
 	noteInterruptions(d, s.containers)
 	for i := range s.containers {
 		c := &s.containers[i]
+		if c.state == stateExited && c.exited.IsZero() {
+			c.exited = anchor(c.finished, time.Now())
+		}
 		if c.state == stateExited && !c.heard {
 			w.lastWords(ctx, c)
 		}
