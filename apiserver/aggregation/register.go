@@ -2,6 +2,8 @@ package aggregation
 
 import (
 	"context"
+	"errors"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -65,22 +67,28 @@ func (c *Controller) registerAll(ctx context.Context) error {
 		versions = append(versions, v)
 	}
 	create, change, remove := plan(versions, there)
+	// An extension server, such as metrics-server, may take over a version of Config.Servers.
+	change = slices.DeleteFunc(change, func(a *APIService) bool {
+		_, own := c.cfg.Servers[schema.GroupVersion{Group: a.Spec.Group, Version: a.Spec.Version}]
+		return own && there[a.Name].Spec.Service != nil
+	})
+	var errs []error // one rejected write must not hold up the others
 	for _, a := range create {
 		if _, err := services.Create(ctx, a); err != nil && !apierrors.IsAlreadyExists(err) {
-			return err
+			errs = append(errs, err)
 		}
 	}
 	for _, a := range change {
 		if _, err := services.Update(ctx, a); err != nil && !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
-			return err
+			errs = append(errs, err)
 		}
 	}
 	for _, a := range remove {
 		if err := services.Delete(ctx, "", a.Name, client.IfUID(a.UID)); err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
-			return err
+			errs = append(errs, err)
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // plan compares the APIServices there are with those that there should be. What nobody manages is left alone: somebody may have put

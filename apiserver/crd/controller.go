@@ -70,11 +70,7 @@ func (c *Controller) follow(ctx context.Context) error {
 		}
 	}
 	for {
-		leaving, err := c.act(ctx, all, due)
-		if err != nil {
-			return err
-		}
-		if due, err = c.next(ctx, view.Watcher, all, leaving); err != nil {
+		if due, err = c.next(ctx, view.Watcher, all, c.act(ctx, all, due)); err != nil {
 			return err
 		}
 	}
@@ -122,10 +118,11 @@ func (c *Controller) next(ctx context.Context, w client.Watcher, all roster, lea
 	return leaving, nil
 }
 
-// act brings each definition that is due one step further, the oldest first, and returns those that wait for their objects to go.
-func (c *Controller) act(ctx context.Context, all roster, due map[string]*CustomResourceDefinition) (leaving map[string]*CustomResourceDefinition, err error) {
+// act advances each definition that is due, the oldest first. It returns those to look at again: the ones that wait for
+// their objects to be deleted, and the ones whose write failed, which must not hold up the others.
+func (c *Controller) act(ctx context.Context, all roster, due map[string]*CustomResourceDefinition) map[string]*CustomResourceDefinition {
 	t := Type()
-	leaving = map[string]*CustomResourceDefinition{}
+	leaving := map[string]*CustomResourceDefinition{}
 	inTurn := slices.SortedFunc(maps.Values(due), func(a, b *CustomResourceDefinition) int {
 		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 	})
@@ -133,9 +130,9 @@ func (c *Controller) act(ctx context.Context, all roster, due map[string]*Custom
 		if d.DeletionTimestamp != nil {
 			left, err := c.empty(ctx, d)
 			if err != nil {
-				return nil, err
+				c.logger.Debug("cannot finish deleting a CRD", zap.String("name", d.Name), zap.Error(err))
 			}
-			if left {
+			if left || err != nil {
 				leaving[d.Name] = d
 			}
 			continue
@@ -155,12 +152,13 @@ func (c *Controller) act(ctx context.Context, all roster, due map[string]*Custom
 		switch {
 		case apierrors.IsConflict(err), apierrors.IsNotFound(err): // its change is on the way here
 		case err != nil:
-			return nil, fmt.Errorf("status of definition %s: %w", d.Name, err)
+			c.logger.Debug("cannot update the status of a CRD", zap.String("name", d.Name), zap.Error(err))
+			leaving[d.Name] = d
 		default:
 			all.put(stored)
 		}
 	}
-	return leaving, nil
+	return leaving
 }
 
 // empty deletes the objects of a deleted definition and lets it go when there are none. Left means that there still are some.

@@ -31,7 +31,7 @@ func (g *Gate) Run(ctx context.Context, c client.Client) error {
 func (g *Gate) follow(ctx context.Context, c client.Client) error {
 	levels, schemas := client.For(c, kind.PriorityLevelConfiguration), client.For(c, kind.FlowSchema)
 	if err := ensureAll(ctx, levels, schemas, func(string) bool { return true }); err != nil {
-		return err
+		return errors.Join(err, g.read(ctx, levels, schemas)) // what is stored applies even if the defaults are rejected
 	}
 	changed := make(chan error, 2)
 	ctx, cancel := context.WithCancel(ctx)
@@ -54,7 +54,7 @@ func (g *Gate) follow(ctx context.Context, c client.Client) error {
 	}
 	for {
 		if err := ensureAll(ctx, levels, schemas, mandatory); err != nil {
-			return err
+			return errors.Join(err, g.read(ctx, levels, schemas))
 		}
 		if err := g.read(ctx, levels, schemas); err != nil {
 			return err
