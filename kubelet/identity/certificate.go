@@ -44,7 +44,8 @@ type Certificate struct {
 	current atomic.Pointer[tls.Certificate] // nil: there is none yet
 }
 
-// Open reads the certificate that dir has, if there is one; an empty or corrupt file counts as none. dir stays the caller's to close, after the last use. log may be nil.
+// Open loads the certificate in dir. A missing or corrupt file is not an error: the Certificate is then not valid until
+// Obtain succeeds. The caller closes dir after the last use of the Certificate. log may be nil.
 func Open(dir *os.Root, use Use, node string, log *zap.Logger) (*Certificate, error) {
 	if log == nil {
 		log = zap.NewNop()

@@ -37,24 +37,34 @@ const patience = 10 * time.Second
 // retry is the pause after a renewal that failed. There is a third of the certificate's time for it.
 const retry = time.Minute
 
-// Run renews the certificate when two thirds of its time are over, until ctx ends; it returns nil then.
+// clockCheck is how often Run looks at the wall clock, which may jump while a timer runs.
+const clockCheck = time.Minute
+
+// Run renews the certificate after two thirds of its lifetime, or if the clock is set back to before its start. It
+// returns nil when ctx is canceled.
 func (c *Certificate) Run(ctx context.Context, cl client.Client) error {
+	behind := false // this clock is behind the signer's, so a new certificate would not be valid yet either
 	for {
 		var due time.Duration // at once, if there is none
 		if cert := c.current.Load(); cert != nil {
-			due = time.Until(renewAt(cert))
+			early := time.Now().Before(cert.Leaf.NotBefore)
+			if behind = behind && early; behind || !early {
+				due = time.Until(renewAt(cert))
+			}
 		}
-		if !pause(ctx, due) {
+		if due <= 0 {
+			if err := c.Obtain(ctx, cl); err == nil {
+				behind = time.Now().Before(c.current.Load().Leaf.NotBefore)
+			} else if ctx.Err() == nil {
+				c.log.Warn("the node's certificate could not be renewed", zap.String("file", c.use.file()), zap.Error(err))
+			}
+			due = retry
+			if cert := c.current.Load(); cert != nil && time.Until(renewAt(cert)) > 0 {
+				due = min(due, time.Until(renewAt(cert)))
+			}
+		}
+		if !pause(ctx, min(due, clockCheck)) {
 			return nil
-		}
-		if err := c.Obtain(ctx, cl); err != nil {
-			if ctx.Err() != nil {
-				return nil
-			}
-			c.log.Warn("the node's certificate could not be renewed", zap.String("file", c.use.file()), zap.Error(err))
-			if !pause(ctx, retry) {
-				return nil
-			}
 		}
 	}
 }

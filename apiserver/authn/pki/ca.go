@@ -98,11 +98,17 @@ func LoadCA(dir *os.Root) (*CA, error) {
 	return ParseCA(cert, key)
 }
 
-// LoadOrNewCA loads the authority of a directory, or makes and saves one when there is none.
+// LoadOrNewCA loads the CA of a directory, or creates and saves one if the directory has neither ca.crt nor ca.key. If
+// only one of them exists, it returns an error and changes nothing.
 func LoadOrNewCA(dir *os.Root, name string) (*CA, error) {
 	ca, err := LoadCA(dir)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return ca, err
+	}
+	for _, file := range []string{"ca.crt", "ca.key"} {
+		if _, absent := dir.Lstat(file); absent == nil {
+			return nil, fmt.Errorf("%w: restore it in %s, or remove %s as well to create a new CA that existing clients do not trust", err, dir.Name(), file)
+		}
 	}
 	if ca, err = NewCA(name, 0); err != nil {
 		return nil, err

@@ -24,12 +24,13 @@ func (ca *CA) Renewed(req Request) (*Renewed, error) {
 	return r, err
 }
 
-// Certificate is the one to show now: the same, until another one is due.
+// Certificate returns the certificate to present now. It issues a new one when the current one is due for renewal or,
+// after the clock was set back, is not valid yet.
 func (r *Renewed) Certificate() (*tls.Certificate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := time.Now()
-	if r.current != nil && now.Before(r.next) {
+	now := time.Now().Round(0) // peers judge by the wall clock, so drop the monotonic reading
+	if r.current != nil && now.Before(r.next) && !now.Before(r.current.Leaf.NotBefore) {
 		return r.current, nil
 	}
 	pair, err := r.ca.Issue(r.req)
