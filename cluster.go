@@ -1,18 +1,17 @@
 package keelson
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/netip"
-	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.uber.org/zap"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/aggregation"
@@ -26,7 +25,12 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/usage"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/embeddednet"
+	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/systemobjects"
 	"github.com/keelson-dev/keelson/proxy/dns"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
@@ -56,20 +60,21 @@ type Cluster struct {
 
 	retired map[string]*retired // by name: nodes of an earlier start that Config.Nodes has no more
 
-	reign   atomic.Pointer[reign] // set before ready is closed
-	agents  agents
-	numbers sync.Mutex // serializes giving numbers to nodes
+	reign    atomic.Pointer[reign] // set before ready is closed
+	agents   agents
+	failures *rungroup.Failures // of the components that are retried
 }
 
 // plane is the control plane's inside.
 type plane struct {
 	store       *store.Store
-	keys        *accountKeys
+	keys        *clusterpki.AccountKeys
 	server      *apiserver.Server
+	objects     *systemobjects.Reconciler
 	definitions *crd.Controller
 	aggregation *aggregation.Controller // nil without Listen
-	credentials *credentials            // nil without Listen
-	network     *network                // nil without the embedded network
+	credentials *clusterpki.Credentials // nil without Listen
+	network     *embeddednet.Network    // nil without the embedded network
 	usage       *usage.Server
 	hooks       *hook.Caller // to conversion and admission webhooks
 	listener    net.Listener // nil without Listen
@@ -97,7 +102,7 @@ func New(cfg Config) (*Cluster, error) {
 	}
 	return &Cluster{
 		cfg: cfg, audit: log, kinds: kinds, log: cfg.Logger, ready: make(chan struct{}), stopped: make(chan struct{}), opened: make(chan struct{}),
-		agents: agents{listeners: make(map[string]*memnet.Listener)},
+		agents: agents{listeners: make(map[string]*memnet.Listener)}, failures: rungroup.NewFailures(cfg.Logger),
 	}, nil
 }
 
@@ -112,8 +117,9 @@ func (c *Cluster) Kinds() *kind.Set {
 	}
 }
 
-// Ready waits until the cluster answers requests: the store is open, the API server serves, and the objects that
-// every cluster has are there. It returns ctx's error, or ErrStopped, with the reason, when Run ended before.
+// Ready waits until the API server serves requests and the built-in objects, such as the system namespaces, have been
+// reconciled once. Objects that a quota, a policy, a webhook or a full disk holds up delay it by three seconds at most;
+// see Health. Ready returns ctx's error, or ErrStopped with the reason if Run has returned.
 func (c *Cluster) Ready(ctx context.Context) error {
 	select {
 	case <-c.stopped:
@@ -127,6 +133,18 @@ func (c *Cluster) Ready(ctx context.Context) error {
 		return c.ended()
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+}
+
+// Health reports the components that are failing and being retried while the API keeps serving: nodes of Config.Nodes,
+// the DNS server, the proxy, and built-in objects that cannot be written. It returns nil if there are none, and
+// ErrStopped once Run has returned. The same errors go to Config.Logger. For the store's health, see Store.
+func (c *Cluster) Health() error {
+	select {
+	case <-c.stopped:
+		return c.ended()
+	default:
+		return c.failures.Err()
 	}
 }
 
@@ -229,7 +247,7 @@ func (c *Cluster) URL() string {
 	if c.plane.listener == nil {
 		return ""
 	}
-	return "https://" + reachable(c.plane.listener.Addr())
+	return "https://" + hostnet.Dialable(c.plane.listener.Addr())
 }
 
 // ServeHTTP serves the HTTPS API to who has an HTTP server of their own, with a certificate and a place of its choice. The cluster needs Listen or
@@ -247,8 +265,8 @@ func (c *Cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.plane.server.ServeHTTP(w, r)
 }
 
-// DNSAddr is the name server's address. It waits until the server listens, and returns ctx's error, or ErrStopped
-// when Run ended before.
+// DNSAddr waits until the DNS server listens and returns its address. If the server cannot listen, DNSAddr returns that
+// error while Run keeps retrying. It also returns ctx's error, or ErrStopped if Run has returned.
 func (c *Cluster) DNSAddr(ctx context.Context) (netip.AddrPort, error) {
 	if err := c.Ready(ctx); err != nil {
 		return netip.AddrPort{}, err
@@ -256,147 +274,15 @@ func (c *Cluster) DNSAddr(ctx context.Context) (netip.AddrPort, error) {
 	if c.plane.dns == nil {
 		return netip.AddrPort{}, errors.New("keelson: the cluster has no name server; set Config.DNS")
 	}
-	waiting, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() { // the server may never come to listen
-		select {
-		case <-c.stopped:
-			cancel()
-		case <-waiting.Done():
+	for {
+		waiting, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+		addr, err := c.plane.dns.Addr(waiting)
+		cancel()
+		if err == nil {
+			return addr, nil
 		}
-	}()
-	addr, err := c.plane.dns.Addr(waiting)
-	if err != nil && ctx.Err() == nil {
-		err = c.ended()
-	}
-	return addr, err
-}
-
-// reachable turns a listening address into one to dial: all addresses become loopback.
-func reachable(a net.Addr) string {
-	ap, err := netip.ParseAddrPort(a.String())
-	if err != nil || !ap.Addr().IsUnspecified() {
-		return a.String()
-	}
-	if ap.Addr().Is4() {
-		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ap.Port()).String()
-	}
-	return netip.AddrPortFrom(netip.IPv6Loopback(), ap.Port()).String()
-}
-
-// lateClient is a client of a cluster that may not be ready yet: a request waits for it.
-type lateClient struct {
-	cluster *Cluster
-	user    authn.User
-
-	once sync.Once
-	own  everything // the API server's, since the cluster was ready
-}
-
-// everything is what the API server's own client can do.
-type everything interface {
-	client.Client
-	client.Getter
-	client.Viewer
-	client.Streamer
-	client.Transactor
-	client.Historian
-	client.Explainer
-}
-
-func (c *lateClient) real(ctx context.Context) (everything, error) {
-	if ctx.Value(bootstrapping{}) != c.cluster {
-		if err := c.cluster.Ready(ctx); err != nil {
-			return nil, err
+		if err := cmp.Or(ctx.Err(), c.Ready(ctx), c.failures.Of(dnsComponent)); err != nil {
+			return netip.AddrPort{}, err
 		}
 	}
-	c.once.Do(func() { c.own = c.cluster.plane.server.Client(c.user).(everything) })
-	return c.own, nil
-}
-
-func (c *lateClient) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.Do(ctx, req)
-}
-
-// Get implements client.Getter.
-func (c *lateClient) Get(ctx context.Context, k *kind.Kind, namespace, name string, opts ...client.Option) (kind.Instance, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.Get(ctx, k, namespace, name, opts...)
-}
-
-// List implements client.Getter.
-func (c *lateClient) List(ctx context.Context, k *kind.Kind, opts ...client.Option) (*client.Response, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.List(ctx, k, opts...)
-}
-
-func (c *lateClient) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.Watch(ctx, req)
-}
-
-// View implements client.Viewer.
-func (c *lateClient) View(ctx context.Context, req *client.Request) (*client.View, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.View(ctx, req)
-}
-
-// Transact implements client.Transactor.
-func (c *lateClient) Transact(ctx context.Context, reqs ...*client.Request) ([]*client.Response, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.Transact(ctx, reqs...)
-}
-
-// History implements client.Historian.
-func (c *lateClient) History(ctx context.Context, req *client.Request) ([]client.Version, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.History(ctx, req)
-}
-
-// Explain implements client.Explainer.
-func (c *lateClient) Explain(ctx context.Context, req *client.Request) (*client.Explanation, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.Explain(ctx, req)
-}
-
-// Logs and Exec implement client.Streamer.
-func (c *lateClient) Logs(ctx context.Context, namespace, pod string, opts corev1.PodLogOptions) (io.ReadCloser, error) {
-	r, err := c.real(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r.Logs(ctx, namespace, pod, opts)
-}
-
-func (c *lateClient) Exec(ctx context.Context, namespace, pod string, opts corev1.PodExecOptions, streams client.Streams) error {
-	r, err := c.real(ctx)
-	if err != nil {
-		return err
-	}
-	return r.Exec(ctx, namespace, pod, opts, streams)
 }

@@ -184,8 +184,8 @@ type Config struct {
 	// kubeadm ask it if it has port 53 of an address that they reach, and the tenth cluster IP otherwise.
 	DNS string
 
-	// DNSUpstreams are the servers that it asks for names outside the cluster, as host:port. Nil means those that this machine asks
-	// (/etc/resolv.conf); an empty list means that such names are refused.
+	// DNSUpstreams are the resolvers for names outside the cluster, as host:port. Nil means those in /etc/resolv.conf,
+	// which is read again when it changes. An empty list means that such names are refused.
 	DNSUpstreams []string
 
 	// StopPods stops the pods of Nodes, within their grace periods, when Run ends. False leaves them running, for the

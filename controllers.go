@@ -3,14 +3,10 @@ package keelson
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
@@ -18,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/accounttoken"
 	"github.com/keelson-dev/keelson/controller/bootstraptoken"
 	"github.com/keelson-dev/keelson/controller/certificate"
+	"github.com/keelson-dev/keelson/controller/cloud"
 	"github.com/keelson-dev/keelson/controller/clusterinfo"
 	"github.com/keelson-dev/keelson/controller/clusterroleaggregation"
 	"github.com/keelson-dev/keelson/controller/cronjob"
@@ -47,6 +44,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
+	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/schedsim"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -153,12 +152,12 @@ func (c *Cluster) addIdentities(m *controller.Manager) error {
 	tokens := accounttoken.Config{Sign: c.plane.server.Tokens().Legacy}
 	err := errors.Join(fixture.New(m, kind.ServiceAccount, "default", nil), bootstraptoken.New(m), certificate.NewPodRequests(m))
 	if cr := c.plane.credentials; cr != nil {
-		tokens.Authority = cr.ca.CertPEM()
+		tokens.Authority = cr.CA.CertPEM()
 		err = errors.Join(err,
 			fixture.New(m, kind.ConfigMap, "kube-root-ca.crt", func(cm *corev1.ConfigMap) {
 				cm.Data = map[string]string{"ca.crt": string(tokens.Authority)}
 			}),
-			certificate.New(m, certificate.Config{Authority: cr.ca, Allowed: c.allowed, Reserved: []string{agentCaller}, Hosts: hostNames(c.cfg.Listen, c.cfg.Hosts)}),
+			certificate.New(m, certificate.Config{Authority: cr.CA, Allowed: c.allowed, Reserved: []string{clusterpki.APIServerUser}, Hosts: clusterpki.ServerHosts(c.cfg.Listen, c.cfg.Hosts)}),
 			clusterinfo.New(m), trustbundle.New(m, tokens.Authority))
 	}
 	return errors.Join(err, accounttoken.New(m, tokens))
@@ -191,26 +190,27 @@ func (c *Cluster) addVolumes(m *controller.Manager) error {
 	return err
 }
 
-// standardClass is the name of the StorageClass that a cluster gets with its first node, as in kind.
-const standardClass = "standard"
-
-// ensureStorage gives a cluster that has no StorageClass one for directories of its nodes, as the default. A cluster without nodes gets none, as
-// no kube-apiserver has one.
-func (c *Cluster) ensureStorage(ctx context.Context, cl client.Client) error {
-	if c.cfg.Without&Controllers != 0 {
-		return nil // nobody would make the volumes
-	}
-	page, err := client.For(cl, kind.StorageClass).List(ctx, client.Limit(1))
-	if err != nil {
-		return fmt.Errorf("storage classes: %w", err)
-	}
-	if len(page.Items) > 0 {
+// addCloud registers the controllers of Config.Cloud. What fits a machine that does not exist yet is asked of the reign's own scheduler, if it
+// places pods on nodes.
+func (c *Cluster) addCloud(r *reign) error {
+	cfg := c.cfg.Cloud
+	if cfg.Provider == nil {
 		return nil
 	}
-	return ensure(ctx, cl, kind.StorageClass.Kind(), &storagev1.StorageClass{
-		ObjectMeta:           metav1.ObjectMeta{Name: standardClass, Annotations: map[string]string{controller.DefaultStorageClass: "true"}},
-		Provisioner:          controller.LocalVolumes,
-		VolumeBindingMode:    new(storagev1.VolumeBindingWaitForFirstConsumer),
-		AllowVolumeExpansion: new(true),
-	})
+	r.nodes = controller.InformerFor(r.manager, kind.Node)
+	if cfg.Scheduler == nil && c.cfg.Without&Scheduler == 0 && c.cfg.Scheduler.Workload.Units == nil {
+		cfg.Scheduler = r
+	}
+	return cloud.New(r.manager, cfg)
+}
+
+// Simulate implements cloud.Scheduler.
+func (r *reign) Simulate(ctx context.Context) (cloud.Simulation, error) {
+	if r.scheduler == nil {
+		return nil, errors.New("keelson: there is no scheduler")
+	}
+	if err := r.scheduler.Ready(ctx); err != nil {
+		return nil, err
+	}
+	return schedsim.New(r.scheduler.Snapshot(), r.nodes.List(), r.stages), nil
 }

@@ -9,14 +9,15 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/csi"
 )
 
-// CSIDriver is a storage driver of the application's own: the cluster's side of it and, for nodes of this process, theirs. On machines that join, the nodes'
-// side is in JoinConfig.Node.Kubelet.CSIDrivers, by the driver's name, and Node is nil here. A program of its own, without sidecars, is reached by Conn in place of
-// Controller, and registers on nodes by its socket.
+// CSIDriver is a CSI driver that the application provides as Go values: its controller service and, for nodes in this
+// process, its node service. A joined node takes the node service from JoinConfig.Node.Kubelet.CSIDrivers, by the
+// driver's name; leave Node nil then. For a driver that runs as a separate process without sidecars, set Conn instead of
+// Controller; it registers with kubelets through its socket.
 type CSIDriver struct {
 	volumedriver.Config
 
-	// Node gives the driver's services on a node that runs in this process, by the node's name. Nil leaves that to the node's Kubelet.CSIDrivers, and to
-	// drivers that register by a socket, as on other machines.
+	// Node returns the driver's node service for the in-process node of the given name. If it is nil, nodes use their
+	// Kubelet.CSIDrivers and the drivers that register through a socket.
 	Node func(name string) csi.Driver
 }
 

@@ -6,14 +6,17 @@
 //
 // The zero [Config] is what a unit test wants: store, API server, built-in controllers and scheduler in memory. Data
 // on disk (DataDir), an HTTPS address (Listen), nodes (Nodes), a Service proxy (Proxy) and DNS are a field each, and
-// Without leaves parts out. Whoever needs another shape imports the packages that this one is made of: it uses
-// nothing that they don't export.
+// Without leaves parts out. For another shape, import the packages that this one assembles.
 //
 // # Lifetime
 //
 // New checks the configuration and starts nothing. [Cluster.Run] opens the store, starts everything in order, and
 // returns when ctx ends and all of it has stopped, in the reverse order: nodes, proxy and controllers first, then the
-// API server, then the store. The first part that fails ends the others, and Run returns its error. Pods go on, so that
+// API server, then the store. Run fails only if the API cannot be served or the application's own controllers fail. A
+// broken node, DNS server or proxy, and built-in objects that a quota, policy or webhook rejects, are retried in the
+// background and reported by [Cluster.Health].
+//
+// Pods go on, so that
 // the next Run adopts them, unless Config.StopPods is set; those that are processes do so if main begins with
 // process.Main() of runtime/process, and end with the program otherwise. A Cluster runs once; for a restart make another
 // with the same Config.
@@ -23,7 +26,8 @@
 // DataDir holds the store (store/), the key that the store's files are encrypted with (keys), the certificate authority and
 // the administrator's certificate (pki/), the reserved network (network) and a directory for each node (nodes/NAME). Removing
 // it removes the cluster; a copy needs all of it. It may be moved within its file system while the program is stopped: pods that went on are found as
-// before.
+// before. Files other than store/ and keys are rebuilt if they are lost: the store has a copy of the CA. A missing keys
+// file beside encrypted data is an error, as is a CA that is in neither place.
 //
 // Persistent volumes of the StorageClass "standard" are directories of the nodes. A cluster gets that class, as the default, with its first node, unless it has
 // another one. To do without, take the annotation from it that makes it the default.
@@ -45,7 +49,7 @@
 // whole API, and sees at once what was written at another. A majority of them must be reachable for writes. One at a
 // time runs the controllers and the scheduler; when it ends or is cut off, another takes over. They use one certificate
 // authority, which the first of them gives and the store keeps, so that a kubeconfig works with every control plane.
-// One that was killed stays among the endpoints of the Service default/kubernetes until it runs again.
+// A member that is killed or cut off leaves the endpoints of the Service default/kubernetes within about 20 seconds.
 // [Cluster.Store] adds, removes and replaces members, as package store describes it.
 //
 // # Service accounts

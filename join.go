@@ -1,6 +1,7 @@
 package keelson
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -11,38 +12,50 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/nodebootstrap"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
-// JoinConfig says which cluster a machine joins, and as what. Servers, CAHash and Node.Name are required, and Token the first time.
+// JoinConfig describes a node and the cluster that it joins. Servers, CAHash and Node.Name are required, and Token for
+// the first join.
 type JoinConfig struct {
-	// Servers are the URLs of control planes, such as https://10.0.0.1:6443: what Cluster.Servers answers, or one of them. Others are learned.
+	// Servers are the URLs of one or more control planes, such as https://10.0.0.1:6443; see Cluster.Servers. The node
+	// discovers the others.
 	Servers []string
 
-	// CAHash is what Cluster.CAHash answers: sha256: and the hash of the authority's public key. By it the machine knows the cluster.
+	// CAHash is the hash of the cluster CA's public key, from Cluster.CAHash. The node verifies the cluster with it.
 	CAHash string
 
-	// Token is what Cluster.JoinToken answers, or another bootstrap token with the same groups. By it the cluster knows the machine.
+	// Token is a bootstrap token from Cluster.JoinToken, or another one with the same groups. The node authenticates
+	// with it until it has a certificate.
 	Token string
 
-	// DataDir keeps the node's certificates, volumes and logs, as Config.DataDir does that of a cluster. Empty means /var/lib/keelson.
+	// DataDir holds the node's certificates, volumes and logs. Empty means /var/lib/keelson.
 	DataDir string
 
-	// Node is the node. Its Kubelet.Address is where the control plane reaches this machine; empty means the address from which this machine reaches
-	// the first of Servers. Its Kubelet.Port is the agent's; 0 means a free one. Control planes verify it there by the node's
-	// name. Labels such as node-role.kubernetes.io/worker are for administrators to set, and not for its Kubelet.Labels. Pods of the process runtime are
-	// reached from their own machine, unless they have hostNetwork.
+	// Node describes the node. To name it after the machine, use DefaultNodeName.
+	//
+	// Node.Kubelet.Address is where control planes reach this machine; empty means the address from which it reaches the
+	// first of Servers. Node.Kubelet.Port is the kubelet's port; 0 means a free one. Control planes verify the kubelet by
+	// the node's name. Only an administrator can set labels such as node-role.kubernetes.io/worker, so leave them out of
+	// Node.Kubelet.Labels. Pods of the process runtime are reachable only from their own machine, unless they use
+	// hostNetwork.
 	Node NodeConfig
 
-	// Dataplane makes Services reachable from this machine and its pods, such as that of proxy/nftables. It stays the caller's to close. Nil leaves them out.
+	// Dataplane makes Services reachable from this machine and its pods; see proxy/nftables. The caller closes it. Nil
+	// means no Service proxy.
 	Dataplane proxy.Dataplane
 
 	// Dial opens connections to control planes. Nil means TCP. With Dial and Listener in memory, a joined node runs in a
@@ -53,14 +66,13 @@ type JoinConfig struct {
 	// closes it.
 	Listener net.Listener
 
-	// Logger is where the node reports; nil means nowhere.
+	// Logger receives the node's logs. Nil discards them.
 	Logger *zap.Logger
 }
 
-var (
-	tokenForm  = regexp.MustCompile(`^[a-z0-9]{6}\.[a-z0-9]{16}$`)
-	errNoToken = errors.New("without a Token, and this machine has no certificate of the cluster that is still good: Cluster.JoinToken makes a token")
-)
+const defaultNodeDir = "/var/lib/keelson"
+
+var tokenForm = regexp.MustCompile(`^[a-z0-9]{6}\.[a-z0-9]{16}$`)
 
 func (c *JoinConfig) complete() error {
 	if err := c.Node.validate(); err != nil {
@@ -84,7 +96,7 @@ func (c *JoinConfig) complete() error {
 		return errors.New("keelson: Join: Node.Kubelet.Address: empty, want the node's IP address, which cannot be detected when Dial is set")
 	}
 	if c.DataDir == "" {
-		c.DataDir = "/var/lib/keelson"
+		c.DataDir = defaultNodeDir
 	}
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
@@ -97,10 +109,39 @@ func isHex(s string) bool {
 	return err == nil
 }
 
-// Join makes this machine a node of a cluster that runs elsewhere. The node is like one of Cluster.NewNode: Run it, and Close it. Join waits until the
-// cluster has given it its certificates, which are renewed while it runs. The next Join with the same DataDir takes them from there, and needs neither
-// the token nor an answer of the cluster. They last a year: a machine that was off for longer needs a token again. When a control plane fails, the node
-// goes on with another.
+// DefaultNodeName returns a node name for this machine that survives a change of hostname: the name under which it has
+// joined with dataDir (see JoinConfig.DataDir), or else its hostname in lower case. Under a new name a machine would be
+// a new node, and its old pods would keep running beside their replacements.
+func DefaultNodeName(dataDir string) (string, error) {
+	host, err := os.Hostname()
+	host = strings.ToLower(host)
+	switch joined := joinedNodes(cmp.Or(dataDir, defaultNodeDir)); {
+	case len(joined) == 1:
+		return joined[0], nil
+	case len(joined) > 1 && !slices.Contains(joined, host):
+		return "", fmt.Errorf("keelson: DefaultNodeName: the data directory holds the nodes %s: name one explicitly", strings.Join(joined, ", "))
+	}
+	return host, err
+}
+
+// joinedNodes returns the names of the nodes that have joined with a data directory.
+func joinedNodes(dataDir string) []string {
+	entries, _ := os.ReadDir(filepath.Join(dataDir, "nodes")) // Join reports a directory that it cannot use
+	var names []string
+	for _, e := range entries {
+		if nodebootstrap.Joined(filepath.Join(dataDir, "nodes", e.Name(), "pki")) {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
+// Join makes this machine a node of a cluster that runs elsewhere. Run the returned node, and Close it afterwards.
+//
+// Join waits until the cluster has issued the node's certificates, which last a year and are renewed while the node
+// runs. A later Join with the same DataDir loads them and needs neither the token nor a reachable cluster. A machine
+// whose certificates expired while it was off needs a new token. When a control plane fails or loses quorum, the node
+// switches to another.
 func Join(ctx context.Context, cfg JoinConfig) (*Node, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
@@ -123,13 +164,20 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(filepath.Join(dir, "pki"), 0o700); err != nil {
-		return nil, fmt.Errorf("DataDir: %w", err)
+	if others := joinedNodes(cfg.DataDir); len(others) > 0 && !slices.Contains(others, n.name) {
+		n.log.Warn("DataDir holds other nodes; if this machine was renamed, their pods keep running: see DefaultNodeName", zap.Strings("others", others))
 	}
-	if n.membership, err = newMembership(ctx, dir, cfg, n.log); err != nil {
+	n.identity, err = nodebootstrap.Open(ctx, nodebootstrap.Config{
+		Dir: filepath.Join(dir, "pki"), Servers: cfg.Servers, CAHash: cfg.CAHash, Token: cfg.Token, Dial: cfg.Dial, Logger: n.log,
+		Node: &corev1.Node{
+			ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: cfg.Node.Kubelet.Labels},
+			Spec:       corev1.NodeSpec{Taints: cfg.Node.Kubelet.Taints},
+		},
+	})
+	if err != nil {
 		return nil, err
 	}
-	n.client = n.membership.client
+	n.client = n.identity.Client
 	if cfg.Dataplane != nil {
 		n.proxy, n.recorder, err = newProxy(n.client, cfg.Dataplane, proxy.Config{
 			NodeName: n.name, Zone: cfg.Node.Kubelet.Labels[corev1.LabelTopologyZone], Logger: n.log.Named("proxy"),
@@ -141,7 +189,7 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	kcfg := cfg.Node.Kubelet
 	kcfg.NodeName, kcfg.Root, kcfg.Logger = n.name, filepath.Join(dir, "kubelet"), cfg.Logger.Named("node") // it adds the node's name
 	if kcfg.Address == "" {
-		if kcfg.Address, err = addressTowards(ctx, cfg.Servers[0]); err != nil {
+		if kcfg.Address, err = hostnet.SourceIP(ctx, cfg.Servers[0]); err != nil {
 			return nil, fmt.Errorf("Node.Kubelet.Address: empty, and this machine's address can't be told: %w", err)
 		}
 	}
@@ -162,6 +210,7 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	if err := n.serveJoined(ctx, &kcfg); err != nil {
 		return nil, err
 	}
+	kcfg.Authorize = clusterpki.AuthorizeKubelet(n.name, n.tls.ClientCAs, n.identity.Client.Server, cfg.Dial)
 	n.kubelet, err = kubelet.New(n.client, n.runtime, kcfg)
 	return n, err
 }
@@ -175,29 +224,11 @@ func (n *Node) serveJoined(ctx context.Context, kcfg *kubelet.Config) error {
 			return fmt.Errorf("Node.Kubelet: Address and Port: want an address of this machine and a free port of it: %w", err)
 		}
 	}
-	n.tls = n.membership.serverTLS()
+	n.tls = n.identity.ServerTLS()
 	if at, err := netip.ParseAddrPort(n.listener.Addr().String()); err == nil {
 		kcfg.Port = int32(at.Port())
 	}
-	kcfg.Authorize = scraping(n.name, n.tls.ClientCAs, n.membership.client.Server)
 	return nil
-}
-
-// addressTowards is this machine's address on the way to a server. Nothing is sent.
-func addressTowards(ctx context.Context, server string) (string, error) {
-	u, err := url.Parse(server)
-	if err != nil {
-		return "", err
-	}
-	port := u.Port()
-	if port == "" {
-		port = "443"
-	}
-	conn, err := new(net.Dialer).DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), port))
-	if err != nil {
-		return "", err
-	}
-	return conn.LocalAddr().(*net.UDPAddr).IP.String(), conn.Close()
 }
 
 // addressOf is a server's address if the URL has one, and no name.

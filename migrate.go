@@ -17,21 +17,23 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Migrate stores all objects of a kind, given in any of its versions, in the version that is the stored one today. When it returns nil, former
-// versions can go: the kinds of the next release need them no more, and those of a CustomResourceDefinition have left its status.storedVersions.
+// Migrate rewrites all objects of a kind, given in any of its versions, in the current storage version. Once it returns
+// nil, earlier versions can be dropped: the application's next release need not define them, and a CRD no longer lists
+// them in status.storedVersions.
 //
 //	_, err := cluster.Migrate(ctx, squads.Kind())
 //
-// An interrupted migration goes on with the next call, be it after a restart or at another control plane; report is told how far it is, again and
-// again, and what was done before counts. Objects that can't be read are named by the error, and stay, after all others have been written. Where there is
-// nothing to do, it costs next to nothing, so that a program may call it at each start. What happens to an object, and to who writes it
-// meanwhile, says [apiserver.Server.Migrate]. Several control planes must all run the release that stores the new version by then.
+// The next call resumes an interrupted migration, also after a restart or on another control plane. The report functions
+// are called repeatedly with the progress, which includes earlier calls. Objects that cannot be read are left in place
+// and named in the error, after all others have been written. A call with nothing to do is cheap enough to make at every
+// start. See [apiserver.Server.Migrate] for the effect on objects and concurrent writers. All control planes must
+// already run the release that stores the new version.
 //
-// This control plane's files are encrypted anew if they need another key than the current one ([store.Store.Reencrypt]), which concerns objects of all
-// kinds. Other control planes have files and keys of their own: call it there too.
+// Migrate also re-encrypts this control plane's files, for all kinds, if they need a key other than the current one
+// ([store.Store.Reencrypt]). Other control planes have their own files and keys, so call it on each.
 //
-// With kubectl a StorageVersionMigration does the same. When it has succeeded, the other control planes encrypt their files anew by themselves;
-// [store.Store.FormerKeys] says what each still needs.
+// A StorageVersionMigration object does the same from kubectl. When it succeeds, the other control planes re-encrypt
+// their files automatically; [store.Store.FormerKeys] reports the keys that each still needs.
 func (c *Cluster) Migrate(ctx context.Context, k *kind.Kind, report ...func(apiserver.Migration)) (apiserver.Migration, error) {
 	if k == nil {
 		return apiserver.Migration{}, errors.New("keelson: Migrate: the kind is nil")

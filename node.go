@@ -5,14 +5,11 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,9 +18,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -44,11 +48,11 @@ type Node struct {
 
 	temporary string // a directory that Close removes; empty when the cluster has one
 
-	membership *membership // of a node that has joined by Join; nil otherwise
-	network    Network     // nil: none
-	proxy      *proxy.Proxy
-	recorder   *controller.Recorder // of the proxy
-	client     client.Client
+	identity *nodebootstrap.Identity // of a node that has joined by Join; nil otherwise
+	network  Network                 // nil: none
+	proxy    *proxy.Proxy
+	recorder *controller.Recorder // of the proxy
+	client   client.Client
 }
 
 // NewNode makes a node that lives on its own: it talks to the cluster over HTTPS with a certificate of its own if the
@@ -65,8 +69,8 @@ func (c *Cluster) NewNode(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	if err := c.Ready(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.ensureStorage(ctx, c.as("bootstrap")); err != nil {
-		return nil, fmt.Errorf("keelson: NewNode %s: %w", cfg.Name, err)
+	if c.cfg.Without&Controllers == 0 { // which provision its volumes
+		c.plane.objects.EnsureStorageClass(ctx)
 	}
 	if err := c.rejoin(ctx, cfg.Name); err != nil {
 		return nil, fmt.Errorf("keelson: NewNode %s: %w", cfg.Name, err)
@@ -105,15 +109,20 @@ func (c *Cluster) newNode(cl client.Client, cfg NodeConfig) (_ *Node, err error)
 		base = n.temporary
 	}
 	dir := filepath.Join(base, "nodes", cfg.Name)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := files.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	if n.runtime == nil {
-		prefix, err := c.podRange(dir)
-		if err != nil {
-			return nil, err
+		var prefix netip.Prefix
+		if c.plane.network != nil { // on Linux
+			if prefix, err = c.plane.network.Pods(dir); err != nil {
+				return nil, err
+			}
 		}
 		n.own, err = process.New(process.Config{Root: filepath.Join(dir, "runtime"), Addresses: prefix, Images: cfg.Images, Logger: n.log})
+		if errors.Is(err, errors.ErrUnsupported) {
+			return nil, configError{err}
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -125,8 +134,25 @@ func (c *Cluster) newNode(cl client.Client, cfg NodeConfig) (_ *Node, err error)
 	if err := c.listenNode(n, &kcfg); err != nil {
 		return nil, err
 	}
-	n.kubelet, err = kubelet.New(cl, n.runtime, kcfg)
-	return n, err
+	if n.kubelet, err = kubelet.New(cl, n.runtime, kcfg); err != nil {
+		return nil, configError{err}
+	}
+	return n, nil
+}
+
+// configError marks a failure of newNode that retrying cannot fix.
+type configError struct{ error }
+
+func (e configError) Unwrap() error { return e.error }
+
+// nodeClient returns a node's HTTPS client, with a certificate that is renewed.
+func (c *Cluster) nodeClient(name string) (client.Client, error) {
+	ca := c.plane.credentials.CA
+	cert, err := ca.Renewed(pki.Request{CommonName: nodeUser(name).Name, Organizations: []string{authn.GroupNodes}, Client: true})
+	if err != nil {
+		return nil, err
+	}
+	return https.New(https.Config{Server: c.URL(), CAData: ca.CertPEM(), Certificate: cert.Certificate, UserAgent: "keelson-node"})
 }
 
 // listenNode opens the agent's server: on loopback with TLS, or in memory when the cluster opens no socket.
@@ -139,7 +165,7 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 		return nil
 	}
 	var err error
-	if n.tls, err = c.plane.credentials.agentTLS(n.name, kcfg.Address); err != nil {
+	if n.tls, err = c.plane.credentials.KubeletServerTLS(n.name, kcfg.Address); err != nil {
 		return err
 	}
 	if n.own != nil { // its pods are processes of this machine, and a Service is no way without a Proxy
@@ -149,7 +175,7 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 		return err
 	}
 	kcfg.Port = int32(n.listener.Addr().(*net.TCPAddr).Port)
-	kcfg.Authorize = scraping(n.name, c.plane.credentials.ca.Pool(), c.URL)
+	kcfg.Authorize = clusterpki.AuthorizeKubelet(n.name, n.tls.ClientCAs, c.URL, nil)
 	return nil
 }
 
@@ -163,52 +189,10 @@ func nodeAddress(rt kruntime.Runtime, configured string) string {
 	if configured != "" {
 		return configured
 	}
-	if ip := machineIP(); ip.IsValid() {
+	if ip := hostnet.IP(); ip.IsValid() {
 		return ip.String()
 	}
 	return loopback // a machine without a way out
-}
-
-// podRange is the addresses of a node's pods. The node's number is noted in its directory, so that it keeps them.
-func (c *Cluster) podRange(dir string) (netip.Prefix, error) {
-	if c.plane.network == nil {
-		return netip.Prefix{}, nil // not Linux
-	}
-	c.numbers.Lock()
-	defer c.numbers.Unlock()
-	file := filepath.Join(dir, "number")
-	noted, err := os.ReadFile(file)
-	if err == nil {
-		number, err := strconv.Atoi(strings.TrimSpace(string(noted)))
-		if err != nil {
-			return netip.Prefix{}, fmt.Errorf("%s: want a number: %w", file, err)
-		}
-		return c.plane.network.pods(number)
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		return netip.Prefix{}, err
-	}
-	taken := make(map[string]bool)
-	others, err := filepath.Glob(filepath.Join(filepath.Dir(dir), "*", "number"))
-	if err != nil {
-		return netip.Prefix{}, err
-	}
-	for _, other := range others {
-		data, err := os.ReadFile(other)
-		if err != nil {
-			return netip.Prefix{}, err
-		}
-		taken[strings.TrimSpace(string(data))] = true
-	}
-	number := 0
-	for taken[strconv.Itoa(number)] {
-		number++
-	}
-	prefix, err := c.plane.network.pods(number)
-	if err != nil {
-		return netip.Prefix{}, err
-	}
-	return prefix, os.WriteFile(file, []byte(strconv.Itoa(number)+"\n"), 0o600)
 }
 
 // Name is the node's name.
@@ -223,27 +207,27 @@ func (n *Node) Run(ctx context.Context) error {
 	if n.ran.Swap(true) {
 		return ErrAlreadyRun
 	}
-	g := newGroup(ctx)
+	g := rungroup.New(ctx)
 	server := &http.Server{Handler: n.kubelet.Handler(), ReadHeaderTimeout: 10 * time.Second, ErrorLog: zap.NewStdLog(n.log.Named("http"))}
 	listener := n.listener
 	if n.tls != nil {
 		listener = tls.NewListener(listener, n.tls)
 	}
-	g.run("agent", n.kubelet.Run)
-	g.run("agent server", func(ctx context.Context) error {
+	g.Go("agent", n.kubelet.Run)
+	g.Go("agent server", func(ctx context.Context) error {
 		return serve(ctx, server, listener, time.Second)
 	})
 	if n.network != nil {
-		g.run("pod network", func(ctx context.Context) error { return n.network.Run(ctx, n.client, n.name) })
+		g.Go("pod network", func(ctx context.Context) error { return n.network.Run(ctx, n.client, n.name) })
 	}
 	if n.proxy != nil {
-		g.run("proxy", n.proxy.Run)
-		g.run("proxy events", n.recorder.Run)
+		g.Go("proxy", n.proxy.Run)
+		g.Go("proxy events", n.recorder.Run)
 	}
-	if n.membership != nil {
-		n.membership.run(g)
+	if n.identity != nil {
+		g.Go("node identity", n.identity.Run)
 	}
-	return g.wait()
+	return g.Wait()
 }
 
 // StopPods ends all pods of the node, each within its grace period, and removes what the runtime keeps of them. Call it
@@ -282,11 +266,11 @@ func (n *Node) Close() error {
 	if n.own != nil {
 		errs = append(errs, n.own.Close(context.Background()))
 	}
-	if n.membership != nil {
-		errs = append(errs, n.membership.close())
+	if n.identity != nil {
+		errs = append(errs, n.identity.Close())
 	}
 	if n.temporary != "" {
-		errs = append(errs, os.RemoveAll(n.temporary))
+		errs = append(errs, files.RemoveAll(n.temporary))
 	}
 	return errors.Join(errs...)
 }
@@ -311,93 +295,4 @@ func (a *agents) dial(ctx context.Context, node *corev1.Node) (net.Conn, error) 
 		return nil, fmt.Errorf("node %s has no agent in this process", node.Name)
 	}
 	return l.Dial(ctx)
-}
-
-// configuredFile is in the directory of each node that Config.Nodes gave a process runtime. A node that is left out at a later start has
-// pods that nobody else looks for; one that joins by NewNode has no such file, and is waited for.
-const configuredFile = "configured"
-
-// retired is a node that Config.Nodes has no more, or has with another runtime: all that is left to do is to end its pods.
-type retired struct {
-	*Node
-	mark string
-	done chan struct{} // closed when its directory is free again
-}
-
-// noteConfigured says in a node's directory that the node is of Config.Nodes and has a process runtime.
-func (c *Cluster) noteConfigured(name string) error {
-	if c.cfg.DataDir == "" {
-		return nil // nobody comes back to it
-	}
-	return os.WriteFile(filepath.Join(c.dir, "nodes", name, configuredFile), nil, 0o600)
-}
-
-// findRetired opens what nodes of earlier starts have left. One that can't be opened is reported and stays.
-func (c *Cluster) findRetired() map[string]*retired {
-	if c.cfg.DataDir == "" {
-		return nil
-	}
-	stays := make(map[string]bool)
-	for _, n := range c.cfg.Nodes {
-		stays[n.Name] = n.Runtime == nil
-	}
-	dirs, err := os.ReadDir(filepath.Join(c.dir, "nodes"))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.log.Error("nodes that are configured no longer can't be looked for: their pods may still run", zap.Error(err))
-	}
-	out := make(map[string]*retired)
-	for _, entry := range dirs {
-		name := entry.Name()
-		dir := filepath.Join(c.dir, "nodes", name)
-		mark := filepath.Join(dir, configuredFile)
-		if _, err := os.Stat(mark); err != nil || stays[name] {
-			continue
-		}
-		n := &Node{name: name, log: c.log.Named("node").With(zap.String("node", name))}
-		var err error
-		if n.own, err = process.New(process.Config{Root: filepath.Join(dir, "runtime"), Logger: n.log}); err == nil {
-			n.runtime = n.own
-			n.kubelet, err = kubelet.New(c.plane.server.Client(nodeUser(name)), n.runtime, kubelet.Config{NodeName: name, Root: filepath.Join(dir, "kubelet"), Logger: n.log})
-		}
-		if err != nil {
-			n.log.Error("this node is configured no longer, and its pods can't be ended: they may still run", zap.Error(err))
-			_ = n.Close()
-			continue
-		}
-		out[name] = &retired{Node: n, mark: mark, done: make(chan struct{})}
-	}
-	return out
-}
-
-// run ends the pods. What it does not come to, the next start does.
-func (r *retired) run(ctx context.Context) {
-	defer close(r.done)
-	pods, err := r.runtime.ListPodSandbox(ctx, nil)
-	if err == nil && len(pods) > 0 {
-		r.log.Warn("this node is configured no longer: ending the pods that it has left running", zap.Int("pods", len(pods)))
-		err = r.StopPods(ctx)
-	}
-	if err = errors.Join(err, r.Close()); err == nil {
-		err = os.Remove(r.mark)
-	}
-	if err != nil {
-		r.log.Error("the pods of a node that is configured no longer may still run", zap.Error(err))
-	}
-}
-
-// rejoin waits until a node that was in Config.Nodes at an earlier start may be had by NewNode.
-func (c *Cluster) rejoin(ctx context.Context, name string) error {
-	r := c.retired[name]
-	if r == nil {
-		return nil
-	}
-	select {
-	case <-r.done:
-		if err := os.Remove(r.mark); !errors.Is(err, fs.ErrNotExist) { // its pods could not be ended: they are the new agent's now
-			return err
-		}
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

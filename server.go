@@ -4,22 +4,18 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
-	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	authorizationv1 "k8s.io/api/authorization/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver"
@@ -36,40 +32,29 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/flow"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/usage"
 	"github.com/keelson-dev/keelson/apiserver/usage/metrics"
+	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/systemobjects"
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
+// listen loads the certificates and opens the listener of the HTTPS API.
 func (c *Cluster) listen(ctx context.Context) error {
-	var dir *os.Root
+	cfg := clusterpki.Config{
+		Store: c.plane.store, Member: c.cfg.Member != nil, Logger: c.log.Named("pki"),
+		Hosts: append(clusterpki.ServerHosts(c.cfg.Listen, c.cfg.Hosts), systemobjects.ServiceIP(c.serviceRange()).String()),
+	}
 	if c.cfg.DataDir != "" {
-		path := filepath.Join(c.dir, "pki")
-		if err := os.MkdirAll(path, 0o700); err != nil {
-			return err
-		}
-		var err error
-		if dir, err = os.OpenRoot(path); err != nil {
-			return err
-		}
-		defer func() { _ = dir.Close() }()
+		cfg.Dir = filepath.Join(c.dir, "pki")
 	}
-	ca, err := newAuthority(dir)
-	if err == nil && c.cfg.Member != nil {
-		ca, err = c.shareAuthority(ctx, dir, ca)
-	}
-	if err != nil {
+	var err error
+	if c.plane.credentials, err = clusterpki.Open(ctx, cfg); err != nil {
 		return fmt.Errorf("certificate authority: %w", err)
 	}
 	c.plane.gate = flow.New(flow.Config{Seats: c.cfg.MaxRequests, Logger: c.log.Named("flow")})
-	if c.plane.credentials, err = newCredentials(dir, ca, append(hostNames(c.cfg.Listen, c.cfg.Hosts), c.firstIP().String())); err != nil {
-		return err
-	}
-	if c.plane.credentials.frontCA, c.plane.credentials.front, err = c.newFront(ctx); err != nil {
-		return fmt.Errorf("authority for other API servers: %w", err)
-	}
 	if c.cfg.Listener != nil {
 		c.plane.listener = c.cfg.Listener
 		return nil
@@ -94,11 +79,11 @@ func closeListener(l net.Listener) func() error {
 const drainTime = 10 * time.Second
 
 func (c *Cluster) serveHTTPS(ctx context.Context) error {
-	listener := flow.NewListener(c.plane.listener, cmp.Or(c.cfg.MaxConnections, maxFiles()/2))
+	listener := flow.NewListener(c.plane.listener, cmp.Or(c.cfg.MaxConnections, hostnet.MaxFiles()/2))
 	server := &http.Server{
 		ConnState:         listener.ConnState,
 		Handler:           c.plane.server,
-		TLSConfig:         c.plane.credentials.serverTLS(),
+		TLSConfig:         c.plane.credentials.ServerTLS(),
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    1 << 18,
@@ -147,11 +132,11 @@ func (c *Cluster) serverConfig(custom *crd.Kinds) apiserver.Config {
 	cfg.Nodes = &nodes
 	cfg.AuthenticatorFrom = bootstrap.Tokens
 	if cfg.ServiceAccounts.Keys == nil {
-		cfg.ServiceAccounts.Keys = c.plane.keys.read
+		cfg.ServiceAccounts.Keys = c.plane.keys.Read
 	}
 	if cr := c.plane.credentials; cr != nil {
 		cfg.Gate = c.plane.gate
-		cfg.Authenticator = authn.Union(append([]authn.Authenticator{authn.Certificates(cr.ca.Pool()), authn.Tokens(c.cfg.Tokens)}, c.cfg.Authenticators...)...)
+		cfg.Authenticator = authn.Union(append([]authn.Authenticator{cr.Authenticator(), authn.Tokens(c.cfg.Tokens)}, c.cfg.Authenticators...)...)
 	}
 	return cfg
 }
@@ -163,7 +148,7 @@ func (c *Cluster) nodesConfig() nodeproxy.Config {
 	case c.cfg.DialNode != nil:
 		cfg.Dial = c.cfg.DialNode
 	case c.cfg.Listen != "":
-		cfg.TLS = c.plane.credentials.callerTLS()
+		cfg.TLS = c.plane.credentials.KubeletClientTLS()
 	default:
 		cfg.Dial = c.agents.dial
 	}
@@ -179,7 +164,7 @@ func (c *Cluster) serviceAddress(ctx context.Context, namespace, name string, po
 func (c *Cluster) loopback() netip.Prefix {
 	switch {
 	case c.plane.network != nil:
-		return c.plane.network.prefix
+		return c.plane.network.Prefix()
 	case c.cfg.EmbeddedNetwork:
 		return netip.MustParsePrefix("127.0.0.1/32")
 	}
@@ -198,7 +183,7 @@ func (c *Cluster) serviceRange() netip.Prefix {
 	case c.cfg.ServiceRange.IsValid():
 		return c.cfg.ServiceRange
 	case c.plane.network != nil:
-		return c.plane.network.services()
+		return c.plane.network.Services()
 	}
 	return netip.MustParsePrefix("10.96.0.0/16")
 }
@@ -245,7 +230,7 @@ func (c *Cluster) newAggregation() (*aggregation.Controller, error) {
 	maps.Copy(servers, c.cfg.APIServers)
 	return aggregation.New(c.as("aggregator"), aggregation.Config{
 		Versions: c.plane.server.Versions, Publish: c.plane.server.SetDelegates, Servers: servers, Definitions: crd.Type().Kind(),
-		Certificate: c.plane.credentials.front.ForClient, Logger: c.log.Named("aggregation"),
+		Certificate: c.plane.credentials.FrontProxy.ForClient, Logger: c.log.Named("aggregation"),
 	})
 }
 
@@ -259,106 +244,38 @@ func (c *Cluster) newUsage() (*usage.Server, error) {
 	return usage.NewServer(cl, nodes.Read)
 }
 
-// authenticationMap is the name of the ConfigMap that publishAuthorities writes, in the namespace kube-system.
-const authenticationMap = "extension-apiserver-authentication"
-
-// publishAuthorities tells other API servers, in the ConfigMap where those of Kubernetes look, whose certificates users have, and by which one they
-// know this server and can believe what it says of users.
-func (c *Cluster) publishAuthorities(ctx context.Context) error {
-	cr := c.plane.credentials
-	list := func(values ...string) string {
-		data, _ := json.Marshal(values) // texts
-		return string(data)
+// allowed answers a SubjectAccessReview about a resource.
+func (c *Cluster) allowed(ctx context.Context, may authorizationv1.SubjectAccessReviewSpec) (bool, error) {
+	user := authn.User{Name: may.User, UID: may.UID, Groups: may.Groups, Extra: map[string][]string{}}
+	for k, v := range may.Extra {
+		user.Extra[k] = v
 	}
-	data := map[string]string{
-		"client-ca-file": string(cr.ca.CertPEM()), "requestheader-client-ca-file": string(cr.frontCA.CertPEM()), "requestheader-allowed-names": list(frontCaller),
-		"requestheader-username-headers": list("X-Remote-User"), "requestheader-uid-headers": list("X-Remote-Uid"),
-		"requestheader-group-headers": list("X-Remote-Group"), "requestheader-extra-headers-prefix": list("X-Remote-Extra-"),
-	}
-	cl := c.as("bootstrap")
-	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: authenticationMap}, Data: data}
-	if err := ensure(ctx, cl, kind.ConfigMap.Kind(), m); err != nil {
-		return err
-	}
-	_, err := client.For(cl, kind.ConfigMap).Mutate(ctx, m.Namespace, m.Name, func(now *corev1.ConfigMap) error {
-		now.Data = data
-		return nil
+	r := may.ResourceAttributes
+	d, err := c.plane.server.Authorize(ctx, authz.Attributes{
+		User: user, Verb: r.Verb, Group: r.Group, Version: r.Version, Resource: r.Resource, Subresource: r.Subresource, Namespace: r.Namespace, Name: r.Name,
 	})
-	if err != nil {
-		return fmt.Errorf("configmap %s: %w", m.Name, err)
-	}
-	return nil
+	return err == nil && d.Allowed, err
 }
 
-// bootstrapping is the key of the cluster in the context of the requests that make it ready: what the application's admission functions ask the
-// cluster while they look at one of them can't wait for that.
-type bootstrapping struct{}
-
-// bootstrap creates the objects that every cluster has, where they are missing: the namespaces that clients take for
-// granted, and the roles and bindings of kube-apiserver. Namespaces that exist are left as they are.
-func (c *Cluster) bootstrap(ctx context.Context) error {
-	ctx = context.WithValue(ctx, bootstrapping{}, c)
-	cl := c.as("kube-apiserver")
-	namespaces := []string{corev1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic, corev1.NamespaceNodeLease}
-	if err := c.dropUnread(ctx, cl, namespaces); err != nil {
+// serve serves HTTP until ctx ends, then lets requests in flight finish for the grace and cuts off the rest: watches
+// and followed logs would never end.
+func serve(ctx context.Context, server *http.Server, l net.Listener, grace time.Duration) error {
+	base, cut := context.WithCancel(context.WithoutCancel(ctx))
+	defer cut()
+	server.BaseContext = func(net.Listener) context.Context { return base }
+	ended := make(chan error, 1)
+	go func() { ended <- server.Serve(l) }()
+	select {
+	case err := <-ended:
 		return err
+	case <-ctx.Done():
 	}
-	for _, name := range namespaces {
-		if err := ensure(ctx, cl, kind.Namespace.Kind(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); err != nil {
-			return err
-		}
+	limit, cancel := context.WithTimeout(base, grace)
+	defer cancel()
+	if server.Shutdown(limit) != nil {
+		cut()
+		_ = server.Close()
 	}
-	for _, class := range builtin.SystemPriorityClasses() {
-		if err := ensure(ctx, cl, kind.PriorityClass.Kind(), class); err != nil {
-			return err
-		}
-	}
-	if err := c.publishRange(ctx, cl); err != nil {
-		return fmt.Errorf("the range of cluster IPs: %w", err)
-	}
-	if c.plane.listener != nil {
-		if err := c.advertise(ctx, cl); err != nil {
-			return fmt.Errorf("service %s: %w", apiService, err)
-		}
-		if err := c.publishAuthorities(ctx); err != nil {
-			return err
-		}
-	}
-	if len(c.cfg.Nodes) > 0 {
-		if err := c.ensureStorage(ctx, cl); err != nil {
-			return err
-		}
-	}
-	if err := authz.Reconcile(ctx, cl); err != nil || len(c.cfg.NodeIPAM.Ranges) == 0 {
-		return err
-	}
-	return c.ensureJoinObjects(ctx, cl) // by which nodes know of one another
-}
-
-// dropUnread deletes those of the control plane's own objects that are damaged, so that they are made anew and it starts.
-func (c *Cluster) dropUnread(ctx context.Context, cl client.Client, namespaces []string) error {
-	own := []client.Request{
-		{Kind: kind.Service.Kind(), Namespace: metav1.NamespaceDefault, Name: apiService},
-		{Kind: kind.EndpointSlice.Kind(), Namespace: metav1.NamespaceDefault, Name: c.apiSlice().Name},
-		{Kind: kind.Endpoints.Kind(), Namespace: metav1.NamespaceDefault, Name: apiService},
-		{Kind: kind.ServiceCIDR.Kind(), Name: apiService},
-		{Kind: kind.ConfigMap.Kind(), Namespace: metav1.NamespaceSystem, Name: authenticationMap},
-	}
-	for _, name := range namespaces {
-		own = append(own, client.Request{Kind: kind.Namespace.Kind(), Name: name})
-	}
-	for _, r := range own {
-		if _, err := client.GetReadable(ctx, cl, r.Kind, r.Namespace, r.Name); err != nil {
-			return fmt.Errorf("%s %s: %w", r.Kind, r.Name, err)
-		}
-	}
-	return nil
-}
-
-func ensure(ctx context.Context, c client.Client, k *kind.Kind, obj kind.Instance) error {
-	_, err := c.Do(ctx, &client.Request{Verb: client.Create, Kind: k, Namespace: obj.GetNamespace(), Name: obj.GetName(), Object: obj})
-	if err != nil && !apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("%s %s: %w", k, obj.GetName(), err)
-	}
+	<-ended
 	return nil
 }

@@ -57,13 +57,12 @@ func main() {
 
 func parse(args []string) (options, error) {
 	var o options
-	host, _ := os.Hostname() // without one, --name is required
 	f := flag.NewFlagSet("node", flag.ContinueOnError)
 	servers := f.String("join", "", "URLs of the cluster's control planes, with commas in between")
 	f.StringVar(&o.join.CAHash, "ca-hash", "", "hash of the cluster's authority")
 	f.StringVar(&o.join.Token, "token", "", "token to join with; only the first start needs it")
 	f.StringVar(&o.join.DataDir, "data-dir", "", "directory that keeps the node; /var/lib/keelson without it")
-	f.StringVar(&o.join.Node.Name, "name", strings.ToLower(host), "the node's name")
+	f.StringVar(&o.join.Node.Name, "name", "", "the node's name (default: the name it joined under with --data-dir, or else the hostname)")
 	f.StringVar(&o.join.Node.Kubelet.Address, "address", "", "where the control plane reaches this machine; found out without it")
 	f.StringVar(&o.runtime, "runtime", "", "socket of a container runtime; without it pods are processes")
 	f.StringVar(&o.cni, "cni", "", "directory of the runtime's CNI configurations, to connect pods with those of other machines")
@@ -85,6 +84,12 @@ func parse(args []string) (options, error) {
 		return o, errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")
 	}
 	o.join.Servers = strings.Split(*servers, ",")
+	if o.join.Node.Name == "" {
+		var err error
+		if o.join.Node.Name, err = keelson.DefaultNodeName(o.join.DataDir); err != nil {
+			return o, fmt.Errorf("--name: %w", err)
+		}
+	}
 	return o, nil
 }
 

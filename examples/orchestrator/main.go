@@ -13,6 +13,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -114,7 +115,10 @@ func run(ctx context.Context, o options) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { ended <- cluster.Run(ctx) }()
+	go func() {
+		ended <- cluster.Run(ctx)
+		cancel()
+	}()
 	if err := announce(ctx, cluster, o); err != nil {
 		cancel()
 		return errors.Join(<-ended, err)
@@ -126,43 +130,62 @@ func run(ctx context.Context, o options) error {
 	return err
 }
 
-// announce writes the kubeconfig and says where everything is, once the cluster is ready. That the cluster ended first is not its error to report.
+// announce prints where everything is once the cluster is ready, and keeps the kubeconfig current until the cluster stops.
+// Only a kubeconfig that cannot be written for the first time is an error: the API must stay up so that it can be used
+// to fix the rest.
 func announce(ctx context.Context, cluster *keelson.Cluster, o options) error {
-	kubeconfig, err := cluster.Kubeconfig(ctx)
-	if errors.Is(err, keelson.ErrStopped) || ctx.Err() != nil {
-		return nil
-	}
-	if err != nil {
-		return err
+	if cluster.Ready(ctx) != nil {
+		return nil // Run reports why
 	}
 	fmt.Printf("the API is at %s\n", cluster.URL())
 	if o.dns != "" {
-		addr, err := cluster.DNSAddr(ctx)
-		if errors.Is(err, keelson.ErrStopped) || ctx.Err() != nil {
-			return nil
+		if addr, err := cluster.DNSAddr(ctx); err == nil { // the cluster logs a failure
+			fmt.Printf("names are served at %s\n", addr)
 		}
-		if err != nil {
-			return err
-		}
-		fmt.Printf("names are served at %s\n", addr)
 	}
 	if o.machines {
-		if err := invite(ctx, cluster); err != nil {
-			return err
+		if err := invite(ctx, cluster); err != nil && ctx.Err() == nil {
+			fmt.Fprintln(os.Stderr, "orchestrator: no new machine can join until this is fixed and the program is restarted:", err)
 		}
 	}
 	if o.kubeconfig == "" {
 		return nil
 	}
-	if err := kubeconfig.Write(o.kubeconfig); err != nil {
-		return fmt.Errorf("--kubeconfig: %w", err)
+	return keepKubeconfig(ctx, cluster, o.kubeconfig)
+}
+
+// keepKubeconfig writes the kubeconfig, and again when its certificate is renewed or the clock is corrected.
+func keepKubeconfig(ctx context.Context, cluster *keelson.Cluster, path string) error {
+	var written []byte // the certificate in the file
+	for first := true; ; first = false {
+		kubeconfig, err := cluster.Kubeconfig(ctx)
+		if errors.Is(err, keelson.ErrStopped) || ctx.Err() != nil {
+			return nil
+		}
+		if err == nil && !bytes.Equal(kubeconfig.CertData, written) {
+			if err = kubeconfig.Write(path); err == nil {
+				written = kubeconfig.CertData
+			}
+		}
+		switch {
+		case err == nil && first:
+			fmt.Printf("kubectl --kubeconfig %s get nodes\n", path)
+		case err != nil && first && !errors.Is(err, syscall.ENOSPC):
+			return fmt.Errorf("--kubeconfig: %w", err)
+		case err != nil:
+			fmt.Fprintln(os.Stderr, "orchestrator: --kubeconfig:", err)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(10 * time.Second):
+		}
 	}
-	fmt.Printf("kubectl --kubeconfig %s get nodes\n", o.kubeconfig)
-	return nil
 }
 
 // invite prints the line that makes another machine a node.
 func invite(ctx context.Context, cluster *keelson.Cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a webhook may not respond
+	defer cancel()
 	servers, err := cluster.Servers(ctx)
 	if err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// TestEndpointsOfTheAPI finds the API by the Endpoints of its Service, also those that another control plane added.
+// TestEndpointsOfTheAPI checks that a restart keeps an EndpointSlice that a user added and drops that of a former member.
 func TestEndpointsOfTheAPI(t *testing.T) {
 	cfg := keelson.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0", EmbeddedNetwork: true, Without: keelson.Controllers | keelson.Scheduler}
 	subset := func(ip string, port int) corev1.EndpointSubset {
@@ -36,12 +36,14 @@ func TestEndpointsOfTheAPI(t *testing.T) {
 	cluster, stop := startStoppable(t, cfg)
 	require.NoError(t, cluster.Ready(t.Context()))
 	require.Equal(t, []corev1.EndpointSubset{here(cluster)}, endpoints(cluster))
-	_, err := client.For(cluster.Client(), kind.EndpointSlice).Create(t.Context(), &discoveryv1.EndpointSlice{
-		ObjectMeta:  metav1.ObjectMeta{Namespace: "default", Name: "kubernetes-b", Labels: map[string]string{discoveryv1.LabelServiceName: "kubernetes"}},
-		AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"192.0.2.1"}}},
-		Ports: []discoveryv1.EndpointPort{{Name: new("https"), Port: new(int32(443))}},
-	})
-	require.NoError(t, err)
+	for name, address := range map[string]string{"balancer": "192.0.2.1", "kubernetes-b": "192.0.2.2"} {
+		_, err := client.For(cluster.Client(), kind.EndpointSlice).Create(t.Context(), &discoveryv1.EndpointSlice{
+			ObjectMeta:  metav1.ObjectMeta{Namespace: "default", Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: "kubernetes"}},
+			AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{address}}},
+			Ports: []discoveryv1.EndpointPort{{Name: new("https"), Port: new(int32(443))}},
+		})
+		require.NoError(t, err)
+	}
 	stop()
 
 	cluster = start(t, cfg)

@@ -36,6 +36,13 @@ var rules = []rule{
 	{"internal/csivolume", nil, "what drivers and claims are told of a volume, whoever tells it"},
 	{"internal/spdyclient", nil, "streams know nothing of what they carry"},
 	{"internal/files", nil, "a way to write files knows nothing of what is in them"},
+	{"internal/rungroup", nil, "it runs components without knowing what they are"},
+	{"internal/hostnet", nil, "the machine's addresses do not depend on a cluster"},
+	{"internal/embeddednet", []string{"internal/rungroup"}, "it reserves addresses and knows no API objects"},
+	{"internal/clusterpki", []string{"store", "apiserver/authn/...", "internal/hostnet", "internal/rungroup"}, "keys are needed before the API server starts"},
+	{"internal/nodebootstrap", []string{"apiserver/kind", "apiserver/client/...", "apiserver/authn/pki", "controller", "controller/clusterinfo", "kubelet/identity", "internal/clusterpki", "internal/rungroup"}, "a node knows the cluster only through HTTPS"},
+	{"internal/systemobjects", []string{"store", "apiserver/kind", "apiserver/client/...", "apiserver/authz", "apiserver/builtin", "apiserver/wire", "controller", "controller/clusterinfo", "internal/clusterpki", "internal/hostnet", "internal/nodebootstrap", "internal/rungroup"}, "built-in objects are written through a client, like any others"},
+	{"internal/schedsim", []string{"controller", "controller/cloud", "scheduler"}, "it connects two packages that must not import each other"},
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
 	{"store", []string{"watch", "store/internal/..."}, "people import the store alone"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
@@ -88,7 +95,7 @@ var rules = []rule{
 	{"kubelet", []string{"controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/csivolume", "internal/memnet"}, "the node agent runs on any machine, over any client"},
 	{"proxy", []string{"controller", "apiserver/kind", "apiserver/client", "proxy/..."}, "the proxy runs on any machine, over any client"},
 	{"runtime", []string{"runtime/...", "internal/spdyclient"}, "container runtimes know nothing of clusters"},
-	{"", []string{"watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/memnet"}, "the root assembles everything"},
+	{"", []string{"watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/..."}, "the root assembles everything"},
 	{"examples", []string{"", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
 }
 

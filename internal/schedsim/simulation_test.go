@@ -1,4 +1,4 @@
-package keelson
+package schedsim
 
 import (
 	"fmt"
@@ -43,7 +43,7 @@ func TestSimulation(t *testing.T) {
 	old.Spec.Unschedulable = true
 	snapshot := scheduler.NewSnapshot([]*scheduler.Target{scheduler.NewTarget(old, just), scheduler.NewTarget(simulatedNode("gone"))})
 	stages := []scheduler.Plugin{plugins.NodeName{}, plugins.Unschedulable{}, plugins.Resources{}}
-	first := newSimulation(snapshot, []*corev1.Node{simulatedNode("a"), simulatedNode("b")}, stages)
+	first := New(snapshot, []*corev1.Node{simulatedNode("a"), simulatedNode("b")}, stages)
 
 	require.Equal(t, "a", place(first, simulatedPod("small", "1")), "the node is as it is now")
 	require.Equal(t, "b", place(first, simulatedPod("large", "2")))
@@ -58,7 +58,7 @@ func TestSimulation(t *testing.T) {
 	require.Equal(t, "b", place(first.Without("a"), just))
 	require.Equal(t, "there is no node", place(first.Without("a").Without("b").Without("c"), just))
 
-	require.Equal(t, "plugin Confused: PreFilter panicked: lost", place(newSimulation(snapshot, []*corev1.Node{old}, append(stages, confused{})), simulatedPod("small", "1")))
+	require.Equal(t, "plugin Confused: PreFilter panicked: lost", place(New(snapshot, []*corev1.Node{old}, append(stages, confused{})), simulatedPod("small", "1")))
 }
 
 // BenchmarkSimulation asks about a pod that fits none of a thousand nodes with twenty pods each.
@@ -73,7 +73,7 @@ func BenchmarkSimulation(b *testing.B) {
 		nodes = append(nodes, simulatedNode(fmt.Sprintf("node-%04d", i)))
 		targets = append(targets, scheduler.NewTarget(nodes[i], pods...))
 	}
-	s := newSimulation(scheduler.NewSnapshot(targets), nodes, plugins.Default())
+	s := New(scheduler.NewSnapshot(targets), nodes, plugins.Default())
 	pod := simulatedPod("pod", "3")
 	for b.Loop() {
 		_, node, _ := s.Place(pod, func(string) bool { return true })

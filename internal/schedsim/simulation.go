@@ -1,53 +1,25 @@
-package keelson
+package schedsim
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/cloud"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// addCloud registers the controllers of Config.Cloud. What fits a machine that does not exist yet is asked of the reign's own scheduler, if it
-// places pods on nodes.
-func (c *Cluster) addCloud(r *reign) error {
-	cfg := c.cfg.Cloud
-	if cfg.Provider == nil {
-		return nil
-	}
-	r.nodes = controller.InformerFor(r.manager, kind.Node)
-	if cfg.Scheduler == nil && c.cfg.Without&Scheduler == 0 && c.cfg.Scheduler.Workload.Units == nil {
-		cfg.Scheduler = r
-	}
-	return cloud.New(r.manager, cfg)
-}
-
-// Simulate implements cloud.Scheduler.
-func (r *reign) Simulate(ctx context.Context) (cloud.Simulation, error) {
-	if r.scheduler == nil {
-		return nil, errors.New("keelson: there is no scheduler")
-	}
-	if err := r.scheduler.Ready(ctx); err != nil {
-		return nil, err
-	}
-	return newSimulation(r.scheduler.Snapshot(), r.nodes.List(), r.stages), nil
-}
-
-// simulation is the scheduler's picture of the cluster, and what can become of it. It asks the stages that the scheduler asks.
+// simulation is an immutable view of the cluster that uses the same plugins as the scheduler.
 type simulation struct {
 	targets []*scheduler.Target // sorted by name
 	placed  map[controller.Key]string
 	stages  []scheduler.Plugin
 }
 
-// newSimulation begins with a snapshot. The scheduler is told of nodes a moment later than who looks at them: it is they that count.
-func newSimulation(snapshot *scheduler.Snapshot, nodes []*corev1.Node, stages []scheduler.Plugin) simulation {
+// New starts a simulation from a snapshot of the scheduler. The snapshot may lag behind nodes, which take precedence.
+func New(snapshot *scheduler.Snapshot, nodes []*corev1.Node, stages []scheduler.Plugin) cloud.Simulation {
 	s := simulation{placed: map[controller.Key]string{}, stages: stages}
 	for _, n := range nodes {
 		t := scheduler.NewTarget(n)

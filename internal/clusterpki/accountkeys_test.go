@@ -1,4 +1,4 @@
-package keelson
+package clusterpki
 
 import (
 	"context"
@@ -14,11 +14,11 @@ func TestAccountKeys(t *testing.T) {
 	st, err := store.Open(t.Context(), store.Config{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, st.Close()) })
-	one, two := &accountKeys{store: st}, &accountKeys{store: st}
+	one, two := NewAccountKeys(st), NewAccountKeys(st)
 	ids := make(chan string, 2)
-	for _, a := range []*accountKeys{one, two} {
+	for _, a := range []*AccountKeys{one, two} {
 		go func() {
-			keys, err := a.read(context.Background())
+			keys, err := a.Read(context.Background())
 			if err != nil || len(keys) != 1 {
 				ids <- "bad"
 				return
@@ -30,15 +30,11 @@ func TestAccountKeys(t *testing.T) {
 	require.NotEqual(t, "bad", first)
 	require.Equal(t, first, <-ids, "they agree")
 
-	ready := make(chan struct{})
-	close(ready)
-	c := &Cluster{ready: ready, stopped: make(chan struct{})}
-	c.plane.keys = one
 	for _, tt := range []struct{ keep, have int }{{1, 2}, {1, 2}, {5, 3}, {0, 1}} {
-		before, err := two.read(t.Context())
+		before, err := two.Read(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, c.RotateAccountKey(t.Context(), tt.keep))
-		after, err := two.read(t.Context())
+		require.NoError(t, one.Rotate(t.Context(), tt.keep))
+		after, err := two.Read(t.Context())
 		require.NoError(t, err)
 		require.Len(t, after, tt.have)
 		require.NotEqual(t, before[0].ID(), after[0].ID())

@@ -1,4 +1,4 @@
-package keelson
+package nodebootstrap
 
 import (
 	"slices"
@@ -17,21 +17,21 @@ func TestNoOtherAuthorityIsTrusted(t *testing.T) {
 	other, err := pki.NewCA("keelson", 0)
 	require.NoError(t, err)
 	for _, shown := range [][]byte{cluster.CertPEM(), slices.Concat(cluster.CertPEM(), other.CertPEM()), slices.Concat(other.CertPEM(), cluster.CertPEM())} {
-		got, err := authorityIn(shown, cluster.KeyHash())
+		got, err := caIn(shown, cluster.KeyHash())
 		require.NoError(t, err)
-		require.Equal(t, string(cluster.CertPEM()), string(got))
+		require.Equal(t, string(cluster.CertPEM()), string(encodeCA(got)))
 	}
-	_, err = authorityIn(other.CertPEM(), cluster.KeyHash())
+	_, err = caIn(other.CertPEM(), cluster.KeyHash())
 	require.ErrorContains(t, err, other.KeyHash())
-	_, err = authorityIn([]byte("nothing"), cluster.KeyHash())
-	require.ErrorContains(t, err, "its authority is none")
+	_, err = caIn([]byte("nothing"), cluster.KeyHash())
+	require.ErrorContains(t, err, "no CA certificate")
 }
 
-func TestPlanesOf(t *testing.T) {
+func TestServersOf(t *testing.T) {
 	e := &corev1.Endpoints{Subsets: []corev1.EndpointSubset{
 		{Addresses: []corev1.EndpointAddress{{IP: "10.0.0.1"}, {IP: "127.0.0.1"}}, Ports: []corev1.EndpointPort{{Port: 6443}}},
 		{Addresses: []corev1.EndpointAddress{{IP: "fd00::1"}}, Ports: []corev1.EndpointPort{{Port: 443}}},
 	}}
-	require.Equal(t, []string{"https://10.0.0.1:6443", "https://[fd00::1]:443"}, planesOf(e))
-	require.Empty(t, planesOf(&corev1.Endpoints{}))
+	require.Equal(t, []string{"https://10.0.0.1:6443", "https://[fd00::1]:443"}, serversOf(e))
+	require.Empty(t, serversOf(&corev1.Endpoints{}))
 }

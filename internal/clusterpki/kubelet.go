@@ -1,31 +1,41 @@
-package keelson
+package clusterpki
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"time"
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 )
 
-// scrapes are what a node agent tells others than the API server, with the subresource of the node that they have to be allowed to get, as upstream's.
+// scrapes maps the kubelet paths that token holders may read to the node subresource that RBAC must grant them.
 var scrapes = map[string]string{
 	"/metrics": "metrics", "/metrics/resource": "metrics", "/metrics/cadvisor": "metrics", "/stats/summary": "stats",
 }
 
-// scraping lets the API server do everything with a node's agent, and whoever has a token with that right read its metrics, as metrics-server and Prometheus
-// do. The API server decides: it is asked with their own token what its owner may do. url tells where it is.
-func scraping(node string, authority *x509.CertPool, url func() string) func(*http.Request) error {
+// KubeletTLS returns the TLS configuration of a kubelet's server. Client certificates are optional; AuthorizeKubelet
+// decides what a caller may do.
+func KubeletTLS(serving func(*tls.ClientHelloInfo) (*tls.Certificate, error), roots *x509.CertPool) *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: serving, ClientCAs: roots, ClientAuth: tls.VerifyClientCertIfGiven}
+}
+
+// AuthorizeKubelet returns a kubelet's authorizer. The API server may do everything. A bearer token may read metrics, as
+// metrics-server and Prometheus do, if the API server at url allows it. A nil dial means TCP.
+func AuthorizeKubelet(node string, roots *x509.CertPool, url func() string, dial func(ctx context.Context, network, address string) (net.Conn, error)) func(*http.Request) error {
 	api := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: authority, ServerName: planeName, MinVersion: tls.VersionTLS13}, DisableKeepAlives: true, // nobody closes them
+		TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: ServerName, MinVersion: tls.VersionTLS13},
+		DialContext:       dial,
+		DisableKeepAlives: true, // nothing would close idle connections
 	}}
 	return func(r *http.Request) error {
-		refusal := authorizeAgentCall(r)
+		refusal := requireAPIServer(r)
 		subresource, token := scrapes[r.URL.Path], r.Header.Get("Authorization")
 		if refusal == nil || subresource == "" || token == "" || r.Method != http.MethodGet {
 			return refusal
@@ -61,4 +71,11 @@ func scraping(node string, authority *x509.CertPool, url func() string) func(*ht
 		}
 		return nil
 	}
+}
+
+func requireAPIServer(r *http.Request) error {
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || r.TLS.PeerCertificates[0].Subject.CommonName != APIServerUser {
+		return errors.New("only the API server may call a kubelet")
+	}
+	return nil
 }

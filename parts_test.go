@@ -3,14 +3,19 @@ package keelson
 import (
 	"context"
 	"net"
+	"net/netip"
 	"testing"
 
 	"github.com/miekg/dns"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
+	"github.com/keelson-dev/keelson/runtime/cri"
+	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
 func TestWhichEndpointsAreHere(t *testing.T) {
@@ -57,4 +62,25 @@ func TestOtherNamesAreForwarded(t *testing.T) {
 	require.NoError(t, <-ended)
 	require.NoError(t, other.Shutdown())
 	require.NoError(t, <-served)
+}
+
+func TestNodeAddress(t *testing.T) {
+	require.Equal(t, "127.0.0.1", nodeAddress(runtimetest.New(runtimetest.Config{}), "10.0.0.7"), "only containers have another loopback")
+	containers := &cri.Runtime{}
+	require.Equal(t, "10.0.0.7", nodeAddress(containers, "10.0.0.7"))
+	_, err := netip.ParseAddr(nodeAddress(containers, ""))
+	require.NoError(t, err)
+}
+
+func TestMachineAddresses(t *testing.T) {
+	every := hostnet.IPs()
+	if len(every) == 0 {
+		t.Skip("this machine has no address but loopback")
+	}
+	require.Contains(t, every, hostnet.IP())
+	names := clusterpki.ServerHosts("0.0.0.0:6443", nil)
+	for _, ip := range every {
+		require.Contains(t, names, ip.String(), "others may know the machine by any of its addresses")
+	}
+	require.NotContains(t, clusterpki.ServerHosts("127.0.0.1:6443", nil), hostnet.IP().String())
 }

@@ -1,14 +1,14 @@
 //go:build !windows
 
-package keelson
+package hostnet
 
 import (
 	"math"
 	"syscall"
 )
 
-// maxFiles is how many files and connections the process may have open.
-func maxFiles() int {
+// MaxFiles is how many files and connections the process may have open.
+func MaxFiles() int {
 	var l syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) != nil {
 		return math.MaxInt

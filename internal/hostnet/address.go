@@ -1,0 +1,64 @@
+package hostnet
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"net/url"
+
+	utilnet "k8s.io/apimachinery/pkg/util/net"
+)
+
+// IP returns the address at which other machines reach this one: that of the default route's interface, or else any
+// global unicast address. It is invalid if there is none.
+func IP() netip.Addr {
+	if out, err := utilnet.ChooseHostInterface(); err == nil {
+		ip, _ := netip.AddrFromSlice(out)
+		return ip.Unmap()
+	}
+	for _, ip := range IPs() {
+		return ip
+	}
+	return netip.Addr{}
+}
+
+// IPs returns all global unicast addresses of this machine.
+func IPs() []netip.Addr {
+	addrs, _ := net.InterfaceAddrs() // none if they cannot be read
+	var ips []netip.Addr
+	for _, a := range addrs {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
+			ips = append(ips, p.Addr())
+		}
+	}
+	return ips
+}
+
+// SourceIP returns the address from which this machine reaches the server at a URL. It sends no packet to the server.
+func SourceIP(ctx context.Context, server string) (string, error) {
+	u, err := url.Parse(server)
+	if err != nil {
+		return "", err
+	}
+	port := u.Port()
+	if port == "" {
+		port = "443"
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), port))
+	if err != nil {
+		return "", err
+	}
+	return conn.LocalAddr().(*net.UDPAddr).IP.String(), conn.Close()
+}
+
+// Dialable turns a listening address into one to dial from this machine: a wildcard address becomes loopback.
+func Dialable(a net.Addr) string {
+	ap, err := netip.ParseAddrPort(a.String())
+	if err != nil || !ap.Addr().IsUnspecified() {
+		return a.String()
+	}
+	if ap.Addr().Is4() {
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ap.Port()).String()
+	}
+	return netip.AddrPortFrom(netip.IPv6Loopback(), ap.Port()).String()
+}

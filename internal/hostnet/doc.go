@@ -1,0 +1,2 @@
+// Package hostnet reports the addresses and connection limit of the machine that the process runs on.
+package hostnet

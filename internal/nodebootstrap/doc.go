@@ -1,0 +1,6 @@
+// Package nodebootstrap performs a node's TLS bootstrap and keeps the node connected to the cluster afterwards.
+//
+// [Open] verifies the cluster's CA against a hash and trades a bootstrap token for the node's certificates, or loads
+// them from the node's directory. [Identity.Run] renews them and follows control planes as they come and go. Of the
+// files in the directory, only the client certificate cannot be rebuilt without a token.
+package nodebootstrap

@@ -1,0 +1,252 @@
+package nodebootstrap
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/kubelet/identity"
+)
+
+// The files of a node's directory, apart from those of package identity.
+const (
+	caFile      = "ca.crt"
+	serversFile = "servers" // the URLs of the control planes last seen, one per line
+)
+
+var errNoToken = errors.New("without a Token, and this machine has no certificate of the cluster that is still good: Cluster.JoinToken makes a token")
+
+// Config describes a node and the cluster that it joins. The fields mean what they do in keelson.JoinConfig.
+type Config struct {
+	Dir     string       // holds the node's certificates; it is created
+	Node    *corev1.Node // the name, labels and taints that the node will register with
+	Servers []string
+	CAHash  string
+	Token   string
+	Dial    func(ctx context.Context, network, address string) (net.Conn, error)
+	Logger  *zap.Logger
+}
+
+// Identity is a joined node's certificates and its connection to the control planes.
+type Identity struct {
+	Client *https.Client // authenticates as the node
+
+	cfg          Config
+	dir          *os.Root
+	ca           []byte // PEM
+	own, serving *identity.Certificate
+}
+
+// Joined reports whether dir holds the files of a node that has joined a cluster.
+func Joined(dir string) bool {
+	_, err := fs.Stat(os.DirFS(dir), caFile)
+	return err == nil
+}
+
+// Open loads the node's certificates, and asks the cluster for what is missing.
+func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
+	id := &Identity{cfg: cfg}
+	if err := files.MkdirAll(cfg.Dir, 0o700); err != nil {
+		return nil, fmt.Errorf("DataDir: %w", err)
+	}
+	if id.dir, err = os.OpenRoot(cfg.Dir); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, id.Close())
+		}
+	}()
+	if id.own, err = identity.Open(id.dir, identity.Client, cfg.Node.Name, cfg.Logger); err != nil {
+		return nil, err
+	}
+	if id.serving, err = identity.Open(id.dir, identity.Server, cfg.Node.Name, cfg.Logger); err != nil {
+		return nil, err
+	}
+	_, none := id.own.Certificate()
+	if none == nil {
+		if err := id.awaitClock(ctx); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case id.own.Valid():
+		err = id.loadCA(ctx)
+	case cfg.Token != "":
+		err = id.bootstrap(ctx)
+	default:
+		err = errNoToken
+	}
+	if err != nil {
+		return nil, err
+	}
+	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate}); err != nil {
+		return nil, err
+	}
+	if !id.serving.Valid() {
+		if err := id.serving.Obtain(ctx, id.Client); err != nil {
+			return nil, err
+		}
+	}
+	return id, nil
+}
+
+// awaitClock waits while both the node's certificate and the control plane's look expired. A control plane renews its
+// own, so this machine's clock is ahead, and the node's certificate will do once the clock is corrected.
+func (id *Identity) awaitClock(ctx context.Context) error {
+	rungroup.Retry(ctx, func() bool {
+		if id.own.Valid() {
+			return true
+		}
+		id.ca, _ = id.dir.ReadFile(caFile) // without it, connect or the request fails
+		c, err := id.connect(https.Config{})
+		if err != nil {
+			return true
+		}
+		defer func() { _ = c.Close() }()
+		_, err = Servers(ctx, c)
+		var invalid x509.CertificateInvalidError
+		if !errors.As(err, &invalid) || invalid.Reason != x509.Expired {
+			return true
+		}
+		id.cfg.Logger.Warn("this machine's clock differs from the control plane's; waiting for it to be corrected", zap.Error(err))
+		return false
+	})
+	id.ca = nil
+	return ctx.Err()
+}
+
+// loadCA reads the cluster's CA. If the file is missing or corrupt it fetches the CA again, and it tries to if the
+// certificate has expired: the control plane may have issued it again.
+func (id *Identity) loadCA(ctx context.Context) error {
+	saved, err := id.dir.ReadFile(caFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	cert, err := caIn(saved, id.cfg.CAHash)
+	switch {
+	case errors.Is(err, errOtherCA):
+		return fmt.Errorf("%s has a certificate of another cluster; remove it to join this one: %w", id.cfg.Dir, err)
+	case err == nil:
+		if id.ca = encodeCA(cert); validNow(cert) {
+			return nil
+		}
+	}
+	fetched, err := id.discover(ctx)
+	switch {
+	case err != nil && id.ca != nil:
+		id.cfg.Logger.Warn("the cluster's CA is not valid at the current time: check the clock", zap.Error(err))
+		return nil
+	case err != nil:
+		return fmt.Errorf("%s is missing or corrupt in %s: %w", caFile, id.cfg.Dir, err)
+	}
+	own, err := id.own.Certificate()
+	if err == nil {
+		err = own.Leaf.CheckSignatureFrom(fetched)
+	}
+	if err != nil {
+		return fmt.Errorf("%s has a certificate of another cluster; remove it to join this one: %w", id.cfg.Dir, err)
+	}
+	id.ca = encodeCA(fetched)
+	if !Joined(id.cfg.Dir) { // an earlier attempt to join may have failed here
+		return id.admit(ctx)
+	}
+	return files.Replace(id.dir, caFile, id.ca, 0o600)
+}
+
+// connect returns a client for all known control planes. Nodes start at different ones, to spread the load.
+func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
+	all := append(slices.Clone(id.cfg.Servers), id.savedServers()...)
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(id.cfg.Node.Name)) // never fails
+	first := int(hash.Sum32() % uint32(len(all)))
+	cfg.Server, cfg.Servers = all[first], append(slices.Clone(all[first+1:]), all[:first]...)
+	cfg.CAData, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.ca, clusterpki.ServerName, "keelson-node", id.cfg.Dial
+	return https.New(cfg)
+}
+
+// bootstrap trades the token for the node's first certificate, once the cluster has proved its identity.
+func (id *Identity) bootstrap(ctx context.Context) error {
+	ca, err := id.discover(ctx)
+	if err != nil {
+		return err
+	}
+	id.ca = encodeCA(ca)
+	c, err := id.connect(https.Config{Token: id.cfg.Token})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	node, err := client.For(c, kind.Node).Get(ctx, "", id.cfg.Node.Name)
+	switch {
+	case apierrors.IsUnauthorized(err):
+		tokenID, _, _ := strings.Cut(id.cfg.Token, ".")
+		return fmt.Errorf("the cluster does not accept the token %s: it is over, or was deleted; Cluster.JoinToken makes another one: %w", tokenID, err)
+	case err == nil && controller.NodeReady(node) && !Joined(id.cfg.Dir):
+		return fmt.Errorf("Node.Name: the cluster has a node %s, which is ready: choose another name, or give this machine the DataDir that it had", node.Name)
+	case client.IgnoreNotFound(err) != nil && !apierrors.IsForbidden(err): // a token created by other means may not read nodes
+		return err
+	}
+	if err := id.own.Obtain(ctx, c); err != nil {
+		return err
+	}
+	return id.admit(ctx)
+}
+
+// admit asks whether the cluster accepts the node's labels and taints, which the kubelet could only log, and then marks
+// the directory as joined.
+func (id *Identity) admit(ctx context.Context) error {
+	c, err := id.connect(https.Config{Certificate: id.own.Certificate})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	if _, err := client.For(c, kind.Node).Create(ctx, id.cfg.Node.DeepCopy(), client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {
+		return fmt.Errorf("Node.Kubelet: the cluster does not take this node: %w", err)
+	}
+	return files.Replace(id.dir, caFile, id.ca, 0o600)
+}
+
+// ServerTLS returns the TLS configuration of the node's kubelet server.
+func (id *Identity) ServerTLS() *tls.Config {
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM(id.ca)
+	return clusterpki.KubeletTLS(id.serving.ForServer, pool)
+}
+
+// Run renews the certificates and follows the control planes until ctx is canceled.
+func (id *Identity) Run(ctx context.Context) error {
+	g := rungroup.New(ctx)
+	g.Go("client certificate", func(ctx context.Context) error { return id.own.Run(ctx, id.Client) })
+	g.Go("serving certificate", func(ctx context.Context) error { return id.serving.Run(ctx, id.Client) })
+	g.Go("control planes", id.followServers)
+	return g.Wait()
+}
+
+// Close closes the connections and the directory.
+func (id *Identity) Close() error {
+	var errs []error
+	if id.Client != nil {
+		errs = append(errs, id.Client.Close())
+	}
+	return errors.Join(append(errs, id.dir.Close())...)
+}

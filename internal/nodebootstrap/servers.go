@@ -1,0 +1,83 @@
+package nodebootstrap
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// serversInterval is how often a node looks for control planes. It may get the Endpoints object, but not watch it.
+const serversInterval = 30 * time.Second
+
+// Servers returns the URLs of the control planes in the Endpoints of the kubernetes Service, except those on loopback.
+func Servers(ctx context.Context, c client.Client) ([]string, error) {
+	e, err := client.For(c, kind.Endpoints).Get(ctx, metav1.NamespaceDefault, "kubernetes")
+	if err != nil {
+		return nil, client.IgnoreNotFound(err)
+	}
+	return serversOf(e), nil
+}
+
+func serversOf(e *corev1.Endpoints) []string {
+	var out []string
+	for _, s := range e.Subsets {
+		for _, port := range s.Ports {
+			for _, a := range s.Addresses {
+				if ip, err := netip.ParseAddr(a.IP); err == nil && !ip.IsLoopback() {
+					out = append(out, "https://"+netip.AddrPortFrom(ip, uint16(port.Port)).String())
+				}
+			}
+		}
+	}
+	return out
+}
+
+// maxServers bounds how many control planes a node remembers.
+const maxServers = 16
+
+// followServers tells the client about the control planes and saves them for the next start. Those that have left the
+// Service stay at the end of the list: one that was only down may be all that is left later.
+func (id *Identity) followServers(ctx context.Context) error {
+	known, applied := id.savedServers(), false
+	for {
+		live, err := Servers(ctx, id.Client)
+		if len(live) > 0 {
+			all := append(live, slices.DeleteFunc(slices.Clone(known), func(s string) bool { return slices.Contains(live, s) })...)
+			all = all[:min(len(all), max(maxServers, len(live)))]
+			if !applied || !slices.Equal(all, known) {
+				err = errors.Join(id.Client.SetServers(slices.Concat(live, id.cfg.Servers, all[len(live):])...),
+					files.Replace(id.dir, serversFile, []byte(strings.Join(all, "\n")+"\n"), 0o600))
+				known, applied = all, err == nil
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			id.cfg.Logger.Info("cannot update the list of control planes", zap.Error(err))
+		}
+		if !rungroup.Sleep(ctx, serversInterval) {
+			return nil
+		}
+	}
+}
+
+// savedServers returns the control planes that an earlier run saw. The list is only a cache: what cannot be read is
+// left out.
+func (id *Identity) savedServers() []string {
+	saved, _ := id.dir.ReadFile(serversFile)
+	return slices.DeleteFunc(strings.Fields(string(saved)), func(url string) bool {
+		address, ok := strings.CutPrefix(url, "https://")
+		_, err := netip.ParseAddrPort(address)
+		return !ok || err != nil
+	})
+}

@@ -1,0 +1,196 @@
+package systemobjects
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"sync"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/store"
+)
+
+const (
+	// patience bounds how long a caller waits for writes that a stored webhook may hold up.
+	patience = 3 * time.Second
+
+	// How often objects are checked again: those that pods and nodes need to reach the API, and the others.
+	serviceResync = 5 * time.Second
+	otherResync   = time.Minute
+)
+
+// Config describes the control plane whose objects are reconciled. Client, Kinds, Store, ServiceCIDR and Failures are
+// required.
+type Config struct {
+	Client      client.Client
+	Kinds       *kind.Set
+	Store       *store.Store
+	Member      string // this control plane's name in Store; empty if it is the only one
+	ServiceCIDR netip.Prefix
+	API         *API   // nil if the control plane serves no HTTPS
+	DNS         string // the address of the cluster's DNS server, if it has one
+
+	StorageClass bool // create the default StorageClass at the start
+	JoinObjects  bool // create at the start what joining nodes need
+
+	Failures *rungroup.Failures
+}
+
+// API describes a control plane's HTTPS API.
+type API struct {
+	Endpoint    netip.AddrPort // where pods and nodes reach it; invalid if they cannot
+	ServicePort int32          // the port of the kubernetes Service
+	URL         string         // where other machines reach it
+	Hosts       []string       // other names and addresses that lead to it, such as a load balancer's
+
+	CA, FrontProxyCA []byte // PEM
+
+	// StoreCAs writes the CAs to the store, which a full disk may reject like any other write.
+	StoreCAs func(context.Context) error
+}
+
+// Reconciler maintains the system objects for one control plane. It is safe for concurrent use.
+type Reconciler struct {
+	cfg     Config
+	client  client.Client
+	tasks   chan *task
+	started chan struct{} // closed when Started may return
+	refused error         // set before started is closed
+
+	storageOnce sync.Once
+	storage     *task
+
+	silentSince map[string]time.Time // members that the leader does not hear from; only the endpoints task uses it
+}
+
+// task is a group of objects that is reconciled independently of the others.
+type task struct {
+	name      string
+	reconcile func(context.Context) error
+	resync    time.Duration // 0: until it succeeds once
+	tried     chan struct{} // closed after the first attempt
+	first     error         // the result of that attempt
+}
+
+func newTask(name string, resync time.Duration, reconcile func(context.Context) error) *task {
+	return &task{name: name, reconcile: reconcile, resync: resync, tried: make(chan struct{})}
+}
+
+// New returns a reconciler. It starts nothing.
+func New(cfg Config) *Reconciler {
+	r := &Reconciler{cfg: cfg, client: cfg.Client, tasks: make(chan *task, 1), started: make(chan struct{})}
+	r.storage = newTask("default StorageClass", 0, r.ensureStorageClass)
+	return r
+}
+
+// Run reconciles until ctx is canceled, and returns nil then.
+func (r *Reconciler) Run(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	start := func(t *task) { running.Go(func() { r.run(ctx, t) }) }
+
+	// A new cluster has nothing stored that could hold up a write, and is of no use without these objects.
+	_, err := client.For(r.client, kind.Namespace).Get(ctx, "", metav1.NamespaceSystem)
+	isNew := apierrors.IsNotFound(err)
+	waiting := ctx
+	if !isNew {
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithTimeout(ctx, patience)
+		defer cancel()
+	}
+	for _, t := range r.startupTasks() {
+		start(t) // in order, since later ones need the namespaces
+		select {
+		case <-t.tried:
+			if isNew && r.cfg.Member == "" && r.refused == nil && (apierrors.IsForbidden(t.first) || apierrors.IsInvalid(t.first)) {
+				r.refused = fmt.Errorf("%s: %w", t.name, t.first)
+			}
+		case <-waiting.Done():
+		}
+	}
+	close(r.started)
+	select {
+	case t := <-r.tasks:
+		start(t)
+	case <-ctx.Done():
+	}
+	<-ctx.Done()
+	return nil
+}
+
+func (r *Reconciler) startupTasks() []*task {
+	tasks := []*task{
+		newTask("system namespaces", otherResync, r.ensureNamespaces),
+		newTask("system priority classes", 0, r.ensurePriorityClasses),
+		newTask("ServiceCIDR kubernetes", 0, r.ensureServiceCIDR),
+	}
+	if r.cfg.API != nil {
+		tasks = append(tasks,
+			newTask("CAs in the store", 0, r.cfg.API.StoreCAs),
+			newTask("cluster IP of Service kubernetes", 0, r.moveService),
+			newTask("Service kubernetes", serviceResync, r.ensureService),
+			newTask("ConfigMap "+authenticationMap, otherResync, r.ensureAuthenticationMap))
+	}
+	if r.cfg.API != nil || r.cfg.Member != "" {
+		tasks = append(tasks, newTask("endpoints of Service kubernetes", serviceResync, r.ensureEndpoints))
+	}
+	if r.cfg.API != nil {
+		tasks = append(tasks, newTask("ConfigMap cluster-info", serviceResync, r.refreshClusterInfo))
+	}
+	if r.cfg.StorageClass {
+		r.storageOnce.Do(func() { tasks = append(tasks, r.storage) })
+	}
+	tasks = append(tasks, newTask("default RBAC roles", 0, func(ctx context.Context) error { return authz.Reconcile(ctx, r.client) }))
+	if r.cfg.JoinObjects {
+		tasks = append(tasks, newTask("objects for joining nodes", 0, r.ensureJoinObjects))
+	}
+	return tasks
+}
+
+func (r *Reconciler) run(ctx context.Context, t *task) {
+	var tried sync.Once
+	for {
+		rungroup.Retry(ctx, func() bool {
+			err := t.reconcile(ctx)
+			if ctx.Err() == nil {
+				r.cfg.Failures.Report(t.name, err)
+			}
+			tried.Do(func() { t.first = err; close(t.tried) })
+			return err == nil
+		})
+		if t.resync == 0 || !rungroup.Sleep(ctx, t.resync) {
+			return
+		}
+	}
+}
+
+// Started waits until every group of objects has been attempted once, or for a few seconds if the cluster has data that
+// could delay them. It fails if admission rejects an object of a new cluster: only the application's configuration can
+// cause that.
+func (r *Reconciler) Started(ctx context.Context) error {
+	select {
+	case <-r.started:
+		return r.refused
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// EnsureStorageClass gives a cluster that has no StorageClass the default one. It waits a few seconds at most; if the
+// write fails, Run retries it.
+func (r *Reconciler) EnsureStorageClass(ctx context.Context) {
+	r.storageOnce.Do(func() { r.tasks <- r.storage })
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	select {
+	case <-r.storage.tried:
+	case <-ctx.Done():
+	}
+}

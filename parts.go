@@ -1,0 +1,222 @@
+package keelson
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/proxy"
+	"github.com/keelson-dev/keelson/proxy/dns"
+	"github.com/keelson-dev/keelson/proxy/userspace"
+)
+
+// dnsComponent names the DNS server in Cluster.Health.
+const dnsComponent = "DNS server"
+
+// parts are the components that run on top of the API server and know it only as a client.
+type parts struct {
+	cluster   *Cluster
+	proxy     *proxy.Proxy         // nil: left out
+	recorder  *controller.Recorder // of the proxy
+	dataplane *userspace.Dataplane // nil unless made here
+	nodes     []*configuredNode
+}
+
+// configuredNode is one of Config.Nodes.
+type configuredNode struct {
+	cfg  NodeConfig
+	node *Node // nil while it is broken
+}
+
+// newParts creates what the Config asks for. Only a mistake in the Config is an error; even then, close the result.
+func (c *Cluster) newParts() (*parts, error) {
+	p := &parts{cluster: c}
+	if err := c.newReign(); err != nil {
+		return p, err
+	}
+	if err := p.makeProxy(); err != nil {
+		return p, err
+	}
+	if c.cfg.DNS != "" {
+		cfg := dns.Config{Addr: c.cfg.DNS, Upstreams: c.cfg.DNSUpstreams, Logger: c.log.Named("dns")}
+		if cfg.Upstreams == nil {
+			cfg.Upstreams = dns.HostUpstreams(c.cfg.DNS)
+		}
+		var err error
+		if c.plane.dns, err = dns.New(c.as("dns"), cfg); err != nil {
+			return p, err
+		}
+	}
+	c.retired = c.findRetired()
+	for _, cfg := range c.cfg.Nodes {
+		n := &configuredNode{cfg: cfg}
+		p.nodes = append(p.nodes, n)
+		err := p.open(n)
+		if errors.As(err, &configError{}) {
+			return p, fmt.Errorf("node %s: %w", cfg.Name, err)
+		}
+		c.failures.Report("node "+cfg.Name, err)
+	}
+	return p, nil
+}
+
+// open assembles a node, unless it is open already.
+func (p *parts) open(n *configuredNode) error {
+	if n.node != nil {
+		return nil
+	}
+	c := p.cluster
+	node, err := c.newNode(c.plane.server.Client(nodeUser(n.cfg.Name)), n.cfg)
+	if err != nil {
+		return err
+	}
+	if n.cfg.Runtime == nil {
+		if err := c.noteConfigured(n.cfg.Name); err != nil {
+			return errors.Join(err, node.Close())
+		}
+	}
+	n.node = node
+	return nil
+}
+
+func (p *parts) makeProxy() error {
+	c := p.cluster
+	if c.cfg.Proxy == nil {
+		return nil
+	}
+	dataplane := c.cfg.Proxy.Dataplane
+	if dataplane == nil {
+		var err error
+		if p.dataplane, err = userspace.New(userspace.Config{Logger: c.log.Named("proxy")}); err != nil {
+			return err
+		}
+		dataplane = p.dataplane
+	}
+	cfg := c.cfg.proxyConfig()
+	cfg.Logger = c.log.Named("proxy")
+	var err error
+	p.proxy, p.recorder, err = newProxy(c.as("kube-proxy"), dataplane, cfg)
+	return err
+}
+
+// proxyConfig says which endpoints are on this machine.
+func (c *Config) proxyConfig() proxy.Config {
+	if c.EmbeddedNetwork {
+		return proxy.Config{EveryNode: true} // all nodes of the embedded network are this machine
+	}
+	out := proxy.Config{NodeName: c.Proxy.NodeName, Zone: c.Proxy.Zone}
+	for _, n := range c.Nodes {
+		if out.NodeName == "" || out.NodeName == n.Name {
+			out.NodeName, out.Zone = n.Name, cmp.Or(out.Zone, n.Kubelet.Labels[corev1.LabelTopologyZone])
+			break
+		}
+	}
+	return out
+}
+
+// newProxy makes a proxy that reports in events what it can't serve; the recorder runs beside it.
+func newProxy(cl client.Client, dataplane proxy.Dataplane, cfg proxy.Config) (*proxy.Proxy, *controller.Recorder, error) {
+	recorder := controller.NewRecorder(cl, "kube-proxy", cfg.NodeName)
+	cfg.Report = func(svc *corev1.Service, reason, message string) {
+		recorder.Event(svc, corev1.EventTypeWarning, reason, "%s", message)
+	}
+	p, err := proxy.New(cl, dataplane, cfg)
+	return p, recorder, err
+}
+
+// run runs the parts until ctx is canceled or the controllers fail. Nodes stop first, so that their last reports are
+// still served.
+func (p *parts) run(ctx context.Context) error {
+	c := p.cluster
+	supervise := func(g *rungroup.Group, name string, run func(context.Context) error) {
+		g.Go(name, func(ctx context.Context) error { c.failures.Supervise(ctx, name, run); return nil })
+	}
+	rest := rungroup.New(context.WithoutCancel(ctx))
+	rest.Go("controllers", c.runReigns)
+	if s := c.reign.Load().scheduler; s != nil && c.cfg.Member == nil {
+		rest.Go("scheduler", s.Run)
+	}
+	if p.proxy != nil {
+		supervise(rest, "proxy", p.proxy.Run)
+		rest.Go("proxy events", p.recorder.Run)
+	}
+	if c.plane.dns != nil {
+		supervise(rest, dnsComponent, c.plane.dns.Run)
+	}
+	nodes := rungroup.New(ctx)
+	for _, n := range p.nodes {
+		supervise(nodes, "node "+n.cfg.Name, func(ctx context.Context) error { return p.runNode(ctx, n) })
+	}
+	ending := ctx
+	if c.cfg.StopPods {
+		ending = context.WithoutCancel(ctx)
+	}
+	var retiring sync.WaitGroup
+	for _, r := range c.retired {
+		retiring.Go(func() { r.run(ending) })
+	}
+	select {
+	case <-ctx.Done():
+	case <-rest.Context().Done():
+	}
+	err := nodes.Stop()
+	if c.cfg.StopPods || c.cfg.DataDir == "" {
+		err = errors.Join(err, p.stopPods(context.WithoutCancel(ctx)))
+	}
+	retiring.Wait()
+	return errors.Join(err, rest.Stop())
+}
+
+// runNode runs a node once. A node that fails is closed, so that the next attempt assembles it again.
+func (p *parts) runNode(ctx context.Context, n *configuredNode) error {
+	if err := p.open(n); err != nil {
+		return err
+	}
+	err := n.node.Run(ctx)
+	if ctx.Err() == nil {
+		err = errors.Join(err, n.node.Close())
+		n.node = nil
+	}
+	return err
+}
+
+// stopPods stops the pods of all nodes concurrently.
+func (p *parts) stopPods(ctx context.Context) error {
+	errs := make([]error, len(p.nodes))
+	var wg sync.WaitGroup
+	for i, n := range p.nodes {
+		wg.Go(func() {
+			if err := p.open(n); err != nil {
+				p.cluster.log.Error("cannot stop the pods of a broken node", zap.String("node", n.cfg.Name), zap.Error(err))
+			} else if err := n.node.StopPods(ctx); err != nil {
+				errs[i] = fmt.Errorf("node %s: stop its pods: %w", n.cfg.Name, err)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+func (p *parts) close() error {
+	var errs []error
+	for _, n := range p.nodes {
+		if n.node != nil {
+			errs = append(errs, n.node.Close())
+		}
+	}
+	for _, r := range p.cluster.retired {
+		errs = append(errs, r.Close())
+	}
+	if p.dataplane != nil {
+		errs = append(errs, p.dataplane.Close())
+	}
+	return errors.Join(errs...)
+}
