@@ -3,9 +3,11 @@ package kubelet_test
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
@@ -190,6 +193,18 @@ func TestRecordPrecedesTheStart(t *testing.T) {
 	}
 }
 
+func TestSandboxThatComesAndGoesBetweenRelists(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, runtimetest.New(runtimetest.Config{}))
+		time.Sleep(time.Second)
+		n.run(podOf("once", "restartPolicy: Never\n"+serving))
+		n.wait("once", ready)
+		synctest.Wait()
+		n.rt.Restart(true)
+		n.wait("once", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodFailed })
+	})
+}
+
 func TestContainerThatNeverStartedIsStartedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var counter startCounter
@@ -246,4 +261,58 @@ func TestFilesOfAPodDeletedDuringARebootAreRemoved(t *testing.T) {
 		time.Sleep(time.Minute)
 		requireNoPodFiles(n)
 	})
+}
+
+// TestRandomOutages mixes restarts, reboots and failing calls while pods start and finish.
+func TestRandomOutages(t *testing.T) {
+	for seed := range uint64(5) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var counter startCounter
+				var calls atomic.Uint64
+				rng := rand.New(rand.NewPCG(seed, 0))
+				n := newNode(t, runtimetest.New(runtimetest.Config{Behave: counter.behave, Fault: func(runtimetest.Call) runtimetest.Fault {
+					failed := errors.New("injected")
+					return map[uint64]runtimetest.Fault{0: {Err: failed}, 4: {Lie: failed}, 8: {Delay: time.Second}}[calls.Add(1)%(23+seed%9)]
+				}}))
+				const rounds = 8
+				for i := range rounds {
+					n.run(podOf(fmt.Sprint("p", i), `
+restartPolicy: Never
+initContainers: [{name: setup, image: app, command: [sleep, "1"]}]
+containers: [{name: a, image: app, command: [sleep, "2"]}, {name: b, image: app, command: [sleep, "5"]}]`))
+					reconnect := func() {}
+					if rng.IntN(2) == 0 {
+						reconnect = n.cp.Faults.Inject(controllertest.Fault{Subresource: "status", Err: errors.New("no route to host")}).Stop
+					}
+					time.Sleep(time.Duration(rng.IntN(20)) * 500 * time.Millisecond)
+					restart := rng.IntN(3) > 0
+					if restart {
+						n.stop()
+					}
+					switch rng.IntN(3) {
+					case 0:
+						n.rt.Reboot()
+					case 1:
+						n.rt.Restart(true)
+					}
+					if restart {
+						n.start()
+					}
+					reconnect()
+				}
+				n.rt.SetFault(nil)
+				time.Sleep(2 * time.Minute)
+				for i := range rounds {
+					name := fmt.Sprint("p", i)
+					require.True(t, controller.PodEnded(controllertest.Get(n.cp, kind.Pod, "default", name)), name)
+					requireProgress(n, name)
+				}
+				n.stop()
+				for container, starts := range counter.starts {
+					require.Equal(t, 1, starts, container)
+				}
+			})
+		})
+	}
 }

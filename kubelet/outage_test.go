@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -181,5 +183,21 @@ func TestNodeWritesThatAreRejectedAreRetried(t *testing.T) {
 		time.Sleep(time.Hour)
 		create.Stop()
 		n.waitNode(controller.NodeReady)
+	})
+}
+
+func TestConfigMapChangedDuringARefreshIsNotMissed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, runtimetest.New(runtimetest.Config{}))
+		n.cp.Apply("apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: default}\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {color: red}")
+		n.cp.Faults.Inject(controllertest.Fault{Subresource: "token", Delay: 5 * time.Second})
+		pod := n.run(podOf("web", "serviceAccountName: default\nvolumes: [{name: a, configMap: {name: settings}}, {name: b, projected: {sources: [{serviceAccountToken: {path: token}}]}}]\n"+serving))
+		time.Sleep(time.Second)
+		controllertest.Mutate(n.cp, kind.ConfigMap, "default", "settings", func(c *corev1.ConfigMap) { c.Data["color"] = "blue" })
+		n.wait("web", ready)
+		time.Sleep(10 * time.Second)
+		color, err := os.ReadFile(filepath.Join(n.root, "pods", string(pod.UID), "volumes", "a", "color"))
+		require.NoError(t, err)
+		require.Equal(t, "blue", string(color))
 	})
 }

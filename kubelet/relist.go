@@ -158,8 +158,9 @@ func (k *Kubelet) compare(ctx context.Context, last, now map[types.UID]string, p
 			k.employ(ctx, stranger)
 		}
 	}
-	for uid := range last {
-		if w := k.worker(uid); w != nil && now[uid] == "" {
+	for _, w := range k.all() {
+		// By what the worker saw, not by the last relist: a sandbox may come and go between two of them.
+		if _, seen, _ := w.snapshot(); now[w.uid] == "" && len(seen.sandboxes) > 0 {
 			token1(w.wake)
 		}
 	}

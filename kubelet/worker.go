@@ -104,11 +104,12 @@ func (w *worker) snapshot() (*corev1.Pod, sight, *corev1.PodStatus) {
 	return w.pod, w.seen, w.latest
 }
 
-// desire gathers what is wanted now, and the time of the end of a terminating pod.
-func (w *worker) desire(now time.Time) desired {
+// desire gathers what is wanted now, and the time of the end of a terminating pod. Changed objects are noted only when no step is in
+// progress, since the step may have read them before the change.
+func (w *worker) desire(now time.Time, idle bool) desired {
 	w.mu.Lock()
 	d := desired{pod: w.pod, gone: w.gone, failed: w.failed, evicted: w.evicted, released: w.released, halt: w.kubelet.halted()}
-	if w.fresh {
+	if w.fresh && idle {
 		w.fresh = false
 		w.observed.stale = true
 		delete(w.observed.retries, stepVolumes)
@@ -211,7 +212,7 @@ func (w *worker) run(ctx context.Context) {
 	first := true
 	for {
 		now := time.Now()
-		d := w.desire(now)
+		d := w.desire(now, current == nil)
 		if current == nil { // a step in progress may still read the objects
 			k.objects.use(w.uid, watched(&d))
 		}
