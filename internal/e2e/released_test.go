@@ -7,9 +7,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
@@ -27,7 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// To keep what a release writes, run in a checkout of its commit, with this file copied into it:
+// To record the data that a release writes, run this in a clean checkout of its commit:
 //
 //	go test ./internal/e2e -run TestWriteRelease -release COMMIT
 var writeRelease = flag.String("release", "", "write testdata/released/`COMMIT`, with the program of this commit")
@@ -115,9 +117,17 @@ func startReleased(t *testing.T, configs []keelson.Config) (ask func(method, pat
 
 // TestReleased opens what released commits have stored: every object is there, as it was.
 func TestReleased(t *testing.T) {
+	if _, err := os.Stat("testdata/released"); errors.Is(err, fs.ErrNotExist) {
+		t.Skip("testdata/released is not part of the module download: run this test in a git clone")
+	}
 	releases, err := filepath.Glob("testdata/released/*.zip")
 	require.NoError(t, err)
 	require.NotEmpty(t, releases)
+	commits, err := os.ReadFile("../../.ci/released")
+	require.NoError(t, err)
+	for commit := range strings.FieldsSeq(string(commits)) {
+		require.FileExists(t, filepath.Join("testdata/released", commit+".zip"), "every release in .ci/released needs a fixture: see TestWriteRelease")
+	}
 	for _, release := range releases {
 		archive, err := zip.OpenReader(release)
 		require.NoError(t, err)
