@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,12 +25,20 @@ func loopback(block byte) func(int) netip.Addr {
 	return func(n int) netip.Addr { return netip.AddrFrom4([4]byte{127, 78, block, byte(n)}) }
 }
 
+// onKernel runs test in a network namespace. It skips only if iptables itself does not work there, so that a broken New fails the test.
+func onKernel(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	proxytest.InNamespace(t, func(t *testing.T) {
+		if out, err := exec.CommandContext(t.Context(), "iptables", "-w", "5", "-t", "nat", "-S").CombinedOutput(); err != nil {
+			t.Skipf("this machine has no usable iptables: iptables -t nat -S: %v: %s", err, out)
+		}
+		test(t)
+	})
+}
+
 // The real thing: the suite through the kernel, in a network namespace.
 func TestSuite(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
-		if _, err := iptables.New(iptables.Config{}); err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+	onKernel(t, func(t *testing.T) {
 		many := 100
 		if proxytest.InUserNamespace() {
 			many = 10
@@ -51,11 +60,9 @@ func TestSuite(t *testing.T) {
 
 // The programs take all that render writes, in both families, and leave nothing behind.
 func TestTheKernelTakesIt(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := iptables.New(iptables.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		at := netip.MustParseAddrPort
 		six := sample()
 		six.Rules = append(six.Rules, proxytest.RuleFor("six", corev1.ProtocolTCP, at("[fd00::1]:80"), at("[fd00::a]:80"), at("[fd00::b]:80")), proxytest.RuleFor("six-none", corev1.ProtocolUDP, at("[fd00::2]:80")))
@@ -69,11 +76,9 @@ func TestTheKernelTakesIt(t *testing.T) {
 
 // Who is on this node reaches a Service through its outside addresses, though traffic from outside may go to nobody here.
 func TestOutsideAddressesFromInside(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := iptables.New(iptables.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		defer func() { require.NoError(t, dp.Remove(context.Background())) }()
 		there, here := proxytest.NewServer(t, "tcp", "there", loopback(2)(1)), proxytest.NewServer(t, "tcp", "here", loopback(2)(2))
 		rule := proxytest.RuleFor("web", corev1.ProtocolTCP, proxytest.FreePort(t, loopback(1)(1)), there.Addr)

@@ -16,12 +16,10 @@ import (
 )
 
 func TestRouted(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		proxytest.RunRouted(t, func(t *testing.T, pods netip.Prefix) proxy.Dataplane {
 			dp, err := iptables.New(iptables.Config{PodCIDRs: []netip.Prefix{pods}})
-			if err != nil {
-				t.Skipf("skipped: %v", err)
-			}
+			require.NoError(t, err)
 			return dp
 		})
 	})
@@ -29,12 +27,10 @@ func TestRouted(t *testing.T) {
 
 // Docker leaves a machine so that nothing is forwarded that nobody let through.
 func TestForwardingIsLetThrough(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		run(t, "-P", "FORWARD", "DROP")
 		dp, err := iptables.New(iptables.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		prefix := netip.MustParsePrefix
 		pod := proxytest.NewNeighbour(t, prefix("10.1.0.1/24"), prefix("10.1.0.2/24"))
 		outside := proxytest.NewNeighbour(t, prefix("192.0.2.1/24"), prefix("192.0.2.9/24"))
@@ -53,19 +49,14 @@ func TestForwardingIsLetThrough(t *testing.T) {
 
 func run(t *testing.T, args ...string) {
 	t.Helper()
-	if _, err := exec.LookPath("iptables"); err != nil {
-		t.Skipf("skipped: %v", err)
-	}
 	out, err := exec.CommandContext(t.Context(), "iptables", args...).CombinedOutput()
 	require.NoError(t, err, string(out))
 }
 
 func TestAFlushIsNoticed(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := iptables.New(iptables.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		require.NoError(t, dp.Verify(t.Context()), "nothing was put there yet")
 		server := proxytest.NewServer(t, "tcp", "b", loopback(2)(1))
 		rule := proxytest.RuleFor("web", corev1.ProtocolTCP, proxytest.FreePort(t, loopback(1)(1)), server.Addr)
@@ -82,11 +73,9 @@ func TestAFlushIsNoticed(t *testing.T) {
 
 // What leads from one table to another by Update is what Apply makes of the other, to the kernel too.
 func TestUpdatesLeadWhereApplyDoes(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := iptables.New(iptables.Config{PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")}})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		saved := func() []string {
 			out, err := exec.CommandContext(t.Context(), "iptables-save").Output()
 			require.NoError(t, err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -21,10 +22,15 @@ import (
 // The real thing: the suite through the kernel, in a network namespace. Backends are the machine's own 127.0.0.0/8.
 func TestSuite(t *testing.T) {
 	proxytest.InNamespace(t, func(t *testing.T) {
-		dp, err := ipvs.New(ipvs.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
+		if proxytest.InUserNamespace() {
+			t.Skip("configuring IPVS needs root: a user namespace is not enough")
 		}
+		dp, err := ipvs.New(ipvs.Config{}) // loads the kernel module, if there is one
+		if _, missing := os.Stat("/proc/net/ip_vs"); missing != nil {
+			require.ErrorIs(t, err, ipvs.ErrUnsupported)
+			t.Skipf("this kernel has no IPVS: %v", missing)
+		}
+		require.NoError(t, err)
 		require.NoError(t, dp.Close())
 		proxytest.Run(t, proxytest.Harness{
 			New: func(t *testing.T) proxy.Dataplane {

@@ -28,12 +28,20 @@ func loopback(block byte) func(int) netip.Addr {
 	return func(n int) netip.Addr { return netip.AddrFrom4([4]byte{127, 77, block, byte(n)}) }
 }
 
+// onKernel runs test in a network namespace. It skips only if nft itself does not work there, so that a broken New fails the test.
+func onKernel(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	proxytest.InNamespace(t, func(t *testing.T) {
+		if out, err := exec.CommandContext(t.Context(), "nft", "list", "tables").CombinedOutput(); err != nil {
+			t.Skipf("this machine has no usable nftables: nft list tables: %v: %s", err, out)
+		}
+		test(t)
+	})
+}
+
 // The real thing: the suite through the kernel, in a network namespace.
 func TestSuite(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
-		if _, err := nftables.New(nftables.Config{}); err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+	onKernel(t, func(t *testing.T) {
 		many := 100
 		if proxytest.InUserNamespace() {
 			many = 10
@@ -55,11 +63,9 @@ func TestSuite(t *testing.T) {
 
 // The kernel takes all that render writes: both families, affinity, masquerading; and the steps from any to any.
 func TestTheKernelTakesIt(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := nftables.New(nftables.Config{PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/8")}})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		less := sample()
 		less.Rules[3].Internal, less.Rules[2].Affinity = less.Rules[3].Internal[1:], time.Hour
 		for _, tbl := range []proxy.Table{sample(), less, {}, sample(), {Rules: sample().Rules[1:3]}} {
@@ -73,11 +79,9 @@ func TestTheKernelTakesIt(t *testing.T) {
 
 // Who is on this node reaches a Service through its outside addresses, though traffic from outside may go to nobody here.
 func TestOutsideAddressesFromInside(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := nftables.New(nftables.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		defer func() { require.NoError(t, dp.Remove(context.Background())) }()
 		there, here := proxytest.NewServer(t, "tcp", "there", loopback(2)(1)), proxytest.NewServer(t, "tcp", "here", loopback(2)(2))
 		rule := proxytest.RuleFor("web", corev1.ProtocolTCP, proxytest.FreePort(t, loopback(1)(1)), there.Addr)
@@ -95,12 +99,10 @@ func TestOutsideAddressesFromInside(t *testing.T) {
 }
 
 func TestRouted(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		proxytest.RunRouted(t, func(t *testing.T, pods netip.Prefix) proxy.Dataplane {
 			dp, err := nftables.New(nftables.Config{PodCIDRs: []netip.Prefix{pods}})
-			if err != nil {
-				t.Skipf("skipped: %v", err)
-			}
+			require.NoError(t, err)
 			return dp
 		})
 	})
@@ -221,11 +223,9 @@ func TestUpdatesLeadWhereApplyDoes(t *testing.T) {
 
 // Who tries a port that a cluster IP does not have hears so at once, wherever the machine's other packets go.
 func TestUnknownPort(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := nftables.New(nftables.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		gateway := proxytest.NewNeighbour(t, netip.MustParsePrefix("192.0.2.1/24"), netip.MustParsePrefix("192.0.2.9/24"))
 		out, err := exec.CommandContext(t.Context(), "ip", "route", "add", "default", "via", gateway.Addr.String()).CombinedOutput()
 		require.NoError(t, err, string(out))
@@ -243,11 +243,9 @@ func TestUnknownPort(t *testing.T) {
 
 // A Service with names as long as they may be is served, and does not keep others from it.
 func TestLongNames(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := nftables.New(nftables.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		server := proxytest.NewServer(t, "tcp", "b", loopback(2)(1))
 		rule := proxytest.RuleFor(strings.Repeat("n", 63), corev1.ProtocolTCP, proxytest.FreePort(t, loopback(1)(1)), server.Addr)
 		rule.Name.Namespace, rule.Name.Port = strings.Repeat("s", 63), strings.Repeat("p", 63)
@@ -259,11 +257,9 @@ func TestLongNames(t *testing.T) {
 }
 
 func TestAFlushIsNoticed(t *testing.T) {
-	proxytest.InNamespace(t, func(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
 		dp, err := nftables.New(nftables.Config{})
-		if err != nil {
-			t.Skipf("skipped: %v", err)
-		}
+		require.NoError(t, err)
 		require.NoError(t, dp.Verify(t.Context()), "nothing was put there yet")
 		server := proxytest.NewServer(t, "tcp", "b", loopback(2)(1))
 		rule := proxytest.RuleFor("web", corev1.ProtocolTCP, proxytest.FreePort(t, loopback(1)(1)), server.Addr)
