@@ -147,9 +147,14 @@ var masks = []struct {
 	{regexp.MustCompile(` {2,}`), "  "}, // the width of columns follows from what is masked
 	{regexp.MustCompile(`(?m) +$`), ""},
 	{regexp.MustCompile(`\n{2,}`), "\n"}, // an empty line ends a command's output
+
+	// Newer versions of kubectl print these differently. The transcripts have the form of 1.32.
+	{regexp.MustCompile(`(?m)(deleted) from \S+ namespace$`), "$1"},
+	{regexp.MustCompile(`(?m)(Port:  \d+/[A-Z]+) \(\S+\)$`), "$1"},
+	{regexp.MustCompile(`(ConfigMapName:.*\n)  Optional:  false`), "$1  ConfigMapOptional:  <nil>"},
 }
 
-// mask replaces what differs from run to run.
+// mask replaces what differs from run to run, or between versions of kubectl.
 func mask(s string) string {
 	for _, m := range masks {
 		s = m.pattern.ReplaceAllString(s, m.with)
