@@ -1,9 +1,10 @@
 // Rerun runs a go test command. What fails runs again, alone, up to twice: a test that passes then is flaky and does not fail the command.
 //
-//	rerun REPORT go [-C DIR] test [FLAGS] PACKAGES
+//	rerun REPORTS go [-C DIR] test [FLAGS] PACKAGES [-args ...]
 //
-// REPORT is a file to which it adds each flaky test with what it wrote when it failed. Packages are written as ./... or ./name. It prints the
-// closing line of each package, all of what a failed one wrote, and what was skipped and why.
+// Packages are written as ./... or ./name. It prints the closing line of each package, the whole output of a failed one, and each skipped test with
+// its reason. It appends to two files in the directory REPORTS: to flaky, each flaky test with the output of its failure; and to outcomes, a line
+// "pass PACKAGE TEST" or "skip PACKAGE TEST REASON" for each test and subtest, which .ci/skips reads.
 package main
 
 import (
@@ -15,6 +16,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -26,7 +28,7 @@ const (
 
 func main() {
 	if len(os.Args) < 4 || !slices.Contains(os.Args[3:], "test") {
-		fmt.Fprintln(os.Stderr, "usage: rerun REPORT go [-C DIR] test [FLAGS] PACKAGES")
+		fmt.Fprintln(os.Stderr, "usage: rerun REPORTS go [-C DIR] test [FLAGS] PACKAGES [-args ...]")
 		os.Exit(2)
 	}
 	if err := run(os.Args[1], os.Args[2:], os.Stdout); err != nil {
@@ -35,8 +37,9 @@ func main() {
 	}
 }
 
-func run(report string, args []string, w io.Writer) error {
+func run(reports string, args []string, w io.Writer) error {
 	c := parse(args)
+	c.outcomes = filepath.Join(reports, "outcomes")
 	first, err := c.test(w, c.packages...)
 	if err != nil {
 		return err
@@ -66,7 +69,7 @@ func run(report string, args []string, w io.Writer) error {
 			lost = append(lost, f.String())
 			continue
 		}
-		if err := note(report, f); err != nil {
+		if err := appendTo(filepath.Join(reports, "flaky"), fmt.Sprintf("-- flaky: %s\n%s", f, f.wrote)); err != nil {
 			return err
 		}
 	}
@@ -76,12 +79,12 @@ func run(report string, args []string, w io.Writer) error {
 	return nil
 }
 
-func note(report string, f failure) error {
-	file, err := os.OpenFile(report, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+func appendTo(name, text string) error {
+	file, err := os.OpenFile(name, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(file, "-- flaky: %s\n%s", f, f.wrote)
+	_, err = file.WriteString(text)
 	return errors.Join(err, file.Close())
 }
 
@@ -90,6 +93,7 @@ type command struct {
 	before   []string // go, and all up to the packages
 	packages []string
 	after    []string // -args and what follows
+	outcomes string   // the file that records passed and skipped tests
 }
 
 func parse(args []string) command {
@@ -131,6 +135,7 @@ type results struct {
 	failed   bool
 	broken   bool // something did not compile
 	skipped  []string
+	outcomes strings.Builder // lines for the file of that name
 	packages map[string]*outcome
 	order    []string
 }
@@ -169,7 +174,7 @@ func (c command) test(w io.Writer, what ...string) (*results, error) {
 		}
 	}
 	r.failed = cmd.Wait() != nil
-	return r, nil
+	return r, appendTo(c.outcomes, r.outcomes.String())
 }
 
 func (r *results) take(e event, w io.Writer) {
@@ -196,12 +201,16 @@ func (r *results) take(e event, w io.Writer) {
 		if e.Test == "" && (strings.HasPrefix(e.Output, "ok  \t") || strings.HasPrefix(e.Output, "?   \t")) {
 			fmt.Fprint(w, e.Output)
 		}
-	case "skip":
-		if e.Test != "" {
-			r.skipped = append(r.skipped, e.Package+" "+e.Test+": "+reason(p.wrote[top]))
+	case "skip", "pass":
+		switch {
+		case e.Test == "":
+		case e.Action == "skip":
+			why := reason(p.wrote[top])
+			r.skipped = append(r.skipped, e.Package+" "+e.Test+": "+why)
+			fmt.Fprintln(&r.outcomes, "skip", e.Package, e.Test, why)
+		default:
+			fmt.Fprintln(&r.outcomes, "pass", e.Package, e.Test)
 		}
-		fallthrough
-	case "pass":
 		delete(p.running, e.Test)
 		if !sub {
 			delete(p.wrote, e.Test)

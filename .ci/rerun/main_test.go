@@ -49,10 +49,11 @@ func TestRun(t *testing.T) {
 		packages       map[string]string
 		wrong          string // empty: the run passes
 		report, output string
+		outcome        string // a line of the file outcomes
 	}{
 		"a test that fails every second time": {
 			packages: map[string]string{"a": source("a", `t.Run("part", func(t *testing.T) { t.Fatal("not today") })`), "b": source("b", "")},
-			report:   "-- flaky: example.com/m/a TestSecond\n", output: "not today",
+			report:   "-- flaky: example.com/m/a TestSecond\n", output: "not today", outcome: "pass example.com/m/a TestSecond\n",
 		},
 		"a panic":   {packages: map[string]string{"a": source("a", `panic("at once")`)}, report: "-- flaky: example.com/m/a\n", output: "panic: at once"},
 		"an exit":   {packages: map[string]string{"a": source("a", "os.Exit(1)")}, report: "-- flaky: example.com/m/a\n", output: "FAIL\texample.com/m/a"},
@@ -60,20 +61,26 @@ func TestRun(t *testing.T) {
 		"no program": {
 			packages: map[string]string{"p": imports + `func TestX(t *testing.T) { os.Nothing() }`}, wrong: "the command failed, and no test did", output: "undefined: os.Nothing",
 		},
-		"a skip": {packages: map[string]string{"p": imports + `func TestX(t *testing.T) { t.Skip("no " + os.DevNull) }`}, output: "example.com/m/p TestX: p_test.go:8: no /dev/null"},
+		"a skip": {
+			packages: map[string]string{"p": imports + `func TestX(t *testing.T) { t.Skip("no " + os.DevNull) }`},
+			output:   "example.com/m/p TestX: p_test.go:8: no /dev/null", outcome: "skip example.com/m/p TestX p_test.go:8: no /dev/null\n",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("GOFLAGS", "")
-			dir, report := module(t, tc.packages), filepath.Join(t.TempDir(), "report")
+			dir, reports := module(t, tc.packages), t.TempDir()
 			var out bytes.Buffer
-			err := run(report, []string{"go", "-C", dir, "test", "-count", "1", "./..."}, &out)
+			err := run(reports, []string{"go", "-C", dir, "test", "-count", "1", "./..."}, &out)
 			if tc.wrong != "" {
 				require.EqualError(t, err, tc.wrong)
 			} else {
 				require.NoError(t, err, out.String())
 			}
 			require.Contains(t, out.String(), tc.output)
-			text, _ := os.ReadFile(report) // none: nothing was flaky
+			outcomes, err := os.ReadFile(filepath.Join(reports, "outcomes"))
+			require.NoError(t, err)
+			require.Contains(t, string(outcomes), tc.outcome)
+			text, _ := os.ReadFile(filepath.Join(reports, "flaky")) // none: nothing was flaky
 			if tc.report == "" {
 				require.Empty(t, text)
 			} else {
