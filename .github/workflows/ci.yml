@@ -1,0 +1,37 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.event.pull_request.number || github.sha }}
+  cancel-in-progress: true
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the API check and lint compare with released commits
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false # .ci/run has its own caches
+      - name: Prepare the runner
+        run: |
+          # Docker's build of containerd conflicts with the distribution's, which .ci/run installs.
+          if dpkg -s containerd.io >/dev/null 2>&1; then sudo apt-get remove -y -qq containerd.io; fi
+          # Ubuntu restricts the unprivileged user namespaces that the process runtime uses.
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          # Most tests run as uid 65534, which has to reach the checkout.
+          chmod o+x "$HOME"
+      - name: Run .ci/run
+        run: sudo env "PATH=$PATH" bash .ci/run

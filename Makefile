@@ -1,0 +1,27 @@
+# Shortcuts for contributors. CONTRIBUTING.md says when to use which.
+MODULES := . compat bench
+
+.PHONY: check test lint exports ci
+
+# The quick checks, without root: format, the list of exported names, vet, import rules, the manual and the root package.
+check:
+	@unformatted=$$(gofmt -l .) && test -z "$$unformatted" || { printf 'not formatted, run gofmt -w:\n%s\n' "$$unformatted"; exit 1; }
+	go run ./.ci/exports
+	go vet ./...
+	go test . ./internal/layers ./internal/manual
+
+# The tests of the library, compat and bench. Tests that need root or a missing program are skipped.
+test:
+	for module in $(MODULES); do go -C $$module test ./... || exit; done
+
+# Lint, of the code that is new since the first release. Needs golangci-lint 2.
+lint:
+	for module in $(MODULES); do (cd $$module && golangci-lint run --new-from-rev=35b1a8a --timeout 30m ./...) || exit; done
+
+# Rewrite .ci/exported-names.
+exports:
+	go run ./.ci/exports -w
+
+# Everything that must pass before a change lands. Needs root and installs packages: use a disposable machine.
+ci:
+	bash .ci/run
