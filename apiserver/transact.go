@@ -213,8 +213,9 @@ func (j *joint) together(ctx context.Context, parts []*part) (int64, error) {
 	if clash(parts) {
 		return 0, nil
 	}
-	var txn store.Txn
+	txn := store.Txn{UseReserve: true}
 	for _, p := range parts {
+		txn.UseReserve = txn.UseReserve && (p.txn.UseReserve || len(p.txn.Then) == 0)
 		txn.Compares = append(txn.Compares, p.txn.Compares...)
 		txn.Then = append(txn.Then, p.txn.Then...)
 		txn.Else = append(txn.Else, p.txn.Else...)

@@ -75,6 +75,7 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	value := packed.Pack(raw)
 	txn := c.transaction(key, old, stored)
 	txn.Then = append(txn.Then, store.Op{Put: &store.PutRequest{Key: []byte(key), Value: value, Lease: lease}})
+	txn.UseReserve = c.usesReserve(old, obj)
 	w := &written{obj: stored, value: value, kind: c.cache.kind}
 	c.server.feed.expect(key, w)
 	revision, err := c.commit(ctx, key, old, txn)
@@ -99,6 +100,7 @@ func (c *call) remove(ctx context.Context, old *entry) (kind.Instance, error) {
 	}
 	txn := c.transaction(old.key, old, nil)
 	txn.Then = append(txn.Then, store.Op{Delete: &store.DeleteRequest{Key: []byte(old.key)}})
+	txn.UseReserve = true // for what is written beside it
 	revision, err := c.commit(ctx, old.key, old, txn)
 	if err != nil {
 		return nil, err

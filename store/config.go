@@ -47,7 +47,7 @@ type Config struct {
 	// what this member proposes: give all members the same. Zero means no bound.
 	QuotaBytes int64
 	// MinFreeBytes is what the disk of Dir must have free: with less, puts and leases are refused with ErrQuota and
-	// ErrDiskFull, at all members, until there is more. Zero means 64 MiB or twice what the store holds, whichever is
+	// ErrDiskFull, at all members, until there is more; see Txn.UseReserve. Zero means 64 MiB or twice what the store holds, whichever is
 	// more; a negative value no such limit.
 	MinFreeBytes int64
 	// Retention is how long history is kept before it is compacted by itself, once an eighth of what stays can go. Zero means ten

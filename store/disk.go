@@ -25,7 +25,7 @@ type MemoryDisk struct {
 	full   bool
 }
 
-// SetFull makes the disk report no free space, or plenty again. Within a second, the member that uses it raises or
+// SetFull makes the disk report next to no free space, or plenty again. Within a second, the member that uses it raises or
 // clears AlarmDisk, as it would on a real disk (see Config.MinFreeBytes).
 func (d *MemoryDisk) SetFull(full bool) {
 	d.mu.Lock()
@@ -38,7 +38,7 @@ func (d *MemoryDisk) free(string) (int64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.full {
-		return 0, nil
+		return ballastNeeded, nil
 	}
 	return 0, errors.ErrUnsupported
 }

@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"fmt"
+	"os"
 	"testing"
 
 	"github.com/keelson-dev/keelson/store"
@@ -54,4 +55,38 @@ func TestDiskReallyFull(t *testing.T) {
 			require.NoError(t, err)
 		})
 	}
+}
+
+// TestDiskFilledByAnotherProgram leaves no block free, before each of several starts.
+func TestDiskFilledByAnotherProgram(t *testing.T) {
+	dir := t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=96m"); err != nil {
+		t.Skipf("a small disk can't be mounted: %v", err)
+	}
+	t.Cleanup(func() { require.NoError(t, unix.Unmount(dir, 0)) })
+	ctx, cfg := t.Context(), store.Config{Dir: dir + "/store"}
+	s := openDir(t, cfg)
+	for i := range 3 {
+		_, err := s.Put(ctx, store.PutRequest{Key: fmt.Append(nil, i)})
+		require.NoError(t, err)
+	}
+	update := store.Txn{UseReserve: true, Then: []store.Op{{Put: &store.PutRequest{Key: []byte("lease"), Value: make([]byte, 4<<10)}}}}
+	for i := range 3 {
+		require.NoError(t, s.Close())
+		require.ErrorIs(t, os.WriteFile(fmt.Sprint(dir, "/filler", i), make([]byte, 96<<20), 0o600), unix.ENOSPC)
+		s = openDir(t, cfg)
+		require.Equal(t, []store.Alarm{{MemberID: store.MemberID(""), Kind: store.AlarmDisk}}, status(t, s).Alarms)
+		_, err := s.Put(ctx, store.PutRequest{Key: []byte("k")})
+		require.ErrorIs(t, err, store.ErrQuota)
+		accepted := 0
+		for err = nil; err == nil; accepted++ {
+			_, err = s.Txn(ctx, update)
+		}
+		require.ErrorContains(t, err, "reserve is used up")
+		require.Greater(t, accepted, 10)
+		res, err := s.Delete(ctx, store.DeleteRequest{Key: fmt.Append(nil, i)})
+		require.NoError(t, err)
+		require.EqualValues(t, 1, res.Deleted)
+	}
+	require.NoError(t, s.Close())
 }

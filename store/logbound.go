@@ -71,7 +71,8 @@ func (b *logBound) run(ctx context.Context, s *Store) {
 		}
 		// What can't be made smaller is not tried over and over.
 		if bytes, most := measure(); bytes > max(most, b.after+most/2) {
-			if err := d.shorten(float64(most)/4/float64(bytes), b.low); err != nil {
+			shrink := b.low && s.space.left.Load() >= ballastNeeded // shrinking writes a file first
+			if err := d.shorten(float64(most)/4/float64(bytes), shrink); err != nil {
 				if d.failure() == nil {
 					s.cfg.Logger.Sugar().Warnf("%s: Raft's log takes %d bytes, and a snapshot could not take its place: %v", s.cfg.Dir, bytes, err)
 				}

@@ -11,6 +11,9 @@ import (
 // heardLately is how old what was heard of a member may be.
 const heardLately = 5 * time.Second
 
+// alarmLapse is how long the alarms of a member count after it was last heard. It is longer than an election.
+const alarmLapse = 15 * time.Second
+
 // memberMonitor looks after the members while this one leads: it asks each of them every second how it is, makes voters of
 // those that have caught up, compares hashes, has the version raised, and tells all of them what it has learned. Its
 // one goroutine also says what this member is.
@@ -21,6 +24,9 @@ type memberMonitor struct {
 	mu    sync.Mutex
 	seen  map[string]heard // while this member leads: what the others said
 	table table            // while it follows: what the leader told last
+
+	began   time.Time
+	serving map[string]time.Time // when each member was last known to serve, whoever led
 }
 
 // heard is what a member said of itself, and what the leader makes of it.
@@ -53,7 +59,7 @@ type tableRow struct {
 }
 
 func newMemberMonitor() *memberMonitor {
-	return &memberMonitor{wake: make(chan struct{}, 1), seen: map[string]heard{}}
+	return &memberMonitor{wake: make(chan struct{}, 1), seen: map[string]heard{}, began: time.Now(), serving: map[string]time.Time{}}
 }
 
 func (t *memberMonitor) nudge() {
@@ -77,8 +83,31 @@ func (t *memberMonitor) keep(name string, h heard) {
 	t.seen[name] = h
 }
 
+// noteServing records which members are known to serve.
+func (t *memberMonitor) noteServing(rows map[string]tableRow) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for name, row := range rows {
+		if row.known && row.failure == "" {
+			t.serving[name] = time.Now()
+		}
+	}
+}
+
+// silent reports whether a member has not been known to serve for alarmLapse.
+func (t *memberMonitor) silent(name string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last, found := t.serving[name]
+	if !found {
+		last = t.began
+	}
+	return time.Since(last) > alarmLapse
+}
+
 func (t *memberMonitor) run(m *member) {
 	for {
+		t.noteServing(m.rows(tableRow{name: string(m.self)}))
 		m.describe()
 		delay := monitorIdle
 		if m.term() == 0 {

@@ -17,6 +17,7 @@ import (
 type metrics struct {
 	proposals *prometheus.CounterVec // by kind and outcome
 	proposing *prometheus.HistogramVec
+	rejects   *prometheus.CounterVec // by alarm
 	entries   prometheus.Counter
 	commands  prometheus.Histogram // of an entry
 	bytes     prometheus.Histogram
@@ -68,6 +69,7 @@ func newMetrics() *metrics {
 	return &metrics{
 		proposals: counters("proposals_total", "Writes handed in at this member, by kind and outcome: applied, refused (nothing was changed), unknown, abandoned (its context ended first), failed (not applied).", "kind", "outcome"),
 		proposing: histograms("proposal_duration_seconds", "Time from handing a write in to its outcome.", seconds, "kind"),
+		rejects:   counters("writes_rejected_total", "Writes that this member rejected for lack of space, by alarm: disk, quota.", "alarm"),
 		entries:   counter("entries_applied_total", "Raft entries with commands that this member has applied."),
 		commands:  histogram("entry_commands", "Commands that shared a Raft entry.", prometheus.ExponentialBuckets(1, 4, 8)),
 		bytes:     histogram("entry_size_bytes", "Size of Raft entries with commands.", prometheus.ExponentialBuckets(64, 4, 9)),
@@ -91,7 +93,7 @@ func newMetrics() *metrics {
 
 func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{
-		m.proposals, m.proposing, m.entries, m.commands, m.bytes, m.syncing, m.syncFails, m.applying, m.rounds, m.reading,
+		m.proposals, m.proposing, m.rejects, m.entries, m.commands, m.bytes, m.syncing, m.syncFails, m.applying, m.rounds, m.reading,
 		m.events, m.delivered, m.watchers, m.slow, m.compactions, m.leaders, m.snapshots, m.calling, m.callFails,
 	}
 }
@@ -148,6 +150,13 @@ func (m *metrics) proposed(kind commandKind, began time.Time, r *result, err err
 	}
 	m.proposals.WithLabelValues(name, outcome).Inc()
 	m.proposing.WithLabelValues(name).Observe(time.Since(began).Seconds())
+}
+
+// rejected counts a write that was rejected for lack of space.
+func (m *metrics) rejected(kind AlarmKind) {
+	if m != nil {
+		m.rejects.WithLabelValues(kind.label()).Inc()
+	}
 }
 
 // applied counts what Raft handed over at once.

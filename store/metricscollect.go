@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -29,6 +30,7 @@ func gauges() []gauge {
 		{"db_size_bytes", "Keys, values and all versions that are kept, in memory: what QuotaBytes bounds.", false, func(s *Status) float64 { return float64(s.Bytes) }},
 		{"log_size_bytes", "Size of the Raft log on disk.", false, func(s *Status) float64 { return float64(s.FileBytes) }},
 		{"log_free_bytes", "Part of the Raft log's files that is unused.", false, func(s *Status) float64 { return float64(s.FreeBytes) }},
+		{"disk_free_bytes", "Free space on the store's disk; -1 if it is not known.", false, func(s *Status) float64 { return float64(s.DiskFree) }},
 		{"leases", "Leases that exist.", false, func(s *Status) float64 { return float64(s.Leases) }},
 		{"watchable_events", "Events that can still be watched from.", false, func(s *Status) float64 { return float64(s.Events) }},
 		{"commands_applied_total", "Commands that this member's state has run: equal at members that are equally far.", true, func(s *Status) float64 { return float64(s.Applied) }},
@@ -60,7 +62,7 @@ func (c *storeCollector) desc(name, help string, labels ...string) *prometheus.D
 }
 
 func (c *storeCollector) stopped() *prometheus.Desc {
-	return c.desc("stopped", "1 with the reason for which the store has stopped: disk, diverged, version, closed.", "reason")
+	return c.desc("stopped", "1 with the reason for which the store has stopped: disk, diverged, version, removed, config, closed.", "reason")
 }
 
 func (c *storeCollector) heard() *prometheus.Desc {
@@ -75,6 +77,10 @@ func (c *storeCollector) diverged() *prometheus.Desc {
 	return c.desc("member_diverged", "1 if the member's data differ from the leader's.", "member")
 }
 
+func (c *storeCollector) alarm() *prometheus.Desc {
+	return c.desc("alarm", "1 while the member has the alarm: disk, quota.", "member", "alarm")
+}
+
 // Describe implements prometheus.Collector.
 func (c *storeCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, m := range c.store.metrics.all() {
@@ -83,7 +89,7 @@ func (c *storeCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, g := range gauges() {
 		ch <- c.desc(g.name, g.help)
 	}
-	for _, d := range []*prometheus.Desc{c.stopped(), c.heard(), c.lag(), c.diverged()} {
+	for _, d := range []*prometheus.Desc{c.stopped(), c.heard(), c.lag(), c.diverged(), c.alarm()} {
 		ch <- d
 	}
 }
@@ -108,6 +114,10 @@ func (c *storeCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.heard(), prometheus.GaugeValue, number(m.Known), m.Name)
 		ch <- prometheus.MustNewConstMetric(c.lag(), prometheus.GaugeValue, float64(m.Lag), m.Name)
 		ch <- prometheus.MustNewConstMetric(c.diverged(), prometheus.GaugeValue, number(m.Diverged), m.Name)
+		for _, kind := range []AlarmKind{AlarmQuota, AlarmDisk} {
+			raised := slices.Contains(status.Alarms, Alarm{m.Name, m.ID, kind})
+			ch <- prometheus.MustNewConstMetric(c.alarm(), prometheus.GaugeValue, number(raised), m.Name, kind.label())
+		}
 	}
 }
 
@@ -118,6 +128,10 @@ func reason(err error) string {
 		return "diverged"
 	case errors.Is(err, ErrVersion):
 		return "version"
+	case errors.Is(err, ErrNotMember):
+		return "removed"
+	case errors.Is(err, ErrConfig):
+		return "config"
 	case errors.Is(err, ErrFailed):
 		return "disk"
 	default:

@@ -42,10 +42,10 @@ func (s *Store) StartTxn(txn *Txn, done func(TxnResult, error)) *Pending {
 		p.tell(&result{}, &Error{Op: p.op, Err: err})
 		return p
 	}
-	if txn.readOnly() {
+	p.puts = s.limited() && txn.puts()
+	if _, low := s.shortOfDisk(); txn.readOnly() || p.puts && (low || txn.UseReserve) {
 		return nil
 	}
-	p.puts = s.limited() && txn.puts()
 	cmd := command{kind: commandTxn, txn: txn}
 	if p.puts {
 		cmd.bound = s.cfg.QuotaBytes
@@ -61,7 +61,9 @@ func (p *Pending) start(cmd *command, size int) bool {
 	s := p.store
 	err := s.admit(context.Background(), p.op, size, false)
 	if err == nil && p.puts {
-		if err = s.spare(p.op); err == nil && s.crowded() {
+		if err = s.spare(p.op, nil); err != nil {
+			s.metrics.rejected(AlarmDisk)
+		} else if s.crowded() {
 			return false
 		}
 	}

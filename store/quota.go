@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
@@ -17,7 +18,7 @@ const (
 	// room was made since.
 	AlarmQuota AlarmKind = 1 << iota
 	// AlarmDisk says that the member's disk has less free than Config.MinFreeBytes. While one member says so all refuse
-	// to put: each keeps all data.
+	// to put: each keeps all data. It lapses when that member has stopped or was not heard for 15 seconds.
 	AlarmDisk
 )
 
@@ -30,6 +31,14 @@ func (k AlarmKind) String() string {
 	default:
 		return fmt.Sprintf("alarm %d", uint8(k))
 	}
+}
+
+// label is the kind's value in metrics.
+func (k AlarmKind) label() string {
+	if k == AlarmDisk {
+		return "disk"
+	}
+	return "quota"
 }
 
 // Alarm is what a member has said that it is short of.
@@ -62,7 +71,7 @@ func (s *Store) allAlarms() (all []Alarm) {
 	}
 	add(s.cfg.Name, s.alarms())
 	for _, a := range s.current.Load().members {
-		if a.name != s.cfg.Name {
+		if a.alarms != 0 && a.name != s.cfg.Name && !s.lapsed(a.name) {
 			add(a.name, a.alarms)
 		}
 	}
@@ -88,11 +97,17 @@ func (s *Store) shortOfDisk() (member string, low bool) {
 	}
 	members := s.current.Load().members
 	for i := range members {
-		if members[i].alarms&AlarmDisk != 0 && members[i].name != s.cfg.Name {
+		if members[i].alarms&AlarmDisk != 0 && members[i].name != s.cfg.Name && !s.lapsed(members[i].name) {
 			return members[i].name, true
 		}
 	}
 	return "", false
+}
+
+// lapsed reports whether another member's alarms no longer count. It can't take them back itself.
+func (s *Store) lapsed(name string) bool {
+	m, ok := s.engine.(*member)
+	return ok && m.monitor.silent(name)
 }
 
 // limited says whether something that is put could be refused.
@@ -104,8 +119,12 @@ func (s *Store) limited() bool {
 // room refuses something to put before it becomes part of the log, where that is certain. Else the state machine
 // decides, by the bound that the command carries.
 func (s *Store) room(ctx context.Context, op string) error {
-	if err := s.spare(op); err != nil || !s.crowded() {
+	if err := s.spare(op, nil); err != nil {
+		s.metrics.rejected(AlarmDisk)
 		return err
+	}
+	if !s.crowded() {
+		return nil
 	}
 	if s.cfg.Name != "" { // this member may not have heard yet that room was made
 		if _, err := s.read(ctx, op); err != nil {
@@ -116,8 +135,50 @@ func (s *Store) room(ctx context.Context, op string) error {
 	if held <= quota {
 		return nil
 	}
-	s.full.Store(held)
-	return &Error{Op: op, Err: fmt.Errorf("%w: the store holds %d bytes, and %d are allowed", ErrQuota, held, quota)}
+	return s.overQuota(op)
+}
+
+// overQuota raises AlarmQuota and returns the error for a write that it rejects.
+func (s *Store) overQuota(op string) error {
+	s.noteQuota(ErrQuota)
+	return &Error{Op: op, Err: fmt.Errorf("%w: the store holds %d bytes, and %d are allowed", ErrQuota, s.current.Load().bytes, s.cfg.QuotaBytes)}
+}
+
+// proposeBounded proposes a transaction that has puts while there is a limit. Only the branch that is taken counts. A full disk is a bound of
+// one byte, which the state machines of all releases apply alike. What is certain to be rejected stays out of the log.
+func (s *Store) proposeBounded(ctx context.Context, op string, cmd command) (result, error) {
+	cmd.bound = s.cfg.QuotaBytes
+	if cmd.txn.UseReserve {
+		cmd.bound += min(cmd.bound/8, math.MaxInt64-cmd.bound)
+	}
+	full := s.spare(op, cmd.txn)
+	if full != nil {
+		cmd.bound = 1
+	}
+	var r result
+	if cmd.bound > 0 && s.current.Load().bytes >= cmd.bound || full != nil {
+		v, err := s.read(ctx, op)
+		if err != nil {
+			return r, err
+		}
+		r = (&state{view: *v}).bounded(&cmd)
+	}
+	if r.err == nil {
+		var err error
+		if r, err = s.propose(ctx, op, cmd); err != nil {
+			return r, err
+		}
+	}
+	switch rejected := errors.Is(r.err, ErrQuota); {
+	case rejected && full != nil:
+		s.metrics.rejected(AlarmDisk)
+		return r, full
+	case rejected:
+		return r, s.overQuota(op)
+	case full == nil && !cmd.txn.UseReserve && !s.crowded():
+		s.noteQuota(r.err)
+	}
+	return r, nil
 }
 
 // crowded reports whether this member's newest view holds more than is allowed.
@@ -125,21 +186,28 @@ func (s *Store) crowded() bool {
 	return s.cfg.QuotaBytes > 0 && s.current.Load().bytes > s.cfg.QuotaBytes
 }
 
-// spare refuses something to put while a disk is nearly full.
-func (s *Store) spare(op string) error {
-	if member, low := s.shortOfDisk(); low {
-		where := "the disk"
-		if member != s.cfg.Name {
-			where = fmt.Sprintf("the disk of member %q", member)
-		}
-		return &Error{Op: op, Err: fmt.Errorf("%w: %w: %s has less free than is kept in reserve; deletes and compaction are allowed", ErrQuota, ErrDiskFull, where)}
+// spare returns why nothing can be put while a disk is nearly full, or nil. txn is nil for other writes than transactions.
+func (s *Store) spare(op string, txn *Txn) error {
+	useReserve := txn != nil && txn.UseReserve
+	member, low := s.shortOfDisk()
+	if !low || useReserve && !s.space.exhausted(s, int64(txn.size())) {
+		return nil
 	}
-	return nil
+	why := "the disk has less free space than is kept in reserve, and only deletions and the updates that they need are accepted: free space on it"
+	switch {
+	case useReserve:
+		why = "the disk's reserve is used up too, and only deletions that take no update are accepted: free space on it"
+	case member != s.cfg.Name:
+		why = fmt.Sprintf("the disk of member %q has less free space than is kept in reserve, and only deletions and the updates that they "+
+			"need are accepted: free space on that disk, or stop or remove that member", member)
+	}
+	return &Error{Op: op, Err: fmt.Errorf("%w: %w: %s", ErrQuota, ErrDiskFull, why)}
 }
 
 // noteQuota takes note of what the state machine said to something that was put.
 func (s *Store) noteQuota(err error) {
 	if errors.Is(err, ErrQuota) {
+		s.metrics.rejected(AlarmQuota)
 		s.full.Store(max(1, s.current.Load().bytes))
 	} else if err == nil && s.full.Load() != 0 {
 		s.full.Store(0)

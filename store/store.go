@@ -42,6 +42,9 @@ type Store struct {
 	// delivered is what watchers were given last, without and with previous values.
 	delivered [2]atomic.Pointer[delivered]
 	close     func() error
+
+	stopped     chan struct{} // closed by markStopped
+	markStopped func()
 }
 
 // Open starts a store. When it returns the store serves, with everything that was acknowledged before. ctx bounds the
@@ -54,7 +57,9 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg, leaseKeeper: newLeaseKeeper(), space: newDiskSpace(&cfg)}
+	s := &Store{cfg: cfg, leaseKeeper: newLeaseKeeper(), space: newDiskSpace(&cfg), stopped: make(chan struct{})}
+	s.markStopped = sync.OnceFunc(func() { close(s.stopped) })
+	s.space.beforeOpen()
 	if cfg.Metrics != nil {
 		s.metrics = newMetrics()
 	}
@@ -72,6 +77,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if err := s.register(); err != nil {
 		return nil, &Error{Op: "open", Key: cfg.Dir, Err: errors.Join(err, s.engine.close())}
 	}
+	s.space.look(s)
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var loops sync.WaitGroup
 	loops.Go(func() { s.leaseKeeper.run(background, s) })
@@ -84,6 +90,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		cancel()
 		s.unregister()
 		err := s.engine.close()
+		s.markStopped()
 		loops.Wait()
 		s.events().Close(ErrClosed)
 		return err
@@ -175,20 +182,16 @@ func (s *Store) txn(ctx context.Context, op string, txn *Txn) (*TxnResult, error
 		}
 		return v.readTxn(ctx, op, txn)
 	}
-	puts := s.limited() && txn.puts()
-	if err := s.admit(ctx, op, txn.size(), puts); err != nil {
+	if err := s.admit(ctx, op, txn.size(), false); err != nil {
 		return nil, err
 	}
-	cmd := command{kind: commandTxn, txn: txn}
-	if puts {
-		cmd.bound = s.cfg.QuotaBytes
+	propose := s.propose
+	if s.limited() && txn.puts() {
+		propose = s.proposeBounded
 	}
-	r, err := s.propose(ctx, op, cmd)
+	r, err := propose(ctx, op, command{kind: commandTxn, txn: txn})
 	if err != nil {
 		return nil, err
-	}
-	if puts {
-		s.noteQuota(r.err)
 	}
 	if r.err != nil {
 		return nil, r.failure(op)

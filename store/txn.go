@@ -15,6 +15,10 @@ import (
 type Txn struct {
 	Compares   []Compare
 	Then, Else []Op
+	// UseReserve is for small writes without which no space can be freed, such as the marks that precede a deletion. They are accepted
+	// while a disk has less free than Config.MinFreeBytes, until this member's is all but exhausted, and up to an eighth beyond
+	// Config.QuotaBytes.
+	UseReserve bool
 }
 
 // Op is one operation of a transaction: exactly one field is set.

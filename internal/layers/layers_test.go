@@ -46,7 +46,7 @@ var rules = []rule{
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
 	{"store", []string{"watch", "store/internal/..."}, "people import the store alone"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
-	{"store/internal/wal", []string{"store/internal/fault"}, "a log store knows nothing of what is stored, and the store brings it"},
+	{"store/internal/wal", []string{"store/internal/fault", "store/internal/filesystem"}, "a log store knows nothing of what is stored, and the store brings it"},
 	{"store/wal", []string{"store", "store/internal/wal"}, "the face of the log store that the store brings, in the store's terms"},
 	{"store/etcdapi", []string{"store", "store/etcdapi/transport"}, "an API over a Store, whatever the Store is used for"},
 	{"store/etcdapi/transport", nil, "a transport knows nothing of what it carries"},

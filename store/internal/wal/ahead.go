@@ -36,6 +36,16 @@ func (l *Log) prepare() {
 	})
 }
 
+// failed reports whether the file could not be made.
+func (a *ahead) failed() bool {
+	select {
+	case <-a.done:
+		return a.err != nil
+	default:
+		return false
+	}
+}
+
 // make creates the file, and fills it until it is told to stop.
 func (a *ahead) make(files files) (err error) {
 	f, err := files.create(newName)

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-dev/keelson/store/internal/filesystem"
 )
 
 // segment is one of the files.
@@ -61,12 +63,21 @@ func (l *Log) makeSegment(number, firstFrame uint64, more int) (s *segment, err 
 		// Of large frames several are to fit.
 		s.size, made = max(least, min(max(l.nextSize(), int64(more)*growth), l.segmentBytes)), false
 	}
-	s.bytes = uint64(s.size)
-	first := append(s.header.encode(), finishFrame(content, kindState, firstFrame, s.salt)...)
-	if !made && s.size <= mostAtOnce {
-		first = append(first, make([]byte, s.size-int64(len(first)))...) // as what is prepared has it
+	state := finishFrame(content, kindState, firstFrame, s.salt)
+	fill := func() error {
+		s.bytes = uint64(s.size)
+		first := append(s.header.encode(), state...)
+		if !made && s.size <= mostAtOnce {
+			first = append(first, make([]byte, s.size-int64(len(first)))...) // as what is prepared has it
+		}
+		return l.fill(name, made, first, s.size)
 	}
-	if err := l.fill(name, made, first, s.size); err != nil {
+	err = fill()
+	if small := max(least, leastBytes); filesystem.Full(err) && !made && s.size > small { // a smaller one may still fit
+		s.size = small
+		err = fill()
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := l.files.rename(name, segmentName(number)); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelson-dev/keelson/store/internal/fault"
+	"github.com/keelson-dev/keelson/store/internal/filesystem"
 )
 
 const (
@@ -115,7 +116,7 @@ func (l *Log) LogSizes() (file, free int64) {
 	for _, f := range l.free {
 		file, free = file+f.size, free+f.size
 	}
-	if l.ahead != nil {
+	if l.ahead != nil && !l.ahead.failed() {
 		file, free = file+l.ahead.size, free+l.ahead.size
 	}
 	return file, free
@@ -413,7 +414,9 @@ func (l *Log) Close() error {
 		_, _, err = l.commit(l.begin(0), kindClosed)
 	}
 	if l.failed == nil && err == nil {
-		err = l.writeEnd()
+		if err = l.writeEnd(); filesystem.Full(err) { // the former one is still true
+			err = nil
+		}
 	}
 	for _, s := range l.segments {
 		err = errors.Join(err, s.file.Close())
