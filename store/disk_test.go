@@ -29,3 +29,43 @@ func TestFullMemoryDiskRefusesPuts(t *testing.T) {
 		require.NoError(t, put(false))
 	})
 }
+
+func TestWhatAFullDiskAccepts(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		ctx := t.Context()
+		f.found(t, "a", "b", "c")
+		f.disks["c"].SetFull(true)
+		time.Sleep(3 * time.Second)
+		putIfAbsent := func(key string) store.Txn {
+			return store.Txn{
+				Compares: []store.Compare{{Key: []byte(key), Target: store.CompareCreate}},
+				Then:     []store.Op{{Put: &store.PutRequest{Key: []byte(key)}}},
+			}
+		}
+		for name, s := range f.members {
+			res, err := s.Txn(ctx, putIfAbsent("k"))
+			require.NoError(t, err, "the branch that is taken has no put")
+			require.False(t, res.Succeeded)
+			txn, applied := putIfAbsent(name), statusOf(t, s).Applied
+			_, err = s.Txn(ctx, txn)
+			require.ErrorIs(t, err, store.ErrDiskFull)
+			require.ErrorContains(t, err, "free space on")
+			require.Equal(t, applied, statusOf(t, s).Applied, "what is rejected stays out of the log")
+			txn.UseReserve = true
+			_, err = s.Txn(ctx, txn)
+			require.NoError(t, err)
+		}
+
+		f.close(t, "c")
+		time.Sleep(10 * time.Second)
+		require.Len(t, statusOf(t, f.members["a"]).Alarms, 1)
+		time.Sleep(15 * time.Second)
+		for name, s := range f.members {
+			require.Empty(t, statusOf(t, s).Alarms, "the alarm of a member that is not heard lapses")
+			f.put(t, name, "k", "again")
+		}
+		f.open(t, "c", nil)
+		time.Sleep(15 * time.Second)
+		require.Len(t, statusOf(t, f.members["a"]).Alarms, 1, "and counts again when it is back")
+	})
+}

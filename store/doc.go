@@ -56,6 +56,11 @@
 // Peers tells the others, and when all have moved they find each other by their Peers; there is no other way back to an
 // address that nobody remembers. A member's files know its name, and are refused under another.
 //
+// A member without data takes no part until its peers confirm its Config: a majority of them for a founder, one for a member that joins.
+// It stops with [ErrConfig] if a peer already belongs to another cluster, if the founders' Peers differ, or if the cluster has seen it
+// take part before, which means that its data were lost. A member that was removed stops with [ErrNotMember]. [Store.Wait] reports both.
+// Empty founders that reach none of the other Peers but are a majority of them can't know better, and found a cluster.
+//
 // Members talk over one port each, with TLS 1.3 and certificates on both sides that are valid for their names. They
 // tell each other every second how they are: Status has all of them at every member. They compare hashes of what they
 // have applied, and a member whose data differ from what most have stops with [ErrDiverged]: serving wrong data is worse
@@ -83,7 +88,8 @@
 // # Files
 //
 // Config.Dir has the log with the member's term and vote (wal/, or raft.db of OpenBoltLog), the newest snapshot and the one before
-// (snapshots/), which log store it belongs to (log-store), and unfinished files (*.tmp), which are removed when it is opened.
+// (snapshots/), which log store it belongs to (log-store), 4 MiB that are given back when the disk is full (ballast),
+// and unfinished files (*.tmp), which are removed when it is opened.
 //
 // What is written to Config.Dir is encrypted with the keys of Config.Keys, if there are any; [Store.Reencrypt] rotates
 // them. Terms, votes, members' names and addresses, sizes and the keys' names stay in the clear, and blocks that replaced

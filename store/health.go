@@ -8,7 +8,7 @@ import (
 
 // Health is what an operator, or a probe, acts on. Err sums it up.
 type Health struct {
-	// Stopped says why the store serves nothing: ErrFailed after a disk error, with ErrDiverged, or with ErrVersion;
+	// Stopped says why the store serves nothing: ErrFailed after a disk error, or with ErrDiverged, ErrVersion, ErrNotMember or ErrConfig;
 	// ErrClosed. It does not recover by itself. Nil while it serves.
 	Stopped error
 	// Uncommitted says why a linearizable read could not be served before the context ended: nobody leads, or there is
@@ -21,6 +21,18 @@ type Health struct {
 
 // Err returns why the store can't be used, nil if it can: alarms are no reason.
 func (h Health) Err() error { return errors.Join(h.Stopped, h.Uncommitted) }
+
+// Wait blocks until the store has stopped for good and returns why, as Health.Stopped does. The error wraps ErrNotMember if the member was
+// removed, which it learns from the other members within seconds of reaching one, and ErrConfig if its peers contradict its Config. If ctx
+// ends first, Wait returns ctx's error.
+func (s *Store) Wait(ctx context.Context) error {
+	select {
+	case <-s.stopped:
+		return s.engine.local()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
 
 // Health finds out whether this member can serve, by what a linearizable read needs: it waits for that until ctx ends,
 // so give it a time-out.

@@ -75,6 +75,10 @@ func (d *durable) identify(self raft.Server, snapshot *raft.SnapshotMeta) error 
 		if servers[0].ID != loneID || servers[0].Suffrage != raft.Voter {
 			return wrong(string(servers[0].ID))
 		}
+		if n := len(d.store.cfg.Peers); n > 1 {
+			return fmt.Errorf("%w: the data are those of a store without peers, and Peers has %d members: start it with only %q in Peers and "+
+				"without Join; then, for each new machine, %s", ErrConfig, n, self.ID, joinAdvice)
+		}
 		term, err := d.logs.GetUint64([]byte("CurrentTerm")) // Raft's
 		if err != nil && !raftlog.NotFound(err) {
 			return err

@@ -33,6 +33,8 @@ type member struct {
 	self       raft.ServerID
 	addr       raft.ServerAddress
 	founders   []transport.Peer
+	founding   uint64      // foundersSum of the cluster that this member has founded; 0 if it has joined one
+	held       atomic.Bool // see seekAdmission
 	session    uint64
 	peers      *transport.Peers
 	transport  *transport.Raft
@@ -122,6 +124,7 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	m.peers, err = transport.New(transport.Config{
 		Self: self, Peers: m.founders, Alone: m.lone(), Listener: s.cfg.Listener, Dial: s.cfg.Dial, TLS: s.cfg.TLS, Logger: s.cfg.Logger,
 		Members: m.known, Cluster: func() uint64 { return s.current.Load().cluster }, Handler: m, Loops: &m.loops, Called: s.metrics.called,
+		Held: m.held.Load, Describe: m.respond,
 		Failed: func() error {
 			if err := m.failure(); hasFailed(err) {
 				return err
@@ -136,20 +139,23 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	m.transport = transport.NewRaft(m.peers, newRaftLogger(s.cfg.Logger))
 	var founders []raft.Server
 	if !s.cfg.Join {
-		for _, p := range m.founders {
-			founders = append(founders, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.Name), Address: raft.ServerAddress(p.Addr)})
-		}
+		founders = voters(m.founders)
 	}
-	if err := m.start(m.transport, m.self, founders, trailing); err != nil {
-		close(m.done)
-		return nil, err
-	}
-	founded, err := m.founded()
+	pristine, err := m.pristine()
 	if err != nil {
 		close(m.done)
 		return nil, err
 	}
-	m.peers.Admit(founded)
+	m.held.Store(pristine && len(m.founders) > 1)
+	if err := m.start(m.transport, m.self, founders, trailing); err != nil {
+		close(m.done)
+		return nil, err
+	}
+	if m.founding, err = m.founded(); err != nil {
+		close(m.done)
+		return nil, err
+	}
+	m.peers.Admit(m.founding)
 	changes := make(chan raft.Observation, 16)
 	m.raft.RegisterObserver(raft.NewObserver(changes, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -162,6 +168,12 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 		m.loops.Go(m.learn)
 		m.loops.Go(func() { m.monitor.run(m) })
 		m.loops.Go(m.announce)
+		m.loops.Go(m.watchRemoval)
+		if m.held.Load() {
+			m.loops.Go(m.seekAdmission)
+		} else {
+			m.loops.Go(m.checkPeers)
+		}
 	}
 	if servers := m.configuration().Servers; len(servers) == 1 && servers[0].ID == m.self {
 		if err := m.leadAlone(ctx); err != nil {

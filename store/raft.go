@@ -111,6 +111,9 @@ func (d *durable) start(transport raft.Transport, self raft.ServerID, founders [
 		return err
 	}
 	snapshots.StartWith(d.logs.Covers)
+	if err := d.unfound(founders); err != nil {
+		return err
+	}
 	if err := d.bootstrap(newest, founders); err != nil {
 		return err
 	}
@@ -255,6 +258,7 @@ func (d *durable) fail(err error) {
 	if first {
 		d.store.cfg.Logger.Sugar().Errorf("the store has stopped: %v", err)
 		d.store.events().Close(failed)
+		d.store.markStopped()
 	}
 	if first && d.failing != nil {
 		d.failing()

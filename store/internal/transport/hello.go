@@ -19,6 +19,7 @@ import (
 const (
 	helloRaft     = 'R'
 	helloStore    = 'K'
+	helloQuery    = 'Q' // see Peers.Query
 	helloVersion  = 1
 	helloWelcome  = 0
 	helloStranger = 1 // who dials is no member
@@ -28,7 +29,8 @@ const (
 
 var errOther = errors.New("another member, or a member of another cluster, is at this address")
 
-var errFounders = errors.New("the new cluster was begun with other names in Peers here than there: all founders must have the same; correct them, and begin again with empty directories")
+// ErrFounders means that two founders have different Peers.
+var ErrFounders = errors.New("the new cluster was begun with other names in Peers here than there: all founders must have the same; correct them, and begin again with empty directories")
 
 var ErrStranger = fmt.Errorf("%w: the other side does not know this member", fault.ErrNotMember)
 
@@ -52,7 +54,7 @@ func readHello(r io.Reader) (h hello, err error) {
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return h, err
 	}
-	if h.kind = head[0]; (h.kind != helloRaft && h.kind != helloStore) || head[1] != helloVersion {
+	if h.kind = head[0]; (h.kind != helloRaft && h.kind != helloStore && h.kind != helloQuery) || head[1] != helloVersion {
 		return h, fmt.Errorf("%w: it began with %q", fault.ErrVersion, head)
 	}
 	for _, name := range []*string{&h.from, &h.to} {
@@ -86,17 +88,18 @@ func (p *Peers) welcome(raw *handshake) (conn net.Conn, kind byte, name string, 
 		return nil, 0, "", err
 	}
 	kind, name = hello.kind, hello.from
-	if !p.knows(name) && !p.vouched(name) {
+	query := kind == helloQuery // for finding out just these things
+	if !query && !p.knows(name) && !p.vouched(name) {
 		_, _ = conn.Write([]byte{helloStranger})
 		return nil, 0, "", fmt.Errorf("%q is no member", name)
 	}
-	if mine := p.cfg.Cluster(); hello.to != p.cfg.Self.Name || (mine != 0 && hello.cluster != 0 && mine != hello.cluster) {
+	if mine := p.cfg.Cluster(); hello.to != p.cfg.Self.Name || (!query && mine != 0 && hello.cluster != 0 && mine != hello.cluster) {
 		_, _ = conn.Write([]byte{helloOther})
 		return nil, 0, "", fmt.Errorf("%q wants %q of cluster %x, and this is %q of cluster %x", name, hello.to, hello.cluster, p.cfg.Self.Name, mine)
 	}
-	if mine := p.founded.Load(); mine != 0 && hello.founded != 0 && mine != hello.founded {
+	if mine := p.founded.Load(); !query && mine != 0 && hello.founded != 0 && mine != hello.founded {
 		_, _ = conn.Write([]byte{helloFounders})
-		return nil, 0, "", fmt.Errorf("%q: %w", name, errFounders)
+		return nil, 0, "", fmt.Errorf("%q: %w", name, ErrFounders)
 	}
 	if t, ok := conn.(*tls.Conn); ok {
 		if err := t.ConnectionState().PeerCertificates[0].VerifyHostname(name); err != nil {
@@ -133,7 +136,7 @@ func (p *Peers) greet(ctx context.Context, raw net.Conn, to Peer, kind byte) (ne
 	case helloOther:
 		return nil, errOther
 	case helloFounders:
-		return nil, errFounders
+		return nil, ErrFounders
 	default:
 		return nil, ErrStranger
 	}

@@ -31,6 +31,8 @@ type Config struct {
 	Members  func() []Peer                                   // who may connect, and where they are
 	Cluster  func() uint64                                   // the cluster's id, 0 while it is not known
 	Failed   func() error                                    // why nobody may hear what Raft says any more; nil if they may
+	Held     func() bool                                     // whether Raft gets no connections yet
+	Describe func(asker string) []byte                       // the response to a query
 	Handler  Handler                                         // of calls
 	Loops    *sync.WaitGroup                                 // has the goroutines: wait for it after close
 	Called   func(member string, began time.Time, err error) // is told of each call that is over; nil means nobody
@@ -155,10 +157,17 @@ func (p *Peers) disown(conn net.Conn) {
 // serve greets who has connected and gives the connection to whom it is for.
 func (p *Peers) serve(raw *handshake) {
 	conn, kind, name, err := p.welcome(raw)
+	if err == nil && kind == helloQuery {
+		p.respond(conn, name) // counts as a handshake, since these are bounded in number
+	}
 	p.handshakes.done(raw)
 	if err != nil {
 		p.disown(raw)
 		p.refused(raw.RemoteAddr(), err)
+		return
+	}
+	if kind == helloQuery || kind == helloRaft && p.held() {
+		p.disown(raw)
 		return
 	}
 	p.handshakes.settle(name, raw.RemoteAddr())
@@ -174,28 +183,35 @@ func (p *Peers) serve(raw *handshake) {
 	p.disown(raw)
 }
 
+func (p *Peers) held() bool { return p.cfg.Held != nil && p.cfg.Held() }
+
 func (p *Peers) knows(name string) bool {
 	return slices.ContainsFunc(p.cfg.Members(), func(m Peer) bool { return m.Name == name }) || p.vouches.has(name)
 }
 
-// dial connects to a member. One that is not where the cluster believes is looked for where the Config has it: so
-// members find each other after all have moved.
+// dial connects to a member, and logs when that begins or ceases to fail.
 func (p *Peers) dial(ctx context.Context, to Peer, kind byte) (net.Conn, error) {
-	conn, err := p.dialAt(ctx, to, kind)
+	conn, err := p.dialAnywhere(ctx, to, kind)
 	if err == nil {
 		p.reached(to)
-		return conn, nil
+	} else if !errors.Is(err, ErrStranger) {
+		p.unreached(to, err)
 	}
-	if errors.Is(err, ErrStranger) {
-		return nil, err
+	return conn, err
+}
+
+// dialAnywhere connects to a member. One that is not where the cluster believes is looked for where the Config has it: so
+// members find each other after all have moved.
+func (p *Peers) dialAnywhere(ctx context.Context, to Peer, kind byte) (net.Conn, error) {
+	conn, err := p.dialAt(ctx, to, kind)
+	if err == nil || errors.Is(err, ErrStranger) {
+		return conn, err
 	}
 	if i := slices.IndexFunc(p.cfg.Peers, func(m Peer) bool { return m.Name == to.Name && m.Addr != to.Addr }); i >= 0 {
 		if conn, otherErr := p.dialAt(ctx, p.cfg.Peers[i], kind); otherErr == nil {
-			p.reached(p.cfg.Peers[i])
 			return conn, nil
 		}
 	}
-	p.unreached(to, err)
 	return nil, err
 }
 
@@ -289,6 +305,9 @@ func (s stream) Close() error   { return nil } // the member closes its peers
 func (s stream) Addr() net.Addr { return peerAddr(s.peers.cfg.Self.Addr) }
 
 func (s stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	if s.peers.held() {
+		return nil, errHeld
+	}
 	to, err := s.peers.Find(func(p Peer) bool { return p.Addr == string(addr) })
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", addr, err)

@@ -1,0 +1,183 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/keelson-dev/keelson/store/internal/raftlog"
+	"github.com/keelson-dev/keelson/store/internal/transport"
+)
+
+// admissionPatience is how long a member without data waits before it reports what it waits for, or gives up on peers with other lists.
+const admissionPatience = 10 * time.Second
+
+// joinAdvice is how a machine becomes a member of a cluster that exists.
+const joinAdvice = "add it with AddMember under a name that no member has had, and start it with Join and an empty directory"
+
+// pristine reports whether the member has never taken part in Raft: it has promised nothing, and its log has at most the founders' entry.
+func (d *durable) pristine() (bool, error) {
+	last, err := d.logs.LastIndex()
+	if err != nil {
+		return false, err
+	}
+	term, err := d.logs.GetUint64([]byte("CurrentTerm")) // Raft's
+	if err != nil && !raftlog.NotFound(err) {
+		return false, err
+	}
+	return last <= 1 && term == 0, nil
+}
+
+// unfound takes back the bootstrap of a pristine member if it was for other founders, so that correcting the Config is enough.
+func (d *durable) unfound(founders []raft.Server) error {
+	sum, err := d.founded()
+	if err != nil || sum == 0 {
+		return err
+	}
+	if pristine, err := d.pristine(); err != nil || !pristine {
+		return err
+	}
+	var entry raft.Log
+	switch err := d.logs.GetLog(1, &entry); {
+	case errors.Is(err, raft.ErrLogNotFound):
+	case err != nil:
+		return err
+	case bytes.Equal(entry.Data, raft.EncodeConfiguration(raft.Configuration{Servers: founders})):
+		return nil
+	default:
+		if err := d.logs.DeleteRange(1, 1); err != nil {
+			return err
+		}
+	}
+	return d.logs.SetUint64(foundersKey, 0)
+}
+
+// seekAdmission keeps a pristine member out of Raft until its peers' responses show that it belongs, and stops it if they show that it does not.
+// Empty members would otherwise elect a leader among themselves next to the real cluster, or vote in place of a member whose data are lost.
+func (m *member) seekAdmission() {
+	a := applicant{name: string(m.self), founded: m.founding, peers: len(m.founders), join: m.store.cfg.Join}
+	began, warned := time.Now(), false
+	for m.failure() == nil {
+		responses := m.survey(m.founders)
+		waited := time.Since(began)
+		admitted, err := a.judge(responses, waited >= admissionPatience)
+		switch {
+		case err != nil:
+			m.fail(fmt.Errorf("%w: %w", ErrConfig, err))
+			return
+		case admitted:
+			m.held.Store(false)
+			return
+		case waited >= admissionPatience && !warned:
+			warned = true
+			for _, r := range responses {
+				if r.err != nil {
+					m.store.cfg.Logger.Sugar().Warnf("member %q has no data and waits for its peers: %q at %s: %v", m.self, r.peer.Name, r.peer.Addr, r.err)
+				}
+			}
+		}
+		select {
+		case <-time.After(min(monitorIdle, max(retryDelay, waited/4))):
+		case <-m.background.Done():
+			return
+		}
+	}
+}
+
+// applicant is a pristine member with peers.
+type applicant struct {
+	name    string
+	founded uint64
+	peers   int // itself included
+	join    bool
+}
+
+// judge decides whether the applicant may take part. Neither true nor an error means that it has to ask again. impatient makes an error of a
+// conflict that might still resolve itself.
+func (a applicant) judge(responses []response, impatient bool) (admitted bool, err error) {
+	for _, r := range responses {
+		if r.err == nil && r.tookPart {
+			return false, fmt.Errorf("member %q has no data, but %q has seen it take part in the cluster before; it may have lost acknowledged writes "+
+				"and must not vote again: put its directory back, or remove it with RemoveMember, %s", a.name, r.peer.Name, joinAdvice)
+		}
+	}
+	if a.join {
+		return slices.ContainsFunc(responses, func(r response) bool { return r.err == nil && (r.started || r.greeted) }), nil
+	}
+	agreed := []string{a.name}
+	var rivals []response
+	running := false // the cluster of these founders
+	for _, r := range responses {
+		switch {
+		case errors.Is(r.err, transport.ErrStranger), errors.Is(r.err, transport.ErrFounders):
+			r.started = true
+			rivals = append(rivals, r)
+		case r.err != nil:
+		case r.greeted, len(r.members) == 0: // an earlier release that accepts this member; a peer that waits to join
+			agreed = append(agreed, r.peer.Name)
+		case r.voter && (r.founded == a.founded || r.founded == 0):
+			agreed = append(agreed, r.peer.Name)
+			running = running || r.cluster != 0
+		default:
+			rivals = append(rivals, r)
+		}
+	}
+	for _, r := range rivals {
+		// Founders with another list are harmless if they can't have a majority without the members that agree.
+		free := slices.DeleteFunc(slices.Clone(r.members), func(name string) bool { return slices.Contains(agreed, name) })
+		switch {
+		case running, !r.started && 2*len(free) <= len(r.members):
+		case r.started || impatient:
+			return false, a.conflict(r)
+		default:
+			return false, nil
+		}
+	}
+	if admitted = 2*len(agreed) > a.peers; !admitted && impatient && len(rivals) > 0 {
+		return false, a.conflict(rivals[0])
+	}
+	return admitted, nil
+}
+
+func (a applicant) conflict(r response) error {
+	const same = "all founders need the same names in Peers"
+	switch {
+	case r.greeted:
+		return fmt.Errorf("member %q would found a new cluster, but %q at %s belongs to another one: %s; to join that cluster, %s",
+			a.name, r.peer.Name, r.peer.Addr, same, joinAdvice)
+	case r.started:
+		return fmt.Errorf("member %q would found a new cluster, but %q at %s already belongs to one with the members %q: %s; to join that cluster, %s",
+			a.name, r.peer.Name, r.peer.Addr, r.members, same, joinAdvice)
+	}
+	return fmt.Errorf("member %q and %q at %s have different Peers, which are %q there: %s", a.name, r.peer.Name, r.peer.Addr, r.members, same)
+}
+
+// checkPeers looks at the Peers that are no members of the stored cluster. A stale list is harmless. But if they have founded a cluster from
+// this very list while this member was away, there are two, and this member stops.
+func (m *member) checkPeers() {
+	servers := m.configuration().Servers
+	strangers := slices.DeleteFunc(slices.Clone(m.founders), func(p transport.Peer) bool {
+		return p.Name == string(m.self) || slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == p.Name })
+	})
+	listed := foundersSum(voters(m.founders))
+	for _, r := range m.survey(strangers) {
+		if r.err == nil && r.started && r.founded == listed && listed != m.founding && r.cluster != m.clusterID() {
+			m.fail(fmt.Errorf("%w: Peers has %q, which is no member of the cluster stored here and has founded a second one with the members %q: "+
+				"stop that cluster, list only the stored members in Peers, and for each new machine %s", ErrConfig, r.peer.Name, r.members, joinAdvice))
+			return
+		}
+		m.store.cfg.Logger.Sugar().Infof("Peers has %q, which is not in the stored membership; the stored membership counts", r.peer.Name)
+	}
+}
+
+// voters returns the configuration in which all peers vote.
+func voters(peers []transport.Peer) (servers []raft.Server) {
+	for _, p := range peers {
+		servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.Name), Address: raft.ServerAddress(p.Addr)})
+	}
+	return servers
+}

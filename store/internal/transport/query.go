@@ -1,0 +1,48 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"time"
+)
+
+// maxQueryResponse bounds the response to a query.
+const maxQueryResponse = 16 << 10
+
+// errHeld is why Raft gets no connection while Config.Held says so.
+var errHeld = errors.New("this member has no data, and waits for its peers to confirm that it may take part")
+
+// Query asks a peer for what its Config.Describe returns. Unlike a call it works whether or not the peer counts this member among its own.
+// Releases without queries close the connection.
+func (p *Peers) Query(ctx context.Context, to Peer) ([]byte, error) {
+	conn, err := p.dialAnywhere(ctx, to, helloQuery)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close() }()
+	deadline, _ := ctx.Deadline()
+	if err := conn.SetReadDeadline(deadline); err != nil {
+		return nil, err
+	}
+	return io.ReadAll(io.LimitReader(conn, maxQueryResponse))
+}
+
+// Greet returns nil if a peer accepts this member's connections. It fails with ErrStranger or ErrFounders if the peer rejects them.
+func (p *Peers) Greet(ctx context.Context, to Peer) error {
+	conn, err := p.dialAnywhere(ctx, to, helloStore)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// respond responds to a query.
+func (p *Peers) respond(conn net.Conn, from string) {
+	response := p.cfg.Describe(from)
+	if conn.SetWriteDeadline(time.Now().Add(linkTimeout)) == nil {
+		_, _ = conn.Write(response) // the peer asks again
+	}
+	_ = conn.Close()
+}
