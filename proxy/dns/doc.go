@@ -21,7 +21,8 @@
 //
 // A name that does not exist is NXDOMAIN, one that has no record of the asked type is an empty answer; both carry the
 // zone's SOA, whose minimum is the time for which that may be remembered (RFC 2308). Names of other zones go to the
-// upstreams, tried in order, or are REFUSED without any. An answer too long for the asker's UDP buffer (512 octets, or
+// upstreams, tried in order, or are REFUSED without any. An upstream that does not respond is tried last until it does again; one
+// query every 30 seconds checks for that. An answer too long for the asker's UDP buffer (512 octets, or
 // what EDNS says) is truncated, so that it asks again over TCP. Anything but a query of class IN is NOTIMP or REFUSED.
 // Until the first snapshot of the cluster has come, names of the zone are SERVFAIL rather than wrongly NXDOMAIN.
 //

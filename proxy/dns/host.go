@@ -3,16 +3,17 @@ package dns
 import (
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/miekg/dns"
 )
 
-// resolvConf is where a machine says which name servers it asks.
-const resolvConf = "/etc/resolv.conf"
+// HostResolvConf is the file that lists this machine's name servers, for Config.ResolvConf.
+const HostResolvConf = "/etc/resolv.conf"
 
 // HostUpstreams are the name servers that this machine asks, for Config.Upstreams. Those that would be the server itself, which is to listen at addr, are
-// left out. A machine that names none has none.
-func HostUpstreams(addr string) []string { return hostUpstreams(resolvConf, addr) }
+// left out. A machine that names none has none. The file is read once; Config.ResolvConf follows its changes.
+func HostUpstreams(addr string) []string { return hostUpstreams(HostResolvConf, addr) }
 
 func hostUpstreams(file, addr string) []string {
 	conf, err := dns.ClientConfigFromFile(file)
@@ -32,18 +33,18 @@ func hostUpstreams(file, addr string) []string {
 }
 
 // isOwn reports whether an address is this machine's.
-func isOwn(a netip.Addr) bool {
-	if a.IsLoopback() {
-		return true
-	}
+func isOwn(a netip.Addr) bool { return a.IsLoopback() || slices.Contains(ownAddresses(), a) }
+
+// ownAddresses returns the addresses of this machine's interfaces.
+func ownAddresses() (out []netip.Addr) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
-		return false
+		return nil
 	}
 	for _, own := range addrs {
-		if p, err := netip.ParsePrefix(own.String()); err == nil && p.Addr() == a {
-			return true
+		if p, err := netip.ParsePrefix(own.String()); err == nil {
+			out = append(out, p.Addr())
 		}
 	}
-	return false
+	return out
 }

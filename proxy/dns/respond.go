@@ -57,7 +57,7 @@ func (s *Server) answer(ctx context.Context, req *dns.Msg) *dns.Msg {
 	}
 	r := s.records.Load()
 	if r == nil {
-		if dns.IsSubDomain(normal(s.cfg.Domain), normal(q.Name)) || len(s.cfg.Upstreams) == 0 {
+		if dns.IsSubDomain(normal(s.cfg.Domain), normal(q.Name)) || !s.upstreams.any() {
 			return refuse(req, dns.RcodeServerFailure)
 		}
 		return s.forward(ctx, req)
@@ -67,7 +67,7 @@ func (s *Server) answer(ctx context.Context, req *dns.Msg) *dns.Msg {
 		return s.forward(ctx, req)
 	}
 	resp.Id, resp.RecursionDesired = req.Id, req.RecursionDesired
-	resp.RecursionAvailable = len(s.cfg.Upstreams) > 0
+	resp.RecursionAvailable = s.upstreams.any()
 	resp.Compress = true
 	return resp
 }
@@ -88,9 +88,10 @@ func withoutEdns(rrs []dns.RR) []dns.RR {
 	return out
 }
 
-// forward asks the upstreams in order.
+// forward asks the upstreams in order, those that failed recently last.
 func (s *Server) forward(ctx context.Context, req *dns.Msg) *dns.Msg {
-	if len(s.cfg.Upstreams) == 0 {
+	order := s.upstreams.order()
+	if len(order) == 0 {
 		return refuse(req, dns.RcodeRefused)
 	}
 	select {
@@ -99,8 +100,11 @@ func (s *Server) forward(ctx context.Context, req *dns.Msg) *dns.Msg {
 	default:
 		return refuse(req, dns.RcodeServerFailure)
 	}
-	for _, upstream := range s.cfg.Upstreams {
+	for _, upstream := range order {
 		resp, err := s.exchange(ctx, req, upstream)
+		if ctx.Err() == nil {
+			s.upstreams.report(upstream, err)
+		}
 		if err == nil && resp.Rcode != dns.RcodeServerFailure {
 			resp.Id = req.Id
 			resp.Question = req.Question

@@ -31,6 +31,10 @@ type Config struct {
 	Upstreams []string // servers for other names, host:port, tried in order; none means such names are REFUSED
 	TTL       uint32   // seconds that answers may be remembered; 0 means 5
 
+	// ResolvConf is a file in the format of resolv.conf, such as [HostResolvConf], whose name servers are used instead of Upstreams. A change takes
+	// effect within a second. Name servers that would be this server are left out. Empty means Upstreams.
+	ResolvConf string
+
 	// UpstreamTimeout bounds the exchange with one upstream; 0 means 2 s.
 	UpstreamTimeout time.Duration
 	// MinBuildPeriod is the least time between two builds of the records; 0 means 10 ms.
@@ -59,6 +63,9 @@ func (c *Config) complete() error {
 			return fmt.Errorf("dns.Config.Upstreams: %q: want host:port, such as 192.0.2.1:53: %w", u, err)
 		}
 	}
+	if c.ResolvConf != "" && len(c.Upstreams) > 0 {
+		return fmt.Errorf("dns.Config: both Upstreams (%q) and ResolvConf (%q) are set: want at most one", c.Upstreams, c.ResolvConf)
+	}
 	if c.UpstreamTimeout < 0 || c.MinBuildPeriod < 0 || c.MaxForwarded < 0 {
 		return fmt.Errorf("dns.Config: UpstreamTimeout (%s), MinBuildPeriod (%s) and MaxForwarded (%d) must not be negative", c.UpstreamTimeout, c.MinBuildPeriod, c.MaxForwarded)
 	}
@@ -79,14 +86,15 @@ func (c *Config) complete() error {
 
 // Server answers names of a cluster's Services. Create it with [New].
 type Server struct {
-	cfg      Config
-	services *controller.Informer[*corev1.Service]
-	slices   *controller.Informer[*discoveryv1.EndpointSlice]
-	running  atomic.Bool
-	wake     chan struct{} // holds a token when something changed
-	synced   chan struct{}
-	records  atomic.Pointer[Records]
-	forwards chan struct{} // a token for each query that waits for an upstream
+	cfg       Config
+	services  *controller.Informer[*corev1.Service]
+	slices    *controller.Informer[*discoveryv1.EndpointSlice]
+	running   atomic.Bool
+	wake      chan struct{} // holds a token when something changed
+	synced    chan struct{}
+	records   atomic.Pointer[Records]
+	upstreams *upstreams
+	forwards  chan struct{} // a token for each query that waits for an upstream
 
 	mu    sync.Mutex
 	dirty map[types.NamespacedName]struct{} // Services that changed
@@ -104,15 +112,16 @@ func New(c client.Client, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg:      cfg,
-		services: controller.NewInformer(c, kind.Service, controller.InformerConfig{Logger: cfg.Logger}),
-		slices:   controller.NewInformer(c, kind.EndpointSlice, controller.InformerConfig{Logger: cfg.Logger}),
-		wake:     make(chan struct{}, 1),
-		synced:   make(chan struct{}),
-		forwards: make(chan struct{}, cfg.MaxForwarded),
-		dirty:    map[types.NamespacedName]struct{}{},
-		built:    make(chan struct{}),
-		bound:    make(chan struct{}),
+		cfg:       cfg,
+		services:  controller.NewInformer(c, kind.Service, controller.InformerConfig{Logger: cfg.Logger}),
+		slices:    controller.NewInformer(c, kind.EndpointSlice, controller.InformerConfig{Logger: cfg.Logger}),
+		wake:      make(chan struct{}, 1),
+		synced:    make(chan struct{}),
+		forwards:  make(chan struct{}, cfg.MaxForwarded),
+		upstreams: newUpstreams(&cfg),
+		dirty:     map[types.NamespacedName]struct{}{},
+		built:     make(chan struct{}),
+		bound:     make(chan struct{}),
 	}
 	if err := s.slices.AddIndex(indexService, func(e *discoveryv1.EndpointSlice) []string { return []string{serviceOf(e).String()} }); err != nil {
 		return nil, err
@@ -180,14 +189,15 @@ func (s *Server) Addr(ctx context.Context) (netip.AddrPort, error) {
 	}
 }
 
-// Run listens and answers until ctx ends, and returns nil then. That the address can't be had is its error.
+// Run listens and answers until ctx ends, and returns nil then. If it cannot listen, it returns that error and may be called again.
 func (s *Server) Run(ctx context.Context) error {
 	if !s.running.CompareAndSwap(false, true) {
 		return ErrAlreadyRun
 	}
 	pc, ln, err := listen(ctx, s.cfg.Addr)
 	if err != nil {
-		return fmt.Errorf("dns: listen on %s: %w", s.cfg.Addr, err)
+		s.running.Store(false)
+		return listenError(ctx, s.cfg.Addr, err)
 	}
 	defer func() { // a server that never started holds its socket all the same
 		_ = pc.Close()
@@ -243,29 +253,6 @@ func (s *Server) Run(ctx context.Context) error {
 	wg.Wait()
 	close(errs)
 	return <-errs
-}
-
-// listen binds one port for UDP and TCP. A free port of one may be taken of the other: then another is tried.
-func listen(ctx context.Context, addr string) (net.PacketConn, net.Listener, error) {
-	at, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		return nil, nil, err
-	}
-	var lc net.ListenConfig
-	for try := 0; ; try++ {
-		ln, err := lc.Listen(ctx, "tcp", addr)
-		if err != nil {
-			return nil, nil, err
-		}
-		pc, err := lc.ListenPacket(ctx, "udp", ln.Addr().String())
-		if err == nil {
-			return pc, ln, nil
-		}
-		_ = ln.Close()
-		if at.Port() != 0 || try == 20 {
-			return nil, nil, err
-		}
-	}
 }
 
 // build keeps the records current until ctx ends.

@@ -6,7 +6,10 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"net/netip"
+	"regexp"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -262,11 +265,12 @@ func TestConfigIsChecked(t *testing.T) {
 }
 
 func TestTakenAddress(t *testing.T) {
-	_, addr := start(t, filled(), dns.Config{})
+	first, addr := start(t, filled(), dns.Config{})
 	s, err := dns.New(filled(), dns.Config{Addr: addr})
 	require.NoError(t, err)
 	require.ErrorContains(t, s.Run(t.Context()), addr)
-	require.ErrorIs(t, s.Run(t.Context()), dns.ErrAlreadyRun)
+	require.ErrorContains(t, s.Run(t.Context()), addr, "it tries again")
+	require.ErrorIs(t, first.Run(t.Context()), dns.ErrAlreadyRun)
 }
 
 func FuzzRespond(f *testing.F) {
@@ -316,4 +320,56 @@ func ExampleServer() {
 	// Output:
 	// 10.96.0.10 <nil>
 	// <nil>
+}
+
+func TestDeadUpstreamIsSkipped(t *testing.T) {
+	var asked atomic.Int32
+	broken, err := new(net.ListenConfig).ListenPacket(t.Context(), "udp", "127.0.0.1:0")
+	require.NoError(t, err)
+	done := make(chan struct{})
+	go func() { // replies with one byte, which fails an exchange without a timeout
+		defer close(done)
+		for buf := make([]byte, 512); ; {
+			_, from, err := broken.ReadFrom(buf)
+			if err != nil {
+				return
+			}
+			asked.Add(1)
+			_, _ = broken.WriteTo(buf[:1], from)
+		}
+	}()
+	defer func() { require.NoError(t, broken.Close()); <-done }()
+	_, alive := start(t, filled(), dns.Config{Domain: "other.test"})
+	s, _ := start(t, filled(), dns.Config{Upstreams: []string{broken.LocalAddr().String(), alive}})
+	for range 5 {
+		require.Len(t, s.Respond(t.Context(), query("web.default.svc.other.test.", mdns.TypeA), true).Answer, 1)
+	}
+	require.EqualValues(t, 1, asked.Load())
+}
+
+func TestAddressInUse(t *testing.T) {
+	taken, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.2:0")
+	if err != nil {
+		t.Skipf("this system has one loopback address: %v", err)
+	}
+	s, err := dns.New(filled(), dns.Config{Addr: taken.Addr().String()})
+	require.NoError(t, err)
+	err = s.Run(t.Context())
+	require.Error(t, err)
+	suggested := regexp.MustCompile(`use (\S+), which is free`).FindStringSubmatch(err.Error())
+	require.NotNil(t, suggested, err)
+	require.True(t, netip.MustParseAddrPort(suggested[1]).Addr().IsLoopback())
+	start(t, filled(), dns.Config{Addr: suggested[1]})
+
+	require.NoError(t, taken.Close())
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() {
+		select {
+		case <-s.Synced():
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	require.NoError(t, s.Run(ctx), "it can run once the address is free")
 }
