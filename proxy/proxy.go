@@ -233,7 +233,8 @@ func (p *Proxy) WaitFor(ctx context.Context, cond func(Table) bool) error {
 	}
 }
 
-// Run works until ctx ends, and returns nil then. It may be called once. The dataplane is left as it is.
+// Run works until ctx ends, and returns nil then. It may be called once, or again after it failed to listen on Config.HealthzAddress.
+// Errors of the dataplane are logged, reported and retried. The dataplane is left as it is.
 func (p *Proxy) Run(ctx context.Context) error {
 	if !p.running.CompareAndSwap(false, true) {
 		return ErrAlreadyRun
@@ -241,6 +242,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	if at := p.cfg.HealthzAddress; at.IsValid() {
 		s, err := serve(ctx, at.String(), p.healthz(), p.cfg.Logger)
 		if err != nil {
+			p.running.Store(false)
 			return fmt.Errorf("proxy.Config.HealthzAddress: %w", err)
 		}
 		defer s.close()

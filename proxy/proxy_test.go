@@ -158,9 +158,12 @@ func TestFailedApplyIsRepeated(t *testing.T) {
 		c, dp := proxytest.NewCluster(), &proxytest.Updating{}
 		proxytest.Set(c, kind.Service, proxytest.Service("web", "10.96.0.1", []string{"http:80"}))
 		dp.FailWith(errors.New("the kernel is busy"))
-		p, stop := start(t, c, dp, proxy.Config{})
+		reports := make(chan string, 100)
+		p, stop := start(t, c, dp, proxy.Config{Report: func(_ *corev1.Service, _, message string) { reports <- message }})
 		defer stop()
 		time.Sleep(5 * time.Minute)
+		require.Len(t, reports, 1)
+		require.Contains(t, <-reports, "the kernel is busy")
 		select {
 		case <-p.Synced():
 			t.Fatal("synced, although nothing was applied")

@@ -72,6 +72,7 @@ func (p *Proxy) sync(ctx context.Context) bool {
 	if err := p.tell(ctx, p.changes(before, after)); err != nil {
 		if ctx.Err() == nil {
 			p.cfg.Logger.Error("applying the table failed, trying again", zap.Error(err))
+			p.reportUnapplied(dirty, err)
 		}
 		p.backOff()
 		return false
@@ -186,6 +187,15 @@ func tableOf(rules *btree.BTreeG[*Rule]) Table {
 		return true
 	})
 	return t
+}
+
+// reportUnapplied reports the Services whose change was in a table that the dataplane rejected as a whole. A retry has no changes, so it reports none.
+func (p *Proxy) reportUnapplied(changed map[types.NamespacedName]struct{}, err error) {
+	for name := range changed {
+		if svc, ok := p.services.Get(name.Namespace, name.Name); ok && p.cfg.Report != nil {
+			p.cfg.Report(svc, ReasonFailedToServe, "the dataplane failed to apply the Service's rules, retrying: "+err.Error())
+		}
+	}
 }
 
 // report tells of service ports that fail since this Apply, or fail differently.

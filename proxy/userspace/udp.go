@@ -97,8 +97,7 @@ func (l *udpListener) open(client netip.AddrPort) *udpSession {
 		if err != nil {
 			continue
 		}
-		s := &udpSession{listener: l, client: client, conn: conn.(*net.UDPConn)}
-		s.touch()
+		s := &udpSession{listener: l, client: client, conn: conn.(*net.UDPConn), began: time.Now()}
 		b, ok := svc.begin(s, addr, client.Addr(), time.Now())
 		if !ok {
 			_ = conn.Close()
@@ -137,10 +136,13 @@ type udpSession struct {
 	listener *udpListener
 	client   netip.AddrPort
 	conn     *net.UDPConn
-	last     atomic.Int64 // when a datagram last went either way, in nanoseconds
+	began    time.Time
+	last     atomic.Int64 // nanoseconds from began to the last datagram either way, by the monotonic clock
 }
 
-func (s *udpSession) touch() { s.last.Store(time.Now().UnixNano()) }
+func (s *udpSession) touch() { s.last.Store(int64(time.Since(s.began))) }
+
+func (s *udpSession) lastActive() time.Time { return s.began.Add(time.Duration(s.last.Load())) }
 
 func (s *udpSession) drains() bool { return false }
 
@@ -164,10 +166,10 @@ func (s *udpSession) run() {
 	idle := s.listener.dp.cfg.IdleUDP
 	buf := make([]byte, maxDatagram)
 	for {
-		_ = s.conn.SetReadDeadline(time.Unix(0, s.last.Load()).Add(idle))
+		_ = s.conn.SetReadDeadline(s.lastActive().Add(idle))
 		n, err := s.conn.Read(buf)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			if time.Since(time.Unix(0, s.last.Load())) < idle {
+			if time.Since(s.lastActive()) < idle {
 				continue // datagrams came from the client meanwhile
 			}
 			return
