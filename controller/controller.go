@@ -11,6 +11,8 @@ import (
 
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config adjusts a Controller.
@@ -35,9 +37,10 @@ type Controller struct {
 	objects    *informer // of what the keys name; nil: of no one kind
 	journal    journal
 
-	mu       sync.Mutex
-	causes   map[Key]Causes
-	troubles map[Key]trouble // of keys that fail
+	mu        sync.Mutex
+	causes    map[Key]Causes
+	troubles  map[Key]trouble         // of keys that fail
+	histories map[Key]elapsed.History // of keys whose last reconcile used stored timestamps
 }
 
 // New makes a controller and registers it with m, which runs it once the informers are synced and, with leader
@@ -57,7 +60,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 		name: name, reconciler: r, cfg: cfg,
 		queue:  NewQueue[Key](QueueConfig{BaseDelay: cfg.BaseDelay, MaxDelay: cfg.MaxDelay}),
 		logger: m.logger.With(zap.String("controller", name)), metrics: m.metrics, panics: &m.panics,
-		manager: m, causes: map[Key]Causes{}, troubles: map[Key]trouble{},
+		manager: m, causes: map[Key]Causes{}, troubles: map[Key]trouble{}, histories: map[Key]elapsed.History{},
 	}
 	if err := m.adopt(c); err != nil {
 		return nil, err
@@ -112,6 +115,23 @@ func (c *Controller) takeCauses(key Key) Causes {
 	return causes
 }
 
+func (c *Controller) history(key Key) elapsed.History {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.histories[key]
+}
+
+func (c *Controller) keepHistory(key Key, h *elapsed.History, complete bool) {
+	next, ok := h.Next(complete)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ok {
+		c.histories[key] = next
+	} else {
+		delete(c.histories, key)
+	}
+}
+
 // Run works on keys until ctx ends and waits for the reconciles that are under way. The manager calls it.
 func (c *Controller) Run(ctx context.Context) error {
 	if c.running.Swap(true) {
@@ -141,7 +161,9 @@ func (c *Controller) process(ctx context.Context, key Key, waited time.Duration)
 	logger := c.logger.With(zap.String("key", display(key)))
 	logger.Debug("reconcile", zap.Stringer("trigger", causes))
 	began := time.Now()
-	result, err := c.reconcile(ctx, key, causes)
+	history := c.history(key)
+	result, err := c.reconcile(elapsed.WithHistory(ctx, &history), key, causes)
+	c.keepHistory(key, &history, err == nil)
 	took := time.Since(began)
 	if err != nil && ctx.Err() != nil {
 		return // the controller ends; whoever comes next starts from the state of the world

@@ -20,7 +20,8 @@ type group struct {
 // member is a runnable with the informers that it waits for.
 type member struct {
 	Runnable
-	needs []*informer // nil: all that are known at the start
+	needs    []*informer // nil: all that are known at the start
+	optional bool        // it does not justify taking the lease before the other members can start
 }
 
 func newGroup() *group { return &group{} }
@@ -45,16 +46,16 @@ func (g *group) size() int {
 func (g *group) independent() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return slices.ContainsFunc(g.members, func(m member) bool { return m.needs != nil })
+	return slices.ContainsFunc(g.members, func(m member) bool { return m.needs != nil && !m.optional })
 }
 
 // need has the members after the first n wait for these informers alone.
-func (g *group) need(n int, informers []*informer) {
+func (g *group) need(n int, informers []*informer, optional bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i := range g.members[n:] {
 		if m := &g.members[n+i]; m.needs == nil {
-			m.needs = informers
+			m.needs, m.optional = informers, optional
 		}
 	}
 }

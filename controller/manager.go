@@ -64,6 +64,8 @@ type Manager struct {
 	informers   map[informerID]any // *Informer[T]
 	asked       []*informer        // what is asked for while Independently runs; else nil
 	cores       []*informer
+	optional    int                // depth of calls to Optionally
+	required    map[*informer]bool // requested outside Optionally
 	controllers []*Controller
 	recorders   map[string]*Recorder
 }
@@ -82,7 +84,7 @@ func NewManager(c client.Client, cfg ManagerConfig) (*Manager, error) {
 	m := &Manager{
 		client: c, cfg: cfg, logger: cfg.Logger, leading: make(chan struct{}),
 		standby: newGroup(), leader: newGroup(),
-		informers: map[informerID]any{}, recorders: map[string]*Recorder{},
+		informers: map[informerID]any{}, recorders: map[string]*Recorder{}, required: map[*informer]bool{},
 	}
 	if m.logger == nil {
 		m.logger = zap.NewNop()
@@ -140,8 +142,11 @@ func SelectedInformer[T kind.Instance](m *Manager, t kind.Type[T], cfg InformerC
 	return i
 }
 
-// note is for Independently. The caller holds mu.
+// note records a request for an informer, for Independently and Optionally. The caller holds mu.
 func (m *Manager) note(i *informer) {
+	if m.optional == 0 {
+		m.required[i] = true
+	}
 	if m.asked != nil {
 		m.asked = append(m.asked, i)
 	}
@@ -172,17 +177,30 @@ func (m *Manager) AddStandby(r Runnable) { m.standby.add(r) }
 // Independently calls add, and has the controllers and runnables that it adds wait for no other informers than those that it asks for: one that can't
 // follow its kind, as when an object can't be converted or nobody serves the kind, then stops only who needs it. It is for programs that bring
 // controllers of several people together, before Run.
-func (m *Manager) Independently(add func() error) error {
+func (m *Manager) Independently(add func() error) error { return m.scoped(add, false) }
+
+// Optionally is like Independently, and in addition nothing else waits for an informer that only add asks for: no other controller, no enclosing
+// Independently, and not Leading. Use it for kinds that the program can work without, such as when a controller watches every kind.
+func (m *Manager) Optionally(add func() error) error { return m.scoped(add, true) }
+
+func (m *Manager) scoped(add func() error, optional bool) error {
 	m.mu.Lock()
+	outer, depth := m.asked, m.optional
 	m.asked = []*informer{}
+	if optional {
+		m.optional++
+	}
 	m.mu.Unlock()
 	n := m.leader.size()
 	err := add()
 	m.mu.Lock()
 	asked := m.asked
-	m.asked = nil
+	m.asked, m.optional = outer, depth
+	if outer != nil && !optional {
+		m.asked = append(outer, asked...)
+	}
 	m.mu.Unlock()
-	m.leader.need(n, asked)
+	m.leader.need(n, asked, optional)
 	return err
 }
 
@@ -232,7 +250,7 @@ func (m *Manager) Run(ctx context.Context) error {
 // runLeader waits for its turn, runs the controllers until work ends, and gives the lease back.
 func (m *Manager) runLeader(work, base context.Context, fail context.CancelCauseFunc) {
 	defer m.leader.wait()
-	known := m.known()
+	known := m.awaited()
 	synced := func() bool {
 		for _, i := range known {
 			if i.wait(work) != nil {
@@ -271,6 +289,13 @@ func (m *Manager) runLeader(work, base context.Context, fail context.CancelCause
 		close(m.leading)
 	}
 	<-work.Done()
+}
+
+// awaited returns the informers that must sync before the controllers start.
+func (m *Manager) awaited() []*informer {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(m.cores), func(i *informer) bool { return !m.required[i] })
 }
 
 func (m *Manager) known() []*informer {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
+	"strings"
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
@@ -119,6 +120,7 @@ func referenceTo(obj kind.Instance) corev1.ObjectReference {
 }
 
 func shorten(s string) string {
+	s = strings.ToValidUTF8(s, "\uFFFD") // errors can quote file names, which are bytes
 	if len(s) <= maxEventMessage {
 		return s
 	}

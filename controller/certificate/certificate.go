@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Authority signs certificates. The API server must trust it for clients, and for node agents.
@@ -70,7 +71,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if !ok || req.DeletionTimestamp != nil {
 		return controller.Result{}, nil
 	}
-	do, until := next(req, time.Now())
+	do, until := next(req, elapsed.Now(ctx))
 	var err error
 	switch do {
 	case remove:

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	certificatesv1 "k8s.io/api/certificates/v1"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // How long requests are kept. Source: kube-controller-manager.
@@ -25,7 +27,7 @@ const (
 )
 
 // next decides about a request. until is when it is to be looked at again if nothing happens before.
-func next(r *certificatesv1.CertificateSigningRequest, now time.Time) (do step, until time.Time) {
+func next(r *certificatesv1.CertificateSigningRequest, now elapsed.Instant) (do step, until time.Time) {
 	var approved, denied, failed *certificatesv1.CertificateSigningRequestCondition
 	for i := range r.Status.Conditions {
 		switch c := &r.Status.Conditions[i]; c.Type {
@@ -40,18 +42,18 @@ func next(r *certificatesv1.CertificateSigningRequest, now time.Time) (do step, 
 	issued := len(r.Status.Certificate) > 0
 	switch {
 	case denied != nil:
-		until = denied.LastUpdateTime.Add(keepDone)
+		until = now.Adjust(denied.LastUpdateTime.Time).Add(keepDone)
 	case failed != nil:
-		until = failed.LastUpdateTime.Add(keepDone)
+		until = now.Adjust(failed.LastUpdateTime.Time).Add(keepDone)
 	case issued && approved != nil:
-		until = approved.LastUpdateTime.Add(keepDone)
+		until = now.Adjust(approved.LastUpdateTime.Time).Add(keepDone)
 		if end := endOf(r.Status.Certificate); !end.IsZero() && end.Before(until) {
 			until = end
 		}
 	case approved != nil:
-		do, until = sign, approved.LastUpdateTime.Add(keepWaiting)
+		do, until = sign, now.Adjust(approved.LastUpdateTime.Time).Add(keepWaiting)
 	default:
-		do, until = approve, r.CreationTimestamp.Add(keepWaiting)
+		do, until = approve, now.Adjust(r.CreationTimestamp.Time).Add(keepWaiting)
 	}
 	if !now.Before(until) {
 		return remove, until

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // keepPodRequests is how long PodCertificateRequests are kept: a node agent reads the answer within seconds. Source: kube-controller-manager.
@@ -26,10 +27,12 @@ func NewPodRequests(m *controller.Manager) error {
 		if !ok || r.DeletionTimestamp != nil {
 			return controller.Result{}, nil
 		}
-		if left := time.Until(r.CreationTimestamp.Add(keepPodRequests)); left > 0 {
+		if left := elapsed.Now(ctx).Left(r.CreationTimestamp.Time, keepPodRequests); left > 0 {
 			return controller.Result{RequeueAfter: left}, nil
 		}
 		return controller.Result{}, client.IgnoreNotFound(client.For(m.Client(), kind.PodCertificateRequest).Delete(ctx, r.Namespace, r.Name, client.IfUID(r.UID)))
-	}), controller.Config{}, controller.For(kind.PodCertificateRequest, controller.Where(func(old, _ *certificatesv1.PodCertificateRequest) bool { return old == nil })))
+	}), controller.Config{}, controller.For(kind.PodCertificateRequest, controller.Where(func(old, now *certificatesv1.PodCertificateRequest) bool {
+		return old == nil || now == nil
+	})))
 	return err
 }

@@ -31,6 +31,10 @@
 // PodDisruptionBudget, and for cluster-autoscaler's annotations safe-to-evict: "false" of a pod ("true" lifts the others) and
 // scale-down-disabled: "true" of the node. [Scaling] has the times.
 //
+// A node that holds a node-local PersistentVolume is never removed while the volume is claimed or has the reclaim policy Retain, even if no pod uses
+// it. The node gets a ScaleDownBlocked event that names the volume. A machine whose Node was deleted is kept in the same way while such a volume
+// has no node.
+//
 // # What it does not do
 //
 // It makes no volumes: that is a CSI driver's work. Services with a loadBalancerClass, and nodes that the Provider does not know, are others'.

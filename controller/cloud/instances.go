@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 const (
@@ -58,13 +59,13 @@ func (r *instances) Reconcile(ctx context.Context, key controller.Key) (controll
 	machine, err := r.provider.Instance(ctx, node)
 	switch {
 	case errors.Is(err, ErrNotFound):
-		if gone(node, time.Now()) {
+		if gone(node, elapsed.Now(ctx)) {
 			return again, r.remove(ctx, node)
 		}
 		if taint(node, Uninitialized) == nil {
 			return again, nil
 		}
-		if time.Since(node.CreationTimestamp.Time) < news {
+		if elapsed.Now(ctx).Since(node.CreationTimestamp.Time) < news {
 			return controller.Result{RequeueAfter: askUnready}, nil
 		}
 		r.recorder.Event(node, corev1.EventTypeWarning, "InstanceNotFound", "The cloud %s does not know the machine of this node", r.cloud)
@@ -120,7 +121,7 @@ func (r *instances) write(ctx context.Context, node *corev1.Node, machine *Insta
 func (r *instances) remove(ctx context.Context, node *corev1.Node) error {
 	nodes := client.For(r.client, kind.Node)
 	now, err := nodes.Get(ctx, "", node.Name)
-	if err != nil || now.UID != node.UID || !gone(now, time.Now()) {
+	if err != nil || now.UID != node.UID || !gone(now, elapsed.Now(ctx)) {
 		return client.IgnoreNotFound(err)
 	}
 	r.log.Info("delete the node of a machine that is gone", zap.String("node", node.Name), zap.String("providerID", node.Spec.ProviderID))

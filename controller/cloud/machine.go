@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // providedAddress is the annotation by which an agent says which addresses of its machine it was told to use, with commas.
@@ -21,11 +22,11 @@ const news = time.Minute
 
 // gone decides whether a node goes whose machine does not exist. One that is ready has a machine, whatever the cloud says, unless that was removed
 // on purpose; and one that never was introduced to the cloud is none of its own.
-func gone(n *corev1.Node, now time.Time) bool {
+func gone(n *corev1.Node, now elapsed.Instant) bool {
 	if controller.NodeReady(n) && taint(n, Leaving) == nil {
 		return false
 	}
-	return n.Spec.ProviderID != "" || taint(n, Uninitialized) != nil && now.Sub(n.CreationTimestamp.Time) >= news
+	return n.Spec.ProviderID != "" || taint(n, Uninitialized) != nil && now.Since(n.CreationTimestamp.Time) >= news
 }
 
 // describe changes a node to what its machine is, but for its addresses.

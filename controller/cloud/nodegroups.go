@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 const (
@@ -42,16 +43,19 @@ type nodeGroups struct {
 	placed    controller.Placed
 	daemons   *controller.Informer[*appsv1.DaemonSet]
 	budgets   *controller.Informer[*policyv1.PodDisruptionBudget]
+	volumes   *controller.Informer[*corev1.PersistentVolume]
 	recorder  *controller.Recorder
 	log       *zap.Logger
 
 	// What follows is the worker's. After a restart it begins anew, and nodes wait a little longer before they go.
-	idle          map[string]time.Time  // nodes, since when
-	missing       map[machine]time.Time // since when
-	pauses        map[string]pause      // groups that did not grow
-	seen          map[string]example    // by group
-	told          map[types.UID]string  // why no group grows for a pod
-	grown, failed time.Time             // when groups last grew, and when a node last could not be emptied
+	idle          map[string]time.Time    // nodes, since when
+	missing       map[machine]time.Time   // since when
+	pauses        map[string]pause        // groups that did not grow
+	seen          map[string]example      // by group
+	told          map[types.UID]string    // why no group grows for a pod
+	unused        map[string]bool         // by provider ID: whether the machine appeared while this worker ran and has never been a node; nil before the first look
+	blocked       map[blockedBy]time.Time // when the last event said that a volume keeps a machine
+	grown, failed time.Time               // when groups last grew, and when a node last could not be emptied
 }
 
 type pause struct {
@@ -64,7 +68,8 @@ func newNodeGroups(m *controller.Manager, p NodeGroups, cfg *Config) error {
 		provider: p, scheduler: cfg.Scheduler, cfg: cfg.Scaling, client: m.Client(), recorder: m.Recorder("cluster-autoscaler"), log: m.Logger().Named("nodegroups"),
 		nodes: controller.InformerFor(m, kind.Node), pods: controller.InformerFor(m, kind.Pod),
 		daemons: controller.InformerFor(m, kind.DaemonSet), budgets: controller.InformerFor(m, kind.PodDisruptionBudget),
-		idle: map[string]time.Time{}, missing: map[machine]time.Time{}, pauses: map[string]pause{}, seen: map[string]example{}, told: map[types.UID]string{},
+		volumes: controller.InformerFor(m, kind.PersistentVolume),
+		idle:    map[string]time.Time{}, missing: map[machine]time.Time{}, pauses: map[string]pause{}, seen: map[string]example{}, told: map[types.UID]string{},
 	}
 	var err error
 	if r.placed, err = controller.PlacedIn(r.pods); err != nil {
@@ -109,7 +114,8 @@ func (r *nodeGroups) Reconcile(ctx context.Context, _ controller.Key) (controlle
 		return controller.Result{}, fmt.Errorf("node groups: %w", err)
 	}
 	// In this order, what comes or is bound meanwhile counts twice as room and never twice as need: the next look corrects it.
-	v := r.look(groups, time.Now())
+	v := r.look(groups, elapsed.Now(ctx))
+	r.keepVolumes(v, time.Now())
 	sim, err := r.scheduler.Simulate(ctx)
 	if err != nil {
 		return controller.Result{}, fmt.Errorf("node groups: %w", err)
@@ -252,7 +258,15 @@ func (r *nodeGroups) drainNode(ctx context.Context, name, group string) error {
 	if err != nil {
 		return err
 	}
-	step := drain(n, page.Items, r.cfg.DrainWithin, time.Now())
+	step := drain(n, page.Items, r.cfg.DrainWithin, elapsed.Now(ctx))
+	why := fmt.Sprintf("its pods did not leave within %v", r.cfg.DrainWithin)
+	volumes, err := client.For(r.client, kind.PersistentVolume).List(ctx) // one may have been bound since the node was chosen
+	if err != nil {
+		return fmt.Errorf("check node %s for local volumes: %w", name, err)
+	}
+	if pv := volumeOn(n, volumes.Items); pv != nil {
+		step, why = drainStep{giveUp: true}, holds(pv)
+	}
 	switch {
 	case step.empty:
 		if err := r.provider.DeleteInstance(ctx, group, n.Spec.ProviderID); err != nil && !errors.Is(err, ErrNotFound) {
@@ -263,7 +277,7 @@ func (r *nodeGroups) drainNode(ctx context.Context, name, group string) error {
 	case step.giveUp:
 		r.failed = time.Now()
 		delete(r.idle, name)
-		r.recorder.Event(n, corev1.EventTypeWarning, "ScaleDownFailed", "The node stays: its pods did not leave within %v", r.cfg.DrainWithin)
+		r.recorder.Event(n, corev1.EventTypeWarning, "ScaleDownFailed", "The node stays: %s", why)
 		_, err := nodes.Mutate(ctx, "", name, func(n *corev1.Node) error {
 			n.Spec.Taints = slices.DeleteFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key == Leaving })
 			return nil

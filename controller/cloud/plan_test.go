@@ -14,6 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -112,7 +114,7 @@ func TestGone(t *testing.T) {
 		{"the cloud may not know it yet", makeNode("n", 1, unready, fresh, aged(time.Second)), false},
 		{"the cloud should know it by now", makeNode("n", 1, unready, fresh, aged(time.Minute)), true},
 	} {
-		require.Equal(t, tt.want, gone(tt.node, now), tt.name)
+		require.Equal(t, tt.want, gone(tt.node, elapsed.Instant{Time: now}), tt.name)
 	}
 }
 
@@ -465,7 +467,7 @@ func TestDrain(t *testing.T) {
 		{"empty", makeNode("n", 1, leaving), []*corev1.Pod{makePod("d", "1", daemon)}, 1601, "0 true false"},
 		{"lost, so that nobody tells", makeNode("n", 1, leaving, unready), []*corev1.Pod{makePod("b", "1", dying)}, 1601, "0 true false"},
 	} {
-		got := drain(tt.node, tt.pods, 10*time.Minute, time.Unix(tt.at, 0))
+		got := drain(tt.node, tt.pods, 10*time.Minute, elapsed.Instant{Time: time.Unix(tt.at, 0)})
 		require.Equal(t, tt.want, fmt.Sprintln(len(got.evict), got.empty, got.giveUp)[:len(tt.want)], tt.name)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Annotations of cluster-autoscaler. Source: its FAQ, What types of pods can prevent CA from removing a node.
@@ -110,6 +111,12 @@ type candidate struct {
 	move  []*corev1.Pod
 }
 
+// underused reports whether the pods on the node request less than a share of both its CPU and its memory.
+func (c *candidate) underused(utilization float64) bool {
+	cpu, memory := shares(slices.DeleteFunc(slices.Clone(c.pods), controller.PodEnded), c.node.Status.Allocatable)
+	return max(cpu, memory) < utilization
+}
+
 // idle finds the candidates without which all pods would have a place, all of them being gone at once. The longest idle come first, so that of
 // two nodes that could take each other's pods it is the same one each time. stays tells of nodes that take pods.
 func idle(sim Simulation, candidates []*candidate, budgets []budget, utilization float64, stays func(node string) bool) []*candidate {
@@ -130,9 +137,8 @@ func idle(sim Simulation, candidates []*candidate, budgets []budget, utilization
 		if needed[c.node.Name] || c.node.Annotations[keepNode] == "true" {
 			continue
 		}
-		cpu, memory := shares(slices.DeleteFunc(slices.Clone(c.pods), controller.PodEnded), c.node.Status.Allocatable)
 		move, why := moving(c.pods, budgets)
-		if max(cpu, memory) >= utilization || why != "" {
+		if !c.underused(utilization) || why != "" {
 			continue
 		}
 		leaving[c.node.Name] = true
@@ -201,7 +207,7 @@ type drainStep struct {
 }
 
 // drain decides. A machine that is lost does not tell any more that its pods have ended.
-func drain(n *corev1.Node, pods []*corev1.Pod, within time.Duration, now time.Time) drainStep {
+func drain(n *corev1.Node, pods []*corev1.Pod, within time.Duration, now elapsed.Instant) drainStep {
 	var out drainStep
 	out.empty = true
 	for _, p := range pods {
@@ -214,7 +220,7 @@ func drain(n *corev1.Node, pods []*corev1.Pod, within time.Duration, now time.Ti
 		}
 	}
 	began, err := strconv.ParseInt(taint(n, Leaving).Value, 10, 64)
-	if !out.empty && err == nil && now.Sub(time.Unix(began, 0)) > within {
+	if !out.empty && err == nil && now.Since(time.Unix(began, 0)) > within {
 		return drainStep{giveUp: true}
 	}
 	return out

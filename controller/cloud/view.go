@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // view is groups with their nodes at one moment.
@@ -49,7 +50,7 @@ func started(n *corev1.Node) bool {
 }
 
 // look sorts out what there is, and notes since when it has been so.
-func (r *nodeGroups) look(groups []NodeGroup, now time.Time) *view {
+func (r *nodeGroups) look(groups []NodeGroup, now elapsed.Instant) *view {
 	v := &view{starting: map[string]int{}, leaving: map[string]int{}, settled: map[string]bool{}, room: int(^uint(0) >> 2)}
 	nodes := r.nodes.List()
 	byID := make(map[string]*corev1.Node, len(nodes))
@@ -59,11 +60,12 @@ func (r *nodeGroups) look(groups []NodeGroup, now time.Time) *view {
 		}
 		v.settled[n.Name] = started(n) && taint(n, Leaving) == nil
 	}
+	unused := map[string]bool{}
 	missing, absent := map[machine]time.Time{}, 0
 	waitFor := func(o *offer, m machine, n int) {
 		since, ok := r.missing[m]
 		if !ok {
-			since = now
+			since = now.Time
 		}
 		missing[m] = since
 		if now.Sub(since) >= r.cfg.StartWithin {
@@ -81,6 +83,8 @@ func (r *nodeGroups) look(groups []NodeGroup, now time.Time) *view {
 		}
 		for _, id := range g.Instances {
 			n := byID[id]
+			wasUnused, known := r.unused[id]
+			unused[id] = n == nil && (wasUnused || !known && r.unused != nil)
 			if n == nil {
 				waitFor(o, machine{group: g.Name, id: id}, 1)
 				continue
@@ -93,7 +97,7 @@ func (r *nodeGroups) look(groups []NodeGroup, now time.Time) *view {
 			case started(n):
 				v.candidates = append(v.candidates, c)
 				r.seen[g.Name] = example{n, daemonsOf(c.pods), g.Template}
-			case now.Sub(n.CreationTimestamp.Time) < r.cfg.StartWithin:
+			case now.Since(n.CreationTimestamp.Time) < r.cfg.StartWithin:
 				v.starting[g.Name]++
 			default:
 				v.candidates = append(v.candidates, c)
@@ -107,7 +111,7 @@ func (r *nodeGroups) look(groups []NodeGroup, now time.Time) *view {
 			}
 		}
 	}
-	r.missing = missing
+	r.missing, r.unused = missing, unused
 	if r.cfg.MaxNodes > 0 {
 		v.room = max(0, r.cfg.MaxNodes-len(nodes)-absent)
 	}

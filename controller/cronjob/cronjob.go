@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config adjusts the controller.
@@ -64,8 +65,8 @@ func New(m *controller.Manager, cfg Config) error {
 // Reconcile implements controller.Reconciler.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := r.crons.Get(key.Namespace, key.Name)
-	now := time.Now()
-	m := r.remember(key, c, now)
+	now := elapsed.Now(ctx)
+	m := r.remember(key, c, now.Time)
 	if !ok {
 		return controller.Result{}, nil
 	}

@@ -17,7 +17,8 @@
 //
 // A schedule without a timeZone means the time zone of this process. In the night in which an hour is left out, a run inside of it is left out; in the
 // one in which an hour is repeated, so is the run. Every ten minutes each schedule is compared with the clock anew, since a timer does not notice that
-// the clock was set or that the machine slept. A last run further ahead than the next one is the work of a clock that was wrong, and is ignored.
+// the clock was set or that the machine slept. A last run further ahead than the next one means that the clock was set back: the schedule
+// resumes with the next run by the new time.
 //
 // # Different from kube-controller-manager
 //

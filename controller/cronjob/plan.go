@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 const (
@@ -26,6 +27,7 @@ const (
 
 // decision is what to do for a CronJob now, in this order.
 type decision struct {
+	now     elapsed.Instant
 	notices []notice
 	remove  []*batchv1.Job // Jobs to delete: old ones, and those that the next one replaces
 	start   time.Time      // the run to make a Job for; zero for none
@@ -60,15 +62,15 @@ func (d *decision) tell(kind, reason, message string, args ...any) {
 }
 
 // plan decides. jobs are all that the CronJob controls. changed is when its schedule was last seen to change; the zero time if it was not.
-func plan(c *batchv1.CronJob, jobs []*batchv1.Job, changed, now time.Time) decision {
-	d := decision{status: *c.Status.DeepCopy()}
+func plan(c *batchv1.CronJob, jobs []*batchv1.Job, changed time.Time, now elapsed.Instant) decision {
+	d := decision{now: now, status: *c.Status.DeepCopy()}
 	if c.DeletionTimestamp != nil {
 		d.follow(jobs, "")
 		return d
 	}
 	d.forget(jobs, batchv1.JobComplete, c.Spec.SuccessfulJobsHistoryLimit)
 	d.forget(jobs, batchv1.JobFailed, c.Spec.FailedJobsHistoryLimit)
-	due := d.due(c, changed, now)
+	due := d.due(c, changed)
 	name := ""
 	if !due.IsZero() {
 		name = jobName(c, due)
@@ -105,7 +107,7 @@ func (d *decision) follow(jobs []*batchv1.Job, due string) {
 		case end != "" && d.drop(j.UID):
 			d.tell(corev1.EventTypeNormal, "SawCompletedJob", "Saw completed job: %s, condition: %s", j.Name, end)
 		}
-		if at := j.Status.CompletionTime; end == batchv1.JobComplete && at != nil && (s.LastSuccessfulTime == nil || at.After(s.LastSuccessfulTime.Time)) {
+		if at := j.Status.CompletionTime; end == batchv1.JobComplete && at != nil && (s.LastSuccessfulTime == nil || d.now.Order(at.Time, s.LastSuccessfulTime.Time) > 0) {
 			s.LastSuccessfulTime = at
 		}
 	}
@@ -136,12 +138,12 @@ func (d *decision) forget(jobs []*batchv1.Job, end batchv1.JobConditionType, lim
 			ended = append(ended, j)
 		}
 	}
-	slices.SortFunc(ended, func(a, b *batchv1.Job) int { return cmp.Or(begun(a).Compare(begun(b)), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(ended, func(a, b *batchv1.Job) int { return cmp.Or(d.compareStart(a, b), cmp.Compare(a.Name, b.Name)) })
 	d.remove = append(d.remove, ended[:max(0, len(ended)-int(*limit))]...)
 }
 
 // due is the run that a Job is to be made for, if there is one, and sets when to look again.
-func (d *decision) due(c *batchv1.CronJob, changed, now time.Time) time.Time {
+func (d *decision) due(c *batchv1.CronJob, changed time.Time) time.Time {
 	if c.Spec.TimeZone != nil {
 		if _, err := time.LoadLocation(*c.Spec.TimeZone); err != nil {
 			d.tell(corev1.EventTypeWarning, "UnknownTimeZone", "The time zone %q is not known: %v", *c.Spec.TimeZone, err)
@@ -160,7 +162,7 @@ func (d *decision) due(c *batchv1.CronJob, changed, now time.Time) time.Time {
 		d.tell(corev1.EventTypeWarning, "UnparseableSchedule", "The schedule %q can not be read: %v", c.Spec.Schedule, err)
 		return time.Time{}
 	}
-	now = now.Local() // what a schedule without a zone means
+	now := d.now.Local() // what a schedule without a zone means
 	next := s.Next(now)
 	if next.IsZero() {
 		d.tell(corev1.EventTypeWarning, "InvalidSchedule", "No date in the next five years fits the schedule %q", c.Spec.Schedule)
@@ -171,11 +173,13 @@ func (d *decision) due(c *batchv1.CronJob, changed, now time.Time) time.Time {
 	if c.Status.LastScheduleTime != nil {
 		since = c.Status.LastScheduleTime.Time
 	}
-	if since.After(next) {
-		since = now
+	if adjusted := d.now.Adjust(since); since.After(next) { // the clock was set back
+		since = adjusted.Round(time.Second)
 	}
-	if changed.After(since) {
-		since = changed
+	if !changed.IsZero() {
+		if changed = now.Add(changed.Sub(d.now.Time)); changed.After(since) { // by the monotonic clock
+			since = changed
+		}
 	}
 	since = since.Local()
 	run := s.last(since, now)
@@ -185,7 +189,7 @@ func (d *decision) due(c *batchv1.CronJob, changed, now time.Time) time.Time {
 	}
 	d.after = min(s.Next(run).Sub(now), clockCheck)
 	if c.Spec.StartingDeadlineSeconds != nil {
-		deadline := now.Add(-time.Duration(*c.Spec.StartingDeadlineSeconds) * time.Second)
+		deadline := now.Add(-elapsed.Seconds(*c.Spec.StartingDeadlineSeconds))
 		if run.Before(deadline) {
 			d.tell(corev1.EventTypeWarning, "MissSchedule", "The run of %s was missed: it could not start before its deadline", utc(run))
 			return time.Time{}
@@ -234,12 +238,17 @@ func finished(j *batchv1.Job) batchv1.JobConditionType {
 	return ""
 }
 
-// begun is when a Job started; one that never did sorts last.
-func begun(j *batchv1.Job) time.Time {
-	if j.Status.StartTime == nil {
-		return time.Unix(1<<40, 0)
+// compareStart orders Jobs by when they started. One that never did sorts last.
+func (d *decision) compareStart(a, b *batchv1.Job) int {
+	switch x, y := a.Status.StartTime, b.Status.StartTime; {
+	case x != nil && y != nil:
+		return d.now.Order(x.Time, y.Time)
+	case x != nil:
+		return -1
+	case y != nil:
+		return 1
 	}
-	return j.Status.StartTime.Time
+	return 0
 }
 
 func refers(active []corev1.ObjectReference, uid types.UID) bool {

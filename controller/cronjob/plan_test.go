@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 func at(text string) time.Time {
@@ -97,7 +99,7 @@ func TestWhatIsDue(t *testing.T) {
 			if c.change != nil {
 				c.change(cron)
 			}
-			d := plan(cron, nil, time.Time{}, at(c.now))
+			d := plan(cron, nil, time.Time{}, elapsed.Instant{Time: at(c.now)})
 			start := ""
 			if !d.start.IsZero() {
 				start = d.start.UTC().Format(time.RFC3339)
@@ -113,10 +115,10 @@ func TestWhatIsDue(t *testing.T) {
 func TestChangedSchedule(t *testing.T) {
 	c := newCron("*/5 * * * *", "2026-03-02T10:00:00Z")
 	changed := at("2026-03-02T10:32:00Z")
-	d := plan(c, nil, changed, changed)
+	d := plan(c, nil, changed, elapsed.Instant{Time: changed})
 	require.Zero(t, d.start)
 	require.Equal(t, 3*time.Minute, d.after)
-	require.Equal(t, at("2026-03-02T10:35:00Z").Unix(), plan(c, nil, changed, changed.Add(3*time.Minute)).start.Unix())
+	require.Equal(t, at("2026-03-02T10:35:00Z").Unix(), plan(c, nil, changed, elapsed.Instant{Time: changed.Add(3 * time.Minute)}).start.Unix())
 }
 
 func TestConcurrency(t *testing.T) {
@@ -134,7 +136,7 @@ func TestConcurrency(t *testing.T) {
 		c := newCron("0 * * * *", "2026-03-02T10:00:00Z")
 		c.Spec.ConcurrencyPolicy = policy
 		c.Status.Active = []corev1.ObjectReference{{Name: "old", UID: "old"}}
-		d := plan(c, []*batchv1.Job{newEnded("old", "", now)}, time.Time{}, now)
+		d := plan(c, []*batchv1.Job{newEnded("old", "", now)}, time.Time{}, elapsed.Instant{Time: now})
 		require.Equal(t, want.starts, !d.start.IsZero(), policy)
 		require.Len(t, d.remove, want.removed, policy)
 		require.Len(t, d.status.Active, want.active, policy)
@@ -151,7 +153,7 @@ func TestHistoryAndActiveJobs(t *testing.T) {
 	d := plan(c, []*batchv1.Job{
 		newEnded("good2", batchv1.JobComplete, now.Add(-2*time.Minute)), newEnded("good1", batchv1.JobComplete, now.Add(-9*time.Minute)),
 		newEnded("bad", batchv1.JobFailed, now), newEnded("runs", "", now), newEnded("by-hand", "", now),
-	}, time.Time{}, now)
+	}, time.Time{}, elapsed.Instant{Time: now})
 	var removed []string
 	for _, j := range d.remove {
 		removed = append(removed, j.Name)

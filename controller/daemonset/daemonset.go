@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -14,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config adjusts the controller.
@@ -92,12 +92,12 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{}, err
 	}
 	hash := revisions[len(revisions)-1].Labels[appsv1.ControllerRevisionHashLabelKey]
-	now := time.Now()
-	d := plan(ds, r.nodes.List(), pods, hash, r.backoff.left(ds, now), now)
+	now := elapsed.Now(ctx)
+	d := plan(ds, r.nodes.List(), pods, hash, r.backoff.left(ds, now.Time), now)
 	create, remove := d.create[:min(len(d.create), r.burst)], d.remove[:min(len(d.remove), r.burst)]
 	for _, p := range remove {
 		if p.Status.Phase == corev1.PodFailed {
-			r.backoff.replace(ds, nodeOf(p), now)
+			r.backoff.replace(ds, nodeOf(p), now.Time)
 		}
 	}
 	err = errors.Join(

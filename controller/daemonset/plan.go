@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // ownTaints are tolerated by the pods of all DaemonSets: they belong to the node as much as its agent does. Source: core/v1 documentation of
@@ -120,7 +121,7 @@ type place struct {
 }
 
 // plan decides. hash names the present template, held says for how long the failed pods of nodes are to stay.
-func plan(ds *appsv1.DaemonSet, nodes []*corev1.Node, pods []*corev1.Pod, hash string, held map[string]time.Duration, now time.Time) decision {
+func plan(ds *appsv1.DaemonSet, nodes []*corev1.Node, pods []*corev1.Pod, hash string, held map[string]time.Duration, now elapsed.Instant) decision {
 	d := decision{status: *ds.Status.DeepCopy()}
 	minReady := time.Duration(ds.Spec.MinReadySeconds) * time.Second
 	byNode := map[string][]*corev1.Pod{}
@@ -151,8 +152,8 @@ func plan(ds *appsv1.DaemonSet, nodes []*corev1.Node, pods []*corev1.Pod, hash s
 }
 
 // sort finds which pods of a node count, and removes what is too many, has ended or may not stay.
-func (d *decision) sort(pl *place, hash string, minReady, held time.Duration, now time.Time) {
-	slices.SortStableFunc(pl.all, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
+func (d *decision) sort(pl *place, hash string, minReady, held time.Duration, now elapsed.Instant) {
+	slices.SortStableFunc(pl.all, func(a, b *corev1.Pod) int { return now.Order(a.CreationTimestamp.Time, b.CreationTimestamp.Time) })
 	for _, p := range pl.all {
 		slot := &pl.old
 		if p.Labels[appsv1.ControllerRevisionHashLabelKey] == hash {
@@ -166,9 +167,11 @@ func (d *decision) sort(pl *place, hash string, minReady, held time.Duration, no
 			d.remove = append(d.remove, p)
 		default:
 			*slot = p
-			in, ready := controller.PodAvailableIn(p, minReady, now)
-			d.in(in)
-			pl.available = pl.available || ready && in == 0
+			if since, ready := controller.PodReady(p); ready {
+				in := now.Left(since, minReady)
+				d.in(in)
+				pl.available = pl.available || in == 0
+			}
 		}
 	}
 	if pl.run && len(pl.all) == 0 {
@@ -237,7 +240,7 @@ func waitsFor(ds *appsv1.DaemonSet, d *decision, pods []*corev1.Pod) string {
 }
 
 // roll replaces pods of other templates, as far as the strategy allows.
-func (d *decision) roll(ds *appsv1.DaemonSet, places []*place, minReady time.Duration, now time.Time) {
+func (d *decision) roll(ds *appsv1.DaemonSet, places []*place, minReady time.Duration, now elapsed.Instant) {
 	u := ds.Spec.UpdateStrategy
 	if u.Type != appsv1.RollingUpdateDaemonSetStrategyType || u.RollingUpdate == nil {
 		return
@@ -245,8 +248,8 @@ func (d *decision) roll(ds *appsv1.DaemonSet, places []*place, minReady time.Dur
 	desired := int(d.status.DesiredNumberScheduled)
 	surge, unavailable := share(u.RollingUpdate.MaxSurge, desired), share(u.RollingUpdate.MaxUnavailable, desired)
 	available := func(p *corev1.Pod) bool {
-		in, ready := controller.PodAvailableIn(p, minReady, now)
-		return ready && in == 0
+		since, ready := controller.PodReady(p)
+		return ready && now.Left(since, minReady) == 0
 	}
 	if surge == 0 {
 		unavailable = max(unavailable, 1)

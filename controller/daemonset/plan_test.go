@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 var epoch = time.Unix(1e9, 0)
@@ -73,7 +75,7 @@ func TestPlan(t *testing.T) {
 		"for a node that is gone": {set: set("1", "0"), pods: []*corev1.Pod{newPodFor("z")}, remove: []string{"for z"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := plan(tt.set, tt.nodes, tt.pods, "new", map[string]time.Duration{"a": tt.held}, epoch)
+			d := plan(tt.set, tt.nodes, tt.pods, "new", map[string]time.Duration{"a": tt.held}, elapsed.Instant{Time: epoch})
 			var removed []string
 			for _, p := range d.remove {
 				removed = append(removed, p.Name)
@@ -87,7 +89,7 @@ func TestPlan(t *testing.T) {
 	ds.Spec.Template.Spec.NodeSelector = map[string]string{"disk": "fast"}
 	slow := node("slow")
 	slow.Labels = nil
-	d := plan(ds, append(three, slow), []*corev1.Pod{pod("a new"), pod("b old"), pod("slow new")}, "new", nil, epoch)
+	d := plan(ds, append(three, slow), []*corev1.Pod{pod("a new"), pod("b old"), pod("slow new")}, "new", nil, elapsed.Instant{Time: epoch})
 	require.Equal(t, appsv1.DaemonSetStatus{DesiredNumberScheduled: 3, CurrentNumberScheduled: 2, NumberReady: 2, UpdatedNumberScheduled: 1, NumberUnavailable: 3}, d.status)
 	require.Equal(t, time.Minute, d.again, "until the first has been ready for long enough")
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config adjusts the controller.
@@ -297,7 +298,7 @@ func (r *reconciler) updateSet(ctx context.Context, rs *appsv1.ReplicaSet, chang
 // cleanUp deletes old sets beyond the history that the Deployment keeps, the oldest revisions first, once a rollout
 // is complete or the Deployment paused: until then the way back stays open. Sets with pods stay.
 func (r *reconciler) cleanUp(ctx context.Context, d *appsv1.Deployment, present *appsv1.ReplicaSet, old []*appsv1.ReplicaSet) error {
-	if status, _ := statusOf(d, present, old, time.Now()); !d.Spec.Paused && !complete(d, &status) {
+	if status, _ := statusOf(d, present, old, elapsed.Now(ctx)); !d.Spec.Paused && !complete(d, &status) {
 		return nil
 	}
 	keep := 10
@@ -337,7 +338,7 @@ func (r *reconciler) writeStatus(ctx context.Context, d *appsv1.Deployment, pres
 	for i := range old {
 		old[i] = latest(old[i])
 	}
-	status, after := statusOf(d, present, old, time.Now())
+	status, after := statusOf(d, present, old, elapsed.Now(ctx))
 	begun := present != nil && revisionOf(d) != revisionOf(present)
 	if !begun && equality.Semantic.DeepEqual(d.Status, status) {
 		return status, after, nil

@@ -40,13 +40,16 @@ type scaling struct {
 
 func newScaling(d *appsv1.Deployment, present *appsv1.ReplicaSet, old []*appsv1.ReplicaSet) *scaling {
 	s := &scaling{d: d, present: present, old: slices.Clone(old), want: make(map[string]int32)}
-	slices.SortFunc(s.old, func(a, b *appsv1.ReplicaSet) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(revisionOf(a), revisionOf(b)), cmp.Compare(a.Name, b.Name))
-	})
+	slices.SortFunc(s.old, func(a, b *appsv1.ReplicaSet) int { return cmp.Or(compareAge(a, b), cmp.Compare(a.Name, b.Name)) })
 	for _, rs := range s.all() {
 		s.want[rs.Name] = replicas(rs.Spec.Replicas)
 	}
 	return s
+}
+
+// compareAge orders ReplicaSets oldest first. The revision decides, because creation times are out of order after the clock was set back.
+func compareAge(a, b *appsv1.ReplicaSet) int {
+	return cmp.Or(cmp.Compare(revisionOf(a), revisionOf(b)), a.CreationTimestamp.Compare(b.CreationTimestamp.Time))
 }
 
 func (s *scaling) all() []*appsv1.ReplicaSet {
@@ -194,7 +197,7 @@ func (s *scaling) proportional() {
 	add := allowed - s.total()
 	newerFirst := add > 0 // of sets of the same size: the newest grows, the oldest shrinks
 	slices.SortStableFunc(active, func(a, b *appsv1.ReplicaSet) int {
-		age := a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
+		age := compareAge(a, b)
 		if newerFirst {
 			age = -age
 		}

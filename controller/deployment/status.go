@@ -9,6 +9,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Reasons of the conditions, as kubectl rollout reads them.
@@ -23,7 +25,8 @@ const (
 
 // statusOf is the Deployment's status as its sets are now, and when the progress deadline should be looked at again
 // (0: no need).
-func statusOf(d *appsv1.Deployment, present *appsv1.ReplicaSet, old []*appsv1.ReplicaSet, now time.Time) (appsv1.DeploymentStatus, time.Duration) {
+func statusOf(d *appsv1.Deployment, present *appsv1.ReplicaSet, old []*appsv1.ReplicaSet, clock elapsed.Instant) (appsv1.DeploymentStatus, time.Duration) {
+	now := clock.Time
 	status := appsv1.DeploymentStatus{
 		ObservedGeneration: d.Generation,
 		CollisionCount:     d.Status.CollisionCount,
@@ -54,7 +57,7 @@ func statusOf(d *appsv1.Deployment, present *appsv1.ReplicaSet, old []*appsv1.Re
 		set(&status, appsv1.DeploymentAvailable, corev1.ConditionFalse, reasonUnavailable, "The Deployment does not have minimum availability.", now)
 	}
 	copyFailure(&status, all, now)
-	return status, progress(d, &status, present, now)
+	return status, progress(d, &status, present, clock)
 }
 
 // waitsFor says in words what keeps a Deployment from being complete; empty: nothing.
@@ -86,7 +89,8 @@ func complete(d *appsv1.Deployment, s *appsv1.DeploymentStatus) bool {
 }
 
 // progress writes the Progressing condition and returns how long until the deadline.
-func progress(d *appsv1.Deployment, status *appsv1.DeploymentStatus, present *appsv1.ReplicaSet, now time.Time) time.Duration {
+func progress(d *appsv1.Deployment, status *appsv1.DeploymentStatus, present *appsv1.ReplicaSet, clock elapsed.Instant) time.Duration {
+	now := clock.Time
 	if d.Spec.ProgressDeadlineSeconds == nil || *d.Spec.ProgressDeadlineSeconds == 1<<31-1 {
 		status.Conditions = slices.DeleteFunc(status.Conditions, func(c appsv1.DeploymentCondition) bool { return c.Type == appsv1.DeploymentProgressing })
 		return 0
@@ -117,7 +121,7 @@ func progress(d *appsv1.Deployment, status *appsv1.DeploymentStatus, present *ap
 		touch(status, now)
 		have = find(status.Conditions, appsv1.DeploymentProgressing)
 	}
-	left := have.LastUpdateTime.Add(time.Duration(*d.Spec.ProgressDeadlineSeconds) * time.Second).Sub(now)
+	left := clock.Left(have.LastUpdateTime.Time, time.Duration(*d.Spec.ProgressDeadlineSeconds)*time.Second)
 	if left > 0 {
 		return left
 	}

@@ -8,6 +8,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 func TestStatusOverARollout(t *testing.T) {
@@ -46,7 +48,7 @@ func TestStatusOverARollout(t *testing.T) {
 		}, reasonUpdated, "True", "False", 60 * time.Second, 3, 3},
 	} {
 		c.do()
-		status, after := statusOf(d, present, nil, start.Add(time.Duration(c.at)*time.Second))
+		status, after := statusOf(d, present, nil, elapsed.Instant{Time: start.Add(time.Duration(c.at) * time.Second)})
 		d.Annotations = map[string]string{RevisionAnnotation: "1"}
 		d.Status = status
 		p := find(status.Conditions, appsv1.DeploymentProgressing)
@@ -60,7 +62,7 @@ func TestStatusOverARollout(t *testing.T) {
 		require.Equal(t, int64(7), status.ObservedGeneration, c.name)
 	}
 	d.Spec.ProgressDeadlineSeconds = nil
-	status, _ := statusOf(d, present, nil, start)
+	status, _ := statusOf(d, present, nil, elapsed.Instant{Time: start})
 	require.Nil(t, find(status.Conditions, appsv1.DeploymentProgressing))
 }
 
@@ -71,12 +73,12 @@ func TestStatusPassesOnFailures(t *testing.T) {
 		rs.Status.Conditions = []appsv1.ReplicaSetCondition{{Type: appsv1.ReplicaSetReplicaFailure, Status: corev1.ConditionTrue, Reason: "FailedCreate", Message: message}}
 		return rs
 	}
-	status, _ := statusOf(d, failing("new", "quota"), []*appsv1.ReplicaSet{failing("old", "other")}, time.Unix(1e9, 0))
+	status, _ := statusOf(d, failing("new", "quota"), []*appsv1.ReplicaSet{failing("old", "other")}, elapsed.Instant{Time: time.Unix(1e9, 0)})
 	c := find(status.Conditions, appsv1.DeploymentReplicaFailure)
 	require.NotNil(t, c)
 	require.Equal(t, "quota", c.Message, "the present set's counts more")
 	d.Status = status
-	status, _ = statusOf(d, newSet(d, "new", 0, 3, 3), nil, time.Unix(1e9, 0))
+	status, _ = statusOf(d, newSet(d, "new", 0, 3, 3), nil, elapsed.Instant{Time: time.Unix(1e9, 0)})
 	require.Nil(t, find(status.Conditions, appsv1.DeploymentReplicaFailure))
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // The indexes by pool: of slices, and of claims by their devices.
@@ -114,6 +115,7 @@ func (e *evictor) Reconcile(ctx context.Context, key controller.Key) (controller
 	if !ok || pod.DeletionTimestamp != nil || pod.Spec.NodeName == "" || controller.PodEnded(pod) {
 		return controller.Result{}, nil
 	}
+	now := elapsed.Now(ctx)
 	var first *cause
 	for i := range pod.Spec.ResourceClaims {
 		name, _ := controller.ResourceClaimOf(pod, &pod.Spec.ResourceClaims[i])
@@ -121,7 +123,7 @@ func (e *evictor) Reconcile(ctx context.Context, key controller.Key) (controller
 		if !ok || claim.Status.Allocation == nil || !controller.ReservedForPod(claim, pod) {
 			continue
 		}
-		if c := eviction(claim.Status.Allocation, e.taints); c != nil && (first == nil || c.at.Before(first.at)) {
+		if c := eviction(claim.Status.Allocation, e.taints, now); c != nil && (first == nil || c.at.Before(first.at)) {
 			first = c
 		}
 	}
@@ -154,7 +156,7 @@ func (e *evictor) taints(driver, pool, name string) []resourcev1.DeviceTaint {
 }
 
 // eviction says when, and for which taint, the users of devices have to leave; nil: never.
-func eviction(a *resourcev1.AllocationResult, taints func(driver, pool, device string) []resourcev1.DeviceTaint) *cause {
+func eviction(a *resourcev1.AllocationResult, taints func(driver, pool, device string) []resourcev1.DeviceTaint, now elapsed.Instant) *cause {
 	var first *cause
 	for _, d := range a.Devices.Results {
 		for _, t := range taints(d.Driver, d.Pool, d.Device) {
@@ -167,7 +169,7 @@ func eviction(a *resourcev1.AllocationResult, taints func(driver, pool, device s
 			}
 			c := &cause{device: d.Driver + "/" + d.Pool + "/" + d.Device, taint: t}
 			if t.TimeAdded != nil {
-				c.at = t.TimeAdded.Add(stay)
+				c.at = now.Adjust(t.TimeAdded.Time).Add(stay)
 			}
 			if first == nil || c.at.Before(first.at) {
 				first = c

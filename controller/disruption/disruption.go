@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config adjusts the controller.
@@ -140,7 +141,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		}
 	}
 	expected, want, err := amounts(b.Spec, len(pods), asked)
-	still, after, givenUp := evicted(b.Status.DisruptedPods, pods, time.Now(), r.cfg.EvictionTimeout)
+	still, after, givenUp := evicted(b.Status.DisruptedPods, pods, elapsed.Now(ctx), r.cfg.EvictionTimeout)
 	if unwatched && (after == 0 || after > lookAgain) {
 		after = lookAgain
 	}

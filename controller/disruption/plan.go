@@ -8,6 +8,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // byOwners reports whether a budget is about as many pods as their owners ask for, instead of those that there are.
@@ -33,13 +35,13 @@ func amounts(spec policyv1.PodDisruptionBudgetSpec, selected, asked int) (expect
 
 // evicted tells the evictions of a budget that are still to be seen from those that are over, and says how long it takes
 // until the next is given up; 0 means that there is none. What is given up is of pods that are there and live on.
-func evicted(noted map[string]metav1.Time, pods []*corev1.Pod, now time.Time, timeout time.Duration) (still map[string]metav1.Time, after time.Duration, givenUp []*corev1.Pod) {
+func evicted(noted map[string]metav1.Time, pods []*corev1.Pod, now elapsed.Instant, timeout time.Duration) (still map[string]metav1.Time, after time.Duration, givenUp []*corev1.Pod) {
 	for _, p := range pods {
 		at, ok := noted[p.Name]
 		if !ok || p.DeletionTimestamp != nil {
 			continue
 		}
-		left := at.Add(timeout).Sub(now)
+		left := now.Left(at.Time, timeout)
 		if left <= 0 {
 			givenUp = append(givenUp, p)
 			continue

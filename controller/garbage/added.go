@@ -13,14 +13,17 @@ import (
 )
 
 // follow makes a view and a controller for a kind, run by a manager.
+// The controller waits for no other view, and nothing else waits for this one on the collector's account.
 func (c *collector) follow(m *controller.Manager, k *kind.Kind) (*watched, error) {
-	w := &watched{collector: c, kind: k, objects: controller.InformerFor(m, kind.Untyped(k))}
-	if err := w.objects.AddIndex(byOwner, ownerUIDs); err != nil {
-		return nil, fmt.Errorf("garbage: %s: %w", k, err)
-	}
-	var err error
-	w.controller, err = controller.New(m, "garbage-"+k.String(), w, controller.Config{Workers: c.workers, MaxDelay: time.Minute})
-	return w, err
+	w := &watched{collector: c, kind: k}
+	return w, m.Optionally(func() (err error) {
+		w.objects = controller.InformerFor(m, kind.Untyped(k))
+		if err := w.objects.AddIndex(byOwner, ownerUIDs); err != nil {
+			return fmt.Errorf("garbage: %s: %w", k, err)
+		}
+		w.controller, err = controller.New(m, "garbage-"+k.String(), w, controller.Config{Workers: c.workers, MaxDelay: time.Minute})
+		return err
+	})
 }
 
 // added follows the kinds that come and go while the controller runs. Each has a manager of its own, because what a manager runs

@@ -24,23 +24,27 @@ func (w *watched) Reconcile(ctx context.Context, key controller.Key) (controller
 	if !ok {
 		return controller.Result{}, nil
 	}
+	var again bool
+	var err error
 	switch {
 	case orphaning(obj):
-		return controller.Result{}, client.IgnoreNotFound(w.orphan(ctx, obj))
+		err = w.orphan(ctx, obj)
 	case deletingDependents(obj):
-		return controller.Result{}, client.IgnoreNotFound(w.deleteDependents(ctx, obj))
-	case obj.GetDeletionTimestamp() != nil || len(obj.GetOwnerReferences()) == 0:
-		return controller.Result{}, nil
+		again, err = w.deleteDependents(ctx, obj)
+	case obj.GetDeletionTimestamp() == nil && len(obj.GetOwnerReferences()) > 0:
+		var states []ownerState
+		if states, again, err = w.collector.states(ctx, obj); err == nil {
+			err = w.collect(ctx, obj, states)
+		}
 	}
-	return controller.Result{}, client.IgnoreNotFound(w.collect(ctx, obj))
+	if again && err == nil {
+		return controller.Result{RequeueAfter: pollPeriod}, nil
+	}
+	return controller.Result{}, client.IgnoreNotFound(err)
 }
 
 // collect deletes an object without owners, or removes its references to owners that are gone.
-func (w *watched) collect(ctx context.Context, seen kind.Instance) error {
-	states, err := w.collector.states(ctx, seen)
-	if err != nil {
-		return err
-	}
+func (w *watched) collect(ctx context.Context, seen kind.Instance, states []ownerState) error {
 	if !slices.ContainsFunc(states, func(s ownerState) bool { return s != solid }) {
 		return nil
 	}
@@ -49,11 +53,17 @@ func (w *watched) collect(ctx context.Context, seen kind.Instance) error {
 		return err
 	}
 	if !sameOwners(obj.GetOwnerReferences(), seen.GetOwnerReferences()) {
-		if states, err = w.collector.states(ctx, obj); err != nil {
+		if states, _, err = w.collector.states(ctx, obj); err != nil {
 			return err
 		}
 	}
-	a := decide(obj, states, len(w.collector.dependents(obj.GetUID())) > 0)
+	var found findings
+	if slices.Contains(states, waiting) {
+		if found, err = w.collector.search(ctx, obj.GetUID(), obj.GetNamespace(), obj.GetResourceVersion()); err != nil {
+			return err
+		}
+	}
+	a := decide(obj, states, len(found.dependents) > 0)
 	switch {
 	case a.trim:
 		return w.setOwners(ctx, obj, a.keep)
@@ -78,56 +88,75 @@ func (w *watched) typed() client.Typed[kind.Instance] {
 	return client.For(w.collector.client, kind.Untyped(w.kind))
 }
 
-// states looks up the owners of an object, asking the server for those that seem absent.
-func (c *collector) states(ctx context.Context, obj kind.Instance) ([]ownerState, error) {
-	out := make([]ownerState, len(obj.GetOwnerReferences()))
+// states looks up the owners of an object, asking the server for those that seem absent. unwatched reports an owner that exists but is not in its
+// view, so that no event may tell of its deletion.
+func (c *collector) states(ctx context.Context, obj kind.Instance) (out []ownerState, unwatched bool, err error) {
+	out = make([]ownerState, len(obj.GetOwnerReferences()))
 	for i, ref := range obj.GetOwnerReferences() {
-		if elsewhere, ok := c.absents.has(identityOf(ref, obj.GetNamespace())); ok {
-			out[i] = absent
-			if elsewhere {
-				c.misplaced(obj, ref)
-			}
-			continue
+		state, polled, err := c.owner(ctx, obj, ref)
+		if err == nil && state == absent {
+			state, err = c.unlessOrphaned(ctx, ref.UID)
 		}
-		w, key, ok := c.find(ref, obj.GetNamespace())
-		if !ok {
-			if obj.GetNamespace() == "" && c.elsewhere(ref, "") {
-				c.misplaced(obj, ref)
-			}
-			continue
+		if err != nil {
+			return nil, false, err
 		}
-		owner, ok := w.objects.Get(key.Namespace, key.Name)
-		if !ok || owner.GetUID() != ref.UID {
-			var err error
-			if owner, err = c.confirm(ctx, w, key, ref, obj); err != nil {
-				return nil, err
-			}
-		}
-		switch {
-		case owner == nil:
-			out[i] = absent
-		case deletingDependents(owner):
-			out[i] = waiting
-		}
+		out[i], unwatched = state, unwatched || polled
 	}
-	return out, nil
+	return out, unwatched, nil
 }
 
-// confirm asks the server for an owner that a view does not show; nil means that it does not exist.
-func (c *collector) confirm(ctx context.Context, w *watched, key controller.Key, ref metav1.OwnerReference, dependent kind.Instance) (kind.Instance, error) {
+// owner looks up one owner of obj.
+func (c *collector) owner(ctx context.Context, obj kind.Instance, ref metav1.OwnerReference) (state ownerState, unwatched bool, err error) {
+	id := identityOf(ref, obj.GetNamespace())
+	if elsewhere, ok := c.absents.has(id); ok {
+		if elsewhere {
+			c.misplaced(obj, ref)
+		}
+		return absent, false, nil
+	}
+	_, vanished := c.vanished.has(id)
+	w, key, ok := c.find(ref, obj.GetNamespace())
+	if !ok {
+		if vanished {
+			return absent, false, nil
+		}
+		if obj.GetNamespace() == "" && c.elsewhere(ref, "") {
+			c.misplaced(obj, ref)
+		}
+		return solid, false, nil
+	}
+	w.awaitSync(ctx)
+	if owner, ok := w.objects.Get(key.Namespace, key.Name); ok && owner.GetUID() == ref.UID {
+		return stateOf(owner), false, nil
+	}
 	owner, err := w.typed().Get(ctx, key.Namespace, key.Name)
 	switch {
 	case err == nil && owner.GetUID() == ref.UID:
-		return owner, nil
-	case err == nil, apierrors.IsNotFound(err):
-		elsewhere := c.elsewhere(ref, dependent.GetNamespace())
-		c.absents.add(identityOf(ref, dependent.GetNamespace()), elsewhere)
-		if elsewhere {
-			c.misplaced(dependent, ref)
-		}
-		return nil, nil
+		return stateOf(owner), true, nil
+	case apierrors.IsNotFound(err) && !vanished && !names(err, key.Name): // the kind is not served at the moment
+		return solid, true, nil
+	case err != nil && !apierrors.IsNotFound(err):
+		return solid, true, err
 	}
-	return nil, err
+	elsewhere := c.elsewhere(ref, obj.GetNamespace())
+	c.absents.add(id, elsewhere)
+	if elsewhere {
+		c.misplaced(obj, ref)
+	}
+	return absent, false, nil
+}
+
+func stateOf(owner kind.Instance) ownerState {
+	if deletingDependents(owner) {
+		return waiting
+	}
+	return solid
+}
+
+// names reports whether an error is about the object with this name, and not about its route.
+func names(err error, name string) bool {
+	var status apierrors.APIStatus
+	return errors.As(err, &status) && !apierrors.IsUnexpectedServerError(err) && status.Status().Details != nil && status.Status().Details.Name == name
 }
 
 // elsewhere reports whether the object that a reference means is in another namespace than the reference.
@@ -149,22 +178,34 @@ func (c *collector) misplaced(obj kind.Instance, ref metav1.OwnerReference) {
 		ref.APIVersion, ref.Kind, obj.GetNamespace(), ref.Name, ref.UID, obj.GetNamespace())
 }
 
-// deleteDependents has an object's dependents deleted, and lets the object go when none holds it any more.
-func (w *watched) deleteDependents(ctx context.Context, obj kind.Instance) error {
-	if err := w.collector.caughtUp(ctx, obj); err != nil {
-		return err
+// deleteDependents has an object's dependents deleted, and lets the object go when none holds it any more. again is set when it waits for a
+// dependent whose deletion no view will report.
+func (w *watched) deleteDependents(ctx context.Context, obj kind.Instance) (again bool, err error) {
+	found, err := w.collector.search(ctx, obj.GetUID(), obj.GetNamespace(), obj.GetResourceVersion())
+	if err != nil {
+		return false, err
 	}
 	held := false
-	for _, d := range w.collector.dependents(obj.GetUID()) {
+	for _, d := range found.dependents {
 		held = held || holds(d.obj, obj.GetUID()) && !w.collector.circle(obj, d.obj)
-		if d.obj.GetDeletionTimestamp() == nil {
+		switch {
+		case d.obj.GetDeletionTimestamp() != nil:
+		case slices.Contains(found.stalled, d.kind): // its controller does not see it
+			states, _, err := w.collector.states(ctx, d.obj)
+			if err == nil {
+				err = d.kind.collect(ctx, d.obj, states)
+			}
+			if client.IgnoreNotFound(err) != nil {
+				return false, err
+			}
+		default:
 			d.kind.controller.Enqueue(controller.KeyOf(d.obj))
 		}
 	}
 	if held {
-		return nil // the last of them wakes this one
+		return len(found.stalled) > 0, nil // otherwise the last of them wakes this one
 	}
-	return w.removeFinalizer(ctx, obj, metav1.FinalizerDeleteDependents)
+	return false, w.removeFinalizer(ctx, obj, metav1.FinalizerDeleteDependents)
 }
 
 // circle reports whether obj waits for a dependent that itself waits for obj, perhaps through others. Then neither
@@ -195,27 +236,6 @@ func (c *collector) circle(obj, dependent kind.Instance) bool {
 		}
 	}
 	return false
-}
-
-// orphan removes the references to an object, and then lets it go.
-func (w *watched) orphan(ctx context.Context, obj kind.Instance) error {
-	if err := w.collector.caughtUp(ctx, obj); err != nil {
-		return err
-	}
-	var errs []error
-	for _, d := range w.collector.dependents(obj.GetUID()) {
-		now, err := d.kind.typed().Get(ctx, d.obj.GetNamespace(), d.obj.GetName())
-		if err == nil && now.GetUID() == d.obj.GetUID() {
-			if refs := without(now.GetOwnerReferences(), obj.GetUID()); len(refs) < len(now.GetOwnerReferences()) {
-				err = d.kind.setOwners(ctx, now, refs)
-			}
-		}
-		errs = append(errs, client.IgnoreNotFound(err))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	return w.removeFinalizer(ctx, obj, metav1.FinalizerOrphanDependents)
 }
 
 func (w *watched) removeFinalizer(ctx context.Context, seen kind.Instance, finalizer string) error {

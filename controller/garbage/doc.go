@@ -22,6 +22,14 @@
 // have reached the revision of the object that has it, so that no dependent is overlooked. Owners known to be absent
 // are remembered, up to a bound: a uid does not come back.
 //
+// # Kinds that cannot be listed
+//
+// A kind that cannot be listed, for example because its conversion webhook is down, delays only its own objects. If its view is behind, the
+// collector lists it in the owner's namespace instead. If that fails too, foreground and orphan deletion complete without it, as in
+// kube-controller-manager. Orphan deletion first stores the ConfigMap kube-system/orphaned-owner-UID, which protects the dependents that could not be
+// reached; the collector removes their owner references, and then the ConfigMap, when the kind is readable again. An owner that cannot be read
+// counts as existing.
+//
 // # What it does not do
 //
 // Events are not looked at: they own nothing and expire by themselves. Kinds that come and go with their definitions, as custom resources

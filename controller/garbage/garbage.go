@@ -1,7 +1,6 @@
 package garbage
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -37,13 +36,16 @@ const (
 
 // collector is what the controllers of all kinds share.
 type collector struct {
-	client  client.Client
-	logger  *zap.Logger
-	workers int
-	graph   atomic.Pointer[graph]
-	absents *absentees
-	events  *controller.Recorder
+	client     client.Client
+	logger     *zap.Logger
+	workers    int
+	graph      atomic.Pointer[graph]
+	absents    *absentees // confirmed by the server
+	vanished   *absentees // removed from a view: deleted, or no longer readable
+	unrecorded *absentees // absent owners without a record, by UID
+	events     *controller.Recorder
 
+	configMaps  *watched // holds the records of orphaning owners; nil when the server has no ConfigMaps
 	definitions *watched // of the kind whose objects add kinds; nil when none does
 }
 
@@ -67,6 +69,7 @@ type watched struct {
 	objects    *controller.Informer[kind.Instance]
 	controller *controller.Controller
 	manager    *controller.Manager // runs both, of a kind that was added later; nil for the others
+	stalledAt  atomic.Int64        // a revision that the view failed to reach in time
 }
 
 // New registers a controller for each kind with a manager, which must not run yet.
@@ -84,7 +87,10 @@ func New(m *controller.Manager, cfg Config) error {
 	if cfg.Workers == 0 {
 		cfg.Workers = 4
 	}
-	c := &collector{client: m.Client(), logger: m.Logger().Named("garbage"), workers: cfg.Workers, absents: newAbsentees(absentSize), events: m.Recorder("garbage-collector-controller")}
+	c := &collector{
+		client: m.Client(), logger: m.Logger().Named("garbage"), workers: cfg.Workers, events: m.Recorder("garbage-collector-controller"),
+		absents: newAbsentees(absentSize), vanished: newAbsentees(absentSize), unrecorded: newAbsentees(absentSize),
+	}
 	fixed := &graph{byKind: map[schema.GroupKind]*watched{}}
 	for _, k := range cfg.Kinds.Resources() {
 		if k.Is(kind.Event.Kind()) {
@@ -100,6 +106,9 @@ func New(m *controller.Manager, cfg Config) error {
 	for _, w := range fixed.kinds {
 		w.objects.OnChange(w.changed)
 	}
+	if err := c.followRecords(m, fixed); err != nil {
+		return err
+	}
 	if cfg.Now == nil {
 		return nil
 	}
@@ -111,8 +120,7 @@ func New(m *controller.Manager, cfg Config) error {
 	c.definitions = definitions
 	more.refresh()
 	definitions.objects.OnChange(func(_, _ kind.Instance) { more.refresh() })
-	m.Add(more)
-	return nil
+	return m.Optionally(func() error { m.Add(more); return nil })
 }
 
 func ownerUIDs(obj kind.Instance) []string {
@@ -161,13 +169,13 @@ func (c *collector) dependents(owner types.UID) []dependent {
 	return out
 }
 
-// enqueueDependents wakes the dependents of an owner that is gone. That it is gone is remembered where its reference can be judged: its kind
-// may go with it, and then nobody could be asked.
+// enqueueDependents wakes the dependents of an owner that has left its view. That is remembered, because its kind may be removed with it, and then
+// the server can no longer confirm it.
 func (c *collector) enqueueDependents(owner kind.Instance) {
 	for _, d := range c.dependents(owner.GetUID()) {
 		for _, ref := range d.obj.GetOwnerReferences() {
 			if ns := owner.GetNamespace(); ref.UID == owner.GetUID() && (ns == "" || ns == d.obj.GetNamespace()) {
-				c.absents.add(identityOf(ref, d.obj.GetNamespace()), false)
+				c.vanished.add(identityOf(ref, d.obj.GetNamespace()), false)
 			}
 		}
 		d.kind.controller.Enqueue(controller.KeyOf(d.obj))
@@ -201,25 +209,4 @@ func (c *collector) find(ref metav1.OwnerReference, namespace string) (*watched,
 		return w, controller.Key{Namespace: namespace, Name: ref.Name}, true
 	}
 	return w, controller.Key{Name: ref.Name}, true
-}
-
-// caughtUp waits until all views show what was stored when obj was, and what is known of it here counts it too.
-func (c *collector) caughtUp(ctx context.Context, obj kind.Instance) error {
-	revision, err := client.ParseRevision(obj.GetResourceVersion())
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, controller.ViewTimeout)
-	defer cancel()
-	if c.definitions != nil { // which say what there is to wait for
-		if err := c.definitions.objects.WaitTold(ctx, revision); err != nil {
-			return fmt.Errorf("the view of %s does not reach revision %d: %w", c.definitions.kind, revision, err)
-		}
-	}
-	for _, w := range c.graph.Load().kinds {
-		if err := w.objects.WaitTold(ctx, revision); err != nil {
-			return fmt.Errorf("the view of %s does not reach revision %d: %w", w.kind, revision, err)
-		}
-	}
-	return nil
 }

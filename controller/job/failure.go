@@ -1,12 +1,15 @@
 package job
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // The back-off before a pod that failed is replaced. Source: batch/v1 documentation, pod back-off failure policy.
@@ -83,11 +86,16 @@ func conditionOf(p *corev1.Pod, patterns []batchv1.PodFailurePolicyOnPodConditio
 // backoff is how long to wait before another pod is made: it doubles with each pod that failed since one ended well,
 // and counts from the last failure. It looks at the pods that still exist, so it needs no memory and survives a
 // restart.
-func backoff(j *batchv1.Job, pods []*corev1.Pod, now time.Time) time.Duration {
+func backoff(j *batchv1.Job, pods []*corev1.Pod, now elapsed.Instant) time.Duration {
+	// Future timestamps that are first seen together have the same age. Their values break the tie.
+	later := func(a, b time.Time) bool {
+		age := now.Since(a)
+		return b.IsZero() || cmp.Or(cmp.Compare(now.Since(b), age), a.Compare(b)) > 0
+	}
 	var success, last time.Time
 	for _, p := range pods {
 		if p.Status.Phase == corev1.PodSucceeded {
-			if at := endedAt(p); at.After(success) {
+			if at := endedAt(p); later(at, success) {
 				success = at
 			}
 		}
@@ -97,9 +105,9 @@ func backoff(j *batchv1.Job, pods []*corev1.Pod, now time.Time) time.Duration {
 		if !failed(j, p) || !judge(j, p).counts {
 			continue
 		}
-		if at := endedAt(p); at.After(success) {
+		if at := endedAt(p); later(at, success) {
 			n++
-			if at.After(last) {
+			if later(at, last) {
 				last = at
 			}
 		}
@@ -108,7 +116,7 @@ func backoff(j *batchv1.Job, pods []*corev1.Pod, now time.Time) time.Duration {
 }
 
 // delay is how long to wait after the n-th failure in a row.
-func delay(n int, last, now time.Time) time.Duration {
+func delay(n int, last time.Time, now elapsed.Instant) time.Duration {
 	if n == 0 {
 		return 0
 	}
@@ -116,7 +124,7 @@ func delay(n int, last, now time.Time) time.Duration {
 	if n <= 6 { // 10 s doubled more than six times is past the limit
 		d = min(maxBackoff, baseBackoff<<(n-1))
 	}
-	return max(0, last.Add(d).Sub(now))
+	return now.Left(last, d)
 }
 
 // restarted says whether pods that restart their own containers did so too often.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -16,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config adjusts the controller.
@@ -84,7 +84,10 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if err != nil || j == nil {
 		return controller.Result{}, err
 	}
-	d := plan(j, pods, time.Now())
+	if err := checkIndexes(j); err != nil {
+		return controller.Result{}, controller.Terminal(err)
+	}
+	d := plan(j, pods, elapsed.Now(ctx))
 	if d.expired {
 		err := client.For(r.client, kind.Job).Delete(ctx, j.Namespace, j.Name, client.IfUID(j.UID), client.Propagation(metav1.DeletePropagationBackground))
 		return controller.Result{}, client.IgnoreNotFound(err)

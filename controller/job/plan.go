@@ -12,7 +12,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
+
+// maxPlanned bounds the pods that one plan creates, so that memory does not grow with spec.parallelism. It is the API's limit for Indexed Jobs.
+const maxPlanned = 100_000
 
 // decision is what to do for a Job now, in this order.
 type decision struct {
@@ -32,7 +36,7 @@ type decision struct {
 type planning struct {
 	job         *batchv1.Job
 	pods        []*corev1.Pod
-	now         time.Time
+	now         elapsed.Instant
 	d           decision
 	completions int // -1: one success is enough, and then no new pods
 	completed   map[int]bool
@@ -46,7 +50,7 @@ type planning struct {
 }
 
 // plan decides. pods are those that the Job controls.
-func plan(j *batchv1.Job, pods []*corev1.Pod, now time.Time) decision {
+func plan(j *batchv1.Job, pods []*corev1.Pod, now elapsed.Instant) decision {
 	p := &planning{job: j, pods: pods, now: now, completions: -1}
 	p.d.status = *j.Status.DeepCopy()
 	if j.Spec.Completions != nil {
@@ -75,8 +79,8 @@ func (p *planning) over() {
 	if end == nil || p.job.DeletionTimestamp != nil || p.job.Spec.TTLSecondsAfterFinished == nil {
 		return
 	}
-	left := end.LastTransitionTime.Add(time.Duration(*p.job.Spec.TTLSecondsAfterFinished) * time.Second).Sub(p.now)
-	p.d.after, p.d.expired = max(0, left), left <= 0
+	left := p.now.Left(end.LastTransitionTime.Time, time.Duration(*p.job.Spec.TTLSecondsAfterFinished)*time.Second)
+	p.d.after, p.d.expired = left, left == 0
 }
 
 func (p *planning) suspended() bool { return p.job.Spec.Suspend != nil && *p.job.Spec.Suspend }
@@ -90,12 +94,12 @@ func (p *planning) suspension() {
 		if have == nil || have.Status != corev1.ConditionTrue {
 			s.StartTime = nil
 		}
-		set(s, batchv1.JobSuspended, corev1.ConditionTrue, "JobSuspended", "The Job is suspended", p.now)
+		set(s, batchv1.JobSuspended, corev1.ConditionTrue, "JobSuspended", "The Job is suspended", p.now.Time)
 	case have != nil && have.Status == corev1.ConditionTrue:
-		set(s, batchv1.JobSuspended, corev1.ConditionFalse, "JobResumed", "The Job is resumed", p.now)
-		s.StartTime = &metav1.Time{Time: p.now} // the deadline counts from here
+		set(s, batchv1.JobSuspended, corev1.ConditionFalse, "JobResumed", "The Job is resumed", p.now.Time)
+		s.StartTime = &metav1.Time{Time: p.now.Time} // the deadline counts from here
 	case s.StartTime == nil:
-		s.StartTime = &metav1.Time{Time: p.now}
+		s.StartTime = &metav1.Time{Time: p.now.Time}
 	}
 }
 
@@ -193,7 +197,7 @@ func (p *planning) target() {
 		return
 	}
 	fail := func(reason, message string) {
-		set(s, batchv1.JobFailureTarget, corev1.ConditionTrue, reason, message, p.now)
+		set(s, batchv1.JobFailureTarget, corev1.ConditionTrue, reason, message, p.now.Time)
 	}
 	deadline, left := p.deadline()
 	rule := succeeds(p.job.Spec.SuccessPolicy, p.completed, p.completions)
@@ -209,9 +213,9 @@ func (p *planning) target() {
 	case len(p.tries.failed) > 0 && len(p.tries.failed)+len(p.completed) >= p.completions:
 		fail(batchv1.JobReasonFailedIndexes, "Some indexes have failed, and all others are done")
 	case rule != "":
-		set(s, batchv1.JobSuccessCriteriaMet, corev1.ConditionTrue, batchv1.JobReasonSuccessPolicy, rule, p.now)
+		set(s, batchv1.JobSuccessCriteriaMet, corev1.ConditionTrue, batchv1.JobReasonSuccessPolicy, rule, p.now.Time)
 	case p.enough():
-		set(s, batchv1.JobSuccessCriteriaMet, corev1.ConditionTrue, batchv1.JobReasonCompletionsReached, "As many pods have succeeded as the Job asks for", p.now)
+		set(s, batchv1.JobSuccessCriteriaMet, corev1.ConditionTrue, batchv1.JobReasonCompletionsReached, "As many pods have succeeded as the Job asks for", p.now.Time)
 	case deadline:
 		p.soon(left)
 	}
@@ -222,7 +226,7 @@ func (p *planning) deadline() (bool, time.Duration) {
 	if p.job.Spec.ActiveDeadlineSeconds == nil || p.suspended() || s.StartTime == nil {
 		return false, 0
 	}
-	return true, s.StartTime.Add(time.Duration(*p.job.Spec.ActiveDeadlineSeconds) * time.Second).Sub(p.now)
+	return true, p.now.Left(s.StartTime.Time, elapsed.Seconds(*p.job.Spec.ActiveDeadlineSeconds))
 }
 
 // enough says whether all has succeeded that has to. Without a number of completions the pods know among themselves
@@ -251,6 +255,10 @@ func (p *planning) pick() {
 	case find(s.Conditions, batchv1.JobSuccessCriteriaMet) != nil || p.suspended():
 		p.d.discard = p.active
 		return
+	}
+	var wait time.Duration
+	if !perIndex(p.job) { // also while no pod is missing, so that each pod's end is seen when it happens
+		wait = backoff(p.job, p.pods, p.now)
 	}
 	keep := p.active
 	if indexed(p.job) {
@@ -281,15 +289,13 @@ func (p *planning) pick() {
 	if missing <= 0 {
 		return
 	}
-	if !perIndex(p.job) {
-		if wait := backoff(p.job, p.pods, p.now); wait > 0 {
-			p.d.backOff = wait
-			p.soon(wait)
-			return
-		}
+	if wait > 0 {
+		p.d.backOff = wait
+		p.soon(wait)
+		return
 	}
 	if !indexed(p.job) {
-		p.d.create = slices.Repeat([]int{-1}, missing)
+		p.d.create = slices.Repeat([]int{-1}, min(missing, maxPlanned))
 		return
 	}
 	taken := make(map[int]bool)
@@ -369,14 +375,17 @@ func (p *planning) conclude() {
 		return
 	}
 	if s.StartTime == nil { // it ends while it is suspended
-		s.StartTime = &metav1.Time{Time: p.now}
+		s.StartTime = &metav1.Time{Time: p.now.Time}
 	}
 	if failure != nil {
-		set(s, batchv1.JobFailed, corev1.ConditionTrue, failure.Reason, failure.Message, p.now)
+		set(s, batchv1.JobFailed, corev1.ConditionTrue, failure.Reason, failure.Message, p.now.Time)
 		return
 	}
-	set(s, batchv1.JobComplete, corev1.ConditionTrue, success.Reason, success.Message, p.now)
-	s.CompletionTime = &metav1.Time{Time: p.now}
+	set(s, batchv1.JobComplete, corev1.ConditionTrue, success.Reason, success.Message, p.now.Time)
+	s.CompletionTime = &metav1.Time{Time: p.now.Time}
+	if s.CompletionTime.Before(s.StartTime) { // the clock was set back, and the API server rejects an end before the start
+		s.CompletionTime = s.StartTime
+	}
 }
 
 // finished is the final condition, or nil.

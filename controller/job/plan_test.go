@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 var epoch = time.Unix(1e9, 0)
@@ -48,12 +50,12 @@ func TestBackoffGrows(t *testing.T) {
 	for i, want := range []time.Duration{10, 20, 40, 80, 160, 320, 600, 600} {
 		pods = append(pods, newTestPod(string(rune('a'+i)), corev1.PodFailed, time.Duration(i)*time.Second))
 		now := epoch.Add(time.Duration(i) * time.Second)
-		require.Equal(t, want*time.Second, backoff(j, pods, now))
-		require.Equal(t, (want-3)*time.Second, backoff(j, pods, now.Add(3*time.Second)))
-		require.Zero(t, backoff(j, pods, now.Add(time.Hour)))
+		require.Equal(t, want*time.Second, backoff(j, pods, elapsed.Instant{Time: now}))
+		require.Equal(t, (want-3)*time.Second, backoff(j, pods, elapsed.Instant{Time: now.Add(3 * time.Second)}))
+		require.Zero(t, backoff(j, pods, elapsed.Instant{Time: now.Add(time.Hour)}))
 	}
 	pods = append(pods, newTestPod("good", corev1.PodSucceeded, 5*time.Second))
-	require.Equal(t, 20*time.Second, backoff(j, pods, epoch.Add(7*time.Second)), "only the two failures after the success count")
+	require.Equal(t, 20*time.Second, backoff(j, pods, elapsed.Instant{Time: epoch.Add(7 * time.Second)}), "only the two failures after the success count")
 }
 
 // TestAccounting goes through the steps of counting one pod, with each step repeated.
@@ -62,7 +64,7 @@ func TestAccounting(t *testing.T) {
 	pod := newTestPod("a", corev1.PodFailed, 0, batchv1.JobTrackingFinalizer)
 	now := epoch.Add(time.Hour)
 	for range 3 { // the uid is noted, however often
-		d := plan(j, []*corev1.Pod{pod}, now)
+		d := plan(j, []*corev1.Pod{pod}, elapsed.Instant{Time: now})
 		require.Equal(t, []types.UID{"a"}, d.status.UncountedTerminatedPods.Failed)
 		require.Zero(t, d.status.Failed)
 		require.Equal(t, []*corev1.Pod{pod}, d.release)
@@ -70,7 +72,7 @@ func TestAccounting(t *testing.T) {
 	}
 	pod.Finalizers = nil
 	for range 3 { // it is counted once
-		d := plan(j, []*corev1.Pod{pod}, now)
+		d := plan(j, []*corev1.Pod{pod}, elapsed.Instant{Time: now})
 		require.Nil(t, d.status.UncountedTerminatedPods)
 		require.Equal(t, int32(1), d.status.Failed)
 		require.Empty(t, d.release)
@@ -104,7 +106,7 @@ func TestPodsToMakeAndDelete(t *testing.T) {
 	} {
 		j := newJob(0)
 		j.Spec.Parallelism, j.Spec.Completions, j.Status.Succeeded = c.parallelism, c.completions, c.succeeded
-		d := plan(j, c.pods, epoch)
+		d := plan(j, c.pods, elapsed.Instant{Time: epoch})
 		require.Len(t, d.create, c.create, c.name)
 		require.Len(t, d.discard, c.discard, c.name)
 	}
@@ -120,7 +122,7 @@ func TestIndexesToMake(t *testing.T) {
 		p.Annotations = map[string]string{batchv1.JobCompletionIndexAnnotation: index}
 		return p
 	}
-	d := plan(j, []*corev1.Pod{at("a", "2"), at("twice", "2"), at("done", "1"), at("none", "x"), at("beyond", "5")}, epoch)
+	d := plan(j, []*corev1.Pod{at("a", "2"), at("twice", "2"), at("done", "1"), at("none", "x"), at("beyond", "5")}, elapsed.Instant{Time: epoch})
 	require.Equal(t, []int{0, 3, 4}, d.create)
 	var discarded []string
 	for _, p := range d.discard {
@@ -175,7 +177,7 @@ func TestIndexesWaitByThemselves(t *testing.T) {
 		return p
 	}
 	pods := []*corev1.Pod{at("0", "1", "1", 5*time.Second), at("0", "0", "1", 0), at("1", "0", "", 0)}
-	d := plan(j, pods, epoch.Add(12*time.Second))
+	d := plan(j, pods, elapsed.Instant{Time: epoch.Add(12 * time.Second)})
 	require.Equal(t, []int{1}, d.create)
 	require.Equal(t, 33*time.Second, d.after, "40 s after the third failure")
 	require.Equal(t, pods[1:2], d.release, "the older of two is not needed")

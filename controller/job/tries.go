@@ -7,6 +7,8 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // tries are how the indexes of a Job with backoffLimitPerIndex stand. How often an index has failed is written on its pods: each carries on the count
@@ -83,7 +85,7 @@ func number(p *corev1.Pod, annotation string) int {
 }
 
 // wait is how long an index waits for its next pod.
-func (t tries) wait(index int, now time.Time) time.Duration {
+func (t tries) wait(index int, now elapsed.Instant) time.Duration {
 	before := t.last[index]
 	if before == nil {
 		return 0
@@ -99,12 +101,10 @@ func succeeds(policy *batchv1.SuccessPolicy, completed map[int]bool, completions
 	for i, rule := range policy.Rules {
 		have, all := len(completed), completions
 		if rule.SucceededIndexes != nil {
-			wanted := parseIndexes(*rule.SucceededIndexes, completions)
-			have, all = 0, len(wanted)
-			for index := range wanted {
-				if completed[index] {
-					have++
-				}
+			have, all = 0, 0
+			for first, last := range indexRanges(*rule.SucceededIndexes, completions) {
+				have += countIn(completed, first, last)
+				all += last - first + 1
 			}
 		}
 		if all > 0 && have == all || rule.SucceededCount != nil && have >= int(*rule.SucceededCount) {

@@ -22,8 +22,9 @@
 // # Eviction
 //
 // A pod that does not tolerate a NoExecute taint of its node is deleted at once; one that tolerates it for some
-// seconds, that long after the taint (or the pod, if it is younger) came; the earliest counts. Nothing is kept in
-// memory for it: a restart continues from the taint's time. If the taint goes before, the pod stays. Deletions have
+// seconds, that long after the taint (or the pod, if it is younger) came; the earliest counts. A restart continues
+// from the taint's time; if that time ran out meanwhile, an unhealthy node gets one Config.GracePeriod to report first. Setting
+// the clock does not change a wait that has begun. If the taint goes before, the pod stays. Deletions have
 // the pod's grace period and share one rate limit.
 //
 // # Many at once

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // evictor deletes pods by their nodes' NoExecute taints. Its keys are pods.
@@ -20,6 +21,8 @@ type evictor struct {
 	pods     *controller.Informer[*corev1.Pod]
 	recorder *controller.Recorder
 	rate     *limiter
+	started  func() time.Time // when the first pod was reconciled
+	grace    time.Duration
 
 	mu      sync.Mutex
 	pending map[controller.Key]struct{} // pods that will be evicted later, to tell when they are not
@@ -28,7 +31,7 @@ type evictor struct {
 func newEvictor(m *controller.Manager, cfg Config, r *reconciler) error {
 	e := &evictor{
 		client: m.Client(), nodes: r.nodes, pods: r.pods, recorder: m.Recorder("taint-eviction-controller"),
-		rate: newLimiter(cfg.EvictionRate), pending: map[controller.Key]struct{}{},
+		rate: newLimiter(cfg.EvictionRate), started: sync.OnceValue(time.Now), grace: cfg.GracePeriod, pending: map[controller.Key]struct{}{},
 	}
 	_, err := controller.New(m, "tainteviction", e, controller.Config{Workers: cfg.Workers, MaxDelay: time.Minute},
 		controller.For(kind.Pod, controller.Where(func(old, now *corev1.Pod) bool {
@@ -43,6 +46,7 @@ func newEvictor(m *controller.Manager, cfg Config, r *reconciler) error {
 
 // Reconcile implements controller.Reconciler for a pod.
 func (e *evictor) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
+	e.started()
 	p, ok := e.pods.Get(key.Namespace, key.Name)
 	if !ok {
 		e.forget(key)
@@ -53,7 +57,7 @@ func (e *evictor) Reconcile(ctx context.Context, key controller.Key) (controller
 		e.forget(key)
 		return controller.Result{}, nil
 	}
-	at, cause := eviction(p, node.Spec.Taints)
+	at, cause := e.due(ctx, p, node)
 	if cause == nil {
 		if e.forget(key) {
 			e.recorder.Event(p, corev1.EventTypeNormal, "TaintManagerEviction", "Not deleting the pod any more: node %s has no taint that it must leave for", node.Name)
@@ -69,13 +73,23 @@ func (e *evictor) Reconcile(ctx context.Context, key controller.Key) (controller
 	if err != nil {
 		return controller.Result{}, client.IgnoreNotFound(err)
 	}
-	if at, cause = eviction(p, node.Spec.Taints); cause == nil || time.Until(at) > 0 {
+	if at, cause = e.due(ctx, p, node); cause == nil || time.Until(at) > 0 {
 		return controller.Result{RequeueAfter: time.Second}, nil // the informer is behind
 	}
 	if wait := e.rate.take(time.Now()); wait > 0 {
 		return controller.Result{RequeueAfter: wait}, nil
 	}
 	return controller.Result{}, e.evict(ctx, p, cause)
+}
+
+// due returns when a pod must leave a node, and for which taint. If the toleration of an unhealthy node had expired before this controller started,
+// the node gets one grace period to report first: the control plane was down, or its clock has jumped ahead.
+func (e *evictor) due(ctx context.Context, p *corev1.Pod, node *corev1.Node) (time.Time, *corev1.Taint) {
+	at, cause := eviction(p, node.Spec.Taints, elapsed.Now(ctx))
+	if !at.IsZero() && at.Before(e.started()) && (cause.Key == corev1.TaintNodeNotReady || cause.Key == corev1.TaintNodeUnreachable) {
+		at = e.started().Add(e.grace)
+	}
+	return at, cause
 }
 
 func (e *evictor) evict(ctx context.Context, p *corev1.Pod, cause *corev1.Taint) error {

@@ -34,7 +34,7 @@ func (l *lifeSigns) nodeChanged(old, now *corev1.Node) {
 	switch {
 	case now == nil:
 		l.set(l.nodes, old.Name, time.Time{})
-	case old == nil || old.UID != now.UID || !heartbeat(old).Equal(heartbeat(now)):
+	case old == nil || old.UID != now.UID || reported(old, now):
 		l.set(l.nodes, now.Name, time.Now())
 	}
 }

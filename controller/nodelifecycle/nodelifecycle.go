@@ -154,7 +154,7 @@ func (r *reconciler) aliveAfterAll(ctx context.Context, node *corev1.Node) (bool
 	}
 	known, ok := r.leases.Get(corev1.NamespaceNodeLease, node.Name)
 	fresh := err == nil && (!ok || !renewed(lease).Equal(renewed(known)))
-	if now.UID != node.UID || !heartbeat(now).Equal(heartbeat(node)) || fresh {
+	if now.UID != node.UID || reported(node, now) || fresh {
 		r.signs.set(r.signs.nodes, node.Name, time.Now())
 		return true, nil
 	}
@@ -163,7 +163,7 @@ func (r *reconciler) aliveAfterAll(ctx context.Context, node *corev1.Node) (bool
 
 func (r *reconciler) markUnknown(ctx context.Context, node *corev1.Node) (*corev1.Node, error) {
 	out, err := client.For(r.client, kind.Node).MutateStatus(ctx, "", node.Name, func(now *corev1.Node) error {
-		if now.UID == node.UID && heartbeat(now).Equal(heartbeat(node)) {
+		if now.UID == node.UID && !reported(node, now) {
 			silence(now, time.Now())
 		}
 		return nil

@@ -8,11 +8,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // heartbeats are the conditions that a node's agent reports all the time. Source: Kubernetes documentation, Node
 // Status.
 var heartbeats = [...]corev1.NodeConditionType{corev1.NodeReady, corev1.NodeMemoryPressure, corev1.NodeDiskPressure, corev1.NodePIDPressure}
+
+// reasonNeverUpdated marks a condition that this controller added because the kubelet never did.
+const reasonNeverUpdated = "NodeStatusNeverUpdated"
 
 // second cuts a time to what the wire keeps.
 func second(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time.Second)) }
@@ -34,15 +38,18 @@ func status(n *corev1.Node, t corev1.NodeConditionType) corev1.ConditionStatus {
 	return ""
 }
 
-// heartbeat is when the agent says that it last reported.
-func heartbeat(n *corev1.Node) time.Time {
-	var last time.Time
+// reported reports whether the kubelet wrote a heartbeat between two states of a node. Any change counts, since its clock may have been set back.
+func reported(old, now *corev1.Node) bool {
 	for _, t := range heartbeats {
-		if c := condition(n, t); c != nil && c.LastHeartbeatTime.After(last) {
-			last = c.LastHeartbeatTime.Time
+		before, after := condition(old, t), condition(now, t)
+		if after == nil || before == nil && after.Reason == reasonNeverUpdated || after.LastHeartbeatTime.IsZero() {
+			continue
+		}
+		if before == nil || !before.LastHeartbeatTime.Equal(&after.LastHeartbeatTime) {
+			return true
 		}
 	}
-	return last
+	return false
 }
 
 // silentIn is how long until a node counts as silent; 0 means that it does.
@@ -61,7 +68,7 @@ func silence(n *corev1.Node, now time.Time) {
 		switch {
 		case c == nil:
 			n.Status.Conditions = append(n.Status.Conditions, corev1.NodeCondition{
-				Type: t, Status: corev1.ConditionUnknown, Reason: "NodeStatusNeverUpdated", Message: "the node's agent has never reported",
+				Type: t, Status: corev1.ConditionUnknown, Reason: reasonNeverUpdated, Message: "the node's agent has never reported",
 				LastHeartbeatTime: n.CreationTimestamp, LastTransitionTime: second(now),
 			})
 		case c.Status != corev1.ConditionUnknown:
@@ -135,7 +142,7 @@ func taintsOf(n *corev1.Node, now time.Time, action taintAction) []corev1.Taint 
 
 // eviction says when a pod has to leave a node with these taints, and because of which. A zero time means at once;
 // without a taint it may stay.
-func eviction(p *corev1.Pod, taints []corev1.Taint) (at time.Time, cause *corev1.Taint) {
+func eviction(p *corev1.Pod, taints []corev1.Taint, now elapsed.Instant) (at time.Time, cause *corev1.Taint) {
 	for i := range taints {
 		t := &taints[i]
 		if t.Effect != corev1.TaintEffectNoExecute {
@@ -148,11 +155,8 @@ func eviction(p *corev1.Pod, taints []corev1.Taint) (at time.Time, cause *corev1
 		if !limited || t.TimeAdded == nil { // without a time: it is about to get one
 			continue
 		}
-		from := t.TimeAdded.Time
-		if from.Before(p.CreationTimestamp.Time) {
-			from = p.CreationTimestamp.Time
-		}
-		if leave := from.Add(time.Duration(seconds) * time.Second); cause == nil || leave.Before(at) {
+		from := now.Add(-min(now.Since(t.TimeAdded.Time), now.Since(p.CreationTimestamp.Time)))
+		if leave := from.Add(elapsed.Seconds(seconds)); cause == nil || leave.Before(at) {
 			at, cause = leave, t
 		}
 	}

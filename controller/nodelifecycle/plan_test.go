@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 
 	"github.com/keelson-dev/keelson/controller"
 )
@@ -107,7 +108,7 @@ func TestEviction(t *testing.T) {
 			p := kind.Pod.New()
 			p.CreationTimestamp = metav1.NewTime(epoch.Add(time.Duration(c.created) * time.Second))
 			p.Spec.Tolerations = c.tolerations
-			at, cause := eviction(p, c.taints)
+			at, cause := eviction(p, c.taints, elapsed.Instant{Time: epoch.Add(time.Hour)})
 			switch c.want {
 			case never:
 				require.Nil(t, cause)

@@ -331,3 +331,13 @@ func TestUsedBy(t *testing.T) {
 		require.Equal(t, c.want, got, "%+v", c)
 	}
 }
+
+func TestPodFromBeforeTheClockWasSetBack(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	before := metav1.NewTime(now.Add(10 * time.Hour))
+	p := &corev1.Pod{Status: corev1.PodStatus{
+		StartTime: &before, Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: before}},
+	}}
+	require.False(t, defaults(t).starting(p, sample{at: now, window: time.Minute}, now))
+	require.True(t, defaults(t).starting(p, sample{at: before.Add(time.Second), window: time.Minute}, now), "it has just started on a node whose clock is ahead")
+}

@@ -133,7 +133,8 @@ func (c *Config) starting(p *corev1.Pod, m sample, now time.Time) bool {
 		return true
 	}
 	began := p.Status.StartTime.Time
-	if began.Add(c.Initialization).After(now) {
+	setBack := began.After(now) && began.After(m.at) // the pod started before the clock was set back
+	if !setBack && began.Add(c.Initialization).After(now) {
 		return !ready || m.at.Before(since.Add(m.window)) // a part of the window was before it became ready
 	}
 	return !ready && began.Add(c.ReadinessDelay).After(since) // it has never been ready

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // counter removes ended pods beyond a threshold. It has one key.
@@ -32,7 +33,7 @@ func newCounter(m *controller.Manager, cfg Config, r *reconciler) error {
 // Reconcile implements controller.Reconciler.
 func (c *counter) Reconcile(ctx context.Context, _ controller.Key) (controller.Result, error) {
 	var errs []error
-	for _, p := range surplus(c.pods.pods.ByIndex(byEnded, "yes"), c.threshold) {
+	for _, p := range surplus(c.pods.pods.ByIndex(byEnded, "yes"), c.threshold, elapsed.Now(ctx)) {
 		if err := ctx.Err(); err != nil {
 			return controller.Result{}, err
 		}

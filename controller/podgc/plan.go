@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // outOfService reports whether a node's machine is known to be off.
@@ -38,7 +39,7 @@ func judge(p *corev1.Pod, node *corev1.Node) verdict {
 }
 
 // surplus are the ended pods beyond the threshold: evicted ones first, then the oldest.
-func surplus(ended []*corev1.Pod, threshold int) []*corev1.Pod {
+func surplus(ended []*corev1.Pod, threshold int, now elapsed.Instant) []*corev1.Pod {
 	if threshold < 0 || len(ended) <= threshold {
 		return nil
 	}
@@ -50,7 +51,7 @@ func surplus(ended []*corev1.Pod, threshold int) []*corev1.Pod {
 	}
 	sorted := slices.Clone(ended)
 	slices.SortFunc(sorted, func(a, b *corev1.Pod) int {
-		return cmp.Or(cmp.Compare(evicted(a), evicted(b)), a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
+		return cmp.Or(cmp.Compare(evicted(a), evicted(b)), now.Order(a.CreationTimestamp.Time, b.CreationTimestamp.Time),
 			cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
 	return sorted[:len(sorted)-threshold]

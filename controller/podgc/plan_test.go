@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 func TestJudge(t *testing.T) {
@@ -60,11 +61,11 @@ func TestSurplus(t *testing.T) {
 	}
 	pods[1].Status.Reason = "Evicted"
 	var names []string
-	for _, p := range surplus(pods, 2) {
+	for _, p := range surplus(pods, 2, elapsed.Now(t.Context())) {
 		names = append(names, p.Name)
 	}
 	require.Equal(t, []string{"1", "4", "3"}, names)
-	require.Empty(t, surplus(pods, 5))
-	require.Empty(t, surplus(pods, -1))
-	require.Len(t, surplus(pods, 0), 5)
+	require.Empty(t, surplus(pods, 5, elapsed.Now(t.Context())))
+	require.Empty(t, surplus(pods, -1, elapsed.Now(t.Context())))
+	require.Len(t, surplus(pods, 0, elapsed.Now(t.Context())), 5)
 }

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // surplus picks n of pods to delete. Earlier in the order go first: not bound, then pending, then not ready, then a
@@ -104,7 +105,7 @@ func generateName(owner string) string { return owner[:min(len(owner), 57)] + "-
 
 // statusOf is the set's status as its pods are now, and when it will change by itself because a pod becomes available
 // (0: it will not).
-func statusOf(rs *appsv1.ReplicaSet, pods []*corev1.Pod, now time.Time) (appsv1.ReplicaSetStatus, time.Duration) {
+func statusOf(rs *appsv1.ReplicaSet, pods []*corev1.Pod, now elapsed.Instant) (appsv1.ReplicaSetStatus, time.Duration) {
 	status := *rs.Status.DeepCopy()
 	status.ObservedGeneration = rs.Generation
 	status.Replicas, status.FullyLabeledReplicas, status.ReadyReplicas, status.AvailableReplicas = 0, 0, 0, 0
@@ -123,17 +124,16 @@ func statusOf(rs *appsv1.ReplicaSet, pods []*corev1.Pod, now time.Time) (appsv1.
 		if template.Matches(labels.Set(p.Labels)) {
 			status.FullyLabeledReplicas++
 		}
-		in, ready := controller.PodAvailableIn(p, minReady, now)
-		switch {
-		case !ready:
+		since, ready := controller.PodReady(p)
+		if !ready {
+			continue
+		}
+		status.ReadyReplicas++
+		switch in := now.Left(since, minReady); {
 		case in == 0:
-			status.ReadyReplicas++
 			status.AvailableReplicas++
-		default:
-			status.ReadyReplicas++
-			if next == 0 || in < next {
-				next = in
-			}
+		case next == 0 || in < next:
+			next = in
 		}
 	}
 	status.TerminatingReplicas = &terminating

@@ -10,6 +10,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 var epoch = time.Unix(1e9, 0)
@@ -88,7 +90,7 @@ func TestStatus(t *testing.T) {
 	status, next := statusOf(rs, []*corev1.Pod{
 		pod("available", labelled), pod("ready", readyFor(10*time.Second)), pod("later", readyFor(5*time.Second)), pod("unready", unready),
 		pod("ended", phase(corev1.PodFailed)), pod("going", func(p *corev1.Pod) { p.DeletionTimestamp = &going }),
-	}, epoch)
+	}, elapsed.Instant{Time: epoch})
 	require.Equal(t, int32(4), status.Replicas)
 	require.Equal(t, int32(3), status.ReadyReplicas)
 	require.Equal(t, int32(1), status.AvailableReplicas)

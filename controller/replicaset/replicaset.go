@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config adjusts the controller.
@@ -126,9 +127,9 @@ func (r *reconciler[T]) related(rs *appsv1.ReplicaSet, own []*corev1.Pod) []*cor
 }
 
 func (r *reconciler[T]) writeStatus(ctx context.Context, owner T, rs *appsv1.ReplicaSet, pods []*corev1.Pod, reason string, scaleErr error) (time.Duration, error) {
-	now := time.Now()
+	now := elapsed.Now(ctx)
 	want, after := statusOf(rs, pods, now)
-	setFailure(&want, reason, scaleErr, now)
+	setFailure(&want, reason, scaleErr, now.Time)
 	if !r.terminating {
 		want.TerminatingReplicas = nil
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -66,7 +68,13 @@ func New(m *controller.Manager, cfg Config) error {
 	}
 	for _, k := range cfg.Kinds.Resources() {
 		if k.Namespaced && !k.Is(kind.Pod.Kind()) && !k.Is(kind.Service.Kind()) && !k.Is(kind.Event.Kind()) {
-			sources = append(sources, controller.Watches(kind.Untyped(k), r.of, gone))
+			// Counting lists from the server, so the controller need not wait for this informer.
+			if err := m.Optionally(func() error {
+				sources = append(sources, controller.From(controller.InformerFor(m, kind.Untyped(k)), r.of, gone))
+				return nil
+			}); err != nil {
+				return err
+			}
 		}
 	}
 	_, err := controller.New(m, "resourcequota", r, controller.Config{Workers: cfg.Workers}, sources...)
@@ -102,10 +110,13 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	for name := range q.Spec.Hard {
 		used[name] = *resource.NewQuantity(0, resource.DecimalSI)
 	}
+	var uncounted error
 	for _, k := range r.counted(q) {
 		resp, err := r.client.Do(ctx, &client.Request{Verb: client.List, Kind: k, Namespace: q.Namespace})
 		if err != nil {
-			return controller.Result{}, fmt.Errorf("count %s: %w", k, err)
+			uncounted = errors.Join(uncounted, fmt.Errorf("count %s: %w", k, err))
+			keepUsage(used, q, k)
+			continue
 		}
 		for name, n := range quota.Total(q, k, resp.Items, time.Now()) {
 			used[name] = n
@@ -124,48 +135,52 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 			return controller.Result{}, err
 		}
 	}
-	return controller.Result{RequeueAfter: r.resync}, nil
+	return controller.Result{RequeueAfter: r.resync}, uncounted
+}
+
+// keepUsage leaves the usage of a kind that cannot be listed as it is in the status. If it was never counted it stays unknown, and the API server
+// rejects new objects of that kind only.
+func keepUsage(used corev1.ResourceList, q *corev1.ResourceQuota, k *kind.Kind) {
+	for name := range q.Spec.Hard {
+		if !counts(name, k) {
+			continue
+		}
+		if before, ok := q.Status.Used[name]; ok {
+			used[name] = before
+		} else {
+			delete(used, name)
+		}
+	}
 }
 
 // counted are the kinds that a quota has something of.
 func (r *reconciler) counted(q *corev1.ResourceQuota) []*kind.Kind {
 	var out []*kind.Kind
+	names := slices.Collect(maps.Keys(q.Spec.Hard))
 	for _, k := range r.now().Resources() {
-		if k.Namespaced && counts(q, k) {
+		if k.Namespaced && slices.ContainsFunc(names, func(name corev1.ResourceName) bool { return counts(name, k) }) {
 			out = append(out, k)
 		}
 	}
 	return out
 }
 
-func counts(q *corev1.ResourceQuota, k *kind.Kind) bool {
-	for name := range q.Spec.Hard {
-		text := string(name)
-		switch {
-		case name == quota.CountName(k), text == k.Plural && k.Group == "":
-			return true
-		case strings.HasPrefix(text, "count/"):
-		case k.Is(kind.Service.Kind()):
-			if strings.HasPrefix(text, "services") {
-				return true
-			}
-		case k.Is(kind.PersistentVolumeClaim.Kind()):
-			if strings.HasSuffix(text, string(corev1.ResourceRequestsStorage)) || strings.HasSuffix(text, string(corev1.ResourcePersistentVolumeClaims)) {
-				return true
-			}
-		case k.Is(kind.Pod.Kind()):
-			switch name {
-			case corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceEphemeralStorage:
-				return true
-			case corev1.ResourceRequestsStorage:
-				continue
-			}
-			for _, prefix := range []string{corev1.DefaultResourceRequestsPrefix, "limits.", corev1.ResourceHugePagesPrefix} {
-				if strings.HasPrefix(text, prefix) {
-					return true
-				}
-			}
-		}
+// counts reports whether objects of a kind count toward a quota's resource.
+func counts(name corev1.ResourceName, k *kind.Kind) bool {
+	text := string(name)
+	switch {
+	case name == quota.CountName(k), text == k.Plural && k.Group == "":
+		return true
+	case strings.HasPrefix(text, "count/"):
+		return false
+	case k.Is(kind.Service.Kind()):
+		return strings.HasPrefix(text, "services")
+	case k.Is(kind.PersistentVolumeClaim.Kind()):
+		return strings.HasSuffix(text, string(corev1.ResourceRequestsStorage)) || strings.HasSuffix(text, string(corev1.ResourcePersistentVolumeClaims))
+	case !k.Is(kind.Pod.Kind()), name == corev1.ResourceRequestsStorage:
+		return false
+	case name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
+		return true
 	}
-	return false
+	return strings.HasPrefix(text, corev1.DefaultResourceRequestsPrefix) || strings.HasPrefix(text, "limits.") || strings.HasPrefix(text, corev1.ResourceHugePagesPrefix)
 }

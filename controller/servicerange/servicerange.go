@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // finalizer keeps a range while Services have addresses of it.
@@ -77,7 +78,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 			Message: "Services have addresses that no other range holds, such as " + svc.Namespace + "/" + svc.Name,
 		})
 	}
-	if left := grace - time.Since(c.DeletionTimestamp.Time); left > 0 {
+	if left := elapsed.Now(ctx).Left(c.DeletionTimestamp.Time, grace); left > 0 {
 		return controller.Result{RequeueAfter: left}, nil
 	}
 	return controller.Result{}, r.hold(ctx, c, false)

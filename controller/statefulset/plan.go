@@ -12,7 +12,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
+
+// maxMissing is how many missing pods one plan covers at least. The rest wait for a later plan, so that memory does not grow with spec.replicas.
+const maxMissing = 500
 
 // decision is what a reconcile does.
 type decision struct {
@@ -44,7 +48,7 @@ type planner struct {
 	ordered          bool
 	start, replicas  int
 	minReady         time.Duration
-	now              time.Time
+	now              elapsed.Instant
 	decision
 }
 
@@ -59,7 +63,7 @@ func ordinalOf(set *appsv1.StatefulSet, p *corev1.Pod) int {
 }
 
 // plan decides. current is the revision that the set's pods had before an update, updated the newest one.
-func plan(set *appsv1.StatefulSet, pods []*corev1.Pod, current, updated string, now time.Time) decision {
+func plan(set *appsv1.StatefulSet, pods []*corev1.Pod, current, updated string, now elapsed.Instant) decision {
 	p := &planner{
 		set: set, current: current, updated: updated, ordered: set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement, replicas: 1,
 		minReady: time.Duration(set.Spec.MinReadySeconds) * time.Second, now: now,
@@ -70,21 +74,26 @@ func plan(set *appsv1.StatefulSet, pods []*corev1.Pod, current, updated string, 
 	if set.Spec.Ordinals != nil {
 		p.start = int(set.Spec.Ordinals.Start)
 	}
-	wanted := make([]member, p.replicas)
+	wanted := make([]member, min(p.replicas, len(pods)+maxMissing))
 	for i := range wanted {
 		wanted[i].ordinal = p.start + i
 	}
+	var beyond []member  // wanted pods with higher ordinals
 	var surplus []member // the last first
 	for _, one := range pods {
 		n := ordinalOf(set, one)
 		switch m := p.member(n, one); {
 		case n < 0:
-		case n >= p.start && n < p.start+p.replicas:
+		case n >= p.start && n-p.start < len(wanted):
 			wanted[n-p.start] = m
+		case n >= p.start && n-p.start < p.replicas:
+			beyond = append(beyond, m)
 		default:
 			surplus = append(surplus, m)
 		}
 	}
+	slices.SortFunc(beyond, func(a, b member) int { return cmp.Compare(a.ordinal, b.ordinal) })
+	wanted = append(wanted, beyond...)
 	slices.SortFunc(surplus, func(a, b member) int { return cmp.Compare(b.ordinal, a.ordinal) })
 	p.count(slices.Concat(wanted, surplus))
 	if p.fill(wanted) && p.shrink(wanted, surplus) {
@@ -94,8 +103,12 @@ func plan(set *appsv1.StatefulSet, pods []*corev1.Pod, current, updated string, 
 }
 
 func (p *planner) member(ordinal int, one *corev1.Pod) member {
-	in, ready := controller.PodAvailableIn(one, p.minReady, p.now)
-	if ready && in > 0 && (p.again == 0 || in < p.again) {
+	since, ready := controller.PodReady(one)
+	var in time.Duration
+	if ready {
+		in = p.now.Left(since, p.minReady)
+	}
+	if in > 0 && (p.again == 0 || in < p.again) {
 		p.again = in
 	}
 	return member{ordinal: ordinal, pod: one, available: ready && in == 0 && one.DeletionTimestamp == nil, going: one.DeletionTimestamp != nil, ended: controller.PodEnded(one)}
@@ -196,6 +209,7 @@ func (p *planner) roll(wanted []member) {
 			budget = max(n, 1)
 		}
 	}
+	budget -= p.replicas - len(wanted) // missing pods beyond maxMissing
 	for _, m := range wanted {
 		if !m.available {
 			budget--

@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 var epoch = time.Unix(1e9, 0)
@@ -79,7 +81,7 @@ func TestPlan(t *testing.T) {
 		"not one of the set's":      {set(0), []*corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Name: "web-01"}}, {ObjectMeta: metav1.ObjectMeta{Name: "other"}}}, "[] [] []"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := plan(tt.set, tt.pods, "old", "new", epoch)
+			d := plan(tt.set, tt.pods, "old", "new", elapsed.Instant{Time: epoch})
 			made, removed, retired := []string{}, []string{}, []string{}
 			for _, c := range d.create {
 				made = append(made, fmt.Sprint(c.ordinal, ":", c.revision))
@@ -93,8 +95,8 @@ func TestPlan(t *testing.T) {
 			require.Equal(t, tt.want, fmt.Sprint(made, removed, retired))
 		})
 	}
-	status := plan(set(3), []*corev1.Pod{one(0, "old", "ready"), one(1, "old", "going"), one(2, "new", "unready")}, "old", "new", epoch).status
+	status := plan(set(3), []*corev1.Pod{one(0, "old", "ready"), one(1, "old", "going"), one(2, "new", "unready")}, "old", "new", elapsed.Instant{Time: epoch}).status
 	require.Equal(t, appsv1.StatefulSetStatus{Replicas: 3, ReadyReplicas: 2, AvailableReplicas: 1, CurrentReplicas: 1, UpdatedReplicas: 1, CurrentRevision: "old", UpdateRevision: "new"}, status)
-	status = plan(set(1), []*corev1.Pod{one(0, "new", "ready")}, "old", "new", epoch).status
+	status = plan(set(1), []*corev1.Pod{one(0, "new", "ready")}, "old", "new", elapsed.Instant{Time: epoch}).status
 	require.Equal(t, "new", status.CurrentRevision, "the update is complete")
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -17,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config adjusts the controller.
@@ -85,7 +85,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if named(current) < 0 {
 		current = updated
 	}
-	d := plan(set, pods, current, updated, time.Now())
+	d := plan(set, pods, current, updated, elapsed.Now(ctx))
 	d.status.CollisionCount = &collisions
 	for _, p := range pods { // somebody may have deleted what they wait for
 		if p.Spec.NodeName == "" && p.DeletionTimestamp == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
 // Config says what there is to migrate, and how.
@@ -77,7 +78,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	}
 	k := r.find(m.Spec.Resource)
 	if k == nil {
-		if time.Since(m.CreationTimestamp.Time) < servedWithin {
+		if elapsed.Now(ctx).Since(m.CreationTimestamp.Time) < servedWithin {
 			return controller.Result{RequeueAfter: lookAgain}, nil
 		}
 		return controller.Result{}, r.end(ctx, m, fmt.Errorf("%s is not served here: want the group and plural name of a resource, as kubectl api-resources has them",
