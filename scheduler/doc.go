@@ -55,6 +55,9 @@
 // snapshot that counts those before. If enough fit, they are bound once all of them have been through PreBind. If not, none is assumed any more before
 // the next unit is decided.
 //
+// Members that have succeeded count toward the gang's minimum, so that a Job can replace a pod or run its last completions. They are read from the
+// pods and from the Job's status, so a restart loses nothing. They do not count for a new controller that reuses the gang.
+//
 // # Preemption
 //
 // For a unit that fits nowhere, the [Preemptor] of package plugins finds units of lower priority that make room when they

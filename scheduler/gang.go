@@ -32,7 +32,7 @@ type Ganger interface {
 
 // Gang are the rules for units that are placed together.
 type Gang struct {
-	// Min is how many have to be placed at once. Those that are placed already count. More may exist, and are placed where they fit.
+	// Min is how many have to be placed at once. Those that are placed already count, and so do those that have succeeded. More may exist, and are placed where they fit.
 	Min int
 
 	// Topology is the key of a target's label that has the same value wherever the gang's units are placed; empty: they may be anywhere.
@@ -90,7 +90,7 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 		return
 	}
 	on := s.cache.gang(u.gang)
-	need := rules.missing(on)
+	need := s.missing(u, rules, on, s.queue.members(u.gang))
 	if need <= 1 && rules.Topology == "" {
 		s.scheduleAlone(ctx, e, u)
 		return
@@ -260,13 +260,17 @@ func (s *Scheduler) wholeGangs(units []*Unit) []*Unit {
 	return units
 }
 
-// missing is how many more of a gang have to be placed, of which so many are on each target.
-func (g *Gang) missing(on map[string]int) int {
-	need := g.Min
+// missing returns how many more units of u's gang must be placed at once, given how many are on each target and how many wait. Members whose work is
+// done will not be created again, so the gang does not wait for them. The members that do wait are still placed together.
+func (s *Scheduler) missing(u *Unit, rules Gang, on map[string]int, waiting int) int {
+	need := rules.Min
 	for _, n := range on {
 		need -= n
 	}
-	return need
+	if need <= waiting {
+		return need
+	}
+	return max(waiting, need-s.done(u))
 }
 
 func tooFew(g gang, rules Gang, exist int) *Verdict {
@@ -305,7 +309,7 @@ func (s *Scheduler) whyAlone(u *Unit) string {
 	if !s.queue.knows(u.key) {
 		exist++
 	}
-	if need := rules.missing(s.cache.gang(u.gang)); exist < need {
+	if need := s.missing(u, rules, s.cache.gang(u.gang), exist); exist < need {
 		return tooFew(u.gang, rules, rules.Min-need+exist).Reason
 	}
 	return ""

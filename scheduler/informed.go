@@ -42,10 +42,15 @@ func (s *Scheduler) inform(plugins []Plugin) error {
 			return fmt.Errorf("scheduler: %s", v.failure())
 		}
 	}
-	if s.others != nil {
-		controller.InformerFor(s.others, kind.Namespace).OnChange(s.namespaceChanged)
+	if s.others == nil {
+		return nil
 	}
-	return nil
+	controller.InformerFor(s.others, kind.Namespace).OnChange(s.namespaceChanged)
+	return s.others.Optionally(func() error { // a scheduler may lack permission to list Jobs
+		s.jobs = controller.InformerFor(s.others, kind.Job)
+		s.jobs.OnChange(s.jobChanged)
+		return nil
+	})
 }
 
 // namespaceChanged notes the labels that terms of affinity select by.

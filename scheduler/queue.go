@@ -84,6 +84,9 @@ func (q *queue) put(u *Unit, changed bool) {
 	}
 	if !ok {
 		e = &entry{unit: u, since: u.Object.GetCreationTimestamp().Time, index: -1}
+		if now := time.Now().Round(0); e.since.After(now) { // created before the clock was set back: do not queue it behind all later units
+			e.since = now
+		}
 		q.entries[u.key] = e
 		q.enlist(e)
 		q.makeReady(e)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -58,6 +59,7 @@ type Scheduler struct {
 	targets  *controller.Informer[kind.Instance]
 	recorder *controller.Recorder
 	permits  permits
+	ended    endedMembers
 	started  atomic.Bool
 	binding  sync.WaitGroup
 	log      *zap.Logger
@@ -66,7 +68,8 @@ type Scheduler struct {
 
 	answered []corev1.ResourceName // by Answerers
 
-	others *controller.Manager // has what Informed plugins look at; nil: there are none
+	jobs   *controller.Informer[*batchv1.Job] // run by others, and nil without it
+	others *controller.Manager                // has what Informed plugins look at; nil: there are none
 }
 
 // New makes a scheduler of plugins (usually plugins.Default()), in the order in which their stages are to run. The
@@ -277,6 +280,7 @@ func (s *Scheduler) mine(u *Unit) bool {
 // unitChanged sorts a unit's new state: on a target, in the queue, or out of sight.
 func (s *Scheduler) unitChanged(old, obj kind.Instance) {
 	if obj == nil {
+		s.ended.forget(controller.KeyOf(old))
 		s.unitGone(controller.KeyOf(old))
 		return
 	}
@@ -286,6 +290,7 @@ func (s *Scheduler) unitChanged(old, obj kind.Instance) {
 		s.recorder.Event(obj, corev1.EventTypeWarning, "FailedScheduling", "%s", v.failure())
 		return
 	}
+	s.noteEnded(u)
 	switch {
 	case u.finished():
 		s.unitGone(u.key)
