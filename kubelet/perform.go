@@ -31,6 +31,9 @@ func (w *worker) begin(ctx context.Context, d *desired, a action) *step {
 		sandboxes: slices.Clone(w.observed.sandboxes), containers: slices.Clone(w.observed.containers),
 		retries: maps.Clone(w.observed.retries), attempts: maps.Clone(w.observed.attempts),
 	}
+	if a.verb == actVolumes {
+		w.observed.stale = false // not when the step ends: a change that arrives meanwhile needs another refresh
+	}
 	pod, final := d.pod, w.status
 	host := ""
 	if n := len(view.sandboxes); n > 0 && len(view.sandboxes[n-1].ips) > 0 {
@@ -56,7 +59,9 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 			}
 			w.settle(ctx, pod, stepVolumes, "FailedMount", err)
 			if err == nil {
-				w.observed.volumes, w.observed.stale, w.renewAt = true, false, again
+				w.observed.volumes, w.renewAt = true, again
+			} else {
+				w.observed.stale = true
 			}
 		}
 	case actRunSandbox:

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
@@ -34,5 +35,28 @@ func TestVolumesAreRefreshedIndependently(t *testing.T) {
 		require.Equal(t, "new", read("later"))
 		require.Equal(t, "last", read("gone"))
 		require.Contains(t, said(n), `volume "gone"`)
+	})
+}
+
+func TestChangeDuringVolumeSetupIsNotLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, runtimetest.New(runtimetest.Config{}))
+		n.cp.Apply("{apiVersion: v1, kind: ServiceAccount, metadata: {name: web}}")
+		n.cp.Apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: config}, data: {k: old}}")
+		n.cp.Faults.Inject(controllertest.Fault{Verb: client.Create, Subresource: "token", Delay: 4 * time.Second})
+		pod := n.run(podOf("web", `serviceAccountName: web
+volumes: [{name: config, configMap: {name: config}}, {name: slow, projected: {sources: [{serviceAccountToken: {path: token}}]}}]
+`+serving))
+		read := func() string {
+			data, err := os.ReadFile(filepath.Join(n.root, "pods", string(pod.UID), "volumes", "config", "k"))
+			require.NoError(t, err)
+			return string(data)
+		}
+		<-time.After(2 * time.Second)
+		require.Equal(t, "old", read())
+		require.Empty(t, n.processes("web"), "the pod still waits for its token")
+		controllertest.Mutate(n.cp, kind.ConfigMap, "default", "config", func(c *corev1.ConfigMap) { c.Data["k"] = "new" })
+		<-time.After(time.Minute)
+		require.Equal(t, "new", read())
 	})
 }
