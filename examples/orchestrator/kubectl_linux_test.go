@@ -148,10 +148,12 @@ var masks = []struct {
 	{regexp.MustCompile(`(?m) +$`), ""},
 	{regexp.MustCompile(`\n{2,}`), "\n"}, // an empty line ends a command's output
 
-	// Newer versions of kubectl print these differently. The transcripts have the form of 1.32.
+	// These differ between kubectl 1.32 and 1.37.
 	{regexp.MustCompile(`(?m)(deleted) from \S+ namespace$`), "$1"},
 	{regexp.MustCompile(`(?m)(Port:  \d+/[A-Z]+) \(\S+\)$`), "$1"},
 	{regexp.MustCompile(`(ConfigMapName:.*\n)  Optional:  false`), "$1  ConfigMapOptional:  <nil>"},
+	{regexp.MustCompile(`(?m)^error: unable to upgrade connection: `), "Error from server: "},
+	{regexp.MustCompile(`(?m)^(?:error|Error from server \(BadRequest\)): (container \S+ is not valid for pod [\w-]+).*$`), "error: $1"},
 }
 
 // mask replaces what differs from run to run, or between versions of kubectl.
