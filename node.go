@@ -230,9 +230,10 @@ func (n *Node) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// StopPods ends all pods of the node, each within its grace period, and removes what the runtime keeps of them. Call it
-// after Run has returned. It asks the API for nothing: the pods' objects stay, and the next agent starts them anew. A pod that can't be
-// ended in order is ended by force, and is an error only when that fails, too; the others don't wait for it.
+// StopPods stops all pods of the node, each within its grace period, and removes them from the runtime. Call it after Run
+// has returned. It makes no API request: the Pod objects stay, and the next kubelet restarts their containers as their
+// restart policy allows, so a pod with restartPolicy Never fails. A pod that cannot be stopped gracefully is killed,
+// which is an error only if that fails too; the others do not wait for it.
 func (n *Node) StopPods(ctx context.Context) error {
 	disorder := n.kubelet.StopPods(ctx)
 	sandboxes, err := n.kubelet.Sandboxes(ctx)

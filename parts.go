@@ -48,7 +48,7 @@ func (c *Cluster) newParts() (*parts, error) {
 	if c.cfg.DNS != "" {
 		cfg := dns.Config{Addr: c.cfg.DNS, Upstreams: c.cfg.DNSUpstreams, Logger: c.log.Named("dns")}
 		if cfg.Upstreams == nil {
-			cfg.Upstreams = dns.HostUpstreams(c.cfg.DNS)
+			cfg.ResolvConf = dns.HostResolvConf
 		}
 		var err error
 		if c.plane.dns, err = dns.New(c.as("dns"), cfg); err != nil {
