@@ -3,6 +3,8 @@ package controller_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,8 +13,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
@@ -126,4 +130,63 @@ func TestUnlistableKindDoesNotBlockQuota(t *testing.T) {
 		controllertest.Delete(cp, kind.ConfigMap, "default", "a")
 		require.Equal(t, map[corev1.ResourceName]string{"configmaps": "0", "secrets": "1"}, used())
 	})
+}
+
+func widgetCRD(storage, conversion string) string {
+	version := func(name string) string {
+		return fmt.Sprintf("{name: %s, served: true, storage: %t, schema: {openAPIV3Schema: {type: object}}}", name, name == storage)
+	}
+	return fmt.Sprintf("{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: widgets.example.com}, spec: {group: example.com, "+
+		"scope: Namespaced, names: {plural: widgets, kind: Widget}, versions: [%s, %s], conversion: %s}}", version("v1"), version("v2"), conversion)
+}
+
+func TestDeadConversionWebhook(t *testing.T) {
+	webhook := httptest.NewServer(http.NotFoundHandler()) // plain HTTP, so every TLS handshake fails
+	defer webhook.Close()
+	dead := fmt.Sprintf("{strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {url: 'https://%s'}}}", webhook.Listener.Addr())
+	for _, running := range []bool{true, false} {
+		t.Run(fmt.Sprint("breaks while running: ", running), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cp := controllertest.New(t)
+				require.NoError(t, errors.Join(
+					garbage.New(cp.Manager, garbage.Config{Kinds: cp.Kinds, Now: cp.Server.Kinds, Definitions: crd.Type().Kind()}),
+					namespace.New(cp.Manager, namespace.Config{Kinds: cp.Kinds, Now: cp.Server.Kinds}),
+				))
+				if running {
+					cp.Start()
+				}
+				cp.Apply(widgetCRD("v1", "{strategy: None}"))
+				createOwned(cp, kind.Namespace, "other", nil, nil)
+				createOwned(cp, kind.Secret, "a", createOwned(cp, kind.ConfigMap, "foreground", nil, nil), kind.ConfigMap.Kind())
+				owner := createOwned(cp, kind.ConfigMap, "orphan", nil, nil)
+				widget := cp.Apply(fmt.Sprintf("{apiVersion: example.com/v1, kind: Widget, metadata: {name: w, "+
+					"ownerReferences: [{apiVersion: v1, kind: ConfigMap, name: orphan, uid: %q}]}}", owner.UID))[0]
+				widgets := kind.Must(kind.Dynamic(kind.Kind{Group: "example.com", Version: "v1", Name: "Widget", Namespaced: true}))
+				createOwned(cp, kind.Secret, "kept", widget, widgets.Kind())
+				<-time.After(time.Minute)
+				cp.Apply(widgetCRD("v2", dead))
+				if !running {
+					cp.Start()
+				}
+				<-time.After(time.Minute)
+				_, err := client.For(cp.Client, widgets).List(t.Context())
+				require.ErrorContains(t, err, "webhook")
+
+				controllertest.Delete(cp, kind.ConfigMap, "default", "foreground", client.Propagation("Foreground"))
+				controllertest.Delete(cp, kind.ConfigMap, "default", "orphan", client.Propagation("Orphan"))
+				controllertest.Delete(cp, kind.Namespace, "", "other")
+				<-time.After(30 * time.Second)
+				require.Empty(t, controllertest.List(cp, kind.ConfigMap, "default"))
+				require.False(t, controllertest.Exists(cp, kind.Secret, "default", "a"))
+				require.False(t, controllertest.Exists(cp, kind.Namespace, "", "other"))
+
+				_, err = client.For(cp.Client, crd.Type()).Patch(t.Context(), "", "widgets.example.com", types.MergePatchType,
+					[]byte(`{"spec": {"conversion": {"strategy": "None", "webhook": null}}}`))
+				require.NoError(t, err)
+				<-time.After(5 * time.Minute)
+				require.Empty(t, controllertest.Get(cp, widgets, "default", "w").GetOwnerReferences())
+				require.True(t, controllertest.Exists(cp, kind.Secret, "default", "kept"))
+			})
+		})
+	}
 }

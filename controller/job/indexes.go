@@ -1,11 +1,11 @@
 package job
 
 import (
+	"fmt"
 	"iter"
 	"slices"
 	"strconv"
 	"strings"
-	"fmt"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
