@@ -31,6 +31,7 @@ var rules = []rule{
 	{"internal/gonames", nil, "a way to write values knows no kinds"},
 	{"internal/twins", nil, "a comparison of any Go values"},
 	{"internal/jsonpatch", nil, "a patch of any JSON document"},
+	{"internal/clockjump", nil, "it shifts a process's clock; only its tests know clusters"},
 	{"internal/crontab", nil, "a schedule knows no kinds"},
 	{"internal/protobuf", nil, "an encoding of any Go structs"},
 	{"internal/csivolume", nil, "what drivers and claims are told of a volume, whoever tells it"},
