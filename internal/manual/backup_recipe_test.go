@@ -53,15 +53,12 @@ func copyFiles(from, to string) error {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
-	if err := os.Mkdir(filepath.Join(to, "pki"), 0o700); err != nil {
-		return err
-	}
-	for _, name := range []string{"keys", "network", "pki/ca.crt", "pki/ca.key"} {
+	for _, name := range []string{"keys", "network"} {
 		data, err := os.ReadFile(filepath.Join(from, name))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(to, name), data, 0o600)
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // not every cluster has all of them
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // not every cluster has both
 			return err
 		}
 	}
