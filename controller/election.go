@@ -105,6 +105,7 @@ func (e *election) fence() client.Fence {
 
 // renew keeps the lease until ctx ends, and returns nil then; or until it is lost.
 func (e *election) renew(ctx context.Context) error {
+	fence := e.fence()
 	for {
 		if !pause(ctx, e.cfg.RetryPeriod) {
 			return nil
@@ -116,6 +117,9 @@ func (e *election) renew(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
+		case held && e.fence() != fence: // the API server would reject every write of this term
+			e.logger.Warn("the lease was deleted or changed, which ends this term")
+			return ErrLeadershipLost
 		case held:
 		case err == nil:
 			e.logger.Warn("another process took the lease", zap.String("holder", holder(e.seen)))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	coordinationv1 "k8s.io/api/coordination/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -135,6 +136,35 @@ func TestStolenLeaseEndsTheManager(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "thief", *lease.Spec.HolderIdentity, "a lease that is somebody else's is left alone")
 	})
+}
+
+// A leader that went on after its Lease was reset would keep renewing it, while all its writes are fenced off.
+func TestResetLeaseEndsTheManager(t *testing.T) {
+	for _, how := range []string{"deleted", "released"} {
+		t.Run(how, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake()
+				leases := client.For(f, kind.Lease)
+				lease := kind.Lease.New()
+				lease.Namespace, lease.Name, lease.Spec.LeaseTransitions = "kube-system", "test", new(int32(3))
+				_, err := leases.Create(t.Context(), lease)
+				require.NoError(t, err)
+				c := elect(t, f, 1, new(atomic.Int32))[0]
+				<-c.manager.Leading()
+				if how == "deleted" {
+					err = leases.Delete(t.Context(), "kube-system", "test")
+				} else {
+					_, err = leases.Mutate(t.Context(), "kube-system", "test", func(l *coordinationv1.Lease) error {
+						l.Spec.HolderIdentity = nil
+						return nil
+					})
+				}
+				require.NoError(t, err)
+				defer time.AfterFunc(time.Minute, c.stop).Stop()
+				require.ErrorIs(t, <-c.done, ErrLeadershipLost)
+			})
+		})
+	}
 }
 
 // TestOneLeaderUnderFaults cuts links at random for a long time: never two leaders, and a leader at the end.
