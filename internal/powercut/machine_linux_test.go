@@ -76,9 +76,10 @@ func loopbackUp() error {
 // machine is a disk, and the processes that run on it while the power is on. The disk is mounted only in the machine's own
 // namespace, so nothing stays mounted however the test ends.
 type machine struct {
-	t     *testing.T
-	dir   string // holds the image, and what is outside the machine and unaffected by cuts
-	boots int
+	t      *testing.T
+	dir    string // holds the image, and what is outside the machine and unaffected by cuts
+	boots  int
+	booted time.Time // when the last boot began
 
 	init   *exec.Cmd     // nil while the power is off
 	exited chan struct{} // closed when all processes are gone
@@ -117,7 +118,7 @@ func (m *machine) onDisk(name string) string {
 
 // boot mounts the disk and starts the command. The file "boot" holds the number of this boot.
 func (m *machine) boot(options string, command ...string) error {
-	m.boots++
+	m.boots, m.booted = m.boots+1, time.Now()
 	require.NoError(m.t, os.WriteFile(m.path("boot"), []byte(strconv.Itoa(m.boots)), 0o644))
 	console, err := os.OpenFile(m.path("console"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	require.NoError(m.t, err)

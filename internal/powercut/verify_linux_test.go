@@ -18,12 +18,15 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
 // verify checks that the cluster has lost nothing and works. Only the last check waits for what is slow by design.
 func (c *cluster) verify(last bool) {
 	c.verifyWrites()
+	c.verifyNodes()
+	c.verifyProxy()
 	c.verifyQuota()
 	c.load.newApp()
 	c.verifyApps()
@@ -53,6 +56,39 @@ func (c *cluster) verifyWrites() {
 			}
 		}
 	}
+}
+
+// verifyNodes checks every node, since pods would quietly avoid one that did not come back.
+func (c *cluster) verifyNodes() {
+	for _, name := range []string{"node-1", "node-2"} {
+		c.eventually(name+" renews its lease", func(ctx context.Context) error {
+			lease, err := client.For(c.api, kind.Lease).Get(ctx, corev1.NamespaceNodeLease, name)
+			if err == nil && lease.Spec.RenewTime.Time.Before(c.booted) {
+				err = fmt.Errorf("it was last renewed at %v", lease.Spec.RenewTime)
+			}
+			return err
+		})
+	}
+}
+
+// verifyProxy reaches the API through its Service.
+func (c *cluster) verifyProxy() {
+	config, err := https.ParseKubeconfig(c.kubeconfig)
+	require.NoError(c.t, err)
+	config.Dial, config.ServerName = c.dialer(), "kubernetes.default.svc"
+	c.eventually("the kubernetes Service works", func(ctx context.Context) error {
+		service, err := client.For(c.api, kind.Service).Get(ctx, namespace, "kubernetes")
+		if err != nil {
+			return err
+		}
+		config.Server = fmt.Sprintf("https://%s:%d", service.Spec.ClusterIP, service.Spec.Ports[0].Port)
+		proxied, err := https.New(config)
+		if err != nil {
+			return err
+		}
+		_, err = client.For(proxied, kind.Namespace).Get(ctx, "", namespace)
+		return errors.Join(err, proxied.Close())
+	})
 }
 
 // verifyQuota keeps a full quota in place, which the next start has to get past.
