@@ -60,7 +60,8 @@ type Cluster struct {
 
 	retired map[string]*retired // by name: nodes of an earlier start that Config.Nodes has no more
 
-	reign    atomic.Pointer[reign] // set before ready is closed
+	reign    atomic.Pointer[reign]      // set before ready is closed
+	dns      atomic.Pointer[dns.Server] // likewise; nil without DNS
 	agents   agents
 	failures *rungroup.Failures // of the components that are retried
 }
@@ -79,7 +80,6 @@ type plane struct {
 	hooks       *hook.Caller // to conversion and admission webhooks
 	listener    net.Listener // nil without Listen
 	gate        *flow.Gate   // nil without Listen
-	dns         *dns.Server  // nil without DNS
 }
 
 // New checks a configuration and makes a cluster of it. It starts nothing; the error names the field that is wrong.
@@ -271,12 +271,12 @@ func (c *Cluster) DNSAddr(ctx context.Context) (netip.AddrPort, error) {
 	if err := c.Ready(ctx); err != nil {
 		return netip.AddrPort{}, err
 	}
-	if c.plane.dns == nil {
+	if c.cfg.DNS == "" {
 		return netip.AddrPort{}, errors.New("keelson: the cluster has no name server; set Config.DNS")
 	}
 	for {
 		waiting, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-		addr, err := c.plane.dns.Addr(waiting)
+		addr, err := c.dns.Load().Addr(waiting)
 		cancel()
 		if err == nil {
 			return addr, nil

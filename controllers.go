@@ -50,6 +50,9 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
+// leaderLease is the Lease in kube-system by which members elect the one that runs the controllers.
+const leaderLease = "keelson"
+
 // reign is what one control plane at a time runs: the controllers and the scheduler. One that is alone runs them
 // always; several elect who does, by the Lease kube-system/keelson, and each reign has a new manager and scheduler, since
 // these run once.
@@ -64,7 +67,7 @@ type reign struct {
 func (c *Cluster) newReign() error {
 	cfg := controller.ManagerConfig{Logger: c.log.Named("controller"), Metrics: c.cfg.Metrics}
 	if c.cfg.Member != nil {
-		cfg.LeaderElection = &controller.LeaderElection{Name: "keelson", Identity: c.cfg.Member.Name}
+		cfg.LeaderElection = &controller.LeaderElection{Name: leaderLease, Identity: c.cfg.Member.Name}
 	}
 	var err error
 	r := &reign{}

@@ -46,12 +46,7 @@ func (c *Cluster) newParts() (*parts, error) {
 		return p, err
 	}
 	if c.cfg.DNS != "" {
-		cfg := dns.Config{Addr: c.cfg.DNS, Upstreams: c.cfg.DNSUpstreams, Logger: c.log.Named("dns")}
-		if cfg.Upstreams == nil {
-			cfg.ResolvConf = dns.HostResolvConf
-		}
-		var err error
-		if c.plane.dns, err = dns.New(c.as("dns"), cfg); err != nil {
+		if err := c.newDNS(); err != nil {
 			return p, err
 		}
 	}
@@ -84,6 +79,26 @@ func (p *parts) open(n *configuredNode) error {
 		}
 	}
 	n.node = node
+	return nil
+}
+
+func (c *Cluster) newDNS() error {
+	cfg := dns.Config{Addr: c.cfg.DNS, Upstreams: c.cfg.DNSUpstreams, Logger: c.log.Named("dns")}
+	if cfg.Upstreams == nil {
+		cfg.ResolvConf = dns.HostResolvConf
+	}
+	server, err := dns.New(c.as("dns"), cfg)
+	if err == nil {
+		c.dns.Store(server)
+	}
+	return err
+}
+
+// runDNS runs the DNS server once, and replaces it if it fails.
+func (c *Cluster) runDNS(ctx context.Context) error {
+	if err := c.dns.Load().Run(ctx); err != nil {
+		return errors.Join(err, c.newDNS())
+	}
 	return nil
 }
 
@@ -148,8 +163,8 @@ func (p *parts) run(ctx context.Context) error {
 		supervise(rest, "proxy", p.proxy.Run)
 		rest.Go("proxy events", p.recorder.Run)
 	}
-	if c.plane.dns != nil {
-		supervise(rest, dnsComponent, c.plane.dns.Run)
+	if c.cfg.DNS != "" {
+		supervise(rest, dnsComponent, c.runDNS)
 	}
 	nodes := rungroup.New(ctx)
 	for _, n := range p.nodes {

@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/zap"
 	authorizationv1 "k8s.io/api/authorization/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver"
@@ -32,6 +33,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/flow"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/usage"
 	"github.com/keelson-dev/keelson/apiserver/usage/metrics"
@@ -191,7 +193,32 @@ func (c *Cluster) serviceRange() netip.Prefix {
 // byConfiguration are the admission plugins that do what objects say: they stand at the end of the chain, and see what all others have made of
 // an object.
 func (c *Cluster) byConfiguration(self client.Client) []admission.Plugin {
-	return []admission.Plugin{policy.New(self), webhook.New(self, c.plane.hooks)}
+	return []admission.Plugin{exemptVital(policy.New(self)), exemptVital(webhook.New(self, c.plane.hooks))}
+}
+
+// exemptVital keeps a plugin away from the control plane's own writes of its leader Lease and of the API's endpoints. A
+// webhook whose pod is gone could otherwise block the very things that are needed to bring the pod back.
+func exemptVital(p admission.Plugin) admission.Plugin {
+	apiServer, manager := authn.System("kube-apiserver").Name, authn.System("kube-controller-manager").Name
+	vital := func(r *admission.Request) bool {
+		switch r.User.Name {
+		case apiServer:
+			return r.User.In(authn.GroupMasters) && (r.Kind.Is(kind.EndpointSlice.Kind()) || r.Kind.Is(kind.Endpoints.Kind()))
+		case manager:
+			return r.User.In(authn.GroupMasters) && r.Kind.Is(kind.Lease.Kind()) && r.Namespace == metav1.NamespaceSystem && r.Name == leaderLease
+		}
+		return false
+	}
+	for _, step := range []*func(context.Context, *admission.Request) error{&p.Mutate, &p.Validate} {
+		run := *step
+		*step = func(ctx context.Context, r *admission.Request) error {
+			if vital(r) {
+				return nil
+			}
+			return run(ctx, r)
+		}
+	}
+	return p
 }
 
 // checkPolicies says in the status of policies what is wrong with their expressions.

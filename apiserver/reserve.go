@@ -3,6 +3,7 @@ package apiserver
 import (
 	"slices"
 
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -16,8 +17,8 @@ func (c *call) usesReserve(old *entry, obj kind.Instance) bool {
 	if c.kind.Is(kind.Lease.Kind()) {
 		return true
 	}
-	if old == nil {
-		return false
+	if old == nil { // a control plane that returns has to be found again
+		return c.kind.Is(kind.EndpointSlice.Kind()) && obj.GetNamespace() == metav1.NamespaceDefault && obj.GetLabels()[discoveryv1.LabelServiceName] == "kubernetes"
 	}
 	switch {
 	case c.req.Subresource == subStatus, c.req.Verb == client.Delete, obj.GetDeletionTimestamp() != nil:

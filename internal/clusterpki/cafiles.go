@@ -52,10 +52,8 @@ func readCAFiles(dir *os.Root) (*caFiles, error) {
 
 // holdsOther reports whether the files contain a readable certificate or key of a CA other than ca.
 func (f *caFiles) holdsOther(ca *pki.CA) bool {
-	if block, _ := pem.Decode(f.cert); block != nil {
-		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && pki.KeyHash(cert) != ca.KeyHash() {
-			return true
-		}
+	if cert := parseCertificate(f.cert); cert != nil && pki.KeyHash(cert) != ca.KeyHash() {
+		return true
 	}
 	_, mismatch := tls.X509KeyPair(ca.CertPEM(), f.key)
 	return mismatch != nil && isPrivateKey(f.key)

@@ -163,7 +163,7 @@ func (c *Credentials) usable(ca *pki.CA, name string) (*pki.CA, error) {
 	}
 	valid, err := revalidate(ca)
 	if err == nil && valid != ca {
-		c.cfg.Logger.Warn("the CA certificate was not valid at the current time and was issued again with the same key", zap.String("ca", name))
+		c.cfg.Logger.Warn("the CA certificate was near its expiry or not valid yet, and was issued again with the same key", zap.String("ca", name))
 	}
 	return valid, err
 }
@@ -171,7 +171,7 @@ func (c *Credentials) usable(ca *pki.CA, name string) (*pki.CA, error) {
 // Persist writes the CAs to the store if it does not have them yet.
 func (c *Credentials) Persist(ctx context.Context) error {
 	persist := func(name string, ca *pki.CA) error {
-		_, err := caIn(c.cfg.Store, name).agree(ctx, ca, func(stored *pki.CA) bool { return !c.cfg.Member || stored.KeyHash() == ca.KeyHash() })
+		_, err := caIn(c.cfg.Store, name).agree(ctx, ca, func(stored *pki.CA) bool { return !c.cfg.Member || Covers(ca.CertPEM(), stored.CertPEM()) })
 		return err
 	}
 	if err := persist("ca", c.CA); err != nil {

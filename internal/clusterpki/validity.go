@@ -33,15 +33,23 @@ func newCA(name string) (*pki.CA, error) {
 	return extend(ca)
 }
 
-// revalidate returns ca, or ca with a new certificate if this package created it and it is not valid now or expired
-// before any plausible date. Such a CA is ten years old, or was created by an earlier release under a wrong clock.
+// revalidate returns ca, or ca with a new certificate if this package created it and it is not valid yet or has less than
+// two years left. Such a CA is old, or was created by an earlier release under a wrong clock.
 func revalidate(ca *pki.CA) (*pki.CA, error) {
 	cert := certificateOf(ca)
 	ours := cert.Subject.CommonName == clusterCAName || cert.Subject.CommonName == frontProxyCAName
-	if !ours || cert.CheckSignatureFrom(cert) != nil || !time.Now().Before(cert.NotBefore) && plausibleNow().Before(cert.NotAfter) {
+	lasts := !time.Now().Before(cert.NotBefore) && plausibleNow().AddDate(2, 0, 0).Before(cert.NotAfter)
+	if lasts || !ours || cert.CheckSignatureFrom(cert) != nil {
 		return ca, nil
 	}
 	return extend(ca)
+}
+
+// Covers reports whether the PEM certificate published can stand in for own: it has the same key and at least the same
+// validity. Members may hold different certificates of one CA, and must not overwrite each other's forever.
+func Covers(published, own []byte) bool {
+	p, o := parseCertificate(published), parseCertificate(own)
+	return p != nil && o != nil && pki.KeyHash(p) == pki.KeyHash(o) && !p.NotBefore.After(o.NotBefore) && !p.NotAfter.Before(o.NotAfter)
 }
 
 // extend signs a CA's certificate again with a longer validity. The key and subject do not change, so neither does the
@@ -68,8 +76,14 @@ func extend(ca *pki.CA) (*pki.CA, error) {
 	return pki.ParseCA(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), keyPEM)
 }
 
-func certificateOf(ca *pki.CA) *x509.Certificate {
-	block, _ := pem.Decode(ca.CertPEM())
-	cert, _ := x509.ParseCertificate(block.Bytes) // package pki has parsed it
+func certificateOf(ca *pki.CA) *x509.Certificate { return parseCertificate(ca.CertPEM()) }
+
+// parseCertificate returns the first certificate in PEM data, or nil.
+func parseCertificate(data []byte) *x509.Certificate {
+	block, _ := pem.Decode(data)
+	if block == nil {
+		return nil
+	}
+	cert, _ := x509.ParseCertificate(block.Bytes) // nil if it is corrupt
 	return cert
 }

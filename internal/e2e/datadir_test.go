@@ -251,22 +251,36 @@ func TestJoinedNodeRebuildsItsFiles(t *testing.T) {
 	require.Equal(t, "rack-1", name, "whatever the hostname is now")
 }
 
-func TestNodeThatJoinedWhileTheClockWasAhead(t *testing.T) {
-	clusterDir, nodeDir := t.TempDir(), t.TempDir()
-	for _, ahead := range []time.Duration{200 * 24 * time.Hour, 0} {
-		synctest.Test(t, func(t *testing.T) {
-			time.Sleep(ahead)
-			cluster, join := joinInMemory(t, clusterDir, nodeDir)
-			if ahead == 0 {
-				join.Token = ""
-			}
-			becomesReady(t, cluster, join)
-			for _, name := range []string{"client.pem", "server.pem"} {
-				path := filepath.Join(nodeDir, "nodes/rack-1/pki", name)
+// TestJoinedNodeOutlivesWrongClocks restarts a control plane and its node with the same wrong clock, and then with the right one.
+func TestJoinedNodeOutlivesWrongClocks(t *testing.T) {
+	const right = 27 * 365 * 24 * time.Hour
+	for _, clocks := range [][]time.Duration{{right + 200*24*time.Hour, right}, {right, 0, right}} {
+		clusterDir, nodeDir := t.TempDir(), t.TempDir()
+		for i, clock := range clocks {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(clock)
+				cluster, join := joinInMemory(t, clusterDir, nodeDir)
+				if i > 0 {
+					join.Token = ""
+				}
+				becomesReady(t, cluster, join)
+				path := filepath.Join(nodeDir, "nodes/rack-1/pki/server.pem")
 				cert, err := tls.LoadX509KeyPair(path, path)
 				require.NoError(t, err)
-				require.True(t, cert.Leaf.NotBefore.Before(time.Now()), name)
-			}
+				require.WithinRange(t, time.Now(), cert.Leaf.NotBefore, cert.Leaf.NotAfter)
+			})
+		}
+	}
+}
+
+// TestNodeRejoinsAfterTheCAExpired has the control plane extend its CA, and a node fetch that with a new token.
+func TestNodeRejoinsAfterTheCAExpired(t *testing.T) {
+	clusterDir, nodeDir := t.TempDir(), t.TempDir()
+	for _, years := range []time.Duration{27, 40} {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(years * 365 * 24 * time.Hour)
+			cluster, join := joinInMemory(t, clusterDir, nodeDir)
+			becomesReady(t, cluster, join)
 		})
 	}
 }

@@ -356,3 +356,23 @@ func TestDeadMembersLeaveTheAPIService(t *testing.T) {
 		require.ErrorIs(t, <-ended["CP_3"], store.ErrNotMember)
 	})
 }
+
+func TestDeadWebhookDoesNotStopLeaderElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clusters, stops := startMembers(t, func(string) keelson.Config {
+			return keelson.Config{DialWebhook: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("connection refused") }}
+		})
+		applyManifest(t, clusters["a"], deadWebhook)
+		time.Sleep(time.Minute)
+		lease, err := client.For(clusters["a"].Client(), kind.Lease).Get(t.Context(), "kube-system", "keelson")
+		require.NoError(t, err)
+		require.WithinDuration(t, time.Now(), lease.Spec.RenewTime.Time, 15*time.Second)
+		lease = lease.DeepCopy()
+		lease.Labels = map[string]string{"a": "b"}
+		_, err = client.For(clusters["a"].Client(), kind.Lease).Update(t.Context(), lease)
+		require.ErrorContains(t, err, "dead.example.com", "other users are not exempt")
+		for _, stop := range stops {
+			stop()
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ const (
 //
 // A crash can leave a temporary file whose name ends in ".new" beside the file. A later Replace removes it.
 func Replace(dir *os.Root, name string, data []byte, mode fs.FileMode) error {
-	if err := replace(dir, name, data, mode); err != nil {
+	if err := write(dir, name, data, mode, dir.Rename); err != nil {
 		return fmt.Errorf("write %s: %w", filepath.Join(dir.Name(), name), err)
 	}
 	return nil
@@ -45,7 +46,30 @@ func ReplacePath(path string, data []byte, mode fs.FileMode) error {
 	return Replace(dir, filepath.Base(path), data, mode)
 }
 
-func replace(dir *os.Root, name string, data []byte, mode fs.FileMode) error {
+// CreatePath is [ReplacePath], except that it fails with [fs.ErrExist] if the file exists. Of concurrent callers the first
+// one wins, provided that the file system has hard links.
+func CreatePath(path string, data []byte, mode fs.FileMode) error {
+	dir, err := os.OpenRoot(filepath.Dir(path))
+	if err == nil {
+		defer func() { _ = dir.Close() }()
+		err = write(dir, filepath.Base(path), data, mode, func(temp, name string) error {
+			if dir.Link(temp, name) == nil {
+				return dir.Remove(temp)
+			}
+			if _, err := dir.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
+				return cmp.Or(err, fs.ErrExist)
+			}
+			return dir.Rename(temp, name)
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("create %s: %w", path, err)
+	}
+	return nil
+}
+
+// write writes a temporary file and has publish give it its name.
+func write(dir *os.Root, name string, data []byte, mode fs.FileMode, publish func(temp, name string) error) error {
 	parent, base := filepath.Dir(name), filepath.Base(name)
 	prefix := "." + strings.ToValidUTF8(base[:min(len(base), tempNameLen)], "") + "."
 	temp := filepath.Join(parent, prefix+rand.Text()[:tempRandomLen]+tempSuffix)
@@ -64,7 +88,7 @@ func replace(dir *os.Root, name string, data []byte, mode fs.FileMode) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = dir.Rename(temp, name)
+		err = publish(temp, name)
 	}
 	if err != nil {
 		_ = dir.Remove(temp)

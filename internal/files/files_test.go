@@ -101,3 +101,15 @@ func names(t *testing.T, dir string) []string {
 	}
 	return out
 }
+
+func TestCreatePathKeepsAnExistingFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "f")
+	require.NoError(t, files.CreatePath(path, []byte("first"), 0o600))
+	require.ErrorIs(t, files.CreatePath(path, []byte("second"), 0o600), os.ErrExist)
+	got, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, "first", string(got))
+	entries, err := os.ReadDir(filepath.Dir(path))
+	require.NoError(t, err)
+	require.Len(t, entries, 1)
+}

@@ -71,7 +71,8 @@ func encodeCA(cert *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
 }
 
-func validNow(cert *x509.Certificate) bool {
+// lasts reports whether a certificate is valid from now until a year from now.
+func lasts(cert *x509.Certificate) bool {
 	now := time.Now()
-	return !now.Before(cert.NotBefore) && now.Before(cert.NotAfter)
+	return !now.Before(cert.NotBefore) && now.AddDate(1, 0, 0).Before(cert.NotAfter)
 }

@@ -125,7 +125,7 @@ func (id *Identity) awaitClock(ctx context.Context) error {
 		defer func() { _ = c.Close() }()
 		_, err = Servers(ctx, c)
 		var invalid x509.CertificateInvalidError
-		if !errors.As(err, &invalid) || invalid.Reason != x509.Expired {
+		if !errors.As(err, &invalid) || invalid.Reason != x509.Expired || invalid.Cert.IsCA {
 			return true
 		}
 		id.cfg.Logger.Warn("this machine's clock differs from the control plane's; waiting for it to be corrected", zap.Error(err))
@@ -136,7 +136,7 @@ func (id *Identity) awaitClock(ctx context.Context) error {
 }
 
 // loadCA reads the cluster's CA. If the file is missing or corrupt it fetches the CA again, and it tries to if the
-// certificate has expired: the control plane may have issued it again.
+// certificate is near its expiry: the control plane may have issued it again.
 func (id *Identity) loadCA(ctx context.Context) error {
 	saved, err := id.dir.ReadFile(caFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -147,14 +147,14 @@ func (id *Identity) loadCA(ctx context.Context) error {
 	case errors.Is(err, errOtherCA):
 		return fmt.Errorf("%s has a certificate of another cluster; remove it to join this one: %w", id.cfg.Dir, err)
 	case err == nil:
-		if id.ca = encodeCA(cert); validNow(cert) {
+		if id.ca = encodeCA(cert); lasts(cert) {
 			return nil
 		}
 	}
 	fetched, err := id.discover(ctx)
 	switch {
 	case err != nil && id.ca != nil:
-		id.cfg.Logger.Warn("the cluster's CA is not valid at the current time: check the clock", zap.Error(err))
+		id.cfg.Logger.Warn("the cluster's CA is near its expiry or not valid yet, and cannot be fetched again: check the clock", zap.Error(err))
 		return nil
 	case err != nil:
 		return fmt.Errorf("%s is missing or corrupt in %s: %w", caFile, id.cfg.Dir, err)

@@ -56,9 +56,15 @@ func (r *Reconciler) ensureAuthenticationMap(ctx context.Context) error {
 	}
 	api := r.cfg.API
 	return upsert(ctx, r.client, kind.ConfigMap, metav1.NamespaceSystem, authenticationMap, func(m *corev1.ConfigMap) error {
+		ca := func(key string, own []byte) string {
+			if published := m.Data[key]; r.cfg.Member != "" && clusterpki.Covers([]byte(published), own) {
+				return published
+			}
+			return string(own)
+		}
 		m.Data = map[string]string{
-			"client-ca-file":                     string(api.CA),
-			"requestheader-client-ca-file":       string(api.FrontProxyCA),
+			"client-ca-file":                     ca("client-ca-file", api.CA),
+			"requestheader-client-ca-file":       ca("requestheader-client-ca-file", api.FrontProxyCA),
 			"requestheader-allowed-names":        list(clusterpki.FrontProxyUser),
 			"requestheader-username-headers":     list("X-Remote-User"),
 			"requestheader-uid-headers":          list("X-Remote-Uid"),

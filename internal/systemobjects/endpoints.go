@@ -69,7 +69,7 @@ func (r *Reconciler) ensureOwnSlice(ctx context.Context) error {
 	if at.Addr().Is6() {
 		family = discoveryv1.AddressTypeIPv6
 	}
-	if found && old.AddressType != family { // which is immutable
+	if found && (old.AddressType != family || old.DeletionTimestamp != nil) { // neither can be changed
 		if err := r.deleteSlice(ctx, name); err != nil {
 			return err
 		}
@@ -83,8 +83,17 @@ func (r *Reconciler) ensureOwnSlice(ctx context.Context) error {
 	})
 }
 
+// deleteSlice deletes a slice, also if a finalizer was added to it.
 func (r *Reconciler) deleteSlice(ctx context.Context, name string) error {
-	return client.IgnoreNotFound(client.For(r.client, kind.EndpointSlice).Delete(ctx, metav1.NamespaceDefault, name))
+	all := client.For(r.client, kind.EndpointSlice)
+	_, err := all.Mutate(ctx, metav1.NamespaceDefault, name, func(s *discoveryv1.EndpointSlice) error {
+		s.Finalizers = nil
+		return nil
+	})
+	if err == nil {
+		err = all.Delete(ctx, metav1.NamespaceDefault, name)
+	}
+	return client.IgnoreNotFound(err)
 }
 
 func (r *Reconciler) listSlices(ctx context.Context) ([]*discoveryv1.EndpointSlice, error) {
@@ -109,7 +118,7 @@ func (r *Reconciler) pruneSlices(ctx context.Context) error {
 	var errs []error
 	for _, s := range all {
 		ours := s.Labels[discoveryv1.LabelManagedBy] == "" && (s.Name == serviceName || strings.HasPrefix(s.Name, serviceName+"-"))
-		if ours && !live[s.Name] && s.DeletionTimestamp == nil {
+		if ours && !live[s.Name] {
 			errs = append(errs, r.deleteSlice(ctx, s.Name))
 		}
 	}

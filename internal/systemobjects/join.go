@@ -1,7 +1,6 @@
 package systemobjects
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -76,7 +75,7 @@ func (r *Reconciler) refreshClusterInfo(ctx context.Context) error {
 	if err != nil || !found {
 		return err
 	}
-	if info, err := https.ParseKubeconfig([]byte(m.Data[clusterinfo.Kubeconfig])); err == nil && bytes.Equal(info.CAData, r.cfg.API.CA) {
+	if info, err := https.ParseKubeconfig([]byte(m.Data[clusterinfo.Kubeconfig])); err == nil && clusterpki.Covers(info.CAData, r.cfg.API.CA) {
 		if gone, err := r.isGone(ctx, info.Server); err != nil || !gone {
 			return err
 		}

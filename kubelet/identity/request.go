@@ -40,14 +40,15 @@ const retry = time.Minute
 // clockCheck is how often Run looks at the wall clock, which may jump while a timer runs.
 const clockCheck = time.Minute
 
-// Run renews the certificate after two thirds of its lifetime, or if the clock is set back to before its start. It
-// returns nil when ctx is canceled.
+// Run renews the certificate after two thirds of its lifetime, and returns nil when ctx is canceled. It also renews a
+// serving certificate that is not valid yet. It keeps such a client certificate: if it is the present time that is wrong,
+// a new one would expire when the clock is corrected, and the node could not authenticate to renew it.
 func (c *Certificate) Run(ctx context.Context, cl client.Client) error {
 	behind := false // this clock is behind the signer's, so a new certificate would not be valid yet either
 	for {
 		var due time.Duration // at once, if there is none
 		if cert := c.current.Load(); cert != nil {
-			early := time.Now().Before(cert.Leaf.NotBefore)
+			early := c.use == Server && time.Now().Before(cert.Leaf.NotBefore)
 			if behind = behind && early; behind || !early {
 				due = time.Until(renewAt(cert))
 			}
