@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
@@ -92,7 +93,8 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 	failed := func(err error) { c.log.Debug("APIServices are read again", zap.Error(err)) }
 	c.tending.Go(func() { client.Follow(ctx, c.register, failed) })
-	client.Follow(ctx, c.follow, failed)
+	known := map[string]*APIService{}
+	client.Follow(ctx, func(ctx context.Context) error { return c.follow(ctx, known) }, failed)
 	return nil
 }
 
@@ -113,18 +115,22 @@ func (c *Controller) publish() {
 	c.cfg.Publish(all)
 }
 
-// follow reads all APIServices and acts on each change of one.
-func (c *Controller) follow(ctx context.Context) error {
+// follow reads all APIServices and acts on each change of one. known holds those that are in force, also from earlier calls.
+func (c *Controller) follow(ctx context.Context, known map[string]*APIService) error {
 	view, err := client.Open(ctx, c.client, &client.Request{Verb: client.List, Kind: Type().Kind()})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = view.Watcher.Close() }()
-	known := map[string]*APIService{}
+	gone := maps.Clone(known)
 	for _, obj := range view.Items {
 		if a, ok := obj.(*APIService); ok {
 			c.settle(ctx, known, a.Name, a)
+			delete(gone, a.Name)
 		}
+	}
+	for name := range gone { // deleted while nothing was watching
+		c.settle(ctx, known, name, nil)
 	}
 	for {
 		e, err := view.Watcher.Next(ctx)
