@@ -1,0 +1,105 @@
+package clustersim_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"strings"
+	"testing/synctest"
+	"time"
+)
+
+// goroutines counts goroutines by the function that started them.
+type goroutines map[string]int
+
+func (g goroutines) String() string {
+	var text strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(g)) {
+		fmt.Fprintf(&text, "%5d %s\n", g[name], name)
+	}
+	return text.String()
+}
+
+// bubbleGoroutines returns the other goroutines of the caller's synctest bubble.
+func bubbleGoroutines() goroutines {
+	synctest.Wait()
+	dump := make([]byte, 4<<20)
+	for {
+		n := runtime.Stack(dump, true)
+		if n < len(dump) {
+			dump = dump[:n]
+			break
+		}
+		dump = make([]byte, 2*n)
+	}
+	stacks := strings.Split(string(dump), "\n\n")
+	bubble := func(stack string) string {
+		header, _, _ := strings.Cut(stack, "]")
+		_, id, _ := strings.Cut(header, "synctest bubble ")
+		return id
+	}
+	found := goroutines{}
+	for _, stack := range stacks[1:] { // the first is the caller's
+		if bubble(stack) == bubble(stacks[0]) && !strings.Contains(stack, "testing/synctest.Test") && !strings.Contains(stack, "testing.testingSynctestTest(") {
+			found[entryPoint(stack)]++
+		}
+	}
+	return found
+}
+
+// entryPoint returns the outermost two functions of a stack, leaving out sync.WaitGroup.Go.
+func entryPoint(stack string) string {
+	var names []string
+	for _, line := range slices.Backward(strings.Split(stack, "\n")[1:]) {
+		end := strings.LastIndex(line, "(")
+		if end < 0 || strings.HasPrefix(line, "\t") || strings.HasPrefix(line, "created by ") || strings.HasPrefix(line, "sync.") {
+			continue
+		}
+		if names = append(names, strings.TrimPrefix(line[:end], "github.com/keelson-dev/")); len(names) == 2 {
+			break
+		}
+	}
+	return strings.Join(names, " > ")
+}
+
+// baseline returns the goroutines of the idle cluster.
+func (s *simulation) baseline() goroutines {
+	s.sleep(time.Second)
+	return bubbleGoroutines()
+}
+
+// allowance returns how many goroutines of one kind an idle cluster may have. It exceeds the baseline for those that start
+// on demand and have a fixed limit.
+func (s *simulation) allowance(name string, baseline int) int {
+	switch pairs := len(s.planes()) * (len(s.planes()) - 1); {
+	case strings.Contains(name, "raft.(*NetworkTransport).handleConn"):
+		return 4 * pairs // a pool of three connections to each peer, and one for replication
+	case strings.Contains(name, "store/internal/transport."):
+		return max(baseline, 2*pairs) // both ends of one connection for calls to each peer
+	case strings.HasSuffix(name, "controller.(*Recorder).Run"):
+		return 2 * baseline // a controller gets a second event recorder when a reconcile first fails
+	}
+	return baseline
+}
+
+// checkGoroutines checks that the cluster, now without a workload, runs no more goroutines than at first.
+func (s *simulation) checkGoroutines(baseline goroutines) {
+	s.admission.stop()
+	s.conversion.stop()
+	s.sleep(time.Second)
+	s.eventually("goroutines return to the baseline", 3*time.Minute, func(context.Context) error {
+		extra := goroutines{}
+		for name, n := range bubbleGoroutines() {
+			if allowed := s.allowance(name, baseline[name]); n > allowed {
+				extra[name] = n - allowed
+			}
+		}
+		if len(extra) > 0 {
+			s.sleep(10 * time.Second) // counting is expensive
+			return fmt.Errorf("extra goroutines:\n%s", extra)
+		}
+		return nil
+	})
+}
