@@ -7,21 +7,24 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/memory"
 )
 
 const (
-	maxSharedPart  = 64 << 10 // bytes of one part in its stored form; larger ones stay their object's own
-	maxSharedBytes = 4 << 20  // of all parts in one generation
-	minInsideBytes = 48       // a part that nobody else has is looked into from this size on
-	minInlineBytes = 256      // a struct within a struct is a part from this size on: the spec of a pod
-	partOverhead   = 128      // what it takes to remember a part, roughly
-	spareShare     = 8        // a byte string whose memory is larger by more than this part of it gets another
-	metOnce        = 8192     // parts that are noted
+	maxSharedPart  = 64 << 10        // bytes of one part in its stored form; larger ones stay their object's own
+	maxSharedBytes = 4 << 20         // of all parts in one generation
+	minInsideBytes = 48              // a part that nobody else has is looked into from this size on
+	minInlineBytes = 256             // a struct within a struct is a part from this size on: the spec of a pod
+	partOverhead   = 128             // what it takes to remember a part, roughly
+	spareShare     = 8               // a byte string whose memory is larger by more than this part of it gets another
+	generationAge  = 5 * time.Minute // how long a generation lasts at most
+	metOnce        = 8192            // parts that are noted
 )
 
 // sharing lets objects have the parts in common that are the same: pods of one template share their spec, labels, and managed fields.
@@ -38,7 +41,8 @@ type sharing struct {
 	met     []uint32
 	parts   map[partKey]reflect.Value
 	older   map[partKey]reflect.Value
-	held    int // bytes of parts
+	held    int  // bytes of parts
+	aging   bool // age will be called
 }
 
 // partKey names a part: where it stands, and two hashes of its bytes.
@@ -240,6 +244,20 @@ func (s *sharing) remember(key partKey, part reflect.Value, size int) {
 		s.older, s.parts, s.held = s.parts, map[partKey]reflect.Value{}, size
 	}
 	s.parts[key] = part
+	if !s.aging {
+		s.aging = true
+		memory.ExpireAfter(generationAge, s, (*sharing).age)
+	}
+}
+
+// age begins a new generation, so that the parts of deleted objects are forgotten without further writes.
+func (s *sharing) age() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.older, s.parts, s.held = s.parts, map[partKey]reflect.Value{}, 0
+	if s.aging = len(s.older) > 0; s.aging {
+		memory.ExpireAfter(generationAge, s, (*sharing).age)
+	}
 }
 
 // element reads the length-delimited field that data begins with.

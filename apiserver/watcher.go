@@ -205,7 +205,9 @@ func (w *watcher) Next(ctx context.Context) (client.Event, error) {
 	if len(w.initial) > 0 {
 		e := w.initial[0]
 		w.initial[0] = nil
-		w.initial = w.initial[1:]
+		if w.initial = w.initial[1:]; len(w.initial) == 0 {
+			w.initial = nil
+		}
 		k := w.call.kind
 		return client.Event{Type: client.Added, Object: e.as(k), Revision: e.rev, Forms: e.forms(k)}, nil
 	}
@@ -408,7 +410,9 @@ func (w *watcher) Poll(ctx context.Context) (client.Event, bool, error) {
 func (w *watcher) fromBatch(ctx context.Context) (ok bool, err error) {
 	for len(w.batch) > 0 && !ok && err == nil {
 		e := w.batch[0]
-		w.batch = w.batch[1:]
+		if w.batch = w.batch[1:]; len(w.batch) == 0 {
+			w.batch = nil // an empty slice would keep its array, and the objects in it, for as long as the watch is quiet
+		}
 		w.next, ok, err = w.event(ctx, e)
 	}
 	return ok, err

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,10 @@ type Event[E any] struct {
 // eventOverhead is what the log itself spends on an event, roughly.
 const eventOverhead = 96
 
+// quietBacklog is how many events a cursor that is already open can still read after they have expired from a quiet log. They cost little,
+// and a test in virtual time may sleep for hours between two reads.
+const quietBacklog = 32
+
 // Config says what a Log keeps. The zero Config keeps everything until Compact is called.
 type Config[E any] struct {
 	// Start is the revision the log starts after: history up to it is unknown, so that opening at or before it is
@@ -31,7 +36,7 @@ type Config[E any] struct {
 	MaxBytes int64
 	// MaxEvents bounds the number of events kept. Zero means no bound.
 	MaxEvents int
-	// MaxAge bounds the age of the events kept. It is looked at when something is appended. Zero means no bound.
+	// MaxAge bounds the age of the events kept. While nothing is appended, an event may stay an eighth longer. Zero means no bound.
 	MaxAge time.Duration
 	// Index returns further terms under which an event is found by Selector.Terms. It is called without a lock held,
 	// once per event when it is appended and again by cursors that read history; it must be pure. Nil means none.
@@ -79,6 +84,7 @@ type Log[E any] struct {
 	bytes     int64
 	events    int
 	closed    error
+	expiry    *time.Timer // runs while there is history that MaxAge bounds; nil otherwise
 
 	over atomic.Bool // closed is set
 }
@@ -160,9 +166,7 @@ func (l *Log[E]) AppendAll(transactions []Transaction[E]) error {
 	for _, t := range posted {
 		t.link(l.revision)
 	}
-	for l.tooMuch(now) {
-		l.dropOldest()
-	}
+	l.trim(now, 0)
 	l.mu.Unlock()
 	for _, t := range posted {
 		t.waiting.begin(&t.newest)
@@ -208,7 +212,7 @@ func (l *Log[E]) Compact(revision int64) {
 	defer l.mu.Unlock()
 	revision = min(revision, l.revision)
 	for l.history.len() > 0 && l.history.at(0).revision <= revision {
-		l.dropOldest()
+		l.dropOldest(0)
 	}
 	l.compacted = max(l.compacted, revision)
 }
@@ -245,6 +249,9 @@ func (l *Log[E]) Close(err error) {
 	if l.closed == nil {
 		l.closed = err
 		l.over.Store(true)
+		if l.expiry != nil {
+			l.expiry.Stop()
+		}
 		for _, t := range l.index.byID {
 			topics = append(topics, t)
 		}
@@ -293,6 +300,30 @@ func (l *Log[E]) check(revision int64) error {
 	return nil
 }
 
+// trim drops what exceeds the bounds, and has expire called for the rest. The delay makes one call drop many events. The caller holds the
+// lock.
+func (l *Log[E]) trim(now time.Duration, spare int) {
+	for l.tooMuch(now) {
+		l.dropOldest(spare)
+	}
+	if age := l.cfg.MaxAge; age > 0 && l.expiry == nil && l.closed == nil && l.history.len() > 0 {
+		left := age - (now - l.history.at(0).value.at)
+		l.expiry = time.AfterFunc(left+min(age/8+1, math.MaxInt64-left), l.expire)
+	}
+}
+
+func (l *Log[E]) expire() {
+	now := time.Since(l.start)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.expiry = nil
+	if l.events <= quietBacklog {
+		l.trim(now, quietBacklog)
+	} else {
+		l.trim(now, 0)
+	}
+}
+
 // tooMuch reports whether the oldest transaction has to go.
 func (l *Log[E]) tooMuch(now time.Duration) bool {
 	if l.history.len() == 0 {
@@ -303,11 +334,14 @@ func (l *Log[E]) tooMuch(now time.Duration) bool {
 		l.cfg.MaxAge > 0 && now-l.history.at(0).value.at > l.cfg.MaxAge
 }
 
-func (l *Log[E]) dropOldest() {
+// dropOldest drops the oldest transaction, also from the topics that have more than spare postings.
+func (l *Log[E]) dropOldest(spare int) {
 	oldest := l.history.at(0)
 	if topics := oldest.value.topics; topics != nil {
 		for _, t := range *topics {
-			t.drop(oldest.revision, l.gone)
+			if t.postings.len() > spare {
+				t.drop(oldest.revision, l.gone)
+			}
 		}
 	}
 	l.lost = oldest.revision

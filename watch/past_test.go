@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/keelson-dev/keelson/watch"
 	"github.com/stretchr/testify/require"
@@ -247,4 +248,28 @@ func TestPastTogether(t *testing.T) {
 		_, _, err := c.TryNext()
 		require.ErrorIs(t, err, watch.ErrCompacted)
 	}
+}
+
+func TestHistoryExpiresWithoutAppends(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, err := watch.New(watch.Config[int]{MaxAge: 8 * time.Minute})
+		require.NoError(t, err)
+		open, err := log.Open(1, watch.Selector{})
+		require.NoError(t, err)
+		for revision := range int64(2) {
+			require.NoError(t, log.Append(revision+1, []watch.Event[int]{{Key: "k"}}))
+			time.Sleep(5 * time.Minute)
+		}
+		require.EqualValues(t, 1, log.CompactRevision())
+		time.Sleep(5 * time.Minute)
+		events, _ := log.Len()
+		require.Zero(t, events)
+		unread, _, err := open.Next(t.Context())
+		require.NoError(t, err)
+		require.Len(t, unread, 2, "an open cursor keeps a short backlog")
+		require.NoError(t, open.Close())
+		cursor, err := log.Open(3, watch.Selector{})
+		require.NoError(t, err, "a reader that has seen everything resumes")
+		require.NoError(t, cursor.Close())
+	})
 }

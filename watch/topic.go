@@ -165,6 +165,9 @@ func (t *topic[E]) drop(revision int64, gone *node[E]) {
 		t.dropped = n
 		t.postings.pop()
 	}
+	if j := t.joined.Load(); j != nil && j.first.first <= revision {
+		t.joined.CompareAndSwap(j, nil)
+	}
 }
 
 // index finds the topics that an event concerns.

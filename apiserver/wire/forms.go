@@ -7,15 +7,20 @@ import (
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
 	"github.com/keelson-dev/keelson/apiserver/table"
+	"github.com/keelson-dev/keelson/internal/memory"
 )
 
 // DefaultFormBytes is how much of encoded objects is kept when the configuration does not say.
 const DefaultFormBytes = 64 << 20
+
+// cacheAge is how long encoded objects are kept at most. They keep their objects in memory, also deleted ones.
+const cacheAge = 5 * time.Minute
 
 // forms makes the encodings of objects and bounds what is kept of them. They are kept beside the objects (client.Forms), so that a
 // reader of one takes no lock. When there is too much, some that chance picks are dropped: a list that is larger than
@@ -27,6 +32,8 @@ type forms struct {
 	mu   sync.Mutex
 	held int64
 	all  []kept
+
+	expiring atomic.Bool // expire will be called
 }
 
 // opened is an object as it is stored, no longer packed. Those of the last events are kept, because all who watch an object send it at about the same time.
@@ -86,6 +93,27 @@ func (f *forms) keep(at *atomic.Pointer[[]byte], data []byte) {
 	}
 	f.all = append(f.all, kept{at, &data})
 	f.held += size
+	f.expireLater()
+}
+
+func (f *forms) expireLater() {
+	if f.expiring.CompareAndSwap(false, true) {
+		memory.ExpireAfter(cacheAge, f, (*forms).expire)
+	}
+}
+
+// expire drops everything.
+func (f *forms) expire() {
+	f.expiring.Store(false)
+	for i := range f.recent {
+		f.recent[i].Store(nil)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, k := range f.all {
+		k.at.CompareAndSwap(k.data, nil)
+	}
+	f.all, f.held = nil, 0
 }
 
 // json is an object in compact JSON. Shared objects are not written to.
@@ -130,6 +158,7 @@ func (f *forms) open(of *client.Forms, stored []byte, room *[]byte) ([]byte, err
 	data, err := packed.Open(nil, stored)
 	if err == nil && packed.Is(stored) && len(data) <= maxOpened {
 		at.Store(&opened{of.ID(), data})
+		f.expireLater()
 	}
 	return data, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/memory"
 )
 
 // members keeps compressed pieces of lists. A gzip stream may be several members one after the other (RFC 1952, 2.2), so that a
@@ -29,7 +30,12 @@ type members struct {
 	all    []member
 	making map[memberKey]*making
 	second int64 // the newest for which there are pieces
+
+	expiring bool // expire will be called
 }
+
+// clockSlack is by how many seconds a list may be behind the newest one. More means that the clock was set back.
+const clockSlack = 60
 
 // memberKey names a piece: of a kind, in a form, and two hashes of which versions of which objects. A version of an object is never
 // another one, whoever asks.
@@ -97,10 +103,10 @@ func (m *members) get(ctx context.Context, key memberKey, write func() ([]byte, 
 
 // keep keeps a piece, and drops those of past seconds and some that chance picks when there is too much. The caller holds the lock.
 func (m *members) keep(key memberKey, data []byte) {
-	if key.second > m.second {
+	if key.second > m.second || key.second != 0 && key.second < m.second-clockSlack {
 		m.second = key.second
 		for i := len(m.all) - 1; i >= 0; i-- {
-			if s := m.all[i].key.second; s != 0 && s < key.second {
+			if s := m.all[i].key.second; s != 0 && s != key.second {
 				m.drop(i)
 			}
 		}
@@ -114,6 +120,17 @@ func (m *members) keep(key memberKey, data []byte) {
 	m.held += int64(len(data))
 	m.at[key] = len(m.all)
 	m.all = append(m.all, member{key, data})
+	if !m.expiring {
+		m.expiring = true
+		memory.ExpireAfter(cacheAge, m, (*members).expire)
+	}
+}
+
+// expire drops all pieces.
+func (m *members) expire() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.at, m.all, m.held, m.expiring = map[memberKey]int{}, nil, 0, false
 }
 
 func (m *members) drop(i int) {
