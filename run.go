@@ -182,7 +182,7 @@ const (
 )
 
 func (c *Cluster) openStore(ctx context.Context) (*store.Store, error) {
-	cfg := store.Config{Keys: c.cfg.Keys, Logger: c.log.Named("store"), RetainBytes: historyBytes, Metrics: c.cfg.Metrics}
+	cfg := store.Config{Keys: c.cfg.Keys, Logger: c.log.Named("store"), RetainBytes: historyBytes, RetainRevisions: 1000, Metrics: c.cfg.Metrics}
 	if c.cfg.DataDir != "" {
 		cfg.Dir = filepath.Join(c.dir, "store")
 	}

@@ -206,10 +206,10 @@ func (c *Controller) process(ctx context.Context, key Key, waited time.Duration)
 
 // remember notes a reconcile in the journal. What is gone leaves nothing there.
 func (c *Controller) remember(key Key, r record) {
-	gone := func(cause Cause) bool {
-		return cause.Reason == Deleted && cause.Object == key && c.objects != nil && cause.Kind == c.objects.kind.Name
+	if c.objects == nil {
+		return // only objects are explained
 	}
-	if r.text == "" && r.again == 0 && len(r.trigger) > 0 && gone(r.trigger[len(r.trigger)-1]) {
+	if _, exists := c.objects.cache.get(key); !exists && !r.failed && r.again == 0 {
 		c.journal.drop(key)
 		return
 	}

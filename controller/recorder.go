@@ -26,6 +26,8 @@ import (
 const (
 	maxPendingEvents = 1000
 	maxKnownEvents   = 4096
+	idleKnownEvents  = 128 // of these, how many are kept after recorderIdle without an event
+	recorderIdle     = 10 * time.Minute
 	maxEventMessage  = 1024 // bytes; the server's limit on an event's note
 	eventAttempts    = 3
 	nameAttempts     = 16
@@ -154,10 +156,27 @@ func (r *Recorder) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+		var idle <-chan time.Time
+		if r.recent.Len() > idleKnownEvents {
+			idle = time.After(recorderIdle)
+		}
 		select {
 		case <-ctx.Done():
 		case <-r.wake:
+		case <-idle:
+			r.shrink()
 		}
+	}
+}
+
+// shrink forgets all but the most recent events. The map is rebuilt, since maps do not shrink.
+func (r *Recorder) shrink() {
+	for r.recent.Len() > idleKnownEvents {
+		r.recent.Remove(r.recent.Back())
+	}
+	r.known = make(map[eventID]*list.Element, idleKnownEvents)
+	for e := r.recent.Front(); e != nil; e = e.Next() {
+		r.known[e.Value.(*knownEvent).id] = e
 	}
 }
 

@@ -177,12 +177,31 @@ func (s *Scheduler) loop(ctx context.Context) {
 		return
 	}
 	for {
-		e, u, err := s.queue.pop(ctx)
+		e, u, err := s.next(ctx)
 		if err != nil {
 			return
 		}
 		s.schedule(ctx, e, u)
 	}
+}
+
+// groupsIdle is how long the groups are kept while nothing is scheduled. They refer to pods, also to deleted ones.
+const groupsIdle = 10 * time.Minute
+
+// next waits for the next unit.
+func (s *Scheduler) next(ctx context.Context) (*entry, *Unit, error) {
+	if e, u := s.queue.tryPop(); e != nil {
+		return e, u, nil
+	}
+	busy, cancel := context.WithTimeout(ctx, groupsIdle)
+	defer cancel()
+	if e, u, err := s.queue.pop(busy); err == nil || ctx.Err() != nil {
+		return e, u, err
+	}
+	for _, p := range s.profiles {
+		p.groups = newGroups(&p.stages, p.weights)
+	}
+	return s.queue.pop(ctx)
 }
 
 // schedule decides a unit, with others if it has a gang, and starts its binding.

@@ -104,7 +104,9 @@ func (c *Controller) next(ctx context.Context, w client.Watcher, all roster, lea
 	case d == nil: // a bookmark
 		return leaving, nil
 	case e.Type == client.Deleted:
-		delete(all[d.Spec.Group], d.Name)
+		if delete(all[d.Spec.Group], d.Name); len(all[d.Spec.Group]) == 0 {
+			delete(all, d.Spec.Group)
+		}
 		delete(leaving, d.Name)
 	default:
 		all.put(d)
