@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/store"
@@ -67,5 +68,27 @@ func TestWhatAFullDiskAccepts(t *testing.T) {
 		f.open(t, "c", nil)
 		time.Sleep(15 * time.Second)
 		require.Len(t, statusOf(t, f.members["a"]).Alarms, 1, "and counts again when it is back")
+	})
+}
+
+func TestFullDiskMetrics(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		registry := prometheus.NewPedanticRegistry()
+		s := f.open(t, "a", func(cfg *store.Config) { cfg.Peers, cfg.Metrics = f.peers[:1], registry })
+		f.disks["a"].SetFull(true)
+		time.Sleep(2 * time.Second)
+		_, err := s.Put(t.Context(), store.PutRequest{Key: []byte("k")})
+		require.ErrorIs(t, err, store.ErrDiskFull)
+		families, err := registry.Gather()
+		require.NoError(t, err)
+		sums := map[string]float64{}
+		for _, family := range families {
+			for _, m := range family.GetMetric() {
+				sums[family.GetName()] += m.GetGauge().GetValue() + m.GetCounter().GetValue()
+			}
+		}
+		require.EqualValues(t, 1, sums["keelson_store_alarm"])
+		require.EqualValues(t, 1, sums["keelson_store_writes_rejected_total"])
+		require.EqualValues(t, 1<<20, sums["keelson_store_disk_free_bytes"])
 	})
 }
