@@ -209,11 +209,10 @@ func (c *Controller) remember(key Key, r record) {
 	if c.objects == nil {
 		return // only objects are explained
 	}
+	c.journal.put(key, r) // first, or a deletion could come between the look and this
 	if _, exists := c.objects.cache.get(key); !exists && !r.failed && r.again == 0 {
 		c.journal.drop(key)
-		return
 	}
-	c.journal.put(key, r)
 }
 
 // errTimeout tells the end of Config.Timeout from others.

@@ -19,6 +19,11 @@ func For[T kind.Instance](t kind.Type[T], where ...Predicate) Source {
 		i := InformerFor(m, t)
 		if c.objects == nil {
 			c.objects = i.core
+			i.core.onChange(func(old, new kind.Instance) {
+				if new == nil { // a predicate may keep the deletion from being reconciled
+					c.journal.drop(KeyOf(old))
+				}
+			})
 		}
 		return From(i, func(obj T) []Key { return []Key{KeyOf(obj)} }, where...).attach(m, c)
 	}}
