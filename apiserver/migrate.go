@@ -21,31 +21,37 @@ const (
 	maxNamed      = 10  // how many objects an error names; Migration.Failed has them all
 )
 
-// Migration says how far a kind's objects are stored in today's version.
+// Migration reports the progress of a storage version migration.
 type Migration struct {
-	Objects int          // of the kind, when the migration began
-	Done    int          // of them that are stored in today's version, or gone
-	Failed  []Unmigrated // those that stay as they are
+	Objects int          // number of objects of the kind when the migration started
+	Done    int          // number of those that are now in the storage version or deleted
+	Failed  []Unmigrated // objects that could not be migrated and are unchanged
 }
 
-// Unmigrated is an object that could not be read or written in today's version.
+// Unmigrated identifies an object that could not be read, or could not be written in the current storage version.
 type Unmigrated struct {
 	Namespace, Name string
 	Err             error
 }
 
-// Migrate writes the objects of a kind, given in any of its versions, that are stored in a former version, in today's stored one. Each says the
-// same afterwards, its generation, managed fields and deletion included, and has another resourceVersion. Neither admission nor
-// validation is asked, since nobody changes anything: what was valid once is migrated too. An object is written only as it was read: what others
-// write meanwhile stays, and is in today's version already. Who updates an object that they read before it was migrated is told of a
-// conflict, as with any other write.
+// Migrate performs a storage version migration: it rewrites, in the current storage version, every object of a kind
+// that is stored in an older one. The kind k may be given in any of its versions.
 //
-// What can't be read or converted is left as it is, and named by the error after all others are done. Another error says that the migration was
-// interrupted; the next call, on any server of the store, goes on from there. A change of the store's leader is waited for. When there is
-// nothing to do, it reads nothing but the cache.
+// A migrated object gets a new resourceVersion but is otherwise unchanged, including its generation, managed fields and
+// deletion state. Admission and validation do not run, because the content does not change, so an object that would no
+// longer be valid is migrated too. An object is rewritten only if it has not changed since it was read; a concurrent
+// write is kept, and is already in the current version. A client that updates an object that it read before the
+// migration gets a conflict, as after any other write.
 //
-// report is told how far it is, at the start and after some hundred objects each. All servers of the store must know today's version by then: one
-// that does not can't read what is migrated, or may write a former version again.
+// Objects that cannot be read or converted are left unchanged, and are named in the error returned after all the others
+// have been migrated. Any other error means that the migration was interrupted; the next call, on any API server that
+// shares the store, resumes it. Migrate waits out a leader election in the store. If there is nothing to migrate, it
+// reads only the cache.
+//
+// The report functions are called with the progress at the start and after every few hundred objects.
+//
+// Before Migrate is called, every API server that shares the store must know the current storage version. A server that
+// does not is unable to read migrated objects, and may write objects in an older version again.
 func (s *Server) Migrate(ctx context.Context, k *kind.Kind, report ...func(Migration)) (Migration, error) {
 	for {
 		m, err := s.migrate(ctx, k, report)

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// JobEnded is the condition by which a Job has ended, JobComplete or JobFailed; nil while it has not.
+// JobEnded returns the JobComplete or JobFailed condition of a finished Job, or nil if the Job has not finished.
 func JobEnded(s *batchv1.JobStatus) *batchv1.JobCondition {
 	for i := range s.Conditions {
 		c := &s.Conditions[i]
@@ -19,14 +19,15 @@ func JobEnded(s *batchv1.JobStatus) *batchv1.JobCondition {
 	return nil
 }
 
-// NodeReady reports whether a node's agent says that it is ready.
+// NodeReady reports whether the node's Ready condition is True.
 func NodeReady(n *corev1.Node) bool {
 	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
 		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
 	})
 }
 
-// SetPodCondition sets a condition of a pod, in place. Its time is now if its status changes so.
+// SetPodCondition adds or replaces a condition of p, in place. It sets LastTransitionTime to the current time if the
+// condition is new or its status changes.
 func SetPodCondition(p *corev1.Pod, want corev1.PodCondition) {
 	want.LastTransitionTime = metav1.Now().Rfc3339Copy()
 	for i := range p.Status.Conditions {

@@ -7,7 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// LastingContainers are those that run as long as their pod: its containers, then its sidecars (KEP-753).
+// LastingContainers returns an iterator over the containers that run for the lifetime of the pod: the regular
+// containers, followed by the sidecar containers (KEP-753).
 func LastingContainers(p *corev1.Pod) iter.Seq[*corev1.Container] {
 	return func(yield func(*corev1.Container) bool) {
 		for i := range p.Spec.Containers {
@@ -24,20 +25,20 @@ func LastingContainers(p *corev1.Pod) iter.Seq[*corev1.Container] {
 	}
 }
 
-// HostPort is a port of its node that a pod wants for itself. An empty IP means all addresses.
+// HostPort is a port that a pod reserves on its node. An empty IP means all addresses.
 type HostPort struct {
 	IP            string
 	Protocol      corev1.Protocol
 	Port          int32
-	ContainerPort int32 // where it leads
+	ContainerPort int32 // port to which traffic is forwarded
 }
 
-// Clashes reports whether two pods can't both have what they want.
+// Clashes reports whether p and o conflict, so that their pods cannot run on the same node.
 func (p HostPort) Clashes(o HostPort) bool {
 	return p.Port == o.Port && p.Protocol == o.Protocol && (p.IP == o.IP || p.IP == "" || o.IP == "")
 }
 
-// HostPorts are the ports that a pod wants of its node.
+// HostPorts returns an iterator over the host ports of a pod's regular and sidecar containers.
 func HostPorts(pod *corev1.Pod) iter.Seq[HostPort] {
 	return func(yield func(HostPort) bool) {
 		for c := range LastingContainers(pod) {

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ResourceClaimOf is the name of the ResourceClaim behind one of a pod's resourceClaims. It is empty when the pod needs none for it; ok is false
-// while the claim has yet to be made from its template.
+// ResourceClaimOf returns the name of the ResourceClaim for an entry of the pod's spec.resourceClaims. The name is
+// empty if the entry needs no claim. The result ok is false if the claim has not yet been created from its template.
 func ResourceClaimOf(pod *corev1.Pod, c *corev1.PodResourceClaim) (name string, ok bool) {
 	if c.ResourceClaimName != nil {
 		return *c.ResourceClaimName, true
@@ -23,7 +23,8 @@ func ResourceClaimOf(pod *corev1.Pod, c *corev1.PodResourceClaim) (name string, 
 	return "", false
 }
 
-// ResourceClaimIsFor says why a claim is not the one that a pod means: one that is made for a pod belongs to it.
+// ResourceClaimIsFor returns an error if claim cannot be used for the pod's entry c. A claim generated from a template
+// must be controlled by the pod.
 func ResourceClaimIsFor(pod *corev1.Pod, c *corev1.PodResourceClaim, claim *resourcev1.ResourceClaim) error {
 	if c.ResourceClaimName == nil && !metav1.IsControlledBy(claim, pod) {
 		return fmt.Errorf("ResourceClaim %s/%s was not created for pod %s/%s (pod is not owner)", claim.Namespace, claim.Name, pod.Namespace, pod.Name)
@@ -31,12 +32,13 @@ func ResourceClaimIsFor(pod *corev1.Pod, c *corev1.PodResourceClaim, claim *reso
 	return nil
 }
 
-// ReservedForPod reports whether a pod may use a claim's devices.
+// ReservedForPod reports whether the pod is listed in the claim's status.reservedFor and may therefore use its devices.
 func ReservedForPod(claim *resourcev1.ResourceClaim, pod *corev1.Pod) bool {
 	return slices.ContainsFunc(claim.Status.ReservedFor, func(r resourcev1.ResourceClaimConsumerReference) bool { return r.UID == pod.UID })
 }
 
-// DeviceTaints are the taints of a device: those that its slice has, and those that rules add.
+// DeviceTaints returns the taints of a device: those in its ResourceSlice, and those added by matching
+// DeviceTaintRules.
 func DeviceTaints(driver, pool string, d *resourcev1.Device, rules []*resourcev1.DeviceTaintRule) []resourcev1.DeviceTaint {
 	taints := slices.Clip(d.Taints)
 	for _, r := range rules {
@@ -47,14 +49,15 @@ func DeviceTaints(driver, pool string, d *resourcev1.Device, rules []*resourcev1
 	return taints
 }
 
-// DeviceTaintRuleSelects reports whether a rule is about a device. One without a selector is about none.
+// DeviceTaintRuleSelects reports whether a DeviceTaintRule applies to a device. A rule without a selector applies to no
+// devices.
 func DeviceTaintRuleSelects(r *resourcev1.DeviceTaintRule, driver, pool, device string) bool {
 	fits := func(want *string, is string) bool { return want == nil || *want == is }
 	s := r.Spec.DeviceSelector
 	return s != nil && fits(s.Driver, driver) && fits(s.Pool, pool) && fits(s.Device, device)
 }
 
-// DeviceTolerated reports whether a toleration covers a device's taint.
+// DeviceTolerated reports whether t tolerates the device taint.
 func DeviceTolerated(t *resourcev1.DeviceToleration, taint *resourcev1.DeviceTaint) bool {
 	switch {
 	case t.Effect != "" && t.Effect != taint.Effect, t.Key != "" && t.Key != taint.Key:

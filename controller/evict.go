@@ -11,8 +11,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// EvictPod deletes a pod, with its grace period, after it has got the condition DisruptionTarget with a reason and a message. tell is called in between.
-// A pod that is gone or goes already is left alone, and so is another one of its name. No PodDisruptionBudget is asked.
+// EvictPod adds the DisruptionTarget condition to a pod, with the given reason and message, then calls tell, and then
+// deletes the pod with its normal grace period. It does nothing if the pod is already gone or terminating, or has been
+// replaced by another pod with the same name. Unlike the Eviction API, it does not check PodDisruptionBudgets.
 func EvictPod(ctx context.Context, c client.Client, p *corev1.Pod, reason, message string, tell func()) error {
 	pods := client.For(c, kind.Pod)
 	now, err := pods.MutateStatus(ctx, p.Namespace, p.Name, func(now *corev1.Pod) error {

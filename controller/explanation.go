@@ -12,25 +12,26 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Attempt is what a controller did last for an object, and what comes next.
+// Attempt describes a controller's last completed reconcile of an object, and the next one.
 type Attempt struct {
 	Controller string
 	Kind       string
 	Object     Key
 
-	Began    time.Time     // of the last reconcile that has ended; zero: there was none yet, or it is forgotten
-	Took     time.Duration // that one
-	Trigger  Causes        // why it ran
-	Message  string        // what it said that it waits for, or why it left things as they are; see Result.Message
-	Err      string        // how it failed; empty: it did not
-	Failures int           // how many have failed in a row
-	Next     time.Time     // when the next one comes although nothing changes; zero: none does
+	Began    time.Time     // start of the last completed reconcile; zero if there was none or its record was dropped
+	Took     time.Duration // duration of that reconcile
+	Trigger  Causes        // what triggered it
+	Message  string        // what it is waiting for, or why it made no change; see Result.Message
+	Err      string        // its error; empty if it succeeded
+	Failures int           // number of consecutive failures
+	Next     time.Time     // when the object is requeued even if nothing changes; zero if never
 
-	Queued  time.Time // since when the object waits for a worker; zero: it does not
-	Running time.Time // since when it is reconciled again; zero: it is not
+	Queued  time.Time // when the object started waiting for a worker; zero if it is not queued
+	Running time.Time // start of the reconcile in progress; zero if there is none
 }
 
-// String is a line such as "deployment default/web at 10:04:05, as ReplicaSet default/web-1 updated: 1 of 3 pods is not available".
+// String returns a one-line summary, such as "deployment default/web at 10:04:05, as ReplicaSet default/web-1 updated:
+// 1 of 3 pods is not available".
 func (a Attempt) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s", a.Controller, display(a.Object))
@@ -61,10 +62,11 @@ func (a Attempt) String() string {
 	return b.String()
 }
 
-// Explanation is why an object is as it is, by all controllers that look after it, and after what it owns.
+// Explanation explains the state of an object. It holds the attempts of the controllers that reconcile the object and
+// its dependents.
 type Explanation []Attempt
 
-// String has a line for each attempt.
+// String returns one line per attempt.
 func (e Explanation) String() string {
 	if len(e) == 0 {
 		return "no controller looks after it, or there is no such object"
@@ -76,10 +78,12 @@ func (e Explanation) String() string {
 	return strings.Join(lines, "\n")
 }
 
-// Explain says what each controller that reconciles obj (by [For]) did last for it. After these come the controllers of what obj owns, such as a
-// Deployment's ReplicaSets, as far as they wait for something or fail. Only obj's kind, namespace and name count. Each controller remembers the
-// last 10,000 objects or more, and nothing from before this process led. Before all others, a pod that is not ready has what the scheduler or its
-// node says of it.
+// Explain returns the last attempt of each controller that reconciles obj through a [For] source. These are followed by
+// the attempts for dependents of obj, such as a Deployment's ReplicaSets, that are waiting for something or failing.
+// For a pod that is not ready, the first entry is the reason reported by the scheduler or the kubelet.
+//
+// Only the kind, namespace and name of obj are used. Each controller keeps records for at least the 10,000 objects that
+// it reconciled most recently, and has none from before this process became the leader.
 func (m *Manager) Explain(obj kind.Instance) Explanation {
 	if obj == nil {
 		return nil

@@ -2,12 +2,13 @@ package controller
 
 import corev1 "k8s.io/api/core/v1"
 
-// Placed finds pods by their node, through an index of the shared informer. Make it with [PlacedIn] before the informer runs.
+// Placed looks up pods by node name, using an index on the shared pod informer. Create it with [PlacedIn] before the
+// informer runs.
 type Placed struct{ informer *Informer[*corev1.Pod] }
 
 const nodeIndex = "controller/node"
 
-// PlacedIn adds the index to an informer; several callers share one.
+// PlacedIn adds the node name index to the informer. Multiple callers share the same index.
 func PlacedIn(pods *Informer[*corev1.Pod]) (Placed, error) {
 	err := pods.AddIndex(nodeIndex, func(p *corev1.Pod) []string {
 		if p.Spec.NodeName == "" {
@@ -18,10 +19,10 @@ func PlacedIn(pods *Informer[*corev1.Pod]) (Placed, error) {
 	return Placed{pods}, err
 }
 
-// On is the pods of a node, ordered by name. The slice is the caller's.
+// On returns the pods assigned to a node, sorted by name. The caller may modify the slice.
 func (p Placed) On(node string) []*corev1.Pod { return p.informer.ByIndex(nodeIndex, node) }
 
-// KeysOn is their keys, for [Watches] of nodes.
+// KeysOn returns the keys of the pods assigned to n. Use it as the mapping function of [Watches] for Nodes.
 func (p Placed) KeysOn(n *corev1.Node) []Key {
 	var keys []Key
 	for _, pod := range p.On(n.Name) {

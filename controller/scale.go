@@ -13,8 +13,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// ScaleOf reads the scale subresource of an object that is known by a reference, and answers its kind beside it. The version in the reference is a
-// hint: any that is served will do. An error says that there is no such kind, object or subresource.
+// ScaleOf returns the kind and the scale subresource of the object that ref refers to. If the API version in ref is not
+// served, any served version of the kind is used. It returns an error if the kind, the object or the subresource does
+// not exist.
 func ScaleOf(ctx context.Context, c client.Client, kinds *kind.Set, namespace string, ref autoscalingv2.CrossVersionObjectReference) (*kind.Kind, *autoscalingv1.Scale, error) {
 	gv, err := schema.ParseGroupVersion(ref.APIVersion)
 	if err != nil {

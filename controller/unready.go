@@ -6,7 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Unready says in words how many of the active pods are not ready, and why the first of them is not: for [Result.Message]. It is empty when all are.
+// Unready returns a message for [Result.Message] that states how many of the active pods are not ready, and why the
+// first of those is not. It returns "" if all active pods are ready.
 func Unready(pods []*corev1.Pod) string {
 	var first *corev1.Pod
 	active, unready := 0, 0

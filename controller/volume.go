@@ -12,28 +12,31 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Annotations by which binder, scheduler and provisioners tell each other about volumes and claims. They are Kubernetes' own, so that a
-// provisioner made for it works here.
+// Annotations that the volume binder, the scheduler and provisioners set on PersistentVolumes (PVs) and
+// PersistentVolumeClaims (PVCs). They are the same as in Kubernetes, so existing provisioners work unchanged.
 const (
-	BindCompleted      = "pv.kubernetes.io/bind-completed"          // of a claim: it was bound once, and is never bound to another volume
-	BoundByController  = "pv.kubernetes.io/bound-by-controller"     // of either: nobody else chose the other one
-	ProvisionedBy      = "pv.kubernetes.io/provisioned-by"          // of a volume: who made it and removes it
-	StorageProvisioner = "volume.kubernetes.io/storage-provisioner" // of a claim: who is to make a volume for it
-	SelectedNode       = "volume.kubernetes.io/selected-node"       // of a claim: where its first pod goes
+	BindCompleted      = "pv.kubernetes.io/bind-completed"          // PVC: has been bound, and is never rebound
+	BoundByController  = "pv.kubernetes.io/bound-by-controller"     // PV or PVC: the binding was chosen automatically
+	ProvisionedBy      = "pv.kubernetes.io/provisioned-by"          // PV: provisioner that created and deletes it
+	StorageProvisioner = "volume.kubernetes.io/storage-provisioner" // PVC: provisioner that should create its PV
+	SelectedNode       = "volume.kubernetes.io/selected-node"       // PVC: node chosen for its first pod
 
-	BetaStorageProvisioner = "volume.beta.kubernetes.io/storage-provisioner" // what older provisioners look at
+	BetaStorageProvisioner = "volume.beta.kubernetes.io/storage-provisioner" // used by older provisioners
 )
 
-// DefaultStorageClass is the annotation of the StorageClass for claims that name none; its value is "true".
+// DefaultStorageClass is the annotation that, with the value "true", marks the StorageClass used for claims that
+// specify none.
 const DefaultStorageClass = "storageclass.kubernetes.io/is-default-class"
 
-// LocalVolumes is the provisioner, and the CSI driver, of volumes that are directories of a node agent: see controller/localvolume.
+// LocalVolumes is the provisioner name and CSI driver name of volumes backed by a directory that the kubelet manages.
+// See package controller/localvolume.
 const LocalVolumes = "local.keelson.dev"
 
-// LocalVolumeNode is the volume attribute that names the node whose agent has the directory.
+// LocalVolumeNode is the volume attribute that names the node holding a local volume's directory.
 const LocalVolumeNode = "node"
 
-// ClaimOf is the name of the claim behind one of a pod's volumes, one that is made for the pod among them; empty if there is none.
+// ClaimOf returns the name of the PersistentVolumeClaim that a pod's volume uses, including the generated name for a
+// generic ephemeral volume. It returns "" if the volume does not use a claim.
 func ClaimOf(pod *corev1.Pod, v *corev1.Volume) string {
 	switch {
 	case v.PersistentVolumeClaim != nil:
@@ -44,7 +47,8 @@ func ClaimOf(pod *corev1.Pod, v *corev1.Volume) string {
 	return ""
 }
 
-// ClaimIsFor says why a claim is not the one that a pod's volume means: one that is made for a pod belongs to it.
+// ClaimIsFor returns an error if c cannot be used for the pod's volume v. The claim of a generic ephemeral volume must
+// be controlled by the pod.
 func ClaimIsFor(pod *corev1.Pod, v *corev1.Volume, c *corev1.PersistentVolumeClaim) error {
 	if v.Ephemeral != nil && !metav1.IsControlledBy(c, pod) {
 		return fmt.Errorf("PVC %s/%s was not created for pod %s/%s (pod is not owner)", c.Namespace, c.Name, pod.Namespace, pod.Name)
@@ -52,7 +56,8 @@ func ClaimIsFor(pod *corev1.Pod, v *corev1.Volume, c *corev1.PersistentVolumeCla
 	return nil
 }
 
-// ClaimClass is the StorageClass of a claim; an annotation of older days counts first.
+// ClaimClass returns the name of a claim's StorageClass. The legacy beta annotation takes precedence over
+// spec.storageClassName.
 func ClaimClass(c *corev1.PersistentVolumeClaim) string {
 	if old, ok := c.Annotations[corev1.BetaStorageClassAnnotation]; ok || c.Spec.StorageClassName == nil {
 		return old
@@ -67,14 +72,15 @@ func volumeClass(v *corev1.PersistentVolume) string {
 	return v.Spec.StorageClassName
 }
 
-// VolumeIsFor reports whether a volume is reserved for a claim or bound to it.
+// VolumeIsFor reports whether v is reserved for or bound to the claim c.
 func VolumeIsFor(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) bool {
 	ref := v.Spec.ClaimRef
 	return ref != nil && ref.Namespace == c.Namespace && ref.Name == c.Name && (ref.UID == "" || ref.UID == c.UID)
 }
 
-// ReserveVolume makes a volume, which is changed, a claim's own; the binder completes it. It fails when the volume is another claim's, or is about to be
-// removed.
+// ReserveVolume modifies v in place so that its claimRef refers to c. Once the caller has written v, the volume binder
+// completes the binding. ReserveVolume returns an error if v belongs to another claim, or if it is being deleted and is
+// not already bound to c.
 func ReserveVolume(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) error {
 	if v.DeletionTimestamp != nil && (v.Spec.ClaimRef == nil || v.Spec.ClaimRef.UID != c.UID) {
 		return fmt.Errorf("persistent volume %q is being deleted", v.Name)
@@ -90,18 +96,19 @@ func ReserveVolume(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) 
 	return nil
 }
 
-// VolumeReaches reports whether a volume can be used on a node.
+// VolumeReaches reports whether the node affinity of v allows it to be used on node.
 func VolumeReaches(v *corev1.PersistentVolume, node *corev1.Node) bool {
 	a := v.Spec.NodeAffinity
 	return a == nil || a.Required == nil || slices.ContainsFunc(a.Required.NodeSelectorTerms, func(t corev1.NodeSelectorTerm) bool { return NodeTermMatches(&t, node) })
 }
 
-// ClassWaits reports whether claims of a class get their volumes once the first pod that uses them has a node.
+// ClassWaits reports whether the class has the volume binding mode WaitForFirstConsumer, which delays binding until a
+// node has been chosen for the first pod that uses the claim.
 func ClassWaits(class *storagev1.StorageClass) bool {
 	return class.VolumeBindingMode != nil && *class.VolumeBindingMode == storagev1.VolumeBindingWaitForFirstConsumer
 }
 
-// ClassReaches reports whether a class makes volumes for a node.
+// ClassReaches reports whether node matches the allowedTopologies of the class.
 func ClassReaches(class *storagev1.StorageClass, node *corev1.Node) bool {
 	return len(class.AllowedTopologies) == 0 || slices.ContainsFunc(class.AllowedTopologies, func(t corev1.TopologySelectorTerm) bool {
 		return len(t.MatchLabelExpressions) > 0 && !slices.ContainsFunc(t.MatchLabelExpressions, func(r corev1.TopologySelectorLabelRequirement) bool {
@@ -110,8 +117,8 @@ func ClassReaches(class *storagev1.StorageClass, node *corev1.Node) bool {
 	})
 }
 
-// VolumeObjection says why a claim can't have a volume that is free, in Kubernetes' words; nil if it can. Labels are not looked at: who names a
-// volume does not have to describe it too.
+// VolumeObjection returns an error, worded as in Kubernetes, if the unbound volume v does not satisfy the claim c. It
+// does not check the claim's label selector, which does not apply when a claim names its volume.
 func VolumeObjection(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) error {
 	switch asked := c.Spec.Resources.Requests[corev1.ResourceStorage]; {
 	case v.DeletionTimestamp != nil:
@@ -130,7 +137,7 @@ func VolumeObjection(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim
 	return nil
 }
 
-// SameVolumeMode reports whether both are file systems, or both block devices.
+// SameVolumeMode reports whether v and c have the same volume mode, Filesystem or Block.
 func SameVolumeMode(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) bool {
 	return cmp.Or(deref(v.Spec.VolumeMode), corev1.PersistentVolumeFilesystem) == cmp.Or(deref(c.Spec.VolumeMode), corev1.PersistentVolumeFilesystem)
 }
@@ -143,8 +150,10 @@ func deref[T any](p *T) T {
 	return v
 }
 
-// VolumeFor chooses a volume for a claim that names none: the one that is reserved for it, or else, of the free ones that fit, the one with the
-// fewest access modes, then the smallest, then the first by name. With a node only volumes count that can be used there. It is nil when there is none.
+// VolumeFor chooses a volume for a claim that does not name one, or returns nil if none matches. A volume reserved for
+// the claim takes precedence. Otherwise VolumeFor picks, among the available volumes that satisfy the claim, the one
+// with the fewest access modes, breaking ties by smallest capacity and then by name. If node is not nil, it returns
+// only a volume that is accessible from that node.
 func VolumeFor(c *corev1.PersistentVolumeClaim, volumes []*corev1.PersistentVolume, node *corev1.Node) *corev1.PersistentVolume {
 	if v := VolumeReservedFor(c, volumes); v != nil {
 		if node != nil && !VolumeReaches(v, node) {
@@ -173,7 +182,9 @@ func fitsBetter(a, b *corev1.PersistentVolume) bool {
 	return cmp.Or(len(a.Spec.AccessModes)-len(b.Spec.AccessModes), a.Spec.Capacity.Storage().Cmp(*b.Spec.Capacity.Storage()), cmp.Compare(a.Name, b.Name)) < 0
 }
 
-// VolumeReservedFor is the volume that names a claim: somebody wanted them to be bound, or made it for the claim.
+// VolumeReservedFor returns the volume whose claimRef refers to c because it was pre-bound to or provisioned for the
+// claim, or nil if there is none. It skips volumes that are being deleted, are too small or have a different volume
+// mode.
 func VolumeReservedFor(c *corev1.PersistentVolumeClaim, volumes []*corev1.PersistentVolume) *corev1.PersistentVolume {
 	for _, v := range volumes {
 		if VolumeIsFor(v, c) && v.DeletionTimestamp == nil && SameVolumeMode(v, c) && v.Spec.Capacity.Storage().Cmp(*c.Spec.Resources.Requests.Storage()) >= 0 {

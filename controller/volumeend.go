@@ -10,10 +10,12 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
-// ErrVolumeStays ends EndVolume without an error: the data can't be removed yet, and something else will say when.
+// ErrVolumeStays is returned by the remove function of [EndVolume] when the volume's data cannot be deleted yet and
+// another event will trigger the retry. EndVolume then keeps the finalizer and returns nil.
 var ErrVolumeStays = errors.New("the volume's data can't be removed yet")
 
-// VolumeEnds says what becomes of a volume that a provisioner has made: whether its object ends, and whether its data end with it.
+// VolumeEnds reports whether the PersistentVolume object of a dynamically provisioned volume should be deleted (ends),
+// and whether its data should be deleted too (data).
 func VolumeEnds(v *corev1.PersistentVolume) (ends, data bool) {
 	deleted := v.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 	switch {
@@ -26,8 +28,10 @@ func VolumeEnds(v *corev1.PersistentVolume) (ends, data bool) {
 	return released && deleted, released && deleted
 }
 
-// EndVolume removes a volume that nobody claims any more, if that is its fate (VolumeEnds): its data, by the function, and then the provisioner's finalizer.
-// The object is deleted first, in the state in which its fate was decided, so that from then on nobody can get a volume whose data are about to go.
+// EndVolume reclaims a volume that is no longer claimed, if [VolumeEnds] says so. It deletes the PersistentVolume,
+// calls remove if the data is to be deleted too, and then removes the provisioner's finalizer. The object is deleted
+// first, on the condition that it has not changed since the decision, so that no claim can bind to a volume whose data
+// is about to be deleted.
 func EndVolume(ctx context.Context, volumes client.Typed[*corev1.PersistentVolume], claims client.Typed[*corev1.PersistentVolumeClaim], v *corev1.PersistentVolume,
 	finalizer string, remove func(context.Context) error,
 ) error {

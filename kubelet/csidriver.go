@@ -2,5 +2,5 @@ package kubelet
 
 import "github.com/keelson-dev/keelson/kubelet/csi"
 
-// CSIDriver is a driver of the application's own, see Config.CSIDrivers.
+// CSIDriver is an in-process CSI driver. See Config.CSIDrivers.
 type CSIDriver = csi.Driver

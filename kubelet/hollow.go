@@ -9,28 +9,31 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// HollowProcess is what a container of a [HollowPod] does. The zero value starts at once and runs until it is stopped.
+// HollowProcess describes how a container of a [HollowPod] behaves. The zero value starts immediately and runs until it
+// is stopped.
 type HollowProcess struct {
-	StartTime time.Duration // until it runs: pulling the image and creating the container
-	PullError string        // why the image can't be pulled
-	RunError  string        // why the container can't be started, such as a missing executable
-	Exits     bool          // it ends by itself: After its start, with Code
+	StartTime time.Duration // time taken to pull the image and create the container
+	PullError string        // if set, the image pull fails with this message
+	RunError  string        // if set, the start fails with this message, as for a missing executable
+	Exits     bool          // exit with Code once the container has run for After
 	After     time.Duration
 	Code      int32
 
-	StopTime   time.Duration // how long it takes to end when it is told to, within the grace
-	TermCode   int32         // its code then
-	IgnoreTerm bool          // it waits for the kill
+	StopTime   time.Duration // time from SIGTERM to exit, limited by the grace period
+	TermCode   int32         // exit code after SIGTERM
+	IgnoreTerm bool          // ignore SIGTERM and run until killed
 
-	Message string // its termination message
+	Message string // termination message
 }
 
-// HollowPod is a pod on a node that is not there. What the agent would do is decided by the agent's own code, and what a runtime would do is
-// pretended, so that the pod gets the statuses that it would get from an agent. It has no goroutine, file or process: tens of thousands live in
-// one simulation. Probes and hooks succeed at once, volumes are there, and there is always room. Use a [Kubelet] with the runtime of
-// runtimetest where these matter.
+// HollowPod simulates a pod on a simulated node. It runs the kubelet's own decision logic against a simulated container
+// runtime, so the pod goes through the same statuses as under a real kubelet. It uses no goroutines, files or
+// processes, so one simulation can hold tens of thousands of pods.
 //
-// It belongs to one goroutine at a time.
+// Probes and lifecycle hooks succeed immediately, volumes are always available, and the node never runs out of
+// resources. Where these matter, use a [Kubelet] with the fake runtime from package runtimetest.
+//
+// A HollowPod is not safe for concurrent use.
 type HollowPod struct {
 	cfg       HollowConfig
 	machine   machine
@@ -44,11 +47,12 @@ type HollowPod struct {
 	ids       int
 }
 
-// HollowConfig says where a hollow pod lives, and how.
+// HollowConfig configures the addresses and container behavior of a [HollowPod].
 type HollowConfig struct {
 	HostIP, PodIP string
 
-	// Process says what a container does, each time that it starts; nil means HollowProcess{}.
+	// Process is called each time a container starts and returns its behavior. If Process is nil, every container
+	// behaves as the zero HollowProcess.
 	Process func(pod *corev1.Pod, container *corev1.Container, attempt int) HollowProcess
 }
 
@@ -65,7 +69,7 @@ type hollowStart struct {
 	process HollowProcess
 }
 
-// NewHollowPod makes a pod of which nothing has been started.
+// NewHollowPod returns a HollowPod that has not started any containers.
 func NewHollowPod(cfg HollowConfig) *HollowPod {
 	if cfg.Process == nil {
 		cfg.Process = func(*corev1.Pod, *corev1.Container, int) HollowProcess { return HollowProcess{} }
@@ -80,13 +84,14 @@ func NewHollowPod(cfg HollowConfig) *HollowPod {
 	}
 }
 
-// HollowStep is how far a hollow pod has come.
+// HollowStep is the result of [HollowPod.Live].
 type HollowStep struct {
-	Again   time.Time // when something happens next, if the object does not change before; zero means nothing
-	Deleted bool      // nothing is left on the node: write the status, then delete the object with a grace of 0
+	Again   time.Time // when to call Live again if the Pod does not change first; zero means never
+	Deleted bool      // cleanup is complete: write the status, then delete the Pod with grace period 0
 }
 
-// Live brings the pod from where it was to now. pod is the API's object as it is; ready says whether its running containers are.
+// Live advances the simulation to now. The pod argument is the current API object, and ready specifies whether its
+// running containers are ready.
 func (h *HollowPod) Live(pod *corev1.Pod, ready bool, now time.Time) HollowStep {
 	d := desired{pod: pod, failed: h.failed}
 	if f := overdue(&d, now); f != nil {
@@ -139,7 +144,8 @@ func (h *HollowPod) Live(pod *corev1.Pod, ready bool, now time.Time) HollowStep 
 	return step
 }
 
-// WriteStatus puts what an agent would say into a status as it is in the API. What belongs to others stays.
+// WriteStatus merges the status that a kubelet would report into the pod's current API status. It preserves fields that
+// other components own.
 func (h *HollowPod) WriteStatus(into *corev1.PodStatus) {
 	if h.last != nil {
 		mergeStatus(into, h.last)

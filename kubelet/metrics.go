@@ -14,7 +14,7 @@ import (
 // samples are metrics of one moment. What they describe comes and goes, so that nothing of them is kept.
 type samples []prometheus.Metric
 
-// Describe implements prometheus.Collector: nothing is promised.
+// Describe implements prometheus.Collector. It sends no descriptors, which makes the collector unchecked.
 func (samples) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.

@@ -29,7 +29,8 @@ func (k *Kubelet) owns(labels map[string]string) bool {
 	return err == nil
 }
 
-// Sandboxes is what the runtime has of this node's pods, whether the API still has them or not. What others run there is not among them.
+// Sandboxes returns this node's pod sandboxes in the container runtime, including those of pods that no longer exist in
+// the API. It omits sandboxes that other clients of the runtime created.
 func (k *Kubelet) Sandboxes(ctx context.Context) ([]*runtimeapi.PodSandbox, error) {
 	all, err := k.runtime.ListPodSandbox(ctx, nil)
 	return slices.DeleteFunc(all, func(s *runtimeapi.PodSandbox) bool { return !k.owns(s.GetLabels()) }), err

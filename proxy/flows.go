@@ -9,15 +9,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Flow is what a kernel remembers of datagrams that a client keeps sending: to which address, and who gets them.
+// Flow is a UDP flow in the kernel's connection tracking table: the address that a client sends datagrams to, and the
+// backend that receives them.
 type Flow struct{ To, Backend netip.AddrPort }
 
-// Flows knows which UDP flows a kernel dataplane has to forget after a change. Unlike a connection over TCP such a flow has no
-// end: a client that goes on sending from one port goes on to reach the backend it had, also when that has left. The zero
-// Flows works.
+// Flows determines which UDP flows a kernel dataplane must delete after a rule change. Unlike a TCP connection, a UDP
+// flow is never closed: a client that keeps sending from the same port keeps reaching the same backend, even after that
+// backend has been removed. The zero value is ready to use.
 type Flows struct{ rules map[Key]Rule }
 
-// Apply is Update for a whole table.
+// Apply is like [Flows.Update], but takes a complete table.
 func (f *Flows) Apply(t Table) (stale func(Flow) bool) {
 	before := Table{Rules: slices.SortedFunc(maps.Values(f.rules), compareRules)}
 	var after Table
@@ -29,8 +30,9 @@ func (f *Flows) Apply(t Table) (stale func(Flow) bool) {
 	return f.Update(Diff(before, after))
 }
 
-// Update says which flows lead where the changed rules send nobody: to a backend that serves no more, or past a Service that
-// came after them. It is nil when that can't be.
+// Update records the changes and returns a function that reports whether they made a flow stale. A flow is stale if its
+// backend is no longer serving, or if it bypasses a Service that was created after the flow began. Update returns nil
+// if no flow can be stale.
 func (f *Flows) Update(c Changes) (stale func(Flow) bool) {
 	if f.rules == nil {
 		f.rules = map[Key]Rule{}

@@ -99,8 +99,8 @@ func (h *healthServers) listen(ctx context.Context, name types.NamespacedName, p
 
 func (h *healthServers) close() { h.apply(context.Background(), nil) }
 
-// ServeHTTP answers as kube-proxy does, whatever the path: 200 with the number of local endpoints, or 503 without any or when the
-// proxy itself does not follow the cluster.
+// ServeHTTP serves a Service's health check on every path, as kube-proxy does. It responds with 200 and the number of
+// local endpoints, or with 503 if there are none or if the proxy is out of sync with the cluster.
 func (s *healthServer) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	var answer struct {
 		Service struct {

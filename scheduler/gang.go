@@ -15,33 +15,38 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Ganger is implemented by plugins that know which units are placed together or not at all.
+// Ganger is implemented by plugins that provide gang scheduling: they identify groups of units (pods, by default) that
+// must be scheduled together or not at all.
 //
-// Nothing is kept for a gang of which too few units exist or fit, so that two gangs can't block each other with half of the room each. It pushes out
-// others only if all that it needs find room by that.
+// No capacity is reserved for a gang if too few of its units exist or fit, so two gangs cannot deadlock by each holding
+// part of the capacity. A gang preempts other units only if that lets its minimum number of units fit.
 type Ganger interface {
-	// GangOf names the gang of a unit, which the unit alone says; empty: it has none.
+	// GangOf returns the name of the unit's gang, or "" if it has none. The result must depend only on the unit.
 	GangOf(u *Unit) string
 
-	// Gang gives the rules of a gang whenever they are needed. An objection keeps its units waiting; they are told of it if it has a reason.
+	// Gang returns the rules of the named gang, and is called each time they are needed. A non-nil Verdict keeps the
+	// gang's units pending; its reason, if any, is reported on them.
 	Gang(name string) (Gang, *Verdict)
 
-	// GangDecided is told what became of a gang that waited: nil where its units are about to be bound. It may take its time.
+	// GangDecided is called with the outcome of an attempt to schedule a pending gang. The Verdict is nil if the units
+	// are about to be bound. GangDecided may block without delaying the scheduler.
 	GangDecided(ctx context.Context, name string, v *Verdict)
 }
 
-// Gang are the rules for units that are placed together.
+// Gang holds the scheduling rules for a group of units that are scheduled together.
 type Gang struct {
-	// Min is how many have to be placed at once. Those that are placed already count, and so do those that have succeeded. More may exist, and are placed where they fit.
+	// Min is the minimum number of units that must be scheduled at once, counting those that are already scheduled or have
+	// succeeded. Units beyond Min are scheduled if they fit.
 	Min int
 
-	// Topology is the key of a target's label that has the same value wherever the gang's units are placed; empty: they may be anywhere.
+	// Topology is a label key. If it is set, all units of the gang are placed on targets that have the same value for
+	// that label.
 	Topology string
 
-	// Priority counts instead of the units' own priorities; nil: theirs count.
+	// Priority, if not nil, overrides the priorities of the gang's units.
 	Priority *int32
 
-	// EvictedWhole says that all its units leave when one has to leave for a more important unit.
+	// EvictedWhole specifies that preempting any unit of the gang evicts all of its units.
 	EvictedWhole bool
 }
 

@@ -11,9 +11,12 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Informed is implemented by plugins that look at more of the cluster than units and targets. New calls Inform once, before any stage, if the
-// units are pods. The plugin takes informers (controller.InformerFor) and the client from m, which runs as long as the scheduler does; stages are called
-// once the informers are synced. It calls changed whenever a unit that it rejected might fit now. Such a plugin is for one scheduler at a time.
+// Informed is implemented by plugins that need to watch objects other than units and targets. If the units are pods,
+// [New] calls Inform once, before any extension point. The plugin gets its informers ([controller.InformerFor]) and its
+// client from m, which runs for as long as the scheduler does; extension points are called only after the informers
+// have synced. The plugin must call changed whenever a unit that it rejected might now fit.
+//
+// An Informed plugin must not be shared between schedulers.
 type Informed interface {
 	Inform(m *controller.Manager, changed func())
 }

@@ -135,9 +135,11 @@ type recalled[T any] struct {
 	noted *T
 }
 
-// Recall gives what a Preemptor has noted about a target of the snapshot, for this unit or another that fits nowhere, is of the same priority and alike to all
-// filters. It is a zero T when nothing is noted: the first time, once the target or what is kept there has changed, and always where more than the
-// target matters to the filters. The Preemptor writes to it while it is asked, not later.
+// Recall returns a cache entry in which a [Preemptor] can keep its results for target t of the cycle's snapshot. The
+// entry is shared by unschedulable units that have the same priority and are equivalent for all filters.
+//
+// The entry is a zero T on first use, after the target or the nominations to it have changed, and on every call if the
+// filters depend on more than the target itself. The Preemptor may write to the entry only during its Preempt call.
 func Recall[T any](c *Cycle, t *Target) *T {
 	if c.memo == nil {
 		return new(T)

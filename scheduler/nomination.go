@@ -13,21 +13,25 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Nomination is how a Preemptor would have room made for a unit, or why it can't be.
+// Nomination is the result of a [Preemptor]: where preemption would make a unit fit, or why it cannot.
 type Nomination struct {
-	Target   string              // where; it is kept for the unit. Empty: nowhere
-	Options  map[string]Victims  // the targets where it can be made, Target included, with who would leave them
-	Rejected map[string]*Verdict // why it can't be made on the others
-	Refused  string              // why it was not looked for at all; where room is kept already, it stays so
+	// Target is the nominated target, where the freed capacity is reserved for the unit. Empty means none.
+	Target string
+	// Options holds the victims for each candidate target, including Target.
+	Options map[string]Victims
+	// Rejected holds the reason why preemption does not help on each of the other targets.
+	Rejected map[string]*Verdict
+	// Refused is the reason why preemption was not attempted at all. An existing nomination stays in place.
+	Refused string
 }
 
-// Victims are units that leave a target for a more important one.
+// Victims are the units to evict from a target in favor of a higher-priority unit.
 type Victims struct {
-	Units      []*Unit // the most important first
-	Violations int     // how many of them leave against a PodDisruptionBudget
+	Units      []*Unit // in order of decreasing importance
+	Violations int     // number of evictions that violate a PodDisruptionBudget
 }
 
-// String is the nomination's part of the sentence that says why a unit waits.
+// String returns the preemption part of the message that explains why a unit is pending.
 func (n *Nomination) String() string {
 	switch {
 	case n.Refused != "":

@@ -41,13 +41,15 @@ func (s *Scheduler) permit(ctx context.Context, c *Cycle, t *Target) *Verdict {
 	}
 }
 
-// Allow gives a plugin's permit to a unit that waits for it, from the moment at which its Permit is called. It reports whether the unit waited for
-// that plugin.
+// Allow approves, on behalf of the named plugin, a unit that is waiting at the Permit extension point. It can be called
+// as soon as the plugin's Permit method has been invoked for the unit, even before that method returns. It reports
+// whether the unit was waiting for that plugin.
 func (s *Scheduler) Allow(unit controller.Key, plugin string) bool {
 	return s.permits.answer(unit, plugin, nil)
 }
 
-// Refuse ends a unit's wait for a permit.
+// Refuse rejects, on behalf of the named plugin, a unit that is waiting at the Permit extension point. It reports
+// whether the unit was waiting for that plugin.
 func (s *Scheduler) Refuse(unit controller.Key, plugin, reason string) bool {
 	return s.permits.answer(unit, plugin, Reject("%s", reason).by(plugin))
 }

@@ -11,15 +11,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Profile is one more way to choose targets, for units that name it in schedulerName. It has the scheduler's own plugins, but for what it changes.
+// Profile is an additional scheduling profile, which a unit selects through its schedulerName. It inherits the
+// scheduler's plugins and weights, with the changes that its fields specify.
 type Profile struct {
-	// Plugins come after the scheduler's own.
+	// Plugins are appended to the scheduler's plugins.
 	Plugins []Plugin
 
-	// Without names plugins of the scheduler's that the profile does without.
+	// Without names the scheduler's plugins that are disabled in this profile.
 	Without []string
 
-	// Weights go before those of the scheduler, by plugin.
+	// Weights overrides the scheduler's score weights. It is keyed by plugin name.
 	Weights map[string]int64
 }
 
@@ -97,7 +98,7 @@ func (c Config) profiles(plugins []Plugin) (map[string]*profile, error) {
 	return out, nil
 }
 
-// Validate finds what New would refuse of a scheduler with these plugins.
+// Validate returns an error if [New] would reject the workload, weights or profiles of c with the given plugins.
 func (c Config) Validate(plugins []Plugin) error {
 	if err := c.Workload.validate(); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// AffinityTerm says which pods a term of a pod's affinity is about.
+// AffinityTerm is a parsed pod affinity or anti-affinity term.
 type AffinityTerm struct {
 	TopologyKey string
 
@@ -23,7 +23,7 @@ type AffinityTerm struct {
 	keepsOut   bool   // it is required anti-affinity of a placed unit
 }
 
-// WeightedTerm is a term that counts in the score of targets.
+// WeightedTerm is an affinity term with the weight that it contributes to a target's score.
 type WeightedTerm struct {
 	AffinityTerm
 	Weight int64
@@ -32,7 +32,8 @@ type WeightedTerm struct {
 // requiredWeight is what a required term of a placed pod's affinity weighs for others. Source: kube-scheduler's default for hardPodAffinityWeight.
 const requiredWeight = 1
 
-// NewAffinityTerm reads a term of a pod. A selector that can't be parsed selects nothing: validation has refused it.
+// NewAffinityTerm parses an affinity term of pod. An invalid selector, which API validation would have rejected,
+// matches nothing.
 func NewAffinityTerm(pod *corev1.Pod, term *corev1.PodAffinityTerm) AffinityTerm {
 	out := AffinityTerm{TopologyKey: term.TopologyKey, namespaces: term.Namespaces, selector: parse(term.LabelSelector)}
 	if term.LabelSelector != nil {
@@ -81,10 +82,11 @@ func markOf(key, value string) uint64 {
 	return 2 << ((xxhash.Sum64String(key)*31 + xxhash.Sum64String(value)) % 63)
 }
 
-// Matches says whether the term is about a pod whose namespace has no labels. About any other, ask MatchesUnit.
+// Matches reports whether the term matches pod, assuming that the pod's namespace has no labels. Use
+// [AffinityTerm.MatchesUnit] to take namespace labels into account.
 func (t *AffinityTerm) Matches(pod *corev1.Pod) bool { return t.matches(pod, nil) }
 
-// MatchesUnit says whether the term is about a unit.
+// MatchesUnit reports whether the term matches u.
 func (t *AffinityTerm) MatchesUnit(u *Unit) bool {
 	return (u.marks == 0 || u.marks&t.marks == t.marks) && t.matches(u.Pod, u.namespace)
 }

@@ -9,27 +9,30 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Trial is a cluster in thought: what would become of units and targets if the scheduler decided now. Nothing is written. It is immutable: each change
-// gives another one.
+// Trial is an immutable snapshot of the cluster for dry-run scheduling. It shows where the scheduler would place units
+// now, without writing anything. Each change returns a new Trial.
 //
-// Stages that keep accounts of their own, as those for devices and volumes do, know of the cluster alone: units of a trial take no device from each other.
+// Plugins that keep their own state, such as those for devices and volumes, see only the real cluster. For example, two
+// units in a trial can be given the same device.
 type Trial struct {
 	s       *Scheduler
 	targets []*Target // sorted by name
 }
 
-// Placement is what became of a unit in a trial.
+// Placement is the result of placing a unit in a [Trial].
 type Placement struct {
-	Target  string   // where it is; empty: it fits nowhere
-	Victims []string // who had to leave for it
-	Message string   // the sentence that the condition of such a pod would have; empty when it fits without victims
+	Target  string   // chosen target; empty if the unit is unschedulable
+	Victims []string // units preempted to make it fit
+	Message string   // message for the pod's PodScheduled condition; empty if it fits without preemption
 }
 
-// Try begins a trial with the cluster as the scheduler sees it. Call it once the scheduler is ready.
+// Try returns a [Trial] that starts from the scheduler's current view of the cluster. Call it only after the scheduler
+// is ready.
 func (s *Scheduler) Try() *Trial { return &Trial{s, s.cache.take().Targets} }
 
-// Place has a unit placed as the scheduler would do it, which need not exist. One object can be placed many times. Units are placed one by one: those of
-// a gang would be placed if as many of them fit as it needs.
+// Place simulates scheduling unit, and returns the resulting Trial and the placement. The unit need not exist in the
+// API, and the same object can be placed repeatedly. Units are placed individually, ignoring gangs: a gang would be
+// scheduled if at least its minimum number of units fit.
 func (t *Trial) Place(unit kind.Instance) (*Trial, Placement, error) {
 	u, v := t.s.unit(unit)
 	if v != nil {
@@ -63,7 +66,7 @@ func (t *Trial) Place(unit kind.Instance) (*Trial, Placement, error) {
 	return t.replace(room.Keep(func(u *Unit) bool { return !slices.Contains(victims, u) }).With(u)), p, nil
 }
 
-// With has one more target, or another state of one, whose units stay.
+// With returns a Trial with target added. If a target with that name exists, it is replaced and keeps its units.
 func (t *Trial) With(target kind.Instance) (*Trial, error) {
 	if target.GetName() == "" {
 		return t, errors.New("try: the target has no name")
@@ -79,7 +82,8 @@ func (t *Trial) With(target kind.Instance) (*Trial, error) {
 	return t.replace(now), nil
 }
 
-// Without has one target less, and gives the units that were there, to be placed elsewhere.
+// Without returns a Trial with the named target removed, and the units that were on that target, so that the caller can
+// place them elsewhere.
 func (t *Trial) Without(target string) (*Trial, []kind.Instance) {
 	i, ok := t.find(target)
 	if !ok {
@@ -92,7 +96,7 @@ func (t *Trial) Without(target string) (*Trial, []kind.Instance) {
 	return &Trial{t.s, slices.Delete(slices.Clone(t.targets), i, i+1)}, left
 }
 
-// Targets are all targets with their units, sorted by name.
+// Targets returns all targets with their units, sorted by name.
 func (t *Trial) Targets() []*Target { return t.targets }
 
 func (t *Trial) replace(now *Target) *Trial {

@@ -15,12 +15,15 @@ func stableKeys() map[string]bool {
 	}
 }
 
-// MigrateLog moves the log of a directory that no store has open from one log store to another. Nil means as from the one
-// that the directory has, as in Config.OpenLog, and as to the one that a new directory gets, package wal's. Both must be LogNamers. It can be done again after it has failed or was interrupted; until it has succeeded the
-// directory belongs to the first. That one's files stay, are not used any more, and can be removed.
+// MigrateLog moves the Raft log in dir from one log store to another. No store may have the directory open. A nil from
+// means the log store that the directory currently uses, as for Config.OpenLog. A nil to means the default for new
+// directories, that of package wal. Both log stores must implement [LogNamer].
 //
-// Errors are fs.ErrNotExist if there is no directory, ErrLogStore if the directory does not belong to from or if both are the same, ErrLocked, ErrCorrupt, and
-// what the log stores say.
+// A migration that fails or is interrupted can be retried; until it succeeds, the directory continues to use the old
+// log store. Afterward, the files of the old log store remain but are unused, and can be deleted.
+//
+// MigrateLog returns [fs.ErrNotExist] if the directory does not exist, and [ErrLogStore] if the directory does not use
+// from or if from and to are the same. It can also return [ErrLocked], [ErrCorrupt] and errors from the log stores.
 func MigrateLog(ctx context.Context, dir string, from, to func(dir string) (LogStore, error)) (err error) {
 	defer func() {
 		if err != nil && ctx.Err() == nil {

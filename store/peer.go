@@ -7,10 +7,10 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/transport"
 )
 
-// Peer is a member of a cluster: its name and the address at which the others reach it.
+// Peer identifies a member of a Raft cluster by its name and the address at which the other members reach it.
 type Peer struct{ Name, Addr string }
 
-// MaxMembers bounds the number of members of a cluster.
+// MaxMembers is the maximum number of members in a cluster.
 const MaxMembers = 7
 
 func (c Config) validateMember() error {

@@ -11,8 +11,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// DeviceAdmins lets claims and their templates ask for admin access, which reaches devices that others use, in namespaces only that have the label
-// resource.kubernetes.io/admin-access: "true". c must be able to get Namespaces.
+// DeviceAdmins returns an admission plugin that allows ResourceClaims and ResourceClaimTemplates to request admin
+// access only in namespaces with the label resource.kubernetes.io/admin-access: "true". Admin access reaches devices
+// that other claims are using. The client c needs permission to get Namespaces.
 func DeviceAdmins(c client.Client) admission.Plugin {
 	return admission.Plugin{Name: "DeviceAdminAccess", Validate: func(ctx context.Context, r *admission.Request) error {
 		if r.Verb != client.Create || r.Subresource != "" {

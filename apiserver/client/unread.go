@@ -8,8 +8,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// GetReadable gets an object for who will make it anew where there is none, which is nil: one that the server can't read is deleted (see
-// [IgnoreReadError]) and counts as none.
+// GetReadable gets an object on behalf of a caller that will recreate it if it is missing. It returns nil, nil if the
+// object does not exist. If the server cannot read the stored object, GetReadable deletes it (see [IgnoreReadError])
+// and treats it as missing.
 func GetReadable(ctx context.Context, c Client, k *kind.Kind, namespace, name string) (kind.Instance, error) {
 	r := Request{Verb: Get, Kind: k, Namespace: namespace, Name: name}
 	resp, err := c.Do(ctx, &r)

@@ -10,9 +10,10 @@ import (
 
 var errChanged = errors.New("the definition has changed")
 
-// Migrated takes the versions out of a definition's status.storedVersions in which no object is stored any more: all but the stored one. It is
-// called when all objects have been written in that. before is the definition as it was when that began; it answers false, and changes
-// nothing, when the definition is another one by now, since objects may have been stored in another version meanwhile.
+// Migrated removes every version except the storage version from a CRD's status.storedVersions. Call it after all
+// objects have been rewritten in the storage version, passing the CRD as it was when the migration started. If the CRD
+// has changed since then, objects may have been stored in another version, so Migrated changes nothing and returns
+// false.
 func Migrated(ctx context.Context, c client.Client, before *CustomResourceDefinition) (bool, error) {
 	_, err := client.For(c, Type()).MutateStatus(ctx, "", before.Name, func(now *CustomResourceDefinition) error {
 		if now.UID != before.UID || now.Generation != before.Generation {

@@ -5,7 +5,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Disrupt gives a pod, in place, the condition DisruptionTarget: it ends, and not by a fault of its own. Whoever evicts pods says so first. Source: KEP-3329.
+// Disrupt sets the DisruptionTarget condition on p, in place. The condition indicates that the pod is being terminated
+// by a disruption rather than by its own failure (KEP-3329). Components that evict pods set it before deleting them.
 func Disrupt(p *corev1.Pod, reason, message string, at metav1.Time) {
 	now := corev1.PodCondition{
 		Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: reason, Message: message,

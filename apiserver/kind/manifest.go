@@ -14,15 +14,18 @@ import (
 	yamlconv "sigs.k8s.io/yaml"
 )
 
-// Decoded is one object of a manifest with its kind.
+// Decoded is an object decoded from a manifest, together with its kind.
 type Decoded struct {
 	Kind   *Kind
 	Object Instance
 }
 
-// DecodeManifest reads YAML documents or JSON objects, strictly: unknown and duplicate fields are errors. Empty documents are skipped, and
-// lists stand for their items. An object may be of a kind that a CustomResourceDefinition of the same manifest defines: then its Kind is in
-// no set. The text may be UTF-8 or, with a byte order mark, UTF-16, with any line ends. The error says which document it is about, counted from 1, and the line.
+// DecodeManifest decodes a stream of YAML documents or JSON objects. Decoding is strict: unknown and duplicate fields
+// are errors. Empty documents are skipped, and lists are expanded into their items. An object may be of a kind defined
+// by a CustomResourceDefinition in the same manifest, in which case its Kind does not belong to any Set.
+//
+// The input may be UTF-8, or UTF-16 with a byte order mark, and may use any line endings. An error includes the number
+// of the document, starting at 1, and the line.
 func (s *Set) DecodeManifest(manifest []byte) ([]Decoded, error) {
 	docs, err := documents(manifest)
 	if err != nil {

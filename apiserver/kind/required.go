@@ -7,8 +7,8 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// Lacking reports the required fields that a client's JSON does not have, and that Default does not fill. subresource is what is written, empty for the
-// object itself.
+// Lacking returns an error for each required field that is missing from the JSON that a client sent and is not filled
+// in by defaulting. The subresource argument names the subresource being written, and is empty for the object itself.
 func (k *Kind) Lacking(sent []byte, subresource string) field.ErrorList {
 	if k.Required == nil {
 		return nil

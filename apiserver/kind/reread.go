@@ -12,9 +12,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// Reread gives obj as it reads after it was stored, without what the stored form does not carry: fractions of a second in a metav1.Time,
-// the difference between an empty list and none, fields that JSON leaves out. obj is given away: the answer may be obj itself, changed.
-// The error says why an object has no stored form.
+// Reread returns obj as it would be after a round trip through storage. This drops whatever the stored form does not
+// preserve: fractional seconds in a metav1.Time, the distinction between an empty and a nil list, and fields omitted
+// from JSON. Reread takes ownership of obj, and may modify and return it. It returns an error if the object cannot be
+// stored.
 func (k *Kind) Reread(obj Instance) (Instance, error) {
 	switch u, dynamic := obj.(*unstructured.Unstructured); {
 	case dynamic:
@@ -38,9 +39,9 @@ func (k *Kind) Reread(obj Instance) (Instance, error) {
 	return obj, nil
 }
 
-// DropEmpty makes lists without elements null, in kinds that are stored as protobuf.
+// DropEmpty sets empty lists to nil in an object whose kind is stored as protobuf.
 //
-// Deprecated: use [Kind.Reread].
+// Deprecated: Use [Kind.Reread].
 func (k *Kind) DropEmpty(obj Instance) {
 	if k.protobuf {
 		_, _ = k.Reread(obj)

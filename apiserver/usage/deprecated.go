@@ -2,25 +2,25 @@ package usage
 
 import "github.com/keelson-dev/keelson/apiserver/usage/metrics"
 
-// Group and Version are those of the API.
+// Group and Version identify the resource metrics API.
 //
-// Deprecated: use those of package metrics.
+// Deprecated: Use [metrics.Group] and [metrics.Version].
 const (
 	Group   = metrics.Group
 	Version = metrics.Version
 )
 
-// NodeMetrics is what a node used.
+// NodeMetrics is the resource usage of a node.
 //
-// Deprecated: use [metrics.NodeMetrics].
+// Deprecated: Use [metrics.NodeMetrics].
 type NodeMetrics = metrics.NodeMetrics
 
-// PodMetrics is what the containers of a pod used.
+// PodMetrics is the resource usage of a pod's containers.
 //
-// Deprecated: use [metrics.PodMetrics].
+// Deprecated: Use [metrics.PodMetrics].
 type PodMetrics = metrics.PodMetrics
 
-// ContainerMetrics is what one container used.
+// ContainerMetrics is the resource usage of one container.
 //
-// Deprecated: use [metrics.ContainerMetrics].
+// Deprecated: Use [metrics.ContainerMetrics].
 type ContainerMetrics = metrics.ContainerMetrics

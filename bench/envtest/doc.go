@@ -1,27 +1,35 @@
-// Command envtest measures a controller's test suite on envtest's own control plane, on Keelson's programs and in virtual time, in one run:
+// Command envtest benchmarks a controller test suite in three environments in one run: on the standard envtest control
+// plane, on Keelson's drop-in binaries, and in virtual time.
 //
 //	go -C bench run ./envtest -kube DIR
 //
-// It runs on Linux, and takes a few minutes. DIR has kube-apiserver; without -kube it is looked for in $KUBEBUILDER_ASSETS and then in PATH, and "-kube none"
-// leaves envtest's own control plane out.
+// It requires Linux and takes a few minutes. DIR is the directory that contains kube-apiserver. Without -kube, the
+// binary is looked up in $KUBEBUILDER_ASSETS and then in PATH. "-kube none" skips the standard envtest control plane.
 //
-// # The suite
+// # Test suite
 //
-// An operator of controller-runtime gives each Game a finalizer and a ConfigMap, and writes its status. Each of the tests makes a namespace of its own and a
-// Game in it, waits until the status is there, deletes the Game, waits until it and its ConfigMap are gone, and deletes the namespace. Who waits looks every
-// 10 ms, as Gomega's Eventually does. Tests run one after the other.
+// A controller-runtime operator adds a finalizer to each Game, creates a ConfigMap for it and writes its status. Each
+// test creates its own namespace and a Game, waits for the status, deletes the Game, waits until the Game and its
+// ConfigMap are gone, and deletes the namespace. Waits poll every 10 ms, like Gomega's Eventually. Tests run
+// sequentially.
 //
 // # Control planes
 //
-// Each round runs the suite on each of them, in an order that changes from round to round, in a process of its own, which is this program executed again:
+// Each round runs the suite against every control plane, in an order that varies between rounds. Each run has its own
+// process, started by re-executing this binary.
+//   - envtest: controller-runtime's envtest package with kube-apiserver and the etcd server named in bench's go.mod. As
+//     is usual with envtest, etcd runs without fsync.
+//   - programs: the same, with KUBEBUILDER_ASSETS set to the binaries that controller/controllertest/assets installs.
+//   - virtual: package managertest in a testing/synctest bubble. Reported times are still wall-clock times.
 //
-//   - envtest: controller-runtime's package envtest with kube-apiserver and the etcd server that bench's go.mod names. As envtest has it, etcd does not wait for the disk.
-//   - programs: the same with KUBEBUILDER_ASSETS as package controller/controllertest/assets makes it.
-//   - virtual: package managertest in a testing/synctest bubble. Times are still those of the clock on the wall.
+// # Results
 //
-// # Figures
+// Startup time is the duration of envtest.Environment.Start or managertest.New; when that returns, the API server is up
+// and serves the Game CRD. CPU time is the total for all processes, including startup, and is the most reliable figure
+// on a shared machine. Memory is the resident set size after the last test, without a forced garbage collection. It is
+// reported for the control plane processes alone and for all processes including the test suite, which in virtual time
+// also contains the control plane.
 //
-// The start begins before envtest.Environment.Start, or managertest.New, and ends when that returns: the API server answers, and the definition of Games is served.
-// Processor time is that of all processes, start included: on a machine that others use too, it is the figure to believe. Memory is the resident set after the last test, without a garbage collection: that of the control plane's processes, and that of all, with the process of the
-// suite, which in virtual time has the control plane within it. What is printed are medians of the rounds, and of the rounds' ratios of envtest to the others.
+// The command prints the median over all rounds of each figure, and the median of the per-round ratios of envtest to
+// each of the others.
 package main

@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 )
 
-// Game is what the operator is for. The file definition.yaml defines it.
+// Game is the custom resource that the operator reconciles. Its CRD is in definition.yaml.
 type Game struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -22,31 +22,31 @@ type Game struct {
 	Status            GameStatus `json:"status,omitzero"`
 }
 
-// GameSpec is what a user wants.
+// GameSpec is the desired state of a Game.
 type GameSpec struct {
 	Players int32 `json:"players,omitempty"`
 }
 
-// GameStatus is what the operator has done.
+// GameStatus is the observed state of a Game.
 type GameStatus struct {
 	Ready int32 `json:"ready,omitempty"`
 }
 
-// DeepCopyObject is part of runtime.Object.
+// DeepCopyObject implements runtime.Object.
 func (g *Game) DeepCopyObject() runtime.Object {
 	out := *g
 	g.ObjectMeta.DeepCopyInto(&out.ObjectMeta)
 	return &out
 }
 
-// GameList is a list of them.
+// GameList is a list of Games.
 type GameList struct {
 	metav1.TypeMeta `json:",inline"`
 	metav1.ListMeta `json:"metadata,omitempty"`
 	Items           []Game `json:"items"`
 }
 
-// DeepCopyObject is part of runtime.Object.
+// DeepCopyObject implements runtime.Object.
 func (l *GameList) DeepCopyObject() runtime.Object {
 	out := *l
 	l.ListMeta.DeepCopyInto(&out.ListMeta)
@@ -77,7 +77,7 @@ func addGames(manager ctrl.Manager) error {
 		WithOptions(controller.Options{SkipNameValidation: new(true)}).Complete(games{manager.GetClient()})
 }
 
-// Reconcile is part of reconcile.Reconciler.
+// Reconcile implements reconcile.Reconciler.
 func (g games) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	game := &Game{}
 	if err := g.Get(ctx, req.NamespacedName, game); err != nil {

@@ -32,20 +32,20 @@ import (
 // orderVariable has the Order of a process that is to run the suite.
 const orderVariable = "KEELSON_BENCH_SUITE"
 
-// Order says what a process runs.
+// Order specifies the run that a child process performs.
 type Order struct {
-	Virtual bool   // in virtual time, and not on the programs of KUBEBUILDER_ASSETS
-	Tests   int    // how many
-	Dir     string // for the definition, and for the file figures.json that the process writes
+	Virtual bool   // use virtual time instead of the binaries in KUBEBUILDER_ASSETS
+	Tests   int    // number of tests
+	Dir     string // directory for the CRD and for the figures.json file that the process writes
 }
 
 func (o Order) figures() string { return filepath.Join(o.Dir, "figures.json") }
 
-// Figures are those of one run.
+// Figures holds the results of one run.
 type Figures struct {
 	Start, Tests      time.Duration
-	CPU               time.Duration // of all processes
-	ControlPlane, All int64         // bytes
+	CPU               time.Duration // total for all processes
+	ControlPlane, All int64         // memory in bytes
 }
 
 //go:embed definition.yaml

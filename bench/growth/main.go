@@ -85,12 +85,12 @@ func ask(ctx context.Context, order Order) (figures Figures, err error) {
 	}
 }
 
-// Order is what a member is to measure.
+// Order specifies what a [Member] measures.
 type Order struct {
 	Subject   string
 	Few, Many int
-	Profile   string // directory; empty: none
+	Profile   string // directory for CPU profiles; empty disables profiling
 }
 
-// Figures are the processor times of one object.
+// Figures holds the CPU time per object in a cluster with few objects and in one with many.
 type Figures struct{ Few, Many time.Duration }

@@ -21,13 +21,13 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// Member is a process with a cluster.
+// Member is a child process that runs a cluster.
 type Member struct{}
 
 // perNode is how many objects there are for each node in the end: with two pods each, about as many as Kubernetes is made for.
 const perNode = 50
 
-// Measure runs a cluster, fills it, and says what an object cost.
+// Measure starts a cluster, fills it with objects and stores the cost per object in figures.
 func (*Member) Measure(order Order, figures *Figures) (err error) {
 	s := subjects()[slices.Index(names(), order.Subject)]
 	var cfg keelson.Config

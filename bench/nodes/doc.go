@@ -1,22 +1,29 @@
-// Command nodes measures how much a cluster of played nodes costs beside kwok, on one machine and in one run:
+// Command nodes compares the cost of a Keelson cluster of simulated nodes with that of kwok, on one machine and in one
+// run:
 //
 //	go -C bench run ./nodes
 //
-// It runs on Linux, and takes some minutes. Kubernetes' programs are in the folder that -kubernetes names, or in PATH; "-kubernetes none" leaves them and kwok
-// out, which is compiled for this. To get them:
+// It requires Linux and takes several minutes. The Kubernetes binaries are looked up in the directory given by
+// -kubernetes, or in PATH, and kwok is compiled for the run. "-kubernetes none" skips both. To install the Kubernetes
+// binaries:
 //
 //	micromamba create -y -p DIR -c conda-forge kubernetes-server
 //
 // # Clusters
 //
-// Keelson is one process: keelson.New with a DataDir, all controllers, the scheduler, and controllertest.NewNodes. Beside it etcd, kube-apiserver,
-// kube-controller-manager, kube-scheduler and kwok are a process each, with their defaults but for this: clients may make as many requests as they
-// like, and nobody looks for a leader. Both store on disk and sync each write. Nodes renew their Leases, and pods are ready as soon as they run.
+// Keelson runs as one process: keelson.New with a DataDir, all controllers, the scheduler and controllertest.NewNodes.
+// In the other cluster, etcd, kube-apiserver, kube-controller-manager, kube-scheduler and kwok each run as a separate
+// process, with default settings except that client rate limits and leader election are disabled. Both clusters store
+// their data on disk and fsync every write. Nodes renew their Leases, and pods become ready as soon as they are
+// running.
 //
 // # Rounds
 //
-// Each round begins with new clusters, one after the other, in an order that changes from round to round. Nodes are created, then Deployments, and each
-// time it ends when all are ready. Figures are medians of the rounds, and of the rounds' ratios. Processor time is that of all processes of a cluster, from the
-// creation of the first node on: on a machine that others use too, it is the figure to believe. Memory is the resident set when all pods are ready,
-// without a garbage collection.
+// Each round starts fresh clusters, one at a time, in an order that varies between rounds. It creates nodes and then
+// Deployments, and each phase ends when all its objects are ready. The command prints the median over all rounds of
+// each figure, and the median of the per-round ratios.
+//
+// CPU time is the total for all processes of a cluster, from the creation of the first node, and is the most reliable
+// figure on a shared machine. Memory is the resident set size when all pods are ready, without a forced garbage
+// collection.
 package main

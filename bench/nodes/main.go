@@ -21,7 +21,7 @@ func main() {
 	measure.Main(func(ctx context.Context, args []string) error { return command(ctx, args, os.Stdout, os.Stderr) }, func() error { return controlplane.Serve(newMember()) })
 }
 
-// Member is Keelson's process, with played nodes.
+// Member is the Keelson process, with simulated nodes.
 type Member struct{ controlplane.Member }
 
 func newMember() *Member {

@@ -1,31 +1,39 @@
-// Command scheduler measures how fast Keelson binds pods beside kube-scheduler, on one machine, one disk and in one run:
+// Command scheduler compares the scheduling throughput of Keelson and kube-scheduler, on the same machine and disk and
+// in one run:
 //
 //	go -C bench run ./scheduler
 //
-// It runs on Linux, and takes half an hour when nothing else does; -quick takes a few minutes, and leaves out memory and the most nodes. kube-apiserver and kube-scheduler are programs in the
-// folder that -kubernetes names, or in PATH; "-kubernetes none" leaves them out. To get them:
+// It requires Linux and takes half an hour on an otherwise idle machine. With -quick it takes a few minutes, and skips
+// the memory measurement and the largest cluster. The kube-apiserver and kube-scheduler binaries are looked up in the
+// directory given by -kubernetes, or in PATH; "-kubernetes none" skips them. To install them:
 //
 //	micromamba create -y -p DIR -c conda-forge kubernetes-server
 //
 // # Clusters
 //
-// Both store on disk and sync each write. Keelson is one process: keelson.New with a DataDir and without controllers, and the scheduler that
-// such a cluster has, with its defaults. Beside it kube-scheduler, kube-apiserver and etcd are a process each; etcd is its embed package with its
-// defaults. kube-scheduler has its default configuration but for two things: its client may make as many requests as it likes
-// (clientConnection.qps and burst), where the default of 50 a second would be all that is measured, and it looks for no leader, being alone.
+// Both clusters store their data on disk and fsync every write. Keelson runs as one process: keelson.New with a
+// DataDir, no controllers, and the scheduler in its default configuration. In the other cluster, kube-scheduler,
+// kube-apiserver and etcd (its embed package, with default settings) each run as a separate process. kube-scheduler
+// uses its default configuration with two changes. Its client rate limit (clientConnection.qps and burst) is lifted,
+// because the default of 50 requests per second would dominate the result, and leader election is disabled, because
+// there is only one instance.
 //
-// Nodes are objects without agents, ready, in three zones. Their Lease is written once, and nobody looks whether it is renewed. Pods have one
-// container, and no owner. What a preempted pod would take to end is nothing: its grace period is 0.
+// Nodes are ready Node objects without kubelets, spread over three zones. Their Leases are written once, and nothing
+// checks that they are renewed. Pods have one container and no owner. Their grace period is 0, so preempted pods
+// terminate immediately.
 //
 // # Rounds
 //
-// The pods of a round are created first, and the scheduler is started when all are there, on both sides: otherwise the requests that create pods
-// would be measured as well. What counts is the time from the first pod that is bound to the last, as a watch of the API server tells, so that the
-// start is not in it. Pods that were bound by the time that the first is heard of don't count; if these are all, the start is in it. Where others are
-// preempted, it begins with the first that has to leave. Then the scheduler is ended, and the pods are deleted; those that have preempted others stay, since the cluster
-// is to be full. Both clusters run all the time and take turns, in an order that changes from round to round.
+// For both clusters, each round creates all its pods before it starts the scheduler, so that pod creation is not
+// measured. The measured time runs from the first binding to the last, as seen by a watch on the API server, which
+// excludes scheduler startup. Pods that are already bound when the first binding is observed are not counted; if that
+// is all of them, startup is included. In preemption scenarios, the time starts with the first eviction.
 //
-// Figures are medians of the rounds, and the median of the rounds' ratios. cpu is processor time of all processes of a cluster for a pod. Memory
-// is the resident set of all processes after a garbage collection, with the scheduler running and all pods bound; etcd's counts the pages of its
-// mapped file that are in memory.
+// The scheduler is then stopped and the pods are deleted, except for those that preempted others, which stay to keep
+// the cluster full. Both clusters run throughout and take turns, in an order that varies between rounds.
+//
+// The command prints the median over all rounds of each figure, and the median of the per-round ratios. The cpu figure
+// is the CPU time per pod of all processes of a cluster. Memory is the resident set size of all processes after a
+// garbage collection, with the scheduler running and all pods bound. For etcd, it includes the resident pages of its
+// memory-mapped file.
 package main

@@ -11,14 +11,14 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// Member is a server process as the client's process sees it.
+// Member is a server process that the benchmark's client process controls.
 type Member struct {
 	controlplane.Member
 	stop  context.CancelFunc
 	ended chan error
 }
 
-// Schedule has Keelson's process start the scheduler that a cluster has, or end it.
+// Schedule starts the cluster's scheduler in the Keelson process, or stops it if start is false.
 func (m *Member) Schedule(start bool, _ *struct{}) error {
 	if !start {
 		m.stop()
@@ -39,7 +39,7 @@ func (m *Member) Schedule(start bool, _ *struct{}) error {
 	return nil
 }
 
-// Close ends what runs.
+// Close stops everything that the member is running.
 func (m *Member) Close() error {
 	var err error
 	if m.stop != nil {

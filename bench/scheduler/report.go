@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
-// String is what a row has measured, on one line.
+// String returns the row's measurements on one line.
 func (r *row) String() string {
 	text := fmt.Sprintf("%s, %d nodes:", r.title, r.nodes)
 	for side, name := range []string{"keelson", "kube-scheduler"} {

@@ -1,3 +1,3 @@
-// Package csi holds the driver that Keelson's own tests use to what the Container Storage Interface has for drivers: its tests, and the programs that go with
-// drivers on a cluster, which the script run builds.
+// Package csi checks the CSI driver that Keelson's own tests use against the upstream tooling for CSI drivers: the
+// conformance tests, and the sidecars that are deployed with a driver. The run script builds these tools.
 package csi

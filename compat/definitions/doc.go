@@ -1,8 +1,8 @@
-// Package definitions compares what Keelson says of CustomResourceDefinitions with what kube-apiserver's own validation
-// says: which it accepts, what is wrong with the others, and what their rules may cost.
+// Package definitions compares Keelson's validation of CustomResourceDefinitions (CRDs) with that of kube-apiserver:
+// which CRDs are accepted, which errors are reported for the others, and the estimated cost of their CEL rules.
 //
 //	go -C compat test ./definitions
 //	go -C compat test ./definitions -run Published -published
 //
-// The second command takes the definitions of public projects from the Go module proxy.
+// The second command downloads the CRDs of public projects from the Go module proxy.
 package definitions

@@ -16,7 +16,8 @@ import (
 // keepPodRequests is how long PodCertificateRequests are kept: a node agent reads the answer within seconds. Source: kube-controller-manager.
 const keepPodRequests = 15 * time.Minute
 
-// NewPodRequests registers a controller that deletes PodCertificateRequests when they are old. Signing them is the business of their signers.
+// NewPodRequests registers a controller that deletes PodCertificateRequests 15 minutes after their creation. It does
+// not sign them; that is up to their signers.
 func NewPodRequests(m *controller.Manager) error {
 	if m == nil {
 		return errors.New("certificate: the manager is nil")

@@ -11,11 +11,12 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Cleanup is the finalizer of a Service that has a load balancer, until that is removed.
+// Cleanup is the finalizer that keeps a Service until its load balancer has been deleted.
 const Cleanup = "service.kubernetes.io/load-balancer-cleanup"
 
-// HealthCheck is where a Service's load balancer asks each node, over HTTP, whether to send it traffic: with externalTrafficPolicy Local for the Service's
-// own pods there, or else for the node's proxy as a whole (proxy.Config.HealthzAddress).
+// HealthCheck returns the HTTP path and port that a Service's load balancer should probe on each node to decide whether
+// to send traffic there. With externalTrafficPolicy Local, the probe checks for the Service's endpoints on that node.
+// Otherwise it checks the health of the node's service proxy (see proxy.Config.HealthzAddress).
 func HealthCheck(svc *corev1.Service) (path string, port int32) {
 	if svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal && svc.Spec.HealthCheckNodePort != 0 {
 		return "/healthz", svc.Spec.HealthCheckNodePort

@@ -13,48 +13,64 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Taints by which the parts of a cluster tell each other about machines. They are Kubernetes' own.
+// Node taints that describe the state of an instance. They are the same as in Kubernetes.
 const (
-	// Uninitialized is on a node whose agent was told that a cloud knows more about it, until that has been asked.
+	// Uninitialized marks a node whose kubelet uses an external cloud provider, until the node has been initialized
+	// from that provider.
 	Uninitialized = "node.cloudprovider.kubernetes.io/uninitialized"
 
-	// Shutdown is on a node whose machine is switched off.
+	// Shutdown marks a node whose instance is powered off.
 	Shutdown = "node.cloudprovider.kubernetes.io/shutdown"
 
-	// Leaving is on a node that is about to be removed. Its value is when that began, in seconds since 1970.
+	// Leaving marks a node that is being removed by a scale-down. Its value is the Unix time, in seconds, at which the
+	// removal began.
 	Leaving = "ToBeDeletedByClusterAutoscaler"
 )
 
-// Config says which cloud it is, and adjusts the controllers. Provider is required.
+// Config configures the cloud controllers. Provider is required.
 type Config struct {
 	Provider Provider
 
-	// Scheduler says what fits where, for NodeGroups. Nil means that groups are left alone.
+	// Scheduler runs the scheduling simulations that [NodeGroups] needs. Nil disables node group autoscaling.
 	Scheduler Scheduler
 
-	Workers int           // how many Services, and how many nodes, are worked on side by side; 0 means 4
-	Timeout time.Duration // ends the context of what is done at a time, for one Service say; 0 means 5 minutes
+	// Workers is the number of Services, and the number of nodes, that are reconciled concurrently. Zero means 4.
+	Workers int
+	// Timeout limits one reconcile, for example of one Service, including its provider calls. Zero means 5 minutes.
+	Timeout time.Duration
 
-	// OnlyReady takes nodes that are not ready out of load balancers. False leaves them there, as Kubernetes does: the balancers' health
-	// checks know sooner, and connections that still work go on. True is for a cloud without health checks.
+	// OnlyReady removes nodes that are not ready from load balancers. By default they stay, as in Kubernetes, because a
+	// load balancer's own health checks react sooner and working connections are preserved. Set it for a cloud whose
+	// load balancers have no health checks.
 	OnlyReady bool
 
 	Scaling Scaling
 }
 
-// Scaling adjusts how groups of nodes grow and shrink. The zero value is what cluster-autoscaler does.
+// Scaling configures node group autoscaling. The zero value matches the defaults of cluster-autoscaler.
 type Scaling struct {
-	MaxNodes    int           // how many nodes the cluster has at most when groups grow; 0 means no limit but the groups' own
-	Every       time.Duration // how often it is looked at; pods that fit nowhere don't wait for it. 0 means 10 s
-	Utilization float64       // a node with requests of less than this part of its processors and of its memory may go; 0 means 0.5
-	IdleFor     time.Duration // how long it must be so before; 0 means 10 minutes
-	AfterGrowth time.Duration // how long no node goes after groups grew; 0 means 10 minutes
-	AfterFailed time.Duration // how long no node goes after one could not be emptied; 0 means 3 minutes
-	DrainWithin time.Duration // how long pods may take to leave; then the node stays. 0 means 10 minutes
-	StartWithin time.Duration // how long a machine may take to become a node; then it is removed, and its group pauses. 0 means 15 minutes
+	// MaxNodes is the cluster size beyond which no group is scaled up. Zero means that only each group's own maximum
+	// applies.
+	MaxNodes int
+	// Every is the interval between scans. An unschedulable pod triggers a scan immediately. Zero means 10 seconds.
+	Every time.Duration
+	// Utilization is the scale-down threshold: a node may be removed if both its CPU requests and its memory requests
+	// are below this fraction of its allocatable resources. Zero means 0.5.
+	Utilization float64
+	// IdleFor is how long a node must be unneeded before it is removed. Zero means 10 minutes.
+	IdleFor time.Duration
+	// AfterGrowth is how long scale-down pauses after a scale-up. Zero means 10 minutes.
+	AfterGrowth time.Duration
+	// AfterFailed is how long scale-down pauses after a node could not be drained. Zero means 3 minutes.
+	AfterFailed time.Duration
+	// DrainWithin limits the time to drain a node. If it is exceeded, the node is kept. Zero means 10 minutes.
+	DrainWithin time.Duration
+	// StartWithin limits the time for a new instance to register as a node. If it is exceeded, the instance is deleted
+	// and its group backs off. Zero means 15 minutes.
+	StartWithin time.Duration
 }
 
-// Validate says what is wrong with the configuration, as New does.
+// Validate returns an error if the configuration is invalid. [New] performs the same checks.
 func (c *Config) Validate() error {
 	s := &c.Scaling
 	if c.Provider == nil {
@@ -149,7 +165,7 @@ func (c *Config) complete() {
 	s.StartWithin = cmp.Or(s.StartWithin, 15*time.Minute)
 }
 
-// New registers a controller with a manager for each part that the provider implements.
+// New registers a controller with m for each optional interface that cfg.Provider implements.
 func New(m *controller.Manager, cfg Config) error {
 	if m == nil {
 		return errors.New("cloud: the manager is nil")

@@ -1,41 +1,48 @@
-// Package cloud connects a cluster with the cloud that its machines are in. An application writes a Provider, which implements those
-// of these interfaces that its cloud has:
+// Package cloud implements the cloud controller manager and cluster autoscaling for a cloud provider that the
+// application supplies. A [Provider] implements whichever of these interfaces its cloud supports:
+//   - [Instances] initializes new nodes with their provider ID, addresses and topology, and deletes nodes whose
+//     instance no longer exists.
+//   - [LoadBalancers] provisions load balancers for Services of type LoadBalancer.
+//   - [Routes] configures the cloud network to route each node's pod CIDRs to that node.
+//   - [NodeGroups] scales node groups up when pods are unschedulable, and down when nodes are underutilized.
 //
-//	Instances      new nodes learn who and where they are; nodes whose machine is gone leave
-//	LoadBalancers  Services of type LoadBalancer get addresses
-//	Routes         the cloud's network knows which node has which pods
-//	NodeGroups     groups of machines grow when pods don't fit, and shrink when they are idle
-//
-// New registers a controller for each part:
+// [New] registers a controller for each of them:
 //
 //	err := cloud.New(manager, cloud.Config{Provider: mine})
 //
-// They do what kube-controller-manager's cloud controllers and cluster-autoscaler do, with the same finalizer, taints, labels, annotations
-// and reasons of events, so that tools and manifests for those work.
+// The controllers do the work of the Kubernetes cloud controllers and of cluster-autoscaler. They use the same
+// finalizer, taints, labels, annotations and event reasons, so existing tools and manifests keep working.
 //
-// # Calls to the cloud
+// # Provider calls
 //
-// Each call says what shall be, not what to change, and comes again when its answer was lost, after a restart, and with a back-off after an
-// error: it must do nothing when there is nothing left to do. What is not known any more after a restart is asked again. Calls for different
-// Services and nodes come side by side, those about routes and about groups one after another. A call's context ends after Config.Timeout.
-// Objects in arguments are shared and read-only.
+// Every call passes the desired state and must be idempotent. Calls are repeated after a lost response, after a
+// restart, and with backoff after an error. State that is lost in a restart is fetched from the provider again.
 //
-// # Groups of nodes
+// Calls for different Services, nodes and routes run concurrently; calls for node groups are sequential. The context of
+// a call expires after at most Config.Timeout. Objects passed as arguments are shared and must not be modified.
 //
-// Whether a pod would fit a machine that does not exist yet is the scheduler's to say. Config.Scheduler is asked for a Simulation; package
-// keelson brings one. Without it, groups of nodes are left alone.
+// # Node group autoscaling
 //
-// The group grows whose new nodes would be the fullest. A machine that does not become a node in time is removed, and its group pauses for five
-// minutes, then longer. Idle nodes go together if they are empty, and one at a time if pods have to move, which leave by eviction, so that
-// PodDisruptionBudgets hold. A node stays for pods that nobody would make anew, that keep data on it, or that are of kube-system and have no
-// PodDisruptionBudget, and for cluster-autoscaler's annotations safe-to-evict: "false" of a pod ("true" lifts the others) and
-// scale-down-disabled: "true" of the node. [Scaling] has the times.
+// The scheduler decides whether a pod would fit on a node that does not exist yet: the autoscaler asks Config.Scheduler
+// for a [Simulation]. Package keelson supplies a Scheduler. Without one, node groups are not scaled.
 //
-// A node that holds a node-local PersistentVolume is never removed while the volume is claimed or has the reclaim policy Retain, even if no pod uses
-// it. The node gets a ScaleDownBlocked event that names the volume. A machine whose Node was deleted is kept in the same way while such a volume
-// has no node.
+// Scale-up chooses the group whose new nodes would have the highest utilization. An instance that does not register as
+// a node in time is deleted, and its group backs off for five minutes, or longer after repeated failures.
 //
-// # What it does not do
+// Scale-down removes empty nodes in parallel and other nodes one at a time. It moves pods through the Eviction API, so
+// PodDisruptionBudgets are respected. A node is kept if any of the following is true:
+//   - It runs a pod that has no controller, uses local storage, or is in kube-system and has no PodDisruptionBudget.
+//     The pod annotation cluster-autoscaler.kubernetes.io/safe-to-evict: "true" overrides these checks.
+//   - It runs a pod with the annotation cluster-autoscaler.kubernetes.io/safe-to-evict: "false".
+//   - It has the annotation cluster-autoscaler.kubernetes.io/scale-down-disabled: "true".
+//   - It holds a node-local PersistentVolume that is claimed or has the reclaim policy Retain, even if no pod uses it. The
+//     node gets a ScaleDownBlocked event that names the volume. An instance whose Node was deleted is kept in the same way
+//     while such a volume has no node.
 //
-// It makes no volumes: that is a CSI driver's work. Services with a loadBalancerClass, and nodes that the Provider does not know, are others'.
+// See [Scaling] for thresholds and timeouts.
+//
+// # Limitations
+//
+// The package does not provision volumes; use a CSI driver for that. It ignores Services that have a loadBalancerClass,
+// and nodes that do not belong to the Provider.
 package cloud

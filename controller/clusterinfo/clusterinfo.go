@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Name is that of the ConfigMap, in the namespace kube-public, and Kubeconfig the key of what is signed.
+// Name is the name of the ConfigMap in the kube-public namespace, and Kubeconfig is the key of the data that is signed.
 const (
 	Name       = "cluster-info"
 	Kubeconfig = "kubeconfig"
@@ -26,7 +26,7 @@ type reconciler struct {
 	secrets *controller.Informer[*corev1.Secret]
 }
 
-// New registers the controller with a manager.
+// New registers the bootstrap signer with m.
 func New(m *controller.Manager) error {
 	if m == nil {
 		return errors.New("clusterinfo: the manager is nil")

@@ -1,9 +1,12 @@
-// Package clusterinfo signs the ConfigMap kube-public/cluster-info, from which a machine that has nothing but a bootstrap token learns which authority
-// the cluster has:
+// Package clusterinfo implements the bootstrap signer controller. It signs the kube-public/cluster-info ConfigMap, so
+// that a machine that has only a bootstrap token can discover and verify the cluster's CA:
 //
 //	err := clusterinfo.New(manager)
 //
-// For each bootstrap token with usage-bootstrap-signing the ConfigMap gets a key jws-kubeconfig-ID: a signature of its kubeconfig with the token's secret,
-// as a JSON Web Signature without the payload (RFC 7515, appendix F). It goes with the token. The ConfigMap itself is somebody else's to make, and
-// without it nothing happens. Source: the page Authenticating with Bootstrap Tokens of the Kubernetes documentation.
+// For each bootstrap token with usage-bootstrap-signing, the controller adds the key jws-kubeconfig-ID to the
+// ConfigMap. Its value is a detached JSON Web Signature (RFC 7515, appendix F) of the ConfigMap's kubeconfig, made with
+// the token's secret. The key is removed when the token is deleted or expires. The controller does not create the
+// ConfigMap, and does nothing while it is missing.
+//
+// See "Authenticating with Bootstrap Tokens" in the Kubernetes documentation.
 package clusterinfo

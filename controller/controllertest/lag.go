@@ -9,9 +9,15 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
-// SetLag has informers learn of changes d after they happened, from now on, as those of a busy API server do: best in a bubble. Those of kinds of which the
-// manager has created no objects are less than half as late. So a controller hears of the next change before it sees what it has made itself, and makes it
-// twice if it does not wait for that. Informers in the server's process are never late; [Remote] makes the manager's others.
+// SetLag simulates stale informer caches, as a busy API server causes them: from now on, watch events are delivered up
+// to d late. It works best in a testing/synctest bubble.
+//
+// The full delay applies to kinds of which the manager has created objects; events of other kinds are delayed by less
+// than half of d. A controller therefore sees the next change before it sees the objects it has just created, and
+// creates duplicates unless it waits for its cache to catch up.
+//
+// Informers that share the API server's in-process cache are never delayed. Use [Remote] to make the manager's
+// informers use watches instead.
 func (f *Faults) SetLag(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -38,7 +44,7 @@ func (f *Faults) lagOf(kind schema.GroupResource) time.Duration {
 	return 2 * f.lag / 5 // which never adds up to the whole
 }
 
-// Lag is how late informers are at most.
+// Lag returns the maximum delay of watch events, as set by [Faults.SetLag].
 func (f *Faults) Lag() time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -23,8 +23,8 @@ import (
 // processors' time.
 const workers = 128
 
-// Nodes are all nodes of a simulated cluster: their agents are played by one controller, which costs little enough for thousands of nodes. Make it
-// with [NewNodes].
+// Nodes simulates the kubelets of all nodes in a cluster. It uses one controller for all of them, which is cheap enough
+// for thousands of nodes. Create one with [NewNodes].
 type Nodes struct {
 	agent  NodeAgent
 	client client.Client
@@ -51,12 +51,13 @@ type player struct {
 	ready   bool      // what Ready said last
 }
 
-// NewNodes makes stand-ins for the agents of all nodes.
+// NewNodes returns simulated nodes whose kubelets behave as agent specifies.
 func NewNodes(agent NodeAgent) *Nodes {
 	return &Nodes{agent: agent, down: map[string]time.Time{}, playing: map[types.UID]*player{}}
 }
 
-// Add registers the nodes with a manager that does not run yet. It is a function for keelson.Config.Controllers.
+// Add registers the simulated nodes with m, which must not be running yet. The method value can be used in
+// keelson.Config.Controllers.
 func (n *Nodes) Add(m *controller.Manager) error { return n.add(m, m.Client()) }
 
 func (n *Nodes) add(m *controller.Manager, c client.Client) error {
@@ -82,7 +83,8 @@ func (n *Nodes) add(m *controller.Manager, c client.Client) error {
 	return err
 }
 
-// SetDown has a node fall silent, or come back: its agent neither answers nor writes, while what runs there goes on.
+// SetDown makes a node unreachable, or reachable again if down is false. While the node is down, its kubelet neither
+// serves requests nor writes to the API, but its containers keep running.
 func (n *Nodes) SetDown(node string, down bool) {
 	n.mu.Lock()
 	if _, was := n.down[node]; !down {
@@ -109,7 +111,8 @@ func (n *Nodes) isDown(node string) bool {
 	return down
 }
 
-// LastSign implements nodelifecycle.Signs: a node that is not down has been heard of just now.
+// LastSign implements nodelifecycle.Signs. It returns the current time for a node that is up, and the time it went down
+// otherwise.
 func (n *Nodes) LastSign(node string) time.Time {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -81,7 +81,8 @@ func beReady(n *corev1.Node, now metav1.Time) {
 	}
 }
 
-// Logs reads what a container has said, as client.Streamer does: Container, Previous and TailLines of the options count.
+// Logs returns a container's log, like the method of client.Streamer. Only the Container, Previous and TailLines
+// options are supported.
 func (n *Nodes) Logs(_ context.Context, namespace, pod string, opts corev1.PodLogOptions) (io.ReadCloser, error) {
 	p, ok := n.pods.Get(namespace, pod)
 	if !ok {
@@ -111,8 +112,8 @@ func (n *Nodes) Logs(_ context.Context, namespace, pod string, opts corev1.PodLo
 	return io.NopCloser(strings.NewReader(strings.Join(lines, ""))), nil
 }
 
-// Dial connects to the agent of a node, for keelson.Config.DialNode: so the API reads the logs of pods, as Logs does. It is all that played nodes
-// answer; they run no commands.
+// Dial connects to the simulated kubelet of a node. Use it as keelson.Config.DialNode to make the API server serve the
+// pod logs that [Nodes.Logs] returns. Simulated nodes serve nothing else; in particular, they do not run commands.
 func (n *Nodes) Dial(_ context.Context, node *corev1.Node) (net.Conn, error) {
 	switch {
 	case n.pods == nil:
@@ -160,7 +161,8 @@ func (n *Nodes) read(r *http.Request) (io.ReadCloser, error) {
 	return n.Logs(r.Context(), part[2], part[3], opts)
 }
 
-// Metrics reads metrics.k8s.io of the pods that run, for podautoscaler.Config.Usage.
+// Metrics returns a client that lists the metrics.k8s.io PodMetrics of running pods, for use as
+// podautoscaler.Config.Usage.
 func (n *Nodes) Metrics() client.Client { return usage{n} }
 
 type usage struct{ nodes *Nodes }

@@ -10,8 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// NoEvents has the server refuse events, for simulations of so many pods that each write counts; give it to [Admission] or to keelson.Config.Admission.
-// Who records one goes on without.
+// NoEvents returns an admission plugin that rejects all Events, to save writes in simulations with very many pods. Pass
+// it to [Admission] or add it to keelson.Config.Admission. Components that record events ignore the rejection.
 func NoEvents() admission.Plugin {
 	return admission.Plugin{Name: "no-events", Mutate: func(_ context.Context, r *admission.Request) error {
 		if r.Kind.Is(kind.Event.Kind()) {

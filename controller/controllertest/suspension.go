@@ -2,13 +2,17 @@ package controllertest
 
 import "time"
 
-// Suspend has the clients that go through f, so the manager's, live through what happens to a process that is stopped for d, by a signal, a frozen
-// container or a paused virtual machine, and returns when it goes on. Until then no request of theirs gets out, even if its context ends, and informers
-// learn of nothing. Then everything happens at once: requests fail with ErrLostReply, since their connections are gone, and are made anew by who still
-// wants them; timers have run out, leases have expired, and informers are told of what others have done.
+// Suspend simulates a process that is paused for d, for example by SIGSTOP, a frozen container or a paused virtual
+// machine. It affects the clients wrapped by f, which include the manager's, and returns when the pause is over.
 //
-// Timers run while a process is stopped. On Linux they don't while the machine itself sleeps: what was to be done in an hour is then done after an hour
-// of being awake. That, and a clock that is set back, can't be played in a bubble, which has one clock.
+// During the pause, requests from these clients block, even if their context is canceled, and informers receive no
+// events. Afterward everything happens at once: the blocked requests fail with [ErrLostReply] because their connections
+// are gone, and callers may retry them; timers have fired; leases have expired; and informers receive the changes that
+// others have made.
+//
+// Timers keep running while a process is paused. On Linux they stop while the whole machine is suspended, so that a
+// one-hour timer fires only after an hour awake. Neither that nor a clock that is set back can be simulated in a
+// testing/synctest bubble, which has a single clock.
 func (f *Faults) Suspend(d time.Duration) {
 	f.mu.Lock()
 	if until := time.Now().Add(d); until.After(f.suspended) {

@@ -22,17 +22,19 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// Transcript is who wrote what, in the order of virtual time: a user, a verb, an object and the fields that are others then. In a bubble the same
-// test gives the same transcript each time, so it can be compared with a file:
+// Transcript records API writes in order of virtual time. Each entry has the user, the verb, the object and the fields
+// that changed. In a testing/synctest bubble a test produces the same transcript on every run, so the transcript can be
+// compared with a golden file:
 //
 //	transcript := controllertest.NewTranscript()
 //	cp := controllertest.New(t, controllertest.Admission(transcript.Plugin()))
 //	...
-//	transcript.Compare(t, "testdata/rollout.txt", *update) // a flag of the test's
+//	transcript.Compare(t, "testdata/rollout.txt", *update) // update is a flag defined by the test
 //
-// What happens at one moment of virtual time happens side by side, in an order that differs from run to run, and in more or fewer steps. So each
-// moment is shown as what it has changed in all, owners before what they own. The random end of a generated name is a star, and objects of which the
-// same is said are one line with their number. Events and Leases are left out.
+// Writes at the same instant of virtual time are concurrent, so their order and number vary between runs. The
+// transcript therefore shows the net change at each instant, with owners before their dependents. The random suffix of
+// a generated name is replaced by an asterisk, and identical lines are merged into one line with a count. Events and
+// Leases are omitted.
 type Transcript struct {
 	mu       sync.Mutex
 	began    time.Time
@@ -70,18 +72,19 @@ func (w *write) rank() int {
 	return 0
 }
 
-// NewTranscript makes an empty transcript.
+// NewTranscript returns an empty transcript.
 func NewTranscript() *Transcript { return &Transcript{prefixes: map[string]bool{}} }
 
-// Clear forgets what has been written: what a whole cluster does when it starts isn't the test's, and has names that differ from run to run. Time
-// begins with the next write.
+// Clear discards the writes recorded so far. Use it to omit cluster startup, which is not part of the test and involves
+// names that vary between runs. Times are then measured from the next write.
 func (t *Transcript) Clear() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.writes, t.began = nil, time.Time{}
 }
 
-// Plugin hears of the writes; give it to [Admission] or to keelson.Config.Admission.
+// Plugin returns the admission plugin that records writes. Pass it to [Admission] or add it to
+// keelson.Config.Admission.
 func (t *Transcript) Plugin() admission.Plugin {
 	return admission.Plugin{Name: "transcript", Validate: func(_ context.Context, r *admission.Request) error {
 		if !r.DryRun && r.Verb != admission.Connect && r.Kind.Name != "Event" && r.Kind.Name != "Lease" {
@@ -135,7 +138,7 @@ type line struct {
 	objects map[string]bool
 }
 
-// String is the transcript as text.
+// String returns the transcript as text.
 func (t *Transcript) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -288,7 +291,8 @@ func keyOf(item any) string {
 	return ""
 }
 
-// Compare fails tb when the transcript is not what file has. With rewrite it writes the file instead.
+// Compare fails the test if the transcript differs from the contents of file. If rewrite is true, it writes the
+// transcript to file instead.
 func (t *Transcript) Compare(tb testing.TB, file string, rewrite bool) {
 	tb.Helper()
 	got := t.String()

@@ -21,9 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
-// Config adjusts the controller.
+// Config configures the CronJob controller.
 type Config struct {
-	Workers int // how many CronJobs are reconciled side by side; 0 means 5
+	Workers int // number of CronJobs reconciled concurrently; 0 means 5
 }
 
 type reconciler struct {
@@ -45,7 +45,7 @@ type memory struct {
 	told     []notice  // of the last decision
 }
 
-// New registers the controller with a manager.
+// New registers the CronJob controller with m.
 func New(m *controller.Manager, cfg Config) error {
 	if cfg.Workers == 0 {
 		cfg.Workers = 5

@@ -28,7 +28,7 @@ type evictor struct {
 	recorder *controller.Recorder
 }
 
-// New registers the controller with a manager.
+// New registers the device taint eviction controller with m.
 func New(m *controller.Manager) error {
 	if m == nil {
 		return errors.New("devicetaint: the manager is nil")

@@ -1,8 +1,13 @@
-// Package devicetaint has pods leave whose devices have a taint with the effect NoExecute: from their ResourceSlice, or by a DeviceTaintRule.
+// Package devicetaint implements the device taint eviction controller for Dynamic Resource Allocation (DRA). It evicts
+// pods that use a device with a NoExecute taint, whether the taint comes from the device's ResourceSlice or from a
+// DeviceTaintRule.
 //
 //	err := devicetaint.New(manager)
 //
-// A toleration of the request that got the device keeps the pod, or gives it tolerationSeconds from the time at which the taint was added. A pod that
-// has to leave gets the condition DisruptionTarget and an event, and is deleted with its grace period. Names and rules are Kubernetes' own, but that a
-// toleration without an effect covers NoExecute too, as the API describes it; and a rule's status stays empty.
+// A toleration in the request that allocated the device prevents the eviction, or delays it until tolerationSeconds
+// after the taint was added. An evicted pod gets the DisruptionTarget condition and an event, and is deleted with its
+// normal grace period.
+//
+// Names and behavior match Kubernetes, with two exceptions: a toleration with no effect also tolerates NoExecute, as
+// the API documentation specifies, and the status of a DeviceTaintRule is left empty.
 package devicetaint

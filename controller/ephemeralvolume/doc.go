@@ -1,7 +1,9 @@
-// Package ephemeralvolume makes the claims of generic ephemeral volumes: for each volume of a pod with spec.volumes[].ephemeral a
-// PersistentVolumeClaim POD-VOLUME that belongs to the pod and goes with it.
+// Package ephemeralvolume implements the controller for generic ephemeral volumes. For each pod volume that sets
+// spec.volumes[].ephemeral, it creates a PersistentVolumeClaim named POD-VOLUME, which is owned by the pod and is
+// deleted with it.
 //
 //	err := ephemeralvolume.New(manager)
 //
-// A claim of that name that belongs to somebody else is left alone; the pod then waits, and an event says why. Names and rules are Kubernetes' own.
+// If a claim with that name exists but is not owned by the pod, it is left unchanged; the pod waits, and an event gives
+// the reason. Names and behavior match Kubernetes.
 package ephemeralvolume

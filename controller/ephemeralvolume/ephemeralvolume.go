@@ -20,7 +20,7 @@ type reconciler struct {
 	recorder *controller.Recorder
 }
 
-// New registers the controller with a manager.
+// New registers the ephemeral volume controller with m.
 func New(m *controller.Manager) error {
 	if m == nil {
 		return errors.New("ephemeralvolume: the manager is nil")

@@ -1,34 +1,46 @@
-// Package localvolume provisions PersistentVolumes that are directories of Keelson's node agents: storage that needs no driver, no privilege and no
-// other machine.
+// Package localvolume is a dynamic provisioner of local PersistentVolumes, backed by directories that Keelson's kubelet
+// manages. It needs no external driver, no privileges and no storage server.
 //
 //	err := localvolume.New(manager, localvolume.Config{Remove: func(ctx context.Context, node *corev1.Node, volume string) error { ... }})
 //
-// It serves StorageClasses whose provisioner is local.keelson.dev. They need volumeBindingMode WaitForFirstConsumer: the scheduler chooses a node
-// for the first pod that uses a claim, the volume is made there, and has an affinity to that node, so that later pods come back to their data.
+// It handles StorageClasses whose provisioner is local.keelson.dev. They must use the volumeBindingMode
+// WaitForFirstConsumer: the scheduler chooses a node for the first pod that uses a claim, and the volume is provisioned
+// there with a node affinity, so that later pods are scheduled to their data.
 //
-// # Who does what
+// # Volume lifecycle
 //
-// The controller writes objects only. The agent of the node makes the directory, below its own root, when the volume is mounted for the first time, and
-// removes it when Config.Remove asks it to, which happens once the claim is gone and the reclaim policy is Delete. Until then a finalizer keeps the
-// PersistentVolume. While a node can't be reached its volumes stay, Released, with an event VolumeFailedDelete that says why; they are
-// removed when it is back. Who knows that it never comes back takes the finalizer away.
+// The controller only writes API objects. The kubelet creates the directory under its own root directory when the
+// volume is first mounted. When the claim is gone and the reclaim policy is Delete, the controller calls Config.Remove
+// to have the kubelet delete the directory. A finalizer keeps the PersistentVolume until then.
 //
-// # Size
+// While a node is unreachable, its volumes stay in the Released phase with a VolumeFailedDelete event that gives the
+// reason, and they are deleted when the node returns. If the node is lost permanently, remove the finalizer by hand.
 //
-// Where the agent can keep a volume to its size (docs/volumes.md says what that takes), writing more fails with "disk quota exceeded" or "no space left on
-// device"; on ext4, not for programs with CAP_SYS_RESOURCE. Programs can take their files out of the count, except with hostUsers: false. A claim that grows
-// has its new limit within a minute. A volume from before gets one with its next pod, if its content fits and is only files and directories.
+// # Size limits
 //
-// # Why so
+// Where the kubelet can enforce a volume's size (see docs/volumes.md for the requirements), writes beyond it fail with
+// "disk quota exceeded" or "no space left on device". On ext4, processes with CAP_SYS_RESOURCE are exempt. A process
+// can also exclude its files from the quota, unless its pod sets hostUsers: false.
 //
-// The volumes are CSI volumes, of a driver and a handle, and have no path: only the agent knows its root, which may move, and another kubelet that
-// gets the pod says that it lacks the driver, where it would make an empty directory for a path. Removal is a request to the agent, since an agent
-// may read the volumes that its pods use and no others; and what a list lacks must never be a reason to remove data, for a control plane that was
-// restored from a backup knows nothing of what was made since.
+// When a claim is expanded, the new limit applies within a minute. An existing volume without a limit gets one when its
+// next pod starts, provided that its contents fit and consist only of regular files and directories.
 //
-// # What it does not do
+// # Design
 //
-// The size of a claim is a number here, which the agent enforces where its file system can; where the class has allowVolumeExpansion, it grows when it is
-// asked to. Volumes are for one node: access modes of many nodes are refused, as are block devices, selectors, data sources and mount options, with an event
-// ProvisioningFailed at the claim. Nothing is copied to another node when one is lost.
+// The volumes are CSI volumes, identified by a driver and a handle rather than by a path. Only the kubelet knows its
+// root directory, which may move. And if a different kubelet implementation receives the pod, it reports a missing
+// driver, whereas for a path it would silently create an empty directory.
+//
+// Deletion is an explicit request to the kubelet for two reasons. A kubelet may read only the volumes that its own pods
+// use. And a volume's absence from the API must never cause data to be deleted, because a control plane restored from a
+// backup does not know about volumes created after the backup.
+//
+// # Limitations
+//
+// The controller only records a claim's size; the kubelet enforces it where the file system allows. A claim can be
+// expanded if its class sets allowVolumeExpansion.
+//
+// A volume is accessible from one node only, and its data is not copied elsewhere if that node is lost. Multi-node
+// access modes, block volumes, selectors, data sources and mount options are rejected with a ProvisioningFailed event
+// on the claim.
 package localvolume

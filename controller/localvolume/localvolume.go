@@ -17,7 +17,8 @@ import (
 
 // Config configures the provisioner.
 type Config struct {
-	// Remove has the agent of a node remove the directory of a volume; one that is not there is no error. It is called again after an error. Required.
+	// Remove asks the kubelet on node to delete a volume's directory. It must succeed if the directory does not exist,
+	// and it is retried after an error. Required.
 	Remove func(ctx context.Context, node *corev1.Node, volume string) error
 }
 
@@ -32,7 +33,7 @@ type provisioner struct {
 	recorder *controller.Recorder
 }
 
-// New registers the provisioner with a manager. Somebody has to bind claims too: controller/volumebinding.
+// New registers the provisioner with m. A volume binder, such as controller/volumebinding, must also be running.
 func New(m *controller.Manager, cfg Config) error {
 	switch {
 	case m == nil:

@@ -14,19 +14,22 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Config says where the ranges come from. Ranges is required.
+// Config configures the node IPAM controller. Ranges is required.
 type Config struct {
-	// Ranges are the cluster's: one, or one of IPv4 and one of IPv6. The first is that of spec.podCIDR.
+	// Ranges holds the cluster CIDRs: either one, or one IPv4 and one IPv6 CIDR for dual-stack. A node's spec.podCIDR
+	// is allocated from the first.
 	Ranges []netip.Prefix
 
-	// IPv4Bits and IPv6Bits are the prefix lengths of a node's ranges; 0 means 24 and 64. A range of the cluster is divided into 65536 at most.
+	// IPv4Bits and IPv6Bits are the prefix lengths of a node's CIDRs. Zero means 24 and 64, respectively. A cluster
+	// CIDR can be divided into at most 65,536 node CIDRs.
 	IPv4Bits, IPv6Bits int
 
-	// Reserved are never given to a node, such as the range of cluster IPs where it is within one of Ranges. Nil means none.
+	// Reserved lists CIDRs that are never allocated to a node, such as the Service CIDR if it lies within one of
+	// Ranges.
 	Reserved []netip.Prefix
 }
 
-// Validate says what is wrong with the configuration, as New does.
+// Validate returns an error if the configuration is invalid. [New] performs the same checks.
 func (c *Config) Validate() error {
 	_, err := c.pools()
 	return err
@@ -65,7 +68,7 @@ type reconciler struct {
 	next     []int // of each pool, the block to look at first; one worker has it
 }
 
-// New registers the controller with a manager.
+// New registers the node IPAM controller with m.
 func New(m *controller.Manager, cfg Config) error {
 	if m == nil {
 		return errors.New("nodeipam: the manager is nil")

@@ -1,33 +1,38 @@
-// Package podautoscaler sets how many replicas the targets of HorizontalPodAutoscalers have, by what is measured of their pods or elsewhere.
+// Package podautoscaler implements the HorizontalPodAutoscaler (HPA) controller, which scales workloads based on
+// resource, custom and external metrics.
 //
 //	err := podautoscaler.New(manager, podautoscaler.Config{Kinds: server.Kinds})
 //
-// # How it decides
+// # Algorithm
 //
-// Every 15 seconds, and when its spec changes, an autoscaler is looked at: the scale of its target is read, its metrics are measured, and each gives
-// a number of replicas; the largest counts. Then come the stabilization window, which waits for the storm to pass, the policies, which limit how fast
-// it goes, and the least and the most that may be. The decision is one pure function of all that and the time; see plan.go. Rules, reasons of
-// conditions and reasons of events are kube-controller-manager's.
+// Each HPA is evaluated every 15 seconds by default, and whenever its spec changes. The controller reads the target's
+// scale subresource, computes a desired replica count from each metric, and takes the largest. It then applies the
+// stabilization window, which prevents flapping, the scaling policies, which limit the rate of change, and finally
+// minReplicas and maxReplicas. The decision is a pure function of these inputs and the time; see plan.go. The rules and
+// the reasons of conditions and events match kube-controller-manager.
 //
-// What was recommended and done before is remembered in the process. After a restart it is as if the present number of replicas had been recommended
-// just now, so that nothing is scaled down before a whole window has passed.
+// Past recommendations and scaling events are kept in memory. After a restart, the current replica count is treated as
+// a fresh recommendation, so nothing is scaled down until a full stabilization window has passed.
 //
-// # Where measured values come from
+// # Metric sources
 //
-// Resource and ContainerResource metrics are read from metrics.k8s.io, through the manager's client or that in [Config].Usage. Pods, Object and
-// External metrics are asked of a [Metrics], which a program brings. Without one, such a metric fails as it does in a cluster without an adapter:
-// the condition ScalingActive is false and says so, and the target stays as it is.
+// Resource and ContainerResource metrics are read from the metrics.k8s.io API, using Config.Usage or the manager's
+// client. Pods, Object and External metrics come from a [Metrics] implementation that the application supplies. Without
+// one, these metrics fail as they do in a cluster without a metrics adapter: the ScalingActive condition is False and
+// gives the reason, and the target is not scaled.
 //
 // # Targets
 //
-// Anything that has the scale subresource can be a target, custom resources included.
+// Any resource with a scale subresource can be a target, including custom resources.
 //
-// # Different from kube-controller-manager
+// # Differences from kube-controller-manager
 //
-// Percentages of replicas are exact, where rounding errors there make 29 of 25 and 12 %. What was done counts for the policies of both directions
-// for as long as their periods last.
+// Percentage policies are computed exactly, whereas floating-point rounding in kube-controller-manager turns 25
+// replicas plus 12% into 29. A scaling event counts toward the policies of both directions for the whole of their
+// periods.
 //
-// # What it does not do
+// # Limitations
 //
-// It does not read custom.metrics.k8s.io and external.metrics.k8s.io of other servers; a [Metrics] can.
+// The controller does not query the custom.metrics.k8s.io and external.metrics.k8s.io APIs of other servers, but a
+// [Metrics] implementation can.
 package podautoscaler

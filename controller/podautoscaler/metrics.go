@@ -16,14 +16,15 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/usage/metrics"
 )
 
-// Metrics knows what is measured beside processors and memory. A metric is a name and, perhaps, labels. Its methods are called from several
-// goroutines, every few seconds for each autoscaler, and their errors are shown to people.
+// Metrics provides custom and external metrics, that is, all metrics other than CPU and memory usage. A metric is
+// identified by a name and an optional label selector. The methods are called concurrently, on every evaluation of each
+// HPA that needs them. Their errors are shown to users in events and conditions.
 type Metrics interface {
-	// Pods gives a metric of each selected pod that has it, by the pod's name.
+	// Pods returns the value of a metric for each selected pod that has one, keyed by pod name.
 	Pods(ctx context.Context, namespace string, pods labels.Selector, metric autoscalingv2.MetricIdentifier) (map[string]resource.Quantity, error)
-	// Object gives a metric of one object, such as the requests per second of an Ingress.
+	// Object returns a metric that describes one object, such as the request rate of an Ingress.
 	Object(ctx context.Context, namespace string, object autoscalingv2.CrossVersionObjectReference, metric autoscalingv2.MetricIdentifier) (resource.Quantity, error)
-	// External gives a metric of something outside the cluster, such as the length of a queue. Several values are added up.
+	// External returns a metric from outside the cluster, such as the length of a queue. Multiple values are summed.
 	External(ctx context.Context, namespace string, metric autoscalingv2.MetricIdentifier) ([]resource.Quantity, error)
 }
 

@@ -20,18 +20,31 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Config adjusts the controller. The defaults are kube-controller-manager's.
+// Config configures the HPA controller. The defaults match kube-controller-manager.
 type Config struct {
-	Kinds   func() *kind.Set // the kinds that can be targets, at the moment; nil means the built-in ones with replicas
-	Usage   client.Client    // reads metrics.k8s.io; nil means the manager's client
-	Metrics Metrics          // everything else that is measured; nil means that such metrics fail
+	// Kinds returns the kinds that can currently be scale targets. Nil means Deployment, ReplicaSet, StatefulSet and
+	// ReplicationController.
+	Kinds func() *kind.Set
+	// Usage is the client for the metrics.k8s.io API. Nil means the manager's client.
+	Usage client.Client
+	// Metrics provides Pods, Object and External metrics. If it is nil, those metrics fail.
+	Metrics Metrics
 
-	Workers        int           // how many autoscalers are looked at side by side; 0 means 5
-	Interval       time.Duration // between two looks at one; 0 means 15 seconds
-	Tolerance      float64       // how far from its target a metric may be, as a part of it; 0 means 0.1
-	Stabilization  time.Duration // how long fewer replicas have to be enough before some go; 0 means 5 minutes
-	Initialization time.Duration // how long after a pod's start its use of processors is looked at with care; 0 means 5 minutes
-	ReadinessDelay time.Duration // how long after its start a pod may become unready and still count as never ready; 0 means 30 seconds
+	// Workers is the number of HPAs evaluated concurrently. Zero means 5.
+	Workers int
+	// Interval is the time between evaluations of one HPA. Zero means 15 seconds.
+	Interval time.Duration
+	// Tolerance is the fraction by which a metric may deviate from its target without causing scaling. Zero means 0.1.
+	Tolerance float64
+	// Stabilization is the default scale-down stabilization window: how long fewer replicas must suffice before the
+	// target is scaled down. Zero means 5 minutes.
+	Stabilization time.Duration
+	// Initialization is the period after a pod starts during which its CPU usage counts only if the pod was ready for
+	// the whole sample. Zero means 5 minutes.
+	Initialization time.Duration
+	// ReadinessDelay is the period after a pod starts during which a transition to unready is treated as the pod never
+	// having been ready. Zero means 30 seconds.
+	ReadinessDelay time.Duration
 }
 
 func (c *Config) complete() error {
@@ -73,7 +86,7 @@ type memory struct {
 	selector labels.Selector // of its target's pods
 }
 
-// New registers the controller with a manager.
+// New registers the HPA controller with m.
 func New(m *controller.Manager, cfg Config) error {
 	if m == nil {
 		return errors.New("podautoscaler: the manager is nil")
@@ -99,7 +112,8 @@ func New(m *controller.Manager, cfg Config) error {
 	return err
 }
 
-// Reconcile implements controller.Reconciler. What goes wrong is told in events and conditions, and looked at again at the next turn.
+// Reconcile implements controller.Reconciler. Failures are reported in events and conditions, and retried at the next
+// evaluation.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	a, ok := r.autoscalers.Get(key.Namespace, key.Name)
 	if !ok || a.DeletionTimestamp != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// NewReplicationControllers registers the controller of ReplicationControllers, which were there before ReplicaSets, with a manager.
+// NewReplicationControllers registers with m the controller for ReplicationControllers, the predecessor of ReplicaSets.
 func NewReplicationControllers(m *controller.Manager, cfg Config) error {
 	return register(m, cfg, form[*corev1.ReplicationController]{
 		kind: kind.ReplicationController, name: "replicationcontroller", source: "replication-controller", set: asSet, write: writeOlder,

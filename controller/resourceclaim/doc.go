@@ -1,11 +1,14 @@
-// Package resourceclaim makes the ResourceClaims that pods have templates for, and has claims give back their devices when no pod uses them any more.
+// Package resourceclaim implements the ResourceClaim controller for Dynamic Resource Allocation (DRA). It creates
+// ResourceClaims from the templates that pods refer to, and deallocates claims that no pod uses anymore.
 //
 //	err := resourceclaim.New(manager)
 //
-// For each entry of a pod's spec.resourceClaims with a template there is a claim POD-ENTRY-xxxxx, which belongs to the pod; status.resourceClaimStatuses
-// of the pod names it. It goes when the pod has ended.
+// For each entry of a pod's spec.resourceClaims that names a template, the controller creates a claim named
+// POD-ENTRY-xxxxx that is owned by the pod, and records its name in the pod's status.resourceClaimStatuses. The claim
+// is deleted when the pod has terminated.
 //
-// Who uses a claim stands in its status.reservedFor, which the scheduler writes. Pods that have ended or are gone are taken off that list. When it is
-// empty, the claim loses its allocation and the finalizer that kept it from being deleted under its users. An allocation without that finalizer is
-// somebody else's affair. Names and rules are Kubernetes' own, but those for PodGroups.
+// The scheduler records the consumers of a claim in its status.reservedFor. The controller removes terminated and
+// deleted pods from that list. When the list becomes empty, the controller clears the allocation and removes the
+// finalizer that protects a claim in use from deletion. It leaves an allocation unchanged if the claim lacks that
+// finalizer. Names and behavior match Kubernetes, except that PodGroups are not supported.
 package resourceclaim

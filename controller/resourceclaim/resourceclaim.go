@@ -14,7 +14,7 @@ import (
 // templateIndex finds pods by the templates of their claims.
 const templateIndex = "resourceclaim/template"
 
-// New registers the controllers with a manager.
+// New registers the ResourceClaim controllers with m.
 func New(m *controller.Manager) error {
 	if m == nil {
 		return errors.New("resourceclaim: the manager is nil")

@@ -1,8 +1,12 @@
-// Package servicerange looks after ServiceCIDRs: the ranges of addresses that Services get, beside the one that the cluster was set up with.
+// Package servicerange implements the ServiceCIDR controller. ServiceCIDRs add ranges of cluster IPs to the Service
+// CIDR that the cluster was configured with.
 //
 //	err := servicerange.New(manager)
 //
-// A new range is marked Ready, from which moment on the admission plugin ClusterIPs of package builtin gives addresses of it. One that is
-// deleted gives none any more, and stays, terminating, as long as a Service has an address that no other range holds. Names, conditions and
-// the finalizer are Kubernetes' own (KEP-1880). IPAddress objects are not made: that an address is given once is the store's promise.
+// The controller marks a new ServiceCIDR as Ready, after which the ClusterIPs admission plugin of package builtin
+// allocates addresses from it. No addresses are allocated from a deleted ServiceCIDR, but it remains in the terminating
+// state while any Service has an address that no other ServiceCIDR covers.
+//
+// Names, conditions and the finalizer match Kubernetes (KEP-1880). No IPAddress objects are created, because the store
+// itself guarantees that each address is allocated only once.
 package servicerange

@@ -29,7 +29,7 @@ type reconciler struct {
 	ranges *controller.Informer[*networkingv1.ServiceCIDR]
 }
 
-// New registers the controller with a manager.
+// New registers the ServiceCIDR controller with m.
 func New(m *controller.Manager) error {
 	if m == nil {
 		return errors.New("servicerange: the manager is nil")

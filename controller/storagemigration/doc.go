@@ -1,11 +1,14 @@
-// Package storagemigration carries out StorageVersionMigrations: each asks once for all objects of a resource to be written in the version that
-// is the stored one today.
+// Package storagemigration implements the storage version migrator. A StorageVersionMigration is a one-time request to
+// rewrite all objects of a resource in its current storage version.
 //
 //	err := storagemigration.New(manager, storagemigration.Config{Kinds: server.Kinds, Migrate: migrate})
 //
 //	kubectl wait --for=condition=Succeeded storageversionmigration/squads
 //
-// The conditions are upstream's: Running, whose message says how far it is, then Succeeded or Failed. One that was interrupted, as by another
-// leader, goes on from where it was. A resource that is not served is waited for for a minute, since its definition may have come with the migration.
-// A migration that has failed stays so, and names objects that could not be written: the next try is another one. Deleting it ends it.
+// Conditions match Kubernetes: first Running, whose message reports progress, and then Succeeded or Failed. A migration
+// that is interrupted, for example by a change of leader, resumes where it stopped. If the resource is not served, the
+// controller waits for up to a minute, because its CRD may have been applied together with the migration.
+//
+// A failed migration names the objects that could not be written and is not retried; create a new one to try again.
+// Deleting a migration cancels it.
 package storagemigration

@@ -19,15 +19,15 @@ import (
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 )
 
-// Config says what there is to migrate, and how.
+// Config configures the storage version migrator.
 type Config struct {
-	// Kinds answers the kinds that the server serves at the moment; required.
+	// Kinds returns the kinds that the API server currently serves. Required.
 	Kinds func() *kind.Set
-	// Migrate writes the objects of a kind in today's stored version, and reports now and then how many of all are; required. It goes on where an
-	// earlier call was interrupted.
+	// Migrate rewrites the objects of a kind in the current storage version, and periodically calls report with the
+	// number of objects done and the total. It must resume where an interrupted call stopped. Required.
 	Migrate func(ctx context.Context, k *kind.Kind, report func(done, all int)) error
 
-	Workers int // how many migrations run side by side; 0 means 4
+	Workers int // number of migrations that run concurrently; 0 means 4
 }
 
 // The reasons of upstream's controllers.
@@ -53,7 +53,7 @@ type reconciler struct {
 	migrations *controller.Informer[*migration]
 }
 
-// New registers the controller with a manager.
+// New registers the storage version migrator with m.
 func New(m *controller.Manager, cfg Config) error {
 	switch {
 	case m == nil:
@@ -162,7 +162,7 @@ func (r *reconciler) find(resource metav1.GroupResource) *kind.Kind {
 	return all[i]
 }
 
-// Succeeded reports whether an object is a StorageVersionMigration that has been carried out.
+// Succeeded reports whether obj is a StorageVersionMigration that has completed successfully.
 func Succeeded(obj kind.Instance) bool {
 	m, ok := obj.(*migration)
 	return ok && meta.IsStatusConditionTrue(m.Status.Conditions, string(storagemigrationv1.MigrationSucceeded))

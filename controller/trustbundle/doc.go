@@ -1,7 +1,8 @@
-// Package trustbundle tells pods whom to trust: it keeps one ClusterTrustBundle of the signer kubernetes.io/kube-apiserver-serving with the authority of
-// the API server's certificate, for projected volumes.
+// Package trustbundle publishes the CA of the API server's serving certificate as a ClusterTrustBundle with the signer
+// name kubernetes.io/kube-apiserver-serving. Pods can mount the bundle through a projected volume.
 //
 //	err := trustbundle.New(manager, authority)
 //
-// Bundles of that signer with another content are deleted: they are of an authority that is no more. Names and rules are kube-controller-manager's.
+// Other bundles with that signer name are deleted, because they belong to a former CA. Names and behavior match
+// kube-controller-manager.
 package trustbundle

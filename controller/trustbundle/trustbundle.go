@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Signer is who the bundle belongs to.
+// Signer is the signer name of the ClusterTrustBundle.
 const Signer = "kubernetes.io/kube-apiserver-serving"
 
 type reconciler struct {
@@ -26,7 +26,7 @@ type reconciler struct {
 	there  *controller.Informer[*certificatesv1.ClusterTrustBundle]
 }
 
-// New registers the controller with a manager. authority has certificates in PEM.
+// New registers the ClusterTrustBundle publisher with m. The authority argument holds the PEM-encoded CA certificates.
 func New(m *controller.Manager, authority []byte) error {
 	if block, _ := pem.Decode(authority); m == nil || block == nil {
 		return errors.New("trustbundle: want a manager, and an authority in PEM")

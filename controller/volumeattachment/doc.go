@@ -1,29 +1,34 @@
-// Package volumeattachment says which volumes are to be attached to which nodes, as the attach-detach controller of kube-controller-manager does.
+// Package volumeattachment implements the attach/detach controller, which decides which volumes are attached to which
+// nodes, as in kube-controller-manager.
 //
 //	err := volumeattachment.New(manager)
 //
-// # Who does what
+// # Attaching and detaching
 //
-// For a pod that has a node and uses a CSI volume, the controller makes a VolumeAttachment, unless the driver's CSIDriver says that nothing has to be
-// attached. Whoever has the driver, a sidecar or package volumedriver, attaches the volume and says so in the object's status; the controller then lists
-// the volume in the node's status.volumesAttached. An agent names a volume in status.volumesInUse before it looks there, and as long as it has the
-// volume mounted.
+// When a scheduled pod uses a CSI volume, the controller creates a VolumeAttachment, unless the driver's CSIDriver
+// object specifies that attaching is not required. The driver's attacher, either a sidecar or package volumedriver,
+// attaches the volume and reports this in the VolumeAttachment's status. The controller then adds the volume to the
+// node's status.volumesAttached. The kubelet adds a volume to status.volumesInUse before it checks volumesAttached, and
+// keeps it there while the volume is mounted.
 //
-// A volume is detached when no pod on the node uses it and the agent does not name it any more: the controller deletes the object, which stays until the
-// driver has detached the volume. That the agent does not name it is checked in the very write that takes the volume from volumesAttached, so that an
-// agent which is about to mount either stops the one or sees the other.
+// A volume is detached when no pod on the node uses it and it is no longer in volumesInUse. The controller deletes the
+// VolumeAttachment, which remains until the driver has detached the volume. The controller checks volumesInUse in the
+// same write that removes the volume from volumesAttached, so a kubelet that is about to mount the volume either
+// prevents the detach or observes it.
 //
-// # Nodes that fail
+// # Node failures
 //
-// A node that is not ready, or is gone, can't say that it has unmounted a volume. After six minutes without a pod the volume is detached all the same, and at
-// once if the node has the taint node.kubernetes.io/out-of-service. A new control plane counts the six minutes from its own start.
+// A node that is not ready or has been deleted cannot report that it has unmounted a volume. The volume is
+// force-detached after no pod has needed it for six minutes, or immediately if the node has the
+// node.kubernetes.io/out-of-service taint. The six minutes start again when a new control plane takes over.
 //
-// # One node at a time
+// # Single-node volumes
 //
-// A volume whose access modes are all for one node is not attached to a second one before it is detached from the first. The pod there
-// waits, with an event FailedAttachVolume that names who has the volume.
+// A volume that has only single-node access modes is not attached to a second node until it has been detached from the
+// first. The waiting pod gets a FailedAttachVolume event that names the pods using the volume.
 //
 // # Concurrency
 //
-// One reconcile decides about one volume, on all nodes, from objects alone; whatever ends it, the next one goes on.
+// Each reconcile handles one volume on all nodes and decides from API objects alone, so the next reconcile can complete
+// one that was interrupted.
 package volumeattachment

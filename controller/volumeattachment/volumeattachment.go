@@ -51,7 +51,7 @@ type memory struct {
 	told map[types.UID]string // what pods have been told
 }
 
-// New registers the controller with a manager.
+// New registers the attach/detach controller with m.
 func New(m *controller.Manager) error {
 	if m == nil {
 		return errors.New("volumeattachment: the manager is nil")

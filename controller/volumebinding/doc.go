@@ -1,30 +1,36 @@
-// Package volumebinding gives PersistentVolumeClaims their volumes, as the binder of kube-controller-manager does.
+// Package volumebinding binds PersistentVolumeClaims to PersistentVolumes, like the persistent volume binder of
+// kube-controller-manager.
 //
 //	err := volumebinding.New(manager)
 //
 // # Claims
 //
-// A claim gets the volume that is reserved for it, or that it names, or of the free ones of its class that satisfy it the smallest
-// (controller.VolumeFor). If there is none, its StorageClass says who makes one: the claim gets the annotation
-// volume.kubernetes.io/storage-provisioner, and that provisioner creates a PersistentVolume whose claimRef is the claim. Any provisioner that is
-// made for Kubernetes does; the one that comes with Keelson is controller/localvolume. With volumeBindingMode WaitForFirstConsumer nothing of
-// this happens before a scheduler has chosen a node for the first pod that uses the claim (annotation volume.kubernetes.io/selected-node) or a
-// volume. A claim without a class gets the default one when there is one, however late.
+// A claim is bound to the volume that is reserved for it, to the volume that it names, or to the smallest available
+// volume of its class that satisfies it (see [controller.VolumeFor]). If there is none, a volume is provisioned
+// dynamically: the controller sets the volume.kubernetes.io/storage-provisioner annotation on the claim to the
+// provisioner of its StorageClass, and that provisioner creates a PersistentVolume whose claimRef refers to the claim.
+// Any Kubernetes provisioner works; Keelson includes controller/localvolume.
+//
+// With the volumeBindingMode WaitForFirstConsumer, binding and provisioning wait until the scheduler has chosen a
+// volume, or a node for the first pod that uses the claim (the volume.kubernetes.io/selected-node annotation). A claim
+// without a class is assigned the default StorageClass, even if that class is created later.
 //
 // # Volumes
 //
-// A volume whose claim is gone is Released. With the reclaim policy Retain it stays so, with its data, until somebody takes its claimRef away. With
-// Delete, whoever made it removes it. A claim whose volume is gone is Lost, and so is the claim that comes second where two name one volume.
+// A volume whose claim has been deleted is Released. With the reclaim policy Retain, it keeps that phase and its data
+// until its claimRef is removed. With Delete, its provisioner deletes it. A claim becomes Lost if its volume is
+// deleted, or if two claims name the same volume and the other claim was bound first.
 //
-// # Ordering and faults
+// # Ordering and failure recovery
 //
-// A binding is four writes: claimRef and phase of the volume, then name and phase of the claim. Each is made only where it is missing, and the first
-// is refused by a volume that somebody else has got meanwhile. Whatever ends the controller in between, the next one completes the binding. Before data are
-// given up or a claim is declared lost, the server is asked whether the other half is really gone.
+// A binding takes four writes: the volume's claimRef and phase, and then the claim's volumeName and phase. Each write
+// is made only if it is still needed, and the first fails if another claim has taken the volume in the meantime. If the
+// controller stops partway, the next one completes the binding. Before it releases a volume or marks a claim as Lost,
+// the controller confirms with the API server that the other object is really gone.
 //
-// # What it does not do
+// # Limitations
 //
-// It makes and deletes no storage itself: a volume with the policy Delete that no provisioner has made, and any with the policy Recycle, which is
-// deprecated, become Failed with an event that says so. Claims that grow are the business of whoever made the volume; an event
-// ExternalExpanding says so.
+// The controller does not create or delete storage itself. A released volume becomes Failed, with an explanatory event,
+// if its reclaim policy is Delete but it has no provisioner, or if its policy is the deprecated Recycle. Expanding a
+// claim is left to the volume's driver, as an ExternalExpanding event reports.
 package volumebinding

@@ -51,7 +51,7 @@ type binder struct {
 	recorder *controller.Recorder
 }
 
-// New registers the controllers with a manager.
+// New registers the volume binding controllers with m.
 func New(m *controller.Manager) error {
 	if m == nil {
 		return errors.New("volumebinding: the manager is nil")

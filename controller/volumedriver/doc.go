@@ -1,35 +1,48 @@
-// Package volumedriver has a driver of the Container Storage Interface make, attach, enlarge and remove volumes: what the sidecars external-provisioner,
-// external-attacher and external-resizer do beside a driver that is deployed for Kubernetes.
+// Package volumedriver provisions, attaches, expands and deletes volumes through a Container Storage Interface (CSI)
+// driver. It replaces the external-provisioner, external-attacher and external-resizer sidecars that are deployed with
+// a driver in Kubernetes.
 //
 //	err := volumedriver.New(manager, volumedriver.Config{Name: "disks.example.com", Controller: disks})
 //
-// The driver is a Go value with the specification's controller service, or another program that a gRPC connection leads to. A driver that comes with its own
-// sidecars needs none of this: they find the same objects, annotations and finalizers here as in any Kubernetes.
+// The driver is either an in-process implementation of the CSI Controller service or a separate process reached over
+// gRPC. A driver that is deployed with its own sidecars does not need this package: the sidecars find the same objects,
+// annotations and finalizers as in any Kubernetes cluster.
 //
-// # Objects
+// # API objects
 //
-// A claim whose StorageClass names the driver gets a PersistentVolume, with an affinity to the nodes from which the driver says it can be reached. Parameters
-// of the class with the prefix csi.storage.k8s.io/ are not the driver's: fstype, and the names of Secrets for its calls (provisioner-secret-name and
-// -namespace, controller-publish-, node-stage-, node-publish-, controller-expand- and node-expand-). A claim may begin with a copy of another one of its
-// namespace. A CSIDriver is made if there is none. CSIStorageCapacity objects in kube-system say how much the driver has left, class by class.
+// For a claim whose StorageClass names the driver, the package creates a PersistentVolume with a node affinity for the
+// topology that the driver reports. A claim can be cloned from another claim in the same namespace.
 //
-// # Faults
+// StorageClass parameters with the prefix csi.storage.k8s.io/ are not passed to the driver. They set fstype and the
+// Secrets for driver calls: provisioner-secret-name and provisioner-secret-namespace, and likewise for
+// controller-publish, node-stage, node-publish, controller-expand and node-expand.
 //
-// All calls can be made again, and are, after any end of this program: what has been begun stands in the objects. A claim has a finalizer for as long as the driver
-// may be making its volume, so that a claim which is deleted meanwhile leaves no volume behind. Of a volume that is to be removed the object is deleted
-// first, and the data when nobody can claim it any more. A driver that does not know what it has begun must answer with one of the codes for that (Unavailable,
-// DeadlineExceeded, Aborted, Canceled).
+// A CSIDriver object is created if none exists. CSIStorageCapacity objects in kube-system report the driver's remaining
+// capacity for each StorageClass.
 //
-// # Size
+// # Failure recovery
 //
-// A growth that was begun is finished before another size counts. A size that the driver refuses for good is asked for again after ten minutes, or when the claim
-// asks for another one: less than that, but more than it has. Where the node has a part in it, the node's agent does that.
+// Operations in progress are recorded in API objects, and their calls are repeated after a restart, so every call must
+// be idempotent. A claim has a finalizer while the driver may be creating its volume, so that deleting the claim does
+// not leak the volume. When a volume is reclaimed, the PersistentVolume is deleted first, and the data only once no
+// claim can bind to it.
 //
-// # Attributes
+// If an operation may still be in progress, the driver must return one of the gRPC codes Unavailable, DeadlineExceeded,
+// Aborted or Canceled.
 //
-// A claim that asks for another VolumeAttributesClass gets it when the driver has changed the volume to what the class says.
+// # Volume expansion
 //
-// # What it does not do
+// An expansion in progress is completed before a new size is considered. A size that the driver rejects as infeasible
+// is retried after ten minutes, or when the claim requests a different size, which may be smaller than the rejected
+// size but must exceed the current capacity. If the volume also needs to be expanded on the node, the kubelet does
+// that.
 //
-// It takes no snapshots, and fills no claim from one.
+// # Volume attributes
+//
+// When a claim requests a different VolumeAttributesClass, the driver modifies the volume to match, and the claim's
+// status then reports the new class.
+//
+// # Limitations
+//
+// Creating volume snapshots and restoring from them are not supported.
 package volumedriver

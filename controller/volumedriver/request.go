@@ -201,7 +201,7 @@ func affinity(from []*csi.Topology) *corev1.VolumeNodeAffinity {
 // place is a part of the cluster that a driver tells from others, by the labels of its nodes.
 type place map[string]string
 
-// String is the same for equal places.
+// String returns a canonical form that is the same for equal places.
 func (p place) String() string {
 	var b strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(p)) {

@@ -36,7 +36,8 @@ func (l local) Invoke(ctx context.Context, method string, args, reply any, _ ...
 	return nil
 }
 
-// NewStream implements grpc.ClientConnInterface: the controller service has no streams.
+// NewStream implements grpc.ClientConnInterface. It always fails, because the Controller service has no streaming
+// methods.
 func (local) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
 	return nil, status.Error(codes.Unimplemented, "the controller service has no streams")
 }

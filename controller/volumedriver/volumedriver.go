@@ -24,23 +24,24 @@ import (
 	"github.com/keelson-dev/keelson/internal/csivolume"
 )
 
-// Config says which driver it is. Name, and one of Controller and Conn, are required.
+// Config configures the controllers for one CSI driver. Name and exactly one of Controller and Conn are required.
 type Config struct {
-	// Name is the driver's, as its GetPluginInfo says it. StorageClasses have it as their provisioner.
+	// Name is the driver name, as returned by GetPluginInfo. StorageClasses use it as their provisioner.
 	Name string
 
-	// Controller is the driver's controller service.
+	// Controller is the Controller service of an in-process driver.
 	Controller csi.ControllerServer
 
-	// Conn leads to the controller service of another program, as grpc.NewClient("unix:///run/disks.sock", ...) does. Who made it closes it.
+	// Conn is a connection to the Controller service of an external driver, for example from
+	// grpc.NewClient("unix:///run/disks.sock", ...). The caller is responsible for closing it.
 	Conn grpc.ClientConnInterface
 
-	Timeout       time.Duration // ends a call to the driver; 0 means a minute
-	Workers       int           // how many volumes are made side by side, attached side by side, and so on; 0 means 10
-	CapacityEvery time.Duration // how often the driver is asked how much it has left; 0 means a minute
+	Timeout       time.Duration // limit for each call to the driver; 0 means one minute
+	Workers       int           // concurrency of each operation (provision, attach and so on); 0 means 10
+	CapacityEvery time.Duration // interval between polls of the remaining capacity; 0 means one minute
 }
 
-// Validate says what is wrong with the configuration, as New does.
+// Validate returns an error if the configuration is invalid. [New] performs the same checks.
 func (c *Config) Validate() error {
 	if msgs := validation.IsDNS1123Subdomain(strings.ToLower(c.Name)); len(msgs) > 0 || len(c.Name) > 63 {
 		return fmt.Errorf("volumedriver: Config.Name: %q, want what the driver's GetPluginInfo says, such as disks.example.com, of at most 63 characters", c.Name)
@@ -85,8 +86,8 @@ type driver struct {
 
 const byVolume = "volumedriver-volume" // attachments by their volume
 
-// New registers a driver with a manager. Somebody has to bind claims too (controller/volumebinding), and to say what is to be attached
-// (controller/volumeattachment).
+// New registers the controllers for a driver with m. A volume binder (controller/volumebinding) and an attach/detach
+// controller (controller/volumeattachment) must also be running.
 func New(m *controller.Manager, cfg Config) error {
 	if m == nil {
 		return errors.New("volumedriver: the manager is nil")

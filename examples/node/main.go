@@ -1,12 +1,13 @@
-// Node makes this machine a node of a Keelson cluster that runs elsewhere, until it is interrupted:
+// Node joins this machine to a remote Keelson cluster as a node, and runs until it is interrupted:
 //
-//	go run ./examples/orchestrator --machines --listen 0.0.0.0:6443 --data-dir ./cluster   # on one machine: prints the next line
-//	go run ./examples/node --join https://10.0.0.1:6443 --ca-hash sha256:... --token ...    # on others
+//	go run ./examples/orchestrator --machines --listen 0.0.0.0:6443 --data-dir ./cluster   # prints the join command
+//	go run ./examples/node --join https://10.0.0.1:6443 --ca-hash sha256:... --token ...   # on each other machine
 //
-// Its pods are processes of the machine, or containers with --runtime unix:///run/containerd/containerd.sock. With --cni /etc/cni/net.d, as root, pods get
-// addresses that all machines reach, and with --services the machine reaches Services.
+// Pods run as host processes, or as containers with --runtime unix:///run/containerd/containerd.sock. With --cni
+// /etc/cni/net.d, which requires root, pods get IP addresses that are reachable from all nodes. With --services,
+// Services are reachable from this machine.
 //
-// The next start on the same --data-dir needs no token. Pods go on when the program ends.
+// A restart with the same --data-dir needs no token. Pods keep running when the command exits.
 package main
 
 import (

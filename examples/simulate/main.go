@@ -1,15 +1,17 @@
-// Command simulate plays a scenario on a Kubernetes cluster that has a real API server, real controllers and a real scheduler, and pretended nodes.
-// A day passes in seconds, since time is virtual. It draws what happened:
+// Command simulate runs a scenario on a Kubernetes cluster that has a real API server, controllers and scheduler, and
+// simulated nodes. It uses virtual time, so a day passes in seconds, and it draws the result as a chart:
 //
 //	go run ./examples/simulate -scenario examples/simulate/day.yaml -out day.svg
 //
-// The scenario names its manifests and says what happens to the cluster: nodes join and die, a zone can't be reached, traffic grows, a deployment
-// gets another image. day.yaml has all of it; large.yaml has a thousand nodes, and many namespaces with the same in them.
+// A scenario lists manifests and describes what happens to the cluster: nodes join and fail, a zone becomes
+// unreachable, traffic grows, or a Deployment rolls out a new image. The file day.yaml demonstrates all of these. The
+// file large.yaml has a thousand nodes and many namespaces with identical contents.
 //
-// A silent node counts as lost after 40 s, and the lost nodes of a zone give up their pods one every 20 s. With n nodes, if these are more than 50, both
-// take n/50 times as long: 13 and 7 minutes for 1,000.
+// A node is considered lost after 40 seconds without a heartbeat, and within a zone the pods of one lost node are
+// evicted every 20 seconds. In a cluster of n nodes, where n is greater than 50, both intervals are multiplied by n/50,
+// which gives 13 and 7 minutes for 1,000 nodes.
 //
-// Virtual time is that of testing/synctest, which only tests have: so the program is a test to itself.
+// Virtual time comes from testing/synctest, which is available only in tests, so the command runs itself as a test.
 package main
 
 import (

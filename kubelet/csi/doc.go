@@ -1,25 +1,29 @@
-// Package csi has drivers of the Container Storage Interface mount the volumes of a node's pods.
+// Package csi mounts the volumes of a node's pods through Container Storage Interface (CSI) drivers.
 //
 //	drivers := csi.NewDrivers(watcher, own)
 //	m, err := csi.New(csi.Config{Root: root, Dir: "csi", Drivers: drivers})
-//	err = m.Mount(ctx, pod.UID, &volume, details)  // before the pod's containers
-//	err = m.Release(ctx, pod.UID)                  // after its last process
+//	err = m.Mount(ctx, pod.UID, &volume, false, details) // before the pod's containers start
+//	err = m.Release(ctx, pod.UID)                        // after its last process has exited
 //
-// A driver is a program that registers by a socket, as those for Kubernetes do, or a Go value of the application: a [Driver]. Both are called by gRPC.
+// A driver is either a separate process that registers through a socket, as in Kubernetes, or an in-process [Driver].
+// Both are called over gRPC.
 //
-// # What is kept
+// # Persistent state
 //
-// A file for each volume says who uses it and where. It is written before a driver is called, so that an agent that starts again can finish what the last
-// one began. Drivers are therefore called again for what they may have done already, as the specification has it. What is still mounted when an agent
-// starts is left as it is.
+// For each volume, a state file records which pods use it and at which paths. The file is written before the driver is
+// called, so that a restarted kubelet can finish an interrupted operation. A driver may therefore be asked to repeat an
+// operation, which the CSI specification allows. Volumes that are still mounted when the kubelet starts are left
+// untouched.
 //
-// Paths are those of Kubernetes, below the agent's root: see [Volume.Target].
+// Paths under the kubelet's root directory follow the Kubernetes layout; see [Volume.Target].
 //
 // # Concurrency
 //
-// Everything here is safe for concurrent use. Calls about one volume follow each other; a driver that hangs holds up nobody else's volumes.
+// [Manager] and [Drivers] are safe for concurrent use. Operations on one volume are serialized. A driver that hangs
+// does not block the volumes of other drivers.
 //
-// # What it does not do
+// # Limitations
 //
-// It knows no objects of the API and attaches nothing: who calls it says what a driver has to be told.
+// The package does not read API objects and does not attach volumes. The caller supplies all the information that a
+// driver needs.
 package csi

@@ -16,28 +16,29 @@ import (
 	"github.com/keelson-dev/keelson/internal/memnet"
 )
 
-// Driver is a driver of the application's own: the two services of the specification that a node needs. Types embed csi.UnimplementedIdentityServer and
-// csi.UnimplementedNodeServer of the specification's Go package.
+// Driver is an in-process CSI driver. It consists of the two CSI services that a node needs, Identity and Node.
+// Implementations embed csi.UnimplementedIdentityServer and csi.UnimplementedNodeServer from the Go package of the CSI
+// specification.
 //
-// Every call may come again, after a failure or a restart, and has to succeed then. NodeUnpublishVolume removes what NodePublishVolume has made at
-// TargetPath. A panic is an error of the call.
+// Every method must be idempotent, because calls are repeated after a failure or a restart. NodeUnpublishVolume must
+// remove whatever NodePublishVolume created at TargetPath. A panic is recovered and returned as the call's error.
 type Driver interface {
 	spec.IdentityServer
 	spec.NodeServer
 }
 
-// Info is what a driver says about itself and its node.
+// Info is the information that a driver reports about itself and its node.
 type Info struct {
 	Name       string
-	NodeID     string            // what the driver calls the node
-	Topology   map[string]string // where the node is, for volumes that can't be reached from everywhere
-	MaxVolumes int64             // that can be attached to the node; zero: it doesn't say
+	NodeID     string            // the driver's ID for the node
+	Topology   map[string]string // the node's topology, for volumes that are not accessible from every node
+	MaxVolumes int64             // maximum number of attached volumes; zero if the driver reports no limit
 }
 
-// Capability is something that not every driver's node service can do.
+// Capability is an optional capability of a driver's Node service.
 type Capability = spec.NodeServiceCapability_RPC_Type
 
-// Capabilities that callers have to know of.
+// Capabilities that callers need to check with [Drivers.Can].
 const (
 	CanExpand   = spec.NodeServiceCapability_RPC_EXPAND_VOLUME
 	CanSetGroup = spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
 
-// Drivers knows the drivers of a node. Make one with [NewDrivers], and Close it.
+// Drivers tracks the CSI drivers of a node. Create one with [NewDrivers], and call Close when done.
 type Drivers struct {
 	watcher *plugins.Watcher
 	own     map[string]Driver
@@ -25,7 +25,8 @@ type Drivers struct {
 	known map[string]*connection
 }
 
-// NewDrivers is for the drivers that a watcher finds and, by their names, the application's own, which count first.
+// NewDrivers returns a Drivers that tracks the drivers discovered by w and the in-process drivers in own, which is
+// keyed by driver name. An external driver cannot register under the name of an in-process driver.
 func NewDrivers(w *plugins.Watcher, own map[string]Driver) *Drivers {
 	d := &Drivers{watcher: w, own: own, known: map[string]*connection{}}
 	w.Handle(registration.CSIPlugin, plugins.Handler{Register: d.register, Leave: func(name string) {
@@ -36,7 +37,7 @@ func NewDrivers(w *plugins.Watcher, own map[string]Driver) *Drivers {
 	return d
 }
 
-// Scan finds drivers that are new, and forgets those that have left.
+// Scan connects to new drivers and removes those whose sockets are gone.
 func (d *Drivers) Scan(ctx context.Context) error {
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(d.own)) {
@@ -131,7 +132,7 @@ func (d *Drivers) driver(ctx context.Context, name string) (*connection, error) 
 	return nil, errors.Join(fmt.Errorf("CSI driver %s is neither in the agent's CSIDrivers nor has it registered: there is no socket of it in %s", name, d.watcher.Dir()), err)
 }
 
-// Can tells whether a driver can do something.
+// Can reports whether the named driver has a capability.
 func (d *Drivers) Can(ctx context.Context, name string, what Capability) (bool, error) {
 	c, err := d.driver(ctx, name)
 	if err != nil {
@@ -140,7 +141,7 @@ func (d *Drivers) Can(ctx context.Context, name string, what Capability) (bool, 
 	return c.can[what], nil
 }
 
-// List is what the drivers say about themselves, by name.
+// List returns information about the connected drivers, sorted by name.
 func (d *Drivers) List() []Info {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -151,7 +152,7 @@ func (d *Drivers) List() []Info {
 	return out
 }
 
-// Close ends the connections.
+// Close closes the connections to all drivers.
 func (d *Drivers) Close() {
 	d.mu.Lock()
 	known := d.known

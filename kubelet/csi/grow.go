@@ -8,7 +8,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Expand has a driver make a volume's new size known where a pod has it mounted. The pod has the volume from Mount.
+// Expand calls NodeExpandVolume to grow a volume to size bytes, and returns the resulting capacity. The volume must
+// have been mounted for the pod with [Manager.Mount].
 func (m *Manager) Expand(ctx context.Context, pod types.UID, v *Volume, size int64, secrets map[string]string) (int64, error) {
 	key := keyOf(v.Driver, v.Handle)
 	end, err := m.turns.Take(ctx, key)
@@ -41,12 +42,12 @@ func (m *Manager) Expand(ctx context.Context, pod types.UID, v *Volume, size int
 	return has, err
 }
 
-// Usage is how much of a volume is used. What a driver doesn't tell is zero.
+// Usage is the space and inode usage of a volume. Values that the driver does not report are zero.
 type Usage struct {
 	Bytes, Files struct{ Total, Used, Available int64 }
 }
 
-// Usage asks a driver how much of a pod's volume is used. The driver has CanTellSize.
+// Usage calls NodeGetVolumeStats to get the usage of a pod's volume. The driver must have the [CanTellSize] capability.
 func (m *Manager) Usage(ctx context.Context, pod types.UID, v *Volume) (Usage, error) {
 	var use Usage
 	d, err := m.config.Drivers.driver(ctx, v.Driver)

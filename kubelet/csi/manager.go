@@ -22,21 +22,21 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// Config configures a Manager. Root, Dir and Drivers are required.
+// Config configures a [Manager]. Root, Dir and Drivers are required.
 type Config struct {
-	// Root is the agent's directory, by an absolute path as drivers know it.
+	// Root is the kubelet's root directory. It must be opened with the absolute path under which drivers see it.
 	Root *os.Root
 
-	// Dir is the directory below Root with the manager's files.
+	// Dir is the directory, relative to Root, that holds the manager's state files.
 	Dir string
 
 	Drivers *Drivers
 
-	// Timeout bounds a call to a driver; zero means 2 min.
+	// Timeout limits each call to a driver. Zero means 2 minutes.
 	Timeout time.Duration
 }
 
-// Manager knows which volumes are mounted on a node. Make one with [New].
+// Manager mounts and unmounts the CSI volumes of a node and tracks which pods use them. Create one with [New].
 type Manager struct {
 	config Config
 	turns  plugins.Turns
@@ -73,8 +73,8 @@ func (r *record) with(pod types.UID, u use) *record {
 
 func keyOf(driver, handle string) string { return driver + "^" + handle }
 
-// New makes a manager and takes over what is there. An error that comes with a manager names files that can't be read: what they were about is
-// forgotten.
+// New returns a Manager that has loaded the existing state files. If some of them cannot be read, New returns both a
+// usable Manager, which does not track the affected volumes, and an error that names the files.
 func New(c Config) (*Manager, error) {
 	c.Timeout = cmp.Or(c.Timeout, 2*time.Minute)
 	if err := files.MkdirAllIn(c.Root, c.Dir, 0o700); err != nil {
@@ -120,7 +120,7 @@ func (m *Manager) path(below string) string {
 	return filepath.Join(m.config.Root.Name(), filepath.FromSlash(below))
 }
 
-// Pods are those that use volumes here.
+// Pods returns the sorted UIDs of the pods that use CSI volumes on the node.
 func (m *Manager) Pods() []types.UID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -132,13 +132,13 @@ func (m *Manager) Pods() []types.UID {
 	return slices.Compact(out)
 }
 
-// Mounted tells whether a pod has a volume.
+// Mounted reports whether v is mounted for the pod.
 func (m *Manager) Mounted(pod types.UID, v *Volume) bool {
 	r := m.find(keyOf(v.Driver, v.Handle))
 	return r != nil && r.Pods[pod].done
 }
 
-// SELinuxContext is the label with which a volume is mounted on the node; empty: none.
+// SELinuxContext returns the SELinux label with which v is mounted on the node, or "" if there is none.
 func (m *Manager) SELinuxContext(v *Volume) string {
 	if r := m.find(keyOf(v.Driver, v.Handle)); r != nil {
 		return r.Label
@@ -146,10 +146,10 @@ func (m *Manager) SELinuxContext(v *Volume) string {
 	return ""
 }
 
-// Handle names a volume of a driver.
+// Handle identifies a volume by its driver name and volume handle.
 type Handle struct{ Driver, Handle string }
 
-// Attached are the volumes that must stay attached to the node, since they are mounted or are going to be.
+// Attached returns the volumes that must stay attached to the node because they are mounted or about to be mounted.
 func (m *Manager) Attached() []Handle {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -16,8 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
-// Mount has a volume's driver make it ready for a pod. details is asked once the volume counts as used, and only if a driver is to be called: for a pod
-// that has the volume already, that is with again.
+// Mount stages v if necessary and publishes it for the pod. If v is already mounted for the pod, Mount does nothing
+// unless again is true, in which case it republishes the volume. It calls details only when it is about to call the
+// driver, and only after it has recorded the volume as in use.
 func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again bool, details func(context.Context) (*Details, error)) error {
 	key := keyOf(v.Driver, v.Handle)
 	end, err := m.turns.Take(ctx, key)
@@ -131,7 +132,8 @@ func (m *Manager) ask(ctx context.Context, driver, method string, call func(cont
 	return nil
 }
 
-// Release says that a pod has ended. Volumes that no other pod uses here are unstaged as well. What failed is tried again by the next call.
+// Release unpublishes the volumes of a terminated pod and unstages those that no other pod on the node uses. If it
+// fails, calling it again retries the remaining work.
 func (m *Manager) Release(ctx context.Context, pod types.UID) error {
 	m.mu.Lock()
 	var own []string

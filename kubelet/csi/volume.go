@@ -13,37 +13,39 @@ import (
 	"github.com/keelson-dev/keelson/internal/csivolume"
 )
 
-// Volume is one that a pod uses.
+// Volume describes a CSI volume that a pod uses.
 type Volume struct {
 	Driver string
-	Handle string // the driver's id of it
+	Handle string // the driver's ID for the volume
 
-	// Name is the persistent volume's or, of a volume that stands in the pod itself, the one that it has there.
+	// Name is the name of the PersistentVolume or, for an inline volume, its name in the pod spec.
 	Name      string
-	Ephemeral bool // it stands in the pod itself: the driver makes and removes it with the pod
-	Attach    bool // it is attached to the node before it is mounted
-	Block     bool // the pod gets a device and no file system
+	Ephemeral bool // inline ephemeral volume, which the driver creates and deletes with the pod
+	Attach    bool // must be attached to the node before it is mounted
+	Block     bool // raw block volume: the pod gets a device instead of a file system
 
 	AccessMode   corev1.PersistentVolumeAccessMode // empty means ReadWriteOnce
 	FSType       string
 	MountOptions []string
 	ReadOnly     bool
-	Group        string // that the driver gives the volume to, if it can
+	Group        string // fsGroup for the driver to apply, if it supports that
 
-	// SELinuxContext is the label that all files of the volume have for who uses the mount; empty: each has its own. A volume has one for all pods of the node.
+	// SELinuxContext is the SELinux label that the mount applies to every file in the volume. If it is empty, files
+	// keep their own labels. All pods on a node must use the same label for a volume.
 	SELinuxContext string
 }
 
-// Details are what a driver is told besides. They may take time to find out.
+// Details holds additional arguments for the driver that may be slow to look up.
 type Details struct {
-	VolumeContext  map[string]string // from when the volume was made
-	PublishContext map[string]string // from when it was attached
-	PodContext     map[string]string // about the pod
+	VolumeContext  map[string]string // returned when the volume was created
+	PublishContext map[string]string // returned when the volume was attached
+	PodContext     map[string]string // information about the pod
 	StageSecrets   map[string]string
 	PublishSecrets map[string]string
 }
 
-// Target is where a pod has the volume, below the agent's root: a directory or, of a block volume, a device.
+// Target returns the path, relative to the kubelet's root directory, at which v is published for the pod. The path is a
+// directory, or a device for a block volume.
 func (v *Volume) Target(pod types.UID) string {
 	if v.Block {
 		return path.Join("plugins/kubernetes.io/csi/volumeDevices/publish", v.Name, string(pod))

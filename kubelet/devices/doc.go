@@ -1,20 +1,24 @@
-// Package devices has drivers make the devices of ResourceClaims ready on a node, before the pods that use them start and after they have ended.
+// Package devices implements the node side of Dynamic Resource Allocation (DRA). It calls drivers to prepare the
+// devices of ResourceClaims before the pods that use them start, and to unprepare the devices after those pods have
+// terminated.
 //
 //	m, err := devices.New(root, "devices", drivers)
-//	err = m.Prepare(ctx, pod.UID, claims)      // before the pod's sandbox
-//	for _, d := range m.Of(pod.UID) { ... }    // for its containers
-//	err = m.Release(ctx, pod.UID)              // after its last process
+//	err = m.Prepare(ctx, pod.UID, claims)   // before the pod's sandbox is created
+//	for _, d := range m.Of(pod.UID) { ... } // when its containers are created
+//	err = m.Release(ctx, pod.UID)           // after its last process has exited
 //
-// A [Driver] is a Go value of the application, or a program of its own that registers by a socket in the directory of a [Registry], as drivers for
-// Kubernetes do: the gRPC services are pluginregistration v1 and DRAPlugin v1 of k8s.io/kubelet.
+// A [Driver] either runs in process or, as in Kubernetes, is a separate process that registers through a socket in the
+// directory of a [Registry]. External drivers use the pluginregistration v1 and DRAPlugin v1 gRPC services from
+// k8s.io/kubelet.
 //
-// # What is kept
+// # Persistent state
 //
-// A file for each claim says who uses it and which drivers have to be told when nobody does any more. It is written before a driver is called, so
-// that an agent that starts again can finish what the last one began. Drivers are therefore called again for what they have done already: both of their
-// methods have to be idempotent.
+// For each claim, a state file records which pods use it and which drivers to call once it is no longer in use. The
+// file is written before a driver is called, so that a restarted kubelet can finish an interrupted operation. A driver
+// may therefore be asked to repeat an operation, and both of its methods must be idempotent.
 //
 // # Concurrency
 //
-// Everything here is safe for concurrent use. Calls about one claim follow each other; a driver that hangs holds up nobody else's claims.
+// [Manager] and [Registry] are safe for concurrent use. Operations on one claim are serialized. A driver that hangs
+// does not block the claims of other drivers.
 package devices

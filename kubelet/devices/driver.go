@@ -9,35 +9,41 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Driver makes devices ready on a node. Both methods are called again when they failed, and may be called again when they did not.
+// Driver is a DRA driver that prepares devices on a node. Both methods must be idempotent: they are retried after a
+// failure and may also be called again after a success.
 type Driver interface {
-	// Prepare makes a claim's devices ready that are this driver's: see status.allocation. The claim is shared and read-only.
+	// Prepare prepares the devices in the claim's status.allocation that belong to this driver. The claim is shared and
+	// must not be modified.
 	Prepare(ctx context.Context, claim *resourcev1.ResourceClaim) ([]Device, error)
 
-	// Unprepare undoes that, or what was done of it. The API may not have the claim any more.
+	// Unprepare undoes Prepare, including a Prepare that did not complete. The ResourceClaim may already have been
+	// deleted.
 	Unprepare(ctx context.Context, claim Claim) error
 }
 
-// Claim names a ResourceClaim.
+// Claim identifies a ResourceClaim.
 type Claim struct {
 	Namespace string    `json:"namespace"`
 	Name      string    `json:"name"`
 	UID       types.UID `json:"uid"`
 }
 
-// Device is what containers get of a device that is ready.
+// Device describes how a prepared device is exposed to containers.
 type Device struct {
-	// Requests are those of the claim that the device is for; none means all.
+	// Requests names the requests in the claim that the device satisfies. Empty means all of them.
 	Requests []string `json:"requests,omitempty"`
 
-	// CDI are the device's names in the Container Device Interface, such as example.com/gpu=gpu-0, by which a container runtime puts it into containers.
+	// CDI lists the device's Container Device Interface names, such as example.com/gpu=gpu-0, which the container
+	// runtime uses to inject the device into containers.
 	CDI []string `json:"cdi,omitempty"`
 
-	// Env are variables for containers, with any runtime. A container's own of the same name count more.
+	// Env holds environment variables to set in containers, and works with any runtime. A variable of the same name in
+	// the container spec takes precedence.
 	Env map[string]string `json:"env,omitempty"`
 }
 
-// For reports whether a container that names a request of the claim gets the device; an empty name stands for the whole claim.
+// For reports whether a container that refers to the named request of the claim gets the device. An empty name refers
+// to the whole claim.
 func (d *Device) For(request string) bool {
 	return request == "" || len(d.Requests) == 0 || slices.ContainsFunc(d.Requests, func(r string) bool {
 		base, _, _ := strings.Cut(r, "/") // REQUEST/SUBREQUEST

@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
 
-// Manager knows which claims are ready on a node. Make one with [New].
+// Manager prepares and unprepares the ResourceClaims of a node and tracks which pods use them. Create one with [New].
 type Manager struct {
 	root    *os.Root
 	dir     string
@@ -41,8 +41,9 @@ type record struct {
 	ready bool // drivers have said so since the agent started
 }
 
-// New makes a manager that keeps its files in a directory below root, and takes over what is there. Drivers finds one by its name. An error that
-// comes with a manager names files that can't be read: what they were about is forgotten.
+// New returns a Manager that keeps its state files in dir under root and has loaded the existing ones. The drivers
+// function looks up a driver by name. If some state files cannot be read, New returns both a usable Manager, which does
+// not track the affected claims, and an error that names the files.
 func New(root *os.Root, dir string, drivers func(ctx context.Context, name string) (Driver, error)) (*Manager, error) {
 	if err := files.MkdirAllIn(root, dir, 0o700); err != nil {
 		return nil, fmt.Errorf("devices: %w", err)
@@ -71,7 +72,7 @@ func New(root *os.Root, dir string, drivers func(ctx context.Context, name strin
 	return m, errors.Join(unread...)
 }
 
-// Pods are those that use claims here.
+// Pods returns the sorted UIDs of the pods that use claims on the node.
 func (m *Manager) Pods() []types.UID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -83,7 +84,7 @@ func (m *Manager) Pods() []types.UID {
 	return slices.Compact(out)
 }
 
-// Of are the devices that a pod has, by the names of its claims.
+// Of returns the prepared devices of a pod, keyed by claim name.
 func (m *Manager) Of(pod types.UID) map[string][]Device {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -106,7 +107,7 @@ func (m *Manager) begin(ctx context.Context, uid types.UID) (known *record, end 
 	return m.claims[uid], end, nil
 }
 
-// Prepare makes a pod's claims ready. Each has an allocation.
+// Prepare prepares the devices of a pod's claims. Every claim must be allocated.
 func (m *Manager) Prepare(ctx context.Context, pod types.UID, claims []*resourcev1.ResourceClaim) error {
 	for _, c := range claims {
 		if err := m.prepare(ctx, pod, c); err != nil {
@@ -187,7 +188,8 @@ func driversOf(claim *resourcev1.ResourceClaim) (prepares, unprepares []string) 
 	return prepares, unprepares
 }
 
-// Release says that a pod has ended: of claims that no other pod uses here, drivers are told. What failed is tried again by the next call.
+// Release unprepares the claims of a terminated pod that no other pod on the node uses. If it fails, calling it again
+// retries the remaining work.
 func (m *Manager) Release(ctx context.Context, pod types.UID) error {
 	m.mu.Lock()
 	var own []types.UID

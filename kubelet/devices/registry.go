@@ -14,7 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
 
-// Registry knows the drivers that are programs of their own, by the sockets in a directory. Make one with [NewRegistry] or [RegistryOf], and Close it.
+// Registry tracks external DRA drivers, which register through sockets in a directory. Create one with [NewRegistry] or
+// [RegistryOf], and call Close when done.
 type Registry struct {
 	watcher *plugins.Watcher
 
@@ -22,19 +23,20 @@ type Registry struct {
 	drivers map[string]*program
 }
 
-// NewRegistry makes a registry for a directory, which need not exist. It looks there when Scan is called.
+// NewRegistry returns a Registry for dir, which need not exist. The directory is not read until the first scan.
 func NewRegistry(dir string, log *zap.Logger) *Registry {
 	return RegistryOf(plugins.NewWatcher(dir, log))
 }
 
-// RegistryOf makes a registry of the drivers that a watcher finds among other plugins.
+// RegistryOf returns a Registry of the DRA drivers discovered by w, which may also handle other plugin types.
 func RegistryOf(w *plugins.Watcher) *Registry {
 	r := &Registry{watcher: w, drivers: map[string]*program{}}
 	w.Handle(registration.DRAPlugin, plugins.Handler{Register: r.register, Leave: func(name string) { r.put(name, nil) }})
 	return r
 }
 
-// Driver finds a driver that has registered; one that may just have begun is looked for.
+// Driver returns the registered driver with the given name. If there is none, it scans the directory first, in case the
+// driver has just started.
 func (r *Registry) Driver(ctx context.Context, name string) (Driver, error) {
 	for range 2 {
 		r.mu.Lock()
@@ -50,7 +52,8 @@ func (r *Registry) Driver(ctx context.Context, name string) (Driver, error) {
 	return nil, fmt.Errorf("driver %s is neither in the agent's DeviceDrivers nor has it registered: there is no socket of it in %s", name, r.watcher.Dir())
 }
 
-// Scan registers drivers whose sockets are new, and forgets those whose sockets are gone. Sockets that don't answer are tried again the next time.
+// Scan registers the drivers of new sockets and removes the drivers whose sockets are gone. A socket that does not
+// respond is retried by the next scan.
 func (r *Registry) Scan(ctx context.Context) error { return r.watcher.Scan(ctx) }
 
 func (r *Registry) register(_ context.Context, p plugins.Plugin) error {
@@ -80,7 +83,7 @@ func (r *Registry) put(name string, p *program) {
 	}
 }
 
-// Close ends the connections.
+// Close closes the connections to all drivers.
 func (r *Registry) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

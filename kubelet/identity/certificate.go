@@ -15,10 +15,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// Use is what a certificate is for.
+// Use is the purpose of a certificate.
 type Use int
 
-// The uses: to be known by the API server, and to be known by who calls the agent.
+// A Client certificate authenticates the kubelet to the API server. A Server certificate authenticates it to its own
+// clients.
 const (
 	Client Use = iota
 	Server
@@ -35,7 +36,7 @@ func (u Use) usage() certificatesv1.KeyUsage {
 	return [...]certificatesv1.KeyUsage{certificatesv1.UsageClientAuth, certificatesv1.UsageServerAuth}[u]
 }
 
-// Certificate is one of an agent's certificates, with its key.
+// Certificate manages one kubelet certificate and its private key.
 type Certificate struct {
 	dir     *os.Root
 	use     Use
@@ -70,13 +71,13 @@ func Open(dir *os.Root, use Use, node string, log *zap.Logger) (*Certificate, er
 	return c, nil
 }
 
-// Valid reports whether there is a certificate that is good now.
+// Valid reports whether a certificate is present and has not expired.
 func (c *Certificate) Valid() bool {
 	cert := c.current.Load()
 	return cert != nil && time.Now().Before(cert.Leaf.NotAfter)
 }
 
-// Certificate is the one to show now.
+// Certificate returns the current certificate, or an error if there is none yet.
 func (c *Certificate) Certificate() (*tls.Certificate, error) {
 	if cert := c.current.Load(); cert != nil {
 		return cert, nil
@@ -84,7 +85,7 @@ func (c *Certificate) Certificate() (*tls.Certificate, error) {
 	return nil, fmt.Errorf("identity: node %s has no certificate yet", c.node)
 }
 
-// ForServer is for tls.Config.GetCertificate.
+// ForServer returns the current certificate. It has the signature of tls.Config.GetCertificate.
 func (c *Certificate) ForServer(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return c.Certificate()
 }

@@ -1,12 +1,15 @@
-// Package identity gets a node agent its certificates from the cluster, by CertificateSigningRequests, and renews them:
+// Package identity implements kubelet TLS bootstrapping and certificate rotation. It obtains a kubelet's certificates
+// through CertificateSigningRequests and renews them:
 //
-//	cert, err := identity.Open(dir, identity.Client, "rack-1", log) // what an earlier run has left
+//	cert, err := identity.Open(dir, identity.Client, "rack-1", log) // loads the certificate of an earlier run
 //	if !cert.Valid() {
-//		err = cert.Obtain(ctx, c) // c has a bootstrap token, for instance
+//		err = cert.Obtain(ctx, c) // c authenticates with a bootstrap token, for example
 //	}
-//	err = cert.Run(ctx, agent) // until ctx ends
+//	err = cert.Run(ctx, agent) // blocks until ctx is done
 //
-// An agent has two: one that it shows to the API server ([Client]), and one that it serves with ([Server]). The key of each is made here and never
-// leaves the machine: certificate and key are in one file of the directory, mode 0600, which is replaced in one step. A [Certificate] is safe for
-// concurrent use; one Run at a time renews it.
+// A kubelet has two certificates: a client certificate for the API server ([Client]) and a serving certificate
+// ([Server]). Each private key is generated locally and never leaves the machine. A certificate and its key are stored
+// together in one file, with mode 0600, which is replaced atomically.
+//
+// A [Certificate] is safe for concurrent use, but only one call to Run may be active at a time.
 package identity

@@ -82,7 +82,9 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Obtain asks for a certificate with a new key, and waits until it is there, ctx ends, or somebody says no. Errors of the API are wrapped.
+// Obtain generates a new key, creates a CertificateSigningRequest for it and stores the issued certificate. It blocks
+// until the certificate is issued, ctx is done, or the request is denied, fails or is deleted. The returned error wraps
+// any API error.
 func (c *Certificate) Obtain(ctx context.Context, cl client.Client) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -1,14 +1,17 @@
-// Package plugins finds programs that register with the node agent by a socket in a directory, as plugins of the kubelet do.
+// Package plugins implements kubelet plugin registration. It discovers plugins, such as CSI and DRA drivers, that
+// register through a socket in a directory.
 //
 //	w := plugins.NewWatcher(dir, logger)
 //	w.Handle(registration.CSIPlugin, plugins.Handler{Register: ..., Leave: ...})
-//	err := w.Scan(ctx) // whenever something may have changed
+//	err := w.Scan(ctx) // whenever the directory may have changed
 //
-// The gRPC service is pluginregistration v1 of k8s.io/kubelet. A plugin of a type that nobody handles is left alone: its socket may be for others.
+// Plugins implement the pluginregistration v1 gRPC service from k8s.io/kubelet. A plugin whose type has no handler is
+// ignored, because its socket may be meant for another component.
 //
-// [Turns] is what users of plugins need besides: calls about one thing, one after another.
+// [Turns] is a per-key lock that callers use to serialize plugin calls for one volume or claim.
 //
 // # Concurrency
 //
-// Everything here is safe for concurrent use, but Handle comes before the first Scan. Handlers are called one at a time.
+// [Watcher] and [Turns] are safe for concurrent use, except that all calls to Handle must precede the first call to
+// Scan. Handlers are never called concurrently.
 package plugins

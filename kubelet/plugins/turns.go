@@ -6,13 +6,15 @@ import (
 	"sync"
 )
 
-// Turns has calls about one thing follow each other, and holds up nobody else's. The zero value is ready.
+// Turns is a per-key lock: it serializes operations on the same key without blocking operations on other keys. The zero
+// value is ready to use.
 type Turns struct {
 	mu   sync.Mutex               // held for moments only
 	busy map[string]chan struct{} // closed when a call about the thing has ended
 }
 
-// Take waits for a turn with a thing. The function that it returns lets the next one have its turn.
+// Take acquires the lock for the key thing and returns a function that releases it. It returns an error if ctx is done
+// while it is waiting.
 func (t *Turns) Take(ctx context.Context, thing string) (end func(), err error) {
 	for {
 		t.mu.Lock()

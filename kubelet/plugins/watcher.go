@@ -19,23 +19,24 @@ import (
 // registerTimeout bounds the talk with one socket.
 const registerTimeout = 10 * time.Second
 
-// Plugin is one that wants to be registered.
+// Plugin describes a plugin that requests registration.
 type Plugin struct {
 	Name     string
-	Endpoint string   // the path of the socket with its services
-	Versions []string // of these, as it names them
+	Endpoint string   // path of the socket that serves the plugin's services
+	Versions []string // service versions that the plugin reports as supported
 }
 
-// Handler is told of the plugins of one type.
+// Handler receives the registrations and deregistrations of one plugin type.
 type Handler struct {
-	// Register takes a plugin, or says why not: the plugin hears of it and is asked again. It may come again under the same name, from another socket.
+	// Register accepts a plugin, or rejects it by returning an error. The error is reported to the plugin, and the next
+	// scan retries the registration. Register may be called again for the same name with a different socket.
 	Register func(ctx context.Context, p Plugin) error
 
-	// Leave forgets a plugin that has no socket any more.
+	// Leave deregisters a plugin whose last socket is gone.
 	Leave func(name string)
 }
 
-// Watcher looks after the sockets in a directory. Make one with [NewWatcher].
+// Watcher tracks the plugin sockets in a directory. Create one with [NewWatcher].
 type Watcher struct {
 	dir      string
 	log      *zap.Logger
@@ -52,20 +53,21 @@ type socket struct {
 	failed       string // the last error, said once
 }
 
-// NewWatcher makes a watcher of a directory, which need not exist. It looks there when Scan is called.
+// NewWatcher returns a Watcher for dir, which need not exist. The directory is read only when Scan is called.
 func NewWatcher(dir string, log *zap.Logger) *Watcher {
 	w := &Watcher{dir: dir, log: log, handlers: map[string]Handler{}, turn: make(chan struct{}, 1), sockets: map[string]*socket{}}
 	w.turn <- struct{}{}
 	return w
 }
 
-// Dir is the directory with the sockets.
+// Dir returns the directory that holds the plugin sockets.
 func (w *Watcher) Dir() string { return w.dir }
 
-// Handle says who is told of the plugins of a type, such as DRAPlugin.
+// Handle sets the handler for a plugin type, such as DRAPlugin.
 func (w *Watcher) Handle(kind string, h Handler) { w.handlers[kind] = h }
 
-// Scan registers plugins whose sockets are new, and forgets those whose sockets are gone. Sockets that don't answer are tried again the next time.
+// Scan registers the plugins of new sockets and deregisters the plugins whose sockets are gone. A socket that does not
+// respond is retried by the next scan.
 func (w *Watcher) Scan(ctx context.Context) error {
 	select {
 	case <-w.turn:
@@ -148,7 +150,7 @@ func (w *Watcher) register(ctx context.Context, path string) (kind, name string,
 	return info.Type, info.Name, nil
 }
 
-// Dial opens a connection to a plugin's socket when it is first used.
+// Dial returns a gRPC client for the plugin socket at path. The connection is established on first use.
 func Dial(path string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("unix://"+path, grpc.WithTransportCredentials(insecure.NewCredentials()))
 }

@@ -1,16 +1,21 @@
-// Package podnetwork connects the pods of machines that are on one network, where nodes have ranges of addresses (package nodeipam, or
-// kube-controller-manager's --allocate-node-cidrs):
+// Package podnetwork sets up the pod network for nodes that share a layer 2 network. Each node must have a pod CIDR,
+// allocated by package nodeipam or by kube-controller-manager with --allocate-node-cidrs.
 //
 //	network, err := podnetwork.New(podnetwork.Config{CNIDir: "/etc/cni/net.d"})
-//	err = network.Run(ctx, c, "rack-1") // until ctx ends; keelson.NodeConfig.Network does it for a node
+//	err = network.Run(ctx, c, "rack-1") // blocks until ctx is done; keelson.NodeConfig.Network does this for a node
 //
-// On each machine it writes a CNI configuration, by which the container runtime gives pods addresses of the node's range on a bridge, and keeps a route
-// to each other node's range, through that node's InternalIP. Pods reach one another without translation; what they send elsewhere has the machine's own
-// address. The CNI plugins bridge, host-local and portmap have to be installed, and machines must reach each other without a router in between: for
-// other networks use flannel or another plugin, and not this package.
+// On each node, the package writes a CNI configuration with which the container runtime attaches pods to a bridge and
+// assigns them addresses from the node's pod CIDR. It also maintains a route to every other node's pod CIDR through
+// that node's InternalIP. Traffic between pods is not translated; traffic from pods to other destinations is
+// masqueraded to the node's address.
 //
-// When a pod gets an address, its MAC address is announced to the node and to the node's other pods, which may still hold that of an earlier pod. When
-// a node is registered again and gets another pod CIDR, the pods that still run in the old one are deleted.
+// The bridge, host-local and portmap CNI plugins must be installed, and nodes must reach each other without a router in
+// between. On other networks, use flannel or another network plugin instead.
 //
-// It needs Linux and root; masquerading needs the nft program. Routes and rules stay when Run ends, so that pods stay connected; Remove takes them away.
+// When a pod gets an address, its MAC address is announced to the node and to the node's other pods, which may still
+// hold that of an earlier pod. When a node registers again and gets another pod CIDR, the pods that still run in the old
+// one are deleted.
+//
+// The package requires Linux, root privileges and, for masquerading, the nft command. Routes and rules remain in place
+// when [Network.Run] returns, so that pods stay connected. [Network.Remove] deletes them.
 package podnetwork

@@ -21,12 +21,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// Config says where the runtime looks. CNIDir is required.
+// Config configures a [Network]. CNIDir is required.
 type Config struct {
-	// CNIDir is the container runtime's directory of CNI configurations, usually /etc/cni/net.d. The file 10-keelson.conflist in it is this package's.
+	// CNIDir is the container runtime's CNI configuration directory, usually /etc/cni/net.d. This package owns the file
+	// 10-keelson.conflist in it.
 	CNIDir string
 
-	// Logger is where failures are reported; nil means nowhere.
+	// Logger receives reports of failures. Nil disables logging.
 	Logger *zap.Logger
 }
 
@@ -49,13 +50,13 @@ type kernel interface {
 	announce(ctx context.Context, warn func(error)) error
 }
 
-// Network is a machine's part of the pods' network. Run it once at a time.
+// Network manages one node's part of the pod network. Only one call to Run may be active at a time.
 type Network struct {
 	cfg    Config
 	kernel kernel
 }
 
-// New checks the configuration, and that this machine has what it takes. It changes nothing.
+// New validates cfg and checks that the machine meets the requirements. It does not change the machine's network.
 func New(cfg Config) (*Network, error) {
 	if info, err := os.Stat(cfg.CNIDir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("podnetwork: Config.CNIDir: %q, want the directory where the container runtime looks for CNI configurations, such as /etc/cni/net.d", cfg.CNIDir)
@@ -70,8 +71,8 @@ func New(cfg Config) (*Network, error) {
 	return &Network{cfg, k}, nil
 }
 
-// Run keeps the network of a node as the cluster's nodes are, until ctx ends; it returns nil then. c must be able to list nodes, and to list and
-// delete the node's pods.
+// Run keeps the named node's routes, rules and CNI configuration in sync with the cluster's Nodes. It returns nil when
+// ctx is done. The client needs permission to list and watch Nodes, and to list and delete the node's pods.
 func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
 	nodes := controller.NewInformer(c, kind.Node, controller.InformerConfig{Logger: n.cfg.Logger})
 	wake := make(chan struct{}, 1)
@@ -179,7 +180,7 @@ func (n *Network) configure(p plan) error {
 	return files.ReplacePath(path, data, 0o644)
 }
 
-// Remove takes away the routes, the rules and the CNI configuration. Pods that run lose what is beyond their machine.
+// Remove deletes the routes, the rules and the CNI configuration. Running pods lose connectivity beyond their own node.
 func (n *Network) Remove(ctx context.Context) error {
 	err := os.Remove(filepath.Join(n.cfg.CNIDir, file))
 	if errors.Is(err, os.ErrNotExist) {

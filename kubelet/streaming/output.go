@@ -16,12 +16,13 @@ const (
 	protocolText   = "base64.binary.k8s.io"
 )
 
-// IsWebSocket reports whether a client asks for a WebSocket.
+// IsWebSocket reports whether r requests an upgrade to WebSocket.
 func IsWebSocket(r *http.Request) bool {
 	return strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
-// ServeOutput upgrades the request to a WebSocket and sends what write writes, until it returns or the client has gone.
+// ServeOutput upgrades the request to a WebSocket and streams the output of write to the client until write returns.
+// The context passed to write is canceled when the client disconnects.
 func ServeOutput(w http.ResponseWriter, r *http.Request, write func(ctx context.Context, out io.Writer) error) {
 	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{
 		Subprotocols: []string{protocolBinary, protocolText}, InsecureSkipVerify: true, // as for Serve

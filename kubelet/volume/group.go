@@ -14,8 +14,9 @@ const (
 	groupDir  = fs.FileMode(0o770)
 )
 
-// SetGroup gives a directory and all that is in it to a group, which may read and write it from then on. With onMismatch a directory that is the
-// group's already is left as it is. The directory itself comes last, so that what was interrupted is not taken for done.
+// SetGroup applies an fsGroup: it recursively changes the group of dir and grants that group read and write access. If
+// onMismatch is true, SetGroup does nothing when dir itself already has the right group and permissions (the
+// OnRootMismatch policy). It changes dir last, so that an interrupted call is not mistaken for a completed one.
 func SetGroup(root *os.Root, dir string, group int, onMismatch bool) error {
 	inside, err := root.OpenRoot(dir) // links lead nowhere else
 	if err != nil {

@@ -69,12 +69,14 @@ func isUnable(err error) bool {
 	return slices.ContainsFunc(unable, func(e error) bool { return errors.Is(err, e) })
 }
 
-// Limit keeps a directory, with all that is in it, to a size in bytes, and reports whether it is kept to one now. That takes Linux 5.14, root, and a file
-// system with project quotas, such as ext4 mounted with prjquota or xfs with pquota. A limit only grows.
+// Limit uses a project quota to limit dir and its contents to size bytes, and reports whether a limit is now enforced.
+// It requires Linux 5.14 or later, root privileges, and a file system with project quotas, such as ext4 mounted with
+// prjquota or XFS mounted with pquota. An existing limit can be raised but not lowered.
 //
-// What a directory without a limit has already is counted, too, if adopt allows it: no program may use the directory meanwhile, since it can't move files
-// between counted and other directories. There is no limit if that is more than size, or if there are links, sockets and the like, which the kernel
-// doesn't count later on.
+// A directory that has contents but no limit is limited only if adopt is true, and its contents then count toward the
+// limit. No process may use the directory during the call, because files cannot be moved between directories inside and
+// outside the quota. No limit is set if the contents exceed size or include symbolic links, sockets or other special
+// files, which cannot be added to a quota afterward.
 func Limit(root *os.Root, dir string, size int64, adopt bool) (bool, error) {
 	limited, err := limit(root, dir, size, adopt)
 	if isUnable(err) {
@@ -126,8 +128,8 @@ func limit(root *os.Root, dir string, size int64, adopt bool) (bool, error) {
 	return true, limitTo(f, project, blocks)
 }
 
-// Limited tells whether Limit keeps a directory to a size. What the file system says of its own size and room, asked at the directory, are the directory's
-// then.
+// Limited reports whether [Limit] has set a quota on dir. If so, statfs on dir reports the size and free space of the
+// quota rather than of the whole file system.
 func Limited(root *os.Root, dir string) bool {
 	f, project, err := openProject(root, dir)
 	if err != nil {
@@ -141,7 +143,8 @@ func Limited(root *os.Root, dir string) bool {
 	return err == nil && q.hardBlocks > 0
 }
 
-// Unlimit gives back what Limit has taken, before the directory is removed. It is no error if there is no limit, or no directory.
+// Unlimit releases the quota that [Limit] set. Call it before removing dir. It is not an error if dir has no limit or
+// does not exist.
 func Unlimit(root *os.Root, dir string) error {
 	f, project, err := openProject(root, dir)
 	if isUnable(err) || errors.Is(err, fs.ErrNotExist) {

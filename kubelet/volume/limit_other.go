@@ -4,11 +4,11 @@ package volume
 
 import "os"
 
-// Limit needs Linux.
+// Limit sets no limit and returns false: project quotas require Linux.
 func Limit(*os.Root, string, int64, bool) (bool, error) { return false, nil }
 
-// Limited tells that nothing has a limit.
+// Limited always returns false: project quotas require Linux.
 func Limited(*os.Root, string) bool { return false }
 
-// Unlimit has nothing to do where Limit can't do anything.
+// Unlimit does nothing: project quotas require Linux.
 func Unlimit(*os.Root, string) error { return nil }

@@ -14,7 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mount mounts an empty file system, such as tmpfs, at a directory, and removes what the directory had. It does nothing if one is there.
+// Mount mounts an empty file system, such as tmpfs, on dir and deletes the directory's previous contents. It does
+// nothing if a file system is already mounted there.
 func Mount(root *os.Root, dir, kind, options string) error {
 	inside, err := root.OpenRoot(dir)
 	if err != nil {
@@ -58,8 +59,9 @@ func mounted(dir, above fs.FileInfo) bool {
 	return ok && ok2 && a.Dev != b.Dev
 }
 
-// Bind mounts a directory or file of a volume at a path of root, where nobody can exchange it any more. name is the path in the volume, free of links:
-// one that is met all the same, since a program of the pod has just put it there, is an error. What was mounted at the path before goes.
+// Bind bind-mounts the file or directory name, from the volume inside, on the path at under root, where a pod cannot
+// replace it. Any previous mount on that path is removed. The name must not contain symbolic links: if Bind encounters
+// one, for example because a process in the pod has just created it, it returns an error.
 func Bind(inside *os.Root, name string, root *os.Root, at string) error {
 	f, err := openPlain(inside, name)
 	if err != nil {
@@ -122,8 +124,8 @@ func openPlain(root *os.Root, name string) (*os.File, error) {
 	return f, nil
 }
 
-// Unmount takes away all that is mounted at a path and below it, with what is in file systems of Mount. What Bind has mounted stays where it comes
-// from.
+// Unmount unmounts everything at or below the given path. The contents of file systems created by [Mount] are lost; the
+// sources of mounts created by [Bind] are not affected.
 func Unmount(at string) error {
 	at, err := realPath(at)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -162,7 +164,8 @@ func within(at, dir string) bool {
 	return at == dir || strings.HasPrefix(at, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// Mounted tells whether something is mounted at a path. A link counts, by which volumes are mounted without the right to.
+// Mounted reports whether the given path is a mount point. A symbolic link also counts, because volumes are linked
+// instead of mounted when the process is not allowed to mount.
 func Mounted(at string) (bool, error) {
 	info, err := os.Lstat(at)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -8,20 +8,21 @@ import (
 	"os"
 )
 
-// Mount needs Linux.
+// Mount returns an error that wraps [errors.ErrUnsupported]: mounting requires Linux.
 func Mount(_ *os.Root, dir, kind, _ string) error {
 	return &fs.PathError{Op: "mount " + kind, Path: dir, Err: errors.ErrUnsupported}
 }
 
-// Bind needs Linux.
+// Bind returns an error that wraps [errors.ErrUnsupported]: mounting requires Linux.
 func Bind(_ *os.Root, name string, _ *os.Root, _ string) error {
 	return &fs.PathError{Op: "bind", Path: name, Err: errors.ErrUnsupported}
 }
 
-// Unmount has nothing to do where Mount can't do anything.
+// Unmount does nothing: mounting requires Linux.
 func Unmount(string) error { return nil }
 
-// Mounted tells whether there is a link at a path, by which volumes are mounted without the right to.
+// Mounted reports whether the given path is a symbolic link. Volumes are linked instead of mounted when the process
+// cannot mount.
 func Mounted(at string) (bool, error) {
 	info, err := os.Lstat(at)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -10,7 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/proxy"
 )
 
-// Forget takes UDP flows that are stale out of the kernel's connection tracking: the client's next datagram is sent by the rules.
+// Forget deletes the conntrack entries of UDP flows for which stale returns true, so that the client's next datagram is
+// routed by the current rules.
 func Forget(stale func(proxy.Flow) bool) error {
 	var errs []error
 	for _, family := range []netlink.InetFamily{syscall.AF_INET, syscall.AF_INET6} {
@@ -23,7 +24,7 @@ func Forget(stale func(proxy.Flow) bool) error {
 // staleFlows is a filter of netlink.
 type staleFlows func(proxy.Flow) bool
 
-// MatchConntrackFlow reports whether an entry shall go.
+// MatchConntrackFlow reports whether a conntrack entry should be deleted.
 func (stale staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	to, _ := netip.AddrFromSlice(f.Forward.DstIP)
 	backend, _ := netip.AddrFromSlice(f.Reverse.SrcIP)

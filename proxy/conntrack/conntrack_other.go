@@ -4,5 +4,5 @@ package conntrack
 
 import "github.com/keelson-dev/keelson/proxy"
 
-// Forget does nothing: there are no such dataplanes elsewhere.
+// Forget does nothing: kernel dataplanes exist only on Linux.
 func Forget(func(proxy.Flow) bool) error { return nil }

@@ -11,8 +11,9 @@ import (
 // HostResolvConf is the file that lists this machine's name servers, for Config.ResolvConf.
 const HostResolvConf = "/etc/resolv.conf"
 
-// HostUpstreams are the name servers that this machine asks, for Config.Upstreams. Those that would be the server itself, which is to listen at addr, are
-// left out. A machine that names none has none. The file is read once; Config.ResolvConf follows its changes.
+// HostUpstreams returns the name servers in the host's resolv.conf, for use as Config.Upstreams. It omits any that
+// would refer to this DNS server itself, which will listen on addr. The result is empty if the host configures no name
+// servers. The file is read once; Config.ResolvConf follows its changes.
 func HostUpstreams(addr string) []string { return hostUpstreams(HostResolvConf, addr) }
 
 func hostUpstreams(file, addr string) []string {

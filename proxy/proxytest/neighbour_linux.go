@@ -12,15 +12,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Neighbour is another machine of the test's network namespace: a namespace of its own, with a cable between the two.
+// Neighbour simulates another machine on the test's network. It is a separate network namespace, connected to the
+// test's namespace by a veth pair.
 type Neighbour struct {
 	Addr netip.Addr
 	fd   int // of its network namespace
 }
 
-// NewNeighbour makes a machine inside [InNamespace]. near is the address that the test's side of the cable gets, and over which
-// the neighbour reaches everything else; far is the neighbour's. It is gone with the test's process. Without the program ip the
-// test is skipped.
+// NewNeighbour creates a Neighbour. It must be called inside [InNamespace]. The test's end of the veth pair gets the
+// address near, which is also the Neighbour's default gateway, and the Neighbour's end gets far. The namespace exists
+// until the test process exits. The test is skipped if the ip command is not installed or the namespace cannot be set
+// up.
 func NewNeighbour(t *testing.T, near, far netip.Prefix) *Neighbour {
 	t.Helper()
 	n := &Neighbour{Addr: far.Addr(), fd: -1}
@@ -63,8 +65,8 @@ func ip(t *testing.T, args ...string) {
 	}
 }
 
-// Do runs f on the neighbour: sockets that it makes, and programs that it starts, are of there. f must not leave that to other
-// goroutines.
+// Do runs f in the Neighbour's network namespace, so that the sockets f opens and the processes it starts belong to
+// that namespace. This does not extend to other goroutines, including those that f starts.
 func (n *Neighbour) Do(t *testing.T, f func()) {
 	t.Helper()
 	if err := onThread(func() error {

@@ -13,8 +13,9 @@ import (
 	"github.com/keelson-dev/keelson/proxy"
 )
 
-// RunRouted tries a dataplane of the kernel on a node between a pod and a client outside, inside [InNamespace]. pods are the
-// addresses of pods; the test closes the dataplane.
+// RunRouted tests a kernel dataplane on a node that routes traffic between a pod and an external client. It must be
+// called inside [InNamespace]. The dataplane function receives the pod CIDR, and RunRouted closes the dataplane that it
+// returns.
 func RunRouted(t *testing.T, dataplane func(t *testing.T, pods netip.Prefix) proxy.Dataplane) {
 	prefix, at := netip.MustParsePrefix, netip.MustParseAddrPort
 	pod := NewNeighbour(t, prefix("10.1.0.1/24"), prefix("10.1.0.2/24"))

@@ -24,9 +24,12 @@ const protocolPorts = "portforward.k8s.io"
 
 var _ kruntime.Streamer = (*Runtime)(nil)
 
-// StreamExec implements runtime.Streamer over the runtime's streaming server. When ctx ends the connection does, and the runtime decides what
-// becomes of the command: containerd and CRI-O let one run on that reads nothing. A runtime that answers no URL runs commands that need neither input
-// nor a terminal all the same, and their output comes at their end.
+// StreamExec implements runtime.Streamer using the runtime's streaming server. When ctx is done, the connection is
+// closed and the runtime decides what happens to the command: containerd and CRI-O leave it running if it does not read
+// its input.
+//
+// If the runtime returns no streaming URL, StreamExec can still run commands that need neither stdin nor a terminal,
+// but their output is delivered only when they exit.
 func (r *Runtime) StreamExec(ctx context.Context, id string, cmd []string, streams kruntime.Streams) error {
 	answer, err := r.Exec(ctx, &runtimeapi.ExecRequest{
 		ContainerId: id, Cmd: cmd, Tty: streams.TTY,
@@ -50,7 +53,7 @@ func (r *Runtime) StreamExec(ctx context.Context, id string, cmd []string, strea
 	return r.carry(ctx, answer.GetUrl(), streams)
 }
 
-// StreamAttach implements runtime.Streamer like StreamExec.
+// StreamAttach implements runtime.Streamer using the runtime's streaming server. See [Runtime.StreamExec].
 func (r *Runtime) StreamAttach(ctx context.Context, id string, streams kruntime.Streams) error {
 	answer, err := r.Attach(ctx, &runtimeapi.AttachRequest{
 		ContainerId: id, Tty: streams.TTY,
@@ -62,7 +65,7 @@ func (r *Runtime) StreamAttach(ctx context.Context, id string, streams kruntime.
 	return r.carry(ctx, answer.GetUrl(), streams)
 }
 
-// StreamPortForward implements runtime.Streamer like StreamExec.
+// StreamPortForward implements runtime.Streamer using the runtime's streaming server. See [Runtime.StreamExec].
 func (r *Runtime) StreamPortForward(ctx context.Context, sandboxID string, port int32, stream io.ReadWriteCloser) error {
 	defer func() { _ = stream.Close() }()
 	if port < 1 || port > 65535 {

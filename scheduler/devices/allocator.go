@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// Allocator chooses devices. All its fields are required.
+// Allocator allocates devices to ResourceClaims. All fields are required.
 type Allocator struct {
 	Inventory *Inventory
 	Used      *Use
@@ -37,7 +37,8 @@ type wish struct {
 	objection error      // why it can't be fulfilled on the node
 }
 
-// Allocate finds devices on a node for claims that have none: a result for each claim, or what is missing.
+// Allocate chooses devices on node for claims, which must be unallocated. It returns one result per claim, or an error
+// that describes what is missing.
 func (a *Allocator) Allocate(node *corev1.Node, claims []*resourcev1.ResourceClaim) ([]resourcev1.AllocationResult, error) {
 	s := &search{Allocator: a, node: node, claims: claims}
 	pools := a.Inventory.on(node)
@@ -210,7 +211,8 @@ func tolerated(taints []resourcev1.DeviceTaint, tolerations []resourcev1.DeviceT
 	})
 }
 
-// Preference is how good an allocation is for a claim's requests with several subrequests: more for each whose earlier ones were fulfilled.
+// Preference scores an allocation by the claim's firstAvailable requests. The score is higher when the allocation
+// satisfies subrequests that come earlier in their lists.
 func Preference(claim *resourcev1.ResourceClaim, a *resourcev1.AllocationResult) int64 {
 	var sum int64
 	for _, r := range claim.Spec.Devices.Requests {

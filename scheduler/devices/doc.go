@@ -1,4 +1,5 @@
-// Package devices decides which devices a node has for ResourceClaims. It is the pure part of the plugin DynamicResources.
+// Package devices implements the allocator for Dynamic Resource Allocation (DRA): it chooses devices on a node for
+// ResourceClaims. It contains the side-effect-free logic of the DynamicResources scheduler plugin.
 //
 //	inventory := devices.NewInventory(slices, taintRules)
 //	used := devices.NewUse()
@@ -6,18 +7,30 @@
 //	a := devices.Allocator{Inventory: inventory, Used: used, Classes: classes, Selectors: compiler}
 //	results, err := a.Allocate(node, claims)
 //
-// All claims get their devices, or none does; the error then says in a few words what is missing, and is no failure. Requests choose
-// in their order: the first of their subrequests, and of the devices by pool, slice and place in the slice, with which the others can be fulfilled too.
+// Allocation is all or nothing. If the claims cannot all be satisfied, the error briefly describes what is missing; it
+// means that the node does not fit, not that the allocator failed. Requests are handled in order. Each gets the first
+// subrequest, and the first devices by pool, slice and position in the slice, that still allow the other requests to be
+// satisfied.
 //
-// # What is looked at
+// # Supported features
+//   - DeviceClasses and selectors
+//   - the allocation modes ExactCount and All
+//   - prioritized lists (firstAvailable)
+//   - matchAttribute and distinctAttribute constraints, including on list attributes
+//   - device taints and tolerations
+//   - admin access
+//   - shared devices with consumable capacity
+//   - counters shared by the devices of a pool
+//   - ResourceSlices for one node, for nodes selected by label, for all nodes, or with per-device node selection
 //
-// DeviceClasses and selectors; the modes ExactCount and All; firstAvailable; the constraints matchAttribute and distinctAttribute, for attributes that
-// are lists too; taints and tolerations; admin access; devices that are shared and their capacity; counters that devices of a pool share; slices for a
-// node, for nodes by labels, for all nodes, and those that say it by device. A pool counts once all slices of its newest generation are there.
+// A pool is considered only once all slices of its latest generation exist.
 //
-// # What is not
+// # Limitations
 //
-// Devices with binding conditions, and derived attributes of requests: such a device is never chosen, and such a request never satisfied.
+// Binding conditions and derived attributes are not supported. A device with binding conditions is never chosen, and a
+// request with derived attributes is never satisfied.
 //
-// An [Inventory] is immutable, and an [Allocator] may be asked from many goroutines as long as nobody adds to its [Use].
+// # Concurrency
+//
+// An [Inventory] is immutable. An [Allocator] is safe for concurrent use as long as its [Use] is not modified.
 package devices

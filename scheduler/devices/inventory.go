@@ -14,13 +14,13 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// ID names a device.
+// ID identifies a device.
 type ID struct{ Driver, Pool, Device string }
 
-// String is such as gpu.example.com/node-1/gpu-0.
+// String returns the ID in the form driver/pool/device, such as gpu.example.com/node-1/gpu-0.
 func (id ID) String() string { return id.Driver + "/" + id.Pool + "/" + id.Device }
 
-// Inventory is the devices that there are. Make one with [NewInventory].
+// Inventory is the set of devices that a cluster's ResourceSlices advertise. Create one with [NewInventory].
 type Inventory struct {
 	local map[string][]*pool // by the only node where they can be used
 	wide  []*pool            // the others
@@ -50,7 +50,8 @@ type stocked struct {
 	selections sync.Map // *device.Selector to selection
 }
 
-// NewInventory makes an inventory of slices, with the taints that rules add. Both stay as they are.
+// NewInventory returns an inventory of the devices in the given ResourceSlices, including the taints that rules add. It
+// does not modify its arguments.
 func NewInventory(all []*resourcev1.ResourceSlice, rules []*resourcev1.DeviceTaintRule) *Inventory {
 	type key struct{ driver, name string }
 	pools := map[key]*pool{}
@@ -189,7 +190,7 @@ func selects(s *corev1.NodeSelector, node *corev1.Node) bool {
 	return slices.ContainsFunc(s.NodeSelectorTerms, func(t corev1.NodeSelectorTerm) bool { return controller.NodeTermMatches(&t, node) })
 }
 
-// Reaches reports whether what was allocated can be used on a node.
+// Reaches reports whether the allocated devices are accessible from node.
 func Reaches(a *resourcev1.AllocationResult, node *corev1.Node) bool {
 	return a.NodeSelector == nil || selects(a.NodeSelector, node)
 }

@@ -5,7 +5,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// Use is what claims have already. Make one with [NewUse].
+// Use tracks the devices and capacity that are already allocated to claims. Create one with [NewUse].
 type Use struct {
 	devices map[ID]bool
 	shares  map[ID]amounts // of devices that several may have
@@ -14,10 +14,10 @@ type Use struct {
 // amounts are capacities by name.
 type amounts map[resourcev1.QualifiedName]resource.Quantity
 
-// NewUse makes one of nothing.
+// NewUse returns a Use with no allocations.
 func NewUse() *Use { return &Use{devices: map[ID]bool{}, shares: map[ID]amounts{}} }
 
-// Add counts an allocation. Admin access takes nothing from others.
+// Add records an allocation. Devices allocated for admin access remain available to other claims.
 func (u *Use) Add(a *resourcev1.AllocationResult) {
 	for i := range a.Devices.Results {
 		r := &a.Devices.Results[i]

@@ -1,16 +1,20 @@
-// Package extender lets a server outside of the process take part in scheduling, by the protocol of kube-scheduler's extenders
-// (k8s.io/kube-scheduler/extender/v1): those that exist work unchanged.
+// Package extender implements scheduler extenders: external HTTP servers that take part in scheduling decisions. It
+// uses the protocol of kube-scheduler (k8s.io/kube-scheduler/extender/v1), so existing extenders work unchanged.
 //
 //	e, err := extender.New(extender.Config{URLPrefix: "https://gpus.example:8888/scheduler", FilterVerb: "filter", Ignorable: true})
 //	s, err := scheduler.New(c, append(plugins.Default(), e), scheduler.Config{})
 //
-// It is asked once a pod, about the nodes that all plugins let pass; then, of those that are left, which are the best. The scheduler waits for the answer
-// before it decides the next pod, so that a slow extender slows down all pods that it is asked about. ManagedResources says which these are,
-// and which resources nodes need not offer, since the extender alone knows of them (IgnoredByScheduler).
-// For a pod that it filters or prioritizes nodes for, all plugins are asked about every node, which takes longer with many.
+// For each pod, the extender is called once to filter the nodes that passed all plugins, and once to prioritize the
+// nodes that remain. The scheduler waits for the response before it schedules the next pod, so a slow extender reduces
+// scheduling throughput. Config.ManagedResources restricts the extender to pods that request certain resources, and can
+// mark resources that only the extender accounts for, so that nodes need not advertise them (IgnoredByScheduler).
+//
+// When an extender filters or prioritizes nodes for a pod, every plugin has to evaluate every node for that pod, which
+// is slower in large clusters.
 //
 // # Errors
 //
-// If an extender can't be reached, takes longer than HTTPTimeout, or answers what makes no sense, the pod waits, its event says so, and it is tried again. With Ignorable
-// it is placed as if there were no such extender. An extender that only fails to prioritize is never waited for.
+// If an extender is unreachable, exceeds HTTPTimeout or returns an invalid response, the pod stays Pending with an
+// event that gives the reason, and is retried. If Ignorable is set, the pod is scheduled as if the extender did not
+// exist. A failed prioritize call never prevents scheduling.
 package extender

@@ -23,45 +23,50 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// Config says where an extender is and what it can do. Its JSON is an entry of extenders in a KubeSchedulerConfiguration, but for enableHTTPS, which URLPrefix says.
+// Config configures an extender. Its JSON form is that of an entry in the extenders list of a
+// KubeSchedulerConfiguration, except that the scheme of URLPrefix replaces enableHTTPS.
 type Config struct {
-	// URLPrefix is where the extender is, with http or https. A verb is appended for each kind of question; without one, the question is not asked.
+	// URLPrefix is the extender's base URL, with the scheme http or https. The verb for each type of call is appended
+	// to it. If a verb is empty, that call is not made.
 	URLPrefix      string `json:"urlPrefix"`
 	FilterVerb     string `json:"filterVerb,omitempty"`
 	PrioritizeVerb string `json:"prioritizeVerb,omitempty"`
 	PreemptVerb    string `json:"preemptVerb,omitempty"`
 	BindVerb       string `json:"bindVerb,omitempty"`
 
-	// Weight multiplies the extender's priorities. It has to be set with PrioritizeVerb.
+	// Weight multiplies the scores that the extender returns. It must be positive if PrioritizeVerb is set.
 	Weight int64 `json:"weight,omitempty"`
 
-	// HTTPTimeout is how long an answer may take. 0 means 5 s.
+	// HTTPTimeout limits each call to the extender. Zero means 5 seconds.
 	HTTPTimeout metav1.Duration `json:"httpTimeout,omitempty"`
 
-	// NodeCacheCapable extenders know the nodes, and are told names alone.
+	// NodeCacheCapable specifies that the extender has its own cache of nodes, so requests carry only node names.
 	NodeCacheCapable bool `json:"nodeCacheCapable,omitempty"`
 
-	// ManagedResources are the resources of which a pod has to request one for the extender to be asked. None means that it is asked about all pods.
+	// ManagedResources restricts the extender to pods that request at least one of these resources. If it is empty, the
+	// extender is called for every pod.
 	ManagedResources []ManagedResource `json:"managedResources,omitempty"`
 
-	// Ignorable says that pods are placed without the extender when it fails.
+	// Ignorable specifies that pods are scheduled without the extender when it fails.
 	Ignorable bool `json:"ignorable,omitempty"`
 
-	// TLSConfig is for https. Nil means that the system's authorities are trusted.
+	// TLSConfig configures HTTPS. Nil means that the system's root CAs are trusted.
 	TLSConfig *TLSConfig `json:"tlsConfig,omitempty"`
 }
 
-// ManagedResource is an extended resource that is the extender's business.
+// ManagedResource is an extended resource that an extender manages.
 type ManagedResource struct {
 	Name string `json:"name"`
 
-	// IgnoredByScheduler says that the extender alone knows how much of it nodes have, so that no other stage looks for it there.
+	// IgnoredByScheduler specifies that only the extender knows how much of the resource each node has, so other
+	// plugins do not check it.
 	IgnoredByScheduler bool `json:"ignoredByScheduler,omitempty"`
 }
 
-// TLSConfig says whom to trust, and who asks. Data, in PEM, goes before files.
+// TLSConfig specifies the trusted CAs and the client certificate. The Data fields hold PEM and take precedence over the
+// File fields.
 type TLSConfig struct {
-	Insecure   bool   `json:"insecure,omitempty"` // the server's certificate is not checked
+	Insecure   bool   `json:"insecure,omitempty"` // skip verification of the server certificate
 	ServerName string `json:"serverName,omitempty"`
 	CAFile     string `json:"caFile,omitempty"`
 	CertFile   string `json:"certFile,omitempty"`
@@ -77,13 +82,14 @@ const defaultTimeout = 5 * time.Second
 // maxAnswer is how many bytes an answer may have: that is room for 5,000 large nodes.
 const maxAnswer = 256 << 20
 
-// Extender is a plugin that asks a server. It is safe for concurrent use.
+// Extender is a scheduler plugin that calls an external server. It is safe for concurrent use.
 type Extender struct {
 	cfg    Config
 	client *http.Client
 }
 
-// New makes the plugin of an extender. The error names the field that is wrong; the server need not be there yet.
+// New returns the plugin for an extender. If cfg is invalid, the error names the field. New does not contact the
+// server, which need not be running yet.
 func New(cfg Config) (*Extender, error) {
 	u, err := url.Parse(cfg.URLPrefix)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
@@ -145,7 +151,7 @@ func pem(data []byte, file string) ([]byte, error) {
 	return os.ReadFile(file)
 }
 
-// Close ends connections that wait for the next question.
+// Close closes idle connections to the extender.
 func (e *Extender) Close() { e.client.CloseIdleConnections() }
 
 // Name implements scheduler.Plugin.
@@ -164,7 +170,8 @@ func (e *Extender) Answers() (out []corev1.ResourceName) {
 	return out
 }
 
-// Group implements scheduler.Grouper: only the extender knows what its answers depend on.
+// Group implements scheduler.Grouper. It disables grouping for units that the extender filters or prioritizes, because
+// the scheduler cannot know what the results depend on.
 func (e *Extender) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	return scheduler.Grouping{}, !e.concerns(u) || e.cfg.FilterVerb == "" && e.cfg.PrioritizeVerb == ""
 }
@@ -253,7 +260,8 @@ func (f *filtered) rejected(asked []*scheduler.Target) (map[string]*scheduler.Ve
 // priorities are what the extenders of a cycle gave.
 type priorities map[*Extender]map[string]int64
 
-// PreScore implements scheduler.PreScore. Where the extender fails, the other plugins decide.
+// PreScore implements scheduler.PreScore. If the call to the extender fails, nodes are ranked by the other plugins
+// alone.
 func (e *Extender) PreScore(c *scheduler.Cycle, feasible []*scheduler.Target) *scheduler.Verdict {
 	if e.cfg.PrioritizeVerb == "" || !e.concerns(c.Unit) {
 		return nil

@@ -10,8 +10,9 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// DeclaredFeatures keeps pods off nodes whose agents can't do what the pods ask for, as these declare in status.declaredFeatures. Older agents declare nothing.
-// Of the features that matter to a pod's place, the API server admits one to a pod: rules by which all its containers are restarted. Source: KEP-5328.
+// DeclaredFeatures filters out nodes whose status.declaredFeatures lacks a feature that the pod needs (KEP-5328). Older
+// kubelets declare no features. The API server accepts only one such feature in a pod: restart rules with the
+// RestartAllContainers action.
 type DeclaredFeatures struct{}
 
 // restartsAll is declared by agents that restart all containers of a pod when one of them ends in a way that its restartPolicyRules name.
@@ -20,7 +21,8 @@ const restartsAll = "RestartAllContainersOnContainerExits"
 // Name implements scheduler.Plugin.
 func (DeclaredFeatures) Name() string { return "NodeDeclaredFeatures" }
 
-// Filter implements scheduler.Filter. Keelson's own agents had the feature before they declared it; where no version is told, there may be no agent.
+// Filter implements scheduler.Filter. It also accepts nodes that run Keelson's kubelet, which supported the feature
+// before declaring it, and nodes that report no kubelet version, which may have no kubelet at all.
 func (DeclaredFeatures) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
 	if !asksToRestartAll(&c.Unit.Pod.Spec) || slices.Contains(t.Node.Status.DeclaredFeatures, restartsAll) {
 		return nil

@@ -20,8 +20,9 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/devices"
 )
 
-// DynamicResources finds devices for a pod's ResourceClaims, and keeps pods to nodes where those can be used that their claims have. How devices are
-// chosen stands in package scheduler/devices. Who has a device keeps it: pods are not preempted for devices.
+// DynamicResources implements scheduling for Dynamic Resource Allocation (DRA). It allocates devices to a pod's
+// ResourceClaims, and filters out nodes that cannot access the devices already allocated to them. Package
+// scheduler/devices describes how devices are chosen. Pods are never preempted to free devices.
 type DynamicResources struct {
 	client   client.Client
 	log      *zap.Logger
@@ -104,7 +105,8 @@ type devicesFound struct {
 	err     error
 }
 
-// PreFilter implements scheduler.PreFilter: claims have to exist, and nobody else may be about to get devices for them.
+// PreFilter implements scheduler.PreFilter. It checks that the pod's claims exist and are not being allocated for
+// another pod.
 func (p *DynamicResources) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	pod := c.Unit.Pod
 	if p.claims == nil || len(pod.Spec.ResourceClaims) == 0 {
@@ -223,7 +225,7 @@ func (s *claimState) find(node *corev1.Node) devicesFound {
 	return found
 }
 
-// Score implements scheduler.Score: a node is better where earlier subrequests are fulfilled.
+// Score implements scheduler.Score. It prefers nodes that satisfy earlier firstAvailable subrequests.
 func (*DynamicResources) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 	s, _ := scheduler.Load[*claimState](c)
 	if s == nil {

@@ -18,7 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// Reserve implements scheduler.Reserve: it keeps the devices that were found. When others were given away meanwhile, it looks again.
+// Reserve implements scheduler.Reserve. It reserves the devices that Filter found, and repeats the allocation if any
+// devices were reserved for another pod in the meantime.
 func (p *DynamicResources) Reserve(_ context.Context, c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
 	s, _ := scheduler.Load[*claimState](c)
 	if s == nil || len(s.waiting) == 0 {
@@ -62,7 +63,8 @@ func (p *DynamicResources) keep(s *claimState, results []resourcev1.AllocationRe
 	return true
 }
 
-// PreBind implements scheduler.PreBind: claims say which devices they have, and that the pod uses them.
+// PreBind implements scheduler.PreBind. It writes the allocation to each claim's status and reserves the claims for the
+// pod.
 func (p *DynamicResources) PreBind(ctx context.Context, c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
 	s, _ := scheduler.Load[*claimState](c)
 	if s == nil {
@@ -143,7 +145,8 @@ func (p *DynamicResources) release(s *claimState) {
 	}
 }
 
-// Unreserve implements scheduler.Reserve: claims are taken back from the pod, and from those that it got devices for, the devices.
+// Unreserve implements scheduler.Reserve. It removes the pod's reservation from its claims and deallocates the claims
+// that were allocated for it.
 func (p *DynamicResources) Unreserve(ctx context.Context, c *scheduler.Cycle, _ *scheduler.Target) {
 	s, _ := scheduler.Load[*claimState](c)
 	if s == nil {
@@ -181,8 +184,8 @@ func (p *DynamicResources) takeBack(ctx context.Context, pod *corev1.Pod, claim 
 	}
 }
 
-// PostFilter implements scheduler.PostFilter: a claim that nobody else uses, and whose devices some node can't use, gives them back, so that it may
-// get others where the pod fits.
+// PostFilter implements scheduler.PostFilter. It deallocates one claim that no other pod uses and whose devices are
+// inaccessible from some node, so that the claim can be reallocated where the pod fits.
 func (p *DynamicResources) PostFilter(ctx context.Context, c *scheduler.Cycle, _ map[string]*scheduler.Verdict) (string, *scheduler.Verdict) {
 	s, _ := scheduler.Load[*claimState](c)
 	if s == nil {

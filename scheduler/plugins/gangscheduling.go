@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// GangScheduling places the pods of a PodGroup together or not at all, if its policy says so: those that name it in spec.schedulingGroup. The group's
-// status says what became of it.
+// GangScheduling schedules the pods of a PodGroup together or not at all, if the group has a gang scheduling policy. A
+// pod names its group in spec.schedulingGroup. The outcome is reported in the PodGroup's status.
 type GangScheduling struct {
 	client client.Client
 	groups podGroups[*schedulingv1beta1.PodGroup]
@@ -94,16 +94,17 @@ func changes(g *schedulingv1beta1.PodGroup, now metav1.Condition) bool {
 	return before == nil || before.Status != metav1.ConditionTrue && (before.Status != now.Status || before.Reason != now.Reason || before.Message != now.Message)
 }
 
-// Requeue implements scheduler.Requeuer: pods of the group that come later bring the others along.
+// Requeue implements scheduler.Requeuer. A pending pod is retried when another pod of its group arrives.
 func (p *GangScheduling) Requeue(u *scheduler.Unit, e scheduler.Event) bool { return joined(p, u, e) }
 
-// Coscheduling does the same for the PodGroup of scheduling.x-k8s.io, which operators make if a cluster has its definition. Pods name it by a label
-// (PodGroupLabel). Its status is for whoever installed the definition to write.
+// Coscheduling provides gang scheduling, like [GangScheduling], for the PodGroup resource of scheduling.x-k8s.io, which
+// some operators create if its CRD is installed. A pod names its group with the label [PodGroupLabel]. The plugin does
+// not write the PodGroup's status; that is left to the controller installed with the CRD.
 type Coscheduling struct {
 	groups podGroups[*unstructured.Unstructured]
 }
 
-// PodGroupLabel names the PodGroup of scheduling.x-k8s.io that a pod belongs to.
+// PodGroupLabel is the pod label that names the pod's scheduling.x-k8s.io PodGroup.
 const PodGroupLabel = "scheduling.x-k8s.io/pod-group"
 
 // Name implements scheduler.Plugin.
@@ -122,7 +123,7 @@ func (*Coscheduling) GangOf(u *scheduler.Unit) string {
 	return ""
 }
 
-// Gang implements scheduler.Ganger. Where nobody has defined such groups, the label means nothing.
+// Gang implements scheduler.Ganger. If the PodGroup CRD is not installed, the label has no effect.
 func (p *Coscheduling) Gang(name string) (scheduler.Gang, *scheduler.Verdict) {
 	group, v := p.groups.get(name)
 	if v != nil && p.groups.missing.Load() {
@@ -135,7 +136,7 @@ func (p *Coscheduling) Gang(name string) (scheduler.Gang, *scheduler.Verdict) {
 	return scheduler.Gang{Min: int(n)}, nil
 }
 
-// GangDecided implements scheduler.Ganger. The status is written by who counts the pods.
+// GangDecided implements scheduler.Ganger. It does nothing, because the PodGroup's own controller writes the status.
 func (*Coscheduling) GangDecided(context.Context, string, *scheduler.Verdict) {}
 
 // Requeue implements scheduler.Requeuer.

@@ -141,12 +141,14 @@ func claimsVolumes(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return controller.ClaimOf(pod, &v) != "" })
 }
 
-// Group implements scheduler.Grouper: pods without claims are no matter of this plugin's.
+// Group implements scheduler.Grouper. Grouping is possible only for pods without ResourceClaims, which the plugin
+// ignores.
 func (*DynamicResources) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	return scheduler.Grouping{}, len(u.Pod.Spec.ResourceClaims) == 0
 }
 
-// Group implements scheduler.Grouper: what counts is how many pods that a constraint is about are in each domain.
+// Group implements scheduler.Grouper. Results depend on the number of pods that match each constraint in each topology
+// domain.
 func (Spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	pod := u.Pod
 	if len(pod.Spec.TopologySpreadConstraints) == 0 {
@@ -198,7 +200,8 @@ func (Spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	return out, true
 }
 
-// Group implements scheduler.Grouper: what counts is how many pods that a term is about are in each domain, and which placed pods keep this one out.
+// Group implements scheduler.Grouper. Results depend on the number of pods that match each term in each topology
+// domain, and on the scheduled pods whose anti-affinity excludes this pod.
 func (PodAffinity) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	own := termsOf(u)
 	terms := own.all()

@@ -10,8 +10,9 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// ImageLocality prefers nodes that report to have a pod's images: the more, the larger these are and the more nodes have them, so that not all pods go where
-// the first one went. Source: kube-scheduler's formula.
+// ImageLocality prefers nodes that already have a pod's container images. The score grows with the size of the images
+// and with the fraction of nodes that have them, which keeps pods from piling up on the first node that pulled an
+// image. The formula is the same as in kube-scheduler.
 type ImageLocality struct{}
 
 // Sizes in bytes between which images matter.
@@ -60,7 +61,7 @@ func imageSize(node *corev1.Node, image string) int64 {
 	return 0
 }
 
-// PreScore finds out how many nodes have each image.
+// PreScore computes, for each of the pod's images, the fraction of nodes that have it.
 func (ImageLocality) PreScore(c *scheduler.Cycle, _ []*scheduler.Target) *scheduler.Verdict {
 	s := imageShares{images: imagesOf(c.Unit.Pod)}
 	s.share = make([]float64, len(s.images))

@@ -18,10 +18,11 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// Preemption makes room for a pod that fits nowhere, by the eviction of pods of lower priority: as few as needed, on the node where it does
-// the least harm. Pods that a PodDisruptionBudget protects are spared if others will do.
+// Preemption makes an unschedulable pod fit by evicting lower-priority pods. It evicts no more pods than necessary and
+// chooses the node where this is least disruptive. It avoids violating PodDisruptionBudgets if other victims suffice.
 type Preemption struct {
-	// Budgets lists the PodDisruptionBudgets. Nil means the cluster's, where the units are pods.
+	// Budgets returns the PodDisruptionBudgets to respect. If it is nil and the units are pods, those in the cluster
+	// are used.
 	Budgets func() []*policyv1.PodDisruptionBudget
 
 	cluster *controller.Informer[*policyv1.PodDisruptionBudget] // nil: none

@@ -22,8 +22,9 @@ const bindTimeout = 10 * time.Minute
 // quietFor is how long it waits for them before the pod says so.
 const quietFor = 5 * time.Second
 
-// VolumeBinding keeps pods to nodes that their persistent volumes can be used on. Claims whose class waits for the first consumer get their volume
-// once a node is chosen: one of those that are there, or one that a provisioner makes for that node. A pod is bound when its claims are.
+// VolumeBinding filters out nodes from which a pod's PersistentVolumes are not accessible. A claim with the binding
+// mode WaitForFirstConsumer gets its volume after the node has been chosen: either an existing volume, or one that is
+// provisioned for that node. The pod is bound only after all its claims are bound.
 type VolumeBinding struct {
 	client  client.Client
 	claims  *controller.Informer[*corev1.PersistentVolumeClaim] // nil: units are no pods, and have none
@@ -75,7 +76,8 @@ type waitingClaim struct {
 	driver *storagev1.CSIDriver // nil: nothing is known of it
 }
 
-// PreFilter implements scheduler.PreFilter: claims have to exist, and those that don't wait for a node have to be bound.
+// PreFilter implements scheduler.PreFilter. It checks that the pod's claims exist and that those with immediate binding
+// are bound.
 func (p *VolumeBinding) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	if p.claims == nil {
 		return nil
@@ -193,7 +195,8 @@ func choose(s *volumeState, node *corev1.Node) (choice, *scheduler.Verdict) {
 	return out, nil
 }
 
-// Reserve implements scheduler.Reserve: it takes the chosen volumes, which another pod may have got since Filter.
+// Reserve implements scheduler.Reserve. It reserves the chosen volumes, and rejects the pod if another pod has taken
+// one of them since Filter.
 func (p *VolumeBinding) Reserve(_ context.Context, c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
 	s, _ := scheduler.Load[volumeState](c)
 	chosen, v := choose(&s, t.Node)
@@ -232,7 +235,8 @@ func (p *VolumeBinding) release(chosen choice) {
 	}
 }
 
-// PreBind implements scheduler.PreBind: it says which volume or node each claim gets, and waits until all are bound.
+// PreBind implements scheduler.PreBind. It assigns each unbound claim a volume or a node for provisioning, and waits
+// until all claims are bound.
 func (p *VolumeBinding) PreBind(ctx context.Context, c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
 	s, _ := scheduler.Load[volumeState](c)
 	chosen, _ := scheduler.Load[choice](c)

@@ -11,8 +11,9 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// NodeVolumeLimits keeps pods from nodes that have as many volumes of a CSI driver as the driver can attach there (spec.drivers[].allocatable of the CSINode) and,
-// if its CSIDriver has preventPodSchedulingIfMissing, from nodes that have no such driver.
+// NodeVolumeLimits filters out nodes on which a pod's volumes would exceed the attach limit of a CSI driver
+// (spec.drivers[].allocatable in the CSINode). If the CSIDriver sets preventPodSchedulingIfMissing, it also filters out
+// nodes on which the driver is not installed.
 type NodeVolumeLimits struct {
 	claims      *controller.Informer[*corev1.PersistentVolumeClaim] // nil: units are no pods, and have none
 	volumes     *controller.Informer[*corev1.PersistentVolume]

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// VolumeRestrictions lets one pod at a time use a claim with the access mode ReadWriteOncePod.
+// VolumeRestrictions ensures that only one pod at a time uses a claim with the ReadWriteOncePod access mode.
 type VolumeRestrictions struct {
 	claims *controller.Informer[*corev1.PersistentVolumeClaim] // nil: units are no pods, and have none
 }
@@ -18,7 +18,8 @@ type VolumeRestrictions struct {
 // Name implements scheduler.Plugin.
 func (*VolumeRestrictions) Name() string { return "VolumeRestrictions" }
 
-// Inform implements scheduler.Informed. Access modes don't change: what frees a claim is a pod that goes.
+// Inform implements scheduler.Informed. It never reports a change: access modes are immutable, so a claim becomes free
+// only when the pod that uses it is gone.
 func (p *VolumeRestrictions) Inform(m *controller.Manager, _ func()) {
 	p.claims = controller.InformerFor(m, kind.PersistentVolumeClaim)
 }
@@ -75,7 +76,8 @@ func (p *VolumeRestrictions) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	return nil
 }
 
-// Filter implements scheduler.Filter. Units that left the target since PreFilter don't count.
+// Filter implements scheduler.Filter. It ignores units that have been removed from the target since PreFilter, such as
+// preemption victims.
 func (p *VolumeRestrictions) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
 	x, _ := scheduler.Load[exclusive](c)
 	if len(x.claims) == 0 || x.total-x.users[t.Name]+x.on(c.Unit.Pod.Namespace, t) == 0 {

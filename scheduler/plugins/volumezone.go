@@ -11,8 +11,8 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// VolumeZone keeps pods to nodes in the zones and regions that the labels of their volumes name. Volumes say so by their node affinity today; labels are of older
-// days, or made by hand.
+// VolumeZone filters out nodes that are not in the zones and regions named by the labels of a pod's PersistentVolumes.
+// Volumes normally express this through node affinity; the labels are found on legacy and manually created volumes.
 type VolumeZone struct {
 	claims  *controller.Informer[*corev1.PersistentVolumeClaim] // nil: units are no pods, and have none
 	volumes *controller.Informer[*corev1.PersistentVolume]
@@ -21,7 +21,8 @@ type VolumeZone struct {
 // Name implements scheduler.Plugin.
 func (*VolumeZone) Name() string { return "VolumeZone" }
 
-// Inform implements scheduler.Informed. VolumeBinding tells of changes of claims and volumes, which a pod waits for there.
+// Inform implements scheduler.Informed. It reports only changes to the zone labels of volumes. A pod that waits for any
+// other change to a claim or volume is requeued by [VolumeBinding].
 func (p *VolumeZone) Inform(m *controller.Manager, changed func()) {
 	p.claims, p.volumes = controller.InformerFor(m, kind.PersistentVolumeClaim), controller.InformerFor(m, kind.PersistentVolume)
 	p.volumes.OnChange(func(old, now *corev1.PersistentVolume) {
@@ -50,7 +51,7 @@ func zonesOf(v *corev1.PersistentVolume) []zoneLabel {
 	return out
 }
 
-// PreFilter implements scheduler.PreFilter. VolumeBinding objects to claims that are not there or not bound.
+// PreFilter implements scheduler.PreFilter. It skips missing and unbound claims, which [VolumeBinding] handles.
 func (p *VolumeZone) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	if p.claims == nil || !claimsVolumes(c.Unit.Pod) {
 		return nil

@@ -1,4 +1,5 @@
-// Package concurrency has sessions, locks and elections over a store, as users of etcd's Go client know them.
+// Package concurrency provides distributed locks and leader election on top of a store. It is modeled on the
+// concurrency package of etcd's Go client.
 //
 //	session, err := concurrency.NewSession(ctx, s, concurrency.SessionConfig{}) // s is a *store.Store, at any member
 //	defer session.Close()
@@ -9,31 +10,38 @@
 //
 // # Sessions
 //
-// A [Session] is a lease that is kept alive. What is locked or led by it is free again when the session is closed, or when
-// its process has been dead or cut off for the lease's TTL. A session ends for good: when its lease could not be renewed in
-// time or was revoked, or when the store that it was made with was closed. Its context ends then, and the cause says why;
-// work that needs the lock runs under it.
+// A [Session] is a lease that is renewed in the background. The locks and leaderships that it holds are released when
+// it is closed, or when its process has been dead or partitioned for the lease's TTL.
 //
-// # What a lock is worth
+// A session ends permanently if its lease is revoked or cannot be renewed in time, or if the store that it was created
+// with is closed. Its context is then canceled, with the reason as the cause. Run any work that depends on a lock under
+// that context.
 //
-// A session counts its TTL from before each renewal was sent, so that it ends before the store gives its locks to others.
-// A process that was stopped learns of that as soon as it runs again and asks [Session.Err]. What remains is work that no
-// clock can stop: a request that has left already, a process that is stopped between the question and the deed, a machine
-// that slept and its clock with it, clocks that run at different speeds, a key that somebody has deleted by hand.
+// # Guarantees and fencing
 //
-// The fencing token covers that. A transaction with IsOwner among its compares does nothing when the lock has been lost.
-// Systems other than the store are given Revision, and refuse a lower one than they have seen.
+// A session measures its TTL from before it sends each renewal, so it ends before the store can grant its locks to
+// others. A process that was paused finds out as soon as it resumes and calls [Session.Err]. Timing alone cannot
+// guarantee mutual exclusion, however. A request may already be in flight, a process may be paused between checking the
+// session and acting on the result, a machine may be suspended along with its clock, clocks may run at different rates,
+// or an operator may delete the key.
 //
-// # Names
+// Fencing covers these cases. A transaction that includes IsOwner in its comparisons has no effect if the lock has been
+// lost. For an external system, send Revision as a fencing token, and have the system reject any token lower than the
+// highest it has seen.
 //
-// Keys are those of etcd's clients: the name, a slash, the lease in hexadecimal; the oldest one owns the name. So programs
-// with etcd's client, by way of package etcdapi, and with this package share locks and elections. As there, all keys below
-// a name count: who locks "jobs" waits for who has "jobs/reindex". A name with keys below it that are no session's is
-// refused, since they would never go.
+// # Key layout
+//
+// Keys have the same layout as in etcd's client: the name, a slash and the lease ID in hexadecimal. The oldest key owns
+// the name. Applications that use etcd's client through package etcdapi can therefore share locks and elections with
+// users of this package.
+//
+// As in etcd, all keys under a name count, so locking "jobs" waits for the holder of "jobs/reindex". A name that has
+// keys under it without a lease is rejected, because those keys would never expire.
 //
 // # Concurrency
 //
-// Everything may be used by many goroutines. Those who use one name with one session wait for each other, in the order in
-// which they came; etcd's client lets all of them in. A wait ends with its turn, its context or the session, and leaves
-// nothing behind in the queue. What a session starts, Close and Orphan join.
+// All types are safe for concurrent use. Goroutines that use the same name in the same session exclude each other and
+// are served in order of arrival, whereas etcd's client admits them all at once. A wait ends when the name is acquired,
+// the context is done or the session ends; an abandoned wait leaves no entry in the queue. [Session.Close] and
+// [Session.Orphan] wait for all goroutines that the session started.
 package concurrency

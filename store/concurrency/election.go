@@ -8,14 +8,15 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Election has one of its candidates lead, and tells all who that is.
+// Election elects one leader among its candidates, and lets any session observe the result.
 type Election struct{ place }
 
-// NewElection returns an election's face for one session. It asks the store nothing.
+// NewElection returns a handle for the named election in session s. It does not contact the store.
 func NewElection(s *Session, name string) *Election { return &Election{newPlace(s, name)} }
 
-// Campaign waits until this candidate leads. Others see value then: an address, for instance. A session that has taken up the
-// lease of a leader leads at once. When ctx ends Campaign gives up the candidacy.
+// Campaign blocks until this candidate is elected, and publishes value, such as an address, as the leader's value. A
+// session that has resumed the lease of the current leader is elected immediately. If ctx is done first, Campaign
+// withdraws the candidacy.
 func (e *Election) Campaign(ctx context.Context, value string) error {
 	if e.Revision() != 0 {
 		if err := e.Proclaim(ctx, value); !errors.Is(err, ErrNotOwner) {
@@ -25,7 +26,8 @@ func (e *Election) Campaign(ctx context.Context, value string) error {
 	return e.fail(ctx, "campaign", e.enter(ctx, value, false))
 }
 
-// Proclaim changes the value of this candidate, which leads. It fails with ErrNotOwner if it doesn't.
+// Proclaim updates the leader's value without a new election. It returns [ErrNotOwner] if this candidate is not the
+// leader.
 func (e *Election) Proclaim(ctx context.Context, value string) error {
 	return e.fail(ctx, "proclaim", e.proclaim(ctx, value))
 }
@@ -48,10 +50,11 @@ func (e *Election) proclaim(ctx context.Context, value string) error {
 	})
 }
 
-// Resign has the next candidate lead. It fails as Unlock of a [Mutex] does.
+// Resign gives up the leadership, so that the next candidate is elected. It returns the same errors as [Mutex.Unlock].
 func (e *Election) Resign(ctx context.Context) error { return e.fail(ctx, "resign", e.leave(ctx)) }
 
-// Leader returns the key of who leads, with its value. Its CreateRevision is the leader's fencing number. It fails with ErrNoLeader.
+// Leader returns the key and value of the current leader. The key's CreateRevision is the leader's fencing token.
+// Leader returns [ErrNoLeader] if there is none.
 func (e *Election) Leader(ctx context.Context) (store.KV, error) {
 	kv, _, err := find(ctx, e.session.store, e.name, store.RangeRequest{})
 	if err == nil && kv == nil {
@@ -63,8 +66,9 @@ func (e *Election) Leader(ctx context.Context) (store.KV, error) {
 	return *kv, nil
 }
 
-// Observe yields who leads, as Leader returns it, and again whenever that or its value has changed. Of changes that follow each
-// other quickly it may leave out all but the last. The end of the session doesn't end it; an error, ctx's too, comes last.
+// Observe returns an iterator that yields the current leader, in the same form as [Election.Leader], and yields again
+// whenever the leader or its value changes. Changes in quick succession may be coalesced into the last one. The
+// iteration continues after the session has ended. An error, including that of ctx, is the last value yielded.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[store.KV, error] {
 	return func(yield func(store.KV, error) bool) {
 		for last := int64(0); ; {

@@ -2,15 +2,17 @@ package concurrency
 
 import "errors"
 
-// Kinds of errors. A method returns them in a [store.Error] that names the lock or the election; a context's error comes
-// as it is.
+// Sentinel errors. Methods wrap them in a [store.Error] that names the lock or election. Context errors are returned
+// unwrapped.
 var (
-	// ErrSessionEnded says that the session was closed or lost, and what lived by it with it: begin again with a new one.
+	// ErrSessionEnded means that the session was closed or has expired, and has lost its locks and leaderships. Start
+	// over with a new session.
 	ErrSessionEnded = errors.New("session has ended")
-	// ErrLocked says that somebody else has the lock.
+	// ErrLocked means that the lock is already held.
 	ErrLocked = errors.New("locked by somebody else")
-	// ErrNotOwner says that this Mutex doesn't have the lock, or that this Election doesn't lead: not any more, or it never did.
+	// ErrNotOwner means that this Mutex does not hold the lock, or that this Election is not the leader, because it
+	// either lost or never acquired ownership.
 	ErrNotOwner = errors.New("not the owner")
-	// ErrNoLeader says that nobody leads.
+	// ErrNoLeader means that the election has no leader.
 	ErrNoLeader = errors.New("nobody leads")
 )

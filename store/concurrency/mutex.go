@@ -2,21 +2,24 @@ package concurrency
 
 import "context"
 
-// Mutex is a lock among all sessions of a store. Who waits gets it in the order of the revisions at which they asked.
+// Mutex is a distributed lock shared by all sessions of a store. Waiters acquire it in the order of the revisions at
+// which they requested it.
 type Mutex struct{ place }
 
-// NewMutex returns a lock's face for one session. It asks the store nothing.
+// NewMutex returns a handle for the named lock in session s. It does not contact the store.
 func NewMutex(s *Session, name string) *Mutex { return &Mutex{newPlace(s, name)} }
 
-// Lock waits for the lock. Whoever has it may be the same session: goroutines that share one exclude each other too, and a
-// Mutex that is locked can't be locked again before it was unlocked. When ctx ends Lock gives up its place in the queue.
+// Lock blocks until the lock is acquired. The lock is not reentrant: goroutines that share a session also exclude each
+// other, and a locked Mutex cannot be locked again until it is unlocked. If ctx is done first, Lock leaves the queue of
+// waiters.
 func (m *Mutex) Lock(ctx context.Context) error { return m.fail(ctx, "lock", m.enter(ctx, "", false)) }
 
-// TryLock takes the lock if it is free, and fails with ErrLocked otherwise.
+// TryLock acquires the lock if it is free, and returns [ErrLocked] otherwise.
 func (m *Mutex) TryLock(ctx context.Context) error {
 	return m.fail(ctx, "trylock", m.enter(ctx, "", true))
 }
 
-// Unlock gives the lock back. When ctx ends before, the store is told all the same. ErrSessionEnded and ErrNotOwner say that the
-// lock had been lost before, and then nothing is unlocked: not what somebody else has locked since either.
+// Unlock releases the lock. If ctx is done first, the release still completes in the background. [ErrSessionEnded] and
+// [ErrNotOwner] mean that the lock had already been lost; in that case Unlock releases nothing, and never affects a
+// later holder.
 func (m *Mutex) Unlock(ctx context.Context) error { return m.fail(ctx, "unlock", m.leave(ctx)) }

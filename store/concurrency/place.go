@@ -24,19 +24,20 @@ func newPlace(s *Session, name string) place {
 	return place{session: s, name: name, key: name + "/" + strconv.FormatInt(s.lease.ID, 16)}
 }
 
-// Key is the key that the session has in the store while it owns the name, or waits for it.
+// Key returns the store key that the session holds while it owns or waits for the name.
 func (p *place) Key() string { return p.key }
 
-// Revision is the fencing number: the revision that created the key, and 0 for who is not the owner. Every owner has a greater
-// one than those before, so that a system which remembers the greatest it has seen can refuse who comes late.
+// Revision returns the fencing token, which is the revision at which the key was created, or 0 if this handle is not
+// the owner. Each owner has a higher token than all earlier owners, so a system that remembers the highest token it has
+// seen can reject requests from a former owner.
 func (p *place) Revision() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.revision
 }
 
-// IsOwner holds, in a transaction of the store, as long as this is the owner. It is the fencing token: what a process writes with
-// it is not written when the process has lost its session without knowing yet.
+// IsOwner returns a transaction comparison that succeeds only while this handle is the owner. Use it to fence writes to
+// the store: a guarded write has no effect if the process has lost its session but has not noticed yet.
 func (p *place) IsOwner() store.Compare {
 	revision := p.Revision()
 	if revision == 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// Store is what this package needs of a store: methods of [store.Store].
+// Store is the subset of the methods of [store.Store] that this package uses.
 type Store interface {
 	Txn(ctx context.Context, txn store.Txn) (store.TxnResult, error)
 	Watch(ctx context.Context, req store.WatchRequest) (*store.Watcher, error)
@@ -20,13 +20,15 @@ type Store interface {
 	Revoke(ctx context.Context, id int64) (int64, error)
 }
 
-// SessionConfig is what a session is made with. The zero value is good.
+// SessionConfig configures a [Session]. The zero value is valid.
 type SessionConfig struct {
-	// TTL is how long the session's locks outlive a process that has died, or was cut off. Zero means a minute, less than
-	// a second is refused. A cluster needs a second or two for a new leader, and a session that must survive that more.
+	// TTL is how long the session's locks are held after its process dies or is partitioned. Zero means one minute;
+	// other values below one second are rejected. A replicated store takes one or two seconds to elect a new leader, so
+	// a session that must survive a failover needs a longer TTL than that.
 	TTL time.Duration
-	// Lease takes up a lease that exists, and what was locked or led by it, with the TTL that it was granted with. Whoever
-	// had it must have ended: two sessions with one lease are one to the store. Zero means a new lease.
+	// Lease is the ID of an existing lease to resume, along with its locks, its leaderships and its original TTL. The
+	// session that held it must have ended, because the store cannot distinguish two sessions with the same lease. Zero
+	// means that a new lease is granted.
 	Lease int64
 }
 
@@ -37,7 +39,7 @@ const (
 	revokeTimeout = 5 * time.Second
 )
 
-// Session is a lease that is kept alive, for mutexes and elections to live by.
+// Session is a lease that is renewed in the background. Mutexes and elections are tied to its lifetime.
 type Session struct {
 	store Store
 	lease store.Lease
@@ -55,8 +57,9 @@ type Session struct {
 	running sync.WaitGroup // what was begun
 }
 
-// NewSession grants a lease and keeps it alive until the session is closed, or lost. ctx bounds the granting only. With
-// SessionConfig.Lease it fails with store.ErrLeaseNotFound if that has ended.
+// NewSession grants a lease and keeps it alive until the session is closed or lost. The context applies only to the
+// creation of the session. If cfg.Lease names a lease that has expired or was revoked, NewSession returns
+// [store.ErrLeaseNotFound].
 func NewSession(ctx context.Context, s Store, cfg SessionConfig) (*Session, error) {
 	if cfg.TTL != 0 && cfg.TTL < minTTL {
 		return nil, &store.Error{Op: "session", Err: fmt.Errorf(
@@ -89,24 +92,27 @@ func NewSession(ctx context.Context, s Store, cfg SessionConfig) (*Session, erro
 	return session, nil
 }
 
-// Lease is the session's lease: for keys that shall go with the session, and for SessionConfig.Lease.
+// Lease returns the ID of the session's lease. Use it for keys that should be deleted when the session ends, or as
+// SessionConfig.Lease.
 func (s *Session) Lease() int64 { return s.lease.ID }
 
-// Context ends when the session does. Its cause ([context.Cause]) is what Err returns.
+// Context returns a context that is canceled when the session ends. Its [context.Cause] is the error that [Session.Err]
+// returns.
 func (s *Session) Context() context.Context { return s.ctx }
 
-// Err is nil while the session lives. After that it wraps ErrSessionEnded, and says why. It looks at the clock, so that a
-// process which was stopped for a while learns of its loss before its timers have run.
+// Err returns nil while the session is alive. Afterward it returns an error that wraps [ErrSessionEnded] and gives the
+// reason. Err checks the clock, so a process that was paused detects the expiry even before its timers fire.
 func (s *Session) Err() error {
 	s.expired()
 	return context.Cause(s.ctx)
 }
 
-// Close ends the session and revokes its lease: others get at once what it had locked or led. If the store doesn't answer
-// within five seconds the lease runs out instead. After Orphan, it does nothing.
+// Close ends the session and revokes its lease, which immediately releases its locks and leaderships. If the store does
+// not respond within five seconds, the lease is left to expire. Close does nothing after [Session.Orphan].
 func (s *Session) Close() error { return s.close(true) }
 
-// Orphan ends the session and leaves the lease, and what lives by it, for a session that takes it up within the TTL.
+// Orphan ends the session without revoking its lease. A new session can resume the lease, along with everything
+// attached to it, before the TTL expires.
 func (s *Session) Orphan() { _ = s.close(false) }
 
 func (s *Session) finish(revoke bool, kept <-chan struct{}) error {

@@ -163,14 +163,14 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// Server is the URL of the control plane that requests go to at present.
+// Server returns the URL of the API server to which requests are currently sent.
 func (c *Client) Server() string {
 	at, _ := c.servers.current()
 	return at.url.String()
 }
 
-// SetServers replaces Config.Server and Config.Servers, for clients that learn where the control planes are. The connection stays where it is as long
-// as its server is among them.
+// SetServers replaces Config.Server and Config.Servers, for clients that discover API servers at run time. The current
+// connection is kept if its server is in the new list.
 func (c *Client) SetServers(urls ...string) error {
 	if len(urls) == 0 {
 		return errors.New("https: SetServers: want at least one URL")

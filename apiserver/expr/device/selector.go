@@ -25,7 +25,7 @@ const (
 	rememberedTo = time.Hour
 )
 
-// Compiler compiles selectors. Make one with [NewCompiler].
+// Compiler compiles device selectors. Create one with [NewCompiler].
 type Compiler struct {
 	env    *expr.Env
 	device *expr.Type
@@ -37,7 +37,7 @@ type compiled struct {
 	err      error
 }
 
-// NewCompiler makes a compiler.
+// NewCompiler returns a new Compiler.
 func NewCompiler() (*Compiler, error) {
 	env, err := expr.NewEnv()
 	if err != nil {
@@ -58,10 +58,10 @@ func NewCompiler() (*Compiler, error) {
 	}, 2)}, nil
 }
 
-// Selector is a compiled expression.
+// Selector is a compiled device selector expression.
 type Selector struct{ program *expr.Program }
 
-// Compile compiles an expression. The error's text is for its author.
+// Compile compiles a selector expression. The error message is suitable for showing to the expression's author.
 func (c *Compiler) Compile(text string) (*Selector, error) {
 	key := sha256.Sum256([]byte(text))
 	if known, ok := c.known.Get(key); ok {
@@ -78,13 +78,13 @@ func (c *Compiler) Compile(text string) (*Selector, error) {
 	return out.selector, out.err
 }
 
-// Value is a device as expressions see it.
+// Value is a device in the form in which CEL expressions evaluate it.
 type Value struct {
 	fields map[string]any
 	err    error
 }
 
-// Of is the value of a driver's device.
+// Of returns the Value for a device of the named driver.
 func Of(driver string, d *resourcev1.Device) Value {
 	attributes, capacity := map[string]any{}, map[string]any{}
 	put := func(into map[string]any, name resourcev1.QualifiedName, v any) {
@@ -156,7 +156,7 @@ func (m domains) Find(key ref.Val) (ref.Val, bool) {
 	return types.DefaultTypeAdapter.NativeToValue(map[string]any{}), true
 }
 
-// Matches reports whether a device is selected.
+// Matches reports whether the selector matches the device.
 func (s *Selector) Matches(ctx context.Context, d Value) (bool, error) {
 	if d.err != nil {
 		return false, d.err

@@ -18,16 +18,17 @@ import (
 	"github.com/keelson-dev/keelson/controller/cloud"
 )
 
-// Cloud is a cloud in memory. The zero value is one without machines.
+// Cloud is an in-memory fake cloud provider. The zero value is ready to use and has no instances.
 type Cloud struct {
-	// BootTime is how long machines of groups take to start; 0 means no time.
+	// BootTime is how long an instance of a node group takes to boot. Zero means no delay.
 	BootTime time.Duration
 
-	// Join is called for each machine of a group that has started, with the Node that its agent would register. It has no providerID yet, and the taint
-	// of a node that the cloud has not been asked about. Nil means that machines never become nodes.
+	// Join is called when an instance of a node group has booted, with the Node that its kubelet would register. The
+	// Node has no providerID yet and carries the [cloud.Uninitialized] taint. If Join is nil, instances never become
+	// nodes.
 	Join func(node *corev1.Node)
 
-	// Leave is called, with the name of its node, for each machine that was removed. Nil means that nobody is told.
+	// Leave, if not nil, is called with the node name of each instance that is removed.
 	Leave func(node string)
 
 	mu        sync.Mutex
@@ -45,30 +46,30 @@ type machine struct {
 	group string
 }
 
-// Balancer is a load balancer that was made.
+// Balancer describes a load balancer that a [Cloud] has provisioned.
 type Balancer struct {
-	Service    string // namespace/name
+	Service    string // namespace/name of the Service
 	Address    string
 	Ports      []int32
-	Nodes      []string // their names, sorted
+	Nodes      []string // names of the backend nodes, sorted
 	HealthPort int32
 }
 
-// Fault says which calls go wrong, and how.
+// Fault selects calls to a [Cloud] and describes how they fail.
 type Fault struct {
-	Call  string // the method's name; empty means any
-	Count int    // how many calls; 0 means all until the fault is taken back
+	Call  string // method name; empty matches every method
+	Count int    // number of calls affected; 0 means every call until the fault is removed
 
-	Delay     time.Duration // first wait this long, or until the call's context ends
-	Err       error         // then fail with this; nil means that a delay is all
-	LoseReply bool          // do what is asked before failing
+	Delay     time.Duration // delay before the call is handled; cut short if its context is done
+	Err       error         // error to return after the delay; nil only delays the call
+	LoseReply bool          // perform the operation before returning Err
 }
 
 // Name implements cloud.Provider.
 func (c *Cloud) Name() string { return "memory" }
 
-// Inject puts a fault in force, after those that already are. The function takes it back.
-// A fault for a call that the cloud does not have is a mistake of the test, and panics.
+// Inject adds a fault and returns a function that removes it. If several faults match a call, the one injected first
+// applies. Inject panics if f.Call is neither empty nor the name of a method of Cloud.
 func (c *Cloud) Inject(f Fault) (stop func()) {
 	if _, ok := reflect.TypeOf(c).MethodByName(f.Call); !ok && f.Call != "" {
 		panic(fmt.Sprintf("cloudtest: Fault.Call is %q: want the name of a method that the cloud has, such as EnsureLoadBalancer", f.Call))
@@ -83,7 +84,7 @@ func (c *Cloud) Inject(f Fault) (stop func()) {
 	}
 }
 
-// Calls is how often a method was called, in vain too.
+// Calls returns the number of calls to the named provider method, including calls that failed.
 func (c *Cloud) Calls(call string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,7 +132,8 @@ func (c *Cloud) arrive(call string) Fault {
 	return fault
 }
 
-// AddInstance adds a machine that is, or will be, the node of that name. Without a ProviderID it gets one.
+// AddInstance adds the instance that backs the named node. The Node need not exist yet. If i.ProviderID is empty,
+// AddInstance generates one.
 func (c *Cloud) AddInstance(node string, i cloud.Instance) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,7 +150,7 @@ func (c *Cloud) addInstance(node string, m *machine) {
 	c.machines[node] = m
 }
 
-// RemoveInstance takes a machine away, as somebody at the cloud's console would.
+// RemoveInstance deletes the instance that backs the named node, as if it had been deleted from the cloud console.
 func (c *Cloud) RemoveInstance(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -170,7 +172,7 @@ func (c *Cloud) removeInstance(node string) {
 	}
 }
 
-// SetShutdown switches a machine off, or on again.
+// SetShutdown powers the instance that backs the named node off, or back on if off is false.
 func (c *Cloud) SetShutdown(node string, off bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,7 +246,7 @@ func (c *Cloud) DeleteLoadBalancer(ctx context.Context, svc *corev1.Service) err
 	return c.do(ctx, "DeleteLoadBalancer", func() error { delete(c.balancers, svc.UID); return nil })
 }
 
-// Balancers are those that there are, by the names of their Services.
+// Balancers returns the existing load balancers, sorted by the namespace and name of their Services.
 func (c *Cloud) Balancers() []Balancer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -264,7 +266,8 @@ func (c *Cloud) ListRoutes(ctx context.Context) (out []cloud.Route, err error) {
 	return out, err
 }
 
-// CreateRoute implements cloud.Routes. Two routes for one range are refused.
+// CreateRoute implements cloud.Routes. It returns an error if the CIDR is already routed to a different node or
+// address.
 func (c *Cloud) CreateRoute(ctx context.Context, r cloud.Route) error {
 	return c.do(ctx, "CreateRoute", func() error {
 		for _, has := range c.routes {
@@ -289,7 +292,7 @@ func (c *Cloud) DeleteRoute(ctx context.Context, r cloud.Route) error {
 	})
 }
 
-// AddGroup adds a group of machines. Those of its Size start.
+// AddGroup adds a node group and boots instances until the group has g.Size of them.
 func (c *Cloud) AddGroup(g cloud.NodeGroup) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,15 +11,17 @@ import (
 	"github.com/keelson-dev/keelson/controller/cloud"
 )
 
-// Sample is what TestProvider may ask a cloud about. Parts of the cloud for which it has nothing are not tested.
+// Sample holds the inputs that [TestProvider] passes to a provider. The tests of a provider interface run only if the
+// corresponding field is set. At least one field must be set.
 type Sample struct {
-	Node    *corev1.Node    // one whose machine exists
-	Service *corev1.Service // of type LoadBalancer, with a UID; a balancer is made for it, and removed
-	Route   cloud.Route     // one that can be made; it is removed
-	Group   string          // of nodes, with room for one more machine; that is made, and removed
+	Node    *corev1.Node    // a node whose instance exists
+	Service *corev1.Service // a LoadBalancer Service with a UID; its load balancer is created and deleted
+	Route   cloud.Route     // a valid route that does not exist yet; it is created and deleted
+	Group   string          // a node group below its maximum size; one instance is added and removed
 }
 
-// TestProvider holds a cloud to what the controllers rely on: each call can be repeated, and what was done is seen at once.
+// TestProvider checks that p behaves as the cloud controllers expect: every call is idempotent, and its effect is
+// visible to the next call.
 func TestProvider(t *testing.T, p cloud.Provider, s Sample) {
 	require.NotEmpty(t, p.Name())
 	require.NotEqual(t, Sample{}, s, "name something that the cloud may be asked about")

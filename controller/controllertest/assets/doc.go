@@ -1,28 +1,34 @@
-// Command assets makes the programs that envtest starts, of Keelson, and prints their folder:
+// Command assets installs Keelson's drop-in replacements for the kube-apiserver and etcd binaries that envtest starts,
+// and prints the directory that holds them:
 //
 //	export KUBEBUILDER_ASSETS=$(go -C ../keelson run -v ./controller/controllertest/assets)   # ../keelson is a clone
 //	go test ./...
 //
-// The first time, go compiles them for minutes, and tells by -v how far it is.
+// The first run takes several minutes to compile; the -v flag shows its progress.
 //
-// They are kube-apiserver and etcd, one binary under two names, in the user's cache directory or where -p says. A suite in any language that starts
-// these programs by itself can use them too. In a Makefile of kubebuilder's, the command takes the place of $(ENVTEST) use ... -p path. A suite that calls
-// kubectl needs a link to one in the folder.
+// The two binaries are one executable under two names. They are installed in the user's cache directory, or in the
+// directory given by -p. A test suite in any language can use them if it starts the binaries itself. In a kubebuilder
+// Makefile, use this command in place of $(ENVTEST) use ... -p path. If the suite runs kubectl, add a link to kubectl
+// to the directory.
 //
 // # kube-apiserver
 //
-// It keeps its objects in its own memory, and is empty after each start; of --etcd-servers it uses nothing. Its flags are kube-apiserver's. Those that
-// a test could see the effect of are obeyed; those that change nothing here are accepted; and the rest are refused, by name, which envtest shows with
-// KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT=true. It answers as
-// kube-apiserver does when that is alone, since suites count on it: they remove finalizers where a garbage collector would, name owners that
-// don't exist, and write the status of Deployments. Suites that don't can have what is missing, by the environment variable KEELSON_CONTROLLERS:
+// The server keeps objects in its own memory, so it is empty after every start, and it ignores --etcd-servers. It takes
+// the flags of the upstream kube-apiserver. Each flag is implemented, accepted without effect, or rejected with an
+// error that names it; --help shows which. Set KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT=true to make envtest show such
+// errors.
 //
-//	cleanup   what is owned goes with its owner, namespaces end, and volumes that are deleted go
-//	all       every built-in controller: Deployments get ReplicaSets, and these pods, which stay Pending
-//	cluster   all of them, the scheduler, and two nodes that are played: pods run and are ready at once, and Deployments become available. Logs are empty
+// By default no controllers run, as with a standalone kube-apiserver. Many envtest suites depend on that: they remove
+// finalizers in place of the garbage collector, set owner references to objects that do not exist, and write the status
+// of Deployments. Other suites can enable controllers with the environment variable KEELSON_CONTROLLERS:
+//
+//	cleanup   garbage collection, namespace deletion, and removal of volume protection finalizers
+//	all       every built-in controller: Deployments create ReplicaSets and pods, but the pods stay Pending
+//	cluster   every built-in controller, the scheduler and two simulated nodes: pods are running and ready
+//	          immediately, Deployments become available, and container logs are empty
 //
 // # etcd
 //
-// It is a store of its own with etcd's API, for suites that use etcd directly. With --unsafe-no-fsync, which envtest sets, the data are in memory;
-// without it they are in --data-dir.
+// The etcd binary serves a separate store over the etcd API, for suites that use etcd directly. With --unsafe-no-fsync,
+// which envtest sets, it keeps its data in memory. Otherwise it keeps its data in --data-dir.
 package main

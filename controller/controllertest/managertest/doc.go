@@ -1,5 +1,6 @@
-// Package managertest runs a manager of controller-runtime, or whatever else uses client-go, against a whole cluster in memory. The manager stays
-// as it is: it gets a *rest.Config. Nothing has a socket, so that all of it can run in a testing/synctest bubble, where an hour takes no time:
+// Package managertest runs a controller-runtime manager, or any other client-go code, against a complete in-memory
+// cluster. The manager needs no changes: it is given a *rest.Config. No sockets are opened, so the whole test can run
+// in a testing/synctest bubble, where an hour of virtual time passes instantly:
 //
 //	synctest.Test(t, func(t *testing.T) {
 //		cp := managertest.New(t, managertest.Config{Manifests: []string{"config/crd/bases", "config/webhook"}})
@@ -9,48 +10,58 @@
 //			Metrics:       server.Options{BindAddress: "0"}, // no socket
 //			WebhookServer: webhook.NewServer(webhook.Options{Port: -1, WebhookMux: cp.Webhooks}),
 //		})
-//		// add controllers and webhooks to the manager
+//		// Add controllers and webhooks to the manager.
 //		cp.Run(manager.Start)
-//		// create an object, with a client of cp.Test
+//		// Create an object with a client built from cp.Test.
 //		cp.Idle()
-//		// look at what has become of it
+//		// Check the result.
 //	})
 //
-// SkipNameValidation lets several tests of a package add the same controller.
+// SkipNameValidation allows several tests in one package to register the same controller.
 //
-// With Ginkgo, keep the *testing.T of the function that calls RunSpecs. In an It, call synctest.Test with it, and begin the function that runs there with
-// defer GinkgoRecover().
+// With Ginkgo, save the *testing.T of the function that calls RunSpecs. Inside an It, pass it to synctest.Test, and
+// start the function that runs in the bubble with defer GinkgoRecover().
 //
-// # What the cluster has
+// # Cluster components
 //
-// All that Config.Cluster says: without more, the built-in controllers and the scheduler. So what is owned goes with its owner, namespaces end, and
-// Deployments make pods. Config.Cluster.Without leaves them out, and Config.Cluster.Nodes with runtimetest.New gives nodes that run the pods.
+// Config.Cluster configures the cluster. By default it runs the built-in controllers and the scheduler, so dependents
+// are garbage collected with their owners, namespace deletion completes, and Deployments create pods. Use
+// Config.Cluster.Without to disable these components. To run the pods, add nodes to Config.Cluster.Nodes with
+// runtimetest.New as their container runtime.
 //
-// # Order
+// # Startup and shutdown
 //
-// New returns when the definitions of Config.Manifests are served. The cluster ends with the test, after what Run was given.
+// [New] returns once the CRDs in Config.Manifests are served. When the test ends, the functions passed to
+// [ControlPlane.Run] are stopped first, and then the cluster.
 //
-// # Faults
+// # Fault injection
 //
-// What can go wrong between the manager and the API server does so by ControlPlane.Faults, and not for clients of ControlPlane.Test:
+// ControlPlane.Faults injects faults between the manager and the API server. Clients built from ControlPlane.Test are
+// not affected.
 //
 //	cp.Faults.Inject(controllertest.Fault{Verb: "update", Kind: kind.Deployment.Kind(), Count: 1, Conflict: true})
-//	cp.Faults.SetLag(5 * time.Second) // the manager's cache is stale for so long, and most of all about what it has created
+//	cp.Faults.SetLag(5 * time.Second) // the manager's cache is up to 5s stale, most of all for kinds it creates
 //
-// An error that is no API status comes as a 500, controllertest.ErrLostReply as a broken connection. For a manager, Suspend is an API server that hangs.
+// An injected error that is not an API status error reaches the manager as HTTP 500, and [controllertest.ErrLostReply]
+// as a broken connection. To the manager, [controllertest.Faults.Suspend] looks like an API server that hangs.
 //
-// # Who wrote what
+// # Recording writes
 //
-// A controllertest.Transcript tells it, given to Config.Cluster.Admission. Its Clear, after a first Idle, leaves out what the cluster does when it starts.
+// To record which user wrote what, add the plugin of a [controllertest.Transcript] to Config.Cluster.Admission. Call
+// its Clear method after a first [ControlPlane.Idle] to discard the writes that the cluster makes at startup.
 //
-// # What it does not do
+// # Limitations
 //
-// Time stands still while a controller works. One that writes the time into a status at each reconcile changes nothing the second time, and would never
-// end in a real cluster: a Fault with a Delay for updates shows it. One that wants to come again after next to no time, such as a RequeueAfter of a nanosecond, stops the
-// clock, and go test's time-out shows where it is.
+// Virtual time does not advance while a controller is working. A controller that writes the current time to a status on
+// every reconcile therefore changes nothing the second time, although it would loop forever in a real cluster. To
+// expose this bug, inject a Fault with a Delay for updates. A controller that requeues almost immediately, for example
+// with a RequeueAfter of one nanosecond, effectively stops the clock; the stack dump from the go test timeout shows
+// where.
 //
-// It doesn't see how reconciles end. One that fails is in the manager's log alone (of Logger above, go test shows it with -v or when the test fails), and one that panics too, unless the manager has RecoverPanic false:
-// then it ends the test program.
+// The package cannot observe the results of reconciles. A reconcile error appears only in the manager's log (with the
+// Logger above, go test prints it with -v or when the test fails). The same is true of a panic, unless the manager sets
+// RecoverPanic to false, in which case the panic crashes the test binary.
 //
-// Definitions get no conversion webhook that they don't name themselves. Those that name one are converted by the handler /convert of Webhooks.
+// A conversion webhook is not added to CRDs that do not declare one. CRDs that declare one are converted by a handler
+// of ControlPlane.Webhooks, at the declared path or, by default, at /convert.
 package managertest

@@ -25,30 +25,35 @@ import (
 	"github.com/keelson-dev/keelson/internal/memnet"
 )
 
-// Config says what a control plane has. The zero value works.
+// Config configures a [ControlPlane]. The zero value is valid.
 type Config struct {
-	// Manifests are files, and folders of files, from which CustomResourceDefinitions and the configurations of admission webhooks are created.
-	// Whatever else is in them is left out, folders in folders too; a folder without any is an error. The configurations lead to ControlPlane.Webhooks, whatever address they have.
+	// Manifests lists files and directories from which to install CustomResourceDefinitions and admission webhook
+	// configurations. Other objects and subdirectories are ignored, but a directory that contains nothing to install is
+	// an error. Webhook configurations are redirected to ControlPlane.Webhooks, whatever address they specify.
 	Manifests []string
 
-	// Cluster is what the cluster consists of; see the package comment. Listen, Listener and DialWebhook are set for it.
+	// Cluster configures the cluster; see the package documentation. [New] overwrites its Listen, Listener and
+	// DialWebhook fields.
 	Cluster keelson.Config
 }
 
-// ControlPlane is a cluster that lives as long as a test. Make it with [New].
+// ControlPlane is a cluster that runs for the duration of a test. Create one with [New].
 type ControlPlane struct {
 	Cluster *keelson.Cluster
 
-	// REST is the administrator's configuration for client-go. It may be copied and changed, for another user by Impersonate.
+	// REST is a client-go configuration with administrator credentials, for the code under test. It may be copied and
+	// modified, for example to impersonate another user.
 	REST *rest.Config
 
-	// Test is the test's own configuration, an administrator's too: Faults don't touch it, and a transcript tells its user from the manager's.
+	// Test is a client-go configuration for the test itself. It also has administrator permissions, but Faults does not
+	// affect it, and it authenticates as a different user, so a transcript can tell its writes from the manager's.
 	Test *rest.Config
 
-	// Faults disturbs everybody who uses the HTTPS API, but for Test.
+	// Faults injects faults into the requests of every client of the HTTPS API except those built from Test.
 	Faults *controllertest.Faults
 
-	// Webhooks are the handlers that the API server calls, by their paths. The manager's webhook server takes it as its WebhookMux.
+	// Webhooks routes the API server's webhook calls to handlers by path. Pass it to the manager's webhook server as
+	// WebhookMux.
 	Webhooks *http.ServeMux
 
 	t      testing.TB
@@ -57,7 +62,7 @@ type ControlPlane struct {
 	broken *runaway.Breakdown
 }
 
-// New starts a control plane for t and ends it with t.
+// New starts a control plane and stops it when the test ends. It fails the test if the control plane cannot start.
 func New(t testing.TB, cfg Config) *ControlPlane {
 	t.Helper()
 	cp := &ControlPlane{t: t, Webhooks: http.NewServeMux(), Faults: &controllertest.Faults{}, broken: runaway.NewBreakdown(context.WithoutCancel(t.Context()))}
@@ -124,7 +129,8 @@ const (
 	idleTime  = time.Hour
 )
 
-// Run runs something, such as a manager's Start, until the test ends, or fails it with an error.
+// Run calls start, typically a manager's Start method, in a new goroutine, and cancels its context when the test ends.
+// The test fails if start returns an error other than context.Canceled.
 func (cp *ControlPlane) Run(start func(ctx context.Context) error) {
 	cp.run("what Run was given", start)
 }
@@ -141,11 +147,16 @@ func (cp *ControlPlane) run(name string, start func(ctx context.Context) error) 
 	})
 }
 
-// Idle waits until a second has passed in which nobody has tried to write anything. In a bubble, where time only passes when everything waits, that
-// means that all informers and queues are empty, but for what a controller has put off by more than a second: time.Sleep gets there. Outside a
-// bubble it is a second of real time, which proves less on a busy machine. Heartbeats (Leases) and Events don't count. It fails
-// the test when there is no such second in an hour, and at once when what Run was given has ended with an error, or when an object is written without
-// end (1,000 times within two minutes, and little else), which may stop a bubble's clock.
+// Idle blocks until no write has been attempted for one second plus the lag set with [controllertest.Faults.SetLag].
+// Writes to Leases (heartbeats) and Events are ignored.
+//
+// In a testing/synctest bubble, time advances only when every goroutine is blocked, so on return all informers and work
+// queues are drained, except for work that a controller has scheduled for later. Use time.Sleep to reach that work.
+// Outside a bubble, Idle waits in real time, which is a weaker guarantee on a busy machine.
+//
+// Idle fails the test if the cluster does not become idle within an hour. It fails the test immediately if a function
+// passed to [ControlPlane.Run] has returned an error, or if it detects a hot loop (1,000 writes to one object within
+// two minutes, with few other writes), which could otherwise stop a bubble's clock.
 func (cp *ControlPlane) Idle() {
 	cp.t.Helper()
 	began := time.Now()

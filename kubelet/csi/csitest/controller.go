@@ -18,10 +18,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// Mutable is the parameter of volumes that may change, by a VolumeAttributesClass.
+// Mutable is the name of the volume parameter that a VolumeAttributesClass can modify.
 const Mutable = "tier"
 
-// AttachmentKey is in the publish context of attached volumes. The node service wants it back.
+// AttachmentKey is the key that ControllerPublishVolume sets in the publish context. The Node service requires it in
+// requests for an attached volume.
 const AttachmentKey = "attachment"
 
 // ControllerGetCapabilities implements csi.ControllerServer.
@@ -412,7 +413,7 @@ func (s *Storage) ControllerModifyVolume(ctx context.Context, r *csi.ControllerM
 	})
 }
 
-// Parameters are a volume's that may change.
+// Parameters returns the mutable parameters of a volume.
 func (s *Storage) Parameters(id string) map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

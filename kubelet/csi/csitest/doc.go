@@ -1,21 +1,27 @@
-// Package csitest has a storage system to test against: a driver of the Container Storage Interface whose volumes are directories and files.
+// Package csitest provides a fake Container Storage Interface (CSI) driver for tests. Its volumes are backed by local
+// directories and files.
 //
 //	storage := csitest.New(csitest.Config{Dir: t.TempDir()})
 //	node := storage.Node("node-1", map[string]string{"example.com/zone": "a"})
-//	stop := csitest.Serve(listener, storage, node)  // Identity, Controller and Node service on a socket, as deployed drivers have them
+//	stop := csitest.Serve(listener, storage, node) // the Identity, Controller and Node services, as in a deployed driver
 //
-// [Storage] and [Node] are also Go values with the services' methods, for who needs no socket. Several nodes share one storage.
+// [Storage] and [Node] implement the CSI services as ordinary methods, so they can also be called without a socket.
+// Several nodes can share one Storage.
 //
 // # Semantics
 //
-// It does what the specification asks of a driver, and is strict where drivers differ: a second call about a volume that one is under way for is
-// Aborted, a volume that isn't attached can't be staged, one that isn't staged can't be published. Detaching from a node that still has the volume works, as
-// it must for lost machines, and is remembered: see [Storage.Torn].
+// The driver follows the CSI specification and is strict where real drivers differ. A call for a volume that already
+// has an operation in progress fails with Aborted. A volume must be attached before it is staged, and staged before it
+// is published. Detaching a volume that is still mounted on a node succeeds, as it must for lost machines, and is
+// recorded; see [Storage.Torn].
 //
-// Volumes are bind mounts where the program may mount, and symbolic links where not. A block volume is a file.
+// Volumes are bind mounts if the process is allowed to mount, and symbolic links otherwise. A block volume is a regular
+// file.
 //
-// # Faults
+// # Fault injection
 //
-// [Storage.SetFault] sees every call before and after its work, to delay it, to refuse it, or to lose its answer. [Storage.Calls] is the journal. What a
-// driver knows outlives its server: to restart the driver, end what Serve returned and serve the same values again.
+// [Storage.SetFault] installs a hook that runs before and after every mutating call and can delay the call, reject it
+// or drop its response. [Storage.Calls] returns the log of those calls. The driver's state outlives its server: to
+// simulate a driver restart, call the stop function that [Serve] returned, and then serve the same Storage and Node
+// again.
 package csitest

@@ -18,7 +18,7 @@ import (
 // ephemeralKey is what Kubernetes says of volumes that stand in a pod itself.
 const ephemeralKey = "csi.storage.k8s.io/ephemeral"
 
-// Node is a node service of the storage. Make one with [Storage.Node].
+// Node is the CSI Node service of one node. Create one with [Storage.Node].
 type Node struct {
 	csi.UnimplementedNodeServer
 	storage  *Storage
@@ -30,7 +30,8 @@ type Node struct {
 	published map[string]*csi.NodePublishVolumeRequest // by path
 }
 
-// Node adds a node. Its topology may be empty; where nodes have some, a volume is in one segment.
+// Node adds a node and returns its Node service. The topology may be empty. If nodes have a topology, each volume is
+// accessible from one topology segment only.
 func (s *Storage) Node(id string, topology map[string]string) *Node {
 	n := &Node{storage: s, id: id, segments: topology, staged: map[string]string{}, published: map[string]*csi.NodePublishVolumeRequest{}}
 	s.mu.Lock()
@@ -39,14 +40,14 @@ func (s *Storage) Node(id string, topology map[string]string) *Node {
 	return n
 }
 
-// Staged are the volumes that are staged here, with their paths.
+// Staged returns the staging paths of the volumes staged on the node, keyed by volume ID.
 func (n *Node) Staged() map[string]string {
 	n.storage.mu.Lock()
 	defer n.storage.mu.Unlock()
 	return maps.Clone(n.staged)
 }
 
-// Published are the paths where volumes are published.
+// Published returns the sorted target paths at which volumes are published on the node.
 func (n *Node) Published() []string {
 	n.storage.mu.Lock()
 	defer n.storage.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Serve offers a driver's services on a listener, until the function that it returns is called. Controllers and nodes may have servers of their own: a
-// node may be nil.
+// Serve serves the Identity and Controller services of s and the Node service of n on l until stop is called. To serve
+// the controller plugin on its own, pass a nil n.
 func Serve(l net.Listener, s *Storage, n *Node) (stop func()) {
 	server := grpc.NewServer()
 	csi.RegisterIdentityServer(server, s)
@@ -25,7 +25,7 @@ func Serve(l net.Listener, s *Storage, n *Node) (stop func()) {
 	}
 }
 
-// Driver is what a node needs of the storage as one Go value, as the node agent takes drivers.
+// Driver combines a [Storage] and a [Node] into an in-process driver for the kubelet.
 type Driver struct {
 	*Storage
 	*Node

@@ -14,43 +14,45 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Name is the driver's name when Config doesn't say.
+// Name is the default driver name.
 const Name = "csitest.example.com"
 
-// Config says what the storage can do. Dir is required; all else is there unless it is taken away.
+// Config configures a [Storage]. Dir is required. Every capability except MountGroup is enabled by default.
 type Config struct {
-	// Name is the driver's; empty means [Name].
+	// Name is the driver name. Empty means [Name].
 	Name string
 
-	// Dir is where the volumes' data are.
+	// Dir is the directory that holds volume data.
 	Dir string
 
-	// Capacity is what volumes may have together, in bytes; where nodes have a topology, in each of its segments. Zero means 1 TiB.
+	// Capacity is the total capacity in bytes, per topology segment if nodes have a topology. Zero means 1 TiB.
 	Capacity int64
 
-	// MaxVolumes is how many may be attached to a node; zero means any number.
+	// MaxVolumes is the maximum number of volumes attached to one node. Zero means no limit.
 	MaxVolumes int64
 
-	// NoAttach: volumes are not attached to nodes by the controller service.
+	// NoAttach disables attaching: volumes are usable without ControllerPublishVolume.
 	NoAttach bool
 
-	// NoStage: the node service publishes volumes at once.
+	// NoStage disables staging: volumes are published without NodeStageVolume.
 	NoStage bool
 
-	// NoExpansion: volumes keep their size. NoNodeExpansion: only the controller service has to do with it.
+	// NoExpansion disables volume expansion. NoNodeExpansion disables only NodeExpandVolume, so that the Controller
+	// service expands volumes on its own.
 	NoExpansion, NoNodeExpansion bool
 
-	// NoSingleWriter: the driver doesn't tell SINGLE_NODE_SINGLE_WRITER from SINGLE_NODE_WRITER.
+	// NoSingleWriter disables the SINGLE_NODE_MULTI_WRITER capability, so that the driver does not distinguish
+	// SINGLE_NODE_SINGLE_WRITER from SINGLE_NODE_WRITER.
 	NoSingleWriter bool
 
-	// MountGroup: the node service gives volumes to a pod's group itself.
+	// MountGroup enables the VOLUME_MOUNT_GROUP capability: the Node service applies the pod's fsGroup itself.
 	MountGroup bool
 
-	// Links: volumes are symbolic links even where the program may mount.
+	// Links makes the driver use symbolic links even if the process is allowed to mount.
 	Links bool
 }
 
-// Storage is a storage system with its controller service. Make one with [New].
+// Storage is a fake storage system. It implements the CSI Identity and Controller services. Create one with [New].
 type Storage struct {
 	csi.UnimplementedIdentityServer
 	csi.UnimplementedControllerServer
@@ -78,57 +80,59 @@ type volume struct {
 	capability *csi.VolumeCapability                          // the first it was made for
 }
 
-// New makes an empty storage.
+// New returns a Storage with no volumes and no nodes.
 func New(c Config) *Storage {
 	c.Name = cmp.Or(c.Name, Name)
 	c.Capacity = cmp.Or(c.Capacity, 1<<40)
 	return &Storage{config: c, volumes: map[string]*volume{}, snapshots: map[string]*csi.Snapshot{}, nodes: map[string]*Node{}, busy: map[string]bool{}}
 }
 
-// Call is one that the driver got.
+// Call records one call to the driver.
 type Call struct {
-	Method  string // such as NodeStageVolume
-	Volume  string // its id, or the name of one that is to be made; empty: the call is about none
-	Node    string // the one whose node service was called, or that the controller service was called about
+	Method  string // for example, NodeStageVolume
+	Volume  string // volume ID, or the name of the volume to create; empty if the call has no volume
+	Node    string // node whose Node service was called, or that a Controller call refers to
 	Request proto.Message
-	Err     error // what was answered
+	Err     error // error returned to the caller
 }
 
 func (c Call) String() string { return c.Method + " " + c.Volume }
 
-// Fault interferes with calls. It is asked before the work of a call, and with done when the work has succeeded; an error is what the caller
-// gets. It may take its time: ctx ends when the caller has given up.
+// Fault is a hook that injects failures into mutating calls. It is called with done set to false before the operation,
+// and again with done set to true if the operation succeeded. An error that it returns is returned to the caller. It
+// may block; ctx is done when the caller gives up.
 type Fault func(ctx context.Context, c Call, done bool) error
 
-// SetFault replaces the fault; nil means none.
+// SetFault replaces the fault hook. A nil f removes it.
 func (s *Storage) SetFault(f Fault) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fault = f
 }
 
-// Calls are those that changed something or tried to, oldest first.
+// Calls returns the mutating calls received so far, including failed ones, oldest first.
 func (s *Storage) Calls() []Call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.calls)
 }
 
-// Torn are the volumes that were detached from a node that had them mounted: on a machine that lives, their data would be damaged.
+// Torn returns the volumes that were detached from a node while still mounted there. On a running machine, that would
+// corrupt their data.
 func (s *Storage) Torn() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.torn)
 }
 
-// Volumes are the ids of all that exist.
+// Volumes returns the sorted IDs of all volumes.
 func (s *Storage) Volumes() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Sorted(maps.Keys(s.volumes))
 }
 
-// Attached are the nodes that a volume is attached to.
+// Attached returns the sorted IDs of the nodes to which a volume is attached.
 func (s *Storage) Attached(id string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +142,7 @@ func (s *Storage) Attached(id string) []string {
 	return nil
 }
 
-// Data is the path of a volume's data: a directory, or a block volume's file.
+// Data returns the path of a volume's data: a directory, or a file for a block volume.
 func (s *Storage) Data(id string) string { return filepath.Join(s.config.Dir, "volumes", id) }
 
 // serve does the work of a call that changes something: written down, one at a time for each key, and with the fault's consent.

@@ -96,7 +96,7 @@ func (x *exchange) hear() {
 	}
 }
 
-// Read implements io.Reader. It fails with os.ErrDeadlineExceeded when the time to read is over.
+// Read implements io.Reader. It returns os.ErrDeadlineExceeded once the read deadline has passed.
 func (b *body) Read(p []byte) (int, error) {
 	x := (*exchange)(b)
 	if x.expects {
@@ -159,7 +159,7 @@ func (x *exchange) take(p []byte) (n int, granted bool, err error) {
 	return 0, false, nil
 }
 
-// Close implements io.Closer. What is left of the body is not read.
+// Close implements io.Closer. It does not drain the rest of the body.
 func (b *body) Close() error { return nil }
 
 // limit is until when something may take. The connection's mutex guards it.
@@ -203,13 +203,13 @@ func (x *exchange) set(l *limit, at time.Time, wake func()) {
 	l.timer = timer
 }
 
-// SetReadDeadline is for http.ResponseController: until when the body may be read.
+// SetReadDeadline sets the deadline for reading the request body. It supports http.ResponseController.
 func (x *exchange) SetReadDeadline(at time.Time) error {
 	x.set(&x.reading, at, x.hear)
 	return nil
 }
 
-// SetWriteDeadline is for http.ResponseController: until when the answer may be written.
+// SetWriteDeadline sets the deadline for writing the response. It supports http.ResponseController.
 func (x *exchange) SetWriteDeadline(at time.Time) error {
 	x.set(&x.writing, at, x.s.wakeSender)
 	return nil

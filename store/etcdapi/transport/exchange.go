@@ -167,7 +167,7 @@ func (x *exchange) leave() {
 	c.checkIdle()
 }
 
-// EnableFullDuplex is for http.ResponseController. Bodies and answers always go at the same time.
+// EnableFullDuplex supports http.ResponseController. It does nothing, because streams are always full duplex.
 func (x *exchange) EnableFullDuplex() error { return nil }
 
 // Header implements http.ResponseWriter.
@@ -259,7 +259,8 @@ func (x *exchange) Write(p []byte) (int, error) {
 // Flush implements http.Flusher.
 func (x *exchange) Flush() { _ = x.FlushError() }
 
-// FlushError is Flush for http.ResponseController. It waits only while the client has much to read.
+// FlushError is like Flush but returns an error, for http.ResponseController. It blocks only while the client has a
+// large backlog of unread data.
 func (x *exchange) FlushError() error {
 	if x.code == 0 {
 		x.WriteHeader(http.StatusOK)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// HTTP2 is the key of HTTP/2 in http.Server.TLSNextProto, and its name in TLS.
+// HTTP2 is the ALPN protocol name of HTTP/2, and its key in http.Server.TLSNextProto.
 const HTTP2 = "h2"
 
 const (
@@ -20,20 +20,21 @@ const (
 	webWindow = 1 << 20
 )
 
-// ErrAttached means that an http.Server has something that speaks HTTP/2 for it already.
+// ErrAttached is returned by [Attach] if the http.Server already has an HTTP/2 implementation.
 var ErrAttached = errors.New("transport: the server's TLSNextProto has an entry for HTTP/2")
 
-// Attach has an http.Server speak HTTP/2 by this package, which takes a fraction of the processor time that package net/http
-// takes for a small request. HTTP/1.1 stays as it is. It is called once, before the server serves, and fails with ErrAttached if
-// the server has an entry for HTTP/2.
+// Attach configures server to use this package's HTTP/2 implementation, which needs a fraction of the CPU time of
+// net/http for small requests. HTTP/1.1 is unaffected. Call Attach once, before the server starts serving. It returns
+// [ErrAttached] if the server's TLSNextProto already has an entry for HTTP/2.
 //
 //	server := &http.Server{Handler: h, TLSConfig: config}
 //	err := transport.Attach(server)
 //	err = server.ServeTLS(listener, "", "")
 //
-// Handlers see what they see with net/http, but for this: there is no server push, and SetWriteDeadline ends a write that
-// goes on or comes later, not a stream on which nothing is written. IdleTimeout, MaxHeaderBytes, ReadTimeout, WriteTimeout,
-// ConnState and ErrorLog hold here too; HTTP2 does not.
+// Handlers behave as they do under net/http, with two exceptions. Server push is not supported. And the deadline set by
+// SetWriteDeadline fails writes that are in progress or made later, but does not end a stream on which nothing is
+// written. The server's IdleTimeout, MaxHeaderBytes, ReadTimeout, WriteTimeout, ConnState and ErrorLog fields are
+// honored; its HTTP2 field is ignored.
 func Attach(server *http.Server) error {
 	_, err := attach(server)
 	return err
