@@ -136,16 +136,33 @@ func (c *Cluster) Ready(ctx context.Context) error {
 	}
 }
 
-// Health reports the components that are failing and being retried while the API keeps serving: nodes of Config.Nodes,
-// the DNS server, the proxy, and built-in objects that cannot be written. It returns nil if there are none, and
-// ErrStopped once Run has returned. The same errors go to Config.Logger. For the store's health, see Store.
+// Health reports what is wrong with a running cluster: a store without a leader or out of space, and the components that
+// are failing and being retried, which are nodes of Config.Nodes that cannot start, the DNS server, the proxy, and
+// built-in objects that cannot be written. It returns nil if there is nothing, and ErrStopped once Run has returned. It
+// does not wait, and says nothing about workloads. The same errors go to Config.Logger.
 func (c *Cluster) Health() error {
 	select {
 	case <-c.stopped:
 		return c.ended()
 	default:
-		return c.failures.Err()
+		return errors.Join(c.storeHealth(), c.failures.Err())
 	}
+}
+
+func (c *Cluster) storeHealth() error {
+	select {
+	case <-c.opened:
+	default:
+		return nil
+	}
+	status, err := c.plane.store.Status(context.Background()) // from memory
+	if c.cfg.Member != nil && !c.plane.store.HasLeader() {
+		err = errors.Join(err, errors.New("store: no leader: this member cannot reach a quorum"))
+	}
+	for _, alarm := range status.Alarms {
+		err = errors.Join(err, fmt.Errorf("store %s: %v", cmp.Or(alarm.Member, c.dir), alarm.Kind))
+	}
+	return err
 }
 
 // ended says that Run has ended, and why when it failed.

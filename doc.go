@@ -27,7 +27,8 @@
 // the administrator's certificate (pki/), the reserved network (network) and a directory for each node (nodes/NAME). Removing
 // it removes the cluster; a copy needs all of it. It may be moved within its file system while the program is stopped: pods that went on are found as
 // before. Files other than store/ and keys are rebuilt if they are lost: the store has a copy of the CA. A missing keys
-// file beside encrypted data is an error, as is a CA that is in neither place.
+// file beside encrypted data is an error, as is a CA that is in neither place, or a missing store beside the file
+// initialized.
 //
 // Persistent volumes of the StorageClass "standard" are directories of the nodes. A cluster gets that class, as the default, with its first node, unless it has
 // another one. To do without, take the annotation from it that makes it the default.

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	goruntime "runtime"
 
+	"go.uber.org/zap"
+
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -179,10 +181,11 @@ func (c *Cluster) openDir() (func() error, error) {
 const (
 	historyBytes       = 8 << 20
 	memberHistoryBytes = 64 << 20
+	historyRevisions   = 1000 // kept however old they are, so this bounds the memory of an idle cluster
 )
 
 func (c *Cluster) openStore(ctx context.Context) (*store.Store, error) {
-	cfg := store.Config{Keys: c.cfg.Keys, Logger: c.log.Named("store"), RetainBytes: historyBytes, RetainRevisions: 1000, Metrics: c.cfg.Metrics}
+	cfg := store.Config{Keys: c.cfg.Keys, Logger: c.log.Named("store"), RetainBytes: historyBytes, RetainRevisions: historyRevisions, Metrics: c.cfg.Metrics}
 	if c.cfg.DataDir != "" {
 		cfg.Dir = filepath.Join(c.dir, "store")
 	}
@@ -194,11 +197,32 @@ func (c *Cluster) openStore(ctx context.Context) (*store.Store, error) {
 			cfg.MemoryDisk = m.Disk
 		}
 	}
-	if c.cfg.Keys == nil && c.cfg.DataDir != "" {
-		return clusterpki.OpenStore(ctx, cfg, filepath.Join(c.dir, "keys"))
+	if c.cfg.DataDir == "" {
+		return store.Open(ctx, cfg)
 	}
-	return store.Open(ctx, cfg)
+	mark := filepath.Join(c.dir, initializedFile)
+	_, unmarked := os.Lstat(mark)
+	if entries, _ := os.ReadDir(cfg.Dir); unmarked == nil && len(entries) == 0 && !cfg.Join {
+		return nil, fmt.Errorf("%w: %s is missing or empty, but this directory has held a cluster: mount it or restore a backup, "+
+			"or remove %s to start an empty cluster", store.ErrCorrupt, cfg.Dir, mark)
+	}
+	var s *store.Store
+	var err error
+	if c.cfg.Keys == nil {
+		s, err = clusterpki.OpenStore(ctx, cfg, filepath.Join(c.dir, "keys"))
+	} else {
+		s, err = store.Open(ctx, cfg)
+	}
+	if err == nil && unmarked != nil {
+		if err := files.ReplacePath(mark, nil, 0o600); err != nil { // a full disk must not prevent the start
+			c.log.Warn("cannot mark the data directory as initialized", zap.Error(err))
+		}
+	}
+	return s, err
 }
+
+// initializedFile in DataDir tells a store that was lost from one that is yet to be created.
+const initializedFile = "initialized"
 
 // as is the client of one of the cluster's own parts.
 func (c *Cluster) as(part string) client.Client { return c.plane.server.Client(authn.System(part)) }

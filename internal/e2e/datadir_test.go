@@ -284,3 +284,14 @@ func TestNodeRejoinsAfterTheCAExpired(t *testing.T) {
 		})
 	}
 }
+
+func TestLostStoreIsNeverReplaced(t *testing.T) {
+	cfg := keelson.Config{DataDir: t.TempDir()}
+	synctest.Test(t, func(t *testing.T) {
+		first := kubeconfigAfterStart(t, cfg)
+		require.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "store")))
+		require.ErrorIs(t, failsToStart(t, cfg), store.ErrCorrupt)
+		require.NoError(t, os.Remove(filepath.Join(cfg.DataDir, "initialized")))
+		kubeconfigAfterStart(t, cfg, first)
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -374,5 +375,51 @@ func TestDeadWebhookDoesNotStopLeaderElection(t *testing.T) {
 		for _, stop := range stops {
 			stop()
 		}
+	})
+}
+
+// TestWebhookPodReturnsAfterAReboot starts a pod although its node and status cannot be written: it may be the webhook's.
+func TestWebhookPodReturnsAfterAReboot(t *testing.T) {
+	base := keelson.Config{DataDir: t.TempDir(), DialWebhook: func(context.Context, string, string) (net.Conn, error) {
+		return nil, errors.New("connection refused")
+	}}
+	synctest.Test(t, func(t *testing.T) {
+		for boot := range 2 {
+			rt := runtimetest.New(runtimetest.Config{})
+			base.Nodes = []keelson.NodeConfig{{Name: "n", Runtime: rt}}
+			cfg, _ := inMemory(base, "10.0.0.1:6443")
+			cluster, stop := startStoppable(t, cfg)
+			if boot == 0 {
+				applyManifest(t, cluster, `{apiVersion: v1, kind: Pod, metadata: {name: webhook}, spec: {containers: [{name: c, image: any}]}}`)
+				time.Sleep(time.Minute)
+				applyManifest(t, cluster, strings.Replace(deadWebhook, `["*/*"]`, `["*", "*/status"]`, 1))
+			}
+			time.Sleep(time.Minute)
+			containers, err := rt.ListContainers(t.Context(), nil)
+			stop()
+			require.NoError(t, err)
+			require.Len(t, containers, 1, "boot %d", boot)
+			require.Equal(t, "CONTAINER_RUNNING", containers[0].State.String())
+		}
+	})
+}
+
+func TestHealthReportsTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, disk := memnet.Listen("a"), &store.MemoryDisk{}
+		cluster := start(t, keelson.Config{Member: &keelson.MemberConfig{Name: "a", Peers: []store.Peer{{Name: "a", Addr: "a"}}, Listener: l, Disk: disk}})
+		time.Sleep(time.Minute)
+		require.NoError(t, cluster.Health())
+		disk.SetFull(true)
+		time.Sleep(time.Minute)
+		require.ErrorContains(t, cluster.Health(), "disk")
+
+		clusters, stops := startMembers(t, func(string) keelson.Config { return keelson.Config{} })
+		defer stops["a"]()
+		time.Sleep(time.Minute)
+		stops["b"]()
+		stops["c"]()
+		time.Sleep(time.Minute)
+		require.ErrorContains(t, clusters["a"].Health(), "quorum")
 	})
 }
