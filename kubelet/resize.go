@@ -35,11 +35,29 @@ func (o *observed) sized(c *container) string {
 	return c.size
 }
 
+// outdated reports whether a container has other resources than its spec asks for.
+func (o *observed) outdated(pod *corev1.Pod, spec *corev1.Container, c *container) bool {
+	had := o.sized(c)
+	return had != "" && had != resourcesHash(pod, spec)
+}
+
+// resizing reports whether a running container is still to be resized. Clients take an up-to-date observedGeneration
+// without the condition PodResizeInProgress for a finished resize.
+func (o *observed) resizing(pod *corev1.Pod) bool {
+	for _, specs := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
+		for i := range specs {
+			if c := o.latest(specs[i].Name); c != nil && c.state == stateRunning && o.outdated(pod, &specs[i], c) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // resize is the step that gives a running container what its pod's spec says now, if it has something else. A change that its resize policy
 // does not allow in place restarts it.
 func (m *machine) resize(d *desired, o *observed, c *container, spec *corev1.Container, now time.Time) (action, bool) {
-	had := o.sized(c)
-	if had == "" || had == resourcesHash(d.pod, spec) || c.state != stateRunning {
+	if c.state != stateRunning || !o.outdated(d.pod, spec, c) {
 		return action{}, false
 	}
 	old := &corev1.ResourceRequirements{}
@@ -81,7 +99,7 @@ func (in *statusInput) resources(st *corev1.ContainerStatus, spec *corev1.Contai
 	if len(spec.Resources.Requests)+len(spec.Resources.Limits) == 0 && in.desired.pod.Spec.Resources == nil {
 		return // where there are some for all, the API server asks whether the node can change them
 	}
-	if had := in.observed.sized(c); had != "" && had != resourcesHash(in.desired.pod, spec) {
+	if in.observed.outdated(in.desired.pod, spec, c) {
 		if previous != nil {
 			st.Resources, st.AllocatedResources = previous.Resources, previous.AllocatedResources
 		}

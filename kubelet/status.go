@@ -57,6 +57,11 @@ func (in *statusInput) status(now time.Time) corev1.PodStatus {
 	if d.evicted && d.failed != nil {
 		set(corev1.DisruptionTarget, true, corev1.PodReasonTerminationByKubelet, d.failed.message)
 	}
+	if !ended && !d.terminating() && o.resizing(pod) {
+		set(corev1.PodResizeInProgress, true, "", "")
+	} else {
+		st.Conditions = slices.DeleteFunc(st.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodResizeInProgress })
+	}
 	switch {
 	case ended && st.Phase == corev1.PodSucceeded:
 		set(corev1.PodInitialized, true, "PodCompleted", "")
@@ -360,7 +365,7 @@ func names(list []corev1.ContainerStatus, with func(*corev1.ContainerStatus) boo
 // agentOwned are the conditions that the agent writes; others in the API are kept as they are.
 func agentOwned(kind corev1.PodConditionType) bool {
 	switch kind {
-	case corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady, corev1.PodReadyToStartContainers:
+	case corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady, corev1.PodReadyToStartContainers, corev1.PodResizeInProgress:
 		return true
 	}
 	return false
