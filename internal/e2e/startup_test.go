@@ -198,6 +198,24 @@ func TestChangesToTheAPIServiceAreUndone(t *testing.T) {
 	}
 }
 
+func TestImmutableAuthenticationConfigMapIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg, _ := inMemory(keelson.Config{}, "10.0.0.1:6443")
+		cluster := start(t, cfg)
+		configMaps := client.For(cluster.Client(), kind.ConfigMap)
+		_, err := configMaps.Mutate(t.Context(), "kube-system", "extension-apiserver-authentication", func(m *corev1.ConfigMap) error {
+			m.Immutable, m.Data["client-ca-file"] = new(true), "wrong"
+			return nil
+		})
+		require.NoError(t, err)
+		time.Sleep(2 * time.Minute)
+		m, err := configMaps.Get(t.Context(), "kube-system", "extension-apiserver-authentication")
+		require.NoError(t, err)
+		require.Contains(t, m.Data["client-ca-file"], "BEGIN CERTIFICATE")
+		require.NoError(t, cluster.Health())
+	})
+}
+
 func TestAPIServiceFollowsTheServiceCIDR(t *testing.T) {
 	cfg := keelson.Config{DataDir: t.TempDir(), Without: keelson.Controllers | keelson.Scheduler}
 	for _, want := range []string{"10.20.0.1", "10.30.0.1"} {

@@ -7,7 +7,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -55,7 +57,11 @@ func (r *Reconciler) ensureAuthenticationMap(ctx context.Context) error {
 		return string(data)
 	}
 	api := r.cfg.API
-	return upsert(ctx, r.client, kind.ConfigMap, metav1.NamespaceSystem, authenticationMap, func(m *corev1.ConfigMap) error {
+	var immutable types.UID
+	err := upsert(ctx, r.client, kind.ConfigMap, metav1.NamespaceSystem, authenticationMap, func(m *corev1.ConfigMap) error {
+		if m.Immutable != nil && *m.Immutable {
+			immutable = m.UID
+		}
 		ca := func(key string, own []byte) string {
 			if published := m.Data[key]; r.cfg.Member != "" && clusterpki.Covers([]byte(published), own) {
 				return published
@@ -73,4 +79,8 @@ func (r *Reconciler) ensureAuthenticationMap(ctx context.Context) error {
 		}
 		return nil
 	})
+	if immutable != "" && apierrors.IsInvalid(err) { // only a new ConfigMap can have the right data; the retry creates it
+		return errors.Join(err, client.For(r.client, kind.ConfigMap).Delete(ctx, metav1.NamespaceSystem, authenticationMap, client.IfUID(immutable)))
+	}
+	return err
 }
