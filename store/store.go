@@ -86,7 +86,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	})
 	loops.Go(func() { s.space.run(background, s) })
 	loops.Go(func() { (&logBound{bytes: cfg.SnapshotBytes}).run(background, s) })
-	s.close = sync.OnceValue(func() error {
+	s.close = closeOnce(func() error {
 		cancel()
 		s.unregister()
 		err := s.engine.close()
@@ -100,6 +100,22 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 
 // Close stops the store and ends all watchers. What was acknowledged is on disk already.
 func (s *Store) Close() error { return s.close() }
+
+// closeOnce is like sync.OnceValue, but later callers wait on a channel. Closing takes time, and waiting for a mutex would
+// stop the clock of a testing/synctest bubble.
+func closeOnce(f func() error) func() error {
+	var begun atomic.Bool
+	var err error
+	done := make(chan struct{})
+	return func() error {
+		if !begun.Swap(true) {
+			err = f()
+			close(done)
+		}
+		<-done
+		return err
+	}
+}
 
 // Range reads keys. It fails with ErrCompacted or ErrFutureRevision.
 func (s *Store) Range(ctx context.Context, req RangeRequest) (RangeResult, error) {
