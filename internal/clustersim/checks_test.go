@@ -24,8 +24,13 @@ import (
 // that has built up during the faults.
 const convergeBound = 10 * time.Minute
 
-// admin returns a client of a control plane. Use it only while all of them run.
-func (s *simulation) admin() client.Client { return s.planes()[0].cluster().Client() }
+// livePlanes returns the control planes that run.
+func (s *simulation) livePlanes() []*plane {
+	return slices.DeleteFunc(slices.Clone(s.planes()), func(p *plane) bool { return p.running.Load() == nil })
+}
+
+// admin returns a client of a running control plane.
+func (s *simulation) admin() client.Client { return s.livePlanes()[0].cluster().Client() }
 
 // checkRecovery checks that the cluster heals by itself once the administrator has removed what denies requests. Dead
 // APIServices stay, and a dead conversion webhook stays dead until the built-in kinds have converged.
@@ -33,15 +38,13 @@ func (s *simulation) checkRecovery() {
 	s.notef("the workload ends")
 	s.admission.start()
 	s.eventually("blocking objects can be deleted", convergeBound, s.workload.removeAllBlockers)
-	s.eventually("the cluster converges", convergeBound, func(ctx context.Context) error {
-		for _, check := range []func(context.Context) error{s.nodesReady, s.builtinsRestored, s.workloadsConverged, s.podsMatchRuntimes} {
-			if err := check(ctx); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	s.notef("converged")
+	if len(s.planes()) > 1 && s.rand.IntN(4) == 0 { // two members must be enough
+		s.anyPlane().crash(true)
+		s.awaitConvergence()
+		s.count(convergedDegraded, 1)
+		s.endFaults()
+	}
+	s.awaitConvergence()
 	s.conversion.start()
 	for _, p := range s.planes() {
 		s.eventually(p.name+" has every acknowledged write", convergeBound, func(ctx context.Context) error {
@@ -53,6 +56,18 @@ func (s *simulation) checkRecovery() {
 			s.failf("pod %s has lost its data: %s contains %q (error: %v)", pod, file, data, err)
 		}
 	}
+}
+
+func (s *simulation) awaitConvergence() {
+	s.eventually("the cluster converges", convergeBound, func(ctx context.Context) error {
+		for _, check := range []func(context.Context) error{s.nodesReady, s.builtinsRestored, s.workloadsConverged, s.podsMatchRuntimes} {
+			if err := check(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	s.notef("converged")
 }
 
 func (s *simulation) claimFiles() map[string]string {
@@ -130,7 +145,13 @@ func (s *simulation) nodesReady(ctx context.Context) error {
 // to exactly the live control planes.
 func (s *simulation) builtinsRestored(ctx context.Context) error {
 	var p problems
-	var inSlices, inEndpoints []string
+	var live, inSlices, inEndpoints []string
+	for _, plane := range s.livePlanes() {
+		live = append(live, plane.host)
+		if err := plane.cluster().Health(); err != nil {
+			p.addf("%s is not healthy: %w", plane.name, err)
+		}
+	}
 	ofService := client.Labels(labels.SelectorFromSet(labels.Set{"kubernetes.io/service-name": "kubernetes"}))
 	for _, slice := range list(ctx, s, &p, kind.EndpointSlice, client.InNamespace("default"), ofService) {
 		for _, e := range slice.Endpoints {
@@ -145,15 +166,21 @@ func (s *simulation) builtinsRestored(ctx context.Context) error {
 		}
 	}
 	for what, got := range map[string][]string{"EndpointSlices": inSlices, "Endpoints": inEndpoints} {
-		if slices.Sort(got); !slices.Equal(got, s.planeHosts()) {
-			p.addf("the %s of default/kubernetes name %v, want %v", what, got, s.planeHosts())
+		if slices.Sort(got); !slices.Equal(got, live) {
+			p.addf("the %s of default/kubernetes name %v, want %v", what, got, live)
 		}
 	}
 	if services := list(ctx, s, &p, kind.Service, client.InNamespace("default")); len(services) != 1 || services[0].Spec.Ports[0].Port != 443 {
 		p.addf("the Services of namespace default are %v, want kubernetes with port 443", services)
 	}
-	if _, err := client.For(s.admin(), kind.ConfigMap).Get(ctx, "kube-system", "extension-apiserver-authentication"); err != nil {
-		p.addf("%w", err)
+	for _, ca := range []struct{ namespace, name, key string }{
+		{"kube-system", "extension-apiserver-authentication", "client-ca-file"},
+		{appNamespace, "kube-root-ca.crt", "ca.crt"},
+	} {
+		m, err := client.For(s.admin(), kind.ConfigMap).Get(ctx, ca.namespace, ca.name)
+		if err != nil || !strings.Contains(m.Data[ca.key], "BEGIN CERTIFICATE") {
+			p.addf("ConfigMap %s has no certificate in %s (error: %v)", ca.name, ca.key, err)
+		}
 	}
 	return p.err()
 }
@@ -170,6 +197,12 @@ func (s *simulation) workloadsConverged(ctx context.Context) error {
 		want, got := *set.Spec.Replicas, set.Status
 		if set.DeletionTimestamp != nil || got.ObservedGeneration != set.Generation || got.Replicas != want || got.UpdatedReplicas != want || got.ReadyReplicas != want {
 			p.addf("StatefulSet %s (finalizers %v) wants %d replicas: %+v", set.Name, set.Finalizers, want, got)
+		}
+	}
+	for _, set := range list(ctx, s, &p, kind.DaemonSet) {
+		want, got := int32(len(s.nodes)), set.Status
+		if set.DeletionTimestamp != nil || got.ObservedGeneration != set.Generation || got.UpdatedNumberScheduled != want || got.NumberAvailable != want {
+			p.addf("DaemonSet %s (finalizers %v) wants %d pods: %+v", set.Name, set.Finalizers, want, got)
 		}
 	}
 	for _, job := range list(ctx, s, &p, kind.Job) {

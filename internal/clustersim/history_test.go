@@ -17,7 +17,7 @@ import (
 type podHistory struct {
 	mu       sync.Mutex
 	versions map[types.UID]map[int64]podVersion // by resource version
-	started  map[string]bool                    // by UID
+	started  map[string][]string                // names of containers, by pod UID
 	claims   map[string]string                  // the file that a pod has written to its claim, by pod name
 }
 
@@ -27,13 +27,13 @@ type podVersion struct {
 }
 
 func newPodHistory() *podHistory {
-	return &podHistory{versions: map[types.UID]map[int64]podVersion{}, started: map[string]bool{}, claims: map[string]string{}}
+	return &podHistory{versions: map[types.UID]map[int64]podVersion{}, started: map[string][]string{}, claims: map[string]string{}}
 }
 
 func (h *podHistory) hasStarted(uid types.UID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.started[string(uid)]
+	return len(h.started[string(uid)]) > 0
 }
 
 // observePods checks every version of a pod that one control plane shows, until ctx ends.

@@ -23,7 +23,7 @@ type network struct {
 	blocked   map[route]bool
 	off       map[string]bool // hosts without power
 	conns     map[*conn]bool
-	changed   chan struct{} // closed when a route opens
+	changed   chan struct{} // closed when a waiting dial may be able to finish
 }
 
 // route is one direction between two hosts.
@@ -114,6 +114,7 @@ func (s *sockets) kill(powerLoss bool) {
 		return
 	}
 	s.killed, n.off[s.host] = true, powerLoss
+	n.wake()
 	for addr, l := range n.listeners {
 		if l.owner == s {
 			delete(n.listeners, addr)

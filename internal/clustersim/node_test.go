@@ -41,11 +41,33 @@ func (n *node) start() {
 	if n.running != nil {
 		return
 	}
+	proc := n.sim.newProcess(n.name, n.host)
+	joined, err := n.join(proc, startBound)
+	if !n.sim.must(n.name+" does not start", err) {
+		proc.cancel()
+		return
+	}
+	n.running = proc
+	go proc.run(func(ctx context.Context) error { return errors.Join(joined.Run(ctx), joined.Close()) })
+}
+
+// abortJoin begins to join the cluster, and gives up after the timeout.
+func (n *node) abortJoin(timeout time.Duration) {
+	proc := n.sim.newProcess(n.name, n.host)
+	defer proc.cancel()
+	joined, err := n.join(proc, timeout)
+	n.sim.notef("%s gives up joining: %v", n.name, err)
+	proc.sockets.kill(false)
+	if err == nil {
+		n.sim.must("close "+n.name, joined.Close())
+	}
+}
+
+func (n *node) join(proc *process, timeout time.Duration) (*keelson.Node, error) {
 	s := n.sim
-	proc := s.newProcess(n.name, n.host)
-	ctx, cancel := context.WithTimeout(proc.ctx, startBound)
+	ctx, cancel := context.WithTimeout(proc.ctx, timeout)
 	defer cancel()
-	joined, err := keelson.Join(ctx, keelson.JoinConfig{
+	return keelson.Join(ctx, keelson.JoinConfig{
 		Servers: n.servers, CAHash: s.caHash, Token: s.joinToken, DataDir: n.dir, Logger: s.logger(n.name),
 		Dial: proc.sockets.dial, Listener: proc.sockets.listen(kubeletPort),
 		Node: keelson.NodeConfig{Name: n.name, Runtime: n.runtime, Kubelet: kubelet.Config{
@@ -53,12 +75,6 @@ func (n *node) start() {
 			Capacity: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("8"), corev1.ResourceMemory: resource.MustParse("16Gi")},
 		}},
 	})
-	if !s.must(n.name+" does not start", err) {
-		proc.cancel()
-		return
-	}
-	n.running = proc
-	go proc.run(func(ctx context.Context) error { return errors.Join(joined.Run(ctx), joined.Close()) })
 }
 
 // stop shuts the kubelet down in order. Its containers keep running.

@@ -75,11 +75,11 @@ func (p *process) stop() {
 // crash ends the process so that neither the network nor dir, if set, sees its shutdown.
 func (p *process) crash(dir string, powerLoss bool, stopWriting func()) {
 	synctest.Wait()
-	p.crashed.Store(true)
-	p.sockets.kill(powerLoss)
-	if dir != "" {
+	if dir != "" { // before anything wakes the process
 		p.sim.must("copy "+dir, copyTree(dir+".crashed", dir))
 	}
+	p.crashed.Store(true)
+	p.sockets.kill(powerLoss)
 	stopWriting()
 	p.stop()
 	if dir != "" {

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,8 +45,9 @@ type nodeRuntime struct {
 
 // container is what a container was created with.
 type container struct {
-	pod, uid, image string
-	mounts          map[string]string // host paths by container path
+	pod, uid    string
+	name, image string
+	mounts      map[string]string // host paths by container path
 }
 
 func newRuntime(s *simulation, number int) *nodeRuntime {
@@ -79,7 +81,7 @@ func (r *nodeRuntime) lostReply() error {
 }
 
 func (r *nodeRuntime) CreateContainer(ctx context.Context, sandbox string, config *runtimeapi.ContainerConfig, pod *runtimeapi.PodSandboxConfig) (string, error) {
-	c := container{pod: pod.Metadata.Name, uid: pod.Metadata.Uid, image: config.Image.Image, mounts: map[string]string{}}
+	c := container{pod: pod.Metadata.Name, uid: pod.Metadata.Uid, name: config.Metadata.Name, image: config.Image.Image, mounts: map[string]string{}}
 	for _, m := range config.Mounts {
 		c.mounts[m.ContainerPath] = m.HostPath
 	}
@@ -141,11 +143,11 @@ func (s *simulation) containerStarted(c container) {
 	defer s.pods.mu.Unlock()
 	if strings.Contains(c.image, onceImage) {
 		s.count(neverPodRan, 1)
-		if s.pods.started[c.uid] {
-			s.failf("pod %s has restartPolicy: Never and ran twice", c.pod)
+		if slices.Contains(s.pods.started[c.uid], c.name) {
+			s.failf("pod %s has restartPolicy: Never, and its container %s ran twice", c.pod, c.name)
 		}
 	}
-	s.pods.started[c.uid] = true
+	s.pods.started[c.uid] = append(s.pods.started[c.uid], c.name)
 	for _, path := range []string{configPath, secretPath} {
 		if dir := c.mounts[path]; dir != "" {
 			if data, err := os.ReadFile(filepath.Join(dir, "version")); err != nil || len(data) == 0 {

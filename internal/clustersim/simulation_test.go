@@ -89,11 +89,12 @@ const (
 	neverPodRan       = "restartPolicy: Never container started"
 	builtinDamaged    = "built-in object changed or deleted"
 	objectConverted   = "conversion webhook called"
+	convergedDegraded = "convergence without one member"
 )
 
 var effects = []string{
 	writeAcknowledged, writeDenied, writeDiskFull, startedBlocked, packetsHeld, runtimeCallFailed, fileLost, probeHeard,
-	claimReread, neverPodRan, builtinDamaged, objectConverted,
+	claimReread, neverPodRan, builtinDamaged, objectConverted, convergedDegraded,
 }
 
 // simulate runs one seed and returns how often each fault and effect occurred.
@@ -202,6 +203,12 @@ func (s *simulation) startCluster() {
 	for _, p := range planes {
 		p.start()
 	}
+	if s.rand.IntN(6) == 0 {
+		s.sleep(upTo(s.rand, pick(s.rand, 20*time.Millisecond, 2*time.Second)))
+		p := s.anyPlane()
+		p.crash(false)
+		p.start()
+	}
 	if !s.awaitPlanes() {
 		return
 	}
@@ -214,6 +221,9 @@ func (s *simulation) startCluster() {
 	})
 	for i := range 2 {
 		s.nodes = append(s.nodes, newNode(s, i+1))
+		if s.rand.IntN(6) == 0 {
+			s.nodes[i].abortJoin(upTo(s.rand, 300*time.Millisecond))
+		}
 		s.nodes[i].start()
 	}
 	s.joinToken = "" // from now on, a node must come back with its certificates

@@ -87,7 +87,7 @@ func (w *workload) hurry() {
 
 func (w *workload) change() {
 	pick(w.rand,
-		w.changeDeployment, w.changeStatefulSet, w.createJob, w.createPod, w.createPod, w.createService, w.changeConfig,
+		w.changeDeployment, w.changeStatefulSet, w.changeDaemonSet, w.createJob, w.createPod, w.createPod, w.createService, w.changeConfig,
 		w.changeCustomResources, w.changeCustomResources, w.deleteWorkload, w.deleteWorkload, w.deletePod,
 		w.addBlocker, w.removeBlocker, w.toggleWebhook, w.addDeadAPIService, w.damageBuiltin, w.damageBuiltin,
 	)()
@@ -114,6 +114,11 @@ func podSpec(container, mounts, spec string) string {
 		container, configPath, secretPath, mounts, spec)
 }
 
+// maybeInit returns a spec's field with an init container, or nothing.
+func (w *workload) maybeInit(image string) string {
+	return pick(w.rand, "", fmt.Sprintf(`initContainers: [{name: init, image: %s, command: [sleep, "1"]}], `, image))
+}
+
 func (w *workload) changeDeployment() {
 	if o := w.any("Deployment"); o != nil {
 		w.update(o, pick(w.rand,
@@ -125,7 +130,7 @@ func (w *workload) changeDeployment() {
 	const evictSoon = "tolerations: [{key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 1}]"
 	w.create("apps/v1", "Deployment", appNamespace, name, fmt.Sprintf(
 		"spec: {replicas: 2, selector: {matchLabels: {app: %s}}, template: {metadata: {labels: {app: %[1]s, tier: web}}, spec: %s}}",
-		name, podSpec("image: web, livenessProbe: {exec: {command: [\"true\"]}}", "", pick(w.rand, "", evictSoon))))
+		name, podSpec("image: web, livenessProbe: {exec: {command: [\"true\"]}}", "", w.maybeInit("web")+pick(w.rand, "", evictSoon))))
 }
 
 func (w *workload) changeStatefulSet() {
@@ -142,6 +147,16 @@ func (w *workload) changeStatefulSet() {
 		name, podSpec("image: db", "{name: data, mountPath: "+dataPath+"}", "")))
 }
 
+func (w *workload) changeDaemonSet() {
+	if o := w.any("DaemonSet"); o != nil {
+		w.update(o, fmt.Sprintf("spec: {template: {metadata: {annotations: {rollout: %q}}}}", w.name("rollout")))
+		return
+	}
+	name := w.name("agent")
+	w.create("apps/v1", "DaemonSet", appNamespace, name, fmt.Sprintf(
+		"spec: {selector: {matchLabels: {app: %s}}, template: {metadata: {labels: {app: %[1]s}}, spec: %s}}", name, podSpec("image: agent", "", "")))
+}
+
 func (w *workload) createJob() {
 	container := fmt.Sprintf(`image: %s, command: [sleep, "%d"]`, onceImage, w.rand.IntN(8))
 	w.create("batch/v1", "Job", appNamespace, w.name("job"), fmt.Sprintf(
@@ -152,7 +167,7 @@ func (w *workload) createJob() {
 func (w *workload) createPod() {
 	script := pick(w.rand, "exit 0", "sleep 2", "sleep 10; exit 1", "sleep 100000")
 	w.create("v1", "Pod", appNamespace, w.name("once"), "spec: "+podSpec(
-		fmt.Sprintf("image: %s, command: [sh, -c, %q]", onceImage, script), "", "restartPolicy: Never, tolerations: [{operator: Exists}]"))
+		fmt.Sprintf("image: %s, command: [sh, -c, %q]", onceImage, script), "", w.maybeInit(onceImage)+"restartPolicy: Never, tolerations: [{operator: Exists}]"))
 }
 
 func (w *workload) createService() {
@@ -186,7 +201,7 @@ func (w *workload) changeCustomResources() {
 }
 
 func (w *workload) deleteWorkload() {
-	_ = w.delete(w.any("Deployment", "StatefulSet", "Job", "Pod", "Service"), // the ledger has the outcome
+	_ = w.delete(w.any("Deployment", "StatefulSet", "DaemonSet", "Job", "Pod", "Service"), // the ledger has the outcome
 		pick(w.rand, metav1.DeletePropagationBackground, metav1.DeletePropagationForeground))
 }
 
