@@ -85,8 +85,8 @@ func (w *workload) send(what string, request func(*keelson.Cluster) (*client.Req
 	return err
 }
 
-// create creates an object from its YAML, which lacks the type and metadata. It returns nil unless that is acknowledged.
-func (w *workload) create(apiVersion, kindName, namespace, name, body string) *object {
+// create creates an object from its YAML, which lacks the type and metadata.
+func (w *workload) create(apiVersion, kindName, namespace, name, body string) {
 	w.writes++
 	o := &object{namespace: namespace, name: name, blocks: kindName == "ResourceQuota" || strings.HasPrefix(apiVersion, "admissionregistration")}
 	manifest := fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {namespace: %q, name: %q, annotations: {%s: \"%d\"}}\n%s",
@@ -104,13 +104,12 @@ func (w *workload) create(apiVersion, kindName, namespace, name, body string) *o
 		return &client.Request{Verb: client.Create, Kind: o.kind, Namespace: namespace, Object: decoded[0].Object}, nil
 	})
 	if err != nil {
-		return nil
+		return
 	}
 	o.acknowledged = w.writes
 	if o.blocks {
 		w.blockers.Add(1)
 	}
-	return o
 }
 
 // update applies a merge patch, given as YAML without metadata. It does nothing if o is nil.
