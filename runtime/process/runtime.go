@@ -12,12 +12,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/files"
-	kruntime "github.com/keelson-dev/keelson/runtime"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
+	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
 const (

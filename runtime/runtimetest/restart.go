@@ -3,8 +3,9 @@ package runtimetest
 import (
 	"time"
 
-	kruntime "github.com/keelson-dev/keelson/runtime"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
 // Restart is a restart of the runtime: event streams break. With forget it comes back knowing of no sandbox, no
