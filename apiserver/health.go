@@ -35,7 +35,7 @@ func (s *Server) checkStore(ctx context.Context) error {
 	return nil
 }
 
-// checkStoreRuns fails when the store has stopped for good. A lost quorum is no reason to restart a member.
+// checkStoreRuns fails when the store has stopped permanently. A lost quorum is no reason to restart a member.
 func (s *Server) checkStoreRuns(ctx context.Context) error {
 	status, err := s.store.Status(ctx)
 	return errors.Join(err, status.Failure)

@@ -22,7 +22,7 @@ const (
 	informerMaxDelay  = 30 * time.Second
 	steadyStream      = 10 * time.Second // a stream that lasted this long was no failure: the next retry is quick again
 
-	// A watch over the network is renewed after between once and twice leastWatch, as client-go does, so that none stays deaf for good.
+	// A watch over the network is renewed after between once and twice leastWatch, as client-go does, so that none stays deaf permanently.
 	leastWatch = 5 * time.Minute
 	watchGrace = 30 * time.Second // how long the server may be late in ending it
 	// unavailableDelay bounds the pause after a 503 that ended a stream, or that came from a server in this process.

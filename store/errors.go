@@ -42,7 +42,7 @@ var (
 	ErrUnknownOutcome = errors.New("outcome of the write is unknown")
 	// ErrNotLeader says that this member does not lead just now; the write was not applied.
 	ErrNotLeader = errors.New("not the leader")
-	// ErrFailed means that the store has stopped for good: after a disk error, or for the reason that goes with it, such as ErrNotMember.
+	// ErrFailed means that the store has stopped permanently: after a disk error, or for the reason that goes with it, such as ErrNotMember.
 	ErrFailed = errors.New("store failed")
 	// ErrDiskTimeout goes with ErrFailed: the disk did not answer within Config.DiskTimeout.
 	ErrDiskTimeout = fault.ErrDiskTimeout

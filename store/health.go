@@ -22,7 +22,7 @@ type Health struct {
 // Err returns why the store can't be used, nil if it can: alarms are no reason.
 func (h Health) Err() error { return errors.Join(h.Stopped, h.Uncommitted) }
 
-// Wait blocks until the store has stopped for good and returns why, as Health.Stopped does. The error wraps ErrNotMember if the member was
+// Wait blocks until the store has stopped permanently and returns why, as Health.Stopped does. The error wraps ErrNotMember if the member was
 // removed, which it learns from the other members within seconds of reaching one, and ErrConfig if its peers contradict its Config. If ctx
 // ends first, Wait returns ctx's error.
 func (s *Store) Wait(ctx context.Context) error {

@@ -242,7 +242,7 @@ func (s *simulation) otherPlane(than *plane) *plane {
 	return pick(s.rand, slices.DeleteFunc(slices.Clone(s.planes()), func(p *plane) bool { return p == than })...)
 }
 
-// replaceMember adds a member and removes another one, which is either running or gone for good.
+// replaceMember adds a member and removes another one, which is either running or gone permanently.
 func (s *simulation) replaceMember() {
 	old := s.anyPlane()
 	if s.replaced == 2 { // nodes need time to learn of new members, so keep one that they were configured with

@@ -104,7 +104,7 @@ func (n *network) attach(host string) *sockets {
 // keepAlive is how long TCP keep-alive probes take to find that the other end of a connection is gone.
 const keepAlive = 45 * time.Second
 
-// kill disconnects the process for good. Its peers see their connections close: at once, or after keepAlive if the
+// kill disconnects the process permanently. Its peers see their connections close: at once, or after keepAlive if the
 // machine has lost power.
 func (s *sockets) kill(powerLoss bool) {
 	n := s.net
