@@ -166,7 +166,6 @@ func TestRefusals(t *testing.T) {
 	}{
 		"data directory in use":     {[]string{"--data-dir", data, "--listen", "127.0.0.1:0"}, 1, "does another process run this cluster?"},
 		"port taken":                {[]string{"--listen", running.url()}, 1, running.url() + ": bind: address already in use"},
-		"DNS port taken":            {[]string{"--listen", "127.0.0.1:0", "--dns", running.url()}, 1, "listen on " + running.url()},
 		"kubeconfig can't be there": {[]string{"--listen", "127.0.0.1:0", "--kubeconfig", filepath.Join(m.dir, "absent", "kubeconfig")}, 1, "orchestrator: --kubeconfig: "},
 		"kubeconfig is a directory": {[]string{"--listen", "127.0.0.1:0", "--kubeconfig", m.temp}, 1, "orchestrator: --kubeconfig: "},
 		"data directory is a file":  {[]string{"--listen", "127.0.0.1:0", "--data-dir", file}, 1, "DataDir: mkdir " + file + ": not a directory"},
@@ -190,4 +189,12 @@ func TestRefusals(t *testing.T) {
 			require.Empty(t, left)
 		})
 	}
+}
+
+func TestTakenDNSPortLeavesTheAPIUp(t *testing.T) {
+	t.Parallel()
+	taken := newMachine(t).start("--nodes", "0").url()
+	m := newMachine(t)
+	m.start("--nodes", "0", "--dns", taken).out.wait(t, "listen on "+taken)
+	require.Contains(t, m.kubectl().do("get", "namespaces"), "kube-system")
 }
