@@ -181,9 +181,11 @@ func TestFailedApplyIsRepeated(t *testing.T) {
 func TestWhoLagsBehindIsNotHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dp := proxytest.NewCluster(), &proxytest.Updating{}
+		unstarted, err := proxy.New(c, dp, proxy.Config{})
+		require.NoError(t, err)
+		require.False(t, unstarted.Healthy())
 		p, stop := start(t, c, dp, proxy.Config{})
 		defer stop()
-		require.False(t, p.Healthy())
 		<-p.Synced()
 		time.Sleep(time.Hour)
 		require.True(t, p.Healthy(), "nothing happened")
