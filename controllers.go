@@ -170,8 +170,11 @@ func (c *Cluster) addIdentities(m *controller.Manager) error {
 func (c *Cluster) runReigns(ctx context.Context) error {
 	for {
 		err := c.reign.Load().manager.Run(ctx)
-		if ctx.Err() != nil || !errors.Is(err, controller.ErrLeadershipLost) {
+		if !errors.Is(err, controller.ErrLeadershipLost) {
 			return err
+		}
+		if ctx.Err() != nil { // a member that stops has no use for its term
+			return nil
 		}
 		c.log.Info("another control plane leads now, or this one could not renew its lease; it stands for election again")
 		if err := c.newReign(); err != nil {
