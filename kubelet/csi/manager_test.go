@@ -57,17 +57,17 @@ func (m *machine) agent() *csi.Manager {
 }
 
 // volume makes one, attached to the node.
-func (m *machine) volume(name string, block bool) (*csi.Volume, func(context.Context) (*csi.Details, error)) {
+func (m *machine) volume(block bool) (*csi.Volume, func(context.Context) (*csi.Details, error)) {
 	capability := &spec.VolumeCapability{AccessMode: &spec.VolumeCapability_AccessMode{Mode: spec.VolumeCapability_AccessMode_SINGLE_NODE_WRITER},
 		AccessType: &spec.VolumeCapability_Mount{Mount: &spec.VolumeCapability_MountVolume{}}}
 	if block {
 		capability.AccessType = &spec.VolumeCapability_Block{Block: &spec.VolumeCapability_BlockVolume{}}
 	}
-	made, err := m.storage.CreateVolume(m.t.Context(), &spec.CreateVolumeRequest{Name: name, VolumeCapabilities: []*spec.VolumeCapability{capability}})
+	made, err := m.storage.CreateVolume(m.t.Context(), &spec.CreateVolumeRequest{Name: "data", VolumeCapabilities: []*spec.VolumeCapability{capability}})
 	require.NoError(m.t, err)
 	at, err := m.storage.ControllerPublishVolume(m.t.Context(), &spec.ControllerPublishVolumeRequest{VolumeId: made.Volume.VolumeId, NodeId: "n1", VolumeCapability: capability})
 	require.NoError(m.t, err)
-	return &csi.Volume{Driver: csitest.Name, Handle: made.Volume.VolumeId, Name: name, Attach: true, Block: block}, func(context.Context) (*csi.Details, error) {
+	return &csi.Volume{Driver: csitest.Name, Handle: made.Volume.VolumeId, Name: "data", Attach: true, Block: block}, func(context.Context) (*csi.Details, error) {
 		return &csi.Details{PublishContext: at.PublishContext}, nil
 	}
 }
@@ -102,7 +102,7 @@ func (m *machine) clean(manager *csi.Manager) {
 func TestMountAndRelease(t *testing.T) {
 	m := newMachine(t, csitest.Config{})
 	agent, seen := m.agent(), 0
-	v, details := m.volume("data", false)
+	v, details := m.volume(false)
 	require.NoError(t, os.WriteFile(filepath.Join(m.storage.Data(v.Handle), "file"), []byte("kept"), 0o600))
 	m.calls(&seen)
 	require.NoError(t, agent.Mount(t.Context(), "one", v, false, details))
@@ -139,7 +139,7 @@ func TestAnAgentEndsAnywhere(t *testing.T) {
 				for _, done := range []bool{false, true} {
 					t.Run(fmt.Sprintf("block %v, pod stays %v, call %d, done %v", block, stays, at, done), func(t *testing.T) {
 						m := newMachine(t, csitest.Config{})
-						v, details := m.volume("data", block)
+						v, details := m.volume(block)
 						calls, ended := 0, errors.New("the agent has ended")
 						m.storage.SetFault(func(_ context.Context, _ csitest.Call, after bool) error {
 							if after != done {
@@ -187,7 +187,7 @@ func (broken) NodeStageVolume(context.Context, *spec.NodeStageVolumeRequest) (*s
 
 func TestDriversThatFail(t *testing.T) {
 	m := newMachine(t, csitest.Config{})
-	v, details := m.volume("data", false)
+	v, details := m.volume(false)
 	drivers := csi.NewDrivers(plugins.NewWatcher(t.TempDir(), zap.NewNop()), map[string]csi.Driver{csitest.Name: broken{csitest.Driver{Storage: m.storage, Node: m.node}}})
 	defer drivers.Close()
 	agent, err := csi.New(csi.Config{Root: m.root, Dir: "csi", Drivers: drivers})
@@ -207,7 +207,7 @@ func TestDriversThatFail(t *testing.T) {
 
 func TestBrokenMountIsStillReleased(t *testing.T) {
 	m := newMachine(t, csitest.Config{Links: true})
-	v, details := m.volume("data", false)
+	v, details := m.volume(false)
 	require.NoError(t, m.agent().Mount(t.Context(), "one", v, false, details))
 
 	// While the kubelet starts, looking at the target fails with an error other than "does not exist".
