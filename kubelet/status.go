@@ -185,6 +185,9 @@ func (in *statusInput) container(spec *corev1.Container, init, initialized bool,
 		return st
 	}
 	st.RestartCount = int32(c.attempt)
+	if previous != nil { // it may have counted an instance that was created, and removed without having started
+		st.RestartCount = max(st.RestartCount, previous.RestartCount)
+	}
 	st.ContainerID, st.ImageID = in.prefix+c.id, c.imageID
 	if c.image != "" {
 		st.Image = c.image

@@ -178,3 +178,12 @@ func TestMergeStatusKeepsWhatOthersOwn(t *testing.T) {
 	require.Len(t, into.Conditions, 2)
 	require.True(t, into.Conditions[1].LastTransitionTime.Equal(&at))
 }
+
+func TestRestartCountOutlivesAnInstanceThatNeverStarted(t *testing.T) {
+	o := emptyObserved()
+	o.sandboxes, o.containers = oneSandbox, []container{ended("a", 0, 1)}
+	previous := corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{Name: "a", RestartCount: 1}}}
+	pod := &corev1.Pod{Spec: corev1.PodSpec{RestartPolicy: corev1.RestartPolicyAlways, Containers: []corev1.Container{{Name: "a"}}}}
+	in := statusInput{desired: &desired{pod: pod}, observed: o, previous: &previous, machine: testMachine()}
+	require.EqualValues(t, 1, in.status(epoch).ContainerStatuses[0].RestartCount)
+}
