@@ -306,6 +306,10 @@ type NodeConfig struct {
 	// Config.NetworkPolicy on the control planes. Nil leaves that to a network plugin.
 	NetworkPolicy PolicyEnforcer
 
+	// StaticPodPath is a directory of Pod manifests in YAML or JSON, or one such file, which the node runs even while the API server is down. Files whose
+	// names begin with a dot are ignored. It replaces Kubelet.StaticPods. Empty means none.
+	StaticPodPath string
+
 	// Kubelet adjusts the agent: labels, taints, capacity, intervals. Its name, directory, authorization and logger are always set for it. In the
 	// cluster's process so are port and address; with a Runtime of runtime/cri an address that is given stands, and is that of the machine's default
 	// route otherwise. For Join see JoinConfig.Node.

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/staticpod"
 	"github.com/keelson-dev/keelson/kubelet"
 )
 
@@ -31,6 +32,9 @@ const enforcingLabel = "keelson.dev/network-policy"
 // kubeletConfig returns Kubelet with what the other fields imply.
 func (n *NodeConfig) kubeletConfig() kubelet.Config {
 	cfg := n.Kubelet
+	if n.StaticPodPath != "" {
+		cfg.StaticPods = staticpod.NewSource(n.StaticPodPath, n.Name).Pods
+	}
 	if n.NetworkPolicy != nil {
 		cfg.AdmitPod, cfg.Labels = n.NetworkPolicy.Admit, map[string]string{enforcingLabel: "enforced"}
 		maps.Copy(cfg.Labels, n.Kubelet.Labels)

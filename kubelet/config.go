@@ -110,6 +110,15 @@ type Config struct {
 	// succeeds. Package proxy/networkpolicy uses it to isolate a new pod. Nil admits every pod.
 	AdmitPod func(context.Context, *corev1.Pod) error
 
+	// StaticPods returns the pods that the node runs without the API server; the kubelet calls it every two seconds, and creates a mirror pod for each.
+	// The pods must be defaulted and valid, refer to no API object, and have a UID that changes when they do. An error is reported, and the pods that come
+	// with it still run. keelson.NodeConfig.StaticPodPath sets it to read a directory. Nil means none.
+	StaticPods func() ([]*corev1.Pod, error)
+
+	// ShutdownGracePeriod is how long systemd-logind delays a shutdown or reboot of the machine while the kubelet terminates its pods; zero turns graceful
+	// node shutdown off. The last ShutdownGracePeriodCriticalPods of it are for pods with a system priority class, which are terminated after the others.
+	ShutdownGracePeriod, ShutdownGracePeriodCriticalPods time.Duration
+
 	// Dial opens the connections of probes and lifecycle hooks to pods; nil means the network.
 	Dial probe.DialFunc
 
@@ -184,6 +193,8 @@ func (c *Config) complete() error {
 		{"RelistEvery", &c.RelistEvery, 10 * time.Second},
 		{"RuntimeTimeout", &c.RuntimeTimeout, 2 * time.Minute},
 		{"PullTimeout", &c.PullTimeout, 0},
+		{"ShutdownGracePeriod", &c.ShutdownGracePeriod, 0},
+		{"ShutdownGracePeriodCriticalPods", &c.ShutdownGracePeriodCriticalPods, 0},
 		{"RestartDelay", &c.RestartDelay, restartDelay},
 		{"RestartDelayMax", &c.RestartDelayMax, restartDelayMax},
 		{"RestartDelayReset", &c.RestartDelayReset, restartDelayReset},
@@ -194,6 +205,9 @@ func (c *Config) complete() error {
 		if *d.value == 0 {
 			*d.value = d.zero
 		}
+	}
+	if c.ShutdownGracePeriodCriticalPods > c.ShutdownGracePeriod {
+		return fmt.Errorf("kubelet: Config.ShutdownGracePeriodCriticalPods is %v: want at most ShutdownGracePeriod, %v", c.ShutdownGracePeriodCriticalPods, c.ShutdownGracePeriod)
 	}
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()

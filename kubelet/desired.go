@@ -17,6 +17,7 @@ type desired struct {
 	started  time.Time   // the pod's start on the monotonic clock; zero if unknown
 	failed   *failure    // this agent refused or gave up the pod
 	evicted  bool        // it was given up for the machine's sake, and ends at once
+	shutdown bool        // it failed because the machine shuts down, and ends by deadline
 	released bool        // the disk that it holds is needed once it has ended
 }
 
@@ -158,6 +159,14 @@ func (o *observed) current() *sandbox {
 		return &o.sandboxes[n-1]
 	}
 	return nil
+}
+
+// host is the pod's address, for hooks.
+func (o *observed) host() string {
+	if n := len(o.sandboxes); n > 0 && len(o.sandboxes[n-1].ips) > 0 {
+		return o.sandboxes[n-1].ips[0]
+	}
+	return ""
 }
 
 // latest is the newest instance of a container in any sandbox.

@@ -55,6 +55,7 @@ func recall(s sight, known []container, now time.Time) []container {
 			k.sandbox, k.lost = c.sandbox, c.lost
 			*c = k
 		case c.state == stateCreated && !slices.ContainsFunc(s.sandboxes, func(sb sandbox) bool { return sb.id == c.sandbox && sb.ready }):
+			c.started = k.started
 			c.vanish(now)
 		}
 	}
@@ -138,7 +139,7 @@ func noteInterruptions(d *desired, containers []container) {
 	for i := range containers {
 		c := &containers[i]
 		if c.live() {
-			c.interrupted = d.halt
+			c.interrupted = d.halt || d.shutdown
 		}
 		if c.interrupted && c.state == stateExited && c.exitCode == 0 && needsRecord(d.pod, c) {
 			c.exitCode, c.reason, c.message, c.heard = exitInterrupted, "Error", "the container exited with code 0 after the node's shutdown sent it SIGTERM", false
@@ -148,7 +149,7 @@ func noteInterruptions(d *desired, containers []container) {
 
 // remember brings the pod's record up to date. A failed write is repeated after the next observation.
 func (w *worker) remember(d *desired) {
-	if d.gone || d.over() || d.pod.DeletionTimestamp != nil {
+	if d.gone || d.over() && !d.shutdown || d.pod.DeletionTimestamp != nil {
 		return // no kubelet will start this pod again
 	}
 	key := recordKey(d.pod, w.observed.containers)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -12,6 +13,12 @@ import (
 
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
+
+// minimumGrace is the least time between SIGTERM and SIGKILL, also when a preStop hook has used up the grace period.
+const minimumGrace = 2 * time.Second
+
+// unlimited is the timeout of a postStart hook. With zero, the runtime's client would apply its own limit.
+const unlimited = 365 * 24 * time.Hour
 
 // hook runs a lifecycle handler until it is done or ctx ends.
 func (k *Kubelet) hook(ctx context.Context, spec *corev1.Container, id, host string, h *corev1.LifecycleHandler) error {
@@ -23,7 +30,10 @@ func (k *Kubelet) hook(ctx context.Context, spec *corev1.Container, id, host str
 		if err != nil {
 			return err
 		}
-		if result := probe.HTTP(ctx, target, r); !result.OK {
+		if r.Header.Get("User-Agent") == "" {
+			r.Header.Set("User-Agent", "kube-lifecycle/1.37")
+		}
+		if result, code := probe.HTTPStatus(ctx, target, r); code == 0 { // any response delivers the hook, as in Kubernetes
 			return errors.New(result.Output)
 		}
 		return nil
@@ -35,14 +45,14 @@ func (k *Kubelet) hook(ctx context.Context, spec *corev1.Container, id, host str
 			return nil
 		}
 	}
-	return errors.New("the hook names no action: want exec, httpGet or sleep")
+	return errors.New("the hook names no action: want exec, httpGet or sleep (tcpSocket is not supported)")
 }
 
 // execHook runs a hook's command, and tries again while the runtime is unavailable: that is no failure of the hook, and Kubernetes
 // delivers hooks at least once.
 func (k *Kubelet) execHook(ctx context.Context, id string, command []string) error {
 	for {
-		timeout := k.config.RuntimeTimeout
+		timeout := unlimited
 		if at, ok := ctx.Deadline(); ok {
 			timeout = time.Until(at)
 		}
@@ -63,21 +73,49 @@ func (k *Kubelet) execHook(ctx context.Context, id string, command []string) err
 	}
 }
 
-// stop ends one container: its preStop hook, SIGTERM, and SIGKILL when the grace is over.
-func (k *Kubelet) stop(ctx context.Context, pod *corev1.Pod, st *stop, host string) error {
-	k.event(pod, corev1.EventTypeNormal, st.reason, "%s", st.message)
-	end := time.Now().Add(st.grace)
-	if spec := containerNamed(pod, st.container.name); spec != nil && spec.Lifecycle != nil && spec.Lifecycle.PreStop != nil &&
-		st.container.state == stateRunning && st.grace > 0 {
-		bounded, cancel := context.WithDeadline(ctx, end)
-		err := k.hook(bounded, spec, st.container.id, host, spec.Lifecycle.PreStop)
-		cancel()
-		if err != nil && ctx.Err() == nil {
-			k.event(pod, corev1.EventTypeWarning, "FailedPreStopHook", "PreStopHook of container %s failed: %v", spec.Name, err)
+// startPreStopHooks starts the preStop hooks of the containers to stop, each once however often the stop is retried. When the whole pod ends, the hooks
+// of sidecars start too: only their SIGTERM waits for the other containers.
+func (w *worker) startPreStopHooks(ctx context.Context, pod *corev1.Pod, stops []stop) {
+	k, host := w.kubelet, w.observed.host()
+	for i := range w.observed.containers {
+		c := &w.observed.containers[i]
+		spec := containerNamed(pod, c.name)
+		if c.state != stateRunning || spec == nil || spec.Lifecycle == nil || spec.Lifecycle.PreStop == nil {
+			continue
+		}
+		at := slices.IndexFunc(stops, func(s stop) bool { return s.container.id == c.id })
+		limit := stops[max(at, 0)].grace
+		if w.preStops[c.id] == nil && limit > 0 && (at >= 0 || stops[0].podEnds) {
+			id, done := c.id, make(chan struct{})
+			w.preStops[id] = done
+			w.background.Go(func() {
+				defer close(done)
+				bounded, cancel := context.WithTimeout(ctx, limit)
+				defer cancel()
+				if err := k.hook(bounded, spec, id, host, spec.Lifecycle.PreStop); err != nil && ctx.Err() == nil {
+					k.event(pod, corev1.EventTypeWarning, "FailedPreStopHook", "PreStopHook of container %s failed: %v", spec.Name, err)
+				}
+			})
+		}
+		if at >= 0 {
+			stops[at].hookDone = w.preStops[c.id]
 		}
 	}
-	left := max(time.Until(end), 0)
-	seconds := int64((left + time.Second - 1) / time.Second)
+}
+
+// stop ends one container: it waits for the preStop hook, and has the runtime send SIGTERM, and SIGKILL when the grace period is over.
+func (k *Kubelet) stop(ctx context.Context, pod *corev1.Pod, st *stop) error {
+	k.event(pod, corev1.EventTypeNormal, st.reason, "%s", st.message)
+	end := time.Now().Add(st.grace)
+	if st.hookDone != nil {
+		select {
+		case <-st.hookDone:
+		case <-time.After(st.grace):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	seconds := int64((max(time.Until(end), minimumGrace) + time.Second - 1) / time.Second)
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(seconds)*time.Second+k.config.RuntimeTimeout)
 	defer cancel()
 	return k.runtime.StopContainer(ctx, st.container.id, seconds)

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/logind"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/devices"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -53,6 +54,12 @@ type Kubelet struct {
 	ran      atomic.Bool
 	halting  atomic.Bool
 	idPrefix atomic.Pointer[string]
+
+	node         atomic.Pointer[corev1.Node] // as last read; nil before that
+	nodeStale    chan struct{}               // a token: write the Node's status now
+	mirrorsStale chan struct{}               // a token: compare mirror pods with static pods
+	shuttingDown atomic.Bool                 // logind has announced a shutdown
+	logindDir    string                      // for a drop-in of logind.conf
 
 	// Set by Run before anything else runs.
 	root    *os.Root
@@ -91,7 +98,8 @@ func New(c client.Client, rt kruntime.Runtime, config Config) (*Kubelet, error) 
 	k := &Kubelet{
 		client: c, runtime: rt, config: config, logger: config.Logger.Named("kubelet").With(zap.String("node", config.NodeName)),
 		capacity: capacity, machineUsage: machineUsage, diskOf: diskOf, files: os.DirFS("/"), relists: make(chan struct{}, 1), ended: make(chan struct{}, 1),
-		machine: machine{base: config.RestartDelay, limit: config.RestartDelayMax, reset: config.RestartDelayReset, hash: hashOf},
+		machine:   machine{base: config.RestartDelay, limit: config.RestartDelayMax, reset: config.RestartDelayReset, hash: hashOf},
+		nodeStale: make(chan struct{}, 1), mirrorsStale: make(chan struct{}, 1), logindDir: logind.DropInDir,
 		workers: map[types.UID]*worker{}, byName: map[types.NamespacedName]types.UID{},
 	}
 	if owner, ok := rt.(kruntime.MachineOwner); ok {
@@ -151,6 +159,9 @@ func (k *Kubelet) Run(ctx context.Context) error {
 		k.mu.Unlock()
 	}()
 
+	k.startStaticPods(ctx) // before anything can take their sandboxes and files for leftovers
+	spawn(k.syncMirrors)
+	spawn(k.watchShutdown)
 	spawn(func(ctx context.Context) { k.survive(ctx, "recorder", k.recorder.Run) })
 	spawn(func(ctx context.Context) { k.survive(ctx, "services", k.services.Run) })
 	spawn(func(ctx context.Context) { k.survive(ctx, "pods", k.pods.Run) })
@@ -182,7 +193,7 @@ func (k *Kubelet) Handler() http.Handler { return k.handler }
 func (k *Kubelet) halted() bool { return k.halting.Load() }
 
 func (k *Kubelet) event(pod *corev1.Pod, kind, reason, format string, args ...any) {
-	if pod.ResourceVersion != "" {
+	if pod.ResourceVersion != "" || isStatic(pod) {
 		k.recorder.Event(pod, kind, reason, format, args...)
 	}
 }
@@ -193,8 +204,10 @@ func (k *Kubelet) lookup(ctx context.Context, pod *corev1.Pod) lookup {
 
 // servicesOf is the Services whose variables a pod gets.
 func (k *Kubelet) servicesOf(ctx context.Context, pod *corev1.Pod) ([]*corev1.Service, error) {
-	if err := synced(ctx, "services of namespace", pod.Namespace, k.services.Synced()); err != nil {
-		return nil, err
+	if !isStatic(pod) { // a static pod starts without the API server
+		if err := synced(ctx, "services of namespace", pod.Namespace, k.services.Synced()); err != nil {
+			return nil, err
+		}
 	}
 	out := k.services.InNamespace(pod.Namespace)
 	if at := k.config.APIServer; at.IsValid() {
@@ -212,12 +225,15 @@ func (k *Kubelet) servicesOf(ctx context.Context, pod *corev1.Pod) ([]*corev1.Se
 
 // podChanged hands a change in the API to the pod's worker. It is called from one goroutine, in order.
 func (k *Kubelet) podChanged(ctx context.Context, old, new *corev1.Pod) {
+	if isMirror(old) || isMirror(new) {
+		token1(k.mirrorsStale)
+	}
 	if old != nil && (new == nil || new.UID != old.UID) {
 		if w := k.worker(old.UID); w != nil {
 			w.update(nil, old)
 		}
 	}
-	if new == nil {
+	if new == nil || isMirror(new) {
 		return
 	}
 	if w := k.worker(new.UID); w != nil {
@@ -228,7 +244,7 @@ func (k *Kubelet) podChanged(ctx context.Context, old, new *corev1.Pod) {
 		return
 	}
 	w := newWorker(k, new)
-	w.failed = k.admit(new)
+	w.failed = k.rejection(ctx, new)
 	k.employ(ctx, w)
 }
 

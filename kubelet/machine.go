@@ -48,6 +48,8 @@ type stop struct {
 	grace     time.Duration // from SIGTERM (or the preStop hook) to SIGKILL
 	reason    string        // for the event
 	message   string
+	podEnds   bool            // all containers of the pod are being stopped
+	hookDone  <-chan struct{} // closed when the preStop hook has returned; nil if it has not been started
 }
 
 // machine holds the parameters of next.
@@ -308,6 +310,9 @@ func (m *machine) finish(d *desired, o *observed, now time.Time) action {
 	if d.evicted {
 		limit = evictedGrace
 	}
+	if d.shutdown {
+		limit = min(limit, max(d.deadline.Sub(now), 0))
+	}
 	if stops := m.remaining(d, o, limit); len(stops) > 0 {
 		return gated(o, stepStop, now, action{verb: actStop, stops: stops})
 	}
@@ -349,10 +354,10 @@ func (m *machine) terminate(d *desired, o *observed, now time.Time) action {
 }
 
 // remaining is what to stop now: first the containers together, then the sidecars from the last to the first, and
-// then whatever else runs under the pod's name.
+// then whatever else runs under the pod's name. Once the grace period is over, the order no longer holds.
 func (m *machine) remaining(d *desired, o *observed, grace time.Duration) []stop {
 	stopOf := func(c *container) stop {
-		return stop{container: *c, grace: grace, reason: "Killing", message: "Stopping container " + c.name}
+		return stop{container: *c, grace: grace, reason: "Killing", message: "Stopping container " + c.name, podEnds: true}
 	}
 	sidecars := map[string]bool{}
 	for i := range d.pod.Spec.InitContainers {
@@ -362,7 +367,7 @@ func (m *machine) remaining(d *desired, o *observed, grace time.Duration) []stop
 	}
 	var out []stop
 	for i := range o.containers {
-		if c := &o.containers[i]; c.live() && !sidecars[c.name] {
+		if c := &o.containers[i]; c.live() && (!sidecars[c.name] || grace == 0) {
 			out = append(out, stopOf(c))
 		}
 	}

@@ -123,7 +123,8 @@ func (k *Kubelet) nodeStatus(ctx context.Context) *corev1.NodeStatus {
 		DaemonEndpoints: corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: k.config.Port}},
 		NodeInfo: corev1.NodeSystemInfo{
 			OperatingSystem: goruntime.GOOS, Architecture: goruntime.GOARCH, KubeletVersion: "v1.37.2+keelson",
-			MachineID: k.config.NodeName, SystemUUID: k.config.NodeName, BootID: k.bootID(),
+			MachineID: k.machineID("etc/machine-id", "var/lib/dbus/machine-id"), BootID: k.bootID(),
+			SystemUUID: k.machineID("sys/class/dmi/id/product_uuid", "proc/device-tree/system-id", "etc/machine-id"),
 		},
 	}
 	st.DeclaredFeatures = []string{"RestartAllContainersOnContainerExits"} // of what the scheduler looks for, see plugins.DeclaredFeatures; in order
@@ -141,10 +142,14 @@ func (k *Kubelet) nodeStatus(ctx context.Context) *corev1.NodeStatus {
 			if why := unreadiness(r.GetStatus().GetConditions()); why != "" {
 				ready, reason, message = corev1.ConditionFalse, "KubeletNotReady", why
 			}
+			st.RuntimeHandlers, st.Features = runtimeFeatures(r)
 			if images, err := k.runtime.ListImages(query, nil); err == nil {
 				st.Images = nodeImages(images)
 			}
 		}
+	}
+	if k.shuttingDown.Load() {
+		ready, reason, message = corev1.ConditionFalse, "KubeletNotReady", "node is shutting down"
 	}
 	now := time.Now()
 	st.Conditions = []corev1.NodeCondition{
@@ -188,6 +193,9 @@ func (k *Kubelet) renew(ctx context.Context) error {
 	holder := k.config.NodeName
 	_, err := leases.Mutate(ctx, leaseNamespace, holder, func(l *coordinationv1.Lease) error {
 		l.Spec.HolderIdentity, l.Spec.LeaseDurationSeconds, l.Spec.RenewTime = &holder, &seconds, &now
+		if node := k.node.Load(); node != nil && len(l.OwnerReferences) == 0 { // an earlier release may have created it before the Node
+			l.OwnerReferences = []metav1.OwnerReference{ownerReference(node)}
+		}
 		return nil
 	})
 	if !apierrors.IsNotFound(err) {
@@ -201,7 +209,7 @@ func (k *Kubelet) renew(ctx context.Context) error {
 	if err != nil {
 		return err // a Lease without an owner would outlive the Node
 	}
-	lease.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: holder, UID: node.UID}}
+	lease.OwnerReferences = []metav1.OwnerReference{ownerReference(node)}
 	_, err = leases.Create(ctx, lease)
 	return err
 }

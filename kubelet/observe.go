@@ -114,7 +114,7 @@ func (k *Kubelet) addresses(ctx context.Context, sandboxID string) ([]string, er
 func containerOf(sandboxID string, st *runtimeapi.ContainerStatus) container {
 	c := container{
 		id: st.GetId(), sandbox: sandboxID, name: st.GetLabels()[labelContainerName], attempt: st.GetMetadata().GetAttempt(),
-		hash: st.GetAnnotations()[annotationHash], size: st.GetAnnotations()[annotationSize], image: st.GetImage().GetImage(), imageID: cmp.Or(st.GetImageId(), st.GetImageRef()),
+		hash: st.GetAnnotations()[annotationHash], size: st.GetAnnotations()[annotationSize], image: st.GetImage().GetImage(), imageID: cmp.Or(st.GetImageRef(), st.GetImageId()),
 		created: time.Unix(0, st.GetCreatedAt()), exitCode: st.GetExitCode(), reason: st.GetReason(), message: st.GetMessage(),
 		logPath: st.GetLogPath(),
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -25,6 +26,9 @@ import (
 // begin starts a step in a goroutine of its own, so that the worker hears of changes meanwhile. The step sees copies; what
 // it learned comes back as a function that the worker runs.
 func (w *worker) begin(ctx context.Context, d *desired, a action) *step {
+	if a.verb == actStop {
+		w.startPreStopHooks(ctx, d.pod, a.stops)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	s := &step{action: a, deadline: d.deadline, cancel: cancel, done: make(chan func(*worker), 1)}
 	view := observed{
@@ -35,17 +39,13 @@ func (w *worker) begin(ctx context.Context, d *desired, a action) *step {
 		w.observed.stale = false // not when the step ends: a change that arrives meanwhile needs another refresh
 	}
 	pod, final := d.pod, w.status
-	host := ""
-	if n := len(view.sandboxes); n > 0 && len(view.sandboxes[n-1].ips) > 0 {
-		host = view.sandboxes[n-1].ips[0]
-	}
-	go func() { s.done <- w.perform(ctx, pod, a, &view, host, final) }()
+	go func() { s.done <- w.perform(ctx, pod, a, &view, final, &s.starting) }()
 	return s
 }
 
 // perform does one step and returns what the worker has to remember.
-func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *observed, host string, final *corev1.PodStatus) func(*worker) {
-	k := w.kubelet
+func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *observed, final *corev1.PodStatus, starting *atomic.Bool) func(*worker) {
+	k, host := w.kubelet, view.host()
 	switch a.verb {
 	case actVolumes:
 		again, err := k.volumes.prepare(ctx, k.addressed(pod, view))
@@ -85,6 +85,7 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 				recorded = true
 			}
 			begun = true
+			starting.Store(true)
 			return nil
 		})
 		return func(w *worker) {
@@ -112,7 +113,7 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		errs := make([]error, len(a.stops))
 		var all sync.WaitGroup
 		for i := range a.stops {
-			all.Go(func() { errs[i] = k.stop(ctx, pod, &a.stops[i], host) })
+			all.Go(func() { errs[i] = k.stop(ctx, pod, &a.stops[i]) })
 		}
 		all.Wait()
 		return func(w *worker) { w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...)) }
@@ -259,6 +260,12 @@ func (k *Kubelet) bounded(ctx context.Context, call func(context.Context) error)
 const maxHostname = 64
 
 func (k *Kubelet) runSandbox(ctx context.Context, pod *corev1.Pod, attempt uint32) error {
+	if err := k.awaitPredecessor(ctx, pod); err != nil {
+		return err
+	}
+	if attempt == 0 {
+		k.warnIgnored(pod)
+	}
 	if err := k.root.MkdirAll(logDir(pod), 0o755); err != nil {
 		return err
 	}
@@ -385,7 +392,7 @@ func terminal(st *corev1.PodStatus) bool {
 
 // putStatus writes a pod's status, whatever else was written meanwhile. A pod that is gone is no error.
 func (k *Kubelet) putStatus(ctx context.Context, pod *corev1.Pod, st *corev1.PodStatus) error {
-	if st == nil || pod.ResourceVersion == "" {
+	if st == nil || pod.ResourceVersion == "" && !isStatic(pod) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
@@ -396,7 +403,7 @@ func (k *Kubelet) putStatus(ctx context.Context, pod *corev1.Pod, st *corev1.Pod
 		}
 	}
 	_, err := client.For(k.client, kind.Pod).MutateStatus(ctx, pod.Namespace, pod.Name, func(p *corev1.Pod) error {
-		if p.UID != pod.UID {
+		if !represents(p, pod) {
 			return errReplaced
 		}
 		mergeStatus(&p.Status, st)

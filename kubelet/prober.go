@@ -26,6 +26,7 @@ type prober struct {
 	container container
 	host      string                              // the pod's address
 	first     health                              // what was known before
+	ending    func() bool                         // the pod is terminating: only its readiness still matters
 	report    func(id string, h health)           // a verdict changed
 	unhealthy func(kind string, out probe.Result) // a probe failed once
 	errored   func(kind string, err error)        // a probe could not be run
@@ -77,6 +78,11 @@ func (p *prober) run(ctx context.Context) {
 	h := p.first
 	for !h.failed {
 		var next *check
+		if p.ending() {
+			if checks[0] = nil; !h.started {
+				return
+			}
+		}
 		if startup != nil && !h.started {
 			next = startup
 		} else {
@@ -98,10 +104,16 @@ func (p *prober) run(ctx context.Context) {
 			case <-timer.C:
 			}
 		}
+		if p.obsolete(next) {
+			continue
+		}
 		asked := time.Now()
 		result, err := p.ask(ctx, next)
 		if ctx.Err() != nil {
 			return
+		}
+		if p.obsolete(next) {
+			continue
 		}
 		next.due = asked.Add(next.period())
 		if err != nil {
@@ -119,6 +131,9 @@ func (p *prober) run(ctx context.Context) {
 		}
 	}
 }
+
+// obsolete reports whether a probe has lost its purpose: a terminating container is not restarted.
+func (p *prober) obsolete(c *check) bool { return c.kind != "Readiness" && p.ending() }
 
 // verdict is the health after a probe made up its mind.
 func (p *prober) verdict(h health, c *check, ok bool) health {
@@ -139,9 +154,22 @@ func (p *prober) verdict(h health, c *check, ok bool) health {
 // ask runs a probe once. An error means that there is no result, which counts neither as a success nor as a failure.
 func (p *prober) ask(ctx context.Context, c *check) (probe.Result, error) {
 	if c.spec.Exec != nil {
-		return p.kubelet.execProbe(ctx, p.container.id, c.spec.Exec.Command, c.timeout())
+		return p.kubelet.execProbe(ctx, p.container.id, probeCommand(c.spec.Exec.Command, p.spec), c.timeout())
 	}
 	return p.networkProbe(ctx, c), nil
+}
+
+// probeCommand expands $(NAME) to the container's variables that have a literal value.
+func probeCommand(command []string, spec *corev1.Container) []string {
+	values := map[string]string{}
+	for _, e := range spec.Env {
+		values[e.Name] = e.Value
+	}
+	out := make([]string, len(command))
+	for i, arg := range command {
+		out[i] = expand(arg, func(name string) (string, bool) { v, ok := values[name]; return v, ok })
+	}
+	return out
 }
 
 func (p *prober) networkProbe(ctx context.Context, c *check) probe.Result {
@@ -155,7 +183,11 @@ func (p *prober) networkProbe(ctx context.Context, c *check) probe.Result {
 		if target, r, err = httpTarget(c.spec.HTTPGet, p.spec, target); err != nil {
 			return probe.Result{Output: err.Error()}
 		}
-		return probe.HTTP(ctx, target, r)
+		result, code := probe.HTTPStatus(ctx, target, r)
+		if result.OK && code >= http.StatusMultipleChoices {
+			p.kubelet.event(p.pod, corev1.EventTypeWarning, "ProbeWarning", "%s probe warning: Probe terminated redirects, Response body: %s", c.kind, result.Output)
+		}
+		return result
 	case c.spec.TCPSocket != nil:
 		if target.Port, err = portOf(c.spec.TCPSocket.Port, p.spec); err != nil {
 			return probe.Result{Output: err.Error()}

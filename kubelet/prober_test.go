@@ -74,7 +74,7 @@ func TestProberThresholds(t *testing.T) {
 		}
 		var got []verdict
 		p := &prober{
-			kubelet: k, host: "10.0.0.7", container: container{id: "c", started: began},
+			kubelet: k, host: "10.0.0.7", container: container{id: "c", started: began}, ending: func() bool { return false },
 			spec:      &corev1.Container{StartupProbe: tcp(1, 10, 1, 5), LivenessProbe: tcp(2, 10, 1, 3), ReadinessProbe: tcp(3, 5, 2, 2)},
 			report:    func(_ string, h health) { got = append(got, verdict{second(), h}) },
 			unhealthy: func(string, probe.Result) {},

@@ -52,6 +52,7 @@ func (k *Kubelet) registerNode(ctx context.Context) {
 		}
 		select {
 		case <-ctx.Done():
+		case <-k.nodeStale:
 		case <-time.After(wait):
 		}
 	}
@@ -70,6 +71,9 @@ func (r *registrar) sync(ctx context.Context) error {
 	} else if err := r.register(ctx, status, page.Revision); err != nil || r.deleted {
 		return err
 	}
+	if old := r.kubelet.node.Swap(r.last); old == nil || old.UID != r.last.UID {
+		token1(r.kubelet.mirrorsStale) // they need an owner
+	}
 	// The status comes first and does not depend on the labels: an admission webhook for Nodes may be down, and need this node to run.
 	return errors.Join(r.writeStatus(ctx, status), r.label(ctx))
 }
@@ -86,6 +90,7 @@ func (r *registrar) register(ctx context.Context, status *corev1.NodeStatus, rev
 			return fmt.Errorf("find out why the Node is missing: %w", err)
 		}
 		if r.deleted {
+			k.node.Store(nil)
 			k.logger.Error("the Node was deleted: restart the kubelet to register it again")
 			return nil
 		}

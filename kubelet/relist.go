@@ -139,6 +139,9 @@ func strangerOf(s *runtimeapi.PodSandbox) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		Namespace: s.GetLabels()[labelPodNamespace], Name: s.GetLabels()[labelPodName], UID: types.UID(s.GetLabels()[labelPodUID]),
 	}}
+	if hash, ok := s.GetAnnotations()[annotationConfigHash]; ok {
+		pod.Annotations = map[string]string{annotationConfigHash: hash}
+	}
 	if seconds, err := strconv.ParseInt(s.GetAnnotations()[annotationGrace], 10, 64); err == nil {
 		pod.Spec.TerminationGracePeriodSeconds = &seconds
 	}
@@ -151,8 +154,8 @@ func (k *Kubelet) compare(ctx context.Context, last, now map[types.UID]string, p
 		switch {
 		case w != nil && print != last[uid]:
 			token1(w.wake)
-		case w == nil && pods[uid] != nil && k.synced():
-			k.logger.Info("ending a pod that the API does not have", zap.String("pod", pods[uid].Namespace+"/"+pods[uid].Name))
+		case w == nil && pods[uid] != nil && (k.synced() || isStatic(pods[uid])):
+			k.logger.Info("terminating a pod that no longer exists", zap.String("pod", pods[uid].Namespace+"/"+pods[uid].Name))
 			stranger := newWorker(k, pods[uid])
 			stranger.gone = true
 			k.employ(ctx, stranger)

@@ -21,7 +21,7 @@ type statusInput struct {
 }
 
 // status computes what the API is told about a pod. It is pure. Conditions and fields that are not the agent's own
-// (PodScheduled, nominatedNodeName, qosClass, ...) are taken from the previous status.
+// (nominatedNodeName, qosClass, ...) are taken from the previous status.
 func (in *statusInput) status(now time.Time) corev1.PodStatus {
 	d, o, pod := in.desired, in.observed, in.desired.pod
 	st := *in.previous.DeepCopy()
@@ -54,7 +54,7 @@ func (in *statusInput) status(now time.Time) corev1.PodStatus {
 		setCondition(&st, kind, ok, reason, message, pod.Generation, now)
 	}
 	set(corev1.PodReadyToStartContainers, s != nil, "", "")
-	if d.evicted && d.failed != nil {
+	if (d.evicted || d.shutdown) && d.failed != nil {
 		set(corev1.DisruptionTarget, true, corev1.PodReasonTerminationByKubelet, d.failed.message)
 	}
 	if !ended && !d.terminating() && o.resizing(pod) {
@@ -93,6 +93,7 @@ func (in *statusInput) status(now time.Time) corev1.PodStatus {
 			set(corev1.PodReady, true, "", "")
 		}
 	}
+	set(corev1.PodScheduled, true, "", "") // the scheduler never sees a pod that is created with a node name
 	return st
 }
 
@@ -368,7 +369,7 @@ func names(list []corev1.ContainerStatus, with func(*corev1.ContainerStatus) boo
 // agentOwned are the conditions that the agent writes; others in the API are kept as they are.
 func agentOwned(kind corev1.PodConditionType) bool {
 	switch kind {
-	case corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady, corev1.PodReadyToStartContainers, corev1.PodResizeInProgress:
+	case corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady, corev1.PodReadyToStartContainers, corev1.PodResizeInProgress, corev1.PodScheduled:
 		return true
 	}
 	return false
@@ -389,8 +390,9 @@ func mergeStatus(into, from *corev1.PodStatus) {
 		merged.Phase = into.Phase
 	}
 	merged.Conditions = nil
+	disrupts := slices.ContainsFunc(from.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.DisruptionTarget && ours(&c) })
 	for _, c := range into.Conditions {
-		if !ours(&c) {
+		if reset := c.Type == corev1.DisruptionTarget && c.Status != corev1.ConditionTrue; !ours(&c) && (!reset || !disrupts) {
 			merged.Conditions = append(merged.Conditions, c)
 		}
 	}

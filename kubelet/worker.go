@@ -7,11 +7,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
-	"k8s.io/apimachinery/pkg/api/equality"
-
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -29,25 +28,31 @@ type worker struct {
 	pod               *corev1.Pod
 	gone              bool
 	failed            *failure
-	evicted, released bool // as in desired
-	fresh             bool // an object that the pod refers to has changed
+	evicted, released bool      // as in desired
+	shutdownBy        time.Time // when its containers are killed because the machine shuts down; zero otherwise
+	fresh             bool      // an object that the pod refers to has changed
 	results           map[string]health
 	seen              sight             // for readers outside
 	latest            *corev1.PodStatus // to be written
+	sent              *corev1.PodStatus // the last that the writer has tried
 	dirty             chan struct{}     // a token: latest is to be written
 
+	ending atomic.Bool // the pod is terminating, for its probers
+
 	// The worker's goroutine alone uses what follows.
-	observed observed
-	started  time.Time // as in desired
-	deadline time.Time
-	graceFor int64 // the grace that deadline was computed from
-	status   *corev1.PodStatus
-	probers  map[string]context.CancelFunc
-	probing  sync.WaitGroup
-	renewAt  time.Time // volumes are stale then
-	restored bool      // what earlier kubelets knew has been merged into observed
-	recorded string    // recordKey of the pod's record on disk
-	compared string    // the object's version that was compared with status last
+	observed   observed
+	started    time.Time // as in desired
+	deadline   time.Time
+	graceFor   int64 // the grace that deadline was computed from
+	status     *corev1.PodStatus
+	probers    map[string]context.CancelFunc
+	preStops   map[string]chan struct{} // by container ID; closed when the hook has returned
+	background sync.WaitGroup           // probers and preStop hooks
+	spec       *corev1.PodSpec          // at the last decision
+	renewAt    time.Time                // volumes are stale then
+	restored   bool                     // what earlier kubelets knew has been merged into observed
+	recorded   string                   // recordKey of the pod's record on disk
+	compared   string                   // the object's version that was compared with status last
 }
 
 // step is an action under way.
@@ -56,13 +61,15 @@ type step struct {
 	deadline time.Time // the pod's, when it began
 	cancel   context.CancelFunc
 	done     chan func(*worker)
+	starting atomic.Bool // its container has been created
+	cancelAt time.Time   // when it is canceled; zero while it is not interrupted
 }
 
 func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 	return &worker{
 		kubelet: k, uid: pod.UID, pod: pod,
 		wake: make(chan struct{}, 1), dirty: make(chan struct{}, 1), resting: make(chan struct{}),
-		results: map[string]health{}, probers: map[string]context.CancelFunc{},
+		results: map[string]health{}, probers: map[string]context.CancelFunc{}, preStops: map[string]chan struct{}{},
 		observed: observed{sizes: map[string]string{}, attempts: map[string]uint32{}, crashes: map[string]crash{}, retries: map[string]retry{}, stale: true},
 	}
 }
@@ -109,6 +116,7 @@ func (w *worker) snapshot() (*corev1.Pod, sight, *corev1.PodStatus) {
 func (w *worker) desire(now time.Time, idle bool) desired {
 	w.mu.Lock()
 	d := desired{pod: w.pod, gone: w.gone, failed: w.failed, evicted: w.evicted, released: w.released, halt: w.kubelet.halted()}
+	shutdownBy := w.shutdownBy
 	if w.fresh && idle {
 		w.fresh = false
 		w.observed.stale = true
@@ -136,8 +144,26 @@ func (w *worker) desire(now time.Time, idle bool) desired {
 		w.kubelet.event(d.pod, corev1.EventTypeNormal, f.reason, "%s", f.message)
 	}
 	w.deadline, w.graceFor = killing(&d, w.deadline, w.graceFor, now)
-	d.deadline = w.deadline
+	d.deadline, d.shutdown = earliest(w.deadline, shutdownBy), !shutdownBy.IsZero()
+	if idle {
+		w.resetBackOffs(&d.pod.Spec)
+	}
+	w.ending.Store(d.terminating() || d.over())
 	return d
+}
+
+// resetBackOffs lets a container whose image has been changed start at once.
+func (w *worker) resetBackOffs(spec *corev1.PodSpec) {
+	if old := w.spec; old != nil && old != spec {
+		before := slices.Concat(old.InitContainers, old.Containers)
+		for i, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+			if i < len(before) && before[i].Image != c.Image {
+				delete(w.observed.retries, c.Name)
+				delete(w.observed.crashes, c.Name)
+			}
+		}
+	}
+	w.spec = spec
 }
 
 // overdue is the failure of a pod that has run for longer than it may; nil: it may go on.
@@ -158,7 +184,7 @@ func killing(d *desired, deadline time.Time, graceFor int64, now time.Time) (tim
 	if g := d.pod.DeletionGracePeriodSeconds; g != nil {
 		seconds = *g
 	}
-	if d.gone {
+	if d.gone && !isStatic(d.pod) {
 		seconds = min(seconds, forcedGrace) // nobody waits for it any more
 	}
 	seconds = max(seconds, 1)
@@ -190,6 +216,22 @@ func (s *step) interrupted(d *desired) bool {
 	return false
 }
 
+// startLinger is how long a container that is being started gets to finish that when its pod terminates. A runtime reports a start that was
+// canceled as a failure of the container, with exit code 128.
+const startLinger = 5 * time.Second
+
+// interrupt cancels the step, or returns when to call it again.
+func (s *step) interrupt(now time.Time) time.Time {
+	if s.cancelAt.IsZero() {
+		s.cancelAt = now.Add(startLinger)
+	}
+	if s.starting.Load() && now.Before(s.cancelAt) {
+		return s.cancelAt
+	}
+	s.cancel()
+	return time.Time{}
+}
+
 // run is the shell around next: observe, decide, act, until nothing of the pod is left or ctx ends.
 func (w *worker) run(ctx context.Context) {
 	k := w.kubelet
@@ -199,8 +241,9 @@ func (w *worker) run(ctx context.Context) {
 	writer.Go(func() { w.write(writeCtx) })
 	defer writer.Wait()
 	defer stopWriter()
-	defer w.probing.Wait()
-	defer w.stopProbers(nil)
+	ctx, cancel := context.WithCancel(ctx)
+	defer w.background.Wait()
+	defer cancel()
 	defer k.objects.use(w.uid, nil)
 	defer func() {
 		if !w.isResting() {
@@ -219,7 +262,7 @@ func (w *worker) run(ctx context.Context) {
 		var until time.Time
 		if current != nil {
 			if current.interrupted(&d) {
-				current.cancel()
+				until = current.interrupt(now)
 			}
 			w.publish(&d, now)
 		} else if err := w.observe(ctx, &d); err != nil {
@@ -323,6 +366,9 @@ func (w *worker) observe(ctx context.Context, d *desired) error {
 // adopt takes over what the API remembers about containers that ran before this agent: they keep their readiness until
 // their probes say otherwise.
 func (w *worker) adopt(d *desired) {
+	if isStatic(d.pod) && len(w.observed.sandboxes) > 0 { // it has no status that tells its start
+		w.started = anchor(w.observed.sandboxes[0].created, time.Now())
+	}
 	if w.observed.current() != nil { // after a restart of the machine, volumes in memory are gone
 		w.observed.volumes = true // they were there when the sandbox was made; stale has them refreshed
 	}
@@ -347,95 +393,11 @@ func (w *worker) adopt(d *desired) {
 	}
 }
 
-// publish computes the status and hands it to the writer if it is new.
-func (w *worker) publish(d *desired, now time.Time) {
-	if d.gone || d.pod.ResourceVersion == "" {
-		return // the API doesn't want to hear about it
-	}
-	previous := w.status
-	if previous == nil {
-		previous = &d.pod.Status
-	} else {
-		p := *previous
-		p.Conditions = slices.Clone(p.Conditions)
-		for _, c := range d.pod.Status.Conditions {
-			if !agentOwned(c.Type) && !slices.ContainsFunc(p.Conditions, func(o corev1.PodCondition) bool { return o.Type == c.Type }) {
-				p.Conditions = append(p.Conditions, c)
-			}
-		}
-		previous = &p
-	}
-	in := statusInput{
-		desired: d, observed: &w.observed, previous: previous,
-		hostIPs: []string{w.kubelet.config.Address}, prefix: w.kubelet.prefix(), machine: &w.kubelet.machine,
-	}
-	st := in.status(now)
-	if w.status != nil && equality.Semantic.DeepEqual(w.status, &st) {
-		// Somebody else may have written over it: a node that was unreachable has its pods marked unready, for one. One
-		// look for each version of the object is enough; the writer writes only what differs.
-		merged := *d.pod.Status.DeepCopy()
-		mergeStatus(&merged, &st)
-		if w.compared != d.pod.ResourceVersion && !equality.Semantic.DeepEqual(&merged, &d.pod.Status) {
-			w.compared = d.pod.ResourceVersion
-			token1(w.dirty)
-		}
-		return
-	}
-	w.status = &st
-	w.tellBackOff(d.pod, previous, &st)
-	w.mu.Lock()
-	w.latest = &st
-	w.mu.Unlock()
-	token1(w.dirty)
-}
-
-// tellBackOff has an event for each container that began to wait for its next start.
-func (w *worker) tellBackOff(pod *corev1.Pod, before, now *corev1.PodStatus) {
-	waits := func(c *corev1.ContainerStatus) bool {
-		return c != nil && c.State.Waiting != nil && c.State.Waiting.Reason == reasonCrashLoop
-	}
-	for _, c := range slices.Concat(now.InitContainerStatuses, now.ContainerStatuses) {
-		if waits(&c) && !waits(statusOf(before, c.Name)) {
-			w.kubelet.event(pod, corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container %s in pod %s_%s(%s)", c.Name, pod.Name, pod.Namespace, pod.UID)
-		}
-	}
-}
-
-// write writes the newest status whenever there is a new one, and again while that fails.
-func (w *worker) write(ctx context.Context) {
-	delay := time.Duration(0)
-	for {
-		if delay > 0 {
-			t := time.NewTimer(delay)
-			select {
-			case <-ctx.Done():
-			case <-t.C:
-			}
-			t.Stop()
-		} else {
-			select {
-			case <-ctx.Done():
-			case <-w.dirty:
-			}
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		pod, _, st := w.snapshot()
-		if err := w.kubelet.putStatus(ctx, pod, st); err != nil && ctx.Err() == nil {
-			w.kubelet.logger.Warn("write pod status", zap.String("pod", pod.Namespace+"/"+pod.Name), zap.Error(err))
-			delay = min(max(2*delay, 200*time.Millisecond), 10*time.Second)
-			continue
-		}
-		delay = 0
-	}
-}
-
 // syncProbers has a prober for each running container that has probes, and for no other.
 func (w *worker) syncProbers(ctx context.Context, d *desired) {
 	want := map[string]bool{}
 	s := w.observed.current()
-	if s != nil && !d.terminating() && !d.over() {
+	if s != nil {
 		for i := range w.observed.containers {
 			c := &w.observed.containers[i]
 			spec := containerNamed(d.pod, c.name)
@@ -447,7 +409,7 @@ func (w *worker) syncProbers(ctx context.Context, d *desired) {
 				continue
 			}
 			p := &prober{
-				kubelet: w.kubelet, pod: d.pod, spec: spec, container: *c, first: w.observed.healthOf(c, spec),
+				kubelet: w.kubelet, pod: d.pod, spec: spec, container: *c, first: w.observed.healthOf(c, spec), ending: w.ending.Load,
 				report: func(id string, h health) {
 					w.mu.Lock()
 					w.results[id] = h
@@ -466,10 +428,13 @@ func (w *worker) syncProbers(ctx context.Context, d *desired) {
 			}
 			probeCtx, cancel := context.WithCancel(ctx)
 			w.probers[c.id] = cancel
-			w.probing.Go(func() { p.run(probeCtx) })
+			w.background.Go(func() { p.run(probeCtx) })
 		}
 	}
 	w.stopProbers(want)
+	maps.DeleteFunc(w.preStops, func(id string, _ chan struct{}) bool {
+		return !slices.ContainsFunc(w.observed.containers, func(c container) bool { return c.id == id })
+	})
 	maps.DeleteFunc(w.observed.sizes, func(id, _ string) bool {
 		return !slices.ContainsFunc(w.observed.containers, func(c container) bool { return c.id == id })
 	})

@@ -76,6 +76,9 @@ func parse(args []string) (options, error) {
 	f.BoolVar(&o.shared, "shared", false, "leave images and pods alone when the machine runs short, as other programs use it too; with --runtime")
 	f.BoolVar(&o.services, "services", false, "make Services reachable from here, by nftables")
 	f.BoolVar(&o.policies, "network-policy", false, "enforce NetworkPolicies with nftables; needs --runtime, and --network-policy on the control plane")
+	f.StringVar(&o.join.Node.StaticPodPath, "pod-manifest-path", "", "directory of static pod manifests, such as /etc/kubernetes/manifests")
+	f.DurationVar(&o.join.Node.Kubelet.ShutdownGracePeriod, "shutdown-grace-period", 0, "how long systemd-logind delays a shutdown while pods terminate, such as 30s")
+	f.DurationVar(&o.join.Node.Kubelet.ShutdownGracePeriodCriticalPods, "shutdown-grace-period-critical-pods", 0, "the last part of --shutdown-grace-period, for critical pods")
 	f.BoolVar(&o.chatty, "v", false, "log what the parts do")
 	if err := f.Parse(args); err != nil {
 		return o, err

@@ -65,23 +65,32 @@ const maxBody = 10 << 10
 
 // HTTP is OK when the answer's code is from 200 to 399.
 func HTTP(ctx context.Context, t Target, r Request) Result {
+	result, _ := HTTPStatus(ctx, t, r)
+	return result
+}
+
+// HTTPStatus is HTTP, and also returns the status code of the last response, or zero without one. A code from 300 to 399 is a redirect that was not followed.
+func HTTPStatus(ctx context.Context, t Target, r Request) (Result, int) {
 	scheme := strings.ToLower(r.Scheme)
 	if scheme == "" {
 		scheme = "http"
 	}
 	u, err := url.Parse("/" + strings.TrimPrefix(r.Path, "/"))
 	if err != nil {
-		return Result{Output: "path: " + err.Error()}
+		return Result{Output: "path: " + err.Error()}, 0
 	}
 	u.Scheme, u.Host = scheme, t.address()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
-		return Result{Output: err.Error()}
+		return Result{Output: err.Error()}, 0
 	}
 	req.Header.Set("User-Agent", "kube-probe/1.37")
 	req.Header.Set("Accept", "*/*")
 	for name, values := range r.Header {
 		req.Header[http.CanonicalHeaderKey(name)] = values
+	}
+	if req.Header.Get("Accept") == "" { // an empty value removes the default
+		req.Header.Del("Accept")
 	}
 	if host := req.Header.Get("Host"); host != "" {
 		req.Host = host
@@ -103,14 +112,14 @@ func HTTP(ctx context.Context, t Target, r Request) Result {
 	}}
 	resp, err := c.Do(req)
 	if err != nil {
-		return Result{Output: err.Error()}
+		return Result{Output: err.Error()}, 0
 	}
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	if resp.StatusCode >= 200 && resp.StatusCode < 400 {
-		return Result{OK: true, Output: string(body)}
+		return Result{OK: true, Output: string(body)}, resp.StatusCode
 	}
-	return Result{Output: fmt.Sprintf("HTTP probe failed with statuscode: %d", resp.StatusCode)}
+	return Result{Output: fmt.Sprintf("HTTP probe failed with statuscode: %d", resp.StatusCode)}, resp.StatusCode
 }
 
 // GRPC is OK when the service (empty: the server) reports SERVING in gRPC's health protocol.

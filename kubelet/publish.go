@@ -1,0 +1,102 @@
+package kubelet
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+)
+
+// publish computes the status and hands it to the writer if it is new.
+func (w *worker) publish(d *desired, now time.Time) {
+	if d.gone || d.pod.ResourceVersion == "" && !isStatic(d.pod) {
+		return // the API doesn't want to hear about it
+	}
+	previous := w.status
+	if previous == nil {
+		previous = &d.pod.Status
+	} else {
+		p := *previous
+		p.Conditions = slices.Clone(p.Conditions)
+		for _, c := range d.pod.Status.Conditions {
+			if !agentOwned(c.Type) && !slices.ContainsFunc(p.Conditions, func(o corev1.PodCondition) bool { return o.Type == c.Type }) {
+				p.Conditions = append(p.Conditions, c)
+			}
+		}
+		previous = &p
+	}
+	in := statusInput{
+		desired: d, observed: &w.observed, previous: previous,
+		hostIPs: []string{w.kubelet.config.Address}, prefix: w.kubelet.prefix(), machine: &w.kubelet.machine,
+	}
+	st := in.status(now)
+	if w.status != nil && equality.Semantic.DeepEqual(w.status, &st) {
+		// Somebody else may have written over it: a node that was unreachable has its pods marked unready, for one. One
+		// look for each version of the object is enough; the writer writes only what differs.
+		merged := *d.pod.Status.DeepCopy()
+		mergeStatus(&merged, &st)
+		if w.compared != d.pod.ResourceVersion && !equality.Semantic.DeepEqual(&merged, &d.pod.Status) {
+			w.compared = d.pod.ResourceVersion
+			token1(w.dirty)
+		}
+		return
+	}
+	if w.status == nil && isStatic(d.pod) {
+		defer token1(w.kubelet.mirrorsStale) // the mirror pod may have finished before this kubelet started
+	}
+	w.status = &st
+	w.tellBackOff(d.pod, previous, &st)
+	w.mu.Lock()
+	w.latest = &st
+	w.mu.Unlock()
+	token1(w.dirty)
+}
+
+// tellBackOff has an event for each container that began to wait for its next start.
+func (w *worker) tellBackOff(pod *corev1.Pod, before, now *corev1.PodStatus) {
+	waits := func(c *corev1.ContainerStatus) bool {
+		return c != nil && c.State.Waiting != nil && c.State.Waiting.Reason == reasonCrashLoop
+	}
+	for _, c := range slices.Concat(now.InitContainerStatuses, now.ContainerStatuses) {
+		if waits(&c) && !waits(statusOf(before, c.Name)) {
+			w.kubelet.event(pod, corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container %s in pod %s_%s(%s)", c.Name, pod.Name, pod.Namespace, pod.UID)
+		}
+	}
+}
+
+// write writes the newest status whenever there is a new one, and again while that fails.
+func (w *worker) write(ctx context.Context) {
+	delay := time.Duration(0)
+	for {
+		if delay > 0 {
+			t := time.NewTimer(delay)
+			select {
+			case <-ctx.Done():
+			case <-t.C:
+			}
+			t.Stop()
+		} else {
+			select {
+			case <-ctx.Done():
+			case <-w.dirty:
+			}
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		pod, _, st := w.snapshot()
+		err := w.kubelet.putStatus(ctx, pod, st)
+		w.mu.Lock()
+		w.sent = st
+		w.mu.Unlock()
+		if err != nil && ctx.Err() == nil {
+			w.kubelet.logger.Warn("write pod status", zap.String("pod", pod.Namespace+"/"+pod.Name), zap.Error(err))
+			delay = min(max(2*delay, 200*time.Millisecond), 10*time.Second)
+			continue
+		}
+		delay = 0
+	}
+}

@@ -1,0 +1,147 @@
+package kubelet
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/internal/logind"
+)
+
+// watchShutdown terminates the pods before the machine shuts down, if Config asks for that. The node keeps running while logind is unavailable.
+func (k *Kubelet) watchShutdown(ctx context.Context) {
+	if k.config.ShutdownGracePeriod == 0 {
+		return
+	}
+	reported := ""
+	for delay := time.Second; ; delay = min(2*delay, 30*time.Second) {
+		err := k.followLogind(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if message := fmt.Sprintf("Graceful node shutdown needs systemd-logind: %v; start systemd-logind.service, or set ShutdownGracePeriod to 0", err); message != reported {
+			reported = message
+			k.logger.Error(message)
+			k.nodeEvent(corev1.EventTypeWarning, "GracefulShutdownUnavailable", message)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(delay):
+		}
+	}
+}
+
+// followLogind holds an inhibitor lock except while a shutdown is under way and the pods have been terminated. It returns when the connection fails.
+func (k *Kubelet) followLogind(ctx context.Context) error {
+	conn, err := logind.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	down, err := conn.ShuttingDown(ctx)
+	if err != nil {
+		return err
+	}
+	total, forCritical := k.config.ShutdownGracePeriod, k.config.ShutdownGracePeriodCriticalPods
+	if limit, err := conn.RaiseMaxDelay(ctx, total, k.logindDir); err != nil {
+		if limit == 0 {
+			return err
+		}
+		message := fmt.Sprintf("Pods have only %v to terminate at a shutdown: %v; set InhibitDelayMaxSec=%.0f in logind.conf", limit, err, total.Seconds())
+		k.logger.Warn(message)
+		k.nodeEvent(corev1.EventTypeWarning, "ShutdownGracePeriodLimited", message)
+		total, forCritical = limit, time.Duration(float64(forCritical)*float64(limit)/float64(total))
+	}
+	for {
+		if k.announceShutdown(down); down {
+			k.shutDownPods(ctx, total, forCritical)
+			err = conn.Release()
+		} else {
+			err = conn.Inhibit(ctx)
+		}
+		if err == nil {
+			down, err = conn.Next(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// announceShutdown makes the node not ready and reject new pods, or takes that back.
+func (k *Kubelet) announceShutdown(down bool) {
+	if k.shuttingDown.Swap(down) == down {
+		return
+	}
+	message := "The shutdown was canceled"
+	if down {
+		message = "The node is shutting down"
+	}
+	k.logger.Warn(message)
+	k.nodeEvent(corev1.EventTypeNormal, "Shutdown", message)
+	token1(k.nodeStale)
+}
+
+// shutDownPods terminates the regular pods and then the critical ones. Each group ends when its pods have, or when its part of total is over.
+func (k *Kubelet) shutDownPods(ctx context.Context, total, forCritical time.Duration) {
+	k.shutDownGroup(ctx, total-forCritical, false)
+	k.shutDownGroup(ctx, forCritical, true)
+	// A pod that used all its time has been killed, and the API server has yet to hear of it.
+	k.awaitShutdown(ctx, k.all(), minimumGrace+time.Second)
+}
+
+func (k *Kubelet) shutDownGroup(ctx context.Context, period time.Duration, criticalPods bool) {
+	group := slices.DeleteFunc(k.all(), func(w *worker) bool {
+		pod, _, _ := w.snapshot()
+		return critical(pod) != criticalPods
+	})
+	for _, w := range group {
+		w.shutDown(period)
+	}
+	k.awaitShutdown(ctx, group, period)
+}
+
+// awaitShutdown waits for at most limit until pods have stopped, have reported that, and have had their CSI volumes unmounted: the drivers
+// are usually critical pods.
+func (k *Kubelet) awaitShutdown(ctx context.Context, group []*worker, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	ticker := time.NewTicker(100 * time.Millisecond)
+	defer ticker.Stop()
+	for {
+		mounted := k.csi.Pods()
+		group = slices.DeleteFunc(group, func(w *worker) bool {
+			return k.worker(w.uid) != w || w.finished() && !slices.Contains(mounted, w.uid)
+		})
+		if len(group) == 0 {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// shutDown fails the pod, unless it has finished, and gives it at most period to terminate.
+func (w *worker) shutDown(period time.Duration) {
+	w.mu.Lock()
+	if w.failed == nil && !terminal(&w.pod.Status) && (w.latest == nil || !terminal(w.latest)) {
+		w.failed = &failure{"Terminated", "Pod was terminated in response to imminent node shutdown."}
+		w.shutdownBy = time.Now().Add(min(period, grace(w.pod)))
+	}
+	w.mu.Unlock()
+	token1(w.wake)
+}
+
+// finished reports whether the pod has a final status, and the kubelet has tried to write it.
+func (w *worker) finished() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.latest != nil && terminal(w.latest) && w.sent == w.latest
+}

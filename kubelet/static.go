@@ -1,0 +1,150 @@
+package kubelet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+)
+
+// Annotations of static pods, their sandboxes and their mirror pods, as in Kubernetes.
+const (
+	annotationSource     = "kubernetes.io/config.source"
+	annotationConfigHash = "kubernetes.io/config.hash" // the static pod's UID
+	annotationSeen       = "kubernetes.io/config.seen"
+)
+
+// staticPodInterval is how often Config.StaticPods is called.
+const staticPodInterval = 2 * time.Second
+
+// isStatic reports whether a pod is, or was, one of Config.StaticPods.
+func isStatic(pod *corev1.Pod) bool {
+	return pod.ResourceVersion == "" && pod.UID != "" && pod.Annotations[annotationConfigHash] == string(pod.UID)
+}
+
+// startStaticPods starts the workers of the static pods, and then keeps them up to date in the background.
+func (k *Kubelet) startStaticPods(ctx context.Context) {
+	if k.config.StaticPods == nil {
+		return
+	}
+	reported := k.syncStaticPods(ctx, nil)
+	k.jobs.Go(func() {
+		ticker := time.NewTicker(staticPodInterval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+				reported = k.syncStaticPods(ctx, reported)
+			}
+		}
+	})
+}
+
+// syncStaticPods terminates the static pods that are no longer wanted and starts the new ones. It reports the problems that are not among those
+// of the last call, and returns all.
+func (k *Kubelet) syncStaticPods(ctx context.Context, reported []string) []string {
+	pods, err := k.config.StaticPods()
+	wanted := map[types.UID]bool{}
+	pods = slices.DeleteFunc(slices.Clone(pods), func(pod *corev1.Pod) bool {
+		if pod.Name == "" || pod.Namespace == "" || !isHexOrDashes(string(pod.UID)) {
+			err = errors.Join(err, fmt.Errorf("static pod %s/%s with UID %q: want a namespace, a name, and a UID of hexadecimal digits and dashes", pod.Namespace, pod.Name, pod.UID))
+			return true
+		}
+		wanted[pod.UID] = true
+		return false
+	})
+	for _, w := range k.all() {
+		w.mu.Lock()
+		remove := isStatic(w.pod) && !w.gone && (!wanted[w.uid] || !w.shutdownBy.IsZero() && !k.shuttingDown.Load()) // after a canceled shutdown it starts again
+		w.mu.Unlock()
+		if remove {
+			w.update(nil, nil)
+			token1(k.mirrorsStale)
+		}
+	}
+	for _, pod := range pods {
+		if k.worker(pod.UID) != nil || k.shuttingDown.Load() { // a worker that is still terminating is replaced by a later call
+			continue
+		}
+		w := newWorker(k, k.staticPod(pod))
+		w.failed = k.rejection(ctx, w.pod)
+		k.employ(ctx, w)
+		token1(k.mirrorsStale)
+	}
+	problems := errorMessages(err)
+	for _, p := range problems {
+		if !slices.Contains(reported, p) {
+			k.logger.Error("cannot load a static pod", zap.String("reason", p))
+			k.nodeEvent(corev1.EventTypeWarning, "InvalidStaticPod", p)
+		}
+	}
+	return problems
+}
+
+// isHexOrDashes reports whether a UID is safe as part of the names of directories and cgroups.
+func isHexOrDashes(uid string) bool {
+	return uid != "" && !slices.ContainsFunc([]byte(uid), func(c byte) bool { return c != '-' && (c < '0' || c > '9') && (c < 'a' || c > 'f') })
+}
+
+// errorMessages returns the message of each error that errors.Join has combined.
+func errorMessages(err error) []string {
+	if err == nil {
+		return nil
+	}
+	var joined interface{ Unwrap() []error }
+	if !errors.As(err, &joined) {
+		return []string{err.Error()}
+	}
+	var out []string
+	for _, e := range joined.Unwrap() {
+		out = append(out, errorMessages(e)...)
+	}
+	return out
+}
+
+// staticPod returns a copy of one of Config.StaticPods, as the kubelet runs it.
+func (k *Kubelet) staticPod(from *corev1.Pod) *corev1.Pod {
+	pod := from.DeepCopy()
+	pod.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}
+	pod.ObjectMeta = metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, Labels: pod.Labels, Annotations: pod.Annotations}
+	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, annotationSource, "file")
+	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, annotationConfigHash, string(pod.UID))
+	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, annotationSeen, time.Now().Format(time.RFC3339Nano))
+	delete(pod.Annotations, corev1.MirrorPodAnnotationKey)
+	pod.Spec.NodeName = k.config.NodeName
+	if always := (corev1.Toleration{Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute}); !slices.Contains(pod.Spec.Tolerations, always) {
+		pod.Spec.Tolerations = append(pod.Spec.Tolerations, always)
+	}
+	pod.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: pod.Status.QOSClass}
+	return pod
+}
+
+// awaitPredecessor waits until no other version of a static pod has a sandbox: the two would use the same host ports and host paths.
+func (k *Kubelet) awaitPredecessor(ctx context.Context, pod *corev1.Pod) error {
+	for isStatic(pod) {
+		query, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
+		sandboxes, err := k.Sandboxes(query)
+		cancel()
+		if err != nil || !slices.ContainsFunc(sandboxes, func(s *runtimeapi.PodSandbox) bool {
+			other := strangerOf(s)
+			return isStatic(other) && other.UID != pod.UID && other.Namespace == pod.Namespace && other.Name == pod.Name && s.State == runtimeapi.PodSandboxState_SANDBOX_READY
+		}) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+	return nil
+}
