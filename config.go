@@ -312,7 +312,7 @@ type NodeConfig struct {
 
 	// Kubelet adjusts the agent: labels, taints, capacity, intervals. Its name, directory, authorization and logger are always set for it. In the
 	// cluster's process so are port and address; with a Runtime of runtime/cri an address that is given stands, and is that of the machine's default
-	// route otherwise. For Join see JoinConfig.Node.
+	// route otherwise. For Join see JoinConfig.Node. With Kubelet.StandardLayout, a Root and a Port that are given stand.
 	Kubelet kubelet.Config
 }
 

@@ -47,8 +47,9 @@ type JoinConfig struct {
 	// Node describes the node. To name it after the machine, use DefaultNodeName.
 	//
 	// Node.Kubelet.Address is where control planes reach this machine; empty means the address from which it reaches the
-	// first of Servers. Node.Kubelet.Port is the kubelet's port; 0 means a free one. Control planes verify the kubelet by
-	// the node's name. Only an administrator can set labels such as node-role.kubernetes.io/worker, so leave them out of
+	// first of Servers. Node.Kubelet.Port is the kubelet's port; 0 means a free one, or 10250 with
+	// Node.Kubelet.StandardLayout. Control planes verify the kubelet by the node's name.
+	// Only an administrator can set labels such as node-role.kubernetes.io/worker, so leave them out of
 	// Node.Kubelet.Labels. Pods of the process runtime are reachable only from their own machine, unless they use
 	// hostNetwork.
 	Node NodeConfig
@@ -172,7 +173,10 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 		}
 	}
 	kcfg := cfg.Node.kubeletConfig()
-	kcfg.NodeName, kcfg.Root, kcfg.Logger = n.name, filepath.Join(dir, "kubelet"), cfg.Logger.Named("node") // it adds the node's name
+	kcfg.NodeName, kcfg.Logger = n.name, cfg.Logger.Named("node") // it adds the node's name
+	if err := chooseLayout(dir, &kcfg, n.log); err != nil {
+		return nil, err
+	}
 	if kcfg.Address == "" {
 		if kcfg.Address, err = hostnet.SourceIP(ctx, cfg.Servers[0]); err != nil {
 			return nil, fmt.Errorf("Node.Kubelet.Address: empty, and this machine's address can't be told: %w", err)
@@ -196,8 +200,10 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 		return nil, err
 	}
 	kcfg.Authorize = clusterpki.AuthorizeKubelet(n.name, n.identity.Roots, n.identity.Client.Server, cfg.Dial)
-	n.kubelet, err = kubelet.New(n.client, n.runtime, kcfg)
-	return n, err
+	if n.kubelet, err = kubelet.New(n.client, n.runtime, kcfg); err != nil {
+		return nil, err
+	}
+	return n, recordLayout(dir, &kcfg)
 }
 
 // serveJoined opens the agent's server.
@@ -205,7 +211,11 @@ func (n *Node) serveJoined(ctx context.Context, kcfg *kubelet.Config) error {
 	if n.listener == nil {
 		var lc net.ListenConfig
 		var err error
-		if n.listener, err = lc.Listen(ctx, "tcp", net.JoinHostPort(kcfg.Address, strconv.Itoa(int(kcfg.Port)))); err != nil {
+		if kcfg.StandardLayout {
+			if n.listener, err = listenStandard(kcfg); err != nil {
+				return err
+			}
+		} else if n.listener, err = lc.Listen(ctx, "tcp", net.JoinHostPort(kcfg.Address, strconv.Itoa(int(kcfg.Port)))); err != nil {
 			return fmt.Errorf("Node.Kubelet: Address and Port: want an address of this machine and a free port of it: %w", err)
 		}
 	}

@@ -140,7 +140,10 @@ func (c *Cluster) newNode(cl client.Client, cfg NodeConfig) (_ *Node, err error)
 		n.runtime = n.own
 	}
 	kcfg := cfg.kubeletConfig()
-	kcfg.NodeName, kcfg.Root, kcfg.Logger = cfg.Name, filepath.Join(dir, "kubelet"), c.log.Named("node") // it adds the node's name
+	kcfg.NodeName, kcfg.Logger = cfg.Name, c.log.Named("node") // it adds the node's name
+	if err := chooseLayout(dir, &kcfg, n.log); err != nil {
+		return nil, err
+	}
 	c.addDrivers(cfg.Name, &kcfg)
 	if err := c.listenNode(n, &kcfg); err != nil {
 		return nil, err
@@ -148,7 +151,7 @@ func (c *Cluster) newNode(cl client.Client, cfg NodeConfig) (_ *Node, err error)
 	if n.kubelet, err = kubelet.New(cl, n.runtime, kcfg); err != nil {
 		return nil, configError{err}
 	}
-	return n, nil
+	return n, recordLayout(dir, &kcfg)
 }
 
 // configError marks a failure of newNode that retrying cannot fix.
@@ -170,6 +173,9 @@ func (c *Cluster) nodeClient(name string) (client.Client, error) {
 func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 	kcfg.Address = nodeAddress(n.runtime, kcfg.Address)
 	if c.cfg.Listen == "" {
+		if kcfg.StandardLayout {
+			kcfg.Port = 0 // nothing listens there
+		}
 		l := memnet.Listen(n.name)
 		n.listener = l
 		c.kubelets.add(n.name, l)
@@ -182,7 +188,12 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 	if n.own != nil { // its pods are processes of this machine, and a Service is no way without a Proxy
 		kcfg.APIServer = c.plane.Advertised(c.cfg.EmbeddedNetwork)
 	}
-	if n.listener, err = net.Listen("tcp", net.JoinHostPort(kcfg.Address, "0")); err != nil {
+	if kcfg.StandardLayout {
+		n.listener, err = listenStandard(kcfg)
+	} else {
+		n.listener, err = net.Listen("tcp", net.JoinHostPort(kcfg.Address, "0"))
+	}
+	if err != nil {
 		return err
 	}
 	kcfg.Port = int32(n.listener.Addr().(*net.TCPAddr).Port)

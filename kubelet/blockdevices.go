@@ -18,7 +18,7 @@ func (k *Kubelet) addBlockDevices(ctx context.Context, pod *corev1.Pod, spec *co
 			return fmt.Errorf("volumeDevice %q: the pod has no such volume", d.Name)
 		}
 		p, err := k.volumes.persistent(ctx, pod, vol)
-		if err == nil && (p.driven == nil || !p.driven.volume.Block) {
+		if err == nil && !p.block {
 			err = errors.New("the volume has a file system: want it in volumeMounts")
 		}
 		host := p.outside

@@ -2,11 +2,9 @@ package kubelet
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -18,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
 
-// Config configures a Kubelet. NodeName and Root are required.
+// Config configures a Kubelet. NodeName is required, and so is Root unless StandardLayout is set.
 type Config struct {
 	// NodeName is the name of the Node that the agent registers and whose pods it runs.
 	NodeName string
@@ -27,6 +25,18 @@ type Config struct {
 	// any user reach their volumes. One agent at a time may use it. Seccomp profiles of type Localhost are looked for in its
 	// directory seccomp.
 	Root string
+
+	// StandardLayout uses the paths of the Kubernetes kubelet, which CSI drivers, device plugins, log collectors and backup tools
+	// hard-code. Root defaults to /var/lib/kubelet, PodLogsDir to /var/log/pods and LogLinks to /var/log/containers; volumes are in
+	// pods/UID/volumes/kubernetes.io~TYPE, where local persistent volumes also appear. Only one kubelet on a machine can have it:
+	// New marks Root as this node's, and fails if it belongs to another. Do not change the setting while Root has pods.
+	//
+	// A keelson.Node also listens on port 10250 unless Port is set. It always keeps the layout that it was created with.
+	StandardLayout bool
+
+	// PodLogsDir holds container logs, as NAMESPACE_POD_UID/CONTAINER/N.log. The kubelet deletes those of pods that it does not
+	// know, so no other kubelet may use the directory. Empty means the directory logs in Root.
+	PodLogsDir string
 
 	// Labels and Taints are given to the Node when it is registered; labels also when it exists already.
 	Labels map[string]string
@@ -83,7 +93,7 @@ type Config struct {
 	ContainerLogMaxFiles int
 
 	// LogLinks is a directory, such as /var/log/containers, that gets a link to each container's log, as log collectors expect it. A collector in a pod
-	// has to mount Root, too, at its own path: the links lead there. Empty means no links.
+	// has to mount PodLogsDir, too, at its own path: the links lead there. Empty means no links.
 	LogLinks string
 
 	// RelistEvery is how often the runtime is listed in case its events missed something; zero means 10 s.
@@ -134,14 +144,9 @@ func (c *Config) complete() error {
 	if problems := validation.IsDNS1123Subdomain(c.NodeName); len(problems) > 0 {
 		return fmt.Errorf("kubelet: Config.NodeName %q: %s", c.NodeName, problems[0])
 	}
-	if c.Root == "" {
-		return errors.New("kubelet: Config.Root is required: the directory for volumes and logs")
+	if err := c.completeLayout(); err != nil {
+		return err
 	}
-	root, err := filepath.Abs(c.Root)
-	if err != nil {
-		return fmt.Errorf("kubelet: Config.Root %q: %w", c.Root, err)
-	}
-	c.Root = root
 	if c.Address == "" {
 		c.Address = "127.0.0.1"
 	}

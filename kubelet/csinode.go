@@ -7,7 +7,9 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
+	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -114,4 +116,29 @@ func (k *Kubelet) tellDrivers(ctx context.Context, drivers []csi.Info, gone map[
 		}
 	}
 	return wrong
+}
+
+// refreshVolumeLimits asks drivers again how many volumes the node can have, as often as nodeAllocatableUpdatePeriodSeconds of
+// their CSIDriver says. keepPlugins publishes a changed limit.
+func (k *Kubelet) refreshVolumeLimits(ctx context.Context) {
+	due := map[string]time.Time{}
+	k.every(ctx, 10*time.Second, func() { // the shortest valid period
+		for _, d := range k.csiDrivers.List() {
+			now := time.Now()
+			if now.Before(due[d.Name]) {
+				continue
+			}
+			due[d.Name] = now.Add(republishEvery) // to notice when a period is set
+			ask, cancel := context.WithTimeout(ctx, apiTimeout)
+			driver, err := k.volumes.driverObject(ask, d.Name)
+			if err == nil && driver.Spec.NodeAllocatableUpdatePeriodSeconds != nil {
+				due[d.Name] = now.Add(time.Duration(min(*driver.Spec.NodeAllocatableUpdatePeriodSeconds, math.MaxInt32))*time.Second - time.Second)
+				err = k.csiDrivers.Refresh(ask, d.Name)
+			}
+			cancel()
+			if err != nil && ctx.Err() == nil {
+				k.logger.Warn("refresh the volume limit of a CSI driver", zap.String("driver", d.Name), zap.Error(err))
+			}
+		}
+	})
 }

@@ -131,7 +131,7 @@ func inlineOf(driver *storagev1.CSIDriver, pod *corev1.Pod, vol *corev1.Volume) 
 
 // placeOf is where a driver mounts a volume for a pod.
 func (v *volumes) placeOf(pod *corev1.Pod, d *driven) place {
-	return place{outside: filepath.Join(v.path, filepath.FromSlash(d.volume.Target(pod.UID))), readOnly: d.volume.ReadOnly, driven: d}
+	return place{outside: filepath.Join(v.path, filepath.FromSlash(d.volume.Target(pod.UID))), readOnly: d.volume.ReadOnly, block: d.volume.Block, driven: d}
 }
 
 // mountDriven has the driver mount a volume, and make it larger if it has grown. Unless the driver does, the agent gives the files to the pod's group.
@@ -157,7 +157,7 @@ func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.
 		return again, err
 	}
 	if group >= 0 && wanted.Group == "" && !wanted.Block && !wanted.ReadOnly && d.group == storagev1.FileFSGroupPolicy {
-		if err := v.prepareDir(p, pod, group); err != nil {
+		if err := v.once(pod, vol, func() error { return v.setGroup(p, pod, group) }); err != nil {
 			return again, err
 		}
 	}
@@ -171,7 +171,13 @@ func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.
 	if err != nil || !can {
 		return again, err
 	}
-	v.expand(ctx, pod, d)
+	v.expand(ctx, pod, d.claim, d.volumeObject, func(size int64) (int64, error) {
+		secrets, err := v.secret(ctx, d.expand)
+		if err != nil {
+			return 0, err
+		}
+		return v.csi.Expand(ctx, pod.UID, &d.volume, size, secrets)
+	})
 	return time.Now().Add(republishEvery), nil
 }
 

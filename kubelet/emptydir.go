@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -16,7 +15,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -30,24 +28,21 @@ func (e *exceeded) Error() string {
 	return fmt.Sprintf("Usage of EmptyDir volume %q exceeds the limit %q.", e.volume, e.limit)
 }
 
-// emptyDir makes a volume that lives as long as its pod. Plain processes have it on the disk, whatever it asks for.
+// emptyDir creates a volume that lives as long as its pod.
 func (v *volumes) emptyDir(pod *corev1.Pod, vol *corev1.Volume, f *features, group int) (again time.Time, err error) {
-	dir := volumeDir(string(pod.UID), vol.Name)
-	if err := volume.MakeDir(v.root, dir, 0o777); err != nil || !f.containers {
+	dir := v.dir(pod, vol)
+	if err := volume.MakeDir(v.root, dir, 0o777); err != nil {
 		return again, err
 	}
-	if vol.EmptyDir.Medium != corev1.StorageMediumDefault && pod.Status.PodIP == "" { // later its containers have what is there
-		kind, options, err := memoryMount(pod, vol.EmptyDir, v.node)
-		if err != nil {
-			return again, err
-		}
-		if err = volume.Mount(v.root, dir, kind, options); errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
+	inMemory := vol.EmptyDir.Medium != corev1.StorageMediumDefault
+	if inMemory && pod.Status.PodIP == "" { // later its containers have what is there
+		if err := v.mountMemory(pod, vol, f); errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
 			v.warn(pod, corev1.EventTypeWarning, "VolumeOnDisk", "Volume %s is on the disk and not in memory: %v", vol.Name, err)
 		} else if err != nil {
 			return again, err
 		}
 	}
-	if limit := vol.EmptyDir.SizeLimit; limit != nil && !limit.IsZero() && vol.EmptyDir.Medium == corev1.StorageMediumDefault {
+	if limit := vol.EmptyDir.SizeLimit; limit != nil && !limit.IsZero() && !inMemory && f.containers {
 		used, err := volume.Size(v.root, dir)
 		if err != nil {
 			return again, err
@@ -57,10 +52,21 @@ func (v *volumes) emptyDir(pod *corev1.Pod, vol *corev1.Volume, f *features, gro
 		}
 		again = time.Now().Add(sizeEvery)
 	}
-	if group >= 0 {
-		return again, volume.SetGroup(v.root, dir, group, true)
+	if group < 0 {
+		return again, nil
 	}
-	return again, nil
+	return again, v.once(pod, vol, func() error { return volume.SetGroup(v.root, dir, group, true) })
+}
+
+func (v *volumes) mountMemory(pod *corev1.Pod, vol *corev1.Volume, f *features) error {
+	if !f.containers {
+		return fmt.Errorf("medium %s needs a container runtime: %w", vol.EmptyDir.Medium, errors.ErrUnsupported)
+	}
+	kind, options, err := memoryMount(pod, vol.EmptyDir, v.node)
+	if err != nil {
+		return err
+	}
+	return volume.Mount(v.root, v.dir(pod, vol), kind, options)
 }
 
 // memoryMount says what to mount for an emptyDir in memory. It is no larger than what its pod or, without a limit, the node has.
@@ -78,7 +84,7 @@ func memoryMount(pod *corev1.Pod, e *corev1.EmptyDirVolumeSource, node corev1.Re
 				size = q.Value()
 			}
 		}
-		return "tmpfs", fmt.Sprintf("mode=0777,size=%d", size), nil
+		return "tmpfs", fmt.Sprintf("mode=1777,size=%d", size), nil
 	}
 	wanted, _ := strings.CutPrefix(string(e.Medium), string(corev1.StorageMediumHugePagesPrefix))
 	var sizes []string
@@ -127,19 +133,15 @@ func (v *volumes) groupOf(pod *corev1.Pod, f *features) int {
 
 // forgetLost removes what pods have left below the root that neither the API nor the runtime has any more: the agent was gone when they ended.
 func (k *Kubelet) forgetLost(ctx context.Context, sandboxes map[types.UID]string) error {
-	var errs []error
-	for _, dir := range []string{"pods", recordsDir, "logs"} {
+	lost := func(uid types.UID) bool { return k.worker(uid) == nil && sandboxes[uid] == "" }
+	errs := []error{k.removeLostLogs(lost)}
+	for _, dir := range []string{"pods", recordsDir} {
 		entries, err := fs.ReadDir(k.root.FS(), dir)
 		if !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 		for _, e := range entries {
-			uid := e.Name()[strings.LastIndex(e.Name(), "_")+1:] // logs are in NAMESPACE_NAME_UID
-			switch {
-			case k.worker(types.UID(uid)) != nil || sandboxes[types.UID(uid)] != "":
-			case dir == "logs":
-				errs = append(errs, files.RemoveAllIn(k.root, path.Join(dir, e.Name())))
-			case !strings.HasPrefix(uid, "."): // not a record that is being written
+			if uid := e.Name(); lost(types.UID(uid)) && !strings.HasPrefix(uid, ".") { // not a record that is being written
 				errs = append(errs, k.forget(ctx, uid))
 			}
 		}

@@ -16,12 +16,12 @@ import (
 func TestMemoryVolumes(t *testing.T) {
 	const limited = `containers: [{name: a, resources: {limits: {memory: 1Mi, hugepages-2Mi: 4Mi}}}]`
 	for _, tc := range []struct{ volume, spec, want, err string }{
-		{`medium: Memory`, `containers: [{name: a}]`, "tmpfs mode=0777,size=1073741824", ""},
-		{`medium: Memory`, limited, "tmpfs mode=0777,size=1048576", ""},
-		{`{medium: Memory, sizeLimit: 1Ki}`, limited, "tmpfs mode=0777,size=1024", ""},
-		{`{medium: Memory, sizeLimit: 2Gi}`, limited, "tmpfs mode=0777,size=1048576", ""},
-		{`medium: Memory`, `containers: [{name: a, resources: {limits: {memory: 1Mi}}}, {name: b}]`, "tmpfs mode=0777,size=1073741824", ""},
-		{`medium: Memory`, `{resources: {limits: {memory: 1Mi}}, containers: [{name: b}]}`, "tmpfs mode=0777,size=1048576", ""},
+		{`medium: Memory`, `containers: [{name: a}]`, "tmpfs mode=1777,size=1073741824", ""},
+		{`medium: Memory`, limited, "tmpfs mode=1777,size=1048576", ""},
+		{`{medium: Memory, sizeLimit: 1Ki}`, limited, "tmpfs mode=1777,size=1024", ""},
+		{`{medium: Memory, sizeLimit: 2Gi}`, limited, "tmpfs mode=1777,size=1048576", ""},
+		{`medium: Memory`, `containers: [{name: a, resources: {limits: {memory: 1Mi}}}, {name: b}]`, "tmpfs mode=1777,size=1073741824", ""},
+		{`medium: Memory`, `{resources: {limits: {memory: 1Mi}}, containers: [{name: b}]}`, "tmpfs mode=1777,size=1048576", ""},
 		{`medium: HugePages`, limited, "hugetlbfs mode=0777,pagesize=2097152", ""},
 		{`medium: HugePages-2Mi`, limited, "hugetlbfs mode=0777,pagesize=2097152", ""},
 		{`medium: HugePages-1Gi`, limited, "", "medium HugePages-1Gi: want a pod with a limit of huge pages"},

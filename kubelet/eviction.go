@@ -193,7 +193,7 @@ func (k *Kubelet) scratch(pod *corev1.Pod, name corev1.ResourceName) int64 {
 	var bytes, inodes uint64
 	for i := range pod.Spec.Volumes {
 		if v := &pod.Spec.Volumes[i]; v.EmptyDir != nil && v.EmptyDir.Medium != corev1.StorageMediumMemory {
-			size, files := k.roomOf(volumeDir(string(pod.UID), v.Name))
+			size, files := k.roomOf(k.volumes.dir(pod, v))
 			bytes, inodes = bytes+size, inodes+files
 		}
 	}

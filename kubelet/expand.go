@@ -25,26 +25,22 @@ func awaitsNode(c *corev1.PersistentVolumeClaim) bool {
 	return false
 }
 
-// expand has the driver make a volume's new size known on the node. The pod has the volume whether that works or not, so that errors are events; it is
-// tried again when the volume is looked after next.
-func (v *volumes) expand(ctx context.Context, pod *corev1.Pod, d *driven) {
+// expand calls grow if the claim waits for the node to expand its volume; grow returns the resulting size. The pod keeps the volume
+// either way, so errors become events, and the next refresh retries.
+func (v *volumes) expand(ctx context.Context, pod *corev1.Pod, claim, name string, grow func(size int64) (int64, error)) {
 	ask, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	claims := client.For(v.client, kind.PersistentVolumeClaim)
-	c, err := claims.Get(ask, pod.Namespace, d.claim)
+	c, err := claims.Get(ask, pod.Namespace, claim)
 	if err != nil || !awaitsNode(c) {
 		return // without the API it grows later
 	}
-	pv, err := client.For(v.client, kind.PersistentVolume).Get(ask, "", d.volumeObject)
+	pv, err := client.For(v.client, kind.PersistentVolume).Get(ask, "", name)
 	if err != nil {
 		return
 	}
 	size := pv.Spec.Capacity[corev1.ResourceStorage]
-	secrets, err := v.secret(ctx, d.expand)
-	has := size.Value()
-	if err == nil {
-		has, err = v.csi.Expand(ctx, pod.UID, &d.volume, size.Value(), secrets)
-	}
+	has, err := grow(size.Value())
 	if ctx.Err() != nil {
 		return
 	}
@@ -53,7 +49,7 @@ func (v *volumes) expand(ctx context.Context, pod *corev1.Pod, d *driven) {
 	}
 	tell, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
-	_, told := claims.MutateStatus(tell, pod.Namespace, d.claim, func(c *corev1.PersistentVolumeClaim) error {
+	_, told := claims.MutateStatus(tell, pod.Namespace, claim, func(c *corev1.PersistentVolumeClaim) error {
 		if err == nil {
 			csivolume.Grown(&c.Status, size)
 		} else {
@@ -63,11 +59,11 @@ func (v *volumes) expand(ctx context.Context, pod *corev1.Pod, d *driven) {
 	})
 	switch {
 	case err != nil:
-		v.warn(pod, corev1.EventTypeWarning, "VolumeResizeFailed", "Volume %s has not grown: %v", d.volume.Name, err)
+		v.warn(pod, corev1.EventTypeWarning, "VolumeResizeFailed", "Volume %s has not grown: %v", name, err)
 	case told != nil:
-		v.warn(pod, corev1.EventTypeWarning, "VolumeResizeFailed", "Volume %s has grown, and its claim doesn't say so: %v", d.volume.Name, told)
+		v.warn(pod, corev1.EventTypeWarning, "VolumeResizeFailed", "Volume %s has grown, and its claim doesn't say so: %v", name, told)
 	default:
-		v.warn(pod, corev1.EventTypeNormal, "FileSystemResizeSuccessful", "Volume %s has %s now", d.volume.Name, size.String())
+		v.warn(pod, corev1.EventTypeNormal, "FileSystemResizeSuccessful", "Volume %s has %s now", name, size.String())
 	}
 }
 

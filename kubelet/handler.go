@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"path"
 	"slices"
 	"strconv"
 	"time"
@@ -107,21 +106,6 @@ func notFound(w http.ResponseWriter, err error) {
 		code = http.StatusBadRequest
 	}
 	http.Error(w, err.Error(), code)
-}
-
-// opener opens a container's log, which is only ever looked for below the agent's root.
-func (k *Kubelet) opener(pod *corev1.Pod, c *container) func() (logs.File, error) {
-	name := path.Join(logDir(pod), logFile(c.name, c.attempt))
-	return func() (logs.File, error) {
-		info, err := k.root.Lstat(name)
-		if err != nil {
-			return nil, err
-		}
-		if !info.Mode().IsRegular() {
-			return nil, fmt.Errorf("log %s is a %v, not a file", name, info.Mode().Type())
-		}
-		return k.root.Open(name)
-	}
 }
 
 func logOptions(r *http.Request, now time.Time) (o logs.Options, previous bool, err error) {

@@ -21,7 +21,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/logind"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/devices"
@@ -95,6 +94,9 @@ func New(c client.Client, rt kruntime.Runtime, config Config) (*Kubelet, error) 
 	if err != nil {
 		return nil, err
 	}
+	if err := config.claimRoot(); err != nil {
+		return nil, err
+	}
 	k := &Kubelet{
 		client: c, runtime: rt, config: config, logger: config.Logger.Named("kubelet").With(zap.String("node", config.NodeName)),
 		capacity: capacity, machineUsage: machineUsage, diskOf: diskOf, files: os.DirFS("/"), relists: make(chan struct{}, 1), ended: make(chan struct{}, 1),
@@ -119,14 +121,11 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	if k.ran.Swap(true) {
 		return ErrAlreadyRun
 	}
-	if err := files.MkdirAll(k.config.Root, 0o755); err != nil {
-		return fmt.Errorf("kubelet: Config.Root: %w", err)
-	}
-	root, err := os.OpenRoot(k.config.Root)
+	root, release, err := k.openRoot()
 	if err != nil {
 		return fmt.Errorf("kubelet: Config.Root: %w", err)
 	}
-	defer root.Close()
+	defer release()
 	closePlugins, err := k.openPlugins(root)
 	if err != nil {
 		return fmt.Errorf("kubelet: %w", err)
@@ -143,7 +142,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	}
 	k.volumes = &volumes{
 		root: root, path: k.config.Root, client: k.client, name: k.config.NodeName, node: k.capacity, tokens: map[string]token{}, issued: map[string]*podCertificate{}, places: map[string]place{}, objects: k.lookup,
-		support: k.features, warn: k.event, machine: k.files, csi: k.csi, drivers: k.csiDrivers, used: k.writeVolumesInUse,
+		support: k.features, warn: k.event, machine: k.files, csi: k.csi, drivers: k.csiDrivers, used: k.writeVolumesInUse, standard: k.config.StandardLayout,
 	}
 	k.services = controller.NewInformer(k.client, kind.Service, controller.InformerConfig{Logger: k.logger})
 	k.pods = controller.NewInformer(k.client, kind.Pod, controller.InformerConfig{
@@ -171,6 +170,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	spawn(k.rotateLogs)
 	spawn(k.watchClock)
 	spawn(k.keepPlugins)
+	spawn(k.refreshVolumeLimits)
 	if k.ownsMachine {
 		spawn(k.keepMachine)
 	}

@@ -8,9 +8,23 @@ import (
 	"strings"
 
 	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
 )
 
-// linkLogs makes Config.LogLinks name the logs that there are, in the form POD_NAMESPACE_CONTAINER-ID.log, which log collectors take apart.
+// linkName has the form POD_NAMESPACE_CONTAINER-ID.log, which log collectors parse. It is shortened to fit a directory entry.
+func linkName(pod *corev1.Pod, container, id string) string {
+	name := pod.Name + "_" + pod.Namespace + "_" + container + "-" + id
+	return name[:min(len(name), 255-len(".log"))] + ".log"
+}
+
+// linkLog links the log of a container that has just started, so that collectors also find short-lived ones.
+func (k *Kubelet) linkLog(pod *corev1.Pod, container string, attempt uint32, id string) {
+	if k.config.LogLinks != "" { // linkLogs retries and reports errors
+		_ = os.Symlink(k.logPath(pod, logFile(container, attempt)), filepath.Join(k.config.LogLinks, linkName(pod, container, id)))
+	}
+}
+
+// linkLogs adds the missing links to Config.LogLinks and removes those of deleted logs.
 func (k *Kubelet) linkLogs() {
 	if k.config.LogLinks == "" {
 		return
@@ -20,16 +34,16 @@ func (k *Kubelet) linkLogs() {
 		pod, seen, _ := w.snapshot()
 		for i := range seen.containers {
 			if c := &seen.containers[i]; c.state != stateCreated {
-				want[pod.Name+"_"+pod.Namespace+"_"+c.name+"-"+c.id+".log"] = filepath.Join(k.config.Root, filepath.FromSlash(logDir(pod)), filepath.FromSlash(logFile(c.name, c.attempt)))
+				want[linkName(pod, c.name, c.id)] = k.logPath(pod, logFile(c.name, c.attempt))
 			}
 		}
 	}
-	if err := link(k.config.LogLinks, filepath.Join(k.config.Root, "logs"), want); err != nil {
+	if err := link(k.config.LogLinks, k.config.podLogs(), want); err != nil {
 		k.logger.Warn("link logs", zap.Error(err))
 	}
 }
 
-// link makes the links of a directory that lead below target those that are wanted, by name. Other links and files there are others' business.
+// link creates the wanted links in dir, and removes other links that point to a missing file below target.
 func link(dir, target string, want map[string]string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -45,7 +59,7 @@ func link(dir, target string, want map[string]string) error {
 		if err != nil || !strings.HasPrefix(to, target+string(filepath.Separator)) {
 			continue
 		}
-		if want[e.Name()] != to {
+		if _, err := os.Lstat(to); want[e.Name()] != to && errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, os.Remove(name))
 		}
 	}

@@ -4,14 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
 // mounts are what a container has of its pod's volumes, and the files that every container gets.
 func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, attempt uint32, f *features, find func(string) (string, bool)) ([]*runtimeapi.Mount, error) {
 	var out []*runtimeapi.Mount
+	sources := map[string]source{} // by mount path
 	for i := range spec.VolumeMounts {
 		m := &spec.VolumeMounts[i]
 		src, err := k.volumes.hostOf(ctx, pod, m, find)
@@ -24,6 +30,10 @@ func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Cont
 			}
 		}
 		mount := &runtimeapi.Mount{ContainerPath: m.MountPath, HostPath: src.host, Readonly: m.ReadOnly || src.readOnly, SelinuxRelabel: src.relabel}
+		sources[path.Join("/", m.MountPath)] = src
+		if !f.containers {
+			k.warnOfProcessMount(pod, m)
+		}
 		if src.image != "" {
 			mount.Image, mount.ImageSubPath = &runtimeapi.ImageSpec{Image: src.image, UserSpecifiedImage: src.image}, src.sub
 		}
@@ -57,5 +67,40 @@ func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Cont
 			out = append(out, m)
 		}
 	}
-	return out, nil
+	return out, k.volumes.nest(out, sources)
+}
+
+// warnOfProcessMount reports the options of a mount that only containers get.
+func (k *Kubelet) warnOfProcessMount(pod *corev1.Pod, m *corev1.VolumeMount) {
+	if e := volumeNamed(pod, m.Name).EmptyDir; e != nil && e.SizeLimit != nil && !e.SizeLimit.IsZero() {
+		k.event(pod, corev1.EventTypeWarning, "SizeLimitIgnored", "Volume %s: sizeLimit needs a container runtime", m.Name)
+	}
+	if p := m.MountPropagation; p != nil && *p != corev1.MountPropagationNone {
+		k.event(pod, corev1.EventTypeWarning, "MountOptionsIgnored", "volumeMount %s: mountPropagation needs a container runtime", m.Name)
+	}
+	if r := m.RecursiveReadOnly; r != nil && *r == corev1.RecursiveReadOnlyEnabled {
+		k.event(pod, corev1.EventTypeWarning, "MountOptionsIgnored", "volumeMount %s: recursiveReadOnly needs a container runtime", m.Name)
+	}
+}
+
+// nest creates the mount points of those mounts that lie inside a configMap, secret, downwardAPI or projected volume.
+func (v *volumes) nest(mounts []*runtimeapi.Mount, sources map[string]source) error {
+	for _, m := range mounts {
+		inner := path.Join("/", m.ContainerPath)
+		for outer := inner; outer != "/"; {
+			outer = path.Dir(outer)
+			src, mounted := sources[outer]
+			if src.payload != "" {
+				info, err := os.Stat(m.HostPath) // an image, or a hostPath that the runtime will create, is a directory
+				name := path.Join(src.sub, strings.TrimPrefix(inner[len(outer):], "/"))
+				if err := volume.MountPoint(v.root, src.payload, name, err != nil || info.IsDir()); err != nil {
+					return fmt.Errorf("mount point %s inside the volume at %s: %w", inner, outer, err)
+				}
+			}
+			if mounted {
+				break
+			}
+		}
+	}
+	return nil
 }

@@ -3,7 +3,6 @@ package kubelet
 import (
 	"context"
 	"os"
-	"path/filepath"
 	"slices"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -25,7 +24,7 @@ func (k *Kubelet) owns(labels map[string]string) bool {
 		return true // nobody else has come to a runtime in this process
 	}
 	pod := strangerOf(&runtimeapi.PodSandbox{Labels: labels})
-	_, err := os.Stat(filepath.Join(k.config.Root, filepath.FromSlash(logDir(pod))))
+	_, err := os.Stat(k.logPath(pod, ""))
 	return err == nil
 }
 

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path"
+	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -22,14 +25,45 @@ type payload struct {
 	volume  string
 	files   volume.Files
 	again   time.Time
+
+	group      int            // the pod's fsGroup; negative: none
+	owners     map[string]int // of files that do not belong to the kubelet's user
+	credential bool           // the current source is a token, a trust bundle or a certificate
 }
 
 func (p *payload) add(name string, data []byte, m fs.FileMode) error {
+	if !slices.Contains(strings.Split(name, "/"), "..") { // Check rejects those
+		name = path.Clean(name)
+	}
 	if err := volume.Check(name); err != nil {
 		return err
 	}
+	if p.credential {
+		if user := soleUser(p.pod); user >= 0 {
+			m, p.owners[name] = 0o600, user
+		} else if p.group >= 0 {
+			m = 0o600 // the fsGroup gets read access on top of this
+		}
+	}
 	p.files[name] = volume.File{Data: data, Mode: m}
 	return nil
+}
+
+// soleUser returns the runAsUser that all containers of a pod share. It is negative if there is none, or if the kubelet cannot give files away.
+func soleUser(pod *corev1.Pod) int {
+	containers := slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers)
+	for i := range pod.Spec.EphemeralContainers {
+		containers = append(containers, corev1.Container(pod.Spec.EphemeralContainers[i].EphemeralContainerCommon))
+	}
+	user := -1
+	for i := range containers {
+		own := securityOf(pod, &containers[i]).RunAsUser
+		if own == nil || i > 0 && int(*own) != user || os.Geteuid() != 0 {
+			return -1
+		}
+		user = int(*own)
+	}
+	return user
 }
 
 // keys adds what items choose from data, or all of it.
@@ -120,6 +154,7 @@ func (p *payload) projected(src *corev1.ProjectedVolumeSource) error {
 	m := mode(src.DefaultMode)
 	for i := range src.Sources {
 		s := &src.Sources[i]
+		p.credential = s.ServiceAccountToken != nil || s.ClusterTrustBundle != nil || s.PodCertificate != nil
 		var err error
 		switch {
 		case s.ConfigMap != nil:

@@ -115,7 +115,7 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		for i := range a.stops {
 			all.Go(func() { errs[i] = k.stop(ctx, pod, &a.stops[i]) })
 		}
-		all.Wait()
+		k.volumes.renewDuring(ctx, k.addressed(pod, view), all.Wait)
 		return func(w *worker) { w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...)) }
 	case actStopSandbox:
 		var errs []error
@@ -266,7 +266,7 @@ func (k *Kubelet) runSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 	if attempt == 0 {
 		k.warnIgnored(pod)
 	}
-	if err := k.root.MkdirAll(logDir(pod), 0o755); err != nil {
+	if err := k.makeLogDir(pod, ""); err != nil {
 		return err
 	}
 	handler, err := k.runtimeHandler(ctx, pod)
@@ -363,7 +363,7 @@ func (k *Kubelet) clean(ctx context.Context, pod *corev1.Pod, view *observed) er
 	if err := errors.Join(k.releaseDevices(ctx, pod), k.releaseVolumes(ctx, pod)); err != nil {
 		return err
 	}
-	return errors.Join(k.forget(ctx, string(pod.UID)), files.RemoveAllIn(k.root, logDir(pod)))
+	return errors.Join(k.forget(ctx, string(pod.UID)), files.RemoveAll(k.logPath(pod, "")))
 }
 
 // forget removes what a pod has on the node beside its containers and their logs.

@@ -1,11 +1,11 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"os"
 	"path"
 	"path/filepath"
@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -29,11 +29,15 @@ type place struct {
 	readOnly bool
 	driven   *driven // a driver mounts it there
 
-	object string // name of the persistent volume, of one below the agent's root
+	local  bool           // it has the type local
+	block  bool           // containers get it as a device
+	device *volume.Device // the kubelet mounts this at outside
+	shown  string         // where the standard layout also shows it, relative to the root
+
+	claim  string // name of the PersistentVolumeClaim
+	object string // name of the PersistentVolume
 	size   int64  // its capacity when the pod came
 }
-
-func localDir(name string) string { return path.Join("localvolumes", name) }
 
 // persistent finds the persistent volume behind one of a pod's volumes. The API is asked once per pod and volume: a node may get what
 // its pods use, and nothing else.
@@ -88,10 +92,18 @@ func (v *volumes) persistent(ctx context.Context, pod *corev1.Pod, vol *corev1.V
 		}
 		return v.keep(key, v.placeOf(pod, d)), nil
 	}
-	if p, err = placeOf(pv, v.name); err != nil {
+	if pv.Spec.Local != nil {
+		p, err = v.localPlace(pod, pv, readOnly)
+	} else {
+		p, err = placeOf(pod, pv, v.name)
+	}
+	if err != nil {
 		return place{}, fmt.Errorf("persistent volume %s: %w", pv.Name, err)
 	}
-	p.readOnly = p.readOnly || readOnly
+	if len(pv.Spec.MountOptions) > 0 && p.device == nil {
+		v.warn(pod, corev1.EventTypeWarning, "MountOptionsIgnored", "The mountOptions of persistent volume %s have no effect: the kubelet mounts no file system for it", pv.Name)
+	}
+	p.readOnly, p.claim, p.object = p.readOnly || readOnly, c.Name, pv.Name
 	return v.keep(key, p), nil
 }
 
@@ -104,21 +116,20 @@ func (v *volumes) keep(key string, p place) place {
 }
 
 // placeOf says where a volume is on a node.
-func placeOf(pv *corev1.PersistentVolume, node string) (place, error) {
+func placeOf(pod *corev1.Pod, pv *corev1.PersistentVolume, node string) (place, error) {
 	s := &pv.Spec.PersistentVolumeSource
 	switch {
 	case pv.Spec.VolumeMode != nil && *pv.Spec.VolumeMode == corev1.PersistentVolumeBlock:
-		return place{}, errors.New("only CSI drivers give block devices to containers")
+		return place{}, errors.New("only CSI drivers give block devices to containers, apart from local volumes")
 	case s.HostPath != nil:
 		return place{outside: s.HostPath.Path, path: s.HostPath}, nil
-	case s.Local != nil:
-		return place{outside: s.Local.Path}, nil
 	case s.CSI == nil:
-		return place{}, errors.New("this agent mounts hostPath and local volumes, and those of CSI drivers, only")
+		return place{}, errors.New("its type is not supported: want csi, local or hostPath")
 	case s.CSI.VolumeAttributes[controller.LocalVolumeNode] != node:
 		return place{}, fmt.Errorf("its data are on node %q", s.CSI.VolumeAttributes[controller.LocalVolumeNode])
 	}
-	return place{below: localDir(s.CSI.VolumeHandle), readOnly: s.CSI.ReadOnly, object: pv.Name, size: pv.Spec.Capacity.Storage().Value()}, checkHandle(s.CSI.VolumeHandle)
+	shown := (&csi.Volume{Name: pv.Name}).Target(pod.UID)
+	return place{below: localDir(s.CSI.VolumeHandle), shown: shown, readOnly: s.CSI.ReadOnly, size: pv.Spec.Capacity.Storage().Value()}, checkHandle(s.CSI.VolumeHandle)
 }
 
 func checkHandle(name string) error {
@@ -137,10 +148,26 @@ func (v *volumes) mount(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume
 	if p.driven != nil {
 		return v.mountDriven(ctx, pod, vol, &p, group)
 	}
-	if err := v.prepareDir(&p, pod, group); err != nil || p.below == "" {
-		return again, err
+	switch {
+	case p.path != nil:
+		err = hostPath(p.path)
+	case p.below != "":
+		err = v.makeLocal(p.below)
+	case p.device != nil:
+		err = v.mountDevice(ctx, &p)
+	default:
+		_, err = os.Stat(p.outside)
 	}
-	return v.limit(ctx, pod, &p)
+	if err == nil {
+		err = v.once(pod, vol, func() error { return errors.Join(v.setGroup(&p, pod, group), v.show(&p)) })
+	}
+	switch {
+	case err == nil && p.local:
+		return v.growLocal(ctx, pod, &p), nil
+	case err == nil && p.below != "":
+		return v.limit(ctx, pod, &p)
+	}
+	return again, err
 }
 
 // limit keeps a volume below the agent's root to its size, where the file system can do that. again is when to see whether it has grown.
@@ -167,48 +194,26 @@ func (v *volumes) limit(ctx context.Context, pod *corev1.Pod, p *place) (again t
 	return time.Now().Add(republishEvery), nil
 }
 
-// prepareDir makes sure that a directory or file is there, and belongs to the pod's group.
-func (v *volumes) prepareDir(p *place, pod *corev1.Pod, group int) error {
-	switch {
-	case p.path != nil:
-		return hostPath(p.path)
-	case p.below != "":
-		if err := v.makeLocal(p.below); err != nil || group < 0 || p.readOnly {
-			return err
-		}
-		return volume.SetGroup(v.root, p.below, group, onRootMismatch(pod))
+// setGroup applies the pod's fsGroup to a persistent volume.
+func (v *volumes) setGroup(p *place, pod *corev1.Pod, group int) error {
+	if group < 0 || p.readOnly || p.block || p.path != nil {
+		return nil
 	}
-	info, err := os.Stat(p.outside)
-	if err != nil || group < 0 || p.readOnly || !info.IsDir() {
+	if info, err := os.Stat(p.host(v)); err != nil || !info.IsDir() {
 		return err
 	}
-	root, err := os.OpenRoot(p.outside)
+	root, err := os.OpenRoot(p.host(v))
 	if err != nil {
 		return err
 	}
-	defer root.Close()
-	return volume.SetGroup(root, ".", group, onRootMismatch(pod))
+	defer func() { _ = root.Close() }()
+	policy := pod.Spec.SecurityContext.FSGroupChangePolicy
+	return volume.SetGroup(root, ".", group, policy != nil && *policy == corev1.FSGroupChangeOnRootMismatch)
 }
 
-// makeLocal creates the directory of a local volume durably: data that a pod syncs is only as safe as the path to it.
-func (v *volumes) makeLocal(dir string) error {
-	if info, err := v.root.Lstat(dir); err == nil && info.IsDir() {
-		return nil
-	}
-	if err := files.MkdirAllIn(v.root, path.Dir(dir), 0o755); err != nil {
-		return err
-	}
-	if err := volume.MakeDir(v.root, dir, 0o777); err != nil {
-		return err
-	}
-	return errors.Join(files.SyncDir(v.root, dir), files.SyncDir(v.root, path.Dir(dir)))
-}
-
-// onRootMismatch tells whether a volume whose directory is the pod's group's already is left as it is: on request, and while the pod has an address,
-// since its programs may have made files of other groups.
-func onRootMismatch(pod *corev1.Pod) bool {
-	p := pod.Spec.SecurityContext.FSGroupChangePolicy
-	return p != nil && *p == corev1.FSGroupChangeOnRootMismatch || pod.Status.PodIP != ""
+// host is the volume's path on the node.
+func (p *place) host(v *volumes) string {
+	return cmp.Or(p.outside, filepath.Join(v.path, filepath.FromSlash(p.below)))
 }
 
 // at is the path of a directory of the volume, which is made when missing.
@@ -266,46 +271,4 @@ func within(root *os.Root, base, name string, create bool) (string, error) {
 		return "", err
 	}
 	return filepath.EvalSymlinks(filepath.Join(base, filepath.FromSlash(name)))
-}
-
-// serveRemoval removes the directory of a local volume that no claim needs any more. See controller/localvolume.
-func (k *Kubelet) serveRemoval(w http.ResponseWriter, r *http.Request) {
-	name := r.PathValue("volume")
-	if err := checkHandle(name); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	if !k.active() {
-		http.Error(w, "the node agent does not run", http.StatusServiceUnavailable)
-		return
-	}
-	if k.volumes.users(localDir(name)) > 0 {
-		http.Error(w, fmt.Sprintf("a pod that is still here uses volume %s", name), http.StatusConflict)
-		return
-	}
-	err := volume.Unlimit(k.root, localDir(name))
-	if err == nil {
-		err = volume.Remove(k.root, localDir(name))
-	}
-	if err == nil { // the PersistentVolume is deleted next, and nothing would remove a directory that came back
-		if err = files.SyncDir(k.root, path.Dir(localDir(name))); errors.Is(err, fs.ErrNotExist) {
-			err = nil
-		}
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-	}
-}
-
-// users is how many pods of this node have a local volume.
-func (v *volumes) users(below string) int {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	n := 0
-	for _, p := range v.places {
-		if p.below == below {
-			n++
-		}
-	}
-	return n
 }

@@ -35,7 +35,8 @@ func (k *Kubelet) rotateLogs(ctx context.Context) {
 				if c.state != stateRunning || ctx.Err() != nil {
 					continue
 				}
-				if err := k.rotate(ctx, path.Join(logDir(pod), logFile(c.name, c.attempt)), c.id); err != nil && ctx.Err() == nil {
+				log := path.Join(podLogDir(pod), logFile(c.name, c.attempt))
+				if err := k.inLogs(func(root *os.Root) error { return k.rotate(ctx, root, log, c.id) }); err != nil && ctx.Err() == nil {
 					k.logger.Warn("rotate a log", zap.String("pod", pod.Namespace+"/"+pod.Name), zap.String("container", c.name), zap.Error(err))
 				}
 			}
@@ -59,41 +60,41 @@ func (k *Kubelet) every(ctx context.Context, interval time.Duration, f func()) {
 }
 
 // rotate begins a new file for a log that is full.
-func (k *Kubelet) rotate(ctx context.Context, log, id string) error {
+func (k *Kubelet) rotate(ctx context.Context, root *os.Root, log, id string) error {
 	reopen := func() error {
 		ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
 		defer cancel()
 		return k.runtime.ReopenContainerLog(ctx, id)
 	}
-	info, err := k.root.Lstat(log)
+	info, err := root.Lstat(log)
 	if errors.Is(err, fs.ErrNotExist) {
 		return reopen() // an agent ended between the two steps below
 	}
 	if err != nil || !info.Mode().IsRegular() || info.Size() < k.config.ContainerLogMaxSize {
 		return err
 	}
-	files, err := k.rotated(log)
+	files, err := rotated(root, log)
 	if err != nil {
 		return err
 	}
-	remove, compress := rotation(files, k.config.ContainerLogMaxFiles)
+	remove, pack := rotation(files, k.config.ContainerLogMaxFiles)
 	for _, name := range remove {
-		if err := k.root.Remove(name); err != nil {
+		if err := root.Remove(name); err != nil {
 			return err
 		}
 	}
-	for _, name := range compress {
-		if err := k.compress(name); err != nil {
+	for _, name := range pack {
+		if err := compress(root, name); err != nil {
 			return fmt.Errorf("compress %s: %w", name, err)
 		}
 	}
 	// The newest of the earlier files stays as it is: the runtime may still write to it, and others may read it to its end.
 	earlier := rotatedName(log, files, time.Now())
-	if err := k.root.Rename(log, earlier); err != nil {
+	if err := root.Rename(log, earlier); err != nil {
 		return err
 	}
 	if err := reopen(); err != nil {
-		return errors.Join(err, k.root.Rename(earlier, log))
+		return errors.Join(err, root.Rename(earlier, log))
 	}
 	return nil
 }
@@ -111,8 +112,8 @@ func rotatedName(log string, existing []string, now time.Time) string {
 }
 
 // rotated lists the earlier files of a log.
-func (k *Kubelet) rotated(log string) ([]string, error) {
-	entries, err := fs.ReadDir(k.root.FS(), path.Dir(log))
+func rotated(root *os.Root, log string) ([]string, error) {
+	entries, err := fs.ReadDir(root.FS(), path.Dir(log))
 	var out []string
 	for _, e := range entries {
 		if name := path.Join(path.Dir(log), e.Name()); strings.HasPrefix(name, log+".") {
@@ -145,38 +146,42 @@ func rotation(files []string, most int) (remove, compress []string) {
 }
 
 // compress replaces a file by a smaller one.
-func (k *Kubelet) compress(name string) error {
-	from, err := k.root.Open(name)
+func compress(root *os.Root, name string) error {
+	from, err := root.Open(name)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = from.Close() }()
-	to, err := k.root.OpenFile(name+unfinished, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
+	to, err := root.OpenFile(name+unfinished, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
 	if err != nil {
 		return err
 	}
 	packer := gzip.NewWriter(to)
 	_, err = io.Copy(packer, from)
 	if err = errors.Join(err, packer.Close(), to.Sync(), to.Close()); err != nil {
-		return errors.Join(err, k.root.Remove(name+unfinished))
+		return errors.Join(err, root.Remove(name+unfinished))
 	}
-	if err := k.root.Rename(name+unfinished, name+compressed); err != nil {
+	if err := root.Rename(name+unfinished, name+compressed); err != nil {
 		return err
 	}
-	return k.root.Remove(name)
+	return root.Remove(name)
 }
 
 // removeLog removes the files of a container's log.
 func (k *Kubelet) removeLog(pod *corev1.Pod, c *container) error {
-	log := path.Join(logDir(pod), logFile(c.name, c.attempt))
-	files, err := k.rotated(log)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	for _, name := range append(files, log) {
-		if e := k.root.Remove(name); !errors.Is(e, fs.ErrNotExist) {
-			err = errors.Join(err, e)
+	log := path.Join(podLogDir(pod), logFile(c.name, c.attempt))
+	var errs []error
+	err := k.inLogs(func(root *os.Root) error {
+		files, err := rotated(root, log)
+		for _, name := range append(files, log) {
+			if err := root.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+				errs = append(errs, err)
+			}
 		}
+		return err
+	})
+	if !errors.Is(err, fs.ErrNotExist) {
+		errs = append(errs, err)
 	}
-	return err
+	return errors.Join(errs...)
 }

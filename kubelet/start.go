@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -38,14 +37,6 @@ const (
 	reasonPostStart   = "PostStartHookError"
 )
 
-func logDir(pod *corev1.Pod) string {
-	return path.Join("logs", pod.Namespace+"_"+pod.Name+"_"+string(pod.UID))
-}
-
-func logFile(container string, attempt uint32) string {
-	return path.Join(container, strconv.Itoa(int(attempt))+".log")
-}
-
 // hostnameOf is what a pod calls itself.
 func hostnameOf(pod *corev1.Pod, domain string) string {
 	if name := pod.Spec.HostnameOverride; name != nil && *name != "" {
@@ -75,7 +66,7 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32, f *features) *r
 	config := &runtimeapi.PodSandboxConfig{
 		Metadata:     &runtimeapi.PodSandboxMetadata{Name: pod.Name, Namespace: pod.Namespace, Uid: string(pod.UID), Attempt: attempt},
 		Hostname:     hostnameOf(pod, k.config.ClusterDomain),
-		LogDirectory: filepath.Join(k.config.Root, filepath.FromSlash(logDir(pod))),
+		LogDirectory: k.logPath(pod, ""),
 		Labels:       labels,
 		Annotations:  map[string]string{annotationGrace: strconv.Itoa(int(grace(pod) / time.Second))},
 		Linux:        linuxSandbox(pod, f),
@@ -205,7 +196,7 @@ func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandbox
 			return &stepError{reasonCreate, err}
 		}
 	}
-	if err := k.root.MkdirAll(path.Join(logDir(pod), spec.Name), 0o755); err != nil {
+	if err := k.makeLogDir(pod, spec.Name); err != nil {
 		return &stepError{reasonCreate, err}
 	}
 	bounded, cancel := context.WithTimeout(ctx, k.config.RuntimeTimeout)
@@ -224,6 +215,7 @@ func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandbox
 	if err := k.runtime.StartContainer(bounded, id); err != nil {
 		return &stepError{reasonRun, err}
 	}
+	k.linkLog(pod, spec.Name, a.attempt, id)
 	k.event(pod, corev1.EventTypeNormal, "Started", "Started container %s", spec.Name)
 	if spec.Lifecycle == nil || spec.Lifecycle.PostStart == nil {
 		return nil

@@ -5,7 +5,7 @@ import (
 	"context"
 	"io/fs"
 	"net/http"
-	"path"
+	"os"
 	"slices"
 	"time"
 
@@ -272,13 +272,15 @@ func (k *Kubelet) logUsage(pod *corev1.Pod, c *container) *fsStats {
 	if !k.active() {
 		return nil
 	}
-	size, files := k.roomOf(path.Join(logDir(pod), c.name))
+	size, files := k.logRoom(pod, c.name)
 	return &fsStats{Time: metav1.Now(), UsedBytes: &size, InodesUsed: &files}
 }
 
 // roomOf adds up the files of a directory below the agent's root: their bytes and their number. What vanishes meanwhile counts for nothing.
-func (k *Kubelet) roomOf(dir string) (size, count uint64) {
-	_ = files.Walk(k.root, dir, func(_ string, e fs.DirEntry, err error) error {
+func (k *Kubelet) roomOf(dir string) (size, count uint64) { return roomIn(k.root, dir) }
+
+func roomIn(root *os.Root, dir string) (size, count uint64) {
+	_ = files.Walk(root, dir, func(_ string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return nil //nolint:nilerr // the rest counts
 		}

@@ -1,14 +1,15 @@
 package kubelet
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -34,10 +35,13 @@ type volumes struct {
 	tokens  map[string]token           // by pod uid, volume and path
 	issued  map[string]*podCertificate // by pod uid, volume and number of the source
 	places  map[string]place           // of persistent volumes, by pod uid and volume
+	ready   map[string]bool            // volumes for which once has succeeded, by pod uid and volume
 	limits  plugins.Turns              // with the sizes of volumes below the root
 	objects func(ctx context.Context, pod *corev1.Pod) lookup
 	support func(ctx context.Context) (*features, error)                    // of the runtime
 	warn    func(pod *corev1.Pod, kind, reason, format string, args ...any) // as Kubelet.event
+
+	standard bool // Config.StandardLayout
 
 	clockJumps atomic.Int64 // credentials that were issued before the last one are renewed
 
@@ -46,10 +50,6 @@ type volumes struct {
 	drivers *csi.Drivers
 	used    func(ctx context.Context) error // tells the API which volumes have to stay attached
 }
-
-func podDir(uid string) string { return path.Join("pods", uid) }
-
-func volumeDir(uid, name string) string { return path.Join(podDir(uid), "volumes", name) }
 
 // prepare makes all volumes of a pod, or brings them up to date. again is when that has to be repeated; zero means only
 // when something the pod refers to changes. A volume that fails or is slow does not hold back the others.
@@ -85,9 +85,8 @@ func (v *volumes) prepare(ctx context.Context, pod *corev1.Pod) (again time.Time
 }
 
 func (v *volumes) one(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, f *features, group int) (time.Time, error) {
-	dir := volumeDir(string(pod.UID), vol.Name)
-	files := volume.Files{}
-	in := payload{volumes: v, ctx: ctx, pod: pod, objects: v.objects(ctx, pod), volume: vol.Name, files: files}
+	dir := v.dir(pod, vol)
+	in := payload{volumes: v, ctx: ctx, pod: pod, objects: v.objects(ctx, pod), volume: vol.Name, files: volume.Files{}, group: group, owners: map[string]int{}}
 	var err error
 	if vol.Secret != nil || vol.Projected != nil {
 		if err := v.inMemory(pod, dir, f); err != nil {
@@ -114,13 +113,59 @@ func (v *volumes) one(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, 
 	case vol.Projected != nil:
 		err = in.projected(vol.Projected)
 	default:
-		err = errors.New("this agent knows emptyDir, hostPath, configMap, secret, downwardAPI, projected, persistentVolumeClaim, ephemeral and csi volumes, and in containers image, only")
+		err = errors.New("this agent knows emptyDir, hostPath, configMap, secret, downwardAPI, projected, persistentVolumeClaim, ephemeral and csi volumes, and in containers image, only; use a CSI driver for other types")
 	}
 	if err != nil {
 		return time.Time{}, err
 	}
-	_, err = volume.WriteFor(v.root, dir, files, group)
+	_, err = volume.WriteOwned(v.root, dir, in.files, group, in.owners)
 	return in.again, err
+}
+
+// once calls setUp for a volume until it has succeeded, and never for a pod that has a sandbox: from then on, the modes and owners
+// of its files are for its processes to decide.
+func (v *volumes) once(pod *corev1.Pod, vol *corev1.Volume, setUp func() error) error {
+	key := path.Join(string(pod.UID), vol.Name)
+	v.mu.Lock()
+	done := v.ready[key]
+	v.mu.Unlock()
+	if !done && pod.Status.PodIP == "" {
+		if err := setUp(); err != nil {
+			return err
+		}
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.ready == nil {
+		v.ready = map[string]bool{}
+	}
+	v.ready[key] = true
+	return nil
+}
+
+// renewDuring keeps a pod's tokens and certificates valid while stop runs, which can take the whole grace period.
+func (v *volumes) renewDuring(ctx context.Context, pod *corev1.Pod, stop func()) {
+	projected := *pod
+	projected.Spec.Volumes = slices.DeleteFunc(slices.Clone(pod.Spec.Volumes), func(vol corev1.Volume) bool { return vol.Projected == nil })
+	ctx, cancel := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	defer cancel()
+	renewing.Go(func() {
+		ticker := time.NewTicker(tokenRetry)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+			}
+			if _, err := v.prepare(ctx, &projected); err != nil && ctx.Err() == nil {
+				v.warn(pod, corev1.EventTypeWarning, "FailedMount", "Error: %v", err)
+			}
+		}
+	})
+	stop()
 }
 
 func mode(m *int32) fs.FileMode {
@@ -166,6 +211,7 @@ type source struct {
 	image    string // what the runtime mounts
 	volume   string // path on the node of the whole volume, if this is a part of it
 	sub      string // the part of the volume or image
+	payload  string // the directory, relative to the root, of a volume that volume.Write writes
 	readOnly bool   // nobody writes to it, whatever the mount says
 	relabel  bool   // it is the pod's own, and gets the label that SELinux wants
 }
@@ -185,18 +231,11 @@ func (v *volumes) hostOf(ctx context.Context, pod *corev1.Pod, m *corev1.VolumeM
 	if vol == nil {
 		return source{}, fmt.Errorf("volumeMount %q: the pod has no such volume", m.Name)
 	}
-	sub := m.SubPath
-	if m.SubPathExpr != "" {
-		sub = expand(m.SubPathExpr, find)
-		if strings.Contains(sub, "$(") {
-			return source{}, fmt.Errorf("volumeMount %q: subPathExpr %q names an unknown variable", m.Name, m.SubPathExpr)
-		}
-	}
-	if sub != "" && !fs.ValidPath(sub) {
-		return source{}, fmt.Errorf("volumeMount %q: subPath %q: want a relative path that has no .. in it", m.Name, sub)
+	sub, err := subPathOf(m, find)
+	if err != nil {
+		return source{}, fmt.Errorf("volumeMount %q: %w", m.Name, err)
 	}
 	out := source{relabel: true, sub: sub}
-	var err error
 	switch {
 	case vol.HostPath != nil:
 		return source{host: filepath.Join(vol.HostPath.Path, filepath.FromSlash(sub)), volume: vol.HostPath.Path, sub: sub}, nil
@@ -204,22 +243,53 @@ func (v *volumes) hostOf(ctx context.Context, pod *corev1.Pod, m *corev1.VolumeM
 		return source{image: vol.Image.Reference, sub: sub, readOnly: true}, nil
 	case vol.PersistentVolumeClaim != nil, vol.Ephemeral != nil, vol.CSI != nil:
 		var p place
-		if p, err = v.persistent(ctx, pod, vol); err == nil && p.driven != nil && p.driven.volume.Block {
+		if p, err = v.persistent(ctx, pod, vol); err == nil && p.block {
 			err = errors.New("the volume is a block device: want it in volumeDevices")
 		} else if err == nil {
 			out.readOnly, out.relabel = p.readOnly, p.path == nil && (p.driven == nil || v.csi.SELinuxContext(&p.driven.volume) == "")
-			out.volume = cmp.Or(p.outside, filepath.Join(v.path, filepath.FromSlash(p.below)))
+			out.volume = p.host(v)
 			out.host, err = p.at(v, sub)
 		}
 	default:
-		dir := volumeDir(string(pod.UID), vol.Name)
+		dir := v.dir(pod, vol)
 		out.readOnly, out.volume = vol.EmptyDir == nil, filepath.Join(v.path, filepath.FromSlash(dir))
-		out.host, err = v.inside(dir, sub, vol.EmptyDir != nil)
+		if vol.EmptyDir == nil {
+			out.payload = dir
+			if sub != "" && !strings.HasPrefix(sub, "..") {
+				out.sub = path.Join("..data", sub) // a missing subPath is created there, where it cannot hide a key that arrives later
+			}
+		}
+		out.host, err = v.inside(dir, out.sub, true)
 	}
 	if err != nil {
 		return source{}, fmt.Errorf("volumeMount %q: %w", m.Name, err)
 	}
 	return out, nil
+}
+
+// subPathOf returns a mount's subPath in its shortest form; empty means the whole volume.
+func subPathOf(m *corev1.VolumeMount, find func(string) (string, bool)) (string, error) {
+	sub := m.SubPath
+	if m.SubPathExpr != "" {
+		var missing []string
+		sub = expand(m.SubPathExpr, func(name string) (string, bool) {
+			value, ok := find(name)
+			if !ok || value == "" { // the container would get more of the volume than intended
+				missing = append(missing, name)
+			}
+			return value, true
+		})
+		if len(missing) > 0 {
+			return "", fmt.Errorf("subPathExpr %q: missing value for %s", m.SubPathExpr, strings.Join(missing, ", "))
+		}
+	}
+	if path.IsAbs(sub) || slices.Contains(strings.Split(sub, "/"), "..") {
+		return "", fmt.Errorf("subPath %q: want a relative path that has no .. in it", sub)
+	}
+	if sub = path.Clean(sub); sub == "." {
+		return "", nil
+	}
+	return sub, nil
 }
 
 func subPathsDir(uid, container string) string { return path.Join(podDir(uid), "subpaths", container) }
@@ -264,7 +334,11 @@ func (v *volumes) loose(pod *corev1.Pod, container string) {
 
 // file reads a file in an emptyDir volume, which some container has written.
 func (v *volumes) file(pod *corev1.Pod, name, file string) ([]byte, error) {
-	inside, err := v.root.OpenRoot(volumeDir(string(pod.UID), name))
+	vol := volumeNamed(pod, name)
+	if vol == nil {
+		return nil, fmt.Errorf("the pod has no volume %q", name)
+	}
+	inside, err := v.root.OpenRoot(v.dir(pod, vol))
 	if err != nil {
 		return nil, err
 	}
@@ -297,6 +371,7 @@ func (v *volumes) forget(uid string) error {
 			delete(v.places, key)
 		}
 	}
+	maps.DeleteFunc(v.ready, func(key string, _ bool) bool { return strings.HasPrefix(key, uid+"/") })
 	v.mu.Unlock()
 	if err := volume.Unmount(filepath.Join(v.path, "pods", uid)); err != nil {
 		return err

@@ -171,7 +171,7 @@ func TestSubPaths(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, fs.FileMode(0o777), info.Mode().Perm(), "as the volume")
 	for _, bad := range []corev1.VolumeMount{
-		{Name: "no"}, {Name: "e", SubPath: "../x"}, {Name: "e", SubPath: "link/passwd"}, {Name: "e", SubPath: "theirs"}, {Name: "cm", SubPath: "z"}, {Name: "e", SubPathExpr: "$(NO)"},
+		{Name: "no"}, {Name: "e", SubPath: "../x"}, {Name: "e", SubPath: "link/passwd"}, {Name: "e", SubPath: "theirs"}, {Name: "e", SubPathExpr: "$(NO)"},
 	} {
 		_, err := v.hostOf(t.Context(), pod, &bad, find)
 		require.Error(t, err, bad)
@@ -196,7 +196,7 @@ func TestTokenIsRenewedBehindABrokenVolume(t *testing.T) {
 		for _, want := range []string{"token-1", "token-2"} {
 			again, err := v.prepare(t.Context(), pod)
 			require.ErrorContains(t, err, `volume "gone"`)
-			token, err := v.root.ReadFile(volumeDir(string(pod.UID), "api") + "/token")
+			token, err := v.root.ReadFile(v.dir(pod, &pod.Spec.Volumes[1]) + "/token")
 			require.NoError(t, err)
 			require.Contains(t, string(token), want)
 			time.Sleep(time.Until(again))

@@ -7,6 +7,9 @@
 // /etc/cni/net.d, which requires root, pods get IP addresses that are reachable from all nodes. With --services,
 // Services are reachable from this machine.
 //
+// A new container node uses port 10250, /var/lib/kubelet and /var/log/pods, so a second one on the machine needs
+// --standard-layout=false.
+//
 // A restart with the same --data-dir needs no token. Pods keep running when the command exits.
 package main
 
@@ -74,6 +77,8 @@ func parse(args []string) (options, error) {
 		return err
 	})
 	f.BoolVar(&o.shared, "shared", false, "leave images and pods alone when the machine runs short, as other programs use it too; with --runtime")
+	f.BoolVar(&o.join.Node.Kubelet.StandardLayout, "standard-layout", false,
+		"use port 10250, /var/lib/kubelet and /var/log/pods, as DaemonSets expect; an existing node keeps its layout (default: true for root with --runtime)")
 	f.BoolVar(&o.services, "services", false, "make Services reachable from here, by nftables")
 	f.BoolVar(&o.policies, "network-policy", false, "enforce NetworkPolicies with nftables; needs --runtime, and --network-policy on the control plane")
 	f.StringVar(&o.join.Node.StaticPodPath, "pod-manifest-path", "", "directory of static pod manifests, such as /etc/kubernetes/manifests")
@@ -85,6 +90,11 @@ func parse(args []string) (options, error) {
 	}
 	if f.NArg() > 0 {
 		return o, fmt.Errorf("unknown argument %q", f.Arg(0))
+	}
+	chosen := false
+	f.Visit(func(set *flag.Flag) { chosen = chosen || set.Name == "standard-layout" })
+	if !chosen {
+		o.join.Node.Kubelet.StandardLayout = o.runtime != "" && os.Geteuid() == 0
 	}
 	if *servers == "" {
 		return o, errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")

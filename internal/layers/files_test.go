@@ -20,10 +20,10 @@ var directAccess = map[string][]string{
 	"it implements durable writes itself":         {"internal/files", "store", "internal/backup:publish"},
 	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/bridgefilter"},
 	"logs: readers skip damaged lines":            {"kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
-	"empty files: locks and mount points":         {"kubelet:hostPath", "kubelet:messageMount", "kubelet/volume:Bind", "runtime/process:lockDir"},
+	"empty files: locks and mount points":         {"kubelet:hostPath", "kubelet:messageMount", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir"},
 	"in a container's own mount namespace":        {"runtime/process:target", "runtime/process:mirrorEntry"},
 	"written again at every start":                {"examples/orchestrator:printInvitation"},
-	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteFor", "kubelet/volume:fill"},
+	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteOwned", "kubelet/volume:file"},
 	"discarded at the next start if unreadable":   {"runtime/process:writeFile"},
 	"examples that run no pods and mount nothing": {"examples/kvstore", "examples/operator", "examples/simulate", "examples/vms"},
 }

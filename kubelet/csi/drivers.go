@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
 	"github.com/keelson-dev/keelson/kubelet/plugins"
@@ -139,6 +140,22 @@ func (d *Drivers) Can(ctx context.Context, name string, what Capability) (bool, 
 		return false, err
 	}
 	return c.can[what], nil
+}
+
+// Refresh calls NodeGetInfo again and updates the driver's MaxVolumes in the result of [Drivers.List].
+func (d *Drivers) Refresh(ctx context.Context, name string) error {
+	c, err := d.driver(ctx, name)
+	if err != nil {
+		return err
+	}
+	info, err := c.node.NodeGetInfo(ctx, &spec.NodeGetInfoRequest{})
+	if err != nil {
+		return fmt.Errorf("driver %s: NodeGetInfo: %w", name, err)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c.info.MaxVolumes = info.MaxVolumesPerNode
+	return nil
 }
 
 // List returns information about the connected drivers, sorted by name.

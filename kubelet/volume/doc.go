@@ -13,6 +13,7 @@
 //
 // A pod may name a group that its volumes belong to: [WriteFor] writes files for it, [SetGroup] gives it what is there. [Mount] puts a file system in
 // memory at a directory. [Bind] fixes a part of a volume for a container. [Limit] keeps a directory to a size.
+// [MountPoint] makes room for a volume inside another one. [Device] formats, mounts and expands a block device.
 //
 // # Safety
 //

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,6 +48,12 @@ func Write(root *os.Root, dir string, set Files) (bool, error) {
 
 // WriteFor is Write with files that belong to a group, which may read them. A negative group leaves them to the writer's.
 func WriteFor(root *os.Root, dir string, set Files, group int) (bool, error) {
+	return WriteOwned(root, dir, set, group, nil)
+}
+
+// WriteOwned is WriteFor with user IDs for some of the files, by name.
+func WriteOwned(root *os.Root, dir string, set Files, group int, owners map[string]int) (bool, error) {
+	w := &writer{root, set, group, owners}
 	for name := range set {
 		if err := Check(name); err != nil {
 			return false, err
@@ -57,20 +62,20 @@ func WriteFor(root *os.Root, dir string, set Files, group int) (bool, error) {
 	if err := MakeDir(root, dir, 0o755); err != nil {
 		return false, err
 	}
-	version := "..v" + fingerprint(set)
+	version := "..v" + fingerprint(set, owners)
 	if group >= 0 {
 		version += "-" + strconv.Itoa(group)
 	}
 	current, err := root.Readlink(path.Join(dir, dataLink))
 	if err == nil && strings.TrimSuffix(current, repairSuffix) == version {
 		if holds(root, path.Join(dir, current), set) {
-			return false, tidy(root, dir, current, set)
+			return false, w.tidy(dir, "", current)
 		}
 		if current == version {
 			version += repairSuffix
 		}
 	}
-	if err := fill(root, path.Join(dir, version), set, group); err != nil {
+	if err := w.fill(path.Join(dir, version)); err != nil {
 		return false, err
 	}
 	temporary := path.Join(dir, "..data_next")
@@ -83,16 +88,19 @@ func WriteFor(root *os.Root, dir string, set Files, group int) (bool, error) {
 	if err := root.Rename(temporary, path.Join(dir, dataLink)); err != nil {
 		return false, err
 	}
-	return true, tidy(root, dir, version, set)
+	return true, w.tidy(dir, "", version)
 }
 
 // fingerprint names a set of files by their content.
-func fingerprint(set Files) string {
+func fingerprint(set Files, owners map[string]int) string {
 	h := sha256.New()
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		f := set[name]
 		fmt.Fprintf(h, "%q %o %d\n", name, f.Mode, len(f.Data))
 		h.Write(f.Data)
+		if user, ok := owners[name]; ok {
+			fmt.Fprintf(h, "user %d\n", user)
+		}
 	}
 	return hex.EncodeToString(h.Sum(nil)[:12])
 }
@@ -116,70 +124,56 @@ func holds(root *os.Root, dir string, set Files) bool {
 	return true
 }
 
+// writer writes one set of files.
+type writer struct {
+	root   *os.Root
+	set    Files
+	group  int
+	owners map[string]int
+}
+
 // fill writes files into a fresh directory; what a crash left there goes first.
-func fill(root *os.Root, dir string, set Files, group int) error {
-	if err := Remove(root, dir); err != nil {
+func (w *writer) fill(dir string) error {
+	if err := Remove(w.root, dir); err != nil {
 		return err
 	}
-	if err := MakeDir(root, dir, 0o755); err != nil {
+	if err := MakeDir(w.root, dir, 0o755); err != nil {
 		return err
 	}
-	for name, f := range set {
-		full := path.Join(dir, name)
-		if parent := path.Dir(name); parent != "." {
-			if err := MakeDir(root, path.Join(dir, parent), 0o755); err != nil {
-				return err
+	for name, f := range w.set {
+		for i := range len(name) { // each one, because the umask would apply to parents
+			if name[i] == '/' {
+				if err := MakeDir(w.root, path.Join(dir, name[:i]), 0o755); err != nil {
+					return err
+				}
 			}
 		}
-		if err := root.WriteFile(full, f.Data, 0o600); err != nil {
-			return err
-		}
-		mode := f.Mode.Perm()
-		if group >= 0 {
-			if err := root.Lchown(full, -1, group); err != nil {
-				return err
-			}
-			mode |= 0o440
-		}
-		if err := root.Chmod(full, mode); err != nil {
+		if err := w.file(dir, name, f); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// tidy makes the visible names of the current version and removes everything else.
-func tidy(root *os.Root, dir, version string, set Files) error {
-	want := map[string]bool{}
-	for name := range set {
-		first, _, _ := strings.Cut(name, "/")
-		want[first] = true
-	}
-	entries, err := fs.ReadDir(root.FS(), dir)
-	if err != nil {
+func (w *writer) file(dir, name string, f File) error {
+	full := path.Join(dir, name)
+	if err := w.root.WriteFile(full, f.Data, 0o600); err != nil {
 		return err
 	}
-	for _, e := range entries {
-		name := e.Name()
-		if want[name] {
-			if to, err := root.Readlink(path.Join(dir, name)); err == nil && filepath.ToSlash(to) == path.Join(dataLink, name) {
-				delete(want, name)
-				continue
-			}
-		}
-		if name == dataLink || name == version {
-			continue
-		}
-		if err := Remove(root, path.Join(dir, name)); err != nil {
+	user, owned := w.owners[name]
+	if !owned {
+		user = -1
+	}
+	if owned || w.group >= 0 {
+		if err := w.root.Lchown(full, user, max(w.group, -1)); err != nil {
 			return err
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(want)) {
-		if err := root.Symlink(path.Join(dataLink, name), path.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
-		}
+	mode := f.Mode.Perm()
+	if w.group >= 0 {
+		mode |= 0o440
 	}
-	return nil
+	return w.root.Chmod(full, mode)
 }
 
 // MakeDir makes dir and its parents; dir itself gets exactly the permission bits of mode, whatever the umask. What exists

@@ -30,3 +30,10 @@ func Mounted(at string) (bool, error) {
 	}
 	return err == nil && info.Mode()&fs.ModeSymlink != 0, err
 }
+
+// Share returns an error that wraps [errors.ErrUnsupported]: mounting requires Linux.
+func Share(dir string) error {
+	return &fs.PathError{Op: "share", Path: dir, Err: errors.ErrUnsupported}
+}
+
+func visible(string) error { return errors.ErrUnsupported }

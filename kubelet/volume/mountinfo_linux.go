@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // mountPoint is a line of mountinfo, see proc_pid_mountinfo(5).
@@ -76,4 +78,23 @@ func reachesOthers(points []mountPoint, dir string) bool {
 		}
 	}
 	return on.shared && !on.follow
+}
+
+// Share makes dir a shared mount unless it is on one already, so that mounts below it propagate to and from containers.
+func Share(dir string) error {
+	dir, err := filepath.EvalSymlinks(dir)
+	points, err2 := mountPoints()
+	if err := errors.Join(err, err2); err != nil || reachesOthers(points, dir) {
+		return err
+	}
+	if err = visible(dir); err == nil && !slices.ContainsFunc(points, func(p mountPoint) bool { return p.at == dir }) {
+		err = unix.Mount(dir, dir, "", unix.MS_BIND|unix.MS_REC, "")
+	}
+	if err == nil {
+		err = unix.Mount("", dir, "", unix.MS_SHARED|unix.MS_REC, "")
+	}
+	if err != nil {
+		return &os.PathError{Op: "share", Path: dir, Err: err}
+	}
+	return nil
 }
