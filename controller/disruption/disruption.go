@@ -72,6 +72,10 @@ func New(m *controller.Manager, cfg Config) error {
 		controller.Watches(kind.Deployment, func(d *appsv1.Deployment) []controller.Key { return r.all(d.Namespace) }, controller.Where(resized(replicasOfDeployment))),
 		controller.Watches(kind.StatefulSet, func(s *appsv1.StatefulSet) []controller.Key { return r.all(s.Namespace) }, controller.Where(resized(replicasOfStateful))),
 		controller.Watches(kind.ReplicationController, func(c *corev1.ReplicationController) []controller.Key { return r.all(c.Namespace) }, controller.Where(resized(replicasOfController))))
+	if err != nil {
+		return err
+	}
+	_, err = controller.New(m, "disruption-target", staleConditions{r}, controller.Config{}, controller.Watches(kind.Pod, disruptionTargets))
 	return err
 }
 
