@@ -23,6 +23,11 @@ type trace struct {
 // explain carries a request out as a dry run and tells its way.
 func (s *Server) explain(ctx context.Context, user authn.User, req client.Request) (*client.Explanation, error) {
 	req.DryRun = true
+	if c, err := s.enter(ctx, user, &req, req.Verb); err == nil { // otherwise the explanation is only that error
+		if err := c.authorize(ctx, "explain"); err != nil { // the steps show policies that the user may not read
+			return nil, err
+		}
+	}
 	t := &trace{}
 	resp, err := s.doWith(ctx, user, &req, along{trace: t})
 	if ctx.Err() != nil {

@@ -105,3 +105,13 @@ func withoutIdentity(text string) string {
 	}
 	return strings.Join(out, "\n")
 }
+
+func TestExplainNeedsItsVerbInProcess(t *testing.T) {
+	_, c := start(t, func(cfg *apiserver.Config) {
+		cfg.Authorizer = authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
+			return authz.Decision{Allowed: a.Verb != "explain"}, nil
+		})
+	})
+	_, err := client.Explain(t.Context(), c, &client.Request{Verb: client.Get, Kind: fleets.Kind(), Namespace: "default", Name: "a"})
+	require.ErrorContains(t, err, `cannot explain resource "fleets"`)
+}

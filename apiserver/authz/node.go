@@ -295,6 +295,8 @@ func ownObject(node string, a *Attributes, what string) Decision {
 	switch {
 	case a.Subresource != "" && a.Resource == "csinodes":
 		return because("cannot authorize CSINode subresources")
+	case a.Subresource == "history":
+		return because("cannot read the history of a %s", what)
 	case !isOwnVerb(a.Verb):
 		return because("can only get, create, update, patch, or delete a %s", what)
 	case a.Verb != "create" && a.Name != node:
