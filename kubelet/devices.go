@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
@@ -40,7 +41,12 @@ func (k *Kubelet) openDevices(root *os.Root, w *plugins.Watcher) (func(), error)
 		k.logger.Warn("some claims are forgotten", zap.Error(err))
 	}
 	k.devices = m
+	ctx, cancel := context.WithCancel(context.Background())
+	var pruning sync.WaitGroup
+	pruning.Go(func() { k.pruneResourceSlices(ctx, root, registry.Connected) })
 	return func() {
+		cancel()
+		pruning.Wait()
 		if err := registry.Close(); err != nil {
 			k.logger.Info("closing the connections of device drivers", zap.Error(err))
 		}

@@ -9,7 +9,7 @@
 //
 // A [Driver] either runs in process or, as in Kubernetes, is a separate process that registers through a socket in the
 // directory of a [Registry]. External drivers use the pluginregistration v1 and DRAPlugin v1 gRPC services from
-// k8s.io/kubelet.
+// k8s.io/kubelet. The kubelet deletes the node's ResourceSlices of an external driver that has been gone for 30 s.
 //
 // # Persistent state
 //

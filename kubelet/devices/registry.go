@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"go.uber.org/zap"
+	"google.golang.org/grpc/connectivity"
 	drav1 "k8s.io/kubelet/pkg/apis/dra/v1"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
@@ -50,6 +51,22 @@ func (r *Registry) Driver(ctx context.Context, name string) (Driver, error) {
 		}
 	}
 	return nil, fmt.Errorf("driver %s is neither in the agent's DeviceDrivers nor has it registered: there is no socket of it in %s", name, r.watcher.Dir())
+}
+
+// Connected returns the sorted names of the registered drivers, except those that no longer accept connections: a driver that
+// crashed leaves its socket behind.
+func (r *Registry) Connected() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var names []string
+	for name, p := range r.drivers {
+		p.conn.Connect() // does not block; a later call sees the result
+		if p.conn.GetState() != connectivity.TransientFailure {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // Scan registers the drivers of new sockets and removes the drivers whose sockets are gone. A socket that does not

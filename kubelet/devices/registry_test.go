@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap/zaptest"
@@ -107,7 +108,9 @@ func TestRegistry(t *testing.T) {
 	require.NoError(t, d.Unprepare(ctx, devices.Claim{UID: "x"}))
 
 	// The driver is updated: its new process has another socket, and the old one goes.
+	require.Equal(t, []string{"gpu.example.com"}, r.Connected())
 	stop()
+	require.Eventually(t, func() bool { return len(r.Connected()) == 0 }, time.Minute, 10*time.Millisecond, "its socket is still there")
 	gpu.serve(t, filepath.Join(dir, "r/gpu-2.sock"))
 	require.NoError(t, r.Scan(ctx))
 	require.NoError(t, os.Remove(filepath.Join(dir, "r/gpu.sock")))
