@@ -28,6 +28,19 @@
 // registered again, cordoned if it was. While the runtime is unavailable the Node is not ready, pod statuses stay as they are, and exec probes have no
 // result.
 //
+// # Termination
+//
+// The preStop hooks of all containers start together and run once. SIGTERM follows each container's hook; sidecars get it after the other containers,
+// last to first. SIGKILL comes at the end of the grace period, and at least 2 s after SIGTERM. Meanwhile only readiness probes run.
+//
+// With Config.ShutdownGracePeriod the kubelet holds an inhibitor lock of systemd-logind. When the machine shuts down, the Node becomes not ready and
+// rejects new pods. Its pods fail with the reason Terminated, even if they exit with code 0: first the regular ones, then the critical ones.
+//
+// # Static pods
+//
+// Config.StaticPods run without the API server. Each has a mirror pod, which the Node owns and which shows its status; deleting that only has it
+// created again. A changed static pod starts after its previous version has stopped. The kubelet never runs a pod with the mirror annotation.
+//
 // # Clocks
 //
 // Back-offs, probe delays, grace periods and active deadlines run on the monotonic clock, and containers are ordered by their restart count. A stored
@@ -110,6 +123,6 @@
 //
 // # What it does not do
 //
-// It knows devices by resource claims only, not by device plugins, reads no static pods, and refuses no resize that the node has no room for. Taints, and the node's readiness as others see it,
+// It knows devices by resource claims only, not by device plugins, and refuses no resize that the node has no room for. Taints, and the node's readiness as others see it,
 // are the node lifecycle controller's.
 package kubelet

@@ -41,7 +41,11 @@ func ignoredFields(pod *corev1.Pod, processes bool, uid int) []string {
 			note(other(sc.RunAsUser, uid), "spec.securityContext.runAsUser")
 			note(other(sc.RunAsGroup, os.Getegid()), "spec.securityContext.runAsGroup")
 			note(other(sc.FSGroup, os.Getegid()), "spec.securityContext.fsGroup")
-			note(uid != 0 && len(sc.SupplementalGroups) > 0, "spec.securityContext.supplementalGroups")
+			ownUser := func(c corev1.Container) bool {
+				s := securityOf(pod, &c)
+				return s.RunAsUser == nil && s.RunAsGroup == nil
+			}
+			note(len(sc.SupplementalGroups) > 0 && (uid != 0 || slices.ContainsFunc(spec.Containers, ownUser)), "spec.securityContext.supplementalGroups")
 			note(len(sc.Sysctls) > 0, "spec.securityContext.sysctls")
 			note(sc.SELinuxOptions != nil, "spec.securityContext.seLinuxOptions")
 			note(confines(sc.SeccompProfile), "spec.securityContext.seccompProfile")
