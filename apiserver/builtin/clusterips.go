@@ -28,11 +28,17 @@ const maxRange = 1 << 20
 // long as there is another. Source: KEP-3070. c must be able to list Services of all namespaces. That an address is given
 // only once is the store's promise (see kind.Strategy.Claims); the plugin only picks one that looks free.
 func ClusterIPs(prefix netip.Prefix, c client.Client) admission.Plugin {
-	return clusterIPs(prefix, newHolders(c))
+	return clusterIPs([]netip.Prefix{prefix}, newHolders(c))
 }
 
-func clusterIPs(prefix netip.Prefix, services *holders) admission.Plugin {
-	prefix = prefix.Masked()
+// clusterIPs takes the cluster's Service CIDRs: one of each family at most, the primary one first.
+func clusterIPs(cidrs []netip.Prefix, services *holders) admission.Plugin {
+	var families []corev1.IPFamily
+	configured := map[corev1.IPFamily]netip.Prefix{}
+	for _, p := range cidrs {
+		family := familyOf(p.Addr().String())
+		families, configured[family] = append(families, family), p.Masked()
+	}
 	return admission.Plugin{
 		Name: "ClusterIPs",
 		Mutate: func(ctx context.Context, r *admission.Request) error {
@@ -41,13 +47,17 @@ func clusterIPs(prefix netip.Prefix, services *holders) admission.Plugin {
 				return nil
 			}
 			old, _ := r.Old.(*corev1.Service)
-			if errs := settleFamilies(svc, old, familyOf(prefix.Addr().String())); len(errs) > 0 {
+			if errs := settleFamilies(svc, old, families...); len(errs) > 0 {
 				return invalidService(svc, errs...)
 			}
-			if s := &svc.Spec; !needsClusterIP(s) || s.ClusterIP == corev1.ClusterIPNone || s.ClusterIP != "" && heldBefore(old, s.ClusterIP) {
+			s, allocated := &svc.Spec, 0
+			if old != nil {
+				allocated = len(old.Spec.ClusterIPs) // validation rejects a change of those
+			}
+			if !needsClusterIP(s) || headless(s) || old != nil && headless(&old.Spec) || allocated >= len(s.IPFamilies) {
 				return nil
 			}
-			ranges, err := serviceRanges(ctx, services.client, prefix)
+			added, err := addedRanges(ctx, services.client)
 			if err != nil {
 				return err
 			}
@@ -57,38 +67,63 @@ func clusterIPs(prefix netip.Prefix, services *holders) admission.Plugin {
 			}
 			defer done()
 			used := func(ip netip.Addr) bool { return held(ClusterIPClaim(ip.String())) }
-			if svc.Spec.ClusterIP != "" {
-				return requestAddress(svc, old, ranges, used)
-			}
-			for _, p := range ranges {
-				if ip, ok := pickAddress(p, used); ok {
-					svc.Spec.ClusterIP, svc.Spec.ClusterIPs = ip.String(), []string{ip.String()}
-					return nil
+			for i := allocated; i < len(s.IPFamilies); i++ {
+				ranges := rangesOfFamily(configured[s.IPFamilies[i]], added)
+				if i < len(s.ClusterIPs) {
+					err = requestAddress(svc, s.ClusterIPs[i], ranges, used)
+				} else {
+					err = allocateAddress(r, s, ranges, used)
+				}
+				if err != nil {
+					return err
 				}
 			}
-			return admission.Forbidden(r, fmt.Sprintf("all cluster IPs of the range %s are taken", joinRanges(ranges)))
+			return nil
 		},
 	}
 }
 
-// serviceRanges are the range that the cluster was set up with and those of its family that were added.
-func serviceRanges(ctx context.Context, c client.Client, first netip.Prefix) ([]netip.Prefix, error) {
-	out := []netip.Prefix{first}
+// addedRanges returns the CIDRs of all ServiceCIDRs that are Ready.
+func addedRanges(ctx context.Context, c client.Client) ([]netip.Prefix, error) {
 	page, err := client.For(c, kind.ServiceCIDR).List(ctx)
 	if err != nil {
-		return out, client.IgnoreNotFound(err) // not every server has the kind
+		return nil, client.IgnoreNotFound(err) // not every server has the kind
 	}
+	var out []netip.Prefix
 	for _, r := range page.Items {
 		if r.DeletionTimestamp != nil || !meta.IsStatusConditionTrue(r.Status.Conditions, networkingv1.ServiceCIDRConditionReady) {
 			continue
 		}
 		for _, text := range r.Spec.CIDRs {
-			if p, err := netip.ParsePrefix(text); err == nil && p.Addr().Is4() == first.Addr().Is4() && p != first {
+			if p, err := netip.ParsePrefix(text); err == nil {
 				out = append(out, p)
 			}
 		}
 	}
 	return out, nil
+}
+
+// rangesOfFamily returns a configured CIDR, followed by the added ones of its family.
+func rangesOfFamily(configured netip.Prefix, added []netip.Prefix) []netip.Prefix {
+	out := []netip.Prefix{configured}
+	for _, p := range added {
+		if p.Addr().Is4() == configured.Addr().Is4() && p != configured {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// allocateAddress appends a free address to a Service's cluster IPs.
+func allocateAddress(r *admission.Request, s *corev1.ServiceSpec, ranges []netip.Prefix, used func(netip.Addr) bool) error {
+	for _, p := range ranges {
+		if ip, ok := pickAddress(p, used); ok {
+			s.ClusterIPs = append(slices.Clip(s.ClusterIPs), ip.String())
+			s.ClusterIP = s.ClusterIPs[0]
+			return nil
+		}
+	}
+	return admission.Forbidden(r, fmt.Sprintf("all cluster IPs of the range %s are taken", joinRanges(ranges)))
 }
 
 func joinRanges(ranges []netip.Prefix) string {
@@ -99,18 +134,15 @@ func joinRanges(ranges []netip.Prefix) string {
 	return strings.Join(texts, ", ")
 }
 
-// requestAddress reports an address that a service can't have. One that has another already hears that from validation.
-func requestAddress(svc, old *corev1.Service, ranges []netip.Prefix, used func(netip.Addr) bool) error {
-	if old != nil && old.Spec.ClusterIP != "" {
-		return nil
-	}
-	ip, err := netip.ParseAddr(svc.Spec.ClusterIP)
+// requestAddress returns an error if a Service cannot have the address that it asks for.
+func requestAddress(svc *corev1.Service, address string, ranges []netip.Prefix, used func(netip.Addr) bool) error {
+	ip, err := netip.ParseAddr(address)
 	if err != nil {
 		return nil // reported as no address
 	}
 	why := ""
 	switch {
-	case !slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(ip) }):
+	case !slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return allocatable(p, ip) }):
 		why = "the provided network does not match the current range"
 	case used(ip):
 		why = "provided IP is already allocated"
@@ -132,7 +164,10 @@ func serviceOf(r *admission.Request) (*corev1.Service, bool) {
 	return svc, true
 }
 
-func heldBefore(old *corev1.Service, ip string) bool { return old != nil && old.Spec.ClusterIP == ip }
+// allocatable reports whether ip is in a CIDR, and is neither its network address nor an IPv4 broadcast address.
+func allocatable(p netip.Prefix, ip netip.Addr) bool {
+	return p.Contains(ip) && ip != p.Masked().Addr() && (ip.Is6() || p.Contains(ip.Next()))
+}
 
 func invalidService(svc *corev1.Service, problems ...*field.Error) error {
 	return apierrors.NewInvalid(kind.Service.Kind().GroupVersionKind().GroupKind(), svc.Name, problems)

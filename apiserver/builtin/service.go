@@ -2,6 +2,7 @@ package builtin
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -217,6 +218,9 @@ func serviceClaims(svc *corev1.Service) []string {
 	if needsClusterIP(&svc.Spec) {
 		for _, ip := range svc.Spec.ClusterIPs {
 			if ip != "" && ip != corev1.ClusterIPNone {
+				if addr, err := netip.ParseAddr(ip); err == nil && addr.Is6() && !addr.Is4In6() {
+					ip = addr.String() // an IPv6 address has many spellings
+				}
 				add(ClusterIPClaim(ip))
 			}
 		}

@@ -21,14 +21,14 @@ func headless(s *corev1.ServiceSpec) bool {
 	return len(s.ClusterIPs) == 1 && s.ClusterIPs[0] == corev1.ClusterIPNone
 }
 
-// settleFamilies decides of which IP families a service is; old is nil for a new one. The cluster has addresses of one family, own. A service
-// without addresses and without a selector may be of both: nobody knows what its endpoints are. Source: KEP 563.
-func settleFamilies(svc, old *corev1.Service, own corev1.IPFamily) field.ErrorList {
+// settleFamilies defaults and checks a Service's IP families; old is nil for a new Service. own holds the cluster's families, the primary
+// one first. A headless Service without a selector may have both in any cluster, since its endpoints are unknown. Source: KEP 563.
+func settleFamilies(svc, old *corev1.Service, own ...corev1.IPFamily) field.ErrorList {
 	s, at := &svc.Spec, field.NewPath("spec")
 	if s.ClusterIP != "" && len(s.ClusterIPs) == 0 { // as a client writes that does not know of the list
 		s.ClusterIPs = []string{s.ClusterIP}
 	}
-	if !needsClusterIP(s) {
+	if !needsClusterIP(s) || old != nil && keepsFamilies(s, &old.Spec) {
 		return nil
 	}
 	free := s.ClusterIP == corev1.ClusterIPNone && len(s.Selector) == 0
@@ -48,36 +48,43 @@ func settleFamilies(svc, old *corev1.Service, own corev1.IPFamily) field.ErrorLi
 	if len(errs) > 0 {
 		return errs
 	}
-	single := *s.IPFamilyPolicy == corev1.IPFamilyPolicySingleStack
-	if free {
-		if len(s.IPFamilies) == 0 {
-			s.IPFamilies = []corev1.IPFamily{own}
+	if !free {
+		if *s.IPFamilyPolicy == corev1.IPFamilyPolicyRequireDualStack && len(own) < 2 {
+			errs = append(errs, field.Invalid(at.Child("ipFamilyPolicy"), *s.IPFamilyPolicy, "this cluster is not configured for dual-stack services"))
 		}
-		if len(s.IPFamilies) == 1 && !single {
-			other := corev1.IPv4Protocol
-			if s.IPFamilies[0] == corev1.IPv4Protocol {
-				other = corev1.IPv6Protocol
+		for i, f := range s.IPFamilies {
+			if !slices.Contains(own, f) {
+				errs = append(errs, field.Invalid(at.Child("ipFamilies").Index(i), f, "not configured on this cluster"))
 			}
-			s.IPFamilies = append(s.IPFamilies, other)
 		}
-		return nil
-	}
-	if *s.IPFamilyPolicy == corev1.IPFamilyPolicyRequireDualStack {
-		errs = append(errs, field.Invalid(at.Child("ipFamilyPolicy"), *s.IPFamilyPolicy, "this cluster is not configured for dual-stack services"))
-	}
-	for i, f := range s.IPFamilies {
-		if f != own {
-			errs = append(errs, field.Invalid(at.Child("ipFamilies").Index(i), f, "not configured on this cluster"))
+		if len(errs) > 0 {
+			return errs
 		}
 	}
-	if len(errs) == 0 && len(s.IPFamilies) == 0 {
-		s.IPFamilies = []corev1.IPFamily{own}
+	if len(s.IPFamilies) == 0 {
+		s.IPFamilies = []corev1.IPFamily{own[0]}
 	}
-	return errs
+	if len(s.IPFamilies) == 1 && *s.IPFamilyPolicy != corev1.IPFamilyPolicySingleStack && (free || len(own) == 2) {
+		other := corev1.IPv4Protocol
+		if s.IPFamilies[0] == corev1.IPv4Protocol {
+			other = corev1.IPv6Protocol
+		}
+		s.IPFamilies = []corev1.IPFamily{s.IPFamilies[0], other}
+	}
+	return nil
+}
+
+// keepsFamilies reports whether an update leaves a Service's families and cluster IPs alone. They then stay valid after the cluster has
+// lost a family, and a PreferDualStack Service does not gain a cluster IP by surprise after the cluster has gained one.
+func keepsFamilies(now, before *corev1.ServiceSpec) bool {
+	return now.Type == before.Type && now.IPFamilyPolicy != nil && same(now.IPFamilyPolicy, before.IPFamilyPolicy) &&
+		len(now.IPFamilies) > 0 && slices.Equal(now.IPFamilies, before.IPFamilies) &&
+		now.ClusterIP == before.ClusterIP && slices.Equal(now.ClusterIPs, before.ClusterIPs) &&
+		(!headless(now) || *now.IPFamilyPolicy == corev1.IPFamilyPolicyPreferDualStack)
 }
 
 // fitFamilies makes addresses and families agree with the policy, and each other, where it is clear what is meant.
-func fitFamilies(s *corev1.ServiceSpec, old *corev1.Service, own corev1.IPFamily, at *field.Path) field.ErrorList {
+func fitFamilies(s *corev1.ServiceSpec, old *corev1.Service, own []corev1.IPFamily, at *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	policy := func(wrong bool, why string) {
 		if wrong {
@@ -102,7 +109,7 @@ func fitFamilies(s *corev1.ServiceSpec, old *corev1.Service, own corev1.IPFamily
 	for i, ip := range s.ClusterIPs {
 		switch f := familyOf(ip); {
 		case ip == corev1.ClusterIPNone || i < len(s.IPFamilies):
-		case f != own:
+		case !slices.Contains(own, f):
 			errs = append(errs, field.Invalid(at.Child("clusterIPs").Index(i), s.ClusterIPs, string(f)+" is not configured on this cluster"))
 		default:
 			s.IPFamilies = append(s.IPFamilies, f)

@@ -257,9 +257,13 @@ func validateServiceUpdate(now, before *corev1.ServiceSpec, spec *field.Path) fi
 		}
 	}
 	if a, b := now.IPFamilies, before.IPFamilies; addressed && !headless(now) && !headless(before) {
+		var value any = a
+		if len(a) != len(b) {
+			value = now.ClusterIPs // as kube-apiserver reports it
+		}
 		for i := range min(len(a), len(b)) {
 			if (i == 0 || len(a) == len(b)) && a[i] != b[i] {
-				errs = append(errs, field.Invalid(spec.Child("ipFamilies").Index(0), a, changed))
+				errs = append(errs, field.Invalid(spec.Child("ipFamilies").Index(0), value, changed))
 			}
 		}
 	}

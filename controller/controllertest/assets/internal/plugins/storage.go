@@ -3,6 +3,7 @@ package plugins
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -50,36 +51,50 @@ func MaxTokenExpiration(limit time.Duration) admission.Plugin {
 	}}
 }
 
-// IPAddresses keeps an IPAddress object for the cluster IP of each Service, from before the client gets its response.
+// IPAddresses keeps an IPAddress object for each cluster IP of a Service, from before the client gets its response.
 // Keelson allocates addresses without them, so a write that a user's webhook rejects only leaves the object out.
 func IPAddresses(c client.Client) admission.Plugin {
 	addresses := client.For(c, kind.IPAddress)
-	clusterIP := func(obj kind.Instance) string {
-		if svc, _ := obj.(*corev1.Service); svc != nil && svc.Spec.ClusterIP != corev1.ClusterIPNone {
-			return svc.Spec.ClusterIP
-		}
-		return ""
-	}
 	return admission.Plugin{Name: "IPAddresses", Validate: func(ctx context.Context, r *admission.Request) error {
-		now, before := clusterIP(r.Object), clusterIP(r.Old)
-		if now == before && (now == "" || r.Old.GetDeletionTimestamp() == nil) {
+		now, before := clusterIPs(r.Object), clusterIPs(r.Old)
+		if slices.Equal(now, before) && (len(now) == 0 || r.Old.GetDeletionTimestamp() == nil) {
 			return nil
 		}
 		r.OnWritten(func(int64) {
-			if before == "" {
+			for _, ip := range now[min(len(now), len(before)):] {
+				family := corev1.IPv4Protocol
+				if ip.Is6() {
+					family = corev1.IPv6Protocol
+				}
 				_, _ = addresses.Create(ctx, &networkingv1.IPAddress{
-					ObjectMeta: metav1.ObjectMeta{Name: now, Labels: map[string]string{
-						networkingv1.LabelIPAddressFamily: string(corev1.IPv4Protocol), networkingv1.LabelManagedBy: "ipallocator.k8s.io",
+					ObjectMeta: metav1.ObjectMeta{Name: ip.String(), Labels: map[string]string{
+						networkingv1.LabelIPAddressFamily: string(family), networkingv1.LabelManagedBy: "ipallocator.k8s.io",
 					}},
 					Spec: networkingv1.IPAddressSpec{ParentRef: &networkingv1.ParentReference{Resource: "services", Namespace: r.Namespace, Name: r.Object.GetName()}},
 				})
+			}
+			if len(before) == 0 {
 				return
 			}
-			// A finalizer may keep a deleted Service.
-			if svc, err := client.For(c, kind.Service).Get(ctx, r.Namespace, r.Name); apierrors.IsNotFound(err) || err == nil && clusterIP(svc) != before {
-				_ = addresses.Delete(ctx, "", before)
+			svc, err := client.For(c, kind.Service).Get(ctx, r.Namespace, r.Name) // a finalizer may keep a deleted Service
+			for _, ip := range before {
+				if apierrors.IsNotFound(err) || err == nil && !slices.Contains(clusterIPs(svc), ip) {
+					_ = addresses.Delete(ctx, "", ip.String())
+				}
 			}
 		})
 		return nil
 	}}
+}
+
+// clusterIPs returns the addresses of a Service, and none for any other object.
+func clusterIPs(obj kind.Instance) (out []netip.Addr) {
+	if svc, _ := obj.(*corev1.Service); svc != nil {
+		for _, text := range svc.Spec.ClusterIPs {
+			if ip, err := netip.ParseAddr(text); err == nil {
+				out = append(out, ip)
+			}
+		}
+	}
+	return out
 }
