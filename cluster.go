@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/assembly"
 	"github.com/keelson-dev/keelson/internal/embeddednet"
 	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/systemobjects"
 	"github.com/keelson-dev/keelson/proxy/dns"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
@@ -43,12 +44,12 @@ type Cluster struct {
 	log   *zap.Logger
 
 	// Set by Run before the cluster is ready, and not changed afterwards.
-	dir         string                  // DataDir or a temporary one
-	network     *embeddednet.Network    // nil without the embedded network
-	storedRange netip.Prefix            // the Service CIDR that the store had at the start
-	hooks       *hook.Caller            // to conversion and admission webhooks
-	custom      *crd.Kinds              // nil without CRDs
-	aggregation *aggregation.Controller // nil without an HTTPS API or APIServices
+	dir         string                     // DataDir or a temporary one
+	network     *embeddednet.Network       // nil without the embedded network
+	storedCIDRs systemobjects.ServiceCIDRs // the Service CIDRs that the store had at the start
+	hooks       *hook.Caller               // to conversion and admission webhooks
+	custom      *crd.Kinds                 // nil without CRDs
+	aggregation *aggregation.Controller    // nil without an HTTPS API or APIServices
 	usage       *usage.Server
 	parts       *parts
 	retired     map[string]*retired // by name: nodes of an earlier start that Config.Nodes has no more

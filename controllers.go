@@ -149,7 +149,7 @@ func (c *Cluster) configuredControllers() []assembly.Controller {
 	if cfg := c.cfg.NodeIPAM; len(cfg.Ranges) > 0 {
 		all = append(all, newController("nodeipam", "", "nodes", func(m *controller.Manager) error {
 			cfg := cfg
-			cfg.Reserved = append(slices.Clone(cfg.Reserved), kubernetes{c}.ServiceCIDR())
+			cfg.Reserved = append(slices.Clone(cfg.Reserved), kubernetes{c}.ServiceCIDRs().All()...)
 			return nodeipam.New(m, cfg)
 		}))
 	}

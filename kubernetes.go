@@ -8,8 +8,11 @@ import (
 	"os"
 	goruntime "runtime"
 
+	"go.uber.org/zap"
+
 	"github.com/keelson-dev/keelson/internal/embeddednet"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/systemobjects"
 )
 
@@ -37,25 +40,28 @@ func (c kubernetes) BeforeStore(ctx context.Context) (err error) {
 // AfterStore implements assembly.Extension.
 func (c kubernetes) AfterStore(ctx context.Context) (err error) {
 	if c.cfg.Member == nil && !c.cfg.ServiceRange.IsValid() || c.reservesNetwork() { // a member cannot read before it has quorum
-		c.storedRange = systemobjects.StoredServiceCIDR(ctx, c.plane.Store)
+		c.storedCIDRs = systemobjects.StoredServiceCIDRs(ctx, c.plane.Store)
 	}
 	if c.reservesNetwork() && c.network == nil {
-		c.network, err = embeddednet.Reserve(ctx, c.cfg.DataDir, c.storedRange)
+		if c.network, err = embeddednet.Reserve(ctx, c.cfg.DataDir, c.storedCIDRs.Primary); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
-// ServiceCIDR implements assembly.Extension.
-func (c kubernetes) ServiceCIDR() netip.Prefix {
-	switch {
+// ServiceCIDRs implements assembly.Extension.
+func (c kubernetes) ServiceCIDRs() systemobjects.ServiceCIDRs {
+	cidrs := systemobjects.ServiceCIDRs{Primary: netip.MustParsePrefix("10.96.0.0/16")}
+	switch stored := c.storedCIDRs; {
 	case c.cfg.ServiceRange.IsValid():
-		return c.cfg.ServiceRange
+		cidrs.Primary = c.cfg.ServiceRange.Masked()
 	case c.network != nil:
-		return c.network.Services()
-	case c.storedRange.IsValid() && !c.storedRange.Addr().IsLoopback():
-		return c.storedRange
+		cidrs.Primary = c.network.Services()
+	case stored.Primary.IsValid() && !stored.Primary.Addr().IsLoopback():
+		cidrs = stored
 	}
-	return netip.MustParsePrefix("10.96.0.0/16")
+	return cidrs
 }
 
 // ConfigureObjects implements assembly.Extension.
@@ -70,6 +76,14 @@ func (c kubernetes) ConfigureObjects(cfg *systemobjects.Config) {
 		cfg.API.Authentication = &p.Authentication
 	}
 	cfg.API.Endpoint = c.plane.Advertised(c.cfg.EmbeddedNetwork)
+	if at, primary := cfg.API.Endpoint, cfg.ServiceCIDRs.Primary; at.IsValid() && at.Addr().Is6() != primary.Addr().Is6() {
+		if ip := hostnet.IPOfFamily(primary.Addr().Is6()); ip.IsValid() && hostnet.IsWildcard(c.plane.Listener.Addr()) {
+			cfg.API.Endpoint = netip.AddrPortFrom(ip, at.Port())
+		} else {
+			c.log.Warn("pods cannot reach the kubernetes Service: listen on an address of the primary Service CIDR's IP family",
+				zap.Stringer("address", at), zap.Stringer("serviceCIDR", primary))
+		}
+	}
 	if port := cfg.API.Endpoint.Port(); c.cfg.EmbeddedNetwork && port >= 1024 {
 		cfg.API.ServicePort = int32(port) // which the proxy can listen on without privileges
 	}

@@ -54,7 +54,8 @@ func (c kubernetes) Admission(self client.Client) (first, policies, last []admis
 		builtin.ServiceAccount(self).Name: !c.hasServiceAccounts(),
 		builtin.LimitRanges(self).Name:    !c.plane.Serves("limitranges"),
 	}
-	first = append(builtin.Plugins(c.ServiceCIDR(), builtin.PortRange{})(self), podsecurity.New(self), flow.Mandatory())
+	cidrs := c.ServiceCIDRs()
+	first = append(builtin.DualStackPlugins(cidrs.Primary, cidrs.Secondary, builtin.PortRange{})(self), podsecurity.New(self), flow.Mandatory())
 	first = slices.DeleteFunc(first, func(p admission.Plugin) bool { return off[p.Name] })
 	if c.plane.Controllers["nodelifecycle"] {
 		first = append(first, builtin.TaintNewNodes())

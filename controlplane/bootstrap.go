@@ -23,7 +23,7 @@ const withdrawWait = 2 * time.Second
 // startBootstrap starts reconciling the built-in objects, and returns a function that stops it.
 func (c *ControlPlane) startBootstrap(ctx context.Context) (stop func() error) {
 	cfg := systemobjects.Config{
-		Client: c.plane.As("kube-apiserver"), Kinds: c.plane.Kinds, Store: c.plane.Store, ServiceCIDR: c.ext.ServiceCIDR(), Failures: c.plane.Failures,
+		Client: c.plane.As("kube-apiserver"), Kinds: c.plane.Kinds, Store: c.plane.Store, ServiceCIDRs: c.ext.ServiceCIDRs(), Failures: c.plane.Failures,
 	}
 	if cr := c.plane.Credentials; cr != nil {
 		cfg.API = &systemobjects.API{

@@ -244,8 +244,8 @@ func (c *ControlPlane) checkServiceCIDR(ctx context.Context) error {
 	if c.member == nil || !c.member.Joining {
 		return nil
 	}
-	own, stored := c.ext.ServiceCIDR().Masked(), systemobjects.StoredServiceCIDR(ctx, c.plane.Store)
-	if own.IsValid() && stored.IsValid() && own != stored {
+	own, stored := c.ext.ServiceCIDRs(), systemobjects.StoredServiceCIDRs(ctx, c.plane.Store)
+	if own.Primary.IsValid() && stored.Primary.IsValid() && own != stored {
 		return fmt.Errorf("Join: ServiceRange is %s, but the cluster's is %s: leave it empty", own, stored)
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/netip"
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -59,12 +58,13 @@ func (m minimal) Migrate(ctx context.Context, k *kind.Kind, report []func(apiser
 	return m.plane.Server.Migrate(ctx, k, report...)
 }
 
+func (minimal) ServiceCIDRs() systemobjects.ServiceCIDRs { return systemobjects.ServiceCIDRs{} }
+
 func (minimal) APIComponents() (map[string]func(context.Context) error, error) { return nil, nil }
 
 func (minimal) Controllers() []assembly.Controller     { return nil }
 func (minimal) BeforeStore(context.Context) error      { return nil }
 func (minimal) AfterStore(context.Context) error       { return nil }
-func (minimal) ServiceCIDR() netip.Prefix              { return netip.Prefix{} }
 func (minimal) ConfigureServer(*apiserver.Config)      {}
 func (minimal) ConfigureHTTP(*http.Server) error       { return nil }
 func (minimal) ConfigureObjects(*systemobjects.Config) {}

@@ -37,7 +37,7 @@ func (c *ControlPlane) listen(ctx context.Context) error {
 	if m := c.cfg.Member; m != nil {
 		cfg.MemberTLS = m.TLS
 	}
-	if cidr := c.ext.ServiceCIDR(); cidr.IsValid() {
+	if cidr := c.ext.ServiceCIDRs().Primary; cidr.IsValid() {
 		cfg.Hosts = append(cfg.Hosts, systemobjects.ServiceIP(cidr).String())
 	}
 	if c.cfg.DataDir != "" {

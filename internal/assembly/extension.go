@@ -3,7 +3,6 @@ package assembly
 import (
 	"context"
 	"net/http"
-	"net/netip"
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -32,8 +31,8 @@ type Extension interface {
 	BeforeStore(ctx context.Context) error
 	AfterStore(ctx context.Context) error
 
-	// ServiceCIDR is invalid if there are no Services.
-	ServiceCIDR() netip.Prefix
+	// ServiceCIDRs is the zero value if there are no Services.
+	ServiceCIDRs() systemobjects.ServiceCIDRs
 
 	// ConfigureServer has the last word on the API server's configuration.
 	ConfigureServer(cfg *apiserver.Config)

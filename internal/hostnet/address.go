@@ -23,6 +23,28 @@ func IP() netip.Addr {
 	return netip.Addr{}
 }
 
+// IPOfFamily is like [IP], but returns only an IPv6 or only an IPv4 address.
+func IPOfFamily(v6 bool) netip.Addr {
+	wildcard := net.IPv4zero
+	if v6 {
+		wildcard = net.IPv6unspecified
+	}
+	preferred, _ := utilnet.ResolveBindAddress(wildcard) // nil without a default route
+	first, _ := netip.AddrFromSlice(preferred)
+	for _, ip := range append([]netip.Addr{first.Unmap()}, IPs()...) {
+		if ip.IsValid() && ip.Is6() == v6 {
+			return ip
+		}
+	}
+	return netip.Addr{}
+}
+
+// IsWildcard reports whether a listening address stands for all addresses of the machine.
+func IsWildcard(a net.Addr) bool {
+	at, err := netip.ParseAddrPort(a.String())
+	return err == nil && at.Addr().IsUnspecified()
+}
+
 // IPs returns all global unicast addresses of this machine.
 func IPs() []netip.Addr {
 	addrs, _ := net.InterfaceAddrs() // none if they cannot be read

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -57,7 +58,7 @@ func (r *Reconciler) NewToken(ctx context.Context, group string, valid time.Dura
 // ensureJoinObjects creates those that are missing and leaves the others alone: an administrator may have changed them.
 func (r *Reconciler) ensureJoinObjects(ctx context.Context) error {
 	objects, err := r.cfg.Kinds.DecodeManifest(fmt.Appendf(nil, joinObjects,
-		joinersGroup, wire.DefaultVersion, r.cfg.ServiceCIDR, clusterpki.APIServerUser, kubeletDNS(r.cfg.DNS, hostnet.IP())))
+		joinersGroup, wire.DefaultVersion, strconv.Quote(r.cfg.ServiceCIDRs.String()), clusterpki.APIServerUser, kubeletDNS(r.cfg.DNS, hostnet.IP())))
 	if err != nil {
 		return err
 	}

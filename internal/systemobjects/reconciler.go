@@ -27,14 +27,14 @@ const (
 )
 
 // Config describes the control plane whose objects are reconciled. Client, Kinds, Store and Failures are
-// required, and ServiceCIDR if Services are served. Objects of kinds that are not in Kinds are left out.
+// required, and ServiceCIDRs if Services are served. Objects of kinds that are not in Kinds are left out.
 type Config struct {
-	Client      client.Client
-	Kinds       *kind.Set
-	Store       *store.Store // its name is this control plane's, and is empty for as long as it is the only one
-	ServiceCIDR netip.Prefix
-	API         *API   // nil if the control plane serves no HTTPS
-	DNS         string // the address of the cluster's DNS server, if it has one
+	Client       client.Client
+	Kinds        *kind.Set
+	Store        *store.Store // its name is this control plane's, and is empty for as long as it is the only one
+	ServiceCIDRs ServiceCIDRs
+	API          *API   // nil if the control plane serves no HTTPS
+	DNS          string // the address of the cluster's DNS server, if it has one
 
 	StorageClass bool // create the default StorageClass at the start
 	JoinObjects  bool // create at the start what joining nodes need

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -22,28 +23,53 @@ const serviceName = "kubernetes"
 // ServiceIP returns the cluster IP of the kubernetes Service: the first address of the Service CIDR.
 func ServiceIP(cidr netip.Prefix) netip.Addr { return cidr.Masked().Addr().Next() }
 
-// StoredServiceCIDR returns the Service CIDR that a cluster last ran with, or an invalid prefix if it is not known. It
-// reads the store directly, since the API server cannot start without a Service CIDR.
-func StoredServiceCIDR(ctx context.Context, s *store.Store) netip.Prefix {
+// ServiceCIDRs are the CIDRs of the default ServiceCIDR, without host bits. Secondary is invalid in a single-stack cluster.
+type ServiceCIDRs struct{ Primary, Secondary netip.Prefix }
+
+// All returns the valid CIDRs.
+func (c ServiceCIDRs) All() []netip.Prefix {
+	return slices.DeleteFunc([]netip.Prefix{c.Primary, c.Secondary}, func(p netip.Prefix) bool { return !p.IsValid() })
+}
+
+// String returns the CIDRs, separated by a comma.
+func (c ServiceCIDRs) String() string {
+	if c.Secondary.IsValid() {
+		return c.Primary.String() + "," + c.Secondary.String()
+	}
+	return c.Primary.String()
+}
+
+// StoredServiceCIDRs returns the Service CIDRs that a cluster last ran with, or the zero value if they are not known. It
+// reads the store directly, since the API server cannot start without them.
+func StoredServiceCIDRs(ctx context.Context, s *store.Store) (out ServiceCIDRs) {
 	kv, found, err := s.Get(ctx, []byte("/registry/servicecidrs/"+serviceName))
 	if err != nil || !found {
-		return netip.Prefix{}
+		return out
 	}
 	obj, _ := kind.ServiceCIDR.Kind().Decode(kv.Value)
 	if stored, ok := obj.(*networkingv1.ServiceCIDR); ok && len(stored.Spec.CIDRs) > 0 {
-		prefix, _ := netip.ParsePrefix(stored.Spec.CIDRs[0])
-		return prefix
+		out.Primary, _ = netip.ParsePrefix(stored.Spec.CIDRs[0])
+		if len(stored.Spec.CIDRs) > 1 {
+			out.Secondary, _ = netip.ParsePrefix(stored.Spec.CIDRs[1])
+		}
 	}
-	return netip.Prefix{}
+	return out
 }
 
-// ensureServiceCIDR publishes the configured CIDR. A ServiceCIDR is immutable, so one with another CIDR is replaced.
+// ensureServiceCIDR publishes the configured CIDRs. A ServiceCIDR can only gain a second family, so any other change replaces it.
 func (r *Reconciler) ensureServiceCIDR(ctx context.Context) error {
-	cidrs, want := client.For(r.client, kind.ServiceCIDR), []string{r.cfg.ServiceCIDR.Masked().String()}
+	cidrs, want := client.For(r.client, kind.ServiceCIDR), strings.Split(r.cfg.ServiceCIDRs.String(), ",")
 	old, found, err := get(ctx, r.client, kind.ServiceCIDR, "", serviceName)
 	switch {
 	case err != nil:
 		return err
+	case found && len(want) == 2 && slices.Equal(old.Spec.CIDRs, want[:1]):
+		if _, err := cidrs.Mutate(ctx, "", serviceName, func(c *networkingv1.ServiceCIDR) error {
+			c.Spec.CIDRs = want
+			return nil
+		}); err != nil {
+			return err
+		}
 	case found && !slices.Equal(old.Spec.CIDRs, want):
 		_, err := cidrs.Mutate(ctx, "", serviceName, func(c *networkingv1.ServiceCIDR) error {
 			c.Finalizers = nil
@@ -107,7 +133,7 @@ func (r *Reconciler) ensureService(ctx context.Context) error {
 
 func (r *Reconciler) createService(ctx context.Context) error {
 	services, svc := client.For(r.client, kind.Service), r.newService()
-	svc.Spec.ClusterIP = ServiceIP(r.cfg.ServiceCIDR).String()
+	svc.Spec.ClusterIP = ServiceIP(r.cfg.ServiceCIDRs.Primary).String()
 	_, err := services.Create(ctx, svc)
 	if apierrors.IsInvalid(err) { // another Service has the address
 		_, err = services.Create(ctx, r.newService())
@@ -124,7 +150,7 @@ func (r *Reconciler) moveService(ctx context.Context) error {
 	if err != nil || !found {
 		return err
 	}
-	if ip, err := netip.ParseAddr(old.Spec.ClusterIP); err != nil || r.cfg.ServiceCIDR.Contains(ip) {
+	if ip, err := netip.ParseAddr(old.Spec.ClusterIP); err != nil || r.cfg.ServiceCIDRs.Primary.Contains(ip) {
 		return nil
 	}
 	return r.replaceService(ctx, old)
