@@ -18,7 +18,7 @@ import (
 // with those below it, or "package:function".
 var directAccess = map[string][]string{
 	"it implements durable writes itself":         {"internal/files", "store", "internal/backup:publish"},
-	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/bridgefilter"},
+	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/netsysctl"},
 	"logs: readers skip damaged lines":            {"kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
 	"empty files: locks and mount points":         {"kubelet:hostPath", "kubelet:messageMount", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir"},
 	"in a container's own mount namespace":        {"runtime/process:target", "runtime/process:mirrorEntry"},

@@ -112,7 +112,7 @@ func (a podAddress) announce() error {
 
 // locate returns the index of the bridge and the MAC address of the pod's interface, which is nil unless its peer is a port of the bridge.
 func (a podAddress) locate() (int, net.HardwareAddr, error) {
-	br, err := netlink.LinkByName(bridge)
+	br, err := netlink.LinkByName(Bridge)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -9,7 +9,11 @@
 // that node's InternalIP. Traffic between pods is not translated; traffic from pods to other destinations is
 // masqueraded to the node's address.
 //
-// It also loads br_netfilter and turns it on, so that pods can reach each other through Services.
+// It also prepares the machine. It turns on IP forwarding and br_netfilter, and gives pods the MTU of the node's
+// interface. If the policy of the iptables chain FORWARD is DROP, as with Docker or ufw, it appends rules that accept
+// the pods' traffic. It cannot open other nftables firewalls, such as firewalld, and logs a warning if it finds one.
+//
+// In a dual-stack cluster, each node needs an InternalIP of both families.
 //
 // The bridge, host-local and portmap CNI plugins must be installed, and nodes must reach each other without a router in
 // between. On other networks, use flannel or another network plugin instead.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 	"sigs.k8s.io/knftables"
 
-	"github.com/keelson-dev/keelson/internal/bridgefilter"
+	"github.com/keelson-dev/keelson/internal/netsysctl"
 )
 
 // protocol marks the routes that are this package's (rtm_protocol); iproute2 gives the number no name.
@@ -34,7 +34,47 @@ func newKernel() (kernel, error) {
 }
 
 func (l *linux) apply(ctx context.Context, p plan) error {
-	return errors.Join(route(p), l.masquerade(ctx, p), bridgefilter.Enable(ctx))
+	return errors.Join(route(p), l.masquerade(ctx, p), netsysctl.Kernel.FilterBridges(ctx))
+}
+
+func (l *linux) prepare(p plan) error {
+	var errs []error
+	for _, r := range p.own {
+		v6 := r.Addr().Is6()
+		errs = append(errs, enableForwarding(v6), allowForwarding(v6))
+	}
+	return errors.Join(errs...)
+}
+
+// enableForwarding turns routing on without losing a default route that came from an IPv6 router advertisement.
+func enableForwarding(v6 bool) error {
+	if netsysctl.Kernel.Forwards(v6) {
+		return nil
+	}
+	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V6, &netlink.Route{Protocol: unix.RTPROT_RA}, netlink.RT_FILTER_PROTOCOL)
+	if err != nil && v6 {
+		return fmt.Errorf("list routes: %w", err)
+	}
+	var autoconfigured []string
+	for _, r := range routes {
+		if link, err := netlink.LinkByIndex(r.LinkIndex); err == nil {
+			autoconfigured = append(autoconfigured, link.Attrs().Name)
+		}
+	}
+	return netsysctl.Kernel.EnableForwarding(v6, autoconfigured)
+}
+
+func (l *linux) mtu(address netip.Addr) int {
+	addrs, _ := netlink.AddrList(nil, netlink.FAMILY_ALL) // on failure, the bridge plugin's default applies
+	for _, a := range addrs {
+		if addrOf(a.IP) != address {
+			continue
+		}
+		if link, err := netlink.LinkByIndex(a.LinkIndex); err == nil && link.Attrs().Flags&net.FlagLoopback == 0 {
+			return link.Attrs().MTU
+		}
+	}
+	return 0
 }
 
 // route makes the routes of this package those of a plan. One that can't be set doesn't keep the others from being.
@@ -73,7 +113,7 @@ func ours() ([]netlink.Route, error) {
 }
 
 func (l *linux) gateways() ([]netip.Prefix, error) {
-	link, err := netlink.LinkByName(bridge)
+	link, err := netlink.LinkByName(Bridge)
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
 		return nil, nil // the first pod creates it
 	}
@@ -82,7 +122,7 @@ func (l *linux) gateways() ([]netip.Prefix, error) {
 		addrs, err = netlink.AddrList(link, netlink.FAMILY_ALL)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the addresses of %s: %w", bridge, err)
+		return nil, fmt.Errorf("list the addresses of %s: %w", Bridge, err)
 	}
 	var out []netip.Prefix
 	for _, a := range addrs {
@@ -94,12 +134,12 @@ func (l *linux) gateways() ([]netip.Prefix, error) {
 }
 
 func (l *linux) removeGateway(gateway netip.Prefix) error {
-	link, err := netlink.LinkByName(bridge)
+	link, err := netlink.LinkByName(Bridge)
 	if err == nil {
 		err = netlink.AddrDel(link, &netlink.Addr{IPNet: netOf(gateway)})
 	}
 	if err != nil {
-		return fmt.Errorf("remove %s from %s: %w", gateway, bridge, err)
+		return fmt.Errorf("remove %s from %s: %w", gateway, Bridge, err)
 	}
 	return nil
 }
@@ -138,7 +178,7 @@ func (l *linux) masquerade(ctx context.Context, p plan) error {
 		}
 		for _, r := range p.own {
 			if r.Addr().Is6() == family.v6 {
-				tx.Add(&knftables.Rule{Chain: "out", Rule: knftables.Concat(family.key, "saddr", r, family.key, "daddr", "!=", "@"+family.set, "oifname", "!=", bridge, "masquerade")})
+				tx.Add(&knftables.Rule{Chain: "out", Rule: knftables.Concat(family.key, "saddr", r, family.key, "daddr", "!=", "@"+family.set, "oifname", "!=", Bridge, "masquerade")})
 			}
 		}
 	}
@@ -152,5 +192,5 @@ func (l *linux) remove(ctx context.Context) error {
 	tx := l.nft.NewTransaction()
 	tx.Add(&knftables.Table{}) // so that deleting it is no error when it is not there
 	tx.Delete(&knftables.Table{})
-	return errors.Join(route(plan{}), l.nft.Run(ctx, tx))
+	return errors.Join(route(plan{}), l.nft.Run(ctx, tx), removeForwarding(false), removeForwarding(true))
 }

@@ -39,8 +39,17 @@ const lookEvery = time.Minute
 
 // kernel carries plans out.
 type kernel interface {
+	// prepare lets the machine forward the pods' traffic. It comes before the first pod, whose bridge plugin would turn forwarding on less carefully.
+	prepare(p plan) error
+
 	apply(ctx context.Context, p plan) error
 	remove(ctx context.Context) error
+
+	// mtu returns the MTU of the interface that has an address, or 0 if none has.
+	mtu(address netip.Addr) int
+
+	// firewalls returns the names of firewall chains that may drop the pods' traffic, and that prepare cannot open.
+	firewalls(ctx context.Context) []string
 
 	// gateways returns the bridge's addresses, and removeGateway removes one.
 	gateways() ([]netip.Prefix, error)
@@ -91,13 +100,20 @@ func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
 	if err := nodes.Wait(ctx); err != nil {
 		return nil // ctx has ended
 	}
+	if chains := n.kernel.firewalls(ctx); len(chains) > 0 {
+		n.cfg.Logger.Warn("a firewall may drop the pods' traffic: let it forward packets from and to the interface "+Bridge, zap.Strings("chains", chains))
+	}
 	var done plan
 	var at time.Time
 	for {
 		p := planFor(node, nodes.List())
 		if !p.equal(done) || time.Since(at) >= lookEvery {
-			if err := errors.Join(n.configure(p), n.kernel.apply(ctx, p), n.retire(ctx, c, node, p)); err != nil && ctx.Err() == nil {
+			if err := errors.Join(n.kernel.prepare(p), n.configure(p), n.kernel.apply(ctx, p), n.retire(ctx, c, node, p)); err != nil && ctx.Err() == nil {
 				n.cfg.Logger.Warn("the pod network is incomplete: pods may not reach other pods or Services", zap.Error(err))
+			}
+			if len(p.unrouted) > 0 && !slices.Equal(p.unrouted, done.unrouted) {
+				n.cfg.Logger.Warn("other nodes cannot reach a pod CIDR: give this node an address of its IP family (kubelet.Config.Address or SecondaryAddress)",
+					zap.Stringers("cidrs", p.unrouted))
 			}
 			done, at = p, time.Now()
 		}
@@ -173,7 +189,7 @@ func (n *Network) configure(p plan) error {
 	if len(p.own) == 0 {
 		return nil
 	}
-	path, data := filepath.Join(n.cfg.CNIDir, file), cni(p.own)
+	path, data := filepath.Join(n.cfg.CNIDir, file), cni(p.own, n.kernel.mtu(p.address))
 	if old, err := os.ReadFile(path); err == nil && string(old) == string(data) {
 		return nil
 	}

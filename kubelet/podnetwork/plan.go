@@ -1,6 +1,7 @@
 package podnetwork
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"net/netip"
@@ -13,9 +14,14 @@ import (
 type plan struct {
 	own    []netip.Prefix              // of this node's pods
 	routes map[netip.Prefix]netip.Addr // to other nodes' pods, with the nodes' addresses
+
+	address  netip.Addr     // this node's, whose interface gives pods their MTU
+	unrouted []netip.Prefix // those of own that other nodes cannot route to, since this node has no address of their family
 }
 
-func (p plan) equal(o plan) bool { return slices.Equal(p.own, o.own) && maps.Equal(p.routes, o.routes) }
+func (p plan) equal(o plan) bool {
+	return slices.Equal(p.own, o.own) && maps.Equal(p.routes, o.routes) && p.address == o.address && slices.Equal(p.unrouted, o.unrouted)
+}
 
 // pods are all ranges of a family, in order.
 func (p plan) pods(v6 bool) []netip.Prefix {
@@ -38,12 +44,16 @@ func planFor(node string, nodes []*corev1.Node) plan {
 			if err != nil {
 				continue
 			}
-			if n.Name == node {
-				p.own = append(p.own, r.Masked())
+			via, ok := addressOf(n, r.Addr().Is6())
+			if n.Name != node {
+				if ok {
+					p.routes[r.Masked()] = via
+				}
 				continue
 			}
-			if via, ok := addressOf(n, r.Addr().Is6()); ok {
-				p.routes[r.Masked()] = via
+			p.own, p.address = append(p.own, r.Masked()), cmp.Or(p.address, via)
+			if !ok && len(nodes) > 1 && len(n.Status.Addresses) > 0 {
+				p.unrouted = append(p.unrouted, r.Masked())
 			}
 		}
 	}
@@ -61,12 +71,12 @@ func addressOf(n *corev1.Node, v6 bool) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// bridge is the interface on which a machine's pods are.
-const bridge = "keelson0"
+// Bridge is the name of the interface that a node's pods are attached to, for the PodInterface of a dataplane.
+const Bridge = "keelson0"
 
 // cni is the configuration of a runtime that gives pods addresses of some ranges, one of each family. Source: the CNI specification 1.0.0, and the
 // pages of the plugins.
-func cni(ranges []netip.Prefix) []byte {
+func cni(ranges []netip.Prefix, mtu int) []byte {
 	type object = map[string]any
 	var subnets [][]object
 	var routes []object
@@ -78,8 +88,12 @@ func cni(ranges []netip.Prefix) []byte {
 		}
 		routes = append(routes, object{"dst": all})
 	}
+	bridge := object{"type": "bridge", "bridge": Bridge, "isGateway": true, "hairpinMode": true, "ipam": object{"type": "host-local", "ranges": subnets, "routes": routes}}
+	if mtu > 0 {
+		bridge["mtu"] = mtu
+	}
 	data, _ := json.MarshalIndent(object{"cniVersion": "1.0.0", "name": "keelson", "plugins": []object{ // texts, numbers and lists of them
-		{"type": "bridge", "bridge": bridge, "isGateway": true, "hairpinMode": true, "ipam": object{"type": "host-local", "ranges": subnets, "routes": routes}},
+		bridge,
 		{"type": "portmap", "capabilities": object{"portMappings": true}},
 	}}, "", "  ")
 	return append(data, '\n')

@@ -53,12 +53,18 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+func TestPlanWithoutAddressOfAFamily(t *testing.T) {
+	p := planFor("a", nodes("a 10.244.0.0/24,fd00::/64 10.0.0.1", "b 10.244.1.0/24,fd00:0:0:1::/64 10.0.0.2,fd99::2"))
+	require.Equal(t, []netip.Prefix{netip.MustParsePrefix("fd00::/64")}, p.unrouted)
+	require.Equal(t, netip.MustParseAddr("10.0.0.1"), p.address)
+}
+
 func TestConfiguration(t *testing.T) {
 	require.JSONEq(t, `{"cniVersion": "1.0.0", "name": "keelson", "plugins": [
-		{"type": "bridge", "bridge": "keelson0", "isGateway": true, "hairpinMode": true, "ipam": {
+		{"type": "bridge", "bridge": "keelson0", "isGateway": true, "hairpinMode": true, "mtu": 1450, "ipam": {
 			"type": "host-local", "ranges": [[{"subnet": "10.244.0.0/24"}], [{"subnet": "fd00::/64"}]], "routes": [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}]}},
 		{"type": "portmap", "capabilities": {"portMappings": true}}]}`,
-		string(cni([]netip.Prefix{netip.MustParsePrefix("10.244.0.0/24"), netip.MustParsePrefix("fd00::/64")})))
+		string(cni([]netip.Prefix{netip.MustParsePrefix("10.244.0.0/24"), netip.MustParsePrefix("fd00::/64")}, 1450)))
 	_, err := New(Config{CNIDir: "/none"})
 	require.ErrorContains(t, err, `CNIDir: "/none", want the directory`)
 }

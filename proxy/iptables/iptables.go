@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/proxy/conntrack"
+	"github.com/keelson-dev/keelson/proxy/internal/machine"
 )
 
 // ErrUnsupported is the sentinel for a machine that has no iptables, or does not let us use it.
@@ -24,6 +25,10 @@ type Config struct {
 	// find their way back. None means that no connection to a cluster IP is. What pods send to node ports and other outside
 	// addresses goes to any endpoint, whatever the policy for traffic from outside.
 	PodCIDRs []netip.Prefix
+
+	// PodInterface is the interface on which the traffic of this node's pods arrives, such as podnetwork.Bridge. It has
+	// the effect of PodCIDRs for a node that does not know them. Empty means none.
+	PodInterface string
 
 	// Tables gives access to a family's tables; nil means the iptables and ip6tables programs.
 	Tables func(v6 bool) (Tables, error)
@@ -52,7 +57,8 @@ type Dataplane struct {
 	cfg   Config
 	apply chan struct{} // held (by its one token) by who uses families
 
-	families [2]*side // IPv4, IPv6; IPv6 is nil until it is needed
+	families [2]*side       // IPv4, IPv6; IPv6 is nil until it is needed
+	machine  *machine.Setup // nil with Config.Tables
 	flows    proxy.Flows
 	forget   func(stale func(proxy.Flow) bool) error // takes UDP flows out of the kernel
 }
@@ -81,12 +87,15 @@ func New(cfg Config) (*Dataplane, error) {
 			return nil, errors.New("iptables.Config.PodCIDRs: an invalid prefix; want such as 10.244.0.0/16")
 		}
 	}
+	if err := machine.CheckInterface(cfg.PodInterface); err != nil {
+		return nil, fmt.Errorf("iptables.Config.PodInterface: %w", err)
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
 	d := &Dataplane{cfg: cfg, apply: make(chan struct{}, 1), forget: func(func(proxy.Flow) bool) error { return nil }}
 	if cfg.Tables == nil {
-		d.cfg.Tables, d.forget = open, conntrack.Forget
+		d.cfg.Tables, d.forget, d.machine = open, conntrack.Forget, machine.NewSetup(cfg.Logger)
 	}
 	tables, err := d.cfg.Tables(false)
 	if err != nil {
@@ -104,7 +113,7 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 	defer d.unlock()
 	var errs []error
 	for i, v6 := range []bool{false, true} {
-		rs := render(t, v6, d.cfg.PodCIDRs)
+		rs := render(t, v6, &d.cfg)
 		errs = append(errs, rs.errs...)
 		if d.families[i] == nil {
 			if !slices.ContainsFunc(t.Rules, func(r proxy.Rule) bool { return r.IPv6 == v6 }) {
@@ -125,6 +134,7 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 			errs = append(errs, fmt.Errorf("iptables: %w", err))
 		}
 	}
+	d.machine.Prepare(t.Rules)
 	d.endFlows(d.flows.Apply(t))
 	return errors.Join(errs...)
 }
@@ -180,12 +190,13 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 	before, after := c.Tables()
 	var errs []error
 	for i, v6 := range []bool{false, true} {
-		old, now := render(before, v6, d.cfg.PodCIDRs), render(after, v6, d.cfg.PodCIDRs)
+		old, now := render(before, v6, &d.cfg), render(after, v6, &d.cfg)
 		errs = append(errs, now.errs...)
 		if err := d.families[i].update(ctx, old, now); err != nil {
 			return fmt.Errorf("iptables: %w", err)
 		}
 	}
+	d.machine.Prepare(after.Rules)
 	d.endFlows(d.flows.Update(c))
 	return errors.Join(errs...)
 }

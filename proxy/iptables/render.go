@@ -46,18 +46,21 @@ type ruleset struct {
 	reject []string
 	errs   []error
 	taken  map[string]proxy.Key // by what packets are matched
-	pods   []string             // addresses of pods
+	pods   []string             // alternative matches for packets from pods
 }
 
 // sets are the chains whose rules each stand for themselves, so that one may come or go alone.
 func sets() []string { return []string{chainServices, chainNodePorts} }
 
 // render is the ruleset of one family for a table. It is pure.
-func render(t proxy.Table, v6 bool, pods []netip.Prefix) *ruleset {
+func render(t proxy.Table, v6 bool, cfg *Config) *ruleset {
 	rs := &ruleset{nat: map[string][]string{}, taken: map[string]proxy.Key{}}
-	for _, p := range pods {
+	if cfg.PodInterface != "" {
+		rs.pods = append(rs.pods, "-i "+cfg.PodInterface)
+	}
+	for _, p := range cfg.PodCIDRs {
 		if p.Addr().Is6() == v6 {
-			rs.pods = append(rs.pods, p.Masked().String())
+			rs.pods = append(rs.pods, "-s "+p.Masked().String())
 		}
 	}
 	for _, c := range []string{chainServices, chainNodePorts, chainMark, chainPostrouting} {
@@ -70,7 +73,7 @@ func render(t proxy.Table, v6 bool, pods []netip.Prefix) *ruleset {
 		"-j MARK --set-xmark 0x0/0x4000",
 		"-j MASQUERADE")
 	for _, p := range rs.pods {
-		rs.add(chainOutside, "-s "+p+" -j RETURN")
+		rs.add(chainOutside, p+" -j RETURN")
 	}
 	if len(rs.pods) > 0 {
 		rs.add(chainOutside, "-j "+chainMark)
@@ -164,7 +167,7 @@ func (rs *ruleset) service(r *proxy.Rule, proto string, chosen []netip.AddrPort,
 	case external && r.Inside():
 		inside := rs.service(r, proto, r.Internal, false)
 		for _, p := range rs.pods {
-			rs.add(name, "-s "+p+" -j "+inside)
+			rs.add(name, p+" -j "+inside)
 		}
 		rs.add(name, "-m addrtype --src-type LOCAL -j "+chainMark, "-m addrtype --src-type LOCAL -j "+inside)
 	case external && !r.ExternalLocal:

@@ -6,7 +6,7 @@ import (
 
 	"sigs.k8s.io/knftables"
 
-	"github.com/keelson-dev/keelson/internal/bridgefilter"
+	"github.com/keelson-dev/keelson/internal/netsysctl"
 )
 
 const tableName = "keelson-policy"
@@ -26,7 +26,7 @@ func newTable() (func(context.Context, ruleset) error, error) {
 		tx.Add(&knftables.Table{}) // so that deleting it cannot fail
 		tx.Delete(&knftables.Table{})
 		if len(rules.chains) > 0 {
-			if err := bridgefilter.Enable(ctx); err != nil {
+			if err := netsysctl.Kernel.FilterBridges(ctx); err != nil {
 				return err
 			}
 			fill(tx, rules)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/proxy/conntrack"
+	"github.com/keelson-dev/keelson/proxy/internal/machine"
 )
 
 // Config adjusts a dataplane. The zero Config works.
@@ -23,17 +24,25 @@ type Config struct {
 	// addresses goes to any endpoint, whatever the policy for traffic from outside.
 	PodCIDRs []netip.Prefix
 
+	// PodInterface is the interface on which the traffic of this node's pods arrives, such as podnetwork.Bridge. It has
+	// the effect of PodCIDRs for a node that does not know them. Empty means none.
+	PodInterface string
+
 	// NFT runs transactions; nil means the nft program. A *knftables.Fake of family inet works too.
 	NFT knftables.Interface
 
 	Logger *zap.Logger // nil means none
 }
 
-func (c *Config) podCIDRs(v6 bool) []string {
+// fromPods returns alternative matches for packets that pods send.
+func (c *Config) fromPods(f family) []string {
 	var out []string
+	if c.PodInterface != "" {
+		out = append(out, `iifname "`+c.PodInterface+`"`)
+	}
 	for _, p := range c.PodCIDRs {
-		if p.Addr().Is6() == v6 {
-			out = append(out, p.Masked().String())
+		if p.Addr().Is6() == f.v6 {
+			out = append(out, f.ip+" saddr "+p.Masked().String())
 		}
 	}
 	return out
@@ -45,7 +54,8 @@ type Dataplane struct {
 	nft   knftables.Interface
 	apply chan struct{} // held (by its one token) by who uses applied
 
-	applied *ruleset // what the kernel has; nil when that is not known
+	applied *ruleset       // what the kernel has; nil when that is not known
+	machine *machine.Setup // nil with Config.NFT
 	flows   proxy.Flows
 	forget  func(stale func(proxy.Flow) bool) error // takes UDP flows out of the kernel
 }
@@ -66,6 +76,9 @@ func New(cfg Config) (*Dataplane, error) {
 			return nil, errors.New("nftables.Config.PodCIDRs: an invalid prefix; want such as 10.244.0.0/16")
 		}
 	}
+	if err := machine.CheckInterface(cfg.PodInterface); err != nil {
+		return nil, fmt.Errorf("nftables.Config.PodInterface: %w", err)
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
@@ -75,7 +88,7 @@ func New(cfg Config) (*Dataplane, error) {
 		if d.nft, err = knftables.New(knftables.InetFamily, cfg.Table); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrUnsupported, err)
 		}
-		d.forget = conntrack.Forget
+		d.forget, d.machine = conntrack.Forget, machine.NewSetup(cfg.Logger)
 	}
 	return d, nil
 }
@@ -105,6 +118,7 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 		return fmt.Errorf("nftables: %w", err)
 	}
 	d.applied = now
+	d.machine.Prepare(t.Rules)
 	d.endFlows(d.flows.Apply(t))
 	return errors.Join(errs...)
 }
@@ -131,6 +145,7 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 			return fmt.Errorf("nftables: %w", err)
 		}
 	}
+	d.machine.Prepare(after.Rules)
 	d.endFlows(d.flows.Update(c))
 	return errors.Join(errs...)
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netlink"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/knftables"
 
@@ -105,6 +106,23 @@ func TestRouted(t *testing.T) {
 			require.NoError(t, err)
 			return dp
 		})
+	})
+}
+
+func TestRoutedByInterface(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
+		proxytest.RunRouted(t, func(t *testing.T, pods netip.Prefix) proxy.Dataplane {
+			routes, err := netlink.RouteGet(pods.Addr().Next().Next().AsSlice())
+			require.NoError(t, err)
+			link, err := net.InterfaceByIndex(routes[0].LinkIndex)
+			require.NoError(t, err)
+			dp, err := nftables.New(nftables.Config{PodInterface: link.Name})
+			require.NoError(t, err)
+			return dp
+		})
+		timeout, err := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
+		require.NoError(t, err)
+		require.Equal(t, "3600\n", string(timeout))
 	})
 }
 

@@ -15,9 +15,10 @@ import (
 
 // Config adjusts a dataplane; on Linux it has more fields.
 type Config struct {
-	Table    string
-	PodCIDRs []netip.Prefix
-	Logger   *zap.Logger
+	Table        string
+	PodCIDRs     []netip.Prefix
+	PodInterface string
+	Logger       *zap.Logger
 }
 
 // Dataplane exists on Linux only.

@@ -113,9 +113,9 @@ func render(t proxy.Table, cfg Config) (*ruleset, []error) {
 			rs.maps[m] = map[string]string{}
 		}
 		rs.addrs[f.clusterIPs] = map[string]int{}
-		if pods := cfg.podCIDRs(f.v6); len(pods) > 0 {
+		if pods := cfg.fromPods(f); len(pods) > 0 {
 			for _, p := range pods {
-				rs.chains[f.outside] = append(rs.chains[f.outside], fmt.Sprintf("%s saddr %s return", f.ip, p))
+				rs.chains[f.outside] = append(rs.chains[f.outside], p+" return")
 			}
 			rs.chains[f.outside] = append(rs.chains[f.outside], "meta mark set meta mark | "+markMasquerade)
 		}
@@ -241,13 +241,13 @@ func (rs *ruleset) service(r *proxy.Rule, f family, proto string, chosen []netip
 	switch {
 	case external && r.Inside():
 		inside := rs.service(r, f, proto, r.Internal, false, cfg)
-		for _, p := range cfg.podCIDRs(r.IPv6) {
-			rules = append(rules, fmt.Sprintf("%s saddr %s goto %s", f.ip, p, inside))
+		for _, p := range cfg.fromPods(f) {
+			rules = append(rules, p+" goto "+inside)
 		}
 		rules = append(rules, "fib saddr type local meta mark set meta mark | "+markMasquerade, "fib saddr type local goto "+inside)
 	case external && !r.ExternalLocal:
 		rules = append(rules, "meta mark set meta mark | "+markMasquerade)
-	case !external && len(cfg.podCIDRs(r.IPv6)) > 0:
+	case !external && len(cfg.fromPods(f)) > 0:
 		rules = append(rules, "jump "+f.outside)
 	}
 	var choice []string
