@@ -24,12 +24,13 @@
 // upstreams, tried in order, or are REFUSED without any. An upstream that does not respond is tried last until it does again; one
 // query every 30 seconds checks for that. An answer too long for the asker's UDP buffer (512 octets, or
 // what EDNS says) is truncated, so that it asks again over TCP. Anything but a query of class IN is NOTIMP or REFUSED.
+// Addresses come in random order. Up to 10,000 responses of upstreams are cached for their TTL, and for at most 30 seconds.
 // Until the first snapshot of the cluster has come, names of the zone are SERVFAIL rather than wrongly NXDOMAIN.
 //
 // # Parts
 //
 // [Build] is a pure function from objects to [Records], an immutable value; [Records.Answer] answers from it. [Server]
 // is the shell: informers, sockets, forwarding. Each change is answered from as soon as it has been seen; changes that
-// come close together are built together, and only the names of their Services. Zone transfers, DNSSEC and caching of
-// upstream answers are not offered.
+// come close together are built together, and only the names of their Services. Zone transfers and DNSSEC are not
+// supported.
 package dns

@@ -2,9 +2,9 @@ package dns
 
 import (
 	"context"
+	"math/rand/v2"
 
 	"github.com/miekg/dns"
-	"go.uber.org/zap"
 )
 
 // maxUDP is the largest answer sent in one datagram, whatever the asker would take: beyond it datagrams are fragmented
@@ -17,6 +17,13 @@ func (s *Server) Respond(ctx context.Context, req *dns.Msg, udp bool) *dns.Msg {
 	if req.Response {
 		return nil // answering an answer would be a loop
 	}
+	return s.respond(req, udp, func(req *dns.Msg) *dns.Msg { return s.forward(ctx, req) })
+}
+
+// resolver returns the response for a name outside the cluster. If it returns nil, so does its caller.
+type resolver func(req *dns.Msg) *dns.Msg
+
+func (s *Server) respond(req *dns.Msg, udp bool, outside resolver) *dns.Msg {
 	if req.Opcode != dns.OpcodeQuery {
 		return refuse(req, dns.RcodeNotImplemented)
 	}
@@ -29,7 +36,11 @@ func (s *Server) Respond(ctx context.Context, req *dns.Msg, udp bool) *dns.Msg {
 		resp.SetEdns0(maxUDP, false)
 		return resp
 	}
-	resp := s.answer(ctx, req)
+	resp := s.answer(req, outside)
+	if resp == nil {
+		return nil
+	}
+	shuffle(resp.Answer)
 	size := dns.MaxMsgSize
 	if udp {
 		size = dns.MinMsgSize
@@ -37,16 +48,14 @@ func (s *Server) Respond(ctx context.Context, req *dns.Msg, udp bool) *dns.Msg {
 			size = min(max(int(opt.UDPSize()), dns.MinMsgSize), maxUDP)
 		}
 	}
-	if opt != nil && resp.IsEdns0() == nil {
+	if opt != nil {
 		resp.SetEdns0(maxUDP, opt.Do())
-	} else if opt == nil {
-		resp.Extra = withoutEdns(resp.Extra)
 	}
 	resp.Truncate(size)
 	return resp
 }
 
-func (s *Server) answer(ctx context.Context, req *dns.Msg) *dns.Msg {
+func (s *Server) answer(req *dns.Msg, outside resolver) *dns.Msg {
 	q := req.Question[0]
 	if q.Qclass != dns.ClassINET {
 		return refuse(req, dns.RcodeRefused)
@@ -60,30 +69,36 @@ func (s *Server) answer(ctx context.Context, req *dns.Msg) *dns.Msg {
 		if dns.IsSubDomain(normal(s.cfg.Domain), normal(q.Name)) || !s.upstreams.any() {
 			return refuse(req, dns.RcodeServerFailure)
 		}
-		return s.forward(ctx, req)
+		return outside(req)
 	}
 	resp, ok := r.Answer(q)
 	if !ok {
-		return s.forward(ctx, req)
+		return outside(req)
 	}
-	s.followExternal(ctx, q, resp)
+	if !s.followExternal(q, resp, outside) {
+		return nil
+	}
 	resp.Id, resp.RecursionDesired = req.Id, req.RecursionDesired
 	resp.RecursionAvailable = s.upstreams.any()
-	resp.Compress = true
 	return resp
 }
 
 // followExternal adds the records of an ExternalName Service's target outside the cluster, since stub resolvers follow no CNAME.
-func (s *Server) followExternal(ctx context.Context, q dns.Question, resp *dns.Msg) {
+// It reports whether the response is complete.
+func (s *Server) followExternal(q dns.Question, resp *dns.Msg, outside resolver) bool {
 	if len(resp.Answer) == 0 || q.Qtype == dns.TypeCNAME || q.Qtype == dns.TypeANY || !s.upstreams.any() {
-		return
+		return true
 	}
 	alias, ok := resp.Answer[len(resp.Answer)-1].(*dns.CNAME)
 	if !ok || dns.IsSubDomain(normal(s.cfg.Domain), normal(alias.Target)) {
-		return
+		return true
 	}
-	target := s.forward(ctx, new(dns.Msg).SetQuestion(alias.Target, q.Qtype))
+	target := outside(new(dns.Msg).SetQuestion(alias.Target, q.Qtype))
+	if target == nil {
+		return false
+	}
 	resp.Answer, resp.Ns, resp.Rcode = append(resp.Answer, target.Answer...), target.Ns, target.Rcode
+	return true
 }
 
 func refuse(req *dns.Msg, rcode int) *dns.Msg {
@@ -102,49 +117,12 @@ func withoutEdns(rrs []dns.RR) []dns.RR {
 	return out
 }
 
-// forward asks the upstreams in order, those that failed recently last.
-func (s *Server) forward(ctx context.Context, req *dns.Msg) *dns.Msg {
-	order := s.upstreams.order()
-	if len(order) == 0 {
-		return refuse(req, dns.RcodeRefused)
+// shuffle puts the addresses at the end of an answer in random order, since most clients use the first.
+func shuffle(answer []dns.RR) {
+	first := len(answer)
+	for first > 0 && (answer[first-1].Header().Rrtype == dns.TypeA || answer[first-1].Header().Rrtype == dns.TypeAAAA) {
+		first--
 	}
-	select {
-	case s.forwards <- struct{}{}:
-		defer func() { <-s.forwards }()
-	default:
-		return refuse(req, dns.RcodeServerFailure)
-	}
-	for _, upstream := range order {
-		resp, err := s.exchange(ctx, req, upstream)
-		if ctx.Err() == nil {
-			s.upstreams.report(upstream, err)
-		}
-		if err == nil && resp.Rcode != dns.RcodeServerFailure {
-			resp.Id = req.Id
-			resp.Question = req.Question
-			resp.Compress = true
-			return resp
-		}
-		s.cfg.Logger.Debug("upstream did not answer", zap.String("upstream", upstream), zap.Error(err))
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	return refuse(req, dns.RcodeServerFailure)
-}
-
-// exchange asks one upstream over UDP, and over TCP when the answer did not fit. The question goes out under an id of
-// our own, so that an asker can't choose the one that an attacker has to guess.
-func (s *Server) exchange(ctx context.Context, req *dns.Msg, upstream string) (*dns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.UpstreamTimeout)
-	defer cancel()
-	out := req.Copy()
-	out.Id = dns.Id()
-	c := dns.Client{Net: "udp", UDPSize: maxUDP, Timeout: s.cfg.UpstreamTimeout}
-	resp, _, err := c.ExchangeContext(ctx, out, upstream)
-	if err == nil && resp.Truncated {
-		c.Net = "tcp"
-		resp, _, err = c.ExchangeContext(ctx, out, upstream)
-	}
-	return resp, err
+	addrs := answer[first:]
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 }

@@ -94,6 +94,7 @@ type Server struct {
 	synced    chan struct{}
 	records   atomic.Pointer[Records]
 	upstreams *upstreams
+	sockets   sockets
 	forwards  chan struct{} // a token for each query that waits for an upstream
 
 	mu    sync.Mutex
@@ -209,13 +210,12 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	handler := dns.HandlerFunc(func(w dns.ResponseWriter, req *dns.Msg) {
-		udp := w.RemoteAddr().Network() == "udp"
-		if resp := s.Respond(ctx, req, udp); resp != nil {
+		if resp := s.Respond(ctx, req, false); resp != nil {
 			_ = w.WriteMsg(resp)
 		}
 	})
 	var wg sync.WaitGroup
-	errs := make(chan error, 4)
+	errs := make(chan error, 5)
 	start := func(run func() error) {
 		wg.Go(func() {
 			if err := run(); err != nil {
@@ -224,26 +224,22 @@ func (s *Server) Run(ctx context.Context) error {
 			}
 		})
 	}
-	for _, srv := range []*dns.Server{
-		{PacketConn: pc, Handler: handler, UDPSize: dns.MaxMsgSize},
-		{Listener: ln, Handler: handler, MaxTCPQueries: 128, ReadTimeout: 5 * time.Second},
-	} {
-		up, ended := make(chan struct{}), make(chan struct{})
-		srv.NotifyStartedFunc = func() { close(up) }
-		start(func() error {
-			defer close(ended)
-			return srv.ActivateAndServe()
-		})
-		start(func() error {
-			<-ctx.Done()
-			select {
-			case <-up:
-				return srv.ShutdownContext(context.Background()) // waits for its handlers, which end with ctx
-			case <-ended:
-				return nil
-			}
-		})
-	}
+	up, ended := make(chan struct{}), make(chan struct{})
+	tcp := &dns.Server{Listener: ln, Handler: handler, MaxTCPQueries: 128, ReadTimeout: 5 * time.Second, NotifyStartedFunc: func() { close(up) }}
+	start(func() error {
+		defer close(ended)
+		return tcp.ActivateAndServe()
+	})
+	start(func() error {
+		<-ctx.Done()
+		select {
+		case <-up:
+			return tcp.ShutdownContext(context.Background()) // waits for its handlers, which end with ctx
+		case <-ended:
+			return nil
+		}
+	})
+	start(func() error { return s.serveUDP(ctx, pc.(*net.UDPConn)) })
 	start(func() error { return s.services.Run(ctx) })
 	start(func() error { return s.slices.Run(ctx) })
 	if s.services.Wait(ctx) == nil && s.slices.Wait(ctx) == nil {

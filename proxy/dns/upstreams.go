@@ -16,7 +16,8 @@ const (
 
 // upstreams holds the servers that queries are forwarded to, and which of them are dead. Queries drive it: it has no goroutine.
 type upstreams struct {
-	cfg *Config
+	cfg   *Config
+	cache cache
 
 	mu      sync.Mutex
 	servers []string // replaced, never modified
@@ -32,8 +33,11 @@ func newUpstreams(cfg *Config) *upstreams {
 
 // reload reads Config.ResolvConf if it is due. Concurrent queries use the previous servers meanwhile.
 func (u *upstreams) reload() {
+	if u.cfg.ResolvConf == "" {
+		return
+	}
 	u.mu.Lock()
-	due := u.cfg.ResolvConf != "" && time.Since(u.readAt) >= reloadPeriod
+	due := time.Since(u.readAt) >= reloadPeriod
 	if due {
 		u.readAt = time.Now()
 	}
@@ -48,6 +52,7 @@ func (u *upstreams) reload() {
 	maps.DeleteFunc(u.dead, func(server string, _ time.Time) bool { return !slices.Contains(servers, server) })
 	u.mu.Unlock()
 	if changed {
+		u.cache.clear()
 		u.cfg.Logger.Info("upstream name servers changed", zap.String("file", u.cfg.ResolvConf), zap.Strings("upstreams", servers))
 	}
 }
