@@ -132,7 +132,7 @@ func (h *HollowPod) Live(pod *corev1.Pod, ready bool, now time.Time) HollowStep 
 	if previous == nil {
 		previous = &pod.Status
 	}
-	in := statusInput{desired: &d, observed: &h.observed, previous: previous, prefix: "hollow://", machine: &h.machine}
+	in := statusInput{desired: &d, observed: &h.observed, previous: previous, prefix: "hollow://", machine: &h.machine, simulated: true}
 	if h.cfg.HostIP != "" {
 		in.hostIPs = []string{h.cfg.HostIP}
 	}

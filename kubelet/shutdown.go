@@ -11,6 +11,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/logind"
 )
 
+// reportTime follows Config.ShutdownGracePeriod: pods that used all their time are killed then, and their status is written.
+const reportTime = minimumGrace + time.Second
+
 // watchShutdown terminates the pods before the machine shuts down, if Config asks for that. The node keeps running while logind is unavailable.
 func (k *Kubelet) watchShutdown(ctx context.Context) {
 	if k.config.ShutdownGracePeriod == 0 {
@@ -47,7 +50,7 @@ func (k *Kubelet) followLogind(ctx context.Context) error {
 		return err
 	}
 	total, forCritical := k.config.ShutdownGracePeriod, k.config.ShutdownGracePeriodCriticalPods
-	if limit, err := conn.RaiseMaxDelay(ctx, total, k.logindDir); err != nil {
+	if limit, err := conn.RaiseMaxDelay(ctx, total+reportTime, k.logindDir); err != nil && limit < total {
 		if limit == 0 {
 			return err
 		}
@@ -90,8 +93,7 @@ func (k *Kubelet) announceShutdown(down bool) {
 func (k *Kubelet) shutDownPods(ctx context.Context, total, forCritical time.Duration) {
 	k.shutDownGroup(ctx, total-forCritical, false)
 	k.shutDownGroup(ctx, forCritical, true)
-	// A pod that used all its time has been killed, and the API server has yet to hear of it.
-	k.awaitShutdown(ctx, k.all(), minimumGrace+time.Second)
+	k.awaitShutdown(ctx, k.all(), reportTime)
 }
 
 func (k *Kubelet) shutDownGroup(ctx context.Context, period time.Duration, criticalPods bool) {

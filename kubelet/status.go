@@ -18,6 +18,8 @@ type statusInput struct {
 	hostIPs  []string
 	prefix   string // of container ids, such as containerd://
 	machine  *machine
+
+	simulated bool // PodScheduled is left to the scheduler: users' recorded transcripts list the conditions that a simulated node writes
 }
 
 // status computes what the API is told about a pod. It is pure. Conditions and fields that are not the agent's own
@@ -93,7 +95,9 @@ func (in *statusInput) status(now time.Time) corev1.PodStatus {
 			set(corev1.PodReady, true, "", "")
 		}
 	}
-	set(corev1.PodScheduled, true, "", "") // the scheduler never sees a pod that is created with a node name
+	if !in.simulated {
+		set(corev1.PodScheduled, true, "", "") // the scheduler never sees a pod that is created with a node name
+	}
 	return st
 }
 
