@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -248,9 +249,12 @@ type Config struct {
 	// Logger is where all parts report; nil means nowhere.
 	Logger *zap.Logger
 
-	// Metrics is told what the store, controllers, informers and the scheduler do while the cluster runs (docs/metrics.md); nil means that nothing is counted.
-	// Several clusters need a registerer each, or labels.
+	// Metrics registers the metrics of the API server, store, controllers, scheduler and proxy while the cluster runs (docs/metrics.md).
+	// It may be nil: a cluster that listens serves them at /metrics in any case. Several clusters need a registerer each, or labels.
 	Metrics prometheus.Registerer
+
+	// TracerProvider gets OpenTelemetry spans for requests, admission, commits, reconciles and scheduling. Nil means none.
+	TracerProvider trace.TracerProvider
 }
 
 // FrontProxyConfig holds what kube-apiserver takes from its --proxy-client-* and --requestheader-* flags.
@@ -341,7 +345,7 @@ func (c *Config) core() controlplane.Config {
 		CertificateLifetime: c.CertificateLifetime,
 		Tokens:              c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Audit: c.Audit,
 		Kinds: c.Kinds, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Admission: c.Admission, Controllers: c.Controllers,
-		Scheduler: c.Scheduler, Stages: c.Stages, Agents: c.Agents, Logger: c.Logger, Metrics: c.Metrics,
+		Scheduler: c.Scheduler, Stages: c.Stages, Agents: c.Agents, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
 	}
 	if c.NetworkPolicy {
 		cfg.Authorizers = append(slices.Clone(c.Authorizers), authz.Func(authorizeEnforcers))

@@ -115,6 +115,9 @@ func (p *parts) makeProxy() error {
 	}
 	cfg := c.cfg.proxyConfig()
 	cfg.Logger = c.log.Named("proxy")
+	if cfg.Metrics == nil {
+		cfg.Metrics = c.plane.Metrics
+	}
 	var err error
 	p.proxy, p.recorder, err = newProxy(c.plane.As("kube-proxy"), dataplane, cfg)
 	return err

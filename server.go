@@ -198,7 +198,7 @@ func (c *Cluster) newAggregation() (*aggregation.Controller, error) {
 	}
 	cfg := aggregation.Config{
 		Versions: c.plane.Server.Versions, Publish: c.plane.SetDelegates, Servers: c.cfg.APIServers,
-		Certificate: certificate, Logger: c.log.Named("aggregation"),
+		Certificate: certificate, Metrics: c.plane.Metrics, Logger: c.log.Named("aggregation"),
 	}
 	if c.custom != nil {
 		cfg.Definitions = crd.Type().Kind()

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 // admissionRequest is what plugins see of the call.
@@ -29,7 +30,9 @@ func (c *call) admissionRequest(verb client.Verb, obj, old kind.Instance) *admis
 }
 
 // mutate lets plugins change what is written, and answers what it is then.
-func (c *call) mutate(ctx context.Context, r *admission.Request) (kind.Instance, error) {
+func (c *call) mutate(ctx context.Context, r *admission.Request) (_ kind.Instance, err error) {
+	ctx, span := tracing.Child(ctx, c.server.tracer, "mutating admission")
+	defer func() { tracing.End(span, err) }()
 	if r.Object == nil {
 		return nil, refusal(r, c.server.admission.Mutate(ctx, r))
 	}
@@ -49,7 +52,9 @@ func (c *call) mutate(ctx context.Context, r *admission.Request) (kind.Instance,
 
 // validate asks the plugins whether they accept what is written.
 func (c *call) validate(ctx context.Context, r *admission.Request) error {
-	err := c.server.admission.Validate(ctx, r)
+	traced, span := tracing.Child(ctx, c.server.tracer, "validating admission")
+	err := c.server.admission.Validate(traced, r)
+	tracing.End(span, err)
 	for key, value := range r.Notes {
 		audit.Annotate(ctx, key, value)
 	}

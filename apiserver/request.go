@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 
+	oteltrace "go.opentelemetry.io/otel/trace"
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -20,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 // The subresources that the pipeline itself serves.
@@ -70,6 +72,11 @@ func (s *Server) do(ctx context.Context, user authn.User, req *client.Request) (
 }
 
 func (s *Server) doWith(ctx context.Context, user authn.User, req *client.Request, with along) (_ *client.Response, err error) {
+	if s.tracer != nil && writes(req.Verb) {
+		var span oteltrace.Span
+		ctx, span = s.startWrite(ctx, user, req)
+		defer func() { tracing.End(span, err) }()
+	}
 	if s.cfg.Audit.InProcess(writes(req.Verb)) {
 		var record *audit.Record
 		ctx, record = s.record(ctx, user, req)

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	oteltrace "go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -23,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/tracing"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -98,6 +101,14 @@ type Config struct {
 	// MutationDetected is told what was changed. Nil means a log entry at level DPanic, which panics in development loggers.
 	MutationDetected func(description string)
 
+	// Metrics registers the metrics of HTTP requests while Run runs. They are served at /metrics even if it is nil, together
+	// with those of ExtraMetrics, which may be nil and must not be the same registry.
+	Metrics      prometheus.Registerer
+	ExtraMetrics prometheus.Gatherer
+
+	// TracerProvider gets spans for HTTP requests, and for all writes with their admission and commit. Nil means none.
+	TracerProvider oteltrace.TracerProvider
+
 	Logger *zap.Logger // nil means none
 }
 
@@ -107,6 +118,7 @@ type Server struct {
 	store      *store.Store
 	served     atomic.Pointer[served]
 	log        *zap.Logger
+	tracer     oteltrace.Tracer // may be nil
 	admission  admission.Chain
 	authorizer authz.Authorizer // nil: everything is allowed
 	tokens     *serviceaccount.Tokens
@@ -150,7 +162,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 		}
 	}
 	s := &Server{
-		cfg: cfg, store: st, log: cfg.Logger, authorizer: cfg.Authorizer,
+		cfg: cfg, store: st, log: cfg.Logger, authorizer: cfg.Authorizer, tracer: tracing.Tracer(cfg.TracerProvider, "apiserver"),
 		ready: make(chan struct{}), stopped: make(chan struct{}),
 		seed: maphash.MakeSeed(), sharing: newSharing(), verdicts: newVerdicts(),
 	}
@@ -185,7 +197,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 		Kinds: kinds, Client: carrier, Authenticator: s.authenticator(self), Issuer: s.tokens, Authorizer: s.authorizer, AllowAnonymous: cfg.AllowAnonymous, Audit: cfg.Audit,
 		Gate: cfg.Gate, Count: s.count, Nodes: s.nodes, Connect: s.connect, Checks: s.checks(), Version: cfg.Version, Logger: s.log,
 		Hidden: cfg.Hidden, RequestTimeout: cfg.RequestTimeout, FeatureGates: cfg.FeatureGates,
-		Unavailable: s.quorum.err, FormBytes: cfg.FormBytes,
+		Unavailable: s.quorum.err, FormBytes: cfg.FormBytes, ExtraMetrics: cfg.ExtraMetrics, TracerProvider: cfg.TracerProvider,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("apiserver: %w", err)
@@ -238,6 +250,12 @@ func (s *Server) Run(ctx context.Context) error {
 		return errors.New("apiserver: Run was called before")
 	}
 	defer s.stop()
+	if m := s.cfg.Metrics; m != nil {
+		if err := m.Register(s.handler.Metrics()); err != nil {
+			return fmt.Errorf("apiserver: Config.Metrics: %w: several servers need a registerer each, or labels", err)
+		}
+		defer m.Unregister(s.handler.Metrics())
+	}
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	ctx, cancel := context.WithCancel(ctx)

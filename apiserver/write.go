@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
+	"github.com/keelson-dev/keelson/internal/tracing"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -189,7 +190,9 @@ func (c *call) commit(ctx context.Context, key string, old *entry, txn store.Txn
 }
 
 // commit runs a transaction and waits until the caches show its outcome, whichever it is.
-func (s *Server) commit(ctx context.Context, txn store.Txn) (store.TxnResult, error) {
+func (s *Server) commit(ctx context.Context, txn store.Txn) (_ store.TxnResult, err error) {
+	ctx, span := tracing.Child(ctx, s.tracer, "commit")
+	defer func() { tracing.End(span, err) }()
 	res, err := s.store.Txn(ctx, txn)
 	if errors.Is(err, store.ErrLeaseNotFound) { // it ran out meanwhile, or was revoked
 		s.forgetLease()

@@ -9,10 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 // Config adjusts a Controller.
@@ -35,6 +37,7 @@ type Controller struct {
 	queue      *Queue[Key]
 	logger     *zap.Logger
 	metrics    *metrics
+	tracer trace.Tracer // may be nil
 	panics     *atomic.Int64 // the manager's
 	running    atomic.Bool
 	manager    *Manager
@@ -64,6 +67,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 		name: name, reconciler: r, cfg: cfg,
 		queue:  NewQueue[Key](QueueConfig{BaseDelay: cfg.BaseDelay, MaxDelay: cfg.MaxDelay}),
 		logger: m.logger.With(zap.String("controller", name)), metrics: m.metrics, panics: &m.panics,
+		tracer: tracing.Tracer(m.cfg.TracerProvider, "controller"),
 		manager: m, causes: map[Key]Causes{}, troubles: map[Key]trouble{}, histories: map[Key]elapsed.History{},
 	}
 	if err := m.adopt(c); err != nil {
@@ -169,7 +173,9 @@ func (c *Controller) process(ctx context.Context, key Key, waited time.Duration)
 	logger.Debug("reconcile", zap.Stringer("trigger", causes))
 	began := time.Now()
 	history := c.history(key)
-	result, err := c.reconcile(elapsed.WithHistory(ctx, &history), key, causes)
+	traced, span := c.startSpan(ctx, key, causes)
+	result, err := c.reconcile(elapsed.WithHistory(traced, &history), key, causes)
+	tracing.End(span, err)
 	c.keepHistory(key, &history, err == nil)
 	took := time.Since(began)
 	if err != nil && ctx.Err() != nil {

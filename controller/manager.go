@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -30,6 +31,9 @@ type ManagerConfig struct {
 
 	// Metrics is told what controllers, queues and informers do while the manager runs (docs/metrics.md); nil means that nothing is counted.
 	Metrics prometheus.Registerer
+
+	// TracerProvider gets a trace for each reconcile, whose span is in the reconciler's context. Nil means none.
+	TracerProvider trace.TracerProvider
 }
 
 // Runnable is anything with a loop: it returns nil when ctx ends, and an error when it can't go on.

@@ -112,7 +112,7 @@ func Restore(ctx context.Context, r io.Reader, dataDir string, keys store.Keyrin
 // runBackups takes the scheduled backups. A failure is reported by Health, and retried.
 func (c *ControlPlane) runBackups(ctx context.Context) error {
 	last := prometheus.NewGauge(prometheus.GaugeOpts{Name: "keelson_backup_last_timestamp_seconds", Help: "Time of the newest scheduled backup, or 0 if there is none."})
-	if m := c.cfg.Metrics; m != nil {
+	if m := c.plane.Metrics; m != nil {
 		if err := m.Register(last); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver"
@@ -113,8 +114,12 @@ type Config struct {
 	// Logger receives the logs of all components. Nil discards them.
 	Logger *zap.Logger
 
-	// Metrics registers the metrics of the store, controllers and scheduler while Run runs. Nil means none.
+	// Metrics registers the metrics of the API server, store, controllers and scheduler while Run runs. It may be nil: a
+	// control plane that listens serves them at /metrics in any case.
 	Metrics prometheus.Registerer
+
+	// TracerProvider gets OpenTelemetry spans for requests, admission, commits, reconciles and scheduling. Nil means none.
+	TracerProvider trace.TracerProvider
 }
 
 // Agents describes the agents of one kind, and the units that they run. Package agent is their side, and describes their

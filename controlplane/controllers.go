@@ -110,7 +110,7 @@ func (c *ControlPlane) checkScheduler() error {
 
 // newTerm prepares the next leadership term. A single control plane has only one, until another joins.
 func (c *ControlPlane) newTerm() error {
-	cfg := controller.ManagerConfig{Logger: c.log.Named("controller"), Metrics: c.cfg.Metrics}
+	cfg := controller.ManagerConfig{Logger: c.log.Named("controller"), Metrics: c.plane.Metrics, TracerProvider: c.cfg.TracerProvider}
 	if name := c.plane.Store.Name(); name != "" {
 		cfg.LeaderElection = &controller.LeaderElection{Name: assembly.LeaderLease, Identity: name, Liveness: membership.Liveness{Store: c.plane.Store}}
 	}
@@ -133,7 +133,10 @@ func (c *ControlPlane) newTerm() error {
 		cfg := c.cfg.Scheduler
 		cfg.Logger = c.log.Named("scheduler")
 		if cfg.Metrics == nil {
-			cfg.Metrics = c.cfg.Metrics
+			cfg.Metrics = c.plane.Metrics
+		}
+		if cfg.TracerProvider == nil {
+			cfg.TracerProvider = c.cfg.TracerProvider
 		}
 		t.Scheduler, err = scheduler.New(c.plane.As("kube-scheduler"), t.Plugins, cfg)
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
@@ -30,6 +31,8 @@ var ErrStopped = errors.New("keelson: the cluster has stopped")
 
 // ControlPlane is a store, an API server and their controllers. Create it with New and run it with Run.
 type ControlPlane struct {
+	gatherer prometheus.Gatherer // what /metrics serves of the other components; nil without an HTTPS API
+
 	cfg      Config
 	ext      assembly.Extension
 	plane    *assembly.Plane
@@ -73,6 +76,7 @@ func Extend(cfg Config, plane *assembly.Plane, ext assembly.Extension) (*Control
 		opened: make(chan struct{}), ready: make(chan struct{}), stopped: make(chan struct{}),
 		changing: make(chan struct{}, 1), replicated: make(chan struct{}), electing: make(chan struct{}),
 	}
+	c.setUpMetrics()
 	if cfg.Join.joins() && plane.Standalone != nil {
 		return nil, fmt.Errorf("keelson: Join: %w", plane.Standalone)
 	}

@@ -176,7 +176,7 @@ const (
 )
 
 func (c *ControlPlane) storeConfig() (store.Config, error) {
-	cfg := store.Config{Keys: c.cfg.Keys, Logger: c.log.Named("store"), RetainBytes: historyBytes, RetainRevisions: historyRevisions, Metrics: c.cfg.Metrics}
+	cfg := store.Config{Keys: c.cfg.Keys, Logger: c.log.Named("store"), RetainBytes: historyBytes, RetainRevisions: historyRevisions, Metrics: c.plane.Metrics}
 	if c.cfg.DataDir != "" {
 		cfg.Dir = filepath.Join(c.plane.Dir, backup.StoreDir)
 	}

@@ -32,7 +32,7 @@ import (
 func (c *ControlPlane) listen(ctx context.Context) error {
 	cfg := clusterpki.Config{
 		Store: c.plane.Store, Member: c.plane.Store.Name() != "", Logger: c.log.Named("pki"), Hosts: clusterpki.ServerHosts(c.cfg.Listen, c.cfg.Hosts),
-		Lifetime: c.cfg.CertificateLifetime, Metrics: c.cfg.Metrics, Failures: c.plane.Failures,
+		Lifetime: c.cfg.CertificateLifetime, Metrics: c.plane.Metrics, Failures: c.plane.Failures,
 	}
 	if m := c.cfg.Member; m != nil {
 		cfg.MemberTLS = m.TLS
@@ -97,6 +97,7 @@ func (c *ControlPlane) serverConfig() apiserver.Config {
 	}
 	cfg := apiserver.Config{
 		Audit: c.audit, Kinds: c.plane.Kinds.All(), Logger: c.log.Named("api"),
+		Metrics: c.cfg.Metrics, ExtraMetrics: c.gatherer, TracerProvider: c.cfg.TracerProvider,
 		AuthenticatorFrom: bootstrap.Tokens,
 		AuthorizerFrom:    func(self client.Client) authz.Authorizer { return accessFor(self).authorizer },
 		AdmissionFrom: func(self client.Client) []admission.Plugin {
@@ -129,7 +130,7 @@ type access struct {
 // newAccess asks the application's authorizers first, then those of nodes and agents, then RBAC.
 func (c *ControlPlane) newAccess(self client.Client) *access {
 	nodes, agents := c.plane.Serves("nodes"), len(c.cfg.Agents) > 0
-	authorizers := append([]authz.Authorizer{authz.Masters()}, c.cfg.Authorizers...)
+	authorizers := append([]authz.Authorizer{denyRevoked{c.plane.Credentials}, authz.Masters()}, c.cfg.Authorizers...)
 	if nodes {
 		authorizers = append(authorizers, authz.NewNodes(self))
 	}

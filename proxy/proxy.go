@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/btree"
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -56,6 +57,9 @@ type Config struct {
 	// Service, usually. It must not block; it is called from the proxy's goroutine. Nil means nobody is told.
 	Report func(svc *corev1.Service, reason, message string)
 
+	// Metrics registers kube-proxy's metrics of syncs while Run runs. Nil means none.
+	Metrics prometheus.Registerer
+
 	Logger *zap.Logger // nil means none
 }
 
@@ -71,6 +75,7 @@ const indexService = "service"
 type Proxy struct {
 	cfg      Config
 	dp       Dataplane
+	metrics  *metrics // nil without Config.Metrics
 	services *controller.Informer[*corev1.Service]
 	slices   *controller.Informer[*discoveryv1.EndpointSlice]
 	nodes    *controller.Informer[*corev1.Node] // the proxy's own; nil when nobody asks for it
@@ -138,6 +143,9 @@ func New(c client.Client, dp Dataplane, cfg Config) (*Proxy, error) {
 		checks:   map[types.NamespacedName]healthCheck{},
 		reported: map[ServicePortName]string{},
 	}
+	if cfg.Metrics != nil {
+		p.metrics = newMetrics()
+	}
 	p.told = p.rules.Clone()
 	p.health = healthServers{cfg.HealthAddress, p.healthy, cfg.Logger, map[types.NamespacedName]*healthServer{}}
 	if cfg.HealthzAddress.IsValid() && cfg.NodeName != "" {
@@ -153,6 +161,7 @@ func New(c client.Client, dp Dataplane, cfg Config) (*Proxy, error) {
 		p.touch(types.NamespacedName{Namespace: after.Namespace, Name: after.Name})
 	})
 	p.slices.OnChange(func(before, after *discoveryv1.EndpointSlice) {
+		p.metrics.sliceChanged(before, after)
 		for _, s := range []*discoveryv1.EndpointSlice{before, after} {
 			if s != nil {
 				p.touch(serviceOf(s))
@@ -239,6 +248,11 @@ func (p *Proxy) Run(ctx context.Context) error {
 	if !p.running.CompareAndSwap(false, true) {
 		return ErrAlreadyRun
 	}
+	unregister, err := p.metrics.register(p.cfg.Metrics)
+	if err != nil {
+		return err
+	}
+	defer unregister()
 	if at := p.cfg.HealthzAddress; at.IsValid() {
 		s, err := serve(ctx, at.String(), p.healthz(), p.cfg.Logger)
 		if err != nil {

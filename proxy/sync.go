@@ -56,6 +56,7 @@ func (p *Proxy) loop(ctx context.Context) {
 
 // sync applies the present table, and reports whether all of it holds.
 func (p *Proxy) sync(ctx context.Context) bool {
+	synced := p.metrics.beginSync()
 	// In this order: what the revisions cover is in dirty already, and what is dirty is read after.
 	revision := min(p.services.Told(), p.slices.Told())
 	p.mu.Lock()
@@ -69,7 +70,9 @@ func (p *Proxy) sync(ctx context.Context) bool {
 	}
 	slices.SortFunc(before.Rules, compareRules)
 	slices.SortFunc(after.Rules, compareRules)
-	if err := p.tell(ctx, p.changes(before, after)); err != nil {
+	err := p.tell(ctx, p.changes(before, after))
+	synced(err)
+	if err != nil {
 		if ctx.Err() == nil {
 			p.cfg.Logger.Error("applying the table failed, trying again", zap.Error(err))
 			p.reportUnapplied(dirty, err)

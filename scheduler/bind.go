@@ -12,8 +12,8 @@ import (
 )
 
 // bind carries a decided unit from Reserve to PostBind. The unit is assumed on the target; whatever goes wrong takes
-// that back.
-func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) {
+// that back, and is returned.
+func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Verdict {
 	v := s.reserve(ctx, c, t)
 	if v == nil {
 		v = s.permit(ctx, c, t)
@@ -35,7 +35,7 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) {
 			s.report(c.Unit.Object, s.calls.call(p.name, "PostBind", func() *Verdict { p.stage.PostBind(ctx, c, t); return nil }))
 		}
 		s.recorder.Event(c.Unit.Object, corev1.EventTypeNormal, "Scheduled", "Assigned %s to %s", c.Unit.key, t.Name)
-		return
+		return nil
 	}
 	for _, p := range slices.Backward(s.profile(c.Unit).reserves) {
 		s.report(c.Unit.Object, s.calls.call(p.name, "Unreserve", func() *Verdict { p.stage.Unreserve(ctx, c, t); return nil }))
@@ -43,16 +43,17 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) {
 	s.cache.forget(c.Unit)
 	s.queue.happened(Event{Kind: UnitGone, Unit: c.Unit})
 	if ctx.Err() != nil {
-		return
+		return v
 	}
 	s.log.Info("binding failed", zap.Stringer("unit", c.Unit.key), zap.String("target", t.Name), zap.String("plugin", v.Plugin), zap.String("reason", v.Reason))
 	if v.Code == Failed {
 		s.refuse(ctx, c.Unit, corev1.PodReasonSchedulerError, "binding to "+t.Name+": "+v.failure())
 		s.queue.retry(e)
-		return
+		return v
 	}
 	s.refuse(ctx, c.Unit, corev1.PodReasonUnschedulable, v.Plugin+" refused "+t.Name+": "+v.Reason)
 	s.queue.park(e, []string{v.Plugin})
+	return v
 }
 
 func (s *Scheduler) reserve(ctx context.Context, c *Cycle, t *Target) *Verdict {

@@ -341,6 +341,10 @@ func (s *Scheduler) gangWaits(ctx context.Context, g gang, members []*gangUnit, 
 		}
 		if why.Reason != "" {
 			s.refuse(ctx, m.u, reason, why.Reason)
+			if tried {
+				_, a := s.decided(ctx, m.e, m.u, nil)
+				a.end(why)
+			}
 		}
 	}
 	s.log.Debug("a gang waits", zap.String("gang", g.name), zap.Int("units", len(members)), zap.String("reason", why.Reason))

@@ -55,10 +55,10 @@ func (s *Scheduler) register() (end func(), err error) {
 	if s.cfg.Metrics == nil {
 		return func() {}, nil
 	}
-	if err := s.cfg.Metrics.Register(s.panics); err != nil {
+	if err := s.cfg.Metrics.Register(s.metrics); err != nil {
 		return nil, fmt.Errorf("scheduler: Config: Metrics: %w: several schedulers need a registerer each, or labels (prometheus.WrapRegistererWith)", err)
 	}
-	return func() { s.cfg.Metrics.Unregister(s.panics) }, nil
+	return func() { s.cfg.Metrics.Unregister(s.metrics) }, nil
 }
 
 // report tells the user of a stage that went wrong when it was too late, or not its turn, to keep the unit waiting.

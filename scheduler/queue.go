@@ -35,6 +35,8 @@ type queue struct {
 type entry struct {
 	unit       *Unit
 	since      time.Time // first seen: age decides between equal priorities
+	queued     time.Time // when it entered the queue
+	began      time.Time // when its last attempt began
 	attempts   int
 	rejectedBy []string
 	state      entryState
@@ -85,7 +87,7 @@ func (q *queue) put(u *Unit, changed bool) {
 		ok = false
 	}
 	if !ok {
-		e = &entry{unit: u, since: u.Object.GetCreationTimestamp().Time, index: -1}
+		e = &entry{unit: u, since: u.Object.GetCreationTimestamp().Time, queued: time.Now(), index: -1}
 		if now := time.Now().Round(0); e.since.After(now) { // created before the clock was set back: do not queue it behind all later units
 			e.since = now
 		}
@@ -176,6 +178,7 @@ func (q *queue) tryPop() (*entry, *Unit) {
 
 func (q *queue) begin(e *entry) {
 	e.state, e.begun, e.again, e.why = deciding, q.happens, false, ""
+	e.began = time.Now()
 	e.attempts++
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -19,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 // Config adjusts a scheduler. The zero value schedules pods of the default scheduler's name on nodes.
@@ -42,8 +44,11 @@ type Config struct {
 	// Logger is where decisions are reported at debug level and failures above; nil means nowhere.
 	Logger *zap.Logger
 
-	// Metrics is told of stages that panic while the scheduler runs (docs/metrics.md); nil means that nothing is told.
+	// Metrics registers kube-scheduler's metrics of attempts and queues, and a count of panics, while Run runs. Nil means none.
 	Metrics prometheus.Registerer
+
+	// TracerProvider gets a trace for each attempt to place a unit, with its binding. Nil means none.
+	TracerProvider trace.TracerProvider
 }
 
 // ErrAlreadyRun is returned by a second Run.
@@ -65,6 +70,8 @@ type Scheduler struct {
 	binding  tasks
 	log      *zap.Logger
 	panics   *prometheus.CounterVec
+	metrics  *metrics     // nil without Config.Metrics
+	tracer   trace.Tracer // may be nil
 	calls    onPanic
 	wording  *strings.Replacer
 
@@ -109,6 +116,10 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 	}
 	s.calls, s.panics, s.answered = s.panicked, newPanics(all), answered(all)
 	s.queue = newQueue(cfg.InitialBackoff, cfg.MaxBackoff, s.couldHelp)
+	s.tracer = tracing.Tracer(cfg.TracerProvider, "scheduler")
+	if cfg.Metrics != nil {
+		s.metrics = s.newMetrics()
+	}
 	s.units.OnChange(s.unitChanged)
 	if cfg.Workload.Targets.Namespaced {
 		if err := s.targets.AddIndex(targetsByName, func(t kind.Instance) []string { return []string{t.GetName()} }); err != nil {
@@ -230,8 +241,10 @@ func (s *Scheduler) scheduleAlone(ctx context.Context, e *entry, u *Unit) {
 // carryOut does what was decided of a unit.
 func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision) {
 	u := c.Unit
+	ctx, a := s.decided(ctx, e, u, d.Target)
 	switch {
 	case d.Failed != nil:
+		defer a.end(&Verdict{Code: Failed, Plugin: d.Failed.Plugin, Reason: d.Failed.Reason})
 		s.log.Warn("scheduling failed", zap.Stringer("unit", u.key), zap.String("plugin", d.Failed.Plugin), zap.String("reason", d.Failed.Reason))
 		s.refuse(ctx, u, corev1.PodReasonSchedulerError, d.Failed.failure())
 		s.queue.retry(e)
@@ -241,7 +254,9 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 		if n.Refused == "" {
 			s.claim(u, n.Target)
 		}
-		s.refuse(ctx, u, corev1.PodReasonUnschedulable, whyNot(c, &d, n))
+		why := whyNot(c, &d, n)
+		s.refuse(ctx, u, corev1.PodReasonUnschedulable, why)
+		a.end(&Verdict{Reason: why})
 		if n.Target == "" {
 			s.queue.park(e, d.rejecters())
 			return
@@ -258,9 +273,10 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 		if !s.queue.holds(e) {
 			s.cache.forget(u)
 			c.quorum.say(false)
+			a.end(&Verdict{Reason: "it was deleted or bound during the attempt"})
 			return
 		}
-		s.binding.Go(func() { s.bind(ctx, e, c, d.Target) })
+		s.binding.Go(func() { a.end(s.bind(ctx, e, c, d.Target)) })
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -54,6 +56,9 @@ type Config struct {
 	// Dial opens connections to the endpoints of Services. Nil means the net package's.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
+	// Metrics registers the availability of APIServices while Run runs. Nil means none.
+	Metrics prometheus.Registerer
+
 	Logger *zap.Logger // nil: none
 }
 
@@ -93,6 +98,13 @@ func New(c client.Client, cfg Config) (*Controller, error) {
 func (c *Controller) Run(ctx context.Context) error {
 	if !c.running.CompareAndSwap(false, true) {
 		return errors.New("aggregation: Run was called before")
+	}
+	if m := c.cfg.Metrics; m != nil {
+		collector := c.newCollector()
+		if err := m.Register(collector); err != nil {
+			return fmt.Errorf("aggregation: Config.Metrics: %w", err)
+		}
+		defer m.Unregister(collector)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer c.tending.Wait()
@@ -241,6 +253,7 @@ func (c *Controller) tend(ctx context.Context, s *server, look func(context.Cont
 		if ctx.Err() != nil {
 			return
 		}
+		s.countOutage(err)
 		if s.learn(resources, err == nil) {
 			c.publish()
 		}

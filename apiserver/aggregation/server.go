@@ -40,6 +40,7 @@ type server struct {
 	mu        sync.Mutex
 	available bool
 	resources []metav1.APIResource
+	outages   map[string]int // by reason
 }
 
 // inProcess is a server in this program.

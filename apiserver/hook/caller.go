@@ -21,6 +21,8 @@ import (
 	registration "k8s.io/api/admissionregistration/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 const (
@@ -140,6 +142,7 @@ func (c *Caller) post(ctx context.Context, t Target, u *url.URL, body []byte, li
 		return nil, err
 	}
 	req.Host = u.Host
+	tracing.Inject(ctx, req.Header)
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("Accept", "application/json")
 	req.Header["Idempotency-Key"] = nil // not sent: it lets the transport try again when a kept connection turns out to be closed

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -26,6 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
 	"github.com/keelson-dev/keelson/internal/apimetrics"
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 // Config is what a front needs. Kinds and Client are required.
@@ -69,6 +72,9 @@ type Config struct {
 	// negative number keeps none.
 	FormBytes int64
 
+	ExtraMetrics   prometheus.Gatherer  // served at /metrics with the handler's own; nil: none
+	TracerProvider trace.TracerProvider // gets a span for each request; nil: none
+
 	Logger *zap.Logger // nil: none
 }
 
@@ -87,6 +93,7 @@ type Handler struct {
 	goTypes goTypes
 	version versionInfo
 	metrics *apimetrics.Metrics
+	tracer  trace.Tracer // may be nil
 	served  atomic.Pointer[served]
 	reviews map[schema.GroupResource]review
 
@@ -102,7 +109,7 @@ func New(cfg Config) (*Handler, error) {
 	if cfg.Version == "" {
 		cfg.Version = DefaultVersion
 	}
-	h := &Handler{cfg: cfg, log: cfg.Logger, reviews: reviews()}
+	h := &Handler{cfg: cfg, log: cfg.Logger, reviews: reviews(), tracer: tracing.Tracer(cfg.TracerProvider, "apiserver/wire")}
 	h.streams, h.drain = context.WithCancel(context.Background())
 	if h.log == nil {
 		h.log = zap.NewNop()
@@ -191,8 +198,8 @@ func (h *Handler) Drain() { h.drain() }
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	grow(false)
-	rw := &response{ResponseWriter: w}
-	defer h.measure(rw, r, time.Now())
+	rw := &response{ResponseWriter: w, start: time.Now()}
+	defer h.measure(rw, r)
 	defer rw.recorded()
 	defer h.recover(rw, r)
 	defer h.leave(rw)
@@ -216,11 +223,16 @@ type response struct {
 	begun bool
 	known bool // the request took credentials, and had them
 
+	authenticated bool // the sender is not anonymous
+
 	record   *audit.Record // of the request; nil: none
 	code     int           // of the answer; 0 until it begins
 	stream   bool          // the answer goes on until somebody ends it
 	panicked bool
-	segments []string // of the request's path
+	rejected bool // by flow control
+	start    time.Time
+	span     trace.Span // nil without a tracer
+	segments []string   // of the request's path
 	waits    apimetrics.Waits
 	part     *part // of a transaction; nil: the request is by itself
 
@@ -294,6 +306,13 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	public := isPublic(r.Method, segments)
 	user, err := h.identify(r, public)
 	w.known = err == nil && !public
+	w.authenticated = err == nil && user.Name != authn.UserAnonymous
+	if w.authenticated {
+		h.measureCertificate(w, r, user)
+	}
+	if h.tracer != nil {
+		r = h.startSpan(w, r)
+	}
 	if h.cfg.Audit != nil {
 		h.audit(w, r, segments, user, err)
 	}
@@ -442,6 +461,8 @@ func (h *Handler) nonResource(w *response, r *http.Request, segments []string) e
 		return h.health(w, r, segments)
 	case "metrics":
 		return h.serveMetrics(w, r, segments)
+	case "debug":
+		return h.serveProfile(w, r, segments)
 	case "version":
 		if len(segments) == 1 {
 			return h.writeJSON(w, r, http.StatusOK, h.version)

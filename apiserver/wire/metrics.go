@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"context"
 	"net/http"
 	"net/url"
 	"slices"
@@ -8,19 +9,55 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/apimetrics"
+	"github.com/keelson-dev/keelson/internal/profiling"
 )
 
 func (h *Handler) newMetrics() *apimetrics.Metrics {
-	cfg := apimetrics.Config{Version: h.version, Gates: h.cfg.FeatureGates}
+	cfg := apimetrics.Config{Version: h.version, Gates: h.cfg.FeatureGates, Extra: h.cfg.ExtraMetrics}
+	if h.cfg.Count != nil {
+		cfg.Objects = h.countObjects
+	}
 	if h.cfg.Gate != nil {
 		cfg.Seats = h.cfg.Gate.NominalSeats
 	}
 	return apimetrics.New(cfg)
+}
+
+// Metrics returns the metrics of requests that /metrics serves, for a registry of the application's.
+func (h *Handler) Metrics() prometheus.Collector { return h.metrics }
+
+func (h *Handler) countObjects() map[schema.GroupResource]int {
+	counts := map[schema.GroupResource]int{}
+	for _, k := range h.served.Load().kinds.All() {
+		counts[k.GroupResource()] = h.cfg.Count(k)
+	}
+	return counts
+}
+
+// serveProfile serves /debug/pprof, except to anonymous users. A profile lasts as long as the client asks, so Drain ends it.
+func (h *Handler) serveProfile(w *response, r *http.Request, segments []string) error {
+	if len(segments) < 2 || segments[1] != "pprof" || !w.authenticated {
+		return h.notFoundPage(w, r)
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(h.streams, cancel)()
+	profiling.Serve(w, r.WithContext(ctx), strings.Join(segments[2:], "/"))
+	return nil
+}
+
+// measureCertificate records the remaining lifetime of the client certificate, if that is what authenticated the user.
+func (h *Handler) measureCertificate(w *response, r *http.Request, user authn.User) {
+	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 && r.TLS.PeerCertificates[0].Subject.CommonName == user.Name {
+		h.metrics.Certificate(r.TLS.PeerCertificates[0].NotAfter.Sub(w.start))
+	}
 }
 
 // serveMetrics serves /metrics and /metrics/slis. The latter runs the checks of /readyz first, since a control plane that
@@ -41,10 +78,17 @@ func (h *Handler) serveMetrics(w http.ResponseWriter, r *http.Request, segments 
 }
 
 // measure records a request that has been served. It must run after recorded, which settles the status code.
-func (h *Handler) measure(w *response, r *http.Request, start time.Time) {
+func (h *Handler) measure(w *response, r *http.Request) {
+	w.endSpan()
+	if len(w.segments) > 0 && w.segments[0] == "debug" {
+		return // a CPU profile would count as a slow read
+	}
 	labels := h.labelsOf(r, w.segments)
 	labels.Code = w.code
-	h.metrics.Observe(labels, time.Since(start), &w.waits)
+	h.metrics.Observe(labels, time.Since(w.start), &w.waits)
+	if w.rejected || w.code == http.StatusGatewayTimeout {
+		h.metrics.Terminated(labels)
+	}
 }
 
 // labelsOf returns a request's labels. None holds text that the client chose: what is not served has empty labels.

@@ -35,6 +35,9 @@ func (h *Handler) turn(ctx context.Context, w http.ResponseWriter, a authz.Attri
 	ticket, err := h.cfg.Gate.Enter(ctx, a, seats)
 	var full *flow.Rejected
 	if errors.As(err, &full) {
+		if own, ok := w.(*response); ok {
+			own.rejected = true
+		}
 		return nil, apierrors.NewTooManyRequests(full.Error(), max(1, int(full.RetryAfter.Seconds())))
 	}
 	if ticket != nil && ticket.Schema != "" {

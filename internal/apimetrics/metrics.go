@@ -2,9 +2,12 @@ package apimetrics
 
 import (
 	"net/http"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/version"
 
 	"github.com/keelson-dev/keelson/internal/featuregates"
@@ -15,6 +18,9 @@ type Config struct {
 	Version version.Info
 	Gates   map[string]bool       // the feature gates that differ from their default
 	Seats   func() map[string]int // the nominal seats of each priority level; nil without flow control
+
+	Objects func() map[schema.GroupResource]int // the number of stored objects; may be nil
+	Extra   prometheus.Gatherer                 // served with the server's own; may be nil
 }
 
 // Metrics holds the metrics of one server. It is safe for concurrent use.
@@ -23,6 +29,7 @@ type Metrics struct {
 	requests *requests
 	health   *prometheus.GaugeVec
 	checks   *prometheus.CounterVec
+	expiry   prometheus.Histogram
 }
 
 // New returns empty metrics.
@@ -30,12 +37,37 @@ func New(cfg Config) *Metrics {
 	native, given := cfg.Gates["NativeHistograms"]
 	return &Metrics{
 		cfg: cfg, requests: newRequests(native || !given),
+		expiry: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name: "apiserver_client_certificate_expiration_seconds", Help: "Remaining lifetime of the certificate that authenticated a request.",
+			Buckets: []float64{0, 1800, 3600, 7200, 21600, 43200, 86400, 172800, 345600, 604800, 2592000, 7776000, 15552000, 31104000},
+		}),
 		health: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "kubernetes_healthcheck", Help: "1 if a health check passed the last time it ran, else 0."},
 			[]string{"name", "type"}),
 		checks: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kubernetes_healthchecks_total", Help: "Number of health checks by result."},
 			[]string{"name", "type", "status"}),
 	}
 }
+
+// Describe implements prometheus.Collector.
+func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
+	for _, c := range m.ofRequests() {
+		c.Describe(ch)
+	}
+}
+
+// Collect implements prometheus.Collector, with the metrics of requests. Those of the process are the application's to register.
+func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
+	for _, c := range m.ofRequests() {
+		c.Collect(ch)
+	}
+}
+
+func (m *Metrics) ofRequests() []prometheus.Collector {
+	return []prometheus.Collector{m.requests.total, m.requests.duration, m.requests.sli, m.requests.terminated, m.expiry}
+}
+
+// Certificate records the remaining lifetime of a request's client certificate.
+func (m *Metrics) Certificate(left time.Duration) { m.expiry.Observe(left.Seconds()) }
 
 // Checked records the result of a health check of an endpoint: healthz, livez or readyz.
 func (m *Metrics) Checked(endpoint, name string, passed bool) {
@@ -48,7 +80,9 @@ func (m *Metrics) Checked(endpoint, name string, passed bool) {
 }
 
 // ServeSLIs serves /metrics/slis.
-func (m *Metrics) ServeSLIs(w http.ResponseWriter, r *http.Request) { serve(w, r, m.health, m.checks) }
+func (m *Metrics) ServeSLIs(w http.ResponseWriter, r *http.Request) {
+	serve(w, r, nil, m.health, m.checks)
+}
 
 // ServeAll serves /metrics.
 func (m *Metrics) ServeAll(w http.ResponseWriter, r *http.Request) {
@@ -73,13 +107,23 @@ func (m *Metrics) ServeAll(w http.ResponseWriter, r *http.Request) {
 			seats.WithLabelValues(level).Set(float64(n))
 		}
 	}
-	serve(w, r, m.requests.total, m.requests.duration, m.requests.sli, build, features, seats)
+	objects := gauge("apiserver_resource_objects", "Number of stored objects.", "group", "resource")
+	if m.cfg.Objects != nil {
+		for resource, n := range m.cfg.Objects() {
+			objects.WithLabelValues(resource.Group, resource.Resource).Set(float64(n))
+		}
+	}
+	serve(w, r, m.cfg.Extra, m, build, features, seats, objects, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 }
 
-func serve(w http.ResponseWriter, r *http.Request, all ...prometheus.Collector) {
+func serve(w http.ResponseWriter, r *http.Request, extra prometheus.Gatherer, all ...prometheus.Collector) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(all...) // the descriptors are constants
-	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	gatherers := prometheus.Gatherers{registry}
+	if extra != nil {
+		gatherers = append(gatherers, extra)
+	}
+	promhttp.HandlerFor(gatherers, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
 }
 
 func number(b bool) float64 {

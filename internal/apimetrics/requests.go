@@ -18,8 +18,8 @@ type Request struct {
 
 // requests holds the metrics of HTTP requests.
 type requests struct {
-	total         *prometheus.CounterVec
-	duration, sli *prometheus.HistogramVec
+	total, terminated *prometheus.CounterVec
+	duration, sli     *prometheus.HistogramVec
 
 	mu     sync.RWMutex
 	series map[Request]series // saves three lookups by label values per request
@@ -43,6 +43,9 @@ func newRequests(native bool) *requests {
 	return &requests{
 		total: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "apiserver_request_total", Help: "Number of completed HTTP requests."},
 			slices.Concat(labels, []string{"dry_run", "code"})),
+		terminated: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "apiserver_request_terminations_total", Help: "Number of requests that flow control rejected or that timed out.",
+		}, slices.Concat(labels, []string{"code"})),
 		duration: histogram("apiserver_request_duration_seconds", "Latency of HTTP requests.", buckets, slices.Concat(labels, []string{"dry_run"})),
 		sli:      histogram("apiserver_request_sli_duration_seconds", "Latency of HTTP requests, without admission webhooks and queue waits.", buckets[2:], labels),
 		series:   map[Request]series{},
@@ -67,6 +70,11 @@ func (m *Metrics) Observe(r Request, took time.Duration, waits *Waits) {
 	s.sli.Observe(max(0, took-time.Duration(waits.nanoseconds.Load())).Seconds())
 }
 
+// Terminated records a request that the server ended to protect itself. Call Observe too.
+func (m *Metrics) Terminated(r Request) {
+	m.requests.terminated.WithLabelValues(r.Verb, r.Group, r.Version, r.Resource, r.Subresource, r.Scope, r.Component, strconv.Itoa(r.Code)).Inc()
+}
+
 // Forget deletes the series for which gone returns true, such as those of a deleted CRD.
 func (m *Metrics) Forget(gone func(Request) bool) {
 	q := m.requests
@@ -80,6 +88,7 @@ func (m *Metrics) Forget(gone func(Request) bool) {
 		q.total.DeleteLabelValues(v...)
 		q.duration.DeleteLabelValues(v[:8]...)
 		q.sli.DeleteLabelValues(v[:7]...)
+		q.terminated.DeleteLabelValues(slices.Delete(v, 7, 8)...)
 		return true
 	})
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -34,6 +36,7 @@ type Plane struct {
 	Kinds       *kind.Set       // the selected built-in kinds and the application's
 	Controllers map[string]bool // the built-in ones that run
 	Failures    *rungroup.Failures
+	Metrics     prometheus.Registerer // for all components but the API server; nil if nobody reads them
 
 	// Scheduler waits for the scheduler, and fails if it does not run in this control plane.
 	Scheduler func(ctx context.Context) (*scheduler.Scheduler, error)

@@ -68,6 +68,10 @@ type Config struct {
 	// Dial and the certificate fields must be empty. Package restconfig uses it.
 	Transport http.RoundTripper
 
+	// Observe is called concurrently for each attempt at a request, with the time until the response began, for metrics. The
+	// code is 0 if there was no response. It may be nil.
+	Observe func(method, host string, code int, took time.Duration)
+
 	UserAgent string // empty: keelson
 	JSON      bool   // use JSON for built-in kinds too, for servers without protobuf
 }

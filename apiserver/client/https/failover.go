@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 // writeGrace is how long a write in flight may still take at a server that the client has left. Canceling it makes its outcome unknown.
@@ -90,6 +91,7 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 	}
 	req.Header = m.header.Clone()
 	c.identify(req.Header)
+	tracing.Inject(ctx, req.Header)
 	if f, ok := client.FenceOf(ctx); ok {
 		req.Header.Set(client.FenceHeader, f.String())
 	}
@@ -103,7 +105,15 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 		cancel(context.Cause(at.ctx))
 	})
 	body := &responseBody{ctx: ctx, servers: &c.servers, at: at, release: func() { detach(); cancel(nil) }}
+	start := time.Now()
 	resp, err := sender.Do(req)
+	if c.cfg.Observe != nil {
+		code := 0
+		if err == nil {
+			code = resp.StatusCode
+		}
+		c.cfg.Observe(m.method, target.Host, code, time.Since(start))
+	}
 	if err != nil {
 		defer body.release()
 		if moved := body.moved(); moved != nil {
