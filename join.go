@@ -14,12 +14,13 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/clusterpki"
 	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/kubeletauth"
 	"github.com/keelson-dev/keelson/internal/nodebootstrap"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
@@ -159,14 +160,16 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	if others := joinedNodes(cfg.DataDir); len(others) > 0 && !slices.Contains(others, n.name) {
 		n.log.Warn("DataDir holds other nodes; if this machine was renamed, their pods keep running: see DefaultNodeName", zap.Strings("others", others))
 	}
-	n.identity, err = nodebootstrap.Open(ctx, *cfg.bootstrap(filepath.Join(dir, "pki"), n.log))
+	metrics, bootstrap := prometheus.NewRegistry(), cfg.bootstrap(filepath.Join(dir, "pki"), n.log)
+	bootstrap.Metrics = metrics
+	n.identity, err = nodebootstrap.Open(ctx, *bootstrap)
 	if err != nil {
 		return nil, err
 	}
 	n.client = n.identity.Client
 	if cfg.Dataplane != nil {
 		n.proxy, n.recorder, err = newProxy(n.client, cfg.Dataplane, proxy.Config{
-			NodeName: n.name, Zone: cfg.Node.Kubelet.Labels[corev1.LabelTopologyZone], Logger: n.log.Named("proxy"),
+			NodeName: n.name, Zone: cfg.Node.Kubelet.Labels[corev1.LabelTopologyZone], Metrics: metrics, Logger: n.log.Named("proxy"),
 		})
 		if err != nil {
 			return nil, err
@@ -199,7 +202,15 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	if err := n.serveJoined(ctx, &kcfg); err != nil {
 		return nil, err
 	}
-	kcfg.Authorize = clusterpki.AuthorizeKubelet(n.name, n.identity.Roots, n.identity.Client.Server, cfg.Dial)
+	kcfg.Authorize = nil // the guard decides
+	if n.guard, err = kubeletauth.New(n.name, n.client, n.identity.Roots, n.log); err != nil {
+		return nil, err
+	}
+	gatherers := prometheus.Gatherers{metrics}
+	if kcfg.ExtraMetrics != nil {
+		gatherers = append(gatherers, kcfg.ExtraMetrics)
+	}
+	kcfg.ExtraMetrics = gatherers
 	if n.kubelet, err = kubelet.New(n.client, n.runtime, kcfg); err != nil {
 		return nil, err
 	}

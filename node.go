@@ -21,9 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/clusterpki"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/kubeletauth"
 	"github.com/keelson-dev/keelson/internal/memnet"
 	"github.com/keelson-dev/keelson/internal/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -41,7 +41,8 @@ type Node struct {
 	runtime  kruntime.Runtime
 	own      *process.Runtime // the runtime, if the node made it and so has to close it
 	listener net.Listener
-	tls      *tls.Config // nil: the listener is in memory, and nobody else reaches it
+	tls      *tls.Config        // nil: the listener is in memory, and nobody else reaches it
+	guard    *kubeletauth.Guard // nil if tls is
 	log      *zap.Logger
 	ran      atomic.Bool
 
@@ -197,8 +198,15 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 		return err
 	}
 	kcfg.Port = int32(n.listener.Addr().(*net.TCPAddr).Port)
-	kcfg.Authorize = clusterpki.AuthorizeKubelet(n.name, c.plane.Credentials.Pool, c.URL, nil)
-	return nil
+	kcfg.Authorize = nil // the guard decides
+	reviews := n.client
+	if _, remote := reviews.(*https.Client); !remote {
+		if reviews, err = kubeletauth.InProcess(c.plane.Server.HandlerFor(nodeUser(n.name))); err != nil {
+			return err
+		}
+	}
+	n.guard, err = kubeletauth.New(n.name, reviews, c.plane.Credentials.Pool, n.log)
+	return err
 }
 
 // nodeAddress is where a node is found, and pods that use its network. Processes of this machine share its loopback, as fakes do. For containers
@@ -233,7 +241,7 @@ func (n *Node) Run(ctx context.Context) error {
 	server := &http.Server{Handler: n.kubelet.Handler(), ReadHeaderTimeout: 10 * time.Second, ErrorLog: zap.NewStdLog(n.log.Named("http"))}
 	listener := n.listener
 	if n.tls != nil {
-		listener = tls.NewListener(listener, n.tls)
+		listener, server.Handler = tls.NewListener(listener, n.tls), n.guard.Wrap(server.Handler)
 	}
 	g.Go("agent", n.kubelet.Run)
 	g.Go("agent server", func(ctx context.Context) error {

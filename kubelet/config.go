@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -135,6 +136,9 @@ type Config struct {
 	// Authorize decides about each request to Handler, except /healthz; nil lets everybody in, which only suits a
 	// handler that nobody else reaches.
 	Authorize func(*http.Request) error
+
+	// ExtraMetrics is served at /metrics with the kubelet's own metrics. It may be nil.
+	ExtraMetrics prometheus.Gatherer
 
 	// Logger is where the agent reports; nil means nowhere.
 	Logger *zap.Logger

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/profiling"
 	"github.com/keelson-dev/keelson/kubelet/logs"
 	"github.com/keelson-dev/keelson/kubelet/streaming"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -36,12 +37,20 @@ func newHandler(k *Kubelet) http.Handler {
 			h(w, r)
 		})
 	}
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok")) })
+	mux.HandleFunc("GET /healthz", k.serveHealth)
+	mux.HandleFunc("GET /healthz/{check}", k.serveHealth)
 	guarded("GET /pods", k.servePods)
+	guarded("GET /pods/{$}", k.servePods)
+	guarded("GET /runningpods/{$}", k.serveRunningPods)
+	guarded("GET /configz", k.serveConfig)
+	guarded("GET /logs/", k.serveNodeLogs)
+	guarded("GET /debug/pprof/{profile...}", func(w http.ResponseWriter, r *http.Request) { profiling.Serve(w, r, r.PathValue("profile")) })
 	guarded("GET /stats/summary", k.serveStats)
 	guarded("GET /metrics", k.serveMetrics)
 	guarded("GET /metrics/resource", k.serveResourceMetrics)
 	guarded("GET /metrics/cadvisor", k.serveContainerMetrics)
+	guarded("GET /metrics/probes", k.serveProbeMetrics)
+	guarded("GET /metrics/slis", k.serveSLIs)
 	guarded("DELETE /localVolumes/{volume}", k.serveRemoval) // ours: no other kubelet has such volumes
 	guarded("GET /containerLogs/{namespace}/{pod}/{container}", k.serveLogs)
 	// Any method: a client that falls back from WebSocket to SPDY, which is a POST, shows the answer to that.

@@ -39,6 +39,8 @@ type Kubelet struct {
 	machine  machine
 	capacity corev1.ResourceList
 	handler  http.Handler
+	metrics  *instruments
+	pids     containerPIDs
 
 	remote      bool                // the runtime is a program of its own, and others may use it
 	ownsMachine bool                // what the machine runs short of is the node's to deal with
@@ -97,8 +99,9 @@ func New(c client.Client, rt kruntime.Runtime, config Config) (*Kubelet, error) 
 	if err := config.claimRoot(); err != nil {
 		return nil, err
 	}
+	metrics := newInstruments()
 	k := &Kubelet{
-		client: c, runtime: rt, config: config, logger: config.Logger.Named("kubelet").With(zap.String("node", config.NodeName)),
+		client: c, runtime: measure(rt, metrics), metrics: metrics, config: config, logger: config.Logger.Named("kubelet").With(zap.String("node", config.NodeName)),
 		capacity: capacity, machineUsage: machineUsage, diskOf: diskOf, files: os.DirFS("/"), relists: make(chan struct{}, 1), ended: make(chan struct{}, 1),
 		machine:   machine{base: config.RestartDelay, limit: config.RestartDelayMax, reset: config.RestartDelayReset, hash: hashOf},
 		nodeStale: make(chan struct{}, 1), mirrorsStale: make(chan struct{}, 1), logindDir: logind.DropInDir,
@@ -185,8 +188,8 @@ func (k *Kubelet) survive(ctx context.Context, part string, run func(context.Con
 	}
 }
 
-// Handler serves what the API server asks of the node: /healthz, /pods, /containerLogs, /exec, /attach, /portForward, /stats/summary, /localVolumes, and
-// for Prometheus and metrics-server /metrics, /metrics/resource and /metrics/cadvisor. It may
+// Handler serves what the API server asks of the node: /healthz, /pods, /containerLogs, /exec, /attach, /portForward, /stats/summary, /localVolumes,
+// /configz, /logs/, /debug/pprof/, /metrics and /metrics/{resource,cadvisor,probes,slis}. It may
 // be used before Run and after it; what needs a pod's worker is answered with 404 then.
 func (k *Kubelet) Handler() http.Handler { return k.handler }
 
@@ -268,6 +271,8 @@ func (k *Kubelet) employ(ctx context.Context, w *worker) {
 	k.mu.Unlock()
 	k.jobs.Go(func() {
 		w.run(ctx)
+		pod, _, _ := w.snapshot()
+		k.metrics.forget(pod)
 		if ctx.Err() != nil {
 			return // the agent ends; the pod stays
 		}

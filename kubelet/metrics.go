@@ -2,6 +2,8 @@ package kubelet
 
 import (
 	"net/http"
+	"runtime"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,6 +12,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
+
+// kubeletVersion is the version of Kubernetes that the kubelet reports.
+const kubeletVersion = "v1.37.2+keelson"
 
 // samples are metrics of one moment. What they describe comes and goes, so that nothing of them is kept.
 type samples []prometheus.Metric
@@ -56,12 +61,10 @@ func (s *samples) some(f family, at metav1.Time, value *uint64, unit float64, la
 
 const nanoseconds = float64(time.Second)
 
-func expose(w http.ResponseWriter, r *http.Request, all ...prometheus.Collector) {
+func expose(w http.ResponseWriter, r *http.Request, now samples, others ...prometheus.Gatherer) {
 	registry := prometheus.NewRegistry()
-	for _, c := range all {
-		registry.MustRegister(c)
-	}
-	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	registry.MustRegister(now)
+	promhttp.HandlerFor(append(prometheus.Gatherers{registry}, others...), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
 }
 
 // serveResourceMetrics is what metrics-server reads; names, labels and units are upstream's.
@@ -133,6 +136,7 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 			network[direction+what] = counter("container_network_"+direction+"_"+what+"_total", "What the pod's network interfaces "+direction, with("interface")...)
 		}
 	}
+	kernel, pids := newKernelFamilies(of), k.pidsOf(r.Context(), all)
 	var out samples
 	use := func(c *cpuStats, m *memoryStats, labels []string) {
 		if c != nil {
@@ -159,9 +163,17 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 				out.some(network["transmiterrors"], n.Time, one.TxErrors, 1, labels...)
 			}
 		}
+		uncounted := p.Network
 		for _, c := range p.Containers {
 			labels := []string{c.Name, "/pod" + p.PodRef.UID + "/" + c.id, c.image, c.id, p.PodRef.Namespace, p.PodRef.Name}
 			use(c.CPU, c.Memory, labels)
+			if stats, ok := kernelStatsOf(k.files, pids[c.id], c.id); ok {
+				stats.addContainer(&out, kernel, labels)
+				if uncounted != nil { // the containers of a pod share its network
+					stats.addNetwork(&out, kernel, uncounted.Interfaces, whole)
+					uncounted = nil
+				}
+			}
 			if c.Rootfs != nil {
 				out.some(written, c.Rootfs.Time, c.Rootfs.UsedBytes, 1, append([]string{""}, labels...)...)
 				out.some(inodes, c.Rootfs.Time, c.Rootfs.InodesUsed, 1, append([]string{""}, labels...)...)
@@ -188,7 +200,7 @@ func (k *Kubelet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	out.add(gauge("kubelet_node_name", "The node's name; always 1", "node"), metav1.Time{}, 1, k.config.NodeName)
 	states := map[string]int{"created": 0, "running": 0, "exited": 0, "unknown": 0}
 	names := map[containerState]string{stateCreated: "created", stateRunning: "running", stateExited: "exited", stateUnknown: "unknown"}
-	pods := 0
+	pods, wanted, mounted := 0, 0, 0
 	var using []podStats
 	for _, worker := range k.all() {
 		pod, seen, _ := worker.snapshot()
@@ -196,6 +208,10 @@ func (k *Kubelet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		o := observed{sandboxes: seen.sandboxes}
 		if o.current() != nil {
 			pods++
+			mounted += len(pod.Spec.Volumes) // a sandbox is created when they are all there
+		}
+		if o.current() != nil || pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
+			wanted += len(pod.Spec.Volumes)
 		}
 		for i := range seen.containers {
 			states[names[seen.containers[i].state]]++
@@ -211,5 +227,22 @@ func (k *Kubelet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		out.add(evictions, metav1.Time{}, float64(n), signal)
 	}
 	k.addVolumes(r.Context(), using)
-	expose(w, r, out, volumeSamples(using), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	volumes := gauge("volume_manager_total_volumes", "Volumes that the node's pods need, and those of pods with a sandbox", "state")
+	out.add(volumes, metav1.Time{}, float64(wanted), "desired_state_of_world")
+	out.add(volumes, metav1.Time{}, float64(mounted), "actual_state_of_world")
+	version := strings.Split(strings.TrimPrefix(kubeletVersion, "v"), ".")
+	out.add(gauge("kubernetes_build_info", "Always 1; the labels hold the kubelet's version", "major", "minor", "git_version", "go_version", "platform"),
+		metav1.Time{}, 1, version[0], version[1], kubeletVersion, runtime.Version(), runtime.GOOS+"/"+runtime.GOARCH)
+	process := prometheus.NewRegistry()
+	process.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	others := []prometheus.Gatherer{k.metrics.registry, process}
+	if k.config.ExtraMetrics != nil {
+		others = append(others, k.config.ExtraMetrics)
+	}
+	expose(w, r, append(out, volumeSamples(using)...), others...)
+}
+
+// serveProbeMetrics serves /metrics/probes.
+func (k *Kubelet) serveProbeMetrics(w http.ResponseWriter, r *http.Request) {
+	expose(w, r, nil, k.metrics.probeRegistry)
 }

@@ -122,7 +122,7 @@ func (k *Kubelet) nodeStatus(ctx context.Context) *corev1.NodeStatus {
 		},
 		DaemonEndpoints: corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: k.config.Port}},
 		NodeInfo: corev1.NodeSystemInfo{
-			OperatingSystem: goruntime.GOOS, Architecture: goruntime.GOARCH, KubeletVersion: "v1.37.2+keelson",
+			OperatingSystem: goruntime.GOOS, Architecture: goruntime.GOARCH, KubeletVersion: kubeletVersion,
 			MachineID: k.machineID("etc/machine-id", "var/lib/dbus/machine-id"), BootID: k.bootID(),
 			SystemUUID: k.machineID("sys/class/dmi/id/product_uuid", "proc/device-tree/system-id", "etc/machine-id"),
 		},

@@ -45,10 +45,14 @@ func (w *worker) begin(ctx context.Context, d *desired, a action) *step {
 
 // perform does one step and returns what the worker has to remember.
 func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *observed, final *corev1.PodStatus, starting *atomic.Bool) func(*worker) {
-	k, host := w.kubelet, view.host()
+	k, host, start := w.kubelet, view.host(), time.Now()
+	defer k.metrics.stepped(a.verb, start)
 	switch a.verb {
 	case actVolumes:
 		again, err := k.volumes.prepare(ctx, k.addressed(pod, view))
+		if len(pod.Spec.Volumes) > 0 {
+			k.metrics.mounted(start, err)
+		}
 		return func(w *worker) {
 			if full := (*exceeded)(nil); errors.As(err, &full) {
 				w.mu.Lock()

@@ -115,6 +115,7 @@ func (p *prober) run(ctx context.Context) {
 		if p.obsolete(next) {
 			continue
 		}
+		p.kubelet.metrics.probed(p.pod, p.spec.Name, next.kind, asked, result.OK, err)
 		next.due = asked.Add(next.period())
 		if err != nil {
 			p.errored(next.kind, err)

@@ -48,6 +48,7 @@ func (w *worker) publish(d *desired, now time.Time) {
 		defer token1(w.kubelet.mirrorsStale) // the mirror pod may have finished before this kubelet started
 	}
 	w.status = &st
+	w.kubelet.metrics.statusChanged(w.created, previous, &st)
 	w.tellBackOff(d.pod, previous, &st)
 	w.mu.Lock()
 	w.latest = &st

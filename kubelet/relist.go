@@ -76,7 +76,10 @@ func (k *Kubelet) relist(ctx context.Context) {
 	ticker := time.NewTicker(k.config.RelistEvery)
 	defer ticker.Stop()
 	for {
-		if now, pods, err := k.survey(ctx); err == nil {
+		start := time.Now()
+		now, pods, err := k.survey(ctx)
+		k.metrics.relisted(start)
+		if err == nil {
 			k.compare(ctx, last, now, pods)
 			last = now
 			if !swept && k.synced() {

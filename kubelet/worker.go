@@ -21,6 +21,7 @@ import (
 type worker struct {
 	kubelet *Kubelet
 	uid     types.UID
+	created time.Time
 	wake    chan struct{} // a token: look again
 	resting chan struct{} // closed when a halted pod has come to rest
 
@@ -67,7 +68,7 @@ type step struct {
 
 func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 	return &worker{
-		kubelet: k, uid: pod.UID, pod: pod,
+		kubelet: k, uid: pod.UID, pod: pod, created: time.Now(),
 		wake: make(chan struct{}, 1), dirty: make(chan struct{}, 1), resting: make(chan struct{}),
 		results: map[string]health{}, probers: map[string]context.CancelFunc{}, preStops: map[string]chan struct{}{},
 		observed: observed{sizes: map[string]string{}, attempts: map[string]uint32{}, crashes: map[string]crash{}, retries: map[string]retry{}, stale: true},

@@ -58,7 +58,8 @@ type Certificate struct {
 	log     *zap.Logger
 	current atomic.Pointer[tls.Certificate] // nil: there is none yet
 
-	obtaining chan struct{} // held by Obtain
+	obtaining   chan struct{} // held by Obtain
+	renewErrors atomic.Int64
 }
 
 // Open loads the certificate in dir. A missing or corrupt file is not an error: the Certificate is then not valid until
@@ -95,6 +96,9 @@ func (c *Certificate) Groups() []string {
 	}
 	return nil
 }
+
+// RenewErrors returns how many renewals by Run have failed.
+func (c *Certificate) RenewErrors() int64 { return c.renewErrors.Load() }
 
 // Valid reports whether a certificate is present and has not expired.
 func (c *Certificate) Valid() bool {

@@ -51,6 +51,7 @@ func (c *Certificate) Run(ctx context.Context, cl client.Client) error {
 			if err := c.Obtain(ctx, cl); err == nil {
 				behind = time.Now().Before(c.current.Load().Leaf.NotBefore)
 			} else if ctx.Err() == nil {
+				c.renewErrors.Add(1)
 				c.log.Warn("the "+c.profile.Holder+"'s certificate could not be renewed", zap.String("file", c.profile.file()), zap.Error(err))
 			}
 			due = retry

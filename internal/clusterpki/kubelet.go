@@ -1,26 +1,17 @@
 package clusterpki
 
 import (
-	"bytes"
-	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
-	"time"
+	"slices"
 
-	authorizationv1 "k8s.io/api/authorization/v1"
-
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 )
-
-// scrapes maps the kubelet paths that token holders may read to the node subresource that RBAC must grant them.
-var scrapes = map[string]string{
-	"/metrics": "metrics", "/metrics/resource": "metrics", "/metrics/cadvisor": "metrics", "/stats/summary": "stats",
-}
 
 const (
 	// KubeletName is the only name in the serving certificate of a kubelet whose node name may be another server's.
@@ -32,7 +23,7 @@ const (
 	localKubeletUser = "system:node" // of kubelets in the control plane's process
 )
 
-// KubeletTLS returns the TLS configuration of a kubelet's server. Client certificates are optional; AuthorizeKubelet
+// KubeletTLS returns the TLS configuration of a kubelet's server. Client certificates are optional; package kubeletauth
 // decides what a caller may do.
 func KubeletTLS(serving func(*tls.ClientHelloInfo) (*tls.Certificate, error), roots func() *x509.CertPool) *tls.Config {
 	current := func(*tls.ClientHelloInfo) (*tls.Config, error) {
@@ -75,51 +66,21 @@ func (c *Credentials) verifyKubelet(conn tls.ConnectionState) error {
 	return leaf.VerifyHostname(conn.ServerName)
 }
 
-// AuthorizeKubelet returns a kubelet's authorizer. The API server may do everything. A bearer token may read metrics, as
-// metrics-server and Prometheus do, if the API server at url allows it. A nil dial means TCP.
-func AuthorizeKubelet(node string, roots func() *x509.CertPool, url func() string, dial func(ctx context.Context, network, address string) (net.Conn, error)) func(*http.Request) error {
-	return func(r *http.Request) error {
-		refusal := RequireAPIServer(r)
-		subresource, token := scrapes[r.URL.Path], r.Header.Get("Authorization")
-		if refusal == nil || subresource == "" || token == "" || r.Method != http.MethodGet {
-			return refusal
-		}
-		question := authorizationv1.SelfSubjectAccessReview{Spec: authorizationv1.SelfSubjectAccessReviewSpec{
-			ResourceAttributes: &authorizationv1.ResourceAttributes{Verb: "get", Version: "v1", Resource: "nodes", Subresource: subresource, Name: node},
-		}}
-		question.APIVersion, question.Kind = "authorization.k8s.io/v1", "SelfSubjectAccessReview"
-		body, err := json.Marshal(question)
-		if err != nil {
-			return err
-		}
-		ask, err := http.NewRequestWithContext(r.Context(), http.MethodPost, url()+"/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", bytes.NewReader(body))
-		if err != nil {
-			return err
-		}
-		ask.Header.Set("Authorization", token)
-		ask.Header.Set("Content-Type", "application/json")
-		api := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
-			TLSClientConfig:   &tls.Config{RootCAs: roots(), ServerName: ServerName, MinVersion: tls.VersionTLS13},
-			DialContext:       dial,
-			DisableKeepAlives: true, // nothing would close idle connections
-		}}
-		answer, err := api.Do(ask)
-		if err != nil {
-			return fmt.Errorf("ask the API server about the token: %w", err)
-		}
-		defer func() { _ = answer.Body.Close() }()
-		if answer.StatusCode == http.StatusUnauthorized {
-			return errors.New("the API server does not know the token")
-		}
-		var verdict authorizationv1.SelfSubjectAccessReview
-		if err := json.NewDecoder(answer.Body).Decode(&verdict); err != nil || answer.StatusCode != http.StatusCreated {
-			return fmt.Errorf("ask the API server about the token: %s", answer.Status)
-		}
-		if !verdict.Status.Allowed {
-			return fmt.Errorf("the token's owner may not get nodes/%s of node %s", subresource, node)
-		}
-		return nil
+// Holder returns the user of a client certificate, for a server that does not know the revocations. The API server denies a
+// SubjectAccessReview for that user if the certificate is revoked.
+func Holder(roots *x509.CertPool, sent []*x509.Certificate) (authn.User, error) {
+	leaf := sent[0]
+	_, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: poolOf(sent[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	if err != nil {
+		return authn.User{}, err
 	}
+	if leaf.Subject.CommonName == "" {
+		return authn.User{}, errors.New("the client certificate has no common name")
+	}
+	return authn.Authenticated(authn.User{Name: leaf.Subject.CommonName, Groups: slices.Clone(leaf.Subject.Organization), Extra: map[string][]string{
+		authn.ExtraCredential: {fmt.Sprintf("%s%x", certificateIDPrefix, sha256.Sum256(leaf.Raw))},
+		generationExtra:       {fmt.Sprint(generationOf(leaf))},
+	}}), nil
 }
 
 // RequireAPIServer fails unless a request was made with the API server's client certificate.

@@ -25,7 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-func trusting(t *testing.T, ca []byte, certificates ...tls.Certificate) *http.Client {
+func trusting(t testing.TB, ca []byte, certificates ...tls.Certificate) *http.Client {
 	pool := x509.NewCertPool()
 	require.True(t, pool.AppendCertsFromPEM(ca))
 	tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool, Certificates: certificates}, ForceAttemptHTTP2: true}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 	"testing"
+	"crypto/tls"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -29,7 +30,7 @@ func TestMetricsOfNodes(t *testing.T) {
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: prometheus}
-rules: [{apiGroups: [""], resources: [nodes/metrics], verbs: [get]}]
+rules: [{apiGroups: [""], resources: [nodes/metrics, nodes/healthz], verbs: [get]}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -66,24 +67,59 @@ func scrape(t *testing.T, cluster *keelson.Cluster, ca []byte, name string) {
 		{"/metrics/resource", "reader", http.StatusOK, "node_cpu_usage_seconds_total"},
 		{"/metrics/cadvisor", "reader", http.StatusOK, "machine_memory_bytes"},
 		{"/metrics", "reader", http.StatusOK, `kubelet_node_name{node="` + name + `"} 1`},
-		{"/stats/summary", "reader", http.StatusForbidden, "may not get nodes/stats of node " + name},
-		{"/metrics/resource", "other", http.StatusForbidden, "may not get nodes/metrics of node " + name},
-		{"/metrics/resource", "wrong", http.StatusForbidden, "does not know the token"},
-		{"/metrics/resource", "", http.StatusForbidden, "only the API server"},
-		{"/pods", "reader", http.StatusForbidden, "only the API server"},
-		{"/exec/default/web/main?command=id&output=1", "reader", http.StatusForbidden, "only the API server"},
+		{"/metrics/slis", "reader", http.StatusOK, `kubernetes_healthcheck{name="syncloop",type="healthz"} 1`},
+		{"/metrics/probes", "reader", http.StatusOK, ""},
+		{"/healthz", "reader", http.StatusOK, "ok"},
+		{"/stats/summary", "reader", http.StatusForbidden, "user=prometheus, verb=get, resource=nodes, subresource(s)=[stats]"},
+		{"/metrics/resource", "other", http.StatusForbidden, "user=other"},
+		{"/metrics/resource", "wrong", http.StatusUnauthorized, "Unauthorized"},
+		{"/metrics/resource", "", http.StatusUnauthorized, "Unauthorized"},
+		{"/healthz", "", http.StatusUnauthorized, "Unauthorized"},
+		{"/pods", "reader", http.StatusForbidden, "[pods proxy]"},
+		{"/exec/default/web/main?command=id&output=1", "reader", http.StatusForbidden, "verb=create"},
 	} {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, at+tc.path, nil)
-		require.NoError(t, err)
-		if tc.token != "" {
-			r.Header.Set("Authorization", "Bearer "+tc.token)
-		}
-		answer, err := hc.Do(r)
-		require.NoError(t, err)
-		body, err := io.ReadAll(answer.Body)
-		require.NoError(t, err)
-		require.NoError(t, answer.Body.Close())
-		require.Equal(t, tc.code, answer.StatusCode, "%s %s: %s", tc.path, tc.token, body)
-		require.Contains(t, string(body), tc.body)
+		code, body := getWithToken(t, hc, at+tc.path, tc.token)
+		require.Equal(t, tc.code, code, "%s %s: %s", tc.path, tc.token, body)
+		require.Contains(t, body, tc.body)
 	}
+	if _, body := getWithToken(t, hc, at+"/metrics", "reader"); name == "j" {
+		require.Regexp(t, `kubelet_certificate_manager_client_ttl_seconds [1-9]`, body)
+		require.Contains(t, body, `rest_client_requests_total{code="201"`)
+	}
+
+	user := authn.User{Name: "ann-" + name, Groups: []string{authn.GroupMasters}}
+	certified := func() *http.Client {
+		cfg, err := cluster.KubeconfigFor(t.Context(), user)
+		require.NoError(t, err)
+		cert, err := tls.X509KeyPair(cfg.CertData, cfg.KeyData)
+		require.NoError(t, err)
+		hc := trusting(t, ca, cert)
+		hc.Transport.(*http.Transport).TLSClientConfig.ServerName = name
+		return hc
+	}
+	hc = certified()
+	for path, want := range map[string]string{"/configz": `"maxPods":110`, "/pods": "PodList", "/debug/pprof/": "goroutine"} {
+		code, body := getWithToken(t, hc, at+path, "")
+		require.Equal(t, http.StatusOK, code, body)
+		require.Contains(t, body, want)
+	}
+	require.NoError(t, cluster.Revoke(t.Context(), user.Name))
+	code, _ := getWithToken(t, hc, at+"/pods", "")
+	require.Equal(t, http.StatusForbidden, code, "a revoked certificate")
+	code, _ = getWithToken(t, certified(), at+"/pods", "")
+	require.Equal(t, http.StatusOK, code, "a certificate issued after the revocation")
+}
+
+func getWithToken(t *testing.T, hc *http.Client, url, token string) (int, string) {
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	require.NoError(t, err)
+	if token != "" {
+		r.Header.Set("Authorization", "Bearer "+token)
+	}
+	resp, err := hc.Do(r)
+	require.NoError(t, err)
+	body, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	return resp.StatusCode, string(body)
 }

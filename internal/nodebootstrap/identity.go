@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -41,6 +42,7 @@ type Config struct {
 	Token   string
 	Dial    func(ctx context.Context, network, address string) (net.Conn, error)
 	Logger  *zap.Logger
+	Metrics prometheus.Registerer // an empty registry for a kubelet's metrics; may be nil
 }
 
 // Identity is a joined node's certificates and its connection to the control planes.
@@ -99,7 +101,7 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate}); err != nil {
+	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate, Observe: id.registerMetrics(cfg.Metrics)}); err != nil {
 		return nil, err
 	}
 	if !id.serving.Valid() || !slices.Equal(id.serving.Groups(), id.own.Groups()) {
