@@ -213,9 +213,14 @@ type Config struct {
 	// the process runtime and a Proxy without a dataplane imply it.
 	EmbeddedNetwork bool
 
-	// ServiceRange is where cluster IPs come from. The zero value means the embedded network's range or, without one, the
-	// range that the cluster had before, and 10.96.0.0/16 at first. With Member, set it on every member.
+	// ServiceRange is the primary Service CIDR, IPv4 or IPv6. The zero value means the embedded network's CIDR or, without one, the
+	// CIDRs that the cluster had before, and 10.96.0.0/16 at first. With Member, set it on every member.
 	ServiceRange netip.Prefix
+
+	// SecondaryServiceRange makes the cluster dual-stack: it is a Service CIDR of the other IP family, for Services that ask for it
+	// with ipFamilyPolicy or ipFamilies. It can be added to an existing cluster, on every control plane; existing Services keep their
+	// addresses. Setting ServiceRange without it makes the cluster single-stack again.
+	SecondaryServiceRange netip.Prefix
 
 	// Nodes run in this process with the cluster. More can join while it runs: see Cluster.NewNode, and Join for other machines. A node with the process runtime that
 	// is left out at a later start on the same DataDir, or has another name, has its pods ended then; its Node and its pods stay in the
@@ -335,6 +340,9 @@ type ProxyConfig struct {
 	// NodeName and Zone are those of this machine as a node, for local traffic policies and topology hints. Empty means the first of Config.Nodes.
 	// All nodes of the embedded network are this machine, and it needs neither.
 	NodeName, Zone string
+
+	// HealthzAddress is where the proxy serves /healthz and /livez. Cloud load balancers expect 0.0.0.0:10256. The zero value means nowhere.
+	HealthzAddress netip.AddrPort
 }
 
 // core returns the part of the configuration that package controlplane runs, and validates.
@@ -403,10 +411,7 @@ func (c *Config) complete() error {
 			return fmt.Errorf("keelson: Cloud: %w", err)
 		}
 	}
-	if c.ServiceRange.IsValid() && (!c.ServiceRange.Addr().Is4() || c.ServiceRange.Bits() > 30) {
-		return fmt.Errorf("keelson: ServiceRange: %s, want an IPv4 prefix of at most 30 bits", c.ServiceRange)
-	}
-	return nil
+	return c.checkServiceRanges()
 }
 
 func (c *Config) completeNodes() error {

@@ -59,6 +59,10 @@ type JoinConfig struct {
 	// means no Service proxy.
 	Dataplane proxy.Dataplane
 
+	// ProxyHealthzAddress is where the Service proxy, if there is one, serves /healthz and /livez. Cloud load balancers expect
+	// 0.0.0.0:10256. The zero value means nowhere.
+	ProxyHealthzAddress netip.AddrPort
+
 	// Dial opens connections to control planes. Nil means TCP. With Dial and Listener in memory, a joined node runs in a
 	// testing/synctest bubble. Dial requires Node.Kubelet.Address.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -169,7 +173,8 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	n.client = n.identity.Client
 	if cfg.Dataplane != nil {
 		n.proxy, n.recorder, err = newProxy(n.client, cfg.Dataplane, proxy.Config{
-			NodeName: n.name, Zone: cfg.Node.Kubelet.Labels[corev1.LabelTopologyZone], Metrics: metrics, Logger: n.log.Named("proxy"),
+			NodeName: n.name, Zone: cfg.Node.Kubelet.Labels[corev1.LabelTopologyZone], HealthzAddress: cfg.ProxyHealthzAddress,
+			Metrics: metrics, Logger: n.log.Named("proxy"),
 		})
 		if err != nil {
 			return nil, err

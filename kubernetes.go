@@ -47,7 +47,7 @@ func (c kubernetes) AfterStore(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return nil
+	return checkFamilies(c.ServiceCIDRs().Primary, c.cfg.SecondaryServiceRange)
 }
 
 // ServiceCIDRs implements assembly.Extension.
@@ -61,7 +61,35 @@ func (c kubernetes) ServiceCIDRs() systemobjects.ServiceCIDRs {
 	case stored.Primary.IsValid() && !stored.Primary.Addr().IsLoopback():
 		cidrs = stored
 	}
+	if c.cfg.SecondaryServiceRange.IsValid() {
+		cidrs.Secondary = c.cfg.SecondaryServiceRange.Masked()
+	}
 	return cidrs
+}
+
+// checkServiceRanges validates ServiceRange and SecondaryServiceRange.
+func (c *Config) checkServiceRanges() error {
+	for i, cidr := range []netip.Prefix{c.ServiceRange, c.SecondaryServiceRange} {
+		field := []string{"ServiceRange", "SecondaryServiceRange"}[i]
+		switch {
+		case !cidr.IsValid():
+		case cidr.Addr().Is4In6() || cidr.Bits() > cidr.Addr().BitLen()-2:
+			return fmt.Errorf("keelson: %s: %s, want an IPv4 prefix of at most 30 bits or an IPv6 prefix of at most 126 bits", field, cidr)
+		case cidr.Addr().Is6() && c.Proxy != nil && c.Proxy.Dataplane == nil:
+			return fmt.Errorf("keelson: %s: %s: the embedded network is IPv4 only: set Proxy.Dataplane to a kernel dataplane", field, cidr)
+		}
+	}
+	if err := checkFamilies(c.ServiceRange, c.SecondaryServiceRange); err != nil {
+		return fmt.Errorf("keelson: %w", err)
+	}
+	return nil
+}
+
+func checkFamilies(primary, secondary netip.Prefix) error {
+	if primary.IsValid() && secondary.IsValid() && primary.Addr().Is4() == secondary.Addr().Is4() {
+		return fmt.Errorf("SecondaryServiceRange: %s, want the other IP family than that of the primary Service CIDR %s", secondary, primary)
+	}
+	return nil
 }
 
 // ConfigureObjects implements assembly.Extension.

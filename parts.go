@@ -126,9 +126,9 @@ func (p *parts) makeProxy() error {
 // proxyConfig says which endpoints are on this machine.
 func (c *Config) proxyConfig() proxy.Config {
 	if c.EmbeddedNetwork {
-		return proxy.Config{EveryNode: true} // all nodes of the embedded network are this machine
+		return proxy.Config{EveryNode: true, HealthzAddress: c.Proxy.HealthzAddress} // all nodes of the embedded network are this machine
 	}
-	out := proxy.Config{NodeName: c.Proxy.NodeName, Zone: c.Proxy.Zone}
+	out := proxy.Config{NodeName: c.Proxy.NodeName, Zone: c.Proxy.Zone, HealthzAddress: c.Proxy.HealthzAddress}
 	for _, n := range c.Nodes {
 		if out.NodeName == "" || out.NodeName == n.Name {
 			out.NodeName, out.Zone = n.Name, cmp.Or(out.Zone, n.Kubelet.Labels[corev1.LabelTopologyZone])

@@ -53,6 +53,9 @@ type Config struct {
 	// Address is the node's InternalIP, and the host IP of its pods. Empty means 127.0.0.1.
 	Address string
 
+	// SecondaryAddress is the InternalIP of the other IP family, for a dual-stack node. Empty means none.
+	SecondaryAddress string
+
 	// Port is where the API server finds Handler on Address; zero means that it is not served there.
 	Port int32
 
@@ -154,8 +157,8 @@ func (c *Config) complete() error {
 	if c.Address == "" {
 		c.Address = "127.0.0.1"
 	}
-	if _, err := netip.ParseAddr(c.Address); err != nil {
-		return fmt.Errorf("kubelet: Config.Address %q: want an IP address", c.Address)
+	if err := c.checkAddresses(); err != nil {
+		return err
 	}
 	if c.Port < 0 || c.Port > 65535 {
 		return fmt.Errorf("kubelet: Config.Port %d: want 0 to 65535", c.Port)

@@ -117,9 +117,7 @@ func stamp(st, old *corev1.NodeStatus, now time.Time) {
 func (k *Kubelet) nodeStatus(ctx context.Context) *corev1.NodeStatus {
 	st := &corev1.NodeStatus{
 		Capacity: k.capacity, Allocatable: k.allocatable,
-		Addresses: []corev1.NodeAddress{
-			{Type: corev1.NodeInternalIP, Address: k.config.Address}, {Type: corev1.NodeHostName, Address: k.config.NodeName},
-		},
+		Addresses:       k.config.nodeAddresses(),
 		DaemonEndpoints: corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: k.config.Port}},
 		NodeInfo: corev1.NodeSystemInfo{
 			OperatingSystem: goruntime.GOOS, Architecture: goruntime.GOARCH, KubeletVersion: kubeletVersion,

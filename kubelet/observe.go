@@ -102,13 +102,13 @@ func (k *Kubelet) addresses(ctx context.Context, sandboxID string) ([]string, er
 	}
 	network := resp.GetStatus().GetNetwork()
 	if network.GetIp() == "" {
-		return []string{k.config.Address}, nil // the host's network
+		return k.config.hostIPs(), nil // the host's network
 	}
 	ips := []string{network.GetIp()}
 	for _, more := range network.GetAdditionalIps() {
 		ips = append(ips, more.GetIp())
 	}
-	return ips, nil
+	return k.config.podIPs(ips), nil
 }
 
 func containerOf(sandboxID string, st *runtimeapi.ContainerStatus) container {

@@ -200,7 +200,10 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 // addressed is the pod with the addresses of its sandbox in its status, as the downward API tells them. Without a sandbox it has none.
 func (k *Kubelet) addressed(pod *corev1.Pod, view *observed) *corev1.Pod {
 	out := *pod
-	out.Status.HostIP, out.Status.HostIPs = k.config.Address, []corev1.HostIP{{IP: k.config.Address}}
+	out.Status.HostIP, out.Status.HostIPs = k.config.Address, nil
+	for _, ip := range k.config.hostIPs() {
+		out.Status.HostIPs = append(out.Status.HostIPs, corev1.HostIP{IP: ip})
+	}
 	out.Status.PodIP, out.Status.PodIPs = "", nil
 	if s := view.current(); s != nil && len(s.ips) > 0 {
 		out.Status.PodIP = s.ips[0]

@@ -30,7 +30,7 @@ func (w *worker) publish(d *desired, now time.Time) {
 	}
 	in := statusInput{
 		desired: d, observed: &w.observed, previous: previous,
-		hostIPs: []string{w.kubelet.config.Address}, prefix: w.kubelet.prefix(), machine: &w.kubelet.machine,
+		hostIPs: w.kubelet.config.hostIPs(), prefix: w.kubelet.prefix(), machine: &w.kubelet.machine,
 	}
 	st := in.status(now)
 	if w.status != nil && equality.Semantic.DeepEqual(w.status, &st) {

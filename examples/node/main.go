@@ -37,6 +37,7 @@ import (
 
 type options struct {
 	join             keelson.JoinConfig
+	podInterface     string
 	runtime, cni     string
 	services, chatty bool
 	shared, policies bool
@@ -68,7 +69,10 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.join.Token, "token", "", "token to join with; only the first start needs it")
 	f.StringVar(&o.join.DataDir, "data-dir", "", "directory that keeps the node; /var/lib/keelson without it")
 	f.StringVar(&o.join.Node.Name, "name", "", "the node's name (default: the name it joined under with --data-dir, or else the hostname)")
-	f.StringVar(&o.join.Node.Kubelet.Address, "address", "", "where the control plane reaches this machine; found out without it")
+	f.Func("address", "this machine's IP address, or one of each family separated by a comma (default: the one that reaches --join)", func(text string) error {
+		o.join.Node.Kubelet.Address, o.join.Node.Kubelet.SecondaryAddress, _ = strings.Cut(text, ",")
+		return nil
+	})
 	f.StringVar(&o.runtime, "runtime", "", "socket of a container runtime; without it pods are processes")
 	f.StringVar(&o.cni, "cni", "", "directory of the runtime's CNI configurations, to connect pods with those of other machines")
 	f.Func("dns", "address of the cluster's name server, for pods; none without it", func(text string) error {
@@ -80,6 +84,8 @@ func parse(args []string) (options, error) {
 	f.BoolVar(&o.join.Node.Kubelet.StandardLayout, "standard-layout", false,
 		"use port 10250, /var/lib/kubelet and /var/log/pods, as DaemonSets expect; an existing node keeps its layout (default: true for root with --runtime)")
 	f.BoolVar(&o.services, "services", false, "make Services reachable from here, by nftables")
+	f.TextVar(&o.join.ProxyHealthzAddress, "healthz", netip.MustParseAddrPort("0.0.0.0:10256"), "with --services, the address of the health check for load balancers, or empty for none")
+	f.StringVar(&o.podInterface, "pod-interface", "", "with --services, the bridge of another network plugin than --cni, such as flannel's cni0")
 	f.BoolVar(&o.policies, "network-policy", false, "enforce NetworkPolicies with nftables; needs --runtime, and --network-policy on the control plane")
 	f.StringVar(&o.join.Node.StaticPodPath, "pod-manifest-path", "", "directory of static pod manifests, such as /etc/kubernetes/manifests")
 	f.DurationVar(&o.join.Node.Kubelet.ShutdownGracePeriod, "shutdown-grace-period", 0, "how long systemd-logind delays a shutdown while pods terminate, such as 30s")
@@ -95,6 +101,9 @@ func parse(args []string) (options, error) {
 	f.Visit(func(set *flag.Flag) { chosen = chosen || set.Name == "standard-layout" })
 	if !chosen {
 		o.join.Node.Kubelet.StandardLayout = o.runtime != "" && os.Geteuid() == 0
+	}
+	if o.podInterface != "" && !o.services {
+		return o, errors.New("--pod-interface needs --services")
 	}
 	if *servers == "" {
 		return o, errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")
@@ -128,6 +137,7 @@ func run(ctx context.Context, o options) (err error) {
 		o.join.Node.Runtime = containers
 	}
 	if o.cni != "" {
+		o.podInterface = cmp.Or(o.podInterface, podnetwork.Bridge)
 		if o.join.Node.Network, err = podnetwork.New(podnetwork.Config{CNIDir: o.cni, Logger: o.join.Logger}); err != nil {
 			return err
 		}
@@ -138,7 +148,7 @@ func run(ctx context.Context, o options) (err error) {
 		}
 	}
 	if o.services {
-		if o.join.Dataplane, err = nftables.New(nftables.Config{Logger: o.join.Logger}); err != nil {
+		if o.join.Dataplane, err = nftables.New(nftables.Config{PodInterface: o.podInterface, Logger: o.join.Logger}); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/netip"
 	"os"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -50,7 +51,7 @@ func parseAPIServer(args []string, out io.Writer) (s *apiServer, err error) {
 	s.authorization.declare(o)
 	s.admission.declare(o)
 	s.kubelet.declare(o)
-	o.StringVar(&s.services, "service-cluster-ip-range", "", "the IPv4 CIDR of cluster IPs; the default is 10.0.0.0/24")
+	o.StringVar(&s.services, "service-cluster-ip-range", "", "the CIDR of cluster IPs, or one of each IP family; the default is 10.0.0.0/24")
 	o.BoolVar(&s.privileged, "allow-privileged", false, "allow privileged containers")
 	o.DurationVar(&s.eventTTL, "event-ttl", time.Hour, "how long Events are kept")
 	o.StringVar(&s.auditPolicy, "audit-policy-file", "", "the audit policy; without one, nothing is logged")
@@ -96,8 +97,8 @@ func (s *apiServer) config(out io.Writer) (c *keelson.Config, err error) {
 		Without:         keelson.Controllers | keelson.Scheduler,
 		DeletedPodsStay: 25 * time.Millisecond, // as long as two writes to etcd take on a busy machine
 	}
-	if c.ServiceRange, err = netip.ParsePrefix(cmp.Or(s.services, "10.0.0.0/24")); err != nil || !c.ServiceRange.Addr().Is4() {
-		return nil, fmt.Errorf("--service-cluster-ip-range: %q: want one IPv4 prefix such as 10.0.0.0/24; IPv6 and dual stack are not supported", s.services)
+	if c.ServiceRange, c.SecondaryServiceRange, err = parseServiceCIDRs(cmp.Or(s.services, "10.0.0.0/24")); err != nil {
+		return nil, fmt.Errorf("--service-cluster-ip-range: %q: want one CIDR such as 10.0.0.0/24, or one of each IP family: %w", s.services, err)
 	}
 	adjust(c, func(cfg *apiserver.Config) {
 		cfg.Kinds = s.apis.Kinds(gated.Kinds(cfg.Kinds, s.gates, s.privileged))
@@ -113,6 +114,17 @@ func (s *apiServer) config(out io.Writer) (c *keelson.Config, err error) {
 	}
 	s.admission.apply(c)
 	return c, nil
+}
+
+func parseServiceCIDRs(text string) (primary, secondary netip.Prefix, err error) {
+	first, second, dual := strings.Cut(text, ",")
+	if primary, err = netip.ParsePrefix(first); err != nil || !dual {
+		return primary, secondary, err
+	}
+	if secondary, err = netip.ParsePrefix(second); err == nil && primary.Addr().Is4() == secondary.Addr().Is4() {
+		err = errors.New("both are of the same family")
+	}
+	return primary, secondary, err
 }
 
 func (s *apiServer) audit(c *keelson.Config, out io.Writer) error {

@@ -65,7 +65,7 @@ func TestVersion(t *testing.T) {
 func TestWrongSettings(t *testing.T) {
 	for _, tt := range []struct{ flag, err string }{
 		{"--authorization-mode=ABAC", `"ABAC"`},
-		{"--service-cluster-ip-range=10.0.0.0/24,fd00::/108", "want one IPv4 prefix"},
+		{"--service-cluster-ip-range=10.0.0.0/24,10.1.0.0/24", "both are of the same family"},
 		{"--client-ca-file=absent.crt", "--client-ca-file"},
 		{"--insecure-port=8080", "want 0"},
 		{"--etcd-serverz=x", "not defined"},
