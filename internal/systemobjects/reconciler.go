@@ -146,6 +146,11 @@ func (r *Reconciler) startupTasks() []*task {
 	add(service, "Service kubernetes", serviceResync, r.ensureService)
 	add(configMaps, "ConfigMap "+authenticationMap, serviceResync, r.ensureAuthenticationMap)
 	add((https || r.cfg.Store.Name() != "") && r.servesEndpoints(), "endpoints of Service kubernetes", serviceResync, r.ensureEndpoints)
+	dnsResync := serviceResync
+	if !r.dnsEndpoint().IsValid() {
+		dnsResync = 0 // it only cleans up after an earlier configuration
+	}
+	add(service && r.servesEndpoints(), "Service "+dnsName, dnsResync, r.ensureDNS)
 	add(configMaps, "ConfigMap cluster-info", serviceResync, r.refreshClusterInfo)
 	if r.cfg.StorageClass {
 		r.storageOnce.Do(func() { tasks = append(tasks, r.storage) })

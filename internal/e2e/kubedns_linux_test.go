@@ -1,0 +1,72 @@
+package e2e_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netlink"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/proxy"
+	"github.com/keelson-dev/keelson/proxy/proxytest"
+)
+
+// TestKubeDNSService restarts a cluster with other DNS addresses, and compares the rules that a proxy would get.
+func TestKubeDNSService(t *testing.T) {
+	proxytest.InNamespace(t, func(t *testing.T) {
+		lo, err := netlink.LinkByName("lo")
+		require.NoError(t, err)
+		address, err := netlink.ParseAddr("10.99.0.1/32")
+		require.NoError(t, err)
+		require.NoError(t, netlink.AddrAdd(lo, address))
+		cfg := keelson.Config{DataDir: t.TempDir(), Listen: "10.99.0.1:6443", DNSUpstreams: []string{}, Without: keelson.Controllers | keelson.Scheduler}
+		restart := func(dns, want string, then func(client.Client)) {
+			t.Helper()
+			cfg.DNS = dns
+			cluster, stop := startStoppable(t, cfg)
+			defer stop()
+			endpoints, err := client.For(cluster.Client(), kind.EndpointSlice).List(t.Context(), client.InNamespace("kube-system"))
+			require.NoError(t, err)
+			svc, err := client.For(cluster.Client(), kind.Service).Get(t.Context(), "kube-system", "kube-dns")
+			if want == "" {
+				require.True(t, apierrors.IsNotFound(err), err)
+				require.Empty(t, endpoints.Items)
+				return
+			}
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprintf("kube-system/kube-dns:dns UDP cluster 10.96.0.10:53 -> %s\nkube-system/kube-dns:dns-tcp TCP cluster 10.96.0.10:53 -> %[1]s\n", want),
+				proxy.BuildTable([]*corev1.Service{svc}, endpoints.Items, proxy.Node{}).String())
+			if then != nil {
+				then(cluster.Client())
+			}
+		}
+		restart("10.99.0.1:53", "10.99.0.1:53", func(c client.Client) { // as a control plane that is gone leaves it
+			_, err := client.For(c, kind.EndpointSlice).Create(t.Context(), &discoveryv1.EndpointSlice{
+				ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "kube-dns-b", Labels: map[string]string{
+					discoveryv1.LabelServiceName: "kube-dns", discoveryv1.LabelManagedBy: "dns.keelson.dev",
+				}},
+				AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.99.0.2"}}},
+				Ports: []discoveryv1.EndpointPort{{Name: new("dns-tcp"), Port: new(int32(53))}},
+			})
+			require.NoError(t, err)
+		})
+		restart("0.0.0.0:1053", "10.99.0.1:1053", nil)
+		restart("127.0.0.1:53", "", nil)
+		restart("10.99.0.1:53", "10.99.0.1:53", func(c client.Client) { // as the manifest of CoreDNS does
+			_, err := client.For(c, kind.Service).Mutate(t.Context(), "kube-system", "kube-dns", func(s *corev1.Service) error {
+				s.Spec.Selector = map[string]string{"k8s-app": "kube-dns"}
+				return nil
+			})
+			require.NoError(t, err)
+		})
+		restart("10.99.0.1:53", "none", nil)
+		restart("", "none", nil)
+	})
+}
