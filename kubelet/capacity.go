@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	goruntime "runtime"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -43,29 +44,73 @@ func capacityOf(c *Config) (corev1.ResourceList, error) {
 	return out, nil
 }
 
-// allocatableOf is what pods may ask for of a machine that is the node's own: its capacity without what has to stay free, or pods would be evicted
-// that use no more than they asked for. What was configured stands.
-func allocatableOf(capacity, configured corev1.ResourceList) corev1.ResourceList {
-	out := maps.Clone(capacity)
-	keep := func(name corev1.ResourceName, least func(total int64) int64) {
-		if _, ok := configured[name]; ok {
-			return
-		}
-		if q, ok := out[name]; ok {
-			out[name] = *resource.NewQuantity(max(q.Value()-least(q.Value()), 0), resource.BinarySI)
-		}
-	}
-	keep(corev1.ResourceMemory, func(int64) int64 {
-		least := int64(memoryLeast)
-		for name, q := range out { // huge pages are for those alone who ask for them
-			if strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix) {
-				least += q.Value()
+// reservedPIDs is the name of process IDs among the reserved resources.
+const reservedPIDs corev1.ResourceName = "pid"
+
+// reservedOf returns the sum of a Config's reserved resources.
+func reservedOf(c *Config) (corev1.ResourceList, error) {
+	sum := corev1.ResourceList{}
+	for field, list := range map[string]corev1.ResourceList{"KubeReserved": c.KubeReserved, "SystemReserved": c.SystemReserved} {
+		for name, q := range list {
+			if !slices.Contains([]corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceEphemeralStorage, reservedPIDs}, name) || q.Sign() < 0 {
+				return nil, fmt.Errorf("kubelet: Config.%s has %s=%s: want zero or more of cpu, memory, ephemeral-storage or pid", field, name, &q)
 			}
 		}
-		return least
-	})
-	keep(corev1.ResourceEphemeralStorage, func(total int64) int64 { return total * diskLeast / 100 })
-	return out
+		addTo(sum, list)
+	}
+	return sum, nil
+}
+
+// allocatableOf returns what pods may request: the capacity without what is reserved and what the hard thresholds keep free. Default thresholds and huge
+// pages are not subtracted from a capacity that is configured.
+func allocatableOf(c *Config, capacity, reserved corev1.ResourceList, thresholds []threshold, ownsMachine bool) (corev1.ResourceList, error) {
+	out := maps.Clone(capacity)
+	for name, signal := range map[corev1.ResourceName]string{corev1.ResourceCPU: "", corev1.ResourceMemory: signalMemory, corev1.ResourceEphemeralStorage: signalNodeDisk} {
+		total, left := capacity[name], capacity[name].DeepCopy()
+		left.Sub(reserved[name])
+		_, configured := c.Capacity[name]
+		if !configured || c.EvictionHard != nil {
+			left.Sub(*resource.NewQuantity(hardLevel(thresholds, signal, total.Value()), resource.BinarySI))
+		}
+		if left.Sign() < 0 && (c.EvictionHard != nil || !reserved.Name(name, "").IsZero()) {
+			return nil, fmt.Errorf("kubelet: Config.KubeReserved, SystemReserved and EvictionHard keep more %s free than the node's capacity of %s: want less", name, &total)
+		}
+		for pages, q := range capacity { // huge pages are only for pods that request them
+			if name == corev1.ResourceMemory && ownsMachine && !configured && strings.HasPrefix(string(pages), corev1.ResourceHugePagesPrefix) {
+				left.Sub(q)
+			}
+		}
+		if left.Sign() < 0 {
+			left.Set(0)
+		}
+		if left.Cmp(total) != 0 {
+			out[name] = left
+		}
+	}
+	return out, nil
+}
+
+// configureResources validates the settings for resources and images, and derives what is allocatable.
+func (k *Kubelet) configureResources() (err error) {
+	c := &k.config
+	if k.ownsMachine {
+		if k.pressure.thresholds, err = thresholdsOf(c); err != nil {
+			return err
+		}
+	} else if len(c.EvictionHard)+len(c.EvictionSoft)+len(c.EvictionSoftGracePeriod)+len(c.EvictionMinimumReclaim) > 0 || c.EvictionMaxPodGracePeriod != 0 {
+		return errors.New("kubelet: Config has eviction settings, but the runtime shares its machine: want a container runtime without SharedMachine")
+	}
+	reserved, err := reservedOf(c)
+	if err != nil {
+		return err
+	}
+	if k.allocatable, err = allocatableOf(c, k.capacity, reserved, k.pressure.thresholds, k.ownsMachine); err != nil {
+		return err
+	}
+	if err := k.configureCgroups(reserved); err != nil {
+		return err
+	}
+	return k.puller.configure(c, k.remote)
 }
 
 // diskUse is a file system's room, in bytes and inodes. Free is what is left for who is not root. File systems that make inodes as they need them say

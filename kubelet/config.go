@@ -47,6 +47,24 @@ type Config struct {
 	// example.com/dongle that others have added to the Node's status stay there.
 	Capacity corev1.ResourceList
 
+	// KubeReserved and SystemReserved are kept from pods for the kubelet and runtime, and for the operating system: cpu, memory, ephemeral-storage and pid.
+	// Their sum is subtracted from the Node's allocatable resources and, with a container runtime, from the cgroup of all pods. Nil reserves nothing.
+	KubeReserved, SystemReserved corev1.ResourceList
+
+	// EvictionHard are the levels below which pods are evicted at once, as quantities or percentages, by signal. Nil means memory.available 100Mi,
+	// nodefs.available 10%, imagefs.available 15%, and nodefs.inodesFree and imagefs.inodesFree 5%; pid.available has no default. Signals that a map omits
+	// have no threshold. All eviction settings need a runtime that owns its machine (runtime.MachineOwner).
+	EvictionHard map[string]string
+
+	// EvictionSoft are levels below which pods are evicted once the signal's EvictionSoftGracePeriod has passed. Such a pod gets its termination grace
+	// period, but at most EvictionMaxPodGracePeriod; zero means none.
+	EvictionSoft              map[string]string
+	EvictionSoftGracePeriod   map[string]time.Duration
+	EvictionMaxPodGracePeriod time.Duration
+
+	// EvictionMinimumReclaim is how far above its threshold a signal has to recover before evictions stop. Nil means not at all.
+	EvictionMinimumReclaim map[string]string
+
 	// MaxPods is the pods resource when Capacity does not say; zero means 110.
 	MaxPods int
 
@@ -110,12 +128,23 @@ type Config struct {
 	// PullTimeout bounds pulling an image; zero means nothing: runtimes give up by themselves when nothing arrives any more.
 	PullTimeout time.Duration
 
+	// MaxParallelImagePulls is how many images are pulled at once. Zero means 5 with a container runtime, and no limit with an embedded one.
+	MaxParallelImagePulls int
+
+	// ImageCredentialProviderConfig is a CredentialProviderConfig (kubelet.config.k8s.io/v1, without tokenAttributes) or a directory of them, which New
+	// reads. ImageCredentialProviderBinDir holds the providers' executables. Empty means no providers.
+	ImageCredentialProviderConfig, ImageCredentialProviderBinDir string
+
 	// RestartDelay is the pause before the second restart of a container that keeps ending; it doubles up to
 	// RestartDelayMax, and starts over when a container ran for RestartDelayReset. Zero means 10 s, 5 min, 10 min.
 	RestartDelay, RestartDelayMax, RestartDelayReset time.Duration
 
 	// DeviceDrivers prepare the devices of ResourceClaims, by the driver's name. Others register by a socket in Root's directory plugins_registry.
 	DeviceDrivers map[string]devices.Driver
+
+	// DevicePlugins opens two sockets below Root: device-plugins/kubelet.sock, where device plugins register, and pod-resources/kubelet.sock for the
+	// pod-resources API. Plugins that register through plugins_registry work without it.
+	DevicePlugins bool
 
 	// CSIDrivers mount volumes, by the driver's name. Others register by a socket in Root's directory plugins_registry.
 	CSIDrivers map[string]CSIDriver

@@ -10,6 +10,13 @@ import (
 // serveConfig serves /configz: the settings that have a field in upstream's KubeletConfiguration.
 func (k *Kubelet) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	c := &k.config
+	hard, graces := c.EvictionHard, map[string]string{}
+	if hard == nil && k.ownsMachine {
+		hard = defaultEvictionHard()
+	}
+	for name, d := range c.EvictionSoftGracePeriod {
+		graces[name] = d.String()
+	}
 	writeJSON(w, map[string]any{"kubeletconfig": map[string]any{
 		"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
 
@@ -28,6 +35,14 @@ func (k *Kubelet) serveConfig(w http.ResponseWriter, _ *http.Request) {
 		"runtimeRequestTimeout":     c.RuntimeTimeout.String(),
 		"containerLogMaxSize":       resource.NewQuantity(c.ContainerLogMaxSize, resource.BinarySI),
 		"containerLogMaxFiles":      c.ContainerLogMaxFiles,
+		"kubeReserved":              c.KubeReserved,
+		"systemReserved":            c.SystemReserved,
+		"evictionHard":              hard,
+		"evictionSoft":              c.EvictionSoft,
+		"evictionSoftGracePeriod":   graces,
+		"evictionMaxPodGracePeriod": int64(c.EvictionMaxPodGracePeriod / time.Second),
+		"evictionMinimumReclaim":    c.EvictionMinimumReclaim,
+		"maxParallelImagePulls":     cap(k.puller.slots),
 		"crashLoopBackOff":          map[string]any{"maxContainerRestartPeriod": c.RestartDelayMax.String()},
 	}})
 }

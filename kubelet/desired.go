@@ -16,9 +16,12 @@ type desired struct {
 	deadline time.Time   // when a terminating pod's containers are killed; zero while it isn't terminating
 	started  time.Time   // the pod's start on the monotonic clock; zero if unknown
 	failed   *failure    // this agent refused or gave up the pod
-	evicted  bool        // it was given up for the machine's sake, and ends at once
+	evicted  *eviction   // it was given up for its resources
 	shutdown bool        // it failed because the machine shuts down, and ends by deadline
 	released bool        // the disk that it holds is needed once it has ended
+
+	resizePending *failure                           // why pod has other resources than the API's object
+	devices       map[string][]corev1.ResourceStatus // of device plugins, by container
 }
 
 // failure is why a pod failed as a whole.

@@ -156,6 +156,7 @@ func (k *Kubelet) addDevices(pod *corev1.Pod, spec *corev1.Container, config *ru
 
 // releaseDevices says that a pod runs no more. Its claims may be other pods' as soon as the API hears of that, so that drivers are told before.
 func (k *Kubelet) releaseDevices(ctx context.Context, pod *corev1.Pod) error {
+	k.devicePlugins.Release(ctx, pod.UID)
 	err := k.devices.Release(ctx, pod.UID)
 	if err != nil && !errors.Is(err, context.Canceled) {
 		k.event(pod, corev1.EventTypeWarning, "FailedUnprepareDynamicResources", "Releasing devices failed: %v", err)

@@ -69,8 +69,11 @@
 // files that are hidden or can't be written, an fsGroup, volumes in memory, limits of volumes, an /etc/hosts. What such a runtime or the agent can't
 // do ends in an event, and the pod does not start if it would be less isolated than it asks for: an old runtime has no user namespaces (hostUsers: false).
 //
-// Each pod has a cgroup with its limits or, if all containers have one, their sum: below /keelson or, through systemd, in keelson.slice. An agent
-// that may not make it says so if containers share a limit, which then holds for each.
+// Each pod has a cgroup with its limits or, if all containers have one, their sum: keelson_NODE/podUID for Guaranteed pods, and below
+// keelson_NODE/burstable and keelson_NODE/besteffort for the others; with the systemd driver these are slices. keelson_NODE has the limit for all pods.
+// Pods that an earlier release started stay below keelson. A kubelet that may not create cgroups says so if containers share a limit, which then holds
+// for each. On cgroup v2, containers get no swap and are killed as a whole when they run out of memory. Node events report an unsuitable cgroup driver,
+// and swap that containers can use.
 //
 // Secret and projected volumes, and so tokens, are in memory if the agent may mount, as root may; otherwise they are on the disk, below Config.Root.
 //
@@ -81,8 +84,19 @@
 //
 // # Images
 //
-// They are pulled with each of the pod's pull secrets that names the registry, until one is let in. The runtime's own credentials come from its
-// configuration.
+// They are pulled with each of the pod's pull secrets that names the registry, and then with the credential providers' credentials, until one is
+// accepted. The runtime's own credentials come from its configuration. An image that was pulled with a pull secret is available only to pods with the
+// same Secret or credentials; any other pod has to pull it. Images that were on the node before are available to all, and so are those that another
+// kubelet of the runtime pulled.
+//
+// # Resources
+//
+// A resize that does not fit beside the other pods is deferred (the condition PodResizePending) and retried by priority, QoS class and age. A memory
+// limit is not lowered below what is in use. Critical and static pods that do not fit preempt others, and are never evicted. A pod that exceeds an
+// ephemeral-storage limit is evicted; that is checked every 10 s, on any runtime.
+//
+// A pod that requests the resource of a device plugin waits for healthy devices, and for the plugin if it is away; it fails only if the node has too
+// few devices. Its status reports their health.
 //
 // # Service accounts
 //
@@ -119,10 +133,11 @@
 // Where the machine is the node's own (runtime.MachineOwner; containerd and CRI-O), the agent keeps it usable, with upstream's defaults. From 85 % of their
 // disk on, images go that nothing has used for two minutes, until 80 % are left. With less than 100 MiB of memory, 10 % of the agent's disk, 15 % of the
 // images' or 5 % of inodes, the Node says MemoryPressure or DiskPressure, takes fewer pods, and evicts one after another: first those that use more than they
-// asked for, by priority. That much is kept back from what pods may ask for. Embedded runtimes and fakes share their machine: there, none of this happens.
+// asked for, by priority. That much is kept back from what pods may ask for; Config has other thresholds. The process gets an oom_score_adj of -999.
+// Embedded runtimes and fakes share their machine: there, none of this happens.
 //
 // # What it does not do
 //
-// It knows devices by resource claims only, not by device plugins, and refuses no resize that the node has no room for. Taints, and the node's readiness as others see it,
+// It has no CPU, memory or topology manager. Taints, and the node's readiness as others see it,
 // are the node lifecycle controller's.
 package kubelet

@@ -158,10 +158,8 @@ func (k *Kubelet) freeAll(ctx context.Context) error {
 		errs = append(errs, err)
 	}
 	for _, p := range pods {
-		if k.remote {
-			g := podCgroup{root: cgroupRoot, uid: p.Name()}
-			errs = append(errs, g.remove(ctx))
-		}
+		errs = append(errs, k.removePodCgroup(ctx, p.Name()))
 	}
+	k.removeNodeCgroups()
 	return errors.Join(errs...)
 }

@@ -12,12 +12,19 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
 // reasonEvicted is why a pod failed that the machine had no room for.
 const reasonEvicted = "Evicted"
+
+// eviction is how a pod is terminated that the kubelet has given up for its resources.
+type eviction struct {
+	grace      time.Duration // at most
+	disruption bool          // the pod is not at fault, and gets the condition DisruptionTarget
+	release    bool          // its disk space is needed
+	preemptor  types.UID     // the pod that it makes way for, if any
+}
 
 // candidate is a pod that may be evicted.
 type candidate struct {
@@ -38,14 +45,8 @@ func rank(list []candidate) {
 		}
 		return 1
 	}
-	priority := func(c *candidate) int32 {
-		if c.pod.Spec.Priority == nil {
-			return 0
-		}
-		return *c.pod.Spec.Priority
-	}
 	slices.SortStableFunc(list, func(a, b candidate) int {
-		return cmp.Or(first(!a.known, !b.known), first(a.used > a.asked, b.used > b.asked), cmp.Compare(priority(&a), priority(&b)), cmp.Compare(b.used-b.asked, a.used-a.asked))
+		return cmp.Or(first(!a.known, !b.known), first(a.used > a.asked, b.used > b.asked), cmp.Compare(priorityOf(a.pod), priorityOf(b.pod)), cmp.Compare(b.used-b.asked, a.used-a.asked))
 	})
 }
 
@@ -55,13 +56,16 @@ func critical(pod *corev1.Pod) bool {
 	return pod.Spec.Priority != nil && *pod.Spec.Priority >= systemCritical
 }
 
+// essential reports whether a pod is exempt from eviction, and admitted at the expense of others.
+func essential(pod *corev1.Pod) bool { return critical(pod) || isStatic(pod) }
+
 // message says why a pod is evicted, in upstream's words: people look for them.
 func (s *shortage) message(c *candidate) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "The node was low on resource: %s. Threshold quantity: %s, available: %s. ", s.resource, s.quantity(s.threshold), s.quantity(s.available))
 	for _, name := range slices.Sorted(maps.Keys(c.containers)) {
 		spec := containerNamed(c.pod, name)
-		if spec == nil || s.resource == resourceInodes {
+		if spec == nil || s.resource == resourceInodes || s.resource == resourcePIDs {
 			continue
 		}
 		if request := spec.Resources.Requests[s.resource]; c.containers[name] > request.Value() {
@@ -71,29 +75,40 @@ func (s *shortage) message(c *candidate) string {
 	return b.String()
 }
 
-// keepMachine looks after a machine that is the node's own: its disk for images, and its room for pods.
-func (k *Kubelet) keepMachine(ctx context.Context) {
+// manageResources enforces the limits of pods and retries resizes. On a machine that is the node's own, it also removes images and relieves pressure.
+func (k *Kubelet) manageResources(ctx context.Context) {
 	images := &imageKeeper{kubelet: k}
-	images.tidy(ctx)
-	tidied := time.Now()
-	k.every(ctx, pressureEvery, func() {
-		k.relieve(ctx, images)
+	var tidied time.Time
+	var checked bool
+	pass := func() {
+		k.retryResizes()
+		if k.remote {
+			checked = checked || k.checkMachine(ctx)
+			k.syncNodeCgroups(ctx, "")
+		}
+		k.enforceStorageLimits(ctx)
+		if k.ownsMachine && !tidied.IsZero() {
+			k.relieve(ctx, images)
+		}
 		if time.Since(tidied) >= imagesEvery {
-			images.tidy(ctx)
+			if k.ownsMachine {
+				images.tidy(ctx)
+			}
+			k.prunePullRecords(ctx)
 			tidied = time.Now()
 		}
-	})
+	}
+	pass()
+	k.every(ctx, pressureEvery, pass)
 }
 
-// relieve ends one pod when the machine runs short, unless something else can go.
+// relieve evicts one pod when the machine runs short, unless something else can go.
 func (k *Kubelet) relieve(ctx context.Context, images *imageKeeper) {
 	short := k.measure(ctx)
-	k.pressure.note(short, time.Now())
-	if len(short) == 0 || k.evicting() {
+	if len(short) == 0 || k.evicting("") {
 		return
 	}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: k.config.NodeName, UID: types.UID(k.config.NodeName)}}
-	k.recorder.Event(node, corev1.EventTypeWarning, "EvictionThresholdMet", "Attempting to reclaim %s", short[0].resource)
+	k.nodeEvent(corev1.EventTypeWarning, "EvictionThresholdMet", "Attempting to reclaim "+string(short[0].resource))
 	if short[0].condition == corev1.NodeDiskPressure {
 		if _, err := images.look(ctx); err == nil {
 			images.remove(ctx, math.MaxInt64)
@@ -106,33 +121,33 @@ func (k *Kubelet) relieve(ctx context.Context, images *imageKeeper) {
 			return // the next look tells whether that was enough
 		}
 	}
-	list, err := k.candidates(ctx, &short[0])
+	s := &short[0]
+	list, err := k.candidates(ctx, s)
 	if err != nil {
-		k.logger.Warn("the machine runs short, and what pods use is not known", zap.String("signal", short[0].signal), zap.Error(err))
+		k.logger.Warn("the machine runs short, and what pods use is not known", zap.String("signal", s.name), zap.Error(err))
 		return
 	}
 	rank(list)
+	how := eviction{grace: evictedGrace, disruption: true, release: s.condition == corev1.NodeDiskPressure}
+	if s.soft {
+		how.grace = max(k.config.EvictionMaxPodGracePeriod, evictedGrace)
+	}
 	for i := range list {
 		c := &list[i]
-		if w := k.worker(c.pod.UID); w != nil && !critical(c.pod) {
-			message := short[0].message(c)
-			k.event(c.pod, corev1.EventTypeWarning, reasonEvicted, "%s", message)
-			w.evict(message, short[0].condition == corev1.NodeDiskPressure)
-			k.pressure.mu.Lock()
-			k.pressure.count[short[0].signal]++
-			k.pressure.mu.Unlock()
+		if w := k.worker(c.pod.UID); w != nil && !essential(c.pod) && w.evict(failure{reasonEvicted, s.message(c)}, how) {
+			k.pressure.countEviction(s.name)
 			return
 		}
 	}
-	k.logger.Warn("the machine runs short, and there is no pod to evict", zap.String("signal", short[0].signal))
+	k.logger.Warn("the machine runs short, and there is no pod to evict", zap.String("signal", s.name))
 }
 
-// evicting tells whether a pod is on its way out: what it leaves is waited for.
-func (k *Kubelet) evicting() bool {
+// evicting reports whether a container still runs of a pod that was evicted for the given pod or, with an empty UID, for lack of resources.
+func (k *Kubelet) evicting(preemptor types.UID) bool {
 	return slices.ContainsFunc(k.all(), func(w *worker) bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		return w.evicted && slices.ContainsFunc(w.seen.containers, func(c container) bool { return c.live() })
+		return w.evicted != nil && w.evicted.preemptor == preemptor && slices.ContainsFunc(w.seen.containers, func(c container) bool { return c.live() })
 	})
 }
 
@@ -142,13 +157,23 @@ func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, err
 	if err != nil {
 		return nil, err
 	}
+	var processes map[types.UID]int64
+	if s.resource == resourcePIDs {
+		processes = k.processCounts(ctx)
+	}
 	var out []candidate
 	for _, w := range k.all() {
 		pod, seen, _ := w.snapshot()
 		if pod.ResourceVersion == "" || !slices.ContainsFunc(seen.containers, func(c container) bool { return c.live() }) {
 			continue
 		}
+		pod = w.allocation.Load().apply(pod)
 		c := candidate{pod: pod, containers: map[string]int64{}}
+		if s.resource == resourcePIDs { // no pod requests any, so priority decides first
+			c.known, c.used = true, max(processes[pod.UID], 1)
+			out = append(out, c)
+			continue
+		}
 		asked := requests(pod)[s.resource]
 		c.asked = asked.Value()
 		if i := slices.IndexFunc(all.Pods, func(p podStats) bool { return p.pod.UID == pod.UID }); i >= 0 {
@@ -164,6 +189,18 @@ func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, err
 		out = append(out, c)
 	}
 	return out, nil
+}
+
+// processCounts returns how many processes each pod has, as far as the runtime reports it.
+func (k *Kubelet) processCounts(ctx context.Context) map[types.UID]int64 {
+	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
+	defer cancel()
+	sandboxes, _ := k.runtime.ListPodSandboxStats(ctx, nil) // without them, priority alone decides
+	out := map[types.UID]int64{}
+	for _, s := range sandboxes {
+		out[types.UID(s.GetAttributes().GetLabels()[labelPodUID])] += int64(s.GetLinux().GetProcess().GetProcessCount().GetValue())
+	}
+	return out
 }
 
 // uses is how much a container has of a resource that can run short.
@@ -203,15 +240,19 @@ func (k *Kubelet) scratch(pod *corev1.Pod, name corev1.ResourceName) int64 {
 	return int64(bytes)
 }
 
-// evict ends the pod at once, for the sake of the others on the machine.
-func (w *worker) evict(message string, disk bool) {
+// evict fails the pod and stops its containers. It returns false if the pod has been evicted before.
+func (w *worker) evict(why failure, how eviction) bool {
 	w.mu.Lock()
-	if w.failed == nil {
-		w.failed = &failure{reasonEvicted, message}
+	pod, first := w.pod, w.evicted == nil
+	if first {
+		w.failed, w.evicted, w.released = cmp.Or(w.failed, &why), &how, w.released || how.release
 	}
-	w.evicted, w.released = true, w.released || disk
 	w.mu.Unlock()
-	token1(w.wake)
+	if first {
+		w.kubelet.event(pod, corev1.EventTypeWarning, why.reason, "%s", why.message)
+		token1(w.wake)
+	}
+	return first
 }
 
 // release gives back the disk that a pod holds which has ended: its volumes, its logs, what its containers wrote. False means that there is none.

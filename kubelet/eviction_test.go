@@ -11,27 +11,106 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestShortages(t *testing.T) {
-	const gib = 1 << 30
-	roomy := diskUse{size: 100 * gib, free: 50 * gib, inodes: 1000, inodesFree: 500}
+func TestThresholds(t *testing.T) {
+	soft := Config{
+		EvictionHard: map[string]string{"memory.available": "100", "pid.available": "10%", "nodefs.available": "100%"},
+		EvictionSoft: map[string]string{"memory.available": "30%"}, EvictionSoftGracePeriod: map[string]time.Duration{"memory.available": 2 * time.Minute},
+		EvictionMinimumReclaim: map[string]string{"pid.available": "50"},
+	}
 	for name, tc := range map[string]struct {
-		memory       int64
-		node, images diskUse
-		want         string
+		config    Config
+		signal    string
+		capacity  int64
+		available []int64 // a minute apart
+		want      string  // for each: hard, soft or no eviction
 	}{
-		"none":              {memory: gib, node: roomy, images: roomy},
-		"at the thresholds": {memory: 100 << 20, node: diskUse{100, 10, 100, 5}, images: diskUse{100, 15, 100, 5}},
-		"disks not known":   {memory: gib},
-		"no inodes counted": {memory: gib, node: diskUse{size: 100, free: 50}, images: roomy},
-		"memory":            {memory: 100<<20 - 1, node: roomy, images: roomy, want: "memory.available"},
-		"all":               {memory: 1, node: diskUse{100, 9, 100, 4}, images: diskUse{100, 14, 100, 4}, want: "memory.available nodefs.available nodefs.inodesFree imagefs.available imagefs.inodesFree"},
-		"one disk for both": {memory: gib, node: diskUse{100, 12, 100, 50}, images: diskUse{100, 12, 100, 50}, want: "imagefs.available"},
+		"memory":             {Config{}, signalMemory, 1 << 30, []int64{100 << 20, 100<<20 - 1}, "-h"},
+		"memory of all pods": {Config{}, signalPodsMemory, 1 << 30, []int64{100 << 20, 100<<20 - 1}, "-h"},
+		"disk":               {Config{}, signalNodeDisk, 100, []int64{10, 9, 10}, "-h-"},
+		"images":             {Config{}, signalImageDisk, 100, []int64{15, 14}, "-h"},
+		"inodes":             {Config{}, signalNodeInodes, 100, []int64{5, 4}, "-h"},
+		"unknown":            {Config{}, signalMemory, 0, []int64{0}, "-"},
+		"PIDs by default":    {Config{}, signalPIDs, 100, []int64{0}, "-"},
+		"omitted":            {soft, signalImageDisk, 100, []int64{0}, "-"},
+		"turned off":         {soft, signalNodeDisk, 100, []int64{0}, "-"},
+		"soft":               {soft, signalMemory, 1000, []int64{299, 299, 300, 299, 299, 299, 99}, "-----sh"},
+		"minimum reclaim":    {soft, signalPIDs, 1000, []int64{120, 99, 149, 150, 120}, "-hh--"},
+	} {
+		thresholds, err := thresholdsOf(&tc.config)
+		require.NoError(t, err, name)
+		p := pressure{thresholds: thresholds}
+		var got strings.Builder
+		for i, available := range tc.available {
+			switch due, _ := p.update(map[string]reading{tc.signal: {available, tc.capacity}}, epoch.Add(time.Duration(i)*time.Minute)); {
+			case len(due) == 0:
+				got.WriteString("-")
+			case due[0].soft:
+				got.WriteString("s")
+			default:
+				got.WriteString("h")
+			}
+		}
+		require.Equal(t, tc.want, got.String(), name)
+	}
+}
+
+func TestInvalidResourceSettings(t *testing.T) {
+	memory := func(q string) corev1.ResourceList { return corev1.ResourceList{"memory": resource.MustParse(q)} }
+	for want, c := range map[string]Config{
+		`EvictionHard has the signal "memory"`:         {EvictionHard: map[string]string{"memory": "1Gi"}},
+		`EvictionHard[memory.available] is "101%"`:     {EvictionHard: map[string]string{"memory.available": "101%"}},
+		`EvictionMinimumReclaim[pid.available] is "-1`: {EvictionMinimumReclaim: map[string]string{"pid.available": "-1"}},
+		"want those of EvictionSoft":                   {EvictionSoft: map[string]string{"memory.available": "1Gi"}},
+		"SystemReserved has pods=1":                    {SystemReserved: corev1.ResourceList{"pods": resource.MustParse("1")}},
+		"more memory free than the node's capacity":    {SystemReserved: memory("600Mi"), KubeReserved: memory("600Mi")},
+		"MaxParallelImagePulls -1":                     {MaxParallelImagePulls: -1},
+		"want both or neither":                         {ImageCredentialProviderBinDir: "bin"},
+	} {
+		k := &Kubelet{config: c, capacity: machineOf1Gi, remote: true, ownsMachine: true}
+		require.ErrorContains(t, k.configureResources(), want)
+	}
+	shared := &Kubelet{config: Config{EvictionHard: map[string]string{"memory.available": "1Gi"}}}
+	require.ErrorContains(t, shared.configureResources(), "shares its machine")
+}
+
+func TestVictims(t *testing.T) {
+	pod := func(name string, class corev1.PodQOSClass, priority int32, cpu string) *corev1.Pod {
+		p := podWith(t, `containers: [{name: a, resources: {requests: {cpu: `+cpu+`}}}]`)
+		p.Name, p.Status.QOSClass, p.Spec.Priority = name, class, &priority
+		return p
+	}
+	const critical = 2_000_000_000
+	others := []*corev1.Pod{
+		pod("guaranteed", corev1.PodQOSGuaranteed, 0, "3"), pod("small", corev1.PodQOSBurstable, 0, "1"), pod("large", corev1.PodQOSBurstable, 0, "2"),
+		pod("idle", corev1.PodQOSBestEffort, 0, "0"), pod("critical", corev1.PodQOSBurstable, critical, "2"),
+	}
+	for cpu, want := range map[string][]string{
+		"1": {"small"}, "2": {"large"}, "3": {"large", "small"}, "4": {"guaranteed", "small"}, "6": {"guaranteed", "large", "small"}, "7": nil,
 	} {
 		var got []string
-		for _, s := range shortages(tc.memory, tc.node, tc.images) {
-			got = append(got, s.signal)
+		for _, p := range victimsFor(pod("new", corev1.PodQOSBurstable, critical, cpu), others, corev1.ResourceList{"cpu": resource.MustParse("8"), "pods": resource.MustParse("9")}) {
+			got = append(got, p.Name)
 		}
-		require.Equal(t, tc.want, strings.Join(got, " "), name)
+		require.Equal(t, want, got, cpu)
+	}
+}
+
+func TestMachineProblems(t *testing.T) {
+	for want, m := range map[string]machineFacts{
+		"":                         {driver: driverSystemd, systemd: true, busctl: true, unified: true, swap: true, limitsSwap: true},
+		"set Config.CgroupDriver":  {},
+		"remove the setting":       {driver: driverCgroupfs, configured: driverSystemd},
+		"systemd is not running":   {driver: driverSystemd},
+		"busctl is not in PATH":    {driver: driverSystemd, systemd: true},
+		"set SystemdCgroup = true": {driver: driverCgroupfs, systemd: true, unified: true},
+		"swapoff -a":               {driver: driverCgroupfs, systemd: true, swap: true, limitsSwap: true},
+	} {
+		if got := m.problems(); want == "" {
+			require.Empty(t, got)
+		} else {
+			require.Len(t, got, 1, want)
+			require.Contains(t, got[0].message, want)
+		}
 	}
 }
 
@@ -53,7 +132,7 @@ func TestRank(t *testing.T) {
 }
 
 func TestEvictionMessage(t *testing.T) {
-	s := shortage{resource: corev1.ResourceMemory, threshold: memoryLeast, available: 92 << 10}
+	s := shortage{signal: signal{resource: corev1.ResourceMemory}, threshold: 100 << 20, available: 92 << 10}
 	pod := testPod(func(p *corev1.Pod) {
 		p.Spec.Containers[1].Resources.Requests = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("1Gi")}
 	})
@@ -79,7 +158,7 @@ func TestRefusedUnderPressure(t *testing.T) {
 	} {
 		var p pressure
 		if tc.short != "" {
-			p.note([]shortage{{condition: tc.short}}, epoch)
+			p.last = map[corev1.NodeConditionType]time.Time{tc.short: epoch}
 		}
 		got := ""
 		if f := p.refuse(&tc.pod, epoch.Add(tc.after)); f != nil {
@@ -94,8 +173,16 @@ func TestAllocatable(t *testing.T) {
 	capacity := corev1.ResourceList{
 		"cpu": resource.MustParse("4"), "memory": resource.MustParse("8Gi"), "hugepages-2Mi": resource.MustParse("1Gi"), "ephemeral-storage": resource.MustParse("100Gi"),
 	}
-	got := allocatableOf(capacity, nil)
-	require.Equal(t, "4 7068Mi 90Gi", got.Cpu().String()+" "+got.Memory().String()+" "+got.StorageEphemeral().String())
-	got = allocatableOf(capacity, corev1.ResourceList{"memory": resource.MustParse("8Gi")})
-	require.Equal(t, "8Gi", got.Memory().String(), "what was configured stands")
+	reserved := corev1.ResourceList{"cpu": resource.MustParse("250m"), "memory": resource.MustParse("512Mi")}
+	for want, c := range map[string]Config{
+		"4 7068Mi 90Gi":     {},
+		"4 8Gi 90Gi":        {Capacity: corev1.ResourceList{"memory": resource.MustParse("8Gi")}},
+		"3500m 6044Mi 90Gi": {KubeReserved: reserved, SystemReserved: reserved},
+		"4 5Gi 100Gi":       {EvictionHard: map[string]string{"memory.available": "25%"}},
+	} {
+		k := &Kubelet{config: c, capacity: capacity, remote: true, ownsMachine: true}
+		require.NoError(t, k.configureResources())
+		got := k.allocatable
+		require.Equal(t, want, got.Cpu().String()+" "+got.Memory().String()+" "+got.StorageEphemeral().String())
+	}
 }

@@ -60,16 +60,18 @@ func (k *Kubelet) features(ctx context.Context) (*features, error) {
 		f.ownUsers[h.GetName()] = h.GetFeatures().GetUserNamespaces()
 	}
 	switch {
-	case !old && config.Linux.CgroupDriver == runtimeapi.CgroupDriver_SYSTEMD, f.driver == "" && systemdCgroups(st.GetInfo()["config"]):
+	case !old && config.Linux.CgroupDriver == runtimeapi.CgroupDriver_SYSTEMD:
 		f.driver = driverSystemd
 	case !old:
 		f.driver = driverCgroupfs
+	case f.driver == "":
+		f.driver = containerdDriver(st.GetInfo()["config"])
 	}
 	return f, nil
 }
 
-// systemdCgroups reads the driver from containerd's configuration, which is all that tells it before 2.0.
-func systemdCgroups(config string) bool {
+// containerdDriver reads the driver from containerd's configuration, which is all that tells it before 2.0. It returns nothing for another runtime.
+func containerdDriver(config string) string {
 	var c struct {
 		Containerd struct {
 			DefaultRuntimeName string `json:"defaultRuntimeName"`
@@ -79,10 +81,13 @@ func systemdCgroups(config string) bool {
 		} `json:"containerd"`
 		SystemdCgroup bool `json:"systemdCgroup"`
 	}
-	if json.Unmarshal([]byte(config), &c) != nil {
-		return false
+	if json.Unmarshal([]byte(config), &c) != nil || c.Containerd.DefaultRuntimeName == "" && !c.SystemdCgroup {
+		return ""
 	}
-	return c.SystemdCgroup || c.Containerd.Runtimes[c.Containerd.DefaultRuntimeName].Options.SystemdCgroup
+	if c.SystemdCgroup || c.Containerd.Runtimes[c.Containerd.DefaultRuntimeName].Options.SystemdCgroup {
+		return driverSystemd
+	}
+	return driverCgroupfs
 }
 
 // refuse tells what a pod asks for that it would silently not get.

@@ -51,7 +51,7 @@ func TestFeatures(t *testing.T) {
 		"systemd":                       {runtime: answers{config: with(runtimeapi.CgroupDriver_SYSTEMD)}, containers: true, parent: "/keelson.slice"},
 		"cgroupfs":                      {runtime: answers{config: with(runtimeapi.CgroupDriver_CGROUPFS)}, containers: true, parent: "/keelson"},
 		"the runtime knows better":      {runtime: answers{config: with(runtimeapi.CgroupDriver_CGROUPFS)}, driver: "systemd", containers: true, parent: "/keelson"},
-		"containerd 1.x":                {runtime: answers{err: old, status: info(`{"containerd": {"defaultRuntimeName": "runc"}}`)}, containers: true},
+		"containerd 1.x":                {runtime: answers{err: old, status: info(`{"containerd": {"defaultRuntimeName": "runc"}}`)}, containers: true, parent: "/keelson"},
 		"containerd 1.x with systemd":   {runtime: answers{err: old, status: info(systemd)}, containers: true, parent: "/keelson.slice"},
 		"another, and it says nothing":  {runtime: answers{err: old}, containers: true},
 		"another, and it is configured": {runtime: answers{err: old}, driver: "cgroupfs", containers: true, parent: "/keelson"},

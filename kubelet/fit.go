@@ -3,6 +3,7 @@ package kubelet
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,8 +17,34 @@ func fit(pods []*corev1.Pod, capacity corev1.ResourceList) *failure {
 	if most := capacity[corev1.ResourcePods]; int64(len(pods)) > most.Value() {
 		return &failure{"OutOfpods", fmt.Sprintf("Node didn't have enough resource: pods, requested: 1, used: %d, capacity: %d", len(pods)-1, most.Value())}
 	}
-	for want := range controller.HostPorts(pods[0]) {
-		for _, p := range pods[1:] {
+	if f := portClash(pods[0], pods[1:]); f != nil {
+		return f
+	}
+	wants := requests(pods[0])
+	if len(wants) == 0 {
+		return nil
+	}
+	used := totalRequests(pods[1:])
+	for _, name := range slices.Sorted(maps.Keys(wants)) {
+		asked, total := wants[name], used[name].DeepCopy()
+		most, own := capacity[name]
+		if asked.IsZero() || !own && extended(name) {
+			continue // of what others say that the node has, the scheduler keeps account
+		}
+		if total.Add(asked); total.Cmp(most) > 0 {
+			return &failure{"OutOf" + string(name), notEnough(name, asked, used[name], most)}
+		}
+	}
+	return nil
+}
+
+func notEnough(name corev1.ResourceName, asked, used, capacity resource.Quantity) string {
+	return fmt.Sprintf("Node didn't have enough resource: %s, requested: %s, used: %s, capacity: %s", name, &asked, &used, &capacity)
+}
+
+func portClash(pod *corev1.Pod, others []*corev1.Pod) *failure {
+	for want := range controller.HostPorts(pod) {
+		for _, p := range others {
 			for has := range controller.HostPorts(p) {
 				if want.Clashes(has) {
 					return &failure{"NodePorts", "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports"}
@@ -25,22 +52,15 @@ func fit(pods []*corev1.Pod, capacity corev1.ResourceList) *failure {
 			}
 		}
 	}
-	for name, asked := range requests(pods[0]) {
-		if _, own := capacity[name]; asked.IsZero() || !own && extended(name) {
-			continue // of what others say that the node has, the scheduler keeps account
-		}
-		var used resource.Quantity
-		for _, p := range pods[1:] {
-			used.Add(requests(p)[name])
-		}
-		total := used.DeepCopy()
-		total.Add(asked)
-		if most := capacity[name]; total.Cmp(most) > 0 {
-			return &failure{"OutOf" + string(name), fmt.Sprintf("Node didn't have enough resource: %s, requested: %s, used: %s, capacity: %s",
-				name, asked.String(), used.String(), most.String())}
-		}
-	}
 	return nil
+}
+
+func totalRequests(pods []*corev1.Pod) corev1.ResourceList {
+	total := corev1.ResourceList{}
+	for _, p := range pods {
+		addTo(total, requests(p))
+	}
+	return total
 }
 
 // extended tells whether a resource is none of Kubernetes' own.

@@ -24,6 +24,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/logind"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/devices"
+	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
+	"github.com/keelson-dev/keelson/kubelet/internal/pullrecord"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -46,6 +48,11 @@ type Kubelet struct {
 	ownsMachine bool                // what the machine runs short of is the node's to deal with
 	allocatable corev1.ResourceList // of the capacity, what pods may ask for
 	pressure    pressure
+	cgroups     nodeCgroups
+	puller      puller
+
+	allocating     sync.Mutex  // held while resources are granted to a pod
+	resizesPending atomic.Bool // a pod may have a resize that does not fit
 
 	// What is left of the machine; tests have machines of their own.
 	machineUsage func() (machineUse, error)
@@ -68,6 +75,8 @@ type Kubelet struct {
 	objects *objects
 	devices *devices.Manager
 	csi     *csi.Manager
+
+	devicePlugins *deviceplugin.Manager
 
 	csiDrivers *csi.Drivers
 	pods       *controller.Informer[*corev1.Pod]
@@ -110,9 +119,8 @@ func New(c client.Client, rt kruntime.Runtime, config Config) (*Kubelet, error) 
 	if owner, ok := rt.(kruntime.MachineOwner); ok {
 		k.remote, k.ownsMachine = true, owner.OwnsMachine()
 	}
-	k.allocatable = capacity
-	if k.ownsMachine {
-		k.allocatable = allocatableOf(capacity, config.Capacity)
+	if err := k.configureResources(); err != nil {
+		return nil, err
 	}
 	k.recorder = controller.NewRecorder(c, "kubelet", config.NodeName)
 	k.handler = newHandler(k)
@@ -139,6 +147,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	defer cancel()
 
 	spawn := func(f func(context.Context)) { k.jobs.Go(func() { f(ctx) }) }
+	k.puller.records = pullrecord.New(root, pullRecordsDir)
 	k.objects = &objects{
 		client: k.client, logger: k.logger, spawn: spawn, poke: k.objectsChanged,
 		entries: map[objectKey]*objectEntry{}, byPod: map[types.UID]map[objectKey]bool{},
@@ -174,9 +183,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	spawn(k.watchClock)
 	spawn(k.keepPlugins)
 	spawn(k.refreshVolumeLimits)
-	if k.ownsMachine {
-		spawn(k.keepMachine)
-	}
+	spawn(k.manageResources)
 	k.relist(ctx)
 	return nil
 }
@@ -228,6 +235,7 @@ func (k *Kubelet) servicesOf(ctx context.Context, pod *corev1.Pod) ([]*corev1.Se
 
 // podChanged hands a change in the API to the pod's worker. It is called from one goroutine, in order.
 func (k *Kubelet) podChanged(ctx context.Context, old, new *corev1.Pod) {
+	defer k.retryResizes()
 	if isMirror(old) || isMirror(new) {
 		token1(k.mirrorsStale)
 	}
@@ -240,6 +248,7 @@ func (k *Kubelet) podChanged(ctx context.Context, old, new *corev1.Pod) {
 		return
 	}
 	if w := k.worker(new.UID); w != nil {
+		k.reallocate(w, new)
 		w.update(new, nil)
 		if old != nil && !(maps.Equal(old.Labels, new.Labels) && maps.Equal(old.Annotations, new.Annotations)) {
 			w.objectsChanged() // its volumes may tell them
@@ -318,14 +327,5 @@ func (k *Kubelet) admit(pod *corev1.Pod) *failure {
 			return f
 		}
 	}
-	pods := []*corev1.Pod{pod}
-	for _, w := range k.all() {
-		w.mu.Lock()
-		p, out := w.pod, w.gone || w.failed != nil
-		w.mu.Unlock()
-		if !out && p.Status.Phase != corev1.PodSucceeded && p.Status.Phase != corev1.PodFailed {
-			pods = append(pods, p)
-		}
-	}
-	return fit(pods, k.allocatable)
+	return k.admitResources(pod)
 }

@@ -307,8 +307,8 @@ const evictedGrace = time.Second
 // up) is stopped, then the sandbox. Containers stay for their logs until the pod is deleted.
 func (m *machine) finish(d *desired, o *observed, now time.Time) action {
 	limit := grace(d.pod)
-	if d.evicted {
-		limit = evictedGrace
+	if d.evicted != nil {
+		limit = min(limit, d.evicted.grace)
 	}
 	if d.shutdown {
 		limit = min(limit, max(d.deadline.Sub(now), 0))

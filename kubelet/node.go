@@ -116,7 +116,6 @@ func stamp(st, old *corev1.NodeStatus, now time.Time) {
 // nodeStatus is the Node's status without times.
 func (k *Kubelet) nodeStatus(ctx context.Context) *corev1.NodeStatus {
 	st := &corev1.NodeStatus{
-		Capacity: k.capacity, Allocatable: k.allocatable,
 		Addresses:       k.config.nodeAddresses(),
 		DaemonEndpoints: corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: k.config.Port}},
 		NodeInfo: corev1.NodeSystemInfo{
@@ -125,6 +124,7 @@ func (k *Kubelet) nodeStatus(ctx context.Context) *corev1.NodeStatus {
 			SystemUUID: k.machineID("sys/class/dmi/id/product_uuid", "proc/device-tree/system-id", "etc/machine-id"),
 		},
 	}
+	st.Capacity, st.Allocatable = k.nodeResources()
 	st.DeclaredFeatures = []string{"RestartAllContainersOnContainerExits"} // of what the scheduler looks for, see plugins.DeclaredFeatures; in order
 	st.NodeInfo.OSImage, st.NodeInfo.KernelVersion = machineSystem()
 	query, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
@@ -153,7 +153,7 @@ func (k *Kubelet) nodeStatus(ctx context.Context) *corev1.NodeStatus {
 	st.Conditions = []corev1.NodeCondition{
 		k.pressure.condition(corev1.NodeMemoryPressure, now),
 		k.pressure.condition(corev1.NodeDiskPressure, now),
-		{Type: corev1.NodePIDPressure, Status: corev1.ConditionFalse, Reason: "KubeletHasSufficientPID", Message: "the node has sufficient process ids"},
+		k.pressure.condition(corev1.NodePIDPressure, now),
 		{Type: corev1.NodeReady, Status: ready, Reason: reason, Message: message},
 	}
 	return st

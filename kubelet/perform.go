@@ -287,6 +287,9 @@ func (k *Kubelet) runSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 	if err := f.refuse(pod); err != nil {
 		return err
 	}
+	if err := k.reserve(ctx, pod); err != nil {
+		return err
+	}
 	if err := k.prepareDevices(ctx, pod); err != nil {
 		return err
 	}
@@ -375,11 +378,8 @@ func (k *Kubelet) clean(ctx context.Context, pod *corev1.Pod, view *observed) er
 
 // forget removes what a pod has on the node beside its containers and their logs.
 func (k *Kubelet) forget(ctx context.Context, uid string) error {
-	var err error
-	if k.remote {
-		g := podCgroup{root: cgroupRoot, uid: uid}
-		err = g.remove(ctx)
-	}
+	k.devicePlugins.Release(ctx, types.UID(uid))
+	err := k.removePodCgroup(ctx, uid)
 	if mounted := k.unmount(ctx, types.UID(uid)); mounted != nil { // what drivers have mounted is theirs to unmount
 		return errors.Join(err, mounted)
 	}

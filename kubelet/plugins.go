@@ -47,7 +47,14 @@ func (k *Kubelet) openPlugins(root *os.Root) (func(), error) {
 		closeDevices()
 		return nil, err
 	}
+	closeDevicePlugins, err := k.openDevicePlugins(root, w)
+	if err != nil {
+		closeDevices()
+		k.csiDrivers.Close()
+		return nil, err
+	}
 	return func() {
+		closeDevicePlugins()
 		closeDevices()
 		k.csiDrivers.Close()
 	}, nil
@@ -106,14 +113,17 @@ func (k *Kubelet) keepPlugins(ctx context.Context) {
 // their processes may not have been found yet. Each pod has a job of its own, so that a driver that hangs holds up no other's.
 func (k *Kubelet) releaseLost(ctx context.Context, suspects map[types.UID]time.Time, busy *sync.Map) map[types.UID]time.Time {
 	next, now := map[types.UID]time.Time{}, time.Now()
-	pods := slices.Concat(k.devices.Pods(), k.csi.Pods())
+	pods := slices.Concat(k.devices.Pods(), k.devicePlugins.Pods(), k.csi.Pods())
 	slices.Sort(pods)
 	for _, uid := range slices.Compact(pods) {
 		var release func() error
 		switch w := k.worker(uid); {
 		case w != nil && w.rests():
 			pod, _, _ := w.snapshot()
-			release = func() error { return k.releaseVolumes(ctx, pod) }
+			release = func() error {
+				k.devicePlugins.Release(ctx, uid)
+				return k.releaseVolumes(ctx, pod)
+			}
 		case w != nil:
 			continue
 		default:

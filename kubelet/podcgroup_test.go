@@ -16,16 +16,16 @@ func TestPodLimits(t *testing.T) {
 	const init = `initContainers: [{name: s, restartPolicy: Always, resources: {limits: {cpu: 1, memory: 1Ki}}}, {name: i, resources: {limits: {cpu: 2, memory: 5Ki}}}], `
 	for _, tc := range []struct {
 		spec string
-		want podLimits
+		want cgroupLimits
 	}{
-		{`{containers: [{name: a}]}`, podLimits{shares: 2}},
+		{`{containers: [{name: a}]}`, cgroupLimits{shares: 2}},
 		{`{containers: [{name: a, resources: {requests: {cpu: 500m}, limits: {cpu: 1, memory: 1Ki}}}, {name: b, resources: {requests: {cpu: 500m}, limits: {cpu: 500m, memory: 2Ki}}}]}`,
-			podLimits{shares: 1024, quota: 150000, memory: 3072}},
-		{`{containers: [{name: a, resources: {limits: {cpu: 1, memory: 1Ki}}}, {name: b, resources: {limits: {memory: 1Ki}}}]}`, podLimits{shares: 2, memory: 2048}},
+			cgroupLimits{shares: 1024, quota: 150000, memory: 3072}},
+		{`{containers: [{name: a, resources: {limits: {cpu: 1, memory: 1Ki}}}, {name: b, resources: {limits: {memory: 1Ki}}}]}`, cgroupLimits{shares: 2, memory: 2048}},
 		{`{resources: {requests: {cpu: 250m}, limits: {cpu: 500m, memory: 4Ki}}, containers: [{name: a, resources: {limits: {memory: 1Ki}}}, {name: b}]}`,
-			podLimits{shares: 256, quota: 50000, memory: 4096}},
-		{`{overhead: {memory: 1Ki}, ` + init + `containers: [{name: a, resources: {limits: {cpu: 1, memory: 2Ki}}}]}`, podLimits{shares: 3072, quota: 300000, memory: 7168}},
-		{`{` + init + `containers: [{name: a}]}`, podLimits{shares: 2}},
+			cgroupLimits{shares: 256, quota: 50000, memory: 4096}},
+		{`{overhead: {memory: 1Ki}, ` + init + `containers: [{name: a, resources: {limits: {cpu: 1, memory: 2Ki}}}]}`, cgroupLimits{shares: 3072, quota: 300000, memory: 7168}},
+		{`{` + init + `containers: [{name: a}]}`, cgroupLimits{shares: 2}},
 	} {
 		tc.want.pids = 7
 		require.Equal(t, tc.want, limitsOf(podWith(t, tc.spec), 7), tc.spec)
@@ -34,7 +34,7 @@ func TestPodLimits(t *testing.T) {
 
 // TestPodCgroupFiles has directories with the files that the kernel would make.
 func TestPodCgroupFiles(t *testing.T) {
-	limits := podLimits{shares: 1024, quota: 150000, memory: 4096, pids: 5}
+	limits := cgroupLimits{shares: 1024, quota: 150000, memory: 4096, pids: 5}
 	for name, tc := range map[string]struct {
 		have       []string // from the start
 		limits, no map[string]string
@@ -56,11 +56,11 @@ func TestPodCgroupFiles(t *testing.T) {
 			require.NoError(t, os.MkdirAll(filepath.Join(root, filepath.Dir(file)), 0o700))
 			require.NoError(t, os.WriteFile(filepath.Join(root, file), nil, 0o600))
 		}
-		g := podCgroup{root, driverCgroupfs, "u"}
+		g := cgroup{root, driverCgroupfs, []string{"keelson", "podu"}}
 		for _, step := range []struct {
-			limits podLimits
+			limits cgroupLimits
 			want   map[string]string
-		}{{limits, tc.limits}, {podLimits{shares: 2}, tc.no}} {
+		}{{limits, tc.limits}, {cgroupLimits{shares: 2}, tc.no}} {
 			require.NoError(t, g.set(t.Context(), step.limits), name)
 			for _, dir := range g.dirs() {
 				for file, want := range step.want {
@@ -71,13 +71,13 @@ func TestPodCgroupFiles(t *testing.T) {
 			}
 		}
 	}
-	require.ErrorIs(t, (&podCgroup{t.TempDir(), driverCgroupfs, "u"}).set(t.Context(), limits), os.ErrNotExist, "a machine without these controllers")
+	require.ErrorIs(t, (&cgroup{t.TempDir(), driverCgroupfs, []string{"u"}}).set(t.Context(), limits), os.ErrNotExist, "a machine without these controllers")
 }
 
 // TestPodCgroups makes cgroups of this machine.
 func TestPodCgroups(t *testing.T) {
-	g := podCgroup{cgroupRoot, driverCgroupfs, "test-" + filepath.Base(filepath.Dir(t.TempDir()))}
-	limits := podLimits{shares: 1024, quota: 150000, memory: 1 << 20}
+	g := cgroup{cgroupRoot, driverCgroupfs, []string{"keelson", "test-" + filepath.Base(filepath.Dir(t.TempDir()))}}
+	limits := cgroupLimits{shares: 1024, quota: 150000, memory: 1 << 20}
 	if err := g.set(t.Context(), limits); err != nil {
 		t.Skip("this machine gives no cgroups: ", err)
 	}
@@ -89,11 +89,11 @@ func TestPodCgroups(t *testing.T) {
 	for _, dir := range g.dirs() {
 		require.NoError(t, os.Mkdir(filepath.Join(dir, "left"), 0o755)) // by a runtime that was killed
 	}
-	require.NoError(t, g.set(t.Context(), podLimits{shares: 2}))
+	require.NoError(t, g.set(t.Context(), cgroupLimits{shares: 2}))
 	require.NotEqual(t, "1048576", memoryLimit(t, &g))
 }
 
-func memoryLimit(t *testing.T, g *podCgroup) string {
+func memoryLimit(t *testing.T, g *cgroup) string {
 	for _, dir := range g.dirs() {
 		for _, file := range []string{"memory.max", "memory.limit_in_bytes"} {
 			if text, err := os.ReadFile(filepath.Join(dir, file)); err == nil {
@@ -116,14 +116,38 @@ func TestPodSlices(t *testing.T) {
 	if _, err := os.Stat(root); err != nil {
 		root = cgroupRoot
 	}
-	g := podCgroup{root, driverSystemd, "test-" + filepath.Base(filepath.Dir(t.TempDir()))}
-	if err := g.set(t.Context(), podLimits{shares: 1024, quota: 150000, memory: 1 << 20, pids: 9}); err != nil {
+	g := cgroup{root, driverSystemd, []string{"keelson", "test-" + filepath.Base(filepath.Dir(t.TempDir()))}}
+	if err := g.set(t.Context(), cgroupLimits{shares: 1024, quota: 150000, memory: 1 << 20, pids: 9}); err != nil {
 		t.Skip("systemd refuses: ", err)
 	}
 	require.Eventually(t, func() bool { return len(g.dirs()) > 0 }, time.Minute, 10*time.Millisecond)
 	require.Equal(t, "1048576", memoryLimit(t, &g))
-	require.NoError(t, g.set(t.Context(), podLimits{shares: 2, memory: 2 << 20}))
+	require.NoError(t, g.set(t.Context(), cgroupLimits{shares: 2, memory: 2 << 20}))
 	require.Eventually(t, func() bool { return memoryLimit(t, &g) == "2097152" }, time.Minute, 10*time.Millisecond)
 	require.NoError(t, g.remove(context.Background()))
 	require.Eventually(t, func() bool { return len(g.dirs()) == 0 }, time.Minute, 10*time.Millisecond)
 }
+
+func TestCgroupPaths(t *testing.T) {
+	k := &Kubelet{config: Config{NodeName: "rack-1.example"}}
+	require.NoError(t, k.configureCgroups(nil))
+	k.cgroups.root = t.TempDir()
+	pod := podWith(t, `containers: [{name: a}]`)
+	pod.UID, pod.Status.QOSClass = "1-2", "Burstable"
+	require.Equal(t, "/keelson_rack-1.example/burstable/pod1-2", k.podCgroup(pod, driverCgroupfs).path())
+	require.Equal(t, "/keelson_rack_1.example.slice/keelson_rack_1.example-burstable.slice/keelson_rack_1.example-burstable-pod1_2.slice", k.podCgroup(pod, driverSystemd).path())
+	require.NoError(t, os.MkdirAll(filepath.Join(k.cgroups.root, "keelson.slice", "keelson-pod1_2.slice"), 0o700))
+	require.Equal(t, "/keelson.slice/keelson-pod1_2.slice", k.podCgroup(pod, driverSystemd).path(), "where an earlier release put it")
+
+	names := map[string]bool{}
+	for _, last := range []string{"a", "b"} {
+		k.config.NodeName = strings.Repeat("n", 252) + last
+		require.NoError(t, k.configureCgroups(nil))
+		require.Len(t, k.cgroups.name, maxCgroupName)
+		names[k.cgroups.name] = true
+	}
+	require.Len(t, names, 2)
+}
+
+// PretendCgroups has the kubelet use another directory than /sys/fs/cgroup.
+func (k *Kubelet) PretendCgroups(root string) { k.cgroups.root = root }

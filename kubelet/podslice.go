@@ -2,9 +2,11 @@ package kubelet
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -13,7 +15,7 @@ import (
 type unitProperty struct{ name, kind, value string }
 
 // properties are the limits as systemd wants them, see org.freedesktop.systemd1(5).
-func (l *podLimits) properties() []unitProperty {
+func (l *cgroupLimits) properties() []unitProperty {
 	or := func(n, scale int64) string {
 		if n == 0 {
 			return strconv.FormatUint(math.MaxUint64, 10) // infinity
@@ -28,17 +30,25 @@ func (l *podLimits) properties() []unitProperty {
 	}
 }
 
-// setUnit has systemd make the pod's slice, or change it. It owns the cgroups of its units, and would undo what somebody else writes there.
-func (g *podCgroup) setUnit(ctx context.Context, l podLimits) error {
-	properties := l.properties()
+// setUnit has systemd create the slice, or change it. It owns the cgroups of its units, and would undo what another process writes there.
+func (g *cgroup) setUnit(ctx context.Context, l cgroupLimits, withMemory bool) error {
+	properties := slices.DeleteFunc(l.properties(), func(p unitProperty) bool { return p.name == "MemoryMax" && !withMemory })
 	args := []string{strconv.Itoa(len(properties))}
 	for _, p := range properties {
 		args = append(args, p.name, p.kind, p.value)
 	}
-	if len(g.dirs()) > 0 {
-		return manageUnit(ctx, "SetUnitProperties", "sba(sv)", append([]string{g.unit(), "true"}, args...)...)
+	unit := sliceName(g.names)
+	var started error
+	if len(g.dirs()) == 0 {
+		if started = manageUnit(ctx, "StartTransientUnit", "ssa(sv)a(sa(sv))", slices.Concat([]string{unit, "replace"}, args, []string{"0"})...); started == nil {
+			return nil
+		}
+		// The unit may exist while its cgroup does not yet.
 	}
-	return manageUnit(ctx, "StartTransientUnit", "ssa(sv)a(sa(sv))", append(append([]string{g.unit(), "replace"}, args...), "0")...)
+	if err := manageUnit(ctx, "SetUnitProperties", "sba(sv)", slices.Concat([]string{unit, "true"}, args)...); err != nil {
+		return errors.Join(started, err)
+	}
+	return nil
 }
 
 // manageUnit calls a method of systemd's manager.

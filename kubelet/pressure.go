@@ -3,8 +3,9 @@ package kubelet
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"maps"
-	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,50 +15,24 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// When a machine runs short, and for how long it is said to be afterwards: upstream's defaults for hard eviction.
 const (
-	memoryLeast    = 100 << 20 // bytes
-	diskLeast      = 10        // percent, of the agent's disk
-	imageDiskLeast = 15        // percent, of the images' disk
-	inodesLeast    = 5         // percent, of either
-
 	pressureEvery = 10 * time.Second
-	pressureHolds = 5 * time.Minute
+	pressureHolds = 5 * time.Minute // a condition stays for so long after the shortage
 )
 
-// shortage is something that a machine runs short of.
+// reading is the value of a signal. A capacity of zero means that it is unknown.
+type reading struct{ available, capacity int64 }
+
+// shortage is a threshold that has been crossed.
 type shortage struct {
-	signal               string // upstream's name
-	condition            corev1.NodeConditionType
-	resource             corev1.ResourceName // as messages call it
+	signal
 	threshold, available int64
+	soft                 bool
 }
 
-const resourceInodes corev1.ResourceName = "inodes"
-
-// shortages compares what is left of a machine with what has to be, memory first. A disk of no size is not known.
-func shortages(memory int64, node, images diskUse) []shortage {
-	var out []shortage
-	add := func(s shortage) {
-		if s.available < s.threshold {
-			out = append(out, s)
-		}
-	}
-	add(shortage{"memory.available", corev1.NodeMemoryPressure, corev1.ResourceMemory, memoryLeast, memory})
-	for _, disk := range []struct {
-		name  string
-		use   diskUse
-		least int64
-	}{{"nodefs", node, diskLeast}, {"imagefs", images, imageDiskLeast}} {
-		add(shortage{disk.name + ".available", corev1.NodeDiskPressure, corev1.ResourceEphemeralStorage, disk.use.size * disk.least / 100, disk.use.free})
-		add(shortage{disk.name + ".inodesFree", corev1.NodeDiskPressure, resourceInodes, disk.use.inodes * inodesLeast / 100, disk.use.inodesFree})
-	}
-	return out
-}
-
-// quantity is an amount of what is short, as messages say it.
+// quantity formats an amount of the resource that is short.
 func (s *shortage) quantity(n int64) *resource.Quantity {
-	if s.resource == resourceInodes {
+	if s.resource == resourceInodes || s.resource == resourcePIDs {
 		return resource.NewQuantity(n, resource.DecimalSI)
 	}
 	return resource.NewQuantity(n, resource.BinarySI)
@@ -65,20 +40,44 @@ func (s *shortage) quantity(n int64) *resource.Quantity {
 
 // pressure remembers what the machine was short of.
 type pressure struct {
-	mu    sync.Mutex                             // held for moments only
-	last  map[corev1.NodeConditionType]time.Time // when it was short last
-	count map[string]int                         // pods evicted, by signal
+	thresholds []threshold // read-only
+
+	mu      sync.Mutex                             // held for moments only
+	crossed map[threshold]time.Time                // since when, without interruption
+	last    map[corev1.NodeConditionType]time.Time // when it was short last
+	count   map[string]int                         // pods evicted, by signal
 }
 
-func (p *pressure) note(short []shortage, now time.Time) {
+// update compares readings with the thresholds. It returns the shortages that call for an eviction, the most urgent first, and whether a condition
+// has become true.
+func (p *pressure) update(readings map[string]reading, now time.Time) (due []shortage, raised bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.last == nil {
-		p.last, p.count = map[corev1.NodeConditionType]time.Time{}, map[string]int{}
+		p.crossed, p.last = map[threshold]time.Time{}, map[corev1.NodeConditionType]time.Time{}
 	}
-	for _, s := range short {
-		p.last[s.condition] = now
+	for _, t := range p.thresholds {
+		r := readings[t.name]
+		level := t.level.of(r.capacity)
+		since, was := p.crossed[t]
+		enough := level
+		if was {
+			enough += t.reclaim.of(r.capacity)
+		} else {
+			since = now
+		}
+		if r.capacity == 0 || r.available >= enough {
+			delete(p.crossed, t)
+			continue
+		}
+		last, ok := p.last[t.condition]
+		raised = raised || !ok || now.Sub(last) >= pressureHolds
+		p.crossed[t], p.last[t.condition] = since, now
+		if now.Sub(since) >= t.grace {
+			due = append(due, shortage{t.signal, level, r.available, t.soft})
+		}
 	}
+	return due, raised
 }
 
 // has tells whether the node is under a pressure: for a while after the last shortage, so that pods don't come back at once.
@@ -89,31 +88,38 @@ func (p *pressure) has(condition corev1.NodeConditionType, now time.Time) bool {
 	return ok && now.Sub(last) < pressureHolds
 }
 
+func (p *pressure) countEviction(signal string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.count == nil {
+		p.count = map[string]int{}
+	}
+	p.count[signal]++
+}
+
 func (p *pressure) evicted() map[string]int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.count)
 }
 
-// refuse tells why a new pod can't be taken, or nil. Short of memory, a node takes pods that say how much they need; short of disk, none but critical
-// ones.
+// refuse returns why a new pod is rejected, or nil. Under memory pressure alone only BestEffort pods are; under any other, all but essential ones.
 func (p *pressure) refuse(pod *corev1.Pod, now time.Time) *failure {
-	memory, disk := p.has(corev1.NodeMemoryPressure, now), p.has(corev1.NodeDiskPressure, now)
-	if !memory && !disk || critical(pod) {
+	var conditions []corev1.NodeConditionType
+	for _, c := range []corev1.NodeConditionType{corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure} {
+		if p.has(c, now) {
+			conditions = append(conditions, c)
+		}
+	}
+	if len(conditions) == 0 || essential(pod) {
 		return nil
 	}
 	taint := &corev1.Taint{Key: corev1.TaintNodeMemoryPressure, Effect: corev1.TaintEffectNoSchedule}
-	if !disk && (pod.Status.QOSClass != corev1.PodQOSBestEffort || controller.Tolerated(pod.Spec.Tolerations, taint)) {
+	memoryOnly := len(conditions) == 1 && conditions[0] == corev1.NodeMemoryPressure
+	if memoryOnly && (pod.Status.QOSClass != corev1.PodQOSBestEffort || controller.Tolerated(pod.Spec.Tolerations, taint)) {
 		return nil
 	}
-	var what []corev1.NodeConditionType
-	if disk {
-		what = append(what, corev1.NodeDiskPressure)
-	}
-	if memory {
-		what = append(what, corev1.NodeMemoryPressure)
-	}
-	return &failure{reasonEvicted, fmt.Sprintf("The node had condition: %v. ", what)}
+	return &failure{reasonEvicted, fmt.Sprintf("The node had condition: %v. ", conditions)}
 }
 
 // condition is one of the node's conditions about its machine.
@@ -121,6 +127,7 @@ func (p *pressure) condition(kind corev1.NodeConditionType, now time.Time) corev
 	texts := map[corev1.NodeConditionType][4]string{
 		corev1.NodeMemoryPressure: {"KubeletHasSufficientMemory", "the node has sufficient memory", "KubeletHasInsufficientMemory", "the node has insufficient memory"},
 		corev1.NodeDiskPressure:   {"KubeletHasNoDiskPressure", "the node has sufficient disk", "KubeletHasDiskPressure", "the node has too little disk, or too few inodes"},
+		corev1.NodePIDPressure:    {"KubeletHasSufficientPID", "the node has sufficient process ids", "KubeletHasInsufficientPID", "the node has insufficient process ids"},
 	}[kind]
 	if p.has(kind, now) {
 		return corev1.NodeCondition{Type: kind, Status: corev1.ConditionTrue, Reason: texts[2], Message: texts[3]}
@@ -128,15 +135,48 @@ func (p *pressure) condition(kind corev1.NodeConditionType, now time.Time) corev
 	return corev1.NodeCondition{Type: kind, Status: corev1.ConditionFalse, Reason: texts[0], Message: texts[1]}
 }
 
-// measure is what the machine runs short of.
+// measure updates the node's conditions, and returns the shortages that call for an eviction. What cannot be read is not short.
 func (k *Kubelet) measure(ctx context.Context) []shortage {
 	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
 	defer cancel()
-	memory := int64(math.MaxInt64)
-	if m, err := k.machineUsage(); err == nil {
-		memory = int64(m.available)
-	}
-	node, _ := k.diskOf(k.config.Root) // what is not known is not short
+	node, _ := k.diskOf(k.config.Root)
 	images, _ := k.imageDisk(ctx)
-	return shortages(memory, node, images)
+	readings := map[string]reading{
+		signalNodeDisk: {node.free, node.size}, signalNodeInodes: {node.inodesFree, node.inodes},
+		signalImageDisk: {images.free, images.size}, signalImageInodes: {images.inodesFree, images.inodes},
+		signalPIDs: readPIDs(k.files),
+	}
+	if m, err := k.machineUsage(); err == nil {
+		readings[signalMemory] = reading{int64(m.available), int64(m.available + m.memory)}
+	}
+	if g := k.cgroups.enforced.Load(); g != nil {
+		if used, limit := g.workingSet(), k.cgroups.limits.memory; used > 0 {
+			readings[signalPodsMemory] = reading{limit - used, limit}
+		}
+	}
+	due, raised := k.pressure.update(readings, time.Now())
+	if raised {
+		token1(k.nodeStale)
+	}
+	return due
+}
+
+// readPIDs returns how many more processes and threads the machine can have.
+func readPIDs(machine fs.FS) reading {
+	var r reading
+	for _, name := range []string{"proc/sys/kernel/pid_max", "proc/sys/kernel/threads-max"} {
+		data, _ := fs.ReadFile(machine, name) // nothing to scan then
+		var n int64
+		if _, err := fmt.Sscan(string(data), &n); err == nil && (r.capacity == 0 || n < r.capacity) {
+			r.capacity = n
+		}
+	}
+	data, _ := fs.ReadFile(machine, "proc/loadavg")
+	_, tasks, _ := strings.Cut(string(data), "/") // 0.20 0.18 0.12 RUNNABLE/ALL 11206
+	var used int64
+	if _, err := fmt.Sscan(tasks, &used); err != nil {
+		return reading{}
+	}
+	r.available = r.capacity - used
+	return r
 }

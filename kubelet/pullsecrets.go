@@ -2,29 +2,27 @@ package kubelet
 
 import (
 	"cmp"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"net"
-	"path"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/kubelet/internal/imageref"
+	"github.com/keelson-dev/keelson/kubelet/internal/pullrecord"
 )
 
-// credential is an entry of a pull secret.
+// credential is an entry of a pull secret, or of a credential provider's response.
 type credential struct {
 	place string // host, which may have a port and globs, and the beginning of a path
 	auth  *runtimeapi.AuthConfig
-}
 
-// Docker Hub has a name of its own in secrets, and another in the names of images.
-const (
-	hubImages  = "docker.io"
-	hubSecrets = "index.docker.io"
-)
+	secret *pullrecord.Secret // nil: the credential is the node's
+}
 
 // credentialsIn reads a pull secret of either type.
 func credentialsIn(s *corev1.Secret) ([]credential, error) {
@@ -55,7 +53,9 @@ func credentialsIn(s *corev1.Secret) ([]credential, error) {
 			}
 			e.Username, e.Password = user, password
 		}
-		out = append(out, credential{placeOfRegistry(name), &runtimeapi.AuthConfig{Username: e.Username, Password: e.Password}})
+		out = append(out, credential{
+			placeOfRegistry(name), &runtimeapi.AuthConfig{Username: e.Username, Password: e.Password}, new(pullrecord.NewSecret(string(s.UID), e.Username, e.Password)),
+		})
 	}
 	return out, nil
 }
@@ -73,67 +73,29 @@ func placeOfRegistry(name string) string {
 	return strings.TrimSuffix(host+"/"+dir, "/")
 }
 
-// repositoryOf is an image's name without tag and digest, and with the registry that a short name leaves out.
-func repositoryOf(image string) string {
-	name, _, _ := strings.Cut(image, "@")
-	if i := strings.LastIndexByte(name, ':'); i > strings.LastIndexByte(name, '/') {
-		name = name[:i]
-	}
-	host, rest, ok := strings.Cut(name, "/")
-	switch {
-	case !ok:
-		return hubImages + "/library/" + name
-	case host == hubSecrets:
-		host = hubImages
-	case !strings.ContainsAny(host, ".:") && host != "localhost":
-		return hubImages + "/" + name
-	}
-	if host == hubImages && !strings.Contains(rest, "/") {
-		rest = "library/" + rest
-	}
-	return host + "/" + rest
-}
-
-// covers tells whether a place of a secret is an image's: the same port, as many parts of the host, each matching, and the path begins alike.
-func covers(place, repository string) bool {
-	split := func(s string) (host []string, port, dir string) {
-		at, dir, _ := strings.Cut(s, "/")
-		if h, p, err := net.SplitHostPort(at); err == nil {
-			at, port = h, p
-		}
-		return strings.Split(at, "."), port, dir
-	}
-	globs, port, dir := split(place)
-	parts, imagePort, imageDir := split(repository)
-	return port == imagePort && strings.HasPrefix(imageDir, dir) && slices.EqualFunc(globs, parts, func(glob, part string) bool {
-		ok, err := path.Match(glob, part)
-		return ok && err == nil
-	})
-}
-
 // credentialsFor gives the credentials for an image, those of a longer path first. Images of Docker Hub also go by the name that it has in
 // secrets, if nothing else fits.
-func credentialsFor(all []credential, image string) []*runtimeapi.AuthConfig {
+func credentialsFor(all []credential, image string) []credential {
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b credential) int { return cmp.Compare(b.place, a.place) })
-	repository := repositoryOf(image)
-	pick := func(fits func(place string) bool) (out []*runtimeapi.AuthConfig) {
+	repository := imageref.Repository(image)
+	pick := func(fits func(place string) bool) (out []credential) {
 		for _, c := range all {
 			if fits(c.place) {
-				out = append(out, c.auth)
+				out = append(out, c)
 			}
 		}
 		return out
 	}
-	out := pick(func(place string) bool { return covers(place, repository) })
-	if len(out) == 0 && strings.HasPrefix(repository, hubImages+"/") {
-		out = pick(func(place string) bool { return place == hubSecrets })
+	out := pick(func(place string) bool { return imageref.Matches(place, repository) })
+	if len(out) == 0 && strings.HasPrefix(repository, imageref.Hub+"/") {
+		out = pick(func(place string) bool { return place == imageref.HubIndex })
 	}
 	return out
 }
 
 // credentials are those of a pod's pull secrets for an image. A secret that can't be used is an event, and no reason not to try.
-func (k *Kubelet) credentials(pod *corev1.Pod, objects lookup, image string) []*runtimeapi.AuthConfig {
+func (k *Kubelet) credentials(pod *corev1.Pod, objects lookup, image string) []credential {
 	var all []credential
 	for _, ref := range pod.Spec.ImagePullSecrets {
 		s, err := objects.Secret(ref.Name)
@@ -145,6 +107,19 @@ func (k *Kubelet) credentials(pod *corev1.Pod, objects lookup, image string) []*
 			k.event(pod, corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret", "Pull secret %s is not used: %v", ref.Name, err)
 		}
 		all = append(all, some...)
+	}
+	return credentialsFor(all, image)
+}
+
+// nodeCredentials returns the credential providers' credentials for an image. A provider that fails causes an event, and the pull goes on without it.
+func (k *Kubelet) nodeCredentials(ctx context.Context, pod *corev1.Pod, image string) []credential {
+	provided, err := k.puller.providers.Credentials(ctx, imageref.Repository(image))
+	if err != nil && ctx.Err() == nil {
+		k.event(pod, corev1.EventTypeWarning, "FailedToRetrieveImageCredentials", "%v", err)
+	}
+	var all []credential
+	for _, c := range provided {
+		all = append(all, credential{place: placeOfRegistry(c.Pattern), auth: &runtimeapi.AuthConfig{Username: c.Username, Password: c.Password}})
 	}
 	return credentialsFor(all, image)
 }

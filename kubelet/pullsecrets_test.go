@@ -35,8 +35,8 @@ func TestCredentials(t *testing.T) {
 			all = append(all, one...)
 		}
 		var got []string
-		for _, auth := range credentialsFor(all, tc.image) {
-			got = append(got, auth.Username)
+		for _, c := range credentialsFor(all, tc.image) {
+			got = append(got, c.auth.Username)
 		}
 		require.Equal(t, tc.want, got, "%s %v", tc.image, tc.names)
 	}

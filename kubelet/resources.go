@@ -76,6 +76,36 @@ func containerResources(pod *corev1.Pod, spec *corev1.Container, node corev1.Res
 	return out
 }
 
+// runtimeResources is containerResources with what depends on the machine's cgroups: out of memory kills the whole container, and it gets no swap.
+func (k *Kubelet) runtimeResources(pod *corev1.Pod, spec *corev1.Container) *runtimeapi.LinuxContainerResources {
+	out := containerResources(pod, spec, k.capacity, pageSizes())
+	if !k.remote {
+		return out
+	}
+	switch v2, swap := unified(k.cgroups.root), limitsSwap(k.cgroups.root); {
+	case v2 && swap:
+		out.Unified = map[string]string{"memory.oom.group": "1", "memory.swap.max": "0"}
+	case v2:
+		out.Unified = map[string]string{"memory.oom.group": "1"}
+	case swap:
+		out.MemorySwapLimitInBytes = out.MemoryLimitInBytes // v1 limits the sum
+	}
+	return out
+}
+
+// limitsSwap reports whether the kernel accounts for swap in cgroups. The root of cgroup v2 has no such file, so a child is asked.
+func limitsSwap(root string) bool {
+	has := func(file ...string) bool {
+		_, err := os.Stat(filepath.Join(root, filepath.Join(file...)))
+		return err == nil
+	}
+	if !unified(root) {
+		return has("memory", "memory.memsw.limit_in_bytes")
+	}
+	entries, _ := os.ReadDir(root) // unreadable: no
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.IsDir() && has(e.Name(), "memory.swap.max") })
+}
+
 // sharesLimits tells whether several containers of a pod have its limits in common, which nobody sums up.
 func sharesLimits(pod *corev1.Pod) bool {
 	if pod.Spec.Resources == nil {

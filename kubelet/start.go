@@ -115,7 +115,7 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 			annotationMessagePath: spec.TerminationMessagePath, annotationMessagePolicy: string(spec.TerminationMessagePolicy),
 		},
 		Linux: &runtimeapi.LinuxContainerConfig{
-			Resources: containerResources(pod, spec, k.capacity, pageSizes()), SecurityContext: linuxSecurity(pod, spec, user, k.config.Root),
+			Resources: k.runtimeResources(pod, spec), SecurityContext: linuxSecurity(pod, spec, user, k.config.Root),
 		},
 	}
 	if sc := config.Linux.SecurityContext; len(sc.MaskedPaths) > 0 {
@@ -140,6 +140,9 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 		return nil, &stepError{reasonConfig, err}
 	}
 	if err := k.addBlockDevices(ctx, pod, spec, config, f); err != nil {
+		return nil, &stepError{reasonConfig, err}
+	}
+	if err := k.addPluginDevices(ctx, pod, spec, config, f); err != nil {
 		return nil, &stepError{reasonConfig, err}
 	}
 	return config, nil

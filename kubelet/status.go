@@ -56,14 +56,10 @@ func (in *statusInput) status(now time.Time) corev1.PodStatus {
 		setCondition(&st, kind, ok, reason, message, pod.Generation, now)
 	}
 	set(corev1.PodReadyToStartContainers, s != nil, "", "")
-	if (d.evicted || d.shutdown) && d.failed != nil {
+	if (d.evicted != nil && d.evicted.disruption || d.shutdown) && d.failed != nil {
 		set(corev1.DisruptionTarget, true, corev1.PodReasonTerminationByKubelet, d.failed.message)
 	}
-	if !ended && !d.terminating() && o.resizing(pod) {
-		set(corev1.PodResizeInProgress, true, "", "")
-	} else {
-		st.Conditions = slices.DeleteFunc(st.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodResizeInProgress })
-	}
+	in.resizeStatus(&st, now)
 	switch {
 	case ended && st.Phase == corev1.PodSucceeded:
 		set(corev1.PodInitialized, true, "PodCompleted", "")
@@ -373,7 +369,7 @@ func names(list []corev1.ContainerStatus, with func(*corev1.ContainerStatus) boo
 // agentOwned are the conditions that the agent writes; others in the API are kept as they are.
 func agentOwned(kind corev1.PodConditionType) bool {
 	switch kind {
-	case corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady, corev1.PodReadyToStartContainers, corev1.PodResizeInProgress, corev1.PodScheduled:
+	case corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady, corev1.PodReadyToStartContainers, corev1.PodResizeInProgress, corev1.PodResizePending, corev1.PodScheduled:
 		return true
 	}
 	return false

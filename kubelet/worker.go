@@ -25,20 +25,22 @@ type worker struct {
 	wake    chan struct{} // a token: look again
 	resting chan struct{} // closed when a halted pod has come to rest
 
-	mu                sync.Mutex // held for moments only
-	pod               *corev1.Pod
-	gone              bool
-	failed            *failure
-	evicted, released bool      // as in desired
-	shutdownBy        time.Time // when its containers are killed because the machine shuts down; zero otherwise
-	fresh             bool      // an object that the pod refers to has changed
-	results           map[string]health
-	seen              sight             // for readers outside
-	latest            *corev1.PodStatus // to be written
-	sent              *corev1.PodStatus // the last that the writer has tried
-	dirty             chan struct{}     // a token: latest is to be written
+	mu         sync.Mutex // held for moments only
+	pod        *corev1.Pod
+	gone       bool
+	failed     *failure
+	evicted    *eviction // as in desired
+	released   bool      // as in desired
+	shutdownBy time.Time // when its containers are killed because the machine shuts down; zero otherwise
+	fresh      bool      // an object that the pod refers to has changed
+	results    map[string]health
+	seen       sight             // for readers outside
+	latest     *corev1.PodStatus // to be written
+	sent       *corev1.PodStatus // the last that the writer has tried
+	dirty      chan struct{}     // a token: latest is to be written
 
-	ending atomic.Bool // the pod is terminating, for its probers
+	ending     atomic.Bool                // the pod is terminating, for its probers
+	allocation atomic.Pointer[allocation] // never nil
 
 	// The worker's goroutine alone uses what follows.
 	observed   observed
@@ -50,6 +52,7 @@ type worker struct {
 	preStops   map[string]chan struct{} // by container ID; closed when the hook has returned
 	background sync.WaitGroup           // probers and preStop hooks
 	spec       *corev1.PodSpec          // at the last decision
+	sizedFor   *corev1.Pod              // with the resources that were granted then
 	renewAt    time.Time                // volumes are stale then
 	restored   bool                     // what earlier kubelets knew has been merged into observed
 	recorded   string                   // recordKey of the pod's record on disk
@@ -67,12 +70,14 @@ type step struct {
 }
 
 func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
-	return &worker{
+	w := &worker{
 		kubelet: k, uid: pod.UID, pod: pod, created: time.Now(),
 		wake: make(chan struct{}, 1), dirty: make(chan struct{}, 1), resting: make(chan struct{}),
 		results: map[string]health{}, probers: map[string]context.CancelFunc{}, preStops: map[string]chan struct{}{},
 		observed: observed{sizes: map[string]string{}, attempts: map[string]uint32{}, crashes: map[string]crash{}, retries: map[string]retry{}, stale: true},
 	}
+	w.allocation.Store(allocationOf(pod))
+	return w
 }
 
 func token1(ch chan struct{}) {
@@ -130,6 +135,7 @@ func (w *worker) desire(now time.Time, idle bool) desired {
 	}
 	maps.Copy(w.observed.health, w.results)
 	w.mu.Unlock()
+	w.applyAllocation(&d)
 	if !w.renewAt.IsZero() && !now.Before(w.renewAt) {
 		w.observed.stale, w.renewAt = true, time.Time{}
 	}

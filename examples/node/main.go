@@ -90,6 +90,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.join.Node.StaticPodPath, "pod-manifest-path", "", "directory of static pod manifests, such as /etc/kubernetes/manifests")
 	f.DurationVar(&o.join.Node.Kubelet.ShutdownGracePeriod, "shutdown-grace-period", 0, "how long systemd-logind delays a shutdown while pods terminate, such as 30s")
 	f.DurationVar(&o.join.Node.Kubelet.ShutdownGracePeriodCriticalPods, "shutdown-grace-period-critical-pods", 0, "the last part of --shutdown-grace-period, for critical pods")
+	resourceFlags(f, &o.join.Node.Kubelet)
 	f.BoolVar(&o.chatty, "v", false, "log what the parts do")
 	if err := f.Parse(args); err != nil {
 		return o, err
@@ -105,6 +106,7 @@ func parse(args []string) (options, error) {
 	if o.podInterface != "" && !o.services {
 		return o, errors.New("--pod-interface needs --services")
 	}
+	o.join.Node.Kubelet.DevicePlugins = o.runtime != ""
 	if *servers == "" {
 		return o, errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")
 	}

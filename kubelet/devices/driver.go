@@ -40,6 +40,11 @@ type Device struct {
 	// Env holds environment variables to set in containers, and works with any runtime. A variable of the same name in
 	// the container spec takes precedence.
 	Env map[string]string `json:"env,omitempty"`
+
+	// Driver, Pool and Name identify the device as in the claim's allocation, for the pod-resources API. The Manager sets Driver.
+	Driver string `json:"driver,omitempty"`
+	Pool   string `json:"pool,omitempty"`
+	Name   string `json:"name,omitempty"`
 }
 
 // For reports whether a container that refers to the named request of the claim gets the device. An empty name refers

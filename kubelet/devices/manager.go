@@ -151,7 +151,10 @@ func (m *Manager) prepare(ctx context.Context, pod types.UID, claim *resourcev1.
 		}); err != nil {
 			return err
 		}
-		next.Devices = append(next.Devices, ready...)
+		for _, d := range ready {
+			d.Driver = name
+			next.Devices = append(next.Devices, d)
+		}
 	}
 	next.ready = true
 	return m.save(next)

@@ -34,7 +34,7 @@ func (p *program) Prepare(ctx context.Context, claim *resourcev1.ResourceClaim) 
 	}
 	var ready []Device
 	for _, d := range answer.Devices {
-		ready = append(ready, Device{Requests: d.RequestNames, CDI: d.CdiDeviceIds})
+		ready = append(ready, Device{Requests: d.RequestNames, CDI: d.CdiDeviceIds, Pool: d.PoolName, Name: d.DeviceName})
 	}
 	return ready, nil
 }

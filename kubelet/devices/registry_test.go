@@ -100,7 +100,7 @@ func TestRegistry(t *testing.T) {
 
 	ready, err := d.Prepare(ctx, claim("a"))
 	require.NoError(t, err)
-	require.Equal(t, []devices.Device{{Requests: []string{"r"}, CDI: []string{"example.com/gpu=ns"}}}, ready)
+	require.Equal(t, []devices.Device{{Requests: []string{"r"}, CDI: []string{"example.com/gpu=ns"}, Pool: "p", Name: "0"}}, ready)
 	_, err = d.Prepare(ctx, claim("broken"))
 	require.EqualError(t, err, "no such device")
 	_, err = d.Prepare(ctx, claim("forgotten"))

@@ -12,8 +12,9 @@ import (
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
+
+	"github.com/keelson-dev/keelson/kubelet/internal/unixsocket"
 )
 
 // registerTimeout bounds the talk with one socket.
@@ -152,5 +153,5 @@ func (w *Watcher) register(ctx context.Context, path string) (kind, name string,
 
 // Dial returns a gRPC client for the plugin socket at path. The connection is established on first use.
 func Dial(path string) (*grpc.ClientConn, error) {
-	return grpc.NewClient("unix://"+path, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	return unixsocket.Dial(path)
 }
