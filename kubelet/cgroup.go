@@ -101,7 +101,7 @@ func (g *cgroup) set(ctx context.Context, l cgroupLimits) error {
 }
 
 func write(file, value string) error {
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_TRUNC, 0)
+	f, err := os.OpenFile(file, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
