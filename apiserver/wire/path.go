@@ -88,7 +88,7 @@ func parseResource(segments []string) (resourcePath, bool) {
 		p.watch, rest = true, rest[1:]
 	}
 	// Below a namespace is a resource, except for the namespace's own subresources.
-	if rest[0] == "namespaces" && len(rest) > 2 && !(p.group == "" && len(rest) == 3 && (rest[2] == "status" || rest[2] == "finalize")) {
+	if rest[0] == "namespaces" && len(rest) > 2 && !(p.group == "" && len(rest) == 3 && (rest[2] == "status" || rest[2] == "finalize" || rest[2] == subHistory)) {
 		p.namespace, rest = rest[1], rest[2:]
 	}
 	p.resource = rest[0]
