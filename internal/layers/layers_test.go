@@ -118,9 +118,10 @@ var rules = []rule{
 	{"scheduler/devices", []string{"controller", "apiserver/expr/device"}, "a choice among objects, by their selectors; it asks nobody"},
 	{"kubelet", []string{"internal/profiling", "controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/netsysctl", "internal/certrotation", "internal/csivolume", "internal/logind", "internal/memnet"}, "the node agent runs on any machine, over any client"},
 	{"proxy", []string{"controller", "apiserver/kind", "apiserver/client", "proxy/...", "internal/netsysctl"}, "the proxy runs on any machine, over any client"},
+	{"dashboard", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
 	{"runtime", []string{"runtime/...", "internal/spdyclient"}, "container runtimes know nothing of clusters"},
 	{"", []string{"controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/..."}, "the root assembles everything"},
-	{"examples", []string{"", "agent", "controlplane", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
+	{"examples", []string{"", "agent", "controlplane", "dashboard", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
 }
 
 // nowhere lists modules that must not be imported at all: Keelson replaces them.

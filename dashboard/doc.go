@@ -1,0 +1,31 @@
+// Package dashboard is a read-only web UI for a cluster, or for a control plane that has only an application's own kinds.
+//
+//	mux.Handle("/ui/", dashboard.New(cluster))
+//
+// It shows what is unhealthy, a live table of any kind, and for each object its YAML, events, logs, owners and history, with
+// the reasons that the controllers and the scheduler give for its state. See docs/dashboard.md.
+//
+// # Access
+//
+// A viewer logs in with a bearer token that the API server accepts. A proxy can send one in the Authorization header instead.
+// The dashboard has no credentials of its own: it sends the viewer's token with every request to the API server, so RBAC, audit
+// logging and API Priority and Fairness apply, and a token that expires or is revoked stops working at once. Tokens stay in this
+// process's memory; the browser gets a random session cookie. A session ends after 12 hours, at logout, and with the process.
+// Serve the dashboard over TLS unless it listens on loopback.
+//
+// History needs the permission get on RESOURCE/history. What controllers and the scheduler report needs the verb explain on the
+// object. Reports on dependents and nodes that the viewer cannot read are left out, but the object's own may name them.
+//
+// The values and annotations of Secrets are hidden, as is the last-applied-configuration annotation of every object. A value
+// that a workload copies elsewhere, such as into its log, is shown.
+//
+// # Live pages
+//
+// Pages are rendered on the server, and work without JavaScript. A script reloads the visible page every two seconds and applies
+// the differences. Tables are searched, sorted and paged on the server. One of 1,000 rows or more is kept for five minutes for the
+// token that listed it, and brought up to date with a short watch; each use is authorized again.
+//
+// # Concurrency
+//
+// The handler is safe for concurrent use. It needs no Run or Close, since its goroutines end with their requests. It logs nothing.
+package dashboard

@@ -1,0 +1,121 @@
+package dashboard
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// tone is how good a state is, from unknown to worst.
+type tone int
+
+const (
+	neutral tone = iota
+	good
+	warning
+	bad
+)
+
+// String returns the tone's CSS class.
+func (t tone) String() string { return [...]string{"neutral", "good", "warning", "bad"}[t] }
+
+// health summarizes an object of any kind.
+type health struct {
+	Tone    tone
+	State   string // a word or two
+	Message string // of the condition that decided, if one did
+}
+
+func (h health) unhealthy() bool { return h.Tone >= warning }
+
+type condition struct {
+	Type, Status, Reason, Message, LastTransitionTime string
+}
+
+// Tone judges the condition types that Kubernetes' conventions give a meaning. Others are neutral.
+func (c condition) Tone() tone {
+	positive := slices.Contains([]string{"Ready", "Available", "Healthy", "Established", "PodScheduled", "ContainersReady"}, c.Type)
+	negative := strings.HasSuffix(c.Type, "Pressure") ||
+		slices.Contains([]string{"Failed", "Degraded", "Stalled", "ReplicaFailure", "NetworkUnavailable"}, c.Type)
+	switch {
+	case c.Reason == "PodCompleted":
+		return neutral
+	case positive && c.Status == "True":
+		return good
+	case positive && c.Status == "Unknown":
+		return warning
+	case positive, negative && c.Status == "True", c.Reason == "ProgressDeadlineExceeded":
+		return bad
+	}
+	return neutral
+}
+
+// wordTone judges a word of a status column.
+func wordTone(word string) tone {
+	word, _, _ = strings.Cut(word, ",") // Ready,SchedulingDisabled
+	word = strings.ToLower(word)
+	switch word {
+	case "running", "ready", "active", "bound", "available", "healthy", "complete", "completed", "succeeded", "true":
+		return good
+	case "false":
+		return bad
+	case "pending", "terminating", "unknown", "warning", "containercreating", "podinitializing", "schedulinggated":
+		return warning
+	}
+	for _, part := range []string{
+		"err", "fail", "backoff", "crash", "notready", "unhealthy", "degraded", "evicted", "oomkilled", "lost", "invalid", "exceeded",
+		"outof", "exitcode", "signal:", "cannotrun", "statusunknown",
+	} {
+		// "err" is also inside harmless words, such as Transferring.
+		if strings.Contains(word, part) && (part != "err" || strings.HasPrefix(strings.TrimPrefix(word, "init:"), part) || strings.Contains(word, "error")) {
+			return bad
+		}
+	}
+	if strings.HasPrefix(word, "init:") {
+		return warning
+	}
+	return neutral
+}
+
+// assess returns the worst of what an object's cells and conditions say.
+func assess(cell func(column string) string, conditions []condition, deleting bool) health {
+	state := cmp.Or(cell("Status"), cell("State"), cell("Phase"))
+	h := health{Tone: wordTone(state), State: state}
+	if state == "Completed" || state == "Succeeded" { // it is not ready, and that is right
+		return h
+	}
+	worsen := func(to health) {
+		if to.Tone > h.Tone {
+			h = to
+		} else if to.Tone == h.Tone && h.Message == "" {
+			h.Message = to.Message
+		}
+	}
+	ready := cell("Ready")
+	have, want, isRatio := strings.Cut(ready, "/")
+	if !isRatio {
+		want = cell("Desired")
+	}
+	n, err1 := strconv.Atoi(have)
+	wanted, err2 := strconv.Atoi(want)
+	switch flag := cmp.Or(cell("Healthy"), ready); {
+	case err1 == nil && err2 == nil && n < wanted:
+		worsen(health{Tone: warning, State: have + "/" + want + " ready"})
+	case err1 == nil && err2 == nil, strings.EqualFold(flag, "true"):
+		worsen(health{Tone: good, State: cmp.Or(state, "Ready")})
+	case strings.EqualFold(flag, "false"):
+		worsen(health{Tone: bad, State: "NotReady", Message: cell("Problem")})
+	}
+	for _, c := range conditions {
+		if t := c.Tone(); t == good {
+			worsen(health{Tone: good, State: cmp.Or(state, c.Type)})
+		} else if t != neutral {
+			worsen(health{Tone: t, State: cmp.Or(c.Reason, c.Type+"="+c.Status), Message: c.Message})
+		}
+	}
+	if deleting {
+		worsen(health{Tone: warning, State: "Terminating"})
+	}
+	return h
+}

@@ -1,0 +1,78 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+)
+
+const (
+	logLines    = 1000
+	maxLogBytes = 1 << 20
+
+	// logReadTime ends a log that a custom kind streams without end.
+	logReadTime = 2 * time.Second
+)
+
+type logs struct {
+	Containers []container
+	Container  string
+	Text       string
+	Error      string // such as that the container has not started
+}
+
+// logs reads the end of the log subresource of a pod or a custom kind.
+func (v *viewer) logs(ctx context.Context, p *page, o *objectPage) (*logs, error) {
+	l := &logs{}
+	path := p.Resource.path(o.Namespace, o.Name) + "/log"
+	if p.Resource.Name() == "pods" {
+		var pod corev1.Pod
+		if err := convert(o.object, &pod); err != nil {
+			return nil, err
+		}
+		if l.Containers = containersOf(&pod); len(l.Containers) > 0 {
+			l.Container = cmp.Or(p.Param("container"), pod.Annotations["kubectl.kubernetes.io/default-container"], l.Containers[0].Name)
+		}
+		path += "?" + url.Values{
+			"container": {l.Container}, "tailLines": {strconv.Itoa(logLines)}, "previous": {strconv.FormatBool(p.Param("previous") != "")},
+		}.Encode()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	body, err := v.open(ctx, path, "*/*")
+	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
+		return nil, err
+	} else if err != nil {
+		l.Error = err.Error()
+		return l, nil
+	}
+	defer body.Close()
+	defer time.AfterFunc(logReadTime, cancel).Stop()
+	var end tail
+	if _, err := io.Copy(&end, body); err != nil && !errors.Is(err, context.Canceled) {
+		l.Error = err.Error()
+	}
+	lines := strings.SplitAfter(string(end[max(0, len(end)-maxLogBytes):]), "\n")
+	text := strings.ToValidUTF8(strings.Join(lines[max(0, len(lines)-logLines-1):], ""), "\uFFFD")
+	l.Text = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`).ReplaceAllString(text, "") // terminal colors
+	return l, nil
+}
+
+// tail keeps at least the last maxLogBytes that were written to it.
+type tail []byte
+
+func (t *tail) Write(data []byte) (int, error) {
+	if *t = append(*t, data...); len(*t) > 2*maxLogBytes {
+		*t = append((*t)[:0], (*t)[len(*t)-maxLogBytes:]...)
+	}
+	return len(data), nil
+}

@@ -1,0 +1,270 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
+)
+
+// overviewRows limits each list of the overview.
+const overviewRows = 8
+
+type overview struct {
+	Counts       []kindCount
+	Problems     []problem
+	ProblemCount int
+	Members      []member
+	Nodes        []node
+	NodeCount    int
+	CPU, Memory  usage
+	NoUsage      string // why usage is unknown
+	Warnings     []event
+
+	Forbidden []string // kinds that the viewer cannot list
+	Errors    []string
+}
+
+type kindCount struct {
+	Resource                  *resource
+	Total, Good, Warning, Bad int
+}
+
+func (c kindCount) Unhealthy() int { return c.Warning + c.Bad }
+
+// Bar returns the segments of the health bar, in percent. A single unhealthy object among thousands stays visible.
+func (c kindCount) Bar() (segments []segment) {
+	end := 100.0
+	for _, part := range []struct {
+		tone tone
+		n    int
+	}{{bad, c.Bad}, {warning, c.Warning}, {good, c.Good}} {
+		if part.n > 0 {
+			width := min(end, max(3, 100*float64(part.n)/float64(c.Total)))
+			end -= width
+			segments = append(segments, segment{part.tone, end, width})
+		}
+	}
+	return segments
+}
+
+type segment struct {
+	Tone         tone
+	Start, Width float64
+}
+
+type problem struct {
+	Kind, Namespace, Name, Link string
+	Health                      health
+	Created                     time.Time
+
+	resource *resource // nil for the API server itself
+}
+
+type member struct {
+	Name, Role, Address, Link string
+	Health                    health
+}
+
+type node struct {
+	Name, Link  string
+	Health      health
+	CPU, Memory usage
+}
+
+// usage is the use of CPU in cores or of memory in bytes. Total is zero if it is unknown.
+type usage struct{ Used, Total float64 }
+
+func (u usage) Percent() int { return int(100*u.Used/max(u.Total, 1e-9) + 0.5) }
+
+func (u usage) Cores() string { return fmt.Sprintf("%.2f of %.4g cores", u.Used, u.Total) }
+
+func (u usage) Bytes() string {
+	return fmt.Sprintf("%.1f of %.1f GiB", u.Used/(1<<30), u.Total/(1<<30))
+}
+
+func (u usage) plus(other usage) usage { return usage{u.Used + other.Used, u.Total + other.Total} }
+
+func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
+	o := &overview{}
+	kinds := slices.Concat(
+		v.resources.named(membersResource, "nodes", "pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "persistentvolumeclaims"),
+		v.resources.filter((*resource).custom), v.resources.named("namespaces"))
+	for _, l := range v.listAll(ctx, kinds, p.Namespace) {
+		if apierrors.IsUnauthorized(l.err) {
+			return nil, l.err
+		}
+		if !o.check(l.resource.Title(), l.err) {
+			continue
+		}
+		o.count(p, l)
+		switch l.resource.Name() {
+		case membersResource:
+			o.addMembers(p, l)
+		case "nodes":
+			v.addNodes(ctx, p, o, l)
+		}
+	}
+	if v.resources.byName(membersResource) == nil {
+		v.addSingleMember(ctx, o)
+	}
+	o.ProblemCount = len(o.Problems)
+	slices.SortStableFunc(o.Problems, func(a, b problem) int { return cmp.Compare(b.Health.Tone, a.Health.Tone) })
+	o.Problems = o.Problems[:min(len(o.Problems), overviewRows)]
+	for i := range o.Problems {
+		v.completeProblem(ctx, p, &o.Problems[i])
+	}
+	warnings, err := v.events(ctx, p, p.Namespace, fields.Set{"type": corev1.EventTypeWarning})
+	if o.check("Events", err) {
+		o.Warnings = warnings[:min(len(warnings), overviewRows)]
+	}
+	return o, nil
+}
+
+// fillWithoutQuorum shows which members are down while the API server rejects all requests except discovery and cached reads. It
+// returns outage if it cannot.
+func (v *viewer) fillWithoutQuorum(ctx context.Context, p *page, outage error) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	all, err := v.discover(ctx)
+	members := all.byName(membersResource)
+	if err != nil || members == nil {
+		return outage
+	}
+	t, err := v.readTable(ctx, tablePath(members, "")+"&resourceVersion=0")
+	if err != nil {
+		return outage
+	}
+	p.Title, p.Navigation, p.Overview = "Overview", navigation(all), &overview{Errors: []string{"all kinds: " + outage.Error()}}
+	p.Overview.addMembers(p, listing{resource: members, table: t})
+	return nil
+}
+
+// check notes why a kind could not be listed, and reports whether it could.
+func (o *overview) check(title string, err error) bool {
+	if apierrors.IsForbidden(err) {
+		o.Forbidden = append(o.Forbidden, title)
+	} else if err != nil && !slices.ContainsFunc(o.Errors, func(known string) bool { return strings.HasSuffix(known, err.Error()) }) {
+		o.Errors = append(o.Errors, title+": "+err.Error())
+	}
+	return err == nil
+}
+
+func (o *overview) count(p *page, l listing) {
+	c := kindCount{Resource: l.resource, Total: len(l.table.rows)}
+	name := l.resource.Name()
+	for _, r := range l.table.rows {
+		switch r.health.Tone {
+		case good:
+			c.Good++
+		case warning:
+			c.Warning++
+		case bad:
+			c.Bad++
+		}
+		if r.health.unhealthy() && (name != "namespaces" || p.Namespace == "" || p.Namespace == r.name) {
+			o.Problems = append(o.Problems, problem{
+				Kind: l.resource.Kind, Namespace: r.namespace, Name: r.name, Health: r.health, Created: r.created, resource: l.resource,
+			})
+		}
+	}
+	// An application's few kinds are shown even when empty; the many of installed operators are not.
+	if name != membersResource && name != "namespaces" && (c.Total > 0 || name == "pods" || name == "nodes" || l.resource.custom() && len(o.Counts) < 4) {
+		o.Counts = append(o.Counts, c)
+	}
+}
+
+// completeProblem adds the link, and for a pod the reason, which its row lacks.
+func (v *viewer) completeProblem(ctx context.Context, p *page, pr *problem) {
+	if pr.resource == nil {
+		return
+	}
+	pr.Link = p.ObjectLink(pr.resource, pr.Namespace, pr.Name)
+	var pod corev1.Pod
+	if pr.resource.Name() != "pods" || v.get(ctx, pr.resource.path(pr.Namespace, pr.Name), &pod) != nil {
+		return
+	}
+	for _, c := range containersOf(&pod) {
+		if c.Health.unhealthy() {
+			pr.Health.Message = cmp.Or(pr.Health.Message, c.Health.Message)
+		}
+	}
+	for _, c := range pod.Status.Conditions {
+		if c.Status == corev1.ConditionFalse {
+			pr.Health.Message = cmp.Or(pr.Health.Message, c.Message)
+		}
+	}
+	pr.Health.Message = cmp.Or(pod.Status.Message, pr.Health.Message)
+}
+
+func (o *overview) addMembers(p *page, l listing) {
+	for _, r := range l.table.rows {
+		m := member{Name: r.name, Role: "Learner", Address: l.table.cell(r, "Address"), Link: p.ObjectLink(l.resource, "", r.name), Health: r.health}
+		if l.table.cell(r, "Leader") == "true" {
+			m.Role = "Leader"
+		} else if l.table.cell(r, "Voter") == "true" {
+			m.Role = "Voter"
+		}
+		o.Members = append(o.Members, m)
+	}
+}
+
+// addSingleMember shows the readiness of an API server that does not serve members, which begins when a second one joins.
+func (v *viewer) addSingleMember(ctx context.Context, o *overview) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	m := member{Name: "API server", Health: health{Tone: good, State: "Ready"}}
+	body, err := v.open(ctx, "/readyz", "*/*")
+	switch {
+	case apierrors.IsForbidden(err):
+		return
+	case err != nil:
+		checks := slices.DeleteFunc(strings.Split(err.Error(), "\n"), func(line string) bool { return strings.HasPrefix(line, "[+]") })
+		m.Health = health{bad, "NotReady", strings.Join(checks, "\n")}
+		o.Problems = append(o.Problems, problem{Kind: "Control plane", Name: m.Name, Health: m.Health})
+	default:
+		defer body.Close()
+	}
+	o.Members = append(o.Members, m)
+}
+
+// addNodes adds the total usage, and the nodes that are least healthy or busiest.
+func (v *viewer) addNodes(ctx context.Context, p *page, o *overview, l listing) {
+	var metrics struct {
+		Items []struct {
+			Metadata struct{ Name string }
+			Usage    map[corev1.ResourceName]string
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	if err := v.get(ctx, "/apis/metrics.k8s.io/v1beta1/nodes", &metrics); err != nil {
+		o.NoUsage = err.Error()
+	} else if len(metrics.Items) == 0 {
+		o.NoUsage = "no node has reported any yet"
+	}
+	used := map[string]map[corev1.ResourceName]string{}
+	for _, item := range metrics.Items {
+		used[item.Metadata.Name] = item.Usage
+	}
+	for _, r := range l.table.rows {
+		n := node{Name: r.name, Link: p.ObjectLink(l.resource, "", r.name), Health: r.health}
+		if u := used[r.name]; u != nil {
+			n.CPU = usage{parseQuantity(u[corev1.ResourceCPU]), parseQuantity(r.allocatable[corev1.ResourceCPU])}
+			n.Memory = usage{parseQuantity(u[corev1.ResourceMemory]), parseQuantity(r.allocatable[corev1.ResourceMemory])}
+		}
+		o.CPU, o.Memory = o.CPU.plus(n.CPU), o.Memory.plus(n.Memory)
+		o.Nodes = append(o.Nodes, n)
+	}
+	if o.NodeCount = len(o.Nodes); o.NodeCount > overviewRows {
+		load := func(n node) int { return max(n.CPU.Percent(), n.Memory.Percent()) }
+		slices.SortStableFunc(o.Nodes, func(a, b node) int { return cmp.Or(cmp.Compare(b.Health.Tone, a.Health.Tone), load(b)-load(a)) })
+		o.Nodes = o.Nodes[:overviewRows]
+	}
+}

@@ -1,0 +1,176 @@
+// Uses the dashboard in headless Chromium. TestBrowser passes the URL of its server. With $SCREENSHOTS, pictures go to that directory.
+import assert from "node:assert/strict";
+import { chromium } from "playwright-core";
+
+const server = process.argv[2];
+const ui = `${server}/tools/ui/`;
+
+/**
+ * Sends a request to the API server as the administrator.
+ * @param {string} method
+ * @param {string} path
+ * @param {object} [body]
+ */
+async function api(method, path, body) {
+  const type = method === "PATCH" ? "application/strategic-merge-patch+json" : "application/json";
+  const headers = { Authorization: "Bearer admin-token", "Content-Type": type };
+  const response = await fetch(`${server}/cluster${path}`, { method, headers, body: JSON.stringify(body) });
+  assert.ok(response.ok, `${method} ${path}: ${response.status}`);
+  return response.json();
+}
+
+const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM,
+  args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
+});
+const wide = { width: 1280, height: 800 };
+const page = await browser.newPage({ viewport: wide });
+page.setDefaultTimeout(90000);
+
+/** @type {string[]} */
+const errors = [];
+page.on("pageerror", (error) => errors.push(error.message));
+page.on("dialog", (dialog) => errors.push(`dialog: ${dialog.message()}`));
+page.on("console", (message) => {
+  if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) {
+    errors.push(message.text()); // such as a violation of the content security policy
+  }
+});
+
+/** @param {string | RegExp} text */
+const see = (text) => page.getByText(text).first().waitFor();
+/** @param {string} name */
+const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
+/** @param {number} n */
+const rows = (n) => page.locator(`.rows tbody > tr:nth-child(${n}):last-child`).waitFor();
+
+/**
+ * Checks that the page fits a wide and a narrow window.
+ * @param {string} name
+ */
+async function inspect(name) {
+  for (const [suffix, viewport, colorScheme] of /** @type {const} */ ([["narrow", { width: 390, height: 800 }, "dark"], ["wide", wide, "light"]])) {
+    await page.setViewportSize(viewport);
+    await page.emulateMedia({ colorScheme });
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} overflows a ${suffix} window`);
+    if (process.env.SCREENSHOTS) {
+      await page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}-${suffix}.png` });
+    }
+  }
+  console.log(`ok ${name}`);
+}
+
+/** @param {string} token */
+async function logIn(token) {
+  await page.getByLabel("Bearer token").fill(token);
+  await page.keyboard.press("Enter");
+}
+
+try {
+  await page.goto(`${ui}?kind=pods`);
+  await logIn("wrong");
+  await see("does not accept this token");
+  await inspect("login");
+  await logIn("admin-token");
+  await rows(9);
+  assert.deepEqual((await page.context().cookies()).map((cookie) => [cookie.path, cookie.httpOnly]), [["/tools/ui", true]]);
+  await see(/^(CrashLoopBackOff|Error)$/);
+  await inspect("pods");
+
+  // Search and move by keyboard. Live updates keep the text and the focus.
+  await page.keyboard.press("/");
+  await page.keyboard.type("storefront");
+  await rows(4);
+  await page.keyboard.press("ArrowDown");
+  const focused = await page.locator("a.name:focus").textContent();
+  await api("PATCH", "/apis/apps/v1/namespaces/shop/deployments/storefront?fieldManager=kubectl-scale", { spec: { replicas: 6 } });
+  await rows(6);
+  assert.equal(await page.locator("a.name:focus").textContent(), focused);
+  assert.equal(await page.getByLabel("Search").inputValue(), "storefront");
+  await page.keyboard.press("Enter");
+  await follow("Logs");
+  await see("<img src=x onerror=alert(1)>");
+  const log = await page.locator("#log").textContent();
+  await page.waitForFunction((old) => document.getElementById("log")?.textContent !== old, log);
+  assert.equal(await page.locator("main img").count(), 0);
+  await inspect("logs");
+  await follow("Owners");
+  await follow("storefront");
+  await follow("Owners");
+  await page.locator(".tree li li li").nth(5).waitFor();
+  await inspect("owners");
+  await follow("YAML");
+  await see("replicas: 6");
+  await inspect("yaml");
+
+  await api("PATCH", "/apis/apps/v1/namespaces/shop/deployments/catalog?fieldManager=kubectl-edit", {
+    spec: { paused: true, template: { spec: { containers: [{ name: "catalog", image: "example.com/catalog:1.5", env: [{ name: "CACHE", value: "on" }] }] } } },
+  });
+  await page.goto(`${ui}?kind=deployments.apps&object=shop/catalog&tab=History`);
+  await see("Updated by kubectl-edit");
+  await page.locator("ins", { hasText: "catalog:1.5" }).waitFor();
+  await inspect("history");
+  const collapsed = page.locator("details", { hasText: "DeploymentPaused" }).first();
+  await collapsed.locator("summary").press("Enter");
+  await api("PATCH", "/apis/apps/v1/namespaces/shop/deployments/catalog?fieldManager=kubectl-label", { metadata: { labels: { tier: "backend" } } });
+  await see("Updated by kubectl-label");
+  assert.ok(await collapsed.locator(".diff").isVisible(), "an update leaves an expanded version open");
+
+  await follow("Overview");
+  await see("Needs attention");
+  await see(/of [\d.]+ cores/);
+  await inspect("overview");
+  await follow("recommender");
+  await see("Why it is in this state");
+  await inspect("stuck");
+  await page.goto(`${ui}?kind=pods&q=recommender`);
+  await page.locator(".rows a.name").click();
+  await see("Why it is not scheduled");
+  await page.getByRole("row", { name: /node-2 Insufficient memory/ }).waitFor();
+  await inspect("unscheduled");
+
+  await follow("Events");
+  await page.locator(".rows").waitFor();
+  await inspect("events");
+  await follow("All kinds");
+  await inspect("kinds");
+  await follow("CronJobs");
+  await see("No CronJobs");
+  await inspect("empty");
+
+  await page.getByLabel("Namespace").fill("default");
+  await page.keyboard.press("Enter");
+  await see("No CronJobs in default");
+  await follow("Show all");
+
+  await follow("Queues");
+  await see("orders");
+  await fetch(`${server}/outage`, { method: "POST" });
+  await see("The API server is unavailable (no quorum)");
+  await inspect("outage");
+  await api("PATCH", "/api/v1/namespaces/shop/secrets/database", { stringData: { password: "swordplay" } });
+  await page.goto(`${ui}?kind=secrets&object=shop/database&tab=History`);
+  await see("The API server is unavailable");
+  await fetch(`${server}/outage`, { method: "DELETE" });
+  await see("(hidden, change 1)");
+  await page.locator("#offline").waitFor({ state: "hidden" });
+  assert.doesNotMatch(await page.content(), /swordfish|swordplay|c3dv/);
+
+  // A service account without permissions sees nothing, and is logged out when it is deleted.
+  const account = "/api/v1/namespaces/shop/serviceaccounts/intern";
+  await page.getByRole("button", { name: "Log out" }).click();
+  await logIn((await api("POST", `${account}/token`, { spec: {} })).status.token);
+  await follow("Pods");
+  await see("You do not have permission");
+  await inspect("forbidden");
+  await api("DELETE", account);
+  await see("expired or was revoked");
+  await logIn("admin-token");
+  await rows(11);
+  assert.deepEqual(errors, []);
+} catch (error) {
+  console.error(page.url(), errors, await page.locator("body").innerText());
+  throw error;
+} finally {
+  await browser.close();
+}
