@@ -9,6 +9,8 @@
 //
 // Containers need a command (or an image that a resolver knows; this program has none): their image is ignored.
 //
+// With --dashboard 127.0.0.1:8080 it serves a web UI, and prints how to log in. See docs/dashboard.md.
+//
 // With --runtime SOCKET, as root, it runs real containers instead, with a pod network, Services and DNS. keelson.service is a
 // systemd unit for that.
 //
@@ -78,6 +80,10 @@ func run(ctx context.Context, o options) error {
 		}
 		defer containers.Close(context.WithoutCancel(ctx))
 	}
+	var dashboardToken string
+	if o.dashboard != "" {
+		dashboardToken = addDashboardUser(&cfg)
+	}
 	cluster, err := keelson.New(cfg)
 	if err != nil {
 		return err
@@ -86,6 +92,13 @@ func run(ctx context.Context, o options) error {
 		if err := restore(ctx, o); err != nil {
 			return fmt.Errorf("--restore: %w", err)
 		}
+	}
+	if o.dashboard != "" {
+		stop, err := serveDashboard(cluster, o.dashboard, dashboardToken)
+		if err != nil {
+			return fmt.Errorf("--dashboard: %w", err)
+		}
+		defer stop()
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -22,6 +22,7 @@ type options struct {
 	keepPods, machines, verbose      bool
 	networkPolicy, shared            bool
 
+	dashboard    string
 	runtime, cni string
 	join         controlplane.JoinConfig
 	backups      keelson.BackupSchedule
@@ -36,6 +37,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.listen, "listen", "127.0.0.1:6443", "address of the HTTPS API, with port 0 for a free one; 0.0.0.0:6443 by default with --runtime or --join")
 	f.StringVar(&o.kubeconfig, "kubeconfig", "", "file to write the administrator's kubeconfig to, and to keep current after a renewal, revocation or CA rotation")
 	f.StringVar(&o.dns, "dns", "127.0.0.1:0", "address of the DNS server for Services, or empty for none; this machine's port 53 by default with --runtime")
+	f.StringVar(&o.dashboard, "dashboard", "", "address at which to serve the read-only web dashboard, such as 127.0.0.1:8080")
 	f.IntVar(&o.nodes, "nodes", 1, "how many nodes with process pods run here")
 	f.BoolVar(&o.keepPods, "keep-pods", false, "leave pods running when stopped, for the next start to adopt")
 	f.BoolVar(&o.machines, "machines", false, "let other machines join as nodes and control planes, and run no process pods; needs --listen at an address that they reach")
