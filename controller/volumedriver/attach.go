@@ -121,7 +121,8 @@ func (d *driver) publish(ctx context.Context, a *storagev1.VolumeAttachment) (ma
 	ctx, cancel := d.call(ctx)
 	defer cancel()
 	out, err := d.service.ControllerPublishVolume(ctx, &csi.ControllerPublishVolumeRequest{
-		VolumeId: v.Spec.CSI.VolumeHandle, NodeId: node, VolumeContext: v.Spec.CSI.VolumeAttributes, Secrets: secrets, Readonly: v.Spec.CSI.ReadOnly,
+		VolumeId: v.Spec.CSI.VolumeHandle, NodeId: node, VolumeContext: v.Spec.CSI.VolumeAttributes, Secrets: secrets,
+		Readonly:         v.Spec.CSI.ReadOnly && can[csi.ControllerServiceCapability_RPC_PUBLISH_READONLY], // the specification requires false otherwise
 		VolumeCapability: capabilityOf(v, can[csi.ControllerServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER]),
 	})
 	return out.GetPublishContext(), err
