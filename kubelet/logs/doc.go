@@ -4,6 +4,8 @@
 //
 //	2016-10-06T00:17:09.669794202Z stdout F The content of the log entry
 //
+// The JSON lines of Docker's json-file log driver are read too.
+//
 // [Copy] writes the texts of a file's records: the last so many, those since a time, with their times, up to a size, and
 // on request those that come later, until the container has ended.
 //

@@ -2,6 +2,7 @@ package logs
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"time"
 )
@@ -14,9 +15,12 @@ type Record struct {
 	Text    []byte // without the line's end
 }
 
-// Parse reads one line, with or without its end. The record's text shares line's memory.
+// Parse reads one line in CRI's or Docker's format, with or without its end. The record's text may share line's memory.
 func Parse(line []byte) (Record, error) {
 	line = bytes.TrimSuffix(line, []byte("\n"))
+	if bytes.HasPrefix(line, []byte("{")) {
+		return parseDocker(line)
+	}
 	stamp, rest, ok := bytes.Cut(line, []byte(" "))
 	if !ok {
 		return Record{}, fmt.Errorf("log line %.40q: want time, stream, tag and text", line)
@@ -38,4 +42,21 @@ func Parse(line []byte) (Record, error) {
 		return Record{}, fmt.Errorf("log line %.40q: tag %.10q: want F or P", line, tag)
 	}
 	return Record{at, string(stream), string(tag) == "P", text}, nil
+}
+
+// parseDocker reads a line of Docker's json-file log driver, in which a text without a final newline is partial.
+func parseDocker(line []byte) (Record, error) {
+	var entry struct {
+		Log    string    `json:"log"`
+		Stream string    `json:"stream"`
+		Time   time.Time `json:"time"`
+	}
+	if err := json.Unmarshal(line, &entry); err != nil {
+		return Record{}, fmt.Errorf("log line %.40q: %w", line, err)
+	}
+	if entry.Stream != "stdout" && entry.Stream != "stderr" {
+		return Record{}, fmt.Errorf("log line %.40q: stream %.10q: want stdout or stderr", line, entry.Stream)
+	}
+	text, full := bytes.CutSuffix([]byte(entry.Log), []byte("\n"))
+	return Record{entry.Time, entry.Stream, !full, text}, nil
 }

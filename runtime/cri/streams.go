@@ -97,7 +97,10 @@ func dial(ctx context.Context, address string, talk func(*http.Client, *http.Req
 	if err != nil || u.Host == "" {
 		return status.Errorf(codes.Internal, "the runtime's streaming server is at %q: want an URL", address)
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, nil)
+	if u.Scheme == "" { // cri-dockerd returns //HOST:PORT/PATH
+		u.Scheme = "http"
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), nil)
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}

@@ -30,6 +30,8 @@ type withURLs struct {
 	server *httptest.Server
 	exec   func(ctx context.Context, s kruntime.Streams) error // nil: the fake's
 
+	schemeless bool // as cri-dockerd's
+
 	mu    sync.Mutex
 	calls []http.HandlerFunc
 }
@@ -58,7 +60,11 @@ func (w *withURLs) url(call http.HandlerFunc) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.calls = append(w.calls, call)
-	return w.server.URL + "/" + strconv.Itoa(len(w.calls)-1)
+	url := w.server.URL + "/" + strconv.Itoa(len(w.calls)-1)
+	if w.schemeless {
+		return strings.TrimPrefix(url, "http:")
+	}
+	return url
 }
 
 func (w *withURLs) Exec(ctx context.Context, q *runtimeapi.ExecRequest) (*runtimeapi.ExecResponse, error) {
@@ -239,4 +245,16 @@ func connected(t *testing.T) (a, b *net.TCPConn) {
 	require.NoError(t, err)
 	t.Cleanup(func() { near.Close(); far.Close() })
 	return near.(*net.TCPConn), far.(*net.TCPConn)
+}
+
+func TestStreamingURLWithoutAScheme(t *testing.T) {
+	w, r, _, id := container(t, runtimetest.Config{})
+	w.schemeless = true
+	w.exec = func(_ context.Context, s kruntime.Streams) error {
+		_, err := io.WriteString(s.Stdout, "hello")
+		return err
+	}
+	var out bytes.Buffer
+	require.NoError(t, r.StreamExec(t.Context(), id, []string{"greet"}, kruntime.Streams{Stdout: &out}))
+	require.Equal(t, "hello", out.String())
 }
