@@ -47,5 +47,5 @@ func (k *Kubelet) PodState() int {
 	defer k.objects.mu.Unlock()
 	k.volumes.mu.Lock()
 	defer k.volumes.mu.Unlock()
-	return len(k.workers) + len(k.byName) + len(k.objects.entries) + len(k.objects.byPod) + len(k.volumes.tokens) + len(k.volumes.issued) + len(k.volumes.places)
+	return len(k.workers) + len(k.byName) + len(k.objects.entries) + len(k.objects.byPod) + len(k.volumes.tokens) + len(k.volumes.issued) + len(k.volumes.places) + len(k.volumes.ready)
 }

@@ -19,7 +19,7 @@ func linkName(pod *corev1.Pod, container, id string) string {
 
 // linkLog links the log of a container that has just started, so that collectors also find short-lived ones.
 func (k *Kubelet) linkLog(pod *corev1.Pod, container string, attempt uint32, id string) {
-	if k.config.LogLinks != "" { // linkLogs retries and reports errors
+	if k.config.LogLinks != "" && os.MkdirAll(k.config.LogLinks, 0o755) == nil { // linkLogs retries and reports errors
 		_ = os.Symlink(k.logPath(pod, logFile(container, attempt)), filepath.Join(k.config.LogLinks, linkName(pod, container, id)))
 	}
 }
