@@ -18,7 +18,7 @@ import (
 
 // addContainerNode makes this machine a node that runs containers, with a pod network, Services and DNS. The caller closes the runtime.
 func addContainerNode(ctx context.Context, cfg *keelson.Config, o options) (*cri.Runtime, error) {
-	address, err := machineAddress(o.listen)
+	address, err := machineAddress(o.listen, o.podCIDRs[0])
 	if err != nil {
 		return nil, err
 	}
@@ -28,10 +28,19 @@ func addContainerNode(ctx context.Context, cfg *keelson.Config, o options) (*cri
 	}
 	node := keelson.NodeConfig{Name: strings.ToLower(host)}
 	node.Kubelet.Address = address.String()
+	for _, cidr := range o.podCIDRs {
+		if cidr.Addr().Is4() != address.Is4() {
+			other, err := interfaceAddress(cidr)
+			if err != nil {
+				return nil, err
+			}
+			node.Kubelet.SecondaryAddress = other.String()
+		}
+	}
 	if o.dns != "" {
 		server, err := netip.ParseAddrPort(o.dns)
 		if err != nil || server.Port() != 53 || !server.Addr().IsGlobalUnicast() {
-			return nil, fmt.Errorf("--dns %s: containers need port 53 of an address that they reach, such as %s:53", o.dns, address)
+			return nil, fmt.Errorf("--dns %s: containers need port 53 of an address that they reach, such as %s", o.dns, netip.AddrPortFrom(address, 53))
 		}
 		node.Kubelet.ClusterDNS = []netip.Addr{server.Addr()}
 	}
@@ -55,12 +64,12 @@ func addContainerNode(ctx context.Context, cfg *keelson.Config, o options) (*cri
 		return nil, fmt.Errorf("--runtime: %w", err)
 	}
 	node.Runtime = containers
-	cfg.Nodes, cfg.Proxy = []keelson.NodeConfig{node}, &keelson.ProxyConfig{Dataplane: dataplane}
+	cfg.Nodes, cfg.Proxy = []keelson.NodeConfig{node}, &keelson.ProxyConfig{Dataplane: dataplane, HealthzAddress: o.healthz}
 	return containers, nil
 }
 
 // machineAddress returns where pods reach this machine: the address of --listen or, for a wildcard, that of the first interface.
-func machineAddress(listen string) (netip.Addr, error) {
+func machineAddress(listen string, pods netip.Prefix) (netip.Addr, error) {
 	host, _, _ := net.SplitHostPort(listen)
 	if address, err := netip.ParseAddr(host); host != "" && (err != nil || !address.IsUnspecified()) {
 		if !address.IsGlobalUnicast() {
@@ -68,11 +77,16 @@ func machineAddress(listen string) (netip.Addr, error) {
 		}
 		return address, nil
 	}
+	return interfaceAddress(pods)
+}
+
+// interfaceAddress returns this machine's first address that has the IP family of a pod CIDR, and lies outside it.
+func interfaceAddress(pods netip.Prefix) (netip.Addr, error) {
 	addresses, err := net.InterfaceAddrs()
 	for _, a := range addresses {
-		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().Is4() && prefix.Addr().IsGlobalUnicast() {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().Is4() == pods.Addr().Is4() && prefix.Addr().IsGlobalUnicast() && !pods.Contains(prefix.Addr()) {
 			return prefix.Addr(), nil
 		}
 	}
-	return netip.Addr{}, errors.Join(errors.New("--runtime: this machine has no IPv4 address other than loopback"), err)
+	return netip.Addr{}, errors.Join(fmt.Errorf("--runtime: this machine has no address of the IP family of the pod CIDR %s, other than loopback", pods), err)
 }

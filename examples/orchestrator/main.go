@@ -24,7 +24,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net/netip"
 	"os"
 	"os/signal"
 	"slices"
@@ -68,7 +67,13 @@ func run(ctx context.Context, o options) error {
 	}
 	if o.machines || o.runtime != "" { // which the embedded network does not reach
 		cfg.EmbeddedNetwork, cfg.Proxy, o.nodes = false, nil, 0
-		cfg.NodeIPAM.Ranges = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}
+		cfg.NodeIPAM.Ranges = o.podCIDRs
+	}
+	if len(o.serviceCIDRs) > 0 {
+		cfg.ServiceRange = o.serviceCIDRs[0]
+	}
+	if len(o.serviceCIDRs) > 1 {
+		cfg.SecondaryServiceRange = o.serviceCIDRs[1]
 	}
 	for i := range o.nodes {
 		cfg.Nodes = append(cfg.Nodes, keelson.NodeConfig{Name: "node-" + strconv.Itoa(i+1)})

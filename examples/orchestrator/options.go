@@ -5,8 +5,10 @@ import (
 	"flag"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/keelson-dev/keelson"
@@ -22,7 +24,10 @@ type options struct {
 	keepPods, machines, verbose      bool
 	networkPolicy, shared            bool
 
-	dashboard    string
+	dashboard              string
+	serviceCIDRs, podCIDRs []netip.Prefix
+	healthz                netip.AddrPort
+
 	runtime, cni string
 	join         controlplane.JoinConfig
 	backups      keelson.BackupSchedule
@@ -45,6 +50,9 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.cni, "cni", "/etc/cni/net.d", "directory of the runtime's CNI configurations, with --runtime")
 	f.BoolVar(&o.shared, "shared", false, "with --runtime, neither delete images nor evict pods when the machine runs short, as other programs use it too")
 	f.BoolVar(&o.networkPolicy, "network-policy", false, "enforce NetworkPolicies here with --runtime, and let other nodes do so")
+	f.Func("service-cidr", "CIDR of Services, or one of each IP family separated by a comma (default: as before, or 10.96.0.0/16)", cidrs(&o.serviceCIDRs))
+	f.Func("pod-cidr", "CIDR of pods, or one of each IP family separated by a comma; repeat it at every start (default 10.244.0.0/16)", cidrs(&o.podCIDRs))
+	f.TextVar(&o.healthz, "healthz", netip.MustParseAddrPort("0.0.0.0:10256"), "with --runtime, the address of the health check for load balancers, or empty for none")
 	f.Func("join", "URLs of control planes, separated by commas: become one of them; implies --machines", func(urls string) error {
 		o.join.Servers = strings.Split(urls, ",")
 		return nil
@@ -71,10 +79,25 @@ func parse(args []string) (options, error) {
 	return o, o.complete(given)
 }
 
+// cidrs returns the parser of a flag that takes one or two CIDRs.
+func cidrs(to *[]netip.Prefix) func(string) error {
+	return func(list string) error {
+		*to = nil
+		for _, text := range strings.SplitN(list, ",", 2) {
+			cidr, err := netip.ParsePrefix(text)
+			if err != nil {
+				return err
+			}
+			*to = append(*to, cidr)
+		}
+		return nil
+	}
+}
+
 func (o *options) check(given map[string]bool) error {
 	for _, pair := range [][2]string{
 		{"ca-hash", "join"}, {"token", "join"}, {"name", "join"}, {"join", "data-dir"}, {"restore", "data-dir"},
-		{"backup-every", "backup-dir"}, {"backup-keep", "backup-dir"}, {"cni", "runtime"}, {"shared", "runtime"},
+		{"backup-every", "backup-dir"}, {"backup-keep", "backup-dir"}, {"cni", "runtime"}, {"shared", "runtime"}, {"healthz", "runtime"},
 	} {
 		if given[pair[0]] && !given[pair[1]] {
 			return fmt.Errorf("--%s needs --%s", pair[0], pair[1])
@@ -103,6 +126,20 @@ func (o *options) complete(given map[string]bool) error {
 	_, err := os.Stat(filepath.Join(o.dataDir, "member.json"))
 	member := given["join"] || o.dataDir != "" && err == nil // so that a restart needs no flags for it
 	o.machines = o.machines || member
+	if (given["service-cidr"] || given["pod-cidr"]) && !o.machines && o.runtime == "" {
+		return errors.New("--service-cidr and --pod-cidr need --runtime or --machines: process pods and their Services use loopback addresses")
+	}
+	if !given["pod-cidr"] {
+		o.podCIDRs = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}
+	}
+	for _, services := range o.serviceCIDRs {
+		if !slices.ContainsFunc(o.podCIDRs, func(pods netip.Prefix) bool { return pods.Addr().Is4() == services.Addr().Is4() }) {
+			return fmt.Errorf("--service-cidr %s needs a --pod-cidr of its IP family", services)
+		}
+	}
+	if o.podCIDRs[0].Addr().Is6() && !given["service-cidr"] {
+		return errors.New("an IPv6 --pod-cidr in first place needs --service-cidr, such as fd00:96::/112")
+	}
 	if given["join"] && !given["token"] {
 		o.join.Token = os.Getenv("KEELSON_TOKEN")
 	}
@@ -113,7 +150,7 @@ func (o *options) complete(given map[string]bool) error {
 		o.backups.Passphrase = o.passphrase
 	}
 	if o.runtime != "" && !given["dns"] {
-		address, err := machineAddress(o.listen)
+		address, err := machineAddress(o.listen, o.podCIDRs[0])
 		o.dns = net.JoinHostPort(address.String(), "53")
 		return err
 	}
