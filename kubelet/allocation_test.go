@@ -2,6 +2,7 @@ package kubelet_test
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -186,7 +187,10 @@ func TestEphemeralStorageLimits(t *testing.T) {
 		rt.layer.Store(4 << 20)
 		require.True(t, ready(n.settled("volume")))
 
-		require.NoError(t, os.WriteFile(filepath.Join(n.root, "pods", string(p.UID), "volumes", "scratch", "file"), make([]byte, 2<<20), 0o600))
+		data := make([]byte, 2<<20)
+		_, err := rand.Read(data) // which no file system compresses
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(filepath.Join(n.root, "pods", string(p.UID), "volumes", "scratch", "file"), data, 0o600))
 		p = n.settled("volume")
 		require.Equal(t, "Failed Evicted Pod ephemeral local storage usage exceeds the total limit of containers 5Mi. ", fmt.Sprint(p.Status.Phase, " ", p.Status.Reason, " ", p.Status.Message))
 		require.False(t, condition(p, corev1.DisruptionTarget), "the pod is at fault")
@@ -243,5 +247,37 @@ func TestASoftThresholdForPIDs(t *testing.T) {
 		<-time.After(time.Minute)
 		require.Equal(t, "The node was low on resource: pids. Threshold quantity: 100, available: 50. ", n.wait("web", hasFailed).Status.Message)
 		require.Equal(t, kubelet.PressureEvery+time.Minute+20*time.Second, time.Since(began).Truncate(5*time.Second))
+	})
+}
+
+// containerRuntime is a meteredRuntime with the cgroupfs driver.
+type containerRuntime struct{ *meteredRuntime }
+
+func (containerRuntime) RuntimeConfig(context.Context) (*runtimeapi.RuntimeConfigResponse, error) {
+	return &runtimeapi.RuntimeConfigResponse{Linux: &runtimeapi.LinuxRuntimeConfiguration{CgroupDriver: runtimeapi.CgroupDriver_CGROUPFS}}, nil
+}
+
+func TestPodsAreEvictedBeforeTheyReachTheLimitForAll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, rt := newMeteredNode(t, kubelet.Config{
+			KubeReserved: corev1.ResourceList{"memory": resource.MustParse("6Gi")}, EvictionHard: map[string]string{"memory.available": "1Gi"},
+		})
+		n.face = containerRuntime{rt}
+		all := filepath.Join(n.cgroups, "keelson_n1")
+		require.NoError(t, os.Mkdir(all, 0o700))
+		for file, text := range map[string]string{"../cgroup.controllers": "", "memory.max": "", "memory.current": "1", "memory.stat": "inactive_file 0"} {
+			require.NoError(t, os.WriteFile(filepath.Join(all, file), []byte(text), 0o600))
+		}
+		n.restart()
+		n.run(podOf("web", serving))
+		require.True(t, ready(n.settled("web")))
+		limit, err := os.ReadFile(filepath.Join(all, "memory.max"))
+		require.NoError(t, err)
+		require.Equal(t, "2147483648", string(limit))
+		require.Equal(t, "1Gi", controllertest.Get(n.cp, kind.Node, "", "n1").Status.Allocatable.Memory().String())
+
+		require.NoError(t, os.WriteFile(filepath.Join(all, "memory.current"), []byte("1610612736"), 0o600))
+		require.Contains(t, n.wait("web", hasFailed).Status.Message, "memory. Threshold quantity: 1Gi, available: 512Mi")
+		require.Equal(t, map[string]int{"allocatableMemory.available": 1}, n.k.Evicted())
 	})
 }

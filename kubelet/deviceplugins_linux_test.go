@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/kubelet"
+	"github.com/keelson-dev/keelson/kubelet/devices"
 	"github.com/keelson-dev/keelson/kubelet/internal/unixsocket"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
@@ -215,4 +216,27 @@ func TestDevicePlugins(t *testing.T) {
 	require.Equal(t, "dc", gpus("next/main"))
 	stop()
 	offers("0/4")
+}
+
+func TestPodResourcesListClaims(t *testing.T) {
+	rt := runtimetest.New(runtimetest.Config{})
+	n := newTunedNode(t, rt, rt, kubelet.Config{DevicePlugins: true})
+	n.config.DeviceDrivers = map[string]devices.Driver{"gpu.example.com": &gpus{cp: n.cp}}
+	claimFor(n.node, n.run(podOf("web", usesClaim)))
+	n.restart()
+	n.wait("web", ready)
+	conn, err := unixsocket.Dial(filepath.Join(n.root, "pod-resources", "kubelet.sock"))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, conn.Close()) }()
+	resp, err := podresources.NewPodResourcesListerClient(conn).Get(t.Context(), &podresources.GetPodResourcesRequest{PodNamespace: "default", PodName: "web"})
+	require.NoError(t, err)
+	var got []string
+	for _, c := range resp.GetPodResources().GetContainers() {
+		for _, claim := range c.GetDynamicResources() {
+			for _, d := range claim.GetClaimResources() {
+				got = append(got, strings.Join([]string{c.GetName(), claim.GetClaimName(), d.GetDriverName(), d.GetCdiDevices()[0].GetName()}, " "))
+			}
+		}
+	}
+	require.Equal(t, []string{"one data gpu.example.com example.com/gpu=0", "all data gpu.example.com example.com/gpu=0", "all data gpu.example.com example.com/gpu=1"}, got)
 }

@@ -13,6 +13,8 @@ import (
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
 // reasonEvicted is why a pod failed that the machine had no room for.
@@ -227,17 +229,20 @@ func (c *containerStats) uses(name corev1.ResourceName) int64 {
 
 // scratch is what a pod's emptyDir volumes take of the disk.
 func (k *Kubelet) scratch(pod *corev1.Pod, name corev1.ResourceName) int64 {
-	var bytes, inodes uint64
+	var sum int64
 	for i := range pod.Spec.Volumes {
-		if v := &pod.Spec.Volumes[i]; v.EmptyDir != nil && v.EmptyDir.Medium != corev1.StorageMediumMemory {
-			size, files := k.roomOf(k.volumes.dir(pod, v))
-			bytes, inodes = bytes+size, inodes+files
+		v := &pod.Spec.Volumes[i]
+		switch {
+		case v.EmptyDir == nil || v.EmptyDir.Medium != corev1.StorageMediumDefault:
+		case name == resourceInodes:
+			_, files := k.roomOf(k.volumes.dir(pod, v))
+			sum += int64(files)
+		default:
+			size, _ := volume.Size(k.root, k.volumes.dir(pod, v)) // in blocks, as files may be sparse; what could be read counts
+			sum += size
 		}
 	}
-	if name == resourceInodes {
-		return int64(inodes)
-	}
-	return int64(bytes)
+	return sum
 }
 
 // evict fails the pod and stops its containers. It returns false if the pod has been evicted before.

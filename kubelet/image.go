@@ -164,6 +164,11 @@ func (k *Kubelet) pull(ctx context.Context, name string, credentials []credentia
 		}
 		return record.Succeeded(ctx, image, c.secret)
 	}
+	if bounded.Err() == nil && credentials[0].secret != nil { // otherwise the runtime may still be pulling, or nothing was recorded
+		if image, err := k.imageStatus(ctx, name); err == nil {
+			errs = append(errs, record.Failed(ctx, image))
+		}
+	}
 	return errors.Join(errs...)
 }
 

@@ -69,6 +69,11 @@ func TestAPrivateImageOnTheNodeNeedsCredentials(t *testing.T) {
 		require.Equal(t, "Ready", pullOutcome(n, "copy", image, "Never", "copy"))
 		require.Equal(t, "Ready", pullOutcome(n, "preloaded", "private.example/old:1", "Never", ""))
 		require.EqualValues(t, 1, rt.pulls.Load())
+
+		require.Equal(t, "ErrImagePull", pullOutcome(n, "stuck", "private.example/late:1", "IfNotPresent", "wrong"))
+		_, err = rt.Runtime.PullImage(t.Context(), &runtimeapi.ImageSpec{Image: "private.example/late:1"}, nil, nil) // an administrator imports it
+		require.NoError(t, err)
+		n.wait("stuck", ready)
 	})
 }
 

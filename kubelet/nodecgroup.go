@@ -111,7 +111,8 @@ func (k *Kubelet) syncNodeCgroups(ctx context.Context, driver string) {
 		{corev1.PodQOSBestEffort, cgroupLimits{shares: minimumShares}},
 	} {
 		g := n.class(driver, want.class)
-		if n.applied[want.class] == want.limits && len(g.dirs()) > 0 {
+		partial := want.class == corev1.PodQOSBurstable && !k.synced() // more pods may run than are known yet
+		if (n.applied[want.class] == want.limits || partial) && len(g.dirs()) > 0 {
 			continue
 		}
 		if err := g.set(ctx, want.limits); err == nil {

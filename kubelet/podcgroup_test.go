@@ -151,3 +151,18 @@ func TestCgroupPaths(t *testing.T) {
 
 // PretendCgroups has the kubelet use another directory than /sys/fs/cgroup.
 func (k *Kubelet) PretendCgroups(root string) { k.cgroups.root = root }
+
+func TestACgroupKeepsItsMemoryLimitWhileItUsesMore(t *testing.T) {
+	g := cgroup{t.TempDir(), driverCgroupfs, []string{"g"}}
+	require.NoError(t, os.Mkdir(filepath.Join(g.root, "g"), 0o700))
+	for file, text := range map[string]string{
+		"cgroup.controllers": "", "g/cpu.weight": "", "g/memory.max": "max", "g/memory.current": "9000\n", "g/memory.stat": "anon 4000\ninactive_file 4000\nactive_file 1000\n",
+	} {
+		require.NoError(t, os.WriteFile(filepath.Join(g.root, file), []byte(text), 0o600))
+	}
+	require.EqualValues(t, 5000, g.workingSet())
+	require.ErrorIs(t, g.set(t.Context(), cgroupLimits{shares: 2, memory: 4999}), errBelowUsage)
+	require.Equal(t, "max", memoryLimit(t, &g))
+	require.NoError(t, g.set(t.Context(), cgroupLimits{shares: 2, memory: 6000}))
+	require.Equal(t, "6000", memoryLimit(t, &g))
+}

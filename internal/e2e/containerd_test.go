@@ -186,7 +186,7 @@ func limitsOnContainerd(t *testing.T, c client.Client) {
 		}
 		return ""
 	}
-	memory := []string{"memory/keelson/pod%s/memory.limit_in_bytes", "keelson/pod%s/memory.max"}
+	memory := []string{"memory/keelson_n/burstable/pod%s/memory.limit_in_bytes", "keelson_n/burstable/pod%s/memory.max"}
 	require.Equal(t, "67108864", limit("web", memory...))
 	resize := func(r *client.Request) { r.Subresource = "resize" }
 	_, err := pods.Patch(t.Context(), "default", "web", types.StrategicMergePatchType, []byte(`{"spec": {"resources": {"limits": {"memory": "128Mi"}}}}`), resize)
@@ -198,7 +198,7 @@ func limitsOnContainerd(t *testing.T, c client.Client) {
 			resize)
 		require.NoError(t, err)
 		require.Eventually(t, func() bool {
-			return limit("sized", "cpu/keelson/pod%s/cpu.cfs_quota_us", "keelson/pod%s/cpu.max") == want
+			return limit("sized", "cpu/keelson_n/burstable/pod%s/cpu.cfs_quota_us", "keelson_n/burstable/pod%s/cpu.max") == want
 		}, time.Minute, 100*time.Millisecond, cpu)
 		require.Eventually(t, func() bool {
 			pod, err := pods.Get(t.Context(), "default", "sized")

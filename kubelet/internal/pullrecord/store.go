@@ -139,6 +139,22 @@ func (s *Store) Begin(ctx context.Context, name string, withSecret bool, list Li
 
 // Succeeded records that the image was pulled with the secret. Nil means anonymously, or with the node's credentials.
 func (p *Pull) Succeeded(ctx context.Context, image *runtimeapi.Image, secret *Secret) error {
+	return p.settle(ctx, image, func(r record) error { return p.store.grant(image.GetId(), r, imageref.Repository(p.name), secret) })
+}
+
+// Failed records that the runtime has given up the pull. The image is what it has under the name now, or nil. One that is loaded onto the node
+// afterwards is available to all pods.
+func (p *Pull) Failed(ctx context.Context, image *runtimeapi.Image) error {
+	return p.settle(ctx, image, func(r record) error {
+		if r != nil {
+			return nil
+		}
+		return p.store.write(recordFile(image.GetId()), record{})
+	})
+}
+
+// settle calls restricted with the image's record, or nil, unless the image is available to all. Then it withdraws the intent.
+func (p *Pull) settle(ctx context.Context, image *runtimeapi.Image, restricted func(record) error) error {
 	s := p.store
 	if err := s.acquire(ctx); err != nil {
 		return err
@@ -152,8 +168,8 @@ func (p *Pull) Succeeded(ctx context.Context, image *runtimeapi.Image, secret *S
 	if err != nil {
 		return err
 	}
-	if r != nil || pending(intents, image, p.name) {
-		if err := s.grant(image.GetId(), r, imageref.Repository(p.name), secret); err != nil {
+	if image != nil && (r != nil || pending(intents, image, p.name)) {
+		if err := restricted(r); err != nil {
 			return err
 		}
 	}
@@ -163,7 +179,7 @@ func (p *Pull) Succeeded(ctx context.Context, image *runtimeapi.Image, secret *S
 	return nil
 }
 
-// Close ends the pull. The intent of one that failed stays until Prune, since the runtime may have stored the image all the same.
+// Close ends the pull. Without a call of Succeeded or Failed its intent stays until Prune, since the runtime may store the image all the same.
 func (p *Pull) Close() {
 	if p.file == "" {
 		return
@@ -176,7 +192,7 @@ func (p *Pull) Close() {
 	}
 }
 
-// Prune removes the records of images that are gone, and replaces the intents of failed pulls with records that allow nobody. It does nothing while a
+// Prune removes the records of images that are gone, and replaces the intents of interrupted pulls with records that allow nobody. It does nothing while a
 // pull with a secret is in progress.
 func (s *Store) Prune(ctx context.Context, list Lister) error {
 	if err := s.acquire(ctx); err != nil {
