@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/dashboard"
 )
 
 func TestLogin(t *testing.T) {
@@ -74,6 +75,17 @@ func (f *fixture) accountToken(name string) string {
 	var response authenticationv1.TokenRequest
 	require.NoError(f.t, json.Unmarshal(w.Body.Bytes(), &response), w.Body)
 	return response.Status.Token
+}
+
+func TestLoginNeedsAListener(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, err := keelson.New(keelson.Config{Without: keelson.Controllers})
+		require.NoError(t, err)
+		run(t, cluster)
+		w := (&tab{ui: dashboard.New(cluster)}).post("?", url.Values{"token": {"admin-token"}})
+		require.Equal(t, http.StatusServiceUnavailable, w.Code)
+		require.Contains(t, w.Body.String(), "does not listen")
+	})
 }
 
 func TestRevokedAndExpiredTokens(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 const (
 	// minCachedRows is the size from which a table is kept. Smaller ones are listed for every page.
 	minCachedRows = 1000
-	// maxCachedRows limits the rows of all tables together, to about 200 MB.
+	// maxCachedRows limits the rows of all tables together.
 	maxCachedRows = 300_000
 	// cacheLifetime also limits how stale the times inside cells get, such as that of a pod's last restart.
 	cacheLifetime = 5 * time.Minute

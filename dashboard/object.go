@@ -167,6 +167,9 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 	case "nodes":
 		s.Pods = p.Link("kind", "pods", "q", "node:"+o.Name)
 	}
+	if name := p.Resource.Name(); name == "pods" || name == "nodes" {
+		s.Facts = append(s.Facts, v.usageFacts(ctx, p.Resource, o)...)
+	}
 	if o.Health.Tone != good {
 		events, _ := v.eventsOf(ctx, p, o) // the Events tab reports the error
 		events = slices.DeleteFunc(events, func(e event) bool { return e.Type != corev1.EventTypeWarning })
@@ -174,6 +177,29 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 	}
 	s.Why = v.why(ctx, p, o)
 	return s, nil
+}
+
+// usageFacts returns the CPU and memory usage of a pod or node; nothing if the viewer cannot get it from metrics.k8s.io.
+func (v *viewer) usageFacts(ctx context.Context, r *resource, o *objectPage) []fact {
+	type measured struct {
+		Usage map[corev1.ResourceName]string
+	}
+	var metrics struct {
+		measured
+		Containers []measured
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	source := resource{Group: "metrics.k8s.io", Version: "v1beta1", Plural: r.Plural, Namespaced: r.Namespaced}
+	if v.get(ctx, source.path(o.Namespace, o.Name), &metrics) != nil {
+		return nil
+	}
+	var cores, memory float64
+	for _, m := range append(metrics.Containers, metrics.measured) {
+		cores += parseQuantity(m.Usage[corev1.ResourceCPU])
+		memory += parseQuantity(m.Usage[corev1.ResourceMemory])
+	}
+	return []fact{{Name: "CPU", Value: fmt.Sprintf("%.3f cores", cores)}, {Name: "Memory", Value: fmt.Sprintf("%.1f MiB", memory/(1<<20))}}
 }
 
 func facts(m map[string]string) (all []fact) {

@@ -38,10 +38,17 @@ func TestStuckDeployment(t *testing.T) {
 		f.apply(smallNode + "---\n" + largeDeployment)
 		time.Sleep(5 * time.Second)
 		f.intercept.Store(new(func(w http.ResponseWriter, r *http.Request) bool {
-			if r.URL.Path != "/apis/metrics.k8s.io/v1beta1/nodes" {
+			const node = `{"metadata":{"name":"small"},"usage":{"cpu":"500000000n","memory":"3145728Ki"}}`
+			switch path, ok := strings.CutPrefix(r.URL.Path, "/apis/metrics.k8s.io/v1beta1/"); {
+			case !ok:
 				return false
+			case path == "nodes":
+				fmt.Fprint(w, `{"items":[`+node+`]}`)
+			case path == "nodes/small":
+				fmt.Fprint(w, node)
+			default:
+				fmt.Fprint(w, `{"containers":[{"usage":{"cpu":"5m","memory":"1Mi"}},{"usage":{"cpu":"7m","memory":"2Mi"}}]}`)
 			}
-			fmt.Fprint(w, `{"items":[{"metadata":{"name":"small"},"usage":{"cpu":"500000000n","memory":"3145728Ki"}}]}`)
 			return true
 		}))
 		ann := logIn(t, f.ui, "admin-token")
@@ -52,6 +59,8 @@ func TestStuckDeployment(t *testing.T) {
 		for _, want := range []string{"Pods 1 1 unhealthy", "CPU 25% 0.50 of 2 cores", "Memory 75% 3.0 of 4.0 GiB", "Control plane API server Ready", "Pod " + name + " default Pending 0/1 nodes", "FailedScheduling"} {
 			require.Contains(t, overview, want)
 		}
+		require.Contains(t, ann.text("?kind=nodes&object=small"), "CPU 0.500 cores Memory 3072.0 MiB")
+		require.Contains(t, ann.text(pod), "CPU 0.012 cores Memory 3.0 MiB")
 		require.Regexp(t, `Why it is not scheduled .* Node Verdict small .*Insufficient cpu`, ann.text(pod))
 		require.Regexp(t, `Why it is in this state deployment .* replicaset ReplicaSet web-`, ann.text(deployment))
 		require.Contains(t, ann.text(pod+"&tab=Events"), "FailedScheduling")

@@ -97,7 +97,7 @@ func (v *viewer) send(ctx context.Context, method, path, accept string, content 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	reader, writer := io.Pipe()
-	context.AfterFunc(ctx, func() { writer.CloseWithError(ctx.Err()) })
+	context.AfterFunc(ctx, func() { _ = writer.CloseWithError(ctx.Err()) })
 	w := &pipeResponse{PipeWriter: writer, header: http.Header{}, started: make(chan struct{})}
 	go w.serve(v.api, r.WithContext(ctx))
 
@@ -158,12 +158,12 @@ func (w *pipeResponse) serve(api http.Handler, r *http.Request) {
 	defer func() {
 		if recover() != nil { // as in net/http, this is how a handler aborts a response
 			w.WriteHeader(http.StatusInternalServerError)
-			w.CloseWithError(errors.New("the response was aborted"))
+			_ = w.CloseWithError(errors.New("the response was aborted"))
 		}
 	}()
 	api.ServeHTTP(w, r)
 	w.WriteHeader(http.StatusOK)
-	w.CloseWithError(r.Context().Err())
+	_ = w.CloseWithError(r.Context().Err())
 }
 
 func (w *pipeResponse) Header() http.Header { return w.header }

@@ -145,6 +145,10 @@ try {
 
   await follow("Queues");
   await see("orders");
+  await page.context().setOffline(true);
+  await see("The dashboard is not responding");
+  await page.context().setOffline(false);
+  await page.locator("#offline").waitFor({ state: "hidden" });
   await fetch(`${server}/outage`, { method: "POST" });
   await see("The API server is unavailable (no quorum)");
   await inspect("outage");
