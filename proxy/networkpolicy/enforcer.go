@@ -214,7 +214,7 @@ func (v *view) snapshot(local map[netip.Addr]admitted) cluster {
 		case a.cached:
 			local[address] = admitted{pod: a.pod, seen: time.Now()}
 			claim(address, a.pod)
-		case time.Since(a.seen) < linger:
+		case time.Since(a.seen) < linger, static(a.pod): // a static pod may have no mirror pod; the next pod with its address replaces it
 			claim(address, a.pod)
 		default:
 			delete(local, address)
@@ -234,7 +234,7 @@ func ownAddresses(pod *corev1.Pod) []netip.Addr {
 // Admit returns once the kernel enforces all policies that exist now for a pod of this node, with the addresses in its status.
 // It waits for Run. It needs no API server to admit a running pod again.
 func (e *Enforcer) Admit(ctx context.Context, pod *corev1.Pod) error {
-	if addresses := ownAddresses(pod); len(addresses) == 0 || pod.Status.Phase == corev1.PodRunning && e.covers(pod.UID, addresses) {
+	if addresses := ownAddresses(pod); len(addresses) == 0 || (pod.Status.Phase == corev1.PodRunning || static(pod)) && e.covers(pod.UID, addresses) {
 		return nil
 	}
 	if err := e.admit(ctx, pod); err != nil {
@@ -246,8 +246,17 @@ func (e *Enforcer) Admit(ctx context.Context, pod *corev1.Pod) error {
 func (e *Enforcer) covers(uid types.UID, addresses []netip.Addr) bool {
 	enforced := e.enforced.Load()
 	return !slices.ContainsFunc(addresses, func(address netip.Addr) bool {
-		return enforced == nil || (*enforced)[address] == nil || (*enforced)[address].UID != uid
+		if enforced == nil || (*enforced)[address] == nil {
+			return true
+		}
+		pod := (*enforced)[address]
+		return pod.UID != uid && pod.Annotations[corev1.MirrorPodAnnotationKey] != string(uid)
 	})
+}
+
+// static reports whether a pod that the kubelet runs is a static pod, which is not in the API.
+func static(pod *corev1.Pod) bool {
+	return pod.ResourceVersion == "" && pod.UID != "" && pod.Annotations["kubernetes.io/config.hash"] == string(pod.UID)
 }
 
 func (e *Enforcer) admit(ctx context.Context, pod *corev1.Pod) error {

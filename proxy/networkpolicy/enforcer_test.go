@@ -163,3 +163,20 @@ func TestRulesSurviveRestartAndDeletion(t *testing.T) {
 		require.False(t, table.isolates("10.0.0.1"))
 	})
 }
+
+func TestStaticPodStaysIsolatedWithoutAMirrorPod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp, table := controllertest.New(t), &fakeTable{}
+		e := newEnforcer(Config{}, table.write)
+		cp.Apply(denyAll)
+		run(t, e, cp.Faults.Wrap(cp.Client))
+		pod := &corev1.Pod{Spec: corev1.PodSpec{NodeName: "one"}}
+		pod.Namespace, pod.Name, pod.UID, pod.Annotations = "default", "web-one", "abc", map[string]string{"kubernetes.io/config.hash": "abc"}
+		pod.Labels = map[string]string{"app": "db"}
+		require.NoError(t, admit(t, e, pod, "10.0.0.5"))
+		time.Sleep(time.Hour)
+		require.True(t, table.isolates("10.0.0.5"))
+		cp.Faults.Inject(controllertest.Fault{Err: context.DeadlineExceeded})
+		require.NoError(t, admit(t, e, pod, "10.0.0.5"), "its containers restart without the API server")
+	})
+}
