@@ -453,6 +453,7 @@ func TestFaultyRuntime(t *testing.T) {
 		<-time.After(10 * time.Minute)
 		require.Greater(t, n.rt.Faulted(), 20)
 		n.rt.SetFault(nil)
+		<-time.After(5 * time.Minute) // the longest back-off of a pull
 		for _, name := range names {
 			n.wait(name, ready)
 			require.Len(t, n.processes(name), 1)

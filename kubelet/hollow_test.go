@@ -90,7 +90,9 @@ func looks(p *corev1.Pod) string {
 	out := fmt.Sprintf(" %s %s", p.Status.Phase, p.Status.Reason)
 	var conditions []string
 	for _, c := range p.Status.Conditions {
-		conditions = append(conditions, fmt.Sprintf(" %s=%s(%s)", c.Type, c.Status, c.Reason))
+		if c.Type != corev1.PodScheduled { // a simulated node leaves it to the scheduler
+			conditions = append(conditions, fmt.Sprintf(" %s=%s(%s)", c.Type, c.Status, c.Reason))
+		}
 	}
 	slices.Sort(conditions)
 	out += strings.Join(conditions, "")

@@ -73,6 +73,24 @@ func (k *Kubelet) execHook(ctx context.Context, id string, command []string) err
 	}
 }
 
+// postStart runs the postStart hook of a container that has just started, and stops the container if it fails.
+func (k *Kubelet) postStart(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, id, host string) error {
+	if spec.Lifecycle == nil || spec.Lifecycle.PostStart == nil {
+		return nil
+	}
+	if err := k.hook(ctx, spec, id, host, spec.Lifecycle.PostStart); err != nil {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		k.event(pod, corev1.EventTypeWarning, "FailedPostStartHook", "PostStartHook of container %s failed: %v", spec.Name, err)
+		g := grace(pod)
+		kill, cancel := context.WithTimeout(ctx, g+k.config.RuntimeTimeout)
+		defer cancel()
+		return errors.Join(&stepError{reasonPostStart, err}, k.runtime.StopContainer(kill, id, int64(g/time.Second)))
+	}
+	return nil
+}
+
 // startPreStopHooks starts the preStop hooks of the containers to stop, each once however often the stop is retried. When the whole pod ends, the hooks
 // of sidecars start too: only their SIGTERM waits for the other containers.
 func (w *worker) startPreStopHooks(ctx context.Context, pod *corev1.Pod, stops []stop) {

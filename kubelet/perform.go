@@ -79,7 +79,7 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 			}
 		}
 		var begun, recorded bool
-		err := k.start(ctx, k.addressed(pod, view), &a, attempt, host, func(id string) error {
+		err := k.start(ctx, k.addressed(pod, view), &a, attempt, func(id string) error {
 			c := container{id: id, sandbox: a.sandbox, name: a.container.Name, attempt: a.attempt, state: stateRunning, started: time.Now()}
 			view.containers = append(view.containers, c)
 			if needsRecord(pod, &c) {
@@ -92,6 +92,13 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 			starting.Store(true)
 			return nil
 		})
+		starting.Store(false)
+		if err == nil {
+			if hooks := a.container.Lifecycle; hooks != nil && hooks.PostStart != nil {
+				token1(w.wake) // an interruption that waited for the start does not wait for the hook
+			}
+			err = k.postStart(ctx, pod, a.container, view.containers[len(view.containers)-1].id, host)
+		}
 		return func(w *worker) {
 			if begun { // it may have run, even if the runtime forgets it before the next observation
 				w.observed.containers = view.containers

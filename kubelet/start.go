@@ -2,7 +2,6 @@ package kubelet
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -148,8 +147,8 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 	return config, nil
 }
 
-// start pulls, creates and starts one container, and runs its postStart hook. The container does not start unless created returns nil.
-func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandboxAttempt uint32, host string, created func(id string) error) error {
+// start pulls, creates and starts one container. The container does not start unless created returns nil.
+func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandboxAttempt uint32, created func(id string) error) error {
 	spec := a.container
 	f, err := k.features(ctx)
 	if err != nil {
@@ -220,18 +219,5 @@ func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandbox
 	}
 	k.linkLog(pod, spec.Name, a.attempt, id)
 	k.event(pod, corev1.EventTypeNormal, "Started", "Started container %s", spec.Name)
-	if spec.Lifecycle == nil || spec.Lifecycle.PostStart == nil {
-		return nil
-	}
-	if err := k.hook(ctx, spec, id, host, spec.Lifecycle.PostStart); err != nil {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		k.event(pod, corev1.EventTypeWarning, "FailedPostStartHook", "PostStartHook of container %s failed: %v", spec.Name, err)
-		g := grace(pod)
-		kill, cancel := context.WithTimeout(ctx, g+k.config.RuntimeTimeout)
-		defer cancel()
-		return errors.Join(&stepError{reasonPostStart, err}, k.runtime.StopContainer(kill, id, int64(g/time.Second)))
-	}
 	return nil
 }

@@ -148,3 +148,28 @@ func (k *Kubelet) awaitPredecessor(ctx context.Context, pod *corev1.Pod) error {
 	}
 	return nil
 }
+
+// readmit calls Config.AdmitPod for a static pod that was running before the kubelet started, until that succeeds. An enforcer of NetworkPolicies finds
+// other pods in the API, where this one may have no mirror pod.
+func (w *worker) readmit(ctx context.Context, pod *corev1.Pod) {
+	k := w.kubelet
+	if k.config.AdmitPod == nil || !isStatic(pod) || len(pod.Spec.Containers) == 0 || w.observed.current() == nil {
+		return
+	}
+	pod = k.addressed(pod, &w.observed)
+	w.background.Go(func() {
+		for {
+			bounded, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
+			err := k.config.AdmitPod(bounded, pod)
+			cancel()
+			if err == nil {
+				return
+			}
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(staticPodInterval):
+			}
+		}
+	})
+}

@@ -48,6 +48,7 @@ func staticPodsIn(dir string) kubelet.Config {
 func writeManifest(t *testing.T, dir, name, image string) {
 	t.Helper()
 	text := "apiVersion: v1\nkind: Pod\nmetadata: {name: " + name + "}\nspec:\n  containers: [{name: main, image: " + image + ", command: [serve]}]\n"
+	synctest.Wait() // the kubelet must not read the file between its truncation and its write
 	require.NoError(t, os.WriteFile(filepath.Join(dir, name+".yaml"), []byte(text), 0o600))
 }
 
@@ -76,6 +77,7 @@ func TestStaticPodAndItsMirror(t *testing.T) {
 		n.wait("web-n1", func(p *corev1.Pod) bool { return p.UID != mirror.UID && ready(p) })
 		require.Equal(t, first, n.processes("web-n1")["main"], "deleting the mirror pod stops nothing")
 
+		synctest.Wait()
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "web.yaml"), []byte("kind: ["), 0o600))
 		time.Sleep(time.Minute)
 		require.Equal(t, first, n.processes("web-n1")["main"], "nor does a typo")
@@ -127,6 +129,27 @@ func TestStaticPodsWithoutTheAPIServer(t *testing.T) {
 		controllertest.WaitGone(n.cp, kind.Pod, "default", "kept-n1")
 		time.Sleep(time.Minute)
 		require.Empty(t, n.processes("kept-n1"))
+	})
+}
+
+func TestAdoptedStaticPodIsAdmittedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, dir := newNode(t, runtimetest.New(runtimetest.Config{})), t.TempDir()
+		writeManifest(t, dir, "web", "app")
+		cfg := staticPodsIn(dir)
+		n.restartWith(cfg)
+		address := n.wait("web-n1", ready).Status.PodIP
+		asked := make(chan string, 10)
+		cfg.AdmitPod = func(_ context.Context, p *corev1.Pod) error {
+			if asked <- p.Status.PodIP; len(asked) < 2 {
+				return errors.New("not yet")
+			}
+			return nil
+		}
+		n.restartWith(cfg)
+		time.Sleep(time.Minute)
+		require.Len(t, asked, 2)
+		require.Equal(t, address, <-asked)
 	})
 }
 

@@ -98,7 +98,7 @@ func TestPostStartHookHasNoTimeLimit(t *testing.T) {
 		n.run(podOf("deleted", spec))
 		time.Sleep(time.Minute)
 		controllertest.Delete(n.cp, kind.Pod, "default", "deleted")
-		time.Sleep(6 * time.Second)
+		time.Sleep(time.Second)
 		require.Empty(t, n.processes("deleted"), "a deletion does not wait for the hook")
 		time.Sleep(time.Hour)
 		require.Zero(t, n.wait("web", ready).Status.ContainerStatuses[0].RestartCount)

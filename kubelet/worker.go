@@ -65,7 +65,7 @@ type step struct {
 	deadline time.Time // the pod's, when it began
 	cancel   context.CancelFunc
 	done     chan func(*worker)
-	starting atomic.Bool // its container has been created
+	starting atomic.Bool // the runtime is starting its container
 	cancelAt time.Time   // when it is canceled; zero while it is not interrupted
 }
 
@@ -284,6 +284,7 @@ func (w *worker) run(ctx context.Context) {
 			if first {
 				first = false
 				w.adopt(&d)
+				w.readmit(ctx, d.pod)
 			}
 			a := k.machine.next(&d, &w.observed, now)
 			w.publish(&d, now)
