@@ -52,12 +52,14 @@ func (c *call) bind(ctx context.Context) (*client.Response, error) {
 		if !ok {
 			return nil, badRequest("%s cannot be bound: they are stored as %T", c.kind, old)
 		}
+		switch key := c.cache.key(c.req.Namespace, c.req.Name); {
+		case binding.UID != "" && binding.UID != pod.UID:
+			return nil, conflict(c.kind, c.req.Name, textOtherUID, key, binding.UID, pod.UID)
+		case binding.ResourceVersion != "" && binding.ResourceVersion != pod.ResourceVersion:
+			return nil, conflict(c.kind, c.req.Name, textOtherVersion, key, binding.ResourceVersion, pod.ResourceVersion)
+		}
 		if why := unbindable(pod); why != nil {
 			return nil, apierrors.NewConflict(schema.GroupResource{Resource: "pods/binding"}, c.req.Name, why)
-		}
-		pod.ResourceVersion = binding.ResourceVersion
-		if binding.UID != "" {
-			pod.UID = binding.UID
 		}
 		pod.Spec.NodeName, pod.Status.NominatedNodeName = binding.Target.Name, ""
 		pod.Annotations = with(pod.Annotations, binding.Annotations)

@@ -86,21 +86,22 @@ func (c *call) exists(name, generateName string) error {
 
 // newObject takes the client's object through the pipeline, up to the store.
 func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance, error) {
-	if revision, err := strconv.ParseUint(obj.GetResourceVersion(), 10, 64); err == nil && revision != 0 && !c.req.DryRun { // upstream's storage says so, which a dry run does not reach
-		return nil, badRequest("resourceVersion should not be set on objects to be created")
-	}
 	obj.SetNamespace(c.req.Namespace)
 	c.trace.begin(c.kind, obj)
 	obj.SetUID("") // given after the plugins, as upstream
 	obj.SetCreationTimestamp(metav1.Time{})
-	obj.SetDeletionTimestamp(nil)
-	obj.SetDeletionGracePeriodSeconds(nil)
+	if c.req.Verb != client.Update { // The field manager of an update sees these fields.
+		undelete(obj)
+	}
 	obj.SetSelfLink("")
 	if c.kind.CountsGeneration() {
 		obj.SetGeneration(1)
 	}
 	dropsStatus := c.kind.Status && !c.kind.Is(kind.Node.Kind()) // A kubelet registers its Node with a status.
 	if dropsStatus && c.kind.Custom == nil {
+		if c.kind.Hub != nil { // The field manager sees the annotations that conversion derives from the status.
+			c.applyDefaults(obj)
+		}
 		kind.ClearStatus(obj)
 	}
 	c.applyDefaults(obj)
@@ -108,6 +109,7 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	if !c.applied {
 		c.cache.fields.Update(ctx, c.kind, "", nil, obj, c.manager())
 	}
+	undelete(obj)
 	c.trace.tell(client.Step{Stage: stageDefault}, obj)
 	r := c.admissionRequest(client.Create, obj, nil)
 	sent := obj
@@ -145,12 +147,20 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	if err := c.validate(ctx, r); err != nil {
 		return nil, err
 	}
+	if revision, err := strconv.ParseUint(obj.GetResourceVersion(), 10, 64); err == nil && revision != 0 && !c.req.DryRun { // upstream's storage says so, which a dry run does not reach
+		return nil, badRequest("resourceVersion should not be set on objects to be created")
+	}
 	if known {
 		c.warnings = append(c.warnings, r.Warnings...)
 	} else if c.warn(r.Warnings, obj, nil); len(c.warnings) == len(r.Warnings) {
 		c.server.verdicts.note(like)
 	}
 	return obj, nil
+}
+
+func undelete(obj kind.Instance) {
+	obj.SetDeletionTimestamp(nil)
+	obj.SetDeletionGracePeriodSeconds(nil)
 }
 
 // judged reports whether an object like this new one was found to be in order. The object is encoded for that, which is kept for the store.

@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -27,6 +28,10 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 	}
 	if ignore := c.req.Delete.IgnoreStoreReadErrorWithClusterBreakingPotential; ignore != nil && *ignore {
 		return c.deleteUnread(ctx)
+	}
+	// As in kube-apiserver, deleting the collection is allowed.
+	if name := c.req.Name; c.req.Verb == client.Delete && c.kind.Is(kind.PriorityClass.Kind()) && (name == "system-node-critical" || name == "system-cluster-critical") {
+		return nil, apierrors.NewForbidden(c.kind.GroupResource(), name, errors.New("this is a system priority class and cannot be deleted"))
 	}
 	for {
 		old, err := c.current(ctx)

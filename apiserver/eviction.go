@@ -48,14 +48,55 @@ func (c *call) evict(ctx context.Context) (*client.Response, error) {
 			return nil, badRequest("Non-matching dry-run options in request and content: [All] and %v", sent)
 		}
 		c.req.Delete = *eviction.DeleteOptions
-		c.req.DryRun = c.req.DryRun || slices.Contains(eviction.DeleteOptions.DryRun, metav1.DryRunAll)
+		c.req.DryRun = c.req.DryRun || len(eviction.DeleteOptions.DryRun) > 0
 	}
 	c.guard, c.before = c.chargeBudget, disrupted
+	p := c.req.Delete.Preconditions
+	if p != nil && p.ResourceVersion != nil && *p.ResourceVersion == "" && !c.req.DryRun {
+		c.req.Delete.Preconditions = &metav1.Preconditions{UID: p.UID}
+	}
+	if invalid := c.checkDelete(); invalid != nil || p != nil && p.UID != nil && *p.UID == "" {
+		return nil, c.failEviction(ctx, invalid)
+	}
 	resp, err := c.delete(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return &client.Response{Created: true, Deleted: resp.Deleted}, nil
+}
+
+// failEviction handles an eviction whose options are invalid, or whose UID precondition is empty. kube-apiserver notices either only after
+// it has charged the budget and set the pod's DisruptionTarget condition, and later requests see both.
+func (c *call) failEviction(ctx context.Context, invalid error) error {
+	for {
+		old, err := c.current(ctx)
+		if err != nil {
+			return err
+		}
+		c.beside = nil
+		if err := c.guarded(ctx, old); err != nil {
+			return err
+		}
+		failure := invalid
+		if failure == nil {
+			failure = c.preconditions(old.obj)
+		}
+		if c.req.DryRun || c.joint != nil {
+			return failure
+		}
+		if p := c.req.Delete.Preconditions; p != nil && p.UID != nil && *p.UID == "" {
+			c.req.Delete.Preconditions, invalid = &metav1.Preconditions{ResourceVersion: p.ResourceVersion}, failure
+		}
+		if err := c.preconditions(old.obj); err != nil {
+			return err
+		}
+		if _, err = c.store(ctx, old, disrupted(old.obj, now())); err == nil {
+			return failure
+		}
+		if retry, err := c.again(ctx, err); !retry {
+			return err
+		}
+	}
 }
 
 // disrupted is a pod that says that it was evicted, by which Jobs know that its end is no failure of its own.

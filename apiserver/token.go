@@ -3,6 +3,7 @@ package apiserver
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -105,6 +106,9 @@ func bindToken(ctx context.Context, c client.Client, to *authenticationv1.BoundO
 	gvk := schema.FromAPIVersionAndKind(to.APIVersion, to.Kind)
 	var uid types.UID
 	var err error
+	if to.Name == "" && gvk.Group == "" && slices.Contains([]string{"Pod", "Secret", "Node"}, gvk.Kind) {
+		return badRequest("Name parameter required.")
+	}
 	switch gvk.GroupKind() {
 	case schema.GroupKind{Kind: "Pod"}:
 		if grant.Pod, err = client.For(c, kind.Pod).Get(ctx, namespace, to.Name); err != nil {

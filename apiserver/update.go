@@ -16,8 +16,10 @@ import (
 
 // Why an update is refused, in the words of upstream, which people look for in their logs.
 const (
-	textModified = "the object has been modified; please apply your changes to the latest version and try again"
-	textOtherUID = "StorageError: invalid object, Code: 4, Key: %s, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID in precondition: %s, UID in object meta: %s"
+	textModified     = "the object has been modified; please apply your changes to the latest version and try again"
+	textStorage      = "StorageError: invalid object, Code: 4, Key: %s, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: "
+	textOtherUID     = textStorage + "UID in precondition: %s, UID in object meta: %s"
+	textOtherVersion = textStorage + "ResourceVersion in precondition: %s, ResourceVersion in object meta: %s"
 )
 
 // proposal makes the object that the client wants from the newest one, which it must not change.
@@ -80,7 +82,10 @@ func (c *call) modify(ctx context.Context, propose proposal) (*client.Response, 
 		gone := finished(obj, old.obj)
 		if gone {
 			if stored, err = c.remove(ctx, old); err == nil { // the client hears of its change
-				obj.SetResourceVersion(stored.GetResourceVersion())
+				// Over HTTP it keeps its resourceVersion, as in kube-apiserver. Controllers in this process wait for their caches to reach the deletion.
+				if !c.req.WantForms {
+					obj.SetResourceVersion(stored.GetResourceVersion())
+				}
 				stored = obj
 			}
 		} else {
@@ -97,8 +102,10 @@ func (c *call) modify(ctx context.Context, propose proposal) (*client.Response, 
 
 // changed takes a changed object through the pipeline, up to the store. It may answer another object than obj.
 func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instance, error) {
-	zero := obj.GetResourceVersion() == "0" // names no version
-	if zero {
+	if uid := obj.GetUID(); uid != "" && uid != old.GetUID() && c.req.Verb != client.Patch { // there it is a change of an immutable field
+		return nil, conflict(c.kind, c.req.Name, textOtherUID, c.cache.key(c.req.Namespace, c.req.Name), uid, old.GetUID())
+	}
+	if obj.GetResourceVersion() == "0" { // names no version
 		obj.SetResourceVersion("")
 	}
 	if rv := obj.GetResourceVersion(); rv != "" && rv != old.GetResourceVersion() {
@@ -107,10 +114,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		}
 		return nil, conflict(c.kind, c.req.Name, "%s", textModified)
 	}
-	if uid := obj.GetUID(); uid != "" && uid != old.GetUID() && c.req.Verb != client.Patch { // there it is a change of an immutable field
-		return nil, conflict(c.kind, c.req.Name, textOtherUID, c.cache.key(c.req.Namespace, c.req.Name), uid, old.GetUID())
-	}
-	if obj.GetResourceVersion() == "" && c.kind.NeedsVersion && (c.req.Verb == client.Update || c.req.Verb == client.Patch && (zero || !c.applied)) && c.req.Subresource != subScale {
+	if obj.GetResourceVersion() == "" && c.kind.NeedsVersion && (c.req.Verb == client.Update || c.req.Verb == client.Patch) && c.req.Subresource != subScale {
 		return nil, apierrors.NewInvalid(schema.GroupKind{Group: c.kind.Group, Kind: c.kind.Plural}, c.req.Name, field.ErrorList{
 			field.Invalid(metadataPath.Child("resourceVersion"), 0, "must be specified for an update")})
 	}
@@ -125,6 +129,11 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		managed = true
 	}
 	if c.req.Subresource == subStatus || partial {
+		if c.req.Verb == client.Update { // Duplicates get a warning even if the subresource drops them.
+			c.owners(obj, textOwners)
+		} else {
+			c.owners(obj, textOwnersAfter)
+		}
 		entries := objectmeta.ManagedFields(obj)
 		obj = c.confine(obj, old)
 		if managed {
@@ -213,6 +222,9 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		c.warn(r.Warnings, obj, old)
 	} else {
 		c.warnings = append(c.warnings, r.Warnings...)
+	}
+	if c.req.Subresource == subStatus && c.kind.StatusWarnings != nil {
+		c.warnings = append(c.warnings, c.kind.StatusWarnings(obj, old)...)
 	}
 	return obj, nil
 }

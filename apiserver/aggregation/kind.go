@@ -60,7 +60,7 @@ func validate(s *APIService) (errs field.ErrorList) {
 	if want := spec.Version + "." + spec.Group; s.GenerateName != "" && s.GenerateName != want {
 		errs = append(errs, field.Invalid(field.NewPath("metadata", "generateName"), s.GenerateName, fmt.Sprintf("must be `spec.version+\".\"+spec.group`: %q", want)))
 	}
-	if want := spec.Version + "." + spec.Group; s.Name != want {
+	if want := spec.Version + "." + spec.Group; s.Name != "" && s.Name != want {
 		errs = append(errs, field.Invalid(field.NewPath("metadata", "name"), s.Name, fmt.Sprintf("must be `spec.version+\".\"+spec.group`: %q", want)))
 	}
 	if spec.Group == "" && spec.Version != "v1" {

@@ -1,6 +1,7 @@
 package builtin
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/gonames"
 )
 
 func paramKind(k *admissionv1.ParamKind) string {
@@ -149,6 +151,9 @@ func validateValidatingPolicy(p *admissionv1.ValidatingAdmissionPolicy) field.Er
 			errs = append(errs, supported(*v.Reason, here.Child("reason"), metav1.StatusReasonForbidden, metav1.StatusReasonInvalid, metav1.StatusReasonRequestEntityTooLarge)...)
 		}
 	}
+	if len(s.AuditAnnotations) > maxAuditAnnotations {
+		errs = append(errs, field.Invalid(at.Child("auditAnnotations"), gonames.Of(s.AuditAnnotations), fmt.Sprintf("must not have more than %d auditAnnotations", maxAuditAnnotations)))
+	}
 	keys := make(seen[string], len(s.AuditAnnotations))
 	for i, a := range s.AuditAnnotations {
 		here := at.Child("auditAnnotations").Index(i)
@@ -157,8 +162,10 @@ func validateValidatingPolicy(p *admissionv1.ValidatingAdmissionPolicy) field.Er
 		} else {
 			errs = append(errs, checkName(p.Name+"/"+a.Key, here.Child("key"), validation.IsQualifiedName)...) // which is its name in the audit log
 		}
-		if strings.TrimSpace(a.ValueExpression) == "" {
+		if text := strings.TrimSpace(a.ValueExpression); text == "" {
 			errs = append(errs, field.Required(here.Child("valueExpression"), "valueExpression is not specified"))
+		} else if len(text) > maxAuditExpression {
+			errs = append(errs, field.Required(here.Child("valueExpression"), fmt.Sprintf("must not exceed %d bytes in length", maxAuditExpression)))
 		}
 		errs = append(errs, keys.add(a.Key, here.Child("key"))...)
 	}
@@ -221,7 +228,7 @@ func validateConstraints(failure *admissionv1.FailurePolicyType, param *admissio
 	errs = append(errs, validateMatchConditions(conditions, at.Child("matchConditions"))...)
 	for i, v := range variables {
 		here := at.Child("variables").Index(i)
-		if v.Name == "" {
+		if strings.TrimSpace(v.Name) == "" {
 			errs = append(errs, field.Required(here.Child("name"), "name is not specified"))
 		}
 		if strings.TrimSpace(v.Expression) == "" {

@@ -31,6 +31,11 @@ func horizontalPodAutoscalers() behaviour[*autoscalingv2.HorizontalPodAutoscaler
 			}
 			defaultAutoscaler(h)
 		},
+		prepare: func(h, old *hpa) { // In autoscaling/v1, annotations can bring a status with them.
+			if h.Status = (autoscalingv2.HorizontalPodAutoscalerStatus{}); old != nil {
+				h.Status = *old.Status.DeepCopy()
+			}
+		},
 		validate:       validateAutoscaler,
 		validateStatus: validateAutoscalerStatus,
 		status:         true,

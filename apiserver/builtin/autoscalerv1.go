@@ -72,9 +72,6 @@ func autoscalerFromV1(in *autoscalingv1.HorizontalPodAutoscaler) (*autoscalingv2
 	for _, name := range []string{metricsAnnotation, currentMetricsAnnotation, behaviorAnnotation, conditionsAnnotation} {
 		delete(out.Annotations, name)
 	}
-	if len(out.Annotations) == 0 {
-		out.Annotations = nil
-	}
 	return out, nil
 }
 

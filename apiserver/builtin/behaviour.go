@@ -39,11 +39,13 @@ type behaviour[T kind.Instance] struct {
 	subresources    []string
 	verbs           []string // nil means all of them
 	shortFinalizers bool     // set by of
+	staticNames     bool     // set by of: names with staticSuffix are reserved
 }
 
 // of gives the kind with the behaviour b.
 func (b behaviour[T]) of(t kind.Type[T]) *kind.Kind {
 	b.shortFinalizers = allowsShortFinalizers(t.Kind())
+	b.staticNames = t.Kind().Group == "admissionregistration.k8s.io"
 	s := kind.Strategy{
 		Status: b.status, Generation: b.generation, OrphanByDefault: b.orphanByDefault, Scale: b.scale, Columns: b.columns, Subresources: b.subresources, Verbs: b.verbs, Parts: b.parts, NameRule: b.name,
 		Default: adapt(b.defaults), Prepare: together(b.prepare), Validate: b.validator(), PrepareStatus: together(b.prepareStatus), ValidateStatus: b.statusValidator(), Warnings: pair(b.warnings),
@@ -137,6 +139,10 @@ func (b behaviour[T]) validator() func(obj, old kind.Instance) field.ErrorList {
 		var errs field.ErrorList
 		if obj.GetName() != "" { // a name is required by the server, which may still generate one
 			errs = checkName(obj.GetName(), field.NewPath("metadata", "name"), rule)
+		}
+		if b.staticNames && old == nil && strings.HasSuffix(obj.GetName(), staticSuffix) {
+			errs = append(errs, field.Invalid(field.NewPath("metadata", "name"), obj.GetName(),
+				fmt.Sprintf("names ending with %q are reserved for static manifest-based configurations and cannot be managed via the API", staticSuffix)))
 		}
 		errs = append(errs, b.checkFinalizers(obj)...)
 		if check == nil {

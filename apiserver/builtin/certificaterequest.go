@@ -13,6 +13,7 @@ import (
 
 	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
+	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -358,7 +359,7 @@ func requestState(r *csr) string {
 
 func clusterTrustBundles() behaviour[*certificatesv1.ClusterTrustBundle] {
 	return behaviour[*certificatesv1.ClusterTrustBundle]{
-		name:     bundleName,
+		name:     anyName, // depends on the signer
 		validate: validateTrustBundle,
 		fields: map[string]func(*certificatesv1.ClusterTrustBundle) string{
 			"spec.signerName": func(b *certificatesv1.ClusterTrustBundle) string { return b.Spec.SignerName },
@@ -369,9 +370,6 @@ func clusterTrustBundles() behaviour[*certificatesv1.ClusterTrustBundle] {
 		},
 	}
 }
-
-// bundleName allows colons, which part a signer's name from the rest.
-func bundleName(name string) []string { return dnsSubdomain(strings.ReplaceAll(name, ":", ".")) }
 
 func validateTrustBundle(b, old *certificatesv1.ClusterTrustBundle) field.ErrorList {
 	at := field.NewPath("spec")
@@ -385,6 +383,10 @@ func validateTrustBundle(b, old *certificatesv1.ClusterTrustBundle) field.ErrorL
 			errs = append(errs, field.Invalid(here, name, fmt.Sprintf("ClusterTrustBundle for signerName %s must be named with prefix %s", signer, prefix)))
 		case signer == "" && strings.Contains(name, ":"):
 			errs = append(errs, field.Invalid(here, name, "ClusterTrustBundle without signer name must not have \":\" in its name"))
+		default:
+			for _, msg := range apivalidation.NameIsDNSSubdomain(strings.TrimPrefix(name, prefix), key == "generateName") {
+				errs = append(errs, field.Invalid(here, name, msg))
+			}
 		}
 	}
 	if signer != "" {

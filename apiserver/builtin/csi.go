@@ -315,12 +315,10 @@ func validateInlineVolume(s *corev1.PersistentVolumeSpec, at *field.Path) field.
 	}
 	errs = append(errs, validateAccessModes(s.AccessModes, at.Child("accessModes"))...)
 	if s.CSI == nil {
-		if s.PersistentVolumeSource == (corev1.PersistentVolumeSource{}) {
-			errs = append(errs, field.Required(at, "must specify a volume type"))
-		}
-		return append(errs, field.Required(at.Child("csi"), "has to be specified in the context of inline volumes"))
+		errs = append(errs, field.Required(at.Child("csi"), "has to be specified in the context of inline volumes"))
 	}
-	return append(errs, validatePersistentCSI(s.CSI, at.Child("csi"))...)
+	volume := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{PersistentVolumeSource: s.PersistentVolumeSource}}
+	return append(errs, validatePersistentSource(volume, at)...)
 }
 
 func validateAttachmentStatus(s *storagev1.VolumeAttachmentStatus) field.ErrorList {

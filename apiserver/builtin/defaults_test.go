@@ -132,7 +132,7 @@ metadata: {name: team}
 
 func TestPullPolicy(t *testing.T) {
 	for image, want := range map[string]corev1.PullPolicy{
-		"web": corev1.PullAlways, "web:latest": corev1.PullAlways, "host:5000/web": corev1.PullAlways, "web:latest@sha256:0": corev1.PullAlways,
+		"web": corev1.PullAlways, "web:latest": corev1.PullAlways, "host:5000/web": corev1.PullAlways, "web:latest@sha256:0000000000000000000000000000000000000000000000000000000000000000": corev1.PullAlways,
 		"web:1": corev1.PullIfNotPresent, "host:5000/web:1": corev1.PullIfNotPresent, "web@sha256:0": corev1.PullIfNotPresent, "web:1@sha256:0": corev1.PullIfNotPresent,
 	} {
 		_, obj, _ := created(t, "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {containers: [{name: a, image: '"+image+"'}]}\n")

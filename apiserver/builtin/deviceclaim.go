@@ -141,7 +141,10 @@ type requestNames map[string]bool
 
 func requestNamesOf(d *resourcev1.DeviceClaim) requestNames {
 	names := requestNames{}
-	for _, r := range d.Requests {
+	for _, r := range slices.Backward(d.Requests) {
+		if names[r.Name] { // Of duplicates, the last one counts.
+			continue
+		}
 		names[r.Name] = true
 		for _, sub := range r.FirstAvailable {
 			names[r.Name+"/"+sub.Name] = true
@@ -199,7 +202,10 @@ func validateDeviceRequest(r *resourcev1.DeviceRequest, at *field.Path, check se
 		return append(errs, field.Required(at, one))
 	case e != nil && len(r.FirstAvailable) > 0:
 		errs = append(errs, field.Invalid(at, nil, one+", but multiple fields are set"))
-		return append(errs, duplicates(r.FirstAvailable, at.Child("firstAvailable"), name, showItem)...)
+		return append(errs, setOf(r.FirstAvailable, resourcev1.FirstAvailableDeviceRequestMaxSize, at.Child("firstAvailable"),
+			func(s *resourcev1.DeviceSubRequest, at *field.Path) field.ErrorList {
+				return needFormat(validate.LongName, s.DeviceClassName, at.Child("deviceClassName"))
+			}, name, showItem)...)
 	case e != nil:
 		at = at.Child("exactly")
 		return slices.Concat(errs, needName(e.DeviceClassName, at.Child("deviceClassName"), dnsSubdomain), check(e.Selectors, at.Child("selectors")),

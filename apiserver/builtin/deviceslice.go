@@ -192,14 +192,14 @@ func validateDevice(d *resourcev1.Device, at *field.Path) field.ErrorList {
 	for name, a := range sorted(d.Attributes) {
 		values += max(1, len(a.IntValues)+len(a.BoolValues)+len(a.StringValues)+len(a.VersionValues))
 		errs = append(errs, validateAttributeName(name, at.Child("attributes"))...)
-		errs = append(errs, validateDeviceAttribute(&a, at.Child("attributes").Key(string(name)))...)
+		errs = append(errs, validateDeviceAttribute(&a, at.Child("attributes").Key(attributeKey(name)))...)
 	}
 	if limit := resourcev1.ResourceSliceMaxAttributeValuesPerDevice; values > limit {
 		errs = append(errs, field.Invalid(at, values, fmt.Sprintf("the total number of attribute values must not exceed %d", limit)))
 	}
 	for name, c := range sorted(d.Capacity) {
 		errs = append(errs, validateAttributeName(name, at.Child("capacity"))...)
-		switch policy := at.Child("capacity").Key(string(name)).Child("requestPolicy"); {
+		switch policy := at.Child("capacity").Key(attributeKey(name)).Child("requestPolicy"); {
 		case c.RequestPolicy == nil:
 		case deref(d.AllowMultipleAllocations):
 			errs = append(errs, validateRequestPolicy(c.RequestPolicy.DeepCopy(), c.Value.DeepCopy(), policy)...) // comparing a quantity modifies it
@@ -214,6 +214,16 @@ func validateDevice(d *resourcev1.Device, at *field.Path) field.ErrorList {
 				return append(needFormat(validate.ShortName, c.CounterSet, at.Child("counterSet")), validateCounters(c.Counters, at.Child("counters"))...)
 			}, func(c *resourcev1.DeviceCounterConsumption) string { return c.CounterSet }, showItem),
 		validateBindingConditions(d.BindingConditions, d.BindingFailureConditions, at))
+}
+
+// attributeKey returns a name for the path of an error. It omits the middle of one that is too long to be valid.
+func attributeKey(name resourcev1.QualifiedName) string {
+	const limit = resourcev1.DeviceMaxDomainLength + len("/") + resourcev1.DeviceMaxIDLength
+	const kept = limit - len("...")
+	if len(name) <= limit {
+		return string(name)
+	}
+	return string(name[:kept-kept/2] + "..." + name[len(name)-kept/2:])
 }
 
 // validateAttributeName checks a C identifier with an optional domain before it.

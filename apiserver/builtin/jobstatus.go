@@ -81,7 +81,7 @@ func validateJobStatus(j, old *batchv1.Job) field.ErrorList {
 		at.Child("uncountedTerminatedPods"), gonames.Of(uncounted), "must be empty for finished job")
 	errs = append(errs, validateJobIndexes(j, completed, failedIndexes, at)...)
 	never((newlyFinished || !same(s.Terminating, before.Terminating)) && deref(s.Terminating) > 0 && finished, at.Child("terminating"), s.Terminating, "terminating>0 is invalid for finished job")
-	never((!same(s.Ready, before.Ready) || s.Active != before.Active) && deref(s.Ready) > s.Active, at.Child("ready"), deref(s.Ready), "cannot set more ready pods than active")
+	never((!same(s.Ready, before.Ready) || s.Active != before.Active) && s.Ready != nil && *s.Ready > s.Active, at.Child("ready"), deref(s.Ready), "cannot set more ready pods than active")
 	never(met && failed, conditions, omit, "cannot set SuccessCriteriaMet=True and Failed=true conditions")
 	never(met && target, conditions, omit, "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions")
 	never(j.Spec.SuccessPolicy != nil && !met && complete, conditions, omit, "cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True")

@@ -30,10 +30,13 @@ func limitRanges() behaviour[*corev1.LimitRange] {
 
 // defaultLimitRange derives, for containers, a limit from the highest allowed, and a request from the limit or the lowest allowed.
 func defaultLimitRange(l *corev1.LimitRange) {
-	fill := func(to, from corev1.ResourceList) {
+	fill := func(to *corev1.ResourceList, from corev1.ResourceList) {
 		for name, q := range from {
-			if _, ok := to[name]; !ok {
-				to[name] = q.DeepCopy()
+			if *to == nil {
+				*to = corev1.ResourceList{}
+			}
+			if _, ok := (*to)[name]; !ok {
+				(*to)[name] = q.DeepCopy()
 			}
 		}
 	}
@@ -43,15 +46,9 @@ func defaultLimitRange(l *corev1.LimitRange) {
 		if item.Type != corev1.LimitTypeContainer {
 			continue
 		}
-		if item.Default == nil {
-			item.Default = make(corev1.ResourceList)
-		}
-		if item.DefaultRequest == nil {
-			item.DefaultRequest = make(corev1.ResourceList)
-		}
-		fill(item.Default, item.Max)
-		fill(item.DefaultRequest, item.Default)
-		fill(item.DefaultRequest, item.Min)
+		fill(&item.Default, item.Max)
+		fill(&item.DefaultRequest, item.Default)
+		fill(&item.DefaultRequest, item.Min)
 	}
 }
 

@@ -36,7 +36,7 @@ func nodes() behaviour[*corev1.Node] {
 	return behaviour[*corev1.Node]{
 		defaults:       defaultNode,
 		prepare:        prepareNode,
-		prepareStatus:  func(n, _ *corev1.Node) { n.Status.Config = nil }, // dynamic kubelet configuration was removed
+		prepareStatus:  prepareNodeStatus,
 		generation:     kind.GenerationNever,
 		warnings:       nodeWarnings,
 		validate:       validateNode,
@@ -75,7 +75,7 @@ func defaultNode(n *corev1.Node) {
 	if len(s.PodCIDRs) > 0 {
 		s.PodCIDR = s.PodCIDRs[0]
 	}
-	if len(n.Status.Allocatable) == 0 && n.Status.Capacity != nil {
+	if n.Status.Allocatable == nil && n.Status.Capacity != nil {
 		n.Status.Allocatable = n.Status.Capacity.DeepCopy()
 	}
 	thousandths(n.Status.Capacity, n.Status.Allocatable)
@@ -85,7 +85,14 @@ func defaultNode(n *corev1.Node) {
 func prepareNode(n, old *corev1.Node) {
 	n.Spec.ConfigSource, n.Spec.PodPreemptionPolicy = nil, nil
 	if old == nil {
-		n.Status.Config = nil
+		prepareNodeStatus(n, nil)
+	}
+}
+
+func prepareNodeStatus(n, _ *corev1.Node) {
+	n.Status.Config = nil               // dynamic kubelet configuration was removed
+	if len(n.Status.Allocatable) == 0 { // An empty list is stored as none, so its default applies, but has no manager.
+		n.Status.Allocatable = n.Status.Capacity.DeepCopy()
 	}
 }
 

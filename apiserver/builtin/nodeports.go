@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -44,10 +45,13 @@ func clusterNodePorts(ports PortRange, services *holders) admission.Plugin {
 			}
 			defer done()
 			used := &usedPorts{by: held}
+			if r.Old == nil {
+				shareRequestedPorts(&svc.Spec)
+			}
 			if err := requestPorts(svc, r.Old, ports, used); err != nil {
 				return err
 			}
-			if !assignPorts(&svc.Spec, ports, used) {
+			if !assignPorts(&svc.Spec, ports, used, r.Old == nil) {
 				return admission.Forbidden(r, fmt.Sprintf("all node ports of the range %s are taken", ports))
 			}
 			return nil
@@ -55,10 +59,27 @@ func clusterNodePorts(ports PortRange, services *holders) admission.Plugin {
 	}
 }
 
+// shareRequestedPorts gives each port without a node port the first one that is requested for the same port number.
+func shareRequestedPorts(s *corev1.ServiceSpec) {
+	requested := map[int32]int32{}
+	for _, p := range slices.Backward(s.Ports) {
+		if p.NodePort != 0 {
+			requested[p.Port] = p.NodePort
+		}
+	}
+	for i := range s.Ports {
+		if needsNodePorts(s) {
+			set(&s.Ports[i].NodePort, requested[s.Ports[i].Port])
+		}
+	}
+}
+
 // requestPorts reports ports that a service asks for and can't have.
 func requestPorts(svc *corev1.Service, old kind.Instance, ports PortRange, used *usedPorts) error {
 	held := make(map[string]bool)
+	hadHealthPort := false
 	if old, ok := old.(*corev1.Service); ok && old != nil {
+		hadHealthPort = wantsHealthPort(&old.Spec) // Validation rejects a change.
 		for _, claim := range serviceClaims(old) {
 			held[claim] = true
 		}
@@ -73,7 +94,11 @@ func requestPorts(svc *corev1.Service, old kind.Instance, ports PortRange, used 
 		}
 		return ""
 	}
+	listed := make(seen[corev1.ServicePort], len(svc.Spec.Ports))
 	for i, p := range svc.Spec.Ports {
+		if listed.add(corev1.ServicePort{Protocol: p.Protocol, Port: p.Port, NodePort: p.NodePort}, nil) != nil {
+			continue // Validation rejects the duplicate.
+		}
 		if why := wrong(p.Protocol, p.NodePort); why != "" {
 			return invalidService(svc, field.Invalid(field.NewPath("spec", "ports").Index(i).Child("nodePort"), p.NodePort, why))
 		}
@@ -81,7 +106,7 @@ func requestPorts(svc *corev1.Service, old kind.Instance, ports PortRange, used 
 			used.add(NodePortClaim(p.Protocol, p.NodePort))
 		}
 	}
-	if n := svc.Spec.HealthCheckNodePort; wantsHealthPort(&svc.Spec) {
+	if n := svc.Spec.HealthCheckNodePort; wantsHealthPort(&svc.Spec) && !hadHealthPort {
 		if why := wrong(corev1.ProtocolTCP, n); why != "" {
 			return apierrors.NewInternalError(fmt.Errorf("failed to allocate requested HealthCheck NodePort %d: %s", n, why))
 		}
@@ -110,7 +135,7 @@ func wantsHealthPort(s *corev1.ServiceSpec) bool {
 }
 
 // assignPorts fills the node ports that are missing. Ports that differ in protocol alone share a number, where it is free.
-func assignPorts(s *corev1.ServiceSpec, ports PortRange, used *usedPorts) bool {
+func assignPorts(s *corev1.ServiceSpec, ports PortRange, used *usedPorts, isNew bool) bool {
 	shared := make(map[int32]int32, len(s.Ports))
 	for _, p := range s.Ports {
 		if p.NodePort != 0 {
@@ -145,15 +170,22 @@ func assignPorts(s *corev1.ServiceSpec, ports PortRange, used *usedPorts) bool {
 		}
 		return 0
 	}
+	assigned := make(map[corev1.ServicePort]int32, len(s.Ports))
 	for i := range s.Ports {
 		p := &s.Ports[i]
 		if p.NodePort != 0 || !needsNodePorts(s) {
 			continue
 		}
+		key := corev1.ServicePort{Protocol: p.Protocol, Port: p.Port}
+		if p.NodePort = assigned[key]; p.NodePort != 0 {
+			continue // Validation rejects the duplicate.
+		}
 		if p.NodePort = pick(p.Protocol, shared[p.Port]); p.NodePort == 0 {
 			return false
 		}
-		shared[p.Port] = p.NodePort
+		if shared[p.Port] = p.NodePort; isNew {
+			assigned[key] = p.NodePort
+		}
 	}
 	if wantsHealthPort(s) && s.HealthCheckNodePort == 0 {
 		s.HealthCheckNodePort = pick(corev1.ProtocolTCP, 0)

@@ -1,6 +1,8 @@
 package builtin
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -111,6 +113,9 @@ func mirrorDataSource(s *corev1.PersistentVolumeClaimSpec) {
 func validateClaim(c, old *corev1.PersistentVolumeClaim) field.ErrorList {
 	errs := validateClaimSpec(&c.Spec, field.NewPath("spec"))
 	if old != nil {
+		if deref(old.Spec.DataSource).APIGroup != nil || deref(old.Spec.DataSourceRef).APIGroup != nil { // a change is reported as such
+			errs = slices.DeleteFunc(errs, func(e *field.Error) bool { return strings.HasSuffix(e.Field, ".apiGroup") })
+		}
 		errs = append(errs, validateClaimUpdate(c, old)...)
 	}
 	return errs

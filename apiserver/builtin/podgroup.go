@@ -2,6 +2,7 @@ package builtin
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	schedulingv1beta1 "k8s.io/api/scheduling/v1beta1"
@@ -86,6 +87,11 @@ func workloads() behaviour[*schedulingv1beta1.Workload] {
 				errs = append(errs, needName(t.Name, here.Child("name"), dnsLabel)...)
 				errs = append(errs, names.add(t.Name, here.Child("name"))...)
 				errs = append(errs, rulesOfTemplate(t).validate(here)...)
+			}
+			if all := w.Spec.PodGroupTemplates; slices.ContainsFunc(all, func(t schedulingv1beta1.PodGroupTemplate) bool {
+				return t.PriorityClassName != all[0].PriorityClassName || !same(t.Priority, all[0].Priority)
+			}) {
+				errs = append(errs, field.Invalid(at, nil, "detected multiple priority configurations"))
 			}
 			if old == nil {
 				return errs

@@ -86,10 +86,14 @@ func Priority(c client.Client) admission.Plugin {
 		if apierrors.IsNotFound(err) {
 			return admission.Forbidden(r, fmt.Sprintf("no PriorityClass with name %s was found", group.Spec.PriorityClassName))
 		}
-		if err == nil {
-			group.Spec.PriorityClassName, group.Spec.Priority = class.Name, new(class.Value)
+		if err != nil {
+			return err
 		}
-		return err
+		if given := group.Spec.Priority; given != nil && *given != class.Value {
+			return admission.Forbidden(r, fmt.Sprintf("priority set in the pod group (%d) must match the priority computed (%d) based on the priority class set in the spec", *given, class.Value))
+		}
+		group.Spec.PriorityClassName, group.Spec.Priority = class.Name, new(class.Value)
+		return nil
 	}
 	plugin.Validate = func(ctx context.Context, r *admission.Request) error {
 		class, ok := r.Object.(*schedulingv1.PriorityClass)

@@ -14,6 +14,10 @@ import (
 func takeResources(into, from *corev1.Pod) {
 	from = from.DeepCopy()
 	defaultPodResources(&from.Spec)
+	if len(into.Spec.Containers) != len(from.Spec.Containers) || len(into.Spec.InitContainers) != len(from.Spec.InitContainers) {
+		into.Spec = from.Spec // Validation rejects it, and reports everything that is wrong with it.
+		return
+	}
 	for _, list := range []struct{ into, from *[]corev1.Container }{{&into.Spec.Containers, &from.Spec.Containers}, {&into.Spec.InitContainers, &from.Spec.InitContainers}} {
 		if !slices.EqualFunc(*list.into, *list.from, func(a, b corev1.Container) bool { return a.Name == b.Name }) {
 			*list.into = *list.from

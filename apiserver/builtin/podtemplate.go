@@ -1,8 +1,6 @@
 package builtin
 
 import (
-	"strings"
-
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -52,7 +50,9 @@ func thousandths(lists ...corev1.ResourceList) {
 func defaultContainer(c *corev1.Container) {
 	set(&c.TerminationMessagePath, corev1.TerminationMessagePathDefault)
 	set(&c.TerminationMessagePolicy, corev1.TerminationMessageReadFile)
-	set(&c.ImagePullPolicy, pullPolicy(c.Image))
+	if c.ImagePullPolicy == "" {
+		c.ImagePullPolicy = pullPolicy(c.Image)
+	}
 	for i := range c.Ports {
 		set(&c.Ports[i].Protocol, corev1.ProtocolTCP)
 	}
@@ -74,37 +74,6 @@ func defaultContainer(c *corev1.Container) {
 			}
 		}
 	}
-}
-
-// pullPolicy is Always for images that move (tag latest, or neither tag nor digest), else IfNotPresent. That is also for what is no name of an
-// image: none at all, or one with capitals.
-func pullPolicy(image string) corev1.PullPolicy {
-	name, _, digest := strings.Cut(image, "@")
-	domain, path, ok := strings.Cut(name, "/")
-	if !ok || domain != "localhost" && !strings.ContainsAny(domain, ".:") && strings.ToLower(domain) == domain {
-		path = name // of the usual registry
-	}
-	last := path[strings.LastIndexByte(path, '/')+1:]
-	repository, tag, tagged := strings.Cut(last, ":")
-	path = strings.TrimSuffix(path, last) + repository
-	if !repositoryName(image, path) || tagged && tag != "latest" || digest && !tagged {
-		return corev1.PullIfNotPresent
-	}
-	return corev1.PullAlways
-}
-
-// repositoryName says whether path, of an image, may be the name of a repository.
-func repositoryName(image, path string) bool {
-	edge := func(c byte) bool { return 'a' <= c && c <= 'z' || '0' <= c && c <= '9' }
-	if image == "" || !edge(image[0]|0x20) && image[0] != '[' || strings.ToLower(path) != path || strings.Contains(path, " ") {
-		return false
-	}
-	for part := range strings.SplitSeq(path, "/") {
-		if part == "" || !edge(part[0]) || !edge(part[len(part)-1]) {
-			return false
-		}
-	}
-	return true
 }
 
 func defaultProbe(p *corev1.Probe) {

@@ -72,6 +72,10 @@ func validatePriorityLevel(l *flowcontrolv1.PriorityLevelConfiguration) field.Er
 	at, s := field.NewPath("spec"), &l.Spec
 	const limited = flowcontrolv1.PriorityLevelEnablementLimited
 	var errs field.ErrorList
+	const zeroShares = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares"
+	if _, ok := l.Annotations[zeroShares]; ok {
+		errs = append(errs, field.Forbidden(field.NewPath("metadata", "annotations"), fmt.Sprintf("annotation '%s' is forbidden", zeroShares)))
+	}
 	if (l.Name == exempt) != (s.Type == flowcontrolv1.PriorityLevelEnablementExempt) {
 		errs = append(errs, field.Invalid(at.Child("type"), s.Type, "must be 'Exempt' if and only if `name` is 'exempt'"))
 	}
@@ -83,6 +87,11 @@ func validatePriorityLevel(l *flowcontrolv1.PriorityLevelConfiguration) field.Er
 	}
 	if s.Limited != nil && s.Type == limited {
 		errs = append(errs, validateLimited(s.Limited, at.Child("limited"))...)
+	}
+	if s.Limited != nil {
+		here, r := at.Child("limited", "limitResponse"), &s.Limited.LimitResponse
+		errs = append(errs, onlyWhen(r.Queuing != nil, r.Type == flowcontrolv1.LimitResponseTypeQueue, here.Child("queuing"))...)
+		errs = append(errs, needName(string(r.Type), here.Child("type"), anyName)...)
 	}
 	if s.Exempt != nil && s.Type != flowcontrolv1.PriorityLevelEnablementExempt {
 		errs = append(errs, field.Forbidden(at.Child("exempt"), ""))
@@ -126,8 +135,7 @@ func validateLimited(l *flowcontrolv1.LimitedPriorityLevelConfiguration, at *fie
 	if r.Queuing != nil && queues {
 		errs = append(errs, validateQueuing(r.Queuing, here.Child("queuing"))...)
 	}
-	errs = append(errs, onlyWhen(r.Queuing != nil, queues, here.Child("queuing"))...)
-	return append(errs, needName(string(r.Type), here.Child("type"), anyName)...)
+	return errs
 }
 
 func validateQueuing(q *flowcontrolv1.QueuingConfiguration, at *field.Path) field.ErrorList {

@@ -3,6 +3,7 @@ package builtin
 import (
 	"maps"
 	"strconv"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -74,7 +75,7 @@ func defaultReplicationController(r *corev1.ReplicationController) {
 	defaultPodSpec(&r.Spec.Template.Spec)
 }
 
-func validateReplicationController(r, _ *corev1.ReplicationController) field.ErrorList {
+func validateReplicationController(r, old *corev1.ReplicationController) field.ErrorList {
 	at, s := field.NewPath("spec"), &r.Spec
 	var errs field.ErrorList
 	if len(s.Selector) == 0 {
@@ -87,6 +88,13 @@ func validateReplicationController(r, _ *corev1.ReplicationController) field.Err
 			errs = append(errs, field.Invalid(here.Child("metadata", "labels"), s.Template.Labels, "`selector` does not match template `labels`"))
 		}
 		errs = append(errs, validatePodsOf("ReplicationController", s.Template, here)...)
+	}
+	if old != nil && !same(s.Selector, old.Spec.Selector) {
+		for key := range old.Annotations {
+			if name, ok := strings.CutPrefix(key, corev1.NonConvertibleAnnotationPrefix+"/"); ok && strings.Contains(name, "selector") {
+				errs = append(errs, field.Invalid(at.Child("selector"), s.Selector, "cannot update non-convertible selector"))
+			}
+		}
 	}
 	return append(errs, counts(at, optional("replicas", s.Replicas), count{"minReadySeconds", int64(s.MinReadySeconds)})...)
 }

@@ -24,6 +24,7 @@ func updates(kinds []*kind.Kind) []*kind.Kind {
 		}, k.Name)
 		if s.Status {
 			s.StatusMetadata = statusMetadata(k.Name)
+			s.StatusWarnings = statusWarnings
 		}
 		kinds[i] = k.With(s)
 	}

@@ -15,8 +15,15 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// maxMatchConditions bounds the expressions of one webhook or policy. Source: k8s.io/api, admissionregistration/v1.
-const maxMatchConditions = 64
+// Limits of one webhook or policy. Source: k8s.io/api, admissionregistration/v1.
+const (
+	maxMatchConditions  = 64
+	maxAuditAnnotations = 20
+	maxAuditExpression  = 5 << 10 // bytes
+)
+
+// staticSuffix ends the names of the webhooks and policies that kube-apiserver reads from files.
+const staticSuffix = ".static.k8s.io"
 
 func validatingWebhooks() behaviour[*admissionv1.ValidatingWebhookConfiguration] {
 	type config = admissionv1.ValidatingWebhookConfiguration
@@ -40,6 +47,12 @@ func validatingWebhooks() behaviour[*admissionv1.ValidatingWebhookConfiguration]
 				}
 			}
 			return errs
+		},
+		warnings: func(c, _ *config) (out []string) {
+			for i := range c.Webhooks {
+				out = append(out, excludedRules(c.Webhooks[i].Rules, field.NewPath("webhooks").Index(i))...)
+			}
+			return out
 		},
 		columns: []kind.Column{
 			nameColumn(),
@@ -76,12 +89,39 @@ func mutatingWebhooks() behaviour[*admissionv1.MutatingWebhookConfiguration] {
 			}
 			return errs
 		},
+		warnings: func(c, _ *config) (out []string) {
+			for i := range c.Webhooks {
+				out = append(out, excludedRules(c.Webhooks[i].Rules, field.NewPath("webhooks").Index(i))...)
+			}
+			return out
+		},
 		columns: []kind.Column{
 			nameColumn(),
 			number("Webhooks", "How many it has", func(c *config, _ time.Time) any { return int64(len(c.Webhooks)) }),
 			ageColumn(),
 		},
 	}
+}
+
+// excludedRules warns of rules that name a review, for which no webhook is called.
+func excludedRules(rules []admissionv1.RuleWithOperations, webhook *field.Path) (out []string) {
+	reviews := map[string][]string{
+		"authentication.k8s.io": {"selfsubjectreviews", "tokenreviews"},
+		"authorization.k8s.io":  {"localsubjectaccessreviews", "selfsubjectaccessreviews", "selfsubjectrulesreviews", "subjectaccessreviews"},
+	}
+	for i, r := range rules {
+		if slices.Contains(r.APIGroups, "*") || slices.Contains(r.Resources, "*") {
+			continue
+		}
+		for _, group := range r.APIGroups {
+			for _, resource := range r.Resources {
+				if slices.Contains(reviews[group], resource) {
+					out = append(out, fmt.Sprintf("%s: %s.%s is excluded from admission webhooks; this rule will have no effect", webhook.Child("rules").Index(i), resource, group))
+				}
+			}
+		}
+	}
+	return out
 }
 
 func defaultWebhook(failure **admissionv1.FailurePolicyType, match **admissionv1.MatchPolicyType, namespaces, objects **metav1.LabelSelector, timeout **int32, rules []admissionv1.RuleWithOperations, service *admissionv1.ServiceReference) {

@@ -50,8 +50,9 @@ func validateStatus(d *CustomResourceDefinition) field.ErrorList {
 	if len(stored) == 0 {
 		return append(errs, field.Invalid(at, stored, "must have at least one stored version"))
 	}
-	for _, v := range d.Spec.Versions {
-		if v.Storage && !slices.Contains(stored, v.Name) {
+	for i, v := range d.Spec.Versions {
+		duplicate := slices.ContainsFunc(d.Spec.Versions[:i], func(o DefinitionVersion) bool { return o.Name == v.Name })
+		if v.Storage && (duplicate || !slices.Contains(stored, v.Name)) {
 			errs = append(errs, field.Invalid(at, stored, "must have the storage version "+v.Name))
 		}
 	}

@@ -16,7 +16,7 @@ func filterOf(k *kind.Kind, subresource string) fieldpath.Filter {
 		return except(fieldpath.MakePathOrDie("metadata"), fieldpath.MakePathOrDie("spec"))
 	case subresource == subStatus:
 		var owned []*fieldpath.SetMatcher // In alphabetical order: merging unsorted matchers loses some.
-		for _, name := range []string{"annotations", "finalizers", "generateName", "labels", "ownerReferences"} {
+		for _, name := range []string{"annotations", "deletionGracePeriodSeconds", "deletionTimestamp", "finalizers", "generateName", "labels", "ownerReferences"} {
 			if statusOwns(k, name) {
 				owned = append(owned, fieldpath.MakePrefixMatcherOrDie("metadata", name))
 			}
@@ -55,9 +55,9 @@ func statusOwns(k *kind.Kind, name string) bool {
 		return fields&kind.MetadataAnnotations != 0
 	case "finalizers":
 		return fields&kind.MetadataFinalizers != 0
-	case "ownerReferences":
+	case "ownerReferences", "deletionTimestamp":
 		return fields&kind.MetadataOwnerReferences != 0
-	case "generateName": // A kind that writes nothing else changes it without tracking it.
+	case "generateName", "deletionGracePeriodSeconds": // A kind that writes nothing else changes it without tracking it.
 		return fields&kind.MetadataGenerateName != 0 && fields != kind.MetadataGenerateName
 	}
 	return false

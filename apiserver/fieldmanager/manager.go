@@ -74,10 +74,7 @@ func (m *Manager) update(ctx context.Context, k *kind.Kind, subresource string, 
 		return err
 	}
 	if entries := obj.GetManagedFields(); len(entries) > 0 && !sameEntries(entries, live.GetManagedFields()) {
-		sorted, err := ordered(entries)
-		if err != nil {
-			return err
-		}
+		sorted, _ := ordered(entries) // nil if they are unreadable, which keeps those of live
 		obj.SetManagedFields(sorted)
 	}
 	if _, err := general.Update(wrap(k, live), wrap(k, obj), manager); err != nil {

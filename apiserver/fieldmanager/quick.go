@@ -101,6 +101,9 @@ func revised(entries []metav1.ManagedFieldsEntry, mine metav1.ManagedFieldsEntry
 		}
 		switch e.Operation {
 		case metav1.ManagedFieldsOperationUpdate:
+			if e.Time == nil { // A write to /scale can leave such an entry beside another of the same manager.
+				return nil, false
+			}
 			updates++
 			if e.Manager == mine.Manager && e.Subresource == mine.Subresource {
 				if at >= 0 {

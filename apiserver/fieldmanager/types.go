@@ -181,7 +181,7 @@ func (c converter) ConvertToVersion(in runtime.Object, target runtime.GroupVersi
 	var to *kind.Kind
 	for _, k := range c.versions {
 		gvk := k.GroupVersionKind()
-		if found, ok := target.KindForGroupVersionKinds([]schema.GroupVersionKind{gvk}); ok && found == gvk { // a version answers for all of its group
+		if found, ok := target.KindForGroupVersionKinds([]schema.GroupVersionKind{gvk}); ok && found == gvk && k.Group == from.Group { // Managers that wrote an Event through the other group are dropped.
 			to = k
 		}
 	}

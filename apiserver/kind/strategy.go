@@ -41,6 +41,9 @@ type Strategy struct {
 	// Warnings are sentences for the user about an object that is valid but probably not what they want.
 	Warnings func(obj, old Instance) []string
 
+	// StatusWarnings is Warnings for writes to the status subresource.
+	StatusWarnings func(obj, old Instance) []string
+
 	// Alike reports whether all new objects that say the same as obj are as valid, whatever their names, if those are DNS labels: then a server
 	// does not ask Validate and Warnings about them when they had nothing to say about obj. Empty lists and absent ones say the same. Nil
 	// means never.

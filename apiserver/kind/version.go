@@ -158,13 +158,10 @@ func (k *Kind) inherit() {
 		s.ValidateStatus = func(obj, old Instance) field.ErrorList { return k.checked(obj, old, of.ValidateStatus) }
 	}
 	if s.Warnings == nil && of.Warnings != nil {
-		s.Warnings = func(obj, old Instance) []string {
-			obj, old, err := k.both(obj, old)
-			if err != nil {
-				return nil // validation says so
-			}
-			return of.Warnings(obj, old)
-		}
+		s.Warnings = k.inheritWarnings(of.Warnings)
+	}
+	if s.StatusWarnings == nil && of.StatusWarnings != nil {
+		s.StatusWarnings = k.inheritWarnings(of.StatusWarnings)
 	}
 	if s.GracePeriod == nil && of.GracePeriod != nil {
 		s.GracePeriod = func(obj Instance, requested *int64) int64 {
@@ -314,4 +311,14 @@ func CompareVersions(a, b string) int {
 		return c
 	}
 	return strings.Compare(a, b)
+}
+
+func (k *Kind) inheritWarnings(warnings func(obj, old Instance) []string) func(obj, old Instance) []string {
+	return func(obj, old Instance) []string {
+		obj, old, err := k.both(obj, old)
+		if err != nil {
+			return nil // validation reports it
+		}
+		return warnings(obj, old)
+	}
 }

@@ -4,11 +4,13 @@ import (
 	"encoding"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -224,6 +226,7 @@ func Partial(obj kind.Instance) *metav1.PartialObjectMetadata {
 	if m, ok := obj.(interface{ GetObjectMeta() metav1.Object }); ok {
 		if meta, ok := m.GetObjectMeta().(*metav1.ObjectMeta); ok {
 			p.ObjectMeta = *meta
+			dropConversionAnnotations(p, obj)
 			return p
 		}
 	}
@@ -235,4 +238,23 @@ func Partial(obj kind.Instance) *metav1.PartialObjectMetadata {
 		OwnerReferences: obj.GetOwnerReferences(), Finalizers: obj.GetFinalizers(), ManagedFields: obj.GetManagedFields(),
 	}
 	return p
+}
+
+// dropConversionAnnotations removes the annotations that stand for fields in one version of a kind. kube-apiserver takes partial
+// metadata from its internal objects, which have the fields.
+func dropConversionAnnotations(p *metav1.PartialObjectMetadata, obj kind.Instance) {
+	var keys []string
+	switch obj.(type) {
+	case *autoscalingv1.HorizontalPodAutoscaler:
+		const prefix = "autoscaling.alpha.kubernetes.io/"
+		keys = []string{prefix + "metrics", prefix + "current-metrics", prefix + "behavior", prefix + "conditions"}
+	case *appsv1.DaemonSet:
+		keys = []string{appsv1.DeprecatedTemplateGeneration}
+	default:
+		return
+	}
+	p.Annotations = maps.Clone(p.Annotations)
+	for _, key := range keys {
+		delete(p.Annotations, key)
+	}
 }

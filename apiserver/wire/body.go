@@ -261,7 +261,9 @@ func badObject(k *kind.Kind, said schema.GroupVersionKind, err error) error {
 		said.Group, said.Version = k.Group, k.Version
 	}
 	if errors.Is(err, kind.ErrWrongKind) {
-		if said.GroupKind() == k.GroupVersionKind().GroupKind() && said.Version != k.Version {
+		event := func(group, name string) bool { return name == "Event" && (group == "" || group == "events.k8s.io") }
+		sameKind := said.GroupKind() == k.GroupVersionKind().GroupKind() || event(said.Group, said.Kind) && event(k.Group, k.Name)
+		if sameKind && said.GroupVersion().String() != k.APIVersion() {
 			return apierrors.NewBadRequest(fmt.Sprintf("the API version in the data (%s) does not match the expected API version (%s)", said.GroupVersion(), k.APIVersion()))
 		}
 		group, _, _ := strings.Cut(cmp.Or(k.Group, "core"), ".")

@@ -23,7 +23,8 @@ func (c *call) deleteOptions(verb client.Verb) error {
 	}
 	c.req.Delete = opts
 	c.req.DryRun = c.req.DryRun || len(opts.DryRun) > 0
-	if c.kind.Is(kind.Job.Kind()) && c.kind.OrphanByDefault && opts.PropagationPolicy == nil && opts.OrphanDependents == nil { //nolint:staticcheck // clients still send it
+	unsafe := opts.IgnoreStoreReadErrorWithClusterBreakingPotential != nil && *opts.IgnoreStoreReadErrorWithClusterBreakingPotential
+	if !unsafe && c.kind.Is(kind.Job.Kind()) && c.kind.OrphanByDefault && opts.PropagationPolicy == nil && opts.OrphanDependents == nil { //nolint:staticcheck // clients still send it
 		warn(c.w, []string{"child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or " +
 			"set propagationPolicy=Orphan to suppress this warning"})
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -42,7 +43,7 @@ func (t *rows) appendWith(to []byte, obj kind.Instance, of *client.Forms, includ
 	if err != nil {
 		return to, err
 	}
-	to = append(to, `],"object":`...)
+	to = append(appendConditions(append(to, ']'), obj), `,"object":`...)
 	var data []byte
 	switch include {
 	case table.None:
@@ -53,6 +54,18 @@ func (t *rows) appendWith(to []byte, obj kind.Instance, of *client.Forms, includ
 		data, err = t.forms.metadataJSON(obj, of, t.version)
 	}
 	return append(append(to, data...), '}'), err
+}
+
+// appendConditions marks the row of a pod that has terminated.
+func appendConditions(to []byte, obj kind.Instance) []byte {
+	const completed = `,"conditions":[{"type":"Completed","status":"True","reason":%q,"message":%q}]`
+	switch pod, ok := obj.(*corev1.Pod); {
+	case ok && pod.Status.Phase == corev1.PodSucceeded:
+		return fmt.Appendf(to, completed, corev1.PodSucceeded, "The pod has completed successfully.")
+	case ok && pod.Status.Phase == corev1.PodFailed:
+		return fmt.Appendf(to, completed, corev1.PodFailed, "The pod failed.")
+	}
+	return to
 }
 
 // cells writes the cells of an object's row.

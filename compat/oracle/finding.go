@@ -107,6 +107,10 @@ func answerFindings(want, got Answer) []Finding {
 	}
 	var out []Finding
 	for _, w := range without(want.Warnings, got.Warnings) {
+		if strings.HasPrefix(stringAt(got.Body, "message"), "the API version in the data") {
+			out = append(out, Finding{Signature: "warning about another version", Detail: w})
+			continue
+		}
 		out = append(out, Finding{Signature: "warning missing: " + warningShape(w), Detail: fmt.Sprintf("kube-apiserver %s, Keelson %q", w, without(got.Warnings, want.Warnings))})
 	}
 	for _, w := range without(got.Warnings, want.Warnings) {
@@ -116,6 +120,9 @@ func answerFindings(want, got Answer) []Finding {
 		out = append(out, Finding{Signature: "warning order", Detail: fmt.Sprintf("kube-apiserver %q, Keelson %q", want.Warnings, got.Warnings)})
 	}
 	if w, g := causesOf(want), causesOf(got); len(w) > 0 && len(g) > 0 && !slices.Equal(w, g) {
+		if cutPaths(w, g) {
+			out = append(out, Finding{Signature: "long path", Detail: "the path of a cause has more than 256 bytes"})
+		}
 		out = append(out, causeFindings(w, g)...)
 		rest := []Edit{{Path: "message", Remove: true}, {Path: "details.causes", Remove: true}} // the message lists the causes
 		want.Body, got.Body = Apply(want.Body, rest...), Apply(got.Body, rest...)
@@ -149,7 +156,11 @@ func answerFindings(want, got Answer) []Finding {
 		if strings.HasSuffix(d.at, ".managedFields") {
 			signature += fmt.Sprintf(": %s, not %s", managers(d.got), managers(d.want))
 		}
-		out = append(out, Finding{Signature: signature, Detail: fmt.Sprintf("%s: kube-apiserver %s, Keelson %s", d.at, text(d.want), text(d.got)), Reason: intendedAt(d)})
+		detail := fmt.Sprintf("%s: kube-apiserver %s, Keelson %s", d.at, text(d.want), text(d.got))
+		if d.at == ".unchanged" {
+			detail += " for " + text(got.Body)
+		}
+		out = append(out, Finding{Signature: signature, Detail: detail, Reason: intendedAt(d)})
 	}
 	return out
 }
@@ -179,6 +190,19 @@ func managers(entries any) string {
 		seen[strings.TrimSpace(stringAt(e, "operation")+" "+stringAt(e, "subresource"))] = true
 	}
 	return fmt.Sprint(slices.Sorted(maps.Keys(seen)))
+}
+
+// cutPaths shortens the paths in want to those that Keelson has cut, and reports whether there were any.
+func cutPaths(want, got []cause) (cut bool) {
+	for _, g := range got {
+		start, ok := strings.CutSuffix(g.field, "...")
+		for i := range want {
+			if ok && want[i].field != g.field && strings.HasPrefix(want[i].field, start) {
+				want[i].field, cut = g.field, true
+			}
+		}
+	}
+	return cut
 }
 
 func causeFindings(want, got []cause) []Finding {

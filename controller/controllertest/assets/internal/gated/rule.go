@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 
+	resourcev1 "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -95,6 +96,10 @@ func (r *rule) each(obj kind.Instance, status bool, f visit) {
 func (rs rules) prepare(k *kind.Kind, own func(obj, old kind.Instance), status bool) func(obj, old kind.Instance) {
 	keeps := slices.ContainsFunc(rs, func(r rule) bool { return r.keep != nil })
 	return func(obj, old kind.Instance) {
+		// kube-apiserver counts the generations of this kind before it drops fields.
+		if slice, ok := obj.(*resourcev1.ResourceSlice); ok && old != nil && !k.SameSpec(slice, old) {
+			slice.Generation = old.GetGeneration() + 1
+		}
 		for _, r := range rs {
 			if r.drop != nil {
 				r.each(obj, status, func(v any, _ *field.Path) { r.drop(v) })
