@@ -281,3 +281,18 @@ func TestPodsAreEvictedBeforeTheyReachTheLimitForAll(t *testing.T) {
 		require.Equal(t, map[string]int{"allocatableMemory.available": 1}, n.k.Evicted())
 	})
 }
+
+func TestTheDownwardAPIDefaultsToAllocatable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var got atomic.Value
+		rt := runtimetest.New(runtimetest.Config{Behave: func(p runtimetest.Process) runtimetest.Behavior {
+			got.Store(p.Env["CPUS"])
+			return runtimetest.Behavior{}
+		}})
+		n := newTunedNode(t, rt, rt, kubelet.Config{KubeReserved: corev1.ResourceList{"cpu": resource.MustParse("1")}})
+		n.restart()
+		n.run(podOf("web", `containers: [{name: main, image: app, env: [{name: CPUS, valueFrom: {resourceFieldRef: {resource: limits.cpu}}}]}]`))
+		n.wait("web", ready)
+		require.Equal(t, "3", got.Load())
+	})
+}

@@ -153,7 +153,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 		entries: map[objectKey]*objectEntry{}, byPod: map[types.UID]map[objectKey]bool{},
 	}
 	k.volumes = &volumes{
-		root: root, path: k.config.Root, client: k.client, name: k.config.NodeName, node: k.capacity, tokens: map[string]token{}, issued: map[string]*podCertificate{}, places: map[string]place{}, objects: k.lookup,
+		root: root, path: k.config.Root, client: k.client, name: k.config.NodeName, node: k.allocatable, tokens: map[string]token{}, issued: map[string]*podCertificate{}, places: map[string]place{}, objects: k.lookup,
 		support: k.features, warn: k.event, machine: k.files, csi: k.csi, drivers: k.csiDrivers, used: k.writeVolumesInUse, standard: k.config.StandardLayout,
 	}
 	k.services = controller.NewInformer(k.client, kind.Service, controller.InformerConfig{Logger: k.logger})

@@ -87,7 +87,7 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32, f *features) *r
 
 // containerConfig is a container as CRI sees it: environment, mounts and all.
 func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, attempt uint32, f *features, user imageUser) (*runtimeapi.ContainerConfig, error) {
-	in := envInput{pod: pod, container: spec, objects: k.lookup(ctx, pod), node: k.capacity, file: k.volumes.file}
+	in := envInput{pod: pod, container: spec, objects: k.lookup(ctx, pod), node: k.allocatable, file: k.volumes.file}
 	services, err := k.servicesOf(ctx, pod)
 	if err != nil {
 		return nil, &stepError{reasonConfig, err}
