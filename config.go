@@ -319,6 +319,10 @@ type NodeConfig struct {
 	// names begin with a dot are ignored. It replaces Kubelet.StaticPods. Empty means none.
 	StaticPodPath string
 
+	// PreferStandardLayout turns on Kubelet.StandardLayout for a new node if it is available. If it is not, as beside another kubelet,
+	// the node logs a warning and starts without it.
+	PreferStandardLayout bool
+
 	// Kubelet adjusts the agent: labels, taints, capacity, intervals. Its name, directory, authorization and logger are always set for it. In the
 	// cluster's process so are port and address; with a Runtime of runtime/cri an address that is given stands, and is that of the machine's default
 	// route otherwise. For Join see JoinConfig.Node. With Kubelet.StandardLayout, a Root and a Port that are given stand.

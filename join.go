@@ -182,9 +182,6 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	}
 	kcfg := cfg.Node.kubeletConfig()
 	kcfg.NodeName, kcfg.Logger = n.name, cfg.Logger.Named("node") // it adds the node's name
-	if err := chooseLayout(dir, &kcfg, n.log); err != nil {
-		return nil, err
-	}
 	if kcfg.Address == "" {
 		if kcfg.Address, err = hostnet.SourceIP(ctx, cfg.Servers[0]); err != nil {
 			return nil, fmt.Errorf("Node.Kubelet.Address: empty, and this machine's address can't be told: %w", err)
@@ -204,9 +201,6 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 			kcfg.APIServer = addressOf(cfg.Servers[0])
 		}
 	}
-	if err := n.serveJoined(ctx, &kcfg); err != nil {
-		return nil, err
-	}
 	kcfg.Authorize = nil // the guard decides
 	if n.guard, err = kubeletauth.New(n.name, n.client, n.identity.Roots, n.log); err != nil {
 		return nil, err
@@ -216,10 +210,10 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 		gatherers = append(gatherers, kcfg.ExtraMetrics)
 	}
 	kcfg.ExtraMetrics = gatherers
-	if n.kubelet, err = kubelet.New(n.client, n.runtime, kcfg); err != nil {
+	if err := n.openKubelet(dir, kcfg, cfg.Node.PreferStandardLayout, func(kcfg *kubelet.Config) error { return n.serveJoined(ctx, kcfg) }); err != nil {
 		return nil, err
 	}
-	return n, recordLayout(dir, &kcfg)
+	return n, nil
 }
 
 // serveJoined opens the agent's server.

@@ -1,6 +1,7 @@
 package keelson
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,45 +24,71 @@ const (
 	layoutFile = "standard-layout"
 )
 
-// chooseLayout sets the directories and the port of the kubelet whose node has the directory dir. A node keeps the layout that it
-// was created with: its running containers refer to those paths, and its persistent volumes are there.
-func chooseLayout(dir string, kcfg *kubelet.Config, log *zap.Logger) error {
-	private := filepath.Join(dir, "kubelet")
-	root, err := os.ReadFile(filepath.Join(dir, layoutFile))
-	switch {
-	case err == nil:
+// openKubelet creates the kubelet of the node whose directory is dir, with the right layout. listen opens the kubelet's server.
+func (n *Node) openKubelet(dir string, kcfg kubelet.Config, preferStandard bool, listen func(*kubelet.Config) error) error {
+	given := n.listener
+	open := func(kcfg kubelet.Config) (err error) {
 		if !kcfg.StandardLayout {
-			log.Warn("the node keeps the standard layout, which it was created with")
-		} else if kcfg.Root != "" && kcfg.Root != string(root) {
-			return configError{fmt.Errorf("Kubelet.Root: %q, want %q, which the node was created with", kcfg.Root, root)}
+			kcfg.Root = filepath.Join(dir, "kubelet")
+		} else if kcfg.Port == 0 {
+			kcfg.Port = standardPort
 		}
-		kcfg.StandardLayout, kcfg.Root = true, string(root)
-	case !errors.Is(err, fs.ErrNotExist):
-		return err
-	case kcfg.StandardLayout:
-		if _, err := os.Lstat(private); err == nil {
-			log.Warn("the node keeps the layout that it was created with; only a new node gets the standard layout", zap.String("root", private))
-			kcfg.StandardLayout = false
-		} else if !errors.Is(err, fs.ErrNotExist) {
+		if err := listen(&kcfg); err != nil {
 			return err
 		}
+		if n.kubelet, err = kubelet.New(n.client, n.runtime, kcfg); err != nil {
+			return configError{err}
+		}
+		return nil
 	}
-	if !kcfg.StandardLayout {
-		kcfg.Root = private
-	} else if kcfg.Port == 0 {
-		kcfg.Port = standardPort
+	standard, root, err := storedLayout(dir)
+	switch {
+	case err == nil:
+		if standard != kcfg.StandardLayout && !preferStandard {
+			n.log.Warn("Kubelet.StandardLayout is ignored: a node keeps the layout that it was created with", zap.Bool("standard", standard))
+		}
+		if kcfg.Root != "" && kcfg.Root != root {
+			n.log.Warn("Kubelet.Root is ignored: a node keeps the directory that it was created with", zap.String("root", cmp.Or(root, "/var/lib/kubelet")))
+		}
+		kcfg.StandardLayout, kcfg.Root = standard, root
+		return open(kcfg)
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	case !kcfg.StandardLayout && !preferStandard:
+		if kcfg.Root != "" {
+			n.log.Warn("Kubelet.Root is ignored without Kubelet.StandardLayout")
+		}
+		return open(kcfg)
 	}
+	kcfg.StandardLayout = true
+	denied := open(kcfg)
+	if denied == nil { // only now, so that a node that was denied the standard layout can still start without it
+		return files.ReplacePath(filepath.Join(dir, layoutFile), []byte(kcfg.Root), 0o600)
+	} else if !preferStandard {
+		return denied
+	}
+	if n.listener != given {
+		_ = n.listener.Close() // nothing has connected
+		n.listener = given
+	}
+	kcfg.StandardLayout = false
+	if err := open(kcfg); err != nil {
+		return err
+	}
+	n.log.Warn("the standard layout is not available, so this node gets its own directory and port", zap.Error(denied))
 	return nil
 }
 
-// recordLayout makes the choice of chooseLayout permanent. Call it after kubelet.New has claimed the standard directories, so that
-// a node that was denied them can still start with a layout of its own.
-func recordLayout(dir string, kcfg *kubelet.Config) error {
-	file := filepath.Join(dir, layoutFile)
-	if _, err := os.Lstat(file); err == nil || !kcfg.StandardLayout {
-		return nil
+// storedLayout returns the layout that a node was created with, and its Kubelet.Root, or fs.ErrNotExist for a new node. The layout
+// never changes: running containers refer to its paths, and the node's persistent volumes are there.
+func storedLayout(dir string) (standard bool, root string, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, layoutFile))
+	if !errors.Is(err, fs.ErrNotExist) {
+		return true, string(text), err
 	}
-	return files.ReplacePath(file, []byte(kcfg.Root), 0o600)
+	root = filepath.Join(dir, "kubelet")
+	_, err = os.Lstat(root)
+	return false, root, err
 }
 
 // listenStandard opens the kubelet's port on all addresses, because collectors with hostNetwork connect to localhost. A node whose

@@ -142,17 +142,11 @@ func (c *Cluster) newNode(cl client.Client, cfg NodeConfig) (_ *Node, err error)
 	}
 	kcfg := cfg.kubeletConfig()
 	kcfg.NodeName, kcfg.Logger = cfg.Name, c.log.Named("node") // it adds the node's name
-	if err := chooseLayout(dir, &kcfg, n.log); err != nil {
-		return nil, err
-	}
 	c.addDrivers(cfg.Name, &kcfg)
-	if err := c.listenNode(n, &kcfg); err != nil {
+	if err := n.openKubelet(dir, kcfg, cfg.PreferStandardLayout, func(kcfg *kubelet.Config) error { return c.listenNode(n, kcfg) }); err != nil {
 		return nil, err
 	}
-	if n.kubelet, err = kubelet.New(cl, n.runtime, kcfg); err != nil {
-		return nil, configError{err}
-	}
-	return n, recordLayout(dir, &kcfg)
+	return n, nil
 }
 
 // configError marks a failure of newNode that retrying cannot fix.
@@ -192,6 +186,9 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 	if kcfg.StandardLayout {
 		n.listener, err = listenStandard(kcfg)
 	} else {
+		if kcfg.Port != 0 {
+			n.log.Warn("Kubelet.Port is ignored without Kubelet.StandardLayout, except by Join")
+		}
 		n.listener, err = net.Listen("tcp", net.JoinHostPort(kcfg.Address, "0"))
 	}
 	if err != nil {

@@ -62,7 +62,8 @@ func (c *Cluster) findRetired() map[string]*retired {
 		var err error
 		if n.own, err = process.New(process.Config{Root: filepath.Join(dir, "runtime"), Logger: n.log}); err == nil {
 			n.runtime = n.own
-			n.kubelet, err = kubelet.New(c.plane.Server.Client(nodeUser(name)), n.runtime, kubelet.Config{NodeName: name, Root: filepath.Join(dir, "kubelet"), Logger: n.log})
+			standard, root, _ := storedLayout(dir) // the kubelet reports a directory that it cannot use
+			n.kubelet, err = kubelet.New(c.plane.Server.Client(nodeUser(name)), n.runtime, kubelet.Config{NodeName: name, Root: root, StandardLayout: standard, Logger: n.log})
 		}
 		if err != nil {
 			n.log.Error("this node is configured no longer, and its pods can't be ended: they may still run", zap.Error(err))

@@ -86,7 +86,7 @@ type Config struct {
 	// systemd-resolved itself, the file with the servers behind it.
 	ResolverConfig string
 
-	// CgroupDriver, systemd or cgroupfs, is for a runtime that doesn't tell its own; containerd does since 2.0 and CRI-O since 1.28, cri-dockerd doesn't. Empty means what
+	// CgroupDriver, systemd or cgroupfs, is for a runtime that doesn't tell its own; containerd 2.0, CRI-O 1.28 and cri-dockerd 0.4 do. Empty means what
 	// an older containerd's configuration says, and otherwise that the runtime places cgroups as it likes.
 	CgroupDriver string
 

@@ -71,6 +71,11 @@ func (c *Config) claimRoot() error {
 	if name := strings.TrimSpace(string(owner)); name != c.NodeName {
 		return fmt.Errorf("kubelet: %s belongs to node %s; %s", c.Root, name, advice)
 	}
+	unlock, err := lockRoot(c.Root) // a node of another cluster may have the same name
+	if err != nil {
+		return fmt.Errorf("kubelet: %w", err)
+	}
+	unlock()
 	return nil
 }
 

@@ -7,8 +7,8 @@
 // /etc/cni/net.d, which requires root, pods get IP addresses that are reachable from all nodes. With --services,
 // Services are reachable from this machine.
 //
-// A new container node uses port 10250, /var/lib/kubelet and /var/log/pods, so a second one on the machine needs
-// --standard-layout=false.
+// A new container node uses port 10250, /var/lib/kubelet and /var/log/pods, unless another kubelet has them or
+// --standard-layout=false is given.
 //
 // A restart with the same --data-dir needs no token. Pods keep running when the command exits.
 package main
@@ -82,7 +82,7 @@ func parse(args []string) (options, error) {
 	})
 	f.BoolVar(&o.shared, "shared", false, "leave images and pods alone when the machine runs short, as other programs use it too; with --runtime")
 	f.BoolVar(&o.join.Node.Kubelet.StandardLayout, "standard-layout", false,
-		"use port 10250, /var/lib/kubelet and /var/log/pods, as DaemonSets expect; an existing node keeps its layout (default: true for root with --runtime)")
+		"use port 10250, /var/lib/kubelet and /var/log/pods, as DaemonSets expect; an existing node keeps its layout (default: with --runtime, if available)")
 	f.BoolVar(&o.services, "services", false, "make Services reachable from here, by nftables")
 	f.TextVar(&o.join.ProxyHealthzAddress, "healthz", netip.MustParseAddrPort("0.0.0.0:10256"), "with --services, the address of the health check for load balancers, or empty for none")
 	f.StringVar(&o.podInterface, "pod-interface", "", "with --services, the bridge of another network plugin than --cni, such as flannel's cni0")
@@ -100,9 +100,7 @@ func parse(args []string) (options, error) {
 	}
 	chosen := false
 	f.Visit(func(set *flag.Flag) { chosen = chosen || set.Name == "standard-layout" })
-	if !chosen {
-		o.join.Node.Kubelet.StandardLayout = o.runtime != "" && os.Geteuid() == 0
-	}
+	o.join.Node.PreferStandardLayout = !chosen && o.runtime != ""
 	if o.podInterface != "" && !o.services {
 		return o, errors.New("--pod-interface needs --services")
 	}
@@ -126,7 +124,7 @@ func run(ctx context.Context, o options) (err error) {
 		level = zap.DebugLevel
 	}
 	cfg := zap.NewDevelopmentConfig()
-	cfg.Level = zap.NewAtomicLevelAt(level)
+	cfg.Level, cfg.DisableStacktrace = zap.NewAtomicLevelAt(level), true
 	if o.join.Logger, err = cfg.Build(); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,5 +68,15 @@ func TestMistakes(t *testing.T) {
 	for want, args := range map[string][]string{"--join is required": nil, `unknown argument "x"`: {"x"}} {
 		_, err := parse(args)
 		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestStandardLayoutFlag(t *testing.T) {
+	for flags, want := range map[string][2]bool{ // required, preferred
+		"-v": {}, "--runtime=/x": {false, true}, "--runtime=/x --standard-layout": {true, false}, "--runtime=/x --standard-layout=false": {},
+	} {
+		o, err := parse(strings.Fields("--join=https://127.0.0.1:1 --name=n " + flags))
+		require.NoError(t, err)
+		require.Equal(t, want, [2]bool{o.join.Node.Kubelet.StandardLayout, o.join.Node.PreferStandardLayout}, flags)
 	}
 }

@@ -26,8 +26,8 @@ func addContainerNode(ctx context.Context, cfg *keelson.Config, o options) (*cri
 	if err != nil {
 		return nil, err
 	}
-	node := keelson.NodeConfig{Name: strings.ToLower(host)}
-	node.Kubelet.Address = address.String()
+	node := keelson.NodeConfig{Name: strings.ToLower(host), PreferStandardLayout: o.preferStandard}
+	node.Kubelet.Address, node.Kubelet.StandardLayout = address.String(), o.standard
 	for _, cidr := range o.podCIDRs {
 		if cidr.Addr().Is4() != address.Is4() {
 			other, err := interfaceAddress(cidr)

@@ -55,6 +55,9 @@ func newServer(t *testing.T, number int) *server {
 }
 
 func (s *server) boot(executable string, args ...string) {
+	if slices.Contains(args, "--runtime") {
+		args = append(args, "--standard-layout=false") // this machine's /var/lib/kubelet is not the test's
+	}
 	cmd := exec.Command("nsenter", slices.Concat([]string{s.network, executable, "--listen", s.address + ":6443", "--data-dir", s.dataDir, "--kubeconfig", s.kubeconfig}, args)...)
 	cmd.Env = append(os.Environ(), asProgram+"=1", "TMPDIR="+s.temp)
 	s.program = runProgram(s.machine.t, cmd)

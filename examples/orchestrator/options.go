@@ -23,6 +23,7 @@ type options struct {
 	nodes                            int
 	keepPods, machines, verbose      bool
 	networkPolicy, shared            bool
+	standard, preferStandard         bool
 
 	dashboard              string
 	serviceCIDRs, podCIDRs []netip.Prefix
@@ -49,6 +50,8 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.runtime, "runtime", "", "socket of a container runtime, such as /run/containerd/containerd.sock: this machine runs containers; needs root")
 	f.StringVar(&o.cni, "cni", "/etc/cni/net.d", "directory of the runtime's CNI configurations, with --runtime")
 	f.BoolVar(&o.shared, "shared", false, "with --runtime, neither delete images nor evict pods when the machine runs short, as other programs use it too")
+	f.BoolVar(&o.standard, "standard-layout", false,
+		"with --runtime, use port 10250, /var/lib/kubelet and /var/log/pods; an existing node keeps its layout (default: with --data-dir, if available)")
 	f.BoolVar(&o.networkPolicy, "network-policy", false, "enforce NetworkPolicies here with --runtime, and let other nodes do so")
 	f.Func("service-cidr", "CIDR of Services, or one of each IP family separated by a comma (default: as before, or 10.96.0.0/16)", cidrs(&o.serviceCIDRs))
 	f.Func("pod-cidr", "CIDR of pods, or one of each IP family separated by a comma; repeat it at every start (default 10.244.0.0/16)", cidrs(&o.podCIDRs))
@@ -97,7 +100,7 @@ func cidrs(to *[]netip.Prefix) func(string) error {
 func (o *options) check(given map[string]bool) error {
 	for _, pair := range [][2]string{
 		{"ca-hash", "join"}, {"token", "join"}, {"name", "join"}, {"join", "data-dir"}, {"restore", "data-dir"},
-		{"backup-every", "backup-dir"}, {"backup-keep", "backup-dir"}, {"cni", "runtime"}, {"shared", "runtime"}, {"healthz", "runtime"},
+		{"backup-every", "backup-dir"}, {"backup-keep", "backup-dir"}, {"cni", "runtime"}, {"shared", "runtime"}, {"standard-layout", "runtime"}, {"healthz", "runtime"},
 	} {
 		if given[pair[0]] && !given[pair[1]] {
 			return fmt.Errorf("--%s needs --%s", pair[0], pair[1])
@@ -126,6 +129,7 @@ func (o *options) complete(given map[string]bool) error {
 	_, err := os.Stat(filepath.Join(o.dataDir, "member.json"))
 	member := given["join"] || o.dataDir != "" && err == nil // so that a restart needs no flags for it
 	o.machines = o.machines || member
+	o.preferStandard = !given["standard-layout"] && o.dataDir != "" // a temporary cluster leaves nothing behind
 	if (given["service-cidr"] || given["pod-cidr"]) && !o.machines && o.runtime == "" {
 		return errors.New("--service-cidr and --pod-cidr need --runtime or --machines: process pods and their Services use loopback addresses")
 	}

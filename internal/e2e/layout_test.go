@@ -112,16 +112,24 @@ func TestOneStandardLayoutPerMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, first := joinInMemory(t, "", t.TempDir())
 		standardBelow(t, machine, &first.Node.Kubelet)
+		first.Node.Kubelet.StandardLayout, first.Node.PreferStandardLayout = false, true
 		first.Listener = memnet.Listen("10.0.0.2:10250")
 		defer joined(t, first)()
 		synctest.Wait()
 
+		first.Node.Kubelet.StandardLayout, first.Node.PreferStandardLayout = true, false
 		second := first
 		second.DataDir, second.Node.Name, second.Listener = t.TempDir(), "rack-2", memnet.Listen("10.0.0.2:10251")
 		_, err := keelson.Join(t.Context(), second)
 		require.ErrorContains(t, err, "/var/lib/kubelet belongs to node rack-1; only one kubelet on a machine can have the standard layout")
-		second.Node.Kubelet = kubelet.Config{Address: "10.0.0.2"}
+		second.Node.Kubelet.StandardLayout, second.Node.PreferStandardLayout, second.Node.Kubelet.PodLogsDir = false, true, ""
 		becomesReady(t, cluster, second)
+		require.DirExists(t, second.DataDir+"/nodes/rack-2/kubelet")
+
+		_, namesake := joinInMemory(t, "", t.TempDir())
+		namesake.Node.Kubelet, namesake.Listener = first.Node.Kubelet, memnet.Listen("10.0.0.2:10253")
+		_, err = keelson.Join(t.Context(), namesake)
+		require.ErrorContains(t, err, "another kubelet is running")
 
 		foreign := t.TempDir()
 		require.NoError(t, os.MkdirAll(foreign+"/var/lib/kubelet/pods/uid", 0o700))
@@ -142,4 +150,9 @@ func TestStandardPortIsTaken(t *testing.T) {
 	standardBelow(t, t.TempDir(), &cfg.Kubelet)
 	_, err = cluster.NewNode(t.Context(), cfg)
 	require.ErrorContains(t, err, "only one kubelet on a machine can have the standard layout")
+	cfg.Kubelet.StandardLayout, cfg.PreferStandardLayout = false, true
+	node, err := cluster.NewNode(t.Context(), cfg)
+	require.NoError(t, err)
+	require.NoError(t, node.Close())
+	require.NoDirExists(t, cfg.Kubelet.Root)
 }
