@@ -19,6 +19,14 @@ func ofAnotherProxy(svc *corev1.Service) bool {
 	return labelled
 }
 
+// proxied leaves out the slices that are labeled as those of a headless Service, whatever their Service is.
+func proxied(endpointSlices []*discoveryv1.EndpointSlice) []*discoveryv1.EndpointSlice {
+	return slices.DeleteFunc(slices.Clone(endpointSlices), func(s *discoveryv1.EndpointSlice) bool {
+		_, headless := s.Labels[corev1.IsHeadlessService]
+		return headless
+	})
+}
+
 // Node is where the proxy runs, as far as choosing backends depends on it. The zero Node is no node: nothing is local.
 type Node struct {
 	Name string
@@ -69,6 +77,7 @@ func buildRules(svc *corev1.Service, endpointSlices []*discoveryv1.EndpointSlice
 	if len(cluster) == 0 {
 		return nil
 	}
+	endpointSlices = proxied(endpointSlices)
 	balanced := loadBalancerIPs(svc)
 	external := slices.Concat(parseIPs(svc.Spec.ExternalIPs), balanced)
 	slices.SortFunc(external, netip.Addr.Compare)

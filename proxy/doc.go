@@ -23,7 +23,8 @@
 //
 // Each port of a Service gives one rule per address family. Headless and ExternalName Services give none, nor do those
 // that carry the label service.kubernetes.io/service-proxy-name, which belong to another proxy, whatever its value. A
-// rule's backends are the endpoints of all slices of the Service; connections to cluster IPs choose among Internal,
+// rule's backends are the endpoints of all slices of the Service, except those labeled service.kubernetes.io/headless;
+// connections to cluster IPs choose among Internal,
 // connections to node ports, external IPs and load-balancer IPs among External. Ready endpoints are chosen; when a
 // Service has none, those that still serve while they terminate (KEP-1669). The Local policies keep to endpoints of
 // this node (KEP-2086), and topology hints to endpoints for this node or zone when every ready endpoint carries hints

@@ -31,7 +31,7 @@ func healthOf(svc *corev1.Service, endpointSlices []*discoveryv1.EndpointSlice, 
 	}
 	local := map[discoveryv1.AddressType]map[netip.Addr]bool{}
 	h := healthCheck{port: uint16(svc.Spec.HealthCheckNodePort)}
-	for _, s := range endpointSlices {
+	for _, s := range proxied(endpointSlices) {
 		if local[s.AddressType] == nil {
 			local[s.AddressType] = map[netip.Addr]bool{}
 		}

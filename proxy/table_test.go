@@ -44,6 +44,15 @@ func affinity(svc *corev1.Service) { svc.Spec.SessionAffinity = corev1.ServiceAf
 
 func dualStack(svc *corev1.Service) { svc.Spec.ClusterIPs = append(svc.Spec.ClusterIPs, "fd00::1") }
 
+func TestSlicesLabeledHeadlessAreIgnored(t *testing.T) {
+	http := []string{"http:80"}
+	svc := proxytest.Service("web", "10.96.0.1", http)
+	all := []*discoveryv1.EndpointSlice{proxytest.Slice("web", "a", http, []string{"10.0.0.1"}), proxytest.Slice("web", "b", http, []string{"10.0.0.2"})}
+	all[0].Labels[corev1.IsHeadlessService] = ""
+	require.Equal(t, "default/web:http TCP cluster 10.96.0.1:80 -> 10.0.0.2:80\n", proxy.BuildTable([]*corev1.Service{svc}, all, proxy.Node{}).String())
+	require.Len(t, proxy.Endpoints(svc, "http", all), 2, "an ingress uses headless Services")
+}
+
 func TestBuildTable(t *testing.T) {
 	http := []string{"http:80"}
 	for name, c := range map[string]struct {

@@ -25,6 +25,9 @@
 // Masqueraded connections, and what belongs to connections that there are, pass the chain FORWARD also where it drops the
 // rest, as Docker has it. Forwarding has to be enabled on the machine (net.ipv4.ip_forward).
 //
+// Config.PodInterface has the same effect as PodCIDRs. The first Apply also sets kube-proxy's conntrack limit and TCP
+// timeouts, where the kernel's defaults apply, and turns on nf_conntrack_tcp_be_liberal.
+//
 // # Lifetime
 //
 // Close leaves the rules, so that traffic survives the agent; Remove takes them away. On other systems than Linux, New

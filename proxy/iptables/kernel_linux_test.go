@@ -71,6 +71,20 @@ func TestAFlushIsNoticed(t *testing.T) {
 	})
 }
 
+func TestRoutedByInterface(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
+		proxytest.RunRouted(t, func(t *testing.T, pods netip.Prefix) proxy.Dataplane {
+			out, err := exec.CommandContext(t.Context(), "ip", "route", "show", pods.String()).Output() // CIDR dev NAME ...
+			require.NoError(t, err)
+			dp, err := iptables.New(iptables.Config{PodInterface: strings.Fields(string(out))[2]})
+			require.NoError(t, err)
+			return dp
+		})
+		_, err := iptables.New(iptables.Config{PodInterface: "br0 -j ACCEPT"})
+		require.ErrorContains(t, err, "PodInterface")
+	})
+}
+
 // What leads from one table to another by Update is what Apply makes of the other, to the kernel too.
 func TestUpdatesLeadWhereApplyDoes(t *testing.T) {
 	onKernel(t, func(t *testing.T) {

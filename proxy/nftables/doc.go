@@ -23,6 +23,9 @@
 // backends. Forwarding has to be enabled on the machine (net.ipv4.ip_forward), and other tables have to let it through: one
 // that drops, such as Docker's, has the last word.
 //
+// Config.PodInterface has the same effect as PodCIDRs. The first Apply also sets kube-proxy's conntrack limit and TCP
+// timeouts, where the kernel's defaults apply, and turns on nf_conntrack_tcp_be_liberal.
+//
 // Node ports are there on all addresses of the machine, but on 127.0.0.1 and ::1 only for backends that have loopback
 // addresses themselves: Linux lets nothing from there to others.
 //
