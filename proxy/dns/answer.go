@@ -13,17 +13,27 @@ const maxAliases = 8
 // the zone nor an address of a Service. The message is complete but for what depends on the asker (id, EDNS, size).
 func (r *Records) Answer(q dns.Question) (msg *dns.Msg, ok bool) {
 	name := strings.ToLower(q.Name)
+	ip, isAddr := arpaAddr(name)
+	if !isAddr && !r.inZone(name) {
+		return nil, false
+	}
 	msg = new(dns.Msg)
 	msg.Response, msg.Authoritative = true, true
 	msg.Question = []dns.Question{q}
-	if ip, isAddr := arpaAddr(name); isAddr {
+	if isAddr {
 		return msg, r.answerReverse(msg, q, ip)
-	}
-	if !dns.IsSubDomain(r.zone.Domain, name) {
-		return nil, false
 	}
 	r.answerName(msg, q, name)
 	return msg, true
+}
+
+// inZone reports whether a name in lower case is in the cluster's domain. Only a name with escapes has to be split into labels.
+func (r *Records) inZone(name string) bool {
+	if r.zone.Domain == "." || strings.Contains(name, `\`) {
+		return dns.IsSubDomain(r.zone.Domain, name)
+	}
+	below, ok := strings.CutSuffix(name, r.zone.Domain)
+	return ok && (below == "" || strings.HasSuffix(below, "."))
 }
 
 func (r *Records) answerReverse(msg *dns.Msg, q dns.Question, ip netip.Addr) bool {

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"runtime"
 	"sync"
+	"time"
 
 	"github.com/miekg/dns"
 	"golang.org/x/net/ipv4"
@@ -16,13 +17,20 @@ import (
 // headerSize is the length of a DNS header. Anything shorter gets no response.
 const headerSize = 12
 
-// udpServer answers on a UDP socket. Unlike the server of package miekg/dns, it starts a goroutine only for a query that
+// udpServer answers on a UDP socket. Unlike the server of package miekg/dns, it uses another goroutine only for a query that
 // has to wait for an upstream.
 type udpServer struct {
 	server   *Server
 	conn     *net.UDPConn
 	wildcard bool // each response must name its source address: the one that the query was sent to
 	running  sync.WaitGroup
+
+	forwarders chan waitingQuery // to an idle goroutine in forward
+}
+
+type waitingQuery struct {
+	req  *dns.Msg
+	from peer
 }
 
 // peer is the sender of a query.
@@ -33,7 +41,7 @@ type peer struct {
 
 // serveUDP answers until ctx is canceled, and closes conn then.
 func (s *Server) serveUDP(ctx context.Context, conn *net.UDPConn) error {
-	u := &udpServer{server: s, conn: conn, wildcard: s.addr.Addr().IsUnspecified()}
+	u := &udpServer{server: s, conn: conn, wildcard: s.addr.Addr().IsUnspecified(), forwarders: make(chan waitingQuery)}
 	if u.wildcard { // one of the two fails on a socket of one family, and both on systems that cannot report the address
 		_ = ipv4.NewPacketConn(conn).SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
 		_ = ipv6.NewPacketConn(conn).SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
@@ -86,7 +94,28 @@ func (u *udpServer) handle(ctx context.Context, packet []byte, from peer, buf []
 	} else if resp := u.server.respond(req, true, u.server.lookup); resp != nil {
 		u.write(resp, from, buf)
 	} else {
-		u.running.Go(func() { u.write(u.server.Respond(ctx, req, true), from, nil) })
+		select {
+		case u.forwarders <- waitingQuery{req, from}:
+		default:
+			u.running.Go(func() { u.forward(ctx, waitingQuery{req, from}) })
+		}
+	}
+}
+
+// forward answers a query that needs an upstream, and more of them for a second: growing the stack of a new goroutine
+// for each takes a tenth of the CPU time.
+func (u *udpServer) forward(ctx context.Context, q waitingQuery) {
+	done := time.NewTimer(time.Second)
+	defer done.Stop()
+	for buf := make([]byte, dns.MinMsgSize); ; {
+		u.write(u.server.Respond(ctx, q.req, true), q.from, buf)
+		select {
+		case q = <-u.forwarders:
+		case <-done.C:
+			return
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 

@@ -48,6 +48,15 @@ func TestForwardedResponsesAreCheckedAndCached(t *testing.T) {
 	require.Equal(t, mdns.RcodeServerFailure, ask("c.test.").Rcode)
 }
 
+func TestNamesThatOnlyResembleTheDomain(t *testing.T) {
+	s, _ := start(t, filled(), dns.Config{})
+	for name, want := range map[string]int{
+		"mycluster.local.": mdns.RcodeRefused, `my\.cluster.local.`: mdns.RcodeRefused, `a\.b.cluster.local.`: mdns.RcodeNameError, "Cluster.Local.": mdns.RcodeSuccess,
+	} {
+		require.Equal(t, want, s.Respond(t.Context(), query(name, mdns.TypeA), true).Rcode, name)
+	}
+}
+
 func TestAddressesAreShuffled(t *testing.T) {
 	s, _ := start(t, filled(), dns.Config{})
 	first := map[string]bool{}
