@@ -257,7 +257,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 		s, err := serve(ctx, at.String(), p.healthz(), p.cfg.Logger)
 		if err != nil {
 			p.running.Store(false)
-			return fmt.Errorf("proxy.Config.HealthzAddress: %w", err)
+			return fmt.Errorf("proxy.Config.HealthzAddress: %w: stop the process that has the port, such as kube-proxy, or choose another address", err)
 		}
 		defer s.close()
 	}
