@@ -20,10 +20,20 @@ import (
 
 const dashboardUser = "keelson:dashboard"
 
-// addDashboardUser adds a user who may read every object, and returns its token, which lasts until the program stops.
+// fromDashboard is a key in the context of the dashboard's requests.
+type fromDashboard struct{}
+
+// addDashboardUser adds a user who may read every object, and returns its token, which lasts until the program stops. Only the
+// dashboard accepts the token: the API server would show its holder the values of Secrets, among them the credentials of other users.
 func addDashboardUser(cfg *keelson.Config) string {
 	token := rand.Text()
-	cfg.Tokens = map[string]authn.User{token: {Name: dashboardUser}}
+	tokens := authn.Tokens(map[string]authn.User{token: {Name: dashboardUser}})
+	cfg.Authenticators = append(cfg.Authenticators, authn.Func(func(r *http.Request) (authn.User, bool, error) {
+		if r.Context().Value(fromDashboard{}) == nil {
+			return authn.User{}, false, nil
+		}
+		return tokens.Authenticate(r)
+	}))
 	cfg.Authorizers = append(cfg.Authorizers, authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
 		reads := slices.Contains([]string{"get", "list", "watch", "explain"}, a.Verb) && a.Resource != "" &&
 			slices.Contains([]string{"", "log", "history"}, a.Subresource) // a GET of exec or proxy is not a read
@@ -46,7 +56,12 @@ func serveDashboard(cluster *keelson.Cluster, address, token string) (stop func(
 	if err = errors.Join(err, file.Close()); err != nil {
 		return nil, errors.Join(err, listener.Close(), os.Remove(file.Name()))
 	}
-	server := &http.Server{Handler: dashboard.New(cluster), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute}
+	server := &http.Server{
+		Handler: dashboard.New(cluster), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
+		BaseContext: func(net.Listener) context.Context {
+			return context.WithValue(context.Background(), fromDashboard{}, true)
+		},
+	}
 	go func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			fmt.Fprintln(os.Stderr, "orchestrator: --dashboard:", err)

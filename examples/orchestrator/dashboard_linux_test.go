@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
@@ -39,6 +40,16 @@ func TestDashboard(t *testing.T) {
 		require.Equal(t, http.StatusOK, response.StatusCode)
 		require.Contains(t, string(page), want)
 	}
+
+	api := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+p.url()+"/api/v1/secrets", nil)
+	require.NoError(t, err)
+	request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
+	response, err := api.Do(request)
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	require.Equal(t, http.StatusUnauthorized, response.StatusCode, "the API server does not hide the values of Secrets")
+
 	require.NoError(t, p.signal(syscall.SIGTERM))
 	require.NoFileExists(t, path)
 	require.NotContains(t, p.out.String(), strings.TrimSpace(string(token)))
