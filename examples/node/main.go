@@ -41,6 +41,7 @@ type options struct {
 	runtime, cni     string
 	services, chatty bool
 	shared, policies bool
+	healthzGiven     bool
 }
 
 func main() {
@@ -98,9 +99,9 @@ func parse(args []string) (options, error) {
 	if f.NArg() > 0 {
 		return o, fmt.Errorf("unknown argument %q", f.Arg(0))
 	}
-	chosen := false
-	f.Visit(func(set *flag.Flag) { chosen = chosen || set.Name == "standard-layout" })
-	o.join.Node.PreferStandardLayout = !chosen && o.runtime != ""
+	given := map[string]bool{}
+	f.Visit(func(set *flag.Flag) { given[set.Name] = true })
+	o.join.Node.PreferStandardLayout, o.healthzGiven = !given["standard-layout"] && o.runtime != "", given["healthz"]
 	if o.podInterface != "" && !o.services {
 		return o, errors.New("--pod-interface needs --services")
 	}
@@ -148,6 +149,7 @@ func run(ctx context.Context, o options) (err error) {
 		}
 	}
 	if o.services {
+		o.join.ProxyHealthzAddress = healthzAddress(o.join.ProxyHealthzAddress, o.healthzGiven, o.join.Logger)
 		if o.join.Dataplane, err = nftables.New(nftables.Config{PodInterface: o.podInterface, Logger: o.join.Logger}); err != nil {
 			return err
 		}

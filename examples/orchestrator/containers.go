@@ -64,7 +64,7 @@ func addContainerNode(ctx context.Context, cfg *keelson.Config, o options) (*cri
 		return nil, fmt.Errorf("--runtime: %w", err)
 	}
 	node.Runtime = containers
-	cfg.Nodes, cfg.Proxy = []keelson.NodeConfig{node}, &keelson.ProxyConfig{Dataplane: dataplane, HealthzAddress: o.healthz}
+	cfg.Nodes, cfg.Proxy = []keelson.NodeConfig{node}, &keelson.ProxyConfig{Dataplane: dataplane, HealthzAddress: healthzAddress(o.healthz, o.healthzGiven, cfg.Logger)}
 	return containers, nil
 }
 

@@ -28,6 +28,7 @@ type options struct {
 	dashboard              string
 	serviceCIDRs, podCIDRs []netip.Prefix
 	healthz                netip.AddrPort
+	healthzGiven           bool
 
 	runtime, cni string
 	join         controlplane.JoinConfig
@@ -128,7 +129,7 @@ func (o *options) check(given map[string]bool) error {
 func (o *options) complete(given map[string]bool) error {
 	_, err := os.Stat(filepath.Join(o.dataDir, "member.json"))
 	member := given["join"] || o.dataDir != "" && err == nil // so that a restart needs no flags for it
-	o.machines = o.machines || member
+	o.machines, o.healthzGiven = o.machines || member, given["healthz"]
 	o.preferStandard = !given["standard-layout"] && o.dataDir != "" // a temporary cluster leaves nothing behind
 	if (given["service-cidr"] || given["pod-cidr"]) && !o.machines && o.runtime == "" {
 		return errors.New("--service-cidr and --pod-cidr need --runtime or --machines: process pods and their Services use loopback addresses")
