@@ -1,12 +1,12 @@
 package e2e_test
 
 import (
+	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
 	"strconv"
 	"testing"
-	"crypto/tls"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -74,7 +74,7 @@ func scrape(t *testing.T, cluster *keelson.Cluster, ca []byte, name string) {
 		{"/metrics/resource", "other", http.StatusForbidden, "user=other"},
 		{"/metrics/resource", "wrong", http.StatusUnauthorized, "Unauthorized"},
 		{"/metrics/resource", "", http.StatusUnauthorized, "Unauthorized"},
-		{"/healthz", "", http.StatusUnauthorized, "Unauthorized"},
+		{"/healthz", "", http.StatusOK, "ok"},
 		{"/pods", "reader", http.StatusForbidden, "[pods proxy]"},
 		{"/exec/default/web/main?command=id&output=1", "reader", http.StatusForbidden, "verb=create"},
 	} {

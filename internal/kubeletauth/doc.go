@@ -5,4 +5,6 @@
 // bearer token, and RBAC permission for the subresource of the Node that the path belongs to. The API server is asked on
 // every request, so that a revocation takes effect at once. Only while it cannot answer does a recent decision stand in, and
 // only for metrics, statistics and health checks, so that monitoring survives an outage of the control plane.
+//
+// Unlike upstream, /healthz itself answers a request without credentials, as the API server's does: watchdogs have none.
 package kubeletauth

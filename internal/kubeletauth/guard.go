@@ -92,6 +92,9 @@ func (g *Guard) check(r *http.Request) error {
 	} else {
 		scheme, value, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 		if token = strings.TrimSpace(value); !strings.EqualFold(scheme, "bearer") || token == "" {
+			if (r.Method == http.MethodGet || r.Method == http.MethodHead) && r.URL.EscapedPath() == "/healthz" {
+				return nil
+			}
 			return errUnauthorized
 		}
 		credential = []byte(token)

@@ -85,6 +85,13 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
+func TestHealthzNeedsNoCredentials(t *testing.T) {
+	do := guarded(t, &reviewer{down: true})
+	require.Equal(t, http.StatusOK, do("GET", "/healthz", ""))
+	require.Equal(t, http.StatusUnauthorized, do("POST", "/healthz", ""))
+	require.Equal(t, http.StatusUnauthorized, do("GET", "/healthz/../pods", ""))
+}
+
 func TestOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := &reviewer{}
