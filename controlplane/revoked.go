@@ -16,7 +16,7 @@ type denyRevoked struct {
 
 // Authorize implements authz.Authorizer.
 func (d denyRevoked) Authorize(_ context.Context, a authz.Attributes) (authz.Decision, error) {
-	if d.credentials != nil && d.credentials.Revoked(a.User) {
+	if d.credentials != nil && d.credentials.HolderRevoked(a.User) {
 		return authz.Decision{Denied: true, Reason: "the client certificate is revoked"}, nil
 	}
 	return authz.Decision{}, nil

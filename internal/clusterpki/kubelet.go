@@ -83,6 +83,12 @@ func Holder(roots *x509.CertPool, sent []*x509.Certificate) (authn.User, error) 
 	}}), nil
 }
 
+// HolderRevoked reports whether a user from Holder has a revoked certificate. A user of the same name with a certificate of
+// another CA has no generation, and is not revoked.
+func (c *Credentials) HolderRevoked(user authn.User) bool {
+	return len(user.Extra[generationExtra]) > 0 && c.Revoked(user)
+}
+
 // RequireAPIServer fails unless a request was made with the API server's client certificate.
 func RequireAPIServer(r *http.Request) error {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || r.TLS.PeerCertificates[0].Subject.CommonName != APIServerUser {
