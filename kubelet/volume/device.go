@@ -94,7 +94,11 @@ func (d Device) probe(ctx context.Context) (string, error) {
 	if strings.Contains(out, "PTTYPE=") {
 		return "", fmt.Errorf("device %s has a partition table: want a partition, or a device without one", d.Path)
 	}
-	return "", nil // a blank partition, of which blkid reports only the entry in its table
+	if strings.Contains(out, "PART_ENTRY_") {
+		return "", nil // a blank partition, of which blkid reports only the entry in its table
+	}
+	// The blkid of BusyBox ignores the options, and succeeds whatever the device holds.
+	return "", fmt.Errorf("cannot tell whether device %s is blank: blkid printed %q; want the blkid of util-linux", d.Path, out)
 }
 
 func run(ctx context.Context, program string, args ...string) (string, error) {
