@@ -95,7 +95,7 @@ func grows(from, to *corev1.Pod) bool {
 func (k *Kubelet) occupants() (workers []*worker, pods []*corev1.Pod) {
 	for _, w := range k.all() {
 		w.mu.Lock()
-		out := w.gone || w.failed != nil || terminal(&w.pod.Status)
+		out := w.gone || w.failed != nil || terminal(&w.pod.Status) || isStatic(w.pod) && w.latest != nil && terminal(w.latest)
 		w.mu.Unlock()
 		if !out {
 			workers, pods = append(workers, w), append(pods, w.allocation.Load().granted)

@@ -35,8 +35,8 @@ type Config struct {
 	// A keelson.Node also listens on port 10250 unless Port is set. It always keeps the layout that it was created with.
 	StandardLayout bool
 
-	// PodLogsDir holds container logs, as NAMESPACE_POD_UID/CONTAINER/N.log. The kubelet deletes those of pods that it does not
-	// know, so no other kubelet may use the directory. Empty means the directory logs in Root.
+	// PodLogsDir holds container logs, as NAMESPACE_POD_UID/CONTAINER/N.log. The kubelet deletes only those of its own pods.
+	// Empty means the directory logs in Root.
 	PodLogsDir string
 
 	// Labels and Taints are given to the Node when it is registered; labels also when it exists already.

@@ -134,7 +134,10 @@ func (v *volumes) groupOf(pod *corev1.Pod, f *features) int {
 // forgetLost removes what pods have left below the root that neither the API nor the runtime has any more: the agent was gone when they ended.
 func (k *Kubelet) forgetLost(ctx context.Context, sandboxes map[types.UID]string) error {
 	lost := func(uid types.UID) bool { return k.worker(uid) == nil && sandboxes[uid] == "" }
-	errs := []error{k.removeLostLogs(lost)}
+	var errs []error
+	if k.config.podLogs() == k.config.privateLogs() { // elsewhere, logs of unknown pods may be another kubelet's
+		errs = append(errs, k.removePodLogs(lost))
+	}
 	for _, dir := range []string{"pods", recordsDir} {
 		entries, err := fs.ReadDir(k.root.FS(), dir)
 		if !errors.Is(err, fs.ErrNotExist) {

@@ -143,6 +143,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	}
 	defer closePlugins()
 	ctx, cancel := context.WithCancel(ctx)
+	defer k.removeNodeCgroups()
 	defer k.jobs.Wait()
 	defer cancel()
 
@@ -315,7 +316,7 @@ func (k *Kubelet) all() []*worker {
 // admit tells why a pod can't be run here, or nil: the sum of what pods request must not exceed the node's capacity. A
 // pod that this node has begun already is not asked again.
 func (k *Kubelet) admit(pod *corev1.Pod) *failure {
-	if pod.Status.StartTime != nil || pod.DeletionTimestamp != nil {
+	if pod.Status.StartTime != nil || pod.DeletionTimestamp != nil || terminal(&pod.Status) {
 		return nil
 	}
 	if f := k.pressure.refuse(pod, time.Now()); f != nil {

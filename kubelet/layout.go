@@ -43,9 +43,12 @@ func (c *Config) completeLayout() error {
 	return nil
 }
 
-func (c *Config) podLogs() string { return cmp.Or(c.PodLogsDir, filepath.Join(c.Root, "logs")) }
+func (c *Config) podLogs() string { return cmp.Or(c.PodLogsDir, c.privateLogs()) }
 
-// claimRoot marks a root with the standard layout as this node's. A kubelet deletes the volumes and logs of pods that it does not
+// privateLogs is the log directory that no other kubelet uses. Every Kubernetes kubelet uses /var/log/pods, whatever its root is.
+func (c *Config) privateLogs() string { return filepath.Join(c.Root, "logs") }
+
+// claimRoot marks a root with the standard layout as this node's. A kubelet deletes the volumes of pods that it does not
 // know, so it must never use the directories of another one, not even of one that is stopped.
 func (c *Config) claimRoot() error {
 	if !c.StandardLayout {

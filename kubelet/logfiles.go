@@ -42,6 +42,9 @@ func (k *Kubelet) inLogs(f func(*os.Root) error) error {
 
 // makeLogDir creates a pod's log directory and, unless container is empty, that container's.
 func (k *Kubelet) makeLogDir(pod *corev1.Pod, container string) error {
+	if err := k.root.MkdirAll(podDir(string(pod.UID)), 0o755); err != nil { // it tells the next kubelet that the logs are this node's
+		return err
+	}
 	if err := os.MkdirAll(k.config.podLogs(), 0o755); err != nil {
 		return err
 	}
@@ -57,14 +60,14 @@ func (k *Kubelet) logRoom(pod *corev1.Pod, container string) (size, count uint64
 	return size, count
 }
 
-// removeLostLogs removes the logs of all pods for which lost returns true.
-func (k *Kubelet) removeLostLogs(lost func(types.UID) bool) error {
+// removePodLogs removes the logs of all pods for which match returns true.
+func (k *Kubelet) removePodLogs(match func(types.UID) bool) error {
 	entries, err := os.ReadDir(k.config.podLogs())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
-		if parts := strings.Split(e.Name(), "_"); len(parts) == 3 && lost(types.UID(parts[2])) {
+		if parts := strings.Split(e.Name(), "_"); len(parts) == 3 && match(types.UID(parts[2])) {
 			err = errors.Join(err, files.RemoveAll(filepath.Join(k.config.podLogs(), e.Name())))
 		}
 	}

@@ -3,6 +3,7 @@ package kubelet
 import (
 	"context"
 	"os"
+	"path/filepath"
 	"slices"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -12,7 +13,7 @@ import (
 // somebody with crictl.
 const labelNode = "keelson.dev/node"
 
-// owns tells whether a sandbox is one of this agent's. Earlier releases gave them no label, but a directory for their logs, as this one does.
+// owns reports whether a sandbox is this kubelet's. Earlier releases gave sandboxes no label, but a log directory below the root.
 func (k *Kubelet) owns(labels map[string]string) bool {
 	if node, ok := labels[labelNode]; ok {
 		return node == k.config.NodeName
@@ -24,7 +25,7 @@ func (k *Kubelet) owns(labels map[string]string) bool {
 		return true // nobody else has come to a runtime in this process
 	}
 	pod := strangerOf(&runtimeapi.PodSandbox{Labels: labels})
-	_, err := os.Stat(k.logPath(pod, ""))
+	_, err := os.Stat(filepath.Join(k.config.privateLogs(), podLogDir(pod)))
 	return err == nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/kubelet"
@@ -109,5 +110,56 @@ func TestSysctls(t *testing.T) {
 		processes := newNode(t, runtimetest.New(runtimetest.Config{}))
 		processes.run(manifest("process"))
 		processes.wait("process", ready)
+	})
+}
+
+func TestSharedLogDirectoryDoesNotMakePodsOurs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rt, logs := runtimetest.New(runtimetest.Config{}), t.TempDir()
+		running, stopped := filepath.Join(logs, "default_running_1"), filepath.Join(logs, "default_stopped_2")
+		require.NoError(t, os.Mkdir(running, 0o755))
+		require.NoError(t, os.Mkdir(stopped, 0o755))
+		foreign, err := rt.RunPodSandbox(t.Context(), &runtimeapi.PodSandboxConfig{
+			Metadata: &runtimeapi.PodSandboxMetadata{Name: "running", Namespace: "default", Uid: "1"}, LogDirectory: running,
+			Labels: map[string]string{"io.kubernetes.pod.name": "running", "io.kubernetes.pod.namespace": "default", "io.kubernetes.pod.uid": "1"},
+		}, "")
+		require.NoError(t, err)
+		n := newTunedNode(t, rt, remote{rt}, kubelet.Config{PodLogsDir: logs})
+		n.restart()
+		own := filepath.Join(logs, "default_web_"+string(n.run(podOf("web", serving)).UID))
+		require.True(t, ready(n.settled("web")))
+		st, err := rt.PodSandboxStatus(t.Context(), foreign, false)
+		require.NoError(t, err)
+		require.Equal(t, runtimeapi.PodSandboxState_SANDBOX_READY, st.GetStatus().GetState())
+		require.DirExists(t, own)
+
+		n.stop() // the pod vanishes from the runtime and the API while no kubelet runs
+		sandboxes, err := n.k.Sandboxes(t.Context())
+		require.NoError(t, err)
+		require.Len(t, sandboxes, 1)
+		require.NoError(t, rt.StopPodSandbox(t.Context(), sandboxes[0].Id))
+		require.NoError(t, rt.RemovePodSandbox(t.Context(), sandboxes[0].Id))
+		require.NoError(t, client.For(n.cp.Client, kind.Pod).Delete(t.Context(), "default", "web", client.GracePeriod(0)))
+		n.restart()
+		time.Sleep(time.Minute)
+		require.NoDirExists(t, own)
+		require.DirExists(t, running)
+		require.DirExists(t, stopped)
+	})
+}
+
+func TestStoppedKubeletRemovesOnlyItsEmptyCgroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rt := runtimetest.New(runtimetest.Config{})
+		n := newTunedNode(t, rt, remote{rt}, kubelet.Config{})
+		for _, dir := range []string{"cpu/keelson_n1/burstable", "cpu/keelson_n2", "memory/keelson_n1/burstable/pod1"} {
+			require.NoError(t, os.MkdirAll(filepath.Join(n.cgroups, dir), 0o755))
+		}
+		n.restart()
+		synctest.Wait()
+		n.stop()
+		require.NoDirExists(t, filepath.Join(n.cgroups, "cpu/keelson_n1"))
+		require.DirExists(t, filepath.Join(n.cgroups, "cpu/keelson_n2"))
+		require.DirExists(t, filepath.Join(n.cgroups, "memory/keelson_n1/burstable/pod1"))
 	})
 }

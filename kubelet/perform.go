@@ -20,7 +20,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // begin starts a step in a goroutine of its own, so that the worker hears of changes meanwhile. The step sees copies; what
@@ -380,13 +379,13 @@ func (k *Kubelet) clean(ctx context.Context, pod *corev1.Pod, view *observed) er
 	if err := errors.Join(k.releaseDevices(ctx, pod), k.releaseVolumes(ctx, pod)); err != nil {
 		return err
 	}
-	return errors.Join(k.forget(ctx, string(pod.UID)), files.RemoveAll(k.logPath(pod, "")))
+	return k.forget(ctx, string(pod.UID))
 }
 
-// forget removes what a pod has on the node beside its containers and their logs.
+// forget removes what a pod has on the node beside its containers.
 func (k *Kubelet) forget(ctx context.Context, uid string) error {
 	k.devicePlugins.Release(ctx, types.UID(uid))
-	err := k.removePodCgroup(ctx, uid)
+	err := errors.Join(k.removePodCgroup(ctx, uid), k.removePodLogs(func(of types.UID) bool { return string(of) == uid }))
 	if mounted := k.unmount(ctx, types.UID(uid)); mounted != nil { // what drivers have mounted is theirs to unmount
 		return errors.Join(err, mounted)
 	}

@@ -163,3 +163,24 @@ func TestMirrorPodIsNeverRun(t *testing.T) {
 		controllertest.WaitGone(n.cp, kind.Pod, "default", "fake")
 	})
 }
+
+func TestFinishedPodsTakeNoResources(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rt, dir := runtimetest.New(runtimetest.Config{}), t.TempDir()
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "setup.yaml"), []byte(`{apiVersion: v1, kind: Pod, metadata: {name: setup}, spec: {restartPolicy: Never,
+  containers: [{name: main, image: app, command: [sh, -c, "exit 0"], resources: {requests: {cpu: 3}}}]}}`), 0o600))
+		n := newTunedNode(t, rt, rt, staticPodsIn(dir))
+		n.restart()
+		n.wait("setup-n1", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
+		n.run(podOf("web", servingWith("{requests: {cpu: 3}}")))
+		require.True(t, ready(n.settled("web")), "a static pod that has completed holds nothing")
+
+		n.stop()
+		n.config.StaticPods = nil
+		n.cp.Apply("apiVersion: scheduling.k8s.io/v1\nkind: PriorityClass\nmetadata: {name: system-node-critical}\nvalue: 2000001000")
+		n.run(podOf("zombie", "priorityClassName: system-node-critical\npriority: 2000001000\n"+servingWith("{requests: {cpu: 3}}")))
+		controllertest.MutateStatus(n.cp, kind.Pod, "default", "zombie", func(p *corev1.Pod) { p.Status.Phase = corev1.PodFailed })
+		n.restart()
+		require.True(t, ready(n.settled("web")), "a critical pod that failed before it started preempts nothing")
+	})
+}
