@@ -4,8 +4,7 @@ import (
 	"encoding/json"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
-	"net/http/pprof"
+	"path"
 	"runtime"
 	"strconv"
 	"strings"
@@ -57,30 +56,11 @@ func (f *filterFlags) wrap(next http.Handler, gates map[string]bool) http.Handle
 				r.URL.RawQuery += "&timeoutSeconds=" + strconv.Itoa(int(f.watchSeconds+rand.N(f.watchSeconds)))
 			}
 		}
-		if f.profiling && strings.HasPrefix(r.URL.Path, "/debug/pprof/") && authorized(next, r) {
-			serveProfile(w, r)
-			return
+		if !f.profiling && strings.HasPrefix(path.Clean(r.URL.Path)+"/", "/debug/pprof/") {
+			r.URL.Path, r.URL.RawPath = "/debug/pprof/disabled", "" // it is authorized, and then not found
 		}
 		next.ServeHTTP(w, r)
 	})
-}
-
-// authorized reports whether the cluster lets a request through to a path that it does not serve itself.
-func authorized(cluster http.Handler, r *http.Request) bool {
-	response := httptest.NewRecorder()
-	cluster.ServeHTTP(response, r)
-	return response.Code == http.StatusNotFound
-}
-
-func serveProfile(w http.ResponseWriter, r *http.Request) {
-	switch strings.TrimPrefix(r.URL.Path, "/debug/pprof/") {
-	case "profile":
-		pprof.Profile(w, r)
-	case "trace":
-		pprof.Trace(w, r)
-	default:
-		pprof.Index(w, r)
-	}
 }
 
 func rejectWatchList(w http.ResponseWriter) {
