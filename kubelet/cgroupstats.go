@@ -97,6 +97,12 @@ func (s *kernelStats) read(controller, v1, v2 string) [][]string {
 	return nil
 }
 
+// The columns of /proc/net/dev.
+const (
+	columnRxBytes, columnRxPackets, columnRxErrors, columnRxDropped = 0, 1, 2, 3
+	columnTxBytes, columnTxPackets, columnTxErrors, columnTxDropped = 8, 9, 10, 11
+)
+
 // kernelFamilies are the metrics that kernelStats provides, by the kernel's name for each.
 type kernelFamilies struct {
 	cpu, memory, disk map[string]family
@@ -120,10 +126,14 @@ func newKernelFamilies(labels []string) kernelFamilies {
 			"wbytes": counter("container_fs_writes_bytes_total", "Bytes written", device...), "wios": counter("container_fs_writes_total", "Completed writes", device...),
 		},
 		network: map[int]family{
-			1:  counter("container_network_receive_packets_total", "Packets received", iface...),
-			3:  counter("container_network_receive_packets_dropped_total", "Packets dropped while receiving", iface...),
-			9:  counter("container_network_transmit_packets_total", "Packets transmitted", iface...),
-			11: counter("container_network_transmit_packets_dropped_total", "Packets dropped while transmitting", iface...),
+			columnRxBytes:   counter("container_network_receive_bytes_total", "Bytes received", iface...),
+			columnRxErrors:  counter("container_network_receive_errors_total", "Errors while receiving", iface...),
+			columnTxBytes:   counter("container_network_transmit_bytes_total", "Bytes transmitted", iface...),
+			columnTxErrors:  counter("container_network_transmit_errors_total", "Errors while transmitting", iface...),
+			columnRxPackets: counter("container_network_receive_packets_total", "Packets received", iface...),
+			columnRxDropped: counter("container_network_receive_packets_dropped_total", "Packets dropped while receiving", iface...),
+			columnTxPackets: counter("container_network_transmit_packets_total", "Packets transmitted", iface...),
+			columnTxDropped: counter("container_network_transmit_packets_dropped_total", "Packets dropped while transmitting", iface...),
 		},
 	}
 }
@@ -182,11 +192,11 @@ func (s *kernelStats) deviceName(number string) string {
 	return number
 }
 
-// addNetwork adds the packet counts of the interfaces in the container's network namespace that the runtime reports on.
-func (s *kernelStats) addNetwork(out *samples, f kernelFamilies, interfaces []interfaceStats, labels []string) {
+// addNetwork adds the counters of the interfaces in the container's network namespace, other than loopback.
+func (s *kernelStats) addNetwork(out *samples, f kernelFamilies, labels []string) {
 	for _, l := range s.lines(path.Join("proc", strconv.Itoa(s.pid), "net/dev")) {
-		name, rest, _ := strings.Cut(strings.Join(l, " "), ":")
-		if slices.ContainsFunc(interfaces, func(i interfaceStats) bool { return i.Name == name }) {
+		name, rest, found := strings.Cut(strings.Join(l, " "), ":")
+		if found && name != "lo" {
 			for column, value := range strings.Fields(rest) {
 				out.parsed(f.network[column], value, 1, slices.Concat(labels, []string{name})...)
 			}

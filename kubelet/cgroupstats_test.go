@@ -38,13 +38,15 @@ func TestKernelStats(t *testing.T) {
 		require.True(t, ok)
 		var out samples
 		s.addContainer(&out, newKernelFamilies(nil), nil)
-		s.addNetwork(&out, newKernelFamilies(nil), []interfaceStats{{Name: "eth0"}}, nil)
+		s.addNetwork(&out, newKernelFamilies(nil), nil)
 		w := httptest.NewRecorder()
 		expose(w, httptest.NewRequest(http.MethodGet, "/", nil), out)
 		want := []string{
 			"cpu_cfs_periods_total 10", "cpu_cfs_throttled_periods_total 4", "cpu_cfs_throttled_seconds_total 1.5", "memory_cache 4096", "memory_swap 512",
 			`fs_reads_bytes_total{device="/dev/sda"} 100`, `fs_writes_bytes_total{device="/dev/sda"} 200`,
 			`fs_reads_total{device="/dev/sda"} 1`, `fs_writes_total{device="/dev/sda"} 2`,
+			`network_receive_bytes_total{interface="eth0"} 90`, `network_receive_errors_total{interface="eth0"} 0`,
+			`network_transmit_bytes_total{interface="eth0"} 80`, `network_transmit_errors_total{interface="eth0"} 0`,
 			`network_receive_packets_total{interface="eth0"} 11`, `network_receive_packets_dropped_total{interface="eth0"} 12`,
 			`network_transmit_packets_total{interface="eth0"} 13`, `network_transmit_packets_dropped_total{interface="eth0"} 14`,
 		}

@@ -3,6 +3,7 @@ package kubelet
 import (
 	"net/http"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -130,12 +131,6 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 	memoryLimit := gauge("container_spec_memory_limit_bytes", "Memory limit; 0 means none", of...)
 	quota := gauge("container_spec_cpu_quota", "Processor time that the container may use in each period, in microseconds", of...)
 	period := gauge("container_spec_cpu_period", "The period of the quota, in microseconds", of...)
-	network := map[string]family{}
-	for _, direction := range []string{"receive", "transmit"} {
-		for _, what := range []string{"bytes", "errors"} {
-			network[direction+what] = counter("container_network_"+direction+"_"+what+"_total", "What the pod's network interfaces "+direction, with("interface")...)
-		}
-	}
 	kernel, pids := newKernelFamilies(of), k.pidsOf(r.Context(), all)
 	var out samples
 	use := func(c *cpuStats, m *memoryStats, labels []string) {
@@ -154,24 +149,15 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 		p := &all.Pods[i]
 		whole := []string{"", "/pod" + p.PodRef.UID, "", "", p.PodRef.Namespace, p.PodRef.Name}
 		use(p.CPU, p.Memory, whole)
-		if n := p.Network; n != nil {
-			for _, one := range n.Interfaces {
-				labels := append([]string{one.Name}, whole...)
-				out.some(network["receivebytes"], n.Time, one.RxBytes, 1, labels...)
-				out.some(network["receiveerrors"], n.Time, one.RxErrors, 1, labels...)
-				out.some(network["transmitbytes"], n.Time, one.TxBytes, 1, labels...)
-				out.some(network["transmiterrors"], n.Time, one.TxErrors, 1, labels...)
-			}
-		}
-		uncounted := p.Network
+		counted := false // the pod's network, which its containers share
 		for _, c := range p.Containers {
 			labels := []string{c.Name, "/pod" + p.PodRef.UID + "/" + c.id, c.image, c.id, p.PodRef.Namespace, p.PodRef.Name}
 			use(c.CPU, c.Memory, labels)
 			if stats, ok := kernelStatsOf(k.files, pids[c.id], c.id); ok {
 				stats.addContainer(&out, kernel, labels)
-				if uncounted != nil { // the containers of a pod share its network
-					stats.addNetwork(&out, kernel, uncounted.Interfaces, whole)
-					uncounted = nil
+				if !counted && !p.pod.Spec.HostNetwork {
+					stats.addNetwork(&out, kernel, whole)
+					counted = true
 				}
 			}
 			if c.Rootfs != nil {
@@ -184,6 +170,13 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 				if limit, ok := spec.Resources.Limits[corev1.ResourceCPU]; ok {
 					out.add(quota, metav1.Time{}, float64(limit.MilliValue()*cpuPeriodMicro/1000), labels...)
 					out.add(period, metav1.Time{}, cpuPeriodMicro, labels...)
+				}
+			}
+		}
+		if n := p.Network; n != nil && !counted {
+			for _, one := range n.Interfaces {
+				for column, value := range map[int]*uint64{columnRxBytes: one.RxBytes, columnRxErrors: one.RxErrors, columnTxBytes: one.TxBytes, columnTxErrors: one.TxErrors} {
+					out.some(kernel.network[column], n.Time, value, 1, slices.Concat(whole, []string{one.Name})...)
 				}
 			}
 		}
