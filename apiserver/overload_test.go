@@ -91,6 +91,10 @@ func TestOverload(t *testing.T) {
 		require.Positive(t, codes[http.StatusGatewayTimeout], "bob's requests take too long")
 		require.Greater(t, codes[http.StatusTooManyRequests], 30*seats)
 		require.Equal(t, 50*seats, codes[http.StatusCreated]+codes[http.StatusGatewayTimeout]+codes[http.StatusTooManyRequests], "%v", codes)
+		for _, code := range []int{http.StatusTooManyRequests, http.StatusGatewayTimeout} {
+			series := fmt.Sprintf(`apiserver_request_terminations_total{code="%d",.*resource="configmaps".*} %d\n`, code, codes[code])
+			require.Regexp(t, series, do("root", http.MethodGet, "/metrics", "").Body.String())
+		}
 		page, err := client.For(c, kind.ConfigMap).List(t.Context(), client.InNamespace("default"))
 		require.NoError(t, err)
 		there := 0

@@ -2,6 +2,8 @@ package e2e_test
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"net/http"
@@ -102,6 +104,38 @@ func TestTraces(t *testing.T) {
 	})
 }
 
+func TestAdmissionWebhooksContinueTraces(t *testing.T) {
+	received := make(chan string, 1)
+	hook := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case received <- r.Header.Get("Traceparent"):
+		default:
+		}
+		http.Error(w, "ignored", http.StatusInternalServerError)
+	}))
+	defer hook.Close()
+	cluster := start(t, keelson.Config{TracerProvider: noop.NewTracerProvider()}) // its spans keep their parent's context
+	ca := base64.StdEncoding.EncodeToString(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: hook.Certificate().Raw}))
+	_, err := client.Apply(t.Context(), cluster.Client(), cluster.Kinds(), fmt.Appendf(nil, `
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: traced}
+webhooks:
+- {name: traced.example.com, admissionReviewVersions: [v1], sideEffects: None, failurePolicy: Ignore, clientConfig: {url: %q, caBundle: %s},
+  rules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [secrets]}]}
+`, hook.URL, ca))
+	require.NoError(t, err)
+	const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+	require.Eventually(t, func() bool {
+		r := httptest.NewRequest(http.MethodPost, "/api/v1/namespaces/default/secrets", strings.NewReader(`{"metadata": {"generateName": "s"}}`))
+		r.Header.Set("Content-Type", "application/json")
+		r.Header.Set("Traceparent", parent)
+		cluster.HandlerFor(authn.System("admin")).ServeHTTP(httptest.NewRecorder(), r)
+		return len(received) > 0
+	}, time.Minute, 50*time.Millisecond)
+	require.Equal(t, parent, <-received)
+}
+
 // TestSeriesAreBounded checks that the metrics of the control plane do not grow with the number of objects.
 func TestSeriesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -161,7 +195,7 @@ func TestAPIServerServesAllMetricsAndProfiles(t *testing.T) {
 }
 
 // BenchmarkMeasuredRequests sends the cheapest read and write over HTTPS. Metrics cannot be turned off, so their cost is their
-// share of this benchmark's CPU profile: see docs/performance.md.
+// share of this benchmark's CPU profile: go tool pprof -top -focus 'client_golang|apimetrics|Handler..measure|[mM]etrics\)'.
 func BenchmarkMeasuredRequests(b *testing.B) {
 	cluster := start(b, keelson.Config{Listen: "127.0.0.1:0", Tokens: adminAndOther()})
 	cfg, err := cluster.Kubeconfig(b.Context())
