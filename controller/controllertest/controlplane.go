@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,6 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -68,6 +70,8 @@ type config struct {
 	timeout   time.Duration
 	election  *controller.LeaderElection
 	remote    *time.Duration
+
+	defaultGates bool
 }
 
 // Option adjusts a control plane.
@@ -95,6 +99,11 @@ func Timeout(d time.Duration) Option { return func(c *config) { c.timeout = d } 
 func Elected(e controller.LeaderElection) Option {
 	return func(c *config) { c.election = &e }
 }
+
+// DefaultFeatureGates turns off what Keelson serves beyond the default feature gates of Kubernetes: PodGroups and Workloads do not
+// exist, and a pod's schedulingGroup and the alpha fields of DRA are dropped. Without this option, the first use of each is
+// noted in the test's log. Use it for a controller that runs on other clusters than Keelson's.
+func DefaultFeatureGates() Option { return func(c *config) { c.defaultGates = true } }
 
 // New starts a control plane for t and ends it with t. The namespaces default and kube-system exist; in others nothing can be created
 // before they are. The manager does not run before Start.
@@ -131,7 +140,13 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 			t.Errorf("controllertest: close the store: %v", err)
 		}
 	})
-	own, err := kind.NewSet(append(append(builtin.Kinds(), crd.Type().Kind()), cfg.kinds...)...)
+	builtins := builtin.Kinds()
+	if cfg.defaultGates {
+		builtins = gated.Defaults(slices.DeleteFunc(builtins, func(k *kind.Kind) bool { return gated.Unserved(k.GroupVersionResource()) }))
+	} else if run == nil {
+		cfg.admission = append(cfg.admission, gated.Notices(func(text string) { t.Logf("controllertest: %s; see DefaultFeatureGates", text) }))
+	}
+	own, err := kind.NewSet(append(append(builtins, crd.Type().Kind()), cfg.kinds...)...)
 	if err != nil {
 		t.Fatalf("controllertest: %v", err)
 	}

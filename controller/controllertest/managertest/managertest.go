@@ -13,15 +13,18 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/rest"
 
 	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
 	"github.com/keelson-dev/keelson/internal/memnet"
 )
@@ -36,6 +39,10 @@ type Config struct {
 	// Cluster configures the cluster; see the package documentation. [New] overwrites its Listen, Listener and
 	// DialWebhook fields.
 	Cluster keelson.Config
+
+	// DefaultFeatureGates turns off what Keelson serves beyond the default feature gates of Kubernetes, as
+	// [controllertest.DefaultFeatureGates] does. If it is false, the first use of each such feature is noted in the test's log.
+	DefaultFeatureGates bool
 }
 
 // ControlPlane is a cluster that runs for the duration of a test. Create one with [New].
@@ -87,6 +94,11 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 		cfg.Cluster.Admission = append(cfg.Cluster.Admission, controllertest.Seeded(cp.exploration.Seed()), cp.exploration.Plugin())
 		cfg.Cluster.Authenticators = append([]authn.Authenticator{cp.processes}, cfg.Cluster.Authenticators...)
 	}
+	if cfg.DefaultFeatureGates {
+		cfg.Cluster.APIServer = withDefaultGates(cfg.Cluster.APIServer)
+	} else if cp.exploration == nil {
+		cfg.Cluster.Admission = append(cfg.Cluster.Admission, gated.Notices(func(text string) { t.Logf("managertest: %s; see Config.DefaultFeatureGates", text) }))
+	}
 	if cfg.Cluster.Logger == nil {
 		cfg.Cluster.Logger = zaptest.NewLogger(t, zaptest.Level(zap.ErrorLevel))
 	}
@@ -137,6 +149,18 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 		}
 	}
 	return cp
+}
+
+// withDefaultGates returns an adjustment of the API server that applies Kubernetes' default gates after the test's own, which may be nil.
+func withDefaultGates(adjust func(*apiserver.Config)) func(*apiserver.Config) {
+	return func(cfg *apiserver.Config) {
+		if adjust != nil {
+			adjust(cfg)
+		}
+		hidden := cfg.Hidden
+		cfg.Kinds = gated.Defaults(cfg.Kinds)
+		cfg.Hidden = func(r schema.GroupVersionResource) bool { return gated.Unserved(r) || hidden != nil && hidden(r) }
+	}
 }
 
 const (

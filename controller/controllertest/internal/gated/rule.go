@@ -57,14 +57,18 @@ func allow[T any](f func(*field.Error) bool) rule { return rule{of: reflect.Type
 // rules are those that concern one kind.
 type rules []rule
 
-// wrap returns k with the rules that concern it.
-func wrap(k *kind.Kind, all []rule) *kind.Kind {
-	var rs rules
+func rulesFor(k *kind.Kind, all []rule) (rs rules) {
 	for _, r := range all {
 		if r.walk = newWalker(k.GoType(), r.of, map[reflect.Type]bool{}); r.walk != nil {
 			rs = append(rs, r)
 		}
 	}
+	return rs
+}
+
+// wrap returns k with the rules that concern it.
+func wrap(k *kind.Kind, all []rule) *kind.Kind {
+	rs := rulesFor(k, all)
 	if rs == nil {
 		return k
 	}
