@@ -70,6 +70,9 @@ func defaultDaemonSet(d *appsv1.DaemonSet) {
 // prepareDaemonSet counts templates in the annotation that the field of older API versions has become.
 func prepareDaemonSet(d, old *appsv1.DaemonSet) {
 	dropUnserved(&d.Spec.Template.Spec)
+	if len(integerAnnotation(d.Annotations, appsv1.DeprecatedTemplateGeneration)) > 0 {
+		return // Validation rejects it.
+	}
 	generation := max(templateGeneration(d), 1)
 	if old != nil {
 		generation = templateGeneration(old)
@@ -87,7 +90,7 @@ func templateGeneration(d *appsv1.DaemonSet) int64 {
 
 func validateDaemonSet(d, old *appsv1.DaemonSet) field.ErrorList {
 	at, s := field.NewPath("spec"), &d.Spec
-	var errs field.ErrorList
+	errs := integerAnnotation(d.Annotations, appsv1.DeprecatedTemplateGeneration)
 	if old != nil {
 		errs = immutable(s.Selector, old.Spec.Selector, at.Child("selector"))
 	}

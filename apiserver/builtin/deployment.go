@@ -66,6 +66,9 @@ func prepareDeployment(d, old *appsv1.Deployment) {
 func validateDeployment(d, old *appsv1.Deployment) field.ErrorList {
 	at, s := field.NewPath("spec"), &d.Spec
 	errs := counts(at, optional("replicas", s.Replicas))
+	if d.Annotations[appsv1.DeprecatedRollbackTo] != "" {
+		errs = append(errs, integerAnnotation(d.Annotations, appsv1.DeprecatedRollbackTo)...)
+	}
 	errs = append(errs, validateSelected("deployment", s.Selector, &s.Template, at)...)
 	errs = append(errs, validateRollout(&s.Strategy, at.Child("strategy"))...)
 	errs = append(errs, counts(at, count{"minReadySeconds", int64(s.MinReadySeconds)}, optional("revisionHistoryLimit", s.RevisionHistoryLimit), optional("progressDeadlineSeconds", s.ProgressDeadlineSeconds))...)

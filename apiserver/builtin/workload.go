@@ -80,6 +80,15 @@ func warnOfPods[T maker](named bool, at *field.Path, get func(T) *corev1.PodTemp
 	}
 }
 
+// integerAnnotation checks an annotation that stands for an integer field of an older API version.
+func integerAnnotation(annotations map[string]string, key string) field.ErrorList {
+	value, ok := annotations[key]
+	if _, err := strconv.ParseInt(value, 10, 64); ok && err != nil {
+		return field.ErrorList{field.Invalid(field.NewPath("metadata", "annotations").Key(key), value, "must be an integer")}
+	}
+	return nil
+}
+
 // count is a number that can't be negative, by the name of its field.
 type count struct {
 	name string
