@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/objectmeta"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -36,13 +37,13 @@ func (c *call) mutate(ctx context.Context, r *admission.Request) (_ kind.Instanc
 	if r.Object == nil {
 		return nil, refusal(r, c.server.admission.Mutate(ctx, r))
 	}
-	managed := r.Object.GetManagedFields()
+	managed := objectmeta.EntriesOf(r.Object)
 	if err := c.server.admission.Mutate(ctx, r); err != nil {
 		return nil, refusal(r, err)
 	}
-	if after := r.Object.GetManagedFields(); len(after) > 0 && (len(after) != len(managed) || &after[0] != &managed[0]) {
-		if err := managedfields.ValidateManagedFields(after); err != nil {
-			r.Object.SetManagedFields(managed)
+	if !objectmeta.EntriesOf(r.Object).Same(managed) {
+		if err := managedfields.ValidateManagedFields(r.Object.GetManagedFields()); err != nil {
+			r.Object.SetManagedFields(managed.Decode())
 			r.Warnings = append(r.Warnings, fmt.Sprintf(".metadata.managedFields was in an invalid state after admission; "+
 				"this could be caused by an outdated mutating admission controller; please fix your requests: %v", err))
 		}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
@@ -24,6 +25,9 @@ type resource struct {
 	version *DefinitionVersion
 	root    func() (*node, error)     // its schema
 	rules   func() (*ruleTree, error) // the rules in it; nil when there are none
+
+	// unratcheted is the object of the latest update if no rule was ratcheted for it. It spares ratcheted a second evaluation.
+	unratcheted atomic.Pointer[unstructured.Unstructured]
 }
 
 func (r *resource) strategy(d *CustomResourceDefinition) kind.Strategy {
@@ -129,7 +133,16 @@ func (r *resource) validateBy(obj, old kind.Instance, check func(root *node, obj
 	if blocking(errs) || obj.GetName() == "" { // the server reports the missing name
 		return append(errs, field.Invalid(nil, nil, errNotChecked))
 	}
-	return append(errs, rules.validate(content(obj), content(old))...)
+	if content(old) == nil {
+		return append(errs, rules.validate(content(obj), nil)...)
+	}
+	done := rules.run(ruleWalk{ratchet: true}, content(obj), content(old))
+	clean, _ := obj.(*unstructured.Unstructured)
+	if len(done.warnings) > 0 {
+		clean = nil
+	}
+	r.unratcheted.Store(clean)
+	return append(errs, done.errs...)
 }
 
 // content is an object's JSON; nil for no object.
@@ -142,6 +155,9 @@ func content(obj kind.Instance) map[string]any {
 
 // ratcheted returns the CEL rules that unchanged values fail.
 func (r *resource) ratcheted(obj, old kind.Instance, errs field.ErrorList) []string {
+	if u, ok := obj.(*unstructured.Unstructured); ok && r.unratcheted.CompareAndSwap(u, nil) {
+		return nil
+	}
 	if rules, err := r.rules(); err == nil && rules != nil && !slices.ContainsFunc(errs, func(e *field.Error) bool { return e.Detail == errNotChecked }) {
 		return rules.ratcheted(content(obj), content(old))
 	}

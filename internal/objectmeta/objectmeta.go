@@ -166,3 +166,35 @@ func SetManagedFields(obj metav1.Object, entries []metav1.ManagedFieldsEntry) {
 	}
 	meta["managedFields"] = list
 }
+
+// Entries refers to an object's list of managedFields, without converting it.
+type Entries struct {
+	typed []metav1.ManagedFieldsEntry
+	raw   []any
+}
+
+// EntriesOf returns the list that obj has now.
+func EntriesOf(obj metav1.Object) Entries {
+	u, ok := obj.(*unstructured.Unstructured)
+	if !ok {
+		return Entries{typed: obj.GetManagedFields()}
+	}
+	meta, _ := u.Object["metadata"].(map[string]any)
+	raw, _ := meta["managedFields"].([]any)
+	return Entries{raw: raw}
+}
+
+// Same reports whether both are the same list in memory, or empty.
+func (e Entries) Same(other Entries) bool {
+	return sameSlice(e.typed, other.typed) && sameSlice(e.raw, other.raw)
+}
+
+func sameSlice[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
+
+// Decode returns the entries as GetManagedFields does.
+func (e Entries) Decode() []metav1.ManagedFieldsEntry {
+	if e.raw == nil {
+		return e.typed
+	}
+	return ManagedFields(&unstructured.Unstructured{Object: map[string]any{"metadata": map[string]any{"managedFields": e.raw}}})
+}
