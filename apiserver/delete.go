@@ -184,7 +184,7 @@ func (c *call) marked(old kind.Instance, at metav1.Time) (obj kind.Instance, gon
 	finalizers := c.finalizers(old)
 	gone = grace == 0 && len(finalizers) == 0 && !keptBySpec(old)
 	switch {
-	case gone && c.kind.GracePeriod == nil:
+	case gone && (c.kind.GracePeriod == nil || again && !shorter):
 		return nil, true
 	case gone:
 		obj = kind.Shallow(old)

@@ -105,6 +105,9 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if uid := obj.GetUID(); uid != "" && uid != old.GetUID() && c.req.Verb != client.Patch { // there it is a change of an immutable field
 		return nil, conflict(c.kind, c.req.Name, textOtherUID, c.cache.key(c.req.Namespace, c.req.Name), uid, old.GetUID())
 	}
+	if c.req.Verb == client.Update {
+		c.owners(obj, textOwners)
+	}
 	if obj.GetResourceVersion() == "0" { // names no version
 		obj.SetResourceVersion("")
 	}
@@ -129,11 +132,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		managed = true
 	}
 	if c.req.Subresource == subStatus || partial {
-		if c.req.Verb == client.Update { // Duplicates get a warning even if the subresource drops them.
-			c.owners(obj, textOwners)
-		} else {
-			c.owners(obj, textOwnersAfter)
-		}
+		c.owners(obj, textOwnersAfter) // Duplicates get a warning even if the subresource drops them.
 		entries := objectmeta.ManagedFields(obj)
 		obj = c.confine(obj, old)
 		if managed {
@@ -145,9 +144,6 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	c.trace.tell(client.Step{Stage: stageRequest}, obj)
 	if !custom { // A custom resource was defaulted as it was sent.
 		c.applyDefaults(obj)
-	}
-	if c.req.Verb == client.Update {
-		c.owners(obj, textOwners)
 	}
 	if !managed {
 		c.manage(ctx, obj, old)

@@ -3,6 +3,7 @@ package builtin
 import (
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
+	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -67,6 +68,11 @@ func validateNewEvent(n, before *eventsv1.Event) field.ErrorList {
 		}
 	}
 	if before == nil {
+		if prefix := e.GenerateName; prefix != "" {
+			for _, msg := range apivalidation.NameIsDNSSubdomain(prefix, true) {
+				errs = append(errs, field.Invalid(field.NewPath("metadata", "generateName"), prefix, msg))
+			}
+		}
 		if e.EventTime.IsZero() {
 			errs = append(errs, field.Required(field.NewPath("eventTime"), ""))
 		}

@@ -58,6 +58,7 @@ func settleAddresses(s *corev1.PodStatus) {
 
 func defaultPod(p *corev1.Pod) {
 	settleAddresses(&p.Status)
+	roundStatusResources(&p.Status)
 	s := &p.Spec
 	setPtr(&s.EnableServiceLinks, corev1.DefaultEnableServiceLinks)
 	if deref(s.TerminationGracePeriodSeconds) < 0 { // which meant at once
@@ -72,6 +73,20 @@ func defaultPod(p *corev1.Pod) {
 					set(&list[i].Ports[j].HostPort, list[i].Ports[j].ContainerPort)
 				}
 			}
+		}
+	}
+}
+
+func roundStatusResources(s *corev1.PodStatus) {
+	round := func(allocated corev1.ResourceList, r *corev1.ResourceRequirements) {
+		if thousandths(allocated); r != nil {
+			thousandths(r.Limits, r.Requests)
+		}
+	}
+	round(s.AllocatedResources, s.Resources)
+	for _, list := range [][]corev1.ContainerStatus{s.InitContainerStatuses, s.ContainerStatuses, s.EphemeralContainerStatuses} {
+		for i := range list {
+			round(list[i].AllocatedResources, list[i].Resources)
 		}
 	}
 }

@@ -15,7 +15,8 @@ func takeResources(into, from *corev1.Pod) {
 	from = from.DeepCopy()
 	defaultPodResources(&from.Spec)
 	if len(into.Spec.Containers) != len(from.Spec.Containers) || len(into.Spec.InitContainers) != len(from.Spec.InitContainers) {
-		into.Spec = from.Spec // Validation rejects it, and reports everything that is wrong with it.
+		// Validation rejects the pod, and reports everything that is wrong with it.
+		into.Labels, into.Annotations, into.Spec, into.Status = from.Labels, from.Annotations, from.Spec, from.Status
 		return
 	}
 	for _, list := range []struct{ into, from *[]corev1.Container }{{&into.Spec.Containers, &from.Spec.Containers}, {&into.Spec.InitContainers, &from.Spec.InitContainers}} {

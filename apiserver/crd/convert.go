@@ -82,6 +82,13 @@ func (c converter) convert(ctx context.Context, k *kind.Kind, in []kind.Instance
 		}
 		out[i] = k.Copy(obj)
 		k.Stamp(out[i])
+		if meta, ok := content(out[i])["metadata"].(map[string]any); ok {
+			for _, name := range []string{"labels", "annotations"} { // An apply can leave them empty, which no read returns.
+				if m, ok := meta[name].(map[string]any); ok && len(m) == 0 {
+					delete(meta, name)
+				}
+			}
+		}
 	}
 	if len(asked) == 0 {
 		return out, nil

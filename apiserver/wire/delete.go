@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 
@@ -68,9 +69,6 @@ func (c *call) deleteCollection() error {
 	if err != nil {
 		return err
 	}
-	if err := c.deleteOptions(client.DeleteCollection); err != nil {
-		return err
-	}
 	q := url.Values{}
 	for _, name := range []string{"labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch", "timeoutSeconds"} {
 		if v, ok := c.q[name]; ok {
@@ -78,6 +76,9 @@ func (c *call) deleteCollection() error {
 		}
 	}
 	if c.req.List, err = listOptions(q); err != nil {
+		return cmp.Or(c.authorized(client.DeleteCollection), err)
+	}
+	if err := c.deleteOptions(client.DeleteCollection); err != nil {
 		return err
 	}
 	resp, err := c.client().Do(c.r.Context(), c.req)

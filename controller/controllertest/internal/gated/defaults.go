@@ -25,8 +25,8 @@ func Unserved(r schema.GroupVersionResource) bool {
 	return r.Group == "scheduling.k8s.io" && (r.Resource == "podgroups" || r.Resource == "workloads")
 }
 
-// extraRules returns, by gate, the rules that drop what a built-in kind keeps although the gate is off by default.
-// Each of them clears fields of the struct that it is given, and changes nothing below it.
+// extraRules returns, by gate, the rules that turn off what a built-in kind serves although the gate is off by default.
+// Each drop rule clears fields of the struct that it is given, and changes nothing below it.
 func extraRules(k *kind.Kind) map[string][]rule {
 	if !k.Protobuf() {
 		return nil
@@ -85,7 +85,7 @@ func gatesUsed(k *kind.Kind) func(kind.Instance) []string {
 	}
 	byGate := map[string]rules{}
 	for gate, all := range extraRules(k) {
-		byGate[gate] = rulesFor(k, all)
+		byGate[gate] = rulesFor(k, slices.DeleteFunc(all, func(r rule) bool { return r.drop == nil }))
 	}
 	return func(obj kind.Instance) (gates []string) {
 		for gate, rs := range byGate {

@@ -1,11 +1,14 @@
 package gated
 
 import (
+	"fmt"
+	"math"
 	"slices"
 	"strings"
 
 	resourcev1 "k8s.io/api/resource/v1"
 	schedulingv1beta1 "k8s.io/api/scheduling/v1beta1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
@@ -40,6 +43,34 @@ func skippedOperations(list []resourcev1.SkipNodeOperation, parent *field.Path) 
 	})
 	if slices.Contains(list, prepare) && !slices.Contains(list, unprepare) && !slices.Contains(list, all) {
 		errs = append(errs, field.Invalid(at, list, "NodePrepareResources cannot be skipped unless NodeUnprepareResources is also skipped"))
+	}
+	return errs
+}
+
+// wholeSteps checks the steps of a capacity range with its values rounded up to integers.
+func wholeSteps(p *resourcev1.CapacityRequestPolicy, parent *field.Path) (errs field.ErrorList) {
+	r, at := p.ValidRange, parent.Child("validRange", "step")
+	if r == nil || r.Min == nil || r.Step == nil || p.Default == nil || len(p.ValidValues) > 0 {
+		return nil
+	}
+	if r.Step.Sign() <= 0 {
+		return field.ErrorList{field.Invalid(at, r.Step.String(), "must be greater than zero")}
+	}
+	for i, q := range []*resource.Quantity{p.Default, r.Min, r.Max, r.Step} {
+		switch here := parent.Child("validRange", []string{"default", "min", "max", "step"}[i]); {
+		case q != nil && q.Sign() < 0:
+			errs = append(errs, field.Invalid(here, q.String(), "must be greater than or equal to 0"))
+		case q != nil && q.CmpInt64(math.MaxInt64) > 0:
+			errs = append(errs, field.Invalid(here, q.String(), fmt.Sprintf("must not be larger than %d", int64(math.MaxInt64))))
+		}
+	}
+	if errs != nil {
+		return errs
+	}
+	for _, q := range []*resource.Quantity{p.Default, r.Max} {
+		if q != nil && (q.Value()-r.Min.Value())%r.Step.Value() != 0 {
+			errs = append(errs, field.Invalid(at, q.String(), fmt.Sprintf("value is not a multiple of a given step (%s) from (%s)", r.Step, r.Min)))
+		}
 	}
 	return errs
 }

@@ -100,14 +100,17 @@ func (r *rule) each(obj kind.Instance, status bool, f visit) {
 func (rs rules) prepare(k *kind.Kind, own func(obj, old kind.Instance), status bool) func(obj, old kind.Instance) {
 	keeps := slices.ContainsFunc(rs, func(r rule) bool { return r.keep != nil })
 	return func(obj, old kind.Instance) {
-		// kube-apiserver counts the generations of this kind before it drops fields.
-		if slice, ok := obj.(*resourcev1.ResourceSlice); ok && old != nil && !k.SameSpec(slice, old) {
-			slice.Generation = old.GetGeneration() + 1
+		var sent kind.Instance
+		if _, ok := old.(*resourcev1.ResourceSlice); ok { // kube-apiserver counts its generations before it drops fields
+			sent = k.Copy(obj)
 		}
 		for _, r := range rs {
 			if r.drop != nil {
 				r.each(obj, status, func(v any, _ *field.Path) { r.drop(v) })
 			}
+		}
+		if sent != nil && !k.SameSpec(obj, sent) {
+			obj.SetGeneration(old.GetGeneration() + 1)
 		}
 		if own == nil {
 			return
