@@ -412,13 +412,31 @@ func (c *call) object() (kind.Instance, error) {
 // sent is a copy of a caller's object, as it would come from the network. Maps may hold anything: of them, the kind keeps what its schema knows.
 func (c *call) sent(obj kind.Instance) (kind.Instance, error) {
 	if !c.kind.IsDynamic() {
-		return c.kind.Copy(obj), nil
+		return withoutEmptyData(c.kind.Copy(obj)), nil
 	}
 	own, err := retype(kind.Shallow(obj), c.kind, c.kind)
 	if err != nil {
 		return nil, badRequest("%v", err)
 	}
 	return own, nil
+}
+
+// withoutEmptyData drops the empty maps that validation tells from absent ones, and that a Go client never sends over the network.
+func withoutEmptyData(obj kind.Instance) kind.Instance {
+	switch o := obj.(type) {
+	case *corev1.ConfigMap:
+		o.Data, o.BinaryData = nilIfEmpty(o.Data), nilIfEmpty(o.BinaryData)
+	case *corev1.Secret:
+		o.Data = nilIfEmpty(o.Data)
+	}
+	return obj
+}
+
+func nilIfEmpty[V any](m map[string]V) map[string]V {
+	if len(m) == 0 {
+		return nil
+	}
+	return m
 }
 
 // current answers the newest state of the named object, in the version of the request.

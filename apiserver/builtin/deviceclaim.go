@@ -202,9 +202,10 @@ func validateDeviceRequest(r *resourcev1.DeviceRequest, at *field.Path, check se
 		return append(errs, field.Required(at, one))
 	case e != nil && len(r.FirstAvailable) > 0:
 		errs = append(errs, field.Invalid(at, nil, one+", but multiple fields are set"))
+		errs = append(errs, validateAllocationMode(e.AllocationMode, at.Child("exactly"))...)
 		return append(errs, setOf(r.FirstAvailable, resourcev1.FirstAvailableDeviceRequestMaxSize, at.Child("firstAvailable"),
 			func(s *resourcev1.DeviceSubRequest, at *field.Path) field.ErrorList {
-				return needFormat(validate.LongName, s.DeviceClassName, at.Child("deviceClassName"))
+				return append(needFormat(validate.LongName, s.DeviceClassName, at.Child("deviceClassName")), validateAllocationMode(s.AllocationMode, at)...)
 			}, name, showItem)...)
 	case e != nil:
 		at = at.Child("exactly")
@@ -225,7 +226,11 @@ func validateDeviceCount(mode resourcev1.DeviceAllocationMode, count int64, at *
 	case mode == resourcev1.DeviceAllocationModeExactCount && count <= 0:
 		return field.ErrorList{field.Invalid(at.Child("count"), count, "must be greater than zero")}
 	}
-	return supported(mode, at.Child("allocationMode"), resourcev1.DeviceAllocationModeAll, resourcev1.DeviceAllocationModeExactCount)
+	return validateAllocationMode(mode, at)
+}
+
+func validateAllocationMode(mode resourcev1.DeviceAllocationMode, parent *field.Path) field.ErrorList {
+	return supported(mode, parent.Child("allocationMode"), resourcev1.DeviceAllocationModeAll, resourcev1.DeviceAllocationModeExactCount)
 }
 
 func validateDeviceTolerations(list []resourcev1.DeviceToleration, parent *field.Path) (errs field.ErrorList) {

@@ -56,7 +56,7 @@ func validateSecret(s, old *corev1.Secret) field.ErrorList {
 	data := field.NewPath("data")
 	if old != nil {
 		errs = append(errs, immutable(s.Type, old.Type, field.NewPath("type"))...)
-		errs = append(errs, sealed(old.Immutable, s.Immutable, option{"data", !same(s.Data, old.Data)})...)
+		errs = append(errs, sealed(old.Immutable, s.Immutable, option{"data", changedData(s.Data, old.Data)})...)
 	}
 	size := 0
 	for key, value := range sorted(s.Data) {

@@ -250,7 +250,8 @@ func externalAddress(s *corev1.Service) string {
 				all = append(all, in.Hostname)
 			}
 		}
-		if all = append(all, ips...); len(all) == 0 {
+		slices.Sort(all)
+		if all = append(slices.Compact(all), ips...); len(all) == 0 {
 			return "<pending>"
 		}
 		return strings.Join(all, ",")

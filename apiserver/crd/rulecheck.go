@@ -23,7 +23,9 @@ type ruleCheck struct {
 	invalid field.ErrorList
 	errs    field.ErrorList
 	total   uint64
-	untyped bool // a level around the current one has rules but no CEL type
+	untyped bool  // a level around the current one has rules but no CEL type
+	scoped  bool  // a level around the current one has rules
+	opaque  *node // an int-or-string within such a level, whose items and values have no CEL type
 	costs   []ruleCost
 }
 
@@ -76,10 +78,19 @@ func (c *ruleCheck) level(n *node, at *field.Path, root bool, times *uint64, los
 		if !c.untyped {
 			of = typeOf(n, root || n.embedded, selfType)
 		}
-		defer func(outer bool) { c.untyped = outer }(c.untyped)
-		if c.untyped = of == nil; !slices.ContainsFunc(c.invalid, within) {
+		defer func(untyped, scoped bool) { c.untyped, c.scoped = untyped, scoped }(c.untyped, c.scoped)
+		c.untyped, c.scoped = of == nil, true
+		switch {
+		case slices.ContainsFunc(c.invalid, within):
+		case c.opaque != nil && (n == c.opaque.additional || n == c.opaque.items):
+			c.errs = append(c.errs, field.InternalError(at.Child("x-kubernetes-validations"), errors.New("failed to convert to declType for CEL validation rules")))
+		default:
 			c.rules(n, at, of, times, lost)
 		}
+	}
+	if c.scoped && n.props.XIntOrString {
+		defer func(outer *node) { c.opaque = outer }(c.opaque)
+		c.opaque = n
 	}
 	times = n.multiply(times)
 	inProperties := lost

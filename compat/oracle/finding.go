@@ -153,6 +153,9 @@ func answerFindings(want, got Answer) []Finding {
 		if strings.Contains(d.at, ".cells") || strings.Contains(d.at, ".columnDefinitions") {
 			signature += " in the table of " + columnNames(want)
 		}
+		if d.at == ".body.events" {
+			signature += fmt.Sprintf(": %s, not %s", eventTypes(d.got), eventTypes(d.want))
+		}
 		if strings.HasSuffix(d.at, ".managedFields") {
 			signature += fmt.Sprintf(": %s, not %s", managers(d.got), managers(d.want))
 		}
@@ -180,6 +183,16 @@ func columnNames(table Answer) string {
 		names = append(names, stringAt(c, "name"))
 	}
 	return strings.Join(names, ", ")
+}
+
+// eventTypes lists the types of watch events, and the kind of their objects.
+func eventTypes(events any) string {
+	list, _ := events.([]any)
+	var types []string
+	for _, e := range list {
+		types = append(types, stringAt(e, "type")+" "+stringAt(At(e, []any{"object"}), "kind"))
+	}
+	return strings.Join(types, " + ")
 }
 
 // managers lists the operations and subresources in managedFields.
