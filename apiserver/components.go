@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"context"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -22,7 +23,7 @@ func (c *call) components(ctx context.Context) (*client.Response, error) {
 	}
 	resp := &client.Response{Items: []kind.Instance{}}
 	for _, check := range c.server.checks() {
-		if c.req.Verb == client.Get && check.Name != c.req.Name {
+		if c.req.Verb == client.Get && check.Name != c.req.Name || strings.Contains(check.Name, "/") { // no object can have such a name
 			continue
 		}
 		obj := kind.ComponentStatus.New()
