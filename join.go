@@ -202,7 +202,7 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 		}
 	}
 	kcfg.Authorize = nil // the guard decides
-	if n.guard, err = kubeletauth.New(n.name, n.client, n.identity.Roots, n.log); err != nil {
+	if n.guard, err = kubeletauth.New(n.name, n.client, kubeletauth.Direct{URL: n.identity.Client.Server, Dial: cfg.Dial}, n.identity.Roots, n.log); err != nil {
 		return nil, err
 	}
 	gatherers := prometheus.Gatherers{metrics}

@@ -202,7 +202,7 @@ func (c *Cluster) listenNode(n *Node, kcfg *kubelet.Config) error {
 			return err
 		}
 	}
-	n.guard, err = kubeletauth.New(n.name, reviews, c.plane.Credentials.Pool, n.log)
+	n.guard, err = kubeletauth.New(n.name, reviews, kubeletauth.Direct{URL: c.URL}, c.plane.Credentials.Pool, n.log)
 	return err
 }
 

@@ -22,6 +22,9 @@ import (
 func TestMetricsOfNodes(t *testing.T) {
 	cluster := start(t, keelson.Config{
 		Listen: "127.0.0.1:0", Tokens: map[string]authn.User{"reader": {Name: "prometheus"}, "other": {Name: "other"}},
+		Authenticators: []authn.Authenticator{authn.Func(func(r *http.Request) (authn.User, bool, error) { // which no TokenReview consults
+			return authn.Authenticated(authn.User{Name: "prometheus"}), r.Header.Get("Authorization") == "Bearer custom", nil
+		})},
 		Nodes: []keelson.NodeConfig{{Name: "n", Runtime: runtimetest.New(runtimetest.Config{})}},
 	})
 	cfg, err := cluster.Kubeconfig(t.Context())
@@ -71,6 +74,8 @@ func scrape(t *testing.T, cluster *keelson.Cluster, ca []byte, name string) {
 		{"/metrics/probes", "reader", http.StatusOK, ""},
 		{"/healthz", "reader", http.StatusOK, "ok"},
 		{"/stats/summary", "reader", http.StatusForbidden, "user=prometheus, verb=get, resource=nodes, subresource(s)=[stats]"},
+		{"/metrics/resource", "custom", http.StatusOK, "node_cpu_usage_seconds_total"},
+		{"/pods", "custom", http.StatusForbidden, "user=prometheus"},
 		{"/metrics/resource", "other", http.StatusForbidden, "user=other"},
 		{"/metrics/resource", "wrong", http.StatusUnauthorized, "Unauthorized"},
 		{"/metrics/resource", "", http.StatusUnauthorized, "Unauthorized"},
@@ -122,4 +127,15 @@ func getWithToken(t *testing.T, hc *http.Client, url, token string) (int, string
 	require.NoError(t, err)
 	require.NoError(t, resp.Body.Close())
 	return resp.StatusCode, string(body)
+}
+
+// kubectl get componentstatuses asks for each one by the name that the list gives.
+func TestComponentStatusesHaveValidNames(t *testing.T) {
+	statuses := client.For(start(t, keelson.Config{Listen: "127.0.0.1:0"}).Client(), kind.ComponentStatus)
+	page, err := statuses.List(t.Context())
+	require.NoError(t, err)
+	require.NotEmpty(t, page.Items)
+	for _, status := range page.Items {
+		require.NotContains(t, status.Name, "/")
+	}
 }

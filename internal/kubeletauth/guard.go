@@ -46,13 +46,14 @@ type Guard struct {
 	client         client.Client
 	log            *zap.Logger
 	tokens, access *kind.Kind
+	direct         Direct
 	allowed        *memory.Memory[bool]
 }
 
 // New returns a Guard that sends reviews with c, the node's HTTPS client or that of InProcess. roots returns the CAs that are trusted now.
-func New(node string, c client.Client, roots func() *x509.CertPool, log *zap.Logger) (*Guard, error) {
+func New(node string, c client.Client, direct Direct, roots func() *x509.CertPool, log *zap.Logger) (*Guard, error) {
 	g := &Guard{
-		node: node, roots: roots, client: c, log: log, allowed: memory.New[bool](maxDecisions),
+		node: node, roots: roots, client: c, direct: direct, log: log, allowed: memory.New[bool](maxDecisions),
 		tokens: &kind.Kind{Group: authenticationv1.GroupName, Version: "v1", Name: "TokenReview", New: func() kind.Instance { return &authenticationv1.TokenReview{} }},
 		access: &kind.Kind{Group: authorizationv1.GroupName, Version: "v1", Name: "SubjectAccessReview", New: func() kind.Instance { return &authorizationv1.SubjectAccessReview{} }},
 	}
@@ -124,10 +125,11 @@ func (g *Guard) review(ctx context.Context, user *authenticationv1.UserInfo, tok
 		if err != nil {
 			return err
 		}
-		if !review.Status.Authenticated {
-			return errUnauthorized
+		if user = &review.Status.User; !review.Status.Authenticated {
+			if user, err = g.direct.identify(ctx, g.roots, token); err != nil {
+				return err
+			}
 		}
-		user = &review.Status.User
 	}
 	if len(subresources) == 0 {
 		return forbidden("Forbidden: only the API server may use this path")

@@ -40,7 +40,7 @@ func (a *reviewer) Do(_ context.Context, req *client.Request) (*client.Response,
 }
 
 func guarded(t *testing.T, api *reviewer) func(method, path, token string) int {
-	g, err := kubeletauth.New("n", api, x509.NewCertPool, zap.NewNop())
+	g, err := kubeletauth.New("n", api, kubeletauth.Direct{}, x509.NewCertPool, zap.NewNop())
 	require.NoError(t, err)
 	h := g.Wrap(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	return func(method, path, token string) int {
