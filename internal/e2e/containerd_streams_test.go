@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -26,10 +25,7 @@ import (
 // TestStreamsOnContainerd reaches into containers. The streaming server of .ci/containerd listens in a network of its own, where this test has to run:
 // go test -exec "nsenter --net=DIR/net" ./internal/e2e -run OnContainerd
 func TestStreamsOnContainerd(t *testing.T) {
-	endpoint := os.Getenv("CONTAINER_RUNTIME_ENDPOINT")
-	if endpoint == "" {
-		t.Skip("no CONTAINER_RUNTIME_ENDPOINT: .ci/containerd DIR makes one")
-	}
+	endpoint := runtimeEndpoint(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	containers, err := cri.Dial(ctx, endpoint, cri.Config{SharedMachine: true})

@@ -209,10 +209,7 @@ func limitsOnContainerd(t *testing.T, c client.Client) {
 
 // TestPodsOnContainerd runs pods as containers. CONTAINER_RUNTIME_ENDPOINT says where; .ci/containerd makes such a place, with the image.
 func TestPodsOnContainerd(t *testing.T) {
-	endpoint := os.Getenv("CONTAINER_RUNTIME_ENDPOINT")
-	if endpoint == "" {
-		t.Skip("no CONTAINER_RUNTIME_ENDPOINT: .ci/containerd DIR makes one")
-	}
+	endpoint := runtimeEndpoint(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	containers, err := cri.Dial(ctx, endpoint, cri.Config{SharedMachine: true})

@@ -78,10 +78,7 @@ func TestStorageDriversAreChecked(t *testing.T) {
 
 // TestStorageDriverOnContainerd has a container of another user write to a volume that is really mounted. See TestPodsOnContainerd.
 func TestStorageDriverOnContainerd(t *testing.T) {
-	endpoint := os.Getenv("CONTAINER_RUNTIME_ENDPOINT")
-	if endpoint == "" {
-		t.Skip("no CONTAINER_RUNTIME_ENDPOINT: .ci/containerd DIR makes one")
-	}
+	endpoint := runtimeEndpoint(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	containers, err := cri.Dial(ctx, endpoint, cri.Config{SharedMachine: true})

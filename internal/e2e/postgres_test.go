@@ -88,10 +88,7 @@ func TestPostgresMoves(t *testing.T) {
 
 // TestPostgresOnContainerd does both with an image of this machine's PostgreSQL. See TestPodsOnContainerd.
 func TestPostgresOnContainerd(t *testing.T) {
-	endpoint := os.Getenv("CONTAINER_RUNTIME_ENDPOINT")
-	if endpoint == "" {
-		t.Skip("no CONTAINER_RUNTIME_ENDPOINT: .ci/containerd DIR makes one")
-	}
+	endpoint := runtimeEndpoint(t)
 	programs, dir := postgresPrograms(t), t.TempDir()
 	run := func(name string, args ...string) {
 		out, err := exec.Command(name, args...).CombinedOutput()

@@ -24,10 +24,7 @@ import (
 
 // TestResourcesOnContainerd checks the cgroups of a node with the cgroupfs driver, a resize below usage, and an ephemeral-storage limit.
 func TestResourcesOnContainerd(t *testing.T) {
-	endpoint := os.Getenv("CONTAINER_RUNTIME_ENDPOINT")
-	if endpoint == "" {
-		t.Skip("no CONTAINER_RUNTIME_ENDPOINT: .ci/containerd DIR makes one")
-	}
+	endpoint := runtimeEndpoint(t)
 	ctx := t.Context()
 	containers, err := cri.Dial(ctx, endpoint, cri.Config{SharedMachine: true})
 	require.NoError(t, err)

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"os"
 	"os/exec"
 	"testing"
 	"time"
@@ -82,10 +81,7 @@ func TestNestedVolumesOfProcesses(t *testing.T) {
 }
 
 func TestStandardLayoutOnContainerd(t *testing.T) {
-	endpoint := os.Getenv("CONTAINER_RUNTIME_ENDPOINT")
-	if endpoint == "" {
-		t.Skip("no CONTAINER_RUNTIME_ENDPOINT: .ci/containerd DIR makes one")
-	}
+	endpoint := runtimeEndpoint(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	containers, err := cri.Dial(ctx, endpoint, cri.Config{SharedMachine: true})
