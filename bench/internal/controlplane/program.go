@@ -41,6 +41,9 @@ func Execute(binary, log, addr string, args ...string) (*Program, error) {
 	return p, nil
 }
 
+// PID returns the process ID.
+func (p *Program) PID() int { return p.cmd.Process.Pid }
+
 // Stop kills the program, whose files are thrown away, and waits for its end.
 func (p *Program) Stop() error {
 	err := p.cmd.Process.Kill()
