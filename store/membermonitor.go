@@ -140,11 +140,14 @@ func (t *memberMonitor) run(m *member) {
 	for {
 		t.noteServing(m.rows(tableRow{name: string(m.self)}))
 		m.describe()
-		delay := monitorIdle
-		if m.term() == 0 {
+		began, delay := time.Now(), monitorIdle
+		switch {
+		case m.term() == 0:
 			t.rest()
-		} else if t.round(m) {
+		case t.round(m):
 			delay = monitorJoining
+		default: // after a timeout, ask again at once: a member that is back would count as silent until then
+			delay -= time.Since(began)
 		}
 		timer := time.NewTimer(delay)
 		select {
