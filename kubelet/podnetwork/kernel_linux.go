@@ -38,7 +38,7 @@ func (l *linux) apply(ctx context.Context, p plan) error {
 }
 
 func (l *linux) prepare(p plan) error {
-	var errs []error
+	errs := []error{releaseOrphans(reservations)}
 	for _, r := range p.own {
 		v6 := r.Addr().Is6()
 		errs = append(errs, enableForwarding(v6), allowForwarding(v6))

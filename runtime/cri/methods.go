@@ -42,6 +42,9 @@ func (r *Runtime) RunPodSandbox(ctx context.Context, config *runtimeapi.PodSandb
 // StopPodSandbox implements CRI.
 func (r *Runtime) StopPodSandbox(ctx context.Context, id string) error {
 	_, err := call(ctx, r, "StopPodSandbox", r.config.CallTimeout, r.rt.StopPodSandbox, &runtimeapi.StopPodSandboxRequest{PodSandboxId: id})
+	if err != nil && removeEmptyResults(cniResults, id) {
+		return r.StopPodSandbox(ctx, id)
+	}
 	return err
 }
 
