@@ -37,7 +37,7 @@ type Controller struct {
 	queue      *Queue[Key]
 	logger     *zap.Logger
 	metrics    *metrics
-	tracer trace.Tracer // may be nil
+	tracer     trace.Tracer  // may be nil
 	panics     *atomic.Int64 // the manager's
 	running    atomic.Bool
 	manager    *Manager
@@ -67,7 +67,7 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 		name: name, reconciler: r, cfg: cfg,
 		queue:  NewQueue[Key](QueueConfig{BaseDelay: cfg.BaseDelay, MaxDelay: cfg.MaxDelay}),
 		logger: m.logger.With(zap.String("controller", name)), metrics: m.metrics, panics: &m.panics,
-		tracer: tracing.Tracer(m.cfg.TracerProvider, "controller"),
+		tracer:  tracing.Tracer(m.cfg.TracerProvider, "controller"),
 		manager: m, causes: map[Key]Causes{}, troubles: map[Key]trouble{}, histories: map[Key]elapsed.History{},
 	}
 	if err := m.adopt(c); err != nil {

@@ -46,7 +46,7 @@ func (k *Kubelet) rotateLogs(ctx context.Context) {
 }
 
 // every calls f in intervals until ctx ends.
-func (k *Kubelet) every(ctx context.Context, interval time.Duration, f func()) {
+func (k *Kubelet) every(ctx context.Context, interval time.Duration, f func()) { //nolint:unparam // the callers' intervals are equal by chance
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {

@@ -105,7 +105,7 @@ func (g *Guard) check(r *http.Request) error {
 	if verb != "get" || len(subresources) == 0 || !slices.Contains([]string{"metrics", "stats", "healthz"}, subresources[0]) {
 		return err
 	}
-	key := memory.Key(sha256.Sum256(fmt.Appendf(nil, "%s %t %s", subresources[0], user == nil, credential)))
+	key := sha256.Sum256(fmt.Appendf(nil, "%s %t %s", subresources[0], user == nil, credential))
 	allowed, _ := g.allowed.Get(key)
 	switch decided := errors.Is(err, errUnauthorized) || errors.As(err, new(forbidden)); {
 	case err == nil, decided && allowed:

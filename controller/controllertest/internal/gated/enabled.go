@@ -18,7 +18,7 @@ func enabled() map[string][]rule {
 	return map[string][]rule{
 		"GenericWorkload":                 nil,
 		"TopologyAwareWorkloadScheduling": nil,
-		"DRAFractionalCapacityRange": nil,
+		"DRAFractionalCapacityRange":      nil,
 		"DRAWorkloadResourceClaims":       workloadClaims(),
 		"DRADeviceCompatibilityGroups":    {check(compatibilityGroups)},
 		"DRAOptionalNodeOperations": {
