@@ -10,3 +10,5 @@ import (
 func newKernel() (kernel, error) {
 	return nil, fmt.Errorf("routes between nodes are set on Linux, and this is %s", runtime.GOOS)
 }
+
+func lockDir(string) (unlock func(), err error) { return func() {}, nil }

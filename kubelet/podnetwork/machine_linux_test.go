@@ -63,6 +63,7 @@ func TestMachineIsPrepared(t *testing.T) {
 			conflist, err = os.ReadFile(filepath.Join(dir, "10-keelson.conflist"))
 			return err == nil
 		}, time.Minute, 10*time.Millisecond)
+		require.ErrorContains(t, network.Run(ctx, cp.Client, "two"), "only one node on a machine")
 		cancel()
 		require.NoError(t, <-ended)
 

@@ -23,8 +23,8 @@ import (
 
 // Config configures a [Network]. CNIDir is required.
 type Config struct {
-	// CNIDir is the container runtime's CNI configuration directory, usually /etc/cni/net.d. This package owns the file
-	// 10-keelson.conflist in it.
+	// CNIDir is the container runtime's CNI configuration directory, usually /etc/cni/net.d. This package owns the files
+	// 10-keelson.conflist and .keelson.lock in it.
 	CNIDir string
 
 	// Logger receives reports of failures. Nil disables logging.
@@ -81,8 +81,14 @@ func New(cfg Config) (*Network, error) {
 }
 
 // Run keeps the named node's routes, rules and CNI configuration in sync with the cluster's Nodes. It returns nil when
-// ctx is done. The client needs permission to list and watch Nodes, and to list and delete the node's pods.
+// ctx is done, and an error at once if another node uses CNIDir. The client needs permission to list and watch Nodes,
+// and to list and delete the node's pods.
 func (n *Network) Run(ctx context.Context, c client.Client, node string) error {
+	unlock, err := lockDir(n.cfg.CNIDir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	nodes := controller.NewInformer(c, kind.Node, controller.InformerConfig{Logger: n.cfg.Logger})
 	wake := make(chan struct{}, 1)
 	nodes.OnChange(func(_, _ *corev1.Node) {
