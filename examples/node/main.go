@@ -81,7 +81,7 @@ func parse(args []string) (options, error) {
 		o.join.Node.Kubelet.ClusterDNS = []netip.Addr{ip}
 		return err
 	})
-	f.BoolVar(&o.shared, "shared", false, "leave images and pods alone when the machine runs short, as other programs use it too; with --runtime")
+	f.BoolVar(&o.shared, "shared", false, "leave images and pods alone when the machine runs short, as other programs use it too; with --runtime, and without --eviction-*")
 	f.BoolVar(&o.join.Node.Kubelet.StandardLayout, "standard-layout", false,
 		"use port 10250, /var/lib/kubelet and /var/log/pods, as DaemonSets expect; an existing node keeps its layout (default: with --runtime, if available)")
 	f.BoolVar(&o.services, "services", false, "make Services reachable from here, by nftables")
