@@ -342,6 +342,7 @@ type machineUse struct {
 	memory  uint64 // bytes that are not available to a new program
 
 	available uint64 // bytes that are
+	used, rss uint64 // bytes that are not free, with caches; and anonymous ones
 }
 
 func writeJSON(w http.ResponseWriter, v any) {

@@ -75,7 +75,9 @@ func machineUsage() (machineUse, error) {
 	if err := errors.Join(err, err2, err3); err != nil {
 		return machineUse{}, err
 	}
-	use := machineUse{memory: uint64(max(total-free, 0)), available: uint64(free)}
+	unused, _ := memoryField("MemFree") // an emulated /proc may lack these, and eviction does not need them
+	anonymous, _ := memoryField("AnonPages")
+	use := machineUse{memory: uint64(max(total-free, 0)), available: uint64(free), used: uint64(max(total-unused, 0)), rss: uint64(anonymous)}
 	for line := range strings.Lines(string(data)) {
 		f := strings.Fields(line)
 		if len(f) < 2 || f[0] != "cpu" && f[0] != "btime" {

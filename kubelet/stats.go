@@ -247,7 +247,7 @@ func (k *Kubelet) nodeUsage(ctx context.Context) nodeStats {
 	if m, err := k.machineUsage(); err == nil {
 		out.StartTime = metav1.NewTime(m.started)
 		out.CPU = &cpuStats{Time: now, UsageCoreNanoSeconds: &m.cpu}
-		out.Memory = &memoryStats{Time: now, WorkingSetBytes: &m.memory, AvailableBytes: &m.available}
+		out.Memory = &memoryStats{Time: now, WorkingSetBytes: &m.memory, AvailableBytes: &m.available, UsageBytes: &m.used, RSSBytes: &m.rss}
 	}
 	if disk, err := k.diskOf(k.config.Root); err == nil {
 		out.Fs = fsOf(disk, now)
