@@ -27,11 +27,11 @@ func keelsonCommand(ctx context.Context, o options, cluster *keelson.Cluster, di
 	token, err := cluster.JoinToken(ctx, time.Hour)
 	return []string{
 		o.node, "--join", cluster.URL(), "--ca-hash", hash, "--token", token, "--name", nodeName, "--address", o.address,
-		"--data-dir", dir, "--runtime", "unix://" + o.runtime,
+		"--data-dir", dir, "--runtime", "unix://" + o.runtime, "--eviction-hard", "memory.available<100Mi",
 	}, err
 }
 
-// upstreamConfig takes the runtime's socket. The feature gate lets the kubelet start without changing kernel settings.
+// upstreamConfig takes the runtime's socket. The feature gate lets the kubelet start where it may not lower its OOM score.
 const upstreamConfig = `
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration

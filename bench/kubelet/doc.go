@@ -5,7 +5,8 @@
 //	bench/kubelet/run -kubernetes DIR/bin
 //
 // Keelson's node is examples/node, without a Service proxy. The upstream kubelet has its defaults, except for what a
-// namespace withholds. Both are processes of their own, and talk over HTTPS to a Keelson control plane in this one.
+// namespace withholds. Neither evicts pods for a full disk. Both are processes of their own, and talk over HTTPS to
+// a Keelson control plane in this one.
 //
 // In each round, each of them in turn starts one pod, and then 100 pods at once. A pod has one container, whose image is
 // present, and a service account token. The time runs from the first create request until the API server has all pods
