@@ -17,6 +17,7 @@ import (
 // directAccess lists, by reason, the code that may write files or remove trees without internal/files. An entry is a package
 // with those below it, or "package:function".
 var directAccess = map[string][]string{
+	"an empty file that only holds a lock":        {"kubelet/podnetwork:lockDir"},
 	"it implements durable writes itself":         {"internal/files", "store", "internal/backup:publish"},
 	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/netsysctl"},
 	"logs: readers skip damaged lines":            {"kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
