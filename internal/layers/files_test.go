@@ -17,11 +17,10 @@ import (
 // directAccess lists, by reason, the code that may write files or remove trees without internal/files. An entry is a package
 // with those below it, or "package:function".
 var directAccess = map[string][]string{
-	"an empty file that only holds a lock":        {"kubelet/podnetwork:lockDir"},
 	"it implements durable writes itself":         {"internal/files", "store", "internal/backup:publish"},
 	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/netsysctl"},
 	"logs: readers skip damaged lines":            {"kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
-	"empty files: locks and mount points":         {"kubelet:hostPath", "kubelet:messageMount", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir"},
+	"empty files: locks and mount points":         {"kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir"},
 	"in a container's own mount namespace":        {"runtime/process:target", "runtime/process:mirrorEntry"},
 	"written again at every start":                {"examples/orchestrator:printInvitation", "examples/orchestrator:serveDashboard"},
 	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteOwned", "kubelet/volume:file"},
