@@ -64,10 +64,17 @@ func entryPoint(stack string) string {
 	return strings.Join(names, " > ")
 }
 
-// baseline returns the goroutines of the idle cluster.
+// baseline returns the goroutines of the idle cluster. It takes the most of three samples, since a loop that is busy, with a
+// lease renewal for example, has another name than it has at rest.
 func (s *simulation) baseline() goroutines {
-	s.sleep(time.Second)
-	return bubbleGoroutines()
+	most := goroutines{}
+	for _, pause := range []time.Duration{530 * time.Millisecond, 290 * time.Millisecond, 180 * time.Millisecond} {
+		s.sleep(pause)
+		for name, n := range bubbleGoroutines() {
+			most[name] = max(most[name], n)
+		}
+	}
+	return most
 }
 
 // allowance returns how many goroutines of one kind an idle cluster may have. It exceeds the baseline for those that start

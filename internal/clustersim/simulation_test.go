@@ -58,6 +58,9 @@ func TestSimulation(t *testing.T) {
 			})
 		}
 	})
+	if t.Failed() {
+		return // the totals would bury the report
+	}
 	for _, name := range slices.Sorted(maps.Keys(totals)) {
 		t.Logf("%7d %s", totals[name], name)
 	}
