@@ -62,11 +62,11 @@ func TestRanges(t *testing.T) {
 		cp.Idle()
 		more := controllertest.Get(cp, kind.ServiceCIDR, "", "more")
 		require.True(t, meta.IsStatusConditionTrue(more.Status.Conditions, networkingv1.ServiceCIDRConditionReady))
+		_, err = address("d", "10.9.0.5") // first, or c could draw it
+		require.NoError(t, err)
 		ip, err := address("c", "")
 		require.NoError(t, err)
 		require.True(t, netip.MustParsePrefix("10.9.0.0/28").Contains(netip.MustParseAddr(ip)), ip)
-		_, err = address("d", "10.9.0.5")
-		require.NoError(t, err)
 
 		controllertest.Delete(cp, kind.ServiceCIDR, "", "more")
 		time.Sleep(time.Minute)
