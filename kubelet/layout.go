@@ -82,6 +82,18 @@ func (c *Config) claimRoot() error {
 	return nil
 }
 
+// lockRoot keeps a second kubelet out of dir. Where there are no locks, the owner file still keeps other nodes out.
+func lockRoot(dir string) (unlock func(), err error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if unlock, err = files.Lock(f); err != nil {
+		return nil, fmt.Errorf("another kubelet is running in %s: only one on a machine can have the standard layout", dir)
+	}
+	return unlock, nil
+}
+
 // openRoot creates and opens the kubelet's root directory. With the standard layout it stays locked until release is called.
 func (k *Kubelet) openRoot() (root *os.Root, release func(), err error) {
 	dir := k.config.Root

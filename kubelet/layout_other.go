@@ -2,7 +2,4 @@
 
 package kubelet
 
-// lockRoot takes no lock outside Linux; the owner file still keeps other nodes out.
-func lockRoot(string) (unlock func(), err error) { return func() {}, nil }
-
 func (k *Kubelet) shareRoot() {}

@@ -10,5 +10,3 @@ import (
 func newKernel() (kernel, error) {
 	return nil, fmt.Errorf("routes between nodes are set on Linux, and this is %s", runtime.GOOS)
 }
-
-func lockDir(string) (unlock func(), err error) { return func() {}, nil }

@@ -1,0 +1,9 @@
+//go:build !linux
+
+package files
+
+import "os"
+
+func tryLock(*os.File) bool { return true }
+
+func release(*os.File) {}
