@@ -34,8 +34,8 @@ func (w *worker) publish(d *desired, now time.Time) {
 	}
 	st := in.status(now)
 	if w.status != nil && equality.Semantic.DeepEqual(w.status, &st) {
-		// Somebody else may have written over it: a node that was unreachable has its pods marked unready, for one. One
-		// look for each version of the object is enough; the writer writes only what differs.
+		// Another client may have overwritten the status: the pods of an unreachable node are marked not ready, for example.
+		// One check for each version of the object is enough; the writer writes only what differs.
 		merged := *d.pod.Status.DeepCopy()
 		mergeStatus(&merged, &st)
 		if w.compared != d.pod.ResourceVersion && !equality.Semantic.DeepEqual(&merged, &d.pod.Status) {
