@@ -104,7 +104,7 @@ func (s *simulation) checkGoroutines(baseline goroutines) {
 			}
 		}
 		if len(extra) > 0 {
-			s.sleep(10 * time.Second) // counting is expensive
+			s.sleep(10137 * time.Millisecond) // counting is expensive, and whole seconds would meet a periodic call every time
 			return fmt.Errorf("extra goroutines:\n%s", extra)
 		}
 		return nil
