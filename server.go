@@ -67,7 +67,7 @@ func (c kubernetes) Admission(self client.Client) (first, policies, last []admis
 		first = append(first, builtin.TokenVolume(self))
 	}
 	if c.plane.Serves("resourcequotas") {
-		last = append(last, builtin.Quotas(self))
+		last = append(last, exemptVital(builtin.Quotas(self)))
 	}
 	return first, c.byConfiguration(self), last
 }
@@ -155,7 +155,8 @@ func (c *Cluster) byConfiguration(self client.Client) []admission.Plugin {
 }
 
 // exemptVital keeps a plugin away from the control plane's own writes of its leader Lease and of the API's endpoints. A
-// webhook whose pod is gone could otherwise block the very things that are needed to bring the pod back.
+// webhook whose pod is gone could otherwise block the very things that are needed to bring the pod back, and a quota could
+// stop the controller that counts its usage.
 func exemptVital(p admission.Plugin) admission.Plugin {
 	apiServer, manager := authn.System("kube-apiserver").Name, authn.System("kube-controller-manager").Name
 	vital := func(r *admission.Request) bool {
@@ -169,6 +170,9 @@ func exemptVital(p admission.Plugin) admission.Plugin {
 	}
 	for _, step := range []*func(context.Context, *admission.Request) error{&p.Mutate, &p.Validate} {
 		run := *step
+		if run == nil {
+			continue
+		}
 		*step = func(ctx context.Context, r *admission.Request) error {
 			if vital(r) {
 				return nil

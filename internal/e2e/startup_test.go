@@ -396,6 +396,29 @@ func TestDeadWebhookDoesNotStopLeaderElection(t *testing.T) {
 	})
 }
 
+// The quota controller, which could make room, runs only with the leader Lease.
+func TestQuotaDoesNotStopLeaderElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clusters, stops := startMembers(t, func(string) keelson.Config { return keelson.Config{} })
+		defer func() {
+			for _, stop := range stops {
+				stop()
+			}
+		}()
+		leases := client.For(clusters["a"].Client(), kind.Lease)
+		applyManifest(t, clusters["a"], `{apiVersion: v1, kind: ResourceQuota, metadata: {name: blocker, namespace: kube-system}, spec: {hard: {count/leases.coordination.k8s.io: "0"}}}`)
+		time.Sleep(time.Minute)
+		require.NoError(t, leases.Delete(t.Context(), "kube-system", "keelson"))
+		time.Sleep(time.Minute)
+		lease, err := leases.Get(t.Context(), "kube-system", "keelson")
+		require.NoError(t, err)
+		require.WithinDuration(t, time.Now(), lease.Spec.RenewTime.Time, 15*time.Second)
+		_, err = client.Apply(t.Context(), clusters["a"].Client(), clusters["a"].Kinds(),
+			[]byte(`{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: other, namespace: kube-system}}`))
+		require.ErrorContains(t, err, "exceeded quota", "other Leases are not exempt")
+	})
+}
+
 // TestWebhookPodReturnsAfterAReboot starts a pod although its node and status cannot be written: it may be the webhook's.
 func TestWebhookPodReturnsAfterAReboot(t *testing.T) {
 	base := keelson.Config{DataDir: t.TempDir(), DialWebhook: func(context.Context, string, string) (net.Conn, error) {
