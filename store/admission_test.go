@@ -94,7 +94,13 @@ func TestMemberStopsWhenItsPeersFoundedWithoutIt(t *testing.T) {
 		f.open(t, "a", listing(false, "a"))
 		f.close(t, "a")
 		f.found(t, "b", "c")
-		f.open(t, "a", nil)
+		a, err := store.Open(t.Context(), f.config("a"))
+		if err != nil { // the peers can answer before Open returns
+			require.ErrorIs(t, err, store.ErrConfig)
+			require.ErrorContains(t, err, "has founded a second one")
+			return
+		}
+		f.members["a"] = a
 		f.stops(t, "a", store.ErrConfig, "has founded a second one")
 	})
 }
