@@ -13,15 +13,17 @@ import (
 )
 
 // machineMemory is the machine's memory in bytes.
-func machineMemory() (int64, error) { return memoryField("MemTotal") }
-
-// memoryField is a number of /proc/meminfo, in bytes.
-func memoryField(name string) (int64, error) {
-	data, err := os.ReadFile("/proc/meminfo")
+func machineMemory() (int64, error) {
+	meminfo, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
 		return 0, err
 	}
-	for line := range strings.Lines(string(data)) {
+	return memoryField(meminfo, "MemTotal")
+}
+
+// memoryField returns a number from the content of /proc/meminfo, in bytes.
+func memoryField(meminfo []byte, name string) (int64, error) {
+	for line := range strings.Lines(string(meminfo)) {
 		fields := strings.Fields(line)
 		if len(fields) >= 2 && fields[0] == name+":" {
 			n, err := strconv.ParseInt(fields[1], 10, 64)
@@ -69,14 +71,18 @@ const tick = 10 * time.Millisecond
 
 // machineUsage reads what the machine uses.
 func machineUsage() (machineUse, error) {
-	total, err := memoryField("MemTotal")
-	free, err2 := memoryField("MemAvailable")
+	meminfo, err := os.ReadFile("/proc/meminfo")
+	if err != nil {
+		return machineUse{}, err
+	}
+	total, err := memoryField(meminfo, "MemTotal")
+	free, err2 := memoryField(meminfo, "MemAvailable")
 	data, err3 := os.ReadFile("/proc/stat")
 	if err := errors.Join(err, err2, err3); err != nil {
 		return machineUse{}, err
 	}
-	unused, _ := memoryField("MemFree") // an emulated /proc may lack these, and eviction does not need them
-	anonymous, _ := memoryField("AnonPages")
+	unused, _ := memoryField(meminfo, "MemFree") // an emulated /proc may lack these, and eviction does not need them
+	anonymous, _ := memoryField(meminfo, "AnonPages")
 	use := machineUse{memory: uint64(max(total-free, 0)), available: uint64(free), used: uint64(max(total-unused, 0)), rss: uint64(anonymous)}
 	for line := range strings.Lines(string(data)) {
 		f := strings.Fields(line)
