@@ -264,13 +264,15 @@ func (r *reconciler) writeEndpoints(ctx context.Context, svc *corev1.Service, po
 	return r.endpoints.WaitWrite(ctx, out)
 }
 
-// removeAll removes what belonged to a Service that is gone.
+// removeAll removes what belonged to a Service that is gone. Objects without an owner stay: a restore creates them before their Service.
 func (r *reconciler) removeAll(ctx context.Context, key controller.Key, existing []*discoveryv1.EndpointSlice) error {
 	var errs []error
 	for _, s := range existing {
-		errs = append(errs, r.remove(ctx, s))
+		if controller.OwnerOf(s) != nil {
+			errs = append(errs, r.remove(ctx, s))
+		}
 	}
-	if e, ok := r.endpoints.Get(key.Namespace, key.Name); ok && e.Labels[endpointsManagedBy] == endpointsManager {
+	if e, ok := r.endpoints.Get(key.Namespace, key.Name); ok && e.Labels[endpointsManagedBy] == endpointsManager && controller.OwnerOf(e) != nil {
 		if _, again := r.services.Get(key.Namespace, key.Name); again {
 			return errors.Join(errs...) // e may belong to the new Service
 		}

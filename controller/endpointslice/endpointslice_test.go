@@ -210,6 +210,40 @@ subsets:
 	require.Empty(t, mirrored())
 }
 
+// Velero restores Endpoints before Services, with their labels and without their owner references.
+func TestRestoredObjectsWaitForTheirService(t *testing.T) {
+	cp := controllertest.New(t)
+	require.NoError(t, endpointslice.New(cp.Manager, endpointslice.Config{}))
+	cp.Start()
+	cp.Apply(`
+apiVersion: v1
+kind: Endpoints
+metadata: {name: web, labels: {endpoints.kubernetes.io/managed-by: endpoint-controller}}
+subsets: [{addresses: [{ip: 10.0.0.9}], ports: [{name: http, port: 8080}]}]
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {name: web-1, labels: {kubernetes.io/service-name: web, endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}}
+addressType: IPv4
+endpoints: [{addresses: [10.0.0.9]}]
+ports: [{name: http, port: 8080}]
+`)
+	cp.Idle()
+	require.Len(t, controllertest.List(cp, kind.Endpoints, "default"), 1)
+	require.Len(t, controllertest.List(cp, kind.EndpointSlice, "default"), 1)
+
+	cp.Apply(serviceManifest)
+	run(cp, "a", "10.0.0.1", corev1.ConditionTrue)
+	cp.Idle()
+	require.Equal(t, []string{"10.0.0.1 true true false"}, state(cp, "web"))
+	require.Equal(t, "10.0.0.1", controllertest.Get(cp, kind.Endpoints, "default", "web").Subsets[0].Addresses[0].IP)
+
+	controllertest.Delete(cp, kind.Service, "default", "web")
+	cp.Idle()
+	require.Empty(t, controllertest.List(cp, kind.Endpoints, "default"))
+	require.Empty(t, controllertest.List(cp, kind.EndpointSlice, "default"))
+}
+
 func TestFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t, controllertest.Timeout(24*time.Hour))
