@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,6 +74,47 @@ func TestPullSecretsAreTried(t *testing.T) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		require.Equal(t, []string{"wrong", "right"}, r.tried[len(r.tried)-2:])
+	})
+}
+
+// pluginRuntime is a container runtime whose network is not ready until its CNI plugin is installed.
+type pluginRuntime struct {
+	*registry
+	installed atomic.Bool
+}
+
+func (r *pluginRuntime) Status(context.Context, bool) (*runtimeapi.StatusResponse, error) {
+	return &runtimeapi.StatusResponse{Status: &runtimeapi.RuntimeStatus{Conditions: []*runtimeapi.RuntimeCondition{
+		{Type: runtimeapi.RuntimeReady, Status: true},
+		{Type: runtimeapi.NetworkReady, Status: r.installed.Load(), Reason: "NetworkPluginNotReady", Message: "cni plugin not initialized"},
+	}}}, nil
+}
+
+func TestPodsWaitForTheNetworkPlugin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &pluginRuntime{registry: &registry{Runtime: runtimetest.New(runtimetest.Config{})}}
+		n := newNodeOn(t, r.Runtime, r)
+		n.run(podOf("web", serving))
+		n.run(podOf("plugin", "hostNetwork: true\n"+serving))
+		n.wait("plugin", ready)
+		time.Sleep(130 * time.Second) // any other failure's back-off would have most of a minute left
+		synctest.Wait()
+		sandboxes, err := r.ListPodSandbox(t.Context(), nil)
+		require.NoError(t, err)
+		require.Len(t, sandboxes, 1)
+		var warnings []string
+		for _, e := range controllertest.List(n.cp, kind.Event, "default") {
+			if e.InvolvedObject.Name == "web" {
+				warnings = append(warnings, e.Reason+" "+e.Message)
+				require.EqualValues(t, 1, e.Count)
+			}
+		}
+		require.Equal(t, []string{"NetworkNotReady Error: network is not ready: NetworkReady=false reason:NetworkPluginNotReady message:cni plugin not initialized"}, warnings)
+
+		r.installed.Store(true)
+		time.Sleep(6 * time.Second)
+		synctest.Wait()
+		require.Contains(t, n.processes("web"), "main")
 	})
 }
 

@@ -18,6 +18,8 @@ const (
 	driverCgroupfs = "cgroupfs"
 )
 
+var errNetworkNotReady = errors.New("network is not ready")
+
 // features are what the runtime can do for pods. The zero value is a runtime of plain processes, which share the machine's files and network.
 type features struct {
 	containers   bool            // pods have files and cgroups of their own
@@ -25,6 +27,7 @@ type features struct {
 	strictGroups bool            // supplementalGroupsPolicy
 	deepReadOnly map[string]bool // recursive read-only mounts, by runtime handler
 	ownUsers     map[string]bool // user namespaces, by runtime handler
+	noNetwork    error           // why only pods with hostNetwork can start, such as that no CNI plugin is installed yet
 }
 
 // cgroupParent is where the runtime puts the cgroups of pods that have none of their own, in the form that its driver wants. Nobody has to remove it.
@@ -58,6 +61,11 @@ func (k *Kubelet) features(ctx context.Context) (*features, error) {
 	for _, h := range st.GetRuntimeHandlers() {
 		f.deepReadOnly[h.GetName()] = h.GetFeatures().GetRecursiveReadOnlyMounts()
 		f.ownUsers[h.GetName()] = h.GetFeatures().GetUserNamespaces()
+	}
+	for _, c := range st.GetStatus().GetConditions() {
+		if c.GetType() == runtimeapi.NetworkReady && !c.GetStatus() {
+			f.noNetwork = fmt.Errorf("%w: NetworkReady=false reason:%s message:%s", errNetworkNotReady, c.GetReason(), c.GetMessage())
+		}
 	}
 	switch {
 	case !old && config.Linux.CgroupDriver == runtimeapi.CgroupDriver_SYSTEMD:

@@ -69,7 +69,14 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		}
 	case actRunSandbox:
 		err := k.runSandbox(ctx, pod, a.attempt)
-		return func(w *worker) { w.settle(ctx, pod, stepSandbox, "FailedCreatePodSandBox", err) }
+		reason := "FailedCreatePodSandBox"
+		if errors.Is(err, errNetworkNotReady) {
+			reason = "NetworkNotReady"
+			if view.retries[stepSandbox].message == err.Error() {
+				reason = "" // one event, not one for each of the frequent retries
+			}
+		}
+		return func(w *worker) { w.settle(ctx, pod, stepSandbox, reason, err) }
 	case actStart:
 		var attempt uint32
 		for _, s := range view.sandboxes {
@@ -247,6 +254,9 @@ func (m *machine) retry(last retry, name, eventReason string, err error, now tim
 			base, limit = m.base, m.limit
 		}
 	}
+	if errors.Is(err, errNetworkNotReady) {
+		limit = 5 * time.Second // as often as the upstream kubelet asks the runtime
+	}
 	r.delay = min(max(2*last.delay, base), limit)
 	r.until = now.Add(r.delay)
 	if strings.HasPrefix(name, "step:") {
@@ -276,6 +286,13 @@ func (k *Kubelet) runSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 	if err := k.awaitPredecessor(ctx, pod); err != nil {
 		return err
 	}
+	f, err := k.features(ctx)
+	if err != nil {
+		return err
+	}
+	if f.noNetwork != nil && !pod.Spec.HostNetwork {
+		return f.noNetwork
+	}
 	if attempt == 0 {
 		k.warnIgnored(pod)
 	}
@@ -283,10 +300,6 @@ func (k *Kubelet) runSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 		return err
 	}
 	handler, err := k.runtimeHandler(ctx, pod)
-	if err != nil {
-		return err
-	}
-	f, err := k.features(ctx)
 	if err != nil {
 		return err
 	}
