@@ -38,6 +38,7 @@ import (
 type options struct {
 	join             keelson.JoinConfig
 	podInterface     string
+	podCIDRs         []netip.Prefix
 	runtime, cni     string
 	services, chatty bool
 	shared, policies bool
@@ -87,6 +88,16 @@ func parse(args []string) (options, error) {
 	f.BoolVar(&o.services, "services", false, "make Services reachable from here, by nftables")
 	f.TextVar(&o.join.ProxyHealthzAddress, "healthz", netip.MustParseAddrPort("0.0.0.0:10256"), "with --services, the address of the health check for load balancers, or empty for none")
 	f.StringVar(&o.podInterface, "pod-interface", "", "with --services, the bridge of another network plugin than --cni, such as flannel's cni0")
+	f.Func("pod-cidr", "with --services, the CIDRs of pods, separated by commas, for a network plugin without a bridge, such as Cilium", func(list string) error {
+		for text := range strings.SplitSeq(list, ",") {
+			cidr, err := netip.ParsePrefix(text)
+			if err != nil {
+				return err
+			}
+			o.podCIDRs = append(o.podCIDRs, cidr)
+		}
+		return nil
+	})
 	f.BoolVar(&o.policies, "network-policy", false, "enforce NetworkPolicies with nftables; needs --runtime, and --network-policy on the control plane")
 	f.StringVar(&o.join.Node.StaticPodPath, "pod-manifest-path", "", "directory of static pod manifests, such as /etc/kubernetes/manifests")
 	f.DurationVar(&o.join.Node.Kubelet.ShutdownGracePeriod, "shutdown-grace-period", 0, "how long systemd-logind delays a shutdown while pods terminate, such as 30s")
@@ -102,8 +113,10 @@ func parse(args []string) (options, error) {
 	given := map[string]bool{}
 	f.Visit(func(set *flag.Flag) { given[set.Name] = true })
 	o.join.Node.PreferStandardLayout, o.healthzGiven = !given["standard-layout"] && o.runtime != "", given["healthz"]
-	if o.podInterface != "" && !o.services {
-		return o, errors.New("--pod-interface needs --services")
+	for _, name := range []string{"pod-interface", "pod-cidr"} {
+		if given[name] && !o.services {
+			return o, fmt.Errorf("--%s needs --services", name)
+		}
 	}
 	o.join.Node.Kubelet.DevicePlugins = o.runtime != ""
 	if *servers == "" {
@@ -150,7 +163,7 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	if o.services {
 		o.join.ProxyHealthzAddress = healthzAddress(o.join.ProxyHealthzAddress, o.healthzGiven, o.join.Logger)
-		if o.join.Dataplane, err = nftables.New(nftables.Config{PodInterface: o.podInterface, Logger: o.join.Logger}); err != nil {
+		if o.join.Dataplane, err = nftables.New(nftables.Config{PodInterface: o.podInterface, PodCIDRs: o.podCIDRs, Logger: o.join.Logger}); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -65,10 +66,22 @@ func TestNode(t *testing.T) {
 }
 
 func TestMistakes(t *testing.T) {
-	for want, args := range map[string][]string{"--join is required": nil, `unknown argument "x"`: {"x"}} {
+	for want, args := range map[string][]string{
+		"--join is required":               nil,
+		`unknown argument "x"`:             {"x"},
+		"--pod-cidr needs --services":      {"--pod-cidr=10.244.0.0/16"},
+		"--pod-interface needs --services": {"--pod-interface=cni0"},
+		`ParsePrefix("fd00::")`:            {"--services", "--pod-cidr=10.244.0.0/16,fd00::"},
+	} {
 		_, err := parse(args)
 		require.ErrorContains(t, err, want)
 	}
+}
+
+func TestPodCIDRFlag(t *testing.T) {
+	o, err := parse(strings.Fields("--join=https://127.0.0.1:1 --name=n --services --pod-cidr=10.244.0.0/16,fd00::/48"))
+	require.NoError(t, err)
+	require.Equal(t, []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00::/48")}, o.podCIDRs)
 }
 
 func TestStandardLayoutFlag(t *testing.T) {
