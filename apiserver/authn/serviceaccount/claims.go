@@ -12,6 +12,12 @@ type claims struct {
 	Kubernetes bound `json:"kubernetes.io,omitempty"`
 }
 
+// audiences overrides the registered claim, in which go-jose writes a single audience as a string. kube-apiserver always writes an array, and
+// clients such as Istio decode nothing else.
+type audiences struct {
+	Audiences []string `json:"aud,omitempty"`
+}
+
 // bound says whose a token is and what it was made for.
 type bound struct {
 	Namespace string `json:"namespace,omitempty"`

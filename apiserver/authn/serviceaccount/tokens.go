@@ -161,7 +161,7 @@ func (t *Tokens) sign(ctx context.Context, registered jwt.Claims, own any) (stri
 	if err != nil {
 		return "", err
 	}
-	token, err := jwt.Signed(signer).Claims(registered).Claims(own).Serialize()
+	token, err := jwt.Signed(signer).Claims(registered).Claims(audiences{registered.Audience}).Claims(own).Serialize()
 	if err != nil {
 		return "", fmt.Errorf("serviceaccount: sign: %w", err)
 	}

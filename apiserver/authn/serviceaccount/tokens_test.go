@@ -86,6 +86,23 @@ func part(t *testing.T, encoded string, change map[string]any) string {
 	return base64.RawURLEncoding.EncodeToString(data)
 }
 
+func TestAudienceClaimIsAnArray(t *testing.T) {
+	tokens, err := serviceaccount.New(serviceaccount.Config{}, world())
+	require.NoError(t, err)
+	claim := func(token string, err error) string {
+		require.NoError(t, err)
+		data, err := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
+		require.NoError(t, err)
+		var claims map[string]json.RawMessage
+		require.NoError(t, json.Unmarshal(data, &claims))
+		return string(claims["aud"])
+	}
+	for want, audiences := range map[string][]string{`["https://kubernetes.default.svc"]`: nil, `["istio-ca"]`: {"istio-ca"}, `["a","b"]`: {"a", "b"}} {
+		require.Equal(t, want, claim(tokens.Sign(t.Context(), serviceaccount.Grant{Account: bot(), Audiences: audiences, Validity: time.Hour})))
+	}
+	require.Empty(t, claim(tokens.Legacy(t.Context(), bot(), key())))
+}
+
 func TestBadTokens(t *testing.T) {
 	own, err := serviceaccount.GenerateKey()
 	require.NoError(t, err)
