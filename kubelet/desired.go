@@ -127,6 +127,7 @@ type container struct {
 	logPath           string
 	lost              bool // the runtime no longer has it
 	interrupted       bool // StopPods terminated it
+	replaced          bool // the kubelet stopped it in order to start another instance
 }
 
 // live tells whether a process of the container may exist.
@@ -282,7 +283,7 @@ func (o *observed) completed(pod *corev1.Pod) (corev1.PodPhase, bool) {
 	phase := corev1.PodSucceeded
 	for i := range pod.Spec.Containers {
 		c := o.latest(pod.Spec.Containers[i].Name)
-		if c == nil || c.state != stateExited || restartsContainer(pod, &pod.Spec.Containers[i], c.exitCode) {
+		if c == nil || c.state != stateExited || c.restarts(pod, &pod.Spec.Containers[i]) {
 			return "", false
 		}
 		if c.exitCode != 0 {

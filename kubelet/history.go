@@ -48,7 +48,7 @@ func recall(s sight, known []container, now time.Time) []container {
 		}
 		// After a power cut the runtime's own record may be older than the kubelet's.
 		c := &out[i]
-		c.interrupted = c.interrupted || k.interrupted
+		c.interrupted, c.replaced = c.interrupted || k.interrupted, k.replaced
 		switch {
 		case c.live():
 		case k.state == stateExited && k.reason != reasonLost && (c.state == stateCreated || c.exitCode != k.exitCode):

@@ -48,6 +48,7 @@ type stop struct {
 	grace     time.Duration // from SIGTERM (or the preStop hook) to SIGKILL
 	reason    string        // for the event
 	message   string
+	replace   bool            // it is to be started again, whatever its exit code
 	podEnds   bool            // all containers of the pod are being stopped
 	hookDone  <-chan struct{} // closed when the preStop hook has returned; nil if it has not been started
 }
@@ -212,7 +213,7 @@ func (m *machine) one(d *desired, o *observed, s *sandbox, spec *corev1.Containe
 		return a, a.verb != actWait, false
 	case c.live():
 		h := o.healthOf(c, spec)
-		if st, unfit := m.unfit(d, c, spec, h); unfit {
+		if st, unfit := m.unfit(d, c, spec, h); unfit && (!init || sidecar(spec)) { // an init container finishes with its old image
 			a = gated(o, stepStop, now, action{verb: actStop, stops: []stop{st}})
 			return a, a.verb != actWait, false
 		}
@@ -224,7 +225,7 @@ func (m *machine) one(d *desired, o *observed, s *sandbox, spec *corev1.Containe
 	if init && !sidecar(spec) && c.exitCode == 0 {
 		return wait(time.Time{}), false, true
 	}
-	if !sidecar(spec) && !restartsContainer(d.pod, spec, c.exitCode) {
+	if !sidecar(spec) && !c.restarts(d.pod, spec) {
 		return wait(time.Time{}), false, false
 	}
 	delay := m.delay(o, c)
@@ -247,18 +248,21 @@ func (m *machine) delay(o *observed, c *container) time.Duration {
 // unfit tells why a running container has to be ended, if it has.
 func (m *machine) unfit(d *desired, c *container, spec *corev1.Container, h health) (stop, bool) {
 	st := stop{container: *c, grace: grace(d.pod), reason: "Killing"}
-	if h.failed {
+	switch {
+	case c.hash != "" && c.hash != m.hash(spec):
+		st.message, st.replace = fmt.Sprintf("Container %s definition changed", c.name), true
+	case h.failed:
 		if h.graceful != nil {
 			st.grace = time.Duration(max(*h.graceful, 1)) * time.Second
 		}
-		st.message = fmt.Sprintf("Container %s %s, will be restarted", c.name, h.message)
-		return st, true
+		st.message, st.replace = fmt.Sprintf("Container %s %s", c.name, h.message), restartPolicyOf(d.pod, spec) != corev1.RestartPolicyNever
+	default:
+		return stop{}, false
 	}
-	if c.hash != "" && c.hash != m.hash(spec) {
-		st.message = fmt.Sprintf("Container %s definition changed, will be restarted", c.name)
-		return st, true
+	if st.replace {
+		st.message += ", will be restarted"
 	}
-	return stop{}, false
+	return st, true
 }
 
 // attempt is the number of the next instance of a container; the API's count serves when the runtime forgot.

@@ -40,6 +40,7 @@ type recordedContainer struct {
 	Message     string    `json:"message,omitempty"`
 	MessageRead bool      `json:"messageRead,omitempty"`
 	Interrupted bool      `json:"interrupted,omitempty"`
+	Replaced    bool      `json:"replaced,omitempty"`
 }
 
 func recordFile(uid string) string { return path.Join(recordsDir, uid) }
@@ -52,6 +53,7 @@ func saveRecord(root *os.Root, uid string, o *observed) error {
 			r.Containers = append(r.Containers, recordedContainer{
 				ID: c.id, Sandbox: c.sandbox, Name: c.name, Attempt: c.attempt, Image: c.image, ImageID: c.imageID, Started: c.started, Finished: c.finished,
 				Exited: c.state == stateExited, ExitCode: c.exitCode, Reason: c.reason, Message: c.message, MessageRead: c.heard, Interrupted: c.interrupted,
+				Replaced: c.replaced,
 			})
 		}
 	}
@@ -84,6 +86,7 @@ func loadRecord(root *os.Root, uid string) (observed, error) {
 		c := container{
 			id: rc.ID, sandbox: rc.Sandbox, name: rc.Name, attempt: rc.Attempt, state: stateRunning, image: rc.Image, imageID: rc.ImageID,
 			started: rc.Started, finished: rc.Finished, exitCode: rc.ExitCode, reason: rc.Reason, message: rc.Message, heard: rc.MessageRead, interrupted: rc.Interrupted,
+			replaced: rc.Replaced,
 		}
 		if rc.Exited {
 			c.state = stateExited
@@ -123,7 +126,7 @@ func recordKey(pod *corev1.Pod, containers []container) string {
 	var key strings.Builder
 	for i := range containers {
 		if c := &containers[i]; needsRecord(pod, c) {
-			fmt.Fprintln(&key, c.id, c.state == stateExited, c.exitCode, c.interrupted)
+			fmt.Fprintln(&key, c.id, c.state == stateExited, c.exitCode, c.interrupted, c.replaced)
 		}
 	}
 	return key.String()

@@ -71,7 +71,7 @@ func (m *machine) resize(d *desired, o *observed, c *container, spec *corev1.Con
 	for _, p := range spec.ResizePolicy {
 		if p.RestartPolicy == corev1.RestartContainer && changed(old, &spec.Resources, p.ResourceName) {
 			return gated(o, stepStop, now, action{verb: actStop, stops: []stop{{
-				container: *c, grace: grace(d.pod), reason: "Killing", message: "Container " + c.name + " resize requires restart",
+				container: *c, grace: grace(d.pod), reason: "Killing", message: "Container " + c.name + " resize requires restart", replace: true,
 			}}}), true
 		}
 	}

@@ -20,13 +20,40 @@ func ruleFor(spec *corev1.Container, code int32) *corev1.ContainerRestartRule {
 
 // restartsContainer tells whether a container that ended with code is to be started again: its own rules and policy go before the pod's.
 func restartsContainer(pod *corev1.Pod, spec *corev1.Container, code int32) bool {
-	if ruleFor(spec, code) != nil {
-		return true
-	}
+	return ruleFor(spec, code) != nil || restarts(restartPolicyOf(pod, spec), code)
+}
+
+func restartPolicyOf(pod *corev1.Pod, spec *corev1.Container) corev1.RestartPolicy {
 	if spec.RestartPolicy != nil {
-		return restarts(corev1.RestartPolicy(*spec.RestartPolicy), code)
+		return corev1.RestartPolicy(*spec.RestartPolicy)
 	}
-	return restarts(pod.Spec.RestartPolicy, code)
+	return pod.Spec.RestartPolicy
+}
+
+// restarts reports whether a container that has exited is to be started again.
+func (c *container) restarts(pod *corev1.Pod, spec *corev1.Container) bool {
+	return c.replaced || restartsContainer(pod, spec, c.exitCode)
+}
+
+// beginReplacements marks the containers that are about to be stopped for a restart.
+func (o *observed) beginReplacements(stops []stop) {
+	for i := range o.containers {
+		if slices.ContainsFunc(stops, func(s stop) bool { return s.replace && s.container.id == o.containers[i].id }) {
+			o.containers = slices.Clone(o.containers) // readers of the worker's snapshot share the slice
+			o.containers[i].replaced = true
+		}
+	}
+}
+
+// cancelReplacements leaves a container to its restart policy if it is still running, if its pod is being stopped, or if its next instance has
+// failed to start: as in Kubernetes, a replacement is tried once.
+func (o *observed) cancelReplacements(d *desired) {
+	for i := range o.containers {
+		c := &o.containers[i]
+		if _, failed := o.retries[c.name]; failed || c.live() || d.terminating() || d.over() {
+			c.replaced = false
+		}
+	}
 }
 
 // runsOnce reports whether a pod must fail, rather than start again, when it loses its sandbox.
@@ -48,7 +75,7 @@ func (o *observed) restartsAll(pod *corev1.Pod) *container {
 				continue
 			}
 			c := o.latest(list[i].Name)
-			if c == nil || c.state != stateExited {
+			if c == nil || c.state != stateExited || c.replaced {
 				continue
 			}
 			if r := ruleFor(&list[i], c.exitCode); r != nil && r.Action == corev1.ContainerRestartRuleActionRestartAllContainers {

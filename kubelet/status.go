@@ -272,7 +272,7 @@ func (in *statusInput) waitsForRestart(st *corev1.ContainerStatus, spec *corev1.
 	if _, done := in.observed.outcome(d.pod); done || d.terminating() || d.over() {
 		return
 	}
-	if init && !sidecar(spec) && c.exitCode == 0 || !sidecar(spec) && !restartsContainer(d.pod, spec, c.exitCode) {
+	if init && !sidecar(spec) && c.exitCode == 0 || !sidecar(spec) && !c.restarts(d.pod, spec) {
 		return
 	}
 	var w corev1.ContainerStateWaiting
@@ -282,6 +282,8 @@ func (in *statusInput) waitsForRestart(st *corev1.ContainerStatus, spec *corev1.
 		w.Reason = reasonCrashLoop
 		w.Message = fmt.Sprintf("back-off %v restarting failed container=%s pod=%s_%s(%s)",
 			delay, spec.Name, d.pod.Name, d.pod.Namespace, d.pod.UID)
+	} else if c.replaced { // the API server lets no container leave a terminated state that its restart policy makes final
+		w.Reason = "ContainerCreating"
 	} else {
 		return
 	}

@@ -287,6 +287,7 @@ func (w *worker) run(ctx context.Context) {
 				w.readmit(ctx, d.pod)
 			}
 			a := k.machine.next(&d, &w.observed, now)
+			w.observed.beginReplacements(a.stops)
 			w.publish(&d, now)
 			w.remember(&d)
 			w.syncProbers(ctx, &d)
@@ -365,6 +366,7 @@ func (w *worker) observe(ctx context.Context, d *desired) error {
 		}
 	}
 	w.observed.sandboxes, w.observed.containers = s.sandboxes, s.containers
+	w.observed.cancelReplacements(d)
 	w.mu.Lock()
 	w.seen = s
 	w.mu.Unlock()
