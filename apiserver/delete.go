@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
@@ -45,7 +46,7 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 		if err := c.guarded(ctx, old); err != nil {
 			return nil, err
 		}
-		if !c.admitted {
+		if !c.admitted && !c.cleansUpCRD() {
 			r := c.admissionRequest(client.Delete, nil, old.obj)
 			if _, err := c.mutate(ctx, r); err != nil {
 				return nil, err
@@ -85,6 +86,12 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 			return nil, err
 		}
 	}
+}
+
+// cleansUpCRD reports whether the server itself is deleting an object of a deleted CRD. As in kube-apiserver, admission does not see
+// that: the CRD's webhooks may have been uninstalled already.
+func (c *call) cleansUpCRD() bool {
+	return c.kind.Terminating && c.user.Name == authn.System("apiserver").Name
 }
 
 // deleteTwice marks an object as deleted before it goes. Who takes it away meanwhile is no error, as upstream.

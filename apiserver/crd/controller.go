@@ -34,7 +34,8 @@ type Controller struct {
 	running atomic.Bool
 }
 
-// NewController makes a controller over a client that may read and write definitions and delete their objects. A nil logger means none.
+// NewController makes a controller over a client that may read and write definitions and delete their objects. If its user is
+// authn.System("apiserver"), those deletions skip admission, as in Kubernetes. A nil logger means none.
 func NewController(c client.Client, kinds *Kinds, logger *zap.Logger) (*Controller, error) {
 	if c == nil || kinds == nil {
 		return nil, errors.New("crd: NewController: a client and the kinds are required")
@@ -177,7 +178,9 @@ func (c *Controller) empty(ctx context.Context, d *CustomResourceDefinition) (le
 		done.Reason, done.Message = "NeverEstablished", "resource was never established"
 		return false, c.release(ctx, d, done)
 	}
-	n, err := c.deleteAll(ctx, kinds[0])
+	// The storage version needs no conversion webhook, which may have been uninstalled already.
+	stored := max(slices.Index(kinds, kinds[0].Stored()), 0)
+	n, err := c.deleteAll(ctx, kinds[stored])
 	if apierrors.IsNotFound(err) { // the server behind this client does not know it yet
 		return true, nil
 	}

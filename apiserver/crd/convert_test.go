@@ -138,6 +138,18 @@ func TestWebhooksThatFail(t *testing.T) {
 	}
 }
 
+func TestADefinitionIsDeletedWithoutItsWebhook(t *testing.T) {
+	hook := webhook(t, new(atomic.Int64), nil)
+	p := start(t, crd.Config{})
+	manifest := twoVersions(`{strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {url: "` + hook.URL + `", caBundle: ` + bundle(hook) + `}}}`)
+	d := p.define(strings.NewReplacer("storage: true", "storage: false", "storage: false", "storage: true").Replace(manifest))
+	p.ok("POST", allV2, strings.Replace(game("a", "{style: team}"), "/v1", "/v2", 1))
+	hook.Close()
+	p.bad(500, "GET", all, "")
+	p.ok("DELETE", definitions+"/"+d.Name, "")
+	p.waitUntil(d.Name, func(d *crd.CustomResourceDefinition) bool { return d == nil })
+}
+
 func TestWebhookBehindAService(t *testing.T) {
 	var calls atomic.Int64
 	server := webhook(t, &calls, nil)

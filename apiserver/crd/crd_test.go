@@ -2,6 +2,7 @@ package crd_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver"
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
@@ -44,10 +46,16 @@ func start(t testing.TB, cfg crd.Config, more ...*kind.Kind) *plane {
 		Kinds:          append([]*kind.Kind{crd.Type().Kind(), kind.Namespace.Kind(), kind.ConfigMap.Kind()}, more...),
 		Definitions:    &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: kinds.Of, Same: kinds.Same},
 		AllowAnonymous: true, DetectMutation: !benchmark, MutationDetected: func(what string) { changed = what },
+		Admission: []admission.Plugin{{Name: "Protect", Validate: func(_ context.Context, r *admission.Request) error {
+			if r.Verb == client.Delete && r.Name == "protected" {
+				return admission.Forbidden(r, "it is protected")
+			}
+			return nil
+		}}},
 	})
 	require.NoError(t, err)
 	p := &plane{t: t, server: s, client: s.Client(authn.System("test")), web: httptest.NewServer(s)}
-	c, err := crd.NewController(s.Client(authn.System("crd")), kinds, nil)
+	c, err := crd.NewController(s.Client(authn.System("apiserver")), kinds, nil)
 	require.NoError(t, err)
 	ctx, cancel := cancelable(t)
 	done := make(chan error, 2)
@@ -291,6 +299,15 @@ func TestDefinitionGoesWithItsObjects(t *testing.T) {
 	kvs, err := p.server.Store().Range(t.Context(), store.RangeRequest{Key: []byte("/registry/example.com/"), End: store.PrefixEnd([]byte("/registry/example.com/"))})
 	require.NoError(t, err)
 	require.Empty(t, kvs.KVs)
+}
+
+func TestAdmissionDoesNotKeepADeletedDefinition(t *testing.T) {
+	p := start(t, crd.Config{})
+	d := p.define(games(""))
+	p.ok("POST", all, game("protected", "{}"))
+	require.Contains(t, p.bad(403, "DELETE", all+"/protected", ""), "it is protected")
+	p.ok("DELETE", definitions+"/"+d.Name, "")
+	p.waitUntil(d.Name, func(d *crd.CustomResourceDefinition) bool { return d == nil })
 }
 
 func TestNamesThatAreTaken(t *testing.T) {

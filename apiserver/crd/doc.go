@@ -5,7 +5,7 @@
 //		Kinds:       append(builtin.Kinds(), crd.Type().Kind()),
 //		Definitions: &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: kinds.Of, Same: kinds.Same},
 //	})
-//	c, err := crd.NewController(s.Client(authn.System("crd")), kinds, nil)
+//	c, err := crd.NewController(s.Client(authn.System("apiserver")), kinds, nil)
 //	go c.Run(ctx)
 //
 // # Parts
