@@ -2,6 +2,7 @@ package expr
 
 import (
 	"math"
+	"net/netip"
 	"strings"
 
 	"github.com/google/cel-go/checker"
@@ -9,7 +10,6 @@ import (
 	"github.com/google/cel-go/common/types"
 	"github.com/google/cel-go/common/types/ref"
 	"github.com/google/cel-go/common/types/traits"
-	"github.com/google/cel-go/ext"
 )
 
 // estimator knows how large values can be, and what functions cost: what a definition's rules are refused for has to be what kube-apiserver
@@ -184,7 +184,7 @@ func equality(args []checker.AstNode) *checker.CallEstimate {
 	}
 	most := uint64(1)
 	switch t.TypeName() {
-	case "kubernetes.Quantity", "kubernetes.Semver", ext.IPType.TypeName(), ext.CIDRType.TypeName():
+	case "kubernetes.Quantity", "kubernetes.Semver", ipTypeName, cidrTypeName:
 	case "kubernetes.NamedFormat":
 		most = uint64(math.Ceil(longestFormatName * common.StringTraversalCostFactor))
 	case "kubernetes.URL":
@@ -266,7 +266,7 @@ func (estimator) CallCost(function, overload string, args []ref.Val, result ref.
 	default:
 		switch function {
 		case "_==_":
-			if t := args[0].Type().TypeName(); !strings.HasPrefix(t, "kubernetes.") && t != ext.IPType.TypeName() && t != ext.CIDRType.TypeName() {
+			if t := args[0].Type().TypeName(); !strings.HasPrefix(t, "kubernetes.") && t != ipTypeName && t != cidrTypeName {
 				return nil
 			}
 			cost = 1
@@ -329,8 +329,8 @@ func traversal(v ref.Val) uint64 {
 
 func length(v ref.Val) uint64 {
 	switch v := v.(type) {
-	case ext.CIDR:
-		return uint64(v.Bits()+7) / 8
+	case opaque[netip.Prefix]:
+		return uint64(v.v.Bits()+7) / 8
 	case traits.Sizer:
 		if n, ok := v.Size().(types.Int); ok {
 			return uint64(n)

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/google/cel-go/cel"
 	"github.com/google/cel-go/checker"
 	"github.com/google/cel-go/common/types"
+	"github.com/google/cel-go/common/types/ref"
 	"github.com/google/cel-go/ext"
 	"github.com/google/cel-go/interpreter"
 )
@@ -31,15 +33,29 @@ var ErrCost = errors.New("the rule cost more than it may")
 // Env compiles expressions.
 type Env struct{ base *cel.Env }
 
-// NewEnv makes an environment.
+// NewEnv makes an environment. It has two methods that Kubernetes lacks, because stored expressions may call them: sign of a
+// quantity, and isMask of a CIDR.
 func NewEnv() (*Env, error) {
+	e, err := NewStrictEnv()
+	if err != nil {
+		return nil, err
+	}
+	isMask := on(func(p netip.Prefix) ref.Val { return types.Bool(p == p.Masked()) })
+	return e.With(
+		cel.Function("sign", cel.MemberOverload("quantity_sign_member", []*cel.Type{QuantityType()}, cel.IntType, cel.UnaryBinding(on(sign)))),
+		cel.Function("isMask", cel.MemberOverload("cidr_is_mask", []*cel.Type{cel.OpaqueType(cidrTypeName)}, cel.BoolType, cel.UnaryBinding(isMask))),
+	)
+}
+
+// NewStrictEnv makes an environment with only the functions of Kubernetes, for validating new expressions.
+func NewStrictEnv() (*Env, error) {
 	base, err := cel.NewEnv(
 		cel.HomogeneousAggregateLiterals(), cel.EagerlyValidateDeclarations(true), cel.DefaultUTCTimeZone(true),
 		cel.CrossTypeNumericComparisons(true), cel.OptionalTypes(),
 		cel.CostEstimatorOptions(checker.PresenceTestHasCost(false)),
 		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(), cel.ValidateRegexLiterals(), cel.ValidateHomogeneousAggregateLiterals()),
-		ext.Strings(ext.StringsVersion(2)), ext.Sets(), ext.TwoVarComprehensions(), ext.Lists(ext.ListsVersion(3)), ext.Network(),
-		lists(), regexes(), urls(), quantities(), formats(), semvers(),
+		ext.Strings(ext.StringsVersion(2)), ext.Sets(), ext.TwoVarComprehensions(), ext.Lists(ext.ListsVersion(3)),
+		lists(), cel.Lib(regexes{}), networks(), urls(), quantities(), formats(), semvers(),
 	)
 	if err != nil {
 		return nil, fmt.Errorf("expr: %w", err)

@@ -67,6 +67,8 @@ func TestFunctions(t *testing.T) {
 		`semver('1.2.3').isLessThan(semver('1.10.0')) && semver('v1.2', true).minor() == 2 && !isSemver('v1.2') && semver('1.0.0-rc.1').compareTo(semver('1.0.0')) == -1`,
 		`semver('1.0.0-rc.1a').compareTo(semver('1.0.0-rc.2')) == 1 && semver('1.0.0-rc.2').isLessThan(semver('1.0.0-rc.10')) && !isSemver('', true) && !isSemver('1.2-rc', true) && semver('v01.02.3-a', true).minor() == 2`,
 		`sign(quantity('-1')) == -1 && quantity('1').sign() == 1`,
+		`url('https://a/b?c=d#e').getQuery()['c'] == ['d'] && format.datetime().validate('2001-02-03t04:05:06z') == optional.none()`,
+		`string(cidr('10.0.0.1/8').ip()) == '10.0.0.1' && type(ip('::1')) == net.IP && !isCIDR('::ffff:1.2.3.4/128') && cidr('10.0.0.0/8').isMask()`,
 		`sets.contains([1, 2], [2]) && sets.intersects([1], [1, 2])`,
 		`[1, 2].all(i, v, i < v) && {'a': 1}.transformList(k, v, k) == ['a']`,
 		`[1, 2, 1].distinct() == [1, 2] && [3, 1].sort() == [1, 3]`,
@@ -89,12 +91,28 @@ func TestFunctionsThatFail(t *testing.T) {
 		`url('x y') == url('x')`:             "URL parse error",
 		`quantity('1.5').asInteger() == 1`:   "cannot convert value to integer",
 		`semver('1') == semver('1')`:         "not a semantic version",
-		`'a'.find('(') == ''`:                "Illegal regex",
+		`'a'.find(['('][0]) == ''`:           "Illegal regex",
+		`ip('a').family() == 4`:              `IP Address "a" parse error`,
+		`cidr('::/0').containsIP('a')`:       "no such overload",
+		`dyn(quantity('1')) == 1`:            "no such overload",
 		`[9223372036854775807, 1].sum() > 0`: "overflow",
 	} {
 		p, err := e.Compile(text, expr.Options{})
 		require.NoError(t, err, text)
 		_, _, err = p.Eval(t.Context(), map[string]any{})
+		require.ErrorContains(t, err, want, text)
+	}
+}
+
+func TestStrictEnvHasOnlyWhatKubernetesHas(t *testing.T) {
+	e, err := expr.NewStrictEnv()
+	require.NoError(t, err)
+	for text, want := range map[string]string{
+		`quantity('1').sign() == 1`: "found no matching overload for 'sign'",
+		`cidr('::/0').isMask()`:     "undeclared reference to 'isMask'",
+		`'a'.findAll('(') == []`:    "program instantiation failed: error parsing regexp",
+	} {
+		_, err := e.Compile(text, expr.Options{})
 		require.ErrorContains(t, err, want, text)
 	}
 }

@@ -3,8 +3,6 @@ package expr
 import (
 	"fmt"
 	"net/url"
-	"regexp"
-	"time"
 
 	"github.com/google/cel-go/cel"
 	"github.com/google/cel-go/common/types"
@@ -32,16 +30,14 @@ func formatRules() []formatRule {
 	prefixed := func(f func(string, bool) []string) func(string) []string {
 		return func(s string) []string { return f(s, true) }
 	}
-	one := func(text string, ok func(string) bool) func(string) []string {
+	openAPI := func(format, problem string) func(string) []string {
 		return func(s string) []string {
-			if ok(s) {
+			if strfmt.Default.Validates(format, s) {
 				return nil
 			}
-			return []string{text}
+			return []string{problem}
 		}
 	}
-	uuid := regexp.MustCompile(`(?i)^[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}$`)
-	base64 := regexp.MustCompile(`^(?:[A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{4})?$`)
 	return []formatRule{
 		{"dns1123Label", validation.IsDNS1123Label, 30},
 		{"dns1123Subdomain", validation.IsDNS1123Subdomain, 60},
@@ -57,10 +53,10 @@ func formatRules() []formatRule {
 			}
 			return nil
 		}, 1103},
-		{"uuid", one("does not match the UUID format", uuid.MatchString), len(strfmt.UUIDPattern)},
-		{"byte", one("invalid base64", base64.MatchString), 84},
-		{"date", one("invalid date", func(s string) bool { _, err := time.Parse(time.DateOnly, s); return err == nil }), len(strfmt.DateTimePattern)},
-		{"datetime", one("invalid datetime", func(s string) bool { _, err := time.Parse(time.RFC3339Nano, s); return err == nil }), len(strfmt.DateTimePattern)},
+		{"uuid", openAPI("uuid", "does not match the UUID format"), len(strfmt.UUIDPattern)},
+		{"byte", openAPI("byte", "invalid base64"), 84},
+		{"date", openAPI("date", "invalid date"), len(strfmt.DateTimePattern)},
+		{"datetime", openAPI("datetime", "invalid datetime"), len(strfmt.DateTimePattern)},
 	}
 }
 

@@ -39,7 +39,7 @@ func (o opaque[T]) ConvertToType(t ref.Type) ref.Val {
 func (o opaque[T]) Equal(other ref.Val) ref.Val {
 	p, ok := other.(opaque[T])
 	if !ok {
-		return types.False
+		return noOverload(other)
 	}
 	return types.Bool(o.equal(o.v, p.v))
 }

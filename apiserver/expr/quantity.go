@@ -36,7 +36,6 @@ func quantities() cel.EnvOption {
 	both := func(f func(a, b resource.Quantity) resource.Quantity) func(a, b ref.Val) ref.Val {
 		return onBoth(func(a, b q) ref.Val { return value(f(a.DeepCopy(), b.DeepCopy())) })
 	}
-	sign := on(func(v q) ref.Val { return types.Int(v.Sign()) })
 	return cel.Lib(library{
 		cel.Types(t),
 		cel.Function("quantity", cel.Overload("string_to_quantity", []*cel.Type{cel.StringType}, t, cel.UnaryBinding(onText(func(s string) ref.Val {
@@ -50,8 +49,7 @@ func quantities() cel.EnvOption {
 			_, err := resource.ParseQuantity(s)
 			return types.Bool(err == nil)
 		})))),
-		// Upstream documents q.sign() and takes only sign(q).
-		cel.Function("sign", cel.Overload("quantity_sign", self, cel.IntType, cel.UnaryBinding(sign)), cel.MemberOverload("quantity_sign_member", self, cel.IntType, cel.UnaryBinding(sign))),
+		cel.Function("sign", cel.Overload("quantity_sign", self, cel.IntType, cel.UnaryBinding(on(sign)))),
 		cel.Function("isGreaterThan", cel.MemberOverload("quantity_is_greater_than", pair, cel.BoolType, cel.BinaryBinding(onBoth(func(a, b q) ref.Val { return types.Bool(a.Cmp(*b) > 0) })))),
 		cel.Function("isLessThan", cel.MemberOverload("quantity_is_less_than", pair, cel.BoolType, cel.BinaryBinding(onBoth(func(a, b q) ref.Val { return types.Bool(a.Cmp(*b) < 0) })))),
 		cel.Function("compareTo", cel.MemberOverload("quantity_compare_to", pair, cel.IntType, cel.BinaryBinding(onBoth(func(a, b q) ref.Val { return types.Int(a.Cmp(*b)) })))),
@@ -71,3 +69,5 @@ func quantities() cel.EnvOption {
 		cel.Function("sub", cel.MemberOverload("quantity_sub", pair, t, cel.BinaryBinding(both(sub))), cel.MemberOverload("quantity_sub_int", withInt, t, cel.BinaryBinding(int64s(sub)))),
 	})
 }
+
+func sign(q *resource.Quantity) ref.Val { return types.Int(q.Sign()) }

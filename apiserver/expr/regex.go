@@ -6,52 +6,66 @@ import (
 	"github.com/google/cel-go/cel"
 	"github.com/google/cel-go/common/types"
 	"github.com/google/cel-go/common/types/ref"
+	"github.com/google/cel-go/interpreter"
 )
 
 // regexes are find and findAll. The syntax is RE2's, which takes time in proportion to the text.
-func regexes() cel.EnvOption {
-	return cel.Lib(library{
-		cel.Function("find", cel.MemberOverload("string_find_string", []*cel.Type{cel.StringType, cel.StringType}, cel.StringType, cel.BinaryBinding(func(s, p ref.Val) ref.Val {
-			text, re, bad := pattern(s, p)
-			if bad != nil {
-				return bad
+type regexes struct{}
+
+// search is a function whose arguments are a text, the source of re, and possibly a limit.
+type search func(re *regexp.Regexp, args []ref.Val) ref.Val
+
+// CompileOptions declares the functions.
+func (regexes) CompileOptions() []cel.EnvOption {
+	two, list := []*cel.Type{cel.StringType, cel.StringType}, cel.ListType(cel.StringType)
+	return []cel.EnvOption{
+		cel.Function("find", cel.MemberOverload("string_find_string", two, cel.StringType, search(find).binding())),
+		cel.Function("findAll", cel.MemberOverload("string_find_all_string", two, list, search(findAll).binding()),
+			cel.MemberOverload("string_find_all_string_int", []*cel.Type{cel.StringType, cel.StringType, cel.IntType}, list, search(findAll).binding())),
+	}
+}
+
+// ProgramOptions compile a literal pattern with the program, which fails if the pattern is invalid.
+func (regexes) ProgramOptions() []cel.ProgramOption {
+	return []cel.ProgramOption{cel.OptimizeRegex(search(find).precompiled("find"), search(findAll).precompiled("findAll"))}
+}
+
+func (s search) binding() cel.OverloadOpt {
+	return cel.FunctionBinding(func(args ...ref.Val) ref.Val {
+		return onText(func(pattern string) ref.Val {
+			re, err := regexp.Compile(pattern)
+			if err != nil {
+				return types.NewErr("Illegal regex: %v", err)
 			}
-			return types.String(re.FindString(text))
-		}))),
-		cel.Function("findAll",
-			cel.MemberOverload("string_find_all_string", []*cel.Type{cel.StringType, cel.StringType}, cel.ListType(cel.StringType),
-				cel.BinaryBinding(func(s, p ref.Val) ref.Val { return findAll(s, p, -1) })),
-			cel.MemberOverload("string_find_all_string_int", []*cel.Type{cel.StringType, cel.StringType, cel.IntType}, cel.ListType(cel.StringType),
-				cel.FunctionBinding(func(args ...ref.Val) ref.Val {
-					n, ok := args[2].(types.Int)
-					if !ok {
-						return noOverload(args[2])
-					}
-					return findAll(args[0], args[1], int(n))
-				}))),
+			return s(re, args)
+		})(args[1])
 	})
 }
 
-func pattern(s, p ref.Val) (string, *regexp.Regexp, ref.Val) {
-	text, ok := s.(types.String)
-	if !ok {
-		return "", nil, noOverload(s)
-	}
-	expression, ok := p.(types.String)
-	if !ok {
-		return "", nil, noOverload(p)
-	}
-	re, err := regexp.Compile(string(expression))
-	if err != nil {
-		return "", nil, types.NewErr("Illegal regex: %v", err)
-	}
-	return string(text), re, nil
+func (s search) precompiled(function string) *interpreter.RegexOptimization {
+	return &interpreter.RegexOptimization{Function: function, RegexIndex: 1,
+		Factory: func(call interpreter.InterpretableCall, pattern string) (interpreter.InterpretableCall, error) {
+			re, err := regexp.Compile(pattern)
+			if err != nil {
+				return nil, err
+			}
+			return interpreter.NewCall(call.ID(), function, call.OverloadID(), call.Args(), func(args ...ref.Val) ref.Val { return s(re, args) }), nil
+		}}
 }
 
-func findAll(s, p ref.Val, n int) ref.Val {
-	text, re, bad := pattern(s, p)
-	if bad != nil {
-		return bad
+func find(re *regexp.Regexp, args []ref.Val) ref.Val {
+	return onText(func(text string) ref.Val { return types.String(re.FindString(text)) })(args[0])
+}
+
+func findAll(re *regexp.Regexp, args []ref.Val) ref.Val {
+	limit, ok := types.IntNegOne, true
+	if len(args) > 2 {
+		limit, ok = args[2].(types.Int)
 	}
-	return types.NewStringList(types.DefaultTypeAdapter, re.FindAllString(text, n))
+	if !ok {
+		return noOverload(args[2])
+	}
+	return onText(func(text string) ref.Val {
+		return types.NewStringList(types.DefaultTypeAdapter, re.FindAllString(text, int(limit)))
+	})(args[0])
 }

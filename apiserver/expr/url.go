@@ -26,7 +26,7 @@ func urls() cel.EnvOption {
 			return opaque[*url.URL]{u, t, equal}
 		})))),
 		cel.Function("isURL", cel.Overload("is_url_string", []*cel.Type{cel.StringType}, cel.BoolType, cel.UnaryBinding(onText(func(s string) ref.Val {
-			_, err := parseURL(s)
+			_, err := url.ParseRequestURI(s)
 			return types.Bool(err == nil)
 		})))),
 		part("getScheme", "url_get_scheme", func(u *url.URL) string { return u.Scheme }),
@@ -42,4 +42,9 @@ func urls() cel.EnvOption {
 }
 
 // parseURL takes absolute URLs and absolute paths.
-func parseURL(s string) (*url.URL, error) { return url.ParseRequestURI(s) }
+func parseURL(s string) (*url.URL, error) {
+	if _, err := url.ParseRequestURI(s); err != nil {
+		return nil, err
+	}
+	return url.Parse(s) // ParseRequestURI leaves a fragment in the path or the query
+}
