@@ -13,6 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -36,7 +37,11 @@ func (c *call) getScale(ctx context.Context) (*client.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if path := c.unscaled(resp.Object); path != "" {
+	path, err := c.unscaled(resp.Object)
+	if err != nil {
+		return nil, err
+	}
+	if path != "" {
 		return nil, apierrors.NewInternalError(fmt.Errorf("the spec replicas field %q does not exist", path))
 	}
 	return c.answerScale(resp, nil)
@@ -46,17 +51,24 @@ func (c *call) getScale(ctx context.Context) (*client.Response, error) {
 const noReplicas = math.MinInt32
 
 // unscaled returns the path of the replica count if obj is a custom resource that lacks it.
-func (c *call) unscaled(obj kind.Instance) string {
+func (c *call) unscaled(obj kind.Instance) (string, error) {
 	if c.kind.Custom == nil {
-		return ""
+		return "", nil
 	}
-	return c.kind.Custom.Unscaled(obj)
+	path, err := c.kind.Custom.Unscaled(obj)
+	if err != nil {
+		return "", status(http.StatusInternalServerError, metav1.StatusReasonUnknown, "%v", err)
+	}
+	return path, nil
 }
 
 // answerScale is an answer with an object's scale, without who manages its fields, as upstream.
 func (c *call) answerScale(resp *client.Response, err error) (*client.Response, error) {
 	if err != nil {
 		return nil, err
+	}
+	if _, err := c.unscaled(resp.Object); err != nil { // a default of the storage version does not fit, although the write is done
+		return nil, badRequest("%v", err)
 	}
 	scale := c.scaleOf(resp.Object)
 	scale.ManagedFields = nil
@@ -75,7 +87,11 @@ func (c *call) updateScale(ctx context.Context) (*client.Response, error) {
 // rescale sets the replica count to what make answers for the newest object's Scale, which it must not change.
 func (c *call) rescale(ctx context.Context, make func(old *autoscalingv1.Scale) (*autoscalingv1.Scale, error)) (*client.Response, error) {
 	return c.answerScale(c.modify(ctx, func(old kind.Instance) (kind.Instance, error) {
-		was, missing := c.scaleOf(old), c.unscaled(old)
+		missing, err := c.unscaled(old)
+		if err != nil {
+			return nil, err
+		}
+		was := c.scaleOf(old)
 		if missing != "" {
 			was.Spec.Replicas = noReplicas
 		}
@@ -108,6 +124,11 @@ func (c *call) rescale(ctx context.Context, make func(old *autoscalingv1.Scale) 
 		obj.SetResourceVersion(scale.ResourceVersion)
 		if scale.UID != "" {
 			obj.SetUID(scale.UID)
+		}
+		if u, ok := obj.(*unstructured.Unstructured); ok && missing != "" { // A null on the way to the count is not replaced.
+			if err := unstructured.SetNestedField(u.Object, int64(0), strings.Split(missing, ".")[1:]...); err != nil {
+				return nil, status(http.StatusInternalServerError, metav1.StatusReasonUnknown, "%v", err)
+			}
 		}
 		c.kind.Scale.Set(obj, scale.Spec.Replicas)
 		obj.SetManagedFields(c.cache.scale.Parent(c.kind, old.GetManagedFields(), scale.ManagedFields))

@@ -18,6 +18,9 @@ func validateConversion(d, old *CustomResourceDefinition) (errs field.ErrorList)
 	}
 	at := specPath.Child("conversion")
 	errs = oneOf(at.Child("strategy"), c.Strategy, NoneConverter, WebhookConverter)
+	if d.Spec.PreserveUnknownFields && c.Strategy != NoneConverter {
+		errs = append(errs, field.Invalid(at.Child("strategy"), c.Strategy, "must be None if spec.preserveUnknownFields is true"))
+	}
 	if c.Strategy != WebhookConverter {
 		if c.Webhook != nil && c.Webhook.ClientConfig != nil {
 			errs = append(errs, field.Forbidden(at.Child("webhookClientConfig"), "should not be set when strategy is not set to Webhook"))
@@ -26,9 +29,6 @@ func validateConversion(d, old *CustomResourceDefinition) (errs field.ErrorList)
 			errs = append(errs, field.Forbidden(at.Child("conversionReviewVersions"), "should not be set when strategy is not set to Webhook"))
 		}
 		return errs
-	}
-	if d.Spec.PreserveUnknownFields {
-		errs = append(errs, field.Invalid(at.Child("strategy"), c.Strategy, "must be None if spec.preserveUnknownFields is true"))
 	}
 	client := at.Child("webhookClientConfig")
 	if c.Webhook == nil || c.Webhook.ClientConfig == nil {

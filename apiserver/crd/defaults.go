@@ -45,6 +45,23 @@ func applyDefaults(v any, n *node) {
 	}
 }
 
+// pruneDefaults prunes the defaults of a schema that is not yet in use. Validation does not reach those in additionalProperties.
+func pruneDefaults(n *node, whole, preserve bool) {
+	if n == nil || !n.hasDefaults {
+		return
+	}
+	p := pruner{keepNulls: true}
+	p.value(n.def, n, newTrail(), whole, preserve)
+	coerceEmbedded(n, n.def)
+	pruneDefaults(n.items, false, preserve || n.preserve)
+	pruneDefaults(n.additional, false, false)
+	for name, c := range n.properties {
+		if !isMeta(name) || !whole && !n.embedded {
+			pruneDefaults(c, false, false)
+		}
+	}
+}
+
 // defaultCheck validates the defaults in a schema against the schema itself.
 type defaultCheck struct {
 	env  func() (*expr.Env, error)
@@ -99,7 +116,7 @@ func (c *defaultCheck) value(n *node, at *field.Path, whole bool, meta enclose) 
 	var invalid field.ErrorList
 	if meta != nil {
 		var problem error
-		if e := malformedResource(nil, meta(def)); e != nil {
+		if e := malformedResource(nil, meta(def), nil); e != nil {
 			problem = e
 		} else if all := validateResource(nil, meta(def)); len(all) > 0 {
 			problem = all.ToAggregate()
@@ -112,17 +129,18 @@ func (c *defaultCheck) value(n *node, at *field.Path, whole bool, meta enclose) 
 		if p.value(pruned, n, newTrail(), whole, false); !jsonvalue.Equal(pruned, def) {
 			errs = append(errs, field.Invalid(at, n.def, "must not have unknown fields"))
 		}
-		if e := malformed(n, at, def); e != nil {
+		resource := *n
+		resource.embedded, resource.hasEmbedded = whole, whole || n.hasEmbedded
+		if e := malformed(&resource, at, def, false); e != nil {
 			return append(errs, e)
 		}
-		coerceEmbedded(n, def)
-		invalid = validateEmbedded(n, at, def, nil)
-		if object, ok := def.(map[string]any); ok && whole && !n.embedded {
-			invalid = append(invalid, validateResource(at, object)...)
-		}
+		coerceEmbedded(&resource, def)
+		invalid = validateEmbedded(&resource, at, def, nil)
 	}
 	if len(invalid) == 0 {
-		invalid = validateKeywords(n, at, def, nil, false)
+		w := walker{base: at, inDefault: true}
+		w.value(n, newTrail(), def, nil, false)
+		invalid = w.errs
 	}
 	if len(invalid) > 0 || !n.hasRules() {
 		return append(errs, invalid...)

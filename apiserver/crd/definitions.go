@@ -17,7 +17,7 @@ import (
 
 // Type is the kind of definitions, with its behaviour.
 func Type() kind.Type[*CustomResourceDefinition] {
-	env := sync.OnceValues(expr.NewEnv) // when the first rule is written
+	env := sync.OnceValues(expr.NewStrictEnv) // when the first rule is written
 	t := kind.Must(kind.Describe[*CustomResourceDefinition](kind.Kind{
 		Group: Group, Version: Version, Name: "CustomResourceDefinition", ShortNames: []string{"crd", "crds"}, Categories: []string{"api-extensions"},
 	}))
@@ -56,7 +56,9 @@ func setDefaults(d *CustomResourceDefinition) {
 	if d.Spec.Conversion == nil {
 		d.Spec.Conversion = &Conversion{Strategy: NoneConverter}
 	}
-	if w := d.Spec.Conversion.Webhook; w != nil && w.ClientConfig != nil && w.ClientConfig.Service != nil && w.ClientConfig.Service.Port == nil {
+	if w := d.Spec.Conversion.Webhook; w != nil && w.ClientConfig == nil && len(w.ConversionReviewVersions) == 0 {
+		d.Spec.Conversion.Webhook = nil
+	} else if w != nil && w.ClientConfig != nil && w.ClientConfig.Service != nil && w.ClientConfig.Service.Port == nil {
 		port := int32(443)
 		w.ClientConfig.Service.Port = &port
 	}
@@ -192,7 +194,9 @@ func (m *Kinds) version(d *CustomResourceDefinition, v *DefinitionVersion) (*kin
 		if v.Schema == nil {
 			return nil, nil
 		}
-		return compile(v.Schema.OpenAPIV3Schema)
+		root, err := compile(v.Schema.OpenAPIV3Schema)
+		pruneDefaults(root, true, false)
+		return root, err
 	})
 	r.rules = sync.OnceValues(func() (*ruleTree, error) {
 		root, err := r.root()

@@ -19,13 +19,13 @@ import (
 )
 
 // eachEmbedded visits the objects in v that are marked x-kubernetes-embedded-resource.
-func eachEmbedded(n *node, v any, visit func(at trail, object map[string]any)) {
+func eachEmbedded(n *node, v any, visit func(n *node, at trail, object map[string]any)) {
 	if n == nil || !n.hasEmbedded {
 		return
 	}
 	walk(n, newTrail(), v, func(n *node) bool { return n.hasEmbedded }, func(n *node, at trail, v any) {
 		if object, ok := v.(map[string]any); ok && n.embedded {
-			visit(at, object)
+			visit(n, at, object)
 		}
 	})
 }
@@ -47,19 +47,24 @@ func decodeMeta(v any) (*metav1.ObjectMeta, []string, error) {
 	return meta, unknown, err
 }
 
-// malformed returns the first embedded apiVersion, kind or metadata that has the wrong type, or nil.
-func malformed(n *node, base *field.Path, v any) (first *field.Error) {
-	eachEmbedded(n, v, func(at trail, object map[string]any) {
+// malformed returns the first embedded apiVersion, kind or metadata that has the wrong type, or nil. Unpruned means that the nulls
+// that pruning removes are still in v.
+func malformed(n *node, base *field.Path, v any, unpruned bool) (first *field.Error) {
+	eachEmbedded(n, v, func(n *node, at trail, object map[string]any) {
+		if !unpruned {
+			n = nil
+		}
 		if first == nil {
-			first = malformedResource(at.path(base), object)
+			first = malformedResource(at.path(base), object, n)
 		}
 	})
 	return first
 }
 
-func malformedResource(at *field.Path, object map[string]any) *field.Error {
+// malformedResource ignores the nulls that n, which may be nil, prunes.
+func malformedResource(at *field.Path, object map[string]any, n *node) *field.Error {
 	for _, name := range []string{"apiVersion", "kind"} {
-		if v, ok := object[name]; ok {
+		if v, ok := object[name]; ok && (v != nil || !n.child(name).dropsNull()) {
 			if _, ok := v.(string); !ok {
 				return field.Invalid(at.Child(name), v, "must be a string")
 			}
@@ -74,7 +79,7 @@ func malformedResource(at *field.Path, object map[string]any) *field.Error {
 // coerceEmbedded reduces the metadata of embedded resources to what ObjectMeta keeps, and returns the sorted paths of unknown
 // fields. It drops malformed fields, so that a stored object can always be read.
 func coerceEmbedded(n *node, v any) (unknown []string) {
-	eachEmbedded(n, v, func(at trail, object map[string]any) {
+	eachEmbedded(n, v, func(_ *node, at trail, object map[string]any) {
 		for _, name := range []string{"apiVersion", "kind"} {
 			if v, ok := object[name]; ok {
 				if _, ok := v.(string); !ok {
@@ -119,7 +124,7 @@ func wellFormed(meta map[string]any) map[string]any {
 // validateEmbedded validates the apiVersion, kind and metadata of embedded resources. Old is nil on create. An invalid value that
 // old has too is allowed, because earlier releases stored such values.
 func validateEmbedded(n *node, base *field.Path, v, old any) (errs field.ErrorList) {
-	eachEmbedded(n, v, func(at trail, object map[string]any) {
+	eachEmbedded(n, v, func(_ *node, at trail, object map[string]any) {
 		if len(errs) < maxValueErrors {
 			errs = append(errs, validateResource(at.path(base), object)...)
 		}

@@ -35,11 +35,7 @@ func newKeywords(p *JSONSchemaProps) (*keywords, error) {
 	if p.Pattern != "" {
 		k.pattern = sync.OnceValues(func() (*regexp.Regexp, error) { return regexp.Compile(p.Pattern) })
 	}
-	k.schema = sync.OnceValue(func() *spec.Schema {
-		level := *p
-		level.Properties, level.Items = nil, nil
-		return openAPI(&level)
-	})
+	k.schema = sync.OnceValue(func() *spec.Schema { return levelSchema(p, false) })
 	k.general = sync.OnceValue(func() *validate.SchemaValidator {
 		return validate.NewSchemaValidator(k.schema(), nil, "", strfmt.Default)
 	})
@@ -52,6 +48,11 @@ func (k *keywords) valid(v any) bool { return k.clearlyValid(v) || k.general().V
 // problems returns kube-openapi's errors for a value at a path.
 func (k *keywords) problems(path string, v any) []error {
 	return validate.NewSchemaValidator(k.schema(), nil, path, strfmt.Default).Validate(v).Errors
+}
+
+// defaultProblems is problems for a value in a default.
+func (k *keywords) defaultProblems(path string, v any) []error {
+	return validate.NewSchemaValidator(levelSchema(k.props, true), nil, path, strfmt.Default).Validate(v).Errors
 }
 
 // clearlyValid is the fast path for common keywords. False means that kube-openapi has to decide.
@@ -73,11 +74,15 @@ func (k *keywords) clearlyValid(v any) bool {
 	case []any:
 		return is("array") && len(k.enum) == 0 && !p.UniqueItems && between(len(t), p.MinItems, p.MaxItems)
 	case map[string]any:
-		closed := p.AdditionalProperties != nil && !p.AdditionalProperties.Allows && p.AdditionalProperties.Schema == nil
-		return is("object") && len(k.enum) == 0 && !closed && between(len(t), p.MinProperties, p.MaxProperties) &&
+		return is("object") && len(k.enum) == 0 && !isClosed(p) && between(len(t), p.MinProperties, p.MaxProperties) &&
 			!slices.ContainsFunc(p.Required, func(name string) bool { _, ok := t[name]; return !ok })
 	}
 	return false
+}
+
+// isClosed reports whether a schema has additionalProperties: false.
+func isClosed(p *JSONSchemaProps) bool {
+	return p.AdditionalProperties != nil && !p.AdditionalProperties.Allows && p.AdditionalProperties.Schema == nil
 }
 
 // inEnum is for scalars.
@@ -120,14 +125,28 @@ func supportedFormat(p *JSONSchemaProps) string {
 	return ""
 }
 
-// openAPI converts the keywords that validate values to kube-openapi's form.
-func openAPI(p *JSONSchemaProps) *spec.Schema {
+// levelSchema is openAPI without the schemas of properties and items.
+func levelSchema(p *JSONSchemaProps, literal bool) *spec.Schema {
+	level := *p
+	level.Properties, level.Items = nil, nil
+	if isClosed(p) { // only their names count
+		level.Properties = make(map[string]JSONSchemaProps, len(p.Properties))
+		for name := range p.Properties {
+			level.Properties[name] = JSONSchemaProps{}
+		}
+	}
+	return openAPI(&level, literal)
+}
+
+// openAPI converts the keywords that validate values to kube-openapi's form. Literal keeps unsupported formats and ignores
+// x-kubernetes-int-or-string, as kube-apiserver does when it validates a default.
+func openAPI(p *JSONSchemaProps, literal bool) *spec.Schema {
 	if p == nil {
 		return nil
 	}
 	list := func(in []JSONSchemaProps) (out []spec.Schema) {
 		for i := range in {
-			out = append(out, *openAPI(&in[i]))
+			out = append(out, *openAPI(&in[i], literal))
 		}
 		return out
 	}
@@ -136,10 +155,13 @@ func openAPI(p *JSONSchemaProps) *spec.Schema {
 		Maximum: p.Maximum, ExclusiveMaximum: p.ExclusiveMaximum, Minimum: p.Minimum, ExclusiveMinimum: p.ExclusiveMinimum,
 		MaxLength: p.MaxLength, MinLength: p.MinLength, MaxItems: p.MaxItems, MinItems: p.MinItems, UniqueItems: p.UniqueItems,
 		MaxProperties: p.MaxProperties, MinProperties: p.MinProperties,
-		AllOf: list(p.AllOf), AnyOf: list(p.AnyOf), OneOf: list(p.OneOf), Not: openAPI(p.Not),
+		AllOf: list(p.AllOf), AnyOf: list(p.AnyOf), OneOf: list(p.OneOf), Not: openAPI(p.Not, literal),
 	}}
+	if literal {
+		s.Format = p.Format
+	}
 	switch {
-	case p.XIntOrString:
+	case p.XIntOrString && !literal:
 		s.Type = spec.StringOrArray{"integer", "string"}
 	case p.Type != "":
 		s.Type = spec.StringOrArray{p.Type}
@@ -150,16 +172,16 @@ func openAPI(p *JSONSchemaProps) *spec.Schema {
 		}
 	}
 	if p.Items != nil && p.Items.Schema != nil {
-		s.Items = &spec.SchemaOrArray{Schema: openAPI(p.Items.Schema)}
+		s.Items = &spec.SchemaOrArray{Schema: openAPI(p.Items.Schema, literal)}
 	}
-	if a := p.AdditionalProperties; a != nil && !a.Allows && a.Schema == nil {
+	if isClosed(p) {
 		s.AdditionalProperties = &spec.SchemaOrBool{}
 	}
 	if len(p.Properties) > 0 {
 		s.Properties = make(map[string]spec.Schema, len(p.Properties))
 	}
 	for name, c := range p.Properties {
-		s.Properties[name] = *openAPI(&c)
+		s.Properties[name] = *openAPI(&c, literal)
 	}
 	return s
 }

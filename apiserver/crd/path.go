@@ -1,391 +1,335 @@
 package crd
 
 import (
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-
-	"k8s.io/apimachinery/pkg/api/equality"
+	"unicode"
+	"unicode/utf8"
 )
 
-// maxPath bounds the text of a JSONPath.
-const maxPath = 1024
+// Limits on a JSONPath. Each recursive descent and each union multiplies the work.
+const (
+	maxPath     = 1024
+	maxDescents = 1
+	maxCommas   = 8
+)
 
-var errUnclosed = errors.New("a bracket is not closed")
+var errPathLimit = errors.New("the JSONPath is too complex")
 
-// jsonPath is a parsed JSONPath, of the kind that printer columns have: .spec.replicas, .status.conditions[?(@.type=="Ready")].status,
-// .spec.containers[*].image, .metadata.annotations.example\.com/owner.
+// jsonPath is a parsed JSONPath in kubectl's dialect, such as .status.conditions[?(@.type=="Ready")].status.
 type jsonPath []step
 
-// step goes from some values to values in them.
-type step struct {
-	name   string  // a field
-	index  *int    // an element; negative counts from the end
-	all    bool    // every element or field
-	span   *span   // a range of elements
-	deep   bool    // the value itself and all objects and lists in it
-	filter *filter // those elements that pass
-}
+// step maps values to values in them. False means that it does not fit one of them, and then the whole path finds nothing.
+type step func(values []any) ([]any, bool)
 
-// span is [from:to]. A negative bound counts from the end.
-type span struct {
-	from int
-	to   *int // nil means the end
-}
-
-func parseSpan(from, to string) (*span, error) {
-	var s span
-	var err error
-	if from != "" {
-		if s.from, err = strconv.Atoi(from); err != nil {
-			return nil, err
-		}
-	}
-	if to != "" {
-		s.to = new(int)
-		*s.to, err = strconv.Atoi(to)
-	}
-	return &s, err
-}
-
-// of returns nothing if a bound is out of range.
-func (s *span) of(list []any) []any {
-	from, to := s.from, len(list)
-	if s.to != nil {
-		to = *s.to
-	}
-	if from < 0 {
-		from += len(list)
-	}
-	if to < 0 {
-		to += len(list)
-	}
-	if from < 0 || from > to || to > len(list) {
-		return nil
-	}
-	return list[from:to]
-}
-
-// filter compares a value in an element with a constant.
-type filter struct {
-	path     jsonPath
-	operator string // empty: it is there
-	value    any
-}
-
-// parsePath reads a JSONPath. It may have one .. at most: each multiplies what there is to look through.
-func parsePath(text string) (jsonPath, error) {
-	if len(text) > maxPath {
-		return nil, fmt.Errorf("the path has %d characters, at most %d are read", len(text), maxPath)
-	}
-	text = strings.TrimPrefix(strings.TrimSuffix(strings.TrimPrefix(text, "{"), "}"), "$")
-	var out jsonPath
-	for text != "" {
-		var s step
-		var err error
-		switch text[0] {
-		case '.':
-			if strings.HasPrefix(text, "..") {
-				if slices.ContainsFunc(out, func(s step) bool { return s.deep }) {
-					return nil, errors.New("a path has one recursive descent (..) at most")
-				}
-				out = append(out, step{deep: true})
-				text = text[1:]
-			}
-			s, text = parseName(text[1:])
-			if s.name == "" && !s.all && (text != "" || len(out) > 0) && !strings.HasPrefix(text, "[") {
-				return nil, errors.New("a name is missing after a dot")
-			}
-			if s.name == "" && !s.all {
-				continue // "." alone, or ".["
-			}
-		case '[':
-			if s, text, err = parseBracket(text[1:]); err != nil {
-				return nil, err
-			}
-		default:
-			return nil, fmt.Errorf("want . or [, got %q", text[0])
-		}
-		out = append(out, s)
-	}
-	return out, nil
-}
-
-// parseName reads a field's name up to the next dot or bracket; a backslash takes the next character as it is.
-func parseName(text string) (step, string) {
-	var b strings.Builder
-	i := 0
-	for ; i < len(text) && text[i] != '.' && text[i] != '['; i++ {
-		if text[i] == '\\' && i+1 < len(text) {
-			i++
-		}
-		b.WriteByte(text[i])
-	}
-	if b.String() == "*" {
-		return step{all: true}, text[i:]
-	}
-	return step{name: b.String()}, text[i:]
-}
-
-func parseBracket(text string) (step, string, error) {
-	end := closing(text)
-	if end < 0 {
-		return step{}, "", errUnclosed
-	}
-	inner, rest := strings.TrimSpace(text[:end]), text[end+1:]
-	switch {
-	case inner == "*" || inner == "":
-		return step{span: &span{}}, rest, nil
-	case strings.HasPrefix(inner, "?(") && strings.HasSuffix(inner, ")"):
-		f, err := parseFilter(strings.TrimSpace(inner[2 : len(inner)-1]))
-		return step{filter: f}, rest, err
-	case inner[0] == '\'' || inner[0] == '"':
-		name, err := unquote(inner)
-		return step{name: name}, rest, err
-	}
-	if from, to, ok := strings.Cut(inner, ":"); ok {
-		s, err := parseSpan(from, to)
-		return step{span: s}, rest, err
-	}
-	n, err := strconv.Atoi(inner)
-	if err != nil {
-		return step{}, "", fmt.Errorf("[%s]: want an index, a name in quotes, * or a filter", inner)
-	}
-	return step{index: &n}, rest, nil
-}
-
-// closing finds the bracket that ends what text is in, outside of quotes.
-func closing(text string) int {
-	depth, quote := 0, byte(0)
-	for i := 0; i < len(text); i++ {
-		switch b := text[i]; {
-		case quote != 0 && b == '\\':
-			i++
-		case quote != 0:
-			if b == quote {
-				quote = 0
-			}
-		case b == '\'' || b == '"':
-			quote = b
-		case b == '[':
-			depth++
-		case b == ']' && depth == 0:
-			return i
-		case b == ']':
-			depth--
-		}
-	}
-	return -1
-}
-
-func parseFilter(text string) (*filter, error) {
-	left, operator, right := splitOperator(text)
-	path, ok := strings.CutPrefix(strings.TrimSpace(left), "@")
-	if !ok {
-		return nil, fmt.Errorf("filter %q: want a path that begins with @ on the left", text)
-	}
-	f := &filter{operator: operator}
-	var err error
-	if f.path, err = parsePath(path); err != nil || operator == "" {
-		return f, err
-	}
-	right = strings.TrimSpace(right)
-	switch {
-	case right == "":
-		return nil, fmt.Errorf("filter %q: want a value on the right", text)
-	case right[0] == '\'' || right[0] == '"':
-		f.value, err = unquote(right)
-		return f, err
-	case right == "true" || right == "false":
-		f.value = right == "true"
-		return f, nil
-	}
-	if n, err := strconv.ParseInt(right, 10, 64); err == nil {
-		f.value = n
-		return f, nil
-	}
-	if f.value, err = strconv.ParseFloat(right, 64); err != nil {
-		return nil, fmt.Errorf("filter %q: %q is no value", text, right)
-	}
-	return f, nil
-}
-
-func splitOperator(text string) (left, operator, right string) {
-	quote := byte(0)
-	for i := 0; i < len(text); i++ {
-		switch b := text[i]; {
-		case quote != 0 && b == '\\':
-			i++
-		case quote != 0:
-			if b == quote {
-				quote = 0
-			}
-		case b == '\'' || b == '"':
-			quote = b
-		case strings.IndexByte("=!<>", b) >= 0:
-			n := 1
-			if i+1 < len(text) && text[i+1] == '=' {
-				n = 2
-			}
-			return text[:i], text[i : i+n], text[i+n:]
-		}
-	}
-	return text, "", ""
-}
-
-func unquote(text string) (string, error) {
-	if len(text) < 2 || text[len(text)-1] != text[0] {
-		return "", fmt.Errorf("%s: a quote is not closed", text)
-	}
-	return strings.NewReplacer(`\`+text[:1], text[:1], `\\`, `\`).Replace(text[1 : len(text)-1]), nil
-}
-
-// find answers the values that the path leads to.
+// find returns the values that the path leads to.
 func (p jsonPath) find(v any) []any {
-	found := []any{v}
-	for _, s := range p {
-		var next []any
-		for _, each := range found {
-			next = s.from(each, next)
-		}
-		found = next
-	}
+	found, _ := p.from([]any{v})
 	return found
 }
 
-func (s step) from(v any, out []any) []any {
-	if s.deep {
-		return descend(v, out)
-	}
-	switch v := v.(type) {
-	case map[string]any:
-		if s.all {
-			for _, name := range sortedKeys(v) {
-				out = append(out, v[name])
-			}
-		} else if c, ok := v[s.name]; ok && s.index == nil && s.span == nil && s.filter == nil {
-			out = append(out, c)
-		}
-	case []any:
-		switch {
-		case s.all:
-			out = append(out, v...)
-		case s.span != nil:
-			out = append(out, s.span.of(v)...)
-		case s.index != nil:
-			i := *s.index
-			if i < 0 {
-				i += len(v)
-			}
-			if i >= 0 && i < len(v) {
-				out = append(out, v[i])
-			}
-		case s.filter != nil:
-			for _, each := range v {
-				if s.filter.passes(each) {
-					out = append(out, each)
-				}
-			}
+func (p jsonPath) from(values []any) (_ []any, ok bool) {
+	for _, s := range p {
+		if values, ok = s(values); !ok {
+			return nil, false
 		}
 	}
-	return out
+	return values, true
 }
 
-// descend gives a value and all objects and lists in it, the outer ones first.
-func descend(v any, out []any) []any {
-	switch v := v.(type) {
-	case map[string]any:
-		out = append(out, v)
-		for _, name := range sortedKeys(v) {
-			out = descend(v[name], out)
+// parsePath parses a JSONPath. Any error but errPathLimit means that Kubernetes cannot parse it either.
+func parsePath(text string) (path jsonPath, err error) {
+	if len(text) > maxPath || strings.Count(text, "..") > maxDescents || strings.Count(text, ",") > maxCommas {
+		return nil, errPathLimit
+	}
+	for text != "" && text[0] != '}' {
+		var s step
+		switch r, _ := utf8.DecodeRuneInString(text); {
+		case r == ' ' || r == '@' || r == '$':
+			text = text[1:]
+			continue
+		case strings.HasPrefix(text, "[?("):
+			s, text, err = parseFilter(text[len("[?("):])
+		case r == '[':
+			s, text, err = parseBracket(text[1:])
+		case strings.HasPrefix(text, ".."):
+			s, text = everyValue(descend), text[1:]
+			if next, _ := utf8.DecodeRuneInString(text[1:]); !isWord(next) {
+				text = text[1:]
+			}
+		case r == '.':
+			s, text, err = parseField(text[1:])
+		default:
+			s, text, err = parseLiteral(text)
 		}
-	case []any:
-		out = append(out, v)
-		for _, each := range v {
-			out = descend(each, out)
-		}
-	}
-	return out
-}
-
-func (f *filter) passes(v any) bool {
-	found := f.path.find(v)
-	if len(found) == 0 {
-		return false
-	}
-	got := found[0]
-	switch f.operator {
-	case "":
-		return true
-	case "==", "=":
-		return same(got, f.value)
-	case "!=":
-		return !same(got, f.value)
-	}
-	a, aok := asFloat(got)
-	b, bok := asFloat(f.value)
-	switch {
-	case !aok || !bok:
-		return false
-	case f.operator == "<":
-		return a < b
-	case f.operator == "<=":
-		return a <= b
-	case f.operator == ">":
-		return a > b
-	}
-	return a >= b
-}
-
-func same(a, b any) bool {
-	x, xok := asFloat(a)
-	y, yok := asFloat(b)
-	if xok && yok {
-		return x == y
-	}
-	return equality.Semantic.DeepEqual(a, b)
-}
-
-func asFloat(v any) (float64, bool) {
-	switch n := v.(type) {
-	case int64:
-		return float64(n), true
-	case float64:
-		return n, true
-	}
-	return 0, false
-}
-
-// text is a value as a column of text shows it.
-func text(v any) string {
-	switch v := v.(type) {
-	case string:
-		return v
-	case map[string]any, []any:
-		data, err := json.Marshal(v)
 		if err != nil {
-			return ""
+			return nil, err
 		}
-		return string(data)
+		path = append(path, s)
 	}
-	return fmt.Sprint(v)
+	return path, nil
 }
 
-// set puts a value where a path of names leads, making the objects on the way.
-func set(object map[string]any, names []string, value any) {
-	for _, name := range names[:len(names)-1] {
-		next, ok := object[name].(map[string]any)
-		if !ok {
-			next = map[string]any{}
-			object[name] = next
+func isWord(r rune) bool { return r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r) }
+
+// everyValue makes a step of a function that appends what it finds in one value.
+func everyValue(add func(out []any, v any) []any) step {
+	return func(values []any) (out []any, ok bool) {
+		for _, v := range values {
+			out = add(out, v)
 		}
-		object = next
+		return out, true
 	}
-	object[names[len(names)-1]] = value
 }
+
+// children returns the items of a list, or the values of an object in the order of their names.
+func children(v any) []any {
+	object, _ := v.(map[string]any)
+	out, _ := v.([]any)
+	for _, name := range sortedKeys(object) {
+		out = append(out, object[name])
+	}
+	return out
+}
+
+// descend appends a value and the objects and lists in it, the outer ones first. It skips empty ones.
+func descend(out []any, v any) []any {
+	inner := children(v)
+	if len(inner) > 0 {
+		out = append(out, v)
+	}
+	for _, each := range inner {
+		out = descend(out, each)
+	}
+	return out
+}
+
+const nameEnds = " \t\r\n.,[]$@{}"
+
+// parseField parses a name, in which a backslash escapes the next character.
+func parseField(text string) (step, string, error) {
+	end := 0
+	for ; end < len(text) && strings.IndexByte(nameEnds, text[end]) < 0; end++ {
+		if text[end] == '\\' {
+			end++
+		}
+	}
+	if end > len(text) {
+		return nil, "", errors.New("a name ends in a backslash")
+	}
+	if text[:end] == "*" {
+		return everyValue(func(out []any, v any) []any { return append(out, children(v)...) }), text[end:], nil
+	}
+	name := strings.ReplaceAll(text[:end], `\`, "")
+	return everyValue(func(out []any, v any) []any {
+		object, _ := v.(map[string]any)
+		if each, ok := object[name]; ok {
+			return append(out, each)
+		}
+		return out
+	}), text[end:], nil
+}
+
+// parseLiteral parses a string, a number or a boolean. Any other word finds nothing.
+func parseLiteral(text string) (_ step, rest string, err error) {
+	var value any
+	switch r, _ := utf8.DecodeRuneInString(text); {
+	case r == '"' || r == '\'':
+		var b strings.Builder
+		for rest = text[1:]; !strings.HasPrefix(rest, text[:1]); b.WriteRune(r) {
+			if r, _, rest, err = strconv.UnquoteChar(rest, text[0]); err != nil {
+				return nil, "", fmt.Errorf("string %s: %w", text, err)
+			}
+		}
+		return func([]any) ([]any, bool) { return []any{b.String()}, true }, rest[1:], nil
+	case strings.ContainsRune("+-0123456789", r):
+		rest = strings.TrimLeft(text[1:], ".0123456789")
+		if value, err = strconv.ParseInt(text[:len(text)-len(rest)], 10, 64); err != nil {
+			value, err = strconv.ParseFloat(text[:len(text)-len(rest)], 64)
+		}
+	case isWord(r):
+		end := strings.IndexAny(text+" ", nameEnds)
+		if word := text[:end]; word == "true" || word == "false" {
+			value = word == "true"
+		}
+		rest = text[end:]
+	default:
+		err = fmt.Errorf("unexpected character %q", r)
+	}
+	return func(values []any) ([]any, bool) { return slices.Repeat([]any{value}, len(values)), value != nil }, rest, err
+}
+
+// parseBracket parses a subscript, or a union of them.
+func parseBracket(text string) (step, string, error) {
+	inner, rest, closed := strings.Cut(text, "]")
+	if !closed {
+		return nil, "", errors.New("a bracket is not closed")
+	}
+	var union []step
+	for part := range strings.SplitSeq(inner, ",") {
+		if part != inner {
+			part = strings.Trim(part, " ")
+		}
+		s, err := parseSubscript(part)
+		if err != nil {
+			return nil, "", err
+		}
+		union = append(union, s)
+	}
+	return func(values []any) (out []any, ok bool) {
+		for _, s := range union {
+			found, ok := s(values)
+			if !ok {
+				return nil, false
+			}
+			out = append(out, found...)
+		}
+		return out, true
+	}, rest, nil
+}
+
+// parseSubscript parses 'name', *, an index, or from:to:stride. A dot separates names even between quotes.
+func parseSubscript(text string) (step, error) {
+	if len(text) > 1 && text[0] == '\'' && strings.IndexByte(text[1:], '\'') == len(text)-2 {
+		path, err := parsePath("." + text[1:len(text)-1])
+		return path.from, err
+	}
+	if text == "*" {
+		text = ":"
+	}
+	parts, numbers := strings.Split(text, ":"), [3]int{0, 0, 1}
+	for i, part := range parts {
+		n, err := strconv.Atoi(part)
+		switch {
+		case i >= len(numbers) || part != "" && (err != nil || part[0] == '+'):
+			return nil, fmt.Errorf("[%s] is not an index, a range or a name in single quotes", text)
+		case part != "":
+			numbers[i] = n
+		}
+	}
+	return func(values []any) (out []any, ok bool) {
+		for _, v := range values {
+			list, ok := v.([]any)
+			if v == nil {
+				continue
+			}
+			from, to, stride := numbers[0], numbers[1], numbers[2]
+			if from < 0 {
+				from += len(list)
+			}
+			switch {
+			case len(parts) == 1:
+				to = from + 1
+			case parts[1] == "" || to < 0:
+				to += len(list)
+			}
+			if ok && from == to { // an empty range ends the search
+				break
+			}
+			if !ok || from < 0 || from > to || to > len(list) || stride < 1 {
+				return nil, false
+			}
+			for chunk := range slices.Chunk(list[from:to], stride) {
+				out = append(out, chunk[0])
+			}
+		}
+		return out, true
+	}, nil
+}
+
+var (
+	filterBody = regexp.MustCompile(`^([^"')\n]*(?:(?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')[^)\n]*)?)\)\]`)
+	comparison = regexp.MustCompile(`^([^!<>=]+)([!<>=]+)(.+)$`)
+)
+
+// parseFilter parses a path that must exist in an item, or a comparison, and the closing brackets.
+func parseFilter(text string) (step, string, error) {
+	body := filterBody.FindStringSubmatch(text)
+	if body == nil {
+		return nil, "", errors.New("a filter is not closed")
+	}
+	parts := comparison.FindStringSubmatch(body[1])
+	if parts == nil {
+		parts = []string{"", body[1], "", ""}
+	}
+	left, leftErr := parsePath(parts[1])
+	right, rightErr := parsePath(parts[3])
+	f := filter{left, right, parts[2]}
+	return f.items, text[len(body[0]):], errors.Join(leftErr, rightErr)
+}
+
+// filter selects the items of lists.
+type filter struct {
+	left, right jsonPath
+	operator    string // empty if left only has to exist
+}
+
+func (f filter) items(values []any) (out []any, ok bool) {
+	for _, v := range values {
+		list, ok := v.([]any)
+		if !ok {
+			return nil, false
+		}
+		for _, item := range list {
+			passes, ok := f.test(item)
+			if !ok {
+				return nil, false
+			}
+			if passes {
+				out = append(out, item)
+			}
+		}
+	}
+	return out, true
+}
+
+// test fails unless both sides are single scalars of the same type, or one side is missing.
+func (f filter) test(item any) (passes, ok bool) {
+	left, ok := f.left.from([]any{item})
+	if f.operator == "" || len(left) == 0 {
+		return len(left) > 0, ok || f.operator == ""
+	}
+	right, ok := f.right.from([]any{item})
+	if len(left) > 1 || len(right) != 1 {
+		return false, ok && len(left) == 1 && len(right) == 0
+	}
+	var order int
+	switch a := left[0].(type) {
+	case string:
+		order, ok = compareWith(a, right[0])
+	case int64:
+		order, ok = compareWith(a, right[0])
+	case float64:
+		order, ok = compareWith(a, right[0])
+	case bool:
+		b, ok := right[0].(bool)
+		return (a == b) == (f.operator == "=="), ok && (f.operator == "==" || f.operator == "!=")
+	default:
+		return false, false
+	}
+	switch f.operator {
+	case "==", "!=":
+		return (order == 0) == (f.operator == "=="), ok
+	case "<", ">=":
+		return (order < 0) == (f.operator == "<"), ok
+	case ">", "<=":
+		return (order > 0) == (f.operator == ">"), ok
+	}
+	return false, false
+}
+
+func compareWith[T cmp.Ordered](a T, other any) (order int, sameType bool) {
+	b, ok := other.(T)
+	return cmp.Compare(a, b), ok
+}
+
+// names are the fields of a simple path such as .spec.replicas.
+func names(path string) []string { return strings.Split(strings.TrimPrefix(path, "."), ".") }
 
 // get reads what a path of names leads to.
 func get(object map[string]any, names []string) (any, bool) {
@@ -402,5 +346,15 @@ func get(object map[string]any, names []string) (any, bool) {
 	return v, true
 }
 
-// names are the fields of a simple path such as .spec.replicas.
-func names(path string) []string { return strings.Split(strings.TrimPrefix(path, "."), ".") }
+// set puts a value where a path of names leads, making the objects on the way.
+func set(object map[string]any, names []string, value any) {
+	for _, name := range names[:len(names)-1] {
+		next, ok := object[name].(map[string]any)
+		if !ok {
+			next = map[string]any{}
+			object[name] = next
+		}
+		object = next
+	}
+	object[names[len(names)-1]] = value
+}

@@ -36,7 +36,7 @@ func (p *pruner) value(v any, n *node, at trail, whole, preserve bool) {
 	case map[string]any:
 		for name, each := range v {
 			switch c := n.child(name); {
-			case each == nil && c != nil && !c.nullable && !c.hasDef && !p.keepNulls:
+			case each == nil && c.dropsNull() && !p.keepNulls:
 				delete(v, name)
 			case whole && isMeta(name):
 			case c != nil || n != nil && n.open:
@@ -54,6 +54,9 @@ func (p *pruner) value(v any, n *node, at trail, whole, preserve bool) {
 		}
 	}
 }
+
+// dropsNull reports whether a field with this schema, which may be nil, is pruned if it is null.
+func (n *node) dropsNull() bool { return n != nil && !n.nullable && !n.hasDef }
 
 // copyValue copies a JSON value.
 func copyValue(v any) any {

@@ -113,7 +113,9 @@ func TestPaths(t *testing.T) {
 	}}}
 	for path, want := range map[string]any{
 		`.a.l[0].status`: "True", `.a.l[-1].status`: "False", `.a.l[?(@.type=="Ready")].status`: "True", `.a.l[?(@.n > 2)].type`: "Other",
-		`.a.l[?(@.type!='Ready')].n`: int64(5), `.a['b.c']`: "dotted", `.a.b\.c`: "dotted", `.a.l[*].type`: "Ready", `{.a.l[1].type}`: "Other", `.a.l[?(@.nope)].n`: nil, `..type`: "Ready", `.a..n`: int64(1), `.x.y`: nil,
+		`.a.l[?(@.type!='Ready')].n`: int64(5), `.a['b.c']`: nil, `.a['b\.c']`: "dotted", `.a.b\.c`: "dotted", `.a.l[*].type`: "Ready",
+		`.a.l[1,0].type`: "Other", `.a.l[1::2].n`: int64(5), `.a.l[?(@.type<"P")].n`: int64(5), `.a.l[?(@.n > 0.5)].n`: nil, `.a.l[0,2].n`: nil,
+		`.a.l[?(@.nope)].n`: nil, `..type`: "Ready", `.a..n`: int64(1), `.x.y`: nil,
 	} {
 		p, err := parsePath(path)
 		require.NoError(t, err, path)
@@ -125,7 +127,7 @@ func TestPaths(t *testing.T) {
 		require.NotEmpty(t, found, path)
 		require.Equal(t, want, found[0], path)
 	}
-	for _, bad := range []string{"a", ".a[", ".a[?(x)]", "..a..b", ".a['x]", ".a[x]", ".a[?(@.x==)]", strings.Repeat(".a", 1000)} {
+	for _, bad := range []string{".a[", ".a[?(x]", "..a..b", ".a['x]", ".a[x]", `.a["x"]`, ".a[?(@.x==)]", ".a" + strings.Repeat("[0,0]", 9), strings.Repeat(".a", 1000)} {
 		_, err := parsePath(bad)
 		require.Error(t, err, bad)
 	}

@@ -69,20 +69,29 @@ func (r *resource) prune(obj kind.Instance) []string {
 
 func (r *resource) malformed(obj kind.Instance) error {
 	if root, err := r.root(); err == nil {
-		if e := malformed(root, nil, content(obj)); e != nil {
+		if e := malformed(root, nil, content(obj), true); e != nil {
 			return e
 		}
 	}
 	return nil
 }
 
-func (r *resource) unscaled(obj kind.Instance) string {
-	if sub := r.version.Subresources; sub != nil && sub.Scale != nil {
-		if _, ok := get(content(obj), names(sub.Scale.SpecReplicasPath)); !ok {
-			return sub.Scale.SpecReplicasPath
-		}
+func (r *resource) unscaled(obj kind.Instance) (string, error) {
+	sub := r.version.Subresources
+	if sub == nil || sub.Scale == nil {
+		return "", nil
 	}
-	return ""
+	_, found, err := unstructured.NestedInt64(content(obj), names(sub.Scale.SpecReplicasPath)...)
+	if err == nil {
+		_, _, err = unstructured.NestedInt64(content(obj), names(sub.Scale.StatusReplicasPath)...)
+	}
+	if path := sub.Scale.LabelSelectorPath; err == nil && path != nil && *path != "" {
+		_, _, err = unstructured.NestedString(content(obj), names(*path)...)
+	}
+	if found || err != nil {
+		return "", err
+	}
+	return sub.Scale.SpecReplicasPath, nil
 }
 
 func (r *resource) defaults(obj kind.Instance) {
@@ -215,7 +224,7 @@ func scaleOf(s *ScaleSubresource) *kind.Scale {
 	count := func(object map[string]any, path string) int32 {
 		v, _ := get(object, names(path))
 		n, _ := v.(int64)
-		return int32(min(max(n, 0), 1<<31-1))
+		return int32(n) //nolint:gosec // kube-apiserver wraps a count that another version has stored
 	}
 	return &kind.Scale{
 		Get: func(obj kind.Instance) autoscalingv1.Scale {
@@ -249,7 +258,7 @@ func (r *resource) fields() map[string]func(kind.Instance) string {
 			if !ok || v == nil {
 				return ""
 			}
-			return text(v)
+			return fmt.Sprint(v)
 		}
 	}
 	return out
@@ -289,7 +298,7 @@ func (r *resource) columns() []kind.Column {
 	}
 	for _, c := range own {
 		path, err := parsePath(c.JSONPath)
-		if errors.Is(err, errUnclosed) { // kube-apiserver accepts such a CRD too, and stops at this column
+		if err != nil && !errors.Is(err, errPathLimit) { // kube-apiserver accepts such a CRD too, and stops at this column
 			break
 		}
 		if c.Description == "" {
@@ -323,7 +332,10 @@ func cell(columnType string, v any, now time.Time) any {
 			return int64(n)
 		}
 	case "number":
-		if n, ok := asFloat(v); ok {
+		switch n := v.(type) {
+		case int64:
+			return float64(n)
+		case float64:
 			return n
 		}
 	case "boolean":
@@ -331,10 +343,16 @@ func cell(columnType string, v any, now time.Time) any {
 			return b
 		}
 	case "string":
-		if v == nil {
-			return nil
+		switch v.(type) {
+		case nil:
+			return "<no value>"
+		case map[string]any, []any:
+			if data, err := json.Marshal(v); err == nil {
+				return string(data)
+			}
+		default:
+			return fmt.Sprint(v)
 		}
-		return text(v)
 	case "date":
 		s, ok := v.(string)
 		if !ok {

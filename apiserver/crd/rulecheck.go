@@ -23,9 +23,6 @@ type ruleCheck struct {
 	invalid field.ErrorList
 	errs    field.ErrorList
 	total   uint64
-	untyped bool  // a level around the current one has rules but no CEL type
-	scoped  bool  // a level around the current one has rules
-	opaque  *node // an int-or-string within such a level, whose items and values have no CEL type
 	costs   []ruleCost
 }
 
@@ -47,7 +44,7 @@ func validateRules(env func() (*expr.Env, error), root *node, at *field.Path, in
 	}
 	c := ruleCheck{env: e, invalid: invalid}
 	one := uint64(1)
-	c.level(root, at, true, &one, nil)
+	c.level(root, at, ruleScope{}.own(root, true), &one, nil)
 	if c.total > expr.SchemaEstimate {
 		slices.SortStableFunc(c.costs, func(a, b ruleCost) int {
 			if a.cost > b.cost {
@@ -66,31 +63,53 @@ func validateRules(env func() (*expr.Env, error), root *node, at *field.Path, in
 	return c.errs
 }
 
+// ruleScope is the CEL type of a level. From the outermost level with rules down, each takes its type from the one above.
+type ruleScope struct {
+	active bool       // this level or one above it has rules
+	failed bool       // this level or one above it has no type of its own
+	of     *expr.Type // nil if there is none
+}
+
+// own returns the scope of a level below s that is typed by its own schema.
+func (s ruleScope) own(n *node, whole bool) ruleScope {
+	if s.failed || !n.hasRules() || !s.active && len(n.props.XValidations) == 0 {
+		return s
+	}
+	of := typeOf(n, whole || n.embedded, selfType)
+	return ruleScope{active: true, failed: of == nil, of: of}
+}
+
+func (s ruleScope) property(name string, n *node) ruleScope {
+	if of, _ := fieldType(s.of, name); of != nil {
+		return ruleScope{active: true, of: of}
+	}
+	return s.own(n, false)
+}
+
+// element returns the scope of items or additionalProperties.
+func (s ruleScope) element(n *node) ruleScope {
+	if s.active {
+		s.of = elemType(s.of)
+		return s
+	}
+	return s.own(n, false)
+}
+
 // level checks one level. Times is how often its value can be in an object, nil when that has no bound; lost is where above it values
 // lose what they were before, nil when they do not.
-func (c *ruleCheck) level(n *node, at *field.Path, root bool, times *uint64, lost *field.Path) {
-	if n == nil || !n.hasRules() {
+func (c *ruleCheck) level(n *node, at *field.Path, scope ruleScope, times *uint64, lost *field.Path) {
+	if !n.hasRules() {
 		return
 	}
 	within := func(e *field.Error) bool { return strings.HasPrefix(e.Field, at.String()+".") }
-	if len(n.props.XValidations) > 0 {
-		var of *expr.Type
-		if !c.untyped {
-			of = typeOf(n, root || n.embedded, selfType)
-		}
-		defer func(untyped, scoped bool) { c.untyped, c.scoped = untyped, scoped }(c.untyped, c.scoped)
-		c.untyped, c.scoped = of == nil, true
-		switch {
-		case slices.ContainsFunc(c.invalid, within):
-		case c.opaque != nil && (n == c.opaque.additional || n == c.opaque.items):
-			c.errs = append(c.errs, field.InternalError(at.Child("x-kubernetes-validations"), errors.New("failed to convert to declType for CEL validation rules")))
-		default:
-			c.rules(n, at, of, times, lost)
-		}
-	}
-	if c.scoped && n.props.XIntOrString {
-		defer func(outer *node) { c.opaque = outer }(c.opaque)
-		c.opaque = n
+	switch rulesAt := at.Child("x-kubernetes-validations"); {
+	case len(n.props.XValidations) == 0 || slices.ContainsFunc(c.invalid, within):
+	case scope.failed:
+		c.errs = append(c.errs, field.InternalError(rulesAt, fmt.Errorf("internal error: failed to construct type information for x-kubernetes-validations rules: %w", errUntyped)))
+	case scope.of == nil:
+		c.errs = append(c.errs, field.InternalError(rulesAt, errors.New("failed to convert to declType for CEL validation rules")))
+	default:
+		c.rules(n, at, scope.of, times, lost)
 	}
 	times = n.multiply(times)
 	inProperties := lost
@@ -98,13 +117,14 @@ func (c *ruleCheck) level(n *node, at *field.Path, root bool, times *uint64, los
 		inProperties = at
 	}
 	for _, name := range n.names {
-		c.level(n.properties[name], at.Child("properties").Key(name), false, times, inProperties)
+		child := n.properties[name]
+		c.level(child, at.Child("properties").Key(name), scope.property(name, child), times, inProperties)
 	}
-	c.level(n.additional, at.Child("additionalProperties"), false, times, lost)
+	c.level(n.additional, at.Child("additionalProperties"), scope.element(n.additional), times, lost)
 	if n.listType != listMap && lost == nil {
 		lost = at
 	}
-	c.level(n.items, at.Child("items"), false, times, lost)
+	c.level(n.items, at.Child("items"), scope.element(n.items), times, lost)
 }
 
 // countRules counts the rules at this level and below.
@@ -146,11 +166,6 @@ func product(a, b uint64) uint64 {
 }
 
 func (c *ruleCheck) rules(n *node, at *field.Path, of *expr.Type, times *uint64, lost *field.Path) {
-	if of == nil {
-		c.errs = append(c.errs, field.InternalError(at.Child("x-kubernetes-validations"),
-			fmt.Errorf("internal error: failed to construct type information for x-kubernetes-validations rules: %w", errUntyped)))
-		return
-	}
 	cost := func(p *expr.Program) uint64 {
 		if times != nil {
 			return product(p.Estimate, *times)

@@ -7,13 +7,15 @@ import (
 	"github.com/google/cel-go/common/types"
 	"github.com/google/cel-go/common/types/ref"
 	"github.com/google/cel-go/common/types/traits"
+
+	"github.com/keelson-dev/keelson/apiserver/expr"
 )
 
 // celList presents a list to CEL rules. Items are converted when they are read.
 func celList(n *node, items []any) ref.Val {
 	list := types.NewDynamicList(itemAdapter{n.items}, items)
 	if n.listType == listSet || n.listType == listMap {
-		return unordered{list, n}
+		return unordered{ordered{list}, n, items}
 	}
 	return ordered{list}
 }
@@ -49,10 +51,24 @@ func (l ordered) Equal(other ref.Val) ref.Val {
 	return types.True
 }
 
+// Contains fails if no item is equal to v and a comparison fails.
+func (l ordered) Contains(v ref.Val) ref.Val {
+	var out ref.Val = types.False
+	for it := l.Iterator(); it.HasNext() == types.True; {
+		if equal := it.Next().Equal(v); equal == types.True {
+			return equal
+		} else if out == types.False {
+			out = equal
+		}
+	}
+	return out
+}
+
 // unordered is a set or a map list, whose order means nothing to rules. Source: KEP-2876, "lists of type set and map".
 type unordered struct {
 	traits.Lister
 	node *node
+	raw  []any // nil for the result of Add
 }
 
 // Equal compares without regard to order.
@@ -64,14 +80,18 @@ func (u unordered) Equal(other ref.Val) ref.Val {
 	if u.Size() != o.Size() {
 		return types.False
 	}
-	mine, where, failed := u.index()
+	identify := u.key
+	if u.raw != nil && u.node.listType == listMap {
+		identify = u.rawKey
+	}
+	mine, where, failed := u.index(identify)
 	if failed != nil {
 		return failed
 	}
 	matched := make(map[int]bool, len(where))
 	for it := o.Iterator(); it.HasNext() == types.True; {
 		item := it.Next()
-		key, failed := u.key(item)
+		key, failed := identify(item)
 		if failed != nil {
 			return failed
 		}
@@ -95,7 +115,7 @@ func (u unordered) Add(other ref.Val) ref.Val {
 	if !ok {
 		return types.MaybeNoSuchOverloadErr(other)
 	}
-	out, where, failed := u.index()
+	out, where, failed := u.index(u.key)
 	if failed != nil {
 		return failed
 	}
@@ -114,15 +134,15 @@ func (u unordered) Add(other ref.Val) ref.Val {
 		}
 		out = append(out, item)
 	}
-	return unordered{types.NewRefValList(types.DefaultTypeAdapter, out), u.node}
+	return unordered{types.NewRefValList(types.DefaultTypeAdapter, out), u.node, nil}
 }
 
 // index returns the items and their positions by key, or an error value.
-func (u unordered) index() (items []ref.Val, where map[any]int, failed ref.Val) {
+func (u unordered) index(identify func(ref.Val) (any, ref.Val)) (items []ref.Val, where map[any]int, failed ref.Val) {
 	where = map[any]int{}
 	for it := u.Iterator(); it.HasNext() == types.True; {
 		item := it.Next()
-		key, failed := u.key(item)
+		key, failed := identify(item)
 		if failed != nil {
 			return nil, nil, failed
 		}
@@ -138,7 +158,7 @@ func (u unordered) key(item ref.Val) (key any, failed ref.Val) {
 		var b strings.Builder
 		if m, ok := item.(traits.Mapper); ok {
 			for _, k := range u.node.keys {
-				if v, ok := m.Find(types.String(k)); ok {
+				if v, ok := m.Find(types.String(k)); ok && !types.IsError(v) {
 					fmt.Fprintf(&b, "%#v", v.Value())
 				}
 				b.WriteByte(',')
@@ -149,8 +169,25 @@ func (u unordered) key(item ref.Val) (key any, failed ref.Val) {
 	switch item.(type) {
 	case traits.Lister, traits.Mapper:
 		return nil, types.NewErr("listSet operations are only supported on lists of scalar values")
-	case types.String, types.Int, types.Uint, types.Double, types.Bool:
+	case types.String, types.Int, types.Uint, types.Double, types.Bool, *types.Err:
 		return item, nil
 	}
 	return fmt.Sprintf("%#v", item.Value()), nil
+}
+
+// rawKey identifies an item of a map list as kube-apiserver's comparison does. It looks for the escaped names of the keys in the
+// JSON object, so a key such as namespace does not count. An item that is not an object matches no other.
+func (u unordered) rawKey(item ref.Val) (key any, failed ref.Val) {
+	object, ok := item.Value().(map[string]any)
+	if !ok {
+		return new(int), nil
+	}
+	var b strings.Builder
+	for _, k := range u.node.keys {
+		if escaped, ok := expr.Escape(k); ok {
+			k = escaped
+		}
+		fmt.Fprintf(&b, "%T%#[1]v,", object[k])
+	}
+	return b.String(), nil
 }

@@ -3,6 +3,7 @@ package crd
 import (
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/google/cel-go/cel"
@@ -45,30 +46,59 @@ type compiledRule struct {
 	transition bool // it uses oldSelf
 }
 
-// compileRules makes the rules of a schema ready; nil when there are none.
-func compileRules(env *expr.Env, n *node, root bool) *ruleTree {
-	if n == nil || !n.hasRules() {
+// compileRules compiles the rules of a schema; nil when there are none. Whole means that it describes a resource.
+func compileRules(env *expr.Env, n *node, whole bool) *ruleTree {
+	if !n.hasRules() {
 		return nil
 	}
-	t := &ruleTree{node: n, view: n.view(), items: compileRules(env, n.items, false), additional: compileRules(env, n.additional, false)}
-	if root {
+	t := compileTree(env, n, typeOf(n, whole, selfType))
+	if whole {
 		t.view = n.asResource()
 	}
-	for _, name := range n.names {
-		if c := compileRules(env, n.properties[name], false); c != nil {
-			if t.properties == nil {
-				t.properties = map[string]*ruleTree{}
-			}
-			t.properties[name] = c
+	return t
+}
+
+// compileTree is compileRules for a schema with a known type, which is nil if it has none. As in kube-apiserver, the rules in a
+// property that the type lacks are never evaluated.
+func compileTree(env *expr.Env, n *node, of *expr.Type) *ruleTree {
+	if !n.hasRules() {
+		return nil
+	}
+	t := &ruleTree{
+		node: n, view: n.view(), rules: compileLevel(env, n, of), properties: map[string]*ruleTree{},
+		items: compileTree(env, n.items, elemType(of)), additional: compileTree(env, n.additional, elemType(of)),
+	}
+	for name, c := range n.properties {
+		if !c.hasRules() {
+			continue
+		}
+		declared, named := fieldType(of, name)
+		if !named {
+			declared = typeOf(c, c.embedded, selfType)
+		}
+		if declared != nil {
+			t.properties[name] = compileTree(env, c, declared)
 		}
 	}
-	if len(n.props.XValidations) > 0 {
-		t.rules = compileLevel(env, n, typeOf(n, root || n.embedded, selfType))
-	}
-	for _, r := range t.rules {
-		t.transition = t.transition || r.transition
-	}
+	t.transition = slices.ContainsFunc(t.rules, func(r compiledRule) bool { return r.transition })
 	return t
+}
+
+// elemType is the type of a list's items or a map's values, and otherwise nil.
+func elemType(of *expr.Type) *expr.Type {
+	if of == nil {
+		return nil
+	}
+	return of.Elem()
+}
+
+// fieldType is the type of an object's property, or nil. Named means that CEL can spell the property's name.
+func fieldType(of *expr.Type, property string) (_ *expr.Type, named bool) {
+	escaped, named := expr.Escape(property)
+	if !named || of == nil {
+		return nil, named
+	}
+	return of.Fields()[escaped], true
 }
 
 // compileLevel makes the rules of one level ready.
@@ -91,7 +121,7 @@ func compileLevel(env *expr.Env, n *node, of *expr.Type) []compiledRule {
 			o.Result = cel.StringType
 			c.message, c.msgErr = env.Compile(r.MessageExpression, o)
 			if c.msgErr != nil {
-				c.msgErr = errors.New("messageExpression " + strings.Replace(c.msgErr.Error(), "cel expression must", "must", 1))
+				c.msgErr = errors.New("messageExpression " + strings.TrimPrefix(strings.TrimPrefix(c.msgErr.Error(), "cel expression "), "program "))
 			}
 		}
 		out[i] = c
@@ -120,14 +150,14 @@ func typeOf(n *node, whole bool, name string) *expr.Type {
 	}
 	switch n.typ {
 	case "array":
-		elem := typeOf(n.items, n.items != nil && n.items.embedded, name+".items")
+		elem := typeOf(n.items, n.items != nil && n.items.embedded, name+".@idx")
 		if elem == nil {
 			return nil
 		}
 		return expr.List(elem, limit(n.props.MaxItems))
 	case "object":
 		if n.additional != nil && !whole {
-			elem := typeOf(n.additional, n.additional.embedded, name+".values")
+			elem := typeOf(n.additional, n.additional.embedded, name+".@elem")
 			if elem == nil {
 				return nil
 			}
@@ -181,7 +211,8 @@ func longest(of []JSON) (length int64) {
 // fields are those that rules can name: a whole object has apiVersion, kind, and a metadata with name and generateName, whatever its schema says.
 func (n *node) fields(whole bool) map[string]*node {
 	meta := n.properties["metadata"]
-	if !whole || n.properties["apiVersion"] != nil && n.properties["kind"] != nil && meta != nil && meta.properties["name"] != nil && meta.properties["generateName"] != nil {
+	isText := func(c *node) bool { return c != nil && c.typ == "string" }
+	if !whole || isText(n.properties["apiVersion"]) && isText(n.properties["kind"]) && meta != nil && isText(meta.properties["name"]) && isText(meta.properties["generateName"]) {
 		return n.properties
 	}
 	text := func(name string, length int) *node {
@@ -217,11 +248,12 @@ func objectType(n *node, whole bool, name string) *expr.Type {
 	}
 	min := int64(2) // {}
 	for field, c := range properties {
-		t := typeOf(c, c.embedded, name+"."+field)
+		escaped, named := expr.Escape(field)
+		t := typeOf(c, c.embedded, name+"."+escaped)
 		if t == nil {
 			continue
 		}
-		if escaped, ok := expr.Escape(field); ok {
+		if named {
 			fields[escaped] = t
 		}
 		if required[field] && !c.hasDef {

@@ -23,6 +23,15 @@ func celValue(n *node, v any) ref.Val {
 		}
 		return types.NewErr("invalid data, got null for schema with nullable=false")
 	}
+	if n.intOrString { // whatever its type says
+		switch t := v.(type) {
+		case string:
+			return types.String(t)
+		case int64:
+			return types.Int(t)
+		}
+		return types.NewErr("invalid data, expected XIntOrString value to be either a string or integer")
+	}
 	switch t := v.(type) {
 	case map[string]any:
 		if n.typ == "object" {
@@ -33,14 +42,11 @@ func celValue(n *node, v any) ref.Val {
 			return celList(n, t)
 		}
 	case string:
-		if n.intOrString {
-			return types.String(t)
-		}
 		if n.typ == "string" {
 			return celString(n.props.Format, t)
 		}
 	case int64:
-		if n.intOrString || n.typ == "integer" {
+		if n.typ == "integer" {
 			return types.Int(t)
 		}
 		if n.typ == "number" {
@@ -61,8 +67,6 @@ func celValue(n *node, v any) ref.Val {
 // mistyped is a value that does not have the type of its schema, or whose schema has none.
 func mistyped(n *node, v any) ref.Val {
 	switch {
-	case n.intOrString:
-		return types.NewErr("invalid data, expected XIntOrString value to be either a string or integer")
 	case n.typ == "":
 		return preserved{v}
 	case n.typ == "object":

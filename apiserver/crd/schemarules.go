@@ -72,12 +72,22 @@ func checkStructure(env func() (*expr.Env, error), p *JSONSchemaProps, at *field
 
 // unsupported returns an error if a schema uses, at any level, a keyword that has no structural form.
 func unsupported(p *JSONSchemaProps) (err error) {
-	if p.Schema != "" {
-		return errors.New("OpenAPIV3Schema 'schema' is not supported")
+	for _, keyword := range []struct {
+		name string
+		set  bool
+	}{
+		{"id", p.ID != ""}, {"schema", p.Schema != ""}, {"$ref", p.Ref != nil && *p.Ref != ""}, {"patternProperties", len(p.PatternProperties) > 0},
+		{"dependencies", len(p.Dependencies) > 0}, {"additionalItems", p.AdditionalItems != nil}, {"definitions", len(p.Definitions) > 0},
+	} {
+		if keyword.set {
+			return fmt.Errorf("OpenAPIV3Schema '%s' is not supported", keyword.name)
+		}
 	}
-	if p.ID != "" || p.Ref != nil && *p.Ref != "" || len(p.PatternProperties)+len(p.Dependencies)+len(p.Definitions) > 0 || p.AdditionalItems != nil ||
-		p.Items != nil && len(p.Items.JSONSchemas) > 0 || p.XPreserveUnknownFields != nil && !*p.XPreserveUnknownFields {
-		return errors.New("the schema uses an unsupported keyword") // which schemaRules.supported names
+	if p.XPreserveUnknownFields != nil && !*p.XPreserveUnknownFields {
+		return errors.New("internal error: 'x-kubernetes-preserve-unknown-fields' must be true or undefined")
+	}
+	if p.Items != nil && len(p.Items.JSONSchemas) > 0 {
+		return errors.New("OpenAPIV3Schema 'items' must be a schema, but is an array")
 	}
 	each(p, func(c *JSONSchemaProps) {
 		if err == nil {
@@ -313,18 +323,20 @@ func validateListMap(p *JSONSchemaProps, at, keysAt *field.Path) (errs field.Err
 	case p.Items.Schema == nil:
 		return append(errs, field.Invalid(at.Child("items"), "", "must only have a single schema if x-kubernetes-list-type is map"))
 	case p.Items.Schema.Type != "object":
-		return append(errs, field.Invalid(at.Child("items").Child("type"), p.Items.Schema.Type, "must be object if parent array's x-kubernetes-list-type is map"))
+		errs = append(errs, field.Invalid(at.Child("items").Child("type"), p.Items.Schema.Type, "must be object if parent array's x-kubernetes-list-type is map"))
 	}
 	items := p.Items.Schema
 	for i, key := range p.XListMapKeys {
 		at := at.Child("items").Child("properties").Key(key)
 		child, ok := items.Properties[key]
-		if !ok {
+		switch {
+		case items.Type != "object":
+		case !ok:
 			errs = append(errs, field.Invalid(keysAt, p.XListMapKeys, "entries must all be names of item properties"))
-		} else if child.Type == "array" || child.Type == "object" {
+		case child.Type == "array" || child.Type == "object":
 			errs = append(errs, field.Invalid(at.Child("type"), items.Type, "must be a scalar type if parent array's x-kubernetes-list-type is map"))
 		}
-		if slices.Contains(p.XListMapKeys[:i], key) {
+		if items.Type == "object" && slices.Contains(p.XListMapKeys[:i], key) {
 			errs = append(errs, field.Invalid(keysAt, p.XListMapKeys, "must not contain duplicate entries"))
 		}
 		if ok && !slices.Contains(items.Required, key) && child.Default == nil {

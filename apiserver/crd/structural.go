@@ -2,6 +2,7 @@ package crd
 
 import (
 	"fmt"
+	"reflect"
 	"regexp"
 	"slices"
 
@@ -106,8 +107,8 @@ func structuralMeta(p *JSONSchemaProps, lvl level, at *field.Path) (errs field.E
 			allowed = allowed && (name == "name" || name == "generateName")
 		}
 		rest := meta
-		rest.Properties, rest.Type, rest.Description, rest.Default = nil, "", "", nil
-		if !allowed || !isEmpty(&rest) || meta.Description != "" {
+		rest.Properties, rest.Type, rest.Default = nil, "", nil
+		if !allowed || !isEmpty(rest) {
 			errs = append(errs, field.Forbidden(at, "must not specify anything other than name and generateName, but metadata is implicitly specified"))
 		}
 	}
@@ -121,11 +122,24 @@ func eitherType(of []JSONSchemaProps) bool {
 	}
 	for _, each := range of {
 		each.Type = ""
-		if !isEmpty(&each) {
+		if isClosed(&each) {
+			each.AdditionalProperties = nil
+		}
+		if !isEmpty(each) {
 			return false
 		}
 	}
 	return true
+}
+
+// isEmpty reports whether a schema has no keywords. To kube-apiserver, only some keywords with an empty value count as absent.
+func isEmpty(p JSONSchemaProps) bool {
+	if len(p.Enum)+len(p.AllOf)+len(p.AnyOf)+len(p.OneOf) > 0 || p.Items != nil && p.Items.Schema != nil {
+		return false
+	}
+	p.Enum, p.AllOf, p.AnyOf, p.OneOf, p.Items = nil, nil, nil, nil, nil
+	p.Ref, p.PatternProperties, p.Dependencies, p.Definitions = nil, nil, nil, nil // see unsupported
+	return reflect.ValueOf(p).IsZero()
 }
 
 // valueRules checks the value validation of a level: alternatives may say nothing about structure.

@@ -2,7 +2,6 @@ package crd
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -20,8 +19,10 @@ var specPath = field.NewPath("spec")
 // apiextensions-apiserver, pkg/apis/apiextensions/validation.
 func validateDefinition(env func() (*expr.Env, error), d, old *CustomResourceDefinition) field.ErrorList {
 	var errs field.ErrorList
-	if want := d.Spec.Names.Plural + "." + d.Spec.Group; old == nil && d.Name != "" && d.Name != want {
-		errs = append(errs, field.Invalid(field.NewPath("metadata", "name"), d.Name, `must be spec.names.plural+"."+spec.group`))
+	for _, each := range []struct{ name, value string }{{"generateName", d.GenerateName}, {"name", d.Name}} {
+		if old == nil && each.value != "" && each.value != d.Spec.Names.Plural+"."+d.Spec.Group {
+			errs = append(errs, field.Invalid(field.NewPath("metadata", each.name), each.value, `must be spec.names.plural+"."+spec.group`))
+		}
 	}
 	errs = append(errs, validateSpec(env, d, old)...)
 	if old != nil {
@@ -57,7 +58,7 @@ func validateStatus(d *CustomResourceDefinition) field.ErrorList {
 		}
 	}
 	for i, name := range stored {
-		if !slices.ContainsFunc(d.Spec.Versions, func(v DefinitionVersion) bool { return v.Name == name }) {
+		if d.Spec.version(name) == nil && !slices.Contains(stored[i+1:], name) {
 			errs = append(errs, field.Invalid(at.Index(i), name, fmt.Sprintf("missing from spec.versions; %[1]s was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in %[1]s and removes %[1]s from status.storedVersions", name)))
 		}
 	}
@@ -103,7 +104,7 @@ func validateSpec(env func() (*expr.Env, error), d, old *CustomResourceDefinitio
 			errs = append(errs, field.Invalid(at.Child("deprecationWarning"), *v.DeprecationWarning, msg))
 		}
 		if !same.schema {
-			errs = append(errs, validateVersionSchema(env, v, old, hasStatus(*v), at.Child("schema"))...)
+			errs = append(errs, validateVersionSchema(env, v, old, hasStatus(*s.version(v.Name)), at.Child("schema"))...)
 		}
 		errs = append(errs, validateVersion(v, same.not(), at)...)
 		if !same.selectable {
@@ -203,7 +204,7 @@ func validateVersionSchema(env func() (*expr.Env, error), v *DefinitionVersion, 
 	}
 	if old != nil {
 		if was := old.Spec.version(v.Name); was != nil && was.Schema != nil && equality.Semantic.DeepEqual(was.Schema, v.Schema) {
-			if status && !slices.ContainsFunc(old.Spec.Versions, hasStatus) {
+			if status && !hasStatus(*was) {
 				return validateRoot(v.Schema.OpenAPIV3Schema, at.Child("openAPIV3Schema"))
 			}
 			return nil
@@ -219,20 +220,4 @@ func (s *Spec) version(name string) *DefinitionVersion {
 		}
 	}
 	return nil
-}
-
-func isEmpty(p *JSONSchemaProps) bool { return reflect.ValueOf(*p).IsZero() || emptyProps(p) }
-
-func emptyProps(p *JSONSchemaProps) bool {
-	v := reflect.ValueOf(p).Elem()
-	for i := range v.NumField() {
-		f := v.Field(i)
-		if (f.Kind() == reflect.Slice || f.Kind() == reflect.Map) && f.Len() == 0 {
-			continue
-		}
-		if !f.IsZero() {
-			return false
-		}
-	}
-	return true
 }

@@ -35,16 +35,19 @@ func validateKeywords(n *node, base *field.Path, v, old any, known bool) field.E
 
 // walker goes down a value and its schema side by side.
 type walker struct {
-	base     *field.Path
-	errs     field.ErrorList
-	reported map[string]bool // allOf, anyOf and oneOf may repeat the error of a property
+	base      *field.Path
+	inDefault bool
+	errs      field.ErrorList
+	reported  map[string]bool // allOf, anyOf and oneOf may repeat the error of a property
 }
 
 func (w *walker) value(n *node, at trail, v, old any, known bool) {
 	if n == nil || len(w.errs) >= maxValueErrors || known && unchanged(n, v, old) {
 		return
 	}
-	if !n.keywords.valid(v) {
+	if w.inDefault {
+		w.report(n.keywords.defaultProblems(at.dotted(), v))
+	} else if !n.keywords.valid(v) {
 		w.report(n.keywords.problems(at.dotted(), v))
 	}
 	switch v := v.(type) {

@@ -126,6 +126,9 @@ func validateSelectable(v *DefinitionVersion, split bool, needs string, parent *
 	if split || v.Schema == nil || v.Schema.OpenAPIV3Schema == nil {
 		return field.ErrorList{field.Invalid(at, "", "may only be set when "+needs)}
 	}
+	if err := unsupported(v.Schema.OpenAPIV3Schema); err != nil {
+		errs = append(errs, field.Invalid(parent.Child("schema.openAPIV3Schema"), "", err.Error()))
+	}
 	seen := map[string]bool{}
 	for i, f := range v.SelectableFields {
 		at := at.Index(i).Child("jsonPath")

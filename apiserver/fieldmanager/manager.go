@@ -146,14 +146,7 @@ func (m *Manager) general(ctx context.Context, k *kind.Kind, subresource string)
 	if err != nil {
 		return nil, err
 	}
-	versions := m.versions()
-	if k.Custom != nil { // a manager may have used a version that is no longer served
-		for _, v := range append([]*kind.Kind{k.Stored()}, k.Stored().Former...) {
-			if !slices.Contains(versions, v) {
-				versions = append(slices.Clip(versions), v)
-			}
-		}
-	}
+	versions := m.allVersions(k)
 	c := converter{types: t, manager: m, ctx: ctx, versions: versions}
 	filters := make(map[fieldpath.APIVersion]fieldpath.Filter, len(versions))
 	for _, v := range versions {
@@ -172,6 +165,20 @@ func (m *Manager) general(ctx context.Context, k *kind.Kind, subresource string)
 		m.mu.Unlock()
 	}
 	return f, nil
+}
+
+// allVersions returns the versions that a manager may have used. For a CRD, they include those that are not served.
+func (m *Manager) allVersions(k *kind.Kind) []*kind.Kind {
+	versions := m.versions()
+	if k.Custom == nil {
+		return versions
+	}
+	for _, v := range append([]*kind.Kind{k.Stored()}, k.Stored().Former...) {
+		if !slices.Contains(versions, v) {
+			versions = append(slices.Clip(versions), v)
+		}
+	}
+	return versions
 }
 
 // typesOf makes the merge types of a version when it is first written.

@@ -82,7 +82,8 @@ func (s *Scale) path(k *kind.Kind) fieldpath.Path {
 		return path
 	}
 	if k.Custom != nil { // the path is declared, and may lead into an atomic value
-		for _, name := range strings.Split(k.Custom.Unscaled(k.New()), ".")[1:] {
+		declared, _ := k.Custom.Unscaled(k.New()) // an empty object has no field of the wrong type
+		for _, name := range strings.Split(declared, ".")[1:] {
 			path = append(path, fieldpath.PathElement{FieldName: &name})
 		}
 	} else if t, err := s.of.typesOf(k); err == nil && k.Scale != nil {
@@ -118,7 +119,7 @@ func replicasPath(k *kind.Kind, t *types) fieldpath.Path {
 
 func (s *Scale) handler(k *kind.Kind, parent []metav1.ManagedFieldsEntry) *managedfields.ScaleHandler {
 	paths := managedfields.ResourcePathMappings{}
-	for _, v := range s.of.versions() {
+	for _, v := range s.of.allVersions(k) {
 		paths[v.APIVersion()] = s.path(v)
 	}
 	return managedfields.NewScaleHandler(parent, k.GroupVersionKind().GroupVersion(), paths)

@@ -20,6 +20,7 @@ type Custom struct {
 	// Ratcheted returns warnings about what the validation of an update, which found errs, has ignored in unchanged values.
 	Ratcheted func(obj, old Instance, errs field.ErrorList) []string
 
-	// Unscaled returns the path of the replica count if the version has a scale subresource and obj lacks that field.
-	Unscaled func(obj Instance) string
+	// Unscaled returns the path of the replica count if the version has a scale subresource and obj lacks that field. It
+	// returns an error if a field of the Scale has the wrong type, as it may after a write to another version.
+	Unscaled func(obj Instance) (string, error)
 }
