@@ -67,7 +67,8 @@ func (b *customBuilder) withSchema(version, schema jsonObject) jsonObject {
 		}
 		if name != "1 z" && chance(b.r, 60) {
 			column := jsonObject{"name": name, "type": pick(b.r, "string", "string", "string", "integer", "number", "boolean", "date"),
-				"jsonPath": ".spec." + name + pick(b.r, "", "", "", "", "[0]", "[*]", "[-1]", "[1:]", ".k1", ".a\\.b", "['k1']", "[*].name", `[?(@.name=="ab")].name`, "[?(@.port>1)].port", "[")}
+				"jsonPath": ".spec." + name + pick(b.r, "", "", "", "", "[0]", "[*]", "[-1]", "[1:]", ".k1", ".a\\.b", "['k1']", "[*].name", `[?(@.name=="ab")].name`, "[?(@.port>1)].port", "[",
+					"[1,0]", "[::2]", "['a.b']", `["k1"]`, `[?(@>"ab")]`, "[?(@==2)]", "[?(@.a)]")}
 			b.maybe(column, 20, "priority", 1)
 			columns = append(columns, column)
 		}

@@ -30,7 +30,8 @@ func oddKeywords(r *rand.Rand) jsonObject {
 		one(xPreserve, true, false, nil), one(xEmbedded, true), one(xEither, true), one(xMapType, "atomic", "granular", "other", nil),
 		one(xListType, "atomic", "set", "map", "other", nil), one(xListKeys, []any{"a"}, []any{"name", "name"}, []any{"missing"}, nil),
 		rule("rule", "", " ", "1", "self.", "nothing", "self == oldSelf", "true\n|| true", "self.missing", "self + 1 > 0", "self.all(a, self.all(b, self.all(c, a == b)))",
-			"'a'.matches('(')", "duration('x') > duration('1s')", "[1, 'a'].size() > 0", "dyn(true)"),
+			"'a'.matches('(')", "duration('x') > duration('1s')", "[1, 'a'].size() > 0", "dyn(true)",
+			"'a'.find('(') == ''", "quantity('1').sign() == 1", "cidr('::/0').isMask()", "ip('a').family() == 4"),
 		rule("message", " ", "a\nb"), rule("messageExpression", " ", "1", "self.", "string(self)", "'a' + self"), rule("reason", "", "Other"),
 		rule("optionalOldSelf", true, false), rule("fieldPath", " ", "a", ".", ".a", ".a.b", "[0]", "['a']", `["a"]`, ".a[", "['a\\q']", ".a\n", ".k1.a"),
 	)
@@ -50,7 +51,7 @@ func oddSpec(r *rand.Rand) oracle.Edit {
 	return pick(r,
 		one("spec.scope", "", "Other", "Cluster", "Namespaced"), one("spec.group", "", "${id}", "${id}.k8s.io", "${id}_"), one("spec.preserveUnknownFields", true),
 		one("spec.names."+pick(r, "plural", "singular", "kind", "listKind"), "", "Widget", "a b", "others"),
-		one("spec.names."+pick(r, "shortNames", "categories"), []any{"w"}, []any{"W", ""}), one("metadata.name", "${id}", "${id}_"),
+		one("spec.names."+pick(r, "shortNames", "categories"), []any{"w"}, []any{"W", ""}), one("metadata."+pick(r, "name", "generateName"), "${id}", "${id}_"),
 		one("spec.conversion", jsonObject{}, jsonObject{"strategy": "Other"}, jsonObject{"strategy": pick(r, "None", "Webhook", "Webhook"), "webhook": webhook}),
 		one("spec.versions", nil), one(version+"name", "", "V1", "v2"), one(version+"storage", true, false), one(version+"schema", nil, jsonObject{}),
 		one(version+"deprecationWarning", "", "old", "a\n"), one(version+"subresources", nil, jsonObject{"status": jsonObject{}}),
