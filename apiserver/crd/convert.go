@@ -54,8 +54,16 @@ type converter struct {
 func (c converter) to(k *kind.Kind) func(context.Context, []kind.Instance) ([]kind.Instance, error) {
 	return func(ctx context.Context, in []kind.Instance) ([]kind.Instance, error) {
 		out, err := c.convert(ctx, k, in)
-		for i := 0; i < len(out) && k.Prune != nil; i++ {
-			k.Prune(out[i])
+		for _, obj := range out {
+			if k.Prune != nil {
+				k.Prune(obj)
+			}
+			meta, _ := content(obj)["metadata"].(map[string]any)
+			for _, name := range []string{"labels", "annotations"} { // An apply can leave them empty, which no read returns.
+				if m, ok := meta[name].(map[string]any); ok && len(m) == 0 {
+					delete(meta, name)
+				}
+			}
 		}
 		return out, err
 	}
@@ -82,13 +90,6 @@ func (c converter) convert(ctx context.Context, k *kind.Kind, in []kind.Instance
 		}
 		out[i] = k.Copy(obj)
 		k.Stamp(out[i])
-		if meta, ok := content(out[i])["metadata"].(map[string]any); ok {
-			for _, name := range []string{"labels", "annotations"} { // An apply can leave them empty, which no read returns.
-				if m, ok := meta[name].(map[string]any); ok && len(m) == 0 {
-					delete(meta, name)
-				}
-			}
-		}
 	}
 	if len(asked) == 0 {
 		return out, nil
