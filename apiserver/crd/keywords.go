@@ -135,11 +135,15 @@ func levelSchema(p *JSONSchemaProps, literal bool) *spec.Schema {
 			level.Properties[name] = JSONSchemaProps{}
 		}
 	}
-	return openAPI(&level, literal)
+	s := openAPI(&level, literal)
+	if isClosed(p) {
+		s.AdditionalProperties = &spec.SchemaOrBool{}
+	}
+	return s
 }
 
 // openAPI converts the keywords that validate values to kube-openapi's form. Literal keeps unsupported formats and ignores
-// x-kubernetes-int-or-string, as kube-apiserver does when it validates a default.
+// x-kubernetes-int-or-string and additionalProperties, as kube-apiserver does when it validates a default.
 func openAPI(p *JSONSchemaProps, literal bool) *spec.Schema {
 	if p == nil {
 		return nil
@@ -174,7 +178,7 @@ func openAPI(p *JSONSchemaProps, literal bool) *spec.Schema {
 	if p.Items != nil && p.Items.Schema != nil {
 		s.Items = &spec.SchemaOrArray{Schema: openAPI(p.Items.Schema, literal)}
 	}
-	if isClosed(p) {
+	if isClosed(p) && !literal {
 		s.AdditionalProperties = &spec.SchemaOrBool{}
 	}
 	if len(p.Properties) > 0 {

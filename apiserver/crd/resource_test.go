@@ -157,3 +157,9 @@ func TestScaleWithoutReplicas(t *testing.T) {
 	code, _ = p.patch(all+"/a/scale", "{spec: {replicas: 1}}")
 	require.Equal(t, 200, code)
 }
+
+func TestDefaultIgnoresClosedAlternatives(t *testing.T) {
+	p := start(t, crd.Config{})
+	p.define(games("x: {type: object, properties: {a: {type: string}}, anyOf: [{additionalProperties: false}], default: {a: b}}"))
+	require.Contains(t, p.bad(422, "POST", all, game("a", "{x: {a: b}}")), "forbidden property", "objects are still held to them")
+}
