@@ -1,6 +1,7 @@
 package builtin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -44,7 +45,7 @@ func clusterNodePorts(ports PortRange, services *holders) admission.Plugin {
 				return err
 			}
 			defer done()
-			used := &usedPorts{by: held}
+			used := &usedPorts{others: held, own: map[int32]bool{}}
 			if r.Old == nil {
 				shareRequestedPorts(&svc.Spec)
 			}
@@ -74,59 +75,80 @@ func shareRequestedPorts(s *corev1.ServiceSpec) {
 	}
 }
 
-// requestPorts reports ports that a service asks for and can't have.
+// requestPorts reports a node port that a Service asks for and cannot have. In a new Service, only ports with the same
+// number can share one.
 func requestPorts(svc *corev1.Service, old kind.Instance, ports PortRange, used *usedPorts) error {
-	held := make(map[string]bool)
-	hadHealthPort := false
-	if old, ok := old.(*corev1.Service); ok && old != nil {
-		hadHealthPort = wantsHealthPort(&old.Spec) // Validation rejects a change.
-		for _, claim := range serviceClaims(old) {
-			held[claim] = true
+	before, isUpdate := old.(*corev1.Service)
+	mine := map[int32]bool{0: true}
+	if isUpdate {
+		for _, p := range before.Spec.Ports {
+			mine[p.NodePort], used.own[p.NodePort] = true, true
 		}
+		used.own[before.Spec.HealthCheckNodePort] = true
 	}
-	wrong := func(protocol corev1.Protocol, port int32) string {
-		switch claim := NodePortClaim(protocol, port); {
-		case port == 0 || held[claim]:
+	take := func(port int32) (problem string) {
+		switch {
 		case !ports.contains(port):
 			return "provided port is not in the valid range. The range of valid ports is " + ports.String()
-		case used.has(claim):
+		case used.has(port):
 			return "provided port is already allocated"
 		}
+		used.own[port] = true
 		return ""
 	}
-	listed := make(seen[corev1.ServicePort], len(svc.Spec.Ports))
+	first := make(map[int32]int32, len(svc.Spec.Ports))
 	for i, p := range svc.Spec.Ports {
-		if listed.add(corev1.ServicePort{Protocol: p.Protocol, Port: p.Port, NodePort: p.NodePort}, nil) != nil {
-			continue // Validation rejects the duplicate.
+		if mine[p.NodePort] || first[p.Port] == p.NodePort {
+			continue
 		}
-		if why := wrong(p.Protocol, p.NodePort); why != "" {
-			return invalidService(svc, field.Invalid(field.NewPath("spec", "ports").Index(i).Child("nodePort"), p.NodePort, why))
+		if problem := take(p.NodePort); problem != "" {
+			return invalidService(svc, field.Invalid(field.NewPath("spec", "ports").Index(i).Child("nodePort"), p.NodePort, problem))
 		}
-		if p.NodePort != 0 {
-			used.add(NodePortClaim(p.Protocol, p.NodePort))
-		}
+		mine[p.NodePort], first[p.Port] = isUpdate, cmp.Or(first[p.Port], p.NodePort)
 	}
-	if n := svc.Spec.HealthCheckNodePort; wantsHealthPort(&svc.Spec) && !hadHealthPort {
-		if why := wrong(corev1.ProtocolTCP, n); why != "" {
-			return apierrors.NewInternalError(fmt.Errorf("failed to allocate requested HealthCheck NodePort %d: %s", n, why))
+	hadHealthPort := isUpdate && wantsHealthPort(&before.Spec) // Validation rejects a change.
+	if n := svc.Spec.HealthCheckNodePort; n != 0 && wantsHealthPort(&svc.Spec) && !hadHealthPort {
+		if problem := take(n); problem != "" {
+			return apierrors.NewInternalError(fmt.Errorf("failed to allocate requested HealthCheck NodePort %d: %s", n, problem))
 		}
 	}
 	return nil
 }
 
-// usedPorts are the node ports, by their claims, that others have and those that the Service has got by now.
+// usedPorts are the node ports of other Services and those that this Service has so far. A port is taken for all protocols at once.
 type usedPorts struct {
-	by  func(claim string) bool
-	own map[string]bool
+	others func(claim string) bool
+	own    map[int32]bool
 }
 
-func (u *usedPorts) has(claim string) bool { return u.own[claim] || u.by(claim) }
+func (u *usedPorts) has(port int32) bool {
+	return u.own[port] || slices.ContainsFunc([]corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP, corev1.ProtocolSCTP},
+		func(p corev1.Protocol) bool { return u.others(NodePortClaim(p, port)) })
+}
 
-func (u *usedPorts) add(claim string) {
-	if u.own == nil {
-		u.own = map[string]bool{}
+// takeFree takes a random free port of the range. It returns 0 if there is none.
+func (u *usedPorts) takeFree(ports PortRange) int32 {
+	n := ports.Last - ports.First + 1
+	if n <= 0 {
+		return 0
 	}
-	u.own[claim] = true
+	// The lowest ports are taken last, so that they stay free for Services that ask for one. Source: KEP 3668.
+	var static int32
+	if n > 16 {
+		static = min(max(16, n/32), 128)
+	}
+	start := rand.Int32N(n - static)
+	for i := range n {
+		port := ports.Last - i
+		if i < n-static {
+			port = ports.First + static + (start+i)%(n-static)
+		}
+		if !u.has(port) {
+			u.own[port] = true
+			return port
+		}
+	}
+	return 0
 }
 
 // wantsHealthPort says whether a load balancer asks each node for whether it has endpoints.
@@ -134,61 +156,23 @@ func wantsHealthPort(s *corev1.ServiceSpec) bool {
 	return s.Type == corev1.ServiceTypeLoadBalancer && s.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 }
 
-// assignPorts fills the node ports that are missing. Ports that differ in protocol alone share a number, where it is free.
+// assignPorts fills the node ports that are missing. In a new Service, ports that differ only in protocol share one.
 func assignPorts(s *corev1.ServiceSpec, ports PortRange, used *usedPorts, isNew bool) bool {
 	shared := make(map[int32]int32, len(s.Ports))
-	for _, p := range s.Ports {
-		if p.NodePort != 0 {
-			shared[p.Port] = p.NodePort
-			used.add(NodePortClaim(p.Protocol, p.NodePort))
-		}
-	}
-	pick := func(protocol corev1.Protocol, preferred int32) int32 {
-		if preferred != 0 && !used.has(NodePortClaim(protocol, preferred)) {
-			used.add(NodePortClaim(protocol, preferred))
-			return preferred
-		}
-		n := ports.Last - ports.First + 1
-		if n <= 0 {
-			return 0
-		}
-		// The lowest ports are taken last, so that they stay free for Services that ask for one. Source: KEP 3668.
-		var static int32
-		if n > 16 {
-			static = min(max(16, n/32), 128)
-		}
-		start := rand.Int32N(n - static)
-		for i := range n {
-			port := ports.Last - i
-			if i < n-static {
-				port = ports.First + static + (start+i)%(n-static)
-			}
-			if claim := NodePortClaim(protocol, port); !used.has(claim) {
-				used.add(claim)
-				return port
-			}
-		}
-		return 0
-	}
-	assigned := make(map[corev1.ServicePort]int32, len(s.Ports))
 	for i := range s.Ports {
 		p := &s.Ports[i]
 		if p.NodePort != 0 || !needsNodePorts(s) {
 			continue
 		}
-		key := corev1.ServicePort{Protocol: p.Protocol, Port: p.Port}
-		if p.NodePort = assigned[key]; p.NodePort != 0 {
-			continue // Validation rejects the duplicate.
+		if !isNew || shared[p.Port] == 0 {
+			shared[p.Port] = used.takeFree(ports)
 		}
-		if p.NodePort = pick(p.Protocol, shared[p.Port]); p.NodePort == 0 {
+		if p.NodePort = shared[p.Port]; p.NodePort == 0 {
 			return false
-		}
-		if shared[p.Port] = p.NodePort; isNew {
-			assigned[key] = p.NodePort
 		}
 	}
 	if wantsHealthPort(s) && s.HealthCheckNodePort == 0 {
-		s.HealthCheckNodePort = pick(corev1.ProtocolTCP, 0)
+		s.HealthCheckNodePort = used.takeFree(ports)
 		return s.HealthCheckNodePort != 0
 	}
 	return true

@@ -152,6 +152,24 @@ func TestNodePorts(t *testing.T) {
 	require.ErrorContains(t, err, "provided port is already allocated")
 }
 
+func TestNodePortsAreTakenForAllProtocols(t *testing.T) {
+	other := stored(t, serviceOf("type: NodePort, ports: [{port: 80, nodePort: 30000}]"))
+	other.SetName("other")
+	own := stored(t, serviceOf("type: NodePort, ports: [{name: a, port: 1, nodePort: 30001}]"))
+	plugin := builtin.NodePorts(builtin.PortRange{}, objects{other})
+	const twoNumbers = "type: NodePort, ports: [{name: a, port: 1, nodePort: 30002}, {name: b, port: 2, protocol: UDP, nodePort: 30002}]"
+	for spec, old := range map[string]kind.Instance{
+		"type: NodePort, ports: [{port: 1, protocol: UDP, nodePort: 30000}]": nil,
+		twoNumbers: nil,
+		"type: LoadBalancer, externalTrafficPolicy: Local, healthCheckNodePort: 30001, ports: [{name: a, port: 1}]": own,
+	} {
+		_, err := admit(t, plugin, serviceOf(spec), old)
+		require.ErrorContains(t, err, "provided port is already allocated", spec)
+	}
+	_, err := admit(t, plugin, serviceOf(twoNumbers), own)
+	require.NoError(t, err, "an update may share a node port between numbers")
+}
+
 func TestPriority(t *testing.T) {
 	class := func(name string, value int32, isDefault bool) *schedulingv1.PriorityClass {
 		c := kind.PriorityClass.New()
