@@ -28,8 +28,12 @@ func newSelectorCheck() selectorCheck {
 			if err != nil {
 				return field.ErrorList{field.InternalError(at, err)}
 			}
-			if _, err := c.Compile(s.CEL.Expression); err != nil {
+			selector, err := c.Compile(s.CEL.Expression)
+			if err != nil {
 				return field.ErrorList{field.Invalid(at, s.CEL.Expression, err.Error())}
+			}
+			if selector.MaxCost() > resourcev1.CELSelectorExpressionMaxCost {
+				return field.ErrorList{field.Forbidden(at, "too complex, exceeds cost limit")}
 			}
 			return nil
 		})

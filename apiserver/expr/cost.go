@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"cmp"
 	"math"
 	"net/netip"
 	"strings"
@@ -53,9 +54,13 @@ func (e estimator) EstimateSize(n checker.AstNode) *checker.SizeEstimate {
 			if t.cel.Kind() != types.MapKind {
 				return nil
 			}
-			t = &Type{} // upstream gives keys no length
+			t = cmp.Or(t.key, &Type{}) // upstream gives the keys in a CRD no length
 		default:
-			t = t.fields[name]
+			if t.key != nil {
+				t = t.elem
+			} else {
+				t = t.fields[name]
+			}
 		}
 	}
 	if t == nil {

@@ -19,6 +19,7 @@ type Type struct {
 	min    int64 // bytes of the smallest value in JSON
 	elem   *Type // of a list, or a map's values
 	fields map[string]*Type
+	key    *Type  // of a BoundedMap's keys
 	name   string // of an object's type
 }
 
@@ -39,6 +40,13 @@ func Map(elem *Type, max int64) *Type {
 		max = (MaxRequestBytes - 2) / (elem.min + 6)
 	}
 	return &Type{cel: cel.MapType(cel.StringType, elem.cel), max: max, min: 2, elem: elem}
+}
+
+// BoundedMap is like Map with keys of at most keyLength characters. Its bounds also hold for values that are selected as fields.
+func BoundedMap(elem *Type, max, keyLength int64) *Type {
+	t := Map(elem, max)
+	t.key = Simple(cel.StringType, keyLength, 2)
+	return t
 }
 
 // Object makes the type of objects with fields, by their escaped names. Name must be its own in a rule.

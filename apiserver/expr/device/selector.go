@@ -49,7 +49,9 @@ func NewCompiler() (*Compiler, error) {
 	// Attributes are of any type: a scalar or a list of them.
 	attribute := expr.Simple(cel.DynType, resourcev1.DeviceAttributeMaxValueLength, 1)
 	most := int64(resourcev1.ResourceSliceMaxAttributesAndCapacitiesPerDevice)
-	byDomain := func(t *expr.Type) *expr.Type { return expr.Map(expr.Map(t, most), most) }
+	byDomain := func(t *expr.Type) *expr.Type {
+		return expr.BoundedMap(expr.BoundedMap(t, most, resourcev1.DeviceMaxIDLength), most, resourcev1.DeviceMaxDomainLength)
+	}
 	return &Compiler{env: env, known: memory.New[compiled](remembered), device: expr.Object("kubernetes.DRADevice", map[string]*expr.Type{
 		"driver":                   expr.Simple(cel.StringType, resourcev1.DriverNameMaxLength, 2),
 		"allowMultipleAllocations": expr.Simple(cel.BoolType, 1, 4),
@@ -60,6 +62,9 @@ func NewCompiler() (*Compiler, error) {
 
 // Selector is a compiled device selector expression.
 type Selector struct{ program *expr.Program }
+
+// MaxCost returns the estimated cost of the selector for the largest device that the API allows.
+func (s *Selector) MaxCost() uint64 { return s.program.Estimate }
 
 // Compile compiles a selector expression. The error message is suitable for showing to the expression's author.
 func (c *Compiler) Compile(text string) (*Selector, error) {
