@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/expr"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/gonames"
 )
@@ -230,6 +231,8 @@ func validateConstraints(failure *admissionv1.FailurePolicyType, param *admissio
 		here := at.Child("variables").Index(i)
 		if strings.TrimSpace(v.Name) == "" {
 			errs = append(errs, field.Required(here.Child("name"), "name is not specified"))
+		} else if !expr.Identifier(v.Name) {
+			errs = append(errs, field.Invalid(here.Child("name"), v.Name, "must be a valid CEL identifier"))
 		}
 		if strings.TrimSpace(v.Expression) == "" {
 			errs = append(errs, field.Required(here.Child("expression"), "expression is not specified"))
@@ -246,8 +249,11 @@ func validateParamKind(p *admissionv1.ParamKind, at *field.Path) field.ErrorList
 	} else if gv, err := schema.ParseGroupVersion(p.APIVersion); err != nil {
 		errs = append(errs, field.Invalid(here, p.APIVersion, err.Error()))
 	} else {
-		errs = append(errs, mayName(gv.Group, here, dnsSubdomain)...)
-		errs = append(errs, checkName(gv.Version, here, dns1035Label)...)
+		errs = append(errs, mayName(gv.Group, here, joined(dnsSubdomain))...)
+		errs = append(errs, mayName(gv.Version, here, joined(dns1035Label))...)
+		if gv.Version == "" {
+			errs = append(errs, field.Invalid(here, p.APIVersion, "version must be specified"))
+		}
 	}
 	if p.Kind == "" {
 		return append(errs, field.Required(at.Child("kind"), ""))
@@ -335,7 +341,11 @@ func validatePolicyStatus(s *admissionv1.ValidatingAdmissionPolicyStatus) field.
 	at := field.NewPath("status")
 	errs := metav1validation.ValidateConditions(s.Conditions, at.Child("conditions"))
 	for i, w := range deref(s.TypeChecking).ExpressionWarnings {
-		errs = append(errs, needs(at.Child("typeChecking", "expressionWarnings").Index(i), "warning", w.Warning, "fieldRef", strings.TrimSpace(w.FieldRef))...)
+		here, ref := at.Child("typeChecking", "expressionWarnings").Index(i), strings.TrimSpace(w.FieldRef)
+		errs = append(errs, needs(here, "warning", w.Warning, "fieldRef", ref)...)
+		if err := checkJSONPath(ref); err != nil {
+			errs = append(errs, field.Invalid(here.Child("fieldRef"), ref, "invalid JSONPath: "+err.Error()))
+		}
 	}
 	return errs
 }

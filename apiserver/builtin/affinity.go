@@ -185,12 +185,15 @@ func validateLabelKeys(match, mismatch []string, selector *metav1.LabelSelector,
 		}
 	}
 	if selector != nil {
-		had := make(map[string]bool)
+		had, last := make(map[string]bool), make(map[string]int, len(match))
+		for i, key := range match {
+			last[key] = i
+		}
 		for key := range selector.MatchLabels {
 			had[key] = true
 		}
 		for _, r := range selector.MatchExpressions {
-			if i := slices.Index(match, r.Key); i >= 0 && had[r.Key] {
+			if i, ok := last[r.Key]; ok && had[r.Key] {
 				errs = append(errs, field.Invalid(at.Index(i), r.Key, "exists in both matchLabelKeys and labelSelector"))
 			}
 			had[r.Key] = true

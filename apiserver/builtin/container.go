@@ -333,6 +333,7 @@ func (s *podScope) resourceClaims(at *field.Path) field.ErrorList {
 		here := at.Index(i)
 		if s.meta != nil && isMirror(s.meta) {
 			errs = append(errs, field.Forbidden(field.NewPath(""), "static pods do not support resource claims"))
+			s.claims = append(s.claims, c.Name)
 			continue
 		}
 		if c.Name != "" && slices.Contains(s.claims, c.Name) {
@@ -357,5 +358,6 @@ func (s *podScope) resourceClaims(at *field.Path) field.ErrorList {
 		}
 	}
 	slices.Sort(s.claims)
+	s.claims = slices.Compact(s.claims)
 	return errs
 }

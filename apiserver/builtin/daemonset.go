@@ -5,7 +5,6 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -27,7 +26,7 @@ func daemonSets() behaviour[*appsv1.DaemonSet] {
 			metav1.SetMetaDataAnnotation(&d.ObjectMeta, appsv1.DeprecatedTemplateGeneration, integer(templateGeneration(old)))
 		},
 		validateStatus: validateDaemonSetStatus,
-		warnings:       warnOfPods(false, field.NewPath("spec", "template"), func(d *appsv1.DaemonSet) *corev1.PodTemplateSpec { return &d.Spec.Template }),
+		warnings:       daemonSetWarnings,
 		status:         true,
 		columns: append([]kind.Column{
 			nameColumn(),
@@ -133,4 +132,11 @@ func validateDaemonSetStatus(d, old *appsv1.DaemonSet) field.ErrorList {
 		count{"updatedNumberScheduled", int64(s.UpdatedNumberScheduled)}, count{"numberAvailable", int64(s.NumberAvailable)},
 		count{"numberUnavailable", int64(s.NumberUnavailable)}, optional("collisionCount", s.CollisionCount))
 	return append(errs, notLess(s.CollisionCount, old.Status.CollisionCount, at.Child("collisionCount"))...)
+}
+
+func daemonSetWarnings(d, old *appsv1.DaemonSet) []string {
+	if old != nil && templateGeneration(d) == templateGeneration(old) {
+		return nil
+	}
+	return podSpecWarnings(&d.Spec.Template.Spec, &d.Spec.Template.ObjectMeta, field.NewPath("spec", "template"))
 }

@@ -1,6 +1,7 @@
 package builtin
 
 import (
+	"strconv"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -66,7 +67,9 @@ func prepareDeployment(d, old *appsv1.Deployment) {
 func validateDeployment(d, old *appsv1.Deployment) field.ErrorList {
 	at, s := field.NewPath("spec"), &d.Spec
 	errs := counts(at, optional("replicas", s.Replicas))
-	if d.Annotations[appsv1.DeprecatedRollbackTo] != "" {
+	if to := d.Annotations[appsv1.DeprecatedRollbackTo]; to != "" {
+		revision, _ := strconv.ParseInt(to, 10, 64)
+		errs = append(errs, notNegative(revision, at.Child("rollback", "version"))...)
 		errs = append(errs, integerAnnotation(d.Annotations, appsv1.DeprecatedRollbackTo)...)
 	}
 	errs = append(errs, validateSelected("deployment", s.Selector, &s.Template, at)...)

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
@@ -142,10 +143,10 @@ func validateEnvFrom(sources []corev1.EnvFromSource, at *field.Path) field.Error
 		here := at.Index(i)
 		errs = append(errs, mayName(s.Prefix, here.Child("prefix"), validation.IsRelaxedEnvVarName)...)
 		if s.ConfigMapRef != nil {
-			errs = append(errs, needName(s.ConfigMapRef.Name, here.Child("configMapRef", "name"), dnsSubdomain)...)
+			errs = append(errs, needName(s.ConfigMapRef.Name, here.Child("configMapRef", "name"), dnsPrefix)...)
 		}
 		if s.SecretRef != nil {
-			errs = append(errs, needName(s.SecretRef.Name, here.Child("secretRef", "name"), dnsSubdomain)...)
+			errs = append(errs, needName(s.SecretRef.Name, here.Child("secretRef", "name"), dnsPrefix)...)
 		}
 		switch {
 		case s.ConfigMapRef == nil && s.SecretRef == nil:
@@ -196,3 +197,6 @@ func visitContainers(s *corev1.PodSpec, at *field.Path, f func(c *corev1.Contain
 		f(&c, at.Child("ephemeralContainers").Index(i))
 	}
 }
+
+// dnsPrefix is a DNS subdomain that may end in a hyphen.
+func dnsPrefix(name string) []string { return apivalidation.NameIsDNSSubdomain(name, true) }

@@ -2,6 +2,7 @@ package builtin
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,16 +15,12 @@ import (
 )
 
 func jobHas(j *batchv1.Job, t batchv1.JobConditionType) bool {
-	return jobCondition(j, t) == corev1.ConditionTrue
+	return jobReports(j, t, corev1.ConditionTrue)
 }
 
-func jobCondition(j *batchv1.Job, t batchv1.JobConditionType) corev1.ConditionStatus {
-	for _, c := range j.Status.Conditions {
-		if c.Type == t && c.Status != corev1.ConditionUnknown {
-			return c.Status
-		}
-	}
-	return corev1.ConditionUnknown
+// jobReports looks at all conditions, since a type may occur twice.
+func jobReports(j *batchv1.Job, t batchv1.JobConditionType, status corev1.ConditionStatus) bool {
+	return slices.ContainsFunc(j.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Type == t && c.Status == status })
 }
 
 // validateJobStatus checks what a controller says about a job. Controllers of others may write it too (spec.managedBy), so that it is checked
@@ -93,7 +90,7 @@ func validateJobStatus(j, old *batchv1.Job) field.ErrorList {
 	never(s.Failed < before.Failed, at.Child("failed"), s.Failed, "cannot decrease the failed counter")
 	never(!elastic && s.Succeeded < before.Succeeded, at.Child("succeeded"), s.Succeeded, "cannot decrease the succeeded counter")
 	never(ended && s.CompletionTime != nil && before.CompletionTime != nil, at.Child("completionTime"), s.CompletionTime, "field is immutable")
-	resuming := jobHas(old, batchv1.JobSuspended) && jobCondition(j, batchv1.JobSuspended) == corev1.ConditionFalse
+	resuming := jobHas(old, batchv1.JobSuspended) && jobReports(j, batchv1.JobSuspended, corev1.ConditionFalse)
 	never(started && !resuming && before.StartTime != nil && !deref(j.Spec.Suspend), at.Child("startTime"), s.StartTime, "field is immutable for unsuspended job once set")
 	never(wasMet && !met, conditions, omit, "cannot disable the SuccessCriteriaMet=True condition")
 	never(wasComplete && !wasMet && met, conditions, omit, "cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions")

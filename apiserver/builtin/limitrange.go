@@ -134,7 +134,7 @@ func compareLimits(name corev1.ResourceName, item *corev1.LimitRangeItem, defaul
 		errs = append(errs, field.Invalid(key("maxLimitRequestRatio"), ratio, fmt.Sprintf("ratio %s is less than 1", ratio.String())))
 	}
 	if hasRatio && hasLeast && hasMost {
-		if highest := most.AsApproximateFloat64() / least.AsApproximateFloat64(); ratio.AsApproximateFloat64() > highest {
+		if highest := thousandthsOf(most) / thousandthsOf(least); thousandthsOf(ratio)/1000 > highest {
 			errs = append(errs, field.Invalid(key("maxLimitRequestRatio"), ratio, fmt.Sprintf("ratio %s is greater than max/min = %f", ratio.String(), highest)))
 		}
 	}
@@ -142,4 +142,12 @@ func compareLimits(name corev1.ResourceName, item *corev1.LimitRangeItem, defaul
 		errs = append(errs, field.Invalid(key("defaultRequest"), request, fmt.Sprintf("default value %s must equal to defaultRequest value %s in %s", limit.String(), request.String(), name)))
 	}
 	return errs
+}
+
+// thousandthsOf is exact for all but huge quantities, so that 300m divided by 100m is 3.
+func thousandthsOf(q resource.Quantity) float64 {
+	if q.Value() >= resource.MaxMilliValue {
+		return float64(q.Value()) * 1000
+	}
+	return float64(q.MilliValue())
 }

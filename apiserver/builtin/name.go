@@ -144,3 +144,13 @@ func (s seen[K]) add(key K, at *field.Path) field.ErrorList {
 
 // same compares two values as the API does: an empty list or map is the same as none.
 func same(a, b any) bool { return equality.Semantic.DeepEqual(a, b) }
+
+// joined is rule with all its complaints in one message.
+func joined(rule nameRule) nameRule {
+	return func(name string) []string {
+		if msgs := rule(name); len(msgs) > 0 {
+			return []string{strings.Join(msgs, ",")}
+		}
+		return nil
+	}
+}

@@ -98,7 +98,7 @@ func prepareNodeStatus(n, _ *corev1.Node) {
 
 func validateNode(n, old *corev1.Node) field.ErrorList {
 	errs := validateTaints(n.Spec.Taints, field.NewPath("metadata", "taints")) // as upstream calls it: they were an annotation once
-	errs = append(errs, validateAvoidPods(n.Annotations)...)
+	errs = append(errs, validateNodeAnnotations(n.Annotations)...)
 	errs = append(errs, validateNodeResources(n)...)
 	if s := n.Status.NodeInfo.Swap; s != nil && s.Capacity != nil {
 		errs = append(errs, positive(*s.Capacity, field.NewPath("metadata", "nodeSwapStatus", "capacity"))...)
@@ -122,7 +122,7 @@ func validateNode(n, old *corev1.Node) field.ErrorList {
 
 // validateNodeStatus checks what holds for every update.
 func validateNodeStatus(n, old *corev1.Node) field.ErrorList {
-	errs := validateNodeResources(n)
+	errs := append(validateNodeAnnotations(n.Annotations), validateNodeResources(n)...)
 	errs = append(errs, declaredFeatures(n.Status.DeclaredFeatures)...)
 	twice := make(map[corev1.NodeAddress]bool, len(n.Status.Addresses))
 	for i, a := range n.Status.Addresses {
@@ -284,4 +284,14 @@ func validateAvoidPods(annotations map[string]string) (errs field.ErrorList) {
 		}
 	}
 	return errs
+}
+
+func validateNodeAnnotations(annotations map[string]string) field.ErrorList {
+	at := field.NewPath("metadata", "annotations")
+	var taints []corev1.Taint
+	errs := decodeAnnotation(annotations, corev1.TaintsAnnotationKey, &taints, at)
+	if len(errs) == 0 {
+		errs = validateTaints(taints, at.Child(corev1.TaintsAnnotationKey))
+	}
+	return append(errs, validateAvoidPods(annotations)...)
 }

@@ -165,7 +165,7 @@ func validatePersistentVolumeUpdate(v, old *corev1.PersistentVolume) field.Error
 		errs = append(errs, field.Forbidden(field.NewPath("spec", "persistentvolumesource"), "spec.persistentvolumesource is immutable after creation\n"+gonames.Diff(before, now)))
 	}
 	errs = append(errs, immutable(v.Spec.VolumeMode, old.Spec.VolumeMode, field.NewPath("volumeMode"))...)
-	if old.Spec.NodeAffinity != nil && !same(currentLabels(v.Spec.NodeAffinity), currentLabels(old.Spec.NodeAffinity)) {
+	if old.Spec.NodeAffinity != nil && !same(v.Spec.NodeAffinity, withStableLabels(old.Spec.NodeAffinity, v.Spec.NodeAffinity)) {
 		errs = append(errs, field.Invalid(field.NewPath("nodeAffinity"), gonames.Of(v.Spec.NodeAffinity), apivalidation.FieldImmutableErrorMsg+", except for updating from beta label to GA"))
 	}
 	if old.Spec.VolumeAttributesClassName != nil && v.Spec.VolumeAttributesClassName == nil {
@@ -174,26 +174,28 @@ func validatePersistentVolumeUpdate(v, old *corev1.PersistentVolume) field.Error
 	return errs
 }
 
-// currentLabels is an affinity with the names that labels of nodes have now.
-func currentLabels(a *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffinity {
-	if a == nil || a.Required == nil {
-		return a
+// withStableLabels returns before with those beta node labels renamed for which now has the stable name in the same place.
+func withStableLabels(before, now *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffinity {
+	if before.Required == nil || now == nil || now.Required == nil {
+		return before
 	}
-	a = a.DeepCopy()
-	for i := range a.Required.NodeSelectorTerms {
-		for j := range a.Required.NodeSelectorTerms[i].MatchExpressions {
-			r := &a.Required.NodeSelectorTerms[i].MatchExpressions[j]
-			switch r.Key {
-			case corev1.LabelFailureDomainBetaZone:
-				r.Key = corev1.LabelTopologyZone
-			case corev1.LabelFailureDomainBetaRegion:
-				r.Key = corev1.LabelTopologyRegion
-			case corev1.LabelInstanceType:
-				r.Key = corev1.LabelInstanceTypeStable
+	stable := map[string]string{
+		corev1.LabelFailureDomainBetaZone:   corev1.LabelTopologyZone,
+		corev1.LabelFailureDomainBetaRegion: corev1.LabelTopologyRegion,
+		corev1.LabelInstanceType:            corev1.LabelInstanceTypeStable,
+		"beta.kubernetes.io/os":             corev1.LabelOSStable,
+		"beta.kubernetes.io/arch":           corev1.LabelArchStable,
+	}
+	before = before.DeepCopy()
+	was, is := before.Required.NodeSelectorTerms, now.Required.NodeSelectorTerms
+	for i := range min(len(was), len(is)) {
+		for j := range min(len(was[i].MatchExpressions), len(is[i].MatchExpressions)) {
+			if r := &was[i].MatchExpressions[j]; stable[r.Key] == is[i].MatchExpressions[j].Key {
+				r.Key = stable[r.Key]
 			}
 		}
 	}
-	return a
+	return before
 }
 
 // validatePersistentSource wants exactly one kind of volume, and that one complete.

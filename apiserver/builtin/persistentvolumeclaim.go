@@ -151,7 +151,7 @@ func validateClaimSpec(s *corev1.PersistentVolumeClaimSpec, at *field.Path) fiel
 	switch d, ref := s.DataSource, s.DataSourceRef; {
 	case ref != nil && deref(ref.Namespace) != "" && d != nil:
 		errs = append(errs, field.Invalid(at, at.Child("dataSource"), "may not be specified when dataSourceRef.namespace is specified"))
-	case ref != nil && d != nil && (deref(d.APIGroup) != deref(ref.APIGroup) || d.Kind != ref.Kind || d.Name != ref.Name):
+	case ref != nil && d != nil && (!same(d.APIGroup, ref.APIGroup) || d.Kind != ref.Kind || d.Name != ref.Name):
 		errs = append(errs, field.Invalid(at, at.Child("dataSource"), "must match dataSourceRef"))
 	}
 	return append(errs, mayName(deref(s.VolumeAttributesClassName), at.Child("volumeAttributesClassName"), dnsSubdomain)...)

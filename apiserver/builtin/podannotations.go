@@ -56,13 +56,11 @@ func validatePodAnnotations(a map[string]string, s *corev1.PodSpec, at *field.Pa
 	if value, ok := a[corev1.MirrorPodAnnotationKey]; ok && s.NodeName == "" {
 		errs = append(errs, field.Invalid(at.Key(corev1.MirrorPodAnnotationKey), value, "must set spec.nodeName if mirror pod annotation is set"))
 	}
-	if text := a[tolerationsAnnotation]; text != "" {
-		var list []corev1.Toleration
-		if err := json.Unmarshal([]byte(text), &list); err != nil {
-			errs = append(errs, field.Invalid(at, tolerationsAnnotation, err.Error()))
-		} else {
-			errs = append(errs, validateTolerations(list, at.Child(tolerationsAnnotation))...)
-		}
+	var tolerations []corev1.Toleration
+	if bad := decodeAnnotation(a, tolerationsAnnotation, &tolerations, at); len(bad) > 0 {
+		errs = append(errs, bad...)
+	} else {
+		errs = append(errs, validateTolerations(tolerations, at.Child(tolerationsAnnotation))...)
 	}
 	if cost, ok := a[deletionCostAnnotation]; ok && !canonicalCost(cost) {
 		errs = append(errs, field.Invalid(at.Key(deletionCostAnnotation), cost, "must be a 32bit integer"))
@@ -90,10 +88,21 @@ func validatePodAnnotations(a map[string]string, s *corev1.PodSpec, at *field.Pa
 	return errs
 }
 
-// canonicalCost wants a number as it is usually written, so that no two controllers read it differently.
+// canonicalCost rejects a plus sign, and leading zeros in a positive number.
 func canonicalCost(text string) bool {
 	n, err := strconv.ParseInt(text, 10, 32)
-	return err == nil && strconv.FormatInt(n, 10) == text
+	return err == nil && (text[0] == '-' || strconv.FormatInt(n, 10) == text)
+}
+
+// decodeAnnotation decodes an annotation that kube-apiserver reads into an internal type, which its errors name.
+func decodeAnnotation(annotations map[string]string, key string, into any, at *field.Path) field.ErrorList {
+	if annotations[key] == "" {
+		return nil
+	}
+	if err := json.Unmarshal([]byte(annotations[key]), into); err != nil {
+		return field.ErrorList{field.Invalid(at, key, strings.ReplaceAll(err.Error(), "v1.T", "core.T"))}
+	}
+	return nil
 }
 
 func seccompName(profile string, at *field.Path) field.ErrorList {

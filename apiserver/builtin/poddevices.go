@@ -77,7 +77,8 @@ func validateHealthName(name corev1.ResourceName, c *corev1.Container, extended 
 	}
 	if slices.ContainsFunc(c.Resources.Claims, func(r corev1.ResourceClaim) bool { return claim == strings.TrimSuffix(r.Name+"/"+r.Request, "/") }) ||
 		slices.ContainsFunc(deref(extended).RequestMappings, func(m corev1.ContainerExtendedResourceRequest) bool {
-			return m.ContainerName == c.Name && claim == extended.ResourceClaimName+"/"+m.RequestName
+			requested := c.Resources.Requests[corev1.ResourceName(m.ResourceName)]
+			return m.ContainerName == c.Name && claim == extended.ResourceClaimName+"/"+m.RequestName && !requested.IsZero()
 		}) {
 		return nil
 	}

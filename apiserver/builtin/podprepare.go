@@ -211,7 +211,7 @@ func profileOf(annotation string) *corev1.AppArmorProfile {
 // defaultPodResources fills what a pod as a whole requests and may use where it says only a part of that. Source: KEP 2837.
 func defaultPodResources(s *corev1.PodSpec) {
 	r := s.Resources
-	if r == nil || len(r.Requests)+len(r.Limits) == 0 {
+	if !hasPodResources(r) {
 		return
 	}
 	fill := func(to *corev1.ResourceList, from corev1.ResourceList, want func(corev1.ResourceName) bool) {

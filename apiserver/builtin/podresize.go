@@ -13,6 +13,10 @@ import (
 // of containers that are not the old ones are taken whole, so that validation can say so.
 func takeResources(into, from *corev1.Pod) {
 	from = from.DeepCopy()
+	if from.Spec.Resources == nil {
+		from.Spec.Resources = into.Spec.Resources // a client that does not know the field does not remove it
+	}
+	dropUnserved(&from.Spec)
 	defaultPodResources(&from.Spec)
 	if len(into.Spec.Containers) != len(from.Spec.Containers) || len(into.Spec.InitContainers) != len(from.Spec.InitContainers) {
 		// Validation rejects the pod, and reports everything that is wrong with it.
@@ -42,9 +46,6 @@ func validateResize(p, old *corev1.Pod) field.ErrorList {
 	}
 	errs := validatePodObject(p)
 	at := field.NewPath("spec")
-	if r := p.Spec.Resources; old.Spec.Resources == nil && r != nil && len(r.Requests)+len(r.Limits) == 0 {
-		errs = append(errs, field.Forbidden(at, "only cpu and memory resources are mutable"))
-	}
 	was := old.Status.QOSClass
 	if was == "" {
 		was = quota.QOSClass(&old.Spec)
@@ -88,18 +89,26 @@ func validateResize(p, old *corev1.Pod) field.ErrorList {
 			}
 		}
 	}
+	if now, before := p.Spec.Resources, old.Spec.Resources; len(errs) == 0 && !hasPodResources(now) && !same(now, before) {
+		errs = append(errs, field.Forbidden(at, "only cpu and memory resources are mutable"))
+	}
 	return errs
 }
 
+func hasPodResources(r *corev1.ResourceRequirements) bool {
+	return r != nil && len(r.Requests)+len(r.Limits) > 0
+}
+
 func validatePodResourcesResize(now, before *corev1.ResourceRequirements, at *field.Path) field.ErrorList {
-	if before == nil {
+	if !hasPodResources(now) && !hasPodResources(before) {
 		return nil
 	}
 	if now == nil {
 		return field.ErrorList{field.Forbidden(at.Child("resources"), "pod-level resources cannot be removed")}
 	}
-	errs := keptResources(now, before, "pod-level resource", at.Child("resources"))
-	if !same(withoutComputing(*now), withoutComputing(*before)) {
+	was := deref(before)
+	errs := keptResources(now, &was, "pod-level resource", at.Child("resources"))
+	if !same(withoutComputing(*now), withoutComputing(was)) {
 		errs = append(errs, field.Forbidden(at, "only cpu and memory resources are mutable at pod-level"))
 	}
 	return errs

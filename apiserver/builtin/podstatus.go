@@ -1,8 +1,10 @@
 package builtin
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -75,9 +77,9 @@ func validatePodStatus(p, old *corev1.Pod) field.ErrorList {
 		errs = append(errs, field.Invalid(at.Child("observedGeneration"), now.ObservedGeneration, "must be a non-negative integer"))
 	}
 	errs = append(errs, immutable(now.QOSClass, before.QOSClass, at.Child("qosClass"))...)
-	errs = append(errs, staysEnded(now.ContainerStatuses, before.ContainerStatuses, &old.Spec, at.Child("containerStatuses"))...)
-	errs = append(errs, staysEnded(now.InitContainerStatuses, before.InitContainerStatuses, &old.Spec, at.Child("initContainerStatuses"))...)
-	errs = append(errs, staysEnded(now.EphemeralContainerStatuses, before.EphemeralContainerStatuses, nil, at.Child("ephemeralContainerStatuses"))...)
+	errs = append(errs, staysEnded(now.ContainerStatuses, before.ContainerStatuses, &old.Spec, old.Spec.Containers, at.Child("containerStatuses"))...)
+	errs = append(errs, staysEnded(now.InitContainerStatuses, before.InitContainerStatuses, &old.Spec, old.Spec.InitContainers, at.Child("initContainerStatuses"))...)
+	errs = append(errs, staysEnded(now.EphemeralContainerStatuses, before.EphemeralContainerStatuses, nil, nil, at.Child("ephemeralContainerStatuses"))...)
 	errs = append(errs, validateClaimStatuses(p, at.Child("resourceClaimStatuses"))...)
 	errs = append(errs, validateExtendedClaimStatus(p, at.Child("extendedResourceClaimStatus"))...)
 	errs = append(errs, validateResourceHealth(p, at)...)
@@ -90,10 +92,10 @@ func validatePodStatus(p, old *corev1.Pod) field.ErrorList {
 
 // staysEnded refuses that a container which has ended is reported as running again, unless it may be started again.
 // spec is nil for ephemeral containers, which never are.
-func staysEnded(now, before []corev1.ContainerStatus, spec *corev1.PodSpec, at *field.Path) field.ErrorList {
+func staysEnded(now, before []corev1.ContainerStatus, spec *corev1.PodSpec, containers []corev1.Container, at *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	for i, b := range before {
-		if b.State.Terminated == nil || spec != nil && mayRestart(b.Name, b.State.Terminated.ExitCode, spec) {
+		if b.State.Terminated == nil || spec != nil && mayRestart(b.Name, b.State.Terminated.ExitCode, spec, containers) {
 			continue
 		}
 		for _, n := range now {
@@ -106,35 +108,27 @@ func staysEnded(now, before []corev1.ContainerStatus, spec *corev1.PodSpec, at *
 	return errs
 }
 
-func mayRestart(name string, exitCode int32, s *corev1.PodSpec) bool {
-	may := false
-	visitContainers(s, nil, func(c *corev1.Container, _ *field.Path) {
-		for _, r := range c.RestartPolicyRules {
-			may = may || r.Action == corev1.ContainerRestartRuleActionRestartAllContainers
+// mayRestart reports whether the named one of containers may run again after it exited with exitCode.
+func mayRestart(name string, exitCode int32, s *corev1.PodSpec, containers []corev1.Container) bool {
+	restartsAll := func(c corev1.Container) bool {
+		return slices.ContainsFunc(c.RestartPolicyRules, func(r corev1.ContainerRestartRule) bool {
+			return r.Action == corev1.ContainerRestartRuleActionRestartAllContainers
+		})
+	}
+	if slices.ContainsFunc(s.InitContainers, restartsAll) || slices.ContainsFunc(s.Containers, restartsAll) {
+		return true
+	}
+	i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == name })
+	if i < 0 {
+		return false
+	}
+	for _, r := range containers[i].RestartPolicyRules {
+		if e := r.ExitCodes; e != nil && slices.Contains(e.Values, exitCode) == (e.Operator == corev1.ContainerRestartRuleOnExitCodesOpIn) {
+			return true
 		}
-		if c.Name != name {
-			return
-		}
-		for _, r := range c.RestartPolicyRules {
-			if r.ExitCodes == nil {
-				continue
-			}
-			listed := false
-			for _, v := range r.ExitCodes.Values {
-				listed = listed || v == exitCode
-			}
-			if listed == (r.ExitCodes.Operator == corev1.ContainerRestartRuleOnExitCodesOpIn) {
-				may = true
-				return
-			}
-		}
-		policy := corev1.ContainerRestartPolicy(s.RestartPolicy)
-		if c.RestartPolicy != nil {
-			policy = *c.RestartPolicy
-		}
-		may = may || policy == corev1.ContainerRestartPolicyAlways || policy == corev1.ContainerRestartPolicyOnFailure && exitCode != 0
-	})
-	return may
+	}
+	policy := cmp.Or(deref(containers[i].RestartPolicy), corev1.ContainerRestartPolicy(s.RestartPolicy))
+	return policy == corev1.ContainerRestartPolicyAlways || policy == corev1.ContainerRestartPolicyOnFailure && exitCode != 0
 }
 
 func validateClaimStatuses(p *corev1.Pod, at *field.Path) field.ErrorList {

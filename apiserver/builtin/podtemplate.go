@@ -57,9 +57,11 @@ func defaultContainer(c *corev1.Container) {
 		set(&c.Ports[i].Protocol, corev1.ProtocolTCP)
 	}
 	for i := range c.Env {
-		if from := c.Env[i].ValueFrom; from != nil && from.FieldRef != nil {
+		from := deref(c.Env[i].ValueFrom)
+		if from.FieldRef != nil {
 			set(&from.FieldRef.APIVersion, "v1")
-		} else if from != nil && from.FileKeyRef != nil {
+		}
+		if from.FileKeyRef != nil {
 			setPtr(&from.FileKeyRef.Optional, false)
 		}
 	}

@@ -102,7 +102,7 @@ func validatePodUpdate(p, old *corev1.Pod, at *field.Path) field.ErrorList {
 	errs = append(errs, tolerationChange(now.Tolerations, before.Tolerations, at.Child("tolerations"))...)
 	now.Tolerations = before.Tolerations
 	for i, g := range now.SchedulingGates {
-		if !slices.Contains(before.SchedulingGates, g) {
+		if !slices.Contains(before.SchedulingGates, g) && !slices.Contains(now.SchedulingGates[i+1:], g) {
 			errs = append(errs, field.Forbidden(at.Child("schedulingGates").Index(i).Child("name"), "only deletion is allowed, but found new scheduling gate '"+g.Name+"'"))
 		}
 	}
@@ -235,6 +235,7 @@ func extends(now, before corev1.NodeSelectorTerm) bool {
 // takeEphemeralContainers is what pods/ephemeralcontainers writes.
 func takeEphemeralContainers(into, from *corev1.Pod) {
 	into.Spec.EphemeralContainers = from.DeepCopy().Spec.EphemeralContainers
+	dropUnserved(&into.Spec)
 }
 
 func validateEphemeralContainers(p, old *corev1.Pod) field.ErrorList {

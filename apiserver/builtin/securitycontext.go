@@ -117,7 +117,7 @@ func validateSysctls(spec *corev1.PodSpec, at *field.Path) field.ErrorList {
 		name := strings.ReplaceAll(s.Name, "/", ".")
 		if spec.HostNetwork && strings.HasPrefix(name, "net.") {
 			errs = append(errs, field.Invalid(here, s.Name, "may not be specified when 'hostNetwork' is true"))
-		} else if spec.HostIPC && (strings.HasPrefix(name, "kernel.shm") || strings.HasPrefix(name, "kernel.msg") || strings.HasPrefix(name, "fs.mqueue.") || name == "kernel.sem") {
+		} else if spec.HostIPC && ipcSysctl(name) {
 			errs = append(errs, field.Invalid(here, s.Name, "may not be specified when 'hostIPC' is true"))
 		}
 	}
@@ -257,4 +257,13 @@ func activeDeadline(n *int64, least int64, at *field.Path) field.ErrorList {
 		return nil
 	}
 	return field.ErrorList{field.Invalid(at, *n, validation.InclusiveRangeError(int(least), math.MaxInt32))}
+}
+
+func ipcSysctl(name string) bool {
+	switch name {
+	case "kernel.sem", "kernel.shm", "kernel.shmall", "kernel.shmmax", "kernel.shmmni", "kernel.shm_rmid_forced",
+		"kernel.msg", "kernel.msgmax", "kernel.msgmnb", "kernel.msgmni":
+		return true
+	}
+	return strings.HasPrefix(name, "fs.mqueue.")
 }

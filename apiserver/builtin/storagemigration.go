@@ -20,8 +20,8 @@ func storageVersionMigrations() behaviour[*storagemigrationv1.StorageVersionMigr
 			if m.Spec.Resource.Resource == "" {
 				errs = append(errs, field.Required(at.Child("resource"), "resource is required to be set"))
 			}
-			errs = append(errs, mayName(m.Spec.Resource.Resource, at.Child("resource"), dns1035Label)...)
-			errs = append(errs, mayName(m.Spec.Resource.Group, at.Child("group"), dnsSubdomain)...)
+			errs = append(errs, mayName(m.Spec.Resource.Resource, at.Child("resource"), joined(dns1035Label))...)
+			errs = append(errs, mayName(m.Spec.Resource.Group, at.Child("group"), joined(dnsSubdomain))...)
 			if old != nil {
 				errs = append(errs, immutable(m.Spec, old.Spec, field.NewPath("spec"))...)
 			}

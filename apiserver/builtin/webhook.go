@@ -293,7 +293,7 @@ func validateRuleResources(list []string, at *field.Path) field.ErrorList {
 		single = single || name == "*"
 		resource, sub, ok := strings.Cut(name, "/")
 		if !ok {
-			whole = whole || name != "*"
+			whole = name != "*" // as in kube-apiserver, only the last such resource counts
 			continue
 		}
 		if wholeOf[resource] {

@@ -94,16 +94,14 @@ func (c *checks) conditions(list []registration.MatchCondition, params bool, at 
 		return
 	}
 	for i, m := range list {
-		_, err := s.Compile(m.Expression, cel.BoolType)
-		c.add(at.Child("matchConditions").Index(i).Child("expression"), m.Expression, err)
+		text := strings.TrimSpace(m.Expression)
+		_, err := s.Compile(text, cel.BoolType)
+		c.add(at.Child("matchConditions").Index(i).Child("expression"), text, err)
 	}
 }
 
 func (c *checks) variables(s *expr.Scope, list []registration.Variable, at *field.Path) {
 	for i, v := range list {
-		if v.Name != "" && !expr.Identifier(v.Name) {
-			c.errs = append(c.errs, field.Invalid(at.Child("variables").Index(i).Child("name"), v.Name, "must be a valid CEL identifier"))
-		}
 		_, err := s.Define(v.Name, v.Expression)
 		c.add(at.Child("variables").Index(i).Child("expression"), v.Expression, err)
 	}

@@ -1,6 +1,8 @@
 package policy
 
 import (
+	"strings"
+
 	"github.com/google/cel-go/cel"
 	registration "k8s.io/api/admissionregistration/v1"
 
@@ -67,9 +69,9 @@ func compileMutating(l *review.Language, s *registration.MutatingAdmissionPolicy
 func compileMutation(scope *expr.Scope, m *registration.Mutation) review.Expression {
 	switch {
 	case m.PatchType == registration.PatchTypeApplyConfiguration && m.ApplyConfiguration != nil:
-		return review.Compile(scope, m.ApplyConfiguration.Expression, expr.ObjectType())
+		return review.Compile(scope, strings.TrimSpace(m.ApplyConfiguration.Expression), expr.ObjectType())
 	case m.JSONPatch != nil:
-		return review.Compile(scope, m.JSONPatch.Expression, expr.PatchType())
+		return review.Compile(scope, strings.TrimSpace(m.JSONPatch.Expression), expr.PatchType())
 	}
 	return review.Compile(scope, "", cel.DynType)
 }
