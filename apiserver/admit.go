@@ -78,6 +78,7 @@ func refusal(r *admission.Request, err error) error {
 // that follows from it is not theirs any more.
 func (c *call) admitSent(ctx context.Context, obj kind.Instance) (kind.Instance, error) {
 	r := c.admissionRequest(client.Create, c.kind.Sent(c.req.Subresource).Copy(obj), nil)
+	r.Warnings = objectmeta.DropDuplicateOwners(r.Object, beforeAdmission)
 	obj, err := c.mutate(ctx, r)
 	if err != nil {
 		return nil, err

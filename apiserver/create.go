@@ -105,7 +105,7 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 		kind.ClearStatus(obj)
 	}
 	c.applyDefaults(obj)
-	c.owners(obj, textOwners)
+	c.owners(obj, beforeAdmission)
 	if !c.applied {
 		c.cache.fields.Update(ctx, c.kind, "", nil, obj, c.manager())
 	}
@@ -122,7 +122,7 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	}
 	given, _ := r.Memory[seeded.Identity{}].(seeded.Identity)
 	identify(obj, given)
-	c.owners(obj, textOwnersAfter)
+	c.owners(obj, afterAdmission)
 	c.applyDefaults(obj)
 	if dropsStatus && c.kind.Custom != nil { // The field manager and admission see its status, and a default applies once it is stored.
 		kind.ClearStatus(obj)

@@ -101,7 +101,7 @@ func (s *Server) doWith(ctx context.Context, user authn.User, req *client.Reques
 			}
 			continue
 		}
-		if warnings := slices.Concat(c.ignored, c.warnings); err != nil && len(warnings) > 0 {
+		if warnings := slices.Concat(c.ignored, c.said, c.warnings); err != nil && len(warnings) > 0 {
 			if warned := (*client.WarnedError)(nil); errors.As(err, &warned) {
 				warnings = append(warnings, warned.Warnings...)
 			}

@@ -51,6 +51,7 @@ func (c *call) issueToken(ctx context.Context) (*client.Response, error) {
 	req.Name, req.Namespace, req.UID, req.CreationTimestamp = account.Name, account.Namespace, account.UID, now()
 	req.Status = authenticationv1.TokenRequestStatus{}
 	r := c.admissionRequest(client.Create, req, nil)
+	c.owners(req, beforeAdmission)
 	admitted, err := c.mutate(ctx, r) // before the defaults: what a node may ask for depends on what it has asked for
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/validate/content"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -29,6 +30,8 @@ func (c *call) update(ctx context.Context) (*client.Response, error) {
 	if err := c.checkObject(); err != nil {
 		return nil, err
 	}
+	// The warning comes with every answer, even if the object is missing or has changed.
+	c.said = objectmeta.DropDuplicateOwners(&metav1.ObjectMeta{OwnerReferences: c.req.Object.GetOwnerReferences()}, beforeAdmission)
 	if c.kind.CreateOnUpdate && c.req.Subresource == "" {
 		if resp, err := c.createByUpdate(ctx); resp != nil || err != nil {
 			return resp, err
@@ -55,6 +58,7 @@ func (c *call) createByUpdate(ctx context.Context) (*client.Response, error) {
 		}
 		obj.SetName(c.req.Name)
 		obj.SetResourceVersion("")
+		objectmeta.DropDuplicateOwners(obj, beforeAdmission)
 		return obj, nil
 	})
 	if apierrors.IsAlreadyExists(err) {
@@ -106,7 +110,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		return nil, conflict(c.kind, c.req.Name, textOtherUID, c.cache.key(c.req.Namespace, c.req.Name), uid, old.GetUID())
 	}
 	if c.req.Verb == client.Update {
-		c.owners(obj, textOwners)
+		objectmeta.DropDuplicateOwners(obj, beforeAdmission)
 	}
 	if obj.GetResourceVersion() == "0" { // names no version
 		obj.SetResourceVersion("")
@@ -115,6 +119,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		if _, err := client.ParseRevision(rv); err != nil {
 			return nil, badRequest("%v", err)
 		}
+		c.owners(obj, afterAdmission)
 		return nil, conflict(c.kind, c.req.Name, "%s", textModified)
 	}
 	if obj.GetResourceVersion() == "" && c.kind.NeedsVersion && (c.req.Verb == client.Update || c.req.Verb == client.Patch) && c.req.Subresource != subScale {
@@ -132,7 +137,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		managed = true
 	}
 	if c.req.Subresource == subStatus || partial {
-		c.owners(obj, textOwnersAfter) // Duplicates get a warning even if the subresource drops them.
+		c.owners(obj, afterAdmission) // Duplicates get a warning even if the subresource drops them.
 		entries := objectmeta.ManagedFields(obj)
 		obj = c.confine(obj, old)
 		if managed {
@@ -164,7 +169,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 			r.Object = obj
 		}
 	}
-	c.owners(obj, textOwnersAfter)
+	c.owners(obj, afterAdmission)
 	if c.req.Subresource == subStatus && c.kind.PrepareStatus != nil {
 		c.kind.PrepareStatus(obj, old)
 	}

@@ -22,6 +22,7 @@ import (
 func deviceClasses() behaviour[*resourcev1.DeviceClass] {
 	check := newSelectorCheck()
 	return behaviour[*resourcev1.DeviceClass]{
+		name:       longName,
 		generation: kind.GenerationAlways,
 		validate: func(c, old *resourcev1.DeviceClass) field.ErrorList {
 			at := field.NewPath("spec")
@@ -202,10 +203,10 @@ func validateDeviceRequest(r *resourcev1.DeviceRequest, at *field.Path, check se
 		return append(errs, field.Required(at, one))
 	case e != nil && len(r.FirstAvailable) > 0:
 		errs = append(errs, field.Invalid(at, nil, one+", but multiple fields are set"))
-		errs = append(errs, validateAllocationMode(e.AllocationMode, at.Child("exactly"))...)
+		errs = append(errs, validateDeclared(e.AllocationMode, e.Selectors, e.Tolerations, at.Child("exactly"))...)
 		return append(errs, setOf(r.FirstAvailable, resourcev1.FirstAvailableDeviceRequestMaxSize, at.Child("firstAvailable"),
 			func(s *resourcev1.DeviceSubRequest, at *field.Path) field.ErrorList {
-				return append(needFormat(validate.LongName, s.DeviceClassName, at.Child("deviceClassName")), validateAllocationMode(s.AllocationMode, at)...)
+				return append(needFormat(validate.LongName, s.DeviceClassName, at.Child("deviceClassName")), validateDeclared(s.AllocationMode, s.Selectors, s.Tolerations, at)...)
 			}, name, showItem)...)
 	case e != nil:
 		at = at.Child("exactly")
@@ -227,6 +228,15 @@ func validateDeviceCount(mode resourcev1.DeviceAllocationMode, count int64, at *
 		return field.ErrorList{field.Invalid(at.Child("count"), count, "must be greater than zero")}
 	}
 	return validateAllocationMode(mode, at)
+}
+
+// validateDeclared is the part of a request's rules that kube-apiserver checks declaratively, even in a request of both forms.
+func validateDeclared(mode resourcev1.DeviceAllocationMode, selectors []resourcev1.DeviceSelector, tolerations []resourcev1.DeviceToleration, at *field.Path) field.ErrorList {
+	errs := slices.DeleteFunc(validateDeviceTolerations(tolerations, at), func(e *field.Error) bool { return strings.HasSuffix(e.Field, ".value") })
+	if len(selectors) > resourcev1.DeviceSelectorsMaxSize {
+		errs = append(errs, field.TooMany(at.Child("selectors"), len(selectors), resourcev1.DeviceSelectorsMaxSize))
+	}
+	return append(errs, validateAllocationMode(mode, at)...)
 }
 
 func validateAllocationMode(mode resourcev1.DeviceAllocationMode, parent *field.Path) field.ErrorList {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/api/validation/path"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -144,6 +145,9 @@ func (s seen[K]) add(key K, at *field.Path) field.ErrorList {
 
 // same compares two values as the API does: an empty list or map is the same as none.
 func same(a, b any) bool { return equality.Semantic.DeepEqual(a, b) }
+
+// longName is dnsSubdomain with the messages of declarative validation.
+func longName(name string) []string { return content.IsDNS1123Subdomain(name) }
 
 // joined is rule with all its complaints in one message.
 func joined(rule nameRule) nameRule {

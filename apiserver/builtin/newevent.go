@@ -3,7 +3,6 @@ package builtin
 import (
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
-	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -24,7 +23,7 @@ func newEvents() *kind.Kind {
 		"type":                      func(e *eventsv1.Event) string { return e.Type },
 	}
 	hub := kind.Conversions(kind.Event, eventFromNew, eventToNew)
-	return behaviour[*eventsv1.Event]{validate: validateNewEvent, fields: fields}.of(kind.EventsEvent.Version(hub))
+	return behaviour[*eventsv1.Event]{name: dnsSubdomain, validate: validateNewEvent, fields: fields}.of(kind.EventsEvent.Version(hub))
 }
 
 func eventFromNew(in *eventsv1.Event) (*corev1.Event, error) {
@@ -68,11 +67,6 @@ func validateNewEvent(n, before *eventsv1.Event) field.ErrorList {
 		}
 	}
 	if before == nil {
-		if prefix := e.GenerateName; prefix != "" {
-			for _, msg := range apivalidation.NameIsDNSSubdomain(prefix, true) {
-				errs = append(errs, field.Invalid(field.NewPath("metadata", "generateName"), prefix, msg))
-			}
-		}
 		if e.EventTime.IsZero() {
 			errs = append(errs, field.Required(field.NewPath("eventTime"), ""))
 		}

@@ -25,6 +25,7 @@ func replicationControllers() behaviour[*corev1.ReplicationController] {
 	columns := templateColumns(func(r *corev1.ReplicationController) (*metav1.LabelSelector, containers) { return nil, template(r) })[:2]
 	return behaviour[*corev1.ReplicationController]{
 		defaults: defaultReplicationController,
+		name:     longName,
 		prepare: func(r, _ *corev1.ReplicationController) {
 			if r.Spec.Template != nil {
 				dropUnserved(&r.Spec.Template.Spec)

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/objectmeta"
 )
 
 // review is a question that is asked by creating an object, which is answered and not stored.
@@ -105,7 +106,7 @@ func (h *Handler) review(w *response, r *http.Request, user authn.User, p resour
 	obj.SetCreationTimestamp(metav1.Time{})
 	obj.SetDeletionTimestamp(nil)
 	obj.SetDeletionGracePeriodSeconds(nil)
-	warn(w, warnings)
+	warn(w, append(warnings, objectmeta.DropDuplicateOwners(obj, false)...))
 	if err := rev.answer(r.Context(), h, user, obj); err != nil {
 		return err
 	}
