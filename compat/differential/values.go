@@ -47,7 +47,8 @@ func (m *mutator) key(s *schema) string {
 	case s.field == "ObjectMeta.annotations" && chance(m.r, 40):
 		return pick(m.r,
 			"kubectl.kubernetes.io/last-applied-configuration", "kubernetes.io/config.mirror", "controller.kubernetes.io/pod-deletion-cost",
-			"scheduler.alpha.kubernetes.io/tolerations", "scheduler.alpha.kubernetes.io/preferAvoidPods", "seccomp.security.alpha.kubernetes.io/pod",
+			"scheduler.alpha.kubernetes.io/tolerations", "scheduler.alpha.kubernetes.io/taints",
+			"scheduler.alpha.kubernetes.io/preferAvoidPods", "seccomp.security.alpha.kubernetes.io/pod",
 			"container.apparmor.security.beta.kubernetes.io/a", "kubernetes.io/ingress.class", "kubernetes.io/service-account.name",
 			"volume.beta.kubernetes.io/storage-class", "volume.beta.kubernetes.io/mount-options", "service.kubernetes.io/topology-mode",
 			"service.kubernetes.io/topology-aware-hints", "service.beta.kubernetes.io/load-balancer-source-ranges", "deprecated.daemonset.template.generation",
@@ -113,7 +114,7 @@ func (m *mutator) text(name string) string {
 	case ends("path", "dir"):
 		return pick(m.r, "/a", "/b/c", "a")
 	case ends("expression"):
-		return pick(m.r, "true", "1 < 2", "'a'", "object.a == 1")
+		return pick(m.r, "true", "1 < 2", "'a'", "object.a == 1", strings.Repeat("device.attributes.all(a, ", 4)+"true))))")
 	case ends("driver", "drivername", "host"):
 		return pick(m.r, "a.example.com", "b.example.com")
 	case ends("signername", "key"):

@@ -1,6 +1,12 @@
 package oracle
 
-import "regexp"
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
 
 // intended is a difference in generated sequences that Keelson keeps on purpose.
 type intended struct {
@@ -38,8 +44,9 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`/jobs.*\ncause extra: metadata.labels: Invalid value: (a valid label|must be no more)`), "A name that is not a label value is also reported at the Job's own labels, which are those of its pods."},
 	{regexp.MustCompile(`/ipaddresses.*\nvalue of \S*cells`), "A row has one cell per column. kube-apiserver adds an age for which it has no column."},
 	{regexp.MustCompile(`\ncause missing: (requests|results).adminAccess: Forbidden`), "Admin access to devices is checked once the rest of the object is valid."},
+	{regexp.MustCompile(`/bindings?\b.*\nstatus 422, not 201: metadata.(labels|annotations): `), "The labels and annotations of a Binding must be valid. kube-apiserver copies invalid ones to the pod, which then cannot be updated."},
 	{regexp.MustCompile(`/tokenreviews.*\nmissing status.user`), "A TokenReview never echoes a user that the client sent."},
-	{regexp.MustCompile(`^(PUT|PATCH|POST \S*/replicationcontrollers).*\n(status 422, not 20.|cause extra): metadata.generateName: Invalid value`),
+	{regexp.MustCompile(`^(PUT|PATCH|POST \S*/(replicationcontrollers|deviceclasses)).*\n(status 422, not 20.|cause extra): metadata.generateName: Invalid value`),
 		"generateName must always be valid. For some kinds, kube-apiserver checks it only on create, or only if it generates a name."},
 	{regexp.MustCompile(`\nonly 64 causes\n`), "An error lists at most 64 causes and says how many more there are."},
 	{regexp.MustCompile(`\nextra body.items\n.*Keelson \[\]$`), "A list without items has an empty list of them, never null."},
@@ -49,7 +56,7 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`(?s)customresourcedefinitions.*\ncause text: .*selfType\d`), "kube-apiserver puts the current time in the CEL type names of a schema."},
 	{regexp.MustCompile(`/pods\?watch.*\nvalue of body.events(.*\n.*EvictionByEvictionAPI|: MODIFIED Table \+ DELETED Table, not MODIFIED Table \+ MODIFIED Table \+ DELETED Table\n)`),
 		"An eviction is one write, so a crash cannot leave it half done. kube-apiserver sends one event for the condition and one for the deletion."},
-	{regexp.MustCompile(`/(jobs|persistentvolumes|persistentvolumeclaims)(/.*\nresourceVersion unchanged is true, not false\n|\?watch.*\nvalue of body.events.*\n.*"MODIFIED"}\], Keelson \[\]$)`),
+	{regexp.MustCompile(`/(jobs|persistentvolumes|persistentvolumeclaims)(/.*\nresourceVersion unchanged is true, not false\n|\?watch.*\nvalue of body.events(.*\n.*"MODIFIED"}\], Keelson \[\]$|: ` + oneMoreModified() + `\n))`),
 		"Defaults are stored at once. kube-apiserver applies a Job's labels and a volume's phase on reads, and stores them with the next write, even one that changes nothing."},
 	{regexp.MustCompile(`/(jobs|replicationcontrollers)/[^/]*/status.*\nextra (body.metadata.labels|fieldsV1.f:metadata.f:labels)\n`),
 		"In a write to the status, default labels come from the stored pod template. kube-apiserver takes them from the template that it then drops."},
@@ -81,10 +88,33 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`/widgets.*\nmessage of 400: .*\n.*Keelson .*Object '(Kind|apiVersion)' is missing`), "A custom resource without a kind or an apiVersion gets one message. kube-apiserver has three, depending on the field and on fieldValidation."},
 }
 
+// oneMoreModified matches the event types in a signature if kube-apiserver sent one more event, and began with MODIFIED.
+func oneMoreModified() string {
+	var lengths []string
+	for n := range 4 {
+		lengths = append(lengths, fmt.Sprintf(`\w+ \w+( \+ \w+ \w+){%d}, not MODIFIED \w+( \+ \w+ \w+){%d}`, n, n+1))
+	}
+	return "(" + strings.Join(lengths, "|") + ")"
+}
+
+// intendedIfEmpty applies only to a step that sends an empty list, map or string.
+var intendedIfEmpty = []intended{
+	{regexp.MustCompile(`^(PUT|PATCH) \S*/(networkpolicies|\w+webhookconfigurations)/.*\nvalue of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3)$`),
+		"An empty value equals none. For these kinds, kube-apiserver counts it as a new generation, although it stores the same spec."},
+	{regexp.MustCompile(`^(PUT|PATCH) \S*/limitranges/.*\n(value of (body.)?metadata.managedFields|resourceVersion unchanged is true)`),
+		"An empty value equals none. Inside an atomic list, kube-apiserver counts it as a change, and gives the list to the writer."},
+}
+
+var emptyValue = regexp.MustCompile(`:(\[\]|\{\}|"")`)
+
 // intendedReason returns why a finding is intended, or "".
 func intendedReason(step Step, f Finding) string {
 	text := step.Method + " " + step.Path + "\n" + f.Signature + "\n" + f.Detail
-	for _, i := range intendedFindings {
+	candidates := intendedFindings
+	if sent, err := json.Marshal([]any{step.Body, step.Edits}); err == nil && emptyValue.Match(sent) {
+		candidates = slices.Concat(candidates, intendedIfEmpty)
+	}
+	for _, i := range candidates {
 		if i.match.MatchString(text) {
 			return i.reason
 		}
