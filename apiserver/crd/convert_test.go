@@ -139,15 +139,19 @@ func TestWebhooksThatFail(t *testing.T) {
 }
 
 func TestADefinitionIsDeletedWithoutItsWebhook(t *testing.T) {
-	hook := webhook(t, new(atomic.Int64), nil)
-	p := start(t, crd.Config{})
-	manifest := twoVersions(`{strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {url: "` + hook.URL + `", caBundle: ` + bundle(hook) + `}}}`)
-	d := p.define(strings.NewReplacer("storage: true", "storage: false", "storage: false", "storage: true").Replace(manifest))
-	p.ok("POST", allV2, strings.Replace(game("a", "{style: team}"), "/v1", "/v2", 1))
-	hook.Close()
-	p.bad(500, "GET", all, "")
-	p.ok("DELETE", definitions+"/"+d.Name, "")
-	p.waitUntil(d.Name, func(d *crd.CustomResourceDefinition) bool { return d == nil })
+	for _, served := range []string{"true", "false"} {
+		t.Run("storage version served: "+served, func(t *testing.T) {
+			hook := webhook(t, new(atomic.Int64), nil)
+			p := start(t, crd.Config{})
+			manifest := twoVersions(`{strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {url: "` + hook.URL + `", caBundle: ` + bundle(hook) + `}}}`)
+			d := p.define(strings.NewReplacer("storage: true", "storage: false", "served: true\n    storage: false", "served: "+served+"\n    storage: true").Replace(manifest))
+			p.ok("POST", all, game("a", "{mode: team}"))
+			hook.Close()
+			p.bad(500, "GET", all, "")
+			p.ok("DELETE", definitions+"/"+d.Name, "")
+			p.waitUntil(d.Name, func(d *crd.CustomResourceDefinition) bool { return d == nil })
+		})
+	}
 }
 
 func TestWebhookBehindAService(t *testing.T) {

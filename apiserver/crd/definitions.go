@@ -159,8 +159,8 @@ func (m *Kinds) Of(definition kind.Instance) ([]*kind.Kind, error) {
 			stored.Former = append(stored.Former, k)
 		}
 	}
-	if len(out) == 0 && d.DeletionTimestamp != nil {
-		out = append(out, stored) // its objects have to be deleted somehow
+	if !storage.Served && d.DeletionTimestamp != nil {
+		out = append(out, stored) // its objects are deleted in this version, which needs no conversion
 	}
 	return out, nil
 }

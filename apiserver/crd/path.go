@@ -44,7 +44,8 @@ func (p jsonPath) from(values []any) (_ []any, ok bool) {
 
 // parsePath parses a JSONPath. Any error but errPathLimit means that Kubernetes cannot parse it either.
 func parsePath(text string) (path jsonPath, err error) {
-	if len(text) > maxPath || strings.Count(text, "..") > maxDescents || strings.Count(text, ",") > maxCommas {
+	descents := strings.Count(text, "..") + strings.Count(text, "'.") // ['.name'] is ..name
+	if len(text) > maxPath || descents > maxDescents || strings.Count(text, ",") > maxCommas {
 		return nil, errPathLimit
 	}
 	for text != "" && text[0] != '}' {

@@ -127,7 +127,7 @@ func TestPaths(t *testing.T) {
 		require.NotEmpty(t, found, path)
 		require.Equal(t, want, found[0], path)
 	}
-	for _, bad := range []string{".a[", ".a[?(x]", "..a..b", ".a['x]", ".a[x]", `.a["x"]`, ".a[?(@.x==)]", ".a" + strings.Repeat("[0,0]", 9), strings.Repeat(".a", 1000)} {
+	for _, bad := range []string{".a[", ".a[?(x]", "..a..b", ".a['.']['.']", ".a['x]", ".a[x]", `.a["x"]`, ".a[?(@.x==)]", ".a" + strings.Repeat("[0,0]", 9), strings.Repeat(".a", 1000)} {
 		_, err := parsePath(bad)
 		require.Error(t, err, bad)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/google/cel-go/common/types/traits"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
+	"github.com/keelson-dev/keelson/internal/jsonvalue"
 )
 
 // celList presents a list to CEL rules. Items are converted when they are read.
@@ -82,6 +83,10 @@ func (u unordered) Equal(other ref.Val) ref.Val {
 	}
 	identify := u.key
 	if u.raw != nil && u.node.listType == listMap {
+		// With rawKey alone, a list could differ from itself, and self == oldSelf would block every update of a stored object.
+		if same, ok := o.(unordered); ok && jsonvalue.Equal(u.raw, same.raw) {
+			return types.True
+		}
 		identify = u.rawKey
 	}
 	mine, where, failed := u.index(identify)

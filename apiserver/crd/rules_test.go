@@ -178,3 +178,23 @@ place:
 	require.Contains(t, out["message"], "a place does not move")
 	require.Contains(t, out["message"], "a selector stays as it is")
 }
+
+func TestAMapListEqualsItselfWhateverItsKeys(t *testing.T) {
+	p := start(t, crd.Config{})
+	p.define(games(`
+refs:
+  type: array
+  maxItems: 10
+  x-kubernetes-list-type: map
+  x-kubernetes-list-map-keys: [name, namespace]
+  x-kubernetes-validations: [{rule: self == oldSelf}]
+  items:
+    type: object
+    required: [name, namespace]
+    properties: {name: {type: string, maxLength: 20}, namespace: {type: string, maxLength: 20}}`))
+	p.ok("POST", all, game("a", "{refs: [{name: a, namespace: one}, {name: a, namespace: two}]}"))
+	code, out := p.patch(all+"/a", "{spec: {replicas: 1}}")
+	require.Equal(t, 200, code, "%v", out)
+	code, _ = p.patch(all+"/a", "{spec: {refs: [{name: a, namespace: one}, {name: a, namespace: three}]}}")
+	require.Equal(t, 422, code)
+}

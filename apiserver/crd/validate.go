@@ -108,7 +108,7 @@ func validateSpec(env func() (*expr.Env, error), d, old *CustomResourceDefinitio
 		}
 		errs = append(errs, validateVersion(v, same.not(), at)...)
 		if !same.selectable {
-			errs = append(errs, validateSelectable(v, split, "`version.schema.openAPIV3Schema` is not included", at)...)
+			errs = append(errs, validateSelectable(v, old, split, "`version.schema.openAPIV3Schema` is not included", at)...)
 		}
 	}
 	if !unique {
@@ -138,7 +138,7 @@ func validateSpec(env func() (*expr.Env, error), d, old *CustomResourceDefinitio
 		}
 		errs = append(errs, validateVersion(first, same, specPath)...)
 		if same.selectable {
-			errs = append(errs, validateSelectable(first, split, "validations.schema is included", specPath)...)
+			errs = append(errs, validateSelectable(first, old, split, "validations.schema is included", specPath)...)
 		}
 	}
 	return append(errs, validateConversion(d, old)...)
@@ -202,15 +202,22 @@ func validateVersionSchema(env func() (*expr.Env, error), v *DefinitionVersion, 
 	if v.Schema == nil || v.Schema.OpenAPIV3Schema == nil {
 		return nil
 	}
-	if old != nil {
-		if was := old.Spec.version(v.Name); was != nil && was.Schema != nil && equality.Semantic.DeepEqual(was.Schema, v.Schema) {
-			if status && !hasStatus(*was) {
-				return validateRoot(v.Schema.OpenAPIV3Schema, at.Child("openAPIV3Schema"))
-			}
-			return nil
-		}
+	if !keepsSchema(v, old) {
+		return validateSchema(env, v.Schema.OpenAPIV3Schema, status, at.Child("openAPIV3Schema"))
 	}
-	return validateSchema(env, v.Schema.OpenAPIV3Schema, status, at.Child("openAPIV3Schema"))
+	if status && !hasStatus(*old.Spec.version(v.Name)) {
+		return validateRoot(v.Schema.OpenAPIV3Schema, at.Child("openAPIV3Schema"))
+	}
+	return nil
+}
+
+// keepsSchema reports whether old, which is nil on create, has the version with the same schema.
+func keepsSchema(v *DefinitionVersion, old *CustomResourceDefinition) bool {
+	if old == nil {
+		return false
+	}
+	was := old.Spec.version(v.Name)
+	return was != nil && equality.Semantic.DeepEqual(was.Schema, v.Schema)
 }
 
 func (s *Spec) version(name string) *DefinitionVersion {

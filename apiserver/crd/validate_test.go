@@ -1,10 +1,12 @@
 package crd_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/crd"
 )
@@ -160,4 +162,12 @@ whole: {type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserv
 	require.Equal(t, "duel", spec["mode"], "null where it is not allowed is the default")
 	require.Contains(t, spec, "maybe")
 	require.Equal(t, "thing", spec["whole"].(map[string]any)["any"])
+}
+
+func TestAStoredSchemaWithAnUnsupportedKeywordStaysUpdatable(t *testing.T) {
+	k := crd.Type().Kind()
+	d := &crd.CustomResourceDefinition{}
+	require.NoError(t, yaml.Unmarshal([]byte(edited(t, "openAPIV3Schema:\n", "openAPIV3Schema:\n        $schema: draft-04\n")), d))
+	require.ErrorContains(t, k.Validate(d, nil).ToAggregate(), "'schema' is not supported")
+	require.NotContains(t, fmt.Sprint(k.Validate(d, d)), "is not supported")
 }

@@ -118,7 +118,7 @@ func validateColumn(c *PrinterColumn, at *field.Path) (errs field.ErrorList) {
 
 // validateSelectable checks the selectable fields of one version, or of all that have the same. Split is Spec.splitsSelectable, and
 // needs completes the error for fields without a schema.
-func validateSelectable(v *DefinitionVersion, split bool, needs string, parent *field.Path) (errs field.ErrorList) {
+func validateSelectable(v *DefinitionVersion, old *CustomResourceDefinition, split bool, needs string, parent *field.Path) (errs field.ErrorList) {
 	if len(v.SelectableFields) == 0 {
 		return nil
 	}
@@ -126,7 +126,7 @@ func validateSelectable(v *DefinitionVersion, split bool, needs string, parent *
 	if split || v.Schema == nil || v.Schema.OpenAPIV3Schema == nil {
 		return field.ErrorList{field.Invalid(at, "", "may only be set when "+needs)}
 	}
-	if err := unsupported(v.Schema.OpenAPIV3Schema); err != nil {
+	if err := unsupported(v.Schema.OpenAPIV3Schema); err != nil && !keepsSchema(v, old) {
 		errs = append(errs, field.Invalid(parent.Child("schema.openAPIV3Schema"), "", err.Error()))
 	}
 	seen := map[string]bool{}

@@ -33,10 +33,10 @@ var ErrCost = errors.New("the rule cost more than it may")
 // Env compiles expressions.
 type Env struct{ base *cel.Env }
 
-// NewEnv makes an environment. It has two methods that Kubernetes lacks, because stored expressions may call them: sign of a
-// quantity, and isMask of a CIDR.
+// NewEnv makes an environment. Unlike Kubernetes, it compiles what stored expressions may contain: sign of a quantity, isMask of
+// a CIDR, and find or findAll with an invalid pattern.
 func NewEnv() (*Env, error) {
-	e, err := NewStrictEnv()
+	e, err := newEnv(regexes{})
 	if err != nil {
 		return nil, err
 	}
@@ -48,14 +48,16 @@ func NewEnv() (*Env, error) {
 }
 
 // NewStrictEnv makes an environment with only the functions of Kubernetes, for validating new expressions.
-func NewStrictEnv() (*Env, error) {
+func NewStrictEnv() (*Env, error) { return newEnv(regexes{strict: true}) }
+
+func newEnv(r regexes) (*Env, error) {
 	base, err := cel.NewEnv(
 		cel.HomogeneousAggregateLiterals(), cel.EagerlyValidateDeclarations(true), cel.DefaultUTCTimeZone(true),
 		cel.CrossTypeNumericComparisons(true), cel.OptionalTypes(),
 		cel.CostEstimatorOptions(checker.PresenceTestHasCost(false)),
 		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(), cel.ValidateRegexLiterals(), cel.ValidateHomogeneousAggregateLiterals()),
 		ext.Strings(ext.StringsVersion(2)), ext.Sets(), ext.TwoVarComprehensions(), ext.Lists(ext.ListsVersion(3)),
-		lists(), cel.Lib(regexes{}), networks(), urls(), quantities(), formats(), semvers(),
+		lists(), cel.Lib(r), networks(), urls(), quantities(), formats(), semvers(),
 	)
 	if err != nil {
 		return nil, fmt.Errorf("expr: %w", err)

@@ -91,7 +91,7 @@ func TestFunctionsThatFail(t *testing.T) {
 		`url('x y') == url('x')`:             "URL parse error",
 		`quantity('1.5').asInteger() == 1`:   "cannot convert value to integer",
 		`semver('1') == semver('1')`:         "not a semantic version",
-		`'a'.find(['('][0]) == ''`:           "Illegal regex",
+		`'a'.find('(') == ''`:                "Illegal regex",
 		`ip('a').family() == 4`:              `IP Address "a" parse error`,
 		`cidr('::/0').containsIP('a')`:       "no such overload",
 		`dyn(quantity('1')) == 1`:            "no such overload",

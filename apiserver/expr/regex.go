@@ -10,7 +10,9 @@ import (
 )
 
 // regexes are find and findAll. The syntax is RE2's, which takes time in proportion to the text.
-type regexes struct{}
+type regexes struct {
+	strict bool // an invalid literal pattern fails with the program, not when it is reached
+}
 
 // search is a function whose arguments are a text, the source of re, and possibly a limit.
 type search func(re *regexp.Regexp, args []ref.Val) ref.Val
@@ -25,9 +27,9 @@ func (regexes) CompileOptions() []cel.EnvOption {
 	}
 }
 
-// ProgramOptions compile a literal pattern with the program, which fails if the pattern is invalid.
-func (regexes) ProgramOptions() []cel.ProgramOption {
-	return []cel.ProgramOption{cel.OptimizeRegex(search(find).precompiled("find"), search(findAll).precompiled("findAll"))}
+// ProgramOptions compile a literal pattern with the program.
+func (r regexes) ProgramOptions() []cel.ProgramOption {
+	return []cel.ProgramOption{cel.OptimizeRegex(r.precompiled("find", find), r.precompiled("findAll", findAll))}
 }
 
 func (s search) binding() cel.OverloadOpt {
@@ -42,12 +44,15 @@ func (s search) binding() cel.OverloadOpt {
 	})
 }
 
-func (s search) precompiled(function string) *interpreter.RegexOptimization {
+func (r regexes) precompiled(function string, s search) *interpreter.RegexOptimization {
 	return &interpreter.RegexOptimization{Function: function, RegexIndex: 1,
 		Factory: func(call interpreter.InterpretableCall, pattern string) (interpreter.InterpretableCall, error) {
 			re, err := regexp.Compile(pattern)
-			if err != nil {
+			switch {
+			case err != nil && r.strict:
 				return nil, err
+			case err != nil:
+				return call, nil //nolint:nilerr // the call reports it
 			}
 			return interpreter.NewCall(call.ID(), function, call.OverloadID(), call.Args(), func(args ...ref.Val) ref.Val { return s(re, args) }), nil
 		}}
