@@ -87,14 +87,25 @@ func New(m *controller.Manager, cfg Config) error {
 		controller.Watches(kind.Pod, r.servicesOf, controller.Where(podMatters)),
 		controller.Watches(kind.Node, r.servicesOn, controller.Where(zoneChanged)),
 		controller.Watches(kind.EndpointSlice, func(s *discoveryv1.EndpointSlice) []controller.Key {
-			if name := s.Labels[discoveryv1.LabelServiceName]; name != "" && ours(s) {
+			if name := s.Labels[discoveryv1.LabelServiceName]; name != "" && ours(s) && !r.awaitsService(s, name) {
 				return []controller.Key{{Namespace: s.Namespace, Name: name}}
 			}
 			return nil
 		}),
-		controller.For(kind.Endpoints), // of the same name
+		controller.Watches(kind.Endpoints, func(e *corev1.Endpoints) []controller.Key {
+			if e.Labels[endpointsManagedBy] == endpointsManager && r.awaitsService(e, e.Name) {
+				return nil
+			}
+			return []controller.Key{{Namespace: e.Namespace, Name: e.Name}}
+		}),
 	)
 	return err
+}
+
+// awaitsService reports whether an object has neither an owner nor a Service. A restore creates such objects before their Service.
+func (r *reconciler) awaitsService(obj kind.Instance, service string) bool {
+	_, exists := r.services.Get(obj.GetNamespace(), service)
+	return !exists && controller.OwnerOf(obj) == nil
 }
 
 // podMatters drops changes of pods that no endpoint shows.
@@ -264,7 +275,7 @@ func (r *reconciler) writeEndpoints(ctx context.Context, svc *corev1.Service, po
 	return r.endpoints.WaitWrite(ctx, out)
 }
 
-// removeAll removes what belonged to a Service that is gone. Objects without an owner stay: a restore creates them before their Service.
+// removeAll removes what belonged to a Service that is gone. As in Kubernetes, orphaned slices stay, and orphaned Endpoints do not.
 func (r *reconciler) removeAll(ctx context.Context, key controller.Key, existing []*discoveryv1.EndpointSlice) error {
 	var errs []error
 	for _, s := range existing {
@@ -272,7 +283,7 @@ func (r *reconciler) removeAll(ctx context.Context, key controller.Key, existing
 			errs = append(errs, r.remove(ctx, s))
 		}
 	}
-	if e, ok := r.endpoints.Get(key.Namespace, key.Name); ok && e.Labels[endpointsManagedBy] == endpointsManager && controller.OwnerOf(e) != nil {
+	if e, ok := r.endpoints.Get(key.Namespace, key.Name); ok && e.Labels[endpointsManagedBy] == endpointsManager {
 		if _, again := r.services.Get(key.Namespace, key.Name); again {
 			return errors.Join(errs...) // e may belong to the new Service
 		}

@@ -244,6 +244,32 @@ ports: [{name: http, port: 8080}]
 	require.Empty(t, controllertest.List(cp, kind.EndpointSlice, "default"))
 }
 
+func TestOrphanedEndpointsGoWithTheirService(t *testing.T) {
+	cp := controllertest.New(t)
+	require.NoError(t, endpointslice.New(cp.Manager, endpointslice.Config{}))
+	cp.Start()
+	cp.Apply(serviceManifest)
+	cp.Idle()
+	services, endpoints := client.For(cp.Client, kind.Service), client.For(cp.Client, kind.Endpoints)
+	svc := controllertest.Get(cp, kind.Service, "default", "web").DeepCopy()
+	svc.Finalizers = []string{"example.com/orphan"}
+	_, err := services.Update(t.Context(), svc)
+	require.NoError(t, err)
+	controllertest.Delete(cp, kind.Service, "default", "web")
+	cp.Idle()
+
+	e := controllertest.Get(cp, kind.Endpoints, "default", "web").DeepCopy()
+	e.OwnerReferences = nil
+	_, err = endpoints.Update(t.Context(), e)
+	require.NoError(t, err)
+	svc = controllertest.Get(cp, kind.Service, "default", "web").DeepCopy()
+	svc.Finalizers = nil
+	_, err = services.Update(t.Context(), svc)
+	require.NoError(t, err)
+	cp.Idle()
+	require.Empty(t, controllertest.List(cp, kind.Endpoints, "default"))
+}
+
 func TestFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t, controllertest.Timeout(24*time.Hour))
