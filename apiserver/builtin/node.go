@@ -98,7 +98,7 @@ func prepareNodeStatus(n, _ *corev1.Node) {
 
 func validateNode(n, old *corev1.Node) field.ErrorList {
 	errs := validateTaints(n.Spec.Taints, field.NewPath("metadata", "taints")) // as upstream calls it: they were an annotation once
-	errs = append(errs, validateNodeAnnotations(n.Annotations)...)
+	errs = append(errs, validateNewNodeAnnotations(n, old)...)
 	errs = append(errs, validateNodeResources(n)...)
 	if s := n.Status.NodeInfo.Swap; s != nil && s.Capacity != nil {
 		errs = append(errs, positive(*s.Capacity, field.NewPath("metadata", "nodeSwapStatus", "capacity"))...)
@@ -122,7 +122,7 @@ func validateNode(n, old *corev1.Node) field.ErrorList {
 
 // validateNodeStatus checks what holds for every update.
 func validateNodeStatus(n, old *corev1.Node) field.ErrorList {
-	errs := append(validateNodeAnnotations(n.Annotations), validateNodeResources(n)...)
+	errs := append(validateNewNodeAnnotations(n, old), validateNodeResources(n)...)
 	errs = append(errs, declaredFeatures(n.Status.DeclaredFeatures)...)
 	twice := make(map[corev1.NodeAddress]bool, len(n.Status.Addresses))
 	for i, a := range n.Status.Addresses {
@@ -284,6 +284,15 @@ func validateAvoidPods(annotations map[string]string) (errs field.ErrorList) {
 		}
 	}
 	return errs
+}
+
+// validateNewNodeAnnotations ignores invalid annotations that an earlier release stored: they must not stop a kubelet's reports or a taint.
+func validateNewNodeAnnotations(n, old *corev1.Node) field.ErrorList {
+	errs := validateNodeAnnotations(n.Annotations)
+	if old == nil || len(errs) == 0 {
+		return errs
+	}
+	return withoutStored(errs, validateNodeAnnotations(old.Annotations), true)
 }
 
 func validateNodeAnnotations(annotations map[string]string) field.ErrorList {

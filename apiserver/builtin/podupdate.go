@@ -101,8 +101,15 @@ func validatePodUpdate(p, old *corev1.Pod, at *field.Path) field.ErrorList {
 	now.ActiveDeadlineSeconds = before.ActiveDeadlineSeconds
 	errs = append(errs, tolerationChange(now.Tolerations, before.Tolerations, at.Child("tolerations"))...)
 	now.Tolerations = before.Tolerations
+	added := map[corev1.PodSchedulingGate]int{} // the last index of each
 	for i, g := range now.SchedulingGates {
-		if !slices.Contains(before.SchedulingGates, g) && !slices.Contains(now.SchedulingGates[i+1:], g) {
+		added[g] = i
+	}
+	for _, g := range before.SchedulingGates {
+		delete(added, g)
+	}
+	for i, g := range now.SchedulingGates {
+		if last, ok := added[g]; ok && last == i {
 			errs = append(errs, field.Forbidden(at.Child("schedulingGates").Index(i).Child("name"), "only deletion is allowed, but found new scheduling gate '"+g.Name+"'"))
 		}
 	}

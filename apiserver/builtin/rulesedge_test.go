@@ -185,3 +185,15 @@ func TestFieldRefIsJSONPath(t *testing.T) {
 		require.Equal(t, "invalid JSONPath: "+want, errs[0].Detail, ref)
 	}
 }
+
+func TestAStoredNodeWithAnInvalidAnnotationStaysWritable(t *testing.T) {
+	k, obj, _ := created(t, nodeManifest)
+	old := obj.(*corev1.Node)
+	old.ResourceVersion, old.Annotations = "1", map[string]string{corev1.TaintsAnnotationKey: "dedicated=a:NoSchedule"}
+	n := old.DeepCopy()
+	n.Spec.Unschedulable = true
+	require.Empty(t, k.Validate(n, old))
+	require.Empty(t, k.ValidateStatus(n, old))
+	n.Annotations[corev1.TaintsAnnotationKey] = "1"
+	require.NotEmpty(t, k.ValidateStatus(n, old))
+}
