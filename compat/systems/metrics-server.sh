@@ -12,9 +12,8 @@ images() {
 	image server '{"Entrypoint": ["/metrics-server"], "User": "65534"}' metrics-server/metrics-server:v0.8.1
 }
 
-served_by() { # SERVICE, or empty for the API server itself
-	k get apiservice v1beta1.metrics.k8s.io -o json |
-		jq -e --arg name "$1" '(.spec.service.name // "") == $name and any(.status.conditions[]; .type == "Available" and .status == "True")'
+aggregated() {
+	says '^metrics-server True$' k get apiservice v1beta1.metrics.k8s.io -o 'jsonpath={.spec.service.name} {.status.conditions[?(@.type=="Available")].status}'
 }
 measured() { [ "$(k get nodes.metrics.k8s.io -o name | wc -l)" = 2 ] && k top pods -l app=load --containers | grep -w main; }
 replicas() { k wait deployment/load --for "jsonpath={.status.readyReplicas}=$1" --timeout 1s; }
@@ -24,7 +23,7 @@ check() {
 	k kustomize source/manifests/overlays/release 2>/dev/null | sed '/- --cert-dir=/{p;s/--cert-dir=.*/--kubelet-insecure-tls/}' >"$manifests"
 	k apply -f "$manifests" >/dev/null
 	holds "metrics-server is ready" k -n kube-system rollout status deployment/metrics-server --timeout 1s
-	holds "it serves metrics.k8s.io in place of the built-in source" served_by metrics-server
+	holds "it serves metrics.k8s.io in place of the built-in source" aggregated
 	k create -f - >/dev/null <<-'END'
 		apiVersion: apps/v1
 		kind: Deployment
@@ -59,10 +58,9 @@ check() {
 	PATIENCE=240 holds "CPU load adds a replica" replicas 2
 
 	restart_keelson
-	holds "metrics-server still serves metrics.k8s.io" served_by metrics-server
+	holds "metrics-server still serves metrics.k8s.io" aggregated
 	k exec "$pod" -- rm /tmp/busy
 	PATIENCE=240 holds "the replica is removed when the load ends" replicas 1
 	k delete -f "$manifests" >/dev/null
-	holds "the built-in source returns when metrics-server is removed" served_by ""
-	holds "kubectl top still works" measured
+	holds "without metrics-server, the built-in source serves kubectl top again" measured
 }

@@ -11,7 +11,7 @@ build() {
 
 images() {
 	local program
-	for program in $(ls bin); do
+	for program in $(basename -a bin/*); do
 		install -D "bin/$program" "$work/$program/ko-app/$program"
 		image "$program" "{\"Entrypoint\": [\"/ko-app/$program\"], \"User\": \"65532\"}" "tektoncd/$program:latest"
 	done
