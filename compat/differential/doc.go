@@ -30,6 +30,9 @@
 // oracle/testdata/cases, where go test ./oracle checks them. With -record -open, it also moves the remaining ones,
 // marked as open. The search does not report the signature of an open case again.
 //
+// With -cases FILE, the command sends the steps of the cases in a file instead, and a seed is a line number. A line such
+// as {"steps":[{"method":"GET","path":"/api/v1/pods?limit=x"}]} checks a suspected difference.
+//
 // A sequence costs about 15 ms of CPU time, most of it kube-apiserver's. On a busy machine, use -workers 8 with the CRD
 // families: kube-apiserver may otherwise take longer to establish a CRD than a step waits.
 package main

@@ -18,6 +18,7 @@ import (
 type options struct {
 	reference, etcd, keelson string
 	testdata, findings       string
+	cases                    string
 	family, resource         string
 	seed, n, restart         uint64
 	workers, shrink          int
@@ -33,6 +34,7 @@ func main() {
 	flag.StringVar(&o.keelson, "keelson", "", "Keelson's kube-apiserver binary (default: build it)")
 	flag.StringVar(&o.testdata, "testdata", "oracle/testdata", "the oracle's testdata directory")
 	flag.StringVar(&o.findings, "findings", "", "the file that collects shrunk differences")
+	flag.StringVar(&o.cases, "cases", "", "send the steps of the cases in this file, instead of generated sequences")
 	flag.StringVar(&o.family, "family", "", "run only the families that match this regular expression")
 	flag.StringVar(&o.resource, "resource", "", "use only the built-in resources that match this regular expression")
 	flag.Uint64Var(&o.seed, "seed", 1, "the first seed")

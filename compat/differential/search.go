@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,25 +84,35 @@ func search(ctx context.Context, o options, dir string) error {
 	if err != nil {
 		return fmt.Errorf("-family: %w", err)
 	}
+	var sequences source
+	if o.cases != "" {
+		cases, err := oracle.ReadCases(o.cases)
+		if err != nil {
+			return fmt.Errorf("-cases: %w", err)
+		}
+		o.seed, o.n = 1, uint64(len(cases))
+		sequences = func(line uint64) (string, oracle.Sequence) {
+			return cmp.Or(cases[line-1].Family, "builtin"), cases[line-1].Steps
+		}
+	}
 	rep, err := newReport(o)
 	if err != nil {
 		return err
 	}
-	var all []family
 	expired := func() bool { return o.duration > 0 && time.Since(rep.start) > o.duration }
 	for first, end := o.seed, o.seed+o.n; first < end && err == nil && !expired(); first += o.restart {
 		var p *pair
 		if p, err = startPair(ctx, o, dir); err != nil {
 			break
 		}
-		if all == nil {
-			all, err = loadFamilies(ctx, o, p, wanted)
+		if sequences == nil {
+			sequences, err = loadFamilies(ctx, o, p, wanted)
 		}
 		group, running := errgroup.WithContext(ctx)
 		group.SetLimit(o.workers)
 		for seed := first; seed < min(end, first+o.restart) && err == nil && running.Err() == nil && !expired(); seed++ {
 			group.Go(func() error {
-				if err := try(running, o, p, rep, all, seed); err != nil {
+				if err := try(running, o, p, rep, sequences, seed); err != nil {
 					return fmt.Errorf("seed %d: %w", seed, err)
 				}
 				return nil
@@ -115,7 +126,10 @@ func search(ctx context.Context, o options, dir string) error {
 	return errors.Join(err, rep.finish(o))
 }
 
-func loadFamilies(ctx context.Context, o options, p *pair, wanted *regexp.Regexp) ([]family, error) {
+// source returns the sequence of a seed and the name of its family.
+type source func(seed uint64) (string, oracle.Sequence)
+
+func loadFamilies(ctx context.Context, o options, p *pair, wanted *regexp.Regexp) (source, error) {
 	c, err := loadCatalog(ctx, p.reference.Server, o)
 	if err != nil {
 		return nil, err
@@ -124,12 +138,12 @@ func loadFamilies(ctx context.Context, o options, p *pair, wanted *regexp.Regexp
 	if len(all) == 0 {
 		return nil, fmt.Errorf("-family: no family matches %q", wanted)
 	}
-	return all, nil
+	return func(seed uint64) (string, oracle.Sequence) { return generate(all, seed) }, nil
 }
 
 // try compares one seed's sequence and shrinks each new difference.
-func try(ctx context.Context, o options, p *pair, rep *report, all []family, seed uint64) error {
-	name, s := generate(all, seed)
+func try(ctx context.Context, o options, p *pair, rep *report, sequences source, seed uint64) error {
+	name, s := sequences(seed)
 	want, found, err := p.compare(ctx, s)
 	if err != nil {
 		return err
