@@ -39,6 +39,9 @@ func LimitRanges(c client.Client) admission.Plugin {
 		return nil
 	}
 	limited := func(r *admission.Request) (*corev1.Pod, *corev1.PersistentVolumeClaim) {
+		if r.Old != nil && r.Old.GetDeletionTimestamp() != nil { // a newer LimitRange must not block the removal of finalizers
+			return nil, nil
+		}
 		switch obj := r.Object.(type) {
 		case *corev1.Pod:
 			if r.Verb == client.Create && r.Subresource == "" || r.Verb == client.Update && r.Subresource == "resize" {
@@ -139,7 +142,8 @@ func claimWithin(l *corev1.LimitRangeItem, c *corev1.PersistentVolumeClaim) erro
 		return nil
 	}
 	// A claim has no limit: what it asks for is held against both ends.
-	return withinRange(l, corev1.ResourceRequirements{Requests: c.Spec.Resources.Requests, Limits: c.Spec.Resources.Requests})
+	bounds := &corev1.LimitRangeItem{Type: l.Type, Min: l.Min, Max: l.Max}
+	return withinRange(bounds, corev1.ResourceRequirements{Requests: c.Spec.Resources.Requests, Limits: c.Spec.Resources.Requests})
 }
 
 // withinRange holds what is asked for against minima, maxima and the largest ratio of limit to request.
@@ -179,12 +183,12 @@ func withinRange(l *corev1.LimitRangeItem, r corev1.ResourceRequirements) error 
 	for _, name := range slices.Sorted(maps.Keys(l.MaxLimitRequestRatio)) {
 		most := l.MaxLimitRequestRatio[name]
 		request, limit, _, _ := both(name)
-		switch ratio := limit.AsApproximateFloat64() / request.AsApproximateFloat64(); {
+		switch allowed, ratio := ratios(most, request, limit); {
 		case request.IsZero():
 			add("%s max limit to request ratio per %s is %s, but no request is specified or request is 0", name, l.Type, most.String())
 		case limit.IsZero():
 			add("%s max limit to request ratio per %s is %s, but no limit is specified or limit is 0", name, l.Type, most.String())
-		case ratio > most.AsApproximateFloat64():
+		case ratio > allowed:
 			add("%s max limit to request ratio per %s is %s, but provided ratio is %f", name, l.Type, most.String(), ratio)
 		}
 	}

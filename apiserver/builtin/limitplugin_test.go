@@ -71,3 +71,26 @@ func TestLimitRanges(t *testing.T) {
 		})
 	}
 }
+
+func TestLimitRangesAllowTheExactRatio(t *testing.T) {
+	plugin := builtin.LimitRanges(ranges{[]corev1.LimitRangeItem{{Type: corev1.LimitTypeContainer, MaxLimitRequestRatio: amounts("cpu", "3")}}})
+	p := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{
+		Resources: corev1.ResourceRequirements{Requests: amounts("cpu", "90m"), Limits: amounts("cpu", "270m")},
+	}}}}
+	require.NoError(t, plugin.Validate(t.Context(), &admission.Request{Verb: client.Create, Kind: kind.Pod.Kind(), Object: p}))
+}
+
+func TestLimitRangesOfClaims(t *testing.T) {
+	claim := &corev1.PersistentVolumeClaim{Spec: corev1.PersistentVolumeClaimSpec{Resources: corev1.VolumeResourceRequirements{Requests: amounts("storage", "2Gi")}}}
+	old := claim.DeepCopy()
+	update := func(l corev1.LimitRangeItem) error {
+		l.Type = corev1.LimitTypePersistentVolumeClaim
+		r := &admission.Request{Verb: client.Update, Kind: kind.PersistentVolumeClaim.Kind(), Object: claim, Old: old}
+		return builtin.LimitRanges(ranges{[]corev1.LimitRangeItem{l}}).Validate(t.Context(), r)
+	}
+	require.NoError(t, update(corev1.LimitRangeItem{MaxLimitRequestRatio: amounts("cpu", "2")}), "ratios do not apply to claims")
+	small := corev1.LimitRangeItem{Max: amounts("storage", "1Gi")}
+	require.ErrorContains(t, update(small), "maximum storage usage per PersistentVolumeClaim is 1Gi, but request is 2Gi")
+	old.DeletionTimestamp = new(metav1.Unix(1, 0))
+	require.NoError(t, update(small), "a terminating claim can lose its finalizers")
+}

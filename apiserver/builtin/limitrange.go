@@ -134,7 +134,7 @@ func compareLimits(name corev1.ResourceName, item *corev1.LimitRangeItem, defaul
 		errs = append(errs, field.Invalid(key("maxLimitRequestRatio"), ratio, fmt.Sprintf("ratio %s is less than 1", ratio.String())))
 	}
 	if hasRatio && hasLeast && hasMost {
-		if highest := thousandthsOf(most) / thousandthsOf(least); thousandthsOf(ratio)/1000 > highest {
+		if given, highest := ratios(ratio, least, most); given > highest {
 			errs = append(errs, field.Invalid(key("maxLimitRequestRatio"), ratio, fmt.Sprintf("ratio %s is greater than max/min = %f", ratio.String(), highest)))
 		}
 	}
@@ -144,10 +144,10 @@ func compareLimits(name corev1.ResourceName, item *corev1.LimitRangeItem, defaul
 	return errs
 }
 
-// thousandthsOf is exact for all but huge quantities, so that 300m divided by 100m is 3.
-func thousandthsOf(q resource.Quantity) float64 {
-	if q.Value() >= resource.MaxMilliValue {
-		return float64(q.Value()) * 1000
+// ratios returns a ratio and most/least as numbers. It divides thousandths, so that 300m/100m is 3, unless a quantity is too large for that.
+func ratios(ratio, least, most resource.Quantity) (given, highest float64) {
+	if max(ratio.Value(), least.Value(), most.Value()) >= resource.MaxMilliValue {
+		return float64(ratio.Value()), float64(most.Value()) / float64(least.Value())
 	}
-	return float64(q.MilliValue())
+	return float64(ratio.MilliValue()) / 1000, float64(most.MilliValue()) / float64(least.MilliValue())
 }
