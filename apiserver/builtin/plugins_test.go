@@ -201,7 +201,9 @@ func TestPriority(t *testing.T) {
 	_, err = admit(t, builtin.Priority(classes), podOf("priority: 8, ", ""), nil)
 	require.True(t, apierrors.IsForbidden(err), err)
 	_, err = admit(t, builtin.Priority(classes), "apiVersion: scheduling.k8s.io/v1\nkind: PriorityClass\nmetadata: {name: second}\nvalue: 1\nglobalDefault: true\n", nil)
-	require.ErrorContains(t, err, "PriorityClass usual is already marked as default")
+	require.ErrorContains(t, err, "PriorityClass usual is already marked as default. Only one default can exist")
+	_, err = admit(t, builtin.Priority(classes), "apiVersion: scheduling.k8s.io/v1\nkind: PriorityClass\nmetadata: {name: usual}\nvalue: 1\nglobalDefault: true\n", nil)
+	require.True(t, apierrors.IsForbidden(err), err)
 }
 
 func TestPodsGetTolerationsAndAnAccount(t *testing.T) {

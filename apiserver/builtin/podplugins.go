@@ -104,8 +104,8 @@ func Priority(c client.Client) admission.Plugin {
 		if err != nil {
 			return err
 		}
-		if other != nil && other.Name != class.Name {
-			return admission.Forbidden(r, fmt.Sprintf("PriorityClass %s is already marked as default, only one default can exist", other.Name))
+		if other != nil && (r.Verb == client.Create || other.Name != class.Name) {
+			return admission.Forbidden(r, fmt.Sprintf("PriorityClass %s is already marked as default. Only one default can exist", other.Name))
 		}
 		return nil
 	}
