@@ -24,7 +24,7 @@ func configMaps() behaviour[*corev1.ConfigMap] {
 func validateConfigMap(c, old *corev1.ConfigMap) field.ErrorList {
 	var errs field.ErrorList
 	if old != nil {
-		errs = sealed(old.Immutable, c.Immutable, option{"data", changedData(c.Data, old.Data)}, option{"binaryData", changedData(c.BinaryData, old.BinaryData)})
+		errs = sealed(old.Immutable, c.Immutable, option{"data", !same(c.Data, old.Data)}, option{"binaryData", changedData(c.BinaryData, old.BinaryData)})
 	}
 	size := 0
 	for key, value := range sorted(c.Data) {
@@ -45,8 +45,14 @@ func validateConfigMap(c, old *corev1.ConfigMap) field.ErrorList {
 	return errs
 }
 
-// changedData compares the data of an immutable object. As in kube-apiserver, an empty map is a change from none.
-func changedData[V any](now, old map[string]V) bool {
+// changedData compares the binary data of an immutable object. As in kube-apiserver, an empty map is a change from none,
+// and null is a change from an empty value.
+func changedData(now, old map[string][]byte) bool {
+	for key, value := range now {
+		if value == nil && old[key] != nil {
+			return true
+		}
+	}
 	return !same(now, old) || now != nil && old == nil
 }
 

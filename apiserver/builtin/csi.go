@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -240,6 +241,11 @@ func csiStorageCapacities() behaviour[*storagev1.CSIStorageCapacity] {
 
 func volumeAttachments() behaviour[*storagev1.VolumeAttachment] {
 	return behaviour[*storagev1.VolumeAttachment]{
+		defaults: func(a *storagev1.VolumeAttachment) {
+			if inline := a.Spec.Source.InlineVolumeSpec; inline != nil {
+				defaultPersistentSource(&inline.PersistentVolumeSource)
+			}
+		},
 		validate:       validateVolumeAttachment,
 		validateStatus: func(a, _ *storagev1.VolumeAttachment) field.ErrorList { return validateAttachmentStatus(&a.Status) },
 		status:         true,
@@ -286,8 +292,10 @@ func validateVolumeAttachment(a, old *storagev1.VolumeAttachment) field.ErrorLis
 	for _, msg := range content.IsDNS1123SubdomainCaseless(s.Attacher) {
 		errs = append(errs, field.Invalid(attacher, s.Attacher, msg))
 	}
-	if len(s.Attacher) > maxDriverName {
+	if utf8.RuneCountInString(s.Attacher) > maxDriverName {
 		errs = append(errs, field.TooLongCharacters(attacher, s.Attacher, maxDriverName))
+	} else if len(s.Attacher) > maxDriverName {
+		errs = append(errs, field.TooLong(attacher, "", maxDriverName))
 	}
 	return errs
 }
@@ -317,7 +325,9 @@ func validateInlineVolume(s *corev1.PersistentVolumeSpec, at *field.Path) field.
 	if s.CSI == nil {
 		errs = append(errs, field.Required(at.Child("csi"), "has to be specified in the context of inline volumes"))
 	}
-	volume := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{PersistentVolumeSource: s.PersistentVolumeSource}}
+	volume := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{
+		PersistentVolumeSource: s.PersistentVolumeSource, PersistentVolumeReclaimPolicy: s.PersistentVolumeReclaimPolicy,
+	}}
 	return append(errs, validatePersistentSource(volume, at)...)
 }
 

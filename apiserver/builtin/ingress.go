@@ -56,7 +56,12 @@ func ingressClasses() behaviour[*networkingv1.IngressClass] {
 		validate:   validateIngressClass,
 		generation: kind.GenerationAlways,
 		columns: []kind.Column{
-			nameColumn(),
+			{Name: "Name", Type: "string", Format: "name", Description: "Name of the object", Cell: func(obj kind.Instance, _ time.Time) any {
+				if obj.GetAnnotations()[networkingv1.AnnotationIsDefaultIngressClass] == "true" {
+					return obj.GetName() + " (default)"
+				}
+				return obj.GetName()
+			}},
 			column("Controller", "Which controller serves the class", func(c *networkingv1.IngressClass, _ time.Time) any { return c.Spec.Controller }),
 			column("Parameters", "Object with further settings", func(c *networkingv1.IngressClass, _ time.Time) any {
 				p := c.Spec.Parameters

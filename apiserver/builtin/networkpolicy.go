@@ -1,7 +1,6 @@
 package builtin
 
 import (
-	"net/netip"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -20,6 +19,7 @@ func networkPolicies() behaviour[*networkingv1.NetworkPolicy] {
 	return behaviour[*networkingv1.NetworkPolicy]{
 		defaults:   defaultNetworkPolicy,
 		validate:   validateNetworkPolicy,
+		warnings:   networkPolicyWarnings,
 		generation: kind.GenerationAlways,
 		columns: []kind.Column{
 			nameColumn(),
@@ -164,6 +164,29 @@ func validateIPBlock(b *networkingv1.IPBlock, known []string, at *field.Path) fi
 	return errs
 }
 
+// networkPolicyWarnings reports CIDRs that are not in canonical form.
+func networkPolicyWarnings(p, _ *networkingv1.NetworkPolicy) (out []string) {
+	check := func(peers []networkingv1.NetworkPolicyPeer, at *field.Path) {
+		for i, peer := range peers {
+			if peer.IPBlock == nil {
+				continue
+			}
+			block := at.Index(i).Child("ipBlock")
+			out = append(out, validation.GetWarningsForCIDR(block.Child("cidr"), peer.IPBlock.CIDR)...)
+			for j, except := range peer.IPBlock.Except {
+				out = append(out, validation.GetWarningsForCIDR(block.Child("except").Index(j), except)...)
+			}
+		}
+	}
+	for i, rule := range p.Spec.Ingress {
+		check(rule.From, field.NewPath("spec", "ingress").Index(i).Child("from"))
+	}
+	for i, rule := range p.Spec.Egress {
+		check(rule.To, field.NewPath("spec", "egress").Index(i).Child("to"))
+	}
+	return out
+}
+
 func ipAddresses() behaviour[*networkingv1.IPAddress] {
 	return behaviour[*networkingv1.IPAddress]{
 		name: ipName,
@@ -247,14 +270,12 @@ func validateServiceCIDR(c, old *networkingv1.ServiceCIDR) field.ErrorList {
 	case len(list) > 2:
 		return field.ErrorList{field.Invalid(at, gonames.Of(c.Spec), "may only hold up to 2 values")}
 	}
-	families := make(map[bool]int, 2)
+	families := make(map[netutils.IPFamily]int, 2)
 	for i, text := range list {
 		errs = append(errs, validation.IsValidCIDR(at.Index(i), text)...)
-		if p, err := netip.ParsePrefix(text); err == nil {
-			families[p.Addr().Is4()]++
-		}
+		families[netutils.IPFamilyOfCIDRString(text)]++
 	}
-	if families[true] > 1 || families[false] > 1 {
+	if families[netutils.IPv4] > 1 || families[netutils.IPv6] > 1 {
 		errs = append(errs, field.Invalid(at, list, "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64"))
 	}
 	return errs

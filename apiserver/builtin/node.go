@@ -108,10 +108,11 @@ func validateNode(n, old *corev1.Node) field.ErrorList {
 	for i, c := range n.Spec.PodCIDRs {
 		errs = append(errs, oldCIDR(c, cidrs.Index(i))...)
 	}
-	if _, err := netutils.IsDualStackCIDRStrings(n.Spec.PodCIDRs); err != nil && len(n.Spec.PodCIDRs) > 1 {
+	both, err := netutils.IsDualStackCIDRStrings(n.Spec.PodCIDRs)
+	if err != nil && len(n.Spec.PodCIDRs) > 1 {
 		errs = append(errs, field.InternalError(field.NewPath("spec", "podCIDRs"), fmt.Errorf("invalid PodCIDRs. failed to check with dual stack with error:%w", err)))
 	}
-	if !oneOfEachFamily(n.Spec.PodCIDRs) {
+	if count := len(n.Spec.PodCIDRs); count > 2 || count == 2 && !both {
 		errs = append(errs, field.Invalid(cidrs, n.Spec.PodCIDRs, "may specify no more than one CIDR for each IP family"))
 	}
 	if old == nil {

@@ -63,6 +63,10 @@ func defaultPersistentVolume(v *corev1.PersistentVolume) {
 	set(&s.PersistentVolumeReclaimPolicy, corev1.PersistentVolumeReclaimRetain)
 	setPtr(&s.VolumeMode, corev1.PersistentVolumeFilesystem)
 	thousandths(s.Capacity)
+	defaultPersistentSource(&s.PersistentVolumeSource)
+}
+
+func defaultPersistentSource(s *corev1.PersistentVolumeSource) {
 	if s.HostPath != nil {
 		setPtr(&s.HostPath.Type, corev1.HostPathUnset)
 	}
@@ -137,9 +141,6 @@ func validatePersistentSpec(v *corev1.PersistentVolume, at *field.Path) field.Er
 		errs = append(errs, validateNodeSelector(n.Required, at.Child("nodeAffinity", "required"))...)
 	}
 	errs = append(errs, validatePersistentSource(v, at)...)
-	if h := s.HostPath; h != nil && path.Clean(h.Path) == "/" && s.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRecycle {
-		errs = append(errs, field.Forbidden(at.Child("persistentVolumeReclaimPolicy"), "may not be 'recycle' for a hostPath mount of '/'"))
-	}
 	errs = append(errs, mayName(s.StorageClassName, at.Child("storageClassName"), dnsSubdomain)...)
 	errs = append(errs, validateVolumeMode(s.VolumeMode, at.Child("volumeMode"))...)
 	if class := s.VolumeAttributesClassName; class != nil {
@@ -186,14 +187,18 @@ func withStableLabels(before, now *corev1.VolumeNodeAffinity) *corev1.VolumeNode
 		"beta.kubernetes.io/os":             corev1.LabelOSStable,
 		"beta.kubernetes.io/arch":           corev1.LabelArchStable,
 	}
+	rename := func(was, is []corev1.NodeSelectorRequirement) {
+		for i := range min(len(was), len(is)) {
+			if stable[was[i].Key] == is[i].Key {
+				was[i].Key = is[i].Key
+			}
+		}
+	}
 	before = before.DeepCopy()
 	was, is := before.Required.NodeSelectorTerms, now.Required.NodeSelectorTerms
 	for i := range min(len(was), len(is)) {
-		for j := range min(len(was[i].MatchExpressions), len(is[i].MatchExpressions)) {
-			if r := &was[i].MatchExpressions[j]; stable[r.Key] == is[i].MatchExpressions[j].Key {
-				r.Key = stable[r.Key]
-			}
-		}
+		rename(was[i].MatchExpressions, is[i].MatchExpressions)
+		rename(was[i].MatchFields, is[i].MatchFields)
 	}
 	return before
 }
@@ -270,6 +275,9 @@ func validatePersistentSource(v *corev1.PersistentVolume, at *field.Path) field.
 		return errs
 	})
 	t.one(s.CSI != nil, "csi", func(at *field.Path) field.ErrorList { return validatePersistentCSI(s.CSI, at) })
+	if h := s.HostPath; h != nil && path.Clean(h.Path) == "/" && v.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRecycle {
+		t.errs = append(t.errs, field.Forbidden(at.Child("persistentVolumeReclaimPolicy"), "may not be 'recycle' for a hostPath mount of '/'"))
+	}
 	return t.done()
 }
 

@@ -1,8 +1,11 @@
 package builtin
 
 import (
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -51,7 +54,7 @@ func validateRuntimeClass(c, old *nodev1.RuntimeClass) field.ErrorList {
 	}
 	at := field.NewPath("handler")
 	if old != nil && old.Handler != c.Handler {
-		errs = append(errs, fixed(c.Handler, old.Handler, at)...)
+		return slices.Concat(errs, fixed(c.Handler, old.Handler, at), needName(c.Handler, at, dnsLabel))
 	}
-	return append(errs, needName(c.Handler, at, dnsLabel)...)
+	return append(errs, needName(c.Handler, at, content.IsDNS1123Label)...)
 }

@@ -171,7 +171,6 @@ func dropForeignFields(now, before *corev1.ServiceSpec) {
 		if same(now.IPFamilyPolicy, before.IPFamilyPolicy) {
 			now.IPFamilyPolicy = nil
 		}
-		now.InternalTrafficPolicy = nil
 	}
 	if onNodes(before) && !onNodes(now) {
 		was := map[int32]bool{0: true}

@@ -9,6 +9,7 @@ import (
 	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+	netutils "k8s.io/utils/net"
 
 	"github.com/keelson-dev/keelson/internal/gonames"
 )
@@ -172,7 +173,7 @@ func validateClusterIPs(svc, old *corev1.Service) field.ErrorList {
 		return errs
 	}
 	errs = append(errs, unknownFamily(s.ClusterIPs, field.NewPath("spec", "clusterIPs"))...)
-	if !oneOfEachFamily(s.ClusterIPs) {
+	if both, _ := netutils.IsDualStackIPStrings(s.ClusterIPs); !both && len(s.ClusterIPs) > 1 {
 		errs = append(errs, field.Invalid(at, s.ClusterIPs, "may specify no more than one IP for each IP family"))
 	}
 	for i, ip := range s.ClusterIPs {
