@@ -23,7 +23,7 @@ func daemonSets() behaviour[*appsv1.DaemonSet] {
 		prepare:  prepareDaemonSet,
 		validate: validateDaemonSet,
 		prepareStatus: func(d, old *appsv1.DaemonSet) { // kube-apiserver keeps this annotation in the spec
-			metav1.SetMetaDataAnnotation(&d.ObjectMeta, appsv1.DeprecatedTemplateGeneration, integer(templateGeneration(old)))
+			keepIntegerAnnotation(&d.ObjectMeta, &old.ObjectMeta, appsv1.DeprecatedTemplateGeneration)
 		},
 		validateStatus: validateDaemonSetStatus,
 		warnings:       daemonSetWarnings,
@@ -64,6 +64,7 @@ func defaultDaemonSet(d *appsv1.DaemonSet) {
 	if _, ok := d.Annotations[appsv1.DeprecatedTemplateGeneration]; !ok {
 		d.Annotations[appsv1.DeprecatedTemplateGeneration] = "0" // until it is prepared
 	}
+	canonicalIntegerAnnotation(d.Annotations, appsv1.DeprecatedTemplateGeneration)
 }
 
 // prepareDaemonSet counts templates in the annotation that the field of older API versions has become.
@@ -91,7 +92,7 @@ func validateDaemonSet(d, old *appsv1.DaemonSet) field.ErrorList {
 	at, s := field.NewPath("spec"), &d.Spec
 	errs := integerAnnotation(d.Annotations, appsv1.DeprecatedTemplateGeneration)
 	if old != nil {
-		errs = immutable(s.Selector, old.Spec.Selector, at.Child("selector"))
+		errs = append(errs, immutable(s.Selector, old.Spec.Selector, at.Child("selector"))...)
 	}
 	errs = append(errs, wellFormed(s.Selector, at.Child("selector"))...)
 	errs = append(errs, selected(s.Selector, &s.Template, at.Child("template"))...)
@@ -131,6 +132,7 @@ func validateDaemonSetStatus(d, old *appsv1.DaemonSet) field.ErrorList {
 		count{"desiredNumberScheduled", int64(s.DesiredNumberScheduled)}, count{"numberReady", int64(s.NumberReady)}, count{"observedGeneration", s.ObservedGeneration},
 		count{"updatedNumberScheduled", int64(s.UpdatedNumberScheduled)}, count{"numberAvailable", int64(s.NumberAvailable)},
 		count{"numberUnavailable", int64(s.NumberUnavailable)}, optional("collisionCount", s.CollisionCount))
+	errs = append(errs, changedIntegerAnnotation(&d.ObjectMeta, &old.ObjectMeta, appsv1.DeprecatedTemplateGeneration)...)
 	return append(errs, notLess(s.CollisionCount, old.Status.CollisionCount, at.Child("collisionCount"))...)
 }
 

@@ -17,9 +17,12 @@ import (
 
 func deployments() behaviour[*appsv1.Deployment] {
 	return behaviour[*appsv1.Deployment]{
-		defaults:       defaultDeployment,
-		prepare:        prepareDeployment,
-		validate:       validateDeployment,
+		defaults: defaultDeployment,
+		prepare:  prepareDeployment,
+		validate: validateDeployment,
+		prepareStatus: func(d, old *appsv1.Deployment) {
+			keepIntegerAnnotation(&d.ObjectMeta, &old.ObjectMeta, appsv1.DeprecatedRollbackTo)
+		},
 		validateStatus: validateDeploymentStatus,
 		warnings:       warnOfPods(true, field.NewPath("spec", "template"), func(d *appsv1.Deployment) *corev1.PodTemplateSpec { return &d.Spec.Template }),
 		status:         true,
@@ -54,6 +57,10 @@ func defaultDeployment(d *appsv1.Deployment) {
 		setPtr(&s.Strategy.RollingUpdate.MaxSurge, intstr.FromString("25%"))
 	}
 	defaultPodSpec(&s.Template.Spec)
+	if to, ok := d.Annotations[appsv1.DeprecatedRollbackTo]; ok && to == "" {
+		delete(d.Annotations, appsv1.DeprecatedRollbackTo)
+	}
+	canonicalIntegerAnnotation(d.Annotations, appsv1.DeprecatedRollbackTo)
 }
 
 // prepareDeployment counts changes of annotations too: they go on to the replica sets.
@@ -91,6 +98,7 @@ func validateDeploymentStatus(d, old *appsv1.Deployment) field.ErrorList {
 		count{"unavailableReplicas", int64(s.UnavailableReplicas)}, optional("terminatingReplicas", s.TerminatingReplicas), optional("collisionCount", s.CollisionCount))
 	errs = append(errs, atMost(s.Replicas, "status.replicas", at, updated, ready, available)...)
 	errs = append(errs, atMost(s.ReadyReplicas, "readyReplicas", at, available)...)
+	errs = append(errs, changedIntegerAnnotation(&d.ObjectMeta, &old.ObjectMeta, appsv1.DeprecatedRollbackTo)...)
 	return append(errs, notLess(s.CollisionCount, old.Status.CollisionCount, at.Child("collisionCount"))...)
 }
 

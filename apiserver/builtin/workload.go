@@ -89,6 +89,41 @@ func integerAnnotation(annotations map[string]string, key string) field.ErrorLis
 	return nil
 }
 
+// canonicalIntegerAnnotation rewrites a valid integerAnnotation as kube-apiserver returns it: 7 for +07.
+func canonicalIntegerAnnotation(annotations map[string]string, key string) {
+	if value, ok := annotations[key]; ok {
+		if n, err := strconv.ParseInt(value, 10, 64); err == nil && integer(n) != value {
+			annotations[key] = integer(n)
+		}
+	}
+}
+
+// keepAnnotations restores annotations that stand for fields which a write may not change.
+func keepAnnotations(meta, old *metav1.ObjectMeta, keys ...string) {
+	for _, key := range keys {
+		if value, ok := old.Annotations[key]; ok {
+			metav1.SetMetaDataAnnotation(meta, key, value)
+		} else {
+			delete(meta.Annotations, key)
+		}
+	}
+}
+
+// keepIntegerAnnotation restores an integer of the spec in a write to the status. It leaves an invalid one for changedIntegerAnnotation to reject.
+func keepIntegerAnnotation(meta, old *metav1.ObjectMeta, key string) {
+	if len(integerAnnotation(meta.Annotations, key)) == 0 {
+		keepAnnotations(meta, old, key)
+	}
+}
+
+// changedIntegerAnnotation is integerAnnotation that accepts the stored value.
+func changedIntegerAnnotation(meta, old *metav1.ObjectMeta, key string) field.ErrorList {
+	if meta.Annotations[key] == old.Annotations[key] {
+		return nil
+	}
+	return integerAnnotation(meta.Annotations, key)
+}
+
 // count is a number that can't be negative, by the name of its field.
 type count struct {
 	name string

@@ -248,6 +248,8 @@ func dropConversionAnnotations(p *metav1.PartialObjectMetadata, obj kind.Instanc
 	case *autoscalingv1.HorizontalPodAutoscaler:
 		const prefix = "autoscaling.alpha.kubernetes.io/"
 		keys = []string{prefix + "metrics", prefix + "current-metrics", prefix + "behavior", prefix + "conditions"}
+	case *appsv1.Deployment:
+		keys = []string{appsv1.DeprecatedRollbackTo}
 	case *appsv1.DaemonSet:
 		keys = []string{appsv1.DeprecatedTemplateGeneration}
 	default:
