@@ -26,15 +26,8 @@ func horizontalPodAutoscalers() behaviour[*autoscalingv2.HorizontalPodAutoscaler
 	type hpa = autoscalingv2.HorizontalPodAutoscaler
 	return behaviour[*hpa]{
 		defaults: func(h *hpa) {
-			for _, name := range []string{metricsAnnotation, currentMetricsAnnotation, behaviorAnnotation, conditionsAnnotation} {
-				delete(h.Annotations, name) // they carry fields in autoscaling/v1 and mean nothing here
-			}
+			dropV1Annotations(h.Annotations)
 			defaultAutoscaler(h)
-		},
-		prepare: func(h, old *hpa) { // In autoscaling/v1, annotations can bring a status with them.
-			if h.Status = (autoscalingv2.HorizontalPodAutoscalerStatus{}); old != nil {
-				h.Status = *old.Status.DeepCopy()
-			}
 		},
 		validate:       validateAutoscaler,
 		validateStatus: validateAutoscalerStatus,

@@ -3,7 +3,6 @@ package builtin
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
@@ -11,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/gonames"
 )
 
 // What autoscaling/v1 has no fields for travels in annotations, in the form of that version's types.
@@ -24,7 +24,36 @@ const (
 
 // autoscalersV1 is the older version of horizontal pod autoscalers: a target for the use of CPU.
 func autoscalersV1() *kind.Kind {
-	return kind.HorizontalPodAutoscalerV1.Version(kind.Conversions(kind.HorizontalPodAutoscaler, autoscalerFromV1, autoscalerToV1)).Kind()
+	hub := kind.Conversions(kind.HorizontalPodAutoscaler, autoscalerFromV1, autoscalerToV1)
+	return kind.HorizontalPodAutoscalerV1.Version(hub).With(kind.Strategy{
+		Prepare: together(prepareAutoscalerV1),
+		PrepareStatus: together(func(h, old *autoscalingv1.HorizontalPodAutoscaler) {
+			h.Spec = *old.Spec.DeepCopy()
+			keepAnnotations(&h.ObjectMeta, &old.ObjectMeta, metricsAnnotation, behaviorAnnotation)
+		}),
+	}).Kind()
+}
+
+// prepareAutoscalerV1 treats annotations like the fields that they stand for: those of the spec count as a new generation, those of the status are not written.
+func prepareAutoscalerV1(h, old *autoscalingv1.HorizontalPodAutoscaler) {
+	changed := func(key string) bool { return h.Annotations[key] != old.Annotations[key] }
+	if old == nil {
+		old = &autoscalingv1.HorizontalPodAutoscaler{}
+	} else if changed(metricsAnnotation) || changed(behaviorAnnotation) {
+		h.Generation = old.Generation + 1
+	}
+	h.Status = *old.Status.DeepCopy()
+	keepAnnotations(&h.ObjectMeta, &old.ObjectMeta, currentMetricsAnnotation, conditionsAnnotation)
+}
+
+// dropV1Annotations removes the annotations that are reserved for conversion.
+func dropV1Annotations(annotations map[string]string) {
+	for _, name := range []string{
+		metricsAnnotation, currentMetricsAnnotation, behaviorAnnotation, conditionsAnnotation,
+		"autoscaling.alpha.kubernetes.io/scale-up-tolerance", "autoscaling.alpha.kubernetes.io/scale-down-tolerance",
+	} {
+		delete(annotations, name)
+	}
 }
 
 func autoscalerFromV1(in *autoscalingv1.HorizontalPodAutoscaler) (*autoscalingv2.HorizontalPodAutoscaler, error) {
@@ -55,7 +84,12 @@ func autoscalerFromV1(in *autoscalingv1.HorizontalPodAutoscaler) (*autoscalingv2
 		}})
 	}
 	var behavior autoscalingv2.HorizontalPodAutoscalerBehavior
-	if fromAnnotation(in.Annotations, behaviorAnnotation, &behavior) {
+	if fromAnnotation(in.Annotations, behaviorAnnotation, &behavior) && behavior != (autoscalingv2.HorizontalPodAutoscalerBehavior{}) {
+		for _, rules := range []*autoscalingv2.HPAScalingRules{behavior.ScaleUp, behavior.ScaleDown} {
+			if rules != nil && rules.Policies == nil {
+				rules.Policies = []autoscalingv2.HPAScalingPolicy{} // This version has no default policies, so validation rejects the rules.
+			}
+		}
 		out.Spec.Behavior = &behavior
 	}
 	var current []autoscalingv1.MetricStatus
@@ -68,10 +102,10 @@ func autoscalerFromV1(in *autoscalingv1.HorizontalPodAutoscaler) (*autoscalingv2
 			Name: corev1.ResourceCPU, Current: autoscalingv2.MetricValueStatus{AverageUtilization: p},
 		}}}
 	}
-	fromAnnotation(in.Annotations, conditionsAnnotation, &out.Status.Conditions)
-	for _, name := range []string{metricsAnnotation, currentMetricsAnnotation, behaviorAnnotation, conditionsAnnotation} {
-		delete(out.Annotations, name)
+	if !fromAnnotation(in.Annotations, conditionsAnnotation, &out.Status.Conditions) {
+		out.Status.Conditions = nil
 	}
+	dropV1Annotations(out.Annotations)
 	return out, nil
 }
 
@@ -92,8 +126,8 @@ func autoscalerToV1(in *autoscalingv2.HorizontalPodAutoscaler) (*autoscalingv1.H
 	var metrics []autoscalingv1.MetricSpec
 	for i := range in.Spec.Metrics {
 		m := &in.Spec.Metrics[i]
-		if r := m.Resource; m.Type == autoscalingv2.ResourceMetricSourceType && r != nil && r.Name == corev1.ResourceCPU && r.Target.AverageUtilization != nil && out.Spec.TargetCPUUtilizationPercentage == nil {
-			out.Spec.TargetCPUUtilizationPercentage = r.Target.AverageUtilization
+		if r := m.Resource; m.Type == autoscalingv2.ResourceMetricSourceType && r != nil && r.Name == corev1.ResourceCPU && r.Target.AverageUtilization != nil {
+			setPtr(&out.Spec.TargetCPUUtilizationPercentage, *r.Target.AverageUtilization) // Only the first one is shown.
 			continue
 		}
 		metrics = append(metrics, metricToV1(m))
@@ -104,7 +138,7 @@ func autoscalerToV1(in *autoscalingv2.HorizontalPodAutoscaler) (*autoscalingv1.H
 	var current []autoscalingv1.MetricStatus
 	for i := range in.Status.CurrentMetrics {
 		m := &in.Status.CurrentMetrics[i]
-		if r := m.Resource; r != nil && r.Name == corev1.ResourceCPU && r.Current.AverageUtilization != nil {
+		if r := m.Resource; m.Type == autoscalingv2.ResourceMetricSourceType && r != nil && r.Name == corev1.ResourceCPU && r.Current.AverageUtilization != nil {
 			out.Status.CurrentCPUUtilizationPercentage = r.Current.AverageUtilization
 		}
 		current = append(current, metricStatusToV1(m))
@@ -113,15 +147,12 @@ func autoscalerToV1(in *autoscalingv2.HorizontalPodAutoscaler) (*autoscalingv1.H
 		extra[currentMetricsAnnotation] = current
 	}
 	if in.Spec.Behavior != nil {
-		extra[behaviorAnnotation] = in.Spec.Behavior
+		extra[behaviorAnnotation] = gonames.Of(in.Spec.Behavior)
 	}
 	if len(in.Status.Conditions) > 0 {
 		extra[conditionsAnnotation] = in.Status.Conditions
 	}
-	out.Annotations = maps.Clone(out.Annotations)
-	for _, name := range []string{metricsAnnotation, currentMetricsAnnotation, behaviorAnnotation, conditionsAnnotation} {
-		delete(out.Annotations, name) // what somebody wrote there by hand into the other version
-	}
+	dropV1Annotations(out.Annotations)
 	for name, value := range extra {
 		data, err := json.Marshal(value)
 		if err != nil {
@@ -157,7 +188,7 @@ func metricFromV1(m *autoscalingv1.MetricSpec) autoscalingv2.MetricSpec {
 	}
 	if o := m.Object; o != nil {
 		var value *resource.Quantity
-		if !o.TargetValue.IsZero() {
+		if o.AverageValue == nil || !o.TargetValue.IsZero() {
 			value = &o.TargetValue
 		}
 		out.Object = &autoscalingv2.ObjectMetricSource{
