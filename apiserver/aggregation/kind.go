@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -57,12 +58,7 @@ func local(now metav1.Time) Condition {
 
 func validate(s *APIService) (errs field.ErrorList) {
 	spec, at := s.Spec, field.NewPath("spec")
-	if want := spec.Version + "." + spec.Group; s.GenerateName != "" && s.GenerateName != want {
-		errs = append(errs, field.Invalid(field.NewPath("metadata", "generateName"), s.GenerateName, fmt.Sprintf("must be `spec.version+\".\"+spec.group`: %q", want)))
-	}
-	if want := spec.Version + "." + spec.Group; s.Name != "" && s.Name != want {
-		errs = append(errs, field.Invalid(field.NewPath("metadata", "name"), s.Name, fmt.Sprintf("must be `spec.version+\".\"+spec.group`: %q", want)))
-	}
+	errs = append(validateName(s.GenerateName, spec, "generateName"), validateName(s.Name, spec, "name")...)
 	if spec.Group == "" && spec.Version != "v1" {
 		errs = append(errs, field.Required(at.Child("group"), "only v1 may have an empty group and it better be legacy kube"))
 	}
@@ -90,6 +86,18 @@ func validate(s *APIService) (errs field.ErrorList) {
 		return errs
 	}
 	return append(errs, validateService(spec, at)...)
+}
+
+// validateName checks a field of the metadata, if it is set.
+func validateName(name string, spec Spec, key string) (errs field.ErrorList) {
+	problems := content.IsPathSegmentName(name)
+	if want := spec.Version + "." + spec.Group; len(problems) == 0 && name != "" && name != want {
+		problems = []string{fmt.Sprintf("must be `spec.version+\".\"+spec.group`: %q", want)}
+	}
+	for _, p := range problems {
+		errs = append(errs, field.Invalid(field.NewPath("metadata", key), name, p))
+	}
+	return errs
 }
 
 func validateService(spec Spec, at *field.Path) (errs field.ErrorList) {

@@ -42,7 +42,9 @@ func certificateSigningRequests() behaviour[*csr] {
 		status:         true,
 		generation:     kind.GenerationNever,
 		parts: map[string]kind.Part{
-			"approval": part(kind.MetadataAll, takeApproval, func(r, old *csr) field.ErrorList { return validateRequest(r, old, true, false) }),
+			"approval": part(kind.MetadataAll, takeApproval, func(r, old *csr) field.ErrorList {
+				return append(behaviour[*csr]{}.checkFinalizers(r), validateRequest(r, old, true, false)...)
+			}),
 		},
 		fields: map[string]func(*csr) string{
 			"spec.signerName": func(r *csr) string { return r.Spec.SignerName },

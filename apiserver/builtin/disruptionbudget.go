@@ -1,9 +1,11 @@
 package builtin
 
 import (
+	"slices"
 	"time"
 
 	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -21,6 +23,7 @@ func podDisruptionBudgets() behaviour[*policyv1.PodDisruptionBudget] {
 	}
 	return behaviour[*policyv1.PodDisruptionBudget]{
 		name:           pathSegment,
+		prepare:        prepareDisruptionBudget,
 		validate:       validateDisruptionBudget,
 		validateStatus: validateDisruptionBudgetStatus,
 		status:         true,
@@ -33,6 +36,15 @@ func podDisruptionBudgets() behaviour[*policyv1.PodDisruptionBudget] {
 			}),
 			ageColumn(),
 		},
+	}
+}
+
+// prepareDisruptionBudget removes a reserved key from a new selector, unless it stands for the empty selector of policy/v1beta1, which matches no pod.
+func prepareDisruptionBudget(b, old *policyv1.PodDisruptionBudget) {
+	const key = "pdb.kubernetes.io/deprecated-v1beta1-empty-selector-match"
+	s, matchNone := b.Spec.Selector, &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: key, Operator: metav1.LabelSelectorOpExists}}}
+	if s != nil && !same(s, matchNone) && (old == nil || !same(s, old.Spec.Selector)) {
+		s.MatchExpressions = slices.DeleteFunc(s.MatchExpressions, func(r metav1.LabelSelectorRequirement) bool { return r.Key == key })
 	}
 }
 

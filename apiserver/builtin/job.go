@@ -146,8 +146,8 @@ func manyIndexes(s *batchv1.JobSpec, changed bool, at *field.Path) []string {
 func jobState(j *batchv1.Job) string {
 	has := func(t batchv1.JobConditionType) bool {
 		for _, c := range j.Status.Conditions {
-			if c.Type == t && c.Status == corev1.ConditionTrue {
-				return true
+			if c.Type == t {
+				return c.Status == corev1.ConditionTrue
 			}
 		}
 		return false

@@ -119,9 +119,7 @@ func validateJobIndexes(j *batchv1.Job, completed, failed bool, at *field.Path) 
 		errs = append(errs, field.Invalid(failures, *s.FailedIndexes, "cannot set non-null failedIndexes when backoffLimitPerIndex is null"))
 	}
 	if (failed || completed) && n != nil && s.FailedIndexes != nil {
-		a, _ := parseIndexes(s.CompletedIndexes, *n)
-		b, _ := parseIndexes(*s.FailedIndexes, *n)
-		if at, ok := overlap(a, b); ok {
+		if at, ok := overlap(validSpans(s.CompletedIndexes, *n), validSpans(*s.FailedIndexes, *n)); ok {
 			errs = append(errs, field.Invalid(failures, *s.FailedIndexes, fmt.Sprintf("failedIndexes and completedIndexes overlap at index: %d", at)))
 		}
 	}
@@ -148,6 +146,16 @@ func parseIndexes(text string, n int32) ([]span, error) {
 		out = append(out, s)
 	}
 	return out, nil
+}
+
+// validSpans is parseIndexes that skips invalid spans and does not check the order.
+func validSpans(text string, n int32) (out []span) {
+	for part := range strings.SplitSeq(text, ",") {
+		if s, err := parseSpan(part, n); err == nil {
+			out = append(out, s)
+		}
+	}
+	return out
 }
 
 func parseSpan(text string, n int32) (span, error) {

@@ -212,7 +212,8 @@ func validateFailurePolicy(s *batchv1.JobSpec, at *field.Path) field.ErrorList {
 
 func validateExitCodes(e *batchv1.PodFailurePolicyOnExitCodesRequirement, s *corev1.PodSpec, at *field.Path) field.ErrorList {
 	errs := listed(e.Operator, at.Child("operator"), batchv1.PodFailurePolicyOnExitCodesOpIn, batchv1.PodFailurePolicyOnExitCodesOpNotIn)
-	if e.ContainerName != nil && !hasContainer(s, *e.ContainerName) {
+	named := func(c corev1.Container) bool { return c.Name == *e.ContainerName }
+	if e.ContainerName != nil && !slices.ContainsFunc(s.Containers, named) && !slices.ContainsFunc(s.InitContainers, named) {
 		errs = append(errs, field.Invalid(at.Child("containerName"), *e.ContainerName, "must be one of the container or initContainer names in the pod template"))
 	}
 	values := at.Child("values")

@@ -9,7 +9,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"maps"
 	"net/mail"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -64,11 +64,7 @@ func podCertificateRequests() behaviour[*certificatesv1.PodCertificateRequest] {
 				return state
 			}),
 			column("UnverifiedUserAnnotations", "What the pod tells the signer", func(r *request, _ time.Time) any {
-				var parts []string
-				for _, key := range slices.Sorted(maps.Keys(r.Spec.UnverifiedUserAnnotations)) {
-					parts = append(parts, key+"="+r.Spec.UnverifiedUserAnnotations[key])
-				}
-				return orNone(strings.Join(parts, ","))
+				return labels.FormatLabels(r.Spec.UnverifiedUserAnnotations)
 			}),
 		},
 	}
@@ -180,17 +176,17 @@ func validatePodRequestStatus(r, old *certificatesv1.PodCertificateRequest) fiel
 	return field.ErrorList{field.Invalid(at, field.OmitValueType{}, why)}
 }
 
-// parseChain returns the first certificate of a PEM chain, or what is wrong with the chain.
+// parseChain returns the first certificate of a PEM chain if it is valid, and the first problem of the chain.
 func parseChain(chain string) (leaf *x509.Certificate, problem string) {
 	for block, rest := pem.Decode([]byte(chain)); block != nil; block, rest = pem.Decode(rest) {
 		c, err := x509.ParseCertificate(block.Bytes)
 		switch {
 		case block.Type != "CERTIFICATE":
-			return nil, "issued certificate chain must consist entirely of CERTIFICATE PEM blocks"
+			return leaf, "issued certificate chain must consist entirely of CERTIFICATE PEM blocks"
 		case err != nil && leaf == nil:
 			return nil, "leaf certificate does not parse as valid X.509"
 		case err != nil:
-			return nil, "intermediate certificate does not parse as valid X.509"
+			return leaf, "intermediate certificate does not parse as valid X.509"
 		}
 		leaf = cmp.Or(leaf, c)
 	}
@@ -210,12 +206,13 @@ func validateIssued(r *certificatesv1.PodCertificateRequest, at *field.Path) (er
 		return field.ErrorList{field.Invalid(chain, s.CertificateChain, problem)}
 	}
 	for _, name := range leaf.DNSNames {
-		switch {
-		case name == "":
+		if name == "" {
 			errs = append(errs, field.Invalid(chain, name, "leaf certificate should not contain empty DNSName"))
-		case strings.Contains(name, ".."):
+		}
+		if strings.Contains(name, "..") {
 			errs = append(errs, field.Invalid(chain, name, "leaf certificate's DNSName should not contain '..'"))
-		case strings.Trim(name, ".") != name:
+		}
+		if strings.Trim(name, ".") != name {
 			errs = append(errs, field.Invalid(chain, name, "leaf certificate's DNSName should not start or end with '.'"))
 		}
 	}
@@ -235,12 +232,16 @@ func validateIssued(r *certificatesv1.PodCertificateRequest, at *field.Path) (er
 	if s.BeginRefreshAt == nil {
 		errs = append(errs, field.Required(at.Child("beginRefreshAt"), "must be present and in the range [notbefore+10min, notafter-10min]"))
 	}
-	if len(errs) == 0 {
-		if err := validateLifetime(s, leaf, deref(r.Spec.MaxExpirationSeconds), at); err != nil {
-			return field.ErrorList{err}
-		}
+	if len(errs) > 0 {
+		return errs
 	}
-	return errs
+	if err := validateLifetime(s, leaf, deref(r.Spec.MaxExpirationSeconds), at); err != nil {
+		return field.ErrorList{err}
+	}
+	if problem != "" {
+		return field.ErrorList{field.Invalid(chain, s.CertificateChain, problem)}
+	}
+	return nil
 }
 
 func validateLifetime(s *certificatesv1.PodCertificateRequestStatus, leaf *x509.Certificate, maxSeconds int32, at *field.Path) *field.Error {

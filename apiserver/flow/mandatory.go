@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/gonames"
 )
 
 // mandatory names the FlowSchemas and the levels that are the same in every cluster: who repairs one is always served, and every request belongs
@@ -37,7 +38,7 @@ func Mandatory() admission.Plugin {
 		}
 		refuse := func(spec any, but string) error {
 			return apierrors.NewInvalid(r.Kind.GroupVersionKind().GroupKind(), r.Name, field.ErrorList{
-				field.Invalid(field.NewPath("spec"), spec, fmt.Sprintf("spec of '%s'%s must equal the fixed value", r.Name, but)),
+				field.Invalid(field.NewPath("spec"), gonames.Of(spec), fmt.Sprintf("spec of '%s'%s must equal the fixed value", r.Name, but)),
 			})
 		}
 		switch obj := r.Object.(type) {
