@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilerrors "k8s.io/apimachinery/pkg/util/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -62,8 +63,11 @@ func LimitRanges(c client.Client) admission.Plugin {
 				return nil
 			}
 			return each(ctx, r, func(l *corev1.LimitRangeItem) error {
-				if l.Type == corev1.LimitTypeContainer {
-					giveDefaults(pod, l)
+				if l.Type != corev1.LimitTypeContainer {
+					return nil
+				}
+				if notes := giveDefaults(pod, l); len(notes) > 0 && r.Subresource == "" { // a resize changes no annotations
+					metav1.SetMetaDataAnnotation(&pod.ObjectMeta, limitRangerAnnotation, "LimitRanger plugin set: "+strings.Join(notes, "; "))
 				}
 				return nil
 			})
@@ -83,9 +87,8 @@ func LimitRanges(c client.Client) admission.Plugin {
 	}
 }
 
-// giveDefaults fills in what containers leave open, and notes it in an annotation as upstream does.
-func giveDefaults(p *corev1.Pod, l *corev1.LimitRangeItem) {
-	var notes []string
+// giveDefaults fills in what containers leave open, and describes what it set.
+func giveDefaults(p *corev1.Pod, l *corev1.LimitRangeItem) (notes []string) {
 	fill := func(list *corev1.ResourceList, with corev1.ResourceList, what string) {
 		var given []string
 		for name, q := range with {
@@ -113,17 +116,12 @@ func giveDefaults(p *corev1.Pod, l *corev1.LimitRangeItem) {
 			fill(&c.Resources.Limits, l.Default, fmt.Sprintf(" limit for %s %s", group.name, c.Name))
 		}
 	}
-	if len(notes) > 0 {
-		if p.Annotations == nil {
-			p.Annotations = map[string]string{}
-		}
-		p.Annotations[limitRangerAnnotation] = "LimitRanger plugin set: " + strings.Join(notes, "; ")
-	}
+	return notes
 }
 
 func podWithin(l *corev1.LimitRangeItem, p *corev1.Pod) error {
 	if l.Type == corev1.LimitTypePod {
-		return withinRange(l, corev1.ResourceRequirements{Requests: quota.Requests(&p.Spec), Limits: quota.Limits(&p.Spec)})
+		return withinRange(l, corev1.ResourceRequirements{Requests: podTotal(&p.Spec, quota.Requested), Limits: podTotal(&p.Spec, quota.Limited)})
 	}
 	if l.Type != corev1.LimitTypeContainer {
 		return nil
@@ -135,6 +133,18 @@ func podWithin(l *corev1.LimitRangeItem, p *corev1.Pod) error {
 		}
 	}
 	return flat(errs)
+}
+
+// podTotal is what a LimitRange counts for a pod: the resources of its containers, or its own CPU and memory, and no overhead.
+func podTotal(s *corev1.PodSpec, of func(*corev1.ResourceRequirements) corev1.ResourceList) corev1.ResourceList {
+	total := corev1.ResourceList{}
+	maps.Copy(total, quota.Containers(s, of))
+	for name, q := range of(new(deref(s.Resources))) {
+		if name == corev1.ResourceCPU || name == corev1.ResourceMemory {
+			total[name] = q
+		}
+	}
+	return total
 }
 
 func claimWithin(l *corev1.LimitRangeItem, c *corev1.PersistentVolumeClaim) error {

@@ -94,3 +94,12 @@ func TestLimitRangesOfClaims(t *testing.T) {
 	old.DeletionTimestamp = new(metav1.Unix(1, 0))
 	require.NoError(t, update(small), "a terminating claim can lose its finalizers")
 }
+
+func TestLimitRangesDoNotAnnotateAResize(t *testing.T) {
+	p := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}}}
+	plugin := builtin.LimitRanges(ranges{[]corev1.LimitRangeItem{{Type: corev1.LimitTypeContainer, Default: amounts("cpu", "1")}}})
+	r := &admission.Request{Verb: client.Update, Kind: kind.Pod.Kind(), Subresource: "resize", Object: p, Old: p.DeepCopy()}
+	require.NoError(t, plugin.Mutate(t.Context(), r))
+	require.Equal(t, amounts("cpu", "1"), p.Spec.Containers[0].Resources.Limits)
+	require.Empty(t, p.Annotations)
+}

@@ -88,7 +88,7 @@ func placeByClass(s *corev1.PodSpec, class *nodev1.RuntimeClass) error {
 	return nil
 }
 
-// mergeTolerations leaves out those that another one has as well, and of equal ones all but the first.
+// mergeTolerations leaves out those that another one has as well, and of identical ones all but the first.
 func mergeTolerations(all []corev1.Toleration) []corev1.Toleration {
 	var merged []corev1.Toleration
 next:
@@ -99,7 +99,7 @@ next:
 			}
 		}
 		for j := i + 1; j < len(all); j++ {
-			if toleratesAll(&all[j], &all[i]) && !toleratesAll(&all[i], &all[j]) {
+			if toleratesAll(&all[j], &all[i]) && !same(all[i], all[j]) {
 				continue next
 			}
 		}
@@ -122,5 +122,5 @@ func toleratesAll(t, less *corev1.Toleration) bool {
 	case t.Operator == corev1.TolerationOpExists:
 		return true
 	}
-	return less.Operator == corev1.TolerationOpEqual && t.Value == less.Value
+	return (t.Operator == "" || t.Operator == corev1.TolerationOpEqual) && less.Operator == corev1.TolerationOpEqual && t.Value == less.Value
 }
