@@ -2,6 +2,7 @@ package builtin
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,8 +66,10 @@ func summarize(p *corev1.Pod) summary {
 	if p.Status.Reason != "" {
 		s.state = p.Status.Reason
 	}
-	if c := podCondition(p, corev1.PodScheduled); c != nil && c.Reason == corev1.PodReasonSchedulingGated {
-		s.state = corev1.PodReasonSchedulingGated
+	for _, c := range p.Status.Conditions {
+		if c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonSchedulingGated {
+			s.state = corev1.PodReasonSchedulingGated
+		}
 	}
 	sidecars := make(map[string]bool)
 	for _, c := range p.Spec.InitContainers {
@@ -120,7 +123,7 @@ func initializing(p *corev1.Pod, s, aside *summary, sidecars map[string]bool) bo
 }
 
 func containersState(p *corev1.Pod, s *summary) {
-	running := false
+	running, failure := false, ""
 	for i := len(p.Status.ContainerStatuses) - 1; i >= 0; i-- { // so that the first container has the last word
 		c := &p.Status.ContainerStatuses[i]
 		s.count(c)
@@ -128,16 +131,23 @@ func containersState(p *corev1.Pod, s *summary) {
 		case c.State.Waiting != nil && c.State.Waiting.Reason != "":
 			s.state = c.State.Waiting.Reason
 		case c.State.Terminated != nil:
-			s.state = terminationReason(c.State.Terminated)
+			if s.state = terminationReason(c.State.Terminated); c.State.Terminated.ExitCode != 0 {
+				failure = s.state
+			}
 		case c.Ready && c.State.Running != nil:
 			running = true
 			s.ready++
 		}
 	}
-	if s.state == "Completed" && running {
-		if s.state = "NotReady"; isTrue(p, corev1.PodReady) {
-			s.state = "Running"
-		}
+	ready := func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue }
+	switch {
+	case s.state != "Completed":
+	case running && slices.ContainsFunc(p.Status.Conditions, ready):
+		s.state = "Running"
+	case failure != "":
+		s.state = failure
+	case running:
+		s.state = "NotReady"
 	}
 }
 
