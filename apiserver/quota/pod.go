@@ -113,9 +113,11 @@ func QOSClass(s *corev1.PodSpec) corev1.PodQOSClass {
 	}
 	guaranteed, mentioned := len(all) > 0, false
 	for _, r := range all {
-		requests, limits := computing(r.Requests), computing(r.Limits)
-		mentioned = mentioned || len(requests)+len(limits) > 0
-		guaranteed = guaranteed && len(limits) == 2 && maps.Equal(requests, limits)
+		for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
+			request, limit := r.Requests[name], r.Limits[name]
+			mentioned = mentioned || !request.IsZero() || !limit.IsZero()
+			guaranteed = guaranteed && !limit.IsZero() && request.Cmp(limit) == 0
+		}
 	}
 	switch {
 	case !mentioned:
@@ -124,16 +126,4 @@ func QOSClass(s *corev1.PodSpec) corev1.PodQOSClass {
 		return corev1.PodQOSGuaranteed
 	}
 	return corev1.PodQOSBurstable
-}
-
-// computing gives the CPU (in thousandths) and memory (in bytes) of a list, without zeros.
-func computing(list corev1.ResourceList) map[corev1.ResourceName]int64 {
-	out := make(map[corev1.ResourceName]int64, 2)
-	if n := list.Cpu().MilliValue(); n != 0 {
-		out[corev1.ResourceCPU] = n
-	}
-	if n := list.Memory().Value(); n != 0 {
-		out[corev1.ResourceMemory] = n
-	}
-	return out
 }
