@@ -221,7 +221,10 @@ func uniqueHostPorts(list []corev1.Container, at *field.Path) field.ErrorList {
 func (s *podScope) mounts(c *corev1.Container, at *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	paths := make(map[string]bool, len(c.VolumeMounts))
-	device := func(is func(corev1.VolumeDevice) bool) bool { return slices.ContainsFunc(c.VolumeDevices, is) }
+	devices := make(map[string]string, len(c.VolumeDevices)) // the last path of each volume
+	for _, d := range c.VolumeDevices {
+		devices[d.Name] = d.DevicePath
+	}
 	for i, m := range c.VolumeMounts {
 		here := at.Index(i)
 		errs = append(errs, needs(here, "name", m.Name)...)
@@ -233,10 +236,10 @@ func (s *podScope) mounts(c *corev1.Container, at *field.Path) field.ErrorList {
 			errs = append(errs, field.Invalid(here.Child("mountPath"), m.MountPath, "must be unique"))
 		}
 		paths[m.MountPath] = true
-		if device(func(d corev1.VolumeDevice) bool { return d.Name == m.Name }) {
+		if _, ok := devices[m.Name]; ok {
 			errs = append(errs, field.Invalid(here.Child("name"), m.Name, "must not already exist in volumeDevices"))
 		}
-		if device(func(d corev1.VolumeDevice) bool { return d.DevicePath == m.MountPath }) {
+		if hasPath(devices, m.MountPath) {
 			errs = append(errs, field.Invalid(here.Child("mountPath"), m.MountPath, "must not already exist as a path in volumeDevices"))
 		}
 		errs = append(errs, below(m.SubPath, at.Child("subPath"))...)
@@ -275,9 +278,15 @@ func validateRecursive(m *corev1.VolumeMount, at *field.Path) field.ErrorList {
 
 // devices checks the block devices of a container.
 func (s *podScope) devices(c *corev1.Container, at *field.Path) field.ErrorList {
+	if len(c.VolumeDevices) == 0 {
+		return nil
+	}
 	var errs field.ErrorList
 	names, paths := make(map[string]bool), make(map[string]bool)
-	mounted := func(is func(corev1.VolumeMount) bool) bool { return slices.ContainsFunc(c.VolumeMounts, is) }
+	mounts := make(map[string]string, len(c.VolumeMounts)) // the last path of each volume
+	for _, m := range c.VolumeMounts {
+		mounts[m.Name] = m.MountPath
+	}
 	for i, d := range c.VolumeDevices {
 		here := at.Index(i)
 		name, path := here.Child("name"), here.Child("devicePath")
@@ -300,15 +309,24 @@ func (s *podScope) devices(c *corev1.Container, at *field.Path) field.ErrorList 
 		} else {
 			paths[d.DevicePath] = true
 		}
-		if mounted(func(m corev1.VolumeMount) bool { return m.Name == d.Name }) {
+		if _, ok := mounts[d.Name]; ok {
 			errs = append(errs, field.Invalid(name, d.Name, "must not already exist in volumeMounts"))
 		}
-		if mounted(func(m corev1.VolumeMount) bool { return m.MountPath == d.DevicePath }) {
+		if hasPath(mounts, d.DevicePath) {
 			errs = append(errs, field.Invalid(path, d.DevicePath, "must not already exist as a path in volumeMounts"))
 		}
 		names[d.Name] = d.Name != ""
 	}
 	return errs
+}
+
+func hasPath(byVolume map[string]string, path string) bool {
+	for _, p := range byVolume {
+		if p == path {
+			return true
+		}
+	}
+	return false
 }
 
 // validateResizePolicies checks how a container takes changes of its resources.
@@ -331,18 +349,18 @@ func (s *podScope) resourceClaims(at *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	for i, c := range s.spec.ResourceClaims {
 		here := at.Index(i)
+		duplicate := slices.Contains(s.claims, c.Name)
+		if c.Name != "" {
+			s.claims = append(s.claims, c.Name)
+		}
 		if s.meta != nil && isMirror(s.meta) {
 			errs = append(errs, field.Forbidden(field.NewPath(""), "static pods do not support resource claims"))
-			s.claims = append(s.claims, c.Name)
 			continue
 		}
-		if c.Name != "" && slices.Contains(s.claims, c.Name) {
+		if duplicate {
 			errs = append(errs, field.Duplicate(here.Child("name"), c.Name))
 		} else {
 			errs = append(errs, needName(c.Name, here.Child("name"), dnsLabel)...)
-		}
-		if c.Name != "" {
-			s.claims = append(s.claims, c.Name)
 		}
 		if c.ResourceClaimName != nil && c.ResourceClaimTemplateName != nil {
 			errs = append(errs, field.Invalid(here, gonames.Of(c), "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"))

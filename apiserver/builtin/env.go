@@ -81,7 +81,7 @@ func validateFieldRef(r *corev1.ObjectFieldSelector, at *field.Path, known ...st
 	if r.APIVersion != "v1" {
 		return bad("unsupported pod version: " + r.APIVersion)
 	}
-	if path, key, ok := strings.Cut(strings.TrimSuffix(r.FieldPath, "']"), "['"); ok && strings.HasSuffix(r.FieldPath, "']") {
+	if path, key, ok := strings.Cut(strings.TrimSuffix(r.FieldPath, "']"), "['"); ok && path != "" && strings.HasSuffix(r.FieldPath, "']") {
 		switch path {
 		case "metadata.annotations":
 			return checkName(strings.ToLower(key), at, validation.IsQualifiedName)
@@ -116,7 +116,8 @@ func validateResourceFieldRef(r *corev1.ResourceFieldSelector, volume bool, at *
 	}
 	const sizes = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei"
 	of, allowed := "", sizes
-	switch _, name, _ := strings.Cut(r.Resource, "."); {
+	switch list, name, _ := strings.Cut(r.Resource, "."); {
+	case list != "limits" && list != "requests":
 	case pages:
 		of = "hugepages"
 	case name == "cpu":
@@ -193,8 +194,7 @@ func visitContainers(s *corev1.PodSpec, at *field.Path, f func(c *corev1.Contain
 		f(&s.Containers[i], at.Child("containers").Index(i))
 	}
 	for i := range s.EphemeralContainers {
-		c := corev1.Container(s.EphemeralContainers[i].EphemeralContainerCommon)
-		f(&c, at.Child("ephemeralContainers").Index(i))
+		f((*corev1.Container)(&s.EphemeralContainers[i].EphemeralContainerCommon), at.Child("ephemeralContainers").Index(i))
 	}
 }
 

@@ -24,6 +24,7 @@ func DualStackPlugins(primary, secondary netip.Prefix, nodePorts PortRange) func
 	return func(c client.Client) []admission.Plugin {
 		chain := []admission.Plugin{
 			admission.NamespaceLifecycle(c),
+			LimitRanges(c),
 			ServiceAccount(c),
 			TopologyLabels(c),
 			Priority(c),
@@ -40,6 +41,6 @@ func DualStackPlugins(primary, secondary netip.Prefix, nodePorts PortRange) func
 		if primary.IsValid() {
 			chain = append(chain, clusterIPs(services, held))
 		}
-		return append(chain, clusterNodePorts(nodePorts, held), LimitRanges(c))
+		return append(chain, clusterNodePorts(nodePorts, held), appArmorWarnings())
 	}
 }

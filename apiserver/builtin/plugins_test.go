@@ -242,7 +242,7 @@ func TestPluginsInOrder(t *testing.T) {
 	for _, p := range builtin.Plugins(netip.MustParsePrefix("10.0.0.0/16"), builtin.PortRange{})(objects{}) {
 		names = append(names, p.Name)
 	}
-	require.Equal(t, []string{"NamespaceLifecycle", "ServiceAccount", "TopologyLabels", "Priority", "DefaultTolerations", "RuntimeClass", "DefaultClass", "PersistentVolumeClaimResize", "PodResizeValidator", "DeviceAdminAccess", "ResourceClaimStatus", "CertificateRequester", "ClusterIPs", "NodePorts", "LimitRanger"}, names)
+	require.Equal(t, []string{"NamespaceLifecycle", "LimitRanger", "ServiceAccount", "TopologyLabels", "Priority", "DefaultTolerations", "RuntimeClass", "DefaultClass", "PersistentVolumeClaimResize", "PodResizeValidator", "DeviceAdminAccess", "ResourceClaimStatus", "CertificateRequester", "ClusterIPs", "NodePorts", "AppArmorWarnings"}, names)
 }
 
 func TestRuntimeClasses(t *testing.T) {

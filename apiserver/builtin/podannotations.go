@@ -2,7 +2,10 @@ package builtin
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -88,6 +91,32 @@ func validatePodAnnotations(a map[string]string, s *corev1.PodSpec, at *field.Pa
 	return errs
 }
 
+// validateOwnAnnotations checks those of a pod; old is nil on create. A Binding can store an invalid deletion cost, which blocks no update.
+func validateOwnAnnotations(p, old *corev1.Pod) field.ErrorList {
+	at := field.NewPath("metadata", "annotations")
+	errs := validatePodAnnotations(p.Annotations, &p.Spec, at)
+	if old == nil {
+		return errs
+	}
+	if cost, ok := old.Annotations[deletionCostAnnotation]; !ok || canonicalCost(cost) {
+		return errs
+	}
+	return slices.DeleteFunc(errs, func(e *field.Error) bool { return e.Field == at.Key(deletionCostAnnotation).String() })
+}
+
+// dropInitContainerAnnotations removes the annotations that described init containers before Kubernetes 1.8.
+func dropInitContainerAnnotations(m *metav1.ObjectMeta) {
+	for _, key := range []string{
+		"pod.alpha.kubernetes.io/init-containers", "pod.alpha.kubernetes.io/init-container-statuses",
+		"pod.beta.kubernetes.io/init-containers", "pod.beta.kubernetes.io/init-container-statuses",
+	} {
+		if _, ok := m.Annotations[key]; ok {
+			m.Annotations = maps.Clone(m.Annotations) // the stored object may share the map
+			delete(m.Annotations, key)
+		}
+	}
+}
+
 // canonicalCost rejects a plus sign, and leading zeros in a positive number.
 func canonicalCost(text string) bool {
 	n, err := strconv.ParseInt(text, 10, 32)
@@ -100,6 +129,9 @@ func decodeAnnotation(annotations map[string]string, key string, into any, at *f
 		return nil
 	}
 	if err := json.Unmarshal([]byte(annotations[key]), into); err != nil {
+		if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) && wrong.Field != "" {
+			wrong.Field = strings.ToUpper(wrong.Field[:1]) + wrong.Field[1:] // that type has no JSON tags
+		}
 		return field.ErrorList{field.Invalid(at, key, strings.ReplaceAll(err.Error(), "v1.T", "core.T"))}
 	}
 	return nil

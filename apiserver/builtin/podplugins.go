@@ -8,6 +8,7 @@ import (
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	schedulingv1beta1 "k8s.io/api/scheduling/v1beta1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -40,6 +41,19 @@ func toleratesEviction(list []corev1.Toleration, key string) bool {
 		}
 	}
 	return false
+}
+
+// appArmorWarnings warns of the AppArmor annotations of a new pod. It is a plugin because it has to see the pod before preparePod
+// copies them to fields.
+func appArmorWarnings() admission.Plugin {
+	return podPlugin("AppArmorWarnings", func(_ context.Context, r *admission.Request, p, old *corev1.Pod) error {
+		if old == nil {
+			visitAppArmorAnnotations(p, func(c *corev1.Container, _ *corev1.AppArmorProfile) {
+				r.Warnings = append(r.Warnings, field.NewPath("metadata", "annotations").Key(appArmorContainer+c.Name).String()+": "+appArmorDeprecated)
+			})
+		}
+		return nil
+	})
 }
 
 // Priority gives pods and PodGroups the number that belongs to their priority class, or to the class that is the default for all, or 0,

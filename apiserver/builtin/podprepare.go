@@ -12,6 +12,7 @@ import (
 
 func preparePod(p, old *corev1.Pod) {
 	dropUnserved(&p.Spec)
+	dropInitContainerAnnotations(&p.ObjectMeta)
 	if old != nil {
 		p.Status = *old.Status.DeepCopy()
 		if p.Spec.Resources == nil { // a client that does not know the field means no change
@@ -28,9 +29,12 @@ func preparePod(p, old *corev1.Pod) {
 		c := &p.Spec.TopologySpreadConstraints[i]
 		selectByOwnLabels(c.MatchLabelKeys, nil, p.Labels, c.LabelSelector)
 	}
-	if p.Spec.OS == nil || p.Spec.OS.Name != corev1.Windows {
-		profileFields(p)
-	}
+	visitAppArmorAnnotations(p, func(c *corev1.Container, profile *corev1.AppArmorProfile) {
+		if profile != nil {
+			setPtr(&c.SecurityContext, corev1.SecurityContext{})
+			c.SecurityContext.AppArmorProfile = profile
+		}
+	})
 	defaultPodResources(&p.Spec)
 	p.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: quota.QOSClass(&p.Spec)}
 	if len(p.Spec.SchedulingGates) > 0 {
@@ -169,30 +173,25 @@ func selectByOwnLabels(match, mismatch []string, labels map[string]string, selec
 	}
 }
 
-// profileFields writes AppArmor profiles that a pod has in annotations, as it was done before Kubernetes 1.30, into fields.
-func profileFields(p *corev1.Pod) {
-	if len(p.Annotations) == 0 {
+// visitAppArmorAnnotations calls f for each container of a Linux pod whose AppArmor profile is only in an annotation, as before
+// Kubernetes 1.30. profile is nil if the annotation has no valid equivalent as a field.
+func visitAppArmorAnnotations(p *corev1.Pod, f func(c *corev1.Container, profile *corev1.AppArmorProfile)) {
+	if len(p.Annotations) == 0 || p.Spec.OS != nil && p.Spec.OS.Name == corev1.Windows {
 		return
 	}
-	var all *corev1.AppArmorProfile
-	if p.Spec.SecurityContext != nil {
-		all = p.Spec.SecurityContext.AppArmorProfile
-	}
-	set := func(c *corev1.Container) {
+	inherited := deref(p.Spec.SecurityContext).AppArmorProfile
+	visitContainers(&p.Spec, nil, func(c *corev1.Container, _ *field.Path) {
 		annotation, ok := p.Annotations[appArmorContainer+c.Name]
-		if !ok || c.SecurityContext != nil && c.SecurityContext.AppArmorProfile != nil {
+		if !ok || deref(c.SecurityContext).AppArmorProfile != nil {
 			return
 		}
-		if profile := profileOf(annotation); profile != nil && len(validateAppArmor(profile, nil)) == 0 && !same(profile, all) {
-			setPtr(&c.SecurityContext, corev1.SecurityContext{})
-			c.SecurityContext.AppArmorProfile = profile
+		switch profile := profileOf(annotation); {
+		case profile == nil || len(validateAppArmor(profile, nil)) > 0:
+			f(c, nil)
+		case !same(profile, inherited):
+			f(c, profile)
 		}
-	}
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			set(&list[i])
-		}
-	}
+	})
 }
 
 func profileOf(annotation string) *corev1.AppArmorProfile {
@@ -236,7 +235,7 @@ func defaultPodResources(s *corev1.PodSpec) {
 	fill(&r.Requests, requests, func(name corev1.ResourceName) bool { return ofPod(name) && !hugePages(name) })
 	fill(&r.Requests, r.Limits, ofPod)
 	for name, want := range r.Requests {
-		all := ofPod(name)
+		limit, all := limits[name]
 		visitContainers(s, nil, func(c *corev1.Container, _ *field.Path) {
 			_, limited := c.Resources.Limits[name]
 			all = all && limited
@@ -244,7 +243,6 @@ func defaultPodResources(s *corev1.PodSpec) {
 		if _, ok := r.Limits[name]; ok || !all { // a limit of the pod comes from those of all its containers
 			continue
 		}
-		limit := limits[name]
 		if want.Cmp(limit) > 0 {
 			limit = want
 		}

@@ -17,10 +17,10 @@ func takeResources(into, from *corev1.Pod) {
 		from.Spec.Resources = into.Spec.Resources // a client that does not know the field does not remove it
 	}
 	dropUnserved(&from.Spec)
-	defaultPodResources(&from.Spec)
 	if len(into.Spec.Containers) != len(from.Spec.Containers) || len(into.Spec.InitContainers) != len(from.Spec.InitContainers) {
 		// Validation rejects the pod, and reports everything that is wrong with it.
 		into.Labels, into.Annotations, into.Spec, into.Status = from.Labels, from.Annotations, from.Spec, from.Status
+		defaultPodResources(&into.Spec)
 		return
 	}
 	for _, list := range []struct{ into, from *[]corev1.Container }{{&into.Spec.Containers, &from.Spec.Containers}, {&into.Spec.InitContainers, &from.Spec.InitContainers}} {
@@ -33,6 +33,7 @@ func takeResources(into, from *corev1.Pod) {
 		}
 	}
 	into.Spec.Resources = from.Spec.Resources
+	defaultPodResources(&into.Spec)
 }
 
 // validateResize checks a change of resources while the pod runs. Its node has to be able to follow: one whose agent does not
@@ -44,7 +45,7 @@ func validateResize(p, old *corev1.Pod) field.ErrorList {
 	if old.Spec.OS != nil && old.Spec.OS.Name == corev1.Windows {
 		return field.ErrorList{field.Forbidden(field.NewPath(""), "windows pods cannot be resized")}
 	}
-	errs := validatePodObject(p)
+	errs := validatePodObject(p, old)
 	at := field.NewPath("spec")
 	was := old.Status.QOSClass
 	if was == "" {

@@ -46,8 +46,10 @@ func validatePodSpec(s *corev1.PodSpec, meta *metav1.ObjectMeta, at *field.Path)
 		errs = append(errs, checkName(g.Name, here, validation.IsQualifiedName)...)
 		errs = append(errs, gates.add(g.Name, here)...)
 	}
-	if g := s.SchedulingGroup; g != nil {
-		errs = append(errs, needName(deref(g.PodGroupName), at.Child("schedulingGroup", "podGroupName"), dnsSubdomain)...)
+	if g := s.SchedulingGroup; g != nil && g.PodGroupName == nil {
+		errs = append(errs, field.Invalid(at.Child("schedulingGroup", "podGroupName"), g.PodGroupName, "must specify one of: `podGroupName`"))
+	} else if g != nil {
+		errs = append(errs, checkName(*g.PodGroupName, at.Child("schedulingGroup", "podGroupName"), dnsSubdomain)...)
 	}
 	errs = append(errs, validateSpread(s.TopologySpreadConstraints, at.Child("topologySpreadConstraints"))...)
 	errs = append(errs, validateHostProcess(s, at)...)

@@ -17,6 +17,7 @@ import (
 // preparePodStatus keeps what an agent that does not know a field leaves out.
 func preparePodStatus(p, old *corev1.Pod) {
 	now, before := &p.Status, &old.Status
+	dropInitContainerAnnotations(&p.ObjectMeta)
 	set(&now.QOSClass, before.QOSClass)
 	if now.ResourceClaimStatuses == nil {
 		now.ResourceClaimStatuses = before.DeepCopy().ResourceClaimStatuses
@@ -54,7 +55,7 @@ func preparePodStatus(p, old *corev1.Pod) {
 func validatePodStatus(p, old *corev1.Pod) field.ErrorList {
 	at, now, before := field.NewPath("status"), &p.Status, &old.Status
 	errs := annotationChange(p, old, field.NewPath("metadata", "annotations"))
-	errs = append(errs, validatePodAnnotations(p.Annotations, &p.Spec, field.NewPath("metadata", "annotations"))...)
+	errs = append(errs, validateOwnAnnotations(p, old)...)
 	for i, c := range now.Conditions {
 		here := at.Child("conditions").Index(i)
 		if c.ObservedGeneration < 0 {
@@ -160,9 +161,7 @@ func validatePodIPs(p, old *corev1.Pod, at *field.Path) field.ErrorList {
 		now = append(now, ip.IP)
 		errs = append(errs, oldIP(ip.IP, at.Index(i), before...)...)
 	}
-	if errs = append(errs, unknownFamily(now, at)...); !oneOfEachFamily(now) {
-		errs = append(errs, field.Invalid(at, gonames.Of(p.Status.PodIPs), "may specify no more than one IP for each IP family"))
-	}
+	errs = append(errs, validateFamilies(now, p.Status.PodIPs, at)...)
 	switch ip := p.Status.PodIP; {
 	case (ip == "") != (len(now) == 0):
 		errs = append(errs, field.Invalid(at, gonames.Of(p.Status.PodIPs), "podIP and podIPs must either both be set or both be unset"))
@@ -185,8 +184,14 @@ func validateHostIPs(p, old *corev1.Pod, at *field.Path) field.ErrorList {
 		now = append(now, ip.IP)
 		errs = append(errs, oldIP(ip.IP, at.Index(i), before...)...)
 	}
-	if errs = append(errs, unknownFamily(now, at)...); !oneOfEachFamily(now) {
-		errs = append(errs, field.Invalid(at, gonames.Of(p.Status.HostIPs), "may specify no more than one IP for each IP family"))
+	return append(errs, validateFamilies(now, p.Status.HostIPs, at)...)
+}
+
+// validateFamilies allows one address of each IP family. value is the list as errors show it.
+func validateFamilies(ips []string, value any, at *field.Path) field.ErrorList {
+	errs := unknownFamily(ips, at)
+	if len(errs) > 0 || !oneOfEachFamily(ips) {
+		errs = append(errs, field.Invalid(at, gonames.Of(value), "may specify no more than one IP for each IP family"))
 	}
 	return errs
 }

@@ -21,7 +21,7 @@ func validatePod(p, old *corev1.Pod) field.ErrorList {
 	if old != nil && samePod(p, old) {
 		return nil
 	}
-	errs := validatePodObject(p)
+	errs := validatePodObject(p, old)
 	spec := field.NewPath("spec")
 	if old != nil {
 		return append(errs, validatePodUpdate(p, old, spec)...)
@@ -50,10 +50,10 @@ func samePod(p, old *corev1.Pod) bool {
 
 var samePodSpec = sync.OnceValue(twins.For[corev1.PodSpec])
 
-// validatePodObject checks what holds for a pod at any time.
-func validatePodObject(p *corev1.Pod) field.ErrorList {
+// validatePodObject checks what holds for a pod at any time; old is nil on create.
+func validatePodObject(p, old *corev1.Pod) field.ErrorList {
 	spec := field.NewPath("spec")
-	errs := validatePodAnnotations(p.Annotations, &p.Spec, field.NewPath("metadata", "annotations"))
+	errs := validateOwnAnnotations(p, old)
 	errs = append(errs, validatePodSpec(&p.Spec, &p.ObjectMeta, spec)...)
 	for i := range p.Spec.Volumes {
 		if v := &p.Spec.Volumes[i]; v.Projected != nil && p.Spec.ServiceAccountName == "" {
@@ -249,7 +249,7 @@ func validateEphemeralContainers(p, old *corev1.Pod) field.ErrorList {
 	if isMirror(&old.ObjectMeta) {
 		return field.ErrorList{field.Forbidden(field.NewPath(""), "static pods do not support ephemeral containers")}
 	}
-	errs := validatePodObject(p)
+	errs := validatePodObject(p, old)
 	at := field.NewPath("spec", "ephemeralContainers")
 	now := make(map[string]int, len(p.Spec.EphemeralContainers))
 	for i := range p.Spec.EphemeralContainers {

@@ -22,6 +22,8 @@ func podWarnings(p, old *corev1.Pod) []string {
 	return append(out, podSpecWarnings(&p.Spec, &p.ObjectMeta, nil)...)
 }
 
+const appArmorDeprecated = `deprecated since v1.30; use the "appArmorProfile" field instead`
+
 // warner collects sentences that begin with a path.
 type warner struct{ out []string }
 
@@ -294,14 +296,15 @@ func (w *warner) containers(s *corev1.PodSpec, meta *metav1.ObjectMeta, at *fiel
 		armor = all.AppArmorProfile
 	}
 	seccomp(seccompPod, all.SeccompProfile)
+	template := at != nil // appArmorWarnings covers pods
 	visitContainers(s, at.Child("spec"), func(c *corev1.Container, here *field.Path) {
 		var own corev1.SecurityContext
 		if c.SecurityContext != nil {
 			own = *c.SecurityContext
 		}
 		seccomp(seccompContainer+c.Name, own.SeccompProfile)
-		if annotation, ok := meta.Annotations[appArmorContainer+c.Name]; ok && own.AppArmorProfile == nil && (armor == nil || !same(armor, profileOf(annotation))) {
-			w.add(annotations.Key(appArmorContainer+c.Name), `deprecated since v1.30; use the "appArmorProfile" field instead`)
+		if annotation, ok := meta.Annotations[appArmorContainer+c.Name]; ok && template && own.AppArmorProfile == nil && (armor == nil || !same(armor, profileOf(annotation))) {
+			w.add(annotations.Key(appArmorContainer+c.Name), appArmorDeprecated)
 		}
 		for _, name := range []corev1.ResourceName{corev1.ResourceMemory, corev1.ResourceEphemeralStorage} {
 			w.fraction(c.Resources.Limits, name, here.Child("resources", "limits"))

@@ -139,10 +139,10 @@ func validateResources(r *corev1.ResourceRequirements, rule func(corev1.Resource
 	return append(errs, validateClaimUse(r.Claims, claims, at.Child("claims"))...)
 }
 
-// wholePages says whether an amount of memory is a number of pages of the size in the resource's name.
+// wholePages says whether an amount of memory is a number of pages of the size in the resource's name. The Value of a huge size is 0.
 func wholePages(name corev1.ResourceName, q resource.Quantity) bool {
 	size, err := resource.ParseQuantity(strings.TrimPrefix(string(name), corev1.ResourceHugePagesPrefix))
-	return err == nil && size.Sign() > 0 && size.MilliValue()%1000 == 0 && q.Value()%size.Value() == 0
+	return err == nil && size.Sign() > 0 && size.Value() != 0 && size.MilliValue()%1000 == 0 && q.Value()%size.Value() == 0
 }
 
 // validateClaimUse checks which of the pod's claims a container uses: each as a whole, or requests of it.

@@ -8,6 +8,9 @@ func podRules() []rules {
 		valid: podOf("", ""),
 		creates: []rule{
 			{"{spec: {activeDeadlineSeconds: 0}}", []string{"spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive"}},
+			{"{spec: {schedulingGroup: {}}}", []string{"spec.schedulingGroup.podGroupName: Invalid value: null: must specify one of: `podGroupName`"}},
+			{container("resources: {limits: {cpu: 1, hugepages-1e100: 1}}"), []string{
+				"spec.containers[0].resources.limits[hugepages-1e100]: Invalid value", "spec.containers[0].resources.requests[hugepages-1e100]: Invalid value"}},
 			{"{spec: {dnsPolicy: None}}", []string{"spec.dnsConfig: Required value: must provide `dnsConfig` when `dnsPolicy` is None"}},
 			{"{spec: {dnsConfig: {searches: [a_b.example, .]}}}", nil},
 			{"{spec: {dnsConfig: {searches: ['a b']}}}", []string{`spec.dnsConfig.searches[0]: Invalid value: "a b"`}},

@@ -114,7 +114,7 @@ func validateSysctls(spec *corev1.PodSpec, at *field.Path) field.ErrorList {
 			errs = append(errs, names.add(s.Name, here)...)
 		}
 		// What belongs to a namespace of the kernel can't be set where the pod has the host's.
-		name := strings.ReplaceAll(s.Name, "/", ".")
+		name, _, _ := strings.Cut(dottedSysctl(s.Name), "*")
 		if spec.HostNetwork && strings.HasPrefix(name, "net.") {
 			errs = append(errs, field.Invalid(here, s.Name, "may not be specified when 'hostNetwork' is true"))
 		} else if spec.HostIPC && ipcSysctl(name) {
@@ -122,6 +122,14 @@ func validateSysctls(spec *corev1.PodSpec, at *field.Path) field.ErrorList {
 		}
 	}
 	return errs
+}
+
+// dottedSysctl returns a name with dots as separators. If its first separator is a slash, dots and slashes are swapped. Source: sysctl.d(5).
+func dottedSysctl(name string) string {
+	if i := strings.IndexAny(name, "./"); i < 0 || name[i] == '.' {
+		return name
+	}
+	return strings.NewReplacer(".", "/", "/", ".").Replace(name)
 }
 
 func validateSeccomp(p *corev1.SeccompProfile, at *field.Path) field.ErrorList {

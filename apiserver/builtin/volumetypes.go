@@ -281,8 +281,12 @@ func fileMode(mode *int32, at *field.Path) field.ErrorList {
 // bundleReference checks the name of a ClusterTrustBundle: one of a signer begins with the signer's.
 func bundleReference(name string) []string {
 	i := strings.LastIndex(name, ":")
-	if i < 0 {
-		return dnsSubdomain(name)
+	switch {
+	case i == 0:
+		return []string{`ClusterTrustBundle without signer name must not have ":" in its name`}
+	case i > 0 && strings.Contains(name[:i], "/"):
+		return []string{fmt.Sprintf("ClusterTrustBundle for signerName %s must be named with prefix %s:",
+			strings.ReplaceAll(name[:i], ":", "/"), strings.ReplaceAll(name[:i], "/", ":"))}
 	}
 	return dnsSubdomain(name[i+1:])
 }
