@@ -56,7 +56,7 @@ func (e estimator) EstimateSize(n checker.AstNode) *checker.SizeEstimate {
 			}
 			t = cmp.Or(t.key, &Type{}) // upstream gives the keys in a CRD no length
 		default:
-			if t.key != nil {
+			if t.key != nil && t.elem.cel.Kind() == types.DynKind {
 				t = t.elem
 			} else {
 				t = t.fields[name]

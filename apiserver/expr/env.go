@@ -30,8 +30,14 @@ const (
 // ErrCost is the sentinel for an evaluation that was ended because it cost too much.
 var ErrCost = errors.New("the rule cost more than it may")
 
+// ErrProgram is the sentinel for an expression that has the right types but cannot be turned into a program.
+var ErrProgram = errors.New("program instantiation failed")
+
 // Env compiles expressions.
-type Env struct{ base *cel.Env }
+type Env struct {
+	base   *cel.Env
+	strict bool // made by NewStrictEnv
+}
 
 // NewEnv makes an environment. Unlike Kubernetes, it compiles what stored expressions may contain: sign of a quantity, isMask of
 // a CIDR, and find or findAll with an invalid pattern.
@@ -62,7 +68,7 @@ func newEnv(r regexes) (*Env, error) {
 	if err != nil {
 		return nil, fmt.Errorf("expr: %w", err)
 	}
-	return &Env{base}, nil
+	return &Env{base, r.strict}, nil
 }
 
 // With is the environment with more of the language, such as one of cel-go's libraries.
@@ -71,7 +77,7 @@ func (e *Env) With(more ...cel.EnvOption) (*Env, error) {
 	if err != nil {
 		return nil, fmt.Errorf("expr: %w", err)
 	}
-	return &Env{base}, nil
+	return &Env{base, e.strict}, nil
 }
 
 // Options vary the compilation of an expression.
@@ -80,6 +86,7 @@ type Options struct {
 	Optional  map[string]bool     // those of them that are optional values
 	Result    *cel.Type           // what it must give; nil is bool
 	OrUnknown bool                // a result whose type shows at run time only is accepted too
+	Unbounded bool                // in the cost estimate, a value that is no part of a variable can have any size
 	WithLimit func(limit *uint64) // may lower PerCallLimit; nil keeps it
 }
 
@@ -129,10 +136,13 @@ func (e *Env) Compile(text string, o Options) (*Program, error) {
 		o.WithLimit(&limit)
 	}
 	costs := newEstimator(o.Variables)
+	if o.Unbounded {
+		costs.rest = nil
+	}
 	program, err := env.Program(ast, cel.EvalOptions(cel.OptOptimize, cel.OptTrackCost), cel.CostLimit(limit), cel.CostTracking(costs),
 		cel.CostTrackerOptions(interpreter.PresenceTestHasCost(false)), cel.InterruptCheckFrequency(interruptEvery))
 	if err != nil {
-		return nil, fmt.Errorf("program instantiation failed: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrProgram, err)
 	}
 	estimate, err := env.EstimateCost(ast, costs)
 	if err != nil {

@@ -16,8 +16,9 @@ import (
 // Scope compiles expressions that share variables, as those of an admission policy do. Beside what an Env knows there are the functions of
 // authorizers and, when expressions may make patches, the types Object and JSONPatch.
 type Scope struct {
-	env   *cel.Env
-	named *Type // of the variable "variables", whose fields are added by Define
+	env    *cel.Env
+	named  *Type // of the variable "variables", whose fields are added by Define
+	strict bool
 }
 
 // variablesName is the type of the variable that has the author's own ones as fields.
@@ -25,7 +26,7 @@ const variablesName = "kubernetes.variables"
 
 // Scope makes a scope with variables by their names. With patches, expressions may make Objects and JSONPatches.
 func (e *Env) Scope(variables map[string]*Type, patches bool) (*Scope, error) {
-	s := &Scope{named: Object(variablesName, map[string]*Type{}, 2)}
+	s := &Scope{named: Object(variablesName, map[string]*Type{}, 2), strict: e.strict}
 	all := maps.Clone(variables)
 	all["variables"] = s.named
 	opts := []cel.EnvOption{authorizers()}
@@ -47,18 +48,40 @@ func (e *Env) Scope(variables map[string]*Type, patches bool) (*Scope, error) {
 }
 
 // Define compiles an expression that later ones may use as variables.NAME. Its value is given to them by [Lazy]. One that does not compile
-// can be named too, and has any type.
+// can be named too, and has any type. In a scope of a strict Env, so has one that gives an object.
 func (s *Scope) Define(name, text string) (*Program, error) {
 	p, err := s.Compile(text)
 	t := &Type{cel: cel.DynType}
-	if err == nil {
+	switch {
+	case err != nil:
+	case s.strict:
+		t.cel = erased(p.of)
+	default:
 		t.cel = p.of
 	}
-	if escaped, ok := Escape(name); ok {
+	s.named.fields[name] = t
+	if escaped, ok := Escape(name); ok && !s.strict { // stored expressions may use this form
 		s.named.fields[escaped] = t
 	}
 	return p, err
 }
+
+// erased returns the type that Kubernetes gives a variable: it keeps only scalars, lists and maps.
+func erased(t *cel.Type) *cel.Type {
+	switch t.Kind() {
+	case types.ListKind:
+		return cel.ListType(erased(t.Parameters()[0]))
+	case types.MapKind:
+		return cel.MapType(erased(t.Parameters()[0]), erased(t.Parameters()[1]))
+	case types.StructKind, types.OpaqueKind, types.TypeKind:
+		return cel.DynType
+	default:
+		return t
+	}
+}
+
+// Inherit makes the variables that another scope has defined so far known in this one.
+func (s *Scope) Inherit(from *Scope) { maps.Copy(s.named.fields, from.named.fields) }
 
 // CompileError says why an expression does not compile: Issues is the compiler's text, with a mark at each place.
 type CompileError struct{ Issues string }
@@ -77,7 +100,7 @@ func (s *Scope) Compile(text string, results ...*cel.Type) (*Program, error) {
 	program, err := s.env.Program(ast, cel.EvalOptions(cel.OptOptimize, cel.OptTrackCost), cel.CostLimit(PerCallLimit), cel.CostTracking(estimator{}),
 		cel.CostTrackerOptions(interpreter.PresenceTestHasCost(false)), cel.InterruptCheckFrequency(interruptEvery))
 	if err != nil {
-		return nil, fmt.Errorf("program instantiation failed: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrProgram, err)
 	}
 	return &Program{program: program, of: ast.OutputType()}, nil
 }
@@ -115,6 +138,7 @@ func (p *Program) Value(ctx context.Context, variables map[string]any) (ref.Val,
 func Lazy(names []string, get func(name string) ref.Val) any {
 	l := &lazy{names: make(map[string]string, len(names)), values: make(map[string]ref.Val, len(names)), get: get}
 	for _, n := range names {
+		l.names[n] = n
 		if escaped, ok := Escape(n); ok {
 			l.names[escaped] = n
 		}

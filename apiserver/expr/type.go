@@ -42,7 +42,7 @@ func Map(elem *Type, max int64) *Type {
 	return &Type{cel: cel.MapType(cel.StringType, elem.cel), max: max, min: 2, elem: elem}
 }
 
-// BoundedMap is like Map with keys of at most keyLength characters. Its bounds also hold for values that are selected as fields.
+// BoundedMap is like Map with keys of at most keyLength characters. Values of any type (dyn) keep their bounds when they are selected as fields.
 func BoundedMap(elem *Type, max, keyLength int64) *Type {
 	t := Map(elem, max)
 	t.key = Simple(cel.StringType, keyLength, 2)

@@ -27,6 +27,9 @@ type Language struct{ env func() (*expr.Env, error) }
 // NewLanguage makes a language; it does no work yet.
 func NewLanguage() *Language { return &Language{sync.OnceValues(expr.NewEnv)} }
 
+// NewStrictLanguage is like NewLanguage, for validating new expressions; see [expr.NewStrictEnv].
+func NewStrictLanguage() *Language { return &Language{sync.OnceValues(expr.NewStrictEnv)} }
+
 // Has says which variables there are beside object, oldObject, request, namespaceObject and variables, and whether expressions may make
 // patches.
 type Has struct{ Params, Authorizer, Patches bool }

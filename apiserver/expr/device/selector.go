@@ -37,9 +37,14 @@ type compiled struct {
 	err      error
 }
 
-// NewCompiler returns a new Compiler.
-func NewCompiler() (*Compiler, error) {
-	env, err := expr.NewEnv()
+// NewCompiler returns a Compiler for stored expressions; see [expr.NewEnv].
+func NewCompiler() (*Compiler, error) { return newCompiler(expr.NewEnv) }
+
+// NewStrictCompiler returns a Compiler for validating new expressions; see [expr.NewStrictEnv].
+func NewStrictCompiler() (*Compiler, error) { return newCompiler(expr.NewStrictEnv) }
+
+func newCompiler(newEnv func() (*expr.Env, error)) (*Compiler, error) {
+	env, err := newEnv()
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +78,7 @@ func (c *Compiler) Compile(text string) (*Selector, error) {
 		return known.selector, known.err
 	}
 	var out compiled
-	p, err := c.env.Compile(text, expr.Options{Variables: map[string]*expr.Type{"device": c.device}, OrUnknown: true})
+	p, err := c.env.Compile(text, expr.Options{Variables: map[string]*expr.Type{"device": c.device}, OrUnknown: true, Unbounded: true})
 	if err != nil {
 		out.err = err
 	} else {
