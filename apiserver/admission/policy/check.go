@@ -1,6 +1,8 @@
 package policy
 
 import (
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/google/cel-go/cel"
@@ -21,31 +23,34 @@ func (p *plugin) checkExpressions(r *admission.Request) error {
 	if r.Verb != client.Create && r.Verb != client.Update || r.Subresource != "" || !review.Exempt(r) {
 		return nil
 	}
-	c := &checks{language: p.policies.language}
-	switch o := r.Object.(type) {
-	case *registration.ValidatingAdmissionPolicy:
-		if old, ok := r.Old.(*registration.ValidatingAdmissionPolicy); !ok || !equality.Semantic.DeepEqual(old.Spec, o.Spec) {
-			c.validating(&o.Spec)
-		}
-	case *registration.MutatingAdmissionPolicy:
-		if old, ok := r.Old.(*registration.MutatingAdmissionPolicy); !ok || !equality.Semantic.DeepEqual(old.Spec, o.Spec) {
-			c.mutating(&o.Spec)
-		}
-	default:
-		before := conditionsOf(r.Old)
-		for i, list := range conditionsOf(o) {
-			if i >= len(before) || !equality.Semantic.DeepEqual(list, before[i]) {
-				c.conditions(list, false, field.NewPath("webhooks").Index(i))
-			}
-		}
+	if equality.Semantic.DeepEqual(expressionsOf(r.Object), expressionsOf(r.Old)) {
+		return nil
 	}
-	switch {
-	case c.err != nil:
-		return apierrors.NewInternalError(c.err)
-	case len(c.errs) > 0:
-		return apierrors.NewInvalid(r.Kind.GroupVersionKind().GroupKind(), r.Object.GetName(), c.errs)
+	// The language that evaluates policies knows more about the types of variables, so it can reject what the strict one accepts.
+	for _, language := range []*review.Language{p.strict, p.policies.language} {
+		c := check(language, r.Object)
+		if c.err != nil {
+			return apierrors.NewInternalError(c.err)
+		}
+		if len(c.failures) == 0 {
+			continue
+		}
+		if errs := c.without(check(language, r.Old)); len(errs) > 0 {
+			return apierrors.NewInvalid(r.Kind.GroupVersionKind().GroupKind(), r.Object.GetName(), errs)
+		}
 	}
 	return nil
+}
+
+// expressionsOf returns the part of a policy or a webhook configuration that holds its expressions.
+func expressionsOf(obj kind.Instance) any {
+	switch o := obj.(type) {
+	case *registration.ValidatingAdmissionPolicy:
+		return &o.Spec
+	case *registration.MutatingAdmissionPolicy:
+		return &o.Spec
+	}
+	return conditionsOf(obj)
 }
 
 // conditionsOf are those of each webhook of a configuration, and none of anything else.
@@ -66,8 +71,44 @@ func conditionsOf(obj kind.Instance) (all [][]registration.MatchCondition) {
 // checks compiles expressions for what is wrong with them.
 type checks struct {
 	language *review.Language
-	errs     field.ErrorList
+	failures []failure
 	err      error // there is no language
+}
+
+// failure is an expression that does not compile.
+type failure struct {
+	at   *field.Path
+	text string
+	err  error
+}
+
+// check compiles the expressions of an object, which may be nil.
+func check(language *review.Language, obj kind.Instance) *checks {
+	c := &checks{language: language}
+	switch o := obj.(type) {
+	case *registration.ValidatingAdmissionPolicy:
+		c.validating(&o.Spec)
+	case *registration.MutatingAdmissionPolicy:
+		c.mutating(&o.Spec)
+	}
+	for i, list := range conditionsOf(obj) {
+		c.conditions(list, false, field.NewPath("webhooks").Index(i))
+	}
+	return c
+}
+
+// without returns the failures as errors, except for those that the stored object has too, at any place.
+func (c *checks) without(stored *checks) (errs field.ErrorList) {
+	for _, f := range c.failures {
+		switch {
+		case slices.ContainsFunc(stored.failures, func(s failure) bool { return s.text == f.text && s.err.Error() == f.err.Error() }):
+		case errors.Is(f.err, expr.ErrProgram):
+			errs = append(errs, field.InternalError(f.at, f.err))
+		default:
+			errs = append(errs, field.Invalid(f.at, f.text, f.err.Error()))
+		}
+	}
+	return errs
 }
 
 func (c *checks) scope(has review.Has) *expr.Scope {
@@ -80,7 +121,7 @@ func (c *checks) scope(has review.Has) *expr.Scope {
 
 func (c *checks) add(at *field.Path, text string, err error) {
 	if err != nil {
-		c.errs = append(c.errs, field.Invalid(at, text, err.Error()))
+		c.failures = append(c.failures, failure{at, text, err})
 	}
 }
 
@@ -122,11 +163,7 @@ func (c *checks) validating(spec *registration.ValidatingAdmissionPolicySpec) {
 		return
 	}
 	c.variables(s, spec.Variables, at)
-	if messages != s {
-		for _, v := range spec.Variables {
-			_, _ = messages.Define(v.Name, v.Expression) // what is wrong with it was said
-		}
-	}
+	messages.Inherit(s)
 	for i, v := range spec.Validations {
 		at := at.Child("validations").Index(i)
 		_, err := s.Compile(v.Expression, cel.BoolType)
@@ -145,11 +182,13 @@ func (c *checks) validating(spec *registration.ValidatingAdmissionPolicySpec) {
 func (c *checks) mutating(spec *registration.MutatingAdmissionPolicySpec) {
 	at := field.NewPath("spec")
 	c.conditions(spec.MatchConditions, spec.ParamKind != nil, at)
+	variables := c.scope(review.Has{Params: spec.ParamKind != nil, Authorizer: true}) // they cannot make patches
 	s := c.scope(review.Has{Params: spec.ParamKind != nil, Authorizer: true, Patches: true})
-	if s == nil {
+	if variables == nil || s == nil {
 		return
 	}
-	c.variables(s, spec.Variables, at)
+	c.variables(variables, spec.Variables, at)
+	s.Inherit(variables)
 	for i := range spec.Mutations {
 		x := compileMutation(s, &spec.Mutations[i])
 		what := "jsonPatch"

@@ -9,6 +9,11 @@
 // bindings go by name. Mutating ones see what those before them have changed, and a second round shows them what came later if
 // their reinvocationPolicy asks for it. The first refusal is the one that the user hears.
 //
+// # Parameters
+//
+// A policy can reveal its parameters in messages. The user who sets a paramKind must therefore be allowed to get all objects of that kind,
+// and the user who writes a binding must be allowed to read what its paramRef selects.
+//
 // # Failures
 //
 // An expression that does not compile is refused when the policy is written. One that fails during evaluation, parameters that are missing, and

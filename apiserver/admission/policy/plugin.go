@@ -6,6 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/admission/review"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/fieldmanager"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -16,13 +17,14 @@ const pluginName = "AdmissionPolicies"
 // New makes the plugin that evaluates policies. c is a client in the server's process that may read policies, their bindings and parameters, and
 // namespaces. The plugin belongs near the end of the chain, before that of webhooks.
 func New(c client.Client) admission.Plugin {
-	p := &plugin{c: c, policies: follow(c), merger: merger{managers: map[schema.GroupVersionKind]managed{}}}
+	p := &plugin{c: c, policies: follow(c), strict: review.NewStrictLanguage(), merger: merger{managers: map[schema.GroupVersionKind]managed{}}}
 	return admission.Plugin{Name: pluginName, Mutate: p.mutate, Validate: p.validate}
 }
 
 type plugin struct {
 	c        client.Client
 	policies *policies
+	strict   *review.Language // for new expressions
 	merger   merger
 }
 

@@ -53,6 +53,9 @@ func (p *plugin) validate(ctx context.Context, r *admission.Request) error {
 	if err := p.checkExpressions(r); err != nil {
 		return err
 	}
+	if err := p.authorizeParams(ctx, r); err != nil {
+		return err
+	}
 	all, err := p.policies.inUse(ctx, &p.policies.validating)
 	if err != nil || len(all) == 0 || review.Exempt(r) {
 		return err
