@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	resourcev1 "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/api/validate"
@@ -264,8 +265,11 @@ func validateDeviceTolerations(list []resourcev1.DeviceToleration, parent *field
 // validateConfigDriver checks a driver's name in a configuration or an allocation.
 func validateConfigDriver(name string, at *field.Path) field.ErrorList {
 	errs := needFormat(validate.LongNameCaseless, name, at) //nolint:staticcheck // Kubernetes keeps this format for driver names
-	if len(name) > resourcev1.DriverNameMaxLength {
+	switch {
+	case utf8.RuneCountInString(name) > resourcev1.DriverNameMaxLength:
 		errs = append(errs, field.TooLongCharacters(at, name, resourcev1.DriverNameMaxLength))
+	case len(name) > resourcev1.DriverNameMaxLength:
+		errs = append(errs, field.TooLong(at, name, resourcev1.DriverNameMaxLength))
 	}
 	return errs
 }

@@ -1,11 +1,13 @@
 package builtin
 
 import (
+	"errors"
 	"sync"
 
 	resourcev1 "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/expr"
 	"github.com/keelson-dev/keelson/apiserver/expr/device"
 )
 
@@ -14,7 +16,7 @@ type selectorCheck func(list []resourcev1.DeviceSelector, at *field.Path) field.
 
 // newSelectorCheck returns a selectorCheck that creates its compiler for the first expression.
 func newSelectorCheck() selectorCheck {
-	compiler := sync.OnceValues(device.NewCompiler)
+	compiler := sync.OnceValues(device.NewStrictCompiler)
 	return func(list []resourcev1.DeviceSelector, at *field.Path) field.ErrorList {
 		return eachOf(list, resourcev1.DeviceSelectorsMaxSize, at, func(s *resourcev1.DeviceSelector, at *field.Path) field.ErrorList {
 			if s.CEL == nil {
@@ -29,6 +31,9 @@ func newSelectorCheck() selectorCheck {
 				return field.ErrorList{field.InternalError(at, err)}
 			}
 			selector, err := c.Compile(s.CEL.Expression)
+			if errors.Is(err, expr.ErrProgram) {
+				return field.ErrorList{field.InternalError(at, err)}
+			}
 			if err != nil {
 				return field.ErrorList{field.Invalid(at, s.CEL.Expression, err.Error())}
 			}

@@ -112,14 +112,9 @@ func prepareSlice(s, old *resourcev1.ResourceSlice) {
 
 // taintedSince is when a device got a taint that it had before; nil if it had not.
 func taintedSince(s *resourcev1.ResourceSlice, device string, taint *resourcev1.DeviceTaint) *metav1.Time {
-	if s == nil {
-		return nil
-	}
-	for _, d := range s.Spec.Devices {
-		for _, t := range d.Taints {
-			if d.Name == device && t.Key == taint.Key && t.Value == taint.Value && t.Effect == taint.Effect {
-				return t.TimeAdded.DeepCopy()
-			}
+	for _, t := range deref(deviceNamed(s, device)).Taints {
+		if t.Key == taint.Key && t.Value == taint.Value && t.Effect == taint.Effect {
+			return t.TimeAdded.DeepCopy()
 		}
 	}
 	return nil
@@ -163,7 +158,7 @@ func validateResourceSlice(s, old *resourcev1.ResourceSlice) field.ErrorList {
 	}
 	return slices.Concat(errs,
 		setOf(spec.Devices, limit, at.Child("devices"), func(d *resourcev1.Device, at *field.Path) field.ErrorList {
-			return append(validateDevice(d, at), validateDeviceNodes(d, deref(spec.PerDeviceNodeSelection), at)...)
+			return append(validateDevice(d, deviceNamed(old, d.Name), at), validateDeviceNodes(d, deref(spec.PerDeviceNodeSelection), at)...)
 		}, func(d *resourcev1.Device) string { return d.Name }, showKey),
 		setOf(spec.SharedCounters, resourcev1.ResourceSliceMaxCounterSets, at.Child("sharedCounters"), func(c *resourcev1.CounterSet, at *field.Path) field.ErrorList {
 			return append(needFormat(validate.ShortName, c.Name, at.Child("name")), validateCounters(c.Counters, at.Child("counters"))...)
@@ -183,7 +178,19 @@ func validateCounters(counters map[string]resourcev1.Counter, at *field.Path) (e
 	return errs
 }
 
-func validateDevice(d *resourcev1.Device, at *field.Path) field.ErrorList {
+// deviceNamed returns a device of a slice, or nil if there is no such device or no slice.
+func deviceNamed(s *resourcev1.ResourceSlice, name string) *resourcev1.Device {
+	if s == nil {
+		return nil
+	}
+	i := slices.IndexFunc(s.Spec.Devices, func(d resourcev1.Device) bool { return d.Name == name })
+	if i < 0 {
+		return nil
+	}
+	return &s.Spec.Devices[i]
+}
+
+func validateDevice(d, old *resourcev1.Device, at *field.Path) field.ErrorList {
 	errs := checkName(d.Name, at.Child("name"), dnsLabel)
 	if n, limit := len(d.Attributes)+len(d.Capacity), resourcev1.ResourceSliceMaxAttributesAndCapacitiesPerDevice; n > limit {
 		errs = append(errs, field.Invalid(at, n, fmt.Sprintf("the total number of attributes and capacities must not exceed %d", limit)))
@@ -192,20 +199,16 @@ func validateDevice(d *resourcev1.Device, at *field.Path) field.ErrorList {
 	for name, a := range sorted(d.Attributes) {
 		values += max(1, len(a.IntValues)+len(a.BoolValues)+len(a.StringValues)+len(a.VersionValues))
 		errs = append(errs, validateAttributeName(name, at.Child("attributes"))...)
-		errs = append(errs, validateDeviceAttribute(&a, at.Child("attributes").Key(attributeKey(name)))...)
+		errs = append(errs, validateDeviceAttribute(&a, name, at.Child("attributes"))...)
 	}
 	if limit := resourcev1.ResourceSliceMaxAttributeValuesPerDevice; values > limit {
 		errs = append(errs, field.Invalid(at, values, fmt.Sprintf("the total number of attribute values must not exceed %d", limit)))
 	}
-	for name, c := range sorted(d.Capacity) {
-		errs = append(errs, validateAttributeName(name, at.Child("capacity"))...)
-		switch policy := at.Child("capacity").Key(attributeKey(name)).Child("requestPolicy"); {
-		case c.RequestPolicy == nil:
-		case deref(d.AllowMultipleAllocations):
-			errs = append(errs, validateRequestPolicy(c.RequestPolicy.DeepCopy(), c.Value.DeepCopy(), policy)...) // comparing a quantity modifies it
-		default:
-			errs = append(errs, field.Forbidden(policy, "allowMultipleAllocations must be true"))
-		}
+	if old == nil || !same(d.Capacity, old.Capacity) { // even if allowMultipleAllocations changes
+		errs = append(errs, validateDeviceCapacity(d, at.Child("capacity"))...)
+	}
+	for i, t := range d.Taints { // even if there are too many
+		errs = append(errs, validateDeviceEffect(t.Effect, at.Child("taints").Index(i))...)
 	}
 	return slices.Concat(errs,
 		eachOf(d.Taints, resourcev1.DeviceTaintsMaxLength, at.Child("taints"), validateDeviceTaint),
@@ -214,6 +217,20 @@ func validateDevice(d *resourcev1.Device, at *field.Path) field.ErrorList {
 				return append(needFormat(validate.ShortName, c.CounterSet, at.Child("counterSet")), validateCounters(c.Counters, at.Child("counters"))...)
 			}, func(c *resourcev1.DeviceCounterConsumption) string { return c.CounterSet }, showItem),
 		validateBindingConditions(d.BindingConditions, d.BindingFailureConditions, at))
+}
+
+func validateDeviceCapacity(d *resourcev1.Device, at *field.Path) (errs field.ErrorList) {
+	for name, c := range sorted(d.Capacity) {
+		errs = append(errs, validateAttributeName(name, at)...)
+		switch policy := at.Key(attributeKey(name)).Child("requestPolicy"); {
+		case c.RequestPolicy == nil:
+		case deref(d.AllowMultipleAllocations):
+			errs = append(errs, validateRequestPolicy(c.RequestPolicy.DeepCopy(), c.Value.DeepCopy(), policy)...) // comparing a quantity modifies it
+		default:
+			errs = append(errs, field.Forbidden(policy, "allowMultipleAllocations must be true"))
+		}
+	}
+	return errs
 }
 
 // attributeKey returns a name for the path of an error. It omits the middle of one that is too long to be valid.
@@ -278,7 +295,8 @@ func validateDeviceEffect(effect resourcev1.DeviceTaintEffect, parent *field.Pat
 }
 
 // validateDeviceAttribute requires one value, and versions that can be compared.
-func validateDeviceAttribute(a *resourcev1.DeviceAttribute, at *field.Path) (errs field.ErrorList) {
+func validateDeviceAttribute(a *resourcev1.DeviceAttribute, name resourcev1.QualifiedName, parent *field.Path) (errs field.ErrorList) {
+	at, whole := parent.Key(attributeKey(name)), parent.Key(string(name))
 	var given []string
 	for i, is := range []bool{
 		a.IntValue != nil, a.BoolValue != nil, a.StringValue != nil, a.VersionValue != nil, len(a.IntValues) > 0, len(a.BoolValues) > 0, len(a.StringValues) > 0, len(a.VersionValues) > 0,
@@ -289,9 +307,16 @@ func validateDeviceAttribute(a *resourcev1.DeviceAttribute, at *field.Path) (err
 	}
 	const members = "`int`, `bool`, `string`, `version`, `ints`, `bools`, `strings`, `versions`"
 	if len(given) == 0 {
-		errs = append(errs, field.Invalid(at, "", "must specify one of: "+members))
+		errs = append(errs, field.Invalid(whole, "", "must specify one of: "+members))
 	} else if len(given) > 1 {
-		errs = append(errs, field.Invalid(at, "{"+strings.Join(given, ", ")+"}", "must specify exactly one of: "+members))
+		errs = append(errs, field.Invalid(whole, "{"+strings.Join(given, ", ")+"}", "must specify exactly one of: "+members))
+	}
+	if len(given) != 1 && attributeKey(name) != string(name) { // kube-apiserver reports it under both keys
+		var value any = ""
+		if len(given) > 1 {
+			value = gonames.Of(*a)
+		}
+		errs = append(errs, field.Invalid(at, value, "exactly one value must be specified"))
 	}
 	check := func(v string, at *field.Path, version bool) {
 		if _, err := expr.Semver(v); version && err != nil {

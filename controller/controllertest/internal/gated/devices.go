@@ -2,8 +2,10 @@ package gated
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	resourcev1 "k8s.io/api/resource/v1"
@@ -47,15 +49,56 @@ func skippedOperations(list []resourcev1.SkipNodeOperation, parent *field.Path) 
 	return errs
 }
 
-// wholeSteps checks the steps of a capacity range with its values rounded up to integers.
-func wholeSteps(p *resourcev1.CapacityRequestPolicy, parent *field.Path) (errs field.ErrorList) {
+// dependsOnFractions reports whether an error is one that wholeCapacities decides anew.
+func dependsOnFractions(e *field.Error) bool {
+	if strings.Contains(e.Field, ".requestPolicy.validValues[") {
+		return e.Type == field.ErrorTypeDuplicate
+	}
+	return strings.HasSuffix(e.Field, ".requestPolicy.validRange.step") || strings.HasSuffix(e.Detail, "as a milli value") ||
+		strings.Contains(e.Field, ".requestPolicy.validRange.") && strings.HasPrefix(e.Detail, "must ")
+}
+
+// wholeCapacities checks the request policies of a shared device with their values rounded up to integers.
+func wholeCapacities(d *resourcev1.Device, parent *field.Path) (errs field.ErrorList) {
+	if d.AllowMultipleAllocations == nil || !*d.AllowMultipleAllocations {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.Capacity)) {
+		p, at := d.Capacity[name].RequestPolicy.DeepCopy(), parent.Child("capacity").Key(string(name)).Child("requestPolicy")
+		switch {
+		case p == nil || p.Default == nil:
+		case p.ValidRange == nil:
+			errs = append(errs, wholeValues(p.ValidValues, at.Child("validValues"))...)
+		case len(p.ValidValues) == 0:
+			errs = append(errs, wholeSteps(p, d.Capacity[name].Value.DeepCopy(), at)...)
+		}
+	}
+	return errs
+}
+
+func wholeValues(values []resource.Quantity, at *field.Path) (errs field.ErrorList) {
+	const limit = 10 // of a longer list, only the length is reported
+	for i, q := range values {
+		if len(values) <= limit && slices.ContainsFunc(values[:i], func(other resource.Quantity) bool { return other.Value() == q.Value() }) {
+			errs = append(errs, field.Duplicate(at.Index(i), strconv.FormatInt(q.Value(), 10)))
+		}
+	}
+	return errs
+}
+
+func wholeSteps(p *resourcev1.CapacityRequestPolicy, capacity resource.Quantity, parent *field.Path) (errs field.ErrorList) {
 	r, at := p.ValidRange, parent.Child("validRange", "step")
-	if r == nil || r.Min == nil || r.Step == nil || p.Default == nil || len(p.ValidValues) > 0 {
+	if r.Min == nil || r.Step == nil {
 		return nil
 	}
 	if r.Step.Sign() <= 0 {
 		return field.ErrorList{field.Invalid(at, r.Step.String(), "must be greater than zero")}
 	}
+	first := r.Min.DeepCopy()
+	if first.Add(*r.Step); first.Cmp(capacity) > 0 {
+		errs = append(errs, field.Invalid(at, r.Step.String(), fmt.Sprintf("one step %s is larger than capacity value: %s", &first, &capacity)))
+	}
+	before := len(errs)
 	for i, q := range []*resource.Quantity{p.Default, r.Min, r.Max, r.Step} {
 		switch here := parent.Child("validRange", []string{"default", "min", "max", "step"}[i]); {
 		case q != nil && q.Sign() < 0:
@@ -64,7 +107,7 @@ func wholeSteps(p *resourcev1.CapacityRequestPolicy, parent *field.Path) (errs f
 			errs = append(errs, field.Invalid(here, q.String(), fmt.Sprintf("must not be larger than %d", int64(math.MaxInt64))))
 		}
 	}
-	if errs != nil {
+	if len(errs) > before {
 		return errs
 	}
 	for _, q := range []*resource.Quantity{p.Default, r.Max} {

@@ -113,12 +113,7 @@ func disabled() map[string][]rule {
 			drop(func(r *resourcev1.DeviceRequestAllocationResult) { r.ShareID, r.ConsumedCapacity = nil, nil }),
 			drop(func(s *resourcev1.AllocatedDeviceStatus) { s.ShareID = nil }),
 		},
-		"DRAFractionalCapacityRange": {
-			allow[resourcev1.CapacityRequestPolicy](func(e *field.Error) bool {
-				return strings.Contains(e.Field, ".validRange.") && (strings.HasSuffix(e.Detail, "milli value") || strings.HasPrefix(e.Detail, "value is not a multiple"))
-			}),
-			check(wholeSteps),
-		},
+		"DRAFractionalCapacityRange": {allow[resourcev1.Device](dependsOnFractions), check(wholeCapacities)},
 		"DRADerivedAttributes": {
 			drop(func(r *resourcev1.ExactDeviceRequest) { r.DerivedAttributes = nil }),
 			drop(func(r *resourcev1.DeviceSubRequest) { r.DerivedAttributes = nil }),
