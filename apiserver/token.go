@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
@@ -35,6 +37,10 @@ func (c *call) issueToken(ctx context.Context) (*client.Response, error) {
 	}
 	if c.req.Name == "" {
 		return nil, badRequest("create serviceaccounts/token: the name of the service account is required")
+	}
+	if asked.Name != "" && asked.Name != c.req.Name {
+		return nil, apierrors.NewInvalid(schema.GroupKind{Group: authenticationv1.GroupName, Kind: "TokenRequest"}, c.req.Name,
+			field.ErrorList{field.Invalid(metadataPath.Child("name"), asked.Name, "must match the service account name if specified")})
 	}
 	self := c.server.Client(authn.System("apiserver"))
 	account, err := client.For(self, kind.ServiceAccount).Get(ctx, c.req.Namespace, c.req.Name)
@@ -85,7 +91,7 @@ func (c *call) issueToken(ctx context.Context) (*client.Response, error) {
 }
 
 func validateTokenRequest(req *authenticationv1.TokenRequest) (errs field.ErrorList) {
-	if a := req.Spec.Attestations; len(a) > 0 {
+	if a := req.Spec.Attestations; len(a) > 0 && !namesWebhooks(req.Spec.BoundObjectRef) {
 		return field.ErrorList{field.Invalid(field.NewPath("spec", "attestations"), a, "attestations may only be specified with a webhook bound object reference")}
 	}
 	at := field.NewPath("spec", "expirationSeconds")
@@ -98,6 +104,10 @@ func validateTokenRequest(req *authenticationv1.TokenRequest) (errs field.ErrorL
 	return errs
 }
 
+func namesWebhooks(ref *authenticationv1.BoundObjectReference) bool {
+	return ref != nil && ref.APIVersion == "admissionregistration.k8s.io/v1" && (ref.Kind == "ValidatingWebhookConfiguration" || ref.Kind == "MutatingWebhookConfiguration")
+}
+
 // bindToken finds the object that a token is to end with.
 func bindToken(ctx context.Context, c client.Client, to *authenticationv1.BoundObjectReference, grant *serviceaccount.Grant) error {
 	if to == nil {
@@ -107,8 +117,16 @@ func bindToken(ctx context.Context, c client.Client, to *authenticationv1.BoundO
 	gvk := schema.FromAPIVersionAndKind(to.APIVersion, to.Kind)
 	var uid types.UID
 	var err error
-	if to.Name == "" && gvk.Group == "" && slices.Contains([]string{"Pod", "Secret", "Node"}, gvk.Kind) {
-		return badRequest("Name parameter required.")
+	if namesWebhooks(to) {
+		return badRequest("cannot bind token to object of type %s (feature gate APIServerWebhookAuthenticationToken is disabled)", gvk.String())
+	}
+	if gvk.Group == "" && slices.Contains([]string{"Pod", "Secret", "Node"}, gvk.Kind) {
+		if to.Name == "" {
+			return badRequest("Name parameter required.")
+		}
+		if problems := content.IsPathSegmentName(to.Name); len(problems) > 0 {
+			return badRequest("Name parameter invalid: %q: %s", to.Name, strings.Join(problems, ";"))
+		}
 	}
 	switch gvk.GroupKind() {
 	case schema.GroupKind{Kind: "Pod"}:
