@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/expr"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/gonames"
+	"github.com/keelson-dev/keelson/internal/jsonpath"
 )
 
 func paramKind(k *admissionv1.ParamKind) string {
@@ -343,7 +344,7 @@ func validatePolicyStatus(s *admissionv1.ValidatingAdmissionPolicyStatus) field.
 	for i, w := range deref(s.TypeChecking).ExpressionWarnings {
 		here, ref := at.Child("typeChecking", "expressionWarnings").Index(i), strings.TrimSpace(w.FieldRef)
 		errs = append(errs, needs(here, "warning", w.Warning, "fieldRef", ref)...)
-		if err := checkJSONPath(ref); err != nil {
+		if err := jsonpath.Check(ref); err != nil {
 			errs = append(errs, field.Invalid(here.Child("fieldRef"), ref, "invalid JSONPath: "+err.Error()))
 		}
 	}

@@ -107,43 +107,6 @@ func TestUnknownFieldsAreToldInOrder(t *testing.T) {
 	require.Equal(t, []string{"a", "b", "spec.list[0].y", "spec.x"}, prune(object, root))
 }
 
-func TestPaths(t *testing.T) {
-	object := map[string]any{"a": map[string]any{"b.c": "dotted", "l": []any{
-		map[string]any{"type": "Ready", "status": "True", "n": int64(1)}, map[string]any{"type": "Other", "status": "False", "n": int64(5)},
-	}}}
-	for path, want := range map[string]any{
-		`.a.l[0].status`: "True", `.a.l[-1].status`: "False", `.a.l[?(@.type=="Ready")].status`: "True", `.a.l[?(@.n > 2)].type`: "Other",
-		`.a.l[?(@.type!='Ready')].n`: int64(5), `.a['b.c']`: nil, `.a['b\.c']`: "dotted", `.a.b\.c`: "dotted", `.a.l[*].type`: "Ready",
-		`.a.l[1,0].type`: "Other", `.a.l[1::2].n`: int64(5), `.a.l[?(@.type<"P")].n`: int64(5), `.a.l[?(@.n > 0.5)].n`: nil, `.a.l[0,2].n`: nil,
-		`.a.l[?(@.nope)].n`: nil, `..type`: "Ready", `.a..n`: int64(1), `.x.y`: nil,
-	} {
-		p, err := parsePath(path)
-		require.NoError(t, err, path)
-		found := p.find(object)
-		if want == nil {
-			require.Empty(t, found, path)
-			continue
-		}
-		require.NotEmpty(t, found, path)
-		require.Equal(t, want, found[0], path)
-	}
-	for _, bad := range []string{".a[", ".a[?(x]", "..a..b", ".a['.']['.']", ".a['x]", ".a[x]", `.a["x"]`, ".a[?(@.x==)]", ".a" + strings.Repeat("[0,0]", 9), strings.Repeat(".a", 1000)} {
-		_, err := parsePath(bad)
-		require.Error(t, err, bad)
-	}
-}
-
-func FuzzParsePath(f *testing.F) {
-	f.Add(`.a.l[?(@.type=="Ready")].status`)
-	f.Add(`['x'][0][*]`)
-	f.Fuzz(func(t *testing.T, text string) {
-		p, err := parsePath(text)
-		if err == nil {
-			p.find(map[string]any{"a": []any{map[string]any{"type": "Ready"}, int64(1)}})
-		}
-	})
-}
-
 func TestAlternativesSpeakOfWhatExists(t *testing.T) {
 	one := int64(1)
 	p := &JSONSchemaProps{Type: "object", OneOf: []JSONSchemaProps{{Required: []string{"a"}, Properties: map[string]JSONSchemaProps{"a": {MinLength: &one}}}}}

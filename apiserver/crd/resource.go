@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/jsonpath"
 )
 
 // resource is one version of a custom resource: how its objects are treated.
@@ -297,8 +298,8 @@ func (r *resource) columns() []kind.Column {
 		own = []PrinterColumn{{Name: "Age", Type: "date", Description: metav1.ObjectMeta{}.SwaggerDoc()["creationTimestamp"], JSONPath: ".metadata.creationTimestamp"}}
 	}
 	for _, c := range own {
-		path, err := parsePath(c.JSONPath)
-		if err != nil && !errors.Is(err, errPathLimit) { // kube-apiserver accepts such a CRD too, and stops at this column
+		path, err := jsonpath.Parse(c.JSONPath)
+		if err != nil && !errors.Is(err, jsonpath.ErrLimit) { // kube-apiserver accepts such a CRD too, and stops at this column
 			break
 		}
 		if c.Description == "" {
@@ -310,7 +311,7 @@ func (r *resource) columns() []kind.Column {
 				if err != nil {
 					return nil
 				}
-				found := path.find(obj.(*unstructured.Unstructured).Object)
+				found := path.Find(obj.(*unstructured.Unstructured).Object)
 				if len(found) == 0 {
 					return nil
 				}
