@@ -90,7 +90,7 @@ func TestFunctionsThatFail(t *testing.T) {
 		`quantity('x').sign() == 0`:          "quantities must match",
 		`url('x y') == url('x')`:             "URL parse error",
 		`quantity('1.5').asInteger() == 1`:   "cannot convert value to integer",
-		`semver('1') == semver('1')`:         "not a semantic version",
+		`semver('1') == semver('1')`:         "No Major.Minor.Patch elements found",
 		`'a'.find('(') == ''`:                "Illegal regex",
 		`ip('a').family() == 4`:              `IP Address "a" parse error`,
 		`cidr('::/0').containsIP('a')`:       "no such overload",

@@ -3,7 +3,7 @@ package expr
 import (
 	"cmp"
 	"errors"
-	"regexp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,41 +11,92 @@ import (
 	"github.com/google/cel-go/cel"
 	"github.com/google/cel-go/common/types"
 	"github.com/google/cel-go/common/types/ref"
-	"k8s.io/apimachinery/pkg/util/version"
 )
 
-var errSemver = errors.New("not a semantic version: want MAJOR.MINOR.PATCH")
-
-// strictSemver is the whole of semver.org's grammar, which apimachinery reads more leniently.
-var strictSemver = regexp.MustCompile(`^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?$`)
+// semver is a semantic version without its build metadata, which no function reads.
+type semver struct {
+	major, minor, patch uint64
+	preRelease          string
+}
 
 func semverType() *cel.Type { return cel.ObjectType("kubernetes.Semver") }
 
 // Semver is a semantic version as a value of the language.
 func Semver(s string) (ref.Val, error) {
-	if !strictSemver.MatchString(s) {
-		return nil, errSemver
-	}
-	p, err := version.ParseSemantic(s)
+	p, err := parseSemver(s)
 	if err != nil {
 		return nil, err
 	}
-	type v = *version.Version
-	return opaque[v]{p, semverType(), func(a, b v) bool { return compareSemvers(a, b) == 0 }}, nil
+	return opaque[semver]{p, semverType(), func(a, b semver) bool { return a == b }}, nil
 }
 
-func compareSemvers(a, b *version.Version) int {
-	return cmp.Or(cmp.Compare(a.Major(), b.Major()), cmp.Compare(a.Minor(), b.Minor()), cmp.Compare(a.Patch(), b.Patch()), preReleases(a.PreRelease(), b.PreRelease()))
+const (
+	digits     = "0123456789"
+	identifier = digits + "-abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+)
+
+// parseSemver follows the grammar of semver.org. The messages are those of kube-apiserver.
+//
+//nolint:staticcheck // which begin with capitals
+func parseSemver(s string) (semver, error) {
+	parts := strings.SplitN(s, ".", 3)
+	if s == "" {
+		return semver{}, errors.New("Version string empty")
+	}
+	if len(parts) < 3 {
+		return semver{}, errors.New("No Major.Minor.Patch elements found")
+	}
+	rest, build, hasBuild := strings.Cut(parts[2], "+")
+	rest, pre, hasPre := strings.Cut(rest, "-")
+	major, majorErr := semverNumber("Major number", parts[0])
+	minor, minorErr := semverNumber("Minor number", parts[1])
+	patch, patchErr := semverNumber("Patch number", rest)
+	err := cmp.Or(majorErr, minorErr, patchErr)
+	for part := range strings.SplitSeq(pre, ".") {
+		switch {
+		case err != nil || !hasPre:
+		case part == "":
+			err = errors.New("Prerelease is empty")
+		case strings.Trim(part, digits) == "":
+			_, err = semverNumber("Numeric PreRelease version", part)
+		case strings.Trim(part, identifier) != "":
+			err = fmt.Errorf("Invalid character(s) found in prerelease %q", part)
+		}
+	}
+	for part := range strings.SplitSeq(build, ".") {
+		switch {
+		case err != nil || !hasBuild:
+		case part == "":
+			err = errors.New("Build meta data is empty")
+		case strings.Trim(part, identifier) != "":
+			err = fmt.Errorf("Invalid character(s) found in build meta data %q", part)
+		}
+	}
+	return semver{major, minor, patch, pre}, err
+}
+
+func semverNumber(name, text string) (uint64, error) {
+	if strings.Trim(text, digits) != "" {
+		return 0, fmt.Errorf("Invalid character(s) found in %s %q", strings.ToLower(name), text) //nolint:staticcheck // see parseSemver
+	}
+	if len(text) > 1 && text[0] == '0' {
+		return 0, fmt.Errorf("%s must not contain leading zeroes %q", name, text)
+	}
+	return strconv.ParseUint(text, 10, 64)
+}
+
+func compareSemvers(a, b semver) int {
+	return cmp.Or(cmp.Compare(a.major, b.major), cmp.Compare(a.minor, b.minor), cmp.Compare(a.patch, b.patch), preReleases(a.preRelease, b.preRelease))
 }
 
 // semvers are semver, isSemver, and their comparison and parts.
 func semvers() cel.EnvOption {
-	type v = *version.Version
+	type v = semver
 	t, compare := semverType(), compareSemvers
 	self, pair := []*cel.Type{t}, []*cel.Type{t, t}
 	parse := func(s string, normalize bool) (ref.Val, error) {
 		if normalize {
-			s = normalized(s)
+			return normalizedSemver(s)
 		}
 		return Semver(s)
 	}
@@ -70,7 +121,7 @@ func semvers() cel.EnvOption {
 		_, err := parse(s, normalize)
 		return types.Bool(err == nil)
 	}
-	part := func(name string, get func(v) uint) cel.EnvOption {
+	part := func(name string, get func(v) uint64) cel.EnvOption {
 		return cel.Function(name, cel.MemberOverload("semver_"+name, self, cel.IntType, cel.UnaryBinding(on(func(p v) ref.Val { return types.Int(get(p)) }))))
 	}
 	text, textAndBool := []*cel.Type{cel.StringType}, []*cel.Type{cel.StringType, cel.BoolType}
@@ -83,7 +134,7 @@ func semvers() cel.EnvOption {
 		cel.Function("isGreaterThan", cel.MemberOverload("semver_is_greater_than", pair, cel.BoolType, cel.BinaryBinding(onBoth(func(a, b v) ref.Val { return types.Bool(compare(a, b) > 0) })))),
 		cel.Function("isLessThan", cel.MemberOverload("semver_is_less_than", pair, cel.BoolType, cel.BinaryBinding(onBoth(func(a, b v) ref.Val { return types.Bool(compare(a, b) < 0) })))),
 		cel.Function("compareTo", cel.MemberOverload("semver_compare_to", pair, cel.IntType, cel.BinaryBinding(onBoth(func(a, b v) ref.Val { return types.Int(compare(a, b)) })))),
-		part("major", v.Major), part("minor", v.Minor), part("patch", v.Patch),
+		part("major", func(p v) uint64 { return p.major }), part("minor", func(p v) uint64 { return p.minor }), part("patch", func(p v) uint64 { return p.patch }),
 	})
 }
 
@@ -107,17 +158,19 @@ func preReleases(a, b string) int {
 	})
 }
 
-// normalized takes away a leading v and leading zeros, and adds the parts that are missing, unless there is more behind the last.
-func normalized(s string) string {
+// normalizedSemver is Semver for a version that may have a leading v and leading zeros, and may lack its minor and patch numbers.
+func normalizedSemver(s string) (ref.Val, error) {
 	parts := strings.SplitN(strings.TrimPrefix(s, "v"), ".", 3)
 	for i, p := range parts {
-		for len(p) > 1 && p[0] == '0' && p[1] >= '0' && p[1] <= '9' {
-			p = p[1:]
+		if len(p) < 2 {
+			continue
 		}
-		parts[i] = p
+		if parts[i] = strings.TrimLeft(p, "0"); strings.IndexAny(parts[i], digits) != 0 {
+			parts[i] = "0" + parts[i]
+		}
 	}
-	for last := parts[len(parts)-1]; len(parts) < 3 && !strings.ContainsAny(last, "+-"); {
-		parts = append(parts, "0")
+	if len(parts) < 3 && strings.ContainsAny(parts[len(parts)-1], "+-") {
+		return nil, errors.New("short version cannot contain PreRelease/Build meta data")
 	}
-	return strings.Join(parts, ".")
+	return Semver(strings.Join(append(parts, "0", "0")[:3], "."))
 }

@@ -71,5 +71,5 @@ func TestSelectors(t *testing.T) {
 	s, err := c.Compile(`true`)
 	require.NoError(t, err)
 	_, err = s.Matches(t.Context(), device.Of("d", &resourcev1.Device{Attributes: map[resourcev1.QualifiedName]resourcev1.DeviceAttribute{"v": {VersionValue: new("one")}}}))
-	require.ErrorContains(t, err, "attribute v: not a semantic version")
+	require.ErrorContains(t, err, "attribute v: No Major.Minor.Patch elements found")
 }
