@@ -135,7 +135,7 @@ func (m *Kinds) Of(definition kind.Instance) ([]*kind.Kind, error) {
 		return nil, errors.New("crd: no version is the stored one")
 	}
 	convert := converter{definition: d, cfg: m.cfg}
-	stored, err := m.version(d, storage)
+	stored, err := m.version(d, storage, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +148,7 @@ func (m *Kinds) Of(definition kind.Instance) ([]*kind.Kind, error) {
 			}
 			continue
 		}
-		k, err := m.version(d, v)
+		k, err := m.version(d, v, stored)
 		if err != nil {
 			return nil, err
 		}
@@ -187,9 +187,13 @@ func (m *Kinds) Same(a, b kind.Instance) bool {
 		x.UID == y.UID && equality.Semantic.DeepEqual(x.Spec, y.Spec) && equality.Semantic.DeepEqual(x.Status.AcceptedNames, y.Status.AcceptedNames)
 }
 
-// version makes the kind of one version. What its schema takes is made ready when it is first needed.
-func (m *Kinds) version(d *CustomResourceDefinition, v *DefinitionVersion) (*kind.Kind, error) {
+// version makes the kind of one version. What its schema takes is made ready when it is first needed. Stored is the kind of
+// the storage version, or nil if v is that version.
+func (m *Kinds) version(d *CustomResourceDefinition, v *DefinitionVersion, stored *kind.Kind) (*kind.Kind, error) {
 	r := &resource{spec: &d.Spec, version: v}
+	if c := d.Spec.Conversion; stored != nil && (c == nil || c.Strategy != WebhookConverter) {
+		r.storage = stored.Custom
+	}
 	r.root = sync.OnceValues(func() (*node, error) {
 		if v.Schema == nil {
 			return nil, nil

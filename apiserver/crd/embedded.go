@@ -122,7 +122,7 @@ func wellFormed(meta map[string]any) map[string]any {
 }
 
 // validateEmbedded validates the apiVersion, kind and metadata of embedded resources. Old is nil on create. An invalid value that
-// old has too is allowed, because earlier releases stored such values.
+// old has too is allowed, because earlier releases stored such values. They did require an apiVersion and a kind.
 func validateEmbedded(n *node, base *field.Path, v, old any) (errs field.ErrorList) {
 	eachEmbedded(n, v, func(_ *node, at trail, object map[string]any) {
 		if len(errs) < maxValueErrors {
@@ -134,7 +134,7 @@ func validateEmbedded(n *node, base *field.Path, v, old any) (errs field.ErrorLi
 	}
 	stored := map[string]bool{}
 	for _, e := range validateEmbedded(n, base, old, nil) {
-		stored[e.Error()] = e.Type != field.ErrorTypeRequired || strings.Contains(e.Field, ".metadata.")
+		stored[e.Error()] = e.Type != field.ErrorTypeRequired && e.BadValue != "" || strings.Contains(e.Field, ".metadata.")
 	}
 	return slices.DeleteFunc(errs, func(e *field.Error) bool { return stored[e.Error()] })
 }

@@ -1,6 +1,9 @@
 package crd
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // maxUnknown bounds how many unknown fields are told about; all are removed.
 const maxUnknown = 100
@@ -39,6 +42,9 @@ func (p *pruner) value(v any, n *node, at trail, whole, preserve bool) {
 			case each == nil && c.dropsNull() && !p.keepNulls:
 				delete(v, name)
 			case whole && isMeta(name):
+				if len(at) > 0 && !p.keepNulls { // the schema has no effect on the object's own metadata
+					dropNulls(each, c)
+				}
 			case c != nil || n != nil && n.open:
 				p.value(each, c, at.field(nil, name), false, false)
 			case !preserve:
@@ -53,6 +59,14 @@ func (p *pruner) value(v any, n *node, at trail, whole, preserve bool) {
 			p.value(each, items, at.index(i), false, preserve)
 		}
 	}
+}
+
+// dropNulls prunes nulls, and keeps unknown fields.
+func dropNulls(v any, n *node) {
+	walk(n, nil, v, func(*node) bool { return true }, func(n *node, _ trail, v any) {
+		object, _ := v.(map[string]any)
+		maps.DeleteFunc(object, func(name string, each any) bool { return each == nil && n.child(name).dropsNull() })
+	})
 }
 
 // dropsNull reports whether a field with this schema, which may be nil, is pruned if it is null.

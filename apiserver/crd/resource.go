@@ -26,6 +26,7 @@ type resource struct {
 	version *DefinitionVersion
 	root    func() (*node, error)     // its schema
 	rules   func() (*ruleTree, error) // the rules in it; nil when there are none
+	storage *kind.Custom              // of the storage version; nil if it is this one, or if a webhook converts to it
 
 	// unratcheted is the object of the latest update if no rule was ratcheted for it. It spares ratcheted a second evaluation.
 	unratcheted atomic.Pointer[unstructured.Unstructured]
@@ -126,8 +127,20 @@ func (r *resource) validateStatus(obj, old kind.Instance) field.ErrorList {
 	})
 }
 
-// validateBy runs check and then, unless its errors make that pointless, the CEL rules.
+// validateBy is evaluate, and then checks that the storage version need not drop malformed parts of an embedded resource.
 func (r *resource) validateBy(obj, old kind.Instance, check func(root *node, object, before map[string]any) field.ErrorList) field.ErrorList {
+	errs := r.evaluate(obj, old, check)
+	if len(errs) > 0 || r.storage == nil {
+		return errs
+	}
+	if e := (*field.Error)(nil); errors.As(r.storage.Malformed(obj), &e) && r.storage.Malformed(old) == nil {
+		return field.ErrorList{e}
+	}
+	return nil
+}
+
+// evaluate runs check and then, unless its errors make that pointless, the CEL rules.
+func (r *resource) evaluate(obj, old kind.Instance, check func(root *node, object, before map[string]any) field.ErrorList) field.ErrorList {
 	root, err := r.root()
 	if err != nil {
 		return field.ErrorList{field.InternalError(nil, fmt.Errorf("the schema of %s cannot be used: %w", r.spec.Names.Kind, err))}
@@ -140,7 +153,7 @@ func (r *resource) validateBy(obj, old kind.Instance, check func(root *node, obj
 	if rules == nil {
 		return errs
 	}
-	if blocking(errs) || obj.GetName() == "" { // the server reports the missing name
+	if blocking(errs) || blockingMeta(content(obj)) {
 		return append(errs, field.Invalid(nil, nil, errNotChecked))
 	}
 	if content(old) == nil {

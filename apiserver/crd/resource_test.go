@@ -147,6 +147,40 @@ func TestStoredEmbeddedResourceStaysUpdatable(t *testing.T) {
 	require.Equal(t, map[string]any{"name": "a/b"}, out["spec"].(map[string]any)["pod"].(map[string]any)["metadata"])
 }
 
+func TestEmbeddedResourceOfTheStorageVersion(t *testing.T) {
+	p := start(t, crd.Config{})
+	const free = "pod: {type: object, x-kubernetes-preserve-unknown-fields: true"
+	p.define(versioned(version("v1", "served: true", free+"}"), version("v2", "served: true, storage: true", free+", x-kubernetes-embedded-resource: true}")))
+	require.Contains(t, p.bad(422, "POST", all, game("a", "{pod: {apiVersion: v1, kind: 1}}")), "spec.pod.kind: Invalid value: 1: must be a string")
+	p.ok("POST", all, game("a", `{pod: {apiVersion: v1, kind: ""}}`))
+	code, out := p.patch(allV2+"/a", "{metadata: {labels: {a: b}}}")
+	require.Equal(t, 422, code, "an empty kind is not ratcheted")
+	require.Contains(t, out["message"], `spec.pod.kind: Invalid value: "": must not be empty`)
+}
+
+func TestNullsInEmbeddedMetadataArePruned(t *testing.T) {
+	p := start(t, crd.Config{})
+	p.define(games("pod: {type: object, x-kubernetes-embedded-resource: true, properties: {metadata: {type: object, properties: {labels: {type: object, additionalProperties: {type: string}}}}}}"))
+	out := p.ok("POST", all, game("a", "{pod: {apiVersion: v1, kind: Pod, metadata: {labels: {a: null, b: c}, annotations: {a: null}}}}"))
+	want := map[string]any{"labels": map[string]any{"b": "c"}, "annotations": map[string]any{"a": ""}}
+	require.Equal(t, want, out["spec"].(map[string]any)["pod"].(map[string]any)["metadata"])
+}
+
+func TestIncompleteMetadataSuppressesRules(t *testing.T) {
+	p := start(t, crd.Config{})
+	p.define(withRules(`{rule: "self.min > 0", message: too small}`))
+	p.ok("POST", all, game("a", "{min: 1}"))
+	for meta, want := range map[string]string{
+		"{ownerReferences: [{apiVersion: v1, kind: Pod, name: a}]}": "some validation rules were not checked",
+		"{annotations: {a: " + strings.Repeat("b", 256<<10) + "}}":  "some validation rules were not checked",
+		"{labels: {a: '?'}}": "too small",
+	} {
+		code, out := p.patch(all+"/a", "{spec: {min: 0}, metadata: "+meta+"}")
+		require.Equal(t, 422, code)
+		require.Contains(t, out["message"], want)
+	}
+}
+
 func TestScaleWithoutReplicas(t *testing.T) {
 	p := start(t, crd.Config{})
 	p.define(games(""))

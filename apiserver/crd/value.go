@@ -3,8 +3,11 @@ package crd
 import (
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 
+	apivalidation "k8s.io/apimachinery/pkg/api/validation"
+	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	openapierrors "k8s.io/kube-openapi/pkg/validation/errors"
 )
@@ -137,6 +140,30 @@ func blocking(errs field.ErrorList) bool {
 		}
 	}
 	return false
+}
+
+// blockingMeta is blocking for the errors that the server finds in an object's metadata: a field is missing or too long.
+func blockingMeta(object map[string]any) bool {
+	meta, _ := object["metadata"].(map[string]any)
+	length := func(in any, name string) int {
+		fields, _ := in.(map[string]any)
+		text, _ := fields[name].(string)
+		return len(text)
+	}
+	annotations, _ := meta["annotations"].(map[string]any)
+	size := 0
+	for key := range annotations {
+		size += len(key) + length(annotations, key)
+	}
+	owners, _ := meta["ownerReferences"].([]any)
+	entries, _ := meta["managedFields"].([]any)
+	return length(meta, "name") == 0 || size > apivalidation.TotalAnnotationSizeLimitB ||
+		slices.ContainsFunc(owners, func(o any) bool {
+			return min(length(o, "apiVersion"), length(o, "kind"), length(o, "name"), length(o, "uid")) == 0
+		}) ||
+		slices.ContainsFunc(entries, func(e any) bool {
+			return length(e, "manager") > metavalidation.FieldManagerMaxLength || length(e, "subresource") > metavalidation.MaxSubresourceNameLength
+		})
 }
 
 const errNotChecked = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation"
