@@ -181,6 +181,13 @@ func TestIncompleteMetadataSuppressesRules(t *testing.T) {
 	}
 }
 
+func TestRulesOfItemsAreCheckedInAnInvalidList(t *testing.T) {
+	p := start(t, crd.Config{})
+	message := p.bad(422, "POST", definitions, games(`list: {type: array, x-kubernetes-list-type: map, items: {type: string, x-kubernetes-validations: [{rule: "1"}]}}`))
+	require.Contains(t, message, "items.type: Invalid value")
+	require.Contains(t, message, "must evaluate to a bool")
+}
+
 func TestScaleWithoutReplicas(t *testing.T) {
 	p := start(t, crd.Config{})
 	p.define(games(""))

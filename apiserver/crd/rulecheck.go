@@ -20,7 +20,7 @@ const maxRules = 1000
 // ruleCheck is the check of a schema's rules when a definition is written: that they compile, and that they cannot cost too much.
 type ruleCheck struct {
 	env     *expr.Env
-	invalid field.ErrorList
+	invalid map[string]bool
 	errs    field.ErrorList
 	total   uint64
 	costs   []ruleCost
@@ -32,9 +32,8 @@ type ruleCost struct {
 	cost uint64
 }
 
-// validateRules reports what is wrong with the rules of a schema. Rules are not compiled for a level that contains one of the
-// invalid parts.
-func validateRules(env func() (*expr.Env, error), root *node, at *field.Path, invalid field.ErrorList) field.ErrorList {
+// validateRules reports what is wrong with the rules of a schema. Rules are not compiled for a level whose path is in invalid.
+func validateRules(env func() (*expr.Env, error), root *node, at *field.Path, invalid map[string]bool) field.ErrorList {
 	if !root.hasRules() {
 		return nil
 	}
@@ -101,9 +100,8 @@ func (c *ruleCheck) level(n *node, at *field.Path, scope ruleScope, times *uint6
 	if !n.hasRules() {
 		return
 	}
-	within := func(e *field.Error) bool { return strings.HasPrefix(e.Field, at.String()+".") }
 	switch rulesAt := at.Child("x-kubernetes-validations"); {
-	case len(n.props.XValidations) == 0 || slices.ContainsFunc(c.invalid, within):
+	case len(n.props.XValidations) == 0 || c.invalid[at.String()]:
 	case scope.failed:
 		c.errs = append(c.errs, field.InternalError(rulesAt, fmt.Errorf("internal error: failed to construct type information for x-kubernetes-validations rules: %w", errUntyped)))
 	case scope.of == nil:

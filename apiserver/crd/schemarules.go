@@ -40,15 +40,14 @@ func validateSchema(env func() (*expr.Env, error), p *JSONSchemaProps, status bo
 	}
 	root, problems, unusable := checkStructure(env, p, at)
 	errs = append(errs, problems...)
-	r := schemaRules{defaults: true}
-	invalid := r.check(p, at, true)
-	if errs = append(errs, invalid...); unusable != nil && len(errs) == 0 {
+	r := schemaRules{defaults: true, invalid: map[string]bool{}}
+	if errs = append(errs, r.check(p, at, true)...); unusable != nil && len(errs) == 0 {
 		return field.ErrorList{field.Invalid(at, "", unusable.Error())}
 	}
 	if unusable != nil || len(problems) > 0 {
 		return errs
 	}
-	return append(errs, validateRules(env, root, at, invalid)...)
+	return append(errs, validateRules(env, root, at, r.invalid)...)
 }
 
 // checkStructure checks that a schema is structural and that its defaults are valid. The error is for a schema that uses features
@@ -172,6 +171,8 @@ type schemaRules struct {
 	defaults   bool   // are allowed
 	why        string // they are not
 	insideMeta bool
+
+	invalid map[string]bool // collects the paths of the schemas for which check reports errors
 }
 
 // check reports what is wrong with one schema and those in it.
@@ -226,7 +227,10 @@ func (r schemaRules) check(p *JSONSchemaProps, at *field.Path, root bool) (errs 
 	}
 	errs = append(errs, validateMapType(p, at)...)
 	errs = append(errs, validateListType(p, at)...)
-	return append(errs, validateRuleTexts(p, at)...)
+	if errs = append(errs, validateRuleTexts(p, at)...); len(errs) > 0 {
+		r.invalid[at.String()] = true
+	}
+	return errs
 }
 
 // supported reports what JSON schema has and custom resources do not.
