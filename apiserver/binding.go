@@ -122,7 +122,9 @@ func setScheduled(pod *corev1.Pod) {
 		pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.PodScheduled})
 		i = len(pod.Status.Conditions) - 1
 	}
-	if pod.Status.Conditions[i].Status != corev1.ConditionTrue {
-		pod.Status.Conditions[i] = corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: now()}
+	since := now()
+	if was := pod.Status.Conditions[i]; was.Status == corev1.ConditionTrue {
+		since = was.LastTransitionTime
 	}
+	pod.Status.Conditions[i] = corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: since}
 }

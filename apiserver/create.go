@@ -141,19 +141,20 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 			errs = merge(errs, c.kind.Validate(obj, nil))
 		}
 		if len(errs) > 0 {
-			return nil, invalid(c.kind, obj.GetName(), errs)
+			return nil, refusal(r, invalid(c.kind, obj.GetName(), errs))
 		}
 	}
 	if err := c.validate(ctx, r); err != nil {
+		c.warn(nil, obj, nil)
 		return nil, err
-	}
-	if revision, err := strconv.ParseUint(obj.GetResourceVersion(), 10, 64); err == nil && revision != 0 && !c.req.DryRun { // upstream's storage says so, which a dry run does not reach
-		return nil, badRequest("resourceVersion should not be set on objects to be created")
 	}
 	if known {
 		c.warnings = append(c.warnings, r.Warnings...)
 	} else if c.warn(r.Warnings, obj, nil); len(c.warnings) == len(r.Warnings) {
 		c.server.verdicts.note(like)
+	}
+	if revision, err := strconv.ParseUint(obj.GetResourceVersion(), 10, 64); err == nil && revision != 0 && !c.req.DryRun { // upstream's storage says so, which a dry run does not reach
+		return nil, badRequest("resourceVersion should not be set on objects to be created")
 	}
 	return obj, nil
 }
@@ -197,11 +198,19 @@ func (c *call) applyDefaults(obj kind.Instance) {
 	}
 }
 
-// warn keeps the warnings of the last attempt.
+// warn keeps the warnings of the last attempt. A valid object gets them even if admission rejects it.
 func (c *call) warn(fromAdmission []string, obj, old kind.Instance) {
 	c.warnings = append(c.warnings, fromAdmission...)
-	if c.kind.Warnings != nil {
-		c.warnings = append(c.warnings, c.kind.Warnings(obj, old)...)
+	warnings := c.kind.Warnings
+	switch c.req.Subresource {
+	case "", subScale:
+	case subStatus:
+		warnings = c.kind.StatusWarnings
+	default:
+		return
+	}
+	if warnings != nil {
+		c.warnings = append(c.warnings, warnings(obj, old)...)
 	}
 }
 
@@ -215,8 +224,8 @@ func (c *call) nameRule() validation.ValidateNameFunc {
 		return validation.NameIsDNSSubdomain
 	}
 	return func(name string, prefix bool) []string {
-		if prefix { // of a generated name: the end may look cut off
-			name = strings.TrimRight(name, "-.") + "a"
+		if prefix && len(name) > 1 && strings.HasSuffix(name, "-") { // The prefix of a generated name may end in a dash. This is how apimachinery masks it.
+			name = name[:len(name)-2] + "a"
 		}
 		return rule(name)
 	}

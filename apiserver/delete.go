@@ -152,12 +152,11 @@ func (c *call) preconditions(obj kind.Instance) error {
 
 // namespacePreconditions is preconditions with the messages that kube-apiserver has for namespaces.
 func namespacePreconditions(k *kind.Kind, ns kind.Instance, p *metav1.Preconditions) error {
-	const text = "Precondition failed: %[1]s in precondition: %[2]s, %[1]s in object meta: %[3]s"
 	switch {
 	case p.UID != nil && *p.UID != ns.GetUID():
-		return conflict(k, ns.GetName(), text, "UID", *p.UID, ns.GetUID())
+		return conflict(k, ns.GetName(), textPrecondition, "UID", *p.UID, ns.GetUID())
 	case p.ResourceVersion != nil && *p.ResourceVersion != ns.GetResourceVersion():
-		return conflict(k, ns.GetName(), text, "ResourceVersion", *p.ResourceVersion, ns.GetResourceVersion())
+		return conflict(k, ns.GetName(), textPrecondition, "ResourceVersion", *p.ResourceVersion, ns.GetResourceVersion())
 	}
 	return nil
 }

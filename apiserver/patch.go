@@ -51,7 +51,7 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 				if err != nil {
 					return nil, err
 				}
-				return c.decodePatched(document)
+				return c.decodePatched(c.kind, document)
 			})
 		}
 	}
@@ -76,7 +76,7 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 		if document, err = apply(document, c.kind.New()); err != nil {
 			return nil, err
 		}
-		patched, err := c.decodePatched(document)
+		patched, err := c.decodePatched(c.kind, document)
 		if err != nil || rest == nil {
 			return patched, err
 		}
@@ -106,16 +106,16 @@ func (c *call) patchScale(ctx context.Context) (*client.Response, error) {
 		if document, err = apply(document, autoscalingv1.Scale{}); err != nil {
 			return nil, err
 		}
-		var scale autoscalingv1.Scale
-		if err := json.Unmarshal(document, &scale); err != nil {
-			return nil, invalidPatch(document, err)
+		scale, err := c.decodePatched(c.kind.Sent(subScale), document)
+		if err != nil {
+			return nil, err
 		}
-		return &scale, nil
+		return scale.(*autoscalingv1.Scale), nil
 	})
 }
 
 // decodePatched reads the patched document, as strictly as the client asked.
-func (c *call) decodePatched(document []byte) (kind.Instance, error) {
+func (c *call) decodePatched(k *kind.Kind, document []byte) (kind.Instance, error) {
 	if len(document) > maxObjectBytes {
 		return nil, tooLarge(len(document))
 	}
@@ -125,7 +125,7 @@ func (c *call) decodePatched(document []byte) (kind.Instance, error) {
 			return nil, badRequest("patch %s: apiVersion may not be removed", c.kind)
 		}
 	}
-	obj, err := c.kind.DecodeRequest(document, c.req.FieldValidation != metav1.FieldValidationIgnore)
+	obj, err := k.DecodeRequest(document, c.req.FieldValidation != metav1.FieldValidationIgnore)
 	var strict *kind.StrictError
 	switch {
 	case errors.As(err, &strict):
@@ -150,7 +150,7 @@ func (c *call) decodePatched(document []byte) (kind.Instance, error) {
 			return nil, invalidPatch(document, runtime.NewStrictDecodingError(problems))
 		}
 	}
-	if errs := c.kind.Lacking(document, c.req.Subresource); len(errs) > 0 {
+	if errs := k.Lacking(document, c.req.Subresource); len(errs) > 0 {
 		return nil, invalid(c.kind, c.req.Name, errs)
 	}
 	return obj, c.agree(obj)

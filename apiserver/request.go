@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/objectmeta"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -200,7 +201,7 @@ func (c *call) address(verb client.Verb) error {
 		if ns := obj.GetNamespace(); c.kind.Namespaced && ns != "" && ns != c.req.Namespace {
 			return badRequest("the namespace of the object is %q and that of the request %q: they must be the same", ns, c.req.Namespace)
 		}
-		if name := obj.GetName(); name != "" && name != c.req.Name {
+		if name := obj.GetName(); name != "" && name != c.req.Name && c.req.Subresource != subToken {
 			return badRequest("the name of the object is %q and that of the request %q: they must be the same", name, c.req.Name)
 		}
 	}
@@ -277,6 +278,9 @@ func (c *call) restrict(a *authz.Attributes) {
 // route hands the request to what serves it.
 func (c *call) route(ctx context.Context) (*client.Response, error) {
 	verb := c.req.Verb
+	if verb == client.Update { // The warning comes with every response, even if the object is missing or has changed.
+		c.said = objectmeta.DropDuplicateOwners(&metav1.ObjectMeta{OwnerReferences: c.req.Object.GetOwnerReferences()}, beforeAdmission)
+	}
 	switch {
 	case c.kind.Is(kind.ComponentStatus.Kind()):
 		return c.components(ctx)

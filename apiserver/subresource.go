@@ -11,9 +11,11 @@ import (
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -113,6 +115,9 @@ func (c *call) rescale(ctx context.Context, make func(old *autoscalingv1.Scale) 
 			return nil, replaced(changed)
 		}
 		c.warnings = append(c.warnings, r.Warnings...)
+		if c.req.Verb == client.Patch {
+			c.owners(scale, afterAdmission)
+		}
 		if missing != "" && scale.Spec.Replicas == noReplicas {
 			return nil, badRequest("the spec replicas field %q cannot be empty", missing)
 		}
@@ -122,8 +127,13 @@ func (c *call) rescale(ctx context.Context, make func(old *autoscalingv1.Scale) 
 		}
 		obj := c.kind.Copy(old)
 		obj.SetResourceVersion(scale.ResourceVersion)
-		if scale.UID != "" {
+		switch {
+		case scale.UID == "" || scale.UID == old.GetUID():
+		case c.req.Verb == client.Update:
 			obj.SetUID(scale.UID)
+		case c.kind.Custom == nil:
+			return nil, apierrors.NewConflict(schema.GroupResource{Group: c.kind.Group, Resource: c.kind.Plural + "/scale"}, c.req.Name,
+				fmt.Errorf(textPrecondition, "UID", scale.UID, old.GetUID()))
 		}
 		if u, ok := obj.(*unstructured.Unstructured); ok && missing != "" { // A null on the way to the count is not replaced.
 			if err := unstructured.SetNestedField(u.Object, int64(0), strings.Split(missing, ".")[1:]...); err != nil {
@@ -140,6 +150,9 @@ func (c *call) rescale(ctx context.Context, make func(old *autoscalingv1.Scale) 
 func (c *call) nameGiven() error {
 	if c.req.Name == "" {
 		return badRequest("Name parameter required.")
+	}
+	if problems := content.IsPathSegmentName(c.req.Name); len(problems) > 0 {
+		return badRequest("Name parameter invalid: %q: %s", c.req.Name, strings.Join(problems, ";"))
 	}
 	return nil
 }
@@ -168,12 +181,18 @@ func checkNamespaceFinalizers(obj kind.Instance) (errs field.ErrorList) {
 	if !ok {
 		return nil
 	}
-	for i, f := range ns.Spec.Finalizers {
-		name, at := string(f), field.NewPath("spec", "finalizers").Index(i)
-		errs = append(errs, validation.ValidateFinalizerName(name, at)...)
-		if !strings.Contains(name, "/") && f != corev1.FinalizerKubernetes && name != metav1.FinalizerOrphanDependents && name != metav1.FinalizerDeleteDependents {
+	qualified := func(name string, at *field.Path) {
+		if !strings.Contains(name, "/") && name != string(corev1.FinalizerKubernetes) && name != metav1.FinalizerOrphanDependents && name != metav1.FinalizerDeleteDependents {
 			errs = append(errs, field.Invalid(at, name, "name is neither a standard finalizer name nor is it fully qualified"))
 		}
+	}
+	for i, f := range ns.Finalizers {
+		qualified(f, metadataPath.Child("finalizers").Index(i))
+	}
+	for i, f := range ns.Spec.Finalizers {
+		at := field.NewPath("spec", "finalizers").Index(i)
+		errs = append(errs, validation.ValidateFinalizerName(string(f), at)...)
+		qualified(string(f), at)
 	}
 	return errs
 }

@@ -6,7 +6,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/validate/content"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -18,6 +17,7 @@ import (
 // Why an update is refused, in the words of upstream, which people look for in their logs.
 const (
 	textModified     = "the object has been modified; please apply your changes to the latest version and try again"
+	textPrecondition = "Precondition failed: %[1]s in precondition: %[2]s, %[1]s in object meta: %[3]s"
 	textStorage      = "StorageError: invalid object, Code: 4, Key: %s, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: "
 	textOtherUID     = textStorage + "UID in precondition: %s, UID in object meta: %s"
 	textOtherVersion = textStorage + "ResourceVersion in precondition: %s, ResourceVersion in object meta: %s"
@@ -30,8 +30,6 @@ func (c *call) update(ctx context.Context) (*client.Response, error) {
 	if err := c.checkObject(); err != nil {
 		return nil, err
 	}
-	// The warning comes with every answer, even if the object is missing or has changed.
-	c.said = objectmeta.DropDuplicateOwners(&metav1.ObjectMeta{OwnerReferences: c.req.Object.GetOwnerReferences()}, beforeAdmission)
 	if c.kind.CreateOnUpdate && c.req.Subresource == "" {
 		if resp, err := c.createByUpdate(ctx); resp != nil || err != nil {
 			return resp, err
@@ -136,6 +134,12 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		c.manage(ctx, obj, old)
 		managed = true
 	}
+	// A custom resource was defaulted as it was sent. So is a status from the network, whose defaults may depend on the spec sent with it.
+	sentStatus := !custom && c.req.Subresource == subStatus && c.req.Again != nil
+	if sentStatus {
+		c.applyDefaults(obj)
+	}
+	defaulted := custom || sentStatus
 	if c.req.Subresource == subStatus || partial {
 		c.owners(obj, afterAdmission) // Duplicates get a warning even if the subresource drops them.
 		entries := objectmeta.ManagedFields(obj)
@@ -147,12 +151,13 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	c.trace.begin(c.kind, old)
 	c.carryOver(obj, old, whole)
 	c.trace.tell(client.Step{Stage: stageRequest}, obj)
-	if !custom { // A custom resource was defaulted as it was sent.
+	if !defaulted {
 		c.applyDefaults(obj)
 	}
 	if !managed {
 		c.manage(ctx, obj, old)
 	}
+	keepDeletion(obj, old)
 	c.trace.tell(client.Step{Stage: stageDefault}, obj)
 	r := c.admissionRequest(client.Update, obj, old)
 	asked := !c.admitted && c.req.Subresource != subScale // rescale has asked about the Scale
@@ -166,6 +171,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 			obj = c.confine(mutated, old)
 			obj.SetManagedFields(mutated.GetManagedFields())
 			c.carryOver(obj, old, whole)
+			keepDeletion(obj, old)
 			r.Object = obj
 		}
 	}
@@ -173,7 +179,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if c.req.Subresource == subStatus && c.kind.PrepareStatus != nil {
 		c.kind.PrepareStatus(obj, old)
 	}
-	if !custom {
+	if !defaulted {
 		c.applyDefaults(obj)
 	}
 	if whole && c.kind.Prepare != nil {
@@ -187,11 +193,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	c.trace.tell(client.Step{Stage: stagePrepare}, obj)
 	errs := checkMeta(obj, old)
 	if prefix := obj.GetGenerateName(); prefix != old.GetGenerateName() && prefix != "" {
-		problems := content.IsPathSegmentPrefix(prefix)
-		if whole {
-			problems = append(problems, c.nameRule()(prefix, true)...)
-		}
-		for _, p := range problems {
+		for _, p := range append(content.IsPathSegmentPrefix(prefix), c.nameRule()(prefix, true)...) {
 			errs = append(errs, field.Invalid(metadataPath.Child("generateName"), prefix, p))
 		}
 	}
@@ -209,24 +211,21 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		c.warnings = append(c.warnings, c.kind.Custom.Ratcheted(obj, old, errs)...)
 	}
 	if len(errs) > 0 {
-		return nil, invalid(c.kind, c.req.Name, errs)
+		return nil, refusal(r, invalid(c.kind, c.req.Name, errs))
+	}
+	if sentStatus { // as on the next read
+		c.applyDefaults(obj)
 	}
 	if c.req.Subresource == subScale {
 		r = c.admissionRequest(client.Update, c.scaleOf(obj), c.scaleOf(old))
 	}
 	if !c.admitted {
 		if err := c.validate(ctx, r); err != nil {
+			c.warn(nil, obj, old)
 			return nil, err
 		}
 	}
-	if whole {
-		c.warn(r.Warnings, obj, old)
-	} else {
-		c.warnings = append(c.warnings, r.Warnings...)
-	}
-	if c.req.Subresource == subStatus && c.kind.StatusWarnings != nil {
-		c.warnings = append(c.warnings, c.kind.StatusWarnings(obj, old)...)
-	}
+	c.warn(r.Warnings, obj, old)
 	return obj, nil
 }
 
@@ -243,15 +242,19 @@ func (c *call) carryOver(obj, old kind.Instance, whole bool) {
 	if created := old.GetCreationTimestamp(); !created.IsZero() {
 		obj.SetCreationTimestamp(created)
 	}
+	if whole && c.kind.Status {
+		c.kind.KeepStatus(obj, old)
+	}
+}
+
+// keepDeletion keeps an update from undoing a delete. The field manager tracks these fields as the client sent them.
+func keepDeletion(obj, old kind.Instance) {
 	if at := old.GetDeletionTimestamp(); !at.IsZero() {
 		obj.SetDeletionTimestamp(at.DeepCopy())
 	}
 	if g := old.GetDeletionGracePeriodSeconds(); obj.GetDeletionGracePeriodSeconds() == nil && g != nil {
 		seconds := *g
 		obj.SetDeletionGracePeriodSeconds(&seconds)
-	}
-	if whole && c.kind.Status {
-		c.kind.KeepStatus(obj, old)
 	}
 }
 

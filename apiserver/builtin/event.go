@@ -69,7 +69,7 @@ func eventCount(e *corev1.Event) int64 {
 	if e.Series != nil {
 		return int64(e.Series.Count)
 	}
-	return int64(max(e.Count, 1))
+	return int64(cmp.Or(e.Count, 1))
 }
 
 func eventFirstSeen(e *corev1.Event, now time.Time) string {

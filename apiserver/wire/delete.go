@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -24,12 +25,22 @@ func (c *call) deleteOptions(verb client.Verb) error {
 	}
 	c.req.Delete = opts
 	c.req.DryRun = c.req.DryRun || len(opts.DryRun) > 0
+	return nil
+}
+
+// doDelete sends the request. Unless it is malformed, deleting Jobs without a propagation policy gets a warning.
+func (c *call) doDelete() (*client.Response, error) {
+	resp, err := c.client().Do(c.r.Context(), c.req)
+	if apierrors.IsBadRequest(err) || apierrors.IsInvalid(err) {
+		return nil, err
+	}
+	opts := &c.req.Delete
 	unsafe := opts.IgnoreStoreReadErrorWithClusterBreakingPotential != nil && *opts.IgnoreStoreReadErrorWithClusterBreakingPotential
 	if !unsafe && c.kind.Is(kind.Job.Kind()) && c.kind.OrphanByDefault && opts.PropagationPolicy == nil && opts.OrphanDependents == nil { //nolint:staticcheck // clients still send it
 		warn(c.w, []string{"child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or " +
 			"set propagationPolicy=Orphan to suppress this warning"})
 	}
-	return nil
+	return resp, err
 }
 
 // delete answers with a Status when the object is gone, unless its kind has it otherwise, and with the object while it is terminating.
@@ -44,7 +55,7 @@ func (c *call) delete() error {
 	if done, err := c.explained(); done {
 		return err
 	}
-	resp, err := c.client().Do(c.r.Context(), c.req)
+	resp, err := c.doDelete()
 	if err != nil {
 		return err
 	}
@@ -81,7 +92,7 @@ func (c *call) deleteCollection() error {
 	if err := c.deleteOptions(client.DeleteCollection); err != nil {
 		return err
 	}
-	resp, err := c.client().Do(c.r.Context(), c.req)
+	resp, err := c.doDelete()
 	if err != nil {
 		return err
 	}

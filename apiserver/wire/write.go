@@ -91,6 +91,7 @@ func (c *call) body() error {
 			return apierrors.NewBadRequest(fmt.Sprintf("the name of the object (%s based on URL) was undeterminable: name must be provided", c.path.name))
 		case name == "" && c.path.subresource != "eviction" && c.path.subresource != "binding":
 			obj.SetName(c.path.name)
+		case c.path.subresource == "token": // the server reports another name as an invalid field
 		case name != c.path.name && c.sent != c.kind && c.req.Verb == client.Create:
 			return apierrors.NewBadRequest(fmt.Sprintf("name in URL does not match name in %s object", c.sent.Name))
 		case name != c.path.name:
