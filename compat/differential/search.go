@@ -66,8 +66,8 @@ func (p *pair) compare(ctx context.Context, s oracle.Sequence) ([]oracle.Answer,
 		}
 	}
 	var out []stepFinding
-	for i, step := range s {
-		found, diverged := oracle.Diff(step, want[i], got[i])
+	for i := range s {
+		found, diverged := oracle.Diff(s[:i+1], want[i], got[i])
 		for _, f := range found {
 			out = append(out, stepFinding{f, i})
 		}

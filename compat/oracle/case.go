@@ -28,7 +28,7 @@ func (c Case) Check(ctx context.Context, server Server, id uint32) (unintended, 
 	if err != nil {
 		return nil, nil, err
 	}
-	found, _ := Diff(c.Steps[c.Step], c.Want, got[c.Step])
+	found, _ := Diff(c.Steps[:c.Step+1], c.Want, got[c.Step])
 	for _, f := range found {
 		if f.Reason == "" {
 			unintended = append(unintended, f)

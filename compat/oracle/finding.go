@@ -2,7 +2,6 @@ package oracle
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
 	"reflect"
 	"regexp"
@@ -20,9 +19,10 @@ type Finding struct {
 	Reason string
 }
 
-// Diff compares Keelson's answer with kube-apiserver's. Diverged reports that the servers may now store different objects,
+// Diff compares Keelson's answer to the last of the steps with kube-apiserver's. Diverged reports that the servers may now store different objects,
 // so that later answers are not comparable.
-func Diff(step Step, want, got Answer) (found []Finding, diverged bool) {
+func Diff(steps Sequence, want, got Answer) (found []Finding, diverged bool) {
+	step := steps[len(steps)-1]
 	if step.Cleanup {
 		return nil, false
 	}
@@ -39,9 +39,9 @@ func Diff(step Step, want, got Answer) (found []Finding, diverged bool) {
 	for i := range found {
 		f := &found[i]
 		if f.Reason == "" && !lenient(want, got) {
-			f.Reason = intendedReason(step, *f)
+			f.Reason = intendedReason(steps, *f)
 		}
-		diverged = diverged || stored && want.Succeeded() && f.Reason == "" && !strings.HasPrefix(f.Signature, "warning")
+		diverged = diverged || stored && want.Succeeded() && !strings.HasPrefix(f.Signature, "warning")
 	}
 	return found, diverged
 }
@@ -99,6 +99,9 @@ func answerFindings(want, got Answer) []Finding {
 		}
 		return []Finding{{Signature: signature, Detail: fmt.Sprintf("kube-apiserver %s, Keelson %s", stringAt(want.Body, "message"), g[0])}}
 	}
+	if w := causesOf(want); len(w) == 1 && w[0].field == "patch" && len(causesOf(got)) > 0 && causesOf(got)[0].field != "patch" {
+		return []Finding{{Signature: "patched object decodes", Detail: fmt.Sprintf("kube-apiserver %s, Keelson %s", w[0], stringAt(got.Body, "message"))}}
+	}
 	if message := stringAt(got.Body, "message"); strings.HasPrefix(message, "patch ") && strings.Contains(message, ": apiVersion ") {
 		return []Finding{{Signature: "patch of apiVersion", Detail: fmt.Sprintf("kube-apiserver %d causes, Keelson %.200s", len(causesOf(want)), strings.ReplaceAll(message, "\n", " "))}}
 	}
@@ -132,6 +135,8 @@ func answerFindings(want, got Answer) []Finding {
 	}
 	var places []difference
 	compare("", "", envelope(want), envelope(got), &places)
+	owners, places := ownerFindings(envelope(want), envelope(got), places)
+	out = append(out, owners...)
 	for _, d := range places {
 		signature := "value of " + tail(d.at, 3)
 		switch w, _ := d.want.(string); {
@@ -147,17 +152,11 @@ func answerFindings(want, got Answer) []Finding {
 		case d.at == ".unchanged":
 			signature = fmt.Sprintf("resourceVersion unchanged is %v, not %v", d.got, d.want)
 		}
-		if _, field, ok := strings.Cut(d.at, ".fieldsV1"); ok && strings.Count(field, ".") > 2 {
-			signature += " in managedFields"
-		}
 		if strings.Contains(d.at, ".cells") || strings.Contains(d.at, ".columnDefinitions") {
 			signature += " in the table of " + columnNames(want)
 		}
 		if d.at == ".body.events" {
 			signature += fmt.Sprintf(": %s, not %s", eventTypes(d.got), eventTypes(d.want))
-		}
-		if strings.HasSuffix(d.at, ".managedFields") {
-			signature += fmt.Sprintf(": %s, not %s", managers(d.got), managers(d.want))
 		}
 		detail := fmt.Sprintf("%s: kube-apiserver %s, Keelson %s", d.at, text(d.want), text(d.got))
 		if d.at == ".unchanged" {
@@ -193,16 +192,6 @@ func eventTypes(events any) string {
 		types = append(types, stringAt(e, "type")+" "+stringAt(At(e, []any{"object"}), "kind"))
 	}
 	return strings.Join(types, " + ")
-}
-
-// managers lists the operations and subresources in managedFields.
-func managers(entries any) string {
-	list, _ := entries.([]any)
-	seen := map[string]bool{}
-	for _, e := range list {
-		seen[strings.TrimSpace(stringAt(e, "operation")+" "+stringAt(e, "subresource"))] = true
-	}
-	return fmt.Sprint(slices.Sorted(maps.Keys(seen)))
 }
 
 // cutPaths shortens the paths in want to those that Keelson has cut, and reports whether there were any.

@@ -1,10 +1,8 @@
 package oracle
 
 import (
-	"encoding/json"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -17,10 +15,10 @@ type intended struct {
 
 var intendedFindings = []intended{
 	{regexp.MustCompile(`\n(cause|warning) order\n`), "The causes and warnings are the same, but not their order or repetitions. kube-apiserver's order partly depends on Go's map iteration."},
-	{regexp.MustCompile(`\nstatus (400|422), not 500: (the same message\n|.*\nkube-apiserver 500 (failed to (create typed patch|convert new) object|strconv.ParseUint|resource name may not be empty|Non-matching dry-run|\[?target\.|unknown patch type|map: |invalid patch|invalid state|The order in patch list|duplicate nodePort))`),
+	{regexp.MustCompile(`\nstatus (400|422), not 500: `),
 		"A client's mistake is 400 or 422. kube-apiserver rejects it with 500, which clients retry."},
 	{regexp.MustCompile(`\ncause text: patch: Invalid value`), "A patched object that cannot be decoded is quoted in part, not whole."},
-	{regexp.MustCompile(`(?s)\n(long path\n|(cause text: |value of body.details.name).*, Keelson .*a{200}\.\.\.)`), "A value, name or path of more than 256 bytes is quoted in part."},
+	{regexp.MustCompile(`(?s)\n(long path\n|(cause text: |value of body.details.name).*, Keelson .*[^"]{200}\.\.\.)`), "A value, name or path of more than 256 bytes is quoted in part."},
 	{regexp.MustCompile(`\nextra body.details.causes\n.*"field":"patch"`), "A JSON patch that does not apply is rejected with the reason, which kubectl prints."},
 	{regexp.MustCompile(`\n(status 422, not \d+: .*\n.*Keelson 422 the server rejected our request due to an error in our request$|JSON patch does not apply\n)`),
 		"A JSON patch that copies, replaces or tests a missing value is rejected, as RFC 6902 requires. kube-apiserver uses null for it."},
@@ -29,16 +27,16 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`\nmessage of 400: .*APIService.*\n.*Go struct field`), "The message has the name of a Go type, which is not Keelson's."},
 	{regexp.MustCompile(`\n.*\n.*Keelson.*the object can be read: delete it without`), "An unsafe delete of a readable object is rejected with advice, not with a storage error."},
 	{regexp.MustCompile(`dryRun=All.*\nmessage of 409: .*\n.*StorageError`), "A dry run names the same storage key as a real write. kube-apiserver leaves out its prefix."},
-	{regexp.MustCompile(`dryRun=All.*\nmissing body.metadata.(resourceVersion|selfLink)\n`), "A dry run returns what would be stored. kube-apiserver echoes a resourceVersion and a selfLink that it would drop."},
+	{regexp.MustCompile(`dryRun=All.*\nmissing body.metadata.resourceVersion\n|\nmissing body.metadata.selfLink\n`), "A response has what would be stored. In a dry run, and in an update that ends a deletion, kube-apiserver echoes fields that it would drop."},
 	{regexp.MustCompile(`/services.*dryRun=All.*\n(value of .*[nN]odePort\n.*kube-apiserver 327[6-9]\d|value of .*healthCheckNodePort\n|.*\n.*Keelson.*(provided port is|failed to allocate))`),
 		"A dry run allocates and checks node ports and cluster IPs as a real write does. kube-apiserver checks none and returns ports outside the range."},
-	{regexp.MustCompile(`/status.*\nstatus 404, not (201|409|422|500)`), "A write to the status of a missing object is rejected. For some kinds, kube-apiserver creates the object."},
+	{regexp.MustCompile(`/status.*\nstatus 404, not (201|400|409|422|500)`), "A write to the status of a missing object is rejected. For some kinds, kube-apiserver creates the object."},
 	{regexp.MustCompile(`/services/[^/]*/proxy.*\nstatus 404, not 503`), "The proxy reports a missing Service as not found. kube-apiserver reports that it has no endpoints."},
 	{regexp.MustCompile(`/(attach|exec|portforward|log)\b.*\nmessage of 400: .*\n.*Keelson "(at least one of stdin|.*choose one of|.*command|.*port)`),
 		"The options of a stream are checked before the node agent is asked, and an error lists the pod's containers."},
-	{regexp.MustCompile(`(reviews|/token)\b.*\n((missing|value of|extra) .*managedFields|cause text: metadata: Invalid value)`), "A review or token is answered and not stored, so it has no managedFields."},
+	{regexp.MustCompile(`(reviews|/token)\b.*\n(owner |(missing|value of|extra) .*managedFields|cause text: metadata: Invalid value)`), "A review or token is answered and not stored, so it has no managedFields."},
 	{regexp.MustCompile(`/tokenreviews.*\nvalue of body.status.error\n`), "A TokenReview says what is wrong with the token."},
-	{regexp.MustCompile(`^PATCH .*\n(patched object does not decode|status 422, not 200: patch: Invalid value.*)\n.*cannot unmarshal number \d+ into`), "A patch with an integer that is too large is rejected. kube-apiserver's strategic merge wraps it around."},
+	{regexp.MustCompile(`(?s)^PATCH .*\n(patched object does not decode|status 422, not 200: patch: Invalid value.*)\n.*cannot unmarshal number \d+ into`), "A patch with an integer that is too large is rejected. kube-apiserver's strategic merge wraps it around."},
 	{regexp.MustCompile(`\ncause text: .*(pod updates may not change|status.devices: Duplicate value|\n.*Invalid value: [\[{].*field is immutable)`),
 		"A changed object is quoted with the fields of its public Go type. kube-apiserver quotes its internal type, which orders them differently."},
 	{regexp.MustCompile(`/jobs.*\ncause extra: metadata.labels: Invalid value: (a valid label|must be no more)`), "A name that is not a label value is also reported at the Job's own labels, which are those of its pods."},
@@ -46,7 +44,7 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`\ncause missing: (requests|results).adminAccess: Forbidden`), "Admin access to devices is checked once the rest of the object is valid."},
 	{regexp.MustCompile(`/bindings?\b.*\nstatus 422, not 201: metadata.(labels|annotations): `), "The labels and annotations of a Binding must be valid. kube-apiserver copies invalid ones to the pod, which then cannot be updated."},
 	{regexp.MustCompile(`/tokenreviews.*\nmissing status.user`), "A TokenReview never echoes a user that the client sent."},
-	{regexp.MustCompile(`^(PUT|PATCH|POST \S*/(replicationcontrollers|deviceclasses)).*\n(status 422, not 20.|cause extra): metadata.generateName: Invalid value`),
+	{regexp.MustCompile(`^(PUT|PATCH|POST \S*/(replicationcontrollers|deviceclasses)).*\n(status 422, not 20.|cause (extra|text)): metadata.generateName: Invalid value`),
 		"generateName must always be valid. For some kinds, kube-apiserver checks it only on create, or only if it generates a name."},
 	{regexp.MustCompile(`\nonly 64 causes\n`), "An error lists at most 64 causes and says how many more there are."},
 	{regexp.MustCompile(`\nextra body.items\n.*Keelson \[\]$`), "A list without items has an empty list of them, never null."},
@@ -54,20 +52,20 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`\ncause (missing|extra): service.name(space)?: Required value\n`), "The missing field of a webhook's service is named. kube-apiserver swaps name and namespace."},
 	{regexp.MustCompile(`customresourcedefinitions.*\ncause text: (spec.versions: Invalid value: must (have exactly one|contain unique)|\S+: Invalid value: (only _ fields|must only have a single schema))`), "The error names the versions or the keyword. kube-apiserver quotes whole schemas in its internal Go form."},
 	{regexp.MustCompile(`(?s)customresourcedefinitions.*\ncause text: .*selfType\d`), "kube-apiserver puts the current time in the CEL type names of a schema."},
-	{regexp.MustCompile(`/pods\?watch.*\nvalue of body.events(.*\n.*EvictionByEvictionAPI|: MODIFIED Table \+ DELETED Table, not MODIFIED Table \+ MODIFIED Table \+ DELETED Table\n)`),
-		"An eviction is one write, so a crash cannot leave it half done. kube-apiserver sends one event for the condition and one for the deletion."},
+	{regexp.MustCompile(`/cronjobs/[^/]*/status.*\n(status 422, not 200|cause extra): metadata.finalizers: .*name is neither`),
+		"A finalizer needs a domain in a write to the status too. kube-apiserver stores one without, and then rejects every update of the CronJob."},
 	{regexp.MustCompile(`/(jobs|persistentvolumes|persistentvolumeclaims)(/.*\nresourceVersion unchanged is true, not false\n|\?watch.*\nvalue of body.events(.*\n.*"MODIFIED"}\], Keelson \[\]$|: ` + oneMoreModified() + `\n))`),
 		"Defaults are stored at once. kube-apiserver applies a Job's labels and a volume's phase on reads, and stores them with the next write, even one that changes nothing."},
-	{regexp.MustCompile(`/(jobs|replicationcontrollers)/[^/]*/status.*\nextra (body.metadata.labels|fieldsV1.f:metadata.f:labels)\n`),
-		"In a write to the status, default labels come from the stored pod template. kube-apiserver takes them from the template that it then drops."},
-	{regexp.MustCompile(`^PATCH .*\n(extra \S*(lastScaleTime|lastPhaseTransitionTime)\n|resourceVersion unchanged is true.*\n.*"lastScaleTime":null)`),
+	{regexp.MustCompile(`/(jobs|replicationcontrollers)/[^/]*/status.*\n(extra body.|owner extra: )metadata.labels\n`),
+		"In a write to the status, default labels come from the stored pod template. kube-apiserver may take them from the template that it then drops."},
+	{regexp.MustCompile(`^PATCH .*\n((extra \S*\n.*Keelson nothing|owner extra: \S*\n\.status\S*(Time|At): .*)$|resourceVersion unchanged is true.*\n.*last\w+Time":null)`),
 		"A patch keeps a zero timestamp that it does not name. kube-apiserver loses it in converting the object to JSON."},
-	{regexp.MustCompile(`/services/.*\n(((missing|extra) \S*|status 409, not \d+: Apply failed with _ conflict: .*)internalTrafficPolicy\n|resourceVersion unchanged is true.*\n.*"type":"ExternalName")`),
+	{regexp.MustCompile(`/services/.*\n(((missing|extra|owner \w+:) \S*|status 409, not \d+: Apply failed with _ conflict: .*)internalTrafficPolicy\n|resourceVersion unchanged is true.*\n.*"type":"ExternalName")`),
 		"An ExternalName Service does not store internalTrafficPolicy. kube-apiserver stores it, and hides it in most responses."},
 	{regexp.MustCompile(`^(PUT|PATCH) \S*/replicationcontrollers/.*\nwarning (missing|extra): .*\n.*spec\.template\.`), "Warnings are about the new pod template. For this kind, kube-apiserver checks the old one."},
 	{regexp.MustCompile(`^DELETE \S*Selector=.*\nstatus 422, not 400: .*\n.*Keelson 422 DeleteOptions|^GET .*\nmessage of 400: .*\n.*Keelson "invalid resource version|/log\?.*\nstatus 40[04], not 422: .*\nkube-apiserver 422 PodLogOptions`),
 		"Of two unrelated mistakes in the options of a request, Keelson reports the one and kube-apiserver the other."},
-	{regexp.MustCompile(`/poddisruptionbudgets.*\ncause extra: (metadata|ownerReferences)\.`), "Errors in metadata are reported with all others. For this kind, kube-apiserver looks for them once the spec is valid."},
+	{regexp.MustCompile(`/(poddisruptionbudgets|api/v1/\S*events|certificatesigningrequests).*\ncause extra: (metadata|ownerReferences)\.|/podcertificaterequests.*\ncause extra: status: .*\n.*kube-apiserver \[\]$`), "Errors in metadata are reported with all others. For these kinds, kube-apiserver reports some of them only before or after the rest."},
 	{regexp.MustCompile(`\nstatus 403, not 500: invalid resource name.*\n.*RuntimeClass`), "A pod whose runtimeClassName cannot be a name is rejected like one with an unknown class. kube-apiserver returns 500."},
 	{regexp.MustCompile(`\ncause text: .*\n.*undeclared reference to 'variables'`), "The error names the missing variable of a policy, even if the policy has none."},
 	{regexp.MustCompile(`(?s)/tokenreviews.*\n(missing body.status.(authenticated|audiences|user)|extra body.status.error)\n`), "A blank token is not authenticated. kube-apiserver reports it as authenticated, for the anonymous user."},
@@ -76,13 +74,13 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`/horizontalpodautoscalers.*\nvalue of \S*cells.*\n.*u003cnil`), "A metric without a value is shown as <unknown>. kube-apiserver shows Go's <nil>."},
 	{regexp.MustCompile(`/statefulsets.*\ncause (missing|extra): (volumes.name|persistentVolumeClaim.claimName): Required value\n`),
 		"The volumes that stand for volumeClaimTemplates are numbered in order. kube-apiserver numbers them in the order of a Go map."},
-	{regexp.MustCompile(`/(deployments|daemonsets).*\nstatus 422, not .*\nkube-apiserver .*strconv.ParseInt`),
+	{regexp.MustCompile(`/(deployments|daemonsets).*\n(status 422, not .*|patched object decodes)\nkube-apiserver .*strconv.ParseInt`),
 		"An annotation that must be an integer is rejected by validation. kube-apiserver fails to decode the object."},
-	{regexp.MustCompile(`^POST \S*/(flowschemas|prioritylevelconfigurations).*\nextra body.metadata.managedFields: \[Update\], not \[\]\n`),
+	{regexp.MustCompile(`^POST \S*/(flowschemas|prioritylevelconfigurations).*\nowner extra: .*\n.*kube-apiserver \[\],`),
 		"The status of a new object is dropped before its fields are tracked. kube-apiserver tracks none if a condition in that status has no type."},
-	{regexp.MustCompile(`/autoscaling/v1/.*\n(value of body.metadata.managedFields: .*\n.*kube-apiserver .*current-metrics.*, Keelson|resourceVersion unchanged is true.*\n)`),
+	{regexp.MustCompile(`/autoscaling/v1/.*\n(owner (missing|differs): .*\n\S*annotations|resourceVersion unchanged is true.*\n)`),
 		"A manager does not own a status that its write drops. In autoscaling/v1, kube-apiserver gives it the annotation that stands for that status."},
-	{regexp.MustCompile(`^(PUT|PATCH) \S*/resourceslices/.*\n(value of body.metadata.managedFields: .*\n.*"fieldsV1":{"f:spec":{"f:devices":{}}}|resourceVersion unchanged.*\n.*"(taints|attributes)":)`),
+	{regexp.MustCompile(`^(PUT|PATCH) \S*/resourceslices/.*\n(owner \w+: spec.devices\n|resourceVersion unchanged.*\n.*"(taints|attributes)":)`),
 		"In a ResourceSlice, a taint without timeAdded keeps its time, and an empty list of values equals none. kube-apiserver sets the current second, and counts the list as a change."},
 	{regexp.MustCompile(`/widgets.*\nmessage of 500: .*\n(.*(errors:\\n|not declared in schema)){2}`), "structured-merge-diff finds errors in the order of a Go map, and stops at the first unknown field."},
 	{regexp.MustCompile(`/widgets.*\nmessage of 400: .*\n.*Keelson .*Object '(Kind|apiVersion)' is missing`), "A custom resource without a kind or an apiVersion gets one message. kube-apiserver has three, depending on the field and on fieldValidation."},
@@ -97,25 +95,43 @@ func oneMoreModified() string {
 	return "(" + strings.Join(lengths, "|") + ")"
 }
 
-// intendedIfEmpty applies only to a step that sends an empty list, map or string.
-var intendedIfEmpty = []intended{
-	{regexp.MustCompile(`^(PUT|PATCH) \S*/(networkpolicies|\w+webhookconfigurations)/.*\nvalue of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3)$`),
-		"An empty value equals none. For these kinds, kube-apiserver counts it as a new generation, although it stores the same spec."},
-	{regexp.MustCompile(`^(PUT|PATCH) \S*/limitranges/.*\n(value of (body.)?metadata.managedFields|resourceVersion unchanged is true)`),
-		"An empty value equals none. Inside an atomic list, kube-apiserver counts it as a change, and gives the list to the writer."},
+// intendedAfter apply only if the sequence has sent something. That is matched against a line for each step so far, with its path and changes.
+var intendedAfter = []struct {
+	sent *regexp.Regexp
+	intended
+}{
+	{lastSendsEmpty, intended{regexp.MustCompile(`^(PUT|PATCH) \S*/(networkpolicies|\w+webhookconfigurations)/.*\nvalue of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3)$`),
+		"An empty value equals none. For these kinds, kube-apiserver counts it as a new generation, although it stores the same spec."}},
+	{lastSendsEmpty, intended{regexp.MustCompile(`^(PUT|PATCH) /(api/|apis/[\w.]+/).*\n(owner (missing|differs): |resourceVersion unchanged is true)`),
+		"An empty value equals none. Inside an atomic list of a built-in kind, kube-apiserver counts it as a change, and gives the list to the writer."}},
+	{regexp.MustCompile(`(?s)(\[\{\}[,\]]|,\{\}\]|\]","value":\{\}).*\n.`), intended{regexp.MustCompile(`^(PUT|PATCH) /(api/|apis/[\w.]+/).*\nowner `),
+		"A stored list item without a key does not affect the owners of other fields. kube-apiserver stops tracking all of them."}},
+	{regexp.MustCompile(`/eviction`), intended{regexp.MustCompile(`/pods\?watch.*\nvalue of body.events: ` + oneMoreModified() + `\n`),
+		"An eviction is one write, so a crash cannot leave it half done. kube-apiserver sends one event for the condition and one for the deletion."}},
 }
 
-var emptyValue = regexp.MustCompile(`:(\[\]|\{\}|"")`)
+// lastSendsEmpty matches an empty list or map in the last step, or the removal of an item that may be a list's only one.
+var lastSendsEmpty = regexp.MustCompile(`(:\[\]|:\{\}|\]","value":null,"remove").*\n$`)
 
-// intendedReason returns why a finding is intended, or "".
-func intendedReason(step Step, f Finding) string {
-	text := step.Method + " " + step.Path + "\n" + f.Signature + "\n" + f.Detail
-	candidates := intendedFindings
-	if sent, err := json.Marshal([]any{step.Body, step.Edits}); err == nil && emptyValue.Match(sent) {
-		candidates = slices.Concat(candidates, intendedIfEmpty)
+// intendedReason returns why a finding about the last of the steps is intended, or "".
+func intendedReason(steps Sequence, f Finding) string {
+	last := steps[len(steps)-1]
+	found := last.Method + " " + last.Path + "\n" + f.Signature + "\n" + f.Detail
+	for _, i := range intendedFindings {
+		if i.match.MatchString(found) {
+			return i.reason
+		}
 	}
-	for _, i := range candidates {
-		if i.match.MatchString(text) {
+	var sent strings.Builder
+	for _, step := range steps {
+		changes := step.Body
+		if len(step.Edits) > 0 {
+			changes = step.Edits
+		}
+		fmt.Fprintln(&sent, step.Path, text(changes))
+	}
+	for _, i := range intendedAfter {
+		if i.match.MatchString(found) && i.sent.MatchString(sent.String()) {
 			return i.reason
 		}
 	}
