@@ -121,9 +121,13 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 		kind.ClearStatus(obj)
 	}
 	given, _ := r.Memory[seeded.Identity{}].(seeded.Identity)
+	// The label with a Namespace's generated name is set after validation, which sees the label that was sent.
+	labelLater := obj.GetName() == "" && c.kind.Is(kind.Namespace.Kind())
 	identify(obj, given)
 	c.owners(obj, afterAdmission)
-	c.applyDefaults(obj)
+	if !labelLater {
+		c.applyDefaults(obj)
+	}
 	if dropsStatus && c.kind.Custom != nil { // The field manager and admission see its status, and a default applies once it is stored.
 		kind.ClearStatus(obj)
 	}
@@ -143,6 +147,9 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 		if len(errs) > 0 {
 			return nil, refusal(r, invalid(c.kind, obj.GetName(), errs))
 		}
+	}
+	if labelLater {
+		c.applyDefaults(obj)
 	}
 	if err := c.validate(ctx, r); err != nil {
 		c.warn(nil, obj, nil)

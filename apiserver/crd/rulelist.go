@@ -2,6 +2,7 @@ package crd
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/google/cel-go/common/types"
@@ -83,8 +84,8 @@ func (u unordered) Equal(other ref.Val) ref.Val {
 	}
 	identify := u.key
 	if u.raw != nil && u.node.listType == listMap {
-		// With rawKey alone, a list could differ from itself, and self == oldSelf would block every update of a stored object.
-		if same, ok := o.(unordered); ok && jsonvalue.Equal(u.raw, same.raw) {
+		// With an escaped key, rawKey makes a list differ from itself, and self == oldSelf would block every update of a stored object.
+		if same, ok := o.(unordered); ok && slices.ContainsFunc(u.node.keys, needsEscape) && jsonvalue.Equal(u.raw, same.raw) {
 			return types.True
 		}
 		identify = u.rawKey
@@ -178,6 +179,11 @@ func (u unordered) key(item ref.Val) (key any, failed ref.Val) {
 		return item, nil
 	}
 	return fmt.Sprintf("%#v", item.Value()), nil
+}
+
+func needsEscape(name string) bool {
+	escaped, _ := expr.Escape(name)
+	return escaped != name
 }
 
 // rawKey identifies an item of a map list as kube-apiserver's comparison does. It looks for the escaped names of the keys in the

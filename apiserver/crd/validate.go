@@ -205,7 +205,8 @@ func validateVersionSchema(env func() (*expr.Env, error), v *DefinitionVersion, 
 	if !keepsSchema(v, old) {
 		return validateSchema(env, v.Schema.OpenAPIV3Schema, status, at.Child("openAPIV3Schema"))
 	}
-	if status && !hasStatus(*old.Spec.version(v.Name)) {
+	// An equal schema may still have an empty list that the stored one lacks, and that is not allowed at the root.
+	if was := old.Spec.version(v.Name); status && (!hasStatus(*was) || len(validateRoot(was.Schema.OpenAPIV3Schema, at)) == 0) {
 		return validateRoot(v.Schema.OpenAPIV3Schema, at.Child("openAPIV3Schema"))
 	}
 	return nil

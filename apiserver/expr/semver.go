@@ -1,98 +1,30 @@
 package expr
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/blang/semver/v4"
 	"github.com/google/cel-go/cel"
 	"github.com/google/cel-go/common/types"
 	"github.com/google/cel-go/common/types/ref"
 )
 
-// semver is a semantic version without its build metadata, which no function reads.
-type semver struct {
-	major, minor, patch uint64
-	preRelease          string
-}
-
 func semverType() *cel.Type { return cel.ObjectType("kubernetes.Semver") }
 
 // Semver is a semantic version as a value of the language.
 func Semver(s string) (ref.Val, error) {
-	p, err := parseSemver(s)
+	p, err := semver.Parse(s)
 	if err != nil {
 		return nil, err
 	}
-	return opaque[semver]{p, semverType(), func(a, b semver) bool { return a == b }}, nil
-}
-
-const (
-	digits     = "0123456789"
-	identifier = digits + "-abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-)
-
-// parseSemver follows the grammar of semver.org. The messages are those of kube-apiserver.
-//
-//nolint:staticcheck // which begin with capitals
-func parseSemver(s string) (semver, error) {
-	parts := strings.SplitN(s, ".", 3)
-	if s == "" {
-		return semver{}, errors.New("Version string empty")
-	}
-	if len(parts) < 3 {
-		return semver{}, errors.New("No Major.Minor.Patch elements found")
-	}
-	rest, build, hasBuild := strings.Cut(parts[2], "+")
-	rest, pre, hasPre := strings.Cut(rest, "-")
-	major, majorErr := semverNumber("Major number", parts[0])
-	minor, minorErr := semverNumber("Minor number", parts[1])
-	patch, patchErr := semverNumber("Patch number", rest)
-	err := cmp.Or(majorErr, minorErr, patchErr)
-	for part := range strings.SplitSeq(pre, ".") {
-		switch {
-		case err != nil || !hasPre:
-		case part == "":
-			err = errors.New("Prerelease is empty")
-		case strings.Trim(part, digits) == "":
-			_, err = semverNumber("Numeric PreRelease version", part)
-		case strings.Trim(part, identifier) != "":
-			err = fmt.Errorf("Invalid character(s) found in prerelease %q", part)
-		}
-	}
-	for part := range strings.SplitSeq(build, ".") {
-		switch {
-		case err != nil || !hasBuild:
-		case part == "":
-			err = errors.New("Build meta data is empty")
-		case strings.Trim(part, identifier) != "":
-			err = fmt.Errorf("Invalid character(s) found in build meta data %q", part)
-		}
-	}
-	return semver{major, minor, patch, pre}, err
-}
-
-func semverNumber(name, text string) (uint64, error) {
-	if strings.Trim(text, digits) != "" {
-		return 0, fmt.Errorf("Invalid character(s) found in %s %q", strings.ToLower(name), text) //nolint:staticcheck // see parseSemver
-	}
-	if len(text) > 1 && text[0] == '0' {
-		return 0, fmt.Errorf("%s must not contain leading zeroes %q", name, text)
-	}
-	return strconv.ParseUint(text, 10, 64)
-}
-
-func compareSemvers(a, b semver) int {
-	return cmp.Or(cmp.Compare(a.major, b.major), cmp.Compare(a.minor, b.minor), cmp.Compare(a.patch, b.patch), preReleases(a.preRelease, b.preRelease))
+	return opaque[semver.Version]{p, semverType(), semver.Version.EQ}, nil
 }
 
 // semvers are semver, isSemver, and their comparison and parts.
 func semvers() cel.EnvOption {
-	type v = semver
-	t, compare := semverType(), compareSemvers
+	type v = semver.Version
+	t, compare := semverType(), v.Compare
 	self, pair := []*cel.Type{t}, []*cel.Type{t, t}
 	parse := func(s string, normalize bool) (ref.Val, error) {
 		if normalize {
@@ -134,27 +66,7 @@ func semvers() cel.EnvOption {
 		cel.Function("isGreaterThan", cel.MemberOverload("semver_is_greater_than", pair, cel.BoolType, cel.BinaryBinding(onBoth(func(a, b v) ref.Val { return types.Bool(compare(a, b) > 0) })))),
 		cel.Function("isLessThan", cel.MemberOverload("semver_is_less_than", pair, cel.BoolType, cel.BinaryBinding(onBoth(func(a, b v) ref.Val { return types.Bool(compare(a, b) < 0) })))),
 		cel.Function("compareTo", cel.MemberOverload("semver_compare_to", pair, cel.IntType, cel.BinaryBinding(onBoth(func(a, b v) ref.Val { return types.Int(compare(a, b)) })))),
-		part("major", func(p v) uint64 { return p.major }), part("minor", func(p v) uint64 { return p.minor }), part("patch", func(p v) uint64 { return p.patch }),
-	})
-}
-
-// preReleases compares what is behind the dash of two versions: nothing is highest, and numbers are below words. Source: semver.org, 11.
-func preReleases(a, b string) int {
-	if a == "" || b == "" {
-		return cmp.Compare(len(b), len(a))
-	}
-	return slices.CompareFunc(strings.Split(a, "."), strings.Split(b, "."), func(x, y string) int {
-		n, xIsWord := strconv.ParseUint(x, 10, 64)
-		m, yIsWord := strconv.ParseUint(y, 10, 64)
-		switch {
-		case xIsWord == nil && yIsWord == nil:
-			return cmp.Compare(n, m)
-		case xIsWord == nil:
-			return -1
-		case yIsWord == nil:
-			return 1
-		}
-		return strings.Compare(x, y)
+		part("major", func(p v) uint64 { return p.Major }), part("minor", func(p v) uint64 { return p.Minor }), part("patch", func(p v) uint64 { return p.Patch }),
 	})
 }
 
@@ -165,7 +77,7 @@ func normalizedSemver(s string) (ref.Val, error) {
 		if len(p) < 2 {
 			continue
 		}
-		if parts[i] = strings.TrimLeft(p, "0"); strings.IndexAny(parts[i], digits) != 0 {
+		if parts[i] = strings.TrimLeft(p, "0"); strings.IndexAny(parts[i], "0123456789") != 0 {
 			parts[i] = "0" + parts[i]
 		}
 	}
