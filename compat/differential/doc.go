@@ -28,7 +28,7 @@
 //
 // checks the findings without kube-apiserver and prints those that remain. With -record, it moves the fixed ones to
 // oracle/testdata/cases, where go test ./oracle checks them. With -record -open, it also moves the remaining ones,
-// marked as open. The search does not report the signature of an open case again.
+// marked as open. The search does not report the signature of an open case again for the same resource.
 //
 // With -cases FILE, the command sends the steps of the cases in a file instead, and a seed is a line number. A line such
 // as {"steps":[{"method":"GET","path":"/api/v1/pods?limit=x"}]} checks a suspected difference.

@@ -41,7 +41,10 @@ func (m *mutator) mergeDiff(s *schema, before, after any) any {
 		}
 		out[name] = m.mergeDiff(s.child(name), old[name], now[name])
 		if list, ok := old[name].([]any); ok && s != nil && len(list) > 0 && chance(m.r, 10) {
-			out[pick(m.r, "$deleteFromPrimitiveList/", "$setElementOrder/")+name] = list
+			directive := pick(m.r, "$deleteFromPrimitiveList/", "$setElementOrder/")
+			if out[directive+name] = list; directive == "$deleteFromPrimitiveList/" {
+				delete(out, name) // The patch library would apply the two in random order.
+			}
 		}
 	}
 	if s != nil && chance(m.r, 3) {

@@ -27,11 +27,15 @@ type report struct {
 	families  map[string]int
 	coverage  map[string]map[string]*tally // by resource and verb
 	groups    map[string]*group            // by signature
+	open      map[openKey]int              // how often each difference that the oracle lists as open was seen
 	intended  map[string]int               // by reason
 	cases     []oracle.Case                // the findings file
 	added     int
 	unstable  int
 }
+
+// openKey identifies an open difference. Its signature alone would hide the same symptom on every other resource.
+type openKey struct{ signature, resource string }
 
 type tally struct{ sent, accepted int }
 
@@ -40,14 +44,13 @@ type group struct {
 	count     int
 	resources map[string]bool
 	claimed   bool // it has a case, or a worker is shrinking one
-	open      bool // the oracle lists it
 	unstable  int
 }
 
 func newReport(o options) (*report, error) {
 	r := &report{
 		start: time.Now(), printed: time.Now(), families: map[string]int{}, coverage: map[string]map[string]*tally{},
-		groups: map[string]*group{}, intended: map[string]int{},
+		groups: map[string]*group{}, open: map[openKey]int{}, intended: map[string]int{},
 	}
 	var err error
 	if r.cases, err = oracle.ReadCases(o.findings); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -67,8 +70,8 @@ func newReport(o options) (*report, error) {
 		}
 		for _, c := range recorded {
 			if c.Open {
-				g := r.group(c.Signature)
-				g.claimed, g.open = true, true
+				resource, _ := describe(c.Steps[c.Step])
+				r.open[openKey{c.Signature, resource}] = 0
 			}
 		}
 	}
@@ -109,8 +112,12 @@ func (r *report) add(family string, s oracle.Sequence, want []oracle.Answer, fou
 			r.intended[f.Reason]++
 			continue
 		}
-		g := r.group(f.Signature)
 		resource, _ := describe(s[f.step])
+		if n, ok := r.open[openKey{f.Signature, resource}]; ok {
+			r.open[openKey{f.Signature, resource}] = n + 1
+			continue
+		}
+		g := r.group(f.Signature)
 		g.count++
 		g.resources[resource] = true
 		if !g.claimed {
@@ -186,14 +193,14 @@ func (r *report) finish(o options) error {
 		if g.count == 0 || !g.claimed {
 			continue
 		}
-		state := "different"
-		if g.open {
-			state = "open"
+		unlisted++
+		fmt.Printf("different %d times: %s %v\n", g.count, signature, clip(fmt.Sprint(slices.Sorted(maps.Keys(g.resources)))))
+	}
+	for key, n := range r.open {
+		if n > 0 {
 			open++
-		} else {
-			unlisted++
+			fmt.Printf("open %d times: %s [%s]\n", n, key.signature, key.resource)
 		}
-		fmt.Printf("%s %d times: %s %v\n", state, g.count, signature, clip(fmt.Sprint(slices.Sorted(maps.Keys(g.resources)))))
 	}
 	for _, reason := range slices.Sorted(maps.Keys(r.intended)) {
 		fmt.Printf("intended %d times: %s\n", r.intended[reason], reason)

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"os"
 
-	kjson "k8s.io/apimachinery/pkg/util/json"
-
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
@@ -48,12 +46,14 @@ func ReadCases(file string) ([]Case, error) {
 	var out []Case
 	for line := range bytes.Lines(data) {
 		var c Case
-		if err := kjson.Unmarshal(line, &c); err != nil { // keeps the int64s of requests exact
+		d := json.NewDecoder(bytes.NewReader(line))
+		d.UseNumber() // keeps the numbers of requests as they were sent
+		if err := d.Decode(&c); err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", file, len(out)+1, err)
 		}
 		c.Want.Body = mask("", c.Want.Body, func(_ string, v any) any {
-			if n, ok := v.(int64); ok {
-				return float64(n) // as in the answers that Run returns
+			if n, ok := v.(json.Number); ok {
+				return parse([]byte(n)) // as in the answers that Run returns
 			}
 			return v
 		})

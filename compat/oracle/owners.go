@@ -26,6 +26,9 @@ func ownerFindings(want, got any, places []difference) (found []Finding, others 
 }
 
 func compareOwners(want, got map[string][]string) (found []Finding) {
+	if len(want) == 0 && len(got) > 1 {
+		return []Finding{{Signature: "owner extra: all fields", Detail: fmt.Sprintf("kube-apiserver has no managedFields, Keelson has %d fields", len(got))}}
+	}
 	both := maps.Clone(want)
 	maps.Copy(both, got)
 	var parents []string
