@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strconv"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -66,12 +65,9 @@ func (c *call) applyNew(ctx context.Context, configuration map[string]any) (kind
 			return nil, invalid(c.kind, c.req.Name, errs)
 		}
 	}
-	if rv := obj.GetResourceVersion(); rv != "" {
-		if _, err := strconv.ParseUint(rv, 10, 64); err != nil {
-			return nil, badRequest("%v", err)
-		}
+	if err := dropVersion(obj); err != nil {
+		return nil, err
 	}
-	obj.SetResourceVersion("")
 	return obj, c.agree(obj)
 }
 

@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"context"
+	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -55,14 +56,24 @@ func (c *call) createByUpdate(ctx context.Context) (*client.Response, error) {
 			return nil, conflict(c.kind, c.req.Name, textOtherUID, c.cache.key(c.req.Namespace, c.req.Name), uid, "")
 		}
 		obj.SetName(c.req.Name)
-		obj.SetResourceVersion("")
 		objectmeta.DropDuplicateOwners(obj, beforeAdmission)
-		return obj, nil
+		return obj, dropVersion(obj)
 	})
 	if apierrors.IsAlreadyExists(err) {
 		return nil, nil
 	}
 	return resp, err
+}
+
+// dropVersion clears the resourceVersion of an object that an update or an apply creates. It must still be well formed.
+func dropVersion(obj kind.Instance) error {
+	if rv := obj.GetResourceVersion(); rv != "" {
+		if _, err := strconv.ParseUint(rv, 10, 64); err != nil {
+			return badRequest("%v", err)
+		}
+	}
+	obj.SetResourceVersion("")
+	return nil
 }
 
 // modify takes a proposal through the pipeline, again when another writer was faster.
@@ -134,8 +145,8 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		c.manage(ctx, obj, old)
 		managed = true
 	}
-	// A custom resource was defaulted as it was sent. So is a status from the network, whose defaults may depend on the spec sent with it.
-	sentStatus := !custom && c.req.Subresource == subStatus && c.req.Again != nil
+	// A custom resource was defaulted as it was sent. So is a status that comes with a spec, on which its defaults may depend.
+	sentStatus := !custom && c.req.Subresource == subStatus && (c.req.Again != nil || c.req.Verb == client.Patch)
 	if sentStatus {
 		c.applyDefaults(obj)
 	}

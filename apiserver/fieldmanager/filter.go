@@ -16,8 +16,9 @@ func filterOf(k *kind.Kind, subresource string) fieldpath.Filter {
 		return except(fieldpath.MakePathOrDie("metadata"), fieldpath.MakePathOrDie("spec"))
 	case subresource == subStatus:
 		var owned []*fieldpath.SetMatcher // In alphabetical order: merging unsorted matchers loses some.
-		for _, name := range []string{"annotations", "deletionGracePeriodSeconds", "deletionTimestamp", "finalizers", "generateName", "labels", "ownerReferences"} {
-			if statusOwns(k, name) {
+		for _, name := range []string{"annotations", "deletionGracePeriodSeconds", "deletionTimestamp", "finalizers", "generateName", "labels", "name", "ownerReferences"} {
+			// The name is never owned in the end. Without it, an apply that gives up its last label would remove all of the metadata.
+			if statusOwns(k, name) || name == "name" {
 				owned = append(owned, fieldpath.MakePrefixMatcherOrDie("metadata", name))
 			}
 		}
