@@ -18,11 +18,16 @@ type shrinker struct {
 	err    error
 }
 
+// recurrences is how often in a row a difference must show again. Some depend on the second in which a request arrives, or on the order of a Go map.
+const recurrences = 4
+
 // shrink returns a small case for the signature and the detail of its difference, or nil if the difference does not recur.
 func shrink(ctx context.Context, p *pair, s oracle.Sequence, signature string, runs int) (*oracle.Case, string, error) {
-	k := &shrinker{pair: p, best: oracle.Case{Signature: signature}, runs: runs + 1}
-	if !k.accept(ctx, s) {
-		return nil, "", k.err
+	k := &shrinker{pair: p, best: oracle.Case{Signature: signature}, runs: runs + recurrences}
+	for range recurrences {
+		if !k.accept(ctx, s) {
+			return nil, "", k.err
+		}
 	}
 	for i := k.best.Step - 1; i >= 0; i-- {
 		if i < k.best.Step && !k.best.Steps[i].Cleanup && k.best.Steps[i].Until == "" {

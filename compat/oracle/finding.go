@@ -109,14 +109,20 @@ func answerFindings(want, got Answer) []Finding {
 		return []Finding{{Signature: "only 64 causes", Detail: fmt.Sprintf("kube-apiserver has %d", len(causesOf(want)))}}
 	}
 	var out []Finding
+	extra := without(got.Warnings, want.Warnings)
 	for _, w := range without(want.Warnings, got.Warnings) {
+		if i := slices.IndexFunc(extra, func(g string) bool { return warningShape(g) == warningShape(w) }); i >= 0 {
+			out = append(out, Finding{Signature: "warning text: " + warningShape(w), Detail: fmt.Sprintf("kube-apiserver %s, Keelson %s", w, extra[i])})
+			extra = slices.Delete(extra, i, i+1)
+			continue
+		}
 		if strings.HasPrefix(stringAt(got.Body, "message"), "the API version in the data") {
 			out = append(out, Finding{Signature: "warning about another version", Detail: w})
 			continue
 		}
-		out = append(out, Finding{Signature: "warning missing: " + warningShape(w), Detail: fmt.Sprintf("kube-apiserver %s, Keelson %q", w, without(got.Warnings, want.Warnings))})
+		out = append(out, Finding{Signature: "warning missing: " + warningShape(w), Detail: fmt.Sprintf("kube-apiserver %s, Keelson %q", w, extra)})
 	}
-	for _, w := range without(got.Warnings, want.Warnings) {
+	for _, w := range extra {
 		out = append(out, Finding{Signature: "warning extra: " + warningShape(w), Detail: "only Keelson: " + w})
 	}
 	if len(out) == 0 && !slices.Equal(want.Warnings, got.Warnings) {
