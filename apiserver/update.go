@@ -132,6 +132,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		return nil, conflict(c.kind, c.req.Name, "%s", textModified)
 	}
 	if obj.GetResourceVersion() == "" && c.kind.NeedsVersion && (c.req.Verb == client.Update || c.req.Verb == client.Patch) && c.req.Subresource != subScale {
+		c.owners(obj, afterAdmission)
 		return nil, apierrors.NewInvalid(schema.GroupKind{Group: c.kind.Group, Kind: c.kind.Plural}, c.req.Name, field.ErrorList{
 			field.Invalid(metadataPath.Child("resourceVersion"), 0, "must be specified for an update")})
 	}
