@@ -105,12 +105,7 @@ func (c *catalog) metadata(r *rand.Rand) oracle.Sequence {
 	b.write(oracle.Step{Method: http.MethodPost, Path: b.resource.collection(), Body: b.object, Edits: edits}, true)
 	b.create(false)
 	for range 2 {
-		target, path := b.resource, b.path
-		if subs := b.resource.subresources; len(subs) > 0 && chance(r, 50) {
-			if sub := pick(r, subs...); sub.Kind == target.Kind && sub.can("update") {
-				target, path = sub, path+"/"+sub.Name
-			}
-		}
+		target, path := b.part()
 		b.wild = 30
 		b.change(target, path, "metadata")
 	}

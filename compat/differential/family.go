@@ -20,6 +20,7 @@ func families(c *catalog) []family {
 		{"builtin-create", 200, c.creates},
 		{"builtin-lifecycle", 700, c.lifecycle},
 		{"builtin-metadata", 100, c.metadata},
+		{"builtin-apply", 60, c.applies},
 		{"builtin-collection", 60, c.collection},
 		{"crd-objects", 10, customResources},
 		{"crd-invalid", 20, invalidCRDs},

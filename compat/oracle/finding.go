@@ -234,9 +234,14 @@ func causeFindings(want, got []cause) []Finding {
 	return out
 }
 
-// without returns the elements of a that are not in b.
-func without[T comparable](a, b []T) []T {
-	return slices.DeleteFunc(slices.Clone(a), func(x T) bool { return slices.Contains(b, x) })
+// without returns the elements of a that are not in b, each once.
+func without[T comparable](a, b []T) (out []T) {
+	for _, x := range a {
+		if !slices.Contains(b, x) && !slices.Contains(out, x) {
+			out = append(out, x)
+		}
+	}
+	return out
 }
 
 var (
