@@ -31,17 +31,17 @@ func (c *call) evict(ctx context.Context) (*client.Response, error) {
 	if err := c.nameGiven(); err != nil {
 		return nil, err
 	}
-	if o := eviction.DeleteOptions; o != nil && o.IgnoreStoreReadErrorWithClusterBreakingPotential != nil && *o.IgnoreStoreReadErrorWithClusterBreakingPotential {
-		return nil, invalid(c.kind.Sent(c.req.Subresource), c.req.Name, field.ErrorList{
-			field.Invalid(field.NewPath("deleteOptions", ignoreReadError.String()), true, "can not be set for pod eviction, try after removing the option"),
-		})
-	}
 	sent, err := c.admitSent(ctx, eviction)
 	if err != nil {
 		return nil, err
 	}
 	if eviction, ok = sent.(*policyv1.Eviction); !ok {
 		return nil, replaced(sent)
+	}
+	if o := eviction.DeleteOptions; o != nil && o.IgnoreStoreReadErrorWithClusterBreakingPotential != nil && *o.IgnoreStoreReadErrorWithClusterBreakingPotential {
+		return nil, invalid(c.kind.Sent(c.req.Subresource), c.req.Name, field.ErrorList{
+			field.Invalid(field.NewPath("deleteOptions", ignoreReadError.String()), true, "can not be set for pod eviction, try after removing the option"),
+		})
 	}
 	if eviction.DeleteOptions != nil {
 		if sent := eviction.DeleteOptions.DryRun; c.req.DryRun && len(sent) > 0 && !slices.Equal(sent, []string{metav1.DryRunAll}) {

@@ -133,7 +133,7 @@ func (c *call) rescale(ctx context.Context, make func(old *autoscalingv1.Scale) 
 			obj.SetUID(scale.UID)
 		case c.kind.Custom == nil:
 			return nil, apierrors.NewConflict(schema.GroupResource{Group: c.kind.Group, Resource: c.kind.Plural + "/scale"}, c.req.Name,
-				fmt.Errorf(textPrecondition, "UID", scale.UID, old.GetUID()))
+				fmt.Errorf(textPrecondition, "UID", scale.UID, old.GetUID())) //nolint:staticcheck // kube-apiserver's message
 		}
 		if u, ok := obj.(*unstructured.Unstructured); ok && missing != "" { // A null on the way to the count is not replaced.
 			if err := unstructured.SetNestedField(u.Object, int64(0), strings.Split(missing, ".")[1:]...); err != nil {
