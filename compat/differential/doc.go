@@ -22,7 +22,7 @@
 // # Findings
 //
 // Differences are grouped by signature. The first sequence with a new signature is run again, shrunk, and added to the
-// -findings file with the reference's answer. A difference that does not recur is counted as unstable. After a fix,
+// -findings file with the reference's answer. A difference that does not recur each time is counted as unstable. After a fix,
 //
 //	go run ./differential -replay -findings /tmp/found.jsonl
 //
@@ -33,6 +33,6 @@
 // With -cases FILE, the command sends the steps of the cases in a file instead, and a seed is a line number. A line such
 // as {"steps":[{"method":"GET","path":"/api/v1/pods?limit=x"}]} checks a suspected difference.
 //
-// A sequence costs about 15 ms of CPU time, most of it kube-apiserver's. On a busy machine, use -workers 8 with the CRD
+// A sequence costs about 30 ms of CPU time, half of it kube-apiserver's. On a busy machine, use -workers 8 with the CRD
 // families: kube-apiserver may otherwise take longer to establish a CRD than a step waits.
 package main
