@@ -34,7 +34,7 @@ func (c *call) bind(ctx context.Context) (*client.Response, error) {
 	if !ok {
 		return nil, badRequest("create pods/binding: the object is a %T, must be a *core/v1.Binding", c.req.Object)
 	}
-	if err := c.nameGiven(); err != nil {
+	if err := checkNameParameter(c.req.Name); err != nil {
 		return nil, err
 	}
 	sent, err := c.admitSent(ctx, binding)

@@ -28,7 +28,7 @@ func (c *call) evict(ctx context.Context) (*client.Response, error) {
 	if !ok {
 		return nil, badRequest("create pods/eviction: the object is a %T, must be a *policy/v1.Eviction", c.req.Object)
 	}
-	if err := c.nameGiven(); err != nil {
+	if err := checkNameParameter(c.req.Name); err != nil {
 		return nil, err
 	}
 	sent, err := c.admitSent(ctx, eviction)

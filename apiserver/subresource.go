@@ -146,13 +146,13 @@ func (c *call) rescale(ctx context.Context, make func(old *autoscalingv1.Scale) 
 	}))
 }
 
-// nameGiven checks that a subresource's request says which object it is about.
-func (c *call) nameGiven() error {
-	if c.req.Name == "" {
+// checkNameParameter checks the name of the object that a request to a subresource refers to.
+func checkNameParameter(name string) error {
+	if name == "" {
 		return badRequest("Name parameter required.")
 	}
-	if problems := content.IsPathSegmentName(c.req.Name); len(problems) > 0 {
-		return badRequest("Name parameter invalid: %q: %s", c.req.Name, strings.Join(problems, ";"))
+	if problems := content.IsPathSegmentName(name); len(problems) > 0 {
+		return badRequest("Name parameter invalid: %q: %s", name, strings.Join(problems, ";"))
 	}
 	return nil
 }

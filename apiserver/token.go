@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
@@ -121,11 +119,8 @@ func bindToken(ctx context.Context, c client.Client, to *authenticationv1.BoundO
 		return badRequest("cannot bind token to object of type %s (feature gate APIServerWebhookAuthenticationToken is disabled)", gvk.String())
 	}
 	if gvk.Group == "" && slices.Contains([]string{"Pod", "Secret", "Node"}, gvk.Kind) {
-		if to.Name == "" {
-			return badRequest("Name parameter required.")
-		}
-		if problems := content.IsPathSegmentName(to.Name); len(problems) > 0 {
-			return badRequest("Name parameter invalid: %q: %s", to.Name, strings.Join(problems, ";"))
+		if err := checkNameParameter(to.Name); err != nil {
+			return err
 		}
 	}
 	switch gvk.GroupKind() {

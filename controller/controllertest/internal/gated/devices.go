@@ -49,7 +49,7 @@ func skippedOperations(list []resourcev1.SkipNodeOperation, parent *field.Path) 
 	return errs
 }
 
-// dependsOnFractions reports whether an error is one that wholeCapacities decides anew.
+// dependsOnFractions reports whether an error is one that wholeCapacities checks again.
 func dependsOnFractions(e *field.Error) bool {
 	if strings.Contains(e.Field, ".requestPolicy.validValues[") {
 		return e.Type == field.ErrorTypeDuplicate
