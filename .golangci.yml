@@ -13,7 +13,8 @@ linters:
     - wastedassign
   settings:
     staticcheck:
-      checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
+      # The last five are in .ci/slow-linters.yml.
+      checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -S1011, -SA4017, -SA4018, -SA4023, -SA5012]
   exclusions:
     presets:
       - std-error-handling # Close, Fprint and the like
