@@ -45,7 +45,7 @@ func samePod(p, old *corev1.Pod) bool {
 			}
 		}
 	}
-	return samePodSpec()(&p.Spec, &old.Spec) || same(&p.Spec, &old.Spec)
+	return samePodSpec()(&p.Spec, &old.Spec) // not same: some rules forbid even an empty list
 }
 
 var samePodSpec = sync.OnceValue(twins.For[corev1.PodSpec])
