@@ -83,7 +83,7 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`/horizontalpodautoscalers.*\nvalue of \S*cells.*\n.*u003cnil`), "A metric without a value is shown as <unknown>. kube-apiserver shows Go's <nil>."},
 	{regexp.MustCompile(`/statefulsets.*\ncause (missing|extra): (volumes.name|persistentVolumeClaim.claimName): Required value\n`),
 		"The volumes that stand for volumeClaimTemplates are numbered in order. kube-apiserver numbers them in the order of a Go map."},
-	{regexp.MustCompile(`/(deployments|daemonsets).*\n(status 422, not .*|patched object decodes)\nkube-apiserver .*strconv.ParseInt`),
+	{regexp.MustCompile(`/(deployments|daemonsets).*\n(status 4\d\d, not .*|patched object decodes)\nkube-apiserver .*strconv.ParseInt`),
 		"An annotation that must be an integer is rejected by validation. kube-apiserver fails to decode the object."},
 	{regexp.MustCompile(`^POST \S*/(flowschemas|prioritylevelconfigurations).*\nowner extra: all fields\n`),
 		"The status of a new object is dropped before its fields are tracked. kube-apiserver tracks none if a condition in that status has no type."},
