@@ -60,7 +60,7 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 		return nil, err
 	}
 	var named excerpt
-	if c.req.PatchType != types.JSONPatchType && !c.kind.IsDynamic() {
+	if c.req.PatchType != types.JSONPatchType && !c.kind.IsDynamic() && !c.rewritesRawJSON() {
 		named = excerptOf(c.req.PatchData, c.kind.GoType().Elem())
 	}
 	return c.modify(ctx, func(old kind.Instance) (kind.Instance, error) {
@@ -75,6 +75,9 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 		}
 		if document, err = apply(document, c.kind.New()); err != nil {
 			return nil, err
+		}
+		if c.rewritesRawJSON() {
+			document = sortKeys(document, c.patchedTree())
 		}
 		patched, err := c.decodePatched(c.kind, document)
 		if err != nil || rest == nil {
