@@ -57,6 +57,10 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 			c.warnings = r.Warnings
 		}
 		marked, gone := c.marked(old.obj, now())
+		// If a delete drops the last finalizer, kube-apiserver replaces a resourceVersion precondition with an empty one, which never holds.
+		if p := c.req.Delete.Preconditions; gone && marked == nil && len(old.obj.GetFinalizers()) > 0 && p != nil && p.ResourceVersion != nil && !c.req.DryRun && c.joint == nil {
+			return nil, conflict(c.kind, c.req.Name, textOtherVersion, old.key, "", old.obj.GetResourceVersion())
+		}
 		if gone && marked != nil && c.server.cfg.DeletedStay > 0 && old.obj.GetDeletionTimestamp() == nil && !c.req.DryRun && c.joint == nil {
 			resp, err := c.deleteTwice(ctx, old, marked)
 			if err == nil {

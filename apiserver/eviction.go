@@ -50,7 +50,7 @@ func (c *call) evict(ctx context.Context) (*client.Response, error) {
 		c.req.Delete = *eviction.DeleteOptions
 		c.req.DryRun = c.req.DryRun || len(eviction.DeleteOptions.DryRun) > 0
 	}
-	c.guard, c.before = c.chargeBudget, disrupted
+	c.guard, c.before = c.guardEviction, disrupted
 	p := c.req.Delete.Preconditions
 	if p != nil && p.ResourceVersion != nil && *p.ResourceVersion == "" && !c.req.DryRun {
 		c.req.Delete.Preconditions = &metav1.Preconditions{UID: p.UID}
@@ -115,8 +115,20 @@ func disrupted(obj kind.Instance, at metav1.Time) kind.Instance {
 	return pod
 }
 
+// guardEviction charges the pod's budget and, except in a dry run, validates the new condition as a write to the status.
+func (c *call) guardEviction(_ context.Context, old *entry) (*beside, error) {
+	charge, err := c.chargeBudget(old)
+	if err != nil || c.req.DryRun || c.kind.ValidateStatus == nil {
+		return charge, err
+	}
+	if errs := c.kind.ValidateStatus(disrupted(old.obj, now()), old.obj); len(errs) > 0 {
+		return nil, invalid(c.kind, c.req.Name, errs)
+	}
+	return charge, nil
+}
+
 // chargeBudget finds the budget that the pod counts for and takes one disruption from it. Nil means that there is nothing to take.
-func (c *call) chargeBudget(_ context.Context, old *entry) (*beside, error) {
+func (c *call) chargeBudget(old *entry) (*beside, error) {
 	pod, ok := old.obj.(*corev1.Pod)
 	if !ok || unbudgeted(pod) {
 		return nil, nil
