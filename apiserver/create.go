@@ -123,6 +123,9 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	given, _ := r.Memory[seeded.Identity{}].(seeded.Identity)
 	// The label with a Namespace's generated name is set after validation, which sees the label that was sent.
 	labelLater := obj.GetName() == "" && c.kind.Is(kind.Namespace.Kind())
+	if obj.GetName() == "" && c.kind.Is(kind.IPAddress.Kind()) { // An address takes no suffix.
+		obj.SetName(obj.GetGenerateName())
+	}
 	identify(obj, given)
 	c.owners(obj, afterAdmission)
 	if !labelLater {
@@ -229,6 +232,8 @@ func (c *call) nameRule() validation.ValidateNameFunc {
 		return path.ValidatePathSegmentName
 	case rule == nil:
 		return validation.NameIsDNSSubdomain
+	case c.kind.Is(kind.IPAddress.Kind()): // its generateName is a whole name
+		return func(name string, _ bool) []string { return rule(name) }
 	}
 	return func(name string, prefix bool) []string {
 		if prefix && len(name) > 1 && strings.HasSuffix(name, "-") { // The prefix of a generated name may end in a dash. This is how apimachinery masks it.

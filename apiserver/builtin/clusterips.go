@@ -13,6 +13,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	utilrand "k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -170,7 +172,12 @@ func allocatable(p netip.Prefix, ip netip.Addr) bool {
 }
 
 func invalidService(svc *corev1.Service, problems ...*field.Error) error {
-	return apierrors.NewInvalid(kind.Service.Kind().GroupVersionKind().GroupKind(), svc.Name, problems)
+	name := svc.Name
+	if prefix := svc.GenerateName; name == "" && prefix != "" { // kube-apiserver has generated a name by the time it allocates
+		const suffix = 5
+		name = prefix[:min(len(prefix), validation.DNS1035LabelMaxLength-suffix)] + utilrand.String(suffix)
+	}
+	return apierrors.NewInvalid(kind.Service.Kind().GroupVersionKind().GroupKind(), name, problems)
 }
 
 // pickAddress finds a free address, from a random place on. The first address of a range names the network and the last
