@@ -154,19 +154,20 @@ func (b behaviour[T]) validator() func(obj, old kind.Instance) field.ErrorList {
 			if b.defaults != nil {
 				b.defaults(stored)
 			}
-			own = withoutStored(own, check(stored, stored), old.GetDeletionTimestamp() != nil)
+			finalizes := old.GetDeletionTimestamp() != nil && len(obj.GetFinalizers()) < len(old.GetFinalizers())
+			own = withoutStored(own, check(stored, stored), finalizes)
 		}
 		return append(errs, own...)
 	}
 }
 
 // withoutStored drops the errors that the stored object has too. An object that an earlier release accepted can so be
-// updated, and have its finalizers removed. Errors in annotations and in the status stay until the object is deleted:
-// the status subresource can store those today, and kube-apiserver rejects the next update for them.
-func withoutStored(errs, stored field.ErrorList, deleted bool) field.ErrorList {
+// updated, and have its finalizers removed. Errors in annotations and in the status are dropped only if all is set:
+// those can be stored today, and kube-apiserver rejects the next update for them.
+func withoutStored(errs, stored field.ErrorList, all bool) field.ErrorList {
 	known := make(map[string]bool, len(stored))
 	for _, e := range stored {
-		known[e.Error()] = deleted || !slices.ContainsFunc([]string{"metadata.annotations", "metadata.nodeSwapStatus", "status."},
+		known[e.Error()] = all || e.Detail != textNonConvertible && !slices.ContainsFunc([]string{"metadata.annotations", "metadata.nodeSwapStatus", "status."},
 			func(prefix string) bool { return strings.HasPrefix(e.Field, prefix) })
 	}
 	return slices.DeleteFunc(errs, func(e *field.Error) bool { return known[e.Error()] })

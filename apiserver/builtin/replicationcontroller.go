@@ -90,14 +90,26 @@ func validateReplicationController(r, old *corev1.ReplicationController) field.E
 		}
 		errs = append(errs, validatePodsOf("ReplicationController", s.Template, here)...)
 	}
-	if old != nil && !same(s.Selector, old.Spec.Selector) {
-		for key := range old.Annotations {
-			if name, ok := strings.CutPrefix(key, corev1.NonConvertibleAnnotationPrefix+"/"); ok && strings.Contains(name, "selector") {
-				errs = append(errs, field.Invalid(at.Child("selector"), s.Selector, "cannot update non-convertible selector"))
-			}
-		}
+	if old != nil {
+		errs = append(errs, validateNonConvertible(r, old)...)
 	}
 	return append(errs, counts(at, optional("replicas", s.Replicas), count{"minReadySeconds", int64(s.MinReadySeconds)})...)
+}
+
+const textNonConvertible = "unknown non-convertible field"
+
+// validateNonConvertible protects the fields that, by the stored annotations, were lost in a conversion from a ReplicaSet.
+func validateNonConvertible(r, old *corev1.ReplicationController) (errs field.ErrorList) {
+	for key, value := range sorted(old.Annotations) {
+		switch prefix, name, ok := strings.Cut(key, "/"); {
+		case !ok || !strings.HasPrefix(prefix, corev1.NonConvertibleAnnotationPrefix):
+		case !strings.Contains(name, "selector"):
+			errs = append(errs, &field.Error{Type: field.ErrorTypeNotFound, Field: name, BadValue: value, Detail: textNonConvertible})
+		case !same(r.Spec.Selector, old.Spec.Selector):
+			errs = append(errs, field.Invalid(field.NewPath("spec", "selector"), r.Spec.Selector, "cannot update non-convertible selector"))
+		}
+	}
+	return errs
 }
 
 func podTemplates() behaviour[*corev1.PodTemplate] {

@@ -116,7 +116,11 @@ func TestErrorsStoredThroughStatusBlockUpdates(t *testing.T) {
 		old := patched(t, k, obj, stored)
 		require.Len(t, pass(k, k.Copy(old), old), 1, stored)
 		old.SetDeletionTimestamp(new(metav1.Now()))
-		require.Empty(t, pass(k, k.Copy(old), old), "finalizers can be removed")
+		old.SetFinalizers([]string{"example.com/a"})
+		require.Len(t, pass(k, k.Copy(old), old), 1, "also once it is deleted")
+		finalized := k.Copy(old)
+		finalized.SetFinalizers(nil)
+		require.Empty(t, pass(k, finalized, old), "finalizers can be removed")
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -111,9 +112,24 @@ func (r *resource) validate(obj, old kind.Instance) field.ErrorList {
 		}
 		errs := validateKeywords(root, nil, object, was, was != nil)
 		errs = append(errs, r.validateScale(object, true)...)
-		errs = append(errs, validateEmbedded(root, nil, object, was)...)
+		errs = append(errs, validateEmbedded(root, nil, object, r.excused(obj, old))...)
 		return append(errs, validateListTypes(root, object, was)...)
 	})
+}
+
+// excused returns the part of old whose invalid embedded resources an update may keep, or nil on create. The status subresource stores
+// those unchecked, and kube-apiserver rejects the next update for them. They never keep a deleted object from going.
+func (r *resource) excused(obj, old kind.Instance) any {
+	before := content(old)
+	if before == nil {
+		return nil
+	}
+	finalizes := old.GetDeletionTimestamp() != nil && len(obj.GetFinalizers()) < len(old.GetFinalizers())
+	if sub := r.version.Subresources; sub != nil && sub.Status != nil && !finalizes {
+		before = maps.Clone(before)
+		delete(before, "status")
+	}
+	return before
 }
 
 // validateStatus is validate for the status subresource, for which only the keywords of the status count.
