@@ -87,7 +87,11 @@ func validateIngress(i, old *networkingv1.Ingress) field.ErrorList {
 	if s.DefaultBackend != nil {
 		errs = append(errs, validateBackend(*s.DefaultBackend, spec.Child("defaultBackend"))...)
 	}
+	lax := old != nil && slices.ContainsFunc(old.Spec.Rules, legacyWildcardRule)
 	for n, r := range s.Rules {
+		if lax && strings.Contains(r.Host, "*") {
+			r.HTTP = nil
+		}
 		errs = append(errs, validateIngressRule(r, spec.Child("rules").Index(n))...)
 	}
 	for n, t := range s.TLS {
@@ -104,6 +108,14 @@ func validateIngress(i, old *networkingv1.Ingress) field.ErrorList {
 		errs = append(errs, field.Invalid(field.NewPath("annotations", ingressClassAnnotation), class, "must match `ingressClassName` when both are specified"))
 	}
 	return errs
+}
+
+// legacyWildcardRule reports whether a wildcard rule names a Service that is not an RFC 1035 label. kube-apiserver takes that for a rule from
+// before the paths of wildcard hosts were validated, and validates none of them in an update.
+func legacyWildcardRule(r networkingv1.IngressRule) bool {
+	return strings.Contains(r.Host, "*") && r.HTTP != nil && slices.ContainsFunc(r.HTTP.Paths, func(p networkingv1.HTTPIngressPath) bool {
+		return p.Backend.Service != nil && len(validation.IsDNS1035Label(p.Backend.Service.Name)) > 0
+	})
 }
 
 func validateIngressStatus(i, old *networkingv1.Ingress) field.ErrorList {
