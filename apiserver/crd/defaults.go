@@ -1,6 +1,7 @@
 package crd
 
 import (
+	"encoding/json"
 	"fmt"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -59,6 +60,26 @@ func pruneDefaults(n *node, whole, preserve bool) {
 		if !isMeta(name) || !whole && !n.embedded {
 			pruneDefaults(c, false, false)
 		}
+	}
+}
+
+// coerceDefaults reduces the metadata of embedded resources in the defaults of a schema to what ObjectMeta keeps, as kube-apiserver stores
+// them. It leaves malformed ones to validation.
+func coerceDefaults(p *JSONSchemaProps) {
+	if p.Default != nil {
+		if n, err := compile(p); err == nil && n.hasEmbedded && malformed(n, nil, n.def, false) == nil {
+			coerced := copyValue(n.def)
+			coerceEmbedded(n, coerced)
+			if raw, err := json.Marshal(coerced); err == nil && !jsonvalue.Equal(coerced, n.def) {
+				p.Default.Raw = raw
+			}
+		}
+	}
+	if p.Items != nil && p.Items.Schema != nil {
+		coerceDefaults(p.Items.Schema)
+	}
+	for _, child := range p.Properties {
+		coerceDefaults(&child)
 	}
 }
 

@@ -74,6 +74,11 @@ func prepare(d, old *CustomResourceDefinition) {
 	if old == nil {
 		d.Status = Status{}
 	}
+	for _, v := range d.Spec.Versions {
+		if v.Schema != nil && v.Schema.OpenAPIV3Schema != nil {
+			coerceDefaults(v.Schema.OpenAPIV3Schema)
+		}
+	}
 	if v := d.Spec.storage(); v != nil && !slices.Contains(d.Status.StoredVersions, v.Name) {
 		d.Status.StoredVersions = append(slices.Clone(d.Status.StoredVersions), v.Name)
 	}

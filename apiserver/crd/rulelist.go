@@ -16,10 +16,13 @@ import (
 // celList presents a list to CEL rules. Items are converted when they are read.
 func celList(n *node, items []any) ref.Val {
 	list := types.NewDynamicList(itemAdapter{n.items}, items)
-	if n.listType == listSet || n.listType == listMap {
+	switch n.listType {
+	case listSet, listMap:
 		return unordered{ordered{list}, n, items}
+	case "", listAtomic:
+		return ordered{list}
 	}
-	return ordered{list}
+	return types.NewErr("invalid x-kubernetes-list-type, expected 'map', 'set' or 'atomic' but got %s", n.listType)
 }
 
 // itemAdapter converts the items of a list.

@@ -11,9 +11,10 @@ import (
 
 // The values of x-kubernetes-list-type and x-kubernetes-map-type.
 const (
-	listSet   = "set"
-	listMap   = "map"
-	mapAtomic = "atomic"
+	listSet    = "set"
+	listMap    = "map"
+	listAtomic = "atomic"
+	mapAtomic  = "atomic"
 )
 
 // node is one level of a structural schema, made ready to be used on values: what a field is, apart from what its value must be, stands
