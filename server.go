@@ -55,7 +55,9 @@ func (c kubernetes) Admission(self client.Client) (first, policies, last []admis
 		builtin.LimitRanges(self).Name:    !c.plane.Serves("limitranges"),
 	}
 	cidrs := c.ServiceCIDRs()
-	first = append(builtin.DualStackPlugins(cidrs.Primary, cidrs.Secondary, builtin.PortRange{})(self), podsecurity.New(self), flow.Mandatory())
+	first = append(builtin.DualStackPlugins(cidrs.Primary, cidrs.Secondary, builtin.PortRange{})(self), flow.Mandatory())
+	priority := builtin.Priority(self).Name // The order decides which of two rejections a pod gets.
+	first = slices.Insert(first, slices.IndexFunc(first, func(p admission.Plugin) bool { return p.Name == priority }), podsecurity.New(self))
 	first = slices.DeleteFunc(first, func(p admission.Plugin) bool { return off[p.Name] })
 	if c.plane.Controllers["nodelifecycle"] {
 		first = append(first, builtin.TaintNewNodes())
