@@ -56,7 +56,7 @@ func (e estimator) EstimateSize(n checker.AstNode) *checker.SizeEstimate {
 			}
 			t = cmp.Or(t.key, &Type{}) // upstream gives the keys in a CRD no length
 		default:
-			if t.key != nil && t.elem.cel.Kind() == types.DynKind {
+			if t.key != nil && (t.elem.cel.Kind() == types.DynKind || t.elem.cel.Kind() == types.AnyKind) {
 				t = t.elem
 			} else {
 				t = t.fields[name]
@@ -90,6 +90,12 @@ func searching(text, pattern checker.SizeEstimate) checker.CostEstimate {
 	return reading(text.Add(checker.FixedSizeEstimate(1)), 1).Multiply(pattern.MultiplyByCostFactor(common.RegexStringLengthCostFactor))
 }
 
+// parsing is the cost of turning a label or field selector into a list of requirements.
+func parsing(text checker.SizeEstimate) checker.CostEstimate {
+	requirements := text.MultiplyByCostFactor(0.5).MultiplyByCostFactor(common.ListCreateBaseCost + common.StructCreateBaseCost)
+	return checker.FixedCostEstimate(common.ListCreateBaseCost).Add(reading(text, 1)).Add(requirements)
+}
+
 // within is the cost of comparing an address or a range with a range: both have 4 to 16 bytes, gone over some times.
 func within(times uint64) checker.CostEstimate {
 	return reading(checker.SizeEstimate{Min: 4 * times, Max: 16 * times}, 1)
@@ -111,6 +117,10 @@ func (e estimator) EstimateCallCost(function, overload string, target *checker.A
 	switch function {
 	case "_==_":
 		return equality(args)
+	case "check":
+		return cost(checker.FixedCostEstimate(checkCost))
+	case "fieldSelector", "labelSelector":
+		return cost(parsing(e.size(args[1])))
 	case "isSorted", "sum", "max", "min", "indexOf", "lastIndexOf":
 		each := checker.FixedCostEstimate(1)
 		of := e.elements(args[0])
@@ -276,9 +286,7 @@ func (estimator) CallCost(function, overload string, args []ref.Val, result ref.
 			}
 			cost = 1
 		case "fieldSelector", "labelSelector":
-			text := size(args[1])
-			requirements := text.MultiplyByCostFactor(0.5).MultiplyByCostFactor(common.ListCreateBaseCost + common.StructCreateBaseCost)
-			cost = common.ListCreateBaseCost + reading(text, 1).Max + requirements.Max
+			cost = parsing(size(args[1])).Max
 		case "isSorted", "sum", "max", "min", "indexOf", "lastIndexOf":
 			cost = traversal(args[0])
 		case "url", "lowerAscii", "upperAscii", "substring", "trim", "jsonpatch.escapeKey", "ip", "cidr", "isIP", "isCIDR", "quantity", "isQuantity", "semver", "isSemver":

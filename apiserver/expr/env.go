@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +64,7 @@ func newEnv(r regexes) (*Env, error) {
 		cel.CostEstimatorOptions(checker.PresenceTestHasCost(false)),
 		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(), cel.ValidateRegexLiterals(), cel.ValidateHomogeneousAggregateLiterals()),
 		ext.Strings(ext.StringsVersion(2)), ext.Sets(), ext.TwoVarComprehensions(), ext.Lists(ext.ListsVersion(3)),
-		lists(), cel.Lib(r), networks(), urls(), quantities(), formats(), semvers(),
+		lists(), cel.Lib(r), networks(), urls(), quantities(), formats(), semvers(), authorizers(),
 	)
 	if err != nil {
 		return nil, fmt.Errorf("expr: %w", err)
@@ -86,6 +87,7 @@ type Options struct {
 	Optional  map[string]bool     // those of them that are optional values
 	Result    *cel.Type           // what it must give; nil is bool
 	OrUnknown bool                // a result whose type shows at run time only is accepted too
+	Unknown   *cel.Type           // the type of such a result; nil is dyn
 	Unbounded bool                // in the cost estimate, a value that is no part of a variable can have any size
 	WithLimit func(limit *uint64) // may lower PerCallLimit; nil keeps it
 }
@@ -121,11 +123,8 @@ func (e *Env) Compile(text string, o Options) (*Program, error) {
 	if issues != nil && issues.Err() != nil {
 		return nil, fmt.Errorf("compilation failed: %s", issues.String())
 	}
-	want := o.Result
-	if want == nil {
-		want = cel.BoolType
-	}
-	if out := ast.OutputType(); !out.IsExactType(want) && !(o.OrUnknown && out.IsExactType(cel.DynType)) {
+	want := cmp.Or(o.Result, cel.BoolType)
+	if out := ast.OutputType(); !out.IsExactType(want) && !(o.OrUnknown && out.IsExactType(cmp.Or(o.Unknown, cel.DynType))) {
 		if o.OrUnknown {
 			return nil, fmt.Errorf("must evaluate to %s or the unknown type, not %s", want, out)
 		}

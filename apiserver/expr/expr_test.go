@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/google/cel-go/cel"
+	"github.com/google/cel-go/common/types/ref"
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
@@ -114,6 +115,31 @@ func TestStrictEnvHasOnlyWhatKubernetesHas(t *testing.T) {
 	} {
 		_, err := e.Compile(text, expr.Options{})
 		require.ErrorContains(t, err, want, text)
+	}
+}
+
+// Stored policies may depend on the exact type of a variable, and new ones on its being dyn. One policy may have both.
+func TestScopeEvaluatesStoredAndNewExpressions(t *testing.T) {
+	thing := expr.Object("Thing", map[string]*expr.Type{"declared": expr.Simple(cel.BoolType, 0, 4)}, 2)
+	s, err := env(t).Scope(map[string]*expr.Type{"thing": thing}, false)
+	require.NoError(t, err)
+	programs := map[string]*expr.Program{}
+	for _, v := range [][2]string{{"a", "thing"}, {"old", "[variables.a.declared, true]"}, {"new", "variables.a.other"}} {
+		programs[v[0]], err = s.Define(v[0], v[1])
+		require.NoError(t, err, v[1])
+	}
+	values := map[string]any{"thing": map[string]any{"declared": true, "other": 1}}
+	values["variables"] = expr.Lazy([]string{"a", "old", "new"}, func(name string) ref.Val {
+		v, _, err := programs[name].Value(t.Context(), values)
+		require.NoError(t, err, name)
+		return v
+	})
+	for _, text := range []string{"variables.a.declared", "variables.old[0]", "variables.a.other == 1", "variables.new == 1"} {
+		p, err := s.Compile(text, cel.BoolType)
+		require.NoError(t, err, text)
+		got, _, err := p.Eval(t.Context(), values)
+		require.NoError(t, err, text)
+		require.Equal(t, true, got, text)
 	}
 }
 

@@ -13,57 +13,92 @@ import (
 	"github.com/google/cel-go/interpreter"
 )
 
-// Scope compiles expressions that share variables, as those of an admission policy do. Beside what an Env knows there are the functions of
-// authorizers and, when expressions may make patches, the types Object and JSONPatch.
+// Scope compiles expressions that share variables, as those of an admission policy do. Beside what an Env knows there are, when expressions
+// may make patches, the types Object and JSONPatch.
 type Scope struct {
-	env    *cel.Env
-	named  *Type // of the variable "variables", whose fields are added by Define
-	strict bool
+	env      *cel.Env // compiles expressions
+	composed *cel.Env // declares the variable "variables"; env may lack it until the first Define
+	named    *Type    // of that variable, whose fields are added by Define
+
+	// stored is tried if an expression does not compile. Its variables keep their exact types, on which stored expressions may depend.
+	// It is nil in a scope of a strict Env.
+	stored *Scope
 }
 
 // variablesName is the type of the variable that has the author's own ones as fields.
 const variablesName = "kubernetes.variables"
 
-// Scope makes a scope with variables by their names. With patches, expressions may make Objects and JSONPatches.
+// Scope makes a scope with variables by their names. With patches, expressions may make Objects and JSONPatches. Without them, a scope of
+// a strict Env has no variable "variables" until one is defined.
 func (e *Env) Scope(variables map[string]*Type, patches bool) (*Scope, error) {
-	s := &Scope{named: Object(variablesName, map[string]*Type{}, 2), strict: e.strict}
-	all := maps.Clone(variables)
-	all["variables"] = s.named
-	opts := []cel.EnvOption{authorizers()}
+	var opts []cel.EnvOption
 	var roots []*Type
-	for name, t := range all {
-		opts = append(opts, cel.Variable(name, t.cel))
-		roots = append(roots, t)
+	for name, t := range variables {
+		if name != "variables" {
+			opts = append(opts, cel.Variable(name, t.cel))
+			roots = append(roots, t)
+		}
 	}
 	var from types.Provider = newProvider(e.base.CELTypeProvider(), roots...)
 	if patches {
 		from = makers{from}
 		opts = append(opts, escapes())
 	}
-	var err error
-	if s.env, err = e.base.Extend(append(opts, cel.CustomTypeProvider(from))...); err != nil {
+	env, err := e.base.Extend(append(opts, cel.CustomTypeProvider(from))...)
+	if err != nil {
 		return nil, fmt.Errorf("expr: %w", err)
+	}
+	s, err := compose(env)
+	if err != nil {
+		return nil, err
+	}
+	if !e.strict {
+		if s.stored, err = compose(env); err != nil {
+			return nil, err
+		}
+	} else if !patches {
+		s.env = env
 	}
 	return s, nil
 }
 
-// Define compiles an expression that later ones may use as variables.NAME. Its value is given to them by [Lazy]. One that does not compile
-// can be named too, and has any type. In a scope of a strict Env, so has one that gives an object.
-func (s *Scope) Define(name, text string) (*Program, error) {
-	p, err := s.Compile(text)
-	t := &Type{cel: cel.DynType}
-	switch {
-	case err != nil:
-	case s.strict:
-		t.cel = erased(p.of)
-	default:
-		t.cel = p.of
+// compose returns a scope that adds the variable "variables" to env.
+func compose(env *cel.Env) (*Scope, error) {
+	named := Object(variablesName, map[string]*Type{}, 2)
+	env, err := env.Extend(cel.Variable("variables", named.cel), cel.CustomTypeProvider(newProvider(env.CELTypeProvider(), named)))
+	if err != nil {
+		return nil, fmt.Errorf("expr: %w", err)
 	}
-	s.named.fields[name] = t
-	if escaped, ok := Escape(name); ok && !s.strict { // stored expressions may use this form
-		s.named.fields[escaped] = t
+	return &Scope{env: env, composed: env, named: named}, nil
+}
+
+// Define compiles an expression that later ones may use as variables.NAME. Its value is given to them by [Lazy]. One that does not compile
+// can be named too, and has any type. So has one that gives an object.
+func (s *Scope) Define(name, text string) (*Program, error) {
+	s.env = s.composed
+	p, err := s.compile(text, nil)
+	s.named.fields[name] = &Type{cel: erased(typeOf(p))}
+	if s.stored == nil {
+		return p, err
+	}
+	exact, _ := s.stored.compile(text, nil)
+	t := &Type{cel: typeOf(exact)}
+	s.stored.named.fields[name] = t
+	if escaped, ok := Escape(name); ok { // stored expressions may use this form
+		s.stored.named.fields[escaped] = t
+	}
+	if err != nil && exact != nil {
+		return exact, nil
 	}
 	return p, err
+}
+
+// typeOf returns the type of a program's result, or dyn if there is no program.
+func typeOf(p *Program) *cel.Type {
+	if p == nil {
+		return cel.DynType
+	}
+	return p.of
 }
 
 // erased returns the type that Kubernetes gives a variable: it keeps only scalars, lists and maps.
@@ -81,7 +116,16 @@ func erased(t *cel.Type) *cel.Type {
 }
 
 // Inherit makes the variables that another scope has defined so far known in this one.
-func (s *Scope) Inherit(from *Scope) { maps.Copy(s.named.fields, from.named.fields) }
+func (s *Scope) Inherit(from *Scope) {
+	if len(from.named.fields) == 0 {
+		return
+	}
+	s.env = s.composed
+	maps.Copy(s.named.fields, from.named.fields)
+	if s.stored != nil && from.stored != nil {
+		s.stored.Inherit(from.stored)
+	}
+}
 
 // CompileError says why an expression does not compile: Issues is the compiler's text, with a mark at each place.
 type CompileError struct{ Issues string }
@@ -90,6 +134,16 @@ func (e *CompileError) Error() string { return "compilation failed: " + e.Issues
 
 // Compile compiles an expression that must give one of some types; none accepts any. An error that is a *CompileError has the compiler's text.
 func (s *Scope) Compile(text string, results ...*cel.Type) (*Program, error) {
+	p, err := s.compile(text, results)
+	if err != nil && s.stored != nil {
+		if p, err := s.stored.compile(text, results); err == nil {
+			return p, nil
+		}
+	}
+	return p, err
+}
+
+func (s *Scope) compile(text string, results []*cel.Type) (*Program, error) {
 	ast, issues := s.env.Compile(text)
 	if issues != nil && issues.Err() != nil {
 		return nil, &CompileError{issues.String()}

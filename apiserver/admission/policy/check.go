@@ -26,7 +26,7 @@ func (p *plugin) checkExpressions(r *admission.Request) error {
 	if equality.Semantic.DeepEqual(expressionsOf(r.Object), expressionsOf(r.Old)) {
 		return nil
 	}
-	// The language that evaluates policies knows more about the types of variables, so it can reject what the strict one accepts.
+	// The language that evaluates policies compiles variables that the strict one cannot, so it can reject a use of them that the strict one accepts.
 	for _, language := range []*review.Language{p.strict, p.policies.language} {
 		c := check(language, r.Object)
 		if c.err != nil {

@@ -15,6 +15,7 @@ func TestStoredExpressions(t *testing.T) {
 	for _, c := range []struct{ variables, expression, want string }{
 		{"", "quantity('1').sign() == 1", "no matching overload for 'sign'"},
 		{"", "cidr('10.0.0.0/8').isMask()", "undeclared reference to 'isMask'"},
+		{"", "variables == variables", "undeclared reference to 'variables'"},
 		{"", "'a'.find('(') == ''", "Internal error: program instantiation failed"},
 		{"{name: a, expression: request}", "variables.a.dryRun", "must evaluate to bool but got dyn"},
 		{"{name: a__b, expression: 'true'}", "variables.a__underscores__b", "undefined field"},
