@@ -111,7 +111,7 @@ var rules = []rule{
 	{"controller/volumedriver", []string{"apiserver/kind", "apiserver/client", "controller", "internal/csivolume"}, "it speaks to drivers of volumes, and no other controller links them"},
 	{"controller/controllertest/assets", []string{"", "apiserver/...", "controller/...", "store", "store/etcdapi", "store/etcdapi/transport", "internal/memnet", "internal/featuregates", "internal/release"}, "programs that whole clusters and stores are made of"},
 	{"controller/controllertest/internal/explore", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "internal/seeded"}, "it sees any control plane through a client and an admission plugin"},
-	{"controller/controllertest/internal/gated", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "internal/featuregates"}, "it wraps the strategies of any kinds"},
+	{"controller/controllertest/internal/gated", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/expr", "apiserver/expr/device", "internal/featuregates"}, "it wraps the strategies of any kinds"},
 	{"controller/controllertest/internal/runaway", []string{"apiserver/kind", "apiserver/client", "apiserver/admission"}, "an admission plugin for control planes in tests"},
 	{"apiserver/aggregation", []string{"internal/protobuf", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/nodeproxy", "apiserver/wire"}, "other servers beside any front; the server is told by who assembles it"},
 	{"apiserver/usage/metrics", []string{"apiserver/kind"}, "kinds that are read through any client"},

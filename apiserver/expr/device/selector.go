@@ -27,9 +27,10 @@ const (
 
 // Compiler compiles device selectors. Create one with [NewCompiler].
 type Compiler struct {
-	env    *expr.Env
-	device *expr.Type
-	known  *memory.Memory[compiled]
+	env     *expr.Env
+	device  *expr.Type
+	unknown *cel.Type // of an attribute
+	known   *memory.Memory[compiled]
 }
 
 type compiled struct {
@@ -38,12 +39,16 @@ type compiled struct {
 }
 
 // NewCompiler returns a Compiler for stored expressions; see [expr.NewEnv].
-func NewCompiler() (*Compiler, error) { return newCompiler(expr.NewEnv) }
+func NewCompiler() (*Compiler, error) { return newCompiler(expr.NewEnv, cel.DynType) }
 
 // NewStrictCompiler returns a Compiler for validating new expressions; see [expr.NewStrictEnv].
-func NewStrictCompiler() (*Compiler, error) { return newCompiler(expr.NewStrictEnv) }
+func NewStrictCompiler() (*Compiler, error) { return newCompiler(expr.NewStrictEnv, cel.DynType) }
 
-func newCompiler(newEnv func() (*expr.Env, error)) (*Compiler, error) {
+// NewScalarCompiler is like NewStrictCompiler for devices whose attributes cannot be lists, as in Kubernetes with the feature gate
+// DRAListTypeAttributes off.
+func NewScalarCompiler() (*Compiler, error) { return newCompiler(expr.NewStrictEnv, cel.AnyType) }
+
+func newCompiler(newEnv func() (*expr.Env, error), unknown *cel.Type) (*Compiler, error) {
 	env, err := newEnv()
 	if err != nil {
 		return nil, err
@@ -51,13 +56,12 @@ func newCompiler(newEnv func() (*expr.Env, error)) (*Compiler, error) {
 	if env, err = env.With(ext.Bindings(ext.BindingsVersion(0))); err != nil {
 		return nil, err
 	}
-	// Attributes are of any type: a scalar or a list of them.
-	attribute := expr.Simple(cel.DynType, resourcev1.DeviceAttributeMaxValueLength, 1)
+	attribute := expr.Simple(unknown, resourcev1.DeviceAttributeMaxValueLength, 1)
 	most := int64(resourcev1.ResourceSliceMaxAttributesAndCapacitiesPerDevice)
 	byDomain := func(t *expr.Type) *expr.Type {
 		return expr.BoundedMap(expr.BoundedMap(t, most, resourcev1.DeviceMaxIDLength), most, resourcev1.DeviceMaxDomainLength)
 	}
-	return &Compiler{env: env, known: memory.New[compiled](remembered), device: expr.Object("kubernetes.DRADevice", map[string]*expr.Type{
+	return &Compiler{env: env, unknown: unknown, known: memory.New[compiled](remembered), device: expr.Object("kubernetes.DRADevice", map[string]*expr.Type{
 		"driver":                   expr.Simple(cel.StringType, resourcev1.DriverNameMaxLength, 2),
 		"allowMultipleAllocations": expr.Simple(cel.BoolType, 1, 4),
 		"attributes":               byDomain(attribute),
@@ -78,7 +82,7 @@ func (c *Compiler) Compile(text string) (*Selector, error) {
 		return known.selector, known.err
 	}
 	var out compiled
-	p, err := c.env.Compile(text, expr.Options{Variables: map[string]*expr.Type{"device": c.device}, OrUnknown: true, Unbounded: true})
+	p, err := c.env.Compile(text, expr.Options{Variables: map[string]*expr.Type{"device": c.device}, OrUnknown: true, Unknown: c.unknown, Unbounded: true})
 	if err != nil {
 		out.err = err
 	} else {

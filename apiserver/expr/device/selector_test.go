@@ -73,3 +73,26 @@ func TestSelectors(t *testing.T) {
 	_, err = s.Matches(t.Context(), device.Of("d", &resourcev1.Device{Attributes: map[resourcev1.QualifiedName]resourcev1.DeviceAttribute{"v": {VersionValue: new("one")}}}))
 	require.ErrorContains(t, err, "attribute v: No Major.Minor.Patch elements found")
 }
+
+func TestScalarAttributes(t *testing.T) {
+	scalars, err := device.NewScalarCompiler()
+	require.NoError(t, err)
+	lists, err := device.NewStrictCompiler()
+	require.NoError(t, err)
+	for text, want := range map[string]string{
+		`device.attributes["a"].b`:                   "",
+		`device.attributes["a"].b.matches("a+")`:     "",
+		`device.attributes["a"].b[0]`:                "must evaluate to bool or the unknown type, not dyn",
+		`device.attributes["a"].b.exists(x, x == 1)`: "cannot be range of a comprehension",
+	} {
+		list, err := lists.Compile(text)
+		require.NoError(t, err, text)
+		scalar, err := scalars.Compile(text)
+		if want != "" {
+			require.ErrorContains(t, err, want, text)
+			continue
+		}
+		require.NoError(t, err, text)
+		require.Equal(t, list.MaxCost(), scalar.MaxCost(), text)
+	}
+}

@@ -1,18 +1,23 @@
 package gated
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	resourcev1 "k8s.io/api/resource/v1"
 	schedulingv1beta1 "k8s.io/api/scheduling/v1beta1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/keelson-dev/keelson/apiserver/expr"
+	"github.com/keelson-dev/keelson/apiserver/expr/device"
 )
 
 // set validates a list whose items have unique keys. A limit of 0 means none.
@@ -47,6 +52,35 @@ func skippedOperations(list []resourcev1.SkipNodeOperation, parent *field.Path) 
 		errs = append(errs, field.Invalid(at, list, "NodePrepareResources cannot be skipped unless NodeUnprepareResources is also skipped"))
 	}
 	return errs
+}
+
+// scalarSelectors compiles device selectors again, for attributes that cannot be lists.
+func scalarSelectors() rule {
+	compiler := sync.OnceValues(device.NewScalarCompiler)
+	return recheck(func(s *resourcev1.CELDeviceSelector, parent *field.Path, errs field.ErrorList) field.ErrorList {
+		at := parent.Child("expression")
+		path := at.String()
+		own := func(e *field.Error) bool { return e.Field == path }
+		// An error in an enclosing field, such as a list with too many items, ends validation before the expression.
+		// A duplicate does not, and neither does a change to the spec of a template.
+		above := func(e *field.Error) bool {
+			if e.Type == field.ErrorTypeDuplicate || e.Field == "spec" && strings.HasPrefix(path, "spec.spec.") {
+				return false
+			}
+			return strings.HasPrefix(path, e.Field+".") || strings.HasPrefix(path, e.Field+"[")
+		}
+		if len(s.Expression) > resourcev1.CELSelectorExpressionMaxLength || slices.ContainsFunc(errs, above) && !slices.ContainsFunc(errs, own) {
+			return errs
+		}
+		c, err := compiler()
+		if err != nil {
+			return append(errs, field.InternalError(at, err))
+		}
+		if _, err := c.Compile(s.Expression); err != nil && !errors.Is(err, expr.ErrProgram) {
+			return append(slices.DeleteFunc(errs, own), field.Invalid(at, s.Expression, err.Error()))
+		}
+		return errs
+	})
 }
 
 // dependsOnFractions reports whether an error is one that wholeCapacities checks again.

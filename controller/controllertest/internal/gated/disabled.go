@@ -125,7 +125,7 @@ func disabled() map[string][]rule {
 			drop(func(s *resourcev1.ResourceSliceSpec) { s.SkipNodeOperations = nil }),
 			drop(func(r *resourcev1.DeviceRequestAllocationResult) { r.SkipNodeOperations = nil }),
 		},
-		"DRAListTypeAttributes": {drop(func(a *resourcev1.DeviceAttribute) {
+		"DRAListTypeAttributes": {scalarSelectors(), drop(func(a *resourcev1.DeviceAttribute) {
 			a.IntValues, a.BoolValues, a.StringValues, a.VersionValues = nil, nil, nil, nil
 		})},
 	}

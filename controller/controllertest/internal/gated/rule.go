@@ -18,6 +18,7 @@ type rule struct {
 	drop     func(v any)
 	keep     func(v, sent any)
 	check    func(v any, at *field.Path) field.ErrorList
+	recheck  func(v any, at *field.Path, errs field.ErrorList) field.ErrorList
 	fixed    func(v, old any, at *field.Path) field.ErrorList
 	allow    func(*field.Error) bool
 
@@ -42,6 +43,11 @@ func keep[T any](f func(v, sent *T)) rule {
 // check adds validation.
 func check[T any](f func(*T, *field.Path) field.ErrorList) rule {
 	return rule{of: reflect.TypeFor[T](), check: func(v any, at *field.Path) field.ErrorList { return f(v.(*T), at) }}
+}
+
+// recheck adds validation that sees the errors so far, and returns those that replace them.
+func recheck[T any](f func(*T, *field.Path, field.ErrorList) field.ErrorList) rule {
+	return rule{of: reflect.TypeFor[T](), recheck: func(v any, at *field.Path, errs field.ErrorList) field.ErrorList { return f(v.(*T), at, errs) }}
 }
 
 // immutable rejects updates of a field. T must not occur within a map, since walking one writes to it.
@@ -152,6 +158,9 @@ func (rs rules) validate(own func(obj, old kind.Instance) field.ErrorList, statu
 		for _, r := range rs {
 			if r.check != nil {
 				r.each(obj, status, func(v any, at *field.Path) { errs = append(errs, r.check(v, at)...) })
+			}
+			if r.recheck != nil {
+				r.each(obj, status, func(v any, at *field.Path) { errs = r.recheck(v, at, errs) })
 			}
 			if r.fixed != nil && old != nil {
 				r.pairs(obj, old, status, func(v, was any, at *field.Path) { errs = append(errs, r.fixed(v, was, at)...) })
