@@ -3,6 +3,7 @@ package builtin
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/apiserver/expr"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/gonames"
 )
@@ -156,6 +156,11 @@ func validateResourceSlice(s, old *resourcev1.ResourceSlice) field.ErrorList {
 	if slices.ContainsFunc(spec.Devices, func(d resourcev1.Device) bool { return len(d.Taints)+len(d.ConsumesCounters) > 0 }) {
 		limit = resourcev1.ResourceSliceMaxDevicesWithAdvancedFeatures
 	}
+	if len(spec.Devices) > limit { // setOf skips the devices
+		for i := range spec.Devices {
+			errs = append(errs, validateDeviceShape(&spec.Devices[i], at.Child("devices").Index(i))...)
+		}
+	}
 	return slices.Concat(errs,
 		setOf(spec.Devices, limit, at.Child("devices"), func(d *resourcev1.Device, at *field.Path) field.ErrorList {
 			return append(validateDevice(d, deviceNamed(old, d.Name), at), validateDeviceNodes(d, deref(spec.PerDeviceNodeSelection), at)...)
@@ -207,16 +212,29 @@ func validateDevice(d, old *resourcev1.Device, at *field.Path) field.ErrorList {
 	if old == nil || !same(d.Capacity, old.Capacity) { // even if allowMultipleAllocations changes
 		errs = append(errs, validateDeviceCapacity(d, at.Child("capacity"))...)
 	}
-	for i, t := range d.Taints { // even if there are too many
+	return slices.Concat(errs, validateDeviceShape(d, at),
+		eachOf(d.Taints, resourcev1.DeviceTaintsMaxLength, at.Child("taints"), validateDeviceTaint),
+		validateBindingConditions(d.BindingConditions, d.BindingFailureConditions, at))
+}
+
+// validateDeviceShape has the checks that kube-apiserver makes even if there are too many devices or taints.
+func validateDeviceShape(d *resourcev1.Device, at *field.Path) (errs field.ErrorList) {
+	for name, a := range sorted(d.Attributes) {
+		errs = append(errs, validateOneValue(&a, at.Child("attributes").Key(string(name)))...)
+	}
+	for i, t := range d.Taints {
 		errs = append(errs, validateDeviceEffect(t.Effect, at.Child("taints").Index(i))...)
 	}
-	return slices.Concat(errs,
-		eachOf(d.Taints, resourcev1.DeviceTaintsMaxLength, at.Child("taints"), validateDeviceTaint),
-		setOf(d.ConsumesCounters, resourcev1.ResourceSliceMaxDeviceCounterConsumptionsPerDevice, at.Child("consumesCounters"),
-			func(c *resourcev1.DeviceCounterConsumption, at *field.Path) field.ErrorList {
-				return append(needFormat(validate.ShortName, c.CounterSet, at.Child("counterSet")), validateCounters(c.Counters, at.Child("counters"))...)
-			}, func(c *resourcev1.DeviceCounterConsumption) string { return c.CounterSet }, showItem),
-		validateBindingConditions(d.BindingConditions, d.BindingFailureConditions, at))
+	if n, limit := len(d.BindingConditions), resourcev1.BindingConditionsMaxSize; n > limit {
+		errs = append(errs, field.TooMany(at.Child("bindingConditions"), n, limit))
+	}
+	if n, limit := len(d.BindingFailureConditions), resourcev1.BindingFailureConditionsMaxSize; n > limit {
+		errs = append(errs, field.TooMany(at.Child("bindingFailureConditions"), n, limit))
+	}
+	return append(errs, setOf(d.ConsumesCounters, resourcev1.ResourceSliceMaxDeviceCounterConsumptionsPerDevice, at.Child("consumesCounters"),
+		func(c *resourcev1.DeviceCounterConsumption, at *field.Path) field.ErrorList {
+			return append(needFormat(validate.ShortName, c.CounterSet, at.Child("counterSet")), validateCounters(c.Counters, at.Child("counters"))...)
+		}, func(c *resourcev1.DeviceCounterConsumption) string { return c.CounterSet }, showItem)...)
 }
 
 func validateDeviceCapacity(d *resourcev1.Device, at *field.Path) (errs field.ErrorList) {
@@ -294,10 +312,8 @@ func validateDeviceEffect(effect resourcev1.DeviceTaintEffect, parent *field.Pat
 	return oneOf(effect, parent.Child("effect"), resourcev1.DeviceTaintEffectNoExecute, resourcev1.DeviceTaintEffectNoSchedule, resourcev1.DeviceTaintEffectNone)
 }
 
-// validateDeviceAttribute requires one value, and versions that can be compared.
-func validateDeviceAttribute(a *resourcev1.DeviceAttribute, name resourcev1.QualifiedName, parent *field.Path) (errs field.ErrorList) {
-	at, whole := parent.Key(attributeKey(name)), parent.Key(string(name))
-	var given []string
+// valueFields returns the names of the fields of an attribute that are set.
+func valueFields(a *resourcev1.DeviceAttribute) (given []string) {
 	for i, is := range []bool{
 		a.IntValue != nil, a.BoolValue != nil, a.StringValue != nil, a.VersionValue != nil, len(a.IntValues) > 0, len(a.BoolValues) > 0, len(a.StringValues) > 0, len(a.VersionValues) > 0,
 	} {
@@ -305,13 +321,32 @@ func validateDeviceAttribute(a *resourcev1.DeviceAttribute, name resourcev1.Qual
 			given = append(given, []string{"int", "bool", "string", "version", "ints", "bools", "strings", "versions"}[i])
 		}
 	}
+	return given
+}
+
+func validateOneValue(a *resourcev1.DeviceAttribute, at *field.Path) field.ErrorList {
 	const members = "`int`, `bool`, `string`, `version`, `ints`, `bools`, `strings`, `versions`"
-	if len(given) == 0 {
-		errs = append(errs, field.Invalid(whole, "", "must specify one of: "+members))
-	} else if len(given) > 1 {
-		errs = append(errs, field.Invalid(whole, "{"+strings.Join(given, ", ")+"}", "must specify exactly one of: "+members))
+	switch given := valueFields(a); len(given) {
+	case 0:
+		return field.ErrorList{field.Invalid(at, "", "must specify one of: "+members)}
+	case 1:
+		return nil
+	default:
+		return field.ErrorList{field.Invalid(at, "{"+strings.Join(given, ", ")+"}", "must specify exactly one of: "+members)}
 	}
-	if len(given) != 1 && attributeKey(name) != string(name) { // kube-apiserver reports it under both keys
+}
+
+// semanticVersion is the grammar of semver.org 2.0.0, which puts no bound on numbers.
+var semanticVersion = func() *regexp.Regexp {
+	const number, build = `(0|[1-9]\d*)`, `[\dA-Za-z-]+`
+	const pre = `(` + number + `|\d*[A-Za-z-][\dA-Za-z-]*)`
+	return regexp.MustCompile(fmt.Sprintf(`^%[1]s(\.%[1]s){2}(-%[2]s(\.%[2]s)*)?(\+%[3]s(\.%[3]s)*)?$`, number, pre, build))
+}()
+
+// validateDeviceAttribute checks the strings and versions of an attribute.
+func validateDeviceAttribute(a *resourcev1.DeviceAttribute, name resourcev1.QualifiedName, parent *field.Path) (errs field.ErrorList) {
+	at := parent.Key(attributeKey(name))
+	if given := valueFields(a); len(given) != 1 && attributeKey(name) != string(name) { // kube-apiserver reports it under the shortened key too
 		var value any = ""
 		if len(given) > 1 {
 			value = gonames.Of(*a)
@@ -319,7 +354,7 @@ func validateDeviceAttribute(a *resourcev1.DeviceAttribute, name resourcev1.Qual
 		errs = append(errs, field.Invalid(at, value, "exactly one value must be specified"))
 	}
 	check := func(v string, at *field.Path, version bool) {
-		if _, err := expr.Semver(v); version && err != nil {
+		if version && !semanticVersion.MatchString(v) {
 			errs = append(errs, field.Invalid(at, v, "must be a string compatible with semver.org spec 2.0.0"))
 		}
 		if len(v) > resourcev1.DeviceAttributeMaxValueLength {
