@@ -74,7 +74,7 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 	if !changed {
 		if before := objectmeta.ManagedFields(old.obj); fieldmanager.SameButTime(entries, before) {
 			objectmeta.SetManagedFields(obj, before)
-			stored, raw, err := c.encodeAs(ctx, obj)
+			stored, raw, err := c.encodeAs(ctx, old, obj)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -87,13 +87,13 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 			objectmeta.SetManagedFields(obj, entries)
 		}
 	}
-	stored, raw, err := c.encodeAs(ctx, obj)
+	stored, raw, err := c.encodeAs(ctx, old, obj)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(raw) > maxObjectBytes && len(entries) > 0 && !c.applied {
 		obj.SetManagedFields(nil)
-		if stored, raw, err = c.encodeAs(ctx, obj); err != nil {
+		if stored, raw, err = c.encodeAs(ctx, old, obj); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -108,10 +108,13 @@ func differ(obj, old kind.Instance) bool {
 	return obj.GetGeneration() != old.GetGeneration() || !maps.Equal(obj.GetAnnotations(), old.GetAnnotations()) || !maps.Equal(obj.GetLabels(), old.GetLabels())
 }
 
-func (c *call) encodeAs(ctx context.Context, obj kind.Instance) (kind.Instance, []byte, error) {
+func (c *call) encodeAs(ctx context.Context, old *entry, obj kind.Instance) (kind.Instance, []byte, error) {
 	stored, err := c.stored(ctx, obj)
 	if err != nil {
 		return nil, nil, err
+	}
+	if old != nil && old.stored != nil && old.stored.obj != nil { // it is nil if it cannot be converted
+		stored = c.keepUnwritten(old, obj, stored)
 	}
 	if raw := c.encoded; raw != nil {
 		c.encoded = nil

@@ -3,6 +3,7 @@ package apiserver
 import (
 	"context"
 
+	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -164,6 +165,30 @@ func (c *call) stored(ctx context.Context, obj kind.Instance) (kind.Instance, er
 		return nil, conversionError(ctx, err)
 	}
 	return out, nil
+}
+
+// keepUnwritten returns stored, which was converted from obj, with the spec or status of the old object if the request does not write
+// it: converting there and back may have changed it. If the request does write the spec, such a change counts as a new generation.
+func (c *call) keepUnwritten(old *entry, obj, stored kind.Instance) kind.Instance {
+	hub, was := c.cache.kind, old.stored.obj
+	if !hub.Status || !kind.StatusOf(obj).IsValid() || !kind.StatusOf(stored).IsValid() || kind.MetaOf(stored) == nil {
+		return stored
+	}
+	status := c.req.Subresource == subStatus
+	switch writesSpec := !status && (c.req.Verb == client.Update || c.req.Verb == client.Patch); {
+	case !writesSpec && c.kind.SameSpec(obj, old.obj):
+		kept := hub.Copy(was)
+		*kind.MetaOf(kept) = *kind.MetaOf(stored)
+		hub.KeepStatus(kept, stored)
+		stored = kept
+	case writesSpec && hub.CountsGeneration() && !hub.SameSpec(stored, was):
+		obj.SetGeneration(was.GetGeneration() + 1)
+		stored.SetGeneration(obj.GetGeneration())
+	}
+	if !status && equality.Semantic.DeepEqual(kind.StatusOf(obj).Interface(), kind.StatusOf(old.obj).Interface()) {
+		hub.KeepStatus(stored, was)
+	}
+	return stored
 }
 
 func conversionError(ctx context.Context, err error) error {

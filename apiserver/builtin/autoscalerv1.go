@@ -3,6 +3,7 @@ package builtin
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
@@ -26,12 +27,32 @@ const (
 func autoscalersV1() *kind.Kind {
 	hub := kind.Conversions(kind.HorizontalPodAutoscaler, autoscalerFromV1, autoscalerToV1)
 	return kind.HorizontalPodAutoscalerV1.Version(hub).With(kind.Strategy{
+		Default: adapt(defaultAutoscalerV1),
 		Prepare: together(prepareAutoscalerV1),
 		PrepareStatus: together(func(h, old *autoscalingv1.HorizontalPodAutoscaler) {
 			h.Spec = *old.Spec.DeepCopy()
 			keepAnnotations(&h.ObjectMeta, &old.ObjectMeta, metricsAnnotation, behaviorAnnotation)
 		}),
 	}).Kind()
+}
+
+// defaultAutoscalerV1 applies the defaults of autoscaling/v2. Converting back reorders CPU metrics and drops all but one, so invalid
+// metrics stay as they were sent, for validation to find.
+func defaultAutoscalerV1(h *autoscalingv1.HorizontalPodAutoscaler) {
+	stored, err := autoscalerFromV1(h)
+	if err != nil {
+		return // the write fails when it is converted for the store
+	}
+	defaultAutoscaler(stored)
+	out, err := autoscalerToV1(stored)
+	if err != nil {
+		return
+	}
+	if slices.ContainsFunc(stored.Spec.Metrics, func(m autoscalingv2.MetricSpec) bool { return len(validateMetric(&m, nil)) > 0 }) {
+		out.Spec.TargetCPUUtilizationPercentage = h.Spec.TargetCPUUtilizationPercentage
+		keepAnnotations(&out.ObjectMeta, &h.ObjectMeta, metricsAnnotation)
+	}
+	h.Annotations, h.Spec, h.Status = out.Annotations, out.Spec, out.Status
 }
 
 // prepareAutoscalerV1 treats annotations like the fields that they stand for: those of the spec count as a new generation, those of the status are not written.
