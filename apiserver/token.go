@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -36,24 +37,9 @@ func (c *call) issueToken(ctx context.Context) (*client.Response, error) {
 	if c.req.Name == "" {
 		return nil, badRequest("create serviceaccounts/token: the name of the service account is required")
 	}
-	if asked.Name != "" && asked.Name != c.req.Name {
-		return nil, apierrors.NewInvalid(schema.GroupKind{Group: authenticationv1.GroupName, Kind: "TokenRequest"}, c.req.Name,
-			field.ErrorList{field.Invalid(metadataPath.Child("name"), asked.Name, "must match the service account name if specified")})
-	}
-	self := c.server.Client(authn.System("apiserver"))
-	account, err := client.For(self, kind.ServiceAccount).Get(ctx, c.req.Namespace, c.req.Name)
-	if err != nil {
-		return nil, err
-	}
-	tokens := schema.GroupResource{Group: authenticationv1.GroupName, Resource: "TokenRequest"}
-	if asked.UID != "" && asked.UID != account.UID {
-		return nil, apierrors.NewConflict(tokens, account.Name,
-			errors.New("the UID in the token request ("+string(asked.UID)+") does not match the UID of the service account ("+string(account.UID)+")"))
-	}
 	req := asked.DeepCopy()
 	req.TypeMeta = metav1.TypeMeta{APIVersion: authenticationv1.SchemeGroupVersion.String(), Kind: "TokenRequest"}
-	req.Name, req.Namespace, req.UID, req.CreationTimestamp = account.Name, account.Namespace, account.UID, now()
-	req.Status = authenticationv1.TokenRequestStatus{}
+	req.Namespace = c.req.Namespace
 	r := c.admissionRequest(client.Create, req, nil)
 	c.owners(req, beforeAdmission)
 	admitted, err := c.mutate(ctx, r) // before the defaults: what a node may ask for depends on what it has asked for
@@ -63,6 +49,22 @@ func (c *call) issueToken(ctx context.Context) (*client.Response, error) {
 	if req, ok = admitted.(*authenticationv1.TokenRequest); !ok {
 		return nil, replaced(admitted)
 	}
+	if req.Name != "" && req.Name != c.req.Name {
+		return nil, apierrors.NewInvalid(schema.GroupKind{Group: authenticationv1.GroupName, Kind: "TokenRequest"}, c.req.Name,
+			field.ErrorList{field.Invalid(metadataPath.Child("name"), req.Name, "must match the service account name if specified")})
+	}
+	self := c.server.Client(authn.System("apiserver"))
+	account, err := client.For(self, kind.ServiceAccount).Get(ctx, c.req.Namespace, c.req.Name)
+	if err != nil {
+		return nil, err
+	}
+	tokens := schema.GroupResource{Group: authenticationv1.GroupName, Resource: "TokenRequest"}
+	if req.UID != "" && req.UID != account.UID {
+		return nil, apierrors.NewConflict(tokens, account.Name,
+			errors.New("the UID in the token request ("+string(req.UID)+") does not match the UID of the service account ("+string(account.UID)+")"))
+	}
+	req.Name, req.Namespace, req.UID, req.CreationTimestamp = account.Name, account.Namespace, account.UID, now()
+	req.Status = authenticationv1.TokenRequestStatus{}
 	if len(req.Spec.Audiences) == 0 {
 		req.Spec.Audiences = c.server.tokens.Audiences()
 	}
@@ -98,6 +100,35 @@ func validateTokenRequest(req *authenticationv1.TokenRequest) (errs field.ErrorL
 		errs = append(errs, field.Invalid(at, seconds, "may not specify a duration less than 10 minutes"))
 	case seconds > maxTokenSeconds:
 		errs = append(errs, field.Invalid(at, seconds, "may not specify a duration larger than 2^32 seconds"))
+	}
+	if !namesWebhooks(req.Spec.BoundObjectRef) {
+		return errs
+	}
+	if len(req.Spec.Audiences) != 1 {
+		errs = append(errs, field.Invalid(field.NewPath("spec", "audiences"), req.Spec.Audiences, "must be length 1 when bound to a webhook config"))
+	}
+	return append(errs, validateAttestations(req.Spec.Attestations, field.NewPath("spec", "attestations"))...)
+}
+
+// validateAttestations requires a token for webhooks to name exactly one API group, or "*".
+func validateAttestations(all map[string]authenticationv1.AttestationValue, at *field.Path) (errs field.ErrorList) {
+	const key = "admissionReviewAPIGroups"
+	if len(all) != 1 {
+		return field.ErrorList{field.Invalid(at, all, "webhook bound requests require exactly one "+key+" attestation")}
+	}
+	for name, groups := range all {
+		switch at := at.Key(name); {
+		case name != key:
+			errs = append(errs, field.NotSupported(at, name, []string{key}))
+		case len(groups) != 1:
+			errs = append(errs, field.Invalid(at, groups, "must specify a single value"))
+		case groups[0] == "":
+			errs = append(errs, field.Invalid(at.Index(0), "", "may not be an empty string"))
+		case groups[0] != "*":
+			for _, reason := range validation.IsDNS1123Subdomain(groups[0]) {
+				errs = append(errs, field.Invalid(at.Index(0), groups[0], "must specify a valid API Group: "+reason))
+			}
+		}
 	}
 	return errs
 }
