@@ -1,6 +1,7 @@
 package admission_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,7 +65,7 @@ func TestNamespaceLifecycle(t *testing.T) {
 		"create":               {alive, admission.Request{Verb: client.Create, Kind: pod, Namespace: "shop"}, ""},
 		"create, missing":      {nil, admission.Request{Verb: client.Create, Kind: pod, Namespace: "shop"}, metav1.StatusReasonNotFound},
 		"create, terminating":  {dying, admission.Request{Verb: client.Create, Kind: pod, Namespace: "shop"}, metav1.StatusReasonForbidden},
-		"subresource":          {dying, admission.Request{Verb: client.Create, Kind: pod, Subresource: "eviction", Namespace: "shop"}, ""},
+		"subresource":          {dying, admission.Request{Verb: client.Create, Kind: pod, Subresource: "eviction", Namespace: "shop"}, metav1.StatusReasonForbidden},
 		"update, terminating":  {dying, admission.Request{Verb: client.Update, Kind: pod, Namespace: "shop"}, ""},
 		"cluster scope":        {nil, admission.Request{Verb: client.Create, Kind: kind.Node.Kind()}, ""},
 		"a namespace itself":   {nil, admission.Request{Verb: client.Create, Kind: ns, Name: "shop"}, ""},
@@ -74,7 +75,7 @@ func TestNamespaceLifecycle(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := admission.NamespaceLifecycle(one{ns: tc.ns})
-			err := admission.Chain{p}.Validate(t.Context(), &tc.req)
+			err := cmp.Or(admission.Chain{p}.Mutate(t.Context(), &tc.req), admission.Chain{p}.Validate(t.Context(), &tc.req))
 			require.Equal(t, tc.want == "", err == nil, "%v", err)
 			require.Equal(t, tc.want, apierrors.ReasonForError(err))
 		})

@@ -296,6 +296,7 @@ func (r *nodeGroups) drainNode(ctx context.Context, name, group string) error {
 		switch {
 		case err == nil:
 			r.recorder.Event(p, corev1.EventTypeNormal, "ScaleDown", "Deleting the pod: its node %s leaves", name)
+		case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause): // the pod is deleted with its namespace
 		case !apierrors.IsTooManyRequests(err) && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err): // a budget lets it go later
 			errs = append(errs, err)
 		}
