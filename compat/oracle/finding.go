@@ -39,7 +39,7 @@ func Diff(steps Sequence, want, got Answer) (found []Finding, diverged bool) {
 	for i := range found {
 		f := &found[i]
 		if f.Reason == "" && !lenient(want, got) {
-			f.Reason = intendedReason(steps, *f)
+			f.Reason = intendedReason(steps, want, *f)
 		}
 		diverged = diverged || stored && want.Succeeded() && !strings.HasPrefix(f.Signature, "warning")
 	}

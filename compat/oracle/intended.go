@@ -3,6 +3,7 @@ package oracle
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -36,7 +37,7 @@ var intendedFindings = []intended{
 		"The options of a stream are checked before the node agent is asked, and an error lists the pod's containers."},
 	{regexp.MustCompile(`(reviews|/token)\b.*\n(owner |(missing|value of|extra) .*managedFields|cause text: metadata: Invalid value)`), "A review or token is answered and not stored, so it has no managedFields."},
 	{regexp.MustCompile(`/tokenreviews.*\nvalue of body.status.error\n`), "A TokenReview says what is wrong with the token."},
-	{regexp.MustCompile(`(?s)^PATCH .*\n(patched object does not decode|status 422, not 200: patch: Invalid value.*)\n.*cannot unmarshal number \d+ into`), "A patch with an integer that is too large is rejected. kube-apiserver's strategic merge wraps it around."},
+	{regexp.MustCompile(`(?s)^PATCH .*\n(patched object does not decode|status 422, not \d+: .*)\n.*cannot unmarshal number \d+ into`), "A patch with an integer that is too large is rejected. kube-apiserver's strategic merge wraps it around."},
 	{regexp.MustCompile(`\ncause text: .*(pod updates may not change|status.devices: Duplicate value|\n.*Invalid value: [\[{].*field is immutable)`),
 		"A changed object is quoted with the fields of its public Go type. kube-apiserver quotes its internal type, which orders them differently."},
 	{regexp.MustCompile(`/jobs.*\ncause extra: metadata.labels: Invalid value: (a valid label|must be no more)`), "A name that is not a label value is also reported at the Job's own labels, which are those of its pods."},
@@ -49,6 +50,9 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`\nonly 64 causes\n`), "An error lists at most 64 causes and says how many more there are."},
 	{regexp.MustCompile(`\nextra body.items\n.*Keelson \[\]$`), "A list without items has an empty list of them, never null."},
 	{regexp.MustCompile(`/admissionregistration.k8s.io/.*\ncause missing: \S*[eE]xpression: Invalid value`), "CEL expressions of policies and webhooks are compiled once the rest of the object is valid."},
+	{regexp.MustCompile(`/flowcontrol.apiserver.k8s.io/.*\ncause missing: .*must equal the fixed value`), "The spec of a mandatory object is compared with its fixed value once it is valid."},
+	{regexp.MustCompile(`^(PUT|PATCH) .*\n(status 422, not 200|cause extra): .*allowPrivilegeEscalation. to false and .Add. CAP_SYS`),
+		"A pod template cannot combine CAP_SYS_ADMIN with allowPrivilegeEscalation: false. If it had the capability before, kube-apiserver accepts it, and then rejects its pods."},
 	{regexp.MustCompile(`\ncause (missing|extra): service.name(space)?: Required value\n`), "The missing field of a webhook's service is named. kube-apiserver swaps name and namespace."},
 	{regexp.MustCompile(`customresourcedefinitions.*\ncause text: (spec.versions: Invalid value: must (have exactly one|contain unique)|\S+: Invalid value: (only _ fields|must only have a single schema))`), "The error names the versions or the keyword. kube-apiserver quotes whole schemas in its internal Go form."},
 	{regexp.MustCompile(`(?s)customresourcedefinitions.*\ncause text: .*selfType\d`), "kube-apiserver puts the current time in the CEL type names of a schema."},
@@ -69,8 +73,6 @@ var intendedFindings = []intended{
 		"In a write to the status, default labels come from the stored pod template. kube-apiserver may take them from the template that it then drops."},
 	{regexp.MustCompile(`^PATCH .*\n((extra \S*\n.*Keelson nothing|owner extra: \S*\n\.status\S*(Time|At): .*)$|resourceVersion unchanged is true.*\n.*last\w+Time":null)`),
 		"A patch keeps a zero timestamp that it does not name. kube-apiserver loses it in converting the object to JSON."},
-	{regexp.MustCompile(`/services/.*\n(((missing|extra|owner \w+:) \S*|status 409, not \d+: Apply failed with _ conflict: .*)internalTrafficPolicy\n|resourceVersion unchanged is true.*\n.*"type":"ExternalName")`),
-		"An ExternalName Service does not store internalTrafficPolicy. kube-apiserver stores it, and hides it in most responses."},
 	{regexp.MustCompile(`^(PUT|PATCH) \S*/replicationcontrollers/.*\nwarning (missing|extra|text): .*\n.*spec\.template\.`), "Warnings are about the new pod template. For this kind, kube-apiserver checks the old one."},
 	{regexp.MustCompile(`^DELETE \S*Selector=.*\nstatus 422, not 400: .*\n.*Keelson 422 DeleteOptions|^GET .*\nmessage of 400: .*\n.*Keelson "(invalid resource version|Unable to convert to Table)|/log\?.*\nstatus 40[04], not 422: .*\nkube-apiserver 422 PodLogOptions`),
 		"Of two unrelated mistakes in the options of a request, Keelson reports the one and kube-apiserver the other."},
@@ -123,15 +125,36 @@ var intendedAfter = []struct {
 		"A template whose fieldsV1 is not an object does not affect the owners of other fields. kube-apiserver stops tracking all of them."}},
 	{regexp.MustCompile(`dryRun.*\n$`), intended{regexp.MustCompile(`^DELETE .*\nkind Status, not `),
 		"A dry run of a delete gets the response of a real one. kube-apiserver returns the object if the delete removes its last finalizer."}},
+	{regexp.MustCompile(`ExternalName`), intended{regexp.MustCompile(`/services/.*\n((missing |extra |owner \w+: |status 409, not ).*internalTrafficPolicy|resourceVersion unchanged is true|extra metadata.managedFields.time\n)`),
+		"An ExternalName Service does not store internalTrafficPolicy. kube-apiserver stores it, and hides it in most responses."}},
+	{regexp.MustCompile(`/nodes/\S*/status.*allocatable`), intended{regexp.MustCompile(`/nodes/.*\nresourceVersion unchanged is true`),
+		"Defaults are stored at once. kube-apiserver fills an empty allocatable from capacity on reads, and stores it with the next write."}},
 	{regexp.MustCompile(`/eviction`), intended{regexp.MustCompile(`/pods\?watch.*\nvalue of body.events: ` + oneMoreModified() + `\n`),
 		"An eviction is one write, so a crash cannot leave it half done. kube-apiserver sends one event for the condition and one for the deletion."}},
 }
 
-// lastSendsEmpty matches an empty list or map in the last step, or the removal of an item that may be a list's only one.
-var lastSendsEmpty = regexp.MustCompile(`(:\[\]|:\{\}|\]","value":null,"remove").*\n$`)
+// lastSendsEmpty matches an empty list or map in the last step.
+var lastSendsEmpty = regexp.MustCompile(`(:\[\]|:\{\}).*\n$`)
+
+// changes returns what a step sends of its own. A removal counts as an empty list if the answer lacks what it was removed from.
+func changes(step Step, answer any) string {
+	edits := slices.Clone(step.Edits)
+	for i, e := range edits {
+		if path := SplitPath(e.Path); e.Remove && answer != nil && len(path) > 1 && At(answer, path[:len(path)-1]) == nil {
+			edits[i].Value = []any{}
+		}
+	}
+	switch {
+	case len(edits) == 0:
+		return text(step.Body)
+	case step.From != "":
+		return text(edits)
+	}
+	return text(step.Body) + text(edits)
+}
 
 // intendedReason returns why a finding about the last of the steps is intended, or "".
-func intendedReason(steps Sequence, f Finding) string {
+func intendedReason(steps Sequence, want Answer, f Finding) string {
 	last := steps[len(steps)-1]
 	found := last.Method + " " + last.Path + "\n" + f.Signature + "\n" + f.Detail
 	for _, i := range intendedFindings {
@@ -140,13 +163,10 @@ func intendedReason(steps Sequence, f Finding) string {
 		}
 	}
 	var sent strings.Builder
-	for _, step := range steps {
-		changes := step.Body
-		if len(step.Edits) > 0 {
-			changes = step.Edits
-		}
-		fmt.Fprintln(&sent, step.Path, text(changes))
+	for _, step := range steps[:len(steps)-1] {
+		fmt.Fprintln(&sent, step.Path, changes(step, nil))
 	}
+	fmt.Fprintln(&sent, last.Path, changes(last, want.Body))
 	for _, i := range intendedAfter {
 		if i.match.MatchString(found) && i.sent.MatchString(sent.String()) {
 			return i.reason
