@@ -78,7 +78,7 @@ var intendedFindings = []intended{
 		"Of two unrelated mistakes in the options of a request, Keelson reports the one and kube-apiserver the other."},
 	{regexp.MustCompile(`/(poddisruptionbudgets|api/v1/\S*events|certificatesigningrequests).*\ncause extra: (metadata|ownerReferences)\.|/podcertificaterequests.*\ncause extra: status: .*\n.*kube-apiserver \[\]$`), "Errors in metadata are reported with all others. For these kinds, kube-apiserver reports some of them only before or after the rest."},
 	{regexp.MustCompile(`\nstatus 403, not 500: invalid resource name.*\n.*RuntimeClass`), "A pod whose runtimeClassName cannot be a name is rejected like one with an unknown class. kube-apiserver returns 500."},
-	{regexp.MustCompile(`\ncause text: .*\n.*undeclared reference to 'variables'`), "The error names the missing variable of a policy, even if the policy has none."},
+	{regexp.MustCompile(`\ncause text: .*expected type of field.*\n.* is '' but`), "A CEL error names the expected type of a field. kube-apiserver names none."},
 	{regexp.MustCompile(`(?s)/tokenreviews.*\n(missing body.status.(authenticated|audiences|user)|extra body.status.error)\n`), "A blank token is not authenticated. kube-apiserver reports it as authenticated, for the anonymous user."},
 	{regexp.MustCompile(`^PATCH .*\n.*\nkube-apiserver.*error converting YAML to JSON: yaml: did not find expected ',' or '}'|^PATCH .*\nmessage of 400: error decoding patch: error converting YAML to JSON: yaml: did not find expected`),
 		"A key of more than 1,024 bytes in an applied JSON document is rejected by validation. kube-apiserver's YAML parser fails on it."},
