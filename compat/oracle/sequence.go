@@ -14,7 +14,7 @@ import (
 	kjson "k8s.io/apimachinery/pkg/util/json"
 )
 
-// Sequence is a few requests that depend on nothing but each other. Their paths and bodies may contain:
+// Sequence is a few requests that depend on nothing but each other. Their paths, headers and bodies may contain:
 //
 //	${id}          a DNS label that is unique to this run of the sequence
 //	${ip}          an IPv6 address that is unique in the same way
@@ -34,6 +34,8 @@ type Step struct {
 	Type   string `json:"type,omitempty"`   // Content-Type; empty means JSON, which is also sent if the body has no protobuf form
 	Accept string `json:"accept,omitempty"` // empty means JSON
 	Body   any    `json:"body,omitempty"`   // a string is sent as it is
+	// Header has further request headers, such as Impersonate-User.
+	Header http.Header `json:"header,omitempty"`
 	// From names a kind. The server's own latest answer of that kind, if there is one, replaces Body.
 	From  string `json:"from,omitempty"`
 	Edits []Edit `json:"edits,omitempty"` // applied to the body
@@ -96,6 +98,11 @@ func (r *run) request(step Step) (request, error) {
 		return text
 	}
 	out := request{method: step.Method, path: fill(step.Path), header: http.Header{}}
+	for name, values := range step.Header {
+		for _, v := range values {
+			out.header.Add(name, fill(v))
+		}
+	}
 	if step.Accept != "" {
 		out.header.Set("Accept", step.Accept)
 	}
