@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/managedfields"
 
@@ -24,6 +25,9 @@ func (c *call) admissionRequest(verb client.Verb, obj, old kind.Instance) *admis
 		Kinds: c.server.Kinds(), Authorizer: c.server.authorizer,
 	}
 	c.trace.plugins(r)
+	if c.blind && c.kind.Group == rbacv1.GroupName {
+		r.Memory = map[any]any{objectmeta.Blind{}: true}
+	}
 	if verb == client.Delete {
 		r.Delete = &c.req.Delete
 	}
@@ -51,8 +55,13 @@ func (c *call) mutate(ctx context.Context, r *admission.Request) (_ kind.Instanc
 	return r.Object, nil
 }
 
-// validate asks the plugins whether they accept what is written.
+// validate asks the plugins whether they accept what is written. An update or an apply that creates the object is first authorized for that.
 func (c *call) validate(ctx context.Context, r *admission.Request) error {
+	if r.Verb == client.Create && c.req.Verb != client.Create {
+		if err := c.authorize(ctx, client.Create); err != nil {
+			return refusal(r, err)
+		}
+	}
 	traced, span := tracing.Child(ctx, c.server.tracer, "validating admission")
 	err := c.server.admission.Validate(traced, r)
 	tracing.End(span, err)

@@ -35,9 +35,7 @@ func (c *call) apply(ctx context.Context) (*client.Response, error) {
 				return obj, c.agree(obj)
 			})
 		}
-		if err := c.authorize(ctx, client.Create); err != nil {
-			return nil, err
-		}
+		c.blind = true
 		resp, err := c.createFrom(ctx, func() (kind.Instance, error) { return c.applyNew(ctx, configuration) })
 		if !apierrors.IsAlreadyExists(err) {
 			return resp, err

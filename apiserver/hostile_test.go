@@ -143,7 +143,7 @@ func TestResourceNames(t *testing.T) {
 		{client.List, "metadata.name=a,metadata.name=b", 0},
 		{client.DeleteCollection, "", -1},
 		{client.DeleteCollection, "metadata.name=b", -1},
-		{client.DeleteCollection, "metadata.name=a", 1},
+		{client.DeleteCollection, "metadata.name=a", -1},
 	} {
 		resp, err := ann.Do(t.Context(), &client.Request{Verb: tt.verb, Kind: pods.Kind(), Namespace: "default", List: metav1.ListOptions{FieldSelector: tt.selector}})
 		if tt.items < 0 {

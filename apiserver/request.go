@@ -44,6 +44,7 @@ type call struct {
 	req      client.Request     // a shallow copy; Object is still the caller's
 	taken    bool               // req.Object is the server's own, and has been changed
 	applied  bool               // the object is the outcome of a server-side apply, which has settled who manages its fields
+	blind    bool               // an update or a patch lacks the metadata that a read of the object returns, or there is no object
 	warnings []string           // of the last attempt
 	sloppy   []error            // how a patch is written, where that is not an error by itself
 	ignored  []string           // fields of a patch that do not exist, when the client wants a warning only
@@ -221,7 +222,8 @@ func (c *call) authorize(ctx context.Context, verb client.Verb) error {
 	if c.server.authorizer == nil {
 		return nil
 	}
-	d, err := c.server.authorizer.Authorize(ctx, c.attributes(verb))
+	a := c.attributes(verb)
+	d, err := c.server.authorizer.Authorize(ctx, a)
 	if err == nil && d.Allowed {
 		return nil
 	}
@@ -230,8 +232,8 @@ func (c *call) authorize(ctx context.Context, verb client.Verb) error {
 		resource += "/" + c.req.Subresource
 	}
 	where := "at the cluster scope"
-	if c.req.Namespace != "" {
-		where = fmt.Sprintf("in the namespace %q", c.req.Namespace)
+	if a.Namespace != "" {
+		where = fmt.Sprintf("in the namespace %q", a.Namespace)
 	}
 	why := fmt.Errorf("User %q cannot %s resource %q in API group %q %s", c.user.Name, verb, resource, c.kind.Group, where)
 	if err != nil {
@@ -239,7 +241,7 @@ func (c *call) authorize(ctx context.Context, verb client.Verb) error {
 	} else if d.Reason != "" {
 		why = fmt.Errorf("%w: %s", why, d.Reason)
 	}
-	return apierrors.NewForbidden(c.kind.GroupResource(), c.req.Name, why)
+	return apierrors.NewForbidden(c.kind.GroupResource(), a.Name, why)
 }
 
 // attributes are what the authorizer is asked about.
@@ -250,6 +252,9 @@ func (c *call) attributes(verb client.Verb) authz.Attributes {
 	}
 	if c.req.Verb == client.Create && c.req.Subresource == "" {
 		a.Name = "" // The URL of a POST has no name. An update or an apply that creates the object is authorized with its name.
+	}
+	if c.kind.Plural == "namespaces" && !c.kind.Namespaced { // A RoleBinding in a namespace applies to the Namespace itself.
+		a.Namespace = a.Name
 	}
 	if verb == client.List || verb == client.Watch || verb == client.DeleteCollection {
 		c.restrict(&a)
@@ -263,7 +268,7 @@ func (c *call) restrict(a *authz.Attributes) {
 	if text := c.req.List.FieldSelector; text != "" {
 		if sel, err := fields.ParseSelector(text); err == nil {
 			a.Fields = sel.Requirements()
-			if name, ok := sel.RequiresExactMatch("metadata.name"); ok && a.Name == "" {
+			if name, ok := sel.RequiresExactMatch("metadata.name"); ok && a.Name == "" && a.Verb != string(client.DeleteCollection) {
 				a.Name = name
 			}
 		}

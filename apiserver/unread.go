@@ -208,8 +208,14 @@ func (c *call) unreadableList(ctx context.Context, failed []failure) error {
 
 // deleteUnread deletes an object that can't be read, and so has no finalizers, preconditions or admission that could be asked.
 func (c *call) deleteUnread(ctx context.Context) (*client.Response, error) {
-	if err := c.authorize(ctx, verbIgnoreReadErrors); err != nil {
-		return nil, err
+	if c.server.authorizer != nil {
+		d, err := c.server.authorizer.Authorize(ctx, c.attributes(verbIgnoreReadErrors))
+		if err == nil && !d.Allowed {
+			err = fmt.Errorf("not permitted to do %q, reason: %s", verbIgnoreReadErrors, d.Reason)
+		}
+		if err != nil {
+			return nil, apierrors.NewForbidden(c.kind.GroupResource(), c.req.Name, err)
+		}
 	}
 	for {
 		_, err := c.current(ctx)

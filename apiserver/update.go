@@ -44,9 +44,7 @@ func (c *call) createByUpdate(ctx context.Context) (*client.Response, error) {
 	if _, err := c.current(ctx); !apierrors.IsNotFound(err) {
 		return nil, err
 	}
-	if err := c.authorize(ctx, client.Create); err != nil {
-		return nil, err
-	}
+	c.blind = true
 	resp, err := c.createFrom(ctx, func() (kind.Instance, error) {
 		obj, err := c.object()
 		if err != nil {
@@ -136,6 +134,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		return nil, apierrors.NewInvalid(schema.GroupKind{Group: c.kind.Group, Kind: c.kind.Plural}, c.req.Name, field.ErrorList{
 			field.Invalid(metadataPath.Child("resourceVersion"), 0, "must be specified for an update")})
 	}
+	c.blind = obj.GetResourceVersion() == "" || obj.GetUID() == "" || !obj.GetCreationTimestamp().Time.Equal(old.GetCreationTimestamp().Time)
 	whole := c.req.Subresource == "" || c.req.Subresource == subScale
 	part, partial := c.kind.Parts[c.req.Subresource]
 	managed := c.applied

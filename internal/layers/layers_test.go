@@ -89,7 +89,7 @@ var rules = []rule{
 	{"apiserver/authn/webhook", []string{"internal/memory", "apiserver/hook", "apiserver/authn"}, "the service is asked about tokens alone"},
 	{"apiserver/authz", []string{"internal/memory", "apiserver/hook", "apiserver/kind", "apiserver/client", "apiserver/authn"}, "a decision about attributes"},
 	{"apiserver/audit", []string{"apiserver/kind", "apiserver/authn", "apiserver/authz"}, "a record of requests, whoever carries them"},
-	{"apiserver/authz/guard", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission"}, "plugins that see to what an authorizer can't"},
+	{"apiserver/authz/guard", []string{"internal/objectmeta", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission"}, "plugins that see to what an authorizer can't"},
 	{"apiserver/admission", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz"}, "plugins see requests, not the server"},
 	{"apiserver/quota", []string{"apiserver/kind"}, "what objects count for is the same for the server and for controllers"},
 	{"apiserver/flow", []string{"internal/gonames", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission"}, "who is served first, whatever is served"},

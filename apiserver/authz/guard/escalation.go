@@ -8,12 +8,14 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/objectmeta"
 )
 
 // Escalation refuses a Role or ClusterRole with rights that its writer does not have, unless all lets them escalate the role, and a binding to a
@@ -29,7 +31,7 @@ type escalation struct {
 }
 
 func (e escalation) check(ctx context.Context, r *admission.Request) error {
-	if r.Kind.Group != rbacv1.GroupName || r.Verb == client.Delete || r.User.In(authn.GroupMasters) || sameButOwners(r) {
+	if r.Kind.Group != rbacv1.GroupName || r.Verb == client.Delete || r.User.In(authn.GroupMasters) || !blind(r) && sameButOwners(r) {
 		return nil
 	}
 	switch obj := r.Object.(type) {
@@ -47,6 +49,14 @@ func (e escalation) check(ctx context.Context, r *admission.Request) error {
 		return e.binding(ctx, r, obj.RoleRef)
 	}
 	return nil
+}
+
+// blind reports whether a PUT or a patch was made without the stored object's metadata. That counts as a change.
+func blind(r *admission.Request) bool { return r.Memory[objectmeta.Blind{}] != nil }
+
+// forbidden is like admission.Forbidden, but does not present a generateName as the name.
+func forbidden(r *admission.Request, why string) error {
+	return apierrors.NewForbidden(r.Kind.GroupResource(), r.Object.GetName(), errors.New(why))
 }
 
 func collects(r *rbacv1.ClusterRole) bool {
@@ -67,17 +77,17 @@ func sameButOwners(r *admission.Request) bool {
 
 func (e escalation) role(ctx context.Context, r *admission.Request, rules []rbacv1.PolicyRule, aggregates bool) error {
 	name := r.Name
-	if r.Verb == client.Create {
-		name = "" // the name of what does not exist yet grants nothing
+	if r.Verb == client.Create && !blind(r) {
+		name = "" // The URL of a POST has no name.
 	}
-	if e.may(ctx, r, "escalate", r.Kind, name) {
+	if e.may(ctx, r, "escalate", r.Kind.GroupResource(), name) {
 		return nil
 	}
 	if err := e.holds(ctx, r, rules); err != nil {
 		return err
 	}
 	if aggregates && e.holds(ctx, r, authz.Everything()) != nil { // which it may come to grant
-		return admission.Forbidden(r, "must have cluster-admin privileges to use the aggregationRule")
+		return forbidden(r, "must have cluster-admin privileges to use the aggregationRule")
 	}
 	return nil
 }
@@ -91,7 +101,7 @@ func (e escalation) binding(ctx context.Context, r *admission.Request, ref rbacv
 	default:
 		return nil // validation says more
 	}
-	if e.may(ctx, r, "bind", to, ref.Name) {
+	if e.may(ctx, r, "bind", schema.GroupResource{Group: ref.APIGroup, Resource: to.Plural}, ref.Name) {
 		return nil
 	}
 	rules, err := e.rbac.RulesOf(ctx, ref, r.Namespace)
@@ -105,9 +115,9 @@ func (e escalation) binding(ctx context.Context, r *admission.Request, ref rbacv
 }
 
 // may asks for one of the verbs that have a meaning for roles alone. An error counts as no.
-func (e escalation) may(ctx context.Context, r *admission.Request, verb string, k *kind.Kind, name string) bool {
+func (e escalation) may(ctx context.Context, r *admission.Request, verb string, roles schema.GroupResource, name string) bool {
 	d, err := e.all.Authorize(ctx, authz.Attributes{
-		User: r.User, Verb: verb, Group: rbacv1.GroupName, Version: "*", Resource: k.Plural, Namespace: r.Namespace, Name: name,
+		User: r.User, Verb: verb, Group: roles.Group, Version: "*", Resource: roles.Resource, Namespace: r.Namespace, Name: name,
 	})
 	return err == nil && d.Allowed
 }
@@ -123,5 +133,5 @@ func (e escalation) holds(ctx context.Context, r *admission.Request, rules []rba
 	if err != nil {
 		why += fmt.Sprintf("; resolution errors: [%v]", err)
 	}
-	return admission.Forbidden(r, why)
+	return forbidden(r, why)
 }
