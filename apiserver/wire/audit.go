@@ -11,7 +11,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/authz"
 )
 
 // headerAuditID names a request in the logs of both sides.
@@ -35,15 +34,8 @@ func identified(w http.ResponseWriter, r *http.Request) {
 
 // audit begins the record of a request, once its sender is known or refused.
 func (h *Handler) audit(w *response, r *http.Request, segments []string, user authn.User, refused error) {
-	a := authz.Attributes{User: user, Verb: strings.ToLower(r.Method), Path: r.URL.Path}
-	if p, ok := parseResource(segments); ok {
-		a = wanted(r, user, p)
-		switch p.subresource {
-		case "attach", "exec", "log", "portforward", "proxy":
-			w.stream = true
-		}
-		w.stream = w.stream || a.Verb == "watch"
-	}
+	a := requested(r, segments, user)
+	w.stream = w.stream || streams(a.Subresource) || a.Verb == "watch"
 	q := audit.Request{ID: w.Header().Get(headerAuditID), URI: r.URL.RequestURI(), UserAgent: r.UserAgent(), Received: time.Now(), Attributes: a}
 	for _, ip := range utilnet.SourceIPs(r) {
 		q.SourceIPs = append(q.SourceIPs, ip.String())

@@ -23,13 +23,16 @@ func (c *call) connect() error {
 	if !slices.Contains(methods(c.path.subresource), c.r.Method) {
 		return methodNotAllowed()
 	}
-	verb := "create"                                                        // whatever the method: an upgraded GET does as much as a POST
-	agent := c.kind.Is(kind.Node.Kind()) && c.r.Header.Get("Upgrade") != "" // which executes and forwards for whoever is passed on to it
-	if c.path.subresource == "log" || c.path.subresource == "proxy" && !agent {
-		verb = c.verb(false)
-	}
+	verb := c.verb(false)
 	if err := c.h.allowed(c.r.Context(), c.attributes(verb)); err != nil {
 		return err
+	}
+	// A GET that opens a stream does as much as a POST, so it needs both verbs. So does one that a node agent gets through the proxy.
+	agent := c.kind.Is(kind.Node.Kind()) && c.r.Header.Get("Upgrade") != ""
+	if verb != "create" && c.path.subresource != "log" && (c.path.subresource != "proxy" || agent) {
+		if err := c.h.allowed(c.r.Context(), c.attributes("create")); err != nil {
+			return err
+		}
 	}
 	nodes := c.h.cfg.Nodes
 	if nodes == nil {

@@ -18,7 +18,6 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
 )
@@ -78,13 +77,7 @@ func (h *Handler) delegated(w *response, r *http.Request, user authn.User, p res
 	if c.explains() {
 		return apierrors.NewBadRequest(fmt.Sprintf("explain: another API server has %s, and might carry the request out; nothing was done", d.GroupVersion))
 	}
-	verb := c.verb(p.name == "")
-	if p.watch {
-		verb = "watch"
-	}
-	a := authz.Attributes{
-		User: user, Verb: verb, Group: p.group, Version: p.version, Resource: p.resource, Subresource: p.subresource, Namespace: p.namespace, Name: p.name,
-	}
+	a := p.wanted(r.Method, q, user)
 	if err := h.allowed(r.Context(), a); err != nil {
 		return err
 	}

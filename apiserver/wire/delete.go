@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"cmp"
 	"net/http"
 	"net/url"
 
@@ -87,7 +86,7 @@ func (c *call) deleteCollection() error {
 		}
 	}
 	if c.req.List, err = listOptions(q); err != nil {
-		return cmp.Or(c.authorized(client.DeleteCollection), err)
+		return err
 	}
 	if err := c.deleteOptions(client.DeleteCollection); err != nil {
 		return err

@@ -14,7 +14,7 @@
 // # Who is asked
 //
 // The Authenticator says who a request is from. Requests for resources are authorized by the client they are given
-// to, and not a second time here. Authorizer is asked for what never reaches a client: paths that are no resources
+// to. Authorizer is asked before a body is read, when a request is rejected, and for what never reaches a client: paths that are no resources
 // (/version, discovery, /openapi, /healthz), impersonation, and the pod subresources that node agents answer.
 // Executing something through nodes/proxy takes the right to create it, also where a GET asks; kube-apiserver lets who may get it.
 // Health and version may be read by anybody whom the Authorizer does not refuse.

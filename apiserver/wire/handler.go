@@ -320,7 +320,7 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		return err
 	}
 	sender := user
-	user, err = h.impersonate(r, user)
+	user, err = h.impersonate(r, segments, user)
 	if err != nil {
 		return err
 	}
@@ -356,14 +356,11 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	if _, err := timeout(r.URL.Query()); err != nil {
 		return err
 	}
-	path := r.URL.Path
-	if path == "" {
-		path = "/" // an authorizer would take an empty one for a resource's
-	}
-	if err := h.allowed(r.Context(), authz.Attributes{User: user, Verb: strings.ToLower(r.Method), Path: path}); err != nil {
+	a := requested(r, segments, user)
+	if err := h.allowed(r.Context(), a); err != nil {
 		return err
 	}
-	ticket, err := h.turn(r.Context(), w, authz.Attributes{User: user, Verb: strings.ToLower(r.Method), Path: path}, 1)
+	ticket, err := h.turn(r.Context(), w, a, 1)
 	if err != nil {
 		return err
 	}
@@ -417,30 +414,27 @@ func (h *Handler) allowed(ctx context.Context, a authz.Attributes) error {
 	if d.Allowed {
 		return nil
 	}
-	if a.Resource == "" {
-		return forbidden(schema.GroupResource{}, "", "User %q cannot %s path %q%s", a.User.Name, a.Verb, a.Path, because(d.Reason))
-	}
-	resource := a.Resource
-	if a.Subresource != "" {
-		resource += "/" + a.Subresource
-	}
-	where := " at the cluster scope"
-	if a.Namespace != "" {
-		where = fmt.Sprintf(" in the namespace %q", a.Namespace)
-	}
-	return forbidden(schema.GroupResource{Group: a.Group, Resource: a.Resource}, a.Name,
-		"User %q cannot %s resource %q in API group %q%s%s", a.User.Name, a.Verb, resource, a.Group, where, because(d.Reason))
+	return forbidden(&a, d.Reason)
 }
 
-func because(reason string) string {
-	if reason == "" {
-		return ""
+// forbidden is the 403 status for a request that is not authorized. As in kube-apiserver, it quotes no HTML from the request.
+func forbidden(a *authz.Attributes, reason string) error {
+	what := fmt.Sprintf("path %q", a.Path)
+	if a.Resource != "" {
+		resource, where := a.Resource, "at the cluster scope"
+		if a.Subresource != "" {
+			resource += "/" + a.Subresource
+		}
+		if a.Namespace != "" {
+			where = fmt.Sprintf("in the namespace %q", a.Namespace)
+		}
+		what = fmt.Sprintf("resource %q in API group %q %s", resource, a.Group, where)
 	}
-	return ": " + reason
-}
-
-func forbidden(gr schema.GroupResource, name, format string, args ...any) error {
-	return apierrors.NewForbidden(gr, name, fmt.Errorf(format, args...))
+	why := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(fmt.Sprintf("User %q cannot %s %s", a.User.Name, a.Verb, what))
+	if reason != "" {
+		why += ": " + reason
+	}
+	return apierrors.NewForbidden(schema.GroupResource{Group: a.Group, Resource: a.Resource}, a.Name, errors.New(why))
 }
 
 // nonResource serves what is no object.

@@ -13,7 +13,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -135,69 +134,4 @@ func (h *Handler) identify(r *http.Request, public bool) (authn.User, error) {
 		return authn.Anonymous(), nil
 	}
 	return authn.User{}, apierrors.NewUnauthorized("Unauthorized")
-}
-
-// impersonate is the user that the request wants to act as, if it says so and its sender may.
-func (h *Handler) impersonate(r *http.Request, user authn.User) (authn.User, error) {
-	name := r.Header.Get("Impersonate-User")
-	groups, uid := r.Header.Values("Impersonate-Group"), r.Header.Get("Impersonate-Uid")
-	extra := map[string][]string{}
-	for key, values := range r.Header {
-		if k, ok := strings.CutPrefix(key, "Impersonate-Extra-"); ok {
-			k = strings.ToLower(k)
-			if decoded, err := url.PathUnescape(k); err == nil {
-				k = decoded // a header's name has no room for a slash
-			}
-			extra[k] = values
-		}
-	}
-	if name == "" {
-		if len(groups) > 0 || uid != "" || len(extra) > 0 {
-			return user, apierrors.NewBadRequest("Impersonate-User is required to impersonate groups, a uid or extra values")
-		}
-		return user, nil
-	}
-	ask := func(group, resource, subresource, name string) error {
-		return h.allowed(r.Context(), authz.Attributes{User: user, Verb: "impersonate", Group: group, Resource: resource, Subresource: subresource, Name: name})
-	}
-	acting := impersonating(user, name)
-	if err := h.allowed(r.Context(), acting); err != nil {
-		return user, err
-	}
-	for _, g := range groups {
-		if err := ask("", "groups", "", g); err != nil {
-			return user, err
-		}
-	}
-	if uid != "" {
-		if err := ask("authentication.k8s.io", "uids", "", uid); err != nil {
-			return user, err
-		}
-	}
-	for key, values := range extra {
-		for _, v := range values {
-			if err := ask("authentication.k8s.io", "userextras", key, v); err != nil {
-				return user, err
-			}
-		}
-	}
-	switch {
-	case len(groups) > 0:
-	case name == authn.UserAnonymous:
-		groups = []string{authn.GroupUnauthenticated}
-	case acting.Resource == "serviceaccounts": // whose groups follow from its name
-		groups = authn.AccountGroups(acting.Namespace)
-	}
-	return authn.Authenticated(authn.User{Name: name, UID: uid, Groups: slices.Clone(groups), Extra: extra}), nil
-}
-
-// impersonating is the permission to act as a user; a service account is a resource of its namespace, as upstream.
-func impersonating(user authn.User, name string) authz.Attributes {
-	a := authz.Attributes{User: user, Verb: "impersonate", Resource: "users", Name: name}
-	if account, ok := strings.CutPrefix(name, "system:serviceaccount:"); ok {
-		if namespace, account, ok := strings.Cut(account, ":"); ok && namespace != "" && account != "" && !strings.Contains(account, ":") {
-			a.Resource, a.Namespace, a.Name = "serviceaccounts", namespace, account
-		}
-	}
-	return a
 }

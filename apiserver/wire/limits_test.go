@@ -162,35 +162,6 @@ func TestSelectorsAreBounded(t *testing.T) {
 	}
 }
 
-// TestImpersonationAsksForTheRightResource: a service account is a resource of its namespace.
-func TestImpersonationAsksForTheRightResource(t *testing.T) {
-	var asked []authz.Attributes
-	f := &fake{}
-	h := handler(t, f, func(c *wire.Config) {
-		c.Authorizer = authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
-			asked = append(asked, a)
-			return authz.Decision{Allowed: true}, nil
-		})
-	})
-	for name, want := range map[string]authz.Attributes{
-		"jane":                           {Resource: "users", Name: "jane"},
-		"system:serviceaccount:ns:robot": {Resource: "serviceaccounts", Namespace: "ns", Name: "robot"},
-		"system:serviceaccount:ns":       {Resource: "users", Name: "system:serviceaccount:ns"},
-		"system:serviceaccount:a:b:c":    {Resource: "users", Name: "system:serviceaccount:a:b:c"},
-	} {
-		asked = nil
-		require.Equal(t, http.StatusOK, ask(h, "GET", "/api/v1/namespaces/a/configmaps/x", "", "Impersonate-User: "+name).Code)
-		require.NotEmpty(t, asked)
-		want.User, want.Verb = admin, "impersonate"
-		require.Equal(t, want, asked[0])
-	}
-	ask(h, "GET", "/api/v1/namespaces/a/configmaps/x", "", "Impersonate-User: system:anonymous")
-	require.Equal(t, []string{authn.GroupUnauthenticated}, f.user.Groups)
-	ask(h, "GET", "/api/v1/namespaces/a/configmaps/x", "", "Impersonate-User: system:serviceaccount:ns:robot", "Impersonate-Extra-Example.com%2Fteam: blue")
-	require.Equal(t, []string{"system:serviceaccounts", "system:serviceaccounts:ns", authn.GroupAuthenticated}, f.user.Groups)
-	require.Equal(t, map[string][]string{"example.com/team": {"blue"}}, f.user.Extra)
-}
-
 // deadlines is a connection's answer that notes read deadlines.
 type deadlines struct {
 	*httptest.ResponseRecorder

@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
 	"go.uber.org/zap"
@@ -14,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
@@ -38,8 +37,27 @@ type call struct {
 	req  *client.Request
 }
 
-// resource answers a request for a resource.
+// resource answers a request for a resource. A user who may not send it learns only that, whatever else is wrong with it.
 func (h *Handler) resource(w *response, r *http.Request, user authn.User, p resourcePath) error {
+	err := h.route(w, r, user, p)
+	if err == nil || w.begun || w.part != nil {
+		return err
+	}
+	if code := statusOf(err).Code; code == http.StatusTooManyRequests || code >= http.StatusInternalServerError {
+		return err
+	}
+	a := p.wanted(r.Method, r.URL.Query(), user)
+	d, failed := h.cfg.Authorizer.Authorize(r.Context(), a)
+	if failed != nil || d.Allowed {
+		return err
+	}
+	audit.Decided(r.Context(), d, nil)
+	w.Header().Del("Warning")
+	return forbidden(&a, d.Reason)
+}
+
+// route passes a request for a resource to what serves it.
+func (h *Handler) route(w *response, r *http.Request, user authn.User, p resourcePath) error {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return apierrors.NewBadRequest("query: " + err.Error())
@@ -49,10 +67,13 @@ func (h *Handler) resource(w *response, r *http.Request, user authn.User, p reso
 	}
 	k, ok := h.served.Load().kinds.ByResource(schema.GroupVersionResource{Group: p.group, Version: p.version, Resource: p.resource})
 	if !ok || p.namespace != "" && !k.Namespaced || p.name != "" && k.Namespaced && p.namespace == "" {
+		if err := h.allowed(r.Context(), p.wanted(r.Method, q, user)); err != nil {
+			return err
+		}
 		if !h.served.Load().routed(p.group) {
 			return h.notFoundPage(w, r)
 		}
-		return h.unknown(r, user, p)
+		return notFound()
 	}
 	if p.subresource != "" && p.subresource != subHistory && !slices.Contains(subresources(k), p.subresource) {
 		if k.IsDynamic() {
@@ -90,25 +111,6 @@ func (h *Handler) resource(w *response, r *http.Request, user authn.User, p reso
 		return h.notFoundPage(w, r) // its definition has just gone
 	}
 	return err
-}
-
-// unknown is the answer for what is not served: who may not ask for it learns that, and not that it does not exist.
-func (h *Handler) unknown(r *http.Request, user authn.User, p resourcePath) error {
-	if err := h.allowed(r.Context(), wanted(r, user, p)); err != nil {
-		return err
-	}
-	return notFound()
-}
-
-// wanted is what a request for a resource wants, from its method, path and query alone.
-func wanted(r *http.Request, user authn.User, p resourcePath) authz.Attributes {
-	verb := "watch"
-	if !p.watch {
-		verb = (&call{r: r, q: r.URL.Query()}).verb(p.name == "")
-	}
-	return authz.Attributes{
-		User: user, Verb: verb, Group: p.group, Version: p.version, Resource: p.resource, Subresource: p.subresource, Namespace: p.namespace, Name: p.name,
-	}
 }
 
 // subresources are those that a kind declares, in one list.
@@ -160,28 +162,7 @@ func (c *call) serve() error {
 }
 
 // verb is what the request wants of the objects themselves.
-func (c *call) verb(collection bool) string {
-	switch c.r.Method {
-	case http.MethodPost:
-		return "create"
-	case http.MethodPut:
-		return "update"
-	case http.MethodPatch:
-		return "patch"
-	case http.MethodDelete:
-		if collection {
-			return "deletecollection"
-		}
-		return "delete"
-	}
-	switch watch, _ := strconv.ParseBool(c.q.Get("watch")); {
-	case !collection:
-		return "get"
-	case watch:
-		return "watch"
-	}
-	return "list"
-}
+func (c *call) verb(collection bool) string { return verbOf(c.r.Method, c.q, collection) }
 
 // client carries the call's request.
 func (c *call) client() client.Client {
@@ -274,7 +255,10 @@ func (c *call) watchPath() error {
 	if c.r.Method != http.MethodGet && c.r.Method != http.MethodHead {
 		return methodNotAllowed()
 	}
-	var err error
+	err := c.authorized(client.Watch) // The client would take a name from the field selector, which does not count in this form.
+	if err != nil {
+		return err
+	}
 	c.q.Set("watch", "true")
 	if c.req.List, err = listOptions(c.q); err != nil {
 		return err

@@ -48,19 +48,11 @@ func (c *call) authorized(verb client.Verb) error {
 	if c.w.part != nil {
 		return nil // the body is here already, and the transaction's error says which request it was
 	}
-	if verb == client.DeleteCollection && c.q.Get("fieldSelector") != "" {
-		return nil // which may name the one object that the user may delete: the client reads it, and there is no body worth speaking of
-	}
-	return c.h.allowed(c.r.Context(), c.attributes(string(verb)))
+	return c.h.allowed(c.r.Context(), c.path.wanted(c.r.Method, c.q, c.user))
 }
 
 // attributes are what an authorizer is asked about the request.
-func (c *call) attributes(verb string) authz.Attributes {
-	return authz.Attributes{
-		User: c.user, Verb: verb, Group: c.kind.Group, Version: c.kind.Version, Resource: c.kind.Plural,
-		Subresource: c.path.subresource, Namespace: c.path.namespace, Name: c.path.name,
-	}
-}
+func (c *call) attributes(verb string) authz.Attributes { return c.path.attributes(c.user, verb) }
 
 // body decodes what is written, and checks that it agrees with the path.
 func (c *call) body() error {
