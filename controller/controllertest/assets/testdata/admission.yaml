@@ -123,3 +123,6 @@
     body: {metadata: {ownerReferences: [{apiVersion: v1, kind: Secret, name: o, uid: "1"}]}}
     code: 403
     has: [cannot set an ownerRef on a resource you can't delete]
+  - do: POST /apis/rbac.authorization.k8s.io/v1/namespaces/new/rolebindings
+    body: {metadata: {name: tenant}, roleRef: {kind: ClusterRole, name: cluster-admin}, subjects: [{kind: User, name: tenant}]}
+  - {do: "PATCH /api/v1/namespaces/new?dryRun=All", as: tenant, body: {metadata: {ownerReferences: [{apiVersion: v1, kind: Node, name: o, uid: "1"}]}}}

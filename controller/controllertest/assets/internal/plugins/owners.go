@@ -30,6 +30,10 @@ func OwnerReferencesPermissionEnforcement(authorizer authz.Authorizer) admission
 		if equality.Semantic.DeepEqual(r.Object.GetOwnerReferences(), before) {
 			return nil
 		}
+		namespace := r.Namespace
+		if r.Kind.Is(kind.Namespace.Kind()) {
+			namespace = r.Name
+		}
 		require := func(a authz.Attributes, message string) error {
 			a.User = r.User
 			d, err := authorizer.Authorize(ctx, a)
@@ -40,7 +44,7 @@ func OwnerReferencesPermissionEnforcement(authorizer authz.Authorizer) admission
 		}
 		if r.Verb == client.Update {
 			if err := require(authz.Attributes{
-				Verb: "delete", Group: r.Kind.Group, Version: r.Kind.Version, Resource: r.Kind.Plural, Subresource: r.Subresource, Namespace: r.Namespace, Name: r.Name,
+				Verb: "delete", Group: r.Kind.Group, Version: r.Kind.Version, Resource: r.Kind.Plural, Subresource: r.Subresource, Namespace: namespace, Name: r.Name,
 			}, "cannot set an ownerRef on a resource you can't delete"); err != nil {
 				return err
 			}
@@ -60,7 +64,7 @@ func OwnerReferencesPermissionEnforcement(authorizer authz.Authorizer) admission
 			}
 			a := authz.Attributes{Verb: "update", Group: owner.Group, Version: owner.Version, Resource: owner.Plural, Subresource: "finalizers", Name: ref.Name}
 			if owner.Namespaced {
-				a.Namespace = r.Namespace
+				a.Namespace = namespace
 			}
 			if err := require(a, "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on"); err != nil {
 				return err
