@@ -174,6 +174,9 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	asked := !c.admitted && c.req.Subresource != subScale // rescale has asked about the Scale
 	if asked {
 		mutated, err := c.mutate(ctx, r)
+		if apierrors.IsInvalid(err) { // Plugins allocate and check what kube-apiserver does after this warning.
+			c.owners(obj, afterAdmission)
+		}
 		if err != nil {
 			return nil, err
 		}
