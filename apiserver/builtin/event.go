@@ -104,7 +104,7 @@ func limitEvent(e *corev1.Event, controller string) field.ErrorList {
 	var errs field.ErrorList
 	ns, at := e.InvolvedObject.Namespace, field.NewPath("involvedObject", "namespace")
 	const mismatch = "does not match event.namespace"
-	if e.EventTime.IsZero() { // an event of the older form: nothing more is promised of it
+	if !timeSent(e.EventTime.Time) { // an event of the older form: nothing more is promised of it
 		cluster := ns == "" && (e.Namespace == "" || e.Namespace == metav1.NamespaceDefault)
 		if !cluster && ns != e.Namespace {
 			errs = append(errs, field.Invalid(at, ns, mismatch))

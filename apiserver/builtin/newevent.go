@@ -1,6 +1,8 @@
 package builtin
 
 import (
+	"time"
+
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -62,18 +64,18 @@ func validateNewEvent(n, before *eventsv1.Event) field.ErrorList {
 		if s.Count < 2 {
 			errs = append(errs, field.Invalid(field.NewPath("series.count"), "", "should be at least 2"))
 		}
-		if s.LastObservedTime.IsZero() {
+		if !timeSent(s.LastObservedTime.Time) {
 			errs = append(errs, field.Required(field.NewPath("series.lastObservedTime"), ""))
 		}
 	}
 	if before == nil {
-		if e.EventTime.IsZero() {
+		if !timeSent(e.EventTime.Time) {
 			errs = append(errs, field.Required(field.NewPath("eventTime"), ""))
 		}
 		if e.Type != corev1.EventTypeNormal && e.Type != corev1.EventTypeWarning {
 			errs = append(errs, field.Invalid(field.NewPath("type"), "", "has invalid value: "+e.Type))
 		}
-		for name, given := range sorted(map[string]bool{"firstTimestamp": !e.FirstTimestamp.IsZero(), "lastTimestamp": !e.LastTimestamp.IsZero(), "count": e.Count != 0, "source": e.Source != (corev1.EventSource{})}) {
+		for name, given := range sorted(map[string]bool{"firstTimestamp": timeSent(e.FirstTimestamp.Time), "lastTimestamp": timeSent(e.LastTimestamp.Time), "count": e.Count != 0, "source": e.Source != (corev1.EventSource{})}) {
 			if given {
 				errs = append(errs, field.Invalid(field.NewPath(name), "", "needs to be unset"))
 			}
@@ -94,3 +96,6 @@ func validateNewEvent(n, before *eventsv1.Event) field.ErrorList {
 	}
 	return errs
 }
+
+// timeSent reports whether a request has a time. For kube-apiserver, an explicit 0001-01-01T00:00:00Z counts: decoding gives it a location.
+func timeSent(t time.Time) bool { return t != time.Time{} }
