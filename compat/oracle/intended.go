@@ -73,7 +73,7 @@ var intendedFindings = []intended{
 		"In a write to the status, default labels come from the stored pod template. kube-apiserver may take them from the template that it then drops."},
 	{regexp.MustCompile(`^PATCH .*\n((extra \S*\n.*Keelson nothing|owner extra: \S*\n\.status\S*(Time|At): .*)$|resourceVersion unchanged is true.*\n.*last\w+Time":null)`),
 		"A patch keeps a zero timestamp that it does not name. kube-apiserver loses it in converting the object to JSON."},
-	{regexp.MustCompile(`^(PUT|PATCH) \S*/replicationcontrollers/.*\nwarning (missing|extra|text): .*\n.*spec\.template\.`), "Warnings are about the new pod template. For this kind, kube-apiserver checks the old one."},
+	{regexp.MustCompile(`^(PUT|PATCH) \S*/replicationcontrollers/.*\nwarning (missing|extra|text): .*\n.*(spec\.template\.|"volume )`), "Warnings are about the new pod template. For this kind, kube-apiserver checks the old one."},
 	{regexp.MustCompile(`^DELETE \S*Selector=.*\nstatus 422, not 400: .*\n.*Keelson 422 DeleteOptions|^GET .*\nmessage of 400: .*\n.*Keelson "(invalid resource version|Unable to convert to Table)|/log\?.*\nstatus 40[04], not 422: .*\nkube-apiserver 422 PodLogOptions`),
 		"Of two unrelated mistakes in the options of a request, Keelson reports the one and kube-apiserver the other."},
 	{regexp.MustCompile(`/(poddisruptionbudgets|api/v1/\S*events|certificatesigningrequests).*\ncause extra: (metadata|ownerReferences)\.|/podcertificaterequests.*\ncause extra: status: .*\n.*kube-apiserver \[\]$`), "Errors in metadata are reported with all others. For these kinds, kube-apiserver reports some of them only before or after the rest."},
@@ -111,7 +111,7 @@ var intendedAfter = []struct {
 	sent *regexp.Regexp
 	intended
 }{
-	{regexp.MustCompile(`:"".*\n$|` + lastSendsEmpty.String()), intended{regexp.MustCompile(`^(PUT|PATCH) \S*/(networkpolicies|\w+webhookconfigurations)/.*\nvalue of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3)$`),
+	{regexp.MustCompile(`(:""|:null).*\n$|` + lastSendsEmpty.String()), intended{regexp.MustCompile(`^(PUT|PATCH) \S*/(networkpolicies|\w+webhookconfigurations)/.*\nvalue of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3)$`),
 		"An empty value equals none. For these kinds, kube-apiserver counts it as a new generation, although it stores the same spec."}},
 	{lastSendsEmpty, intended{regexp.MustCompile(`^(PUT|PATCH) /(api/|apis/[\w.]+/).*\n(owner (missing|differs): |resourceVersion unchanged is true)`),
 		"An empty value equals none. Inside an atomic list of a built-in kind, kube-apiserver counts it as a change, and gives the list to the writer."}},
