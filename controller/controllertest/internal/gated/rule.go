@@ -1,6 +1,7 @@
 package gated
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 
@@ -78,7 +79,16 @@ func wrap(k *kind.Kind, all []rule) *kind.Kind {
 	if rs == nil {
 		return k
 	}
+	parts := maps.Clone(k.Parts)
+	for name, part := range k.Parts {
+		take := func(into, from kind.Instance) {
+			part.Take(into, from)
+			rs.drop(into, false)
+		}
+		parts[name] = kind.Part{Metadata: part.Metadata, Take: take, Validate: rs.validate(part.Validate, false)}
+	}
 	return k.With(kind.Strategy{
+		Parts: parts,
 		Default: func(obj kind.Instance) {
 			if k.Default != nil {
 				k.Default(obj)
@@ -103,6 +113,15 @@ func (r *rule) each(obj kind.Instance, status bool, f visit) {
 	})
 }
 
+// drop clears the disabled fields in the object's status, or in everything else.
+func (rs rules) drop(obj kind.Instance, status bool) {
+	for _, r := range rs {
+		if r.drop != nil {
+			r.each(obj, status, func(v any, _ *field.Path) { r.drop(v) })
+		}
+	}
+}
+
 func (rs rules) prepare(k *kind.Kind, own func(obj, old kind.Instance), status bool) func(obj, old kind.Instance) {
 	keeps := slices.ContainsFunc(rs, func(r rule) bool { return r.keep != nil })
 	return func(obj, old kind.Instance) {
@@ -110,11 +129,7 @@ func (rs rules) prepare(k *kind.Kind, own func(obj, old kind.Instance), status b
 		if _, ok := old.(*resourcev1.ResourceSlice); ok { // kube-apiserver counts its generations before it drops fields
 			sent = k.Copy(obj)
 		}
-		for _, r := range rs {
-			if r.drop != nil {
-				r.each(obj, status, func(v any, _ *field.Path) { r.drop(v) })
-			}
-		}
+		rs.drop(obj, status)
 		if sent != nil && !k.SameSpec(obj, sent) {
 			obj.SetGeneration(old.GetGeneration() + 1)
 		}
