@@ -15,7 +15,7 @@ import (
 
 // NamespaceLifecycle refuses to create objects, tokens, bindings and evictions in a namespace that does not exist (404) or is
 // being deleted (403 with cause NamespaceTerminating), and to delete the namespaces named immortal; none means default,
-// kube-system and kube-public. c must be able to get namespaces; each create costs one read through it.
+// kube-system and kube-public. c must be able to get namespaces; each create costs two reads through it.
 func NamespaceLifecycle(c client.Client, immortal ...string) Plugin {
 	if len(immortal) == 0 {
 		immortal = []string{metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic}
@@ -32,7 +32,7 @@ func NamespaceLifecycle(c client.Client, immortal ...string) Plugin {
 		if ns.DeletionTimestamp == nil && ns.Status.Phase != corev1.NamespaceTerminating {
 			return nil
 		}
-		refused := apierrors.NewForbidden(r.Kind.GroupResource(), r.Name,
+		refused := apierrors.NewForbidden(r.Kind.GroupResource(), r.name(),
 			fmt.Errorf("unable to create new content in namespace %s because it is being terminated", r.Namespace))
 		refused.ErrStatus.Details.Causes = append(refused.ErrStatus.Details.Causes, metav1.StatusCause{
 			Type:    corev1.NamespaceTerminatingCause,
@@ -43,18 +43,11 @@ func NamespaceLifecycle(c client.Client, immortal ...string) Plugin {
 	}
 	return Plugin{
 		Name: "NamespaceLifecycle",
-		Mutate: func(ctx context.Context, r *Request) error { // A missing parent object may end the request before Validate.
-			if r.Subresource == "" {
-				return nil
-			}
-			return requireActive(ctx, r)
-		},
+		// As in Kubernetes, the namespace comes before any other error. Validate checks again, because webhooks take time.
+		Mutate: requireActive,
 		Validate: func(ctx context.Context, r *Request) error {
-			switch {
-			case r.Verb == client.Delete && r.Kind.Is(kind.Namespace.Kind()) && slices.Contains(immortal, r.Name):
+			if r.Verb == client.Delete && r.Kind.Is(kind.Namespace.Kind()) && slices.Contains(immortal, r.Name) {
 				return Forbidden(r, "this namespace may not be deleted")
-			case r.Subresource != "":
-				return nil
 			}
 			return requireActive(ctx, r)
 		},
