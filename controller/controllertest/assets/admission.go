@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -74,7 +73,7 @@ func (f *admissionFlags) check(gates map[string]bool) error {
 				return fmt.Errorf("--%s: %s is not supported: %s", flag, name, reason)
 			case reason == "" && !slices.Contains(defaultPlugins, name) && !slices.Contains(optionalPlugins, name):
 				return fmt.Errorf("--%s: plugin %q is unknown: want one of %s", flag, name,
-					strings.Join(slices.Concat(defaultPlugins, optionalPlugins, slices.Sorted(maps.Keys(unsupportedPlugins))), ", "))
+					strings.Join(slices.Sorted(slices.Values(slices.Concat(defaultPlugins, optionalPlugins))), ", "))
 			}
 		}
 	}
@@ -187,6 +186,9 @@ func (f *admissionFlags) chain(library []admission.Plugin, self client.Client, a
 				chain = append(chain, p)
 			}
 		}
+	}
+	if !controllers {
+		chain = append(chain, plugins.NoRoleAggregation())
 	}
 	if !f.garbageCollector {
 		chain = append(chain, plugins.NoGarbageCollector())

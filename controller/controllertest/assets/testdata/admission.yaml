@@ -1,5 +1,6 @@
 - name: defaults
   steps:
+  - {do: GET /apis/rbac.authorization.k8s.io/v1/clusterroles/edit, has: [aggregationRule], lacks: [configmaps]}
   - {do: POST /api/v1/nodes, as: "system:node:n1,system:nodes", body: {metadata: {name: n1}}, code: 403}
   - {do: POST /api/v1/nodes, as: "system:node:n1,system:nodes,system:masters", body: {metadata: {name: n2}, status: {capacity: {cpu: 2, memory: 1Gi}}}, has: [node.kubernetes.io/not-ready]}
   - do: POST /api/v1/namespaces/default/pods
