@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -26,25 +27,26 @@ func Total[T kind.Instance](q *corev1.ResourceQuota, k *kind.Kind, objects []T, 
 
 // Charge answers the quota's status after obj was written over old, which is nil for a new object. Nil means that nothing of it changes. An
 // error says, in upstream's words, why the quota does not allow it. Less use than before is for the controller to find.
+// As in Kubernetes, the limits are those of the quota's status, so a quota without a status allows everything.
 func Charge(q *corev1.ResourceQuota, k *kind.Kind, obj, old kind.Instance, now time.Time) (*corev1.ResourceQuotaStatus, error) {
 	if !Covers(q, obj) {
 		return nil, nil
 	}
-	more := masked(Usage(k, obj, now), q.Spec.Hard)
-	if len(more) == 0 {
-		return nil, nil
-	}
 	if pod, ok := obj.(*corev1.Pod); ok && (old == nil || !Covers(q, old)) {
-		if missing := unsaid(pod, q.Spec.Hard); missing != "" {
+		if missing := unsaid(pod, q.Status.Hard); missing != "" {
 			return nil, fmt.Errorf("failed quota: %s: must specify %s", q.Name, missing)
 		}
 	}
-	if unknown := slices.DeleteFunc(slices.Sorted(maps.Keys(more)), func(name corev1.ResourceName) bool {
-		_, hard := q.Status.Hard[name]
-		_, used := q.Status.Used[name]
-		return hard && used
-	}); len(unknown) > 0 {
-		return nil, fmt.Errorf("status unknown for quota: %s, resources: %s", q.Name, joined(unknown))
+	more := masked(Usage(k, obj, now), q.Status.Hard)
+	unrelated := func(name corev1.ResourceName) bool { _, ok := more[name]; return !ok && !mayUse(obj, name) }
+	for name := range q.Status.Hard {
+		if _, ok := q.Status.Used[name]; !ok && !unrelated(name) {
+			related := slices.DeleteFunc(slices.Sorted(maps.Keys(q.Status.Hard)), unrelated)
+			return nil, fmt.Errorf("status unknown for quota: %s, resources: %s", q.Name, joined(related))
+		}
+	}
+	if len(more) == 0 {
+		return nil, nil
 	}
 	if old != nil && Covers(q, old) {
 		for name, was := range Usage(k, old, now) {
@@ -66,10 +68,17 @@ func Charge(q *corev1.ResourceQuota, k *kind.Kind, obj, old kind.Instance, now t
 			over = append(over, name)
 		}
 	}
-	if len(over) > 0 {
+	if len(over) > 0 && !reportsUsage(obj, old) {
 		return nil, fmt.Errorf("exceeded quota: %s, requested: %s, used: %s, limited: %s", q.Name, amounts(over, more), amounts(over, q.Status.Used), amounts(over, q.Status.Hard))
 	}
 	return out, nil
+}
+
+// reportsUsage reports whether a write changes the status of a claim. That storage is in use already, so it is charged even beyond the limit.
+func reportsUsage(obj, old kind.Instance) bool {
+	now, ok := obj.(*corev1.PersistentVolumeClaim)
+	before, was := old.(*corev1.PersistentVolumeClaim)
+	return ok && was && !equality.Semantic.DeepEqual(now.Status, before.Status)
 }
 
 // masked is what a list has of the resources of another.

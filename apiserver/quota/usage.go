@@ -35,6 +35,22 @@ func Usage(k *kind.Kind, obj kind.Instance, now time.Time) corev1.ResourceList {
 	return out
 }
 
+// mayUse reports whether a resource is one that only some objects of obj's kind use, such as CPU or the storage of one class.
+func mayUse(obj kind.Instance, name corev1.ResourceName) bool {
+	switch obj.(type) {
+	case *corev1.Pod:
+		rest, requested := strings.CutPrefix(string(name), corev1.DefaultResourceRequestsPrefix)
+		switch corev1.ResourceName(strings.TrimPrefix(rest, "limits.")) {
+		case corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceEphemeralStorage:
+			return true
+		}
+		return strings.HasPrefix(rest, corev1.ResourceHugePagesPrefix) || requested && strings.Contains(rest, "/")
+	case *corev1.PersistentVolumeClaim:
+		return strings.Contains(string(name), byStorageClass)
+	}
+	return false
+}
+
 func number(n int64) resource.Quantity { return *resource.NewQuantity(n, resource.DecimalSI) }
 
 // holds reports whether a pod takes more than its name.
