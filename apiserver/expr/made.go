@@ -140,22 +140,24 @@ func (v *made) Equal(other ref.Val) ref.Val {
 // Native is a value as JSON has it: maps from strings, []any, strings, int64, float64, bool and nil. Objects that an expression has made must
 // be named by the place at which they stand.
 func Native(v ref.Val) (any, error) {
-	at := ""
-	if m, ok := v.(*made); ok {
-		at = m.of.TypeName()
-	}
-	return native(v, at)
+	return native(v, "")
 }
 
+// native converts a value whose objects must be of the type at. Empty allows any type, as for the value of a JSONPatch.
 func native(v ref.Val, at string) (any, error) {
 	switch v := v.(type) {
 	case *made:
-		if name := v.of.TypeName(); name != at && name != madePatch {
-			return nil, fmt.Errorf("type mismatch: unexpected type name %q, expected %q, which matches field name path from root Object type", name, at)
+		own := v.of.TypeName()
+		if at != "" && own != at {
+			return nil, fmt.Errorf("type mismatch: unexpected type name %q, expected %q, which matches field name path from root Object type", own, at)
 		}
 		out := make(map[string]any, len(v.fields))
 		for name, f := range v.fields {
-			to, err := native(f, at+"."+name)
+			inner := ""
+			if own != madePatch {
+				inner = own + "." + name
+			}
+			to, err := native(f, inner)
 			if err != nil {
 				return nil, err
 			}
