@@ -68,6 +68,10 @@ func (c kubernetes) Admission(self client.Client) (first, policies, last []admis
 	if c.mountsTokens() {
 		first = append(first, builtin.TokenVolume(self))
 	}
+	// Mutating webhooks and policies see a Service before it has addresses and ports, so that they can change its type.
+	allocates := func(p admission.Plugin) bool { return p.Name == "ClusterIPs" || p.Name == "NodePorts" }
+	last = slices.DeleteFunc(slices.Clone(first), func(p admission.Plugin) bool { return !allocates(p) })
+	first = slices.DeleteFunc(first, allocates)
 	if c.plane.Serves("resourcequotas") {
 		last = append(last, exemptVital(builtin.Quotas(self)))
 	}
