@@ -55,6 +55,18 @@ func (c *call) mutate(ctx context.Context, r *admission.Request) (_ kind.Instanc
 	return r.Object, nil
 }
 
+// keepNamespace rejects an object that admission has moved to another namespace, and restores a namespace that it has removed.
+func (c *call) keepNamespace(obj kind.Instance) error {
+	switch namespace := obj.GetNamespace(); {
+	case namespace == c.req.Namespace:
+	case namespace == "" || c.req.Namespace == "":
+		obj.SetNamespace(c.req.Namespace)
+	default:
+		return badRequest("the namespace of the provided object does not match the namespace sent on the request")
+	}
+	return nil
+}
+
 // validate asks the plugins whether they accept what is written. An update or an apply that creates the object is first authorized for that.
 func (c *call) validate(ctx context.Context, r *admission.Request) error {
 	if r.Verb == client.Create && c.req.Verb != client.Create {

@@ -16,18 +16,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// bindPod creates a Binding by itself, the older way to assign the pod of its name to a node. Nothing is stored under that kind.
-func (c *call) bindPod(ctx context.Context) (*client.Response, error) {
-	now := c.server.served.Load()
-	pods, ok := now.kinds.Find(kind.Pod.Kind())
-	if !ok {
-		return nil, c.noSubresource()
-	}
-	c.kind, c.cache = pods, now.cache(pods)
-	c.req.Kind, c.req.Subresource = pods, subBinding
-	return c.bind(ctx)
-}
-
 // bind assigns a pod to a node: the pods/binding subresource. The answer has no object, as upstream's.
 func (c *call) bind(ctx context.Context) (*client.Response, error) {
 	binding, ok := c.req.Object.(*corev1.Binding)
@@ -43,6 +31,15 @@ func (c *call) bind(ctx context.Context) (*client.Response, error) {
 	}
 	if binding, ok = sent.(*corev1.Binding); !ok {
 		return nil, replaced(sent)
+	}
+	if c.kind.Is(kind.Binding.Kind()) { // The resource bindings is the older form of pods/binding. Only admission tells them apart.
+		now := c.server.served.Load()
+		pods, ok := now.kinds.Find(kind.Pod.Kind())
+		if !ok {
+			return nil, c.noSubresource()
+		}
+		c.kind, c.cache = pods, now.cache(pods)
+		c.req.Kind, c.req.Subresource = pods, subBinding
 	}
 	if errs := validateBinding(&binding.Target); len(errs) > 0 {
 		return nil, invalid(c.kind, c.req.Name, errs)

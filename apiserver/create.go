@@ -35,11 +35,6 @@ const (
 var metadataPath = field.NewPath("metadata")
 
 func (c *call) create(ctx context.Context) (*client.Response, error) {
-	if c.kind.Terminating {
-		e := apierrors.NewMethodNotSupported(c.kind.GroupResource(), string(client.Create))
-		e.ErrStatus.Message = "create not allowed while custom resource definition is terminating"
-		return nil, e
-	}
 	return c.createFrom(ctx, c.object)
 }
 
@@ -94,9 +89,6 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 		undelete(obj)
 	}
 	obj.SetSelfLink("")
-	if c.kind.CountsGeneration() {
-		obj.SetGeneration(1)
-	}
 	dropsStatus := c.kind.Status && !c.kind.Is(kind.Node.Kind()) // A kubelet registers its Node with a status.
 	if dropsStatus && c.kind.Custom == nil {
 		if c.kind.Hub != nil { // The field manager sees the annotations that conversion derives from the status.
@@ -111,11 +103,20 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	}
 	undelete(obj)
 	c.trace.tell(client.Step{Stage: stageDefault}, obj)
+	if c.kind.Terminating {
+		return nil, apierrors.NewForbidden(c.kind.GroupResource(), obj.GetName(), errors.New("create not allowed while custom resource definition is terminating"))
+	}
 	r := c.admissionRequest(client.Create, obj, nil)
 	sent := obj
 	obj, err := c.mutate(ctx, r)
 	if err != nil {
 		return nil, err
+	}
+	if err := c.keepNamespace(obj); err != nil {
+		return nil, refusal(r, err)
+	}
+	if c.kind.CountsGeneration() {
+		obj.SetGeneration(1)
 	}
 	if obj != sent && dropsStatus { // A webhook or a policy has patched it, and may set no more than the client could.
 		kind.ClearStatus(obj)

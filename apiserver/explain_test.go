@@ -53,7 +53,7 @@ func TestExplain(t *testing.T) {
 		return b.String()
 	}
 	require.Equal(t, `authorize  the test says so [] <nil>
-default   [metadata.generation: nothing -> 1 spec.image: nothing -> "default"] <nil>
+default   [spec.image: nothing -> "default"] <nil>
 mutate label  [metadata.labels: nothing -> {"seen":"yes"}] <nil>
 validate size example.com/size: looked at [] <nil>
 true <nil>`, strings.ReplaceAll(withoutIdentity(way(all.CreateRequest(newFleet("lobby", 3)))), "\n\n", "\n"))

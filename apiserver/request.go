@@ -290,7 +290,7 @@ func (c *call) route(ctx context.Context) (*client.Response, error) {
 	case c.kind.Is(kind.ComponentStatus.Kind()):
 		return c.components(ctx)
 	case c.kind.Is(kind.Binding.Kind()) && verb == client.Create && c.req.Subresource == "":
-		return c.bindPod(ctx)
+		return c.bind(ctx)
 	}
 	switch c.req.Subresource {
 	case "":

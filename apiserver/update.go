@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/validate/content"
+	"k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -181,6 +182,12 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 			return nil, err
 		}
 		if mutated != obj { // A webhook or a policy has patched it, and may change no more than the client could.
+			if err := c.keepNamespace(mutated); err != nil {
+				return nil, refusal(r, err)
+			}
+			if errs := validation.ValidateImmutableField(mutated.GetName(), old.GetName(), metadataPath.Child("name")); len(errs) > 0 {
+				return nil, refusal(r, invalid(c.kind, mutated.GetName(), errs))
+			}
 			c.applyDefaults(mutated)
 			obj = c.confine(mutated, old)
 			obj.SetManagedFields(mutated.GetManagedFields())

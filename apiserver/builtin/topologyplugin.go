@@ -19,7 +19,7 @@ func TopologyLabels(c client.Client) admission.Plugin {
 		name := ""
 		switch obj := r.Object.(type) {
 		case *corev1.Binding:
-			if obj.Target.Kind == "Node" {
+			if r.Subresource == "binding" && obj.Target.Kind == "Node" {
 				name = obj.Target.Name
 			}
 		case *corev1.Pod:

@@ -292,7 +292,7 @@ func TestDefinitionGoesWithItsObjects(t *testing.T) {
 	require.Contains(t, gone["metadata"].(map[string]any)["finalizers"], crd.CleanupFinalizer)
 	d = p.waitFor(d.Name, crd.Terminating)
 	require.NotNil(t, d.DeletionTimestamp)
-	require.Contains(t, p.bad(405, "POST", all, game("late", "{}")), "create not allowed while custom resource definition is terminating")
+	require.Contains(t, p.bad(403, "POST", all, game("late", "{}")), "create not allowed while custom resource definition is terminating")
 	p.ok("PATCH", all+"/held", `{metadata: {finalizers: null}}`, "Content-Type", "application/merge-patch+json")
 	p.waitUntil(d.Name, func(d *crd.CustomResourceDefinition) bool { return d == nil })
 	p.bad(404, "GET", all, "")
