@@ -19,7 +19,7 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`\nstatus (400|422), not 500: `),
 		"A client's mistake is 400 or 422. kube-apiserver rejects it with 500, which clients retry."},
 	{regexp.MustCompile(`\ncause text: patch: Invalid value`), "A patched object that cannot be decoded is quoted in part, not whole."},
-	{regexp.MustCompile(`(?s)\n(long path\n|(cause text: |value of body.details.name).*, Keelson .*[^"]{200}\.\.\.)`), "A value, name or path of more than 256 bytes is quoted in part."},
+	{regexp.MustCompile(`(?s)\n(long path\n|(cause text: |value of body.details.name|message of 422).*, Keelson .*[^"]{200}\.\.\.)`), "A value, name or path of more than 256 bytes is quoted in part."},
 	{regexp.MustCompile(`\nextra body.details.causes\n.*"field":"patch"`), "A JSON patch that does not apply is rejected with the reason, which kubectl prints."},
 	{regexp.MustCompile(`\n(status 422, not \d+: .*\n.*Keelson 422 the server rejected our request due to an error in our request$|JSON patch does not apply\n)`),
 		"A JSON patch that copies, replaces or tests a missing value is rejected, as RFC 6902 requires. kube-apiserver uses null for it."},
