@@ -215,7 +215,9 @@ func (c *call) safePatcher() (patcher, error) {
 	}
 	return func(document []byte, sample any) (out []byte, err error) {
 		defer func() {
-			if v := recover(); v != nil {
+			if v := recover(); v != nil && c.req.PatchType == types.JSONPatchType {
+				out, err = nil, unpatched(errors.New("an operation found or was given null where it needs a value"))
+			} else if v != nil {
 				out, err = nil, badRequest("the patch does not fit the object: %v", v)
 			}
 		}()
