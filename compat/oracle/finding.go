@@ -139,6 +139,9 @@ func answerFindings(want, got Answer) []Finding {
 	if want.Succeeded() && stringAt(want.Body, "kind") != stringAt(got.Body, "kind") {
 		return append(out, Finding{Signature: "kind " + stringAt(got.Body, "kind") + ", not " + stringAt(want.Body, "kind"), Detail: text(got.Body)})
 	}
+	if uid := []any{"metadata", "uid"}; want.Succeeded() && At(want.Body, uid) == nil && At(got.Body, uid) != nil {
+		return append(out, Finding{Signature: "object without a UID", Detail: "kube-apiserver " + text(want.Body)})
+	}
 	var places []difference
 	compare("", "", envelope(want), envelope(got), &places)
 	owners, places := ownerFindings(envelope(want), envelope(got), places)
