@@ -28,8 +28,8 @@ func only(user authn.User, permissions []string) func(*wire.Config) {
 
 const impersonatedPath = "/api/v1/namespaces/a/configmaps/x"
 
-func agentOn(node string) authn.User {
-	return authn.User{Name: authn.ServiceAccount("ns", "agent"), Extra: map[string][]string{authn.ExtraNodeName: {node}}}
+func agentOnN1() authn.User {
+	return authn.User{Name: authn.ServiceAccount("ns", "agent"), Extra: map[string][]string{authn.ExtraNodeName: {"n1"}}}
 }
 
 func TestImpersonationNeedsEachPermission(t *testing.T) {
@@ -79,7 +79,7 @@ func TestImpersonationNeedsEachPermission(t *testing.T) {
 			headers = append(headers, "Impersonate-"+h)
 		}
 		f := &fake{}
-		w := ask(handler(t, f, only(agentOn("n1"), tt.needs)), "GET", impersonatedPath, "", headers...)
+		w := ask(handler(t, f, only(agentOnN1(), tt.needs)), "GET", impersonatedPath, "", headers...)
 		require.Equal(t, http.StatusOK, w.Code, w.Body)
 		require.Equal(t, strings.TrimPrefix(tt.headers[0], "User: "), f.user.Name)
 		require.Equal(t, tt.groups, f.user.Groups)
@@ -87,7 +87,7 @@ func TestImpersonationNeedsEachPermission(t *testing.T) {
 			require.Equal(t, map[string][]string{"example.com/team": {"blue"}}, f.user.Extra)
 		}
 		for i, lacking := range tt.needs {
-			h := handler(t, &fake{}, only(agentOn("n1"), slices.Delete(slices.Clone(tt.needs), i, i+1)))
+			h := handler(t, &fake{}, only(agentOnN1(), slices.Delete(slices.Clone(tt.needs), i, i+1)))
 			require.Equal(t, http.StatusForbidden, ask(h, "GET", impersonatedPath, "", headers...).Code, lacking)
 		}
 	}
@@ -95,7 +95,7 @@ func TestImpersonationNeedsEachPermission(t *testing.T) {
 
 func TestConstrainedImpersonationHasLimits(t *testing.T) {
 	h := handler(t, &fake{}, func(c *wire.Config) {
-		only(agentOn("n1"), nil)(c)
+		only(agentOnN1(), nil)(c)
 		c.Authorizer = authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
 			return authz.Decision{Allowed: a.Verb != "impersonate" && !strings.Contains(a.Verb, "arbitrary-node")}, nil
 		})
@@ -123,7 +123,7 @@ func TestStreamsOverGETNeedBothVerbs(t *testing.T) {
 		permissions []string
 		allowed     bool
 	}{{"GET", []string{get}, false}, {"GET", []string{create}, false}, {"GET", []string{get, create}, true}, {"POST", []string{create}, true}} {
-		w := ask(handler(t, &fake{}, only(agentOn("n1"), tt.permissions)), tt.method, "/api/v1/namespaces/a/pods/p/exec?command=ls&stdout=1", "")
+		w := ask(handler(t, &fake{}, only(agentOnN1(), tt.permissions)), tt.method, "/api/v1/namespaces/a/pods/p/exec?command=ls&stdout=1", "")
 		require.Equal(t, tt.allowed, w.Code != http.StatusForbidden, "%+v: %s", tt, w.Body)
 	}
 }
