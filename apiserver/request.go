@@ -224,24 +224,13 @@ func (c *call) authorize(ctx context.Context, verb client.Verb) error {
 	}
 	a := c.attributes(verb)
 	d, err := c.server.authorizer.Authorize(ctx, a)
-	if err == nil && d.Allowed {
-		return nil
+	switch {
+	case err != nil:
+		return authz.Forbidden(a, err.Error())
+	case !d.Allowed:
+		return authz.Forbidden(a, d.Reason)
 	}
-	resource := c.kind.Plural
-	if c.req.Subresource != "" {
-		resource += "/" + c.req.Subresource
-	}
-	where := "at the cluster scope"
-	if a.Namespace != "" {
-		where = fmt.Sprintf("in the namespace %q", a.Namespace)
-	}
-	why := fmt.Errorf("User %q cannot %s resource %q in API group %q %s", c.user.Name, verb, resource, c.kind.Group, where)
-	if err != nil {
-		why = fmt.Errorf("%w: %w", why, err)
-	} else if d.Reason != "" {
-		why = fmt.Errorf("%w: %s", why, d.Reason)
-	}
-	return apierrors.NewForbidden(c.kind.GroupResource(), a.Name, why)
+	return nil
 }
 
 // attributes are what the authorizer is asked about.

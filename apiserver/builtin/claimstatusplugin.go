@@ -88,23 +88,17 @@ func authorizeClaimStatus(ctx context.Context, r *admission.Request, now, old *r
 
 // denial returns why the user may not use a subresource of the request's resource, or "" if they may.
 func denial(ctx context.Context, r *admission.Request, verb, subresource, namespace, name string) string {
-	d, err := r.Authorizer.Authorize(ctx, authz.Attributes{
+	a := authz.Attributes{
 		User: r.User, Verb: verb, Group: r.Kind.Group, Version: r.Kind.Version, Resource: r.Kind.Plural, Subresource: subresource, Namespace: namespace, Name: name,
-	})
-	if err == nil && d.Allowed {
-		return ""
 	}
-	where := "at the cluster scope"
-	if namespace != "" {
-		where = fmt.Sprintf("in the namespace %q", namespace)
+	d, err := r.Authorizer.Authorize(ctx, a)
+	switch {
+	case err != nil:
+		return authz.Forbidden(a, err.Error()).Error()
+	case !d.Allowed:
+		return authz.Forbidden(a, d.Reason).Error()
 	}
-	why := fmt.Errorf("User %q cannot %s resource %q in API group %q %s", r.User.Name, verb, r.Kind.Plural+"/"+subresource, r.Kind.Group, where) //nolint:staticcheck // kube-apiserver's text
-	if err != nil {
-		why = fmt.Errorf("%w: %w", why, err)
-	} else if d.Reason != "" {
-		why = fmt.Errorf("%w: %s", why, d.Reason)
-	}
-	return apierrors.NewForbidden(r.Kind.GroupResource(), name, why).Error()
+	return ""
 }
 
 // changedDrivers returns the sorted names of the drivers whose device statuses were added, changed or removed.

@@ -414,27 +414,7 @@ func (h *Handler) allowed(ctx context.Context, a authz.Attributes) error {
 	if d.Allowed {
 		return nil
 	}
-	return forbidden(&a, d.Reason)
-}
-
-// forbidden is the 403 status for a request that is not authorized. As in kube-apiserver, it quotes no HTML from the request.
-func forbidden(a *authz.Attributes, reason string) error {
-	what := fmt.Sprintf("path %q", a.Path)
-	if a.Resource != "" {
-		resource, where := a.Resource, "at the cluster scope"
-		if a.Subresource != "" {
-			resource += "/" + a.Subresource
-		}
-		if a.Namespace != "" {
-			where = fmt.Sprintf("in the namespace %q", a.Namespace)
-		}
-		what = fmt.Sprintf("resource %q in API group %q %s", resource, a.Group, where)
-	}
-	why := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(fmt.Sprintf("User %q cannot %s %s", a.User.Name, a.Verb, what))
-	if reason != "" {
-		why += ": " + reason
-	}
-	return apierrors.NewForbidden(schema.GroupResource{Group: a.Group, Resource: a.Resource}, a.Name, errors.New(why))
+	return authz.Forbidden(a, d.Reason)
 }
 
 // nonResource serves what is no object.

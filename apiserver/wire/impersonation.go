@@ -179,6 +179,6 @@ func accountOf(user string) (namespace, name string, ok bool) {
 
 // nodeOf returns the node that a user name stands for.
 func nodeOf(user string) (name string, ok bool) {
-	name, ok = strings.CutPrefix(user, "system:node:")
+	name, ok = authz.NodeOf(authn.User{Name: user, Groups: []string{authn.GroupNodes}})
 	return name, ok && len(content.IsDNS1123Subdomain(name)) == 0
 }

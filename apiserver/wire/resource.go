@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
@@ -53,7 +54,7 @@ func (h *Handler) resource(w *response, r *http.Request, user authn.User, p reso
 	}
 	audit.Decided(r.Context(), d, nil)
 	w.Header().Del("Warning")
-	return forbidden(&a, d.Reason)
+	return authz.Forbidden(a, d.Reason)
 }
 
 // route passes a request for a resource to what serves it.
