@@ -29,7 +29,7 @@ func (c *call) admissionRequest(verb client.Verb, obj, old kind.Instance) *admis
 		r.Memory = map[any]any{objectmeta.Blind{}: true}
 	}
 	if verb == client.Delete {
-		r.Delete = &c.req.Delete
+		r.Delete, r.Collection = &c.req.Delete, c.req.Verb == client.DeleteCollection
 	}
 	return r
 }
@@ -37,7 +37,10 @@ func (c *call) admissionRequest(verb client.Verb, obj, old kind.Instance) *admis
 // mutate lets plugins change what is written, and answers what it is then.
 func (c *call) mutate(ctx context.Context, r *admission.Request) (_ kind.Instance, err error) {
 	ctx, span := tracing.Child(ctx, c.server.tracer, "mutating admission")
-	defer func() { tracing.End(span, err) }()
+	defer func() {
+		r.AsSent = nil
+		tracing.End(span, err)
+	}()
 	if r.Object == nil {
 		return nil, refusal(r, c.server.admission.Mutate(ctx, r))
 	}
@@ -53,6 +56,25 @@ func (c *call) mutate(ctx context.Context, r *admission.Request) (_ kind.Instanc
 		}
 	}
 	return r.Object, nil
+}
+
+// asSent returns a copy of obj with the parts of sent that the request cannot write. It undoes confine, carryOver and keepDeletion.
+func (c *call) asSent(obj, sent kind.Instance) kind.Instance {
+	out := c.kind.Copy(obj)
+	if _, partial := c.kind.Parts[c.req.Subresource]; partial || c.req.Subresource == subStatus {
+		out = c.confine(out, sent)
+		out.SetManagedFields(obj.GetManagedFields())
+	} else if c.req.Subresource == "" && c.kind.Status {
+		kind.CopyStatus(out, sent)
+	}
+	out.SetUID(sent.GetUID())
+	out.SetResourceVersion(sent.GetResourceVersion())
+	out.SetGeneration(sent.GetGeneration())
+	out.SetCreationTimestamp(sent.GetCreationTimestamp())
+	out.SetDeletionTimestamp(sent.GetDeletionTimestamp())
+	out.SetDeletionGracePeriodSeconds(sent.GetDeletionGracePeriodSeconds())
+	c.applyDefaults(out)
+	return out
 }
 
 // keepNamespace rejects an object that admission has moved to another namespace, and restores a namespace that it has removed.

@@ -90,10 +90,13 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	}
 	obj.SetSelfLink("")
 	dropsStatus := c.kind.Status && !c.kind.Is(kind.Node.Kind()) // A kubelet registers its Node with a status.
+	var withStatus kind.Instance
 	if dropsStatus && c.kind.Custom == nil {
 		if c.kind.Hub != nil { // The field manager sees the annotations that conversion derives from the status.
 			c.applyDefaults(obj)
 		}
+		withStatus = kind.Shallow(obj)
+		undelete(withStatus)
 		kind.ClearStatus(obj)
 	}
 	c.applyDefaults(obj)
@@ -107,6 +110,9 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 		return nil, apierrors.NewForbidden(c.kind.GroupResource(), obj.GetName(), errors.New("create not allowed while custom resource definition is terminating"))
 	}
 	r := c.admissionRequest(client.Create, obj, nil)
+	if withStatus != nil {
+		r.AsSent = func() kind.Instance { return c.asSent(r.Object, withStatus) }
+	}
 	sent := obj
 	obj, err := c.mutate(ctx, r)
 	if err != nil {

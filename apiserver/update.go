@@ -152,6 +152,10 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		c.applyDefaults(obj)
 	}
 	defaulted := custom || sentStatus
+	var sent kind.Instance
+	if c.req.Subresource != subStatus || c.req.Again != nil || c.req.Verb != client.Update { // An in-process status update has no spec.
+		sent = kind.Shallow(obj)
+	}
 	if c.req.Subresource == subStatus || partial {
 		c.owners(obj, afterAdmission) // Duplicates get a warning even if the subresource drops them.
 		entries := objectmeta.ManagedFields(obj)
@@ -174,6 +178,9 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	r := c.admissionRequest(client.Update, obj, old)
 	asked := !c.admitted && c.req.Subresource != subScale // rescale has asked about the Scale
 	if asked {
+		if sent != nil {
+			r.AsSent = func() kind.Instance { return c.asSent(r.Object, sent) }
+		}
 		mutated, err := c.mutate(ctx, r)
 		if apierrors.IsInvalid(err) { // Plugins allocate and check what kube-apiserver does after this warning.
 			c.owners(obj, afterAdmission)

@@ -33,6 +33,11 @@ type Request struct {
 	User   authn.User
 	DryRun bool
 	Patch  bool // the client sent a patch or an apply
+	// Collection says that a delete is part of a deletecollection. As in kube-apiserver, webhooks and policies are then told no name.
+	Collection bool
+	// AsSent returns a copy of Object with the fields that the server has already dropped or replaced, such as status and resourceVersion, as the
+	// client sent them. Mutating webhooks and policies see that copy. AsSent is nil if Object is what they should see.
+	AsSent func() kind.Instance
 
 	FieldManager    string                // who writes, for managed fields
 	FieldValidation string                // as the client asked
@@ -165,6 +170,7 @@ func Forbidden(r *Request, why string) error {
 // name is what messages call the object, which may have no name yet.
 func (r *Request) name() string {
 	switch {
+	case r.Collection:
 	case r.Name != "":
 		return r.Name
 	case r.Object == nil:

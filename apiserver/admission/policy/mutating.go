@@ -136,7 +136,7 @@ func (p *plugin) change(ctx context.Context, v *review.Review, call *invocation,
 	if in.Namespace, err = v.NamespaceObject(ctx); err != nil {
 		return false, err
 	}
-	before := v.Object
+	before := v.Visible()
 	if before == nil || v.Verb == admission.Connect {
 		return false, nil
 	}
@@ -153,7 +153,7 @@ func (p *plugin) change(ctx context.Context, v *review.Review, call *invocation,
 			wrong.add(call.bound, call.binding, err)
 		}
 	}
-	return !kind.Same(before, v.Object), nil
+	return !kind.Same(before, v.Visible()), nil
 }
 
 // mutated is the object with one mutation.

@@ -117,7 +117,7 @@ func matches(r *registration.NamedRuleWithOperations, v *Review, k *kind.Kind) b
 	if !slices.Contains(r.Operations, registration.OperationAll) && !slices.Contains(r.Operations, operation) {
 		return false
 	}
-	return len(r.ResourceNames) == 0 || slices.Contains(r.ResourceNames, v.Name)
+	return len(r.ResourceNames) == 0 || slices.Contains(r.ResourceNames, v.name())
 }
 
 func either(items []string, want string) bool {

@@ -94,7 +94,7 @@ func (v *Review) Evaluate(ctx context.Context, in Input) (*Evaluation, error) {
 	ask := v.authorizer(ctx)
 	e.values[varAuthorizer] = ask.Value()
 	e.values[varResource] = ask.Resource(expr.Check{
-		Group: v.Kind.Group, Resource: v.Kind.Plural, Subresource: v.Subresource, Namespace: v.InNamespace(), Name: v.Name,
+		Group: v.Kind.Group, Resource: v.Kind.Plural, Subresource: v.Subresource, Namespace: v.InNamespace(), Name: v.name(),
 	})
 	names := make([]string, 0, len(in.Variables))
 	for name := range in.Variables {

@@ -23,6 +23,7 @@ type Review struct {
 	*admission.Request
 
 	c         client.Client
+	asSent    kind.Instance        // once it was asked for
 	forms     map[*kind.Kind]*form // the objects in other versions than the request's
 	namespace *corev1.Namespace    // once it was asked for
 	decisions map[expr.Check]expr.Decision
@@ -69,15 +70,34 @@ func (v *Review) Sent(k *kind.Kind) *kind.Kind {
 	return k.Sent(v.Subresource)
 }
 
+// name is the name that the client's request has.
+func (v *Review) name() string {
+	if v.Collection {
+		return ""
+	}
+	return v.Name
+}
+
+// Visible is the request's object as webhooks and policies see it. It may be nil, and is read-only.
+func (v *Review) Visible() kind.Instance {
+	if v.AsSent == nil {
+		return v.Object
+	}
+	if v.asSent == nil {
+		v.asSent = v.AsSent()
+	}
+	return v.asSent
+}
+
 // In gives the new and the old object in version k of the resource. Each may be nil; both are shared and read-only.
 func (v *Review) In(ctx context.Context, k *kind.Kind) (obj, old kind.Instance, err error) {
 	if k == v.Kind || k.GroupVersionKind() == v.Kind.GroupVersionKind() || v.Verb == admission.Connect || v.Sent(k) != k {
-		return v.Object, v.Old, nil
+		return v.Visible(), v.Old, nil
 	}
 	f := v.forms[k]
 	if f == nil {
 		f = &form{}
-		if f.obj, err = convert(ctx, v.Kind, k, v.Object); err != nil {
+		if f.obj, err = convert(ctx, v.Kind, k, v.Visible()); err != nil {
 			return nil, nil, err
 		}
 		if f.old, err = convert(ctx, v.Kind, k, v.Old); err != nil {
@@ -103,7 +123,7 @@ func (v *Review) Replace(ctx context.Context, k *kind.Kind, obj kind.Instance) e
 			return err
 		}
 	}
-	v.Object, v.forms = obj, nil
+	v.Object, v.AsSent, v.forms = obj, nil, nil
 	return nil
 }
 
@@ -164,7 +184,7 @@ func (v *Review) Describe(k *kind.Kind) (*admissionv1.AdmissionRequest, error) {
 	return &admissionv1.AdmissionRequest{
 		Kind: gvk(v.Sent(k).GroupVersionKind()), Resource: metav1.GroupVersionResource(k.GroupVersionResource()), SubResource: v.Subresource,
 		RequestKind: &requested, RequestResource: &resource, RequestSubResource: v.Subresource,
-		Name: v.Name, Namespace: v.InNamespace(), Operation: v.operation(), UserInfo: v.User.Info(), DryRun: &dryRun, Options: options,
+		Name: v.name(), Namespace: v.InNamespace(), Operation: v.operation(), UserInfo: v.User.Info(), DryRun: &dryRun, Options: options,
 	}, nil
 }
 

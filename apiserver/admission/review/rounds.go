@@ -26,7 +26,7 @@ func (v *Review) Rounds(plugin string) *Rounds {
 		v.Memory[roundsOf(plugin)] = s
 	}
 	s.v = v
-	if v.Second && s.left != nil && !kind.Same(s.left, v.Object) {
+	if v.Second && s.left != nil && !kind.Same(s.left, v.Visible()) {
 		s.changed()
 	}
 	return s
@@ -49,7 +49,7 @@ func (s *Rounds) Saw(key string, changed, again bool) {
 // End ends a round.
 func (s *Rounds) End() {
 	if len(s.seen) > 0 && !s.v.Second && s.v.Object != nil {
-		s.left = s.v.Sent(s.v.Kind).Copy(s.v.Object)
+		s.left = s.v.Sent(s.v.Kind).Copy(s.v.Visible())
 	}
 }
 
