@@ -172,7 +172,7 @@ type Config struct {
 	// means a certificate from the cluster's own front proxy CA.
 	FrontProxy *FrontProxyConfig
 
-	// DeletedPodsStay is how long a pod that is deleted, and runs nowhere, is there with its deletionTimestamp before it goes, for controllers that
+	// DeletedPodsStay is how long a pod that is deleted without a grace period is there with its deletionTimestamp before it goes, for controllers that
 	// don't notice otherwise; see apiserver.Config.DeletedStay. 0 means that it goes at once.
 	DeletedPodsStay time.Duration
 

@@ -61,7 +61,7 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 		if p := c.req.Delete.Preconditions; gone && marked == nil && len(old.obj.GetFinalizers()) > 0 && p != nil && p.ResourceVersion != nil && !c.req.DryRun && c.joint == nil {
 			return nil, conflict(c.kind, c.req.Name, textOtherVersion, old.key, "", old.obj.GetResourceVersion())
 		}
-		if gone && marked != nil && c.server.cfg.DeletedStay > 0 && old.obj.GetDeletionTimestamp() == nil && !c.req.DryRun && c.joint == nil {
+		if gone && marked != nil && c.server.cfg.DeletedStay > 0 && !c.req.DryRun && c.joint == nil {
 			resp, err := c.deleteTwice(ctx, old, marked)
 			if err == nil {
 				return resp, nil

@@ -149,6 +149,19 @@ func TestDeletedStay(t *testing.T) {
 			_, err = typed.Get(ctx, "default", "unbound")
 			require.True(t, apierrors.IsNotFound(err), err)
 		}
+
+		bound := newPod("bound")
+		bound.Spec.NodeName = "n"
+		_, err := typed.Create(ctx, bound)
+		require.NoError(t, err)
+		require.NoError(t, typed.Delete(ctx, "default", "bound"))
+		done := make(chan error, 1)
+		go func() { done <- typed.Delete(ctx, "default", "bound", client.GracePeriod(0)) }()
+		synctest.Wait()
+		pod, err := typed.Get(ctx, "default", "bound")
+		require.NoError(t, err)
+		require.Zero(t, *pod.DeletionGracePeriodSeconds, "the end of a grace period is visible too")
+		require.NoError(t, <-done)
 	})
 }
 

@@ -77,7 +77,7 @@ type Config struct {
 	// FormBytes bounds the cache of encoded objects; see wire.Config.FormBytes.
 	FormBytes int64
 
-	// DeletedStay is how long a pod that is deleted, and runs nowhere, is there with its deletionTimestamp before it goes. In kube-apiserver that is
+	// DeletedStay is how long a pod that is deleted without a grace period is there with its deletionTimestamp before it goes. In kube-apiserver that is
 	// the time between two writes, and some controllers don't notice the deletion otherwise. 0 means that it goes at once, in one write.
 	DeletedStay time.Duration
 
