@@ -26,7 +26,8 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`\nwarning about another version\n|\nmessage of 400: .*\n.*Keelson "the API version in the data|\nmessage of 400: .*\n.*is registered for version|\n.*\n.*Keelson (400 )?"?patch \S+: apiVersion (and kind )?may not be`),
 		"An object of another kind or version is rejected with what was expected. kube-apiserver names a line of its source, or decodes the other kind."},
 	{regexp.MustCompile(`\nmessage of 400: .*APIService.*\n.*Go struct field`), "The message has the name of a Go type, which is not Keelson's."},
-	{regexp.MustCompile(`\n.*\n.*Keelson.*the object can be read: delete it without`), "An unsafe delete of a readable object is rejected with advice, not with a storage error."},
+	{regexp.MustCompile(`\n.*\n.*Keelson.*the object can be read: delete it without|\nstatus 404, not 500: .*\n.*no unsafe deleter`),
+		"An unsafe delete of a readable or missing object is rejected with advice or as not found, not with an internal error."},
 	{regexp.MustCompile(`dryRun=All.*\nmessage of 409: .*\n.*StorageError`), "A dry run names the same storage key as a real write. kube-apiserver leaves out its prefix."},
 	{regexp.MustCompile(`dryRun=All.*\nmissing body.metadata.resourceVersion\n|\nmissing body.metadata.selfLink\n`), "A response has what would be stored. In a dry run, and in an update that ends a deletion, kube-apiserver echoes fields that it would drop."},
 	{regexp.MustCompile(`/services.*dryRun=All.*\n(value of .*[nN]odePort\n.*kube-apiserver 327[6-9]\d|value of .*healthCheckNodePort\n|.*\n.*Keelson.*(provided port is|failed to allocate))`),
@@ -41,6 +42,7 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`\ncause text: .*(pod updates may not change|status.devices: Duplicate value|\n.*Invalid value: [\[{].*field is immutable)`),
 		"A changed object is quoted with the fields of its public Go type. kube-apiserver quotes its internal type, which orders them differently."},
 	{regexp.MustCompile(`/jobs.*\ncause extra: metadata.labels: Invalid value: (a valid label|must be no more)`), "A name that is not a label value is also reported at the Job's own labels, which are those of its pods."},
+	{regexp.MustCompile(`/apiservices\?watch.*\nmissing events.object.columnDefinitions`), "Only the first event of a watch has the columns. For this kind, kube-apiserver repeats them."},
 	{regexp.MustCompile(`/ipaddresses.*\nvalue of \S*cells`), "A row has one cell per column. kube-apiserver adds an age for which it has no column."},
 	{regexp.MustCompile(`\ncause missing: (requests|results).adminAccess: Forbidden`), "Admin access to devices is checked once the rest of the object is valid."},
 	{regexp.MustCompile(`/bindings?\b.*\nstatus 422, not 201: metadata.(labels|annotations): `), "The labels and annotations of a Binding must be valid. kube-apiserver copies invalid ones to the pod, which then cannot be updated."},
@@ -131,7 +133,9 @@ var intendedAfter = []struct {
 		"An ExternalName Service does not store internalTrafficPolicy. kube-apiserver stores it, and hides it in most responses."}},
 	{regexp.MustCompile(`/nodes/\S*/status.*allocatable`), intended{regexp.MustCompile(`/nodes/.*\nresourceVersion unchanged is true`),
 		"Defaults are stored at once. kube-apiserver fills an empty allocatable from capacity on reads, and stores it with the next write."}},
-	{regexp.MustCompile(`/eviction`), intended{regexp.MustCompile(`/pods\?watch.*\nvalue of body.events: ` + oneMoreModified() + `\n`),
+	{regexp.MustCompile(`(?s)/(resourceslices|devicetaintrules).*"taints?":`), intended{regexp.MustCompile(`^(PUT|PATCH) .*\nvalue of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3)$`),
+		"A device taint without timeAdded keeps its time. kube-apiserver sets the current second, which may be a new generation."}},
+	{regexp.MustCompile(`/eviction`), intended{regexp.MustCompile(`/pods\?watch.*\nvalue of body.events: .*, not .*MODIFIED \w+ \+ MODIFIED`),
 		"An eviction is one write, so a crash cannot leave it half done. kube-apiserver sends one event for the condition and one for the deletion."}},
 }
 
