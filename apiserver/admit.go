@@ -21,8 +21,11 @@ import (
 func (c *call) admissionRequest(verb client.Verb, obj, old kind.Instance) *admission.Request {
 	r := &admission.Request{
 		Verb: verb, Kind: c.kind, Subresource: c.req.Subresource, Namespace: c.req.Namespace, Name: c.req.Name,
-		Object: obj, Old: old, User: c.user, DryRun: c.req.DryRun, Patch: c.req.Verb == client.Patch, FieldManager: c.req.FieldManager, FieldValidation: c.req.FieldValidation,
-		Kinds: c.server.Kinds(), Authorizer: c.server.authorizer,
+		Object: obj, Old: old, User: c.user, DryRun: c.req.DryRun, Patch: c.req.Verb == client.Patch,
+		FieldManager: c.req.FieldManager, DefaultManager: c.req.DefaultManager, Kinds: c.server.Kinds(), Authorizer: c.server.authorizer,
+	}
+	if !c.req.DefaultValidation {
+		r.FieldValidation = c.req.FieldValidation
 	}
 	c.trace.plugins(r)
 	if c.blind && c.kind.Group == rbacv1.GroupName {

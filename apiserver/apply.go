@@ -37,7 +37,7 @@ func (c *call) apply(ctx context.Context) (*client.Response, error) {
 		}
 		c.blind = true
 		resp, err := c.createFrom(ctx, func() (kind.Instance, error) { return c.applyNew(ctx, configuration) })
-		if !apierrors.IsAlreadyExists(err) {
+		if !c.raced {
 			return resp, err
 		}
 	}

@@ -42,7 +42,7 @@ func (c *call) create(ctx context.Context) (*client.Response, error) {
 func (c *call) createFrom(ctx context.Context, make func() (kind.Instance, error)) (*client.Response, error) {
 	generated := 0
 	for {
-		c.warnings, c.beside, c.encoded = nil, nil, nil
+		c.warnings, c.beside, c.encoded, c.raced = nil, nil, nil, false
 		obj, err := make()
 		if err != nil {
 			return nil, err
@@ -59,6 +59,7 @@ func (c *call) createFrom(ctx context.Context, make func() (kind.Instance, error
 			if generated++; c.req.Name == "" && generated < maxGenerateTries {
 				continue
 			}
+			c.raced = true
 			return nil, c.exists(name, generateName)
 		}
 		if retry, err := c.again(ctx, err); !retry {
@@ -121,6 +122,9 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	if err := c.keepNamespace(obj); err != nil {
 		return nil, refusal(r, err)
 	}
+	if c.req.Verb != client.Create { // kube-apiserver clears these fields before admission for a create, and after it for an update.
+		undelete(obj)
+	}
 	if c.kind.CountsGeneration() {
 		obj.SetGeneration(1)
 	}
@@ -161,6 +165,7 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	if labelLater {
 		c.applyDefaults(obj)
 	}
+	r.Name = cmp.Or(r.Name, obj.GetName())
 	if err := c.validate(ctx, r); err != nil {
 		c.warn(nil, obj, nil)
 		return nil, err

@@ -39,6 +39,9 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 		if err != nil {
 			return nil, err
 		}
+		if c.listed != "" && c.listed != old.obj.GetUID() {
+			return nil, notFound(c.kind, c.req.Name)
+		}
 		if err := c.preconditions(old.obj); err != nil {
 			return nil, err
 		}
@@ -46,8 +49,13 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 		if err := c.guarded(ctx, old); err != nil {
 			return nil, err
 		}
-		if !c.admitted && !c.cleansUpCRD() {
+		if !c.admitted && !c.cleansUpCRD() && !c.underWay(old.obj) {
 			r := c.admissionRequest(client.Delete, nil, old.obj)
+			if c.kind.GracePeriod != nil && old.obj.GetDeletionTimestamp() == nil && !r.Collection { // Admission sees the period that applies.
+				options := c.req.Delete
+				options.GracePeriodSeconds = new(c.kind.GracePeriod(old.obj, options.GracePeriodSeconds))
+				r.Delete = &options
+			}
 			if _, err := c.mutate(ctx, r); err != nil {
 				return nil, err
 			}
@@ -90,6 +98,15 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 			return nil, err
 		}
 	}
+}
+
+// underWay reports whether the object is being deleted and the request cannot change that. Admission does not see such a request.
+func (c *call) underWay(old kind.Instance) bool {
+	if old.GetDeletionTimestamp() == nil {
+		return false
+	}
+	requested, pending := c.req.Delete.GracePeriodSeconds, old.GetDeletionGracePeriodSeconds()
+	return keptBySpec(old) || pending != nil && *pending > 0 && (requested == nil || *requested >= *pending)
 }
 
 // cleansUpCRD reports whether the server itself is deleting an object of a deleted CRD. As in kube-apiserver, admission does not see
@@ -289,14 +306,10 @@ func (c *call) deleteCollection(ctx context.Context) (*client.Response, error) {
 	group.SetLimit(parallelWrites)
 	for _, obj := range resp.Items {
 		one := *c
-		one.req.Namespace, one.req.Name = obj.GetNamespace(), obj.GetName()
-		if p := one.req.Delete.Preconditions; p == nil { // not another object that has the name by now
-			uid := obj.GetUID()
-			one.req.Delete.Preconditions = &metav1.Preconditions{UID: &uid}
-		}
+		one.req.Namespace, one.req.Name, one.listed = obj.GetNamespace(), obj.GetName(), obj.GetUID()
 		group.Go(func() error {
 			_, err := one.delete(ctx)
-			if apierrors.IsNotFound(err) || apierrors.IsConflict(err) && c.req.Delete.Preconditions == nil {
+			if apierrors.IsNotFound(err) {
 				return nil
 			}
 			return err

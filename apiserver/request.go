@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/audit"
@@ -45,6 +46,8 @@ type call struct {
 	taken    bool               // req.Object is the server's own, and has been changed
 	applied  bool               // the object is the outcome of a server-side apply, which has settled who manages its fields
 	blind    bool               // an update or a patch lacks the metadata that a read of the object returns, or there is no object
+	raced    bool               // the last attempt to create found the name taken; a webhook's AlreadyExists does not count
+	listed   types.UID          // of the object that a deletecollection has found under the name
 	warnings []string           // of the last attempt
 	sloppy   []error            // how a patch is written, where that is not an error by itself
 	ignored  []string           // fields of a patch that do not exist, when the client wants a warning only

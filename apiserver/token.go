@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -40,9 +41,10 @@ func (c *call) issueToken(ctx context.Context) (*client.Response, error) {
 	req := asked.DeepCopy()
 	req.TypeMeta = metav1.TypeMeta{APIVersion: authenticationv1.SchemeGroupVersion.String(), Kind: "TokenRequest"}
 	req.Namespace = c.req.Namespace
+	req.Spec.ExpirationSeconds = cmp.Or(req.Spec.ExpirationSeconds, new(int64(defaultTokenSeconds)))
 	r := c.admissionRequest(client.Create, req, nil)
 	c.owners(req, beforeAdmission)
-	admitted, err := c.mutate(ctx, r) // before the defaults: what a node may ask for depends on what it has asked for
+	admitted, err := c.mutate(ctx, r) // before the default audiences: what a node may ask for depends on what it has asked for
 	if err != nil {
 		return nil, err
 	}
@@ -68,9 +70,7 @@ func (c *call) issueToken(ctx context.Context) (*client.Response, error) {
 	if len(req.Spec.Audiences) == 0 {
 		req.Spec.Audiences = c.server.tokens.Audiences()
 	}
-	if req.Spec.ExpirationSeconds == nil {
-		req.Spec.ExpirationSeconds = new(int64(defaultTokenSeconds))
-	}
+	req.Spec.ExpirationSeconds = cmp.Or(req.Spec.ExpirationSeconds, new(int64(defaultTokenSeconds))) // if admission has removed it
 	if errs := validateTokenRequest(req); len(errs) > 0 {
 		return nil, apierrors.NewInvalid(schema.GroupKind{Group: tokens.Group, Kind: tokens.Resource}, "", errs)
 	}

@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"context"
+	"reflect"
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
@@ -58,7 +59,7 @@ func (c *call) createByUpdate(ctx context.Context) (*client.Response, error) {
 		objectmeta.DropDuplicateOwners(obj, beforeAdmission)
 		return obj, dropVersion(obj)
 	})
-	if apierrors.IsAlreadyExists(err) {
+	if c.raced {
 		return nil, nil
 	}
 	return resp, err
@@ -120,20 +121,8 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if c.req.Verb == client.Update {
 		objectmeta.DropDuplicateOwners(obj, beforeAdmission)
 	}
-	if obj.GetResourceVersion() == "0" { // names no version
-		obj.SetResourceVersion("")
-	}
-	if rv := obj.GetResourceVersion(); rv != "" && rv != old.GetResourceVersion() {
-		if _, err := client.ParseRevision(rv); err != nil {
-			return nil, badRequest("%v", err)
-		}
-		c.owners(obj, afterAdmission)
-		return nil, conflict(c.kind, c.req.Name, "%s", textModified)
-	}
-	if obj.GetResourceVersion() == "" && c.kind.NeedsVersion && (c.req.Verb == client.Update || c.req.Verb == client.Patch) && c.req.Subresource != subScale {
-		c.owners(obj, afterAdmission)
-		return nil, apierrors.NewInvalid(schema.GroupKind{Group: c.kind.Group, Kind: c.kind.Plural}, c.req.Name, field.ErrorList{
-			field.Invalid(metadataPath.Child("resourceVersion"), 0, "must be specified for an update")})
+	if err := c.checkVersion(obj, old); err != nil {
+		return nil, err
 	}
 	c.blind = obj.GetResourceVersion() == "" || obj.GetUID() == "" || !obj.GetCreationTimestamp().Time.Equal(old.GetCreationTimestamp().Time)
 	whole := c.req.Subresource == "" || c.req.Subresource == subScale
@@ -157,9 +146,11 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		sent = kind.Shallow(obj)
 	}
 	if c.req.Subresource == subStatus || partial {
-		c.owners(obj, afterAdmission) // Duplicates get a warning even if the subresource drops them.
-		entries := objectmeta.ManagedFields(obj)
+		entries, unconfined := objectmeta.ManagedFields(obj), obj
 		obj = c.confine(obj, old)
+		if len(unconfined.GetOwnerReferences()) > 1 && !reflect.DeepEqual(unconfined.GetOwnerReferences(), obj.GetOwnerReferences()) {
+			c.owners(unconfined, afterAdmission) // Duplicates get a warning even if the subresource drops them.
+		}
 		if managed {
 			objectmeta.SetManagedFields(obj, entries)
 		}
@@ -190,6 +181,9 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 		}
 		if mutated != obj { // A webhook or a policy has patched it, and may change no more than the client could.
 			if err := c.keepNamespace(mutated); err != nil {
+				return nil, refusal(r, err)
+			}
+			if err := c.checkVersion(mutated, old); err != nil {
 				return nil, refusal(r, err)
 			}
 			if errs := validation.ValidateImmutableField(mutated.GetName(), old.GetName(), metadataPath.Child("name")); len(errs) > 0 {
@@ -255,6 +249,26 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	}
 	c.warn(r.Warnings, obj, old)
 	return obj, nil
+}
+
+// checkVersion rejects an update whose resourceVersion is stale, or missing where the kind requires one.
+func (c *call) checkVersion(obj, old kind.Instance) error {
+	if obj.GetResourceVersion() == "0" { // names no version
+		obj.SetResourceVersion("")
+	}
+	if rv := obj.GetResourceVersion(); rv != "" && rv != old.GetResourceVersion() {
+		if _, err := client.ParseRevision(rv); err != nil {
+			return badRequest("%v", err)
+		}
+		c.owners(obj, afterAdmission)
+		return conflict(c.kind, c.req.Name, "%s", textModified)
+	}
+	if obj.GetResourceVersion() == "" && c.kind.NeedsVersion && (c.req.Verb == client.Update || c.req.Verb == client.Patch) && c.req.Subresource != subScale {
+		c.owners(obj, afterAdmission)
+		return apierrors.NewInvalid(schema.GroupKind{Group: c.kind.Group, Kind: c.kind.Plural}, c.req.Name, field.ErrorList{
+			field.Invalid(metadataPath.Child("resourceVersion"), 0, "must be specified for an update")})
+	}
+	return nil
 }
 
 // carryOver keeps what an update may leave out or may not change.

@@ -23,7 +23,7 @@ type Request struct {
 	Kind        *kind.Kind  // the resource: the server's own description
 	Subresource string      // such as status, scale, binding; empty for the object itself
 	Namespace   string
-	Name        string // empty on a create whose name is still to be generated
+	Name        string // empty in Mutate on a create whose name is still to be generated
 
 	// Object is what is written: of Kind, or of the kind that the subresource has (kind.Kind.Sent), such as Scale and Binding. It is nil on
 	// delete, and the options as a map (unstructured.Unstructured) on Connect. Mutate may change it, or put another of the same kind in
@@ -40,6 +40,7 @@ type Request struct {
 	AsSent func() kind.Instance
 
 	FieldManager    string                // who writes, for managed fields
+	DefaultManager  bool                  // the client did not name FieldManager
 	FieldValidation string                // as the client asked
 	Delete          *metav1.DeleteOptions // nil unless Verb is delete
 

@@ -62,6 +62,9 @@ type Request struct {
 	FieldValidation string // Strict, Warn or Ignore; empty means Strict in process and the server's default over HTTPS
 	Force           bool   // for server-side apply: take over fields of other managers
 
+	// DefaultManager and DefaultValidation say that an HTTP server has filled in FieldManager or FieldValidation. Webhooks see neither then.
+	DefaultManager, DefaultValidation bool
+
 	// WantForms asks for the Forms of what is answered, for who encodes it. A server may have none.
 	WantForms bool
 

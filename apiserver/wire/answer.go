@@ -222,7 +222,7 @@ func warn(w http.ResponseWriter, texts []string) {
 	add := func(text string) {
 		text = shorten(strings.ToValidUTF8(text, "?"), maxWarning)
 		left -= len(text)
-		if v, err := utilnet.NewWarningHeader(warningCode, "-", text); err == nil && !slices.Contains(w.Header()["Warning"], v) {
+		if v, err := utilnet.NewWarningHeader(warningCode, "-", text); err == nil && text != "" && !slices.Contains(w.Header()["Warning"], v) {
 			w.Header().Add("Warning", v)
 		}
 	}

@@ -32,6 +32,7 @@ func (c *call) writeOptions(name string) error {
 		return apierrors.NewInvalid(schema.GroupKind{Group: metav1.GroupName, Kind: name}, "", errs)
 	}
 	c.req.DryRun = len(o.DryRun) > 0
+	c.req.DefaultManager, c.req.DefaultValidation = o.FieldManager == "", o.FieldValidation == ""
 	if c.req.FieldValidation = o.FieldValidation; c.req.FieldValidation == "" {
 		c.req.FieldValidation = validateWarn
 	}
@@ -67,6 +68,14 @@ func (c *call) body() error {
 		return err
 	}
 	obj, warnings, err := c.h.goTypes.decode(data, media, c.sent, c.path.subresource, c.req.FieldValidation)
+	if err != nil && c.sent.Name == "Eviction" { // kube-apiserver still accepts policy/v1beta1, which has the same fields.
+		beta := *c.sent
+		beta.Version = "v1beta1"
+		if old, said, failed := c.h.goTypes.decode(data, media, &beta, c.path.subresource, c.req.FieldValidation); failed == nil {
+			obj, warnings, err = old, said, nil
+			c.sent.Stamp(obj)
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -81,9 +90,9 @@ func (c *call) body() error {
 		switch name := obj.GetName(); {
 		case name == "" && c.req.Verb == client.Update:
 			return apierrors.NewBadRequest(fmt.Sprintf("the name of the object (%s based on URL) was undeterminable: name must be provided", c.path.name))
+		case c.path.subresource == "token": // the server reports another name as an invalid field
 		case name == "" && c.path.subresource != "eviction" && c.path.subresource != "binding":
 			obj.SetName(c.path.name)
-		case c.path.subresource == "token": // the server reports another name as an invalid field
 		case name != c.path.name && c.sent != c.kind && c.req.Verb == client.Create:
 			return apierrors.NewBadRequest(fmt.Sprintf("name in URL does not match name in %s object", c.sent.Name))
 		case name != c.path.name:

@@ -6,7 +6,9 @@ import (
 	"fmt"
 
 	jsonpatch "github.com/evanphx/json-patch/v5"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	utiljson "k8s.io/apimachinery/pkg/util/json"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	kjsonpatch "github.com/keelson-dev/keelson/internal/jsonpatch"
@@ -44,7 +46,23 @@ func Patch(k *kind.Kind, obj kind.Instance, patch jsonpatch.Patch) (out kind.Ins
 	case len(document) > 2*maxObject:
 		return nil, fmt.Errorf("the patched object has %d bytes, at most %d are accepted", len(document), 2*maxObject)
 	}
-	return k.DecodeRequest(document, false)
+	if out, err = k.DecodeRequest(document, false); err != nil || k.Custom == nil {
+		return out, err
+	}
+	return unpruned(out.(*unstructured.Unstructured), document)
+}
+
+// unpruned undoes the pruning of a decoded custom resource. kube-apiserver does not prune what admission adds, so validation rejects a null there.
+func unpruned(obj *unstructured.Unstructured, document []byte) (kind.Instance, error) {
+	var whole map[string]any
+	if err := utiljson.Unmarshal(document, &whole); err != nil {
+		return nil, err
+	}
+	delete(whole, "metadata")
+	if metadata, ok := obj.Object["metadata"]; ok {
+		whole["metadata"] = metadata
+	}
+	return &unstructured.Unstructured{Object: whole}, nil
 }
 
 // raw is a value of the API as a part of another one.

@@ -206,12 +206,16 @@ func (v *Review) options() (runtime.RawExtension, error) {
 	if v.DryRun {
 		dryRun = []string{metav1.DryRunAll}
 	}
+	manager := v.FieldManager
+	if v.DefaultManager {
+		manager = ""
+	}
 	meta := func(kind string) metav1.TypeMeta {
 		return metav1.TypeMeta{APIVersion: "meta.k8s.io/v1", Kind: kind}
 	}
 	switch v.Verb {
 	case client.Create:
-		return raw(&metav1.CreateOptions{TypeMeta: meta("CreateOptions"), DryRun: dryRun, FieldManager: v.FieldManager, FieldValidation: v.FieldValidation})
+		return raw(&metav1.CreateOptions{TypeMeta: meta("CreateOptions"), DryRun: dryRun, FieldManager: manager, FieldValidation: v.FieldValidation})
 	case client.Delete:
 		o := metav1.DeleteOptions{}
 		if v.Delete != nil {
@@ -222,7 +226,7 @@ func (v *Review) options() (runtime.RawExtension, error) {
 	case admission.Connect:
 		return runtime.RawExtension{}, nil
 	}
-	return raw(&metav1.UpdateOptions{TypeMeta: meta("UpdateOptions"), DryRun: dryRun, FieldManager: v.FieldManager, FieldValidation: v.FieldValidation})
+	return raw(&metav1.UpdateOptions{TypeMeta: meta("UpdateOptions"), DryRun: dryRun, FieldManager: manager, FieldValidation: v.FieldValidation})
 }
 
 // Versions are the other versions in which the requested resource is served.

@@ -1,6 +1,7 @@
 package review
 
 import (
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -48,7 +49,7 @@ func (s *Rounds) Saw(key string, changed, again bool) {
 
 // End ends a round.
 func (s *Rounds) End() {
-	if len(s.seen) > 0 && !s.v.Second && s.v.Object != nil {
+	if len(s.seen) > 0 && !s.v.Second && s.v.Object != nil && s.v.Verb != admission.Connect { // The options of a stream never change.
 		s.left = s.v.Sent(s.v.Kind).Copy(s.v.Visible())
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -31,6 +32,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/hook"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
@@ -72,17 +74,23 @@ func start(t *testing.T, more ...admission.Plugin) *plane {
 
 	st, err := store.Open(context.Background(), store.Config{})
 	require.NoError(t, err)
+	custom := crd.New(crd.Config{})
 	s, err := apiserver.New(st, apiserver.Config{
-		Kinds: builtin.Kinds(), AllowAnonymous: true, Nodes: &nodeproxy.Config{Dial: func(context.Context, *corev1.Node) (net.Conn, error) { return nil, errNoNode }},
+		Definitions: &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: custom.Of, Same: custom.Same},
+		Kinds:       append(builtin.Kinds(), crd.Type().Kind()), AllowAnonymous: true, Nodes: &nodeproxy.Config{Dial: func(context.Context, *corev1.Node) (net.Conn, error) { return nil, errNoNode }},
 		AdmissionFrom: func(c client.Client) []admission.Plugin { return append(more, webhook.New(c, calls)) },
 	})
 	require.NoError(t, err)
 	p.server = s
 	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
+	definitions, err := crd.NewController(s.Client(authn.System("apiserver")), custom, nil)
+	require.NoError(t, err)
+	done := make(chan error, 2)
 	go func() { done <- s.Run(ctx) }()
+	go func() { done <- definitions.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
+		require.NoError(t, <-done)
 		require.NoError(t, <-done)
 		require.NoError(t, st.Close())
 		calls.Close()
@@ -278,7 +286,7 @@ func TestRequest(t *testing.T) {
 		const who = `"userInfo":{"username":"ann","groups":["dev"],"extra":{"team":["a"]}}`
 		require.Equal(t, []string{
 			`{"uid":"","kind":{"group":"","version":"v1","kind":"ConfigMap"},"resource":{"group":"","version":"v1","resource":"configmaps"},"requestKind":{"group":"","version":"v1","kind":"ConfigMap"},"requestResource":{"group":"","version":"v1","resource":"configmaps"},` +
-				`"namespace":"shop","operation":"CREATE",` + who + `,"object":"ConfigMap x- true","oldObject":null,"dryRun":false,"options":{"kind":"CreateOptions","apiVersion":"meta.k8s.io/v1","fieldManager":"me"}}`,
+				`"name":"x-","namespace":"shop","operation":"CREATE",` + who + `,"object":"ConfigMap x- true","oldObject":null,"dryRun":false,"options":{"kind":"CreateOptions","apiVersion":"meta.k8s.io/v1","fieldManager":"me"}}`,
 			`{"uid":"","kind":{"group":"apps","version":"v1","kind":"Deployment"},"resource":{"group":"apps","version":"v1","resource":"deployments"},"requestKind":{"group":"apps","version":"v1","kind":"Deployment"},"requestResource":{"group":"apps","version":"v1","resource":"deployments"},` +
 				`"name":"web","namespace":"shop","operation":"CREATE",` + who + `,"object":"Deployment web true","oldObject":null,"dryRun":false,"options":{"kind":"CreateOptions","apiVersion":"meta.k8s.io/v1"}}`,
 			`{"uid":"","kind":{"group":"autoscaling","version":"v1","kind":"Scale"},"resource":{"group":"apps","version":"v1","resource":"deployments"},"subResource":"scale","requestKind":{"group":"autoscaling","version":"v1","kind":"Scale"},"requestResource":{"group":"apps","version":"v1","resource":"deployments"},"requestSubResource":"scale",` +
@@ -291,10 +299,7 @@ func TestRequest(t *testing.T) {
 
 // cut takes the random end of a generated name away.
 func cut(seen []string) []string {
-	if i := strings.Index(seen[0], `"ConfigMap x-`); i >= 0 {
-		i += len(`"ConfigMap x-`)
-		seen[0] = seen[0][:i] + seen[0][i+5:]
-	}
+	seen[0] = regexp.MustCompile(`\bx-\w{5}`).ReplaceAllString(seen[0], "x-")
 	return seen
 }
 
