@@ -3,6 +3,7 @@ package apiserver
 import (
 	"cmp"
 	"context"
+	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -128,6 +129,13 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 		old.Close(watch.ErrCompacted)
 	}
 	return nil
+}
+
+// takeOver makes a new cache continue another one of the same objects, whose watches then get the changes of this one.
+func (c *cache) takeOver(old *cache) {
+	old.mu.Lock()
+	defer old.mu.Unlock()
+	c.objects, c.tree, c.unread, c.revision, c.log = maps.Clone(old.objects), old.tree.Clone(), old.unread, old.revision, old.log
 }
 
 func (c *cache) close(err error) {

@@ -21,7 +21,8 @@ type Definitions struct {
 	Kinds func(definition kind.Instance) ([]*kind.Kind, error)
 
 	// Same reports whether two versions of a definition stand for the same kinds. What it answers true for disturbs nobody; else
-	// the kinds are read again, and their watches end.
+	// the kinds are read again, and their watches end. If the only difference is a new deletionTimestamp, watches go on until the
+	// definition is gone.
 	Same func(a, b kind.Instance) bool
 }
 
@@ -113,8 +114,22 @@ func (f *feed) redefine(key string, obj kind.Instance, fill func(*cache) error) 
 			return err
 		}
 	}
+	replaced := map[string]*cache{} // by prefix, those that hand over their objects and watches
+	if had != nil && obj != nil && d.onlyDeleted(had.object, obj) {
+		for stored, c := range now.caches {
+			if next.caches[stored] == nil {
+				replaced[c.prefix] = c
+			}
+		}
+	}
+	continued := map[*cache]bool{}
 	for stored, c := range next.caches {
-		if now.caches[stored] == nil && fill != nil {
+		switch before := replaced[c.prefix]; {
+		case now.caches[stored] != nil:
+		case before != nil:
+			c.takeOver(before)
+			continued[before] = true
+		case fill != nil:
 			if err := fill(c); err != nil {
 				return err
 			}
@@ -139,10 +154,22 @@ func (f *feed) redefine(key string, obj kind.Instance, fill func(*cache) error) 
 	for stored, c := range now.caches {
 		if next.caches[stored] == nil {
 			c.retired.Store(true)
-			c.close(errRetired)
+			if !continued[c] {
+				c.close(errRetired)
+			}
 		}
 	}
 	return nil
+}
+
+// onlyDeleted reports whether a definition stands for the same kinds as before, except that it is being deleted.
+func (d *Definitions) onlyDeleted(before, now kind.Instance) bool {
+	if before.GetDeletionTimestamp() != nil || now.GetDeletionTimestamp() == nil {
+		return false
+	}
+	undeleted := d.Kind.Copy(now)
+	undeleted.SetDeletionTimestamp(nil)
+	return d.Same(before, undeleted)
 }
 
 // serve is now with other kinds in the place of old ones. What is new has an empty cache.

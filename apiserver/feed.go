@@ -161,6 +161,14 @@ func (f *feed) transaction(ctx context.Context, revision int64, events []store.E
 			parts[at].gone = append(parts[at].gone, e)
 		}
 	}
+	for _, p := range parts { // before a definition in the same transaction ends their watches
+		if f.isDefinition(p.cache) {
+			continue
+		}
+		if err := p.cache.apply(revision, p.puts, p.gone); err != nil {
+			return err
+		}
+	}
 	fill := func(c *cache) error { return f.fill(ctx, c, revision) }
 	for _, p := range parts { // before a reader can see a definition, its kinds are served
 		if !f.isDefinition(p.cache) {
@@ -175,11 +183,6 @@ func (f *feed) transaction(ctx context.Context, revision int64, events []store.E
 			if err := f.redefine(e.key, nil, fill); err != nil {
 				return err
 			}
-		}
-	}
-	for _, p := range parts {
-		if p.cache.retired.Load() { // by a definition in the same transaction, which has read the kind anew
-			continue
 		}
 		if err := p.cache.apply(revision, p.puts, p.gone); err != nil {
 			return err

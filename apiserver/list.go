@@ -25,10 +25,23 @@ func (c *call) find(ctx context.Context) (*entry, error) {
 	if err := c.reach(ctx, c.req.List.ResourceVersion); err != nil {
 		return nil, err
 	}
-	if e := c.cache.named(c.req.Namespace, c.req.Name); e != nil {
-		return e, nil
+	e := c.cache.named(c.req.Namespace, c.req.Name)
+	switch {
+	case e == nil:
+		return c.missing(ctx)
+	case e.former && c.kind.Hub == nil && c.convertsAnew():
+		return c.decode(ctx, &store.KV{Key: []byte(e.key), Value: e.raw, ModRevision: e.rev})
 	}
-	return c.missing(ctx)
+	return e, nil
+}
+
+// decode makes an entry of the named object as the store has it.
+func (c *call) decode(ctx context.Context, kv *store.KV) (*entry, error) {
+	e, err := c.cache.decode(ctx, kv)
+	if err != nil {
+		return nil, c.unreadable(ctx, failure{string(kv.Key), kv.ModRevision, err})
+	}
+	return e, nil
 }
 
 // findAt is find at exactly one revision, as long as the store remembers it.
@@ -56,11 +69,7 @@ func (c *call) findAt(ctx context.Context) (*entry, error) {
 	if e := c.cache.get(key); e != nil && e.rev == res.KVs[0].ModRevision {
 		return e, nil
 	}
-	e, err := c.cache.decode(ctx, &res.KVs[0])
-	if err != nil {
-		return nil, c.unreadable(ctx, failure{key, res.KVs[0].ModRevision, err})
-	}
-	return e, nil
+	return c.decode(ctx, &res.KVs[0])
 }
 
 // get answers the named object.
@@ -73,7 +82,11 @@ func (c *call) get(ctx context.Context) (*client.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &client.Response{Object: obj, Revision: e.rev, Forms: e.forms(c.kind)}, nil
+	resp := &client.Response{Object: obj, Revision: e.rev}
+	if obj == e.as(c.kind) {
+		resp.Forms = e.forms(c.kind)
+	}
+	return resp, nil
 }
 
 // add puts an object, in the call's version, on a page.
@@ -217,6 +230,13 @@ func (c *call) page(ctx context.Context, sel *selector, at continueToken) (*clie
 	return c.fromStore(ctx, v, sel, at)
 }
 
+// narrow reports whether kube-apiserver finds the objects of a selector by key or by index. With other selectors, a full page has a
+// continue token if any object follows it, also if none of those matches.
+func (c *call) narrow(sel *selector) bool {
+	events := sel.events(c)
+	return events.Key != "" || len(events.Terms) > 0
+}
+
 // cached makes a page of a snapshot, whose objects have been converted to the call's version. Without at.Left, what is left is counted.
 func (c *call) cached(v view, sel *selector, at continueToken) *client.Response {
 	resp := &client.Response{Revision: at.ResourceVersion}
@@ -227,14 +247,15 @@ func (c *call) cached(v view, sel *selector, at continueToken) *client.Response 
 			resp.ItemForms = make([]*client.Forms, 0, v.tree.Len())
 		}
 	}
+	narrow := limit > 0 && c.narrow(sel)
 	var last string
 	var rest int64
 	v.ascend(c.cache.scope(c.req.Namespace), at.StartKey, func(e *entry) bool {
 		c.cache.verify(e)
 		obj := e.as(c.kind)
-		switch {
-		case !sel.matches(obj):
-		case limit == 0 || len(resp.Items) < limit:
+		switch full := limit > 0 && len(resp.Items) == limit; {
+		case !sel.matches(obj) && (!full || narrow):
+		case !full:
 			c.add(resp, e, obj)
 			last = e.key
 		case all && at.Left > 0:
@@ -267,7 +288,7 @@ func (c *call) cached(v view, sel *selector, at continueToken) *client.Response 
 func (c *call) fromStore(ctx context.Context, v view, sel *selector, at continueToken) (*client.Response, error) {
 	resp := &client.Response{Revision: at.ResourceVersion}
 	scope := c.cache.scope(c.req.Namespace)
-	limit, all := int(c.req.List.Limit), sel.everything()
+	limit, all, narrow := int(c.req.List.Limit), sel.everything(), c.narrow(sel)
 	next := max(scope, at.StartKey)
 	var last string
 	for {
@@ -285,14 +306,12 @@ func (c *call) fromStore(ctx context.Context, v view, sel *selector, at continue
 					return nil, c.unreadableList(ctx, []failure{{string(kv.Key), kv.ModRevision, err}})
 				}
 			}
-			obj, err := c.form(ctx, e)
+			obj, err := c.shared(ctx, e)
 			if err != nil {
 				return nil, err
 			}
-			if !sel.matches(obj) {
-				continue
-			}
-			if limit > 0 && len(resp.Items) == limit {
+			matches := sel.matches(obj)
+			if limit > 0 && len(resp.Items) == limit && (matches || !narrow) {
 				var rest int64
 				if all {
 					rest = res.Count - int64(i)
@@ -301,8 +320,10 @@ func (c *call) fromStore(ctx context.Context, v view, sel *selector, at continue
 				resp.Continue = c.formatContinue(at, last, rest)
 				return resp, nil
 			}
-			c.add(resp, e, obj)
-			last = e.key
+			if matches {
+				c.add(resp, e, obj)
+				last = e.key
+			}
 		}
 		if !res.More {
 			return resp, nil

@@ -188,6 +188,37 @@ func TestPagesEnd(t *testing.T) {
 	})
 }
 
+func TestFullPageContinuesIfAnyObjectFollows(t *testing.T) {
+	_, c := start(t)
+	typed := client.For(c, pods)
+	var revision string
+	for _, name := range []string{"a", "b"} {
+		pod := newPod(name)
+		pod.Labels = map[string]string{"name": name}
+		made, err := typed.Create(t.Context(), pod)
+		require.NoError(t, err)
+		revision = made.ResourceVersion
+	}
+	page := func(o metav1.ListOptions) *client.Response {
+		o.Limit = 1
+		resp, err := c.Do(t.Context(), &client.Request{Verb: client.List, Kind: kind.Pod.Kind(), Namespace: "default", List: o})
+		require.NoError(t, err)
+		return resp
+	}
+	for _, at := range []string{"", revision} { // from the cache, then from the store
+		require.Empty(t, page(metav1.ListOptions{ResourceVersion: at, LabelSelector: "name=b"}).Continue)
+		require.Empty(t, page(metav1.ListOptions{ResourceVersion: at, FieldSelector: "metadata.name=a"}).Continue)
+		first := page(metav1.ListOptions{ResourceVersion: at, LabelSelector: "name=a"})
+		require.Equal(t, []string{"default/a"}, names(first.Items))
+		require.NotEmpty(t, first.Continue)
+		last := page(metav1.ListOptions{Continue: first.Continue, LabelSelector: "name=a"})
+		require.Empty(t, last.Items)
+		require.Empty(t, last.Continue)
+		_, err := typed.Create(t.Context(), newPod("c"+at))
+		require.NoError(t, err)
+	}
+}
+
 func TestFutureVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c := start(t)

@@ -1,7 +1,10 @@
 package apiserver
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"net/http"
 
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -13,7 +16,8 @@ import (
 // convertAtOnce is how many objects one conversion gets at most: a webhook reads them in one body.
 const convertAtOnce = 500
 
-// version is an entry's object in another version than the stored one. An entry has a list of them, made as they are asked for.
+// version is an entry's object in another version than the stored one. An entry has a list of them, made as they are asked for,
+// which lists and watches share.
 type version struct {
 	kind *kind.Kind
 	obj  kind.Instance
@@ -74,24 +78,35 @@ func (c *call) convert(ctx context.Context, entries []*entry) error {
 	}
 	for len(missing) > 0 {
 		n := min(len(missing), convertAtOnce)
-		objects := make([]kind.Instance, n)
-		for i, e := range missing[:n] {
-			objects[i] = c.source(e)
-		}
-		out, err := c.kind.FromStored(ctx, objects)
+		out, err := c.fromStored(ctx, missing[:n]...)
 		if err != nil {
-			return conversionError(ctx, err)
+			return err
 		}
 		for i, e := range missing[:n] {
-			if c.kind.Default != nil && c.kind.Custom == nil {
-				c.kind.Default(out[i])
-			}
-			out[i].SetResourceVersion(e.obj.GetResourceVersion())
 			e.remember(c.kind, out[i])
 		}
 		missing = missing[n:]
 	}
 	return nil
+}
+
+// fromStored converts the objects of entries to the call's version.
+func (c *call) fromStored(ctx context.Context, entries ...*entry) ([]kind.Instance, error) {
+	objects := make([]kind.Instance, len(entries))
+	for i, e := range entries {
+		objects[i] = c.source(e)
+	}
+	out, err := c.kind.FromStored(ctx, objects)
+	if err != nil {
+		return nil, c.conversionError(ctx, err)
+	}
+	for i, e := range entries {
+		if c.kind.Default != nil && c.kind.Custom == nil {
+			c.kind.Default(out[i])
+		}
+		out[i].SetResourceVersion(e.obj.GetResourceVersion())
+	}
+	return out, nil
 }
 
 // source is the object that other versions of an entry are converted from. For a custom resource that is stored in a former
@@ -125,14 +140,31 @@ func (c *call) readBack(ctx context.Context, obj, stored kind.Instance) (kind.In
 	}
 	out, err := c.kind.FromStored(ctx, []kind.Instance{stored})
 	if err != nil {
-		return nil, conversionError(ctx, err)
+		return nil, c.conversionError(ctx, err)
 	}
 	out[0].SetResourceVersion(obj.GetResourceVersion())
 	return out[0], nil
 }
 
-// object is one entry's object in the call's version.
+// convertsAnew reports whether a request for one object ignores earlier conversions: a webhook may answer differently by now.
+// kube-apiserver uses its watch cache only if the request has a resourceVersion.
+func (c *call) convertsAnew() bool { return c.kind.Custom != nil && c.req.List.ResourceVersion == "" }
+
+// form is an entry's object in the call's version, for a request about that one object.
 func (c *call) form(ctx context.Context, e *entry) (kind.Instance, error) {
+	if c.kind.Hub == nil || e.obj == nil || !c.convertsAnew() {
+		return c.shared(ctx, e)
+	}
+	out, err := c.fromStored(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	kind.Settle(out[0])
+	return out[0], nil
+}
+
+// shared is an entry's object in the call's version, for lists and watches. It is converted once.
+func (c *call) shared(ctx context.Context, e *entry) (kind.Instance, error) {
 	if c.kind.Hub == nil {
 		return e.obj, nil
 	}
@@ -161,10 +193,13 @@ func (c *call) convertScope(ctx context.Context, v view, from string) error {
 // stored is an object of the call's version as it is stored.
 func (c *call) stored(ctx context.Context, obj kind.Instance) (kind.Instance, error) {
 	out, err := c.kind.ToStored(ctx, obj)
-	if err != nil {
-		return nil, conversionError(ctx, err)
+	switch {
+	case err == nil:
+		return out, nil
+	case c.kind.Custom != nil && ctx.Err() == nil: // kube-apiserver gives this error no reason
+		return nil, status(http.StatusInternalServerError, "", "%v", webhookError(err))
 	}
-	return out, nil
+	return nil, c.conversionError(ctx, err)
 }
 
 // keepUnwritten returns stored, which was converted from obj, with the spec or status of the old object if the request does not write
@@ -191,9 +226,15 @@ func (c *call) keepUnwritten(old *entry, obj, stored kind.Instance) kind.Instanc
 	return stored
 }
 
-func conversionError(ctx context.Context, err error) error {
+func (c *call) conversionError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	if c.kind.Custom != nil {
+		err = webhookError(err)
+	}
 	return apierrors.NewInternalError(err)
 }
+
+// webhookError is the error of a custom resource's conversion without the prefix that package kind adds. It names the kind itself.
+func webhookError(err error) error { return cmp.Or(errors.Unwrap(err), err) }

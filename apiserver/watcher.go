@@ -179,6 +179,10 @@ func (c *call) follow(ctx, period context.Context, sel *selector, v view, revisi
 		}
 		return nil, unavailable("the server is stopping")
 	}
+	if err := c.alive(); err != nil { // Another cache may have taken over the log, and then v lacks its changes.
+		_ = cursor.Close()
+		return nil, err
+	}
 	w := &watcher{call: c, sel: sel, log: v.log, cursor: cursor, ctx: ctx, period: period, start: revision, upTo: revision}
 	if c.req.List.AllowWatchBookmarks {
 		w.bookmarks = time.AfterFunc(bookmarkEvery, func() { w.wake(&w.tick) })
@@ -293,12 +297,12 @@ func (w *watcher) current(ctx context.Context) (revision int64, err error) {
 func (w *watcher) event(ctx context.Context, e watch.Event[change]) (out client.Event, ok bool, err error) {
 	var now, old kind.Instance
 	if e.Value.now != nil {
-		if now, err = w.call.form(ctx, e.Value.now); err != nil {
+		if now, err = w.call.shared(ctx, e.Value.now); err != nil {
 			return out, false, err
 		}
 	}
 	if e.Value.old != nil {
-		if old, err = w.call.form(ctx, e.Value.old); err != nil {
+		if old, err = w.call.shared(ctx, e.Value.old); err != nil {
 			return out, false, err
 		}
 	}

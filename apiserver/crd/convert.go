@@ -1,17 +1,23 @@
 package crd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	registration "k8s.io/api/admissionregistration/v1"
+	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/types"
+	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/uuid"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/hook"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -84,7 +90,7 @@ func (c converter) convert(ctx context.Context, k *kind.Kind, in []kind.Instance
 	out := make([]kind.Instance, len(in))
 	var asked []kind.Instance
 	for i, obj := range in {
-		if conv != nil && conv.Strategy == WebhookConverter && obj.GetObjectKind().GroupVersionKind() != k.GroupVersionKind() {
+		if conv != nil && conv.Strategy == WebhookConverter && obj.GetObjectKind().GroupVersionKind() != k.GroupVersionKind() && !isBlank(obj) {
 			asked = append(asked, obj)
 			continue
 		}
@@ -106,7 +112,13 @@ func (c converter) convert(ctx context.Context, k *kind.Kind, in []kind.Instance
 	return out, nil
 }
 
-// call asks the webhook.
+// isBlank reports whether an object has only its apiVersion and kind, as the one that field management starts from.
+func isBlank(obj kind.Instance) bool {
+	object := content(obj)
+	return len(object) == 2 && object["apiVersion"] != nil && object["kind"] != nil
+}
+
+// call asks the webhook. Its errors have the texts of kube-apiserver.
 func (c converter) call(ctx context.Context, k *kind.Kind, hook *WebhookConversion, in []kind.Instance) ([]kind.Instance, error) {
 	if hook == nil || hook.ClientConfig == nil {
 		return nil, errors.New("the definition names no webhook")
@@ -124,6 +136,7 @@ func (c converter) call(ctx context.Context, k *kind.Kind, hook *WebhookConversi
 	review := ConversionReview{
 		TypeMeta: metav1.TypeMeta{APIVersion: Group + "/" + version, Kind: "ConversionReview"},
 		Request:  &ConversionRequest{UID: uuid.NewUUID(), DesiredAPIVersion: k.APIVersion(), Objects: make([]json.RawMessage, len(in))},
+		Response: &ConversionResponse{}, // Some webhooks fill this one in.
 	}
 	for i, obj := range in {
 		data, err := json.Marshal(obj.(*unstructured.Unstructured).Object)
@@ -132,62 +145,100 @@ func (c converter) call(ctx context.Context, k *kind.Kind, hook *WebhookConversi
 		}
 		review.Request.Objects[i] = data
 	}
-	answer, err := c.post(ctx, hook.ClientConfig, review)
+	from := in[0].GetObjectKind().GroupVersionKind()
+	converted, err := c.post(ctx, hook.ClientConfig, review)
 	if err != nil {
-		return nil, fmt.Errorf("conversion webhook for %s failed: %w", c.definition.Name, err)
+		return nil, fmt.Errorf("conversion webhook for %v failed: %w", from, err)
 	}
-	return c.accept(k, review.Request, answer, in)
-}
-
-// accept checks a webhook's answer. Of the metadata only labels and annotations are its business.
-func (c converter) accept(k *kind.Kind, asked *ConversionRequest, r *ConversionResponse, in []kind.Instance) ([]kind.Instance, error) {
-	fail := func(format string, args ...any) ([]kind.Instance, error) {
-		return nil, fmt.Errorf("conversion webhook for %s: %s", c.definition.Name, fmt.Sprintf(format, args...))
-	}
-	switch {
-	case r == nil:
-		return fail("the answer has no response")
-	case r.UID != asked.UID:
-		return fail("the answer is for request %q, want %q", r.UID, asked.UID)
-	case r.Result.Status != metav1.StatusSuccess:
-		return fail("%s", firstOf(r.Result.Message, "it failed and does not say why"))
-	case len(r.ConvertedObjects) != len(in):
-		return fail("%d objects became %d", len(in), len(r.ConvertedObjects))
+	if len(converted) != len(in) {
+		return nil, fmt.Errorf("conversion webhook for %v returned %d objects, expected %d", from, len(converted), len(in))
 	}
 	out := make([]kind.Instance, len(in))
-	unpruned := *k
-	unpruned.Prune = nil
-	for i, data := range r.ConvertedObjects {
-		obj, err := unpruned.DecodeRequest(data, false)
-		if err != nil {
-			return fail("object %d: %v", i, err)
+	for i, was := range in {
+		obj := &unstructured.Unstructured{}
+		if err := obj.UnmarshalJSON(converted[i]); err != nil {
+			return nil, err
 		}
-		u, was := obj.(*unstructured.Unstructured), in[i].(*unstructured.Unstructured)
-		if was.GetName() != u.GetName() || was.GetNamespace() != u.GetNamespace() || was.GetUID() != u.GetUID() {
-			return fail("object %d: name, namespace and uid must stay as they are", i)
+		if err := accept(k, i, obj, was); err != nil {
+			return nil, fmt.Errorf("conversion webhook for %v returned %w", was.GetObjectKind().GroupVersionKind(), err)
 		}
-		labels, annotations := u.GetLabels(), u.GetAnnotations()
-		meta := map[string]any{}
-		if had, ok := was.Object["metadata"].(map[string]any); ok {
-			meta, _ = copyValue(had).(map[string]any)
+		if err := k.Custom.Malformed(obj); err != nil {
+			return nil, err
 		}
-		u.Object["metadata"] = meta
-		u.SetLabels(labels)
-		u.SetAnnotations(annotations)
-		out[i] = u
+		out[i] = obj
 	}
 	return out, nil
 }
 
-func firstOf(a, b string) string {
-	if a != "" {
-		return a
+// accept checks the object that a webhook has made of was, and restores its metadata.
+func accept(k *kind.Kind, index int, obj *unstructured.Unstructured, was kind.Instance) error {
+	switch got, want := obj.GroupVersionKind(), k.GroupVersionKind(); {
+	case got.GroupVersion() != want.GroupVersion():
+		return fmt.Errorf("invalid object at index %d: invalid groupVersion (expected %v, received %v)", index, want.GroupVersion(), got.GroupVersion())
+	case got.Kind != want.Kind:
+		return fmt.Errorf("invalid object at index %d: invalid kind (expected %v, received %v)", index, want.Kind, got.Kind)
+	case obj.GetName() != was.GetName():
+		return fmt.Errorf("invalid object: must have the same name: %v != %v", was.GetName(), obj.GetName())
+	case obj.GetNamespace() != was.GetNamespace():
+		return fmt.Errorf("invalid object: must have the same namespace: %v != %v", was.GetNamespace(), obj.GetNamespace())
+	case obj.GetUID() != was.GetUID():
+		return fmt.Errorf("invalid object: must have the same UID: %v != %v", was.GetUID(), obj.GetUID())
 	}
-	return b
+	if err := restoreMetadata(obj.Object, content(was)); err != nil {
+		return fmt.Errorf("invalid metadata: %w", err)
+	}
+	return nil
 }
 
-// post sends a review and reads the answer.
-func (c converter) post(ctx context.Context, cc *WebhookClientConfig, review ConversionReview) (*ConversionResponse, error) {
+// restoreMetadata gives a converted object the metadata of the original, except for labels and annotations. Those are
+// validated if the webhook has changed them.
+func restoreMetadata(converted, original map[string]any) error {
+	value, found := converted["metadata"]
+	if !found {
+		return errors.New("missing metadata in converted object")
+	}
+	returned, ok := value.(map[string]any)
+	if !ok {
+		return fmt.Errorf("invalid metadata of type %T in converted object", value)
+	}
+	meta := map[string]any{}
+	if had, ok := original["metadata"].(map[string]any); ok {
+		meta, _ = copyValue(had).(map[string]any)
+	}
+	for _, name := range []string{"labels", "annotations"} {
+		if returned[name] == nil {
+			delete(meta, name)
+			continue
+		}
+		now, ok := returned[name].(map[string]any)
+		if !ok {
+			return fmt.Errorf("invalid metadata.%s of type %T in converted object", name, returned[name])
+		}
+		texts := make(map[string]string, len(now))
+		for key, v := range now {
+			if texts[key], ok = v.(string); !ok {
+				return fmt.Errorf("metadata.%s[%s] must be a string, but is %T in converted object", name, key, v)
+			}
+		}
+		var errs field.ErrorList
+		switch before, _ := meta[name].(map[string]any); {
+		case maps.Equal(now, before):
+		case name == "labels":
+			errs = metavalidation.ValidateLabels(texts, field.NewPath("metadata", "labels"))
+		default:
+			errs = apivalidation.ValidateAnnotations(texts, field.NewPath("metadata", "annotation")) // singular in kube-apiserver too
+		}
+		if len(errs) > 0 {
+			return errs.ToAggregate()
+		}
+		meta[name] = now
+	}
+	converted["metadata"] = meta
+	return nil
+}
+
+// post sends a review and returns the converted objects.
+func (c converter) post(ctx context.Context, cc *WebhookClientConfig, review ConversionReview) ([]json.RawMessage, error) {
 	body, err := json.Marshal(review)
 	if err != nil {
 		return nil, err
@@ -200,11 +251,22 @@ func (c converter) post(ctx context.Context, cc *WebhookClientConfig, review Con
 		return nil, err
 	}
 	var answer ConversionReview
-	if err := json.Unmarshal(data, &answer); err != nil {
+	if err := utiljson.Unmarshal(data, &answer); err != nil {
 		return nil, fmt.Errorf("the answer is no ConversionReview: %w", err)
 	}
-	if answer.APIVersion != review.APIVersion || answer.Kind != review.Kind {
-		return nil, fmt.Errorf("expected webhook response of %s, Kind=ConversionReview, got %s, Kind=%s", review.APIVersion, answer.APIVersion, answer.Kind)
+	beta := review.APIVersion == Group+"/v1beta1" // Its webhooks need not repeat the type and the UID.
+	if beta {
+		answer.APIVersion, answer.Kind = cmp.Or(answer.APIVersion, review.APIVersion), cmp.Or(answer.Kind, review.Kind)
 	}
-	return answer.Response, nil
+	switch r := answer.Response; {
+	case answer.TypeMeta != review.TypeMeta:
+		return nil, fmt.Errorf("expected webhook response of %v, got %v", review.GroupVersionKind(), answer.GroupVersionKind())
+	case r == nil:
+		return nil, errors.New("no response provided")
+	case r.UID != review.Request.UID && !beta:
+		return nil, fmt.Errorf("expected response.uid=%q, got %q", review.Request.UID, r.UID)
+	case r.Result.Status != metav1.StatusSuccess:
+		return nil, errors.New(cmp.Or(r.Result.Message, fmt.Sprintf("response.result.status was '%s', not 'Success'", r.Result.Status)))
+	}
+	return answer.Response.ConvertedObjects, nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -113,28 +114,133 @@ func TestWebhooksThatFail(t *testing.T) {
 	}{
 		"says so": {func(r *crd.ConversionReview) {
 			r.Response.Result.Status, r.Response.Result.Message = "Failure", "not today"
-		}, "not today"},
-		"other uid":   {func(r *crd.ConversionReview) { r.Response.UID = "x" }, `the answer is for request "x"`},
-		"too few":     {func(r *crd.ConversionReview) { r.Response.ConvertedObjects = nil }, "1 objects became 0"},
-		"no response": {func(r *crd.ConversionReview) { r.Response = nil }, "the answer has no response"},
+		}, "conversion webhook for example.com/v1, Kind=Game failed: not today"},
+		"no status":   {func(r *crd.ConversionReview) { r.Response.Result.Status = "" }, "response.result.status was '', not 'Success'"},
+		"other uid":   {func(r *crd.ConversionReview) { r.Response.UID = "x" }, `, got "x"`},
+		"too few":     {func(r *crd.ConversionReview) { r.Response.ConvertedObjects = nil }, "returned 0 objects, expected 1"},
+		"no response": {func(r *crd.ConversionReview) { r.Response = nil }, "failed: no response provided"},
 		"renames": {func(r *crd.ConversionReview) {
 			r.Response.ConvertedObjects[0] = json.RawMessage(`{"apiVersion":"example.com/v2","kind":"Game","metadata":{"name":"z"}}`)
-		}, "must stay as they are"},
+		}, "returned invalid object: must have the same name: a != z"},
 		"other kind": {func(r *crd.ConversionReview) {
 			r.Response.ConvertedObjects[0] = json.RawMessage(`{"apiVersion":"v1","kind":"Pod"}`)
-		}, "wrong kind"},
-		"no object":    {func(r *crd.ConversionReview) { r.Response.ConvertedObjects[0] = json.RawMessage(`[]`) }, "object 0"},
+		}, "invalid object at index 0: invalid groupVersion (expected example.com/v2, received v1)"},
+		"no object":    {func(r *crd.ConversionReview) { r.Response.ConvertedObjects[0] = json.RawMessage(`[]`) }, "cannot unmarshal array"},
 		"other review": {func(r *crd.ConversionReview) { r.APIVersion = "v1" }, "expected webhook response of apiextensions.k8s.io/v1, Kind=ConversionReview"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var calls atomic.Int64
 			hook := webhook(t, &calls, c.mischief)
 			p := start(t, crd.Config{})
-			p.define(twoVersions(`{strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {url: "` + hook.URL + `", caBundle: ` + bundle(hook) + `}}}`))
+			p.define(twoVersions(byWebhook(hook, "v1")))
 			p.ok("POST", all, game("a", "{}"))
 			require.Contains(t, p.bad(500, "GET", allV2+"/a", ""), c.want)
 			p.ok("GET", all+"/a", "")
 		})
+	}
+}
+
+// byWebhook is the YAML of a conversion by a test's webhook.
+func byWebhook(s *httptest.Server, reviewVersion string) string {
+	return `{strategy: Webhook, webhook: {conversionReviewVersions: [` + reviewVersion + `], clientConfig: {url: "` + s.URL + `", caBundle: ` + bundle(s) + `}}}`
+}
+
+func TestWebhookReturnsInvalidMetadata(t *testing.T) {
+	var metadata atomic.Value
+	hook := webhook(t, new(atomic.Int64), func(r *crd.ConversionReview) {
+		objects := r.Response.ConvertedObjects
+		objects[0] = json.RawMessage(strings.Replace(string(objects[0]), `"labels":{"converted":"yes"}`, metadata.Load().(string), 1))
+	})
+	p := start(t, crd.Config{})
+	p.define(twoVersions(byWebhook(hook, "v1")))
+	for returned, want := range map[string]string{
+		`"labels":{"a":"b c"}`:      `metadata.labels: Invalid value: "b c"`,
+		`"annotations":{"a b":"c"}`: `metadata.annotation: Invalid value: "a b"`,
+		`"labels":{"a":1}`:          "metadata.labels[a] must be a string, but is int64 in converted object",
+		`"annotations":"a"`:         "invalid metadata.annotations of type string in converted object",
+	} {
+		metadata.Store(returned)
+		message := p.bad(500, "POST", allV2, strings.Replace(game("a", "{}"), "/v1", "/v2", 1))
+		require.True(t, strings.HasPrefix(message, "conversion webhook for example.com/v2, Kind=Game returned invalid metadata: "+want), message)
+		p.bad(404, "GET", all+"/a", "")
+	}
+	metadata.Store(`"finalizers":7`)
+	made := p.ok("POST", allV2, strings.Replace(game("a", "{}"), "/v1", "/v2", 1))
+	require.NotContains(t, made["metadata"], "finalizers", "other metadata is ignored")
+}
+
+func TestBetaWebhookOmitsTypeAndUID(t *testing.T) {
+	hook := webhook(t, new(atomic.Int64), func(r *crd.ConversionReview) { r.APIVersion, r.Kind, r.Response.UID = "", "", "" })
+	p := start(t, crd.Config{})
+	p.define(twoVersions(byWebhook(hook, "v1beta1")))
+	p.ok("POST", all, game("a", "{mode: team}"))
+	require.Equal(t, map[string]any{"style": "team"}, p.ok("GET", allV2+"/a", "")["spec"])
+}
+
+func TestGetCallsTheWebhookEachTime(t *testing.T) {
+	for _, storage := range []string{"v1", "v2"} {
+		t.Run("storage version "+storage, func(t *testing.T) {
+			var style atomic.Value
+			style.Store("team")
+			hook := webhook(t, new(atomic.Int64), func(r *crd.ConversionReview) {
+				objects := r.Response.ConvertedObjects
+				objects[0] = json.RawMessage(strings.Replace(string(objects[0]), "team", style.Load().(string), 1))
+			})
+			p := start(t, crd.Config{})
+			p.define(twoVersions(byWebhook(hook, "v1")))
+			p.ok("POST", all, game("a", "{mode: team}"))
+			if storage == "v2" {
+				p.ok("PATCH", definitions+"/games.example.com", `[{op: replace, path: /spec/versions/0/storage, value: false},
+					{op: replace, path: /spec/versions/1/storage, value: true}]`, "Content-Type", "application/json-patch+json")
+			}
+			listed := p.ok("GET", allV2, "")["items"]
+			require.Equal(t, map[string]any{"style": "team"}, p.ok("GET", allV2+"/a", "")["spec"])
+			style.Store("duel")
+			require.Equal(t, map[string]any{"style": "duel"}, p.ok("GET", allV2+"/a", "")["spec"])
+			hook.Close()
+			p.bad(500, "GET", allV2+"/a", "")
+			require.Equal(t, map[string]any{"style": "team"}, p.ok("GET", allV2+"/a?resourceVersion=0", "")["spec"])
+			require.Equal(t, listed, p.ok("GET", allV2, "")["items"])
+		})
+	}
+}
+
+func TestWatchesSeeTheObjectsOfADeletedDefinitionGo(t *testing.T) {
+	p := start(t, crd.Config{})
+	d := p.define(twoVersions(byWebhook(webhook(t, new(atomic.Int64), nil), "v1")))
+	held := p.ok("POST", all, "{apiVersion: example.com/v1, kind: Game, metadata: {name: held, finalizers: [example.com/hold]}}")
+	var watchers []client.Watcher
+	watch := func() {
+		for _, version := range []string{"v1", "v2"} {
+			k, ok := p.server.Kinds().ByResource(gvr(version))
+			require.True(t, ok)
+			req := &client.Request{Verb: client.Watch, Kind: k}
+			req.List.ResourceVersion = held["metadata"].(map[string]any)["resourceVersion"].(string)
+			w, err := p.client.Watch(t.Context(), req)
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, w.Close()) })
+			watchers = append(watchers, w)
+		}
+	}
+	expect := func(want client.EventType) {
+		for _, w := range watchers {
+			e, err := w.Next(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, want, e.Type)
+			require.NotNil(t, e.Object.GetDeletionTimestamp())
+		}
+	}
+	watch()
+	p.ok("PATCH", definitions+"/"+d.Name, `{metadata: {labels: {a: b}}}`, "Content-Type", "application/merge-patch+json")
+	p.ok("DELETE", definitions+"/"+d.Name, "")
+	watch() // from before the deletion
+	expect(client.Modified)
+	p.ok("PATCH", all+"/held", `{metadata: {finalizers: null}}`, "Content-Type", "application/merge-patch+json")
+	p.waitUntil(d.Name, func(d *crd.CustomResourceDefinition) bool { return d == nil })
+	expect(client.Deleted)
+	for _, w := range watchers {
+		_, err := w.Next(t.Context())
+		require.ErrorIs(t, err, io.EOF)
 	}
 }
 
@@ -143,7 +249,7 @@ func TestADefinitionIsDeletedWithoutItsWebhook(t *testing.T) {
 		t.Run("storage version served: "+served, func(t *testing.T) {
 			hook := webhook(t, new(atomic.Int64), nil)
 			p := start(t, crd.Config{})
-			manifest := twoVersions(`{strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {url: "` + hook.URL + `", caBundle: ` + bundle(hook) + `}}}`)
+			manifest := twoVersions(byWebhook(hook, "v1"))
 			d := p.define(strings.NewReplacer("storage: true", "storage: false", "served: true\n    storage: false", "served: "+served+"\n    storage: true").Replace(manifest))
 			p.ok("POST", all, game("a", "{mode: team}"))
 			hook.Close()
@@ -186,15 +292,14 @@ func TestConversionNone(t *testing.T) {
 func TestStoredVersionMoves(t *testing.T) {
 	var calls atomic.Int64
 	hook := webhook(t, &calls, nil)
-	byWebhook := `{strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {url: "` + hook.URL + `/convert", caBundle: ` + bundle(hook) + `}}}`
 	for name, tc := range map[string]struct {
 		conversion, served string
 		style              any
 	}{
 		"none":                 {"{strategy: None}", "true", nil}, // v2 does not know mode, and its default is for objects stored in v2
 		"none, no longer":      {"{strategy: None}", "false", nil},
-		"webhook":              {byWebhook, "true", "team"},
-		"webhook, not served ": {byWebhook, "false", "team"},
+		"webhook":              {byWebhook(hook, "v1"), "true", "team"},
+		"webhook, not served ": {byWebhook(hook, "v1"), "false", "team"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := start(t, crd.Config{})
@@ -224,7 +329,7 @@ func TestMigrated(t *testing.T) {
 	var calls atomic.Int64
 	hook := webhook(t, &calls, nil)
 	p := start(t, crd.Config{})
-	p.define(twoVersions(`{strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {url: "` + hook.URL + `", caBundle: ` + bundle(hook) + `}}}`))
+	p.define(twoVersions(byWebhook(hook, "v1")))
 	for _, name := range []string{"a", "b", "c"} {
 		p.ok("POST", all, game(name, "{mode: team}"))
 	}

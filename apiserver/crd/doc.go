@@ -18,7 +18,13 @@
 // # Order
 //
 // A definition is served from the revision on at which its Established condition became true: whoever has seen the condition finds the
-// resource. When its spec changes, watches of the resource end and objects are read again by the new rules.
+// resource. When its spec or its accepted names change, watches of the resource end and objects are read again by the new rules. When it
+// is deleted, watches see its objects go, and end when it is gone.
+//
+// # Conversion
+//
+// As in kube-apiserver, a get without a resourceVersion and a write call the conversion webhook each time. Lists, watches and other
+// gets share one conversion of each revision of an object.
 //
 // # Validation
 //

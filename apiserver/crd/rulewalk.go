@@ -1,6 +1,7 @@
 package crd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -160,7 +161,7 @@ func (w *ruleWalk) level(t *ruleTree, at trail, v, old any, around correlation) 
 }
 
 // name identifies a rule in errors: its message, or else its text.
-func (r *compiledRule) name() string { return strings.TrimSpace(firstOf(r.Message, r.Rule)) }
+func (r *compiledRule) name() string { return strings.TrimSpace(cmp.Or(r.Message, r.Rule)) }
 
 // broken is the error for a rule that evaluated to false.
 func (w *ruleWalk) broken(n *node, r *compiledRule, at *field.Path, v any, variables map[string]any) *field.Error {
