@@ -282,6 +282,57 @@ func TestServedAtOnce(t *testing.T) {
 	require.Contains(t, doc["components"].(map[string]any)["schemas"], "com.example.v1.Game")
 }
 
+func TestDiscoveryAndOpenAPI(t *testing.T) {
+	p := start(t, crd.Config{})
+	p.define(games(`
+port: {x-kubernetes-int-or-string: true}
+typed: {x-kubernetes-int-or-string: true, anyOf: [{type: integer}, {type: string}]}
+limited: {x-kubernetes-int-or-string: true, anyOf: [{minimum: 1}]}`))
+	expect := func(want string, object any, path ...any) {
+		t.Helper()
+		for _, step := range path {
+			if name, ok := step.(string); ok {
+				object = object.(map[string]any)[name]
+			} else {
+				object = object.([]any)[step.(int)]
+			}
+		}
+		got, err := yaml.Marshal(object)
+		require.NoError(t, err)
+		require.YAMLEq(t, want, string(got), "%v", path)
+	}
+	const game, either = "{group: example.com, version: v1, kind: Game}", "[{type: integer}, {type: string}]"
+
+	groups := p.ok("GET", "/apis", "", "Accept", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList")["items"].([]any)
+	group := groups[len(groups)-1]
+	expect(game, group, "versions", 0, "resources", 0, "responseKind")
+	expect(game, group, "versions", 0, "resources", 0, "subresources", 0, "responseKind")
+	expect("{group: autoscaling, version: v1, kind: Scale}", group, "versions", 0, "resources", 0, "subresources", 1, "responseKind")
+
+	require.NotContains(t, p.ok("GET", "/openapi/v3", "")["paths"], "apis/example.com")
+	v2, v3 := p.ok("GET", "/openapi/v2", ""), p.ok("GET", "/openapi/v3/apis/example.com/v1", "")
+	schemas := v3["components"].(map[string]any)["schemas"]
+	for _, name := range []string{"com.example.v1.Game", "com.example.v1.GameList"} {
+		expect("[{fieldPath: spec.mode}]", schemas, name, "x-kubernetes-selectable-fields")
+		expect("[{fieldPath: spec.mode}]", v2, "definitions", name, "x-kubernetes-selectable-fields")
+	}
+	for name, want := range map[string]string{
+		"port": "anyOf: " + either, "typed": "anyOf: " + either, "limited": "anyOf: [{minimum: 1}], allOf: [{anyOf: " + either + "}]",
+	} {
+		expect("{x-kubernetes-int-or-string: true, "+want+"}", schemas, "com.example.v1.Game", "properties", "spec", "properties", name)
+		expect("{x-kubernetes-int-or-string: true}", v2, "definitions", "com.example.v1.Game", "properties", "spec", "properties", name)
+	}
+	const one = "/apis/example.com/v1/namespaces/{namespace}/games/{name}"
+	for _, doc := range []map[string]any{v2, v3} {
+		require.NotContains(t, doc["paths"], "/apis/example.com/")
+		require.NotContains(t, doc["paths"], "/apis/example.com/v1/")
+		expect(game, doc, "paths", one+"/scale", "put", "x-kubernetes-group-version-kind")
+		expect("resourceVersion", doc, "paths", one, "get", "parameters", 0, "name")
+	}
+	expect("[application/json, application/yaml]", v2, "paths", one+"/scale", "put", "consumes")
+	expect("[application/json, application/yaml]", v2, "paths", one+"/scale", "put", "produces")
+}
+
 func TestDefinitionGoesWithItsObjects(t *testing.T) {
 	p := start(t, crd.Config{})
 	d := p.define(games(""))
@@ -299,6 +350,25 @@ func TestDefinitionGoesWithItsObjects(t *testing.T) {
 	kvs, err := p.server.Store().Range(t.Context(), store.RangeRequest{Key: []byte("/registry/example.com/"), End: store.PrefixEnd([]byte("/registry/example.com/"))})
 	require.NoError(t, err)
 	require.Empty(t, kvs.KVs)
+}
+
+func TestWatchGetsTheTransactionThatEndsIt(t *testing.T) {
+	p := start(t, crd.Config{})
+	p.define(games(""))
+	p.ok("POST", all, game("a", "{}"))
+	k, ok := p.server.Kinds().ByKind(game2())
+	require.True(t, ok)
+	view, err := client.Open(t.Context(), p.client, &client.Request{Verb: client.List, Kind: k})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, view.Watcher.Close()) }()
+	everything := &store.DeleteRequest{Key: []byte("/registry/"), End: store.PrefixEnd([]byte("/registry/"))}
+	_, err = p.server.Store().Txn(t.Context(), store.Txn{Then: []store.Op{{Delete: everything}}})
+	require.NoError(t, err)
+	e, err := view.Watcher.Next(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, client.Deleted, e.Type)
+	_, err = view.Watcher.Next(t.Context())
+	require.ErrorIs(t, err, io.EOF)
 }
 
 func TestAdmissionDoesNotKeepADeletedDefinition(t *testing.T) {

@@ -55,7 +55,15 @@ func (r *resource) openAPI() []byte {
 	if r.version.Schema == nil || r.version.Schema.OpenAPIV3Schema == nil {
 		return []byte(`{"type":"object","x-kubernetes-preserve-unknown-fields":true}`)
 	}
-	data, err := json.Marshal(r.version.Schema.OpenAPIV3Schema)
+	var selectable []map[string]string
+	for _, f := range r.version.SelectableFields {
+		selectable = append(selectable, map[string]string{"fieldPath": strings.TrimPrefix(f.JSONPath, ".")})
+	}
+	data, err := json.Marshal(struct {
+		*JSONSchemaProps
+
+		Selectable []map[string]string `json:"x-kubernetes-selectable-fields,omitempty"`
+	}{r.version.Schema.OpenAPIV3Schema, selectable})
 	if err != nil {
 		return []byte(`{"type":"object"}`)
 	}

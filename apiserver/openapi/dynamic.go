@@ -25,7 +25,7 @@ func (b *builder) dynamic(k *kind.Kind, name string) {
 		s.AddExtension(preserveUnknown, true)
 	}
 	b.addObjectFields(s)
-	b.completeEmbedded(s)
+	b.complete(s)
 	b.made[name] = s
 	b.given[name] = true
 }
@@ -37,17 +37,20 @@ func (b *builder) addObjectFields(s *spec.Schema) {
 	s.SetProperty("metadata", b.reference(objectMetaType, objectDoc["metadata"]))
 }
 
-// completeEmbedded adds the implicit fields of the embedded resources in a schema.
-func (b *builder) completeEmbedded(s *spec.Schema) {
+// complete adds what the extensions in a schema imply: the types of an int-or-string, and the fields of an embedded resource.
+func (b *builder) complete(s *spec.Schema) {
 	for name, p := range s.Properties {
-		b.completeEmbedded(&p)
+		b.complete(&p)
 		s.Properties[name] = p
 	}
 	if s.Items != nil && s.Items.Schema != nil {
-		b.completeEmbedded(s.Items.Schema)
+		b.complete(s.Items.Schema)
 	}
 	if s.AdditionalProperties != nil && s.AdditionalProperties.Schema != nil {
-		b.completeEmbedded(s.AdditionalProperties.Schema)
+		b.complete(s.AdditionalProperties.Schema)
+	}
+	if either, _ := s.Extensions.GetBool(intOrString); either {
+		allowIntOrString(s)
 	}
 	if embedded, _ := s.Extensions.GetBool("x-kubernetes-embedded-resource"); !embedded {
 		return
@@ -60,7 +63,30 @@ func (b *builder) completeEmbedded(s *spec.Schema) {
 	}
 }
 
-const preserveUnknown = "x-kubernetes-preserve-unknown-fields"
+// allowIntOrString names both types in an anyOf, unless the schema does so already.
+func allowIntOrString(s *spec.Schema) {
+	types := []spec.Schema{{SchemaProps: spec.SchemaProps{Type: []string{"integer"}}}, {SchemaProps: spec.SchemaProps{Type: []string{"string"}}}}
+	switch {
+	case reflect.DeepEqual(s.AnyOf, types), len(s.AllOf) > 0 && reflect.DeepEqual(s.AllOf[0].AnyOf, types):
+	case len(s.AnyOf) == 0:
+		s.AnyOf = types
+	default:
+		s.AllOf = slices.Insert(s.AllOf, 0, spec.Schema{SchemaProps: spec.SchemaProps{AnyOf: types}})
+	}
+}
+
+// copySelectableFields gives a schema the selectable fields of another, if that has any.
+func copySelectableFields(to, from *spec.Schema) {
+	if from != nil && from.Extensions[selectableFields] != nil {
+		to.AddExtension(selectableFields, from.Extensions[selectableFields])
+	}
+}
+
+const (
+	preserveUnknown  = "x-kubernetes-preserve-unknown-fields"
+	intOrString      = "x-kubernetes-int-or-string"
+	selectableFields = "x-kubernetes-selectable-fields"
+)
 
 // customToV2 is the schema of a custom resource without what OpenAPI v2 does not have, as kube-apiserver publishes it: a client that reads v2
 // then knows less, and refuses nothing that the server accepts. Of an object that may have any fields it says no more than that it is
@@ -69,6 +95,7 @@ func customToV2(s *spec.Schema) *spec.Schema {
 	if keep, _ := s.Extensions.GetBool(preserveUnknown); keep {
 		out := &spec.Schema{SchemaProps: spec.SchemaProps{Type: []string{"object"}}}
 		out.AddExtension(extensionGVK, s.Extensions[extensionGVK])
+		copySelectableFields(out, s)
 		return out
 	}
 	toV2(s)
@@ -83,7 +110,7 @@ func toV2(s *spec.Schema) {
 	if keep, _ := s.Extensions.GetBool(preserveUnknown); keep || s.Nullable {
 		s.Type, s.Items, s.Properties, s.AdditionalProperties, s.Required = nil, nil, nil, nil, nil
 	}
-	if either, _ := s.Extensions.GetBool("x-kubernetes-int-or-string"); either {
+	if either, _ := s.Extensions.GetBool(intOrString); either {
 		s.Type = nil
 	}
 	s.Required = slices.DeleteFunc(s.Required, func(name string) bool { return s.Properties[name].Nullable }) // to clients of v2, null is nothing

@@ -134,7 +134,9 @@ func restPart(kinds, typed, reviews []*kind.Kind) *part {
 			case p.fixed != nil:
 				p.fixed(ps)
 			default:
-				ps.group(p.kinds[0])
+				for _, k := range p.kinds {
+					ps.group(k)
+				}
 			}
 		}
 		slices.SortFunc(gvks, func(a, b metav1.GroupVersionKind) int {

@@ -17,6 +17,8 @@ const (
 	mediaProtobuf = "application/vnd.kubernetes.protobuf"
 )
 
+const extensionAction = "x-kubernetes-action"
+
 // operation is the description of a method while it is made.
 type operation struct{ *spec3.Operation }
 
@@ -39,7 +41,7 @@ func (p *paths) operation(k *kind.Kind, verb, name, action, description string, 
 		}}},
 	}}}
 	if action != "" {
-		o.AddExtension("x-kubernetes-action", action)
+		o.AddExtension(extensionAction, action)
 	}
 	return o.of(k)
 }

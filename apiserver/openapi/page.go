@@ -15,7 +15,7 @@ type page struct {
 	fixed   func(*paths) // paths beside those of kinds; nil: none
 }
 
-// pagesOf are the pages of kinds, by their path: one for each group and version, and those of discovery.
+// pagesOf are the pages of kinds, by their path: one for each group and version, and those of discovery, which leave out CRDs.
 func pagesOf(kinds, reviews []*kind.Kind) map[string]*page {
 	pages := map[string]*page{
 		"api": {fixed: func(p *paths) {
@@ -28,7 +28,7 @@ func pagesOf(kinds, reviews []*kind.Kind) map[string]*page {
 		"version": {fixed: (*paths).version},
 	}
 	at := func(k *kind.Kind) *page {
-		if group := "apis/" + k.Group; k.Group != "" && pages[group] == nil {
+		if group := "apis/" + k.Group; k.Group != "" && k.Custom == nil && pages[group] == nil {
 			pages[group] = &page{fixed: func(p *paths) {
 				p.get("/"+group+"/", &kind.Kind{Group: k.Group}, "APIGroup", "get information of a group", "APIGroup")
 			}}

@@ -1,6 +1,7 @@
 package openapi
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -82,6 +83,37 @@ func (p *paths) resource(k *kind.Kind) {
 	}
 	if k.Serves("watch") && k.Protobuf() { // custom resources never had the older form
 		p.watches(k, strings.TrimPrefix(collection, base), name)
+	}
+	if k.Custom != nil {
+		for _, at := range []string{base + k.Plural, collection, one, one + "/status", one + "/scale"} {
+			if path := p.all[at]; path != nil {
+				asCustom(k, path)
+			}
+		}
+	}
+}
+
+// asCustom changes the operations of a path to those that kube-apiserver describes for a CRD.
+func asCustom(k *kind.Kind, path *spec3.Path) {
+	for _, op := range []*spec3.Operation{path.Get, path.Post, path.Put, path.Patch, path.Delete} {
+		if op == nil {
+			continue
+		}
+		operation{op}.of(k) // also for a Scale
+		switch op.Extensions[extensionAction] {
+		case "get":
+			op.Parameters = []*spec3.Parameter{inQuery("resourceVersion", "string", metav1.GetOptions{}.SwaggerDoc()["resourceVersion"])}
+		case "deletecollection":
+			op.Parameters, op.RequestBody = listParams(), nil
+		case "patch":
+			delete(op.Responses.StatusCodeResponses, http.StatusCreated)
+		}
+		if body := op.RequestBody; body != nil && body.Content["*/*"] != nil {
+			body.Content = map[string]*spec3.MediaType{mediaJSON: body.Content["*/*"], mediaYAML: body.Content["*/*"]}
+		}
+		for _, r := range op.Responses.StatusCodeResponses {
+			maps.DeleteFunc(r.Content, func(media string, _ *spec3.MediaType) bool { return media != mediaJSON && media != mediaYAML })
+		}
 	}
 }
 
@@ -184,10 +216,10 @@ func (p *paths) review(k *kind.Kind) {
 		takes(schema).answers(media(k, false), schema, 200, 201, 202).done()
 }
 
-// group adds the path that lists a group's resources.
+// group adds the path that lists a group's resources. kube-apiserver describes none for a CRD.
 func (p *paths) group(k *kind.Kind) {
 	at := "/" + Path(k.Group, k.Version) + "/"
-	if p.all[at] == nil {
+	if p.all[at] == nil && k.Custom == nil {
 		p.get(at, k, "APIResources", "get available resources", "APIResourceList")
 	}
 }

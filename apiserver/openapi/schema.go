@@ -147,6 +147,7 @@ func (b *builder) kind(k *kind.Kind) (string, string) {
 		s.Properties["metadata"] = b.reference(listMetaType, "Standard list metadata.")
 		s.Properties["items"] = described(*spec.ArrayProperty(spec.RefSchema(refPrefix + name)), "The objects.")
 		s.Required = []string{"items"}
+		copySelectableFields(s, b.made[name])
 		b.made[list] = s
 	}
 	b.addGVK(list, k.Group, k.Version, k.ListName)

@@ -51,6 +51,9 @@ func aggregate(g group) apidiscoveryv2.APIGroupDiscovery {
 		for _, r := range v.resources {
 			kind := &metav1.GroupVersionKind{Group: r.Group, Version: r.Version, Kind: r.Kind} // empty: the resource's own
 			name, sub, isSub := strings.Cut(r.Name, "/")
+			if v.custom[name] && kind.Version == "" { // kube-apiserver spells it out for custom resources
+				kind.Group, kind.Version = g.name, v.version
+			}
 			if isSub { // sorted behind its resource
 				for i := range version.Resources {
 					if of := &version.Resources[i]; of.Resource == name {

@@ -26,6 +26,7 @@ type groupVersion struct {
 	version   string
 	priority  int32                // its place in the group, highest first
 	resources []metav1.APIResource // subresources are named resource/subresource
+	custom    map[string]bool      // which resources a CRD defines
 	stale     bool                 // whoever serves it does not answer
 }
 
@@ -76,9 +77,16 @@ func groupsOf(kinds []*kind.Kind, more map[schema.GroupResource]review) []group 
 		}
 		versions[group][version] = append(versions[group][version], r)
 	}
+	custom := map[schema.GroupVersion]map[string]bool{}
 	for _, k := range kinds {
 		for _, r := range resourcesOf(k) {
 			add(k.Group, k.Version, r)
+		}
+		if gv := k.GroupVersionKind().GroupVersion(); k.Custom != nil {
+			if custom[gv] == nil {
+				custom[gv] = map[string]bool{}
+			}
+			custom[gv][k.Plural] = true
 		}
 	}
 	for gr, rev := range more {
@@ -95,8 +103,9 @@ func groupsOf(kinds []*kind.Kind, more map[schema.GroupResource]review) []group 
 				y, _, _ := strings.Cut(b.Name, "/")
 				return strings.Compare(x, y)
 			})
-			v := groupVersion{version: version, resources: of[version]}
-			g.priority, v.priority, _ = Priorities(schema.GroupVersion{Group: name, Version: version})
+			gv := schema.GroupVersion{Group: name, Version: version}
+			v := groupVersion{version: version, resources: of[version], custom: custom[gv]}
+			g.priority, v.priority, _ = Priorities(gv)
 			g.versions = append(g.versions, v)
 		}
 		groups = append(groups, g)
