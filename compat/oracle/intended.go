@@ -99,6 +99,8 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`/widgets.*\nmessage of 400: .*\n.*Keelson .*Object '(Kind|apiVersion)' is missing`), "A custom resource without a kind or an apiVersion gets one message. kube-apiserver has three, depending on the field and on fieldValidation."},
 }
 
+const oneMoreGeneration = `value of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3|5, Keelson 4)$`
+
 // oneMoreModified matches the event types in a signature if kube-apiserver sent one more event, and began with MODIFIED.
 func oneMoreModified() string {
 	var lengths []string
@@ -113,7 +115,7 @@ var intendedAfter = []struct {
 	sent *regexp.Regexp
 	intended
 }{
-	{regexp.MustCompile(`(:""|:null).*\n$|` + lastSendsEmpty.String()), intended{regexp.MustCompile(`^(PUT|PATCH) \S*/(networkpolicies|\w+webhookconfigurations)/.*\nvalue of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3)$`),
+	{regexp.MustCompile(`(:""|:null).*\n$|` + lastSendsEmpty.String()), intended{regexp.MustCompile(`^(PUT|PATCH) \S*/(networkpolicies|\w+webhookconfigurations)/.*\n(` + oneMoreGeneration + `|resourceVersion unchanged is true)`),
 		"An empty value equals none. For these kinds, kube-apiserver counts it as a new generation, although it stores the same spec."}},
 	{lastSendsEmpty, intended{regexp.MustCompile(`^(PUT|PATCH) /(api/|apis/[\w.]+/).*\n(owner (missing|differs): |resourceVersion unchanged is true)`),
 		"An empty value equals none. Inside an atomic list of a built-in kind, kube-apiserver counts it as a change, and gives the list to the writer."}},
@@ -133,7 +135,7 @@ var intendedAfter = []struct {
 		"An ExternalName Service does not store internalTrafficPolicy. kube-apiserver stores it, and hides it in most responses."}},
 	{regexp.MustCompile(`/nodes/\S*/status.*allocatable`), intended{regexp.MustCompile(`/nodes/.*\nresourceVersion unchanged is true`),
 		"Defaults are stored at once. kube-apiserver fills an empty allocatable from capacity on reads, and stores it with the next write."}},
-	{regexp.MustCompile(`(?s)/(resourceslices|devicetaintrules).*"taints?":`), intended{regexp.MustCompile(`^(PUT|PATCH) .*\nvalue of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3)$`),
+	{regexp.MustCompile(`(?s)/(resourceslices|devicetaintrules).*"taints?":`), intended{regexp.MustCompile(`^(PUT|PATCH) .*\n` + oneMoreGeneration),
 		"A device taint without timeAdded keeps its time. kube-apiserver sets the current second, which may be a new generation."}},
 	{regexp.MustCompile(`/eviction`), intended{regexp.MustCompile(`/pods\?watch.*\nvalue of body.events: .*, not .*MODIFIED \w+ \+ MODIFIED`),
 		"An eviction is one write, so a crash cannot leave it half done. kube-apiserver sends one event for the condition and one for the deletion."}},
