@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"strings"
@@ -82,7 +83,7 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 				return stored, nil, nil
 			}
 			if sameTimes(entries, before) {
-				return stored, raw, checkSize(raw)
+				return stored, raw, c.server.checkSize(raw)
 			}
 			objectmeta.SetManagedFields(obj, entries)
 		}
@@ -91,7 +92,7 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(raw) > maxObjectBytes && len(entries) > 0 && !c.applied {
+	if c.server.checkSize(raw) != nil && len(entries) > 0 && !c.applied {
 		obj.SetManagedFields(nil)
 		if stored, raw, err = c.encodeAs(ctx, old, obj); err != nil {
 			return nil, nil, err
@@ -100,7 +101,7 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 	if !changed && packed.Equal(old.raw, raw) {
 		return stored, nil, nil
 	}
-	return stored, raw, checkSize(raw)
+	return stored, raw, c.server.checkSize(raw)
 }
 
 // differ sees most changes without an encoding: those of metadata, and those that are counted.
@@ -135,9 +136,9 @@ func (c *call) encodeAs(ctx context.Context, old *entry, obj kind.Instance) (kin
 	return stored, raw, nil
 }
 
-func checkSize(raw []byte) error {
-	if len(raw) > maxObjectBytes {
-		return tooLarge(len(raw))
+func (s *Server) checkSize(raw []byte) error {
+	if limit := cmp.Or(s.cfg.MaxObjectBytes, maxObjectBytes); len(raw) > limit {
+		return tooLarge(len(raw), limit)
 	}
 	return nil
 }

@@ -192,7 +192,7 @@ func (c *cache) rewrite(ctx context.Context, key string) (*failure, error) {
 		obj.SetResourceVersion("")
 		raw, err := c.kind.Encode(obj)
 		if err == nil {
-			err = checkSize(raw)
+			err = c.server.checkSize(raw)
 		}
 		if err != nil {
 			return &failure{e.key, e.rev, err}, nil

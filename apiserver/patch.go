@@ -120,7 +120,7 @@ func (c *call) patchScale(ctx context.Context) (*client.Response, error) {
 // decodePatched reads the patched document, as strictly as the client asked.
 func (c *call) decodePatched(k *kind.Kind, document []byte) (kind.Instance, error) {
 	if len(document) > maxObjectBytes {
-		return nil, tooLarge(len(document))
+		return nil, tooLarge(len(document), maxObjectBytes)
 	}
 	if bytes.Contains(c.req.PatchData, []byte("apiVersion")) && c.req.PatchType != types.StrategicMergePatchType {
 		var head metav1.TypeMeta

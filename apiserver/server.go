@@ -77,6 +77,9 @@ type Config struct {
 	// FormBytes bounds the cache of encoded objects; see wire.Config.FormBytes.
 	FormBytes int64
 
+	// MaxObjectBytes limits an object in its stored form; 0 means 3 MiB, which is also the most.
+	MaxObjectBytes int
+
 	// DeletedStay is how long a pod that is deleted without a grace period is there with its deletionTimestamp before it goes. In kube-apiserver that is
 	// the time between two writes, and some controllers don't notice the deletion otherwise. 0 means that it goes at once, in one write.
 	DeletedStay time.Duration
@@ -148,6 +151,9 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	}
 	if cfg.HistoryBytes < 0 {
 		return nil, fmt.Errorf("apiserver: Config.HistoryBytes: %d, want a size, or 0 for 16 MiB", cfg.HistoryBytes)
+	}
+	if cfg.MaxObjectBytes < 0 || cfg.MaxObjectBytes > maxObjectBytes {
+		return nil, fmt.Errorf("apiserver: Config.MaxObjectBytes: %d, want a size of at most 3 MiB, or 0 for that", cfg.MaxObjectBytes)
 	}
 	kinds, err := kind.NewSet(cfg.Kinds...)
 	if err != nil {

@@ -94,9 +94,9 @@ func shortened(text string, limit int) string {
 	return strings.ToValidUTF8(text[:limit], "") + "..."
 }
 
-func tooLarge(size int) error {
+func tooLarge(size, limit int) error {
 	return status(http.StatusRequestEntityTooLarge, metav1.StatusReasonRequestEntityTooLarge,
-		"the object is %d bytes in its stored form, at most %d are accepted", size, maxObjectBytes)
+		"the object is %d bytes in its stored form, at most %d are accepted", size, limit)
 }
 
 // expired is the 410 that makes a client list again.

@@ -201,7 +201,7 @@ func (c *ControlPlane) storeConfig() (store.Config, error) {
 	own := cfg
 	own.Peers = slices.Clone(cfg.Peers)
 	c.cfg.Store(&cfg)
-	if cfg.Dir != own.Dir || cfg.Restore != nil || (cfg.Keys == nil) != (own.Keys == nil) ||
+	if cfg.Dir != own.Dir || cfg.Restore != nil && (own.Dir != "" || own.Name != "") || (cfg.Keys == nil) != (own.Keys == nil) ||
 		cfg.Name != own.Name || cfg.Join != own.Join || !slices.Equal(cfg.Peers, own.Peers) {
 		return cfg, errors.New("Config.Store changes Dir, Restore, Keys, Name, Join or Peers: use DataDir, the function Restore, Keys, Join or Member")
 	}

@@ -159,6 +159,7 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 		},
 		Nodes:            &nodeproxy.Config{Dial: cp.dialNode, Logger: cfg.logger},
 		Logger:           cfg.logger,
+		MaxObjectBytes:   gated.MaxObjectBytes,
 		DetectMutation:   true,
 		MutationDetected: func(what string) { t.Errorf("controllertest: a cached object was changed in place: %s", what) },
 	})

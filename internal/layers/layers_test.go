@@ -133,8 +133,8 @@ var nowhere = []string{"k8s.io/apiserver", "k8s.io/kubernetes", "k8s.io/kubectl"
 var leaves = map[string][]string{
 	"github.com/hashicorp/raft":              {"store"},
 	"go.etcd.io/bbolt":                       {"store"},
-	"go.etcd.io/etcd/api":                    {"store/etcdapi"},
-	"google.golang.org/grpc":                 {"store/etcdapi", "runtime", "kubelet", "controller/volumedriver", "internal/csivolume"},
+	"go.etcd.io/etcd/api":                    {"store/etcdapi", "controller/controllertest/assets"},
+	"google.golang.org/grpc":                 {"store/etcdapi", "runtime", "kubelet", "controller/volumedriver", "internal/csivolume", "controller/controllertest/assets"},
 	"github.com/container-storage-interface": {"kubelet", "controller/volumedriver", "internal/csivolume"},
 	"k8s.io/client-go":                       {"controller/controllertest/managertest", "apiserver/client/restconfig"},
 	"k8s.io/cri-api":                         {"runtime", "kubelet", ""},

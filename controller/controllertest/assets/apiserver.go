@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/assets/internal/apis"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
 	"github.com/keelson-dev/keelson/internal/release"
+	"github.com/keelson-dev/keelson/store"
 )
 
 // kubernetesVersion is what the API server returns at /version.
@@ -33,6 +34,7 @@ type apiServer struct {
 	authorization  authorizationFlags
 	admission      admissionFlags
 	kubelet        kubeletFlags
+	etcd           etcdSnapshot
 
 	services              string
 	privileged            bool
@@ -51,6 +53,7 @@ func parseAPIServer(args []string, out io.Writer) (s *apiServer, err error) {
 	s.authorization.declare(o)
 	s.admission.declare(o)
 	s.kubelet.declare(o)
+	s.etcd.declare(o)
 	o.StringVar(&s.services, "service-cluster-ip-range", "", "the CIDR of cluster IPs, or one of each IP family; the default is 10.0.0.0/24")
 	o.BoolVar(&s.privileged, "allow-privileged", false, "allow privileged containers")
 	o.DurationVar(&s.eventTTL, "event-ttl", time.Hour, "how long Events are kept")
@@ -81,6 +84,11 @@ func runAPIServer(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	snapshot, err := s.etcd.load(ctx)
+	if err != nil {
+		return err
+	}
+	cfg.Store = func(c *store.Config) { c.Restore = snapshot }
 	var cluster *keelson.Cluster
 	if err := addControllers(os.Getenv(controllersVariable), cfg, func() *kind.Set { return cluster.Kinds() }); err != nil {
 		return err
@@ -88,7 +96,7 @@ func runAPIServer(ctx context.Context, args []string, out io.Writer) error {
 	if cluster, err = keelson.New(*cfg); err != nil {
 		return err
 	}
-	return s.serving.serve(ctx, cluster, s.gates)
+	return s.serving.serve(ctx, cluster, s.gates, s.etcd.save)
 }
 
 // config returns the configuration that the flags describe, without controllers.
@@ -103,7 +111,7 @@ func (s *apiServer) config(out io.Writer) (c *keelson.Config, err error) {
 	adjust(c, func(cfg *apiserver.Config) {
 		cfg.Kinds = s.apis.Kinds(gated.Kinds(cfg.Kinds, s.gates, s.privileged))
 		cfg.Hidden = func(r schema.GroupVersionResource) bool { return !s.apis.Serves(r) }
-		cfg.FeatureGates, cfg.EventTTL = s.gates, s.eventTTL
+		cfg.FeatureGates, cfg.EventTTL, cfg.MaxObjectBytes = s.gates, s.eventTTL, gated.MaxObjectBytes
 		if s.eventTTL == 0 {
 			cfg.EventTTL = -1
 		}

@@ -24,8 +24,10 @@
 //
 // # kube-apiserver
 //
-// The server keeps objects in its own memory, so it is empty after every start, and nothing appears in etcd. Each
-// upstream flag is implemented, rejected with the reason, or has no effect that a client can see; --help shows which.
+// The server keeps objects in its own memory. When it is stopped, it leaves a snapshot in etcd for its next start, after
+// which watchers must list again. A server that is killed leaves none. An object may have 1.5 MiB, etcd's default limit.
+//
+// Each upstream flag is implemented, rejected with the reason, or only tunes a part that Keelson does not have; --help shows which.
 //
 //   - The default admission plugins are upstream's, and each can be turned off. All others can be turned on, except
 //     AlwaysDeny, EventRateLimit and ImagePolicyWebhook.

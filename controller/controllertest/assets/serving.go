@@ -115,8 +115,9 @@ func (f *servingFlags) apply(c *keelson.Config) error {
 	return nil
 }
 
-// serve runs the cluster behind the flags' socket and certificate until ctx is canceled.
-func (f *servingFlags) serve(ctx context.Context, cluster *keelson.Cluster, gates map[string]bool) error {
+// serve runs the cluster behind the flags' socket and certificate until ctx is canceled. It then calls last, after the socket is
+// closed and before the cluster stops.
+func (f *servingFlags) serve(ctx context.Context, cluster *keelson.Cluster, gates map[string]bool, last func(context.Context, *keelson.Cluster) error) error {
 	config, err := f.tlsConfig()
 	if err != nil {
 		return err
@@ -140,15 +141,18 @@ func (f *servingFlags) serve(ctx context.Context, cluster *keelson.Cluster, gate
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
 		f.stopping.Store(true)
-		time.AfterFunc(f.shutdownDelay, cancel)
+		time.AfterFunc(f.shutdownDelay, func() { _ = server.Close() }) // the test is over, so no client waits for a response
 	})()
 	served := make(chan error, 1)
 	go func() {
 		err := server.ServeTLS(l, "", "")
+		if errors.Is(err, http.ErrServerClosed) && running.Err() == nil {
+			err = last(running, cluster)
+		}
 		cancel()
 		served <- err
 	}()
-	context.AfterFunc(running, func() { _ = server.Close() }) // the test is over, so no client waits for a response
+	context.AfterFunc(running, func() { _ = server.Close() })
 	err = cluster.Run(running)
 	cancel()
 	if stopped := <-served; !errors.Is(stopped, http.ErrServerClosed) {

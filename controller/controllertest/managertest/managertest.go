@@ -94,6 +94,13 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 		cfg.Cluster.Admission = append(cfg.Cluster.Admission, controllertest.Seeded(cp.exploration.Seed()), cp.exploration.Plugin())
 		cfg.Cluster.Authenticators = append([]authn.Authenticator{cp.processes}, cfg.Cluster.Authenticators...)
 	}
+	adjust := cfg.Cluster.APIServer
+	cfg.Cluster.APIServer = func(c *apiserver.Config) {
+		c.MaxObjectBytes = gated.MaxObjectBytes
+		if adjust != nil {
+			adjust(c)
+		}
+	}
 	if cfg.DefaultFeatureGates {
 		cfg.Cluster.APIServer = withDefaultGates(cfg.Cluster.APIServer)
 	} else if cp.exploration == nil {
