@@ -187,7 +187,14 @@ func (k *Kubelet) serveLogs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	out := &flushed{w: w}
-	err = logs.Copy(r.Context(), out, k.opener(f.pod, &f.container), o)
+	open := k.opener(f.pod, &f.container)
+	err = logs.Copy(r.Context(), out, func() (logs.File, error) {
+		file, err := open()
+		if err == nil && o.Follow && !out.begun {
+			_, _ = out.Write(nil) // sends the header: the first line may be long in coming
+		}
+		return file, err
+	}, o)
 	switch {
 	case err == nil:
 		out.begin()

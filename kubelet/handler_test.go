@@ -116,7 +116,14 @@ func TestHandler(t *testing.T) {
 	}
 	require.Equal(t, map[byte]string{1: "ran echo hi", 3: `{"metadata":{},"status":"Success"}`}, out)
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, server.URL+"/containerLogs/default/web/main?follow=true", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, server.URL+"/containerLogs/default/web/main?follow=true&tailLines=0", nil)
+	require.NoError(t, err)
+	resp, err = c.Do(req)
+	require.NoError(t, err, "the header comes before the first line")
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	require.NoError(t, resp.Body.Close())
+
+	req, err = http.NewRequestWithContext(ctx, http.MethodGet, server.URL+"/containerLogs/default/web/main?follow=true", nil)
 	require.NoError(t, err)
 	resp, err = c.Do(req)
 	require.NoError(t, err)
