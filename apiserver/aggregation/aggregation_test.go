@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -65,6 +66,12 @@ func another(t *testing.T, group string, who authn.Authenticator) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "" || strings.Contains(r.Header.Get("Sec-Websocket-Protocol"), "bearer") {
 			http.Error(w, "the client's token has come here", http.StatusTeapot)
+			return
+		}
+		if code, err := strconv.Atoi(r.URL.Query().Get("code")); err == nil {
+			w.Header().Set("Location", r.URL.Query().Get("location"))
+			w.WriteHeader(code)
+			_, _ = io.WriteString(w, r.Header.Get("X-Forwarded-Uri"))
 			return
 		}
 		if !strings.HasSuffix(r.URL.Path, "/talk") {
@@ -162,6 +169,7 @@ func TestOtherServers(t *testing.T) {
 			req.Header.Set("X-Remote-Group", "system:masters")
 			req.Header.Set("Connection", "X-Remote-User, X-Remote-Group")
 			req.Header.Set("Authorization", "Bearer secret")
+			req.Header.Set("X-Forwarded-Uri", "/forged")
 			if path == "/apis" {
 				req.Header.Set("Accept", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList")
 			}
@@ -257,6 +265,18 @@ func TestOtherServers(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "hello ann", string(said))
 		_ = conn.CloseNow()
+
+		// Redirects are not passed on.
+		const fruits, refusal = "/apis/far.example.com/v1/fruits", "502 the backend attempted to redirect this request, which is not permitted"
+		for query, want := range map[string]string{
+			"code=302&location=/other": refusal, "code=308&location=/other": refusal, "code=304": "304 ", "code=201&location=/other": "201 " + fruits,
+		} {
+			code, body = ask(fruits + "?" + query)
+			require.Equal(t, want, strconv.Itoa(code)+" "+body, query)
+		}
+		_, resp, err := websocket.Dial(t.Context(), "ws://front"+fruits+"?code=302&location=/other", &websocket.DialOptions{HTTPClient: &http.Client{Transport: transport}}) //nolint:bodyclose // websocket has read it
+		require.Error(t, err)
+		require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
 
 		// It goes away, and comes to be served here instead.
 		stopRemote()

@@ -8,13 +8,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httputil"
 	"reflect"
+	"strings"
 	"sync"
 	"time"
 
+	"golang.org/x/net/http/httpguts"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -88,9 +91,15 @@ func (c *Controller) remote(a *APIService) (*server, *http.Transport, error) {
 				pr.Out.URL.Scheme, pr.Out.URL.Host, pr.Out.Host = "https", host, host
 				pr.Out.Header["X-Forwarded-For"] = pr.In.Header["X-Forwarded-For"]
 				pr.SetXForwarded()
+				pr.Out.Header.Set("X-Forwarded-Uri", r.URL.EscapedPath())
 				authn.SetRemote(pr.Out.Header, user)
 			},
 			ModifyResponse: func(resp *http.Response) error {
+				upgrade := httpguts.HeaderValuesContainsToken(r.Header["Connection"], "Upgrade")
+				if upgrade && resp.StatusCode != http.StatusSwitchingProtocols && resp.StatusCode < http.StatusBadRequest {
+					return fmt.Errorf("invalid upgrade response: status code %d", resp.StatusCode)
+				}
+				rejectRedirect(resp)
 				for name := range resp.Header {
 					w.Header().Del(name) // that server's, and not one beside this one's
 				}
@@ -101,6 +110,19 @@ func (c *Controller) remote(a *APIService) (*server, *http.Transport, error) {
 		return err
 	}
 	return s, transport, nil
+}
+
+// rejectRedirect replaces a redirect with an error. Clients would follow it, and take their credentials wherever it points.
+func rejectRedirect(resp *http.Response) {
+	if resp.StatusCode/100 != 3 || resp.Header.Get("Location") == "" {
+		return
+	}
+	const message = "the backend attempted to redirect this request, which is not permitted"
+	_ = resp.Body.Close()
+	*resp = http.Response{
+		StatusCode: http.StatusBadGateway, Header: http.Header{"Content-Type": {"text/plain; charset=utf-8"}},
+		Body: io.NopCloser(strings.NewReader(message)), ContentLength: int64(len(message)),
+	}
 }
 
 // delegate is the server as the front knows it.
