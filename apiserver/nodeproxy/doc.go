@@ -3,6 +3,10 @@
 // connections (WebSocket, SPDY) included, and takes the SPDY of port-forward out of its WebSocket; [Proxy.Logs] and
 // [Proxy.Exec] are the same for callers in the process.
 //
+// If a kubelet refuses the WebSocket of exec or attach, and its node does not declare ExtendWebSocketsToKubelet, the proxy
+// accepts the WebSocket itself and translates it to SPDY. Logs are always read in plain HTTP, also for a WebSocket client.
+// A kubelet's redirect of any of these is an error.
+//
 // [Proxy.Forward] passes requests to programs in pods, behind Services, and on nodes. [ServiceAddress] is for whoever in the control plane
 // calls a Service itself, such as a webhook.
 //

@@ -3,6 +3,7 @@ package nodeproxy
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -60,9 +61,13 @@ func (p *Proxy) Forward(w http.ResponseWriter, r *http.Request, k *kind.Kind, na
 			pr.Out.URL = to
 			pr.Out.Header["X-Forwarded-For"] = pr.In.Header["X-Forwarded-For"]
 			pr.SetXForwarded()
+			pr.Out.Header.Set("X-Forwarded-Uri", r.URL.EscapedPath())
 			authn.DropCredentials(pr.Out.Header)
 		},
 		ModifyResponse: func(resp *http.Response) error {
+			if isUpgrade(r) && resp.StatusCode != http.StatusSwitchingProtocols && resp.StatusCode < http.StatusBadRequest {
+				return upgradeError(resp)
+			}
 			for name := range resp.Header {
 				w.Header().Del(name)                                  // the program's, and not one beside the API's own
 				if strings.HasPrefix(name, "Access-Control-Allow-") { // who may read the API's answers is not the program's to say
@@ -72,7 +77,9 @@ func (p *Proxy) Forward(w http.ResponseWriter, r *http.Request, k *kind.Kind, na
 			return seen.answer(resp)
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, cause error) {
-			err = apierrors.NewServiceUnavailable(fmt.Sprintf("error trying to reach service: %v", cause))
+			if err = cause; !errors.As(cause, new(apierrors.APIStatus)) {
+				err = apierrors.NewServiceUnavailable(fmt.Sprintf("error trying to reach service: %v", cause))
+			}
 		},
 	}
 	rp.ServeHTTP(w, r)

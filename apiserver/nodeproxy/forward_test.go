@@ -32,6 +32,8 @@ func program(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, `<!doctype html><p class="/x">a &amp; b</p><a href="/next?q=1">n</a><img src="rel.png"><a href="https://example.com/">e</a>`)
 	case "/moved":
 		http.Redirect(w, r, "/page", http.StatusFound)
+	case "/uri":
+		_, _ = io.WriteString(w, r.Header.Get("X-Forwarded-Uri"))
 	case "/echo":
 		conn, err := websocket.Accept(w, r, nil)
 		if err != nil {
@@ -141,6 +143,7 @@ func TestForward(t *testing.T) {
 		{"POST", "/open/services/web:80/proxy/a%2Fb//c/", "hello", 200, `POST /a%2Fb//c/ body="hello" auth="" as=""`},
 		{"DELETE", "/open/services/web:80/proxy/x", "", 200, `DELETE /x body="" auth="" as=""`},
 		{"GET", "/open/services/web:http/proxy/x", "", 200, `GET /x body="" auth="" as=""`},
+		{"GET", "/open/pods/p/proxy/uri?x=1", "", 200, "/open/pods/p/proxy/uri"},
 		{"GET", "/open/pods/p/proxy?x=1", "", 301, "/open/pods/p/proxy/?x=1"},
 		{"GET", "/open/pods/p/proxy/moved", "", 302, "/open/pods/p/proxy/page"},
 		{"GET", "/open/pods/p/proxy/page", "", 200, `<!doctype html><p class="/x">a &amp; b</p><a href="/open/pods/p/proxy/next?q=1">n</a><img src="rel.png"><a href="https://example.com/">e</a>`},
@@ -179,6 +182,11 @@ func TestForward(t *testing.T) {
 		_, msg, err := conn.Read(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, "echo hi", string(msg))
+	})
+	t.Run("redirected upgrade", func(t *testing.T) {
+		_, resp, err := websocket.Dial(t.Context(), front.URL+"/open/pods/p/proxy/moved", nil) //nolint:bodyclose // websocket has read it
+		require.Error(t, err)
+		require.Equal(t, http.StatusInternalServerError, resp.StatusCode)
 	})
 	http.DefaultClient.CloseIdleConnections()
 	http.DefaultTransport.(*http.Transport).CloseIdleConnections()

@@ -174,7 +174,7 @@ func TestLogs(t *testing.T) {
 	}{
 		"no pod":            {"gone", corev1.PodLogOptions{}, 404, `"gone" not found`},
 		"not scheduled":     {"waiting", corev1.PodLogOptions{}, 400, "does not have a host"},
-		"which container":   {"two", corev1.PodLogOptions{}, 400, "choose one of: [a b]"},
+		"which container":   {"two", corev1.PodLogOptions{}, 400, "choose one of: [init a b]"},
 		"no such container": {"p", corev1.PodLogOptions{Container: "z"}, 400, "not valid for pod"},
 		"bad number":        {"p", corev1.PodLogOptions{SinceSeconds: new(int64(0))}, 422, "sinceSeconds: Invalid value: 0: must be greater than 0"},
 		"agent says no":     {"p", corev1.PodLogOptions{TailLines: new(int64(13))}, 404, "no such container"},
@@ -241,12 +241,11 @@ func TestPassingThrough(t *testing.T) {
 	require.Equal(t, `/containerLogs/x/p/c?follow=true auth=""`, body, "the client's credentials must not reach the agent")
 	code, body = get("/log?tailLines=13")
 	require.Equal(t, 404, code)
-	require.Equal(t, "NotFound no such container\n", body, "what an agent says in plain text becomes a status")
-	code, body = get("/attach?stdout=1")
-	require.Equal(t, 200, code)
-	require.Contains(t, body, "/attach/x/p/c?output=1")
-	_, body = get("/portforward?ports=80&ports=81")
-	require.Contains(t, body, "/portForward/x/p?port=80&port=81")
+	require.Equal(t, "NotFound the server could not find the requested resource ( pods/log p)\n", body)
+	for _, path := range []string{"/attach?stdout=1", "/exec?stdout=1&command=ls", "/portforward?ports=80"} {
+		_, body = get(path)
+		require.Equal(t, "BadRequest Upgrade request required\n", body, path)
+	}
 	code, _ = get("/exec?stdout=1")
 	require.Equal(t, 400, code, "a command is required")
 	code, _ = get("/exec?command=ls")

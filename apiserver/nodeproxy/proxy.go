@@ -10,14 +10,13 @@ import (
 	"net/http/httputil"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -67,9 +66,6 @@ func New(c client.Client, cfg Config) (*Proxy, error) {
 	return p, nil
 }
 
-// errNoLog is the error for the log of a pod that is not scheduled. Over HTTP, that log is empty.
-var errNoLog = apierrors.NewBadRequest("the pod does not have a host assigned")
-
 // Serves reports whether a pod's subresource is answered by its node agent.
 func Serves(subresource string) bool {
 	switch subresource {
@@ -89,22 +85,33 @@ type target struct {
 // ServeHTTP answers a request for a pod's subresource (log, exec, attach, portforward) by passing it to the node agent.
 // The returned error is a status for the client, and nothing was written then; later failures end the connection.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request, namespace, pod, subresource string) error {
-	t, err := p.locate(r.Context(), namespace, pod, subresource, r.URL.Query())
-	if errors.Is(err, errNoLog) {
-		w.WriteHeader(http.StatusNoContent)
-		return nil
+	if subresource == "log" {
+		return p.serveLog(w, r, namespace, pod)
 	}
+	t, err := p.locate(r.Context(), namespace, pod, subresource, r.URL.Query())
 	if err != nil {
 		return err
 	}
-	if subresource == "portforward" && tunnelled(r) {
+	if !isUpgrade(r) {
+		return apierrors.NewBadRequest("Upgrade request required")
+	}
+	if subresource == "portforward" && offers(r, protocolTunnel) {
 		return p.tunnel(w, r, t)
 	}
+	// Keelson's kubelets serve WebSockets without declaring the feature, so the kubelet is asked before anything is translated.
+	refused, err := p.pass(w, r, t)
+	if refused && subresource != "portforward" && offers(r, stream.Protocol) && !slices.Contains(t.node.Status.DeclaredFeatures, featureWebSockets) {
+		return p.translate(w, r, t)
+	}
+	return err
+}
+
+// pass forwards an upgrade request as it is. refused means that the kubelet answered with something other than an upgrade.
+func (p *Proxy) pass(w http.ResponseWriter, r *http.Request, t target) (refused bool, err error) {
 	transport := p.transport(t.node)
 	defer transport.CloseIdleConnections()
 	rp := &httputil.ReverseProxy{
-		Transport:     transport,
-		FlushInterval: -1, // a followed log is read as it is written
+		Transport: transport,
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.URL = p.url(t)
 			pr.Out.Host = ""
@@ -112,10 +119,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request, namespace, pod
 			pr.Out.Header.Del("Cookie")
 		},
 		ModifyResponse: func(resp *http.Response) error {
-			if resp.StatusCode >= http.StatusBadRequest {
-				return stream.StatusError(resp) // agents speak in plain text, which clients of the API would not show
-			}
-			return nil
+			refused = resp.StatusCode != http.StatusSwitchingProtocols
+			return upgradeError(resp)
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, proxyErr error) {
 			if err = proxyErr; !errors.As(proxyErr, new(apierrors.APIStatus)) {
@@ -124,12 +129,16 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request, namespace, pod
 		},
 	}
 	rp.ServeHTTP(w, r)
-	return err
+	return refused, err
 }
 
 func (p *Proxy) unreachable(t target, cause error) error {
 	p.log.Warn("node agent not reachable", zap.String("node", t.node.Name), zap.Error(cause))
 	return apierrors.NewInternalError(fmt.Errorf("the agent of node %s does not answer: %w", t.node.Name, cause))
+}
+
+func (p *Proxy) httpClient(node *corev1.Node) *http.Client {
+	return &http.Client{Transport: p.transport(node), CheckRedirect: func(*http.Request, []*http.Request) error { return errRedirect }}
 }
 
 func (p *Proxy) transport(node *corev1.Node) *http.Transport {
@@ -225,8 +234,7 @@ func request(pod *corev1.Pod, subresource string, q url.Values) (string, url.Val
 	tail := "/" + pod.Namespace + "/" + pod.Name + "/" + container
 	switch subresource {
 	case "log":
-		args, err := logArgs(pod.Name, q)
-		return "/containerLogs" + tail, args, err
+		return "/containerLogs" + tail, nil, nil
 	case "exec", "attach":
 		args, err := execArgs(subresource, q)
 		return "/" + subresource + tail, args, err
@@ -234,48 +242,11 @@ func request(pod *corev1.Pod, subresource string, q url.Values) (string, url.Val
 	return "", nil, apierrors.NewBadRequest(fmt.Sprintf("pods have no %q that a node agent answers", subresource))
 }
 
-func logArgs(pod string, q url.Values) (url.Values, error) {
-	args := url.Values{}
-	for _, name := range []string{"follow", "timestamps", "previous"} {
-		if truth(q.Get(name)) || len(q[name]) > 0 && q.Get(name) == "" {
-			args.Set(name, "true")
-		}
-	}
-	var errs field.ErrorList
-	for _, name := range []string{"tailLines", "limitBytes", "sinceSeconds"} {
-		v := q.Get(name)
-		if v == "" {
-			continue
-		}
-		n, err := strconv.ParseInt(v, 10, 64)
-		switch {
-		case err != nil:
-			return nil, apierrors.NewBadRequest(err.Error())
-		case name == "tailLines" && n < 0:
-			errs = append(errs, field.Invalid(field.NewPath(name), n, "must be greater than or equal to 0"))
-		case name == "sinceSeconds" && q.Get("sinceTime") != "":
-			errs = append(errs, field.Forbidden(field.NewPath(""), "at most one of `sinceTime` or `sinceSeconds` may be specified"))
-		case name != "tailLines" && n < 1:
-			errs = append(errs, field.Invalid(field.NewPath(name), n, "must be greater than 0"))
-		}
-		args.Set(name, v)
-	}
-	if len(errs) > 0 {
-		return nil, apierrors.NewInvalid(schema.GroupKind{Kind: "PodLogOptions"}, pod, errs)
-	}
-	for _, name := range []string{"sinceTime", "stream"} {
-		if v := q.Get(name); v != "" {
-			args.Set(name, v)
-		}
-	}
-	return args, nil
-}
-
 func execArgs(subresource string, q url.Values) (url.Values, error) {
 	args := url.Values{}
 	streams := false
 	for param, names := range map[string][2]string{"input": {"stdin", "input"}, "output": {"stdout", "output"}, "error": {"stderr", "error"}, "tty": {"tty", "tty"}} {
-		if truth(q.Get(names[0])) || truth(q.Get(names[1])) {
+		if truth(q, names[0]) || truth(q, names[1]) {
 			args.Set(param, "1")
 			streams = streams || param != "tty"
 		}
@@ -292,33 +263,30 @@ func execArgs(subresource string, q url.Values) (url.Values, error) {
 	return args, nil
 }
 
-func truth(s string) bool { return s == "1" || strings.EqualFold(s, "true") }
+// truth reads a boolean parameter as kube-apiserver does: one that is present and does not say false is true.
+func truth(q url.Values, name string) bool {
+	return q.Has(name) && q.Get(name) != "0" && !strings.EqualFold(q.Get(name), "false")
+}
 
 // containerOf checks a container's name, or finds the one that is meant when there is none.
 func containerOf(pod *corev1.Pod, name string) (string, error) {
 	var all []string
-	for _, c := range pod.Spec.Containers {
-		all = append(all, c.Name)
-	}
-	if name == "" {
-		name = pod.Annotations[DefaultContainerAnnotation]
-	}
-	if name == "" {
-		if len(all) == 1 {
-			return all[0], nil
-		}
-		return "", apierrors.NewBadRequest(fmt.Sprintf("a container name must be specified for pod %s, choose one of: [%s]", pod.Name, strings.Join(all, " ")))
-	}
-	for _, c := range pod.Spec.InitContainers {
+	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		all = append(all, c.Name)
 	}
 	for _, c := range pod.Spec.EphemeralContainers {
 		all = append(all, c.Name)
 	}
-	for _, c := range all {
-		if c == name {
-			return name, nil
-		}
+	if name == "" {
+		name = pod.Annotations[DefaultContainerAnnotation]
+	}
+	switch {
+	case name == "" && len(pod.Spec.Containers) == 1:
+		return pod.Spec.Containers[0].Name, nil
+	case name == "":
+		return "", apierrors.NewBadRequest(fmt.Sprintf("a container name must be specified for pod %s, choose one of: [%s]", pod.Name, strings.Join(all, " ")))
+	case slices.Contains(all, name):
+		return name, nil
 	}
 	return "", apierrors.NewBadRequest(fmt.Sprintf("container %s is not valid for pod %s, choose one of: [%s]", name, pod.Name, strings.Join(all, " ")))
 }

@@ -32,13 +32,13 @@ func TestPortForwardInAWebSocket(t *testing.T) {
 		w.Header().Set("Connection", "Upgrade")
 		w.Header().Set("Upgrade", "SPDY/3.1")
 		w.WriteHeader(http.StatusSwitchingProtocols)
-		conn, _, err := http.NewResponseController(w).Hijack()
+		conn, buffered, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			return
 		}
 		defer func() { _ = conn.Close() }()
 		got := make([]byte, 5)
-		if _, err := io.ReadFull(conn, got); err == nil {
+		if _, err := io.ReadFull(buffered, got); err == nil {
 			_, _ = io.WriteString(conn, strings.ToUpper(string(got)))
 		}
 	}))
