@@ -95,7 +95,7 @@ type Config struct {
 	RequestTimeout time.Duration
 
 	// FeatureGates overrides the defaults of Kubernetes in the metric kubernetes_feature_enabled, for Kinds that behave
-	// accordingly. NativeHistograms=false also turns those off.
+	// accordingly. NativeHistograms=false also turns those off, and PodLogsQuerySplitStreams=false the stream parameter of logs.
 	FeatureGates map[string]bool
 
 	// DetectMutation is for tests: the server remembers what each object in its caches looked like, looks again when it

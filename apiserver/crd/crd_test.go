@@ -261,6 +261,7 @@ func TestServedAtOnce(t *testing.T) {
 
 	scale := p.ok("GET", all+"/a/scale", "")
 	require.Equal(t, "Scale", scale["kind"])
+	require.Equal(t, scale, p.ok("GET", all+"/a/scale", "", "Accept", "application/vnd.kubernetes.protobuf, application/json"))
 	require.Equal(t, "a=b", scale["status"].(map[string]any)["selector"])
 	p.ok("PATCH", all+"/a/scale", `{spec: {replicas: 5}}`, "Content-Type", "application/merge-patch+json")
 	got = p.ok("GET", all+"/a", "")

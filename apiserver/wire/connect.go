@@ -14,6 +14,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	vfield "k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
@@ -33,6 +35,9 @@ func (c *call) connect() error {
 		if err := c.h.allowed(c.r.Context(), c.attributes("create")); err != nil {
 			return err
 		}
+	}
+	if on, set := c.h.cfg.FeatureGates["PodLogsQuerySplitStreams"]; set && !on && c.path.subresource == "log" && c.q.Has("stream") {
+		return apierrors.NewInvalid(schema.GroupKind{Kind: "PodLogOptions"}, c.path.name, vfield.ErrorList{vfield.Forbidden(vfield.NewPath("stream"), "may not be specified")})
 	}
 	nodes := c.h.cfg.Nodes
 	if nodes == nil {
@@ -97,7 +102,7 @@ func optionsOf(name string, q url.Values) (kind.Instance, error) {
 		}
 		switch to := v.Field(i).Addr().Interface().(type) {
 		case *bool: // as upstream reads it: what is there and does not say false is true
-			*to = given[0] != "false" && given[0] != "0"
+			*to = !strings.EqualFold(given[0], "false") && given[0] != "0"
 		case *string:
 			*to = given[0]
 		case *[]string:

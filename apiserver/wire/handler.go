@@ -66,6 +66,7 @@ type Config struct {
 	RequestTimeout time.Duration
 
 	// FeatureGates overrides the defaults of Kubernetes in the metric kubernetes_feature_enabled.
+	// PodLogsQuerySplitStreams=false also rejects the stream parameter of logs.
 	FeatureGates map[string]bool
 
 	// FormBytes bounds the encoded objects that are kept for other clients that want the same; 0 means DefaultFormBytes, a

@@ -176,7 +176,7 @@ func (c *call) client() client.Client {
 // negotiate chooses the answer's form before anything is done, so that a 406 has no effects.
 func (c *call) negotiate() (form, error) {
 	f, err := negotiate(c.r, want{
-		protobuf: c.sent.Protobuf(), yaml: true, shapes: true, tables: c.hasTable(),
+		protobuf: c.sent.Protobuf() && !c.kind.IsDynamic(), yaml: true, shapes: true, tables: c.hasTable(),
 		list: c.req.Verb == client.List || c.req.Verb == client.DeleteCollection,
 	})
 	c.req.WantForms = true
