@@ -262,6 +262,7 @@ func (c *call) finalizers(obj kind.Instance) []string {
 	ns, isNamespace := obj.(*corev1.Namespace)
 	switch {
 	case isNamespace && ns.DeletionTimestamp != nil && len(ns.Spec.Finalizers) > 0: // only the first delete counts
+	case c.kind.Terminate != nil && c.kind.Group == "apiextensions.k8s.io" && obj.GetDeletionTimestamp() == nil: // the first delete of a CRD does not count
 	case isEvent(c.kind): // the garbage collector ignores Events, so it would never remove these finalizers
 		orphan, foreground = false, false
 	case o.OrphanDependents != nil: //nolint:staticcheck // clients still send it

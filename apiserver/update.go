@@ -129,8 +129,8 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	part, partial := c.kind.Parts[c.req.Subresource]
 	managed := c.applied
 	custom := c.kind.Custom != nil
-	// For custom resources and the subresources of a Pod, kube-apiserver tracks all that was sent, also what it then drops.
-	if partial && c.kind.Is(kind.Pod.Kind()) || custom && !c.applied && c.req.Subresource != subScale {
+	// For custom resources and the subresources of a Pod or a CSR, kube-apiserver tracks what was sent, not what it then drops or fills in.
+	if partial && (c.kind.Is(kind.Pod.Kind()) || c.kind.Is(kind.CertificateSigningRequest.Kind())) || custom && !c.applied && c.req.Subresource != subScale {
 		c.applyDefaults(obj)
 		c.manage(ctx, obj, old)
 		managed = true

@@ -40,7 +40,8 @@ func validatePod(p, old *corev1.Pod) field.ErrorList {
 func samePod(p, old *corev1.Pod) bool {
 	for _, side := range [][2]map[string]string{{p.Annotations, old.Annotations}, {old.Annotations, p.Annotations}} {
 		for key, value := range side[0] {
-			if other, ok := side[1][key]; strings.Contains(key, "kubernetes.io/") && (!ok || other != value) {
+			unchecked := strings.Contains(key, ".security.") || key == tolerationsAnnotation // A Binding may have stored an invalid one.
+			if other, ok := side[1][key]; strings.Contains(key, "kubernetes.io/") && (!ok || other != value || unchecked) {
 				return false
 			}
 		}
