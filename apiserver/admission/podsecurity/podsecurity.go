@@ -51,7 +51,7 @@ func (j *judge) validate(ctx context.Context, r *admission.Request) error {
 	pod, isPod := r.Object.(*corev1.Pod)
 	switch {
 	case isPod:
-		if r.Subresource != "" && r.Subresource != "ephemeralcontainers" || r.Old != nil && slices.Equal(images(pod), images(r.Old.(*corev1.Pod))) {
+		if r.Subresource == "status" {
 			return nil
 		}
 		return j.pod(ctx, r, &pod.ObjectMeta, &pod.Spec, true)
@@ -77,6 +77,9 @@ func (j *judge) pod(ctx context.Context, r *admission.Request, meta *metav1.Obje
 		return err
 	}
 	wanted, _ := api.PolicyToEvaluate(ns.Labels, free) // what is unreadable was refused, and counts as restricted since
+	if old, ok := r.Old.(*corev1.Pod); ok && !wanted.FullyPrivileged() && slices.Equal(images(r.Object.(*corev1.Pod)), images(old)) {
+		return nil
+	}
 	if enforce {
 		r.Note(api.AuditAnnotationPrefix+api.EnforcedPolicyAnnotationKey, wanted.Enforce.String())
 	} else {

@@ -107,6 +107,15 @@ func TestLevels(t *testing.T) {
 	require.Equal(t, "baseline:latest", notes["noted/mighty pod-security.kubernetes.io/enforce-policy"])
 	require.Contains(t, notes["noted/mighty pod-security.kubernetes.io/audit-violations"], "would violate PodSecurity", "of a pod that is refused as well")
 
+	clear(notes)
+	for _, ns := range []string{"free", "baseline"} {
+		name := map[string]string{"free": "other", "baseline": "usual"}[ns]
+		_, err = client.For(c, kind.Pod).Mutate(ctx, ns, name, func(p *corev1.Pod) error { p.Labels = map[string]string{"a": "b"}; return nil })
+		require.NoError(t, err)
+	}
+	require.Equal(t, map[string]string{"free/other pod-security.kubernetes.io/enforce-policy": "privileged:latest"}, notes,
+		"an update that is not evaluated is annotated only in a privileged namespace")
+
 	warnings, err = namespace(client.Update, "free", "pod-security.kubernetes.io/enforce: baseline")
 	require.NoError(t, err)
 	require.Equal(t, []string{`existing pods in namespace "free" violate the new PodSecurity enforce level "baseline:latest"`, "guest (and 2 other pods): host namespaces"}, warnings)
