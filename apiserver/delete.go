@@ -305,18 +305,22 @@ func (c *call) deleteCollection(ctx context.Context) (*client.Response, error) {
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelWrites)
-	for _, obj := range resp.Items {
+	warnings := make([][]string, len(resp.Items))
+	for i, obj := range resp.Items {
 		one := *c
 		one.req.Namespace, one.req.Name, one.listed = obj.GetNamespace(), obj.GetName(), obj.GetUID()
 		group.Go(func() error {
 			_, err := one.delete(ctx)
+			warnings[i] = one.warnings
 			if apierrors.IsNotFound(err) {
 				return nil
 			}
 			return err
 		})
 	}
-	if err := group.Wait(); err != nil {
+	err = group.Wait()
+	c.warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(warnings...))))
+	if err != nil {
 		return nil, err
 	}
 	return resp, nil
