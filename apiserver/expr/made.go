@@ -11,6 +11,7 @@ import (
 	"github.com/google/cel-go/common/types"
 	"github.com/google/cel-go/common/types/ref"
 	"github.com/google/cel-go/common/types/traits"
+	"google.golang.org/protobuf/types/known/structpb"
 )
 
 // The types whose values expressions may make: parts of a Kubernetes object, named by where they stand in it (Object.spec.template), and
@@ -84,6 +85,13 @@ func (m makers) FindStructFieldType(name, field string) (*types.FieldType, bool)
 
 // NewValue makes a value.
 func (m makers) NewValue(name string, fields map[string]ref.Val) ref.Val {
+	if name == madePatch {
+		for _, field := range []string{"op", "from", "path"} {
+			if v := fields[field]; v != nil && v.Type() != types.StringType {
+				return types.NewErr("unexpected type %T for JSONPatchType '%s' field", v.Value(), field)
+			}
+		}
+	}
 	if makes(name) {
 		return &made{types.NewObjectType(name), fields}
 	}
@@ -107,9 +115,95 @@ func (v *made) Type() ref.Type { return v.of }
 // Value are the fields.
 func (v *made) Value() any { return v.fields }
 
-// ConvertToNative refuses: Native is for that.
+// ConvertToNative converts an object to a map[string]any or a JSON value of protobuf.
 func (v *made) ConvertToNative(t reflect.Type) (any, error) {
-	return nil, fmt.Errorf("a %s is no %v", v.of.TypeName(), t)
+	asMap := t == reflect.TypeFor[map[string]any]()
+	if v.of.TypeName() == madePatch || !asMap && t != reflect.TypeFor[*structpb.Value]() {
+		return nil, fmt.Errorf("cannot convert to native type: %v", t)
+	}
+	object, err := convertFields(v.fields)
+	if err != nil || asMap {
+		return object, err
+	}
+	return structpb.NewValue(object)
+}
+
+func convertFields(fields map[string]ref.Val) (map[string]any, error) {
+	out := make(map[string]any, len(fields))
+	for name, field := range fields {
+		var err error
+		if out[name], err = convertField(field, true); err != nil {
+			return nil, fmt.Errorf("fail to convert field %q: %w", name, err)
+		}
+	}
+	return out, nil
+}
+
+// convertField converts as little as kube-apiserver does, so that the same mutations fail. A null, a timestamp or a quantity keeps its Go type,
+// which no schema accepts. So does a list or map literal directly within another one, for which descend is false.
+func convertField(v ref.Val, descend bool) (any, error) {
+	value := v.Value()
+	if !descend {
+		return detach(value)
+	}
+	var err error
+	switch v := v.(type) {
+	case traits.Lister:
+		_, literal := value.([]ref.Val)
+		out := []any{}
+		for it := v.Iterator(); it.HasNext() == types.True; {
+			item, err := convertField(it.Next(), !literal)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, item)
+		}
+		return out, nil
+	case traits.Mapper:
+		_, literal := value.(map[ref.Val]ref.Val)
+		out := map[string]any{}
+		for it := v.Iterator(); it.HasNext() == types.True; {
+			key := it.Next()
+			name, ok := key.(types.String)
+			if !ok {
+				return nil, fmt.Errorf("map key %q is of type %T, not string", key, key)
+			}
+			if out[string(name)], err = convertField(v.Get(key), !literal); err != nil {
+				return nil, err
+			}
+		}
+		return out, nil
+	case *types.Optional:
+		if v.HasValue() {
+			return convertField(v.GetValue(), true)
+		}
+	}
+	return detach(value)
+}
+
+// detach converts the objects in a Go value and copies its JSON containers, which may belong to a cached parameter.
+func detach(value any) (_ any, err error) {
+	switch value := value.(type) {
+	case map[string]ref.Val:
+		return convertFields(value)
+	case map[string]any:
+		out := make(map[string]any, len(value))
+		for name, item := range value {
+			if out[name], err = detach(item); err != nil {
+				return nil, err
+			}
+		}
+		return out, nil
+	case []any:
+		out := make([]any, len(value))
+		for i, item := range value {
+			if out[i], err = detach(item); err != nil {
+				return nil, err
+			}
+		}
+		return out, nil
+	}
+	return value, nil
 }
 
 // ConvertToType converts to the type itself, and to the type's type.
@@ -139,6 +233,8 @@ func (v *made) Equal(other ref.Val) ref.Val {
 
 // Native is a value as JSON has it: maps from strings, []any, strings, int64, float64, bool and nil. Objects that an expression has made must
 // be named by the place at which they stand.
+//
+// Deprecated: Use the value's ConvertToNative method, which accepts the same values as kube-apiserver.
 func Native(v ref.Val) (any, error) {
 	return native(v, "")
 }

@@ -6,8 +6,8 @@
 // # Which policies
 //
 // A policy says what it is about, a binding puts it to use, for a part of that and with parameters; without a binding it does nothing. Policies and
-// bindings go by name. Mutating ones see what those before them have changed, and a second round shows them what came later if
-// their reinvocationPolicy asks for it. The first refusal is the one that the user hears.
+// bindings go by name. Mutating ones see what those before them have changed. After any mutation, even its own, a policy whose
+// reinvocationPolicy is IfNeeded runs a second time. The first refusal is the one that the user hears.
 //
 // # Parameters
 //
@@ -18,6 +18,7 @@
 //
 // An expression that does not compile is refused when the policy is written. One that fails during evaluation, parameters that are missing, and
 // a kind of parameters that is not served count as failures: the failurePolicy says whether the write is refused or goes on.
+// A JSON patch whose result does not decode, such as one that adds an unknown field to a built-in kind, is always an internal error.
 //
 // # Cost
 //

@@ -2,19 +2,18 @@ package policy
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 
-	jsonpatch "github.com/evanphx/json-patch/v5"
+	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 	registration "k8s.io/api/admissionregistration/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/admission/internal/patching"
 	"github.com/keelson-dev/keelson/apiserver/admission/review"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/expr"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -72,26 +71,27 @@ func (p *plugin) mutate(ctx context.Context, r *admission.Request) error {
 	v := review.New(r, p.c)
 	var wrong failures
 	calls := p.invocations(ctx, v, all, &wrong)
-	if err := wrong.status(r, metav1.StatusReasonForbidden); err != nil {
-		return err
+	reason := metav1.StatusReasonInvalid
+	if len(wrong.texts) > 0 { // The first failure decides.
+		reason = metav1.StatusReasonForbidden
 	}
 	if len(calls) == 0 {
-		return nil
+		return wrong.status(r, reason)
 	}
 	rounds := v.Rounds(pluginName)
+	applied := false
 	for i := range calls {
-		call := &calls[i]
-		if !rounds.Wants(call.key()) {
-			continue
-		}
-		changed, err := p.change(ctx, v, call, &wrong)
+		ok, err := p.change(ctx, v, rounds, &calls[i], &wrong)
 		if err != nil {
 			return err
 		}
-		rounds.Saw(call.key(), changed, call.again)
+		applied = applied || ok
+	}
+	if applied { // Unlike a webhook, an IfNeeded policy is reinvoked after any mutation: also its own, and one that changed nothing.
+		rounds.Saw("", true, false)
 	}
 	rounds.End()
-	return wrong.status(r, metav1.StatusReasonInvalid)
+	return wrong.status(r, reason)
 }
 
 // invocations are the evaluations that a request calls for, as it is before any of them.
@@ -120,8 +120,8 @@ func (p *plugin) invocations(ctx context.Context, v *review.Review, all []bound,
 	return out
 }
 
-// change evaluates a policy's mutations one after the other. It reports whether the object is another one now.
-func (p *plugin) change(ctx context.Context, v *review.Review, call *invocation, wrong *failures) (bool, error) {
+// change evaluates a policy's mutations in order, if its conditions match and it is due. It reports whether any of them succeeded.
+func (p *plugin) change(ctx context.Context, v *review.Review, rounds *review.Rounds, call *invocation, wrong *failures) (applied bool, err error) {
 	program, err := call.program()
 	if err != nil {
 		return false, apierrors.NewInternalError(err)
@@ -131,6 +131,9 @@ func (p *plugin) change(ctx context.Context, v *review.Review, call *invocation,
 		if err != nil {
 			wrong.add(call.bound, call.binding, err)
 		}
+		return false, nil
+	}
+	if !rounds.Wants(call.key()) { // after the conditions, which can fail in the second round too
 		return false, nil
 	}
 	if in.Namespace, err = v.NamespaceObject(ctx); err != nil {
@@ -146,15 +149,25 @@ func (p *plugin) change(ctx context.Context, v *review.Review, call *invocation,
 			in.Budget = review.Budget
 			obj, err = p.mutated(ctx, v, m, in, obj)
 		}
-		if err == nil {
-			err = v.Replace(ctx, call.kind, obj)
+		var undecodable *decodeError
+		if errors.As(err, &undecodable) {
+			return false, apierrors.NewInternalError(err)
 		}
 		if err != nil {
 			wrong.add(call.bound, call.binding, err)
+			continue
 		}
+		if err := v.Replace(ctx, call.kind, obj); err != nil {
+			return false, apierrors.NewInternalError(fmt.Errorf("failed to convert object: %w", err))
+		}
+		applied = true
 	}
-	return !kind.Same(before, v.Visible()), nil
+	rounds.Saw(call.key(), !kind.Same(before, v.Visible()), call.again)
+	return applied, nil
 }
+
+// decodeError says that the result of a JSON patch is no object of its kind. The failure policy does not apply to it.
+type decodeError struct{ error }
 
 // mutated is the object with one mutation.
 func (p *plugin) mutated(ctx context.Context, v *review.Review, m mutation, in review.Input, obj kind.Instance) (kind.Instance, error) {
@@ -169,15 +182,11 @@ func (p *plugin) mutated(ctx context.Context, v *review.Review, m mutation, in r
 	if err != nil {
 		return nil, err
 	}
-	made, err := expr.Native(value)
-	if err != nil {
-		return nil, err
-	}
 	sent := v.Sent(in.Kind)
 	if m.how == registration.PatchTypeApplyConfiguration {
-		configuration, ok := made.(map[string]any)
-		if !ok {
-			return nil, fmt.Errorf("invalid return type: %T", made)
+		configuration, err := applyConfiguration(value)
+		if err != nil {
+			return nil, err
 		}
 		out, err := p.merger.merge(sent, obj, configuration)
 		if err != nil {
@@ -185,20 +194,20 @@ func (p *plugin) mutated(ctx context.Context, v *review.Review, m mutation, in r
 		}
 		return out, nil
 	}
-	data, err := json.Marshal(made)
+	patch, err := jsonPatch(value)
 	if err != nil {
 		return nil, err
 	}
-	patch, err := jsonpatch.DecodePatch(data)
-	if err != nil {
-		return nil, fmt.Errorf("JSON Patch: %w", err)
-	}
-	out, err := review.Patch(sent, obj, patch)
-	if errors.Is(err, review.ErrTestFailed) {
+	document, err := patching.Apply(sent, obj, patch)
+	if errors.Is(err, jsonpatch.ErrTestFailed) {
 		return sent.Copy(obj), nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("JSON Patch: %w", err)
+	}
+	out, err := patching.Decode(sent, document, true)
+	if err != nil {
+		return nil, &decodeError{err}
 	}
 	return out, nil
 }

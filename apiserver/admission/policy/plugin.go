@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"fmt"
 	"sync"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -40,6 +41,11 @@ type managed struct {
 }
 
 func (m *merger) merge(k *kind.Kind, obj kind.Instance, configuration map[string]any) (kind.Instance, error) {
+	// kube-apiserver looks for the schema in the OpenAPI document of the kind's group, which lacks these kinds.
+	switch gvk := k.GroupVersionKind(); gvk.GroupKind().String() {
+	case "Scale.autoscaling", "Eviction.policy", "TokenRequest.authentication.k8s.io":
+		return nil, fmt.Errorf("failed to convert patch object to typed object: no corresponding type for %v", gvk)
+	}
 	m.mu.Lock()
 	known, ok := m.managers[k.GroupVersionKind()]
 	if !ok || k.IsDynamic() && known.kind != k { // a custom resource whose schema may be another one now

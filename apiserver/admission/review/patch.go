@@ -6,63 +6,30 @@ import (
 	"fmt"
 
 	jsonpatch "github.com/evanphx/json-patch/v5"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	jsonpatch4 "gopkg.in/evanphx/json-patch.v4"
 	"k8s.io/apimachinery/pkg/runtime"
-	utiljson "k8s.io/apimachinery/pkg/util/json"
 
+	"github.com/keelson-dev/keelson/apiserver/admission/internal/patching"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	kjsonpatch "github.com/keelson-dev/keelson/internal/jsonpatch"
-)
-
-const (
-	maxOperations = 10_000
-	maxObject     = 3 << 20
 )
 
 // ErrTestFailed says that a patch has a test that the object does not pass: the patch changes nothing.
 var ErrTestFailed = errors.New("a test of the patch failed")
 
-// Patch applies a JSON patch to an object of a kind, and answers a new one. The object stays as it is. A patch of others can be anything:
-// what the library takes for granted becomes an error here.
-func Patch(k *kind.Kind, obj kind.Instance, patch jsonpatch.Patch) (out kind.Instance, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			out, err = nil, fmt.Errorf("the patch does not fit the object: %v", v)
-		}
-	}()
-	if len(patch) > maxOperations {
-		return nil, fmt.Errorf("the patch has %d operations, at most %d are applied", len(patch), maxOperations)
+// Patch applies a webhook's JSON patch to an object of a kind, and returns a new object. It drops unknown fields of built-in kinds.
+func Patch(k *kind.Kind, obj kind.Instance, patch jsonpatch.Patch) (kind.Instance, error) {
+	operations := make(jsonpatch4.Patch, len(patch))
+	for i, operation := range patch {
+		operations[i] = jsonpatch4.Operation(operation)
 	}
-	document, err := k.EncodeJSON(obj)
+	document, err := patching.Apply(k, obj, operations)
+	if errors.Is(err, jsonpatch4.ErrTestFailed) {
+		return nil, fmt.Errorf("%w: %w", ErrTestFailed, err)
+	}
 	if err != nil {
 		return nil, err
 	}
-	document, err = kjsonpatch.Apply(document, patch, maxObject)
-	switch {
-	case errors.Is(err, jsonpatch.ErrTestFailed):
-		return nil, fmt.Errorf("%w: %w", ErrTestFailed, err)
-	case err != nil:
-		return nil, err
-	case len(document) > 2*maxObject:
-		return nil, fmt.Errorf("the patched object has %d bytes, at most %d are accepted", len(document), 2*maxObject)
-	}
-	if out, err = k.DecodeRequest(document, false); err != nil || k.Custom == nil {
-		return out, err
-	}
-	return unpruned(out.(*unstructured.Unstructured), document)
-}
-
-// unpruned undoes the pruning of a decoded custom resource. kube-apiserver does not prune what admission adds, so validation rejects a null there.
-func unpruned(obj *unstructured.Unstructured, document []byte) (kind.Instance, error) {
-	var whole map[string]any
-	if err := utiljson.Unmarshal(document, &whole); err != nil {
-		return nil, err
-	}
-	delete(whole, "metadata")
-	if metadata, ok := obj.Object["metadata"]; ok {
-		whole["metadata"] = metadata
-	}
-	return &unstructured.Unstructured{Object: whole}, nil
+	return patching.Decode(k, document, false)
 }
 
 // raw is a value of the API as a part of another one.

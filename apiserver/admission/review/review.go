@@ -132,6 +132,9 @@ func convert(ctx context.Context, from, to *kind.Kind, obj kind.Instance) (kind.
 	if obj == nil || from.GroupVersionKind() == to.GroupVersionKind() {
 		return obj, nil
 	}
+	if from.Custom != nil && from.Custom.Convert != nil { // directly and without pruning, as kube-apiserver does
+		return from.Custom.Convert(ctx, obj, to)
+	}
 	stored, err := from.ToStored(ctx, obj)
 	if err != nil {
 		return nil, err

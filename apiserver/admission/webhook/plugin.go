@@ -82,14 +82,11 @@ func (p *plugin) mutate(ctx context.Context, r *admission.Request) error {
 	v := review.New(r, p.c)
 	rounds := v.Rounds(pluginName)
 	for i, w := range hooks {
-		if !rounds.Wants(w.key()) {
-			continue
-		}
-		k, err := w.wants(ctx, v)
+		k, err := w.wants(ctx, v) // A match condition can fail in the second round even if the webhook is not due.
 		if err != nil {
 			return err
 		}
-		if k == nil {
+		if k == nil || !rounds.Wants(w.key()) {
 			continue
 		}
 		changed, err := p.change(ctx, v, call{w, k}, i)
@@ -154,8 +151,8 @@ func (p *plugin) change(ctx context.Context, v *review.Review, c call, place int
 	if len(answer.Patch) == 0 {
 		return false, nil
 	}
-	patch, err := jsonpatch.DecodePatch(answer.Patch)
-	if err != nil {
+	var patch jsonpatch.Patch // DecodePatch would reject invalid operations here, where the failure policy could ignore them.
+	if err := json.Unmarshal(answer.Patch, &patch); err != nil {
 		return false, &failure{c.name, fmt.Errorf("received undecodable patch in webhook response: %w", err)}
 	}
 	if len(patch) == 0 {
