@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -49,6 +50,19 @@ func TestEndpointsOfTheAPI(t *testing.T) {
 	cluster = start(t, cfg)
 	require.NoError(t, cluster.Ready(t.Context()))
 	require.Equal(t, []corev1.EndpointSubset{subset("192.0.2.1", 443), here(cluster)}, endpoints(cluster))
+}
+
+func TestTargetPortOfTheAPIFollowsTheListener(t *testing.T) {
+	cfg := keelson.Config{DataDir: t.TempDir(), Without: keelson.Controllers | keelson.Scheduler}
+	for _, at := range []string{"10.0.0.1:6443", "10.0.0.1:7443"} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg, _ := inMemory(cfg, at)
+			svc, err := client.For(start(t, cfg).Client(), kind.Service).Get(t.Context(), "default", "kubernetes")
+			require.NoError(t, err)
+			require.EqualValues(t, 443, svc.Spec.Ports[0].Port)
+			require.EqualValues(t, netip.MustParseAddrPort(at).Port(), svc.Spec.Ports[0].TargetPort.IntVal)
+		})
+	}
 }
 
 // TestServiceRangeIsPublished compares the ServiceCIDR with the addresses that Services get, also when the same state is given another range.

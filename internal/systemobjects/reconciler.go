@@ -70,6 +70,8 @@ type Reconciler struct {
 	storage     *task
 
 	silentSince map[string]time.Time // members that the leader does not hear from; only the endpoints task uses it
+
+	targetPortSet bool // only ensureService uses it
 }
 
 // task is a group of objects that is reconciled independently of the others.

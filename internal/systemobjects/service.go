@@ -1,6 +1,7 @@
 package systemobjects
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -102,7 +104,10 @@ func (r *Reconciler) newService() *corev1.Service {
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: metav1.NamespaceDefault, Name: serviceName, Labels: map[string]string{"component": "apiserver", "provider": "kubernetes"},
 		},
-		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Name: portName, Protocol: corev1.ProtocolTCP, Port: r.cfg.API.ServicePort}}},
+		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{
+			Name: portName, Protocol: corev1.ProtocolTCP, Port: r.cfg.API.ServicePort,
+			TargetPort: intstr.FromInt32(cmp.Or(int32(r.cfg.API.Endpoint.Port()), r.cfg.API.ServicePort)),
+		}}},
 	}
 }
 
@@ -114,6 +119,7 @@ func (r *Reconciler) ensureService(ctx context.Context) error {
 	case err != nil:
 		return err
 	case !found:
+		r.targetPortSet = true
 		return r.createService(ctx)
 	case old.Spec.ClusterIP == "" || old.Spec.ClusterIP == corev1.ClusterIPNone:
 		return r.replaceService(ctx, old)
@@ -122,12 +128,16 @@ func (r *Reconciler) ensureService(ctx context.Context) error {
 		if p, w := s.Spec.Ports, want.Spec.Ports[0]; len(p) != 1 || p[0].Name != w.Name || p[0].Protocol != w.Protocol || p[0].Port != w.Port {
 			s.Spec.Ports = []corev1.ServicePort{w}
 		}
+		if !r.targetPortSet { // only at the start: control planes may differ in their ports, and proxies use those of the endpoints
+			s.Spec.Ports[0].TargetPort = want.Spec.Ports[0].TargetPort
+		}
 		s.Spec.Selector = nil
 		if policy := s.Spec.InternalTrafficPolicy; policy != nil && *policy != corev1.ServiceInternalTrafficPolicyCluster {
 			s.Spec.InternalTrafficPolicy = new(corev1.ServiceInternalTrafficPolicyCluster)
 		}
 		return nil
 	})
+	r.targetPortSet = r.targetPortSet || err == nil
 	return err
 }
 
