@@ -1,6 +1,7 @@
 package builtin
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	utilrand "k8s.io/apimachinery/pkg/util/rand"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -20,14 +23,18 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/servicecidr"
 )
 
 // maxRange bounds how much of a range is used: of a larger one, as IPv6 ranges are, only the beginning.
 const maxRange = 1 << 20
 
-// ClusterIPs gives each Service that needs one an address of the range or, when it is full, of a ServiceCIDR that is Ready, and refuses
+// ClusterIPs gives each Service that needs one an address of the range or, when it is full, of a ServiceCIDR, and refuses
 // requested addresses outside of all of them. The beginning of a range (a sixteenth, at most 256 addresses) is left to Services that ask for an address of their own, as
-// long as there is another. Source: KEP-3070. c must be able to list Services of all namespaces. That an address is given
+// long as there is another. Source: KEP-3070. An IPAddress object reserves its address. If the range is a loopback CIDR, as on the
+// embedded network, only loopback ServiceCIDRs extend it, because the proxy can listen on no others.
+//
+// c must be able to list ServiceCIDRs, IPAddresses and the Services of all namespaces. That an address is given
 // only once is the store's promise (see kind.Strategy.Claims); the plugin only picks one that looks free.
 func ClusterIPs(prefix netip.Prefix, c client.Client) admission.Plugin {
 	return clusterIPs([]netip.Prefix{prefix}, newHolders(c))
@@ -59,7 +66,11 @@ func clusterIPs(cidrs []netip.Prefix, services *holders) admission.Plugin {
 			if !needsClusterIP(s) || headless(s) || old != nil && headless(&old.Spec) || allocated >= len(s.IPFamilies) {
 				return nil
 			}
-			added, err := addedRanges(ctx, services.client)
+			added, err := addedRanges(ctx, services.client, cidrs[0])
+			if err != nil {
+				return err
+			}
+			reserved, err := reservedAddresses(ctx, services.client)
 			if err != nil {
 				return err
 			}
@@ -68,7 +79,7 @@ func clusterIPs(cidrs []netip.Prefix, services *holders) admission.Plugin {
 				return err
 			}
 			defer done()
-			used := func(ip netip.Addr) bool { return held(ClusterIPClaim(ip.String())) }
+			used := func(ip netip.Addr) bool { return reserved[ip] || held(ClusterIPClaim(ip.String())) }
 			for i := allocated; i < len(s.IPFamilies); i++ {
 				ranges := rangesOfFamily(configured[s.IPFamilies[i]], added)
 				if i < len(s.ClusterIPs) {
@@ -82,18 +93,48 @@ func clusterIPs(cidrs []netip.Prefix, services *holders) admission.Plugin {
 			}
 			return nil
 		},
+		Validate: func(_ context.Context, r *admission.Request) error {
+			if c, ok := r.Object.(*networkingv1.ServiceCIDR); ok && r.Subresource == "" {
+				if err := servicecidr.CheckExtends(c, cidrs[0]); err != nil {
+					r.Warnings = append(r.Warnings, "spec.cidrs: "+err.Error())
+				}
+			}
+			return nil
+		},
 	}
 }
 
-// addedRanges returns the CIDRs of all ServiceCIDRs that are Ready.
-func addedRanges(ctx context.Context, c client.Client) ([]netip.Prefix, error) {
+// reservedAddresses returns the addresses of IPAddress objects. It leaves out those of kube-apiserver's allocator: they repeat
+// what Services say, and in a cluster that was imported nothing deletes them.
+func reservedAddresses(ctx context.Context, c client.Client) (map[netip.Addr]bool, error) {
+	others, err := labels.Parse(networkingv1.LabelManagedBy + "!=ipallocator.k8s.io")
+	if err != nil {
+		return nil, err
+	}
+	page, err := client.For(c, kind.IPAddress).List(ctx, client.Labels(others))
+	if err != nil {
+		return nil, client.IgnoreNotFound(err) // not every server has the kind
+	}
+	out := make(map[netip.Addr]bool, len(page.Items))
+	for _, a := range page.Items {
+		if ip, err := netip.ParseAddr(a.Name); err == nil {
+			out[ip] = true
+		}
+	}
+	return out, nil
+}
+
+// addedRanges returns the CIDRs of the ServiceCIDRs that extend the primary one. As in Kubernetes, one without a Ready condition
+// counts as ready, so that it works without controllers.
+func addedRanges(ctx context.Context, c client.Client, primary netip.Prefix) ([]netip.Prefix, error) {
 	page, err := client.For(c, kind.ServiceCIDR).List(ctx)
 	if err != nil {
 		return nil, client.IgnoreNotFound(err) // not every server has the kind
 	}
 	var out []netip.Prefix
 	for _, r := range page.Items {
-		if r.DeletionTimestamp != nil || !meta.IsStatusConditionTrue(r.Status.Conditions, networkingv1.ServiceCIDRConditionReady) {
+		ready := meta.FindStatusCondition(r.Status.Conditions, networkingv1.ServiceCIDRConditionReady)
+		if r.DeletionTimestamp != nil || ready != nil && ready.Status != metav1.ConditionTrue || servicecidr.CheckExtends(r, primary) != nil {
 			continue
 		}
 		for _, text := range r.Spec.CIDRs {
@@ -125,7 +166,8 @@ func allocateAddress(r *admission.Request, s *corev1.ServiceSpec, ranges []netip
 			return nil
 		}
 	}
-	return admission.Forbidden(r, fmt.Sprintf("all cluster IPs of the range %s are taken", joinRanges(ranges)))
+	return admission.Forbidden(r, fmt.Sprintf("failed to allocate a serviceIP for Service %q: range is full: all cluster IPs of the range %s are taken",
+		cmp.Or(r.Object.GetName(), r.Object.GetGenerateName()), joinRanges(ranges)))
 }
 
 func joinRanges(ranges []netip.Prefix) string {

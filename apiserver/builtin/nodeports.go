@@ -52,8 +52,16 @@ func clusterNodePorts(ports PortRange, services *holders) admission.Plugin {
 			if err := requestPorts(svc, r.Old, ports, used); err != nil {
 				return err
 			}
+			full := func(what string) error {
+				return admission.Forbidden(r, fmt.Sprintf("failed to allocate a %s: range is full: all node ports of the range %s are taken", what, ports))
+			}
 			if !assignPorts(&svc.Spec, ports, used, r.Old == nil) {
-				return admission.Forbidden(r, fmt.Sprintf("all node ports of the range %s are taken", ports))
+				return full("nodePort")
+			}
+			if s := &svc.Spec; wantsHealthPort(s) && s.HealthCheckNodePort == 0 {
+				if s.HealthCheckNodePort = used.takeFree(ports); s.HealthCheckNodePort == 0 {
+					return full("HealthCheck NodePort 0")
+				}
 			}
 			return nil
 		},
@@ -170,10 +178,6 @@ func assignPorts(s *corev1.ServiceSpec, ports PortRange, used *usedPorts, isNew 
 		if p.NodePort = shared[p.Port]; p.NodePort == 0 {
 			return false
 		}
-	}
-	if wantsHealthPort(s) && s.HealthCheckNodePort == 0 {
-		s.HealthCheckNodePort = used.takeFree(ports)
-		return s.HealthCheckNodePort != 0
 	}
 	return true
 }

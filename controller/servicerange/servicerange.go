@@ -16,10 +16,14 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/servicecidr"
 )
 
 // finalizer keeps a range while Services have addresses of it.
 const finalizer = "networking.k8s.io/service-cidr-finalizer"
+
+// defaultName is the name of the ServiceCIDR that the cluster was configured with.
+const defaultName = "kubernetes"
 
 // grace is how long a range that is deleted stays at least: a Service that was on its way may still get an address of it. As upstream.
 const grace = 10 * time.Second
@@ -39,9 +43,13 @@ func New(m *controller.Manager) error {
 	return err
 }
 
-// concerned are a range that has changed, and those that are going: it may hold their addresses.
+// concerned are a range that has changed and all others: it may hold their addresses, or decide whether they are ready.
 func (r *reconciler) concerned(c *networkingv1.ServiceCIDR) []controller.Key {
-	return append(r.going(nil), controller.KeyOf(c))
+	out := []controller.Key{controller.KeyOf(c)}
+	for _, other := range r.ranges.List() {
+		out = append(out, controller.KeyOf(other))
+	}
+	return out
 }
 
 func (r *reconciler) going(*corev1.Service) []controller.Key {
@@ -61,9 +69,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{}, nil
 	}
 	if c.DeletionTimestamp == nil {
-		return controller.Result{}, errors.Join(r.hold(ctx, c, true), r.say(ctx, c, metav1.Condition{
-			Status: metav1.ConditionTrue, Message: "Services get addresses of this range",
-		}))
+		return controller.Result{}, errors.Join(r.hold(ctx, c, true), r.say(ctx, c, r.readiness(c)))
 	}
 	if !slices.Contains(c.Finalizers, finalizer) {
 		return controller.Result{}, nil
@@ -82,6 +88,17 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{RequeueAfter: left}, nil
 	}
 	return controller.Result{}, r.hold(ctx, c, false)
+}
+
+// readiness returns the Ready condition of a range that is not being deleted.
+func (r *reconciler) readiness(c *networkingv1.ServiceCIDR) metav1.Condition {
+	if configured, ok := r.ranges.Get("", defaultName); ok && len(configured.Spec.CIDRs) > 0 {
+		primary, _ := netip.ParsePrefix(configured.Spec.CIDRs[0])
+		if err := servicecidr.CheckExtends(c, primary); err != nil {
+			return metav1.Condition{Status: metav1.ConditionFalse, Reason: "NotLoopback", Message: err.Error()}
+		}
+	}
+	return metav1.Condition{Status: metav1.ConditionTrue, Message: "Services get addresses of this range"}
 }
 
 // hold gives a range its finalizer, or takes it away.

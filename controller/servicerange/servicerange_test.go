@@ -24,6 +24,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+func TestOnlyLoopbackExtendsLoopback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := controllertest.New(t)
+		require.NoError(t, servicerange.New(cp.Manager))
+		cp.Start()
+		for _, r := range [][2]string{{"near", "127.40.1.0/24"}, {"far", "10.9.0.0/24"}, {"kubernetes", "127.40.240.0/20"}} {
+			cp.Apply("apiVersion: networking.k8s.io/v1\nkind: ServiceCIDR\nmetadata: {name: " + r[0] + "}\nspec: {cidrs: [" + r[1] + "]}")
+			cp.Idle()
+		}
+		for name, want := range map[string]metav1.ConditionStatus{"near": "True", "far": "False", "kubernetes": "True"} {
+			conditions := controllertest.Get(cp, kind.ServiceCIDR, "", name).Status.Conditions
+			require.True(t, meta.IsStatusConditionPresentAndEqual(conditions, networkingv1.ServiceCIDRConditionReady, want), "%s: %v", name, conditions)
+		}
+	})
+}
+
 // TestRanges adds a range to one that has room for a single Service, and takes it away again.
 func TestRanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
