@@ -3,8 +3,11 @@ package apiserver
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -16,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/serviceaccount"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -87,7 +91,23 @@ func (c *call) issueToken(ctx context.Context) (*client.Response, error) {
 		return nil, apierrors.NewInternalError(err)
 	}
 	req.Status.ExpirationTimestamp = metav1.NewTime(began.Add(grant.Validity))
+	recordIssued(ctx, req.Status.Token)
 	return &client.Response{Object: req, Created: true}, nil
+}
+
+// recordIssued annotates an audited request with the ID of the token that it got. Requests that use the token have the same ID in user.extra.
+func recordIssued(ctx context.Context, token string) {
+	if record, _ := audit.From(ctx); record == nil {
+		return
+	}
+	_, payload, _ := strings.Cut(token, ".")
+	payload, _, _ = strings.Cut(payload, ".")
+	var claims struct {
+		ID string `json:"jti"`
+	}
+	if data, err := base64.RawURLEncoding.DecodeString(payload); err == nil && json.Unmarshal(data, &claims) == nil {
+		audit.Annotate(ctx, "authentication.kubernetes.io/issued-credential-id", "JTI="+claims.ID)
+	}
 }
 
 func validateTokenRequest(req *authenticationv1.TokenRequest) (errs field.ErrorList) {

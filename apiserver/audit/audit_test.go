@@ -57,17 +57,21 @@ func (l *lines) Write(p []byte) (int, error) {
 }
 
 // served runs a server with a log, has use send requests, and gives the events that are there when all has ended.
-func served(t *testing.T, cfg audit.Config, use func(s *apiserver.Server)) []audit.Event {
+func served(t *testing.T, cfg audit.Config, use func(s *apiserver.Server), change ...func(*apiserver.Config)) []audit.Event {
 	out := &lines{}
 	cfg.Writer = out
 	log, err := audit.New(cfg)
 	require.NoError(t, err)
 	st, err := store.Open(context.Background(), store.Config{})
 	require.NoError(t, err)
-	s, err := apiserver.New(st, apiserver.Config{
+	config := apiserver.Config{
 		Kinds: []*kind.Kind{kind.ConfigMap.Kind(), kind.Secret.Kind()}, Audit: log,
 		Authenticator: authn.Tokens(map[string]authn.User{"a": authn.System("admin"), "q": {Name: "quiet"}}),
-	})
+	}
+	for _, f := range change {
+		f(&config)
+	}
+	s, err := apiserver.New(st, config)
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -150,7 +154,7 @@ func TestEvents(t *testing.T) {
 		"RequestResponse ResponseComplete system:admin as jane create configmaps/t 201 sent=true answered=true",
 		"Metadata ResponseComplete system:admin as jane delete secrets/s 200 sent=false answered=false",
 		"Metadata ResponseComplete system:admin as jane delete secrets/s 404 sent=false answered=false",
-		"RequestResponse ResponseComplete system:admin as jane create configmaps/u 404 sent=true answered=false", // what was refused is the whole
+		"RequestResponse ResponseComplete system:admin as jane create configmaps/u 404 sent=true answered=true", // what was refused is the whole
 	}, got)
 	require.JSONEq(t, `{"data":{"k":"w"}}`, string(events[1].RequestObject))
 	require.Contains(t, string(events[4].ResponseObject), `"kind":"ConfigMapList"`)

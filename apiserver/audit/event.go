@@ -22,6 +22,7 @@ type Event struct {
 	Verb                     string                     `json:"verb"`
 	User                     authenticationv1.UserInfo  `json:"user"`
 	ImpersonatedUser         *authenticationv1.UserInfo `json:"impersonatedUser,omitempty"`
+	AuthenticationMetadata   *AuthenticationMetadata    `json:"authenticationMetadata,omitempty"`
 	SourceIPs                []string                   `json:"sourceIPs,omitempty"` // none for a client in the server's process
 	UserAgent                string                     `json:"userAgent,omitempty"`
 	ObjectRef                *ObjectReference           `json:"objectRef,omitempty"`
@@ -31,6 +32,12 @@ type Event struct {
 	RequestReceivedTimestamp metav1.MicroTime           `json:"requestReceivedTimestamp"`
 	StageTimestamp           metav1.MicroTime           `json:"stageTimestamp"`
 	Annotations              map[string]string          `json:"annotations,omitempty"`
+}
+
+// AuthenticationMetadata describes how a request was authenticated.
+type AuthenticationMetadata struct {
+	// ImpersonationConstraint is the verb that allowed a constrained impersonation, such as impersonate:user-info.
+	ImpersonationConstraint string `json:"impersonationConstraint,omitempty"`
 }
 
 // ObjectReference is what a request is about.
@@ -45,13 +52,15 @@ type ObjectReference struct {
 	Subresource     string    `json:"subresource,omitempty"`
 }
 
-// body is what was sent or came back, until it is encoded: a patch, an object, or a list.
+// body is what was sent or came back, until it is encoded: a patch, a Status, an object, or a list.
 type body struct {
-	raw   []byte
-	kind  *kind.Kind
-	obj   kind.Instance
-	items []kind.Instance
-	list  bool
+	raw    []byte
+	kind   *kind.Kind
+	obj    kind.Instance
+	items  []kind.Instance
+	list   bool
+	meta   metav1.ListMeta
+	status *metav1.Status
 }
 
 func (b *body) encode(omitManaged bool) (json.RawMessage, error) {
@@ -70,6 +79,8 @@ func (b *body) encode(omitManaged bool) (json.RawMessage, error) {
 			return b.raw, nil
 		}
 		return json.Marshal(string(b.raw)) // an apply in YAML
+	case b.status != nil:
+		return json.Marshal(b.status)
 	case !b.list:
 		return one(b.obj)
 	}
@@ -80,5 +91,5 @@ func (b *body) encode(omitManaged bool) (json.RawMessage, error) {
 			return nil, fmt.Errorf("item %d: %w", i, err)
 		}
 	}
-	return json.Marshal(map[string]any{"kind": b.kind.ListName, "apiVersion": b.kind.APIVersion(), "items": items})
+	return json.Marshal(map[string]any{"kind": b.kind.ListName, "apiVersion": b.kind.APIVersion(), "metadata": b.meta, "items": items})
 }

@@ -89,6 +89,11 @@ func (r *Record) Impersonated(user authn.User) {
 	r.change(func() { r.event.ImpersonatedUser = new(user.Info()) })
 }
 
+// Constrained records the verb that allowed a constrained impersonation.
+func (r *Record) Constrained(verb string) {
+	r.change(func() { r.event.AuthenticationMetadata = &AuthenticationMetadata{ImpersonationConstraint: verb} })
+}
+
 // Sent keeps the object that was sent, which nobody may change any more.
 func (r *Record) Sent(k *kind.Kind, obj kind.Instance) {
 	r.change(func() {
@@ -106,7 +111,7 @@ func (r *Record) Sent(k *kind.Kind, obj kind.Instance) {
 	})
 }
 
-// Patched keeps a patch.
+// Patched keeps a request body that is not an object: a patch, or DeleteOptions in JSON.
 func (r *Record) Patched(data []byte) {
 	r.change(func() {
 		if r.keeps(LevelRequest) {
@@ -124,11 +129,16 @@ func (r *Record) Answered(k *kind.Kind, obj kind.Instance) {
 	})
 }
 
-// Listed keeps the objects that came back.
+// Listed is ListedWith for a list without metadata.
 func (r *Record) Listed(k *kind.Kind, items []kind.Instance) {
+	r.ListedWith(k, items, metav1.ListMeta{})
+}
+
+// ListedWith keeps the objects that came back, and the metadata of their list.
+func (r *Record) ListedWith(k *kind.Kind, items []kind.Instance, meta metav1.ListMeta) {
 	r.change(func() {
 		if r.keeps(LevelRequestResponse) {
-			r.response = &body{kind: k, items: items, list: true}
+			r.response = &body{kind: k, items: items, list: true, meta: meta}
 		}
 	})
 }
@@ -137,9 +147,14 @@ func (r *Record) keeps(l Level) bool {
 	return r.decision.level == l || r.decision.level == LevelRequestResponse
 }
 
-// Ended says how the request ends, where that is more than a code. The first message stands.
+// Ended records the Status that the request is answered with. In the event's responseStatus, the first message stands.
 func (r *Record) Ended(s metav1.Status) {
 	r.change(func() {
+		if r.keeps(LevelRequestResponse) {
+			sent := s
+			sent.TypeMeta = metav1.TypeMeta{Kind: "Status", APIVersion: "v1"}
+			r.response = &body{status: &sent}
+		}
 		if old := r.event.ResponseStatus; old != nil && old.Message != "" {
 			s.Message = old.Message
 		}

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"encoding/json"
 	"net/http"
 	"strings"
 	"time"
@@ -62,6 +63,28 @@ func credentials(r *http.Request) string {
 		return "no credentials provided"
 	}
 	return "attempted: " + strings.Join(kinds, ", ")
+}
+
+// recordDecision annotates an audited request that only the client authorizes, such as a read. The client does not report the reason, so the
+// authorizer is asked here too.
+func (c *call) recordDecision() {
+	if c.w.record == nil || c.allowed {
+		return
+	}
+	d, err := c.h.cfg.Authorizer.Authorize(c.r.Context(), c.path.wanted(c.r.Method, c.q, c.user))
+	audit.Decided(c.r.Context(), d, err)
+}
+
+// recordDeleteOptions records the body of a DELETE, with the apiVersion that it has in kube-apiserver's log.
+func recordDeleteOptions(w http.ResponseWriter, o *metav1.DeleteOptions) {
+	record := recordOf(w)
+	if record == nil {
+		return
+	}
+	sent := *o
+	sent.TypeMeta = metav1.TypeMeta{Kind: "DeleteOptions", APIVersion: metaVersion("__internal")}
+	data, _ := json.Marshal(&sent) // it has only strings, numbers and booleans
+	record.Patched(data)
 }
 
 // begin notes that the answer has begun.

@@ -325,6 +325,7 @@ func decodeDeleteOptions(w http.ResponseWriter, r *http.Request) (metav1.DeleteO
 		if err := o.Unmarshal(raw); err != nil {
 			return o, apierrors.NewBadRequest("delete options: " + err.Error())
 		}
+		recordDeleteOptions(w, &o)
 		return o, checkDeleteOptions(&o)
 	case mediaYAML:
 		if data, _, err = fromYAML(data, false); err != nil {
@@ -343,6 +344,7 @@ func decodeDeleteOptions(w http.ResponseWriter, r *http.Request) (metav1.DeleteO
 	if o.Kind != "" && o.Kind != "DeleteOptions" {
 		return o, apierrors.NewBadRequest(fmt.Sprintf("delete options: got a %s", o.Kind))
 	}
+	recordDeleteOptions(w, &o)
 	return o, checkDeleteOptions(&o)
 }
 

@@ -237,6 +237,8 @@ type response struct {
 	waits    apimetrics.Waits
 	part     *part // of a transaction; nil: the request is by itself
 
+	deprecated *kind.Kind // the kind of the request, if its version is deprecated
+
 	ticket *flow.Ticket                 // nil: without a gate
 	enter  func() (*flow.Ticket, error) // has given it
 	cancel context.CancelFunc           // of the request's context; nil: it has none of its own
@@ -321,7 +323,7 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		return err
 	}
 	sender := user
-	user, err = h.impersonate(r, segments, user)
+	user, err = h.impersonate(w, r, segments, user)
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ const (
 )
 
 // impersonate returns the user that the request acts as: its sender, unless it has impersonation headers. The first mode that allows it decides.
-func (h *Handler) impersonate(r *http.Request, segments []string, sender authn.User) (authn.User, error) {
+func (h *Handler) impersonate(w *response, r *http.Request, segments []string, sender authn.User) (authn.User, error) {
 	user := impersonated(r.Header)
 	if user.Name == "" {
 		if len(user.Groups) > 0 || user.UID != "" || len(user.Extra) > 0 {
@@ -49,6 +49,9 @@ func (h *Handler) impersonate(r *http.Request, segments []string, sender authn.U
 	for _, mode := range modes {
 		err := h.mayImpersonate(r.Context(), mode, request, user)
 		if err == nil {
+			if mode != unconstrained {
+				w.record.Constrained("impersonate:" + mode)
+			}
 			return withImpliedGroups(user, mode), nil
 		}
 		first = cmp.Or(first, err)

@@ -41,10 +41,10 @@ type listing struct {
 
 // writeList answers with a list.
 func (h *Handler) writeList(w http.ResponseWriter, r *http.Request, f form, k *kind.Kind, resp *client.Response) error {
-	recordOf(w).Listed(k, resp.Items)
 	meta := metav1.ListMeta{
 		ResourceVersion: client.FormatRevision(resp.Revision), Continue: resp.Continue, RemainingItemCount: resp.Remaining,
 	}
+	recordOf(w).ListedWith(k, resp.Items, meta)
 	forms := func(i int) *client.Forms {
 		if i < len(resp.ItemForms) {
 			return resp.ItemForms[i]

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/apimetrics"
@@ -89,6 +91,18 @@ func (h *Handler) measure(w *response, r *http.Request) {
 	if w.rejected || w.code == http.StatusGatewayTimeout {
 		h.metrics.Terminated(labels)
 	}
+}
+
+// reportDeprecated reports a request for a deprecated version in the metrics and in the audit log. The subresource must be one of the kind's.
+func (h *Handler) reportDeprecated(ctx context.Context, k *kind.Kind, subresource string) {
+	audit.Annotate(ctx, "k8s.io/deprecated", "true")
+	removed := ""
+	if obj, ok := k.New().(interface{ APILifecycleRemoved() (major, minor int) }); ok {
+		major, minor := obj.APILifecycleRemoved()
+		removed = fmt.Sprintf("%d.%d", major, minor)
+		audit.Annotate(ctx, "k8s.io/removed-release", removed)
+	}
+	h.metrics.Deprecated(k.Group, k.Version, k.Plural, strings.Clone(subresource), removed)
 }
 
 // labelsOf returns a request's labels. None holds text that the client chose: what is not served has empty labels.

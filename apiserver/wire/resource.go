@@ -36,23 +36,35 @@ type call struct {
 	sent *kind.Kind // of what is sent: the same, or a subresource's own
 	q    url.Values
 	req  *client.Request
+
+	allowed bool // authorized has asked the authorizer, which allowed the request
 }
 
 // resource answers a request for a resource. A user who may not send it learns only that, whatever else is wrong with it.
 func (h *Handler) resource(w *response, r *http.Request, user authn.User, p resourcePath) error {
 	err := h.route(w, r, user, p)
-	if err == nil || w.begun || w.part != nil {
-		return err
+	if err != nil && !w.begun && w.part == nil {
+		if forbidden := h.forbidden(w, r, user, p, err); forbidden != nil {
+			return forbidden
+		}
 	}
+	if w.deprecated != nil && !w.rejected {
+		h.reportDeprecated(r.Context(), w.deprecated, p.subresource)
+	}
+	return err
+}
+
+// forbidden returns the 403 that replaces a request's error if the user may not send it, and otherwise nil.
+func (h *Handler) forbidden(w *response, r *http.Request, user authn.User, p resourcePath, err error) error {
 	if code := statusOf(err).Code; code == http.StatusTooManyRequests || code >= http.StatusInternalServerError {
-		return err
+		return nil
 	}
 	a := p.wanted(r.Method, r.URL.Query(), user)
 	d, failed := h.cfg.Authorizer.Authorize(r.Context(), a)
+	audit.Decided(r.Context(), d, failed)
 	if failed != nil || d.Allowed {
-		return err
+		return nil
 	}
-	audit.Decided(r.Context(), d, nil)
 	w.Header().Del("Warning")
 	return authz.Forbidden(a, d.Reason)
 }
@@ -88,6 +100,9 @@ func (h *Handler) route(w *response, r *http.Request, user authn.User, p resourc
 	c := &call{h: h, w: w, r: r, user: user, path: p, kind: k, sent: k.Sent(p.subresource), q: q, req: &client.Request{
 		Kind: k, Subresource: p.subresource, Namespace: p.namespace, Name: p.name,
 	}}
+	if k.Deprecation != "" {
+		w.deprecated = k
+	}
 	handler, handled := k.Handlers[p.subresource]
 	if handled && w.part != nil {
 		return apierrors.NewBadRequest(k.String() + "/" + p.subresource + " cannot be part of a transaction")
@@ -167,6 +182,7 @@ func (c *call) verb(collection bool) string { return verbOf(c.r.Method, c.q, col
 
 // client carries the call's request.
 func (c *call) client() client.Client {
+	c.recordDecision()
 	if c.w.part != nil {
 		return c.w.part
 	}

@@ -49,7 +49,9 @@ func (c *call) authorized(verb client.Verb) error {
 	if c.w.part != nil {
 		return nil // the body is here already, and the transaction's error says which request it was
 	}
-	return c.h.allowed(c.r.Context(), c.path.wanted(c.r.Method, c.q, c.user))
+	err := c.h.allowed(c.r.Context(), c.path.wanted(c.r.Method, c.q, c.user))
+	c.allowed = err == nil
+	return err
 }
 
 // attributes are what an authorizer is asked about the request.

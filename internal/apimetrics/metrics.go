@@ -63,7 +63,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (m *Metrics) ofRequests() []prometheus.Collector {
-	return []prometheus.Collector{m.requests.total, m.requests.duration, m.requests.sli, m.requests.terminated, m.expiry}
+	return []prometheus.Collector{m.requests.total, m.requests.duration, m.requests.sli, m.requests.terminated, m.requests.deprecated, m.expiry}
 }
 
 // Certificate records the remaining lifetime of a request's client certificate.

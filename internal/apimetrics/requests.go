@@ -20,6 +20,7 @@ type Request struct {
 type requests struct {
 	total, terminated *prometheus.CounterVec
 	duration, sli     *prometheus.HistogramVec
+	deprecated        *prometheus.GaugeVec
 
 	mu     sync.RWMutex
 	series map[Request]series // saves three lookups by label values per request
@@ -46,6 +47,8 @@ func newRequests(native bool) *requests {
 		terminated: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_request_terminations_total", Help: "Number of requests that flow control rejected or that timed out.",
 		}, slices.Concat(labels, []string{"code"})),
+		deprecated: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "apiserver_requested_deprecated_apis", Help: "1 for each deprecated API that was requested."},
+			[]string{"group", "version", "resource", "subresource", "removed_release"}),
 		duration: histogram("apiserver_request_duration_seconds", "Latency of HTTP requests.", buckets, slices.Concat(labels, []string{"dry_run"})),
 		sli:      histogram("apiserver_request_sli_duration_seconds", "Latency of HTTP requests, without admission webhooks and queue waits.", buckets[2:], labels),
 		series:   map[Request]series{},
@@ -75,6 +78,11 @@ func (m *Metrics) Terminated(r Request) {
 	m.requests.terminated.WithLabelValues(r.Verb, r.Group, r.Version, r.Resource, r.Subresource, r.Scope, r.Component, strconv.Itoa(r.Code)).Inc()
 }
 
+// Deprecated records a request for a deprecated API. removed is the release that no longer serves it, such as 1.40, or empty.
+func (m *Metrics) Deprecated(group, version, resource, subresource, removed string) {
+	m.requests.deprecated.WithLabelValues(group, version, resource, subresource, removed).Set(1)
+}
+
 // Forget deletes the series for which gone returns true, such as those of a deleted CRD.
 func (m *Metrics) Forget(gone func(Request) bool) {
 	q := m.requests
@@ -89,6 +97,7 @@ func (m *Metrics) Forget(gone func(Request) bool) {
 		q.duration.DeleteLabelValues(v[:8]...)
 		q.sli.DeleteLabelValues(v[:7]...)
 		q.terminated.DeleteLabelValues(slices.Delete(v, 7, 8)...)
+		q.deprecated.DeletePartialMatch(prometheus.Labels{"group": r.Group, "version": r.Version, "resource": r.Resource})
 		return true
 	})
 }
