@@ -74,6 +74,12 @@ func (c *call) admitConnect() error {
 	return err
 }
 
+// kubeletNames are further names for parameters of exec and attach, which package nodeproxy accepts.
+var kubeletNames = map[string]string{"stdin": "input", "stdout": "output", "stderr": "error"}
+
+// isTrue reads a boolean parameter as kube-apiserver does: one that does not say false is true.
+func isTrue(value string) bool { return !strings.EqualFold(value, "false") && value != "0" }
+
 // optionsOf reads the query of a stream as the kind of options that it has, such as PodExecOptions.
 func optionsOf(name string, q url.Values) (kind.Instance, error) {
 	var into any
@@ -97,12 +103,15 @@ func optionsOf(name string, q url.Values) (kind.Instance, error) {
 	for i := range v.NumField() {
 		field, _, _ := strings.Cut(v.Type().Field(i).Tag.Get("json"), ",")
 		given := q[field]
+		if alias := q[kubeletNames[field]]; kubeletNames[field] != "" && len(alias) > 0 && isTrue(alias[0]) {
+			given = alias
+		}
 		if field == "" || len(given) == 0 {
 			continue
 		}
 		switch to := v.Field(i).Addr().Interface().(type) {
-		case *bool: // as upstream reads it: what is there and does not say false is true
-			*to = !strings.EqualFold(given[0], "false") && given[0] != "0"
+		case *bool:
+			*to = isTrue(given[0])
 		case *string:
 			*to = given[0]
 		case *[]string:

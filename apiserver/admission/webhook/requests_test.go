@@ -18,8 +18,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
-// The expectations in this file are the results of kube-apiserver 1.37.1.
-
 const (
 	everything = `rules: [{apiGroups: ["", example.com], apiVersions: [v1], resources: ["*/*"], operations: ["*"]}]`
 	configMaps = "/api/v1/namespaces/shop/configmaps"
@@ -120,6 +118,16 @@ func TestReinvocationPolicyOnAStream(t *testing.T) {
 		p.hooks("Mutating", "allow", "allow reinvocationPolicy: IfNeeded, "+everything)
 		options := corev1.PodExecOptions{Container: "c", Command: []string{"ls"}, Stdout: true}
 		require.ErrorContains(t, p.client.(client.Streamer).Exec(t.Context(), "shop", "web", options, client.Streams{Stdout: io.Discard}), errNoNode.Error())
+	})
+}
+
+func TestAdmissionSeesEveryStreamThatIsOpened(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := start(t)
+		p.apply(boundPod)
+		seen := p.record("Validating")
+		p.send(http.MethodPost, shopPods+"/web/exec?command=sh&stdin=false&input=1&stdout=true&output=0&stderr=False", "")
+		require.JSONEq(t, `{"apiVersion": "v1", "kind": "PodExecOptions", "command": ["sh"], "stdin": true, "stdout": true}`, string((*seen)[0].Object.Raw))
 	})
 }
 
