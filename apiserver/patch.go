@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	jsonpatch "github.com/evanphx/json-patch/v5"
+	jsonpatch4 "gopkg.in/evanphx/json-patch.v4"
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -75,9 +76,6 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 		}
 		if document, err = apply(document, c.kind.New()); err != nil {
 			return nil, err
-		}
-		if c.rewritesRawJSON() {
-			document = sortKeys(document, c.patchedTree())
 		}
 		patched, err := c.decodePatched(c.kind, document)
 		if err != nil || rest == nil {
@@ -215,9 +213,7 @@ func (c *call) safePatcher() (patcher, error) {
 	}
 	return func(document []byte, sample any) (out []byte, err error) {
 		defer func() {
-			if v := recover(); v != nil && c.req.PatchType == types.JSONPatchType {
-				out, err = nil, unpatched(errors.New("an operation found or was given null where it needs a value"))
-			} else if v != nil {
+			if v := recover(); v != nil {
 				out, err = nil, badRequest("the patch does not fit the object: %v", v)
 			}
 		}()
@@ -253,7 +249,11 @@ func (c *call) patcher() (patcher, error) {
 		return c.jsonPatcher(data)
 	case types.MergePatchType:
 		return func(document []byte, _ any) ([]byte, error) {
-			out, err := jsonpatch.MergePatch(document, data)
+			merge := jsonpatch.MergePatch
+			if c.rewritesRawJSON() { // kube-apiserver's version is slower, and sorts the keys of each object that the patch goes into
+				merge = jsonpatch4.MergePatch
+			}
+			out, err := merge(document, data)
 			if err != nil {
 				return nil, badRequest("merge patch: %v", err)
 			}
@@ -286,7 +286,7 @@ func (c *call) patcher() (patcher, error) {
 }
 
 func (c *call) jsonPatcher(data []byte) (patcher, error) {
-	patch, err := jsonpatch.DecodePatch(data)
+	patch, err := jsonpatch4.DecodePatch(data)
 	if err != nil {
 		return nil, unpatched(err)
 	}
@@ -295,7 +295,7 @@ func (c *call) jsonPatcher(data []byte) (patcher, error) {
 			fmt.Sprintf("The allowed maximum operations in a JSON patch is %d, got %d", maxPatchOperations, len(patch)))
 	}
 	return func(document []byte, _ any) ([]byte, error) {
-		out, err := kjsonpatch.Apply(document, patch, maxObjectBytes)
+		out, err := kjsonpatch.Apply(document, patch, 2*maxObjectBytes)
 		if err != nil {
 			return nil, unpatched(err)
 		}

@@ -21,8 +21,6 @@ var intendedFindings = []intended{
 	{regexp.MustCompile(`\ncause text: patch: Invalid value`), "A patched object that cannot be decoded is quoted in part, not whole."},
 	{regexp.MustCompile(`(?s)\n(long path\n|(cause text: |value of body.details.name|message of 422).*, Keelson .*[^"]{200}\.\.\.)`), "A value, name or path of more than 256 bytes is quoted in part."},
 	{regexp.MustCompile(`\nextra body.details.causes\n.*"field":"patch"`), "A JSON patch that does not apply is rejected with the reason, which kubectl prints."},
-	{regexp.MustCompile(`\n(status 422, not \d+: .*\n.*Keelson 422 the server rejected our request due to an error in our request$|JSON patch does not apply\n)`),
-		"A JSON patch that copies, replaces or tests a missing value is rejected, as RFC 6902 requires. kube-apiserver uses null for it."},
 	{regexp.MustCompile(`\nwarning about another version\n|\nmessage of 400: .*\n.*Keelson "the API version in the data|\nmessage of 400: .*\n.*(is registered for version|unknown conversion)|\n.*\n.*Keelson (400 )?"?patch \S+: apiVersion (and kind )?may not be`),
 		"An object of another kind or version is rejected with what was expected. kube-apiserver names a line of its source, or decodes the other kind."},
 	{regexp.MustCompile(`\nmessage of 400: .*APIService.*\n.*Go struct field`), "The message has the name of a Go type, which is not Keelson's."},

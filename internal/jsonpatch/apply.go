@@ -1,48 +1,36 @@
 package jsonpatch
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
 
-	jsonpatch "github.com/evanphx/json-patch/v5"
+	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 )
 
-// Apply gives the patched document; that and the patch stay as they are. copied is how many bytes the patch may copy.
-//
-// Against the RFC, "replace" also sets a member that an object lacks: so clients write annotations, whether there are some or not. Where the path ends with a
-// number, that may be an item of a list, and has to be there.
-func Apply(document []byte, patch jsonpatch.Patch, copied int64) ([]byte, error) {
-	patch = slices.Clone(patch)
-	add := json.RawMessage(`"add"`)
-	var set []string // paths of what is replaced or added
+const maxWork = 256 << 20 // bytes of all the intermediate documents of one patch
+
+// Apply returns the patched document, which may have at most limit bytes. It does not change its arguments.
+func Apply(document []byte, patch jsonpatch.Patch, limit int) (_ []byte, err error) {
+	defer func() {
+		if recover() != nil { // The library panics on some malformed operations.
+			err = errors.New("an operation found or was given null where it needs a value")
+		}
+	}()
+	// Each copy can double the document, and the library's own limit is a global variable, so the size is checked after each copy.
+	start, work := 0, 0
 	for i, operation := range patch {
-		path, err := operation.Path()
-		if err != nil || path == "" || operation.Kind() != "replace" {
+		if operation.Kind() != "copy" && i < len(patch)-1 {
 			continue
 		}
-		last := path[strings.LastIndexByte(path, '/')+1:]
-		if _, err := strconv.Atoi(last); err != nil && last != "-" {
-			patch[i] = maps.Clone(operation)
-			patch[i]["op"] = &add
-			set = append(set, path)
+		if document, err = patch[start : i+1].Apply(document); err != nil {
+			return nil, err
+		}
+		if len(document) > limit {
+			return nil, fmt.Errorf("the patched object has %d bytes, at most %d are accepted", len(document), limit)
+		}
+		if start, work = i+1, work+len(document); work > maxWork {
+			return nil, fmt.Errorf("the patch has too many copy operations for an object of %d bytes", len(document))
 		}
 	}
-	options := jsonpatch.NewApplyOptions()
-	options.AccumulatedCopySizeLimit = copied
-	document, err := patch.ApplyWithOptions(document, options)
-	if err != nil {
-		for _, path := range set { // who asked for "replace" is not told of "add"
-			if strings.HasPrefix(err.Error(), fmt.Sprintf("add operation does not apply: doc is missing path: \"%s\":", path)) {
-				return nil, fmt.Errorf("replace operation does not apply: doc is missing path: %s: %w", path, jsonpatch.ErrMissing)
-			}
-			if strings.HasPrefix(err.Error(), fmt.Sprintf("error in add for path: '%s':", path)) { // such as a name in a list
-				return nil, fmt.Errorf("replace operation does not apply: doc is missing key: %s: %w", path, jsonpatch.ErrMissing)
-			}
-		}
-	}
-	return document, err
+	return document, nil
 }

@@ -3,8 +3,8 @@ package jsonpatch
 import (
 	"testing"
 
-	jsonpatch "github.com/evanphx/json-patch/v5"
 	"github.com/stretchr/testify/require"
+	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 )
 
 func TestReplace(t *testing.T) {
@@ -21,7 +21,7 @@ func TestReplace(t *testing.T) {
 	} {
 		patch, err := jsonpatch.DecodePatch([]byte("[" + operation + "]"))
 		require.NoError(t, err)
-		out, err := Apply([]byte(document), patch, 0)
+		out, err := Apply([]byte(document), patch, 1<<10)
 		require.Equal(t, "replace", patch[0].Kind())
 		if want == "" {
 			require.ErrorContains(t, err, "replace operation does not apply: doc is missing", operation)

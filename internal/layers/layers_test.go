@@ -100,6 +100,7 @@ var rules = []rule{
 	{"apiserver/expr", nil, "an expression language knows no objects"},
 	{"apiserver/expr/device", []string{"apiserver/expr", "internal/memory"}, "what selects devices is the same for the server and for the scheduler"},
 	{"apiserver/hook", []string{"internal/tracing"}, "a way to the servers of others, whatever they are asked"},
+	{"apiserver/admission/internal/patching", []string{"internal/jsonpatch", "apiserver/kind"}, "patches of any kind of object"},
 	{"apiserver/admission/review", []string{"apiserver/admission/internal/patching", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/expr"}, "requests as webhooks and policies see them"},
 	{"apiserver/admission/webhook", []string{"internal/apimetrics", "apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/admission/review", "apiserver/hook"}, "a plugin like any other; imported only by who assembles a server"},
 	{"apiserver/admission/policy", []string{"apiserver/admission/internal/patching", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/admission/review", "apiserver/expr", "apiserver/fieldmanager", "apiserver/openapi"}, "a plugin like any other; imported only by who assembles a server"},

@@ -10,44 +10,24 @@ import (
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	kjsonpatch "github.com/keelson-dev/keelson/internal/jsonpatch"
 )
 
 const (
 	maxOperations = 10_000
 	maxDocument   = 6 << 20
-	maxWork       = 256 << 20 // bytes of all the intermediate documents of one patch
 )
 
 // Apply returns the JSON of obj with the patch applied. It does not change obj.
-func Apply(k *kind.Kind, obj kind.Instance, patch jsonpatch.Patch) (document []byte, err error) {
-	defer func() { // The library panics on some malformed operations.
-		if v := recover(); v != nil {
-			document, err = nil, fmt.Errorf("the patch does not fit the object: %v", v)
-		}
-	}()
+func Apply(k *kind.Kind, obj kind.Instance, patch jsonpatch.Patch) ([]byte, error) {
 	if len(patch) > maxOperations {
 		return nil, fmt.Errorf("the patch has %d operations, at most %d are applied", len(patch), maxOperations)
 	}
-	if document, err = k.EncodeJSON(obj); err != nil {
+	document, err := k.EncodeJSON(obj)
+	if err != nil {
 		return nil, err
 	}
-	// Each copy can double the document, and the library's own limit is a global variable, so the size is checked after each copy.
-	start, work := 0, 0
-	for i, operation := range patch {
-		if operation.Kind() != "copy" && i < len(patch)-1 {
-			continue
-		}
-		if document, err = patch[start : i+1].Apply(document); err != nil {
-			return nil, err
-		}
-		if len(document) > maxDocument {
-			return nil, fmt.Errorf("the patched object has %d bytes, at most %d are accepted", len(document), maxDocument)
-		}
-		if start, work = i+1, work+len(document); work > maxWork {
-			return nil, fmt.Errorf("the patch has too many copy operations for an object of %d bytes", len(document))
-		}
-	}
-	return document, nil
+	return kjsonpatch.Apply(document, patch, maxDocument)
 }
 
 // Decode decodes a patched document. strict makes an unknown field of a built-in kind an error. As in kube-apiserver, a custom resource
