@@ -34,7 +34,7 @@ const maxRange = 1 << 20
 // long as there is another. Source: KEP-3070. An IPAddress object reserves its address. If the range is a loopback CIDR, as on the
 // embedded network, only loopback ServiceCIDRs extend it, because the proxy can listen on no others.
 //
-// c must be able to list ServiceCIDRs, IPAddresses and the Services of all namespaces. That an address is given
+// c must be able to list ServiceCIDRs and the Services of all namespaces, and IPAddresses for them to count. That an address is given
 // only once is the store's promise (see kind.Strategy.Claims); the plugin only picks one that looks free.
 func ClusterIPs(prefix netip.Prefix, c client.Client) admission.Plugin {
 	return clusterIPs([]netip.Prefix{prefix}, newHolders(c))
@@ -112,6 +112,9 @@ func reservedAddresses(ctx context.Context, c client.Client) (map[netip.Addr]boo
 		return nil, err
 	}
 	page, err := client.For(c, kind.IPAddress).List(ctx, client.Labels(others))
+	if apierrors.IsForbidden(err) { // Earlier releases did not need this permission.
+		return nil, nil
+	}
 	if err != nil {
 		return nil, client.IgnoreNotFound(err) // not every server has the kind
 	}
