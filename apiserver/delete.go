@@ -69,7 +69,7 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 		if p := c.req.Delete.Preconditions; gone && marked == nil && len(old.obj.GetFinalizers()) > 0 && p != nil && p.ResourceVersion != nil && !c.req.DryRun && c.joint == nil {
 			return nil, conflict(c.kind, c.req.Name, textOtherVersion, old.key, "", old.obj.GetResourceVersion())
 		}
-		if gone && marked != nil && c.server.cfg.DeletedStay > 0 && !c.req.DryRun && c.joint == nil {
+		if gone && marked != nil && c.stays(old.obj) {
 			resp, err := c.deleteTwice(ctx, old, marked)
 			if err == nil {
 				return resp, nil
@@ -113,6 +113,12 @@ func (c *call) underWay(old kind.Instance) bool {
 // that: the CRD's webhooks may have been uninstalled already.
 func (c *call) cleansUpCRD() bool {
 	return c.kind.Terminating && c.user.Name == authn.System("apiserver").Name
+}
+
+// stays reports whether Config.DeletedStay applies. It does not when a kubelet finishes a deletion, which controllers have had time to see.
+func (c *call) stays(old kind.Instance) bool {
+	finishes := old.GetDeletionTimestamp() != nil && c.user.In(authn.GroupNodes)
+	return c.server.cfg.DeletedStay > 0 && !finishes && !c.req.DryRun && c.joint == nil
 }
 
 // deleteTwice marks an object as deleted before it goes. Who takes it away meanwhile is no error, as upstream.

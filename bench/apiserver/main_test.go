@@ -5,6 +5,7 @@ import (
 	"math"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,7 +43,11 @@ func TestTinyRun(t *testing.T) {
 		}
 		require.Equal(t, line.subject == "request" && line.load.clients == 1, line.has(r.report.index(diskKind)), "%s", line)
 		if line.subject == "list" {
-			require.Equal(t, line.sizes[keelson].Load(), line.sizes[floor].Load(), "the floor answers %s with other bytes", line)
+			slack := 0.0
+			if strings.Contains(line.String(), "Table") { // The age in each row may have gained digits.
+				slack = float64(3 * r.pods)
+			}
+			require.InDelta(t, line.sizes[keelson].Load(), line.sizes[floor].Load(), slack, "the floor answers %s with other bytes", line)
 			require.Greater(t, line.sizes[keelson].Load(), int64(r.pods*100))
 			require.Positive(t, line.allocated[keelson][0])
 		}

@@ -34,7 +34,6 @@ var differences = []struct {
 	{regexp.MustCompile(`^access policy clusterroles$`), regexp.MustCompile(`^\.body\.items\[\d+\]\.(rules|metadata\.managedFields\[0\]\.fieldsV1\.f:rules)$`),
 		"admin, edit and view have their rules from the start; kube-apiserver leaves that to a controller."},
 	{regexp.MustCompile(`^crd two storage$`), regexp.MustCompile(`message$`), "What is said about the versions of a definition names them; it does not repeat their schemas."},
-	{regexp.MustCompile(`^mutating policy fails$`), regexp.MustCompile(`message$`), "The same library says it, in a newer version that begins with a small letter."},
 	{every, regexp.MustCompile(`^\.body\.rows$`), "A table without rows has an empty list of them, never null."},
 	{regexp.MustCompile(`^pod\b`), regexp.MustCompile(`^\.body\.spec\.serviceAccount(Name)?$`), "The recorded kube-apiserver ran without its ServiceAccount plugin."},
 	{regexp.MustCompile(`^(pvc?|wire delete volume)$`), regexp.MustCompile(`^\.body\.metadata\.(finalizers|deletion.*)$`), "Keelson was asked without its controllers, so that nothing would take the finalizer away."},
