@@ -187,7 +187,7 @@ func requestAddress(svc *corev1.Service, address string, ranges []netip.Prefix, 
 	if err != nil {
 		return nil // reported as no address
 	}
-	why := ""
+	var why string
 	switch {
 	case !slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return allocatable(p, ip) }):
 		why = "the provided network does not match the current range"
