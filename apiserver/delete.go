@@ -102,11 +102,15 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 
 // underWay reports whether the object is being deleted and the request cannot change that. Admission does not see such a request.
 func (c *call) underWay(old kind.Instance) bool {
-	if old.GetDeletionTimestamp() == nil {
-		return false
-	}
+	waiting, shorter := c.gracePending(old)
+	return waiting && !shorter || old.GetDeletionTimestamp() != nil && keptBySpec(old)
+}
+
+// gracePending reports whether the object is in a grace period, and whether the request shortens it.
+func (c *call) gracePending(old kind.Instance) (waiting, shorter bool) {
 	requested, pending := c.req.Delete.GracePeriodSeconds, old.GetDeletionGracePeriodSeconds()
-	return keptBySpec(old) || pending != nil && *pending > 0 && (requested == nil || *requested >= *pending)
+	waiting = old.GetDeletionTimestamp() != nil && pending != nil && *pending > 0
+	return waiting, waiting && requested != nil && *requested < *pending
 }
 
 // cleansUpCRD reports whether the server itself is deleting an object of a deleted CRD. As in kube-apiserver, admission does not see
@@ -193,8 +197,7 @@ func namespacePreconditions(k *kind.Kind, ns kind.Instance, p *metav1.Preconditi
 func (c *call) marked(old kind.Instance, at metav1.Time) (obj kind.Instance, gone bool) {
 	requested, pending := c.req.Delete.GracePeriodSeconds, old.GetDeletionGracePeriodSeconds()
 	again := old.GetDeletionTimestamp() != nil
-	waiting := again && pending != nil && *pending > 0
-	shorter := waiting && requested != nil && *requested < *pending
+	waiting, shorter := c.gracePending(old)
 	var unmarked kind.Instance // what is stored if the deletion itself changes nothing
 	if c.before != nil {
 		old = c.before(old, at)

@@ -77,7 +77,7 @@ func verbOf(method string, q url.Values, collection bool) string {
 		switch watch := q["watch"]; {
 		case !collection:
 			return "get"
-		case len(watch) > 0 && watch[0] != "0" && !strings.EqualFold(watch[0], "false"):
+		case len(watch) > 0 && isTrue(watch[0]):
 			return "watch"
 		}
 		return "list"

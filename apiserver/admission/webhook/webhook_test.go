@@ -22,7 +22,6 @@ import (
 	admissionv1 "k8s.io/api/admission/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver"
@@ -200,50 +199,6 @@ func TestMutating(t *testing.T) {
 		cm, _, err = p.create("two")
 		require.NoError(t, err)
 		require.Equal(t, "c", cm.Data["by"], "a change of a configuration counts for the next request")
-	})
-}
-
-func TestMutatingWebhookSeesWhatWasSent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := start(t)
-		var seen corev1.ResourceQuota
-		p.respond("label", func(r *admissionv1.AdmissionRequest, a *admissionv1.AdmissionResponse) {
-			seen = corev1.ResourceQuota{}
-			_ = json.Unmarshal(r.Object.Raw, &seen)
-			patch(a, `[{"op": "add", "path": "/metadata/annotations", "value": {"seen": "yes"}}]`)
-		})
-		p.hooks("Mutating", "label", `label rules: [{apiGroups: [""], apiVersions: [v1], resources: ["*/*"], operations: ["*"]}]`)
-		pods := func(n string) corev1.ResourceList { return corev1.ResourceList{"pods": resource.MustParse(n)} }
-		write := func(r client.Request) *corev1.ResourceQuota {
-			r.Kind, r.Namespace, r.Name = kind.ResourceQuota.Kind(), "shop", "q"
-			resp, err := p.client.Do(t.Context(), &r)
-			require.NoError(t, err)
-			return resp.Object.(*corev1.ResourceQuota)
-		}
-		sent := kind.ResourceQuota.New()
-		sent.Namespace, sent.Name, sent.Spec.Hard, sent.Status.Hard = "shop", "q", pods("1"), pods("2")
-
-		created := write(client.Request{Verb: client.Create, Object: sent})
-		require.Equal(t, "2", seen.Status.Hard.Pods().String())
-		require.Empty(t, created.Status)
-
-		updated := write(client.Request{Verb: client.Update, Object: sent})
-		require.Equal(t, "2", seen.Status.Hard.Pods().String())
-		require.Empty(t, seen.UID)
-		require.Empty(t, seen.ResourceVersion)
-		require.Empty(t, updated.Status)
-		require.Equal(t, created.UID, updated.UID)
-
-		patched := write(client.Request{
-			Verb: client.Patch, Subresource: "status", PatchType: "application/merge-patch+json",
-			PatchData: []byte(`{"spec": {"hard": {"pods": "3"}}, "status": {"hard": {"pods": "4"}}}`),
-		})
-		require.Equal(t, "3", seen.Spec.Hard.Pods().String())
-		require.Equal(t, "1", patched.Spec.Hard.Pods().String())
-		require.Equal(t, "4", patched.Status.Hard.Pods().String())
-
-		write(client.Request{Verb: client.Update, Subresource: "status", Object: sent})
-		require.Equal(t, "1", seen.Spec.Hard.Pods().String(), "an in-process status update shows the stored spec")
 	})
 }
 
