@@ -84,12 +84,23 @@ func (r *Run) history() []string {
 	return out
 }
 
+func (e entry) by(a actor) bool { return e.write != nil && e.write.actor == a }
+
 // ordered returns the timeline with the concurrent writes of the cluster in a fixed order.
 func (r *Run) ordered() []entry {
 	out := slices.Clone(r.timeline)
+	// The cluster may react to a request before the request and its fault are noted. The gate lets only one through at an instant.
+	for i, e := range out {
+		if r.ungated || e.heading || e.by(byTest) || e.by(byCluster) {
+			continue
+		}
+		for ; i > 0 && out[i-1].by(byCluster) && out[i-1].at.Equal(e.at); i-- {
+			out[i-1], out[i] = e, out[i-1]
+		}
+	}
 	for i := 0; i < len(out); i++ {
 		first := i
-		for i < len(out) && out[i].write != nil && out[i].write.actor == byCluster {
+		for i < len(out) && out[i].by(byCluster) {
 			i++
 		}
 		slices.SortStableFunc(out[first:i], func(a, b entry) int { return strings.Compare(r.nameOf(a.write.id), r.nameOf(b.write.id)) })
