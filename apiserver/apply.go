@@ -63,10 +63,7 @@ func (c *call) applyNew(ctx context.Context, configuration map[string]any) (kind
 			return nil, invalid(c.kind, c.req.Name, errs)
 		}
 	}
-	if err := c.agree(obj); err != nil {
-		return nil, err
-	}
-	return obj, dropVersion(obj)
+	return obj, c.agree(obj)
 }
 
 // agree checks that a patched object is still the one that the request names. One without a namespace gets it, and a

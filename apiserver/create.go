@@ -124,6 +124,9 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	}
 	if c.req.Verb != client.Create { // kube-apiserver clears these fields before admission for a create, and after it for an update.
 		undelete(obj)
+		if err := dropVersion(obj); err != nil {
+			return nil, refusal(r, err)
+		}
 	}
 	if c.kind.CountsGeneration() {
 		obj.SetGeneration(1)

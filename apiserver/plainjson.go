@@ -11,14 +11,17 @@ import (
 	"github.com/keelson-dev/keelson/internal/jsonvalue"
 )
 
+// maxPlainKey is the longest key that fits into the 1,024 characters that YAML allows, with its quotes and however it is escaped.
+const maxPlainKey = (1024 - len(`""`)) / len(`\u0000`)
+
 // plainJSON decodes a JSON object that a YAML parser and the patch libraries read in the same way. It returns nil for any other
-// document: one with duplicate keys, floating-point numbers, nulls within lists, or unusual characters.
+// document: one with duplicate or long keys, floating-point numbers, nulls within lists, or unusual characters or spacing.
 func plainJSON(data []byte) map[string]any {
 	if slices.ContainsFunc(data, func(c byte) bool { return c > '~' || c < ' ' && c != '\n' }) {
 		return nil
 	}
-	for _, escape := range []string{`\/`, `\ud`, `\uD`} {
-		if bytes.Contains(data, []byte(escape)) {
+	for _, unusual := range []string{`\/`, `\ud`, `\uD`, " :", "\n:"} {
+		if bytes.Contains(data, []byte(unusual)) {
 			return nil
 		}
 	}
@@ -37,8 +40,8 @@ func isPlain(v any, inList bool) bool {
 	case []any:
 		return !slices.ContainsFunc(v, func(item any) bool { return !isPlain(item, true) })
 	case map[string]any:
-		for _, each := range v {
-			if !isPlain(each, inList) {
+		for name, each := range v {
+			if len(name) > maxPlainKey || !isPlain(each, inList) {
 				return false
 			}
 		}

@@ -57,7 +57,7 @@ func (c *call) createByUpdate(ctx context.Context) (*client.Response, error) {
 		}
 		obj.SetName(c.req.Name)
 		objectmeta.DropDuplicateOwners(obj, beforeAdmission)
-		return obj, dropVersion(obj)
+		return obj, nil
 	})
 	if c.raced {
 		return nil, nil
@@ -235,7 +235,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if len(errs) > 0 {
 		return nil, refusal(r, invalid(c.kind, c.req.Name, errs))
 	}
-	if sentStatus { // as on the next read
+	if sentStatus && !finished(obj, old) { // as on the next read
 		c.applyDefaults(obj)
 	}
 	if c.req.Subresource == subScale {

@@ -55,6 +55,9 @@ func defaultDeployment(d *appsv1.Deployment) {
 		setPtr(&s.Strategy.RollingUpdate, appsv1.RollingUpdateDeployment{})
 		setPtr(&s.Strategy.RollingUpdate.MaxUnavailable, intstr.FromString("25%"))
 		setPtr(&s.Strategy.RollingUpdate.MaxSurge, intstr.FromString("25%"))
+	} else if r := s.Strategy.RollingUpdate; r != nil {
+		setPtr(&r.MaxUnavailable, intstr.FromInt32(0))
+		setPtr(&r.MaxSurge, intstr.FromInt32(0))
 	}
 	defaultPodSpec(&s.Template.Spec)
 	if to, ok := d.Annotations[appsv1.DeprecatedRollbackTo]; ok && to == "" {

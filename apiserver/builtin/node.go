@@ -86,13 +86,14 @@ func prepareNode(n, old *corev1.Node) {
 	n.Spec.ConfigSource, n.Spec.PodPreemptionPolicy = nil, nil
 	if old == nil {
 		prepareNodeStatus(n, nil)
+		defaultNode(n)
 	}
 }
 
 func prepareNodeStatus(n, _ *corev1.Node) {
 	n.Status.Config = nil               // dynamic kubelet configuration was removed
 	if len(n.Status.Allocatable) == 0 { // An empty list is stored as none, so its default applies, but has no manager.
-		n.Status.Allocatable = n.Status.Capacity.DeepCopy()
+		n.Status.Allocatable = nil
 	}
 }
 

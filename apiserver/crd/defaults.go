@@ -171,8 +171,9 @@ func (c *defaultCheck) value(n *node, at *field.Path, whole bool, meta enclose) 
 		return append(errs, field.InternalError(at, err))
 	}
 	rules := compileRules(env, n, whole)
-	if invalid = rules.run(ruleWalk{base: at}, def, def).errs; len(invalid) == 0 {
-		invalid = rules.run(ruleWalk{base: at}, def, nil).errs
+	w := ruleWalk{base: at, exact: true} // The fast path assumes a valid schema.
+	if invalid = rules.run(w, def, def).errs; len(invalid) == 0 {
+		invalid = rules.run(w, def, nil).errs
 	}
 	return append(errs, invalid...)
 }

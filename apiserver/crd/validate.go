@@ -2,6 +2,7 @@ package crd
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -202,14 +203,23 @@ func validateVersionSchema(env func() (*expr.Env, error), v *DefinitionVersion, 
 	if v.Schema == nil || v.Schema.OpenAPIV3Schema == nil {
 		return nil
 	}
+	at = at.Child("openAPIV3Schema")
 	if !keepsSchema(v, old) {
-		return validateSchema(env, v.Schema.OpenAPIV3Schema, status, at.Child("openAPIV3Schema"))
+		return validateSchema(env, v.Schema.OpenAPIV3Schema, status, at)
 	}
-	// An equal schema may still have an empty list that the stored one lacks, and that is not allowed at the root.
-	if was := old.Spec.version(v.Name); status && (!hasStatus(*was) || len(validateRoot(was.Schema.OpenAPIV3Schema, at)) == 0) {
-		return validateRoot(v.Schema.OpenAPIV3Schema, at.Child("openAPIV3Schema"))
+	// An equal schema may still have an empty list that the stored one lacks, and that is not allowed everywhere.
+	was := old.Spec.version(v.Name)
+	if reflect.DeepEqual(was.Schema, v.Schema) && (!status || hasStatus(*was)) {
+		return nil
 	}
-	return nil
+	errs := validateSchema(env, v.Schema.OpenAPIV3Schema, status, at)
+	if len(errs) == 0 {
+		return nil
+	}
+	stored := validateSchema(env, was.Schema.OpenAPIV3Schema, hasStatus(*was), at)
+	return errs.Filter(func(e error) bool {
+		return slices.ContainsFunc(stored, func(s *field.Error) bool { return s.Error() == e.Error() })
+	})
 }
 
 // keepsSchema reports whether old, which is nil on create, has the version with the same schema.
