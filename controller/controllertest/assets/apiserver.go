@@ -39,6 +39,7 @@ type apiServer struct {
 	services              string
 	privileged            bool
 	eventTTL              time.Duration
+	compaction            *time.Duration // nil leaves the store's defaults
 	auditPolicy, auditLog string
 
 	gates map[string]bool
@@ -57,6 +58,13 @@ func parseAPIServer(args []string, out io.Writer) (s *apiServer, err error) {
 	o.StringVar(&s.services, "service-cluster-ip-range", "", "the CIDR of cluster IPs, or one of each IP family; the default is 10.0.0.0/24")
 	o.BoolVar(&s.privileged, "allow-privileged", false, "allow privileged containers")
 	o.DurationVar(&s.eventTTL, "event-ttl", time.Hour, "how long Events are kept")
+	o.Func("etcd-compaction-interval", "how long old revisions can be read; 0 keeps all of them", func(value string) error {
+		d, err := time.ParseDuration(value)
+		if s.compaction = &d; err != nil || d < 0 {
+			return errors.New("want a duration such as 5m, or 0")
+		}
+		return nil
+	})
 	o.StringVar(&s.auditPolicy, "audit-policy-file", "", "the audit policy; without one, nothing is logged")
 	o.StringVar(&s.auditLog, "audit-log-path", "", "the audit log, or - for standard output")
 	gates := o.list("feature-gates", "Name=true or Name=false; a value that Keelson does not implement is rejected")
@@ -88,7 +96,11 @@ func runAPIServer(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	cfg.Store = func(c *store.Config) { c.Restore = snapshot }
+	cfg.Store = func(c *store.Config) {
+		if c.Restore = snapshot; s.compaction != nil {
+			c.Retention, c.RetainRevisions, c.RetainBytes = cmp.Or(*s.compaction, -1), -1, 0
+		}
+	}
 	var cluster *keelson.Cluster
 	if err := addControllers(os.Getenv(controllersVariable), cfg, func() *kind.Set { return cluster.Kinds() }); err != nil {
 		return err

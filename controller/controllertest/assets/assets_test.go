@@ -69,6 +69,7 @@ func TestWrongSettings(t *testing.T) {
 		{"--client-ca-file=absent.crt", "--client-ca-file"},
 		{"--insecure-port=8080", "want 0"},
 		{"--etcd-serverz=x", "not defined"},
+		{"--etcd-compaction-interval=5", "want a duration"},
 		{"extra", `the argument "extra"`},
 		{"--disable-admission-plugins=Nonsense", `plugin "Nonsense" is unknown`},
 		{"--enable-admission-plugins=NodeRestriction,EventRateLimit", "EventRateLimit is not supported"},

@@ -3,7 +3,7 @@ package main
 // declareOthers declares the flags of kube-apiserver that are not implemented, each with the reason.
 func declareOthers(o options) {
 	o.accept("objects are kept in this process, not in etcd or a separate cache", `etcd-servers-overrides etcd-cafile
-		etcd-certfile etcd-keyfile etcd-compaction-interval etcd-count-metric-poll-period etcd-db-metric-poll-interval etcd-healthcheck-timeout
+		etcd-certfile etcd-keyfile etcd-count-metric-poll-period etcd-db-metric-poll-interval etcd-healthcheck-timeout
 		etcd-readycheck-timeout storage-backend storage-media-type storage-initialization-timeout watch-cache? watch-cache-sizes
 		default-watch-cache-size delete-collection-workers lease-reuse-duration-seconds`)
 	o.accept("it only changes the server's own log", `v vmodule logging-format log-flush-frequency log-json-info-buffer-size log-json-split-stream?

@@ -27,3 +27,9 @@
   - {do: GET /api/v1/namespaces/default/endpoints/kubernetes, has: [192.0.2.77]}
   - {do: "GET /api/v1/secrets?watch=true"}
   - {do: GET /debug/pprof/goroutine, code: 404}
+
+- name: compaction interval
+  flags: [--etcd-compaction-interval=1s, --watch-cache=false]
+  steps:
+  - {do: POST /api/v1/namespaces/default/configmaps, body: {metadata: {name: a}}}
+  - {do: "GET /api/v1/namespaces/default/configmaps?resourceVersion=2&resourceVersionMatch=Exact", code: 410, has: [too old]}
