@@ -124,6 +124,7 @@ func TestApplyRefuses(t *testing.T) {
 		"bad manager":    {head + `}}`, client.ManagedBy("a\tb"), metav1.StatusReasonInvalid, "invalid character U+0009 (at position 1)"},
 		"empty":          {``, nil, metav1.StatusReasonBadRequest, "empty"},
 		"garbage":        {`{`, nil, metav1.StatusReasonBadRequest, "error decoding patch"},
+		"detached colon": {head + `},"spec"` + "\n" + `:{}}`, nil, metav1.StatusReasonBadRequest, "error decoding patch"},
 		"a list":         {`[]`, nil, metav1.StatusReasonBadRequest, "error decoding patch"},
 		"no kind":        {`{"metadata":{"name":"lobby"}}`, nil, metav1.StatusReasonBadRequest, "invalid object type"},
 		"version":        {`{"apiVersion":"games.example.com/v2","kind":"Fleet"}`, nil, metav1.StatusReasonBadRequest, "v2"},

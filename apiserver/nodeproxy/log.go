@@ -103,6 +103,9 @@ func (p *Proxy) openLog(ctx context.Context, namespace, pod string, q url.Values
 		return nil, failure(err)
 	}
 	if err != nil {
+		if truth(q, "insecureSkipTLSVerifyBackend") {
+			err = fmt.Errorf("%w (insecureSkipTLSVerifyBackend is not supported: the kubelet needs a valid certificate)", err)
+		}
 		return nil, p.unreachable(t, err)
 	}
 	return resp, nil

@@ -189,6 +189,21 @@ func TestLogs(t *testing.T) {
 	}
 }
 
+func TestLogsAlwaysVerifyTheKubelet(t *testing.T) {
+	kubelet := httptest.NewTLSServer(http.HandlerFunc(agent))
+	defer kubelet.Close()
+	p, err := nodeproxy.New(cluster(), nodeproxy.Config{
+		TLS: &tls.Config{},
+		Dial: func(ctx context.Context, _ *corev1.Node) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, "tcp", kubelet.Listener.Addr().String())
+		},
+	})
+	require.NoError(t, err)
+	_, err = p.Logs(t.Context(), "x", "p", corev1.PodLogOptions{InsecureSkipTLSVerifyBackend: true})
+	require.ErrorContains(t, err, "x509")
+	require.ErrorContains(t, err, "insecureSkipTLSVerifyBackend is not supported")
+}
+
 func TestExec(t *testing.T) {
 	p := start(t)
 	exec := func(in io.Reader, command ...string) (string, string, error) {

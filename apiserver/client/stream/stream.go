@@ -41,7 +41,9 @@ const (
 // LogQuery is the form of log options in a URL.
 func LogQuery(o corev1.PodLogOptions) url.Values {
 	q := url.Values{}
-	for name, on := range map[string]bool{"follow": o.Follow, "timestamps": o.Timestamps, "previous": o.Previous} {
+	for name, on := range map[string]bool{
+		"follow": o.Follow, "timestamps": o.Timestamps, "previous": o.Previous, "insecureSkipTLSVerifyBackend": o.InsecureSkipTLSVerifyBackend,
+	} {
 		if on {
 			q.Set(name, "true")
 		}
