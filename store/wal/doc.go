@@ -5,7 +5,7 @@
 //	store.MigrateLog(ctx, dir, store.OpenBoltLog, wal.Open)
 //
 // Its files are in the directory wal below the store's. What they hold, and what is there after a crash, is written down
-// in store/internal/wal/doc.go; what a disk may do to them, in docs/store.md.
+// in store/internal/wal/doc.go; what a disk may do to them, in docs/failures.md.
 //
 // Reads come from the files, through an index in memory of about 24 bytes an entry. Freed files are used again. The first
 // failed write or sync is final: nothing more is stored until the log is opened again. All methods may be called at once;
