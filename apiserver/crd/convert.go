@@ -64,12 +64,6 @@ func (c converter) to(k *kind.Kind) func(context.Context, []kind.Instance) ([]ki
 			if k.Prune != nil {
 				k.Prune(obj)
 			}
-			meta, _ := content(obj)["metadata"].(map[string]any)
-			for _, name := range []string{"labels", "annotations"} { // An apply can leave them empty, which no read returns.
-				if m, ok := meta[name].(map[string]any); ok && len(m) == 0 {
-					delete(meta, name)
-				}
-			}
 		}
 		return out, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apimachinery/pkg/version"
 )
@@ -76,6 +77,12 @@ func (k *Kind) ToStored(ctx context.Context, obj Instance) (Instance, error) {
 	out, err := k.converted(ctx, k.Hub.To, []Instance{obj}, k.Hub.Kind)
 	if err != nil {
 		return nil, err
+	}
+	// An apply can leave empty labels behind. If they were stored, the next update would be a change even if it makes none.
+	if u, ok := out[0].(*unstructured.Unstructured); ok {
+		if _, err := typedMeta(u.Object); err != nil {
+			return nil, err
+		}
 	}
 	return out[0], nil
 }
