@@ -167,6 +167,8 @@ func TestWebhookReturnsInvalidMetadata(t *testing.T) {
 	metadata.Store(`"finalizers":7`)
 	made := p.ok("POST", allV2, strings.Replace(game("a", "{}"), "/v1", "/v2", 1))
 	require.NotContains(t, made["metadata"], "finalizers", "other metadata is ignored")
+	metadata.Store(`"labels":{}`)
+	require.NotContains(t, p.ok("GET", allV2+"/a", "")["metadata"], "labels", "a read returns no empty labels")
 }
 
 func TestBetaWebhookOmitsTypeAndUID(t *testing.T) {

@@ -78,12 +78,6 @@ func (k *Kind) ToStored(ctx context.Context, obj Instance) (Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	// An apply can leave empty labels behind. If they were stored, the next update would be a change even if it makes none.
-	if u, ok := out[0].(*unstructured.Unstructured); ok {
-		if _, err := typedMeta(u.Object); err != nil {
-			return nil, err
-		}
-	}
 	return out[0], nil
 }
 
@@ -119,6 +113,10 @@ func (k *Kind) converted(ctx context.Context, convert func(context.Context, []In
 				k, to.APIVersion(), was.GetNamespace(), was.GetName(), was.GetUID(), obj.GetNamespace(), obj.GetName(), obj.GetUID())
 		}
 		keepMeta(obj, was)
+		// An apply or a webhook can leave empty labels. No read returns them, and storing them would make the next update a change.
+		if u, ok := obj.(*unstructured.Unstructured); ok {
+			_, _ = typedMeta(u.Object) // Malformed metadata stays as it is, and is rejected before it is stored.
+		}
 		to.Stamp(obj)
 	}
 	return out, nil
