@@ -16,7 +16,7 @@ import (
 
 // apply is server-side apply: it merges a configuration into the object, or makes an object of it.
 func (c *call) apply(ctx context.Context) (*client.Response, error) {
-	configuration, err := c.configuration()
+	configuration, err := c.configuration(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (c *call) agree(obj kind.Instance) error {
 }
 
 // configuration reads what is applied: YAML or JSON. A key that is there twice is refused or warned of, as the client asks.
-func (c *call) configuration() (map[string]any, error) {
+func (c *call) configuration(ctx context.Context) (map[string]any, error) {
 	if deep := depth(c.req.PatchData); deep*len(c.req.PatchData) > maxPatchWork {
 		return nil, badRequest("the configuration is nested %d deep, too much for its %d bytes", deep, len(c.req.PatchData))
 	}
@@ -97,17 +97,17 @@ func (c *call) configuration() (map[string]any, error) {
 		if _, bad := yaml.ToJSON(c.req.PatchData); bad != nil {
 			return nil, badRequest("error encoding patch: %v", bad)
 		}
-		return nil, badRequest("error decoding patch: %v", err)
+		return nil, c.unlessMissing(ctx, badRequest("error decoding patch: %v", err))
 	}
 	if out == nil {
-		return nil, badRequest("error decoding patch: the configuration is empty")
+		return nil, c.unlessMissing(ctx, badRequest("error decoding patch: the configuration is empty"))
 	}
 	if c.req.FieldValidation == metav1.FieldValidationIgnore {
 		return out, nil
 	}
 	if err := yaml.UnmarshalStrict(c.req.PatchData, &map[string]any{}); err != nil {
 		if c.req.FieldValidation != metav1.FieldValidationWarn {
-			return nil, badRequest("error strict decoding patch: %v", err)
+			return nil, c.unlessMissing(ctx, badRequest("error strict decoding patch: %v", err))
 		}
 		c.ignored = []string{err.Error()}
 	}
@@ -116,7 +116,7 @@ func (c *call) configuration() (map[string]any, error) {
 
 // applyScale is server-side apply to the scale subresource.
 func (c *call) applyScale(ctx context.Context) (*client.Response, error) {
-	configuration, err := c.configuration()
+	configuration, err := c.configuration(ctx)
 	if err != nil {
 		return nil, err
 	}

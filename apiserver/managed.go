@@ -82,7 +82,7 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 			if packed.Equal(old.raw, raw) {
 				return stored, nil, nil
 			}
-			if sameTimes(entries, before) {
+			if sameTimes(entries, before) || c.kind.Custom != nil && sameAsRead(obj, old.obj) {
 				return stored, raw, c.server.checkSize(raw)
 			}
 			objectmeta.SetManagedFields(obj, entries)
@@ -102,6 +102,13 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 		return stored, nil, nil
 	}
 	return stored, raw, c.server.checkSize(raw)
+}
+
+// sameAsRead reports whether obj, which has no resourceVersion, equals old. Its stored form differs even so if its CRD has gained a default.
+func sameAsRead(obj, old kind.Instance) bool {
+	old = kind.Shallow(old)
+	old.SetResourceVersion("")
+	return kind.Same(obj, old)
 }
 
 // differ sees most changes without an encoding: those of metadata, and those that are counted.

@@ -56,7 +56,7 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 			})
 		}
 	}
-	apply, err := c.safePatcher()
+	apply, err := c.safePatcher(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (c *call) patchScale(ctx context.Context) (*client.Response, error) {
 	if c.req.PatchType == types.ApplyYAMLPatchType {
 		return c.applyScale(ctx)
 	}
-	apply, err := c.safePatcher()
+	apply, err := c.safePatcher(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -165,9 +165,6 @@ func invalidPatch(document []byte, err error) error {
 // proofread checks that the patch is what its type says, and finds what is wrong with how it is written: keys that are there twice, and
 // parts of operations that nobody knows.
 func (c *call) proofread() error {
-	if !json.Valid(c.req.PatchData) {
-		return badRequest("invalid JSON patch")
-	}
 	var into any = &map[string]any{}
 	if c.req.PatchType == types.JSONPatchType {
 		into = &[]operation{}
@@ -200,16 +197,22 @@ type operation struct {
 const maxPatchWork = 64 << 20
 
 // safePatcher is patcher behind what the libraries of patches do not check: depth, and types that they take for granted.
-func (c *call) safePatcher() (patcher, error) {
+func (c *call) safePatcher(ctx context.Context) (patcher, error) {
 	if deep := depth(c.req.PatchData); deep*len(c.req.PatchData) > maxPatchWork {
 		return nil, badRequest("the patch is nested %d deep, too much for its %d bytes", deep, len(c.req.PatchData))
 	}
+	if !json.Valid(c.req.PatchData) {
+		return nil, badRequest("invalid JSON patch")
+	}
 	if err := c.proofread(); err != nil {
-		return nil, err
+		return nil, c.unlessMissing(ctx, err)
 	}
 	apply, err := c.patcher()
-	if err != nil {
+	if apierrors.IsUnsupportedMediaType(err) {
 		return nil, err
+	}
+	if err != nil {
+		return nil, c.unlessMissing(ctx, err)
 	}
 	return func(document []byte, sample any) (out []byte, err error) {
 		defer func() {
@@ -219,6 +222,18 @@ func (c *call) safePatcher() (patcher, error) {
 		}()
 		return apply(document, sample)
 	}, nil
+}
+
+// unlessMissing returns an error about the content of a patch, or NotFound if the patch needs an object that does not exist.
+// kube-apiserver checks only the syntax of a patch before it reads the object.
+func (c *call) unlessMissing(ctx context.Context, err error) error {
+	if c.req.PatchType == types.ApplyYAMLPatchType && c.req.Subresource == "" {
+		return err
+	}
+	if _, missing := c.current(ctx); apierrors.IsNotFound(missing) {
+		return missing
+	}
+	return err
 }
 
 // depth is how deep JSON is nested.

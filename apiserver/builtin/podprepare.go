@@ -72,9 +72,10 @@ func dropUnservedOfVolume(v *corev1.VolumeSource) {
 			list[i].User = nil
 		}
 	}
-	switch {
-	case v.EmptyDir != nil:
+	if v.EmptyDir != nil {
 		v.EmptyDir.Mode = nil
+	}
+	switch {
 	case v.Secret != nil:
 		v.Secret.DefaultUser = nil
 		items(v.Secret.Items)

@@ -284,8 +284,9 @@ func Same(a, b Instance) bool {
 	if _, ok := a.(sizedMessage); ok {
 		return sameBytes(a, b)
 	}
-	if _, ok := a.(*unstructured.Unstructured); ok {
-		return equality.Semantic.DeepEqual(a, b)
+	if ua, ok := a.(*unstructured.Unstructured); ok {
+		ub, ok := b.(*unstructured.Unstructured)
+		return ok && jsonvalue.Equal(ua.Object, ub.Object)
 	}
 	return sameJSON(a, b)
 }

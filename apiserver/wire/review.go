@@ -97,6 +97,7 @@ func (h *Handler) review(w *response, r *http.Request, user authn.User, p resour
 	if record := recordOf(w); record != nil {
 		record.Sent(k, k.Copy(obj)) // it becomes the answer
 	}
+	warn(w, warnings)
 	if ns := obj.GetNamespace(); rev.local && ns != "" && ns != p.namespace {
 		return apierrors.NewBadRequest("the namespace of the provided object does not match the namespace sent on the request")
 	}
@@ -106,7 +107,7 @@ func (h *Handler) review(w *response, r *http.Request, user authn.User, p resour
 	obj.SetCreationTimestamp(metav1.Time{})
 	obj.SetDeletionTimestamp(nil)
 	obj.SetDeletionGracePeriodSeconds(nil)
-	warn(w, append(warnings, objectmeta.DropDuplicateOwners(obj, false)...))
+	warn(w, objectmeta.DropDuplicateOwners(obj, false))
 	if err := rev.answer(r.Context(), h, user, obj); err != nil {
 		return err
 	}
