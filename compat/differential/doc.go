@@ -21,8 +21,9 @@
 //
 // # Findings
 //
-// Differences are grouped by signature. The first sequence with a new signature is run again, shrunk, and added to the
-// -findings file with the reference's answer. A difference that does not recur each time is counted as unstable. After a fix,
+// Every unlisted difference is printed with its seed. Its sequence is run four more times, and a difference that does not
+// recur each time is counted as unstable. The first one that recurs with a signature on a resource is shrunk and added to
+// the -findings file with the reference's answer. After a fix,
 //
 //	go run ./differential -replay -findings /tmp/found.jsonl
 //

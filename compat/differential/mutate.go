@@ -112,10 +112,10 @@ func (m *mutator) unusual(s *schema, v any) any {
 	switch {
 	case s == nil || chance(m.r, 8):
 		return nil
+	case s.field == "ObjectMeta.generateName": // The comparison masks what follows "-gen-".
+		return pick[any](m.r, "", "Bad_-gen-", "a.b-gen-", "a/b-gen-", "1-gen-", 1)
 	case chance(m.r, 2):
 		return pick[any](m.r, "a", 1, 1.5, true, []any{}, map[string]any{})
-	case s.field == "ObjectMeta.generateName":
-		return pick(m.r, "", "Bad_-gen-", "a.b-gen-", "a/b-gen-", "1-gen-")
 	case len(m.invalid[s.field]) > 0 && chance(m.r, 25):
 		return pick(m.r, m.invalid[s.field]...)
 	case s.Items != nil:

@@ -26,38 +26,33 @@ type report struct {
 	sequences int
 	families  map[string]int
 	coverage  map[string]map[string]*tally // by resource and verb
-	groups    map[string]*group            // by signature
-	open      map[openKey]int              // how often each difference that the oracle lists as open was seen
+	different map[symptom][]uint64         // the seeds of the unlisted differences that recur
+	open      map[symptom]int              // how often each difference that the oracle lists as open was seen
 	intended  map[string]int               // by reason
 	cases     []oracle.Case                // the findings file
-	added     int
 	unstable  int
 }
 
-// openKey identifies an open difference. Its signature alone would hide the same symptom on every other resource.
-type openKey struct{ signature, resource string }
+// symptom groups differences. A signature alone would hide another cause on another resource.
+type symptom struct{ signature, resource string }
+
+func symptomOf(step oracle.Step, signature string) symptom {
+	resource, _ := describe(step)
+	return symptom{signature, resource}
+}
+
+func (s symptom) String() string { return s.signature + " [" + s.resource + "]" }
 
 type tally struct{ sent, accepted int }
-
-// group is the differences with one signature.
-type group struct {
-	count     int
-	resources map[string]bool
-	claimed   bool // it has a case, or a worker is shrinking one
-	unstable  int
-}
 
 func newReport(o options) (*report, error) {
 	r := &report{
 		start: time.Now(), printed: time.Now(), families: map[string]int{}, coverage: map[string]map[string]*tally{},
-		groups: map[string]*group{}, open: map[openKey]int{}, intended: map[string]int{},
+		different: map[symptom][]uint64{}, open: map[symptom]int{}, intended: map[string]int{},
 	}
 	var err error
 	if r.cases, err = oracle.ReadCases(o.findings); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
-	}
-	for _, c := range r.cases {
-		r.group(c.Signature).claimed = true
 	}
 	names, err := filepath.Glob(filepath.Join(o.testdata, "cases", "*.jsonl"))
 	if err != nil {
@@ -70,23 +65,15 @@ func newReport(o options) (*report, error) {
 		}
 		for _, c := range recorded {
 			if c.Open {
-				resource, _ := describe(c.Steps[c.Step])
-				r.open[openKey{c.Signature, resource}] = 0
+				r.open[symptomOf(c.Steps[c.Step], c.Signature)] = 0
 			}
 		}
 	}
 	return r, nil
 }
 
-func (r *report) group(signature string) *group {
-	if r.groups[signature] == nil {
-		r.groups[signature] = &group{resources: map[string]bool{}}
-	}
-	return r.groups[signature]
-}
-
-// add counts a sequence and returns the differences that the caller must shrink.
-func (r *report) add(family string, s oracle.Sequence, want []oracle.Answer, found []stepFinding) (fresh []stepFinding) {
+// add counts a sequence and returns its differences that are neither intended nor open.
+func (r *report) add(family string, s oracle.Sequence, want []oracle.Answer, found []stepFinding) (unlisted []stepFinding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sequences++
@@ -112,41 +99,44 @@ func (r *report) add(family string, s oracle.Sequence, want []oracle.Answer, fou
 			r.intended[f.Reason]++
 			continue
 		}
-		resource, _ := describe(s[f.step])
-		if n, ok := r.open[openKey{f.Signature, resource}]; ok {
-			r.open[openKey{f.Signature, resource}] = n + 1
+		key := symptomOf(s[f.step], f.Signature)
+		if _, ok := r.open[key]; ok {
+			r.open[key]++
 			continue
 		}
-		g := r.group(f.Signature)
-		g.count++
-		g.resources[resource] = true
-		if !g.claimed {
-			g.claimed = true
-			fresh = append(fresh, f)
-		}
+		unlisted = append(unlisted, f)
 	}
 	if time.Since(r.printed) > 30*time.Second {
 		r.printed = time.Now()
-		fmt.Printf("# %s: %d sequences, %d new differences\n", time.Since(r.start).Round(time.Second), r.sequences, r.added)
+		fmt.Printf("# %s: %d sequences, %d symptoms of unlisted differences\n", time.Since(r.start).Round(time.Second), r.sequences, len(r.different))
 	}
-	return fresh
+	return unlisted
 }
 
 func (r *report) addUnstable(seed uint64, step oracle.Step, f stepFinding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.unstable++
-	g := r.group(f.Signature)
-	if g.unstable++; g.unstable == 1 {
-		fmt.Printf("unstable (seed %d): %s\n\t%s %s\n\t%s\n", seed, f.Signature, step.Method, step.Path, clip(f.Detail))
+	fmt.Printf("unstable (seed %d): %s\n\t%s %s\n\t%s\n", seed, f.Signature, step.Method, step.Path, clip(f.Detail))
+}
+
+// addRecurring counts a difference that recurs. It reports whether the findings need a case for it, and otherwise prints it.
+func (r *report) addRecurring(seed uint64, c oracle.Case, detail string) (first bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	key := symptomOf(c.Steps[c.Step], c.Signature)
+	r.different[key] = append(r.different[key], seed)
+	recorded := slices.ContainsFunc(r.cases, func(c oracle.Case) bool { return symptomOf(c.Steps[c.Step], c.Signature) == key })
+	if len(r.different[key]) == 1 && !recorded {
+		return true
 	}
-	g.claimed = false
+	fmt.Printf("again (seed %d): %s\n\t%s\n", seed, key, clip(detail))
+	return false
 }
 
 func (r *report) addCase(o options, seed uint64, c oracle.Case, detail string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.added++
 	r.cases = append(r.cases, c)
 	fmt.Printf("new (seed %d): ", seed)
 	printCase(c, detail)
@@ -188,18 +178,15 @@ func clip(text string) string {
 // finish prints the summary. It returns an error if there were differences that the oracle does not list.
 func (r *report) finish(o options) error {
 	unlisted, open := 0, 0
-	for _, signature := range slices.Sorted(maps.Keys(r.groups)) {
-		g := r.groups[signature]
-		if g.count == 0 || !g.claimed {
-			continue
-		}
-		unlisted++
-		fmt.Printf("different %d times: %s %v\n", g.count, signature, clip(fmt.Sprint(slices.Sorted(maps.Keys(g.resources)))))
+	for _, key := range slices.SortedFunc(maps.Keys(r.different), func(a, b symptom) int { return strings.Compare(a.String(), b.String()) }) {
+		seeds := slices.Sorted(slices.Values(r.different[key]))
+		unlisted += len(seeds)
+		fmt.Printf("different %d times: %s, seeds %s\n", len(seeds), key, clip(fmt.Sprint(seeds)))
 	}
 	for key, n := range r.open {
 		if n > 0 {
-			open++
-			fmt.Printf("open %d times: %s [%s]\n", n, key.signature, key.resource)
+			open += n
+			fmt.Printf("open %d times: %s\n", n, key)
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(r.intended)) {
@@ -223,7 +210,7 @@ func (r *report) finish(o options) error {
 	}
 	fmt.Printf("# %d sequences from seed %d %v, %d requests, %d of %d writes accepted\n", r.sequences, o.seed, r.families, all.sent, writes.accepted, writes.sent)
 	fmt.Printf("# %d resources and subresources, %d pairs of resource and verb, %d of them accepted at least once\n", len(r.coverage), pairs, succeeded)
-	fmt.Printf("# signatures: %d different (%d of them new), %d open; %d unstable differences\n", unlisted, r.added, open, r.unstable)
+	fmt.Printf("# differences: %d unlisted, %d open, %d unstable\n", unlisted, open, r.unstable)
 	fmt.Printf("# CPU time: kube-apiserver %.0fs, etcd %.0fs, Keelson %.0fs\n", r.referenceCPU.Seconds(), r.etcdCPU.Seconds(), r.keelsonCPU.Seconds())
 	if unlisted > 0 {
 		return fmt.Errorf("%d differences are neither intended nor open: see %s", unlisted, o.findings)

@@ -141,7 +141,7 @@ func loadFamilies(ctx context.Context, o options, p *pair, wanted *regexp.Regexp
 	return func(seed uint64) (string, oracle.Sequence) { return generate(all, seed) }, nil
 }
 
-// try compares one seed's sequence and shrinks each new difference.
+// try compares one seed's sequence and runs it again for each unlisted difference. It shrinks the first one with each symptom.
 func try(ctx context.Context, o options, p *pair, rep *report, sequences source, seed uint64) error {
 	name, s := sequences(seed)
 	want, found, err := p.compare(ctx, s)
@@ -149,16 +149,22 @@ func try(ctx context.Context, o options, p *pair, rep *report, sequences source,
 		return err
 	}
 	for _, f := range rep.add(name, s, want, found) {
-		c, detail, err := shrink(ctx, p, s, f.Signature, o.shrink)
+		k, err := reproduce(ctx, p, s, f.Signature)
 		if err != nil {
 			return err
 		}
-		if c == nil {
+		if k == nil {
 			rep.addUnstable(seed, s[f.step], f)
 			continue
 		}
-		c.Family = name
-		if err := rep.addCase(o, seed, *c, detail); err != nil {
+		if !rep.addRecurring(seed, k.best, k.detail) {
+			continue
+		}
+		if err := k.shrink(ctx, o.shrink); err != nil {
+			return err
+		}
+		k.best.Family = name
+		if err := rep.addCase(o, seed, k.best, k.detail); err != nil {
 			return err
 		}
 	}

@@ -21,14 +21,20 @@ type shrinker struct {
 // recurrences is how often in a row a difference must show again. Some depend on the second in which a request arrives, or on the order of a Go map.
 const recurrences = 4
 
-// shrink returns a small case for the signature and the detail of its difference, or nil if the difference does not recur.
-func shrink(ctx context.Context, p *pair, s oracle.Sequence, signature string, runs int) (*oracle.Case, string, error) {
-	k := &shrinker{pair: p, best: oracle.Case{Signature: signature}, runs: runs + recurrences}
+// reproduce runs a sequence again. It returns nil unless a difference with the signature recurs each time.
+func reproduce(ctx context.Context, p *pair, s oracle.Sequence, signature string) (*shrinker, error) {
+	k := &shrinker{pair: p, best: oracle.Case{Signature: signature}, runs: recurrences}
 	for range recurrences {
 		if !k.accept(ctx, s) {
-			return nil, "", k.err
+			return nil, k.err
 		}
 	}
+	return k, nil
+}
+
+// shrink reduces the best case in at most this many runs.
+func (k *shrinker) shrink(ctx context.Context, runs int) error {
+	k.runs = runs
 	for i := k.best.Step - 1; i >= 0; i-- {
 		if i < k.best.Step && !k.best.Steps[i].Cleanup && k.best.Steps[i].Until == "" {
 			k.accept(ctx, slices.Delete(slices.Clone(k.best.Steps), i, i+1))
@@ -40,7 +46,7 @@ func shrink(ctx context.Context, p *pair, s oracle.Sequence, signature string, r
 	for i := k.best.Step; i >= 0; i-- {
 		k.body(ctx, i)
 	}
-	return &k.best, k.detail, k.err
+	return k.err
 }
 
 // accept runs s and makes it the best case if it shows the difference.
