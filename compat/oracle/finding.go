@@ -171,7 +171,11 @@ func answerFindings(want, got Answer) []Finding {
 		if d.at == ".unchanged" {
 			detail += " for " + text(got.Body)
 		}
-		out = append(out, Finding{Signature: signature, Detail: detail, Reason: intendedAt(d)})
+		reason := intendedAt(d)
+		if (d.at == ".unchanged" || strings.HasSuffix(signature, "managedFields.time")) && reordered(want.Body, got.Body) {
+			reason = otherSecond
+		}
+		out = append(out, Finding{Signature: signature, Detail: detail, Reason: reason})
 	}
 	return out
 }

@@ -98,11 +98,13 @@ var intendedFindings = []intended{
 
 const oneMoreGeneration = `value of body.metadata.generation\n.*kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3|5, Keelson 4)$`
 
-// oneMoreModified matches the event types in a signature if kube-apiserver sent one more event, and began with MODIFIED.
+// oneMoreModified matches the event types in a signature if kube-apiserver sent one more event, and one of its events is MODIFIED.
 func oneMoreModified() string {
 	var lengths []string
 	for n := range 4 {
-		lengths = append(lengths, fmt.Sprintf(`\w+ \w+( \+ \w+ \w+){%d}, not MODIFIED \w+( \+ \w+ \w+){%d}`, n, n+1))
+		for before := range n + 2 {
+			lengths = append(lengths, fmt.Sprintf(`\w+ \w+( \+ \w+ \w+){%d}, not (\w+ \w+ \+ ){%d}MODIFIED \w+( \+ \w+ \w+){%d}`, n, before, n+1-before))
+		}
 	}
 	return "(" + strings.Join(lengths, "|") + ")"
 }
@@ -132,16 +134,16 @@ var intendedAfter = []struct {
 		"An ExternalName Service does not store internalTrafficPolicy. kube-apiserver stores it, and hides it in most responses."}},
 	{regexp.MustCompile(`/nodes/\S*/status.*allocatable`), intended{regexp.MustCompile(`/nodes/.*\nresourceVersion unchanged is true`),
 		"Defaults are stored at once. kube-apiserver fills an empty allocatable from capacity on reads, and stores it with the next write."}},
-	{regexp.MustCompile(`(?s)/(resourceslices|devicetaintrules).*"taints?":`), intended{regexp.MustCompile(`^(PUT|PATCH) .*\n` + oneMoreGeneration),
+	{regexp.MustCompile(`(?s)/(resourceslices|devicetaintrules).*"taints?":`), intended{regexp.MustCompile(`^(PUT|PATCH) .*\n(` + oneMoreGeneration + `|value of \S*timeAdded\n.*kube-apiserver "TIME")`),
 		"A device taint without timeAdded keeps its time. kube-apiserver sets the current second, which may be a new generation."}},
-	{regexp.MustCompile(`timeAdded"[^}]*"0001-01-01T`), intended{regexp.MustCompile(`^PATCH .*\n((owner \w+:|missing) \S*timeAdded\n|resourceVersion unchanged is true)`),
-		"A patch keeps a zero timeAdded that it does not name. kube-apiserver loses it in converting the object to JSON, and sets the current time."}},
+	{regexp.MustCompile(`"0001-01-01T`), intended{regexp.MustCompile(`^PATCH .*\n((owner \w+:|missing) \S*(timeAdded|Timestamp|volumeClaimTemplates)\n|resourceVersion unchanged is true|` + oneMoreGeneration + `)`),
+		"A patch treats a zero timestamp like any other. kube-apiserver turns it into null in converting the object to JSON, which counts as a change."}},
 	{regexp.MustCompile(`/eviction`), intended{regexp.MustCompile(`/pods\?watch.*\nvalue of body.events: .*, not .*MODIFIED \w+ \+ MODIFIED`),
 		"An eviction is one write, so a crash cannot leave it half done. kube-apiserver sends one event for the condition and one for the deletion."}},
 }
 
-// lastSendsEmpty matches an empty list or map in the last step.
-var lastSendsEmpty = regexp.MustCompile(`(:\[\]|:\{\}).*\n$`)
+// lastSendsEmpty matches an empty list or map in the last step, or a map that a merge patch empties.
+var lastSendsEmpty = regexp.MustCompile(`(:\[\]|:\{\}|\[\{.*:\{"[^"]*":null\}).*\n$`)
 
 // changes returns what a step sends of its own. A removal counts as an empty list if the answer lacks what it was removed from.
 func changes(step Step, answer any) string {

@@ -49,6 +49,27 @@ func compareOwners(want, got map[string][]string) (found []Finding) {
 	return found
 }
 
+// otherSecond is the reason for differences that the two servers' clocks cause.
+const otherSecond = "Both servers sort managedFields by the second of each write, and store a write that changes the order. The requests arrived in different seconds."
+
+// reordered reports whether two objects have the same managers in a different order.
+func reordered(want, got any) bool {
+	managers := func(object any) (names []string) {
+		entries, _ := At(object, []any{"metadata", "managedFields"}).([]any)
+		for _, e := range entries {
+			names = append(names, ownerOf(e))
+		}
+		return names
+	}
+	w, g := managers(want), managers(got)
+	return !slices.Equal(w, g) && slices.Equal(slices.Sorted(slices.Values(w)), slices.Sorted(slices.Values(g)))
+}
+
+// ownerOf names the manager of an entry of managedFields.
+func ownerOf(e any) string {
+	return strings.TrimSpace(strings.Join([]string{stringAt(e, "manager"), stringAt(e, "operation"), stringAt(e, "apiVersion"), stringAt(e, "subresource")}, " "))
+}
+
 // ownersOf returns the owners of each field in the entries of managedFields.
 func ownersOf(entries any) map[string][]string {
 	owners := map[string][]string{}
@@ -71,8 +92,7 @@ func ownersOf(entries any) map[string][]string {
 	}
 	list, _ := entries.([]any)
 	for _, e := range list {
-		owner := strings.Join([]string{stringAt(e, "manager"), stringAt(e, "operation"), stringAt(e, "apiVersion"), stringAt(e, "subresource")}, " ")
-		walk(strings.TrimSpace(owner), "", At(e, []any{"fieldsV1"}))
+		walk(ownerOf(e), "", At(e, []any{"fieldsV1"}))
 	}
 	return owners
 }
