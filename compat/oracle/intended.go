@@ -92,6 +92,8 @@ var intendedFindings = []intended{
 		"A status that a write drops changes no owners. In autoscaling/v1, kube-apiserver tracks the annotation that stands for that status."},
 	{regexp.MustCompile(`^(PUT|PATCH) \S*/resourceslices/.*\n(owner \w+: spec.devices\n|resourceVersion unchanged.*\n.*"(taints|attributes)":)`),
 		"In a ResourceSlice, a taint without timeAdded keeps its time, and an empty list of values equals none. kube-apiserver sets the current second, and counts the list as a change."},
+	{regexp.MustCompile(`\ncause missing: \w+\.(user|defaultUser): Invalid value.*\nkube-apiserver \S*volumes\[`),
+		"The file owners of a volume are a disabled feature, and are not validated. kube-apiserver validates them in a volume that it rejects for having two sources."},
 	{regexp.MustCompile(`/widgets.*\nmessage of 500: .*\n(.*(errors:\\n|not declared in schema)){2}`), "structured-merge-diff finds errors in the order of a Go map, and stops at the first unknown field."},
 	{regexp.MustCompile(`/widgets.*\nmessage of 400: .*\n.*Keelson .*Object '(Kind|apiVersion)' is missing`), "A custom resource without a kind or an apiVersion gets one message. kube-apiserver has three, depending on the field and on fieldValidation."},
 }
@@ -116,8 +118,8 @@ var intendedAfter = []struct {
 }{
 	{regexp.MustCompile(`(:""|:null).*\n$|` + lastSendsEmpty.String()), intended{regexp.MustCompile(`^(PUT|PATCH) \S*/(networkpolicies|\w+webhookconfigurations)/.*\n(` + oneMoreGeneration + `|resourceVersion unchanged is true)`),
 		"An empty value equals none. For these kinds, kube-apiserver counts it as a new generation, although it stores the same spec."}},
-	{lastSendsEmpty, intended{regexp.MustCompile(`^(PUT|PATCH) /(api/|apis/[\w.]+/).*\n(owner \w+: |resourceVersion unchanged is true)`),
-		"An empty value equals none. Inside an atomic list of a built-in kind, kube-apiserver counts it as a change, and gives the list to the writer."}},
+	{regexp.MustCompile(lastSendsEmpty.String() + `|("\d+\.\d+(Gi)?"|:\d\d\.5\+).*\n$`), intended{regexp.MustCompile(`^(PUT|PATCH) /(api/|apis/[\w.]+/).*\n(owner \w+: |resourceVersion unchanged is true)`),
+		"An empty value equals none, and 0.5 equals 500m. In an atomic list of a built-in kind, kube-apiserver compares Go values, and gives the list to the writer."}},
 	{regexp.MustCompile(`(\[\{\}[,\]]|,\{\}\]|\]","value":\{\}|serviceaccounts.*"secrets|/flowcontrol.*conditions.*\n$)`), intended{regexp.MustCompile(`^(PUT|PATCH) /(api/|apis/[\w.]+/).*\nowner `),
 		"A list item without a key does not affect the owners of other fields. kube-apiserver stops tracking all of them."}},
 	{regexp.MustCompile(`/(secrets|configmaps).*:null`), intended{regexp.MustCompile(`/(secrets|configmaps)/.*\nresourceVersion unchanged is true`),
