@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"reflect"
+	"slices"
 	"strings"
 	"sync"
 
@@ -61,11 +63,24 @@ func (s *Scale) Apply(ctx context.Context, live *autoscalingv1.Scale, configurat
 	if len(live.ManagedFields) == 0 {
 		return nil, serverError("failed to create manager for existing fields: failed to convert live object (/; " + cause)
 	}
-	if scale, ok := out.(*autoscalingv1.Scale); ok && scale.Spec != live.Spec {
+	if scale, ok := out.(*autoscalingv1.Scale); ok && changedScale(*scale, *live, manager) {
 		namespace, _, _ := unstructured.NestedString(configuration, "metadata", "namespace")
 		return nil, serverError(fmt.Sprintf("failed to convert new object (%s/%s; %s", namespace, scale.Name, cause))
 	}
 	return out, err
+}
+
+// changedScale reports whether an apply has changed a Scale. An empty map or a null counts as a change, although only the time of the
+// manager's entry may show it.
+func changedScale(scale, live autoscalingv1.Scale, manager string) bool {
+	timed := func(e metav1.ManagedFieldsEntry) bool {
+		return e.Manager == manager && e.Operation == metav1.ManagedFieldsOperationApply && e.Subresource == subScale && e.Time != nil
+	}
+	if slices.ContainsFunc(scale.ManagedFields, timed) && !slices.ContainsFunc(live.ManagedFields, timed) {
+		return true
+	}
+	scale.TypeMeta, scale.ManagedFields = live.TypeMeta, live.ManagedFields
+	return !reflect.DeepEqual(scale, live)
 }
 
 // serverError is the response of kube-apiserver to an error that has no status of its own.
