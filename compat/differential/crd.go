@@ -288,14 +288,12 @@ func (b *customBuilder) scale(path, name string) oracle.Step {
 		step.Type, step.Body = mergePatch, jsonObject{"spec": spec}
 	default:
 		step.Type, step.Path = applyPatch, step.Path+pick(b.r, "", "&force=true")
-		if chance(b.r, 40) {
-			step.Edits = []oracle.Edit{{Path: "spec", Remove: true}}
-		}
 	}
 	if chance(b.r, 30) {
-		step.Edits = append(step.Edits, oracle.Edit{
-			Path: "metadata." + pick(b.r, "labels", "annotations"), Value: pick[any](b.r, nil, jsonObject{}, jsonObject{"a": "b"}),
-		})
+		step.Edits = []oracle.Edit{{Path: "metadata." + pick(b.r, "labels", "annotations"), Value: pick[any](b.r, nil, jsonObject{}, jsonObject{"a": "b"})}}
+		if step.Type == applyPatch && chance(b.r, 50) { // The change of the metadata is rejected, so the count is not written.
+			step.Edits = append(step.Edits, oracle.Edit{Path: "spec", Remove: true})
+		}
 	}
 	return step
 }
