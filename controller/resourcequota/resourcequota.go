@@ -34,7 +34,12 @@ type reconciler struct {
 	quotas *controller.Informer[*corev1.ResourceQuota]
 	now    func() *kind.Set
 	resync time.Duration
+	// watched has the count/ resources of Config.Kinds, whose deletions the controller sees.
+	watched map[corev1.ResourceName]bool
 }
+
+// pollInterval is how often a quota is recounted while it holds objects of a kind that is not watched, such as that of a CRD.
+const pollInterval = 2 * time.Second
 
 // New registers the controller with a manager.
 func New(m *controller.Manager, cfg Config) error {
@@ -56,9 +61,11 @@ func New(m *controller.Manager, cfg Config) error {
 	if cfg.Server != nil {
 		now = cfg.Server.Kinds
 	}
-	r := &reconciler{client: m.Client(), quotas: controller.InformerFor(m, kind.ResourceQuota), now: now, resync: cfg.Resync}
+	r := &reconciler{client: m.Client(), quotas: controller.InformerFor(m, kind.ResourceQuota), now: now, resync: cfg.Resync, watched: map[corev1.ResourceName]bool{}}
 	sources := []controller.Source{
-		controller.For(kind.ResourceQuota, controller.Where(limitsChanged)),
+		controller.For(kind.ResourceQuota, controller.Where(func(old, now *corev1.ResourceQuota) bool {
+			return limitsChanged(old, now) || r.polls(now) && !r.polls(old)
+		})),
 		controller.Watches(kind.Pod, func(p *corev1.Pod) []controller.Key { return r.of(p) }, controller.Where(func(old, now *corev1.Pod) bool {
 			return old != nil && (now == nil || controller.PodEnded(now) != controller.PodEnded(old) ||
 				(now.Spec.ActiveDeadlineSeconds == nil) != (old.Spec.ActiveDeadlineSeconds == nil)) // It has left the scope NotTerminating.
@@ -68,6 +75,7 @@ func New(m *controller.Manager, cfg Config) error {
 		})),
 	}
 	for _, k := range cfg.Kinds.Resources() {
+		r.watched[quota.CountName(k)] = true
 		if k.Namespaced && !k.Is(kind.Pod.Kind()) && !k.Is(kind.Service.Kind()) && !k.Is(kind.Event.Kind()) {
 			// Counting lists from the server, so the controller need not wait for this informer.
 			if err := m.Optionally(func() error {
@@ -89,6 +97,16 @@ func limitsChanged(old, now *corev1.ResourceQuota) bool {
 		!equality.Semantic.DeepEqual(old.Status.Hard, now.Status.Hard) // what was made before the server knew the limits was not charged
 }
 
+// polls reports whether a quota holds objects whose deletion the controller would not see.
+func (r *reconciler) polls(q *corev1.ResourceQuota) bool {
+	for name, used := range q.Status.Used {
+		if strings.HasPrefix(string(name), "count/") && !r.watched[name] && used.Sign() > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // gone lets deletions through: what is added was charged by the server.
 func gone(_, now kind.Instance) bool { return now == nil }
 
@@ -103,9 +121,10 @@ func (r *reconciler) of(obj kind.Instance) []controller.Key {
 
 // Reconcile implements controller.Reconciler.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
-	q, ok := r.quotas.Get(key.Namespace, key.Name)
-	if !ok || q.DeletionTimestamp != nil {
-		return controller.Result{}, nil
+	// The informer may not yet have the charge for an object that is already deleted, and that charge would cause no further count.
+	q, err := client.For(r.client, kind.ResourceQuota).Get(ctx, key.Namespace, key.Name)
+	if err != nil || q.DeletionTimestamp != nil {
+		return controller.Result{}, client.IgnoreNotFound(err)
 	}
 	used := corev1.ResourceList{}
 	for name := range q.Spec.Hard {
@@ -135,6 +154,9 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		if err := r.quotas.WaitWrite(ctx, out); err != nil {
 			return controller.Result{}, err
 		}
+	}
+	if r.polls(q) {
+		return controller.Result{RequeueAfter: min(pollInterval, r.resync)}, uncounted
 	}
 	return controller.Result{RequeueAfter: r.resync}, uncounted
 }

@@ -28,6 +28,11 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func start(t *testing.T) *controllertest.ControlPlane {
+	return startWith(t, builtin.Kinds())
+}
+
+// startWith starts a controller that knows these kinds from the start, and learns the others from the server.
+func startWith(t *testing.T, known []*kind.Kind, options ...controllertest.Option) *controllertest.ControlPlane {
 	var cp *controllertest.ControlPlane
 	charge := admission.Plugin{Name: "ResourceQuota", Validate: func(ctx context.Context, r *admission.Request) error {
 		if !r.Kind.Namespaced {
@@ -35,10 +40,10 @@ func start(t *testing.T) *controllertest.ControlPlane {
 		}
 		return builtin.Quotas(cp.Client).Validate(ctx, r)
 	}}
-	cp = controllertest.New(t, controllertest.Timeout(24*time.Hour), controllertest.Admission(charge))
-	kinds, err := kind.NewSet(builtin.Kinds()...)
+	cp = controllertest.New(t, append(options, controllertest.Timeout(24*time.Hour), controllertest.Admission(charge))...)
+	kinds, err := kind.NewSet(known...)
 	require.NoError(t, err)
-	require.NoError(t, resourcequota.New(cp.Manager, resourcequota.Config{Kinds: kinds}))
+	require.NoError(t, resourcequota.New(cp.Manager, resourcequota.Config{Kinds: kinds, Server: cp.Server}))
 	cp.Start()
 	return cp
 }
@@ -124,6 +129,42 @@ func TestAllKindsAreGivenBack(t *testing.T) {
 		controllertest.Delete(cp, kind.Lease, "default", "x")
 		controllertest.Delete(cp, kind.ResourceQuota, "default", "x")
 		require.Equal(t, "count/leases.coordination.k8s.io 0/1, count/replicasets.apps 0/1, replicationcontrollers 0/1, resourcequotas 1/2", used(cp, "q"))
+	})
+}
+
+const (
+	leaseQuota = "{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {count/leases.coordination.k8s.io: 1}}}"
+	lease      = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: x}}"
+)
+
+// TestLaterKindsAreReleased has Leases stand for a custom resource, which the controller does not know when it starts.
+func TestLaterKindsAreReleased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := startWith(t, slices.DeleteFunc(slices.Clone(builtin.Kinds()), func(k *kind.Kind) bool { return k.Is(kind.Lease.Kind()) }))
+		cp.Apply(leaseQuota)
+		for range 2 {
+			require.Equal(t, "count/leases.coordination.k8s.io 0/1", used(cp, "q"))
+			cp.Apply(lease)
+			<-time.After(time.Minute)
+			require.Equal(t, "count/leases.coordination.k8s.io 1/1", used(cp, "q"))
+			controllertest.Delete(cp, kind.Lease, "default", "x")
+			<-time.After(3 * time.Second)
+		}
+		require.Equal(t, "count/leases.coordination.k8s.io 0/1", used(cp, "q"))
+	})
+}
+
+// TestDeletionIsSeenBeforeCharge has informers lag, so that a deletion may arrive before the quota's charge for the object.
+func TestDeletionIsSeenBeforeCharge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := startWith(t, builtin.Kinds(), controllertest.Remote(time.Second))
+		cp.Apply(leaseQuota)
+		for range 30 {
+			<-time.After(5 * time.Second)
+			require.Equal(t, "count/leases.coordination.k8s.io 0/1", used(cp, "q"))
+			cp.Apply(lease)
+			controllertest.Delete(cp, kind.Lease, "default", "x")
+		}
 	})
 }
 
