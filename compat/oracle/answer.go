@@ -147,9 +147,5 @@ func compare(name, at string, want, got any, found *[]difference) {
 
 // byManager sorts entries of managedFields by who has written what.
 func byManager(entries []any) []any {
-	who := func(entry any) string {
-		e, _ := entry.(map[string]any)
-		return text([]any{e["manager"], e["operation"], e["subresource"], e["apiVersion"]})
-	}
-	return slices.SortedStableFunc(slices.Values(entries), func(a, b any) int { return strings.Compare(who(a), who(b)) })
+	return slices.SortedStableFunc(slices.Values(entries), func(a, b any) int { return strings.Compare(ownerOf(a), ownerOf(b)) })
 }
