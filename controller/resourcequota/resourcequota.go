@@ -34,7 +34,7 @@ type reconciler struct {
 	quotas *controller.Informer[*corev1.ResourceQuota]
 	now    func() *kind.Set
 	resync time.Duration
-	// watched has the count/ resources of Config.Kinds, whose deletions the controller sees.
+	// watched has the count/ resources of Config.Kinds, which are not polled. Of those, only deleted Events wait for the resync.
 	watched map[corev1.ResourceName]bool
 }
 
