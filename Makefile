@@ -8,7 +8,7 @@ check:
 	@unformatted=$$(gofmt -l .) && test -z "$$unformatted" || { printf 'not formatted, run gofmt -w:\n%s\n' "$$unformatted"; exit 1; }
 	go run ./.ci/exports
 	go vet ./...
-	go test . ./internal/layers ./internal/manual
+	go test . ./internal/tests/layers ./internal/tests/manual
 
 # The tests of the library and the nested modules. Tests that need root or a missing program are skipped.
 test:

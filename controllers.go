@@ -43,8 +43,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
 	"github.com/keelson-dev/keelson/internal/assembly"
+	"github.com/keelson-dev/keelson/internal/kubernetes/schedsim"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/schedsim"
 )
 
 // Controllers implements assembly.Extension. A controller needs every resource that it reads: one that saw no pods or nodes,

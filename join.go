@@ -20,8 +20,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/internal/hostnet"
-	"github.com/keelson-dev/keelson/internal/kubeletauth"
-	"github.com/keelson-dev/keelson/internal/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/node/kubeletauth"
+	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/runtime/process"

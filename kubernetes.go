@@ -10,10 +10,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/embeddednet"
+	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/hostnet"
-	"github.com/keelson-dev/keelson/internal/systemobjects"
+	"github.com/keelson-dev/keelson/internal/kubernetes/embeddednet"
 )
 
 // kubernetes is the assembly.Extension that adds the rest of Kubernetes to package controlplane. It is a type of its own so

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/staticpod"
+	"github.com/keelson-dev/keelson/internal/node/staticpod"
 	"github.com/keelson-dev/keelson/kubelet"
 )
 

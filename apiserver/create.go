@@ -20,9 +20,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/internal/twins"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/seeded"
-	"github.com/keelson-dev/keelson/internal/twins"
 )
 
 // Names made from generateName: a base of at most maxNameBase characters and randomSuffix random ones.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/fieldmanager"
+	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
-	"github.com/keelson-dev/keelson/internal/objectmeta"
 )
 
 // manager is who the managed fields say has written. A caller in this process that names nobody is known by the last part of

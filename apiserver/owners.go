@@ -3,7 +3,7 @@ package apiserver
 import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/objectmeta"
+	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 )
 
 // When duplicate owner references were found.

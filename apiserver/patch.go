@@ -23,8 +23,8 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	kjsonpatch "github.com/keelson-dev/keelson/apiserver/internal/jsonpatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	kjsonpatch "github.com/keelson-dev/keelson/internal/jsonpatch"
 )
 
 // maxPatchOperations bounds a JSON patch, as kube-apiserver does.

@@ -7,8 +7,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
 )
 
 // maxPlainKey is the longest key that fits into the 1,024 characters that YAML allows, with its quotes and however it is escaped.

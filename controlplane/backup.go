@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/backup"
+	"github.com/keelson-dev/keelson/internal/cluster/backup"
 	"github.com/keelson-dev/keelson/store"
 )
 

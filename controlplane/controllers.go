@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/garbage"
 	"github.com/keelson-dev/keelson/controller/namespace"
 	"github.com/keelson-dev/keelson/internal/assembly"
-	"github.com/keelson-dev/keelson/internal/clusterpki"
-	"github.com/keelson-dev/keelson/internal/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 

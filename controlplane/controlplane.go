@@ -16,9 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agents"
 	"github.com/keelson-dev/keelson/internal/assembly"
-	"github.com/keelson-dev/keelson/internal/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
 )

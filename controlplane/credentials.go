@@ -11,8 +11,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/clusterpki"
-	"github.com/keelson-dev/keelson/internal/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 )
 
 // errNoAddress is returned by the methods that need the HTTPS API.

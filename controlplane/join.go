@@ -17,11 +17,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/keelson-dev/keelson/internal/backup"
+	"github.com/keelson-dev/keelson/internal/cluster/backup"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/hostnet"
-	"github.com/keelson-dev/keelson/internal/membership"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/systemobjects"
 	"github.com/keelson-dev/keelson/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/store"
 )
 

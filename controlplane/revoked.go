@@ -5,7 +5,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
-	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 )
 
 // denyRevoked denies everything to the holder of a revoked certificate. The API server does not authenticate such a user,

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 )
 
 // CARotation is one step of a rotation of the cluster CA.

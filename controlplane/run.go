@@ -12,8 +12,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/backup"
-	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/backup"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"

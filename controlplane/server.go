@@ -22,10 +22,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz/guard"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
-	"github.com/keelson-dev/keelson/internal/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/systemobjects"
 )
 
 // listen loads the certificates and opens the listener of the HTTPS API.

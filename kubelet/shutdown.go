@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/internal/logind"
+	"github.com/keelson-dev/keelson/kubelet/internal/logind"
 )
 
 // reportTime follows Config.ShutdownGracePeriod: pods that used all their time are killed then, and their status is written.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
-	"github.com/keelson-dev/keelson/internal/staticpod"
+	"github.com/keelson-dev/keelson/internal/node/staticpod"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )

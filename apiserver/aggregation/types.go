@@ -5,7 +5,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/protobuf"
+	"github.com/keelson-dev/keelson/apiserver/internal/protobuf"
 )
 
 // Group and Version are where APIServices are served: apiregistration.k8s.io/v1.

@@ -14,9 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonpath"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/gonames"
-	"github.com/keelson-dev/keelson/internal/jsonpath"
 )
 
 func paramKind(k *admissionv1.ParamKind) string {

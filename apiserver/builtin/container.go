@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/internal/gonames"
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
 )
 
 // podScope is what the parts of one pod spec are checked against.

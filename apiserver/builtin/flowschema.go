@@ -9,8 +9,8 @@ import (
 	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/gonames"
 )
 
 // maxPrecedence is the highest number that a schema may have. Source: k8s.io/api, flowcontrol/v1.

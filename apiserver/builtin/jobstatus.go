@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/internal/gonames"
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
 )
 
 func jobHas(j *batchv1.Job, t batchv1.JobConditionType) bool {

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/internal/gonames"
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
 )
 
 // Bounds of jobs. Source: k8s.io/api, batch/v1.

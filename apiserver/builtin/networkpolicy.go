@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	netutils "k8s.io/utils/net"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/gonames"
 )
 
 func networkPolicies() behaviour[*networkingv1.NetworkPolicy] {

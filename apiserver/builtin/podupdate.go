@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/internal/gonames"
-	"github.com/keelson-dev/keelson/internal/twins"
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
+	"github.com/keelson-dev/keelson/apiserver/internal/twins"
 )
 
 // changeable is what an update of a pod may touch, as the error says it.

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/keelson-dev/keelson/internal/gonames"
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
 )
 
 // Bounds of names in security contexts. Source: kube-apiserver; sysctl.d(5); PATH_MAX of Linux.

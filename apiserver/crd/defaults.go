@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
 // applyDefaults fills in missing fields, and replaces null where the schema has a default and is not nullable.

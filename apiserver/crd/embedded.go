@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	kjson "sigs.k8s.io/json"
 
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
 // eachEmbedded visits the objects in v that are marked x-kubernetes-embedded-resource.

@@ -3,7 +3,7 @@ package crd
 import (
 	"strconv"
 
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
 // unchanged reports whether a value counts as unchanged for validation ratcheting (KEP-4008). The order of a map list does not

@@ -10,7 +10,7 @@ import (
 	"github.com/google/cel-go/common/types/traits"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
 // celList presents a list to CEL rules. Items are converted when they are read.

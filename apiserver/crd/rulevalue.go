@@ -11,7 +11,7 @@ import (
 	"k8s.io/kube-openapi/pkg/validation/strfmt"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
 // celValue presents a JSON value to CEL rules without copying it. A value that does not fit its schema, which ratcheting may have

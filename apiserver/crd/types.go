@@ -7,7 +7,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/protobuf"
+	"github.com/keelson-dev/keelson/apiserver/internal/protobuf"
 )
 
 // Group and Version are where definitions are served: apiextensions.k8s.io/v1.

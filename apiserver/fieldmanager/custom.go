@@ -7,9 +7,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
-	"github.com/keelson-dev/keelson/internal/objectmeta"
 )
 
 // customWrite is one write to a custom resource on the fast path, which has the same outcome as structured-merge-diff. It covers

@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/structured-merge-diff/v6/schema"
 	"sigs.k8s.io/structured-merge-diff/v6/value"
 
-	"github.com/keelson-dev/keelson/internal/twins"
+	"github.com/keelson-dev/keelson/apiserver/internal/twins"
 )
 
 // form is how values of a type are compared.

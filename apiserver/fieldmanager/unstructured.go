@@ -7,7 +7,7 @@ import (
 
 	"sigs.k8s.io/structured-merge-diff/v6/value"
 
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
 // missing stands for a field that is not there, as opposed to one that is null.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/gonames"
+	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
 )
 
 // mandatory names the FlowSchemas and the levels that are the same in every cluster: who repairs one is always served, and every request belongs

@@ -16,8 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	kjson "sigs.k8s.io/json"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 	"github.com/keelson-dev/keelson/apiserver/packed"
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
 )
 
 // ProtobufPrefix starts the envelope in which built-in kinds are stored and sent (a runtime.Unknown follows).

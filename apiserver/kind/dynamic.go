@@ -14,9 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	kjson "sigs.k8s.io/json"
 
-	"github.com/keelson-dev/keelson/internal/jsonvalue"
-	"github.com/keelson-dev/keelson/internal/objectmeta"
-	"github.com/keelson-dev/keelson/internal/twins"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
+	"github.com/keelson-dev/keelson/apiserver/internal/twins"
 )
 
 // Dynamic describes a kind that has no Go type: its objects are *unstructured.Unstructured, maps as JSON makes them. k gives the

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/keelson-dev/keelson/internal/twins"
+	"github.com/keelson-dev/keelson/apiserver/internal/twins"
 )
 
 // Instance is one object of some kind: any pointer to a struct that embeds metav1.TypeMeta and metav1.ObjectMeta.

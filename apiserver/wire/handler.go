@@ -24,10 +24,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
+	"github.com/keelson-dev/keelson/apiserver/internal/apimetrics"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
-	"github.com/keelson-dev/keelson/internal/apimetrics"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/internal/apimetrics"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/apimetrics"
 	"github.com/keelson-dev/keelson/internal/profiling"
 )
 

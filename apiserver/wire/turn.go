@@ -13,7 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/flow"
-	"github.com/keelson-dev/keelson/internal/apimetrics"
+	"github.com/keelson-dev/keelson/apiserver/internal/apimetrics"
 )
 
 const (

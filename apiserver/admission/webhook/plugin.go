@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission/review"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/hook"
+	"github.com/keelson-dev/keelson/apiserver/internal/apimetrics"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/apimetrics"
 )
 
 const pluginName = "AdmissionWebhooks"

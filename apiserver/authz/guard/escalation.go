@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/objectmeta"
 )
 
 // Escalation refuses a Role or ClusterRole with rights that its writer does not have, unless all lets them escalate the role, and a binding to a

@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 
+	kjsonpatch "github.com/keelson-dev/keelson/apiserver/internal/jsonpatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	kjsonpatch "github.com/keelson-dev/keelson/internal/jsonpatch"
 )
 
 const (

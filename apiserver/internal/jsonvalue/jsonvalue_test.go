@@ -1,0 +1,59 @@
+package jsonvalue_test
+
+import (
+	"encoding/json"
+	"math"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	kjson "sigs.k8s.io/json"
+
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
+)
+
+// FuzzCodec compares the package with the ones that it stands in for.
+func FuzzCodec(f *testing.F) {
+	for _, v := range []string{
+		`1`, `-0`, `01`, `+1`, `1.0`, `1e3`, `1e999`, `-`, `9223372036854775808`, `0x10`, `NaN`, `true`, `tru`, `null`, `nullx`, ``, `"a"`, `"a`, `"\`, `"\x"`,
+		`"a\"b\\"`, `"<é\u2028\ud800\n>"`, "\"\xff\"", "\"\n\"", "\"\x7f\"", `[]`, `[1,]`, `[,1]`, `[1 2]`, `[[1],[2,[3]],4]`, `{}`, `{"b":1,}`, `{"b" 1}`,
+		`{"b":1,"b":2}`, `{"b":1,"\u0062":2}`, ` { "z" : [ null ] , "b" : { } } `, `1}`, "1}\x00", "1\x00",
+	} {
+		f.Add([]byte(`{"a":`+v+`}`), []byte(`{"a":1}`))
+		f.Add([]byte(v), []byte(v))
+	}
+	f.Fuzz(func(t *testing.T, data, other []byte) {
+		var want map[string]any
+		problems, err := kjson.UnmarshalStrict(data, &want)
+		got := jsonvalue.DecodeObject(data)
+		if err != nil || len(problems) > 0 {
+			require.Nil(t, got)
+			return
+		}
+		if len(data) < 400 { // which cannot be nested too deeply
+			require.Equal(t, want, got)
+		}
+		text, err := json.Marshal(want)
+		require.NoError(t, err)
+		encoded, err := jsonvalue.Marshal(want)
+		require.NoError(t, err)
+		require.Equal(t, string(text), string(encoded))
+		if second := jsonvalue.DecodeObject(other); second != nil && want != nil {
+			require.Equal(t, reflect.DeepEqual(want, second), jsonvalue.Equal(want, second))
+		}
+	})
+}
+
+func TestUnusualValues(t *testing.T) {
+	cycle := map[string]any{}
+	cycle["self"] = cycle
+	for _, v := range []any{cycle, []any{math.NaN()}} {
+		_, err := jsonvalue.Marshal(v)
+		require.Error(t, err)
+	}
+	data, err := jsonvalue.Marshal(map[string]any{"a": []string{"x"}, "b": []any(nil), "c": 1})
+	require.NoError(t, err)
+	require.JSONEq(t, `{"a":["x"],"b":null,"c":1}`, string(data))
+	require.Nil(t, jsonvalue.DecodeObject([]byte(`{"a":`+strings.Repeat("[", 1<<20))))
+}

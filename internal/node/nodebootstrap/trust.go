@@ -1,0 +1,203 @@
+package nodebootstrap
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/certrotation"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+const (
+	trustInterval    = 30 * time.Second // between requests for the cluster's CAs
+	rotationInterval = 5 * time.Second  // the same during a rotation
+	syncTimeout      = time.Minute
+	probeTimeout     = 3 * time.Second // a start with a token waits this long to hear whether its certificate still works
+)
+
+// trust is the CAs that a node trusts. It is immutable.
+type trust struct {
+	bundle, former string              // as in the files
+	anchors        []*x509.Certificate // the issuing CA first
+	pool           *x509.CertPool
+}
+
+func newTrust(bundle, former string) *trust {
+	t := &trust{bundle: bundle, former: former, anchors: clusterpki.ParseCertificates([]byte(bundle)), pool: x509.NewCertPool()}
+	for _, cert := range t.anchors {
+		t.pool.AddCert(cert)
+	}
+	return t
+}
+
+// knows reports whether the cluster has or had a CA with the hash.
+func (t *trust) knows(hash string) bool {
+	hashes := strings.Fields(t.former)
+	for _, cert := range t.anchors {
+		hashes = append(hashes, pki.KeyHash(cert))
+	}
+	return len(t.anchors) > 0 && slices.Contains(hashes, strings.ToLower(hash))
+}
+
+// issuerOf returns the trusted CA that signed a certificate, or nil.
+func (t *trust) issuerOf(c *certrotation.Certificate) *x509.Certificate {
+	if cert, err := c.Certificate(); err == nil {
+		for _, ca := range t.anchors {
+			if cert.Leaf.CheckSignatureFrom(ca) == nil {
+				return ca
+			}
+		}
+	}
+	return nil
+}
+
+// Roots returns the CAs that are trusted now. The pool must not be changed.
+func (id *Identity) Roots() *x509.CertPool { return id.trust.Load().pool }
+
+// savedTrust returns what the files hold, which has no anchors if they are missing or corrupt.
+func (id *Identity) savedTrust() *trust {
+	bundle, _ := id.dir.ReadFile(caFile)
+	former, _ := id.dir.ReadFile(formerFile)
+	return newTrust(string(bundle), string(former))
+}
+
+func (id *Identity) saveTrust(t *trust) error {
+	if t.former != "" { // first, so that Config.CAHash is always in one of the files
+		if err := files.Replace(id.dir, formerFile, []byte(t.former), 0o600); err != nil {
+			return err
+		}
+	}
+	return files.Replace(id.dir, caFile, []byte(t.bundle), 0o600)
+}
+
+// fetchTrust asks a verified control plane for its CAs, and tells it the hash of the serving certificate's CA.
+func (id *Identity) fetchTrust(ctx context.Context, c client.Client, serving string) (*trust, error) {
+	m, err := client.For(c, kind.ConfigMap).Get(ctx, metav1.NamespacePublic, clusterpki.TrustName+serving)
+	switch {
+	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err): // an earlier release, which has one CA
+		return id.trust.Load(), nil
+	case err != nil:
+		return nil, err
+	}
+	t := newTrust(m.Data[clusterpki.TrustAnchors], m.Data[clusterpki.TrustFormer])
+	if len(t.anchors) == 0 {
+		return nil, errors.New("the control plane sent no CA")
+	}
+	return t, nil
+}
+
+// discoverTrust verifies the cluster by one CA, and then trusts all that it names.
+func (id *Identity) discoverTrust(ctx context.Context) error {
+	ca, err := id.discover(ctx)
+	if err != nil {
+		return err
+	}
+	id.trust.Store(newTrust(string(encodeCA(ca)), ""))
+	return id.completeTrust(ctx)
+}
+
+// completeTrust verifies the cluster by the CAs that are trusted now, and then trusts those that it names.
+func (id *Identity) completeTrust(ctx context.Context) error {
+	c, err := id.connect(https.Config{})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	t, err := id.fetchTrust(ctx, c, "")
+	switch {
+	case apierrors.IsUnauthorized(err): // an earlier release
+	case err != nil:
+		return fmt.Errorf("verify the cluster by its CA %s: %w", pki.KeyHash(id.trust.Load().anchors[0]), err)
+	default:
+		id.trust.Store(t)
+	}
+	return nil
+}
+
+// rejected reports whether a control plane says that the client certificate is revoked or from a retired CA.
+func (id *Identity) rejected(ctx context.Context) bool {
+	c, err := id.connect(https.Config{Certificate: id.own.Certificate})
+	if err != nil {
+		return false
+	}
+	defer func() { _ = c.Close() }()
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, err = id.fetchTrust(ctx, c, id.servingCA())
+	return apierrors.IsUnauthorized(err)
+}
+
+func (id *Identity) servingCA() string {
+	if ca := id.trust.Load().issuerOf(id.serving); ca != nil {
+		return pki.KeyHash(ca)
+	}
+	return ""
+}
+
+// followTrust follows renewals and rotations of the cluster's CA.
+func (id *Identity) followTrust(ctx context.Context) error {
+	failures := rungroup.NewFailures(id.cfg.Logger)
+	for {
+		err := id.syncTrust(ctx)
+		if apierrors.IsUnauthorized(err) {
+			err = fmt.Errorf("%w: restart with a new token from %s", err, id.cfg.Joiner.TokenSource)
+		}
+		if ctx.Err() == nil {
+			failures.Report("following the cluster's CA", err)
+		}
+		interval := trustInterval
+		if len(id.trust.Load().anchors) > 1 {
+			interval = rotationInterval
+		}
+		if cert, err := id.own.Certificate(); err == nil {
+			interval = min(interval, max(certrotation.Lifetime(cert.Leaf)/10, time.Second))
+		}
+		if !rungroup.Sleep(ctx, interval) {
+			return nil
+		}
+	}
+}
+
+// syncTrust saves the cluster's CAs, and then replaces the certificates that are not from the issuing one.
+func (id *Identity) syncTrust(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	reported := id.servingCA()
+	t, err := id.fetchTrust(ctx, id.Client, reported)
+	if err != nil {
+		return err
+	}
+	if old := id.trust.Load(); t.bundle != old.bundle || t.former != old.former {
+		if err := id.saveTrust(t); err != nil {
+			return err
+		}
+		id.trust.Store(t)
+	}
+	renewed := false
+	for _, c := range []*certrotation.Certificate{id.serving, id.own} {
+		if t.issuerOf(c) != t.anchors[0] {
+			if err := c.Obtain(ctx, id.Client); err != nil {
+				return err
+			}
+			renewed = true
+		}
+	}
+	if renewed || id.servingCA() != reported { // the control plane waits to hear of it
+		_, err = id.fetchTrust(ctx, id.Client, id.servingCA())
+	}
+	return err
+}

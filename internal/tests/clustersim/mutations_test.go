@@ -1,0 +1,96 @@
+package clustersim_test
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+var runMutations = flag.Bool("mutations", false, "check that the simulation finds known bugs (compiles the cluster once for each)")
+
+// mutation puts a fixed bug back, in a build with go test -overlay.
+type mutation struct {
+	name    string
+	edits   []edit
+	failure string // part of the failure that the simulation must report
+}
+
+// edit replaces text that occurs exactly once in a file of the module.
+type edit struct{ file, old, new string }
+
+var mutations = []mutation{
+	{
+		name:    "a full quota prevents a start",
+		failure: "exceeded quota",
+		edits: []edit{
+			{"internal/cluster/systemobjects/write.go", "if err == nil && !found {", "if err == nil {"},
+			{"internal/cluster/systemobjects/reconciler.go", `isNew && r.cfg.Store.Name() == "" && r.refused == nil`, "r.refused == nil"},
+		},
+	},
+	{
+		name:    "watches stay on a member without quorum",
+		failure: "is not ready and deaf",
+		edits: []edit{
+			{"apiserver/quorum.go", "end(noQuorum(st.Name()))", ""},
+			{"apiserver/client/https/failover.go", "if m.detached {", "if true {"},
+		},
+	},
+	{
+		name:    "the kubelet leaks the informers of deleted pods",
+		failure: "kubelet.(*objects).open",
+		edits: []edit{
+			{"kubelet/worker.go", "defer k.objects.use(w.uid, nil)", ""},
+			{"kubelet/objects.go", "if d.terminating() || d.over() {", "if false {"},
+		},
+	},
+}
+
+// TestMutations always checks that the edits still apply. With -mutations, it checks that the simulation finds each bug.
+func TestMutations(t *testing.T) {
+	for _, m := range mutations {
+		t.Run(m.name, func(t *testing.T) {
+			overlay := m.overlay(t)
+			if !*runMutations {
+				return
+			}
+			binary := filepath.Join(t.TempDir(), "simulation.test")
+			out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binary, ".").CombinedOutput()
+			require.NoError(t, err, "%s", out)
+			for seed := 1; seed <= 200; seed++ {
+				out, err := exec.CommandContext(t.Context(), binary, "-test.run=TestSimulation", "-seeds=1", fmt.Sprint("-seed=", seed)).CombinedOutput()
+				if failure, _, _ := strings.Cut(string(out), "timeline"); err != nil && strings.Contains(failure, m.failure) {
+					t.Log(failure)
+					return
+				}
+			}
+			t.Errorf("no seed failed with %q", m.failure)
+		})
+	}
+}
+
+// overlay writes the edited files, and returns the path of the overlay that lists them.
+func (m mutation) overlay(t *testing.T) string {
+	dir, replace := t.TempDir(), map[string]string{}
+	for i, e := range m.edits {
+		original, err := filepath.Abs(filepath.Join("..", "..", "..", e.file))
+		require.NoError(t, err)
+		text, err := os.ReadFile(original)
+		require.NoError(t, err)
+		require.Equal(t, 1, strings.Count(string(text), e.old), "%s must contain %q once; update the mutation to match the code", e.file, e.old)
+		require.NotContains(t, replace, original, "a mutation can edit each file only once")
+		replace[original] = filepath.Join(dir, fmt.Sprint(i, ".go"))
+		require.NoError(t, os.WriteFile(replace[original], []byte(strings.Replace(string(text), e.old, e.new, 1)), 0o600))
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	require.NoError(t, err)
+	path := filepath.Join(dir, "overlay.json")
+	require.NoError(t, os.WriteFile(path, overlay, 0o600))
+	return path
+}

@@ -1,0 +1,152 @@
+package layers_test
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// directAccess lists, by reason, the code that may write files or remove trees without internal/files. An entry is a package
+// with those below it, or "package:function".
+var directAccess = map[string][]string{
+	"it implements durable writes itself":         {"internal/files", "store", "internal/cluster/backup:publish"},
+	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/netsysctl"},
+	"logs: readers skip damaged lines":            {"kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
+	"empty files: locks and mount points":         {"kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir"},
+	"in a container's own mount namespace":        {"runtime/process:target", "runtime/process:mirrorEntry"},
+	"written again at every start":                {"examples/orchestrator:printInvitation", "examples/orchestrator:serveDashboard"},
+	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteOwned", "kubelet/volume:file"},
+	"discarded at the next start if unreadable":   {"runtime/process:writeFile"},
+	"examples that run no pods and mount nothing": {"examples/kvstore", "examples/operator", "examples/simulate", "examples/vms"},
+}
+
+// TestFilesAreWrittenAndRemovedSafely keeps new code from writing a file that a power cut leaves empty, and from removing a
+// tree across a mount point.
+func TestFilesAreWrittenAndRemovedSafely(t *testing.T) {
+	const root = "../../.."
+	used := map[string]bool{}
+	positions := token.NewFileSet()
+	require.NoError(t, filepath.WalkDir(root, func(file string, d fs.DirEntry, err error) error {
+		if err != nil || file == root {
+			return err
+		}
+		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || nestedModule(file)) {
+			return filepath.SkipDir
+		}
+		if !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
+			return nil
+		}
+		parsed, err := parser.ParseFile(positions, file, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		pkg := strings.TrimPrefix(path.Dir(filepath.ToSlash(file)), root)
+		pkg = strings.TrimPrefix(pkg, "/")
+		for _, call := range directCalls(parsed) {
+			if strings.HasSuffix(pkg, "test") && call.name != "RemoveAll" {
+				continue // what test kits write ends with the test, but they mount real volumes
+			}
+			if entry := exceptionFor(pkg, call.function); entry != "" {
+				used[entry] = true
+				continue
+			}
+			t.Errorf("%s: %s in %s:%s: use internal/files, or add it to directAccess if a power cut or a mount point cannot harm it",
+				positions.Position(call.at), call.name, pkg, call.function)
+		}
+		return nil
+	}))
+	for _, entries := range directAccess {
+		for _, entry := range entries {
+			if !used[entry] {
+				t.Errorf("directAccess: %q is no longer needed: remove it", entry)
+			}
+		}
+	}
+}
+
+func TestDirectCallsAreFound(t *testing.T) {
+	parsed, err := parser.ParseFile(token.NewFileSet(), "", `package p
+var remove = os.RemoveAll
+func f() {
+	files.RemoveAll(p); os.Remove(p); os.OpenFile(p, os.O_RDONLY|unix.O_NOFOLLOW, 0); pods.Create(ctx, pod)
+	k.root.WriteFile(p, nil, 0); root.Create(p); os.OpenFile(p, os.O_CREATE|os.O_WRONLY, 0); os.OpenFile(p, flags, 0)
+}`, 0)
+	require.NoError(t, err)
+	var found []string
+	for _, call := range directCalls(parsed) {
+		found = append(found, call.function+":"+call.name)
+	}
+	require.Equal(t, []string{":RemoveAll", "f:WriteFile", "f:Create", "f:OpenFile", "f:OpenFile"}, found)
+}
+
+func exceptionFor(pkg, function string) string {
+	for _, entries := range directAccess {
+		for _, entry := range entries {
+			if entry == pkg+":"+function || under(pkg, entry) {
+				return entry
+			}
+		}
+	}
+	return ""
+}
+
+// directCall is a use of a function of os, or a method of os.Root, that writes a file or removes a tree.
+type directCall struct {
+	name, function string
+	at             token.Pos
+}
+
+func directCalls(file *ast.File) []directCall {
+	var out []directCall
+	for _, decl := range file.Decls {
+		function := ""
+		if f, ok := decl.(*ast.FuncDecl); ok {
+			function = f.Name.Name
+		}
+		ast.Inspect(decl, func(n ast.Node) bool {
+			if name := directName(n); name != "" {
+				out = append(out, directCall{name, function, n.Pos()})
+			}
+			return true
+		})
+	}
+	return out
+}
+
+// directName goes by names alone, so that it also sees the files of other operating systems.
+func directName(n ast.Node) string {
+	switch n := n.(type) {
+	case *ast.SelectorExpr:
+		if x, ok := n.X.(*ast.Ident); ok && x.Name == "files" {
+			return ""
+		}
+		if slices.Contains([]string{"WriteFile", "CreateTemp", "CopyFS", "Rename", "RemoveAll"}, n.Sel.Name) {
+			return n.Sel.Name
+		}
+	case *ast.CallExpr:
+		f, ok := n.Fun.(*ast.SelectorExpr)
+		if ok && (f.Sel.Name == "Create" && len(n.Args) == 1 || f.Sel.Name == "OpenFile" && len(n.Args) == 3 && mayCreate(n.Args[1])) {
+			return f.Sel.Name
+		}
+	}
+	return ""
+}
+
+// mayCreate reports whether the flags of OpenFile may create, empty or extend a file.
+func mayCreate(flags ast.Expr) bool {
+	switch flags := flags.(type) {
+	case *ast.BinaryExpr:
+		return mayCreate(flags.X) || mayCreate(flags.Y)
+	case *ast.SelectorExpr:
+		return !strings.HasPrefix(flags.Sel.Name, "O_") || slices.Contains([]string{"O_CREATE", "O_CREAT", "O_TRUNC", "O_APPEND"}, flags.Sel.Name)
+	}
+	return true
+}

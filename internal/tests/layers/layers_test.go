@@ -1,0 +1,308 @@
+package layers_test
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+const module = "github.com/keelson-dev/keelson"
+
+// rule says what a package, and those below it that have no rule of their own, may import of this module.
+type rule struct {
+	pkg     string   // path inside the module; "" is the root package
+	may     []string // packages; with "/..." also those below
+	because string
+}
+
+var rules = []rule{
+	{"internal/tests/layers", nil, "it checks the others"},
+	{"internal/memnet", nil, "connections know nothing of what they carry"},
+	{"internal/memory", nil, "what is remembered is the business of who remembers it"},
+	{"internal/featuregates", nil, "a table of Kubernetes' gates"},
+	{"apiserver/internal/apimetrics", []string{"internal/featuregates"}, "it is told what to count"},
+	{"internal/tracing", nil, "it is told what to trace"},
+	{"internal/profiling", nil, "its callers authorize"},
+	{"internal/node/kubeletauth", []string{"apiserver/kind", "apiserver/client/...", "internal/cluster/clusterpki", "internal/memory"}, "it runs on any machine, and asks the API server"},
+	{"apiserver/internal/gonames", nil, "a way to write values knows no kinds"},
+	{"internal/servicecidr", nil, "a rule that the allocator and the controller share"},
+	{"internal/seeded", nil, "pure functions of a seed or the clock"},
+	{"apiserver/internal/twins", nil, "a comparison of any Go values"},
+	{"apiserver/internal/jsonvalue", nil, "any JSON value, whatever it describes"},
+	{"apiserver/internal/objectmeta", []string{"apiserver/internal/jsonvalue"}, "metadata is the same for all kinds"},
+	{"apiserver/internal/jsonpatch", nil, "a patch of any JSON document"},
+	{"apiserver/internal/jsonpath", nil, "a path into any JSON document"},
+	{"internal/tests/clockjump", nil, "it shifts a process's clock; only its tests know clusters"},
+	{"internal/crontab", nil, "a schedule knows no kinds"},
+	{"apiserver/internal/protobuf", nil, "an encoding of any Go structs"},
+	{"internal/csivolume", nil, "what drivers and claims are told of a volume, whoever tells it"},
+	{"internal/spdyclient", nil, "streams know nothing of what they carry"},
+	{"internal/files", nil, "a way to write files knows nothing of what is in them"},
+	{"internal/netsysctl", nil, "a setting of the kernel knows no cluster"},
+	{"internal/cluster/backup", []string{"store", "internal/cluster/clusterpki", "internal/rungroup"}, "a backup holds a store, whatever is in it"},
+	{"internal/tests/bugcorpus", nil, "it has only tests"},
+	{"internal/release", nil, "it reads only the build information"},
+	{"internal/cluster/membership", []string{"store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/cluster/clusterpki", "internal/rungroup"}, "a control plane joins before its API server exists"},
+	{"internal/rungroup", nil, "it runs components without knowing what they are"},
+	{"internal/hostnet", nil, "the machine's addresses do not depend on a cluster"},
+	{"internal/kubernetes/embeddednet", []string{"internal/rungroup"}, "it reserves addresses and knows no API objects"},
+	{"internal/cluster/clusterpki", []string{"store", "apiserver/authn/...", "internal/agentapi", "internal/certrotation", "internal/hostnet", "internal/rungroup"}, "keys are needed before the API server starts"},
+	{"internal/node/nodebootstrap", []string{"apiserver/kind", "apiserver/client/...", "apiserver/authn/pki", "controller", "controller/clusterinfo", "internal/certrotation", "internal/cluster/clusterpki", "internal/rungroup"}, "a node knows the cluster only through HTTPS"},
+	{"internal/cluster/systemobjects", []string{"store", "apiserver/kind", "apiserver/client/...", "apiserver/authz", "apiserver/builtin", "apiserver/wire", "controller", "controller/clusterinfo", "internal/cluster/clusterpki", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "built-in objects are written through a client, like any others"},
+	{"internal/certrotation", []string{"apiserver/kind", "apiserver/client"}, "certificates are requested through any client"},
+	{"internal/agentapi", nil, "agents and control planes both import these names"},
+	{"internal/cluster/agents", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate", "controller/clusterinfo", "scheduler", "internal/agentapi"}, "agents are supported through the extension points that applications have"},
+	{"internal/assembly", []string{"store", "apiserver/...", "controller", "scheduler", "internal/cluster/clusterpki", "internal/hostnet", "internal/rungroup", "internal/cluster/systemobjects"}, "control planes without pods import it"},
+	{"agent", []string{"apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/cluster/clusterpki", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
+	{"controlplane", []string{"store", "apiserver/...", "controller/...", "scheduler/...", "internal/..."}, "it runs no pods: the root package adds those"},
+	{"kubelet/internal/logind", nil, "a client of systemd-logind knows no pods"},
+	{"internal/node/staticpod", []string{"apiserver/kind", "apiserver/authz", "apiserver/builtin"}, "it validates manifests as the API server does, which the kubelet must not link"},
+	{"internal/kubernetes/schedsim", []string{"controller", "controller/cloud", "scheduler"}, "it connects two packages that must not import each other"},
+	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
+	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
+	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
+	{"store/internal/wal", []string{"store/internal/fault", "store/internal/filesystem"}, "a log store knows nothing of what is stored, and the store brings it"},
+	{"store/wal", []string{"store", "store/internal/wal"}, "the face of the log store that the store brings, in the store's terms"},
+	{"store/etcdapi", []string{"store", "store/etcdapi/transport"}, "an API over a Store, whatever the Store is used for"},
+	{"store/etcdapi/transport", nil, "a transport knows nothing of what it carries"},
+	{"store/concurrency", []string{"store"}, "locks know the store, and not who serves it"},
+	{"store/storetest", []string{"store", "watch"}, "a suite for stores"},
+	{"apiserver/packed", nil, "a way to store bytes knows no objects"},
+	{"apiserver/kind", []string{"apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "apiserver/internal/twins", "apiserver/packed"}, "the leaf that servers, clients and controllers share"},
+	{"apiserver/client", []string{"apiserver/kind"}, "the contract holds nothing of the server"},
+	{"apiserver/client/stream", []string{"apiserver/client", "internal/spdyclient"}, "the client's half of logs and exec"},
+	{"apiserver/client/https", []string{"internal/tracing", "apiserver/kind", "apiserver/client", "apiserver/client/stream"}, "a remote client links no server"},
+	{"apiserver/client/restconfig", []string{"apiserver/authn", "apiserver/client/https", "internal/memnet"}, "the adapter for client-go links no server"},
+	{"apiserver/authn", []string{"internal/memory"}, "who somebody is does not depend on what they ask for"},
+	{"apiserver/authn/pki", nil, "certificates know no cluster"},
+	{"apiserver/authn/serviceaccount", []string{"internal/memory", "apiserver/kind", "apiserver/client", "apiserver/authn"}, "tokens refer to objects, which any client can read"},
+	{"apiserver/authn/bootstrap", []string{"apiserver/kind", "apiserver/client", "apiserver/authn"}, "tokens are Secrets, which any client can read"},
+	{"apiserver/authn/oidc", []string{"apiserver/authn"}, "a provider knows no cluster"},
+	{"apiserver/authn/webhook", []string{"internal/memory", "apiserver/hook", "apiserver/authn"}, "the service is asked about tokens alone"},
+	{"apiserver/authz", []string{"internal/memory", "apiserver/hook", "apiserver/kind", "apiserver/client", "apiserver/authn"}, "a decision about attributes"},
+	{"apiserver/audit", []string{"apiserver/kind", "apiserver/authn", "apiserver/authz"}, "a record of requests, whoever carries them"},
+	{"apiserver/authz/guard", []string{"apiserver/internal/objectmeta", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission"}, "plugins that see to what an authorizer can't"},
+	{"apiserver/admission", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz"}, "plugins see requests, not the server"},
+	{"apiserver/quota", []string{"apiserver/kind"}, "what objects count for is the same for the server and for controllers"},
+	{"apiserver/flow", []string{"apiserver/internal/gonames", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission"}, "who is served first, whatever is served"},
+	{"apiserver/table", []string{"apiserver/kind"}, "columns of an object"},
+	{"apiserver/openapi", []string{"apiserver/kind"}, "schemas of a kind"},
+	{"apiserver/fieldmanager", []string{"apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "apiserver/internal/twins", "apiserver/kind", "apiserver/openapi"}, "who manages the fields of one object"},
+	{"apiserver/expr", nil, "an expression language knows no objects"},
+	{"apiserver/expr/device", []string{"apiserver/expr", "internal/memory"}, "what selects devices is the same for the server and for the scheduler"},
+	{"apiserver/hook", []string{"internal/tracing"}, "a way to the servers of others, whatever they are asked"},
+	{"apiserver/admission/internal/patching", []string{"apiserver/internal/jsonpatch", "apiserver/kind"}, "patches of any kind of object"},
+	{"apiserver/admission/review", []string{"apiserver/admission/internal/patching", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/expr"}, "requests as webhooks and policies see them"},
+	{"apiserver/admission/webhook", []string{"apiserver/internal/apimetrics", "apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/admission/review", "apiserver/hook"}, "a plugin like any other; imported only by who assembles a server"},
+	{"apiserver/admission/policy", []string{"apiserver/admission/internal/patching", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/admission/review", "apiserver/expr", "apiserver/fieldmanager", "apiserver/openapi"}, "a plugin like any other; imported only by who assembles a server"},
+	{"apiserver/crd", []string{"apiserver/internal/jsonpath", "apiserver/internal/jsonvalue", "apiserver/kind", "apiserver/client", "apiserver/expr", "apiserver/hook", "apiserver/internal/gonames", "apiserver/internal/protobuf"}, "definitions become kinds; the server is told by who assembles it"},
+	{"apiserver/nodeproxy", []string{"apiserver/kind", "apiserver/client", "apiserver/client/stream", "apiserver/authn", "internal/spdyclient"}, "a way to node agents"},
+	{"apiserver/wire", []string{"internal/tracing", "apiserver/internal/objectmeta", "internal/profiling", "internal/release", "apiserver/internal/apimetrics", "internal/memory", "apiserver/packed", "apiserver/audit", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/table", "apiserver/openapi", "apiserver/fieldmanager", "apiserver/flow", "apiserver/nodeproxy"}, "HTTP over the client contract; it never sees the server"},
+	{"apiserver/builtin", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/expr", "apiserver/expr/device", "apiserver/hook", "apiserver/quota", "internal/crontab", "apiserver/internal/gonames", "apiserver/internal/jsonpath", "internal/servicecidr", "apiserver/internal/twins"}, "behaviour of kinds; imported only by who assembles a server"},
+	{"apiserver", []string{"internal/tracing", "apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "internal/seeded", "internal/memory", "apiserver/internal/jsonpatch", "apiserver/internal/twins", "apiserver/packed", "apiserver/audit", "watch", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/fieldmanager", "apiserver/flow", "apiserver/wire", "apiserver/nodeproxy"}, "resources over the store; behaviour of kinds is passed in"},
+	{"controller", []string{"internal/tracing", "internal/seeded", "watch", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed", "internal/crontab", "internal/servicecidr"}, "all that controllers know of the cluster is a client.Client"},
+	{"controller/volumedriver", []string{"apiserver/kind", "apiserver/client", "controller", "internal/csivolume"}, "it speaks to drivers of volumes, and no other controller links them"},
+	{"controller/controllertest/assets", []string{"", "apiserver/...", "controller/...", "store", "store/etcdapi", "store/etcdapi/transport", "internal/memnet", "internal/featuregates", "internal/release"}, "programs that whole clusters and stores are made of"},
+	{"controller/controllertest/internal/explore", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "internal/seeded"}, "it sees any control plane through a client and an admission plugin"},
+	{"controller/controllertest/internal/gated", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/expr", "apiserver/expr/device", "internal/featuregates"}, "it wraps the strategies of any kinds"},
+	{"controller/controllertest/internal/runaway", []string{"apiserver/kind", "apiserver/client", "apiserver/admission"}, "an admission plugin for control planes in tests"},
+	{"apiserver/aggregation", []string{"apiserver/internal/protobuf", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/nodeproxy", "apiserver/wire"}, "other servers beside any front; the server is told by who assembles it"},
+	{"apiserver/usage/metrics", []string{"apiserver/kind"}, "kinds that are read through any client"},
+	{"apiserver/usage", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/wire", "apiserver/usage/metrics"}, "an API server of its own, over what node agents say"},
+	{"scheduler", []string{"internal/tracing", "controller", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/expr/device", "scheduler/..."}, "the scheduler runs on any machine, over any client"},
+	{"scheduler/devices", []string{"controller", "apiserver/expr/device"}, "a choice among objects, by their selectors; it asks nobody"},
+	{"kubelet", []string{"internal/profiling", "controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/netsysctl", "internal/certrotation", "internal/csivolume", "kubelet/internal/logind", "internal/memnet"}, "the node agent runs on any machine, over any client"},
+	{"proxy", []string{"controller", "apiserver/kind", "apiserver/client", "proxy/...", "internal/netsysctl"}, "the proxy runs on any machine, over any client"},
+	{"dashboard", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
+	{"runtime", []string{"runtime/...", "internal/spdyclient"}, "container runtimes know nothing of clusters"},
+	{"", []string{"controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/..."}, "the root assembles everything"},
+	{"examples", []string{"", "agent", "controlplane", "dashboard", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
+}
+
+// nowhere lists modules that must not be imported at all: Keelson replaces them.
+var nowhere = []string{"k8s.io/apiserver", "k8s.io/kubernetes", "k8s.io/kubectl", "sigs.k8s.io/controller-runtime", "go.etcd.io/etcd/client", "go.etcd.io/etcd/server"}
+
+// leaves lists heavy modules and the only packages that may import them.
+var leaves = map[string][]string{
+	"github.com/hashicorp/raft":              {"store"},
+	"go.etcd.io/bbolt":                       {"store"},
+	"go.etcd.io/etcd/api":                    {"store/etcdapi", "controller/controllertest/assets"},
+	"google.golang.org/grpc":                 {"store/etcdapi", "runtime", "kubelet", "controller/volumedriver", "internal/csivolume", "controller/controllertest/assets"},
+	"github.com/container-storage-interface": {"kubelet", "controller/volumedriver", "internal/csivolume"},
+	"k8s.io/client-go":                       {"controller/controllertest/managertest", "apiserver/client/restconfig"},
+	"k8s.io/cri-api":                         {"runtime", "kubelet", ""},
+	"k8s.io/streaming":                       {"kubelet/streaming"},
+	"github.com/moby/spdystream":             {"internal/spdyclient"},
+	"github.com/godbus/dbus":                 {"kubelet/internal/logind"},
+	"github.com/miekg/dns":                   {"proxy/dns"},
+	"sigs.k8s.io/knftables":                  {"proxy/nftables", "proxy/networkpolicy", "kubelet/podnetwork"},
+	"github.com/coreos/go-iptables":          {"proxy/iptables", "kubelet/podnetwork"},
+	"github.com/moby/ipvs":                   {"proxy/ipvs"},
+	"github.com/vishvananda/netlink":         {"proxy/ipvs", "proxy/nftables", "proxy/conntrack", "kubelet/podnetwork"},
+	"github.com/go-jose/go-jose":             {"apiserver/authn"},
+	"github.com/google/cel-go":               {"apiserver/expr", "apiserver/crd", "apiserver/admission/review", "apiserver/admission/policy", "controller/controllertest/assets/internal/authnconfig"},
+	"k8s.io/kube-openapi":                    {"apiserver/expr", "apiserver/openapi", "apiserver/wire", "apiserver/fieldmanager", "apiserver/crd", "apiserver/admission/policy"},
+}
+
+// imported is one import of one package.
+type imported struct {
+	pkg, path string
+	test      bool // in a _test.go file
+}
+
+func TestImports(t *testing.T) {
+	all := imports(t, "../../..")
+	require.NotEmpty(t, all)
+	for _, imp := range all {
+		checkOurs(t, imp)
+		checkTheirs(t, imp)
+	}
+}
+
+func TestEveryPackageHasADoc(t *testing.T) {
+	for _, pkg := range packages(t, "../../..") {
+		if strings.HasPrefix(pkg, "examples") {
+			continue // programs say what they are for in main.go
+		}
+		require.FileExists(t, filepath.Join("../../..", pkg, "doc.go"), "every package starts with what it is for")
+	}
+}
+
+func TestRulesMatter(t *testing.T) {
+	r, ok := ruleFor("scheduler/plugins")
+	require.True(t, ok)
+	require.False(t, r.allows("apiserver"), "a rule that allows everything checks nothing")
+	require.True(t, r.allows("scheduler"))
+}
+
+func checkOurs(t *testing.T, imp imported) {
+	target, ok := strings.CutPrefix(imp.path, module)
+	if !ok {
+		return
+	}
+	target = strings.TrimPrefix(target, "/")
+	if imp.test || strings.HasSuffix(imp.pkg, "test") {
+		return // tests and ...test packages are leaves: they may import anything
+	}
+	if strings.HasSuffix(target, "test") && !slices.Contains([]string{"examples/simulate", "controller/controllertest/assets"}, imp.pkg) { // these are for tests, too
+		t.Errorf("%q imports %q: ...test packages are for tests", imp.pkg, target)
+	}
+	r, ok := ruleFor(imp.pkg)
+	if !ok {
+		t.Errorf("package %q has no rule: add it to internal/tests/layers with a reason", imp.pkg)
+		return
+	}
+	if target == "internal/files" && !under(imp.pkg, "examples") {
+		return // the one way to write and remove files
+	}
+	if !r.allows(target) {
+		t.Errorf("%q must not import %q: %s", imp.pkg, target, r.because)
+	}
+}
+
+func checkTheirs(t *testing.T, imp imported) {
+	for _, m := range nowhere {
+		if under(imp.path, m) {
+			t.Errorf("%q imports %q: it belongs in a nested module (bench, compat), never in the library's go.mod", imp.pkg, imp.path)
+		}
+	}
+	if imp.test {
+		return
+	}
+	for m, homes := range leaves {
+		// raft-boltdb begins with raft's name: a plain prefix covers both.
+		if !strings.HasPrefix(imp.path, m) {
+			continue
+		}
+		if !slices.ContainsFunc(homes, func(h string) bool { return imp.pkg == h || h != "" && under(imp.pkg, h) }) && !strings.HasPrefix(imp.pkg, "examples") {
+			t.Errorf("%q imports %q: heavy dependencies live in %q only, so that other packages stay light", imp.pkg, imp.path, homes)
+		}
+	}
+}
+
+// ruleFor finds the rule of the longest path that covers pkg.
+func ruleFor(pkg string) (rule, bool) {
+	best, found := rule{}, false
+	for _, r := range rules {
+		if (r.pkg == pkg || r.pkg != "" && under(pkg, r.pkg)) && (!found || len(r.pkg) > len(best.pkg)) {
+			best, found = r, true
+		}
+	}
+	return best, found
+}
+
+func (r rule) allows(target string) bool {
+	return slices.ContainsFunc(r.may, func(m string) bool {
+		if base, ok := strings.CutSuffix(m, "/..."); ok {
+			return under(target, base)
+		}
+		return target == m
+	}) || r.pkg != "" && target == r.pkg
+}
+
+func under(p, base string) bool { return p == base || strings.HasPrefix(p, base+"/") }
+
+func packages(t *testing.T, root string) []string {
+	var out []string
+	for _, imp := range imports(t, root) {
+		if !slices.Contains(out, imp.pkg) {
+			out = append(out, imp.pkg)
+		}
+	}
+	return out
+}
+
+func imports(t *testing.T, root string) []imported {
+	t.Helper()
+	var out []imported
+	err := filepath.WalkDir(root, func(file string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		rel, err := filepath.Rel(root, file)
+		if err != nil {
+			return err
+		}
+		if d.IsDir() {
+			if rel != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || nestedModule(file)) {
+				return filepath.SkipDir
+			}
+			return nil
+		}
+		if !strings.HasSuffix(file, ".go") {
+			return nil
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ImportsOnly)
+		if err != nil {
+			return err
+		}
+		pkg := path.Dir(filepath.ToSlash(rel))
+		if pkg == "." {
+			pkg = ""
+		}
+		for _, s := range f.Imports {
+			p, err := strconv.Unquote(s.Path.Value)
+			if err != nil {
+				return err
+			}
+			out = append(out, imported{pkg, p, strings.HasSuffix(file, "_test.go")})
+		}
+		return nil
+	})
+	require.NoError(t, err)
+	return out
+}
+
+func nestedModule(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "go.mod"))
+	return err == nil
+}
