@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -38,17 +39,22 @@ func inGroup(group string, resources ...string) []string {
 	return out
 }
 
-// Kinds implements assembly.Extension.
-func (c kubernetes) Kinds() ([]*kind.Kind, bool) {
-	return append(builtin.KindsWith(builtin.Options{EmbeddedNetwork: c.cfg.EmbeddedNetwork}), crd.Type().Kind(), aggregation.Type().Kind()), true
+// builtins describes Kubernetes to the shared implementation.
+func (c *Config) builtins() cluster.Builtins {
+	kinds := builtin.KindsWith(builtin.Options{EmbeddedNetwork: c.EmbeddedNetwork})
+	b := cluster.Builtins{Kinds: append(kinds, crd.Type().Kind(), aggregation.Type().Kind())}
+	if c.EmbeddedNetwork {
+		b.Standalone = errEmbeddedNetwork
+	}
+	return b
 }
 
-// Check implements assembly.Extension.
-func (c kubernetes) Check() error {
-	errs := []error{c.cfg.checkServers(c.plane.Kinds)}
+// checkAPIs reports what cannot work with the selected kinds and controllers.
+func (c *Cluster) checkAPIs() error {
+	errs := []error{c.cfg.checkServers(c.core.Kinds)}
 	require := func(applies bool, feature string, resources ...string) {
 		if applies {
-			errs = append(errs, c.plane.Require(feature, resources...))
+			errs = append(errs, c.core.Require(feature, resources...))
 		}
 	}
 	for _, pair := range [][2]string{ // the API server reads the second to admit or act on the first
@@ -56,7 +62,7 @@ func (c kubernetes) Check() error {
 		{claims, storageClasses}, {"ingresses.networking.k8s.io", "ingressclasses.networking.k8s.io"},
 		{flowSchemas, priorityLevels}, {priorityLevels, flowSchemas},
 	} {
-		require(c.plane.Serves(pair[0]), "serving "+pair[0], pair[1])
+		require(c.core.Serves(pair[0]), "serving "+pair[0], pair[1])
 	}
 	require(len(c.cfg.APIServers) > 0, "APIServers", apiServices)
 	require(c.cfg.Proxy != nil, "Proxy", "services", endpointSlices, "nodes")
@@ -66,16 +72,16 @@ func (c kubernetes) Check() error {
 	}
 	if c.cfg.BuiltinControllers != nil {
 		for _, b := range c.configuredControllers() {
-			errs = append(errs, c.plane.RequireControllers("this Config", b.Name))
+			errs = append(errs, c.core.RequireControllers("this Config", b.Name))
 		}
 	}
 	if w := c.cfg.Scheduler.Workload; c.cfg.Without&Scheduler == 0 && w.Units == nil {
-		require(len(c.cfg.Stages) > 0 || c.plane.Serves("pods"), "the scheduler (see Without)", "pods", "nodes")
+		require(len(c.cfg.Stages) > 0 || c.core.Serves("pods"), "the scheduler (see Without)", "pods", "nodes")
 	}
 	if c.schedulesPods() {
 		for _, p := range plugins.Default() {
 			own, needs := pluginAPIs(p)
-			require(c.plane.Serves(own...), "the scheduler plugin "+p.Name(), needs...)
+			require(c.core.Serves(own...), "the scheduler plugin "+p.Name(), needs...)
 		}
 	}
 	return errors.Join(errs...)
@@ -83,25 +89,30 @@ func (c kubernetes) Check() error {
 
 // checkKubelets reports what a feature that runs kubelets lacks.
 func (c *Cluster) checkKubelets(feature string, more ...string) error {
-	return c.plane.Require(feature, append([]string{"pods", "nodes", "services", "configmaps", "secrets"}, more...)...)
+	return c.core.Require(feature, append([]string{"pods", "nodes", "services", "configmaps", "secrets"}, more...)...)
 }
 
 func (c *Cluster) schedulesPods() bool {
 	units := c.cfg.Scheduler.Workload.Units
-	return c.cfg.Without&Scheduler == 0 && c.plane.Serves("pods") && (units == nil || units.Is(kind.Pod.Kind()))
+	return c.cfg.Without&Scheduler == 0 && c.core.Serves("pods") && (units == nil || units.Is(kind.Pod.Kind()))
 }
 
-// SchedulerPlugins implements assembly.Extension. A plugin for pods is left out with the resources that it is about.
-func (c kubernetes) SchedulerPlugins() []scheduler.Plugin {
-	if w := c.cfg.Scheduler.Workload; c.cfg.Without&Scheduler != 0 || w.Units == nil && w.Targets == nil && !c.plane.Serves("pods") {
+// selectScheduler turns the scheduler on, if it has something to schedule.
+func (c *Cluster) selectScheduler() error {
+	if w := c.cfg.Scheduler.Workload; c.cfg.Without&Scheduler != 0 || w.Units == nil && w.Targets == nil && !c.core.Serves("pods") {
 		return nil
 	}
+	return c.core.SelectScheduler(c.schedulerPlugins)
+}
+
+// schedulerPlugins returns the default plugins. A plugin for pods is left out with the resources that it is about.
+func (c *Cluster) schedulerPlugins() []scheduler.Plugin {
 	return slices.DeleteFunc(plugins.Default(), func(p scheduler.Plugin) bool {
-		if preemption, ok := p.(*plugins.Preemption); ok && !c.plane.Serves(disruptionBudgets) {
+		if preemption, ok := p.(*plugins.Preemption); ok && !c.core.Serves(disruptionBudgets) {
 			preemption.Budgets = func() []*policyv1.PodDisruptionBudget { return nil }
 		}
 		own, _ := pluginAPIs(p)
-		return !c.plane.Serves(own...)
+		return !c.core.Serves(own...)
 	})
 }
 

@@ -15,11 +15,11 @@ import (
 func (c *Cluster) addAutoscaler(m *controller.Manager) error {
 	cfg := c.cfg.PodAutoscaler
 	if cfg.Kinds == nil {
-		cfg.Kinds = c.plane.Server.Kinds
+		cfg.Kinds = c.core.Server.Kinds
 	}
-	usage := resourceMetrics{Client: c.usage, local: m.Client(), kinds: c.plane.Server.Kinds}
+	usage := resourceMetrics{Client: c.usage, local: m.Client(), kinds: c.core.Server.Kinds}
 	if aggregator := c.aggregation; aggregator != nil {
-		api := podautoscaler.API{Kinds: c.plane.Server.Kinds, Get: func(ctx context.Context, path string) ([]byte, error) {
+		api := podautoscaler.API{Kinds: c.core.Server.Kinds, Get: func(ctx context.Context, path string) ([]byte, error) {
 			return aggregator.Get(ctx, authn.System("horizontal-pod-autoscaler"), path)
 		}}
 		usage.aggregator, usage.aggregated = aggregator, api.Usage()

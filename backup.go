@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/cluster/backup"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -17,7 +18,7 @@ type (
 
 // Backup writes a consistent backup of the running cluster; see [controlplane.ControlPlane.Backup].
 func (c *Cluster) Backup(ctx context.Context, w io.Writer, options BackupOptions) error {
-	return c.core.Backup(ctx, w, options)
+	return c.core.Backup(ctx, w, backup.Options(options))
 }
 
 // VerifyBackup reads a whole backup and writes nothing; see [controlplane.VerifyBackup].

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,8 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/usage"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
-	"github.com/keelson-dev/keelson/internal/assembly"
-	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
+	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/kubernetes/embeddednet"
 	"github.com/keelson-dev/keelson/internal/memnet"
 	"github.com/keelson-dev/keelson/proxy/dns"
@@ -38,20 +36,17 @@ var ErrStopped = controlplane.ErrStopped
 
 // Cluster is a control plane and whatever else its Config names. Make it with New and run it with Run.
 type Cluster struct {
-	cfg   Config
-	core  *controlplane.ControlPlane
-	plane *assembly.Plane // what core has opened
-	log   *zap.Logger
+	cfg  Config
+	core *cluster.Core
+	log  *zap.Logger
 
 	// Set by Run before the cluster is ready, and not changed afterwards.
-	dir         string                     // DataDir or a temporary one
-	network     *embeddednet.Network       // nil without the embedded network
-	storedCIDRs systemobjects.ServiceCIDRs // the Service CIDRs that the store had at the start
-	hooks       *hook.Caller               // to conversion and admission webhooks
-	custom      *crd.Kinds                 // nil without CRDs
-	aggregation *aggregation.Controller    // nil without an HTTPS API or APIServices
+	dir         string                  // DataDir or a temporary one
+	network     *embeddednet.Network    // nil without the embedded network
+	hooks       *hook.Caller            // to conversion and admission webhooks
+	custom      *crd.Kinds              // nil without CRDs
+	aggregation *aggregation.Controller // nil without an HTTPS API or APIServices
 	usage       *usage.Server
-	parts       *parts
 	retired     map[string]*retired // by name: nodes of an earlier start that Config.Nodes has no more
 
 	dns      atomic.Pointer[dns.Server] // nil without DNS
@@ -64,13 +59,14 @@ func New(cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{cfg: cfg, plane: &assembly.Plane{}, log: cfg.Logger, kubelets: kubeletListeners{listeners: make(map[string]*memnet.Listener)}}
-	core := cfg.core()
-	core.Admission = append(slices.Clone(core.Admission), c.warnUnenforced())
-	if cfg.EmbeddedNetwork {
-		c.plane.Standalone = errEmbeddedNetwork
+	c := &Cluster{cfg: cfg, log: cfg.Logger, kubelets: kubeletListeners{listeners: make(map[string]*memnet.Listener)}}
+	if c.core, err = cluster.New(cfg.core(), cfg.builtins()); err != nil {
+		return nil, err
 	}
-	if c.core, err = controlplane.Extend(core, c.plane, kubernetes{c}); err != nil {
+	if err := c.core.SelectControllers(c.builtinControllers()); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(c.core.CheckControllers(), c.checkAPIs(), c.selectScheduler()); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -81,12 +77,59 @@ func New(cfg Config) (*Cluster, error) {
 // It returns an error if the Config is wrong, a key or CA is missing, the API cannot listen, the store fails, this
 // member is removed, or one of Config.Controllers fails. Nothing stored through the API makes it fail, and neither does
 // a node, the DNS server or the proxy: those are retried and reported by Health.
-func (c *Cluster) Run(ctx context.Context) error { return c.core.Run(ctx) }
+func (c *Cluster) Run(ctx context.Context) (err error) {
+	core := c.core
+	if ctx, err = core.Begin(ctx); err != nil {
+		return err
+	}
+	defer core.End(ctx, &err)
+	if err := core.OpenDataDir(ctx); err != nil {
+		return err
+	}
+	if err := c.prepareMachine(ctx); err != nil {
+		return err
+	}
+	if err := core.OpenStore(ctx); err != nil {
+		return err
+	}
+	if err := c.chooseServiceCIDRs(ctx); err != nil {
+		return err
+	}
+	if err := core.Listen(ctx); err != nil {
+		return err
+	}
+	if err := c.newServer(); err != nil {
+		return err
+	}
+	components, err := c.apiComponents()
+	if err != nil {
+		return err
+	}
+	if err := core.ServeAPI(ctx, components, c.configureHTTP); err != nil {
+		return err
+	}
+	if err := core.ReconcileObjects(ctx, c.objectsConfig()); err != nil {
+		return err
+	}
+	if err := core.NewTerm(); err != nil {
+		return err
+	}
+	parts, err := c.openParts()
+	if err != nil {
+		return err
+	}
+	if err := core.BecomeReady(ctx); err != nil {
+		return err
+	}
+	parts.start(ctx, core.StartControllers(ctx))
+	<-ctx.Done()
+	return nil
+}
 
 // Kinds are the kinds that the cluster serves at present, for client.Apply. CustomResourceDefinitions add theirs when they are
 // established, and the cluster is ready.
 func (c *Cluster) Kinds() *kind.Set {
-	return c.core.Kinds()
+	return c.core.ServedKinds()
 }
 
 // Ready waits until the API server serves requests and the built-in objects, such as the system namespaces, have been
@@ -120,7 +163,7 @@ func (c *Cluster) Explain(ctx context.Context, unit kind.Instance) (*scheduler.E
 
 // Try asks what would become of pods and nodes, without writing anything; see scheduler.Trial. It waits until the scheduler knows all nodes and pods.
 func (c *Cluster) Try(ctx context.Context) (*scheduler.Trial, error) {
-	s, err := c.plane.Scheduler(ctx)
+	s, err := c.core.Scheduler(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +184,7 @@ func (c *Cluster) ExplainObject(ctx context.Context, obj kind.Instance) (control
 // members with Config.Member. Keys below /registry/ and /keelson/ are the control plane's. It keeps 8 MB of history, and a member's 64 MB;
 // see Config.Store. Store returns ctx's error, or ErrStopped if Run has returned. The store is closed when Run returns.
 func (c *Cluster) Store(ctx context.Context) (*store.Store, error) {
-	return c.core.Store(ctx)
+	return c.core.AwaitStore(ctx)
 }
 
 // URL is the HTTPS API's address, once the cluster is ready; empty when it does not listen.
@@ -176,7 +219,7 @@ func (c *Cluster) DNSAddr(ctx context.Context) (netip.AddrPort, error) {
 		if err == nil {
 			return addr, nil
 		}
-		if err := cmp.Or(ctx.Err(), c.Ready(ctx), c.plane.Failures.Of(dnsComponent)); err != nil {
+		if err := cmp.Or(ctx.Err(), c.Ready(ctx), c.core.Failures.Of(dnsComponent)); err != nil {
 			return netip.AddrPort{}, err
 		}
 	}

@@ -34,6 +34,8 @@ import (
 	"github.com/keelson-dev/keelson/controller/nodelifecycle"
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/cluster"
+	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
@@ -350,15 +352,19 @@ type ProxyConfig struct {
 	HealthzAddress netip.AddrPort
 }
 
-// core returns the part of the configuration that package controlplane runs, and validates.
-func (c *Config) core() controlplane.Config {
-	cfg := controlplane.Config{
-		DataDir: c.DataDir, Keys: c.Keys, Backups: c.Backups, Join: c.Join, Member: (*controlplane.MemberConfig)(c.Member), Store: c.Store,
-		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections, Hosts: c.Hosts,
-		CertificateLifetime: c.CertificateLifetime,
-		Tokens:              c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Audit: c.Audit,
-		Kinds: c.Kinds, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Admission: c.Admission, Controllers: c.Controllers,
-		Scheduler: c.Scheduler, Stages: c.Stages, Agents: c.Agents, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
+// core returns the configuration of the shared implementation, which validates it.
+func (c *Config) core() cluster.Config {
+	cfg := cluster.Config{
+		DataDir: c.DataDir, Keys: c.Keys, Backups: cluster.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
+		Join: cluster.JoinConfig(c.Join), Member: (*cluster.MemberConfig)(c.Member),
+		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
+		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
+		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
+		Kinds: c.Kinds, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
+		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
+	}
+	for _, a := range c.Agents {
+		cfg.Agents = append(cfg.Agents, agents.Config(a))
 	}
 	if c.NetworkPolicy {
 		cfg.Authorizers = append(slices.Clone(c.Authorizers), authz.Func(authorizeEnforcers))

@@ -42,15 +42,15 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
-	"github.com/keelson-dev/keelson/internal/assembly"
+	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/kubernetes/schedsim"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// Controllers implements assembly.Extension. A controller needs every resource that it reads: one that saw no pods or nodes,
-// because they are not served, would delete what belongs to them.
-func (c kubernetes) Controllers() []assembly.Controller {
-	return slices.Concat(c.workloadControllers(), c.identityControllers(), c.volumeControllers(), []assembly.Controller{
+// builtinControllers returns Kubernetes' controllers. A controller needs every resource that it reads: one that saw no pods or
+// nodes, because they are not served, would delete what belongs to them.
+func (c *Cluster) builtinControllers() []cluster.Controller {
+	return slices.Concat(c.workloadControllers(), c.identityControllers(), c.volumeControllers(), []cluster.Controller{
 		newController("endpointslice", "services", endpointSlices+" endpoints pods nodes", func(m *controller.Manager) error {
 			cfg := c.cfg.EndpointSlice
 			cfg.NoLoopback = !c.cfg.EmbeddedNetwork
@@ -60,10 +60,10 @@ func (c kubernetes) Controllers() []assembly.Controller {
 		newController("nodelifecycle", "nodes", "pods", with(nodelifecycle.New, c.cfg.NodeLifecycle)),
 		newController("podgc", "nodes", "pods", with(podgc.New, podgc.Config{})),
 		newController("resourcequota", "resourcequotas", "pods services", func(m *controller.Manager) error {
-			return resourcequota.New(m, resourcequota.Config{Kinds: c.plane.Kinds, Server: c.plane.Server})
+			return resourcequota.New(m, resourcequota.Config{Kinds: c.core.Kinds, Server: c.core.Server})
 		}),
 		newController("storagemigration", "storageversionmigrations.storagemigration.k8s.io", "", func(m *controller.Manager) error {
-			return storagemigration.New(m, storagemigration.Config{Kinds: c.plane.Server.Kinds, Migrate: c.migrateFor})
+			return storagemigration.New(m, storagemigration.Config{Kinds: c.core.Server.Kinds, Migrate: c.migrateFor})
 		}),
 		newController("resourceclaim", resourceClaims, "pods resourceclaimtemplates.resource.k8s.io", resourceclaim.New),
 		newController("devicetaint", resourceClaims, "pods resourceslices.resource.k8s.io devicetaintrules.resource.k8s.io", devicetaint.New),
@@ -71,16 +71,16 @@ func (c kubernetes) Controllers() []assembly.Controller {
 }
 
 // newController describes a controller. own and needs are resources, separated by spaces.
-func newController(name, own, needs string, add func(*controller.Manager) error) assembly.Controller {
-	return assembly.Controller{Name: name, For: strings.Fields(own), Needs: strings.Fields(needs), Add: func(t *assembly.Term) error { return add(t.Manager) }}
+func newController(name, own, needs string, add func(*controller.Manager) error) cluster.Controller {
+	return cluster.Controller{Name: name, For: strings.Fields(own), Needs: strings.Fields(needs), Add: func(t *cluster.Term) error { return add(t.Manager) }}
 }
 
 func with[C any](add func(*controller.Manager, C) error, cfg C) func(*controller.Manager) error {
 	return func(m *controller.Manager) error { return add(m, cfg) }
 }
 
-func (c *Cluster) workloadControllers() []assembly.Controller {
-	return []assembly.Controller{
+func (c *Cluster) workloadControllers() []cluster.Controller {
+	return []cluster.Controller{
 		newController("deployment", "deployments.apps", "replicasets.apps pods", with(deployment.New, deployment.Config{})),
 		newController("replicaset", "replicasets.apps", "pods", with(replicaset.New, replicaset.Config{})),
 		newController("replicationcontroller", "replicationcontrollers", "pods", with(replicaset.NewReplicationControllers, replicaset.Config{})),
@@ -90,25 +90,25 @@ func (c *Cluster) workloadControllers() []assembly.Controller {
 		newController("cronjob", "cronjobs.batch", "jobs.batch", with(cronjob.New, cronjob.Config{})),
 		newController("podautoscaler", "horizontalpodautoscalers.autoscaling", "pods", c.addAutoscaler),
 		newController("disruption", disruptionBudgets, "pods deployments.apps replicasets.apps statefulsets.apps replicationcontrollers", func(m *controller.Manager) error {
-			return disruption.New(m, disruption.Config{Server: c.plane.Server})
+			return disruption.New(m, disruption.Config{Server: c.core.Server})
 		}),
 	}
 }
 
-func (c *Cluster) identityControllers() []assembly.Controller {
+func (c *Cluster) identityControllers() []cluster.Controller {
 	withCA := func(add func(m *controller.Manager) error) func(*controller.Manager) error {
 		return func(m *controller.Manager) error {
-			if c.plane.Credentials == nil { // there is no HTTPS API
+			if c.core.Credentials == nil { // there is no HTTPS API
 				return nil
 			}
 			return add(m)
 		}
 	}
-	return []assembly.Controller{
+	return []cluster.Controller{
 		newController("serviceaccount", "serviceaccounts", "", func(m *controller.Manager) error { return fixture.New(m, kind.ServiceAccount, "default", nil) }),
 		newController("accounttoken", "serviceaccounts secrets", "", func(m *controller.Manager) error {
-			cfg := accounttoken.Config{Sign: c.plane.Server.Tokens().Legacy}
-			if cr := c.plane.Credentials; cr != nil {
+			cfg := accounttoken.Config{Sign: c.core.Server.Tokens().Legacy}
+			if cr := c.core.Credentials; cr != nil {
 				cfg.CurrentAuthority = cr.Bundle
 				republishCA(c, m, kind.Secret, fields.OneTermEqualSelector("type", string(corev1.SecretTypeServiceAccountToken)), func(s *corev1.Secret) {
 					if s.Data != nil && (s.Immutable == nil || !*s.Immutable) {
@@ -122,19 +122,19 @@ func (c *Cluster) identityControllers() []assembly.Controller {
 		newController("rootca", "configmaps pods", "", withCA(c.addRootCA)),
 		newController("clusterinfo", "configmaps secrets", "", withCA(clusterinfo.New)),
 		newController("trustbundle", "clustertrustbundles.certificates.k8s.io", "", withCA(func(m *controller.Manager) error {
-			return trustbundle.Follow(m, c.plane.Credentials.Bundle)
+			return trustbundle.Follow(m, c.core.Credentials.Bundle)
 		})),
 	}
 }
 
-func (c *Cluster) volumeControllers() []assembly.Controller {
-	return []assembly.Controller{
+func (c *Cluster) volumeControllers() []cluster.Controller {
+	return []cluster.Controller{
 		newController("volumeprotection", claims, "persistentvolumes volumeattributesclasses.storage.k8s.io pods", volumeprotection.New),
 		newController("volumebinding", "persistentvolumes", claims+" pods "+storageClasses, volumebinding.New),
 		newController("volumeattachment", "volumeattachments.storage.k8s.io", claims+" persistentvolumes pods nodes csidrivers.storage.k8s.io", volumeattachment.New),
 		newController("ephemeralvolume", claims+" pods", "", ephemeralvolume.New),
 		newController("localvolume", claims+" nodes", "persistentvolumes "+storageClasses, func(m *controller.Manager) error {
-			nodes, err := nodeproxy.New(c.plane.As("kube-controller-manager"), c.nodesConfig())
+			nodes, err := nodeproxy.New(c.core.As("kube-controller-manager"), c.nodesConfig())
 			if err != nil {
 				return err
 			}
@@ -144,19 +144,19 @@ func (c *Cluster) volumeControllers() []assembly.Controller {
 }
 
 // configuredControllers are those that a field of Config turns on.
-func (c *Cluster) configuredControllers() []assembly.Controller {
-	var all []assembly.Controller
+func (c *Cluster) configuredControllers() []cluster.Controller {
+	var all []cluster.Controller
 	if cfg := c.cfg.NodeIPAM; len(cfg.Ranges) > 0 {
 		all = append(all, newController("nodeipam", "", "nodes", func(m *controller.Manager) error {
 			cfg := cfg
-			cfg.Reserved = append(slices.Clone(cfg.Reserved), kubernetes{c}.ServiceCIDRs().All()...)
+			cfg.Reserved = append(slices.Clone(cfg.Reserved), c.core.ServiceCIDRs.All()...)
 			return nodeipam.New(m, cfg)
 		}))
 	}
 	if len(c.cfg.CSIDrivers) > 0 {
 		needs := append(inGroup("storage.k8s.io", "storageclasses", "volumeattributesclasses", "csinodes", "csidrivers", "volumeattachments", "csistoragecapacities"),
 			claims, "persistentvolumes", "nodes", "secrets")
-		all = append(all, assembly.Controller{Name: "volumedriver", Needs: needs, Add: func(t *assembly.Term) (err error) {
+		all = append(all, cluster.Controller{Name: "volumedriver", Needs: needs, Add: func(t *cluster.Term) (err error) {
 			for i := range c.cfg.CSIDrivers {
 				err = errors.Join(err, volumedriver.New(t.Manager, c.cfg.CSIDrivers[i].Config))
 			}
@@ -165,14 +165,14 @@ func (c *Cluster) configuredControllers() []assembly.Controller {
 	}
 	if c.cfg.Cloud.Provider != nil {
 		needs := []string{"nodes", "pods", "services", "persistentvolumes", "daemonsets.apps", disruptionBudgets}
-		all = append(all, assembly.Controller{Name: "cloud", Needs: needs, Add: c.addCloud})
+		all = append(all, cluster.Controller{Name: "cloud", Needs: needs, Add: c.addCloud})
 	}
 	return all
 }
 
 // addCloud registers the controllers of Config.Cloud. What fits a machine that does not exist yet is asked of the term's own
 // scheduler, if it places pods on nodes.
-func (c *Cluster) addCloud(t *assembly.Term) error {
+func (c *Cluster) addCloud(t *cluster.Term) error {
 	cfg := c.cfg.Cloud
 	if cfg.Scheduler == nil && t.Plugins != nil && c.cfg.Scheduler.Workload.Units == nil {
 		cfg.Scheduler = simulator{t, controller.InformerFor(t.Manager, kind.Node)}
@@ -181,7 +181,7 @@ func (c *Cluster) addCloud(t *assembly.Term) error {
 }
 
 type simulator struct {
-	term  *assembly.Term
+	term  *cluster.Term
 	nodes *controller.Informer[*corev1.Node]
 }
 
@@ -197,7 +197,7 @@ const rootCAMap = "kube-root-ca.crt"
 
 // addRootCA adds the controller that publishes the CAs in every namespace.
 func (c *Cluster) addRootCA(m *controller.Manager) error {
-	cr := c.plane.Credentials
+	cr := c.core.Credentials
 	fill := func(cm *corev1.ConfigMap) { cm.Data = map[string]string{"ca.crt": string(cr.Bundle())} }
 	republishCA(c, m, kind.ConfigMap, fields.OneTermEqualSelector("metadata.name", rootCAMap), fill)
 	return fixture.New(m, kind.ConfigMap, rootCAMap, fill)
@@ -205,7 +205,7 @@ func (c *Cluster) addRootCA(m *controller.Manager) error {
 
 // republishCA updates the objects that a field selector selects whenever the CAs change. No watch tells their controller of that.
 func republishCA[T kind.Instance](c *Cluster, m *controller.Manager, t kind.Type[T], selector fields.Selector, fill func(T)) {
-	cr, objects := c.plane.Credentials, client.For(m.Client(), t)
+	cr, objects := c.core.Credentials, client.For(m.Client(), t)
 	update := func(ctx context.Context) error {
 		page, err := objects.List(ctx, client.Fields(selector))
 		if err != nil {
@@ -221,14 +221,14 @@ func republishCA[T kind.Instance](c *Cluster, m *controller.Manager, t kind.Type
 	published := cr.Bundle()
 	m.Add(controller.RunnableFunc(func(ctx context.Context) error {
 		component := "CAs in " + t.Kind().String()
-		defer c.plane.Failures.Report(component, nil) // the next leader takes over
+		defer c.core.Failures.Report(component, nil) // the next leader takes over
 		for ctx.Err() == nil {
 			changed := cr.Changed()
 			if bundle := cr.Bundle(); !bytes.Equal(bundle, published) {
 				rungroup.Retry(ctx, func() bool {
 					err := update(ctx)
 					if ctx.Err() == nil {
-						c.plane.Failures.Report(component, err)
+						c.core.Failures.Report(component, err)
 					}
 					return err == nil
 				})

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/cluster"
 )
 
 // Kubeconfig returns the administrator's kubeconfig, for kubectl and any other Kubernetes client. Its client certificate
@@ -59,11 +60,11 @@ func (c *Cluster) JoinToken(ctx context.Context, valid time.Duration) (string, e
 	if c.cfg.Without&Controllers != 0 {
 		return "", errors.New("keelson: JoinToken: this cluster runs without controllers, so nothing would sign the certificates of nodes")
 	}
-	if err := errors.Join(c.checkKubelets("JoinToken", certificateRequests, "endpoints"), c.plane.RequireControllers("JoinToken", "certificate")); err != nil {
+	if err := errors.Join(c.checkKubelets("JoinToken", certificateRequests, "endpoints"), c.core.RequireControllers("JoinToken", "certificate")); err != nil {
 		return "", err
 	}
 	c.ensureStorageClass(ctx)
-	token, err := c.plane.Objects.NewJoinToken(ctx, valid)
+	token, err := c.core.Objects.NewJoinToken(ctx, valid)
 	if err != nil {
 		return "", fmt.Errorf("keelson: JoinToken: %w", err)
 	}
@@ -90,7 +91,7 @@ func (c *Cluster) RotateAccountKey(ctx context.Context, keep int) error {
 	if err := c.Ready(ctx); err != nil {
 		return err
 	}
-	if err := c.plane.AccountKeys.Rotate(ctx, keep); err != nil {
+	if err := c.core.AccountKeys.Rotate(ctx, keep); err != nil {
 		return fmt.Errorf("keelson: RotateAccountKey: %w", err)
 	}
 	return nil
@@ -104,11 +105,14 @@ type (
 
 // RotateCA takes one step in replacing the cluster CA without downtime; see [controlplane.ControlPlane.RotateCA].
 func (c *Cluster) RotateCA(ctx context.Context, step CARotation) error {
-	return c.core.RotateCA(ctx, step)
+	return c.core.RotateCA(ctx, cluster.CARotation(step))
 }
 
 // CAStatus returns the state of the cluster CA and its rotation.
-func (c *Cluster) CAStatus(ctx context.Context) (CAStatus, error) { return c.core.CAStatus(ctx) }
+func (c *Cluster) CAStatus(ctx context.Context) (CAStatus, error) {
+	status, err := c.core.CAStatus(ctx)
+	return CAStatus(status), err
+}
 
 // Revoke invalidates the certificates of a user, node or agent; see [controlplane.ControlPlane.Revoke].
 func (c *Cluster) Revoke(ctx context.Context, user string) error { return c.core.Revoke(ctx, user) }

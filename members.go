@@ -20,7 +20,12 @@ func (c *Cluster) RevokeMemberTokens(ctx context.Context) error {
 
 // Members returns the current state of all control planes; see [controlplane.ControlPlane.Members].
 func (c *Cluster) Members(ctx context.Context) ([]controlplane.Member, error) {
-	return c.core.Members(ctx)
+	found, err := c.core.Members(ctx)
+	var all []controlplane.Member
+	for _, m := range found {
+		all = append(all, controlplane.Member(m))
+	}
+	return all, err
 }
 
 // CheckStop returns nil if the cluster keeps its quorum when a member stops, and otherwise the reason.

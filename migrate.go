@@ -29,7 +29,7 @@ import (
 // A StorageVersionMigration object does the same from kubectl. When it succeeds, the other control planes re-encrypt
 // their files automatically; [store.Store.FormerKeys] reports the keys that each still needs.
 func (c *Cluster) Migrate(ctx context.Context, k *kind.Kind, report ...func(apiserver.Migration)) (apiserver.Migration, error) {
-	return c.core.Migrate(ctx, k, report...)
+	return c.core.Migrate(ctx, k, func() (apiserver.Migration, error) { return c.rewrite(ctx, k, report) })
 }
 
 // migrateFor is Migrate for StorageVersionMigrations.
@@ -38,16 +38,16 @@ func (c *Cluster) migrateFor(ctx context.Context, k *kind.Kind, report func(done
 	return err
 }
 
-// Migrate implements assembly.Extension. It starts over if the objects' CRD changes meanwhile.
-func (c kubernetes) Migrate(ctx context.Context, k *kind.Kind, report []func(apiserver.Migration)) (apiserver.Migration, error) {
-	self := c.plane.As("apiserver")
+// rewrite migrates a kind's objects. It starts over if their CRD changes meanwhile.
+func (c *Cluster) rewrite(ctx context.Context, k *kind.Kind, report []func(apiserver.Migration)) (apiserver.Migration, error) {
+	self := c.core.As("apiserver")
 	for {
 		definition, err := client.For(self, crd.Type()).Get(ctx, "", k.GroupResource().String())
 		if err != nil && !apierrors.IsNotFound(err) {
 			return apiserver.Migration{}, err
 		}
 		custom := err == nil && crd.InForce(definition)
-		m, err := c.plane.Server.Migrate(ctx, k, report...)
+		m, err := c.core.Server.Migrate(ctx, k, report...)
 		if err != nil || !custom {
 			return m, err
 		}

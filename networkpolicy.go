@@ -51,10 +51,10 @@ func authorizeEnforcers(_ context.Context, a authz.Attributes) (authz.Decision, 
 // warnUnenforced warns the author of a NetworkPolicy about Keelson nodes that do not enforce it.
 func (c *Cluster) warnUnenforced() admission.Plugin {
 	return admission.Plugin{Name: "NetworkPolicyWarning", Validate: func(ctx context.Context, r *admission.Request) error {
-		if r.Object == nil || r.Verb == client.Delete || !r.Kind.Is(kind.NetworkPolicy.Kind()) || !c.plane.Serves("nodes") {
+		if r.Object == nil || r.Verb == client.Delete || !r.Kind.Is(kind.NetworkPolicy.Kind()) || !c.core.Serves("nodes") {
 			return nil
 		}
-		nodes, err := client.For(c.plane.As("apiserver"), kind.Node).List(ctx, client.Cached())
+		nodes, err := client.For(c.core.As("apiserver"), kind.Node).List(ctx, client.Cached())
 		if err != nil {
 			r.Warnings = append(r.Warnings, "cannot check whether nodes enforce this policy: "+err.Error())
 		}

@@ -36,16 +36,16 @@ type configuredNode struct {
 	node *Node // nil while it is broken
 }
 
-// OpenParts implements assembly.Extension. Only a mistake in the Config is an error.
-func (c kubernetes) OpenParts() error {
-	p := &parts{cluster: c.Cluster}
-	c.parts = p
+// openParts creates the proxy, the DNS server and the nodes. Only a mistake in the Config is an error.
+func (c *Cluster) openParts() (*parts, error) {
+	p := &parts{cluster: c}
+	c.core.Defer(p.close)
 	if err := p.makeProxy(); err != nil {
-		return err
+		return nil, err
 	}
 	if c.cfg.DNS != "" {
 		if err := c.newDNS(); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	c.retired = c.findRetired()
@@ -54,11 +54,11 @@ func (c kubernetes) OpenParts() error {
 		p.nodes = append(p.nodes, n)
 		err := p.open(n)
 		if errors.As(err, &configError{}) {
-			return fmt.Errorf("node %s: %w", cfg.Name, err)
+			return nil, fmt.Errorf("node %s: %w", cfg.Name, err)
 		}
-		c.plane.Failures.Report("node "+cfg.Name, err)
+		c.core.Failures.Report("node "+cfg.Name, err)
 	}
-	return nil
+	return p, nil
 }
 
 // open assembles a node, unless it is open already.
@@ -67,7 +67,7 @@ func (p *parts) open(n *configuredNode) error {
 		return nil
 	}
 	c := p.cluster
-	node, err := c.newNode(c.plane.Server.Client(nodeUser(n.cfg.Name)), n.cfg)
+	node, err := c.newNode(c.core.Server.Client(nodeUser(n.cfg.Name)), n.cfg)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (c *Cluster) newDNS() error {
 	if cfg.Upstreams == nil {
 		cfg.ResolvConf = dns.HostResolvConf
 	}
-	server, err := dns.New(c.plane.As("dns"), cfg)
+	server, err := dns.New(c.core.As("dns"), cfg)
 	if err == nil {
 		c.dns.Store(server)
 	}
@@ -116,10 +116,10 @@ func (p *parts) makeProxy() error {
 	cfg := c.cfg.proxyConfig()
 	cfg.Logger = c.log.Named("proxy")
 	if cfg.Metrics == nil {
-		cfg.Metrics = c.plane.Metrics
+		cfg.Metrics = c.core.Metrics
 	}
 	var err error
-	p.proxy, p.recorder, err = newProxy(c.plane.As("kube-proxy"), dataplane, cfg)
+	p.proxy, p.recorder, err = newProxy(c.core.As("kube-proxy"), dataplane, cfg)
 	return err
 }
 
@@ -148,11 +148,11 @@ func newProxy(cl client.Client, dataplane proxy.Dataplane, cfg proxy.Config) (*p
 	return p, recorder, err
 }
 
-// RunParts implements assembly.Extension. Nodes stop first, so that their last reports are still served.
-func (c kubernetes) RunParts(ctx context.Context, rest *rungroup.Group) error {
-	p := c.parts
+// start runs the nodes, and the other parts in the group rest. Nodes stop first, so that their last reports are still served.
+func (p *parts) start(ctx context.Context, rest *rungroup.Group) {
+	c := p.cluster
 	supervise := func(g *rungroup.Group, name string, run func(context.Context) error) {
-		g.Go(name, func(ctx context.Context) error { c.plane.Failures.Supervise(ctx, name, run); return nil })
+		g.Go(name, func(ctx context.Context) error { c.core.Failures.Supervise(ctx, name, run); return nil })
 	}
 	if p.proxy != nil {
 		supervise(rest, "proxy", p.proxy.Run)
@@ -173,16 +173,14 @@ func (c kubernetes) RunParts(ctx context.Context, rest *rungroup.Group) error {
 	for _, r := range c.retired {
 		retiring.Go(func() { r.run(ending) })
 	}
-	select {
-	case <-ctx.Done():
-	case <-rest.Context().Done():
-	}
-	err := nodes.Stop()
-	if c.cfg.StopPods || c.cfg.DataDir == "" {
-		err = errors.Join(err, p.stopPods(context.WithoutCancel(ctx)))
-	}
-	retiring.Wait()
-	return err
+	c.core.Defer(func() error {
+		err := nodes.Stop()
+		if c.cfg.StopPods || c.cfg.DataDir == "" {
+			err = errors.Join(err, p.stopPods(context.WithoutCancel(ctx)))
+		}
+		retiring.Wait()
+		return err
+	})
 }
 
 // runNode runs a node once. A node that fails is closed, so that the next attempt assembles it again.
@@ -215,16 +213,14 @@ func (p *parts) stopPods(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// CloseParts implements assembly.Extension.
-func (c kubernetes) CloseParts() error {
-	p := c.parts
+func (p *parts) close() error {
 	var errs []error
 	for _, n := range p.nodes {
 		if n.node != nil {
 			errs = append(errs, n.node.Close())
 		}
 	}
-	for _, r := range c.retired {
+	for _, r := range p.cluster.retired {
 		errs = append(errs, r.Close())
 	}
 	if p.dataplane != nil {

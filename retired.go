@@ -48,7 +48,7 @@ func (c *Cluster) findRetired() map[string]*retired {
 	}
 	dirs, err := os.ReadDir(filepath.Join(c.dir, "nodes"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.log.Error("nodes that are configured no longer can't be looked for: their pods may still run", zap.Error(err))
+		c.log.Error("cannot list the nodes of earlier starts; pods of nodes that were removed from Config.Nodes may still run", zap.Error(err))
 	}
 	out := make(map[string]*retired)
 	for _, entry := range dirs {
@@ -63,10 +63,10 @@ func (c *Cluster) findRetired() map[string]*retired {
 		if n.own, err = process.New(process.Config{Root: filepath.Join(dir, "runtime"), Logger: n.log}); err == nil {
 			n.runtime = n.own
 			standard, root, _ := storedLayout(dir) // the kubelet reports a directory that it cannot use
-			n.kubelet, err = kubelet.New(c.plane.Server.Client(nodeUser(name)), n.runtime, kubelet.Config{NodeName: name, Root: root, StandardLayout: standard, Logger: n.log})
+			n.kubelet, err = kubelet.New(c.core.Server.Client(nodeUser(name)), n.runtime, kubelet.Config{NodeName: name, Root: root, StandardLayout: standard, Logger: n.log})
 		}
 		if err != nil {
-			n.log.Error("this node is configured no longer, and its pods can't be ended: they may still run", zap.Error(err))
+			n.log.Error("cannot open a node that was removed from Config.Nodes; its pods may still run", zap.Error(err))
 			_ = n.Close()
 			continue
 		}
@@ -80,14 +80,14 @@ func (r *retired) run(ctx context.Context) {
 	defer close(r.done)
 	pods, err := r.runtime.ListPodSandbox(ctx, nil)
 	if err == nil && len(pods) > 0 {
-		r.log.Warn("this node is configured no longer: ending the pods that it has left running", zap.Int("pods", len(pods)))
+		r.log.Warn("stopping the pods of a node that was removed from Config.Nodes", zap.Int("pods", len(pods)))
 		err = r.StopPods(ctx)
 	}
 	if err = errors.Join(err, r.Close()); err == nil {
 		err = os.Remove(r.mark)
 	}
 	if err != nil {
-		r.log.Error("the pods of a node that is configured no longer may still run", zap.Error(err))
+		r.log.Error("cannot stop the pods of a node that was removed from Config.Nodes; they may still run", zap.Error(err))
 	}
 }
 

@@ -6,108 +6,117 @@ import (
 	"crypto/tls"
 	"net/http"
 	"net/netip"
-	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
-	"github.com/keelson-dev/keelson/apiserver/admission/podsecurity"
 	"github.com/keelson-dev/keelson/apiserver/admission/policy"
-	"github.com/keelson-dev/keelson/apiserver/admission/webhook"
 	"github.com/keelson-dev/keelson/apiserver/aggregation"
-	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
-	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/hook"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/usage"
 	"github.com/keelson-dev/keelson/apiserver/usage/metrics"
-	"github.com/keelson-dev/keelson/internal/assembly"
+	"github.com/keelson-dev/keelson/internal/cluster"
+	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
+	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/kubernetes"
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
-// ConfigureServer implements assembly.Extension.
-func (c kubernetes) ConfigureServer(cfg *apiserver.Config) {
+// newServer creates the API server, with CRDs, webhooks, service accounts and the routes to kubelets.
+func (c *Cluster) newServer() error {
 	c.hooks = hook.New(hook.Config{Resolve: c.serviceAddress, Dial: c.cfg.DialWebhook})
-	if c.plane.Serves(crds) {
-		c.custom = crd.New(crd.Config{Hooks: c.hooks, Own: c.plane.Kinds})
+	c.core.Defer(func() error { c.hooks.Close(); return nil })
+	cfg := c.core.ServerConfig(c.admissionPlugins)
+	if c.core.Serves(crds) {
+		c.custom = crd.New(crd.Config{Hooks: c.hooks, Own: c.core.Kinds})
 		cfg.Definitions = &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: c.custom.Of, Same: c.custom.Same}
 	}
 	cfg.AllowAnonymous, cfg.DeletedStay, cfg.WrapClient = c.cfg.AllowAnonymous, c.cfg.DeletedPodsStay, c.cfg.WrapClient
 	cfg.Nodes = new(c.nodesConfig())
 	if cfg.ServiceAccounts = c.cfg.ServiceAccounts; cfg.ServiceAccounts.Keys == nil {
-		cfg.ServiceAccounts.Keys = c.plane.AccountKeys.Read
+		cfg.ServiceAccounts.Keys = c.core.AccountKeys.Read
 	}
-	if c.cfg.APIServer != nil {
-		c.cfg.APIServer(cfg)
-	}
+	return c.core.NewServer(cfg)
 }
 
-// Admission implements assembly.Extension. A plugin that reads a kind is left out with it.
-func (c kubernetes) Admission(self client.Client) (first, policies, last []admission.Plugin) {
-	off := map[string]bool{
-		builtin.ServiceAccount(self).Name: !c.hasServiceAccounts(),
-		builtin.LimitRanges(self).Name:    !c.plane.Serves("limitranges"),
-	}
-	cidrs := c.ServiceCIDRs()
-	first = append(builtin.DualStackPlugins(cidrs.Primary, cidrs.Secondary, builtin.PortRange{})(self), flow.Mandatory())
-	priority := builtin.Priority(self).Name // The order decides which of two rejections a pod gets.
-	first = slices.Insert(first, slices.IndexFunc(first, func(p admission.Plugin) bool { return p.Name == priority }), podsecurity.New(self))
-	first = slices.DeleteFunc(first, func(p admission.Plugin) bool { return off[p.Name] })
-	if c.plane.Controllers["nodelifecycle"] {
-		first = append(first, builtin.TaintNewNodes())
-	}
-	if c.plane.Controllers["volumeprotection"] {
-		first = append(first, builtin.ProtectVolumes())
-	}
-	if c.mountsTokens() {
-		first = append(first, builtin.TokenVolume(self))
-	}
-	// Mutating webhooks and policies see a Service before it has addresses and ports, so that they can change its type.
-	allocates := func(p admission.Plugin) bool { return p.Name == "ClusterIPs" || p.Name == "NodePorts" }
-	last = slices.DeleteFunc(slices.Clone(first), func(p admission.Plugin) bool { return !allocates(p) })
-	first = slices.DeleteFunc(first, allocates)
-	if c.plane.Serves("resourcequotas") {
-		last = append(last, exemptVital(builtin.Quotas(self)))
-	}
-	return first, c.byConfiguration(self), last
+// admissionPlugins returns the built-in plugins. A plugin is left out with the kind that it reads or the controller that it relies on.
+func (c *Cluster) admissionPlugins(self client.Client) []admission.Plugin {
+	accounts := c.cfg.Without&ServiceAccounts == 0 && c.core.Serves("serviceaccounts")
+	plugins := kubernetes.Admission{
+		ServiceCIDR: c.core.ServiceCIDRs.Primary, SecondaryServiceCIDR: c.core.ServiceCIDRs.Secondary, Hooks: c.hooks,
+		LeaderLease:     cluster.LeaderLease,
+		ServiceAccounts: accounts,
+		LimitRanges:     c.core.Serves("limitranges"),
+		Quotas:          c.core.Serves("resourcequotas"),
+		TaintNewNodes:   c.core.Controllers["nodelifecycle"],
+		ProtectVolumes:  c.core.Controllers["volumeprotection"],
+		MountTokens:     accounts && c.core.Listener != nil && c.core.Controllers["rootca"],
+	}.Plugins(self)
+	return append(plugins, c.warnUnenforced())
 }
 
-// APIComponents implements assembly.Extension.
-func (c kubernetes) APIComponents() (_ map[string]func(context.Context) error, err error) {
+// apiComponents returns what runs for as long as the API server does, by name.
+func (c *Cluster) apiComponents() (_ map[string]func(context.Context) error, err error) {
 	all := map[string]func(context.Context) error{}
 	if c.custom != nil {
-		definitions, err := crd.NewController(c.plane.As("apiserver"), c.custom, c.log.Named("definitions"))
+		definitions, err := crd.NewController(c.core.As("apiserver"), c.custom, c.log.Named("definitions"))
 		if err != nil {
 			return nil, err
 		}
 		all["definitions of custom resources"] = definitions.Run
 	}
-	if c.cfg.Without&Controllers == 0 && c.plane.Serves(kind.ValidatingAdmissionPolicy.Kind().String()) { // in Kubernetes, a controller does this
+	if c.cfg.Without&Controllers == 0 && c.core.Serves(kind.ValidatingAdmissionPolicy.Kind().String()) { // in Kubernetes, a controller does this
 		all["types of policies"] = c.checkPolicies
 	}
-	if c.usage, err = c.newUsage(); err != nil || c.plane.Listener == nil { // in-process clients do not see other servers
+	if c.usage, err = c.newUsage(); err != nil || c.core.Listener == nil { // in-process clients do not see other servers
 		return all, err
 	}
-	if c.plane.Serves(apiServices) {
+	if c.core.Serves(apiServices) {
 		if c.aggregation, err = c.newAggregation(); err != nil {
 			return nil, err
 		}
 		all["API aggregation"] = c.aggregation.Run
 	}
-	if c.plane.Serves(flowSchemas) {
-		all["flow control"] = func(ctx context.Context) error { return c.plane.Gate.Run(ctx, c.plane.As("apiserver")) }
+	if c.core.Serves(flowSchemas) {
+		all["flow control"] = func(ctx context.Context) error { return c.core.Gate.Run(ctx, c.core.As("apiserver")) }
 	}
 	return all, nil
 }
 
-// ConfigureHTTP implements assembly.Extension.
-func (c kubernetes) ConfigureHTTP(server *http.Server) error {
+// objectsConfig adds what pods and nodes need to the built-in objects.
+func (c *Cluster) objectsConfig() systemobjects.Config {
+	cfg := c.core.ObjectsConfig()
+	cfg.DNS = c.cfg.DNS
+	cfg.StorageClass = len(c.cfg.Nodes) > 0 && c.core.Controllers["localvolume"]
+	cfg.JoinObjects = len(c.cfg.NodeIPAM.Ranges) > 0 && c.core.Serves("configmaps")
+	if cfg.API == nil {
+		return cfg
+	}
+	if p := c.cfg.FrontProxy; p != nil {
+		cfg.API.Authentication = &p.Authentication
+	}
+	cfg.API.Endpoint = c.core.Advertised(c.cfg.EmbeddedNetwork)
+	if at, primary := cfg.API.Endpoint, cfg.ServiceCIDRs.Primary; at.IsValid() && at.Addr().Is6() != primary.Addr().Is6() {
+		if ip := hostnet.IPOfFamily(primary.Addr().Is6()); ip.IsValid() && hostnet.IsWildcard(c.core.Listener.Addr()) {
+			cfg.API.Endpoint = netip.AddrPortFrom(ip, at.Port())
+		} else {
+			c.log.Warn("pods cannot reach the kubernetes Service: listen on an address of the primary Service CIDR's IP family",
+				zap.Stringer("address", at), zap.Stringer("serviceCIDR", primary))
+		}
+	}
+	if port := cfg.API.Endpoint.Port(); c.cfg.EmbeddedNetwork && port >= 1024 {
+		cfg.API.ServicePort = int32(port) // which the proxy can listen on without privileges
+	}
+	return cfg
+}
+
+func (c *Cluster) configureHTTP(server *http.Server) error {
 	if !c.cfg.FastHTTP2 {
 		return nil
 	}
@@ -121,7 +130,7 @@ func (c *Cluster) nodesConfig() nodeproxy.Config {
 	case c.cfg.DialNode != nil:
 		cfg.Dial = c.cfg.DialNode
 	case c.cfg.Listen != "":
-		cfg.TLS = c.plane.Credentials.KubeletClientTLS()
+		cfg.TLS = c.core.Credentials.KubeletClientTLS()
 	default:
 		cfg.Dial = c.kubelets.dial
 	}
@@ -130,7 +139,7 @@ func (c *Cluster) nodesConfig() nodeproxy.Config {
 
 // serviceAddress is where the control plane reaches a Service, such as one with a webhook.
 func (c *Cluster) serviceAddress(ctx context.Context, namespace, name string, port int32) (string, error) {
-	return nodeproxy.ServiceAddress(ctx, c.plane.As("apiserver"), namespace, name, port)
+	return nodeproxy.ServiceAddress(ctx, c.core.As("apiserver"), namespace, name, port)
 }
 
 // loopback are the addresses that the embedded network gives to pods.
@@ -144,54 +153,9 @@ func (c *Cluster) loopback() netip.Prefix {
 	return netip.Prefix{}
 }
 
-// mountsTokens says whether pods get a token of their service account: where there is an address to show it at, and a controller that
-// publishes the authority which verifies that.
-func (c *Cluster) mountsTokens() bool {
-	return c.plane.Listener != nil && c.hasServiceAccounts() && c.plane.Controllers["rootca"]
-}
-
-func (c *Cluster) hasServiceAccounts() bool {
-	return c.cfg.Without&ServiceAccounts == 0 && c.plane.Serves("serviceaccounts")
-}
-
-// byConfiguration are the admission plugins that do what objects say: they stand at the end of the chain, and see what all others have made of
-// an object.
-func (c *Cluster) byConfiguration(self client.Client) []admission.Plugin {
-	return []admission.Plugin{exemptVital(policy.New(self)), exemptVital(webhook.New(self, c.hooks))}
-}
-
-// exemptVital keeps a plugin away from the control plane's own writes of its leader Lease and of the API's endpoints. A
-// webhook whose pod is gone could otherwise block the very things that are needed to bring the pod back, and a quota could
-// stop the controller that counts its usage.
-func exemptVital(p admission.Plugin) admission.Plugin {
-	apiServer, manager := authn.System("kube-apiserver").Name, authn.System("kube-controller-manager").Name
-	vital := func(r *admission.Request) bool {
-		switch r.User.Name {
-		case apiServer:
-			return r.User.In(authn.GroupMasters) && (r.Kind.Is(kind.EndpointSlice.Kind()) || r.Kind.Is(kind.Endpoints.Kind()))
-		case manager:
-			return r.User.In(authn.GroupMasters) && r.Kind.Is(kind.Lease.Kind()) && r.Namespace == metav1.NamespaceSystem && r.Name == assembly.LeaderLease
-		}
-		return false
-	}
-	for _, step := range []*func(context.Context, *admission.Request) error{&p.Mutate, &p.Validate} {
-		run := *step
-		if run == nil {
-			continue
-		}
-		*step = func(ctx context.Context, r *admission.Request) error {
-			if vital(r) {
-				return nil
-			}
-			return run(ctx, r)
-		}
-	}
-	return p
-}
-
 // checkPolicies says in the status of policies what is wrong with their expressions.
 func (c *Cluster) checkPolicies(ctx context.Context) error {
-	checker, err := policy.NewChecker(c.plane.As("validatingadmissionpolicy-status-controller"), c.plane.Server.Kinds, c.log.Named("policies"))
+	checker, err := policy.NewChecker(c.core.As("validatingadmissionpolicy-status-controller"), c.core.Server.Kinds, c.log.Named("policies"))
 	if err != nil {
 		return err
 	}
@@ -200,32 +164,32 @@ func (c *Cluster) checkPolicies(ctx context.Context) error {
 
 // newAggregation makes what lets other API servers serve beside this one, with that of resource usage among them.
 func (c *Cluster) newAggregation() (*aggregation.Controller, error) {
-	certificate := c.plane.Credentials.FrontProxy.ForClient
+	certificate := c.core.Credentials.FrontProxy.ForClient
 	if p := c.cfg.FrontProxy; p != nil {
 		certificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return cmp.Or(p.Certificate, &tls.Certificate{}), nil
 		}
 	}
 	cfg := aggregation.Config{
-		Versions: c.plane.Server.Versions, Publish: c.plane.SetDelegates, Servers: c.cfg.APIServers,
-		Certificate: certificate, Metrics: c.plane.Metrics, Logger: c.log.Named("aggregation"),
+		Versions: c.core.Server.Versions, Publish: c.core.SetDelegates, Servers: c.cfg.APIServers,
+		Certificate: certificate, Metrics: c.core.Metrics, Logger: c.log.Named("aggregation"),
 	}
 	if c.custom != nil {
 		cfg.Definitions = crd.Type().Kind()
 	}
-	if c.plane.Serves("pods", "nodes") {
+	if c.core.Serves("pods", "nodes") {
 		h, err := c.usage.Handler()
 		if err != nil {
 			return nil, err
 		}
 		cfg.Fallbacks = map[schema.GroupVersion]http.Handler{{Group: metrics.Group, Version: metrics.Version}: h}
 	}
-	return aggregation.New(c.plane.As("aggregator"), cfg)
+	return aggregation.New(c.core.As("aggregator"), cfg)
 }
 
 // newUsage makes what measures nodes and pods, for clients and for the autoscaler.
 func (c *Cluster) newUsage() (*usage.Server, error) {
-	cl := c.plane.As("metrics")
+	cl := c.core.As("metrics")
 	nodes, err := nodeproxy.New(cl, c.nodesConfig())
 	if err != nil {
 		return nil, err

@@ -22,10 +22,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certrotation"
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. Its units
@@ -161,7 +161,7 @@ func (a *Agent) Run(ctx context.Context) error {
 }
 
 func (a *Agent) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	if clusterpki.RequireAPIServer(r) != nil {
+	if trust.RequireAPIServer(r) != nil {
 		http.Error(w, "only the control plane may call an agent", http.StatusForbidden)
 		return
 	}

@@ -67,7 +67,7 @@ func (c *Config) complete() error {
 	case reflect.TypeOf(c.Object) != c.Kind.GoType() || reflect.ValueOf(c.Object).IsNil():
 		return fmt.Errorf("Object: got %T, want a %s that is not nil", c.Object, c.Kind.GoType())
 	case c.Listen != "" && c.Listener != nil:
-		return fmt.Errorf("Listener: there is one, and Listen is %q: want one of them", c.Listen)
+		return fmt.Errorf("Listener and Listen (%q) are both set: set only one of them", c.Listen)
 	case c.Handler == nil && (c.Listen != "" || c.Listener != nil):
 		return errors.New("Handler: required with Listen or Listener")
 	}

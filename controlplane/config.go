@@ -2,11 +2,7 @@ package controlplane
 
 import (
 	"context"
-	"crypto/tls"
-	"errors"
-	"fmt"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
-	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/cluster"
+	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -147,87 +143,19 @@ type Agents struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// MemberConfig identifies one of several control planes. The fields mean what they do in store.Config.
-type MemberConfig struct {
-	// Name is this member's, which no other has or had. Required.
-	Name string
-
-	// Peers are all members, including this one, with the addresses at which their stores reach each other.
-	Peers []store.Peer
-
-	// Join makes a member with an empty DataDir wait until the others have added it through ControlPlane.Store.
-	Join bool
-
-	// TLS has this member's certificate, valid for Name, and the CAs of all members' certificates. Nil means no TLS between
-	// stores, which is for one machine only.
-	TLS *tls.Config
-
-	// Listener accepts the other members' stores, and Dial connects to them. Nil means TCP.
-	Listener net.Listener
-	Dial     func(ctx context.Context, addr string) (net.Conn, error)
-
-	// Disk replaces DataDir in tests.
-	Disk *store.MemoryDisk
-}
-
-// serves reports whether there is an HTTPS API.
-func (c *Config) serves() bool { return c.Listen != "" || c.Listener != nil }
-
-func (c *Config) complete() error {
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
+// core returns the configuration of the shared implementation, which validates it.
+func (c *Config) core() cluster.Config {
+	cfg := cluster.Config{
+		DataDir: c.DataDir, Keys: c.Keys, Backups: cluster.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
+		Join: cluster.JoinConfig(c.Join), Member: (*cluster.MemberConfig)(c.Member),
+		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
+		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
+		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,
+		Kinds: c.Kinds, APIs: c.APIs, BuiltinControllers: c.BuiltinControllers, Controllers: c.Controllers,
+		Scheduler: c.Scheduler, Stages: c.Stages, Logger: c.Logger, Metrics: c.Metrics, TracerProvider: c.TracerProvider,
 	}
-	if c.CertificateLifetime == 0 {
-		c.CertificateLifetime = clusterpki.DefaultLifetime
+	for _, a := range c.Agents {
+		cfg.Agents = append(cfg.Agents, agents.Config(a))
 	}
-	if err := hostnet.CheckAddress(c.Listen); err != nil {
-		return fmt.Errorf("keelson: Listen: %w", err)
-	}
-	if i := slices.IndexFunc(c.Controllers, func(add func(*controller.Manager) error) bool { return add == nil }); i >= 0 {
-		return fmt.Errorf("keelson: Controllers[%d] is nil", i)
-	}
-	switch m := c.Member; {
-	case c.Listen != "" && c.Listener != nil:
-		return fmt.Errorf("keelson: Listener: there is one, and Listen is %q: want one of them", c.Listen)
-	case c.CertificateLifetime < 10*time.Second || c.CertificateLifetime > 25*clusterpki.DefaultLifetime:
-		return fmt.Errorf("keelson: CertificateLifetime: %s, want between 10 s and 25 years, or 0 for a year", c.CertificateLifetime)
-	case c.MaxConnections < 0:
-		return fmt.Errorf("keelson: MaxConnections: %d, want how many connections there may be, or 0 for half of the files that the process may open", c.MaxConnections)
-	case c.MaxRequests < 0:
-		return fmt.Errorf("keelson: MaxRequests: %d, want how many requests are served at once, or 0 for 600", c.MaxRequests)
-	case len(c.Agents) > 0 && !c.serves():
-		return errors.New("keelson: Agents: agents connect over HTTPS, so set Listen or Listener")
-	case m != nil && m.Name == "":
-		return errors.New("keelson: Member: Name is empty")
-	case m != nil && c.DataDir == "" && m.Disk == nil:
-		return errors.New("keelson: Member: DataDir is empty: the Raft log and vote must survive a restart")
-	}
-	if err := c.checkJoin(); err != nil {
-		return fmt.Errorf("keelson: Join: %w", err)
-	}
-	return errors.Join(c.Backups.check(), c.checkGates())
-}
-
-// checkGates refuses what would otherwise fail with the first request that comes to it.
-func (c *Config) checkGates() error {
-	for token, user := range c.Tokens { // an error tells no token
-		if token == "" || user.Name == "" {
-			return fmt.Errorf("keelson: Tokens: one has the user %q and %d characters: want a name and a token", user.Name, len(token))
-		}
-	}
-	if i := slices.Index(c.Authenticators, nil); i >= 0 {
-		return fmt.Errorf("keelson: Authenticators[%d]: nil", i)
-	}
-	if i := slices.Index(c.Authorizers, nil); i >= 0 {
-		return fmt.Errorf("keelson: Authorizers[%d]: nil", i)
-	}
-	for i, p := range c.Admission {
-		switch {
-		case p.Name == "":
-			return fmt.Errorf("keelson: Admission[%d]: Name is empty: want what refusals are to call it", i)
-		case p.Mutate == nil && p.Validate == nil:
-			return fmt.Errorf("keelson: Admission[%d]: %s has neither Mutate nor Validate", i, p.Name)
-		}
-	}
-	return nil
+	return cfg
 }

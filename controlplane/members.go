@@ -2,13 +2,58 @@ package controlplane
 
 import (
 	"context"
-	"fmt"
-	"net/http"
+	"crypto/tls"
+	"net"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/store"
 )
+
+// JoinConfig makes a control plane a member of a running cluster. It requires DataDir, and Listen or Listener: members reach each other
+// on the port of the API. Give all members the same kinds, controllers and other settings.
+//
+// The control plane starts as a learner, and is ready once it has caught up and become a voter. An interrupted join resumes at the next
+// start. DataDir then records the membership, so later starts need only Dial, and work with an expired token.
+type JoinConfig struct {
+	// Servers are URLs of control planes of the cluster; one is enough. They are tried until one responds.
+	Servers []string
+
+	// CAHash and Token come from ControlPlane.CAHash and ControlPlane.MemberToken.
+	CAHash, Token string
+
+	// Name is a DNS label that no member has ever had. Empty means the host name with a random suffix.
+	Name string
+
+	// Address is the host:port at which the other members reach this one. Empty means the address that it listens on or, for a
+	// wildcard, the one from which it reaches them. It also applies to a cluster's first control plane, like Dial.
+	Address string
+
+	// Dial opens connections to the other members. Nil means TCP.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// MemberConfig identifies one of several control planes. The fields mean what they do in store.Config.
+type MemberConfig struct {
+	// Name is this member's, which no other has or had. Required.
+	Name string
+
+	// Peers are all members, including this one, with the addresses at which their stores reach each other.
+	Peers []store.Peer
+
+	// Join makes a member with an empty DataDir wait until the others have added it through ControlPlane.Store.
+	Join bool
+
+	// TLS has this member's certificate, valid for Name, and the CAs of all members' certificates. Nil means no TLS between
+	// stores, which is for one machine only.
+	TLS *tls.Config
+
+	// Listener accepts the other members' stores, and Dial connects to them. Nil means TCP.
+	Listener net.Listener
+	Dial     func(ctx context.Context, addr string) (net.Conn, error)
+
+	// Disk replaces DataDir in tests.
+	Disk *store.MemoryDisk
+}
 
 // Member is the state of one control plane of a cluster. kubectl shows the same as members.keelson.dev.
 type Member struct {
@@ -29,59 +74,24 @@ type Member struct {
 // Members asks all control planes for their state, and returns them sorted by name. It also works without quorum, and takes up to two
 // seconds if a member does not respond.
 func (c *ControlPlane) Members(ctx context.Context) ([]Member, error) {
-	s, err := c.Store(ctx)
-	if err != nil {
-		return nil, err
+	found, err := c.core.Members(ctx)
+	var all []Member
+	for _, m := range found {
+		all = append(all, Member(m))
 	}
-	found, err := membership.List(ctx, s)
-	if err != nil {
-		return nil, fmt.Errorf("keelson: Members: %w", err)
-	}
-	all := make([]Member, len(found))
-	for i, m := range found {
-		all[i] = Member(m)
-	}
-	return all, nil
+	return all, err
 }
 
 // CheckStop returns nil if the cluster keeps its quorum when a member stops: a majority of the voters, not counting that one, respond now
 // and have every acknowledged write. Otherwise the error says which do not.
 func (c *ControlPlane) CheckStop(ctx context.Context, name string) error {
-	s, err := c.Store(ctx)
-	if err != nil {
-		return err
-	}
-	if err := membership.Check(ctx, s, name, false); err != nil {
-		return fmt.Errorf("keelson: CheckStop: %w", err)
-	}
-	return nil
+	return c.core.CheckStop(ctx, name)
 }
 
 // RemoveMember permanently removes a control plane from the cluster, whether it runs or not. Its Run returns store.ErrNotMember; delete its
 // DataDir then. RemoveMember refuses, with the reason, if the remaining voters would have no quorum. Remove one member at a time.
 func (c *ControlPlane) RemoveMember(ctx context.Context, name string) error {
-	if _, err := c.Store(ctx); err != nil {
-		return err
-	}
-	if err := c.removeMember(ctx, name); err != nil {
-		return fmt.Errorf("keelson: RemoveMember: %w", err)
-	}
-	return nil
-}
-
-func (c *ControlPlane) removeMember(ctx context.Context, name string) error {
-	return c.changeMembers(ctx, func() error { return membership.Remove(ctx, c.plane.Store, name) })
-}
-
-// changeMembers runs one change at a time, so that each is checked against the result of the last.
-func (c *ControlPlane) changeMembers(ctx context.Context, change func() error) error {
-	select {
-	case c.changing <- struct{}{}:
-		defer func() { <-c.changing }()
-		return change()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return c.core.RemoveMember(ctx, name)
 }
 
 // MemberToken creates a token with which any number of control planes can join for the given time; see JoinConfig. Its holder gets all
@@ -90,103 +100,10 @@ func (c *ControlPlane) changeMembers(ctx context.Context, change func() error) e
 // A single control plane becomes the first member when another one joins. It keeps serving, and restarts its controllers, so the
 // functions in Config.Controllers are called again. MemberToken waits until the control plane is ready.
 func (c *ControlPlane) MemberToken(ctx context.Context, valid time.Duration) (string, error) {
-	if valid < time.Second {
-		return "", fmt.Errorf("keelson: MemberToken: a token for %s: want how long control planes may join with it, such as time.Hour", valid)
-	}
-	if err := c.checkGrowth(); err != nil {
-		return "", fmt.Errorf("keelson: MemberToken: %w", err)
-	}
-	if err := c.Ready(ctx); err != nil {
-		return "", err
-	}
-	token, err := membership.NewToken(ctx, c.plane.Store, valid)
-	if err != nil {
-		return "", fmt.Errorf("keelson: MemberToken: %w", err)
-	}
-	return token, nil
+	return c.core.MemberToken(ctx, valid)
 }
 
 // RevokeMemberTokens invalidates all tokens that MemberToken has returned. Members that have joined are not affected.
 func (c *ControlPlane) RevokeMemberTokens(ctx context.Context) error {
-	if err := c.Ready(ctx); err != nil {
-		return err
-	}
-	if err := membership.RevokeTokens(ctx, c.plane.Store); err != nil {
-		return fmt.Errorf("keelson: RevokeMemberTokens: %w", err)
-	}
-	return nil
-}
-
-// handler serves the API, and the requests of control planes that join.
-func (c *ControlPlane) handler() http.Handler {
-	return &membership.Handler{
-		Next: c.plane.Server, Store: c.plane.Store, Admit: c.admit, Logger: c.log.Named("members"),
-		CA: c.plane.Credentials.Anchors,
-	}
-}
-
-func (c *ControlPlane) admit(ctx context.Context, req membership.Request) (resp membership.Response, err error) {
-	if err := c.checkGrowth(); err != nil {
-		return resp, membership.Refusal(err.Error())
-	}
-	if err := c.Ready(ctx); err != nil {
-		return resp, err
-	}
-	err = c.changeMembers(ctx, func() error {
-		if err := c.found(ctx, req.Address); err != nil {
-			return err
-		}
-		resp, err = membership.Add(ctx, c.plane.Store, req)
-		return err
-	})
-	return resp, err
-}
-
-// found turns a single control plane into the first member, before the one at an address is added. Each step can be repeated.
-func (c *ControlPlane) found(ctx context.Context, joiner string) (err error) {
-	if c.member == nil {
-		state := &membership.State{Name: store.FirstMember}
-		c.locate(ctx, state, []string{"https://" + joiner})
-		if err := c.plane.Credentials.Persist(ctx); err != nil {
-			return err
-		}
-		if state.CA, err = membership.NewCA(ctx, c.plane.Store); err != nil {
-			return err
-		}
-		if err := state.Save(c.plane.Dir); err != nil {
-			return err
-		}
-		c.member = state
-	}
-	select {
-	case <-c.replicated:
-	default:
-		var cfg store.Config
-		if err := c.configureMember(&cfg); err != nil {
-			return err
-		}
-		if err := c.plane.Store.Found(ctx, c.member.Address, cfg.Listener, cfg.Dial, cfg.TLS); err != nil {
-			return err
-		}
-		if err := c.serveMembers(); err != nil {
-			return err
-		}
-	}
-	select {
-	case <-c.electing: // no controller runs without the Lease any more
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// serveMembers adds members.keelson.dev to the API, and closes c.replicated. It is called once the store has a name.
-func (c *ControlPlane) serveMembers() error {
-	d, err := membership.Delegate(c.plane.Store, c.removeMember)
-	if err != nil {
-		return err
-	}
-	c.plane.AddDelegate(d)
-	close(c.replicated)
-	return nil
+	return c.core.RevokeMemberTokens(ctx)
 }

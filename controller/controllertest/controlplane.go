@@ -30,6 +30,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
+	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -72,6 +73,7 @@ type config struct {
 	remote    *time.Duration
 
 	defaultGates bool
+	cluster      func(testing.TB, client.Client) []admission.Plugin // of ClusterAdmission; nil: not set
 }
 
 // Option adjusts a control plane.
@@ -106,7 +108,7 @@ func Elected(e controller.LeaderElection) Option {
 func DefaultFeatureGates() Option { return func(c *config) { c.defaultGates = true } }
 
 // New starts a control plane for t and ends it with t. The namespaces default and kube-system exist; in others nothing can be created
-// before they are. The manager does not run before Start.
+// before they are. The manager does not run before Start. No other built-in admission plugin runs without [ClusterAdmission].
 func New(t testing.TB, opts ...Option) *ControlPlane {
 	t.Helper()
 	cfg := config{timeout: time.Minute, logger: zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel))}
@@ -155,7 +157,11 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 		Kinds:       own.All(),
 		Definitions: &apiserver.Definitions{Kind: crd.Type().Kind(), Kinds: kinds.Of, Same: kinds.Same},
 		AdmissionFrom: func(self client.Client) []admission.Plugin {
-			return append([]admission.Plugin{admission.NamespaceLifecycle(self), cp.broken.Detector(test.Name).Plugin(), {Name: "Idle", Validate: cp.count}}, cfg.admission...)
+			own := append([]admission.Plugin{cp.broken.Detector(test.Name).Plugin(), {Name: "Idle", Validate: cp.count}}, cfg.admission...)
+			if cfg.cluster == nil {
+				return append([]admission.Plugin{admission.NamespaceLifecycle(self)}, own...)
+			}
+			return admissionchain.New(cfg.cluster(t, self), own)
 		},
 		Nodes:            &nodeproxy.Config{Dial: cp.dialNode, Logger: cfg.logger},
 		Logger:           cfg.logger,
@@ -185,6 +191,9 @@ func New(t testing.TB, opts ...Option) *ControlPlane {
 		if _, err := client.For(cp.Client, kind.Namespace).Create(within, ns); err != nil && !apierrors.IsAlreadyExists(err) {
 			t.Fatalf("controllertest: create namespace %s: %v", name, err)
 		}
+	}
+	if cfg.cluster != nil {
+		cp.createPriorityClasses(within)
 	}
 	if cfg.remote != nil {
 		cp.Faults.SetLag(*cfg.remote)

@@ -12,11 +12,10 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
-const certificateIDPrefix = "X509SHA256="
-
-func isCertificateID(id string) bool { return strings.HasPrefix(id, certificateIDPrefix) }
+func isCertificateID(id string) bool { return strings.HasPrefix(id, trust.CertificateIDPrefix) }
 
 // Authenticator authenticates client certificates of the trusted CAs that are not revoked. It also accepts a node's or
 // agent's certificate that is not valid yet: one whose certificate was signed while this clock was ahead has no other way
@@ -39,10 +38,10 @@ func (c *Credentials) authenticate(r *http.Request, trusts string) (authn.User, 
 		}
 		user = authn.Authenticated(authn.User{
 			Name: leaf.Subject.CommonName, Groups: slices.Clone(leaf.Subject.Organization),
-			Extra: map[string][]string{authn.ExtraCredential: {fmt.Sprintf("%s%x", certificateIDPrefix, sha256.Sum256(leaf.Raw))}},
+			Extra: map[string][]string{authn.ExtraCredential: {fmt.Sprintf("%s%x", trust.CertificateIDPrefix, sha256.Sum256(leaf.Raw))}},
 		})
 	}
-	if s.isRevoked(leaf) && generationOf(leaf) != 0 { // another member may have issued it just now
+	if s.isRevoked(leaf) && trust.GenerationOf(leaf) != 0 { // another member may have issued it just now
 		c.CatchUp(r.Context())
 		s = c.state.Load()
 	}
@@ -51,7 +50,7 @@ func (c *Credentials) authenticate(r *http.Request, trusts string) (authn.User, 
 	}
 	if revoked, ok := s.revoked[user.Name]; ok {
 		user.Extra = maps.Clone(user.Extra)
-		user.Extra[generationExtra] = []string{fmt.Sprint(revoked.generation)}
+		user.Extra[trust.GenerationExtra] = []string{fmt.Sprint(revoked.generation)}
 	}
 	if isMachine(leaf) {
 		c.holders.note(s, leaf, trusts)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // authority is a CA with its chain. It is immutable.
@@ -32,7 +33,7 @@ func parseAuthority(certPEM, keyPEM []byte) (*authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	certs := ParseCertificates(certPEM)
+	certs := trust.ParseCertificates(certPEM)
 	n := 1
 	for n < len(certs) && pki.KeyHash(certs[n]) != pki.KeyHash(certs[n-1]) && certs[n-1].CheckSignatureFrom(certs[n]) == nil {
 		n++
@@ -64,12 +65,12 @@ func (a *authority) crossSign(next *authority) (*x509.Certificate, error) {
 
 // verifiableBy reports why a client that trusts root would reject a control plane's certificates from a.
 func (a *authority) verifiableBy(root *authority, hosts []string, intermediates ...*x509.Certificate) error {
-	pair, err := a.Issue(pki.Request{CommonName: APIServerUser, Hosts: hosts, Client: true})
+	pair, err := a.Issue(pki.Request{CommonName: trust.APIServerUser, Hosts: hosts, Client: true})
 	if err != nil {
 		return err
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		opts := x509.VerifyOptions{Roots: root.Pool(), Intermediates: poolOf(intermediates), KeyUsages: []x509.ExtKeyUsage{usage}}
+		opts := x509.VerifyOptions{Roots: root.Pool(), Intermediates: trust.PoolOf(intermediates), KeyUsages: []x509.ExtKeyUsage{usage}}
 		if _, err := parseCertificate(pair.CertPEM).Verify(opts); err != nil {
 			return err
 		}
@@ -88,24 +89,9 @@ func namesIssuer(cert, ca *x509.Certificate) bool {
 	return bytes.Equal(cert.RawIssuer, ca.RawSubject) && (len(cert.AuthorityKeyId) == 0 || bytes.Equal(cert.AuthorityKeyId, ca.SubjectKeyId))
 }
 
-// ParseCertificates returns the certificates in PEM data, up to the first that is corrupt.
-func ParseCertificates(data []byte) (certs []*x509.Certificate) {
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		cert, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			break
-		}
-		certs = append(certs, cert)
-	}
-	return certs
-}
-
 // parseCertificate returns the first certificate in PEM data, or nil.
 func parseCertificate(data []byte) *x509.Certificate {
-	if certs := ParseCertificates(data); len(certs) > 0 {
+	if certs := trust.ParseCertificates(data); len(certs) > 0 {
 		return certs[0]
 	}
 	return nil
@@ -116,12 +102,4 @@ func encode(certs ...*x509.Certificate) (data []byte) {
 		data = append(data, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})...)
 	}
 	return data
-}
-
-func poolOf(certs []*x509.Certificate) *x509.CertPool {
-	pool := x509.NewCertPool()
-	for _, cert := range certs {
-		pool.AddCert(cert)
-	}
-	return pool
 }

@@ -21,18 +21,13 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/trust"
 	"github.com/keelson-dev/keelson/store"
 )
 
 const (
-	// APIServerUser is the common name that the API server presents to kubelets, which trust no other.
-	APIServerUser = "keelson-apiserver"
-
 	// FrontProxyUser is the common name that the API server presents to aggregated API servers.
 	FrontProxyUser = "front-proxy-client"
-
-	// ServerName is a name in every control plane's serving certificate, whatever its address.
-	ServerName = "kubernetes.default.svc"
 
 	adminUser = "keelson-admin"
 )
@@ -119,10 +114,10 @@ func Open(ctx context.Context, cfg Config) (*Credentials, error) {
 		cfg.Logger.Error("the CA is not valid at the current time, so clients cannot connect: correct the clock or renew the CA",
 			zap.Time("notBefore", cert.NotBefore), zap.Time("notAfter", cert.NotAfter))
 	}
-	if c.server, err = c.newLeaf(pki.Request{CommonName: APIServerUser, Hosts: cfg.Hosts}, byPresenter); err != nil {
+	if c.server, err = c.newLeaf(pki.Request{CommonName: trust.APIServerUser, Hosts: cfg.Hosts}, byPresenter); err != nil {
 		return nil, err
 	}
-	if c.kubeletClient, err = c.newLeaf(pki.Request{CommonName: APIServerUser, Client: true}, byPresenter); err != nil {
+	if c.kubeletClient, err = c.newLeaf(pki.Request{CommonName: trust.APIServerUser, Client: true}, byPresenter); err != nil {
 		return nil, err
 	}
 	if c.FrontProxy, err = c.newLeaf(pki.Request{CommonName: FrontProxyUser, Client: true}, byFrontProxyCA); err != nil {
@@ -341,7 +336,7 @@ func (c *Credentials) ServerTLS() *tls.Config {
 // ServerHosts returns the names of the API's serving certificate: loopback, the names of the kubernetes Service, extra,
 // and the host of listen, or all addresses of the machine if that is a wildcard.
 func ServerHosts(listen string, extra []string) []string {
-	names := append([]string{"localhost", "127.0.0.1", "::1", "kubernetes", "kubernetes.default", ServerName, ServerName + ".cluster.local"}, extra...)
+	names := append([]string{"localhost", "127.0.0.1", "::1", "kubernetes", "kubernetes.default", trust.ServerName, trust.ServerName + ".cluster.local"}, extra...)
 	host, _, _ := net.SplitHostPort(listen) // validated with the Config
 	if ip := net.ParseIP(host); host != "" && (ip == nil || !ip.IsUnspecified()) {
 		return append(names, host)

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"encoding/binary"
 	"fmt"
-	"math/big"
 	"net/http"
 	"slices"
 	"strconv"
@@ -14,11 +13,9 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/internal/trust"
 	"github.com/keelson-dev/keelson/store"
 )
-
-// generationExtra is the key of authn.User.Extra with the generation of a user who was once revoked.
-const generationExtra = "authentication.keelson.dev/generation"
 
 // revocation says that a user's certificates are valid only if their serial number begins with generation. Unlike a time,
 // that does not depend on clocks, and it covers certificates of which there is no record.
@@ -32,13 +29,9 @@ func parseRevocation(kv store.KV) revocation {
 	return revocation{generation: max(uint32(n), 1), revision: kv.ModRevision}
 }
 
-func generationOf(cert *x509.Certificate) uint32 {
-	return uint32(new(big.Int).Rsh(cert.SerialNumber, 128).Uint64())
-}
-
 func (s *state) isRevoked(cert *x509.Certificate) bool {
 	r, ok := s.revoked[cert.Subject.CommonName]
-	return ok && generationOf(cert) != r.generation
+	return ok && trust.GenerationOf(cert) != r.generation
 }
 
 // rejects reports whether a client's certificate is revoked or from a CA that is not trusted.
@@ -53,7 +46,7 @@ func (s *state) issuing(a *authority, user string) *pki.CA {
 
 // Revoke invalidates every certificate that a user has now.
 func (c *Credentials) Revoke(ctx context.Context, user string) error {
-	if user == "" || user == APIServerUser || user == localKubeletUser {
+	if user == "" || user == trust.APIServerUser || user == localKubeletUser {
 		return fmt.Errorf("%w: the user %q: want one such as %s or system:node:NAME, and not the control plane's own", ErrInvalid, user, adminUser)
 	}
 	return c.change(ctx, func(*state) ([]store.Op, error) {
@@ -71,7 +64,7 @@ func (c *Credentials) RevokedAt(user string) int64 { return c.state.Load().revok
 func (c *Credentials) Revoked(user authn.User) bool {
 	r, ok := c.state.Load().revoked[user.Name]
 	return ok && slices.ContainsFunc(user.Extra[authn.ExtraCredential], isCertificateID) &&
-		!slices.Contains(user.Extra[generationExtra], fmt.Sprint(r.generation))
+		!slices.Contains(user.Extra[trust.GenerationExtra], fmt.Sprint(r.generation))
 }
 
 // requests are the requests in flight that were made with a certificate and may last.

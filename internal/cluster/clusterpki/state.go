@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/internal/trust"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -159,8 +160,8 @@ func (c *Credentials) parseState(kvs []store.KV, unsaved bool) (s *state, err er
 			return nil, fmt.Errorf("%s: %w", restrictedKey, err)
 		}
 	}
-	s.bridges = ParseCertificates(s.rotation.Bridges)
-	s.pool = poolOf(ParseCertificates(s.anchorsPEM()))
+	s.bridges = trust.ParseCertificates(s.rotation.Bridges)
+	s.pool = trust.PoolOf(trust.ParseCertificates(s.anchorsPEM()))
 	s.verifier = authn.Certificates(s.pool)
 	return s, nil
 }

@@ -11,23 +11,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
-// Nodes and agents get the trusted CAs as a ConfigMap in kube-public, over the connection that they already have. No stored
-// object can have its name, so the right to write ConfigMaps does not let anyone add a CA.
-const (
-	// TrustName is followed by the hash of the CA that issued the caller's serving certificate, if the caller trusts that CA.
-	TrustName = "keelson:trust:"
-
-	TrustAnchors = "ca.crt" // the key of the CAs in PEM, the issuing one first
-	TrustFormer  = "former" // the key of the hashes of retired CAs, one per line
-
-	trustPath = "/api/v1/namespaces/" + metav1.NamespacePublic + "/configmaps/" + TrustName
-)
+const trustPath = "/api/v1/namespaces/" + metav1.NamespacePublic + "/configmaps/" + trust.MapName
 
 const quorumTimeout = 2 * time.Second
 
-// ServeTrust serves the ConfigMap TrustName to anyone, and reports whether that was the request. It responds with 401
+// ServeTrust serves the ConfigMap trust.MapName to anyone, and reports whether that was the request. It responds with 401
 // only to a certificate that will never work again.
 func (c *Credentials) ServeTrust(w http.ResponseWriter, r *http.Request) bool {
 	trusts, ok := strings.CutPrefix(r.URL.Path, trustPath)
@@ -53,8 +45,8 @@ func (c *Credentials) ServeTrust(w http.ResponseWriter, r *http.Request) bool {
 	}
 	WriteJSON(w, &corev1.ConfigMap{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespacePublic, Name: TrustName},
-		Data:       map[string]string{TrustAnchors: string(s.anchorsPEM()), TrustFormer: strings.Join(s.rotation.Former, "\n")},
+		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespacePublic, Name: trust.MapName},
+		Data:       map[string]string{trust.AnchorsKey: string(s.anchorsPEM()), trust.FormerKey: strings.Join(s.rotation.Former, "\n")},
 	})
 	return true
 }

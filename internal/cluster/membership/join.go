@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 const connectTimeout = 5 * time.Second
@@ -66,7 +66,7 @@ func (c Client) joinAt(ctx context.Context, url string, req Request) (resp Respo
 		return resp, err
 	}
 	post.Header.Set("Authorization", "Bearer "+c.Token)
-	body, err = c.send(post, &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: clusterpki.ServerName, VerifyConnection: isAPIServer})
+	body, err = c.send(post, &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: trust.ServerName, VerifyConnection: isAPIServer})
 	if err != nil {
 		return resp, err
 	}
@@ -76,8 +76,8 @@ func (c Client) joinAt(ctx context.Context, url string, req Request) (resp Respo
 
 // isAPIServer keeps the token from other holders of a serving certificate of the cluster CA.
 func isAPIServer(state tls.ConnectionState) error {
-	if name := state.PeerCertificates[0].Subject.CommonName; name != clusterpki.APIServerUser {
-		return fmt.Errorf("the server's certificate is for %q, want %q", name, clusterpki.APIServerUser)
+	if name := state.PeerCertificates[0].Subject.CommonName; name != trust.APIServerUser {
+		return fmt.Errorf("the server's certificate is for %q, want %q", name, trust.APIServerUser)
 	}
 	return nil
 }

@@ -21,9 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/controller/clusterinfo"
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // NewJoinToken creates a bootstrap token, and the other objects that a node needs to join with it. It requires Config.API.
@@ -58,7 +58,7 @@ func (r *Reconciler) NewToken(ctx context.Context, group string, valid time.Dura
 // ensureJoinObjects creates those that are missing and leaves the others alone: an administrator may have changed them.
 func (r *Reconciler) ensureJoinObjects(ctx context.Context) error {
 	objects, err := r.cfg.Kinds.DecodeManifest(fmt.Appendf(nil, joinObjects,
-		joinersGroup, wire.DefaultVersion, strconv.Quote(r.cfg.ServiceCIDRs.String()), clusterpki.APIServerUser, kubeletDNS(r.cfg.DNS, hostnet.IP())))
+		joinersGroup, wire.DefaultVersion, strconv.Quote(r.cfg.ServiceCIDRs.String()), trust.APIServerUser, kubeletDNS(r.cfg.DNS, hostnet.IP())))
 	if err != nil {
 		return err
 	}

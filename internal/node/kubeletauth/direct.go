@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // Direct is how to reach the API server without the node's credentials. A TokenReview does not consult an application's
@@ -29,7 +29,7 @@ func (d Direct) identify(ctx context.Context, roots func() *x509.CertPool, token
 	if err := k.Complete(); err != nil {
 		return nil, err
 	}
-	c, err := https.New(https.Config{Server: d.URL(), Dial: d.Dial, RootCAs: roots, ServerName: clusterpki.ServerName, Token: token, UserAgent: "keelson-node"})
+	c, err := https.New(https.Config{Server: d.URL(), Dial: d.Dial, RootCAs: roots, ServerName: trust.ServerName, Token: token, UserAgent: "keelson-node"})
 	if err != nil {
 		return nil, err
 	}

@@ -18,8 +18,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 const (
@@ -78,14 +78,14 @@ func (g *Guard) Wrap(next http.Handler) http.Handler {
 }
 
 func (g *Guard) check(r *http.Request) error {
-	if clusterpki.RequireAPIServer(r) == nil {
+	if trust.RequireAPIServer(r) == nil {
 		return nil
 	}
 	var user *authenticationv1.UserInfo
 	var token string
 	var credential []byte
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-		holder, err := clusterpki.Holder(g.roots(), r.TLS.PeerCertificates)
+		holder, err := trust.Holder(g.roots(), r.TLS.PeerCertificates)
 		if err != nil {
 			return errUnauthorized
 		}

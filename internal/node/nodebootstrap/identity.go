@@ -21,9 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/internal/certrotation"
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // The files of a node's directory, apart from those of package certrotation.
@@ -51,7 +51,7 @@ type Identity struct {
 
 	cfg          Config
 	dir          *os.Root
-	trust        atomic.Pointer[trust]
+	trust        atomic.Pointer[trustedCAs]
 	own, serving *certrotation.Certificate
 }
 
@@ -176,7 +176,7 @@ func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 	_, _ = hash.Write([]byte(id.cfg.Joiner.Name)) // never fails
 	first := int(hash.Sum32() % uint32(len(all)))
 	cfg.Server, cfg.Servers = all[first], append(slices.Clone(all[first+1:]), all[:first]...)
-	cfg.RootCAs, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.Roots, clusterpki.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.cfg.Dial
+	cfg.RootCAs, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.Roots, trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.cfg.Dial
 	return https.New(cfg)
 }
 
@@ -223,7 +223,7 @@ func (id *Identity) Groups() []string { return id.own.Groups() }
 
 // ServerTLS returns the TLS configuration of the node's kubelet server.
 func (id *Identity) ServerTLS() *tls.Config {
-	return clusterpki.KubeletTLS(id.serving.ForServer, id.Roots)
+	return trust.KubeletTLS(id.serving.ForServer, id.Roots)
 }
 
 // Run renews the certificates and follows the CAs and the control planes until ctx is canceled.

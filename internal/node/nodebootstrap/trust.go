@@ -17,9 +17,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/certrotation"
-	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 const (
@@ -29,15 +29,15 @@ const (
 	probeTimeout     = 3 * time.Second // a start with a token waits this long to hear whether its certificate still works
 )
 
-// trust is the CAs that a node trusts. It is immutable.
-type trust struct {
+// trustedCAs is the CAs that a node trusts. It is immutable.
+type trustedCAs struct {
 	bundle, former string              // as in the files
 	anchors        []*x509.Certificate // the issuing CA first
 	pool           *x509.CertPool
 }
 
-func newTrust(bundle, former string) *trust {
-	t := &trust{bundle: bundle, former: former, anchors: clusterpki.ParseCertificates([]byte(bundle)), pool: x509.NewCertPool()}
+func newTrust(bundle, former string) *trustedCAs {
+	t := &trustedCAs{bundle: bundle, former: former, anchors: trust.ParseCertificates([]byte(bundle)), pool: x509.NewCertPool()}
 	for _, cert := range t.anchors {
 		t.pool.AddCert(cert)
 	}
@@ -45,7 +45,7 @@ func newTrust(bundle, former string) *trust {
 }
 
 // knows reports whether the cluster has or had a CA with the hash.
-func (t *trust) knows(hash string) bool {
+func (t *trustedCAs) knows(hash string) bool {
 	hashes := strings.Fields(t.former)
 	for _, cert := range t.anchors {
 		hashes = append(hashes, pki.KeyHash(cert))
@@ -54,7 +54,7 @@ func (t *trust) knows(hash string) bool {
 }
 
 // issuerOf returns the trusted CA that signed a certificate, or nil.
-func (t *trust) issuerOf(c *certrotation.Certificate) *x509.Certificate {
+func (t *trustedCAs) issuerOf(c *certrotation.Certificate) *x509.Certificate {
 	if cert, err := c.Certificate(); err == nil {
 		for _, ca := range t.anchors {
 			if cert.Leaf.CheckSignatureFrom(ca) == nil {
@@ -69,13 +69,13 @@ func (t *trust) issuerOf(c *certrotation.Certificate) *x509.Certificate {
 func (id *Identity) Roots() *x509.CertPool { return id.trust.Load().pool }
 
 // savedTrust returns what the files hold, which has no anchors if they are missing or corrupt.
-func (id *Identity) savedTrust() *trust {
+func (id *Identity) savedTrust() *trustedCAs {
 	bundle, _ := id.dir.ReadFile(caFile)
 	former, _ := id.dir.ReadFile(formerFile)
 	return newTrust(string(bundle), string(former))
 }
 
-func (id *Identity) saveTrust(t *trust) error {
+func (id *Identity) saveTrust(t *trustedCAs) error {
 	if t.former != "" { // first, so that Config.CAHash is always in one of the files
 		if err := files.Replace(id.dir, formerFile, []byte(t.former), 0o600); err != nil {
 			return err
@@ -85,15 +85,15 @@ func (id *Identity) saveTrust(t *trust) error {
 }
 
 // fetchTrust asks a verified control plane for its CAs, and tells it the hash of the serving certificate's CA.
-func (id *Identity) fetchTrust(ctx context.Context, c client.Client, serving string) (*trust, error) {
-	m, err := client.For(c, kind.ConfigMap).Get(ctx, metav1.NamespacePublic, clusterpki.TrustName+serving)
+func (id *Identity) fetchTrust(ctx context.Context, c client.Client, serving string) (*trustedCAs, error) {
+	m, err := client.For(c, kind.ConfigMap).Get(ctx, metav1.NamespacePublic, trust.MapName+serving)
 	switch {
 	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err): // an earlier release, which has one CA
 		return id.trust.Load(), nil
 	case err != nil:
 		return nil, err
 	}
-	t := newTrust(m.Data[clusterpki.TrustAnchors], m.Data[clusterpki.TrustFormer])
+	t := newTrust(m.Data[trust.AnchorsKey], m.Data[trust.FormerKey])
 	if len(t.anchors) == 0 {
 		return nil, errors.New("the control plane sent no CA")
 	}

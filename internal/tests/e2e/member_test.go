@@ -97,7 +97,7 @@ spec:
 				explains++
 				require.Equal(t, leader, name)
 			} else {
-				require.ErrorContains(t, err, "another of the control planes")
+				require.ErrorContains(t, err, "on another member")
 			}
 		}
 		require.Equal(t, 1, explains)

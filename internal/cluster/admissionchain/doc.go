@@ -1,0 +1,3 @@
+// Package admissionchain defines the order of admission plugins, for every kind of control plane and for package
+// controllertest. It knows them by name, so that a program links only those that it uses.
+package admissionchain

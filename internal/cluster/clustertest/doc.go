@@ -1,0 +1,2 @@
+// Package clustertest checks the packages that are built on package cluster.
+package clustertest

@@ -1,0 +1,137 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"net/http"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver"
+	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authn/bootstrap"
+	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/flow"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
+	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// ServerConfig returns the API server's configuration, which the caller may adjust. plugins returns the caller's built-in admission
+// plugins, in any order.
+func (c *Core) ServerConfig(plugins func(self client.Client) []admission.Plugin) apiserver.Config {
+	var who *access
+	accessFor := func(self client.Client) *access { // Config.APIServer may replace either of its users
+		if who == nil {
+			who = c.newAccess(self)
+		}
+		return who
+	}
+	cfg := apiserver.Config{
+		Audit: c.audit, Kinds: c.Kinds.All(), Logger: c.log.Named("api"),
+		Metrics: c.cfg.Metrics, ExtraMetrics: c.gatherer, TracerProvider: c.cfg.TracerProvider,
+		AuthenticatorFrom: bootstrap.Tokens,
+		AuthorizerFrom:    func(self client.Client) authz.Authorizer { return accessFor(self).authorizer },
+		AdmissionFrom: func(self client.Client) []admission.Plugin {
+			builtin := append(plugins(self), accessFor(self).guards...)
+			if c.narrowed {
+				builtin = append(builtin, c.protectUnserved())
+			}
+			return admissionchain.New(builtin, c.cfg.Admission)
+		},
+	}
+	if c.Credentials != nil {
+		cfg.Gate, cfg.Checks = c.Gate, c.startupChecks()
+		cfg.Authenticator = c.authenticator()
+	}
+	return cfg
+}
+
+// NewServer creates the API server, after Config.APIServer has adjusted cfg.
+func (c *Core) NewServer(cfg apiserver.Config) (err error) {
+	if c.cfg.APIServer != nil {
+		c.cfg.APIServer(&cfg)
+	}
+	c.users = cfg.Authenticator
+	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
+		return err
+	}
+	if len(c.cfg.Agents) > 0 {
+		c.agents.Connect(c.As("apiserver"), c.Credentials.KubeletClientTLS())
+	}
+	if c.Store.Name() != "" {
+		return c.serveMembers()
+	}
+	return nil
+}
+
+// drainTime is how long requests in flight may take when the control plane stops.
+const drainTime = 10 * time.Second
+
+// ServeAPI runs the API server, the components that live as long as it does, and the HTTPS server, which configure adjusts unless it
+// is nil. It waits until the caches are filled.
+func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.Context) error, configure func(*http.Server) error) error {
+	api := c.newGroup(ctx)
+	if c.audit != nil {
+		api.Go("audit log", c.audit.Run)
+	}
+	api.Go("API server", c.Server.Run)
+	if c.Credentials != nil {
+		api.Go("certificates", c.Credentials.Run)
+	}
+	for name, run := range components {
+		api.Go(name, run)
+	}
+	if c.Serves(kind.StorageVersionMigration.Kind().String()) {
+		api.Go("migrations of other members", c.followMigrations)
+	}
+	if c.Listener != nil { // in a group of its own, so that it stops first and the API server finishes the requests in flight
+		c.newGroup(ctx).Go("HTTPS", func(ctx context.Context) error { return c.serveHTTPS(ctx, configure) })
+	}
+	return c.Server.Ready(ctx)
+}
+
+func (c *Core) serveHTTPS(ctx context.Context, configure func(*http.Server) error) error {
+	listener := flow.NewListener(c.Listener, cmp.Or(c.cfg.MaxConnections, hostnet.MaxFiles()/2))
+	server := &http.Server{
+		ConnState:         listener.ConnState,
+		Handler:           c.withCertificates(c.handler()),
+		TLSConfig:         c.Credentials.ServerTLS(),
+		ReadHeaderTimeout: 10 * time.Second,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    1 << 18,
+
+		DisableGeneralOptionsHandler: true, // the API authorizes "OPTIONS *" like everything else
+		ErrorLog:                     zap.NewStdLog(c.log.Named("https")),
+	}
+	server.RegisterOnShutdown(c.Server.Drain)
+	if configure != nil {
+		if err := configure(server); err != nil {
+			return err
+		}
+	}
+	return rungroup.Serve(ctx, server, tls.NewListener(listener, server.TLSConfig), drainTime)
+}
+
+func (c *Core) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if _, err := c.credentials(r.Context()); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	c.withCertificates(c.Server).ServeHTTP(w, r)
+}
+
+func (c *Core) HandlerFor(user authn.User) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := c.Ready(r.Context()); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		c.Server.HandlerFor(user).ServeHTTP(w, r)
+	})
+}

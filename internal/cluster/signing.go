@@ -1,0 +1,109 @@
+package cluster
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	certificatesv1 "k8s.io/api/certificates/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+)
+
+const (
+	// servingNameLabel on a Node, which its kubelet cannot set, vouches that the node's name is no other server's.
+	servingNameLabel = "node-restriction.kubernetes.io/serving-name"
+
+	// A token's request for the name of a Ready node waits this long: the machine may have lost its certificate, and then its
+	// Node is about to become not ready.
+	takeoverWait  = 2 * time.Minute
+	takeoverCheck = 5 * time.Second
+)
+
+// restrictSigning implements certificate.Config.Restrict.
+func (c *Core) restrictSigning(ctx context.Context, req *certificatesv1.CertificateSigningRequest, parsed *x509.CertificateRequest) (denial string, wait time.Duration, err error) {
+	cr, spec, subject := c.Credentials, &req.Spec, parsed.Subject.CommonName
+	if err := cr.Refresh(ctx); err != nil {
+		return "", 0, err
+	}
+	requester := authn.User{Name: spec.Username, Groups: spec.Groups, Extra: map[string][]string{}}
+	for k, v := range spec.Extra {
+		requester.Extra[k] = v
+	}
+	if cr.Revoked(requester) {
+		return "the certificate of " + requester.Name + " was revoked after it made this request", 0, nil
+	}
+	if slices.ContainsFunc(req.Status.Conditions, func(c certificatesv1.CertificateSigningRequestCondition) bool {
+		return c.Type == certificatesv1.CertificateApproved && c.Reason != "AutoApproved"
+	}) {
+		return "", 0, nil // a person has decided
+	}
+	node := strings.TrimPrefix(subject, clusterpki.NodeUserPrefix)
+	if spec.SignerName == certificatesv1.KubeletServingSignerName {
+		own, err := c.ownsName(ctx, node)
+		if !own {
+			parsed.DNSNames = []string{clusterpki.KubeletName}
+		}
+		return "", 0, err
+	}
+	if requester.Name == subject || requester.In(authn.GroupMasters) {
+		return "", 0, nil
+	}
+	if newer, err := c.tokenIsNewer(ctx, requester.Name, cr.RevokedAt(subject)); err != nil || !newer {
+		return subject + " was revoked: joining again takes a token that was created after that", 0, err
+	}
+	if spec.SignerName != certificatesv1.KubeAPIServerClientKubeletSignerName || !c.Serves("nodes") {
+		return "", 0, nil
+	}
+	switch other, err := client.For(c.As("apiserver"), kind.Node).Get(ctx, "", node); {
+	case err != nil || !controller.NodeReady(other):
+		return "", 0, client.IgnoreNotFound(err)
+	case time.Since(req.CreationTimestamp.Time) < takeoverWait:
+		return "", takeoverCheck, nil
+	}
+	return fmt.Sprintf("the cluster has a node %s, which is ready: choose another name, or stop that node", node), 0, nil
+}
+
+// tokenIsNewer reports whether a user is a bootstrap token that was created after a revision, or the revision is 0.
+func (c *Core) tokenIsNewer(ctx context.Context, user string, revision int64) (bool, error) {
+	id, ok := strings.CutPrefix(user, "system:bootstrap:")
+	if revision == 0 || !ok {
+		return revision == 0, nil
+	}
+	token, _, err := c.Store.Get(ctx, []byte("/registry/secrets/"+metav1.NamespaceSystem+"/bootstrap-token-"+id))
+	return token.CreateRevision > revision, err // an edit does not make it new
+}
+
+// ownsName reports whether a node's name may be in its serving certificate. A token's holder chooses that name, and pods
+// trust the CA, so it must not be another server's. The control plane verifies kubelets by their subject; only scrapers need
+// the name.
+func (c *Core) ownsName(ctx context.Context, name string) (bool, error) {
+	if len(validation.IsDNS1123Subdomain(name)) > 0 { // no Node has it, but TLS may match it with another name
+		return false, nil
+	}
+	self := c.As("apiserver")
+	node, err := client.For(self, kind.Node).Get(ctx, "", name)
+	if client.IgnoreNotFound(err) != nil {
+		return false, err
+	}
+	switch labels := strings.Split(name, "."); {
+	case err == nil && node.Labels[servingNameLabel] == "true":
+		return true, nil
+	case len(labels) > 1: // a node that an earlier release gave its name keeps it, unless cluster DNS may have that name
+		return err == nil && node.CreationTimestamp.Time.Before(c.Credentials.NamesRestrictedSince()) &&
+			!slices.Contains(labels[1:], "svc") && !slices.Contains(labels[1:], "pod"), nil
+	case !c.Serves("services"):
+		return true, nil
+	}
+	services, err := self.Do(ctx, &client.Request{Verb: client.List, Kind: kind.Service.Kind(), List: metav1.ListOptions{FieldSelector: "metadata.name=" + name}})
+	return err == nil && len(services.Items) == 0, err
+}

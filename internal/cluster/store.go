@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/cluster/backup"
+	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/store"
+)
+
+// OpenDataDir creates DataDir and reads this control plane's membership from it. A new member asks the cluster to accept it.
+func (c *Core) OpenDataDir(ctx context.Context) (err error) {
+	if c.cfg.DataDir == "" {
+		return nil
+	}
+	if c.Dir, err = filepath.Abs(c.cfg.DataDir); err == nil {
+		err = files.MkdirAll(c.Dir, 0o700)
+	}
+	if err != nil {
+		return fmt.Errorf("DataDir: %w", err)
+	}
+	return c.loadMembership(ctx)
+}
+
+// OpenStore opens the store. A joining member waits until it has the cluster's data.
+func (c *Core) OpenStore(ctx context.Context) (err error) {
+	if c.Store, err = c.openStore(ctx); err != nil {
+		return fmt.Errorf("open the store: %w", err)
+	}
+	c.Defer(c.Store.Close)
+	c.AccountKeys = clusterpki.NewAccountKeys(c.Store)
+	close(c.opened)
+	return c.catchUp(ctx)
+}
+
+// How much history the store keeps. The API server caches what it needs for paginated lists and watches, so only the API servers of
+// other members, which may be behind, read it. Ten minutes, the store's default, would be gigabytes on a busy cluster.
+const (
+	historyBytes       = 8 << 20
+	memberHistoryBytes = 64 << 20
+	historyRevisions   = 1000 // kept however old they are, so this bounds the memory of an idle cluster
+)
+
+func (c *Core) storeConfig() (store.Config, error) {
+	cfg := store.Config{Keys: c.cfg.Keys, Logger: c.log.Named("store"), RetainBytes: historyBytes, RetainRevisions: historyRevisions, Metrics: c.Metrics}
+	if c.cfg.DataDir != "" {
+		cfg.Dir = filepath.Join(c.Dir, backup.StoreDir)
+	}
+	if m := c.cfg.Member; m != nil {
+		cfg.Name, cfg.Peers, cfg.Join, cfg.TLS = m.Name, m.Peers, m.Join, m.TLS
+		cfg.Listener, cfg.Dial = m.Listener, m.Dial
+		if cfg.Dir == "" {
+			cfg.MemoryDisk = m.Disk
+		}
+	}
+	if c.member != nil {
+		if err := c.configureMember(&cfg); err != nil {
+			return cfg, err
+		}
+	}
+	if cfg.Name != "" {
+		cfg.RetainBytes = memberHistoryBytes
+	}
+	if c.cfg.Store == nil {
+		return cfg, nil
+	}
+	own := cfg
+	own.Peers = slices.Clone(cfg.Peers)
+	c.cfg.Store(&cfg)
+	if cfg.Dir != own.Dir || cfg.Restore != nil && (own.Dir != "" || own.Name != "") || (cfg.Keys == nil) != (own.Keys == nil) ||
+		cfg.Name != own.Name || cfg.Join != own.Join || !slices.Equal(cfg.Peers, own.Peers) {
+		return cfg, errors.New("Config.Store changes Dir, Restore, Keys, Name, Join or Peers: use DataDir, the function Restore, Keys, Join or Member")
+	}
+	return cfg, nil
+}
+
+func (c *Core) openStore(ctx context.Context) (*store.Store, error) {
+	cfg, err := c.storeConfig()
+	if err != nil {
+		return nil, err
+	}
+	if c.cfg.DataDir == "" {
+		return store.Open(ctx, cfg)
+	}
+	mark := filepath.Join(c.Dir, backup.InitializedFile)
+	_, unmarked := os.Lstat(mark)
+	entries, _ := os.ReadDir(cfg.Dir)
+	if _, err := os.Lstat(filepath.Join(c.Dir, backup.RestoringDir)); err == nil && len(entries) == 0 {
+		return nil, fmt.Errorf("%w: a restore into %s has not finished: if none is running, remove %s and %s from it and restore again",
+			store.ErrCorrupt, c.Dir, backup.RestoringDir, backup.KeysFile)
+	}
+	if unmarked == nil && len(entries) == 0 && !cfg.Join {
+		return nil, fmt.Errorf("%w: %s is missing or empty, but this directory has held a cluster: mount it or restore a backup, "+
+			"or remove %s to start an empty cluster", store.ErrCorrupt, cfg.Dir, mark)
+	}
+	var s *store.Store
+	if c.cfg.Keys == nil {
+		s, err = clusterpki.OpenStore(ctx, cfg, filepath.Join(c.Dir, backup.KeysFile))
+	} else {
+		s, err = store.Open(ctx, cfg)
+	}
+	if err == nil && unmarked != nil {
+		if err := files.ReplacePath(mark, nil, 0o600); err != nil { // a full disk must not prevent the start
+			c.log.Warn("cannot mark the data directory as initialized", zap.Error(err))
+		}
+	}
+	return s, err
+}

@@ -1,0 +1,81 @@
+package kubernetes
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/admission/podsecurity"
+	"github.com/keelson-dev/keelson/apiserver/admission/policy"
+	"github.com/keelson-dev/keelson/apiserver/admission/webhook"
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/builtin"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/flow"
+	"github.com/keelson-dev/keelson/apiserver/hook"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// DefaultServiceCIDR returns the Service CIDR of a cluster that is given none.
+func DefaultServiceCIDR() netip.Prefix { return netip.MustParsePrefix("10.96.0.0/16") }
+
+// Admission selects Kubernetes' admission plugins.
+type Admission struct {
+	ServiceCIDR, SecondaryServiceCIDR netip.Prefix
+	Hooks                             *hook.Caller // calls webhooks
+	LeaderLease                       string       // the Lease in kube-system that webhooks, policies and quotas must not block
+
+	// These plugins read a kind that need not be served.
+	ServiceAccounts, LimitRanges, Quotas bool
+
+	// These leave work to a controller: removing a taint, removing a finalizer, and publishing the CA of the HTTPS API.
+	TaintNewNodes, ProtectVolumes, MountTokens bool
+}
+
+// Plugins returns the plugins, for package admissionchain to order.
+func (a Admission) Plugins(self client.Client) []admission.Plugin {
+	plugins := append(builtin.DualStackPlugins(a.ServiceCIDR, a.SecondaryServiceCIDR, builtin.PortRange{})(self),
+		podsecurity.New(self), flow.Mandatory(), builtin.TaintNewNodes(), builtin.ProtectVolumes(), builtin.TokenVolume(self),
+		a.exemptVital(policy.New(self)), a.exemptVital(webhook.New(self, a.Hooks)), a.exemptVital(builtin.Quotas(self)))
+	off := map[string]bool{
+		"ServiceAccount":               !a.ServiceAccounts,
+		"LimitRanger":                  !a.LimitRanges,
+		"ResourceQuota":                !a.Quotas,
+		"TaintNodesByCondition":        !a.TaintNewNodes,
+		"StorageObjectInUseProtection": !a.ProtectVolumes,
+		"TokenVolume":                  !a.MountTokens,
+	}
+	return slices.DeleteFunc(plugins, func(p admission.Plugin) bool { return off[p.Name] })
+}
+
+// exemptVital keeps a plugin away from the control plane's own writes of its leader Lease and of the API's endpoints. A
+// webhook whose pod is gone could otherwise block the very things that are needed to bring the pod back, and a quota could
+// stop the controller that counts its usage.
+func (a Admission) exemptVital(p admission.Plugin) admission.Plugin {
+	apiServer, manager := authn.System("kube-apiserver").Name, authn.System("kube-controller-manager").Name
+	vital := func(r *admission.Request) bool {
+		switch r.User.Name {
+		case apiServer:
+			return r.User.In(authn.GroupMasters) && (r.Kind.Is(kind.EndpointSlice.Kind()) || r.Kind.Is(kind.Endpoints.Kind()))
+		case manager:
+			return r.User.In(authn.GroupMasters) && r.Kind.Is(kind.Lease.Kind()) && r.Namespace == metav1.NamespaceSystem && r.Name == a.LeaderLease
+		}
+		return false
+	}
+	for _, step := range []*func(context.Context, *admission.Request) error{&p.Mutate, &p.Validate} {
+		run := *step
+		if run == nil {
+			continue
+		}
+		*step = func(ctx context.Context, r *admission.Request) error {
+			if vital(r) {
+				return nil
+			}
+			return run(ctx, r)
+		}
+	}
+	return p
+}

@@ -1,0 +1,60 @@
+package layers_test
+
+import (
+	"path"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestWhatProgramsLink follows the imports of the light packages through this module, on all operating systems.
+func TestWhatProgramsLink(t *testing.T) {
+	direct := map[string][]string{}
+	for _, imp := range imports(t, "../../..") {
+		if !imp.test {
+			pkg := path.Join(module, imp.pkg)
+			direct[pkg] = append(direct[pkg], imp.path)
+		}
+	}
+	pods := append(ours("kubelet", "proxy", "runtime", "store/etcdapi", "apiserver/crd", "apiserver/aggregation", "controller/deployment"),
+		"google.golang.org/grpc", "k8s.io/cri-api", "k8s.io/client-go")
+	database := append(ours("store"),
+		"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/boltdb/bolt")
+	for pkg, banned := range map[string][]string{
+		"controlplane": append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),
+		"examples/vms": pods,
+		"agent":        slices.Concat(pods, database),
+		"controller":   slices.Concat(pods, database),
+		"scheduler":    slices.Concat(pods, database),
+	} {
+		for reached, chain := range reachable(direct, path.Join(module, pkg)) {
+			if slices.ContainsFunc(banned, func(b string) bool { return under(reached, b) }) {
+				t.Errorf("%s must stay light, but links %s", pkg, chain)
+			}
+		}
+	}
+	require.Contains(t, reachable(direct, path.Join(module, "controlplane")), "github.com/hashicorp/raft", "the walk must go deep")
+}
+
+func ours(packages ...string) []string {
+	var paths []string
+	for _, pkg := range packages {
+		paths = append(paths, path.Join(module, pkg))
+	}
+	return paths
+}
+
+// reachable returns the packages that one imports, directly or not, each with a shortest chain of imports.
+func reachable(direct map[string][]string, from string) map[string]string {
+	chains := map[string]string{from: from}
+	for queue := []string{from}; len(queue) > 0; queue = queue[1:] {
+		for _, next := range direct[queue[0]] {
+			if chains[next] == "" {
+				chains[next] = chains[queue[0]] + " -> " + next
+				queue = append(queue, next)
+			}
+		}
+	}
+	return chains
+}
