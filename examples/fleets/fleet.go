@@ -32,7 +32,11 @@ func addFleets(m *controller.Manager) error {
 		if !ok || fleet.DeletionTimestamp != nil {
 			return controller.Result{}, nil // the garbage collector deletes the Deployment
 		}
-		deployment, err := client.For(m.Client(), kind.Deployment).Apply(ctx, deploymentFor(fleet), client.ManagedBy("fleets"), client.Force())
+		desired := deploymentFor(fleet)
+		if err := controller.Own(fleet, desired, fleets.Kind()); err != nil {
+			return controller.Result{}, err
+		}
+		deployment, err := client.For(m.Client(), kind.Deployment).Apply(ctx, desired, client.ManagedBy("fleets"), client.Force())
 		if err != nil {
 			return controller.Result{}, err // retried with exponential backoff
 		}
@@ -55,6 +59,5 @@ func deploymentFor(fleet *Fleet) *appsv1.Deployment {
 	d.Spec.Selector = &metav1.LabelSelector{MatchLabels: labels}
 	d.Spec.Template.Labels = labels
 	d.Spec.Template.Spec.Containers = []corev1.Container{{Name: "server", Image: "game", Command: []string{"sleep", "3600"}}}
-	controller.SetOwner(fleet, d, fleets.Kind())
 	return d
 }
