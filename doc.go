@@ -24,12 +24,24 @@
 //
 // # Data
 //
-// DataDir holds the store (store/), the key that the store's files are encrypted with (keys), the certificate authority and
-// the administrator's certificate (pki/), the reserved network (network) and a directory for each node (nodes/NAME). Removing
-// it removes the cluster; a copy needs all of it. It may be moved within its file system while the program is stopped: pods that went on are found as
-// before. Files other than store/ and keys are rebuilt if they are lost: the store has a copy of the CA. A missing keys
-// file beside encrypted data is an error, as is a CA that is in neither place, or a missing store beside the file
-// initialized.
+// Removing DataDir removes the cluster, and a copy needs all of it. It may be moved within its file system while the application is
+// stopped: running pods are found as before. These entries cannot be rebuilt if they are lost:
+//
+//   - store/ holds all objects, the CAs and the signing keys. Without it, Run fails.
+//   - keys holds the key that encrypts store/, unless Config.Keys is set. Without it, the store is unreadable and Run fails.
+//   - member.json, in a cluster that has grown by token, holds the member's name and address, and the CA and key of the peer
+//     certificates. Without it, the member does not start and must be replaced.
+//   - nodes/NAME/ holds the data of a node's local persistent volumes, unless it has the standard layout, and its records of running
+//     pods. A backup contains neither. Without it, the volumes are lost, and process pods that still run are started a second time.
+//
+// These are written again:
+//
+//   - pki/ holds the cluster CA and the administrator's certificate. The CA is restored from the store; Run fails if it
+//     is in neither place.
+//   - network holds the CIDR of the embedded network. The same one is reserved again if it is free.
+//   - initialized marks a directory that has held a store. If both it and store/ are missing, Run starts an empty cluster.
+//
+// A directory named restoring exists until a [Restore] has finished.
 //
 // Persistent volumes of the StorageClass "standard" are directories of the nodes. A cluster gets that class, as the default, with its first node, unless it has
 // another one. To do without, take the annotation from it that makes it the default.

@@ -1,12 +1,43 @@
-// Package compat holds no code: the packages below it run etcd's own clients, and kube-apiserver's own storage tests,
-// against members of package store that package etcdapi serves. They are a module of their own, so that none of what
-// they need enters a user's go.mod.
+// Package compat holds no code. The folders below it check Keelson against other projects' clients, servers and test suites. They
+// are a module of their own, so that none of what they need enters a user's go.mod.
 //
 //	go -C compat test ./...
 //
-// Package client has go.etcd.io/etcd/client/v3 and its helper packages, package etcdctl the command of that name, and
-// package kubernetes runs the tests of k8s.io/apiserver/pkg/storage/etcd3 and its watch cache, unchanged. Package
-// member starts what they talk to. Package definitions holds CustomResourceDefinitions to kube-apiserver's own validation.
-// Command soak has a whole kube-apiserver on members that are killed. The program conformance/run has Kubernetes' conformance
-// tests on a whole cluster, and conformance/kubeadm has Kubernetes' own kubelet join one. languages/run has the Python and JavaScript clients.
+// # Clients
+//
+// These tests run unmodified clients against Keelson:
+//
+//   - client: etcd's Go client and its helper packages, against the store.
+//   - etcdctl: etcd's command-line client, against the store.
+//   - kubernetes: kube-apiserver's own tests of its storage layer and watch cache, against the store.
+//   - clientgo: client-go's clients, informers, leader election and streams.
+//   - controllerruntime: controller-runtime's managers, webhooks and envtest.
+//   - kubectl: scripts of kubectl commands, each with its expected output.
+//   - languages: the official Python and JavaScript clients. Start it with its script run.
+//
+// # Comparisons with kube-apiserver
+//
+//   - oracle: Keelson's responses, field by field, against those recorded from kube-apiserver.
+//   - differential: a command that sends generated request sequences to Keelson and to a running kube-apiserver.
+//   - definitions: the validation of CRDs and custom resources, against kube-apiserver's validation code.
+//   - portable: a Go kind against the CRD that is exported from it, which Keelson or a running kube-apiserver serves.
+//
+// # Whole systems
+//
+// These install or build other software, and most need root. All but soak start with their script run:
+//
+//   - conformance: Kubernetes' end-to-end tests. Its script kubeadm joins an upstream kubelet, and its script crio uses CRI-O.
+//   - systems: Argo CD, Cilium, Istio and others, as pods.
+//   - operators: the envtest suites of public operators.
+//   - csi: the CSI conformance tests, sidecars and snapshot controller.
+//   - prometheus: discovery and scraping by Prometheus, and the rules of kubernetes-mixin.
+//   - reboot: a node in a virtual machine, through a reboot and a power cut.
+//   - soak: a command that runs kube-apiserver on store members while it kills them.
+//
+// # Fixtures and generators
+//
+//   - member: starts store members that serve etcd's API, for the tests above.
+//   - cluster: starts whole clusters that serve HTTPS, for the tests above.
+//   - etcdserver: a replacement for the module go.etcd.io/etcd/server/v3, so that the tests in kubernetes start store members.
+//   - schemas: a command, in a module of its own, that generates the data files of apiserver/openapi.
 package compat

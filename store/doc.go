@@ -94,7 +94,7 @@
 // What is written to Config.Dir is encrypted with the keys of Config.Keys, if there are any; [Store.Reencrypt] rotates
 // them. Terms, votes, members' names and addresses, sizes and the keys' names stay in the clear, and blocks that replaced
 // files occupied are the disk's to wipe. [Verify], [CompactFiles] and [Recover] work on the directory of a store that is closed: they look for damage,
-// shrink the log's files, and make a new cluster from what is left of one that has lost its majority. docs/upgrades.md
+// shrink the log's files, and make a new cluster from what is left of one that has lost its majority. docs/backup.md
 // says when to do what.
 //
 // The store does not interpret values, authorize callers or serve a network; package etcdapi serves etcd's gRPC API
