@@ -5,34 +5,40 @@ import (
 	"strings"
 )
 
-// shape has all targets as the plugins see them for units that are alike, in classes, as if no target had peers of the unit.
+// shape caches how the plugins evaluate every target for all units with the same demand.key. Targets that no plugin can tell apart
+// share a class, so a scheduling cycle runs the plugins once per class instead of once per target.
+//
+// A shape ignores the unit's peers: the placed units that affect it, such as its controller's other pods or those that its affinity
+// terms match. Units of different controllers can therefore share one shape. The targets that run peers are in an overlay; see peered.
 type shape struct {
 	classes
 	domains []string       // topology keys, as in concern
-	sums    map[string]int // where the counts of a plugin begin
-	counts  int            // of all plugins
-	seen    uint64         // the entries of the journal that are taken into account
-	members []member       // by slot
-	used    uint64
-	key     []byte // to be written over
+	sums    map[string]int // by plugin name, the offset of its counters in member.counts
+	counts  int            // the number of counters of all plugins together
+	seen    uint64         // how many entries of the cache's journal have been applied
+	members []member       // indexed by the target's slot
+	used    uint64         // when it was last used, for eviction
+	key     []byte         // scratch buffer for building class keys
 
-	peered map[string]*peered // by what else matters of a unit
+	peered map[string]*peered // overlays, by demand.more
 }
 
-// peered are the targets with peers of some units, as these see them. It is much less than another shape where most targets have none.
+// peered is an overlay on a shape that reclassifies only the targets that run peers of a unit. Most targets usually run none, so it
+// is much smaller than a second shape.
 type peered struct {
 	classes
-	hidden  classes // where the shape has them, and they are not
+	hidden  classes // the shape's classes of these targets, from which snapshot subtracts them
 	members map[int]peeredMember
 	seen    uint64
 	used    uint64
-	size    int // of members when it was used
+	size    int // len(members) when it was last used
 }
 
-// peeredMember has a class of its own if plugins see it in another way for its peers. If only their counts are others, these are noted in the shape's class.
+// peeredMember is a target in an overlay. It gets a class of its own if its peers change how a plugin evaluates it. If they change
+// only its counters, it stays in the shape's class, and hidden holds the correction to that class's sums.
 type peeredMember struct{ now, hidden member }
 
-// newShape is for units that are alike.
+// newShape returns an empty shape for the units with the demand d.
 func newShape(d *demand, askers []asker) *shape {
 	sh := &shape{domains: d.concern.domains, sums: make(map[string]int), peered: make(map[string]*peered)}
 	for i := range d.groupings {
@@ -42,7 +48,7 @@ func newShape(d *demand, askers []asker) *shape {
 	return sh
 }
 
-// count has a plugin count what is on a target.
+// count sets a plugin's counters for a target. m.counts stays nil while all counters are zero.
 func (sh *shape) count(m *member, plugin string, grouping *Grouping) {
 	for i, count := range grouping.Counts {
 		n := count(m.target)
@@ -55,7 +61,7 @@ func (sh *shape) count(m *member, plugin string, grouping *Grouping) {
 	}
 }
 
-// move takes note of how a target with peers is seen now; without a target, it has none.
+// move records the new classes of the target in slot. A zero now removes it from the overlay.
 func (p *peered) move(slot int, now peeredMember) {
 	before := p.members[slot]
 	p.classes.move(before.now, now.now)
@@ -67,7 +73,7 @@ func (p *peered) move(slot int, now peeredMember) {
 	}
 }
 
-// snapshot has one target of each class.
+// snapshot returns one representative target of each class, with the overlay p applied if it is not nil.
 func (sh *shape) snapshot(p *peered) *Snapshot {
 	if p == nil {
 		p = &peered{}

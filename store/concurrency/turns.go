@@ -5,16 +5,16 @@ import (
 	"sync"
 )
 
-// turns has those who use one key of a session go one after the other, in the order in which they came: to the store they
-// are one.
+// turns is a first-in, first-out mutex for each key of a session. Goroutines that lock the same name through one session write the
+// same key, so the store cannot tell them apart and they must exclude each other here.
 type turns struct {
 	mu  sync.Mutex
 	all map[string]*turn
 }
 
 type turn struct {
-	taken chan struct{} // has room for one
-	users int           // who has it, and who waits for it
+	taken chan struct{} // capacity 1; full while a goroutine has the turn
+	users int           // the holder and the waiters; the turn is deleted at 0
 }
 
 // take waits for the turn at key. With try it fails with ErrLocked instead.
@@ -45,7 +45,7 @@ func (t *turns) take(ctx context.Context, key string, try bool) error {
 	return err
 }
 
-// give ends the turn at key.
+// give releases the turn at key to the next waiter.
 func (t *turns) give(key string) {
 	t.mu.Lock()
 	at := t.all[key]

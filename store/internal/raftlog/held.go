@@ -6,14 +6,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// mostHeld bounds the bytes of entries that are held between their check and their turn.
+// mostHeld limits the bytes of entry data in a Held.
 const mostHeld = 64 << 20
 
-// Held are the first ones that a member runs when it starts. All of them are read to see whether they are whole, and
-// then twice more by Raft: what it looks for is in memory then. They are let go when the last one has run.
+// Held caches the first log entries that a member replays when it starts. Log.Verify has already read them to detect corruption,
+// and Raft would read each from the disk twice more. The cache is released once its last entry has been applied.
 type Held struct{ all atomic.Pointer[[]raft.Log] }
 
-// get returns an entry, if it is held.
+// get copies the entry at index into entry, and reports whether it was cached.
 func (h *Held) get(index uint64, entry *raft.Log) bool {
 	all := h.all.Load()
 	if all == nil || index < (*all)[0].Index || index-(*all)[0].Index >= uint64(len(*all)) {
@@ -23,7 +23,7 @@ func (h *Held) get(index uint64, entry *raft.Log) bool {
 	return true
 }
 
-// Ran lets them go if all of them are among the entries up to index.
+// Ran records that the entries up to index have been applied, and releases the cache if that includes all of its entries.
 func (h *Held) Ran(index uint64) {
 	if all := h.all.Load(); all != nil && index >= (*all)[len(*all)-1].Index {
 		h.all.Store(nil)
