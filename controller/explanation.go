@@ -54,7 +54,7 @@ func (a Attempt) String() string {
 	for _, when := range []struct {
 		what string
 		at   time.Time
-	}{{"looks again at", a.Next}, {"waits for a worker since", a.Queued}, {"is reconciled since", a.Running}} {
+	}{{"next reconcile at", a.Next}, {"queued since", a.Queued}, {"reconciling since", a.Running}} {
 		if !when.at.IsZero() {
 			fmt.Fprintf(&b, "; %s %s", when.what, when.at.Format(time.TimeOnly))
 		}
@@ -69,7 +69,7 @@ type Explanation []Attempt
 // String returns one line per attempt.
 func (e Explanation) String() string {
 	if len(e) == 0 {
-		return "no controller looks after it, or there is no such object"
+		return "no controller manages this object, or it does not exist"
 	}
 	lines := make([]string, len(e))
 	for i, a := range e {

@@ -84,12 +84,12 @@ func TestExplain(t *testing.T) {
 		got := m.Explain(&corev1.ConfigMap{ObjectMeta: configMap("ns", "a", "").ObjectMeta})
 		began := "00:00:00"
 		require.Equal(t, strings.ReplaceAll(`calm ns/a at NOW, as ConfigMap ns/a added: nothing is left to do
-waits ns/a at NOW, as ConfigMap ns/a added: it rains; looks again at 01:00:00
-fails ns/a at NOW, as retried: failed 8 times in a row: no network; looks again at 00:00:01
-hangs ns/a; is reconciled since NOW
+waits ns/a at NOW, as ConfigMap ns/a added: it rains; next reconcile at 01:00:00
+fails ns/a at NOW, as retried: failed 8 times in a row: no network; next reconcile at 00:00:01
+hangs ns/a; reconciling since NOW
 waits ns/owned at NOW, as ConfigMap ns/owned added: it is not ready`, "NOW", began), got.String())
 
-		require.Equal(t, "no controller looks after it, or there is no such object", m.Explain(kind.Node.New()).String())
+		require.Equal(t, "no controller manages this object, or it does not exist", m.Explain(kind.Node.New()).String())
 		require.Empty(t, m.Explain(nil))
 
 		require.NoError(t, client.For(c, kind.ConfigMap).Delete(t.Context(), "ns", "owned"))

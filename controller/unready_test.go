@@ -33,11 +33,11 @@ func TestUnready(t *testing.T) {
 		{pod("n", corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
 			Name: "c", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}},
 			LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 2}},
-		}}}), "1 of 2 pods not ready; p on n: container c waits: CrashLoopBackOff; it ended with 2"},
+		}}}), "1 of 2 pods not ready; p on n: container c waits: CrashLoopBackOff; it exited with code 2"},
 		{pod("n", container(corev1.ContainerState{Running: &corev1.ContainerStateRunning{}})),
 			"1 of 2 pods not ready; p on n: container c runs, and its probes don't call it ready"},
 		{pod("n", container(corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 3}})),
-			"1 of 2 pods not ready; p on n: container c ended with 3"},
+			"1 of 2 pods not ready; p on n: container c exited with code 3"},
 	} {
 		require.Equal(t, c.want, Unready([]*corev1.Pod{ready, c.pod}))
 	}

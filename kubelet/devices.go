@@ -65,7 +65,7 @@ func (k *Kubelet) prepareDevices(ctx context.Context, pod *corev1.Pod) error {
 		entry := &pod.Spec.ResourceClaims[i]
 		name, known := controller.ResourceClaimOf(pod, entry)
 		if !known {
-			return fmt.Errorf("resourceClaims: the claim of %s is not made yet", entry.Name)
+			return fmt.Errorf("resourceClaims: the claim for %s has not been created yet", entry.Name)
 		}
 		if name == "" {
 			continue

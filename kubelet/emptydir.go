@@ -94,7 +94,8 @@ func memoryMount(pod *corev1.Pod, e *corev1.EmptyDirVolumeSource, node corev1.Re
 		}
 	}
 	if len(sizes) != 1 {
-		return "", "", fmt.Errorf("medium %s: want a pod with a limit of huge pages of that size, and of one size if the medium names none", e.Medium)
+		return "", "", fmt.Errorf(
+			"medium %s: the pod needs a limit for that huge page size, or for exactly one size if the medium has none", e.Medium)
 	}
 	page, err := resource.ParseQuantity(sizes[0])
 	return "hugetlbfs", fmt.Sprintf("mode=0777,pagesize=%d", page.Value()), err

@@ -24,7 +24,7 @@ func TestMemoryVolumes(t *testing.T) {
 		{`medium: Memory`, `{resources: {limits: {memory: 1Mi}}, containers: [{name: b}]}`, "tmpfs mode=1777,size=1048576", ""},
 		{`medium: HugePages`, limited, "hugetlbfs mode=0777,pagesize=2097152", ""},
 		{`medium: HugePages-2Mi`, limited, "hugetlbfs mode=0777,pagesize=2097152", ""},
-		{`medium: HugePages-1Gi`, limited, "", "medium HugePages-1Gi: want a pod with a limit of huge pages"},
+		{`medium: HugePages-1Gi`, limited, "", "medium HugePages-1Gi: the pod needs a limit for that huge page size"},
 	} {
 		var e corev1.EmptyDirVolumeSource
 		require.NoError(t, yaml.UnmarshalStrict([]byte(tc.volume), &e))

@@ -42,11 +42,11 @@ func envFileValue(text, key string) (string, error) {
 		}
 		value, after, ok = strings.Cut(rest[len(name)+2:], "'")
 		if !ok {
-			return "", bad("has a value without an end")
+			return "", bad("has a value without a closing quote")
 		}
 		trailing, after, _ := strings.Cut(after, "\n")
 		if t := strings.TrimSpace(trailing); t != "" && t[0] != '#' {
-			return "", bad("goes on after the value")
+			return "", bad("has text after the value")
 		}
 		if name == key {
 			return value, nil

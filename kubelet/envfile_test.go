@@ -19,8 +19,8 @@ func TestEnvFile(t *testing.T) {
 		"A='x'\nhidden\n":     "line 2 is no assignment",
 		"A='x'\nB = 'hidden'": "line 2 is no assignment",
 		"A=hidden":            "line 1 has a value without single quotes",
-		"\nA='hidden\n\n":     "line 2 has a value without an end",
-		"A='hidden'more":      "line 1 goes on after the value",
+		"\nA='hidden\n\n":     "line 2 has a value without a closing quote",
+		"A='hidden'more":      "line 1 has text after the value",
 	} {
 		_, err := envFileValue(text, "Z")
 		require.ErrorContains(t, err, want, text)

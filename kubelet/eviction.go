@@ -126,7 +126,7 @@ func (k *Kubelet) relieve(ctx context.Context, images *imageKeeper) {
 	s := &short[0]
 	list, err := k.candidates(ctx, s)
 	if err != nil {
-		k.logger.Warn("the machine runs short, and what pods use is not known", zap.String("signal", s.name), zap.Error(err))
+		k.logger.Warn("the node is under pressure, but the usage of its pods cannot be read", zap.String("signal", s.name), zap.Error(err))
 		return
 	}
 	rank(list)

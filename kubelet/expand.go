@@ -61,7 +61,7 @@ func (v *volumes) expand(ctx context.Context, pod *corev1.Pod, claim, name strin
 	case err != nil:
 		v.warn(pod, corev1.EventTypeWarning, "VolumeResizeFailed", "Volume %s has not grown: %v", name, err)
 	case told != nil:
-		v.warn(pod, corev1.EventTypeWarning, "VolumeResizeFailed", "Volume %s has grown, and its claim doesn't say so: %v", name, told)
+		v.warn(pod, corev1.EventTypeWarning, "VolumeResizeFailed", "Volume %s was expanded, but updating its claim failed: %v", name, told)
 	default:
 		v.warn(pod, corev1.EventTypeNormal, "FileSystemResizeSuccessful", "Volume %s has %s now", name, size.String())
 	}

@@ -136,7 +136,7 @@ func (k *Kubelet) imageDisk(ctx context.Context) (diskUse, error) {
 		return diskUse{}, err
 	}
 	if len(info.GetImageFilesystems()) == 0 {
-		return diskUse{}, errors.New("the runtime does not say where its images are")
+		return diskUse{}, errors.New("the runtime reports no image file system")
 	}
 	return k.diskOf(info.GetImageFilesystems()[0].GetFsId().GetMountpoint())
 }
@@ -168,7 +168,7 @@ func (i *imageKeeper) tidy(ctx context.Context) {
 	disk, err := i.look(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
-			i.kubelet.logger.Warn("look for unused images", zap.Error(err))
+			i.kubelet.logger.Warn("image garbage collection failed", zap.Error(err))
 		}
 		return
 	}

@@ -78,15 +78,17 @@ func (k *Kubelet) serveResourceMetrics(w http.ResponseWriter, r *http.Request) {
 	}
 	out.add(gauge("resource_scrape_error", "1 if there was an error while getting container metrics, 0 otherwise"), metav1.Time{}, failed)
 	if c := all.Node.CPU; c != nil {
-		out.some(counter("node_cpu_usage_seconds_total", "Processor time that the node has used, in core-seconds"), c.Time, c.UsageCoreNanoSeconds, nanoseconds)
+		out.some(counter("node_cpu_usage_seconds_total", "CPU time that the node has used, in core-seconds"), c.Time,
+			c.UsageCoreNanoSeconds, nanoseconds)
 	}
 	if m := all.Node.Memory; m != nil {
 		out.some(gauge("node_memory_working_set_bytes", "Working set of the node"), m.Time, m.WorkingSetBytes, 1)
 	}
 	started := gauge("container_start_time_seconds", "When the container started, in seconds since 1970", "container", "pod", "namespace")
-	cpu := counter("container_cpu_usage_seconds_total", "Processor time that the container has used, in core-seconds", "container", "pod", "namespace")
+	cpu := counter("container_cpu_usage_seconds_total", "CPU time that the container has used, in core-seconds", "container", "pod",
+		"namespace")
 	memory := gauge("container_memory_working_set_bytes", "Working set of the container", "container", "pod", "namespace")
-	podCPU := counter("pod_cpu_usage_seconds_total", "Processor time that the pod has used, in core-seconds", "pod", "namespace")
+	podCPU := counter("pod_cpu_usage_seconds_total", "CPU time that the pod has used, in core-seconds", "pod", "namespace")
 	podMemory := gauge("pod_memory_working_set_bytes", "Working set of the pod", "pod", "namespace")
 	for i := range all.Pods {
 		p := &all.Pods[i]
@@ -120,16 +122,16 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 	}
 	of := []string{"container", "id", "image", "name", "namespace", "pod"}
 	with := func(more string) []string { return append([]string{more}, of...) }
-	cpu := counter("container_cpu_usage_seconds_total", "Processor time used, in core-seconds", with("cpu")...)
-	working := gauge("container_memory_working_set_bytes", "Memory that can't be taken back easily", of...)
+	cpu := counter("container_cpu_usage_seconds_total", "CPU time used, in core-seconds", with("cpu")...)
+	working := gauge("container_memory_working_set_bytes", "Working set: memory that cannot easily be reclaimed", of...)
 	usage := gauge("container_memory_usage_bytes", "Memory in use, caches included", of...)
 	rss := gauge("container_memory_rss", "Anonymous memory", of...)
 	faults := counter("container_memory_failures_total", "Page faults", append([]string{"failure_type", "scope"}, of...)...)
-	written := gauge("container_fs_usage_bytes", "What the container has written to its file system", with("device")...)
+	written := gauge("container_fs_usage_bytes", "Bytes that the container has written to its file system", with("device")...)
 	inodes := gauge("container_fs_inodes_total", "Files that the container has in its file system", with("device")...)
 	started := gauge("container_start_time_seconds", "When the container started, in seconds since 1970", of...)
 	memoryLimit := gauge("container_spec_memory_limit_bytes", "Memory limit; 0 means none", of...)
-	quota := gauge("container_spec_cpu_quota", "Processor time that the container may use in each period, in microseconds", of...)
+	quota := gauge("container_spec_cpu_quota", "CPU time that the container may use in each period, in microseconds", of...)
 	period := gauge("container_spec_cpu_period", "The period of the quota, in microseconds", of...)
 	kernel, pids := newKernelFamilies(of), k.pidsOf(r.Context(), all)
 	var out samples
@@ -182,7 +184,7 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 		}
 	}
 	capacity := k.capacity
-	out.add(gauge("machine_cpu_cores", "Processors of the machine"), metav1.Time{}, float64(capacity.Cpu().MilliValue())/1000)
+	out.add(gauge("machine_cpu_cores", "Number of CPUs of the machine"), metav1.Time{}, float64(capacity.Cpu().MilliValue())/1000)
 	out.add(gauge("machine_memory_bytes", "Memory of the machine"), metav1.Time{}, float64(capacity.Memory().Value()))
 	expose(w, r, out)
 }
@@ -215,7 +217,7 @@ func (k *Kubelet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	for state, n := range states {
 		out.add(containers, metav1.Time{}, float64(n), state)
 	}
-	evictions := counter("kubelet_evictions", "Pods ended because the machine ran short of something, by what it was", "eviction_signal")
+	evictions := counter("kubelet_evictions", "Pods evicted under node pressure, by eviction signal", "eviction_signal")
 	for signal, n := range k.pressure.evicted() {
 		out.add(evictions, metav1.Time{}, float64(n), signal)
 	}

@@ -51,7 +51,8 @@ func (k *Kubelet) mounts(ctx context.Context, pod *corev1.Pod, spec *corev1.Cont
 				return nil, err
 			}
 			if mount.RecursiveReadOnly = f.deepReadOnly[handler]; !mount.RecursiveReadOnly && *deep == corev1.RecursiveReadOnlyEnabled {
-				return nil, fmt.Errorf("volumeMount %q: recursiveReadOnly: Enabled: the runtime can't do that; it needs containerd 2.0 or CRI-O 1.30, runc 1.1 and Linux 5.12", m.Name)
+				return nil, fmt.Errorf("volumeMount %q: recursiveReadOnly: Enabled: the runtime does not support it; "+
+					"it needs containerd 2.0 or CRI-O 1.30, runc 1.1 and Linux 5.12", m.Name)
 			}
 		}
 		out = append(out, mount)

@@ -81,7 +81,7 @@ func (k *Kubelet) keepPlugins(ctx context.Context) {
 	for {
 		wait := k.config.RelistEvery
 		if err := k.csiDrivers.Scan(ctx); err != nil && ctx.Err() == nil {
-			k.logger.Warn("looking for drivers", zap.Error(err))
+			k.logger.Warn("cannot scan for CSI drivers", zap.Error(err))
 		}
 		if now := k.csiDrivers.List(); !equality.Semantic.DeepEqual(now, told) || len(now) > 0 && time.Since(toldAt) > k.config.StatusInterval {
 			gone := map[string]bool{}
@@ -142,7 +142,7 @@ func (k *Kubelet) releaseLost(ctx context.Context, suspects map[types.UID]time.T
 		k.jobs.Go(func() {
 			defer busy.Delete(uid)
 			if err := release(); err != nil && ctx.Err() == nil {
-				k.logger.Warn("releasing what a pod had of drivers", zap.String("pod", string(uid)), zap.Error(err))
+				k.logger.Warn("cannot release a pod's driver resources", zap.String("pod", string(uid)), zap.Error(err))
 			}
 		})
 	}

@@ -143,7 +143,7 @@ func (k *Kubelet) dns(pod *corev1.Pod, f *features) (*runtimeapi.DNSConfig, erro
 		k.event(pod, corev1.EventTypeWarning, "DNSConfigForming", "Too much for a resolver, and left out: %s", over)
 	}
 	if f.containers && len(k.config.ClusterDNS) == 0 && !pod.Spec.HostNetwork && cmp.Or(pod.Spec.DNSPolicy, corev1.DNSClusterFirst) == corev1.DNSClusterFirst {
-		k.event(pod, corev1.EventTypeWarning, "MissingClusterDNS", "Names of Services can't be resolved: the node agent has no Config.ClusterDNS")
+		k.event(pod, corev1.EventTypeWarning, "MissingClusterDNS", "Service names cannot be resolved: the kubelet has no Config.ClusterDNS")
 	}
 	same := slices.Equal(out.Servers, machine.Servers) && slices.Equal(out.Searches, machine.Searches) && slices.Equal(out.Options, machine.Options)
 	if !f.containers && same && k.config.ResolverConfig == "" {

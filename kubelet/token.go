@@ -77,7 +77,7 @@ func (v *volumes) requestToken(ctx context.Context, pod *corev1.Pod, src *corev1
 	}
 	answer, ok := resp.Object.(*authenticationv1.TokenRequest)
 	if !ok || answer.Status.Token == "" {
-		return token{}, fmt.Errorf("token of service account %s/%s: the API server's answer holds none", pod.Namespace, account)
+		return token{}, fmt.Errorf("token of service account %s/%s: the API server returned no token", pod.Namespace, account)
 	}
 	life := tokenLife(answer.Status.ExpirationTimestamp.Sub(now), time.Duration(seconds)*time.Second)
 	return token{value: answer.Status.Token, renewAt: now.Add(life * 4 / 5), end: now.Add(life)}, nil

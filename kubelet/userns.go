@@ -32,7 +32,8 @@ func (k *Kubelet) userNamespace(ctx context.Context, pod *corev1.Pod, f *feature
 		return nil, err
 	}
 	if !f.ownUsers[handler] {
-		return nil, errors.New("hostUsers: false: the runtime gives pods no user namespace; it needs containerd 2.0 or CRI-O 1.30, runc 1.2 or crun 1.9, and Linux 6.3")
+		return nil, errors.New("hostUsers: false: the runtime does not support user namespaces; " +
+			"it needs containerd 2.0 or CRI-O 1.30, runc 1.2 or crun 1.9, and Linux 6.3")
 	}
 	first, err := k.idsOf(string(pod.UID))
 	if err != nil {

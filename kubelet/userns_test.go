@@ -48,7 +48,7 @@ func TestUserNamespace(t *testing.T) {
 		require.Nil(t, ns)
 	}
 	_, err = k.userNamespace(t.Context(), podWith(t, `hostUsers: false`), &features{containers: true, ownUsers: map[string]bool{"other": true}})
-	require.ErrorContains(t, err, "hostUsers: false: the runtime gives pods no user namespace")
+	require.ErrorContains(t, err, "hostUsers: false: the runtime does not support user namespaces")
 	ns, err := k.userNamespace(t.Context(), podWith(t, `hostUsers: false`), &features{})
 	require.NoError(t, err)
 	require.Nil(t, ns, "plain processes")

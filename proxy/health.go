@@ -144,7 +144,7 @@ func serve(ctx context.Context, at string, handler http.Handler, log *zap.Logger
 	go func() {
 		defer close(s.done)
 		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			log.Error("health is served no more", zap.String("address", at), zap.Error(err))
+			log.Error("the health check server has stopped", zap.String("address", at), zap.Error(err))
 		}
 	}()
 	return s, nil

@@ -35,7 +35,7 @@ func (p *Proxy) loop(ctx context.Context) {
 			if err == nil || ctx.Err() != nil {
 				continue
 			}
-			p.cfg.Logger.Warn("rules are gone, putting them back", zap.Error(err))
+			p.cfg.Logger.Warn("restoring rules that were removed", zap.Error(err))
 			p.whole = true
 			p.mu.Lock()
 			p.behind()
@@ -144,7 +144,7 @@ func (p *Proxy) tell(ctx context.Context, c Changes) error {
 			p.failing = append(slices.DeleteFunc(p.failing, func(e *RuleError) bool { return before.has(e.Rule) || after.has(e.Rule) }), failed...)
 			return nil
 		}
-		p.cfg.Logger.Debug("changes can't be carried out alone, applying the whole table", zap.Error(rest))
+		p.cfg.Logger.Debug("incremental sync failed, applying the whole table", zap.Error(rest))
 	}
 	failed, rest := RuleErrors(p.dp.Apply(ctx, tableOf(p.rules)))
 	if p.whole = rest != nil; !p.whole {

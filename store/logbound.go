@@ -54,7 +54,7 @@ func (b *logBound) run(ctx context.Context, s *Store) {
 	}
 	if d.overdue(s.cfg.SnapshotEntries) {
 		if err := d.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && ctx.Err() == nil && d.failure() == nil {
-			s.cfg.Logger.Sugar().Warnf("%s: Raft's log is long, and a snapshot could not take its place: %v", s.cfg.Dir, err)
+			s.cfg.Logger.Sugar().Warnf("%s: cannot take a snapshot to shorten the Raft log: %v", s.cfg.Dir, err)
 		}
 	}
 	for delay := boundInterval; ; {
@@ -74,7 +74,7 @@ func (b *logBound) run(ctx context.Context, s *Store) {
 			shrink := b.low && s.space.left.Load() >= ballastNeeded // shrinking writes a file first
 			if err := d.shorten(float64(most)/4/float64(bytes), shrink); err != nil {
 				if d.failure() == nil {
-					s.cfg.Logger.Sugar().Warnf("%s: Raft's log takes %d bytes, and a snapshot could not take its place: %v", s.cfg.Dir, bytes, err)
+					s.cfg.Logger.Sugar().Warnf("%s: cannot take a snapshot to shorten the Raft log of %d bytes: %v", s.cfg.Dir, bytes, err)
 				}
 				delay = boundAgain
 				continue

@@ -27,7 +27,7 @@ func podGroups() behaviour[*schedulingv1beta1.PodGroup] {
 			rules := rulesOf(&g.Spec)
 			errs := rules.validate(at)
 			if g.Spec.ParentCompositePodGroupName != nil {
-				errs = append(errs, unsupported(at.Child("parentCompositePodGroupName"), "groups of groups"))
+				errs = append(errs, field.Forbidden(at.Child("parentCompositePodGroupName"), "composite PodGroups are not supported"))
 			}
 			if ref := g.Spec.WorkloadRef; ref != nil {
 				errs = append(errs, needName(ref.WorkloadName, at.Child("workloadRef", "workloadName"), dnsSubdomain)...)
@@ -72,7 +72,7 @@ func workloads() behaviour[*schedulingv1beta1.Workload] {
 				errs = append(errs, needName(ref.Name, here.Child("name"), pathSegment)...)
 			}
 			if len(w.Spec.CompositePodGroupTemplates) > 0 {
-				errs = append(errs, unsupported(at.Child("compositePodGroupTemplates"), "groups of groups"))
+				errs = append(errs, field.Forbidden(at.Child("compositePodGroupTemplates"), "composite PodGroups are not supported"))
 			}
 			list := at.Child("podGroupTemplates")
 			switch n := len(w.Spec.PodGroupTemplates); {
@@ -145,7 +145,7 @@ func (r *groupRules) validate(at *field.Path) field.ErrorList {
 		}
 	}
 	if len(r.claims) > 0 {
-		errs = append(errs, unsupported(at.Child("resourceClaims"), "claims that a group shares; let its pods name one ResourceClaim"))
+		errs = append(errs, field.Forbidden(at.Child("resourceClaims"), "not supported: name one shared ResourceClaim in the pods"))
 	}
 	if d := r.disruption; d != nil {
 		errs = append(errs, exactlyOne(at.Child("disruptionMode"), "single", d.Single != nil, "all", d.All != nil)...)
@@ -155,7 +155,7 @@ func (r *groupRules) validate(at *field.Path) field.ErrorList {
 		errs = append(errs, field.Invalid(at.Child("priority"), *p, fmt.Sprintf("must be less than or equal to %d", highestUserPriority)))
 	}
 	if r.preemption != nil {
-		errs = append(errs, unsupported(at.Child("preemptionPolicy"), "a policy of the group; its pods have one"))
+		errs = append(errs, field.Forbidden(at.Child("preemptionPolicy"), "not supported: set it on the pods"))
 	}
 	return errs
 }
@@ -181,8 +181,4 @@ func exactlyOne(at *field.Path, a string, hasA bool, b string, hasB bool) field.
 		return field.ErrorList{field.Invalid(at, "", fmt.Sprintf("must specify one of: `%s`, `%s`", a, b))}
 	}
 	return nil
-}
-
-func unsupported(at *field.Path, what string) *field.Error {
-	return field.Forbidden(at, "this server does not know "+what)
 }

@@ -95,7 +95,7 @@ func TestIdleFailsWhenTheManagerHasEnded(t *testing.T) {
 		cp.Idle()
 		time.Sleep(time.Hour)
 		f.fails(t, cp.Idle)
-		require.Equal(t, "managertest: not idle: what Run was given has ended: leader election lost", f.message)
+		require.Equal(t, "managertest: not idle: the function passed to Run has ended: leader election lost", f.message)
 	})
 }
 

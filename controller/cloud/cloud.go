@@ -102,7 +102,8 @@ func (c *Config) Validate() error {
 	_, routes := c.Provider.(Routes)
 	switch {
 	case groups && !instances:
-		return fmt.Errorf("cloud: Config.Provider: %T implements NodeGroups without Instances, by which nodes get the providerID that says which group they are of", c.Provider)
+		return fmt.Errorf("cloud: Config.Provider: %T implements NodeGroups but not Instances, "+
+			"which sets the providerID that identifies a node's group", c.Provider)
 	case !instances && !balancers && !routes:
 		return fmt.Errorf("cloud: Config.Provider: %T implements none of Instances, LoadBalancers, Routes and NodeGroups", c.Provider)
 	}
@@ -187,7 +188,7 @@ func New(m *controller.Manager, cfg Config) error {
 	if p, ok := cfg.Provider.(NodeGroups); ok && cfg.Scheduler != nil {
 		errs = append(errs, newNodeGroups(m, p, &cfg))
 	} else if ok {
-		m.Logger().Warn("groups of nodes are left alone: there is no scheduler to say what fits", zap.String("cloud", cfg.Provider.Name()))
+		m.Logger().Warn("cluster autoscaling is disabled because there is no scheduler", zap.String("cloud", cfg.Provider.Name()))
 	}
 	return errors.Join(errs...)
 }

@@ -179,7 +179,7 @@ func pack(sim Simulation, pods []*corev1.Pod, o *offer, grown, room int) *packin
 		switch size := o.Size + grown + out.nodes; {
 		case why != "":
 		case o.node == nil:
-			why = "nobody knows what its nodes are like"
+			why = "it has no node template"
 		case size >= o.Max:
 			why = fmt.Sprintf("it has its maximum of %d nodes", o.Max)
 		case out.nodes >= room:

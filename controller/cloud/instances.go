@@ -68,10 +68,10 @@ func (r *instances) Reconcile(ctx context.Context, key controller.Key) (controll
 		if elapsed.Now(ctx).Since(node.CreationTimestamp.Time) < news {
 			return controller.Result{RequeueAfter: askUnready}, nil
 		}
-		r.recorder.Event(node, corev1.EventTypeWarning, "InstanceNotFound", "The cloud %s does not know the machine of this node", r.cloud)
+		r.recorder.Event(node, corev1.EventTypeWarning, "InstanceNotFound", "Cloud provider %s has no instance for this node", r.cloud)
 		return controller.Result{RequeueAfter: news}, nil
 	case err != nil:
-		return controller.Result{}, fmt.Errorf("ask %s about the machine of node %s: %w", r.cloud, node.Name, err)
+		return controller.Result{}, fmt.Errorf("cloud provider %s: get the instance of node %s: %w", r.cloud, node.Name, err)
 	case machine == nil:
 		return again, nil
 	}
@@ -81,7 +81,8 @@ func (r *instances) Reconcile(ctx context.Context, key controller.Key) (controll
 // write has the node say what the machine is.
 func (r *instances) write(ctx context.Context, node *corev1.Node, machine *Instance) error {
 	if node.Spec.ProviderID == "" && machine.ProviderID == "" && taint(node, Uninitialized) != nil {
-		return fmt.Errorf("%s gives no ProviderID for node %s: without one its machine can't be found again", r.cloud, node.Name)
+		return fmt.Errorf("cloud provider %s returned no ProviderID for node %s: it is required to identify the instance", r.cloud,
+			node.Name)
 	}
 	addresses, err := addressesOf(node, machine)
 	if err != nil {
@@ -124,7 +125,8 @@ func (r *instances) remove(ctx context.Context, node *corev1.Node) error {
 	if err != nil || now.UID != node.UID || !gone(now, elapsed.Now(ctx)) {
 		return client.IgnoreNotFound(err)
 	}
-	r.log.Info("delete the node of a machine that is gone", zap.String("node", node.Name), zap.String("providerID", node.Spec.ProviderID))
+	r.log.Info("deleting a node whose instance no longer exists", zap.String("node", node.Name),
+		zap.String("providerID", node.Spec.ProviderID))
 	r.lifecycle.Event(node, corev1.EventTypeNormal, "DeletingNode", "Deleting node %s because its machine does not exist in the cloud %s any more", node.Name, r.cloud)
 	if err := client.IgnoreNotFound(nodes.Delete(ctx, "", node.Name, client.IfUID(node.UID))); err != nil {
 		r.lifecycle.Event(node, corev1.EventTypeWarning, "DeletingNodeFailed", "Deleting node %s failed: %v", node.Name, err)

@@ -137,7 +137,7 @@ func (r *loadBalancers) ensure(ctx context.Context, svc *corev1.Service, nodes [
 		return false, fmt.Errorf("failed to ensure load balancer: %w", err)
 	}
 	if status == nil {
-		return false, errors.New("failed to ensure load balancer: the cloud gives neither a status nor an error")
+		return false, errors.New("failed to ensure load balancer: the provider returned neither a status nor an error")
 	}
 	if !equality.Semantic.DeepEqual(status.Ingress, held.Status.LoadBalancer.Ingress) {
 		if err := controller.WriteStatus(ctx, r.client, kind.Service, held, func(now *corev1.Service) {

@@ -322,7 +322,7 @@ func (r *nodeGroups) giveUp(ctx context.Context, v *view) error {
 			err = r.provider.ResizeNodeGroup(ctx, m.group.Name, len(m.group.Instances))
 		}
 		if err != nil && !errors.Is(err, ErrNotFound) {
-			errs = append(errs, fmt.Errorf("group %s: take back a machine that did not become a node: %w", m.group.Name, err))
+			errs = append(errs, fmt.Errorf("group %s: remove a machine that did not register as a node: %w", m.group.Name, err))
 		}
 	}
 	return errors.Join(errs...)

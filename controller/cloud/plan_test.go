@@ -83,7 +83,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 	}{
 		{Config{}, "Config.Provider: nil"},
 		{Config{Provider: nothing{}}, "cloud.nothing implements none of Instances"},
-		{Config{Provider: groups{}}, "NodeGroups without Instances"},
+		{Config{Provider: groups{}}, "NodeGroups but not Instances"},
 		{Config{Provider: routesOnly{}}, ""},
 		{Config{Provider: routesOnly{}, Workers: -1}, "Workers -1"},
 		{Config{Provider: routesOnly{}, Scaling: Scaling{Utilization: 50}}, "Utilization 50"},
@@ -351,7 +351,7 @@ func TestMoving(t *testing.T) {
 	}{
 		{"ordinary", []*corev1.Pod{makePod("a", "1"), makePod("d", "1", daemon)}, nil, 1, ""},
 		{"of a file", []*corev1.Pod{makePod("a", "1", orphan, noted(mirrorOfFile, "x"))}, nil, 0, ""},
-		{"nobody's", []*corev1.Pod{makePod("a", "1", orphan)}, nil, 0, "has nobody"},
+		{"nobody's", []*corev1.Pod{makePod("a", "1", orphan)}, nil, 0, "has no controller"},
 		{"nobody's, and safe", []*corev1.Pod{makePod("a", "1", orphan, noted(safeToEvict, "true"))}, nil, 1, ""},
 		{"not safe", []*corev1.Pod{makePod("a", "1", noted(safeToEvict, "false"))}, nil, 0, "not safe to evict"},
 		{"the system's", []*corev1.Pod{makePod("a", "1", system)}, nil, 0, "is the system's"},
@@ -359,7 +359,8 @@ func TestMoving(t *testing.T) {
 		{"with data", []*corev1.Pod{makePod("a", "1", scratch)}, nil, 0, "in volume tmp"},
 		{"with data that may go", []*corev1.Pod{makePod("a", "1", scratch, noted(safeVolumes, "x,tmp"))}, nil, 1, ""},
 		{"one within a budget", []*corev1.Pod{makePod("a", "1")}, guard, 1, ""},
-		{"two against a budget", []*corev1.Pod{makePod("a", "1"), makePod("b", "1", noted(safeToEvict, "true"))}, guard, 0, "lets 1 of 2 pods go"},
+		{"two against a budget", []*corev1.Pod{makePod("a", "1"), makePod("b", "1", noted(safeToEvict, "true"))}, guard, 0,
+			"allows 1 of 2 evictions"},
 	} {
 		move, why := moving(tt.pods, tt.budgets)
 		require.Len(t, move, tt.move, tt.name)

@@ -93,7 +93,7 @@ func (r *routes) tell(ctx context.Context, n *corev1.Node, failure error) error 
 	case len(n.Spec.PodCIDRs) == 0:
 		want.Status, want.Reason, want.Message = corev1.ConditionTrue, "NoRouteCreated", "the node has no range of addresses for its pods (spec.podCIDRs)"
 	case failure != nil:
-		want.Status, want.Reason, want.Message = corev1.ConditionTrue, "NoRouteCreated", "the cloud made no route to the node's pods"
+		want.Status, want.Reason, want.Message = corev1.ConditionTrue, "NoRouteCreated", "failed to create a route to the node's pod CIDR"
 	}
 	if n.DeletionTimestamp != nil || reachable(n) == want.Status {
 		return nil

@@ -67,7 +67,7 @@ func moving(pods []*corev1.Pod, budgets []budget) (move []*corev1.Pod, why strin
 			}
 		}
 		if n > budgets[i].left {
-			return nil, fmt.Sprintf("a PodDisruptionBudget in %s lets %d of %d pods go", budgets[i].namespace, budgets[i].left, n)
+			return nil, fmt.Sprintf("a PodDisruptionBudget in %s allows %d of %d evictions", budgets[i].namespace, budgets[i].left, n)
 		}
 	}
 	return move, ""
@@ -84,10 +84,10 @@ func mustStay(p *corev1.Pod, budgets []budget) string {
 	case "true":
 		return ""
 	case "false":
-		return "says that it is not safe to evict"
+		return "is annotated as not safe to evict"
 	}
 	if controller.OwnerOf(p) == nil {
-		return "has nobody who would make it anew"
+		return "has no controller that would recreate it"
 	}
 	if p.Namespace == metav1.NamespaceSystem && !slices.ContainsFunc(budgets, func(b budget) bool { return b.protects(p) }) {
 		return "is the system's, and has no PodDisruptionBudget"

@@ -117,7 +117,7 @@ func (n *Nodes) Logs(_ context.Context, namespace, pod string, opts corev1.PodLo
 func (n *Nodes) Dial(_ context.Context, node *corev1.Node) (net.Conn, error) {
 	switch {
 	case n.pods == nil:
-		return nil, errors.New("the played nodes have no manager: see controllertest.Nodes.Add")
+		return nil, errors.New("the simulated nodes have no manager: see controllertest.Nodes.Add")
 	case n.isDown(node.Name):
 		return nil, fmt.Errorf("node %s is down", node.Name)
 	}
@@ -147,7 +147,7 @@ func (n *Nodes) answer(conn net.Conn) {
 func (n *Nodes) read(r *http.Request) (io.ReadCloser, error) {
 	part := strings.Split(r.URL.Path, "/")
 	if len(part) != 5 || part[1] != "containerLogs" {
-		return nil, errors.New("this node is played: it has the logs of its pods, and runs no commands")
+		return nil, errors.New("this node is simulated: it serves pod logs, but cannot run commands")
 	}
 	q := r.URL.Query()
 	opts := corev1.PodLogOptions{Container: part[4], Previous: q.Get("previous") == "true"}

@@ -103,7 +103,8 @@ func (d *decision) follow(jobs []*batchv1.Job, due string) {
 		end := finished(j)
 		switch {
 		case end == "" && !refers(s.Active, j.UID) && j.Name != due && j.DeletionTimestamp == nil:
-			d.tell(corev1.EventTypeWarning, "UnexpectedJob", "The job %s has this CronJob as its owner, and was not made by its schedule", j.Name)
+			d.tell(corev1.EventTypeWarning, "UnexpectedJob", "The job %s is owned by this CronJob, but was not created by its schedule",
+				j.Name)
 		case end != "" && d.drop(j.UID):
 			d.tell(corev1.EventTypeNormal, "SawCompletedJob", "Saw completed job: %s, condition: %s", j.Name, end)
 		}
@@ -199,7 +200,8 @@ func (d *decision) due(c *batchv1.CronJob, changed time.Time) time.Time {
 		}
 	}
 	if s.more(manyMissed, since, now) {
-		d.tell(corev1.EventTypeWarning, "TooManyMissedTimes", "More than %d runs were missed, of which one is made up for; with startingDeadlineSeconds, old ones do not count", manyMissed)
+		d.tell(corev1.EventTypeWarning, "TooManyMissedTimes",
+			"More than %d runs were missed, and only the latest is started; set startingDeadlineSeconds to ignore old runs", manyMissed)
 	}
 	return run
 }

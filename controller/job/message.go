@@ -22,11 +22,11 @@ func waitsFor(j *batchv1.Job, d *decision, pods []*corev1.Pod) string {
 	failure := find(s.Conditions, batchv1.JobFailureTarget)
 	switch {
 	case failure != nil:
-		return fmt.Sprintf("it fails (%s: %s) as soon as its pods have ended", failure.Reason, failure.Message)
+		return fmt.Sprintf("it will fail (%s: %s) once its pods have terminated", failure.Reason, failure.Message)
 	case j.Spec.Suspend != nil && *j.Spec.Suspend:
 		return "it is suspended (spec.suspend)"
 	case s.Active == 0 && d.backOff > 0:
-		return fmt.Sprintf("%d pods have failed; the next is made after a back-off of %s", s.Failed+d.held, d.backOff.Round(time.Second))
+		return fmt.Sprintf("%d pods have failed; the next is created after a back-off of %s", s.Failed+d.held, d.backOff.Round(time.Second))
 	}
 	message := fmt.Sprintf("%d pods run, %d have succeeded", s.Active, s.Succeeded)
 	if j.Spec.Completions != nil {

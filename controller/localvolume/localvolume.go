@@ -163,7 +163,9 @@ func (p *provisioner) remove(ctx context.Context, key controller.Key) (controlle
 	return controller.Result{}, controller.EndVolume(ctx, p.volumes, p.claims, v, finalizer, func(ctx context.Context) error {
 		node, ok := p.nodes.Get("", nodeOf(v))
 		if !ok { // its return wakes this
-			p.recorder.Event(v, corev1.EventTypeWarning, "VolumeFailedDelete", "node %q, which has the data, is not there: if it is gone for good, take away the volume's finalizer %s", nodeOf(v), finalizer)
+			p.recorder.Event(v, corev1.EventTypeWarning, "VolumeFailedDelete",
+				"node %q, which has the data, does not exist: if it will not return, remove the volume's finalizer %s",
+				nodeOf(v), finalizer)
 			return controller.ErrVolumeStays
 		}
 		err := p.cfg.Remove(ctx, node, v.Spec.CSI.VolumeHandle)

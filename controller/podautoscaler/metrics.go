@@ -95,7 +95,7 @@ func (r *reconciler) usage(ctx context.Context, namespace string, pods labels.Se
 		}
 	}
 	if len(page.Items) == 0 {
-		out.err = fmt.Errorf("%s knows nothing of the pods yet", metrics.Group)
+		out.err = fmt.Errorf("%s has no metrics for the pods yet", metrics.Group)
 	}
 	return out
 }

@@ -61,7 +61,7 @@ func (d *decision) message() string {
 	if d.rescale {
 		return fmt.Sprintf("scaled from %d to %d: %s", s.CurrentReplicas, d.replicas, d.why)
 	}
-	return fmt.Sprintf("the metrics ask for the %d replicas that there are", d.replicas)
+	return fmt.Sprintf("the metrics call for the current %d replicas", d.replicas)
 }
 
 func (d *decision) warn(reason, message string) {
@@ -197,7 +197,8 @@ func (c *Config) restrain(d *decision, a *autoscalingv2.HorizontalPodAutoscaler,
 	d.history.recommended = with(h.recommended, wanted, now)
 	switch {
 	case calm == wanted:
-		set(&d.status, autoscalingv2.AbleToScale, true, "ReadyForNewScale", "What is recommended is not held back", now)
+		set(&d.status, autoscalingv2.AbleToScale, true, "ReadyForNewScale", "The recommendation is not limited by a stabilization window",
+			now)
 	case calm < wanted:
 		set(&d.status, autoscalingv2.AbleToScale, true, "ScaleUpStabilized", "Fewer replicas were recommended recently, and the fewest count", now)
 	default:

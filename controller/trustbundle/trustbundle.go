@@ -39,14 +39,14 @@ func New(m *controller.Manager, authority []byte) error {
 // Follow is New for CAs that are renewed or rotated. It publishes a change within ten seconds.
 func Follow(m *controller.Manager, authority func() []byte) error {
 	if authority == nil {
-		return errors.New("trustbundle: the authority is nil")
+		return errors.New("trustbundle: the function that returns the CA is nil")
 	}
 	return add(m, authority, followInterval)
 }
 
 func add(m *controller.Manager, authority func() []byte, resync time.Duration) error {
 	if block, _ := pem.Decode(authority()); m == nil || block == nil {
-		return errors.New("trustbundle: want a manager, and an authority in PEM")
+		return errors.New("trustbundle: want a manager, and a CA certificate in PEM")
 	}
 	r := &reconciler{client: m.Client(), authority: authority, resync: resync, there: controller.InformerFor(m, kind.ClusterTrustBundle)}
 	c, err := controller.New(m, "trustbundle", r, controller.Config{}, controller.For(kind.ClusterTrustBundle, controller.Where(func(old, now *certificatesv1.ClusterTrustBundle) bool {

@@ -140,7 +140,7 @@ func (b *binder) claim(ctx context.Context, key controller.Key) (controller.Resu
 	}
 	if step.missing != "" { // a view over the network may be late, and this can't be taken back
 		if _, err := client.For(b.client, kind.PersistentVolume).Get(ctx, "", step.missing); !apierrors.IsNotFound(err) {
-			return controller.Result{}, errors.Join(err, fmt.Errorf("volume %s is there, and not yet in the informer", step.missing))
+			return controller.Result{}, errors.Join(err, fmt.Errorf("volume %s exists, but is not in the cache yet", step.missing))
 		}
 	}
 	if err := b.annotate(ctx, c, &step); err != nil {
@@ -306,7 +306,7 @@ func (b *binder) volume(ctx context.Context, key controller.Key) (controller.Res
 		switch {
 		case apierrors.IsNotFound(err), err == nil && now.UID != ref.UID:
 		case err == nil:
-			return controller.Result{}, fmt.Errorf("claim %s/%s is there, and not yet in the informer", ref.Namespace, ref.Name)
+			return controller.Result{}, fmt.Errorf("claim %s/%s exists, but is not in the cache yet", ref.Namespace, ref.Name)
 		default:
 			return controller.Result{}, err
 		}

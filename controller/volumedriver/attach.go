@@ -103,7 +103,7 @@ func (d *driver) publish(ctx context.Context, a *storagev1.VolumeAttachment) (ma
 	}
 	v, ok := d.volumes.Get("", controller.AttachedVolume(a))
 	if !ok || v.Spec.CSI == nil {
-		return nil, fmt.Errorf("persistent volume %q, of driver %s, is not there", controller.AttachedVolume(a), d.cfg.Name)
+		return nil, fmt.Errorf("persistent volume %q of driver %s was not found", controller.AttachedVolume(a), d.cfg.Name)
 	}
 	node := a.Annotations[nodeID]
 	if node == "" {
@@ -174,7 +174,8 @@ func (d *driver) hold(ctx context.Context, v *corev1.PersistentVolume, a *storag
 func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) error {
 	v, ok := d.volumes.Get("", controller.AttachedVolume(a))
 	if !ok || v.Spec.CSI == nil {
-		return fmt.Errorf("persistent volume %q, of driver %s, is not there, and so its handle is not known", controller.AttachedVolume(a), d.cfg.Name)
+		return fmt.Errorf("persistent volume %q of driver %s was not found, so its volume handle is unknown", controller.AttachedVolume(a),
+			d.cfg.Name)
 	}
 	secrets, err := d.secret(ctx, v.Spec.CSI.ControllerPublishSecretRef)
 	if err != nil {
@@ -182,7 +183,7 @@ func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) e
 	}
 	node := a.Annotations[nodeID]
 	if node == "" { // to say nothing would mean all nodes
-		return fmt.Errorf("what driver %s calls node %q is not known: want the annotation %s", d.cfg.Name, a.Spec.NodeName, nodeID)
+		return fmt.Errorf("driver %s has no node ID for node %q: want the annotation %s", d.cfg.Name, a.Spec.NodeName, nodeID)
 	}
 	ctx, cancel := d.call(ctx)
 	defer cancel()

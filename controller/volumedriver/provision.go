@@ -100,7 +100,7 @@ func (d *driver) create(ctx context.Context, o *order, secrets map[string]string
 	out, err := d.service.CreateVolume(call, request)
 	cancel()
 	if err == nil && out.GetVolume().GetVolumeId() == "" {
-		err = status.Error(codes.Internal, "the driver answered CreateVolume without a volume_id")
+		err = status.Error(codes.Internal, "the driver's CreateVolume returned no volume_id")
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -170,7 +170,7 @@ func (d *driver) orderOf(ctx context.Context, c *corev1.PersistentVolumeClaim) (
 		return nil, fmt.Errorf("storageclass.storage.k8s.io %q not found", controller.ClaimClass(c))
 	}
 	if class.Provisioner != d.cfg.Name {
-		return nil, fmt.Errorf("its provisioner is %s, and the claim asks %s", class.Provisioner, d.cfg.Name)
+		return nil, fmt.Errorf("its provisioner is %s, but the claim requests %s", class.Provisioner, d.cfg.Name)
 	}
 	can, err := d.abilities(ctx)
 	if err != nil {
@@ -218,7 +218,7 @@ func (d *driver) sourceOf(c *corev1.PersistentVolumeClaim, can map[ability]bool)
 		return nil, nil
 	}
 	if from == nil || from.Kind != "PersistentVolumeClaim" || from.APIGroup != nil && *from.APIGroup != "" {
-		return nil, errors.New("its data source is none of this driver's: want a PersistentVolumeClaim of its namespace")
+		return nil, errors.New("its data source is not supported: want a PersistentVolumeClaim in the same namespace")
 	}
 	if !can[csi.ControllerServiceCapability_RPC_CLONE_VOLUME] {
 		return nil, fmt.Errorf("driver %s can't clone volumes", d.cfg.Name)
@@ -247,7 +247,8 @@ func cloneObjection(c, source *corev1.PersistentVolumeClaim, v *corev1.Persisten
 	case !controller.VolumeIsFor(v, source):
 		return fmt.Errorf("the volume %s of the source PVC %s is another claim's", v.Name, source.Name)
 	case wanted.Cmp(v.Spec.Capacity[corev1.ResourceStorage]) < 0:
-		return fmt.Errorf("the source PVC %s has a volume of %s, and %s were asked for", source.Name, v.Spec.Capacity.Storage(), &wanted)
+		return fmt.Errorf("the source PVC %s has a volume of %s, but only %s were requested", source.Name, v.Spec.Capacity.Storage(),
+			&wanted)
 	case !controller.SameVolumeMode(v, c):
 		return fmt.Errorf("the source PVC %s has another volumeMode", source.Name)
 	}

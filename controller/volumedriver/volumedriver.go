@@ -45,7 +45,8 @@ type Config struct {
 // Validate returns an error if the configuration is invalid. [New] performs the same checks.
 func (c *Config) Validate() error {
 	if msgs := validation.IsDNS1123Subdomain(strings.ToLower(c.Name)); len(msgs) > 0 || len(c.Name) > 63 {
-		return fmt.Errorf("volumedriver: Config.Name: %q, want what the driver's GetPluginInfo says, such as disks.example.com, of at most 63 characters", c.Name)
+		return fmt.Errorf("volumedriver: Config.Name: %q, want the name from the driver's GetPluginInfo, "+
+			"such as disks.example.com, of at most 63 characters", c.Name)
 	}
 	if (c.Controller == nil) == (c.Conn == nil) {
 		return fmt.Errorf("volumedriver: Config of %s: want either Controller or Conn", c.Name)

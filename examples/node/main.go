@@ -67,7 +67,7 @@ func parse(args []string) (options, error) {
 	var o options
 	f := flag.NewFlagSet("node", flag.ContinueOnError)
 	servers := f.String("join", "", "URLs of the cluster's control planes, with commas in between")
-	f.StringVar(&o.join.CAHash, "ca-hash", "", "hash of the cluster's authority")
+	f.StringVar(&o.join.CAHash, "ca-hash", "", "hash of the cluster's CA")
 	f.StringVar(&o.join.Token, "token", "", "token to join with; only the first start needs it")
 	f.StringVar(&o.join.DataDir, "data-dir", "", "directory that keeps the node; /var/lib/keelson without it")
 	f.StringVar(&o.join.Node.Name, "name", "", "the node's name (default: the name it joined under with --data-dir, or else the hostname)")
@@ -82,7 +82,8 @@ func parse(args []string) (options, error) {
 		o.join.Node.Kubelet.ClusterDNS = []netip.Addr{ip}
 		return err
 	})
-	f.BoolVar(&o.shared, "shared", false, "leave images and pods alone when the machine runs short, as other programs use it too; with --runtime, and without --eviction-*")
+	f.BoolVar(&o.shared, "shared", false, "neither delete images nor evict pods under pressure, "+
+		"because other software shares the machine; with --runtime, and without --eviction-*")
 	f.BoolVar(&o.join.Node.Kubelet.StandardLayout, "standard-layout", false,
 		"use port 10250, /var/lib/kubelet and /var/log/pods, as DaemonSets expect; an existing node keeps its layout (default: with --runtime, if available)")
 	f.BoolVar(&o.services, "services", false, "make Services reachable from here, by nftables")
@@ -103,7 +104,7 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&o.join.Node.Kubelet.ShutdownGracePeriod, "shutdown-grace-period", 0, "how long systemd-logind delays a shutdown while pods terminate, such as 30s")
 	f.DurationVar(&o.join.Node.Kubelet.ShutdownGracePeriodCriticalPods, "shutdown-grace-period-critical-pods", 0, "the last part of --shutdown-grace-period, for critical pods")
 	resourceFlags(f, &o.join.Node.Kubelet)
-	f.BoolVar(&o.chatty, "v", false, "log what the parts do")
+	f.BoolVar(&o.chatty, "v", false, "verbose logging")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}

@@ -50,7 +50,8 @@ func parse(args []string) (options, error) {
 	f.BoolVar(&o.machines, "machines", false, "let other machines join as nodes and control planes, and run no process pods; needs --listen at an address that they reach")
 	f.StringVar(&o.runtime, "runtime", "", "socket of a container runtime, such as /run/containerd/containerd.sock: this machine runs containers; needs root")
 	f.StringVar(&o.cni, "cni", "/etc/cni/net.d", "directory of the runtime's CNI configurations, with --runtime")
-	f.BoolVar(&o.shared, "shared", false, "with --runtime, neither delete images nor evict pods when the machine runs short, as other programs use it too")
+	f.BoolVar(&o.shared, "shared", false,
+		"with --runtime, neither delete images nor evict pods under pressure, because other software shares the machine")
 	f.BoolVar(&o.standard, "standard-layout", false,
 		"with --runtime, use port 10250, /var/lib/kubelet and /var/log/pods; an existing node keeps its layout (default: with --data-dir, if available)")
 	f.BoolVar(&o.networkPolicy, "network-policy", false, "enforce NetworkPolicies here with --runtime, and let other nodes do so")
@@ -68,7 +69,7 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&o.backups.Every, "backup-every", 0, "time between backups (default 12h)")
 	f.IntVar(&o.backups.Keep, "backup-keep", 0, "how many backups to keep (default 5)")
 	f.StringVar(&o.restore, "restore", "", "backup to restore into an empty --data-dir before starting; its passphrase is read from "+passphraseVariable)
-	f.BoolVar(&o.verbose, "v", false, "log what the parts do")
+	f.BoolVar(&o.verbose, "v", false, "verbose logging")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}

@@ -31,7 +31,7 @@ import (
 )
 
 func main() {
-	file := flag.String("scenario", "", "the `file` that says what happens")
+	file := flag.String("scenario", "", "the scenario `file`")
 	out := flag.String("out", "simulation.svg", "the `file` that the picture is written to")
 	seed := flag.Uint64("seed", 0, "makes the simulation repeat, with other pod names and start times for each `number`; 0 is random, and faster")
 	flag.Parse()
@@ -106,19 +106,19 @@ func summary(s *scenario, samples []sample, t *tally, took time.Duration) string
 			queue = now
 		}
 	}
-	text := fmt.Sprintf("%v passed in %v. %d pods were made, and ", s.Duration, took.Round(100*time.Millisecond), t.made)
+	text := fmt.Sprintf("%v passed in %v. %d pods were created, and ", s.Duration, took.Round(100*time.Millisecond), t.made)
 	if len(t.all) == 0 {
 		text += "none became ready.\n"
 	} else {
-		text += fmt.Sprintf("at most %d were ready at once, at %s.\nOf the %d that became ready, half took up to %v, 99 of 100 up to %v.\n",
+		text += fmt.Sprintf("at most %d were ready at once, at %s.\nStartup time of %d pods: median %v, 99th percentile %v.\n",
 			most.pods[ready], clock(most.at), len(t.all), share(t.all, 50).Round(time.Second), share(t.all, 99).Round(time.Second))
 	}
 	if queue.pods[waiting] > 0 {
-		text += fmt.Sprintf("Most waited for a node at %s: %d.\n", clock(queue.at), queue.pods[waiting])
+		text += fmt.Sprintf("The scheduling queue was longest at %s, with %d pods.\n", clock(queue.at), queue.pods[waiting])
 	}
 	if len(t.queue) > 0 {
 		why := slices.Max(slices.Collect(maps.Values(t.queue)))
-		text += fmt.Sprintf("%d never had a node, one of them because: %s\n", len(t.queue), cmp.Or(why, "the scheduler hasn't come to it yet"))
+		text += fmt.Sprintf("%d were never scheduled, for example: %s\n", len(t.queue), cmp.Or(why, "it is still in the scheduling queue"))
 	}
 	return text
 }

@@ -155,8 +155,8 @@ func TestNeverPlaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { samples, tally, err = s.play(t.Context(), func(sample) {}) })
 	require.NoError(t, err)
 	text := summary(s, samples, tally, time.Second)
-	require.Contains(t, text, "12 pods were made, and none became ready.\n")
-	require.Contains(t, text, "12 never had a node, one of them because: 0/2 nodes are available: 2 Insufficient cpu")
+	require.Contains(t, text, "12 pods were created, and none became ready.\n")
+	require.Contains(t, text, "12 were never scheduled, for example: 0/2 nodes are available: 2 Insufficient cpu")
 }
 
 func TestWritable(t *testing.T) {
@@ -205,7 +205,7 @@ func TestBadScenarios(t *testing.T) {
 		{"pull:", "pulls:", `:4: there is no field "pulls": want one of duration, manifests, teams, nodes, pull, start, events`},
 		{"die: 1", "dies: 1", `:7: there is no field "dies": want one of at, join, die, outage, traffic, rollout`},
 		{"die: 1", "die: 1, join: 1", `:7: an event has at and one of join, die, outage, traffic and rollout; this one has ["die" "join"]`},
-		{"{at: 20m, die: 1}", "die", `:7: "die" stands where one of these fields is wanted: at, join, die, outage, traffic, rollout`},
+		{"{at: 20m, die: 1}", "die", `:7: got "die", want a mapping with these fields: at, join, die, outage, traffic, rollout`},
 		{"die: 1", "die: -1", `:7: die is -1: want how many nodes, 1 or more`},
 		{"die: 1", "die: 9", `:7: die is 9, and there are 4 nodes at 20m0s: want no more than these`},
 		{"at: 20m", "at: 20", `:7: "20" is no time: want one such as 90m or 1h30m`},
@@ -215,7 +215,8 @@ func TestBadScenarios(t *testing.T) {
 		{"zone: b", "zone: c", `:10: there is no zone "c": want one of a, b`},
 		{"default/web", "web", `:9: deployment is "web": want namespace/name`},
 		{"count: 4", "count: 0", `:3: nodes.count is 0: want how many nodes there are at first`},
-		{"nodes:", "teams: {count: 3}\nnodes:", `:3: teams.count is 3 and teams.manifest is "": want how many there are, and the file of what each has`},
+		{"nodes:", "teams: {count: 3}\nnodes:",
+			`:3: teams.count is 3 and teams.manifest is "": want both the number of teams and the manifest for each`},
 		{small, "", `:1: the scenario is empty: want duration, manifests, nodes and events`},
 	} {
 		file := write(t, strings.Replace(small, tt.old, tt.new, 1))

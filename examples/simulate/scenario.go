@@ -192,7 +192,7 @@ func known(n *yaml.Node, t reflect.Type) error {
 		return nil // a value
 	}
 	if n.Kind != yaml.MappingNode {
-		return at(n.Line, "%q stands where one of these fields is wanted: %s", n.Value, strings.Join(names, ", "))
+		return at(n.Line, "got %q, want a mapping with these fields: %s", n.Value, strings.Join(names, ", "))
 	}
 	for i := 0; i < len(n.Content); i += 2 {
 		key := n.Content[i]
@@ -276,9 +276,10 @@ func (s *scenario) check(top *yaml.Node) error {
 	case s.Nodes.CPU.IsZero() || s.Nodes.Memory.IsZero():
 		return at(line("nodes"), "nodes has no cpu or no memory: want what each node has, such as cpu: 32 and memory: 128Gi")
 	case len(s.Manifests) == 0 && s.Teams.Count == 0:
-		return at(line("manifests"), "manifests is empty: want the files of what runs in the cluster")
+		return at(line("manifests"), "manifests is empty: want the files that define the workloads")
 	case s.Teams.Count < 0 || (s.Teams.Count == 0) != (s.Teams.Manifest == ""):
-		return at(line("teams"), "teams.count is %d and teams.manifest is %q: want how many there are, and the file of what each has", s.Teams.Count, s.Teams.Manifest)
+		return at(line("teams"), "teams.count is %d and teams.manifest is %q: want both the number of teams and the manifest for each",
+			s.Teams.Count, s.Teams.Manifest)
 	}
 	if len(s.Nodes.Zones) == 0 {
 		s.Nodes.Zones = []string{"a"}
@@ -305,9 +306,9 @@ func (s *scenario) check(top *yaml.Node) error {
 		case e.Outage != nil && !slices.Contains(s.Nodes.Zones, e.Outage.Zone):
 			return at(e.line, "there is no zone %q: want one of %s", e.Outage.Zone, strings.Join(s.Nodes.Zones, ", "))
 		case e.Outage != nil && e.Outage.For.Duration == 0:
-			return at(e.line, "the outage has no end: want for, such as for: 40m")
+			return at(e.line, "the outage has no duration: add one, such as for: 40m")
 		case e.Traffic != nil && e.Traffic.CPU.IsZero():
-			return at(e.line, "the traffic has no cpu: want how many processors it takes")
+			return at(e.line, "the traffic has no cpu: want the number of CPUs that it uses")
 		case e.Rollout != nil && e.Rollout.Image == "":
 			return at(e.line, "the rollout has no image: want the new one")
 		}

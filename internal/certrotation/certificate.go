@@ -143,7 +143,7 @@ func renewAt(cert *tls.Certificate) time.Time {
 func (c *Certificate) keep(certPEM, keyPEM []byte) error {
 	cert, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {
-		return fmt.Errorf("identity: the cluster's answer: %w", err)
+		return fmt.Errorf("identity: the issued certificate: %w", err)
 	}
 	if err := files.Replace(c.dir, c.profile.file(), append(append([]byte{}, certPEM...), keyPEM...), 0o600); err != nil {
 		return fmt.Errorf("identity: %w", err)

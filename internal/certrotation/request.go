@@ -89,7 +89,7 @@ func (c *Certificate) Obtain(ctx context.Context, cl client.Client) error {
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return fmt.Errorf("identity: make key: %w", err)
+		return fmt.Errorf("identity: generate a key: %w", err)
 	}
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -106,7 +106,7 @@ func (c *Certificate) Obtain(ctx context.Context, cl client.Client) error {
 	}
 	der, err := x509.CreateCertificateRequest(rand.Reader, template, key)
 	if err != nil {
-		return fmt.Errorf("identity: make request: %w", err)
+		return fmt.Errorf("identity: create a certificate request: %w", err)
 	}
 	asked, err := client.For(cl, kind.CertificateSigningRequest).Create(ctx, &certificatesv1.CertificateSigningRequest{
 		ObjectMeta: metav1.ObjectMeta{GenerateName: c.profile.Holder + "-csr-"},
@@ -116,7 +116,7 @@ func (c *Certificate) Obtain(ctx context.Context, cl client.Client) error {
 		},
 	})
 	if err != nil {
-		return fmt.Errorf("identity: ask for a certificate: %w", err)
+		return fmt.Errorf("identity: request a certificate: %w", err)
 	}
 	issued, err := c.wait(ctx, cl, asked.Name)
 	if err != nil {
@@ -134,12 +134,13 @@ func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (
 			if last == nil {
 				last = context.Cause(ctx)
 			}
-			return nil, fmt.Errorf("identity: nobody has answered the certificate request %s; an administrator approves it with kubectl certificate approve %s: %w", name, name, last)
+			return nil, fmt.Errorf("identity: the certificate request %s is still pending; "+
+				"approve it with kubectl certificate approve %s: %w", name, name, last)
 		}
 		req, err := client.For(cl, kind.CertificateSigningRequest).Get(ctx, "", name)
 		if err != nil {
 			if client.IgnoreNotFound(err) == nil {
-				return nil, fmt.Errorf("identity: the certificate request was deleted before it was answered: %w", err)
+				return nil, fmt.Errorf("identity: the certificate request was deleted before a certificate was issued: %w", err)
 			}
 			last = err // a control plane that goes may have another one beside it
 			continue

@@ -41,7 +41,7 @@ func Command(hc *http.Client, req *http.Request, e Ends) ([]byte, error) {
 	case len(outcome) > 0:
 		return outcome, nil // however the connection ended: servers say it after all output
 	case err == nil:
-		err = errors.New("the server went away before the command ended")
+		err = errors.New("the server closed the connection before the command exited")
 	}
 	return nil, err
 }

@@ -35,7 +35,7 @@ type RefusedError struct {
 }
 
 func (e *RefusedError) Error() string {
-	return fmt.Sprintf("the server answers %s: %s", e.Response.Status, bytes.TrimSpace(e.text))
+	return fmt.Sprintf("the server returned %s: %s", e.Response.Status, bytes.TrimSpace(e.text))
 }
 
 // Stream is one of a connection's.

@@ -141,7 +141,7 @@ func TestWhatServersSay(t *testing.T) {
 		"all ends":                  {[]spdy.Frame{reply(1), reply(3), data(3, "a", 0), data(1, "{}", 1), data(3, "b", 1), data(3, "late", 0)}, "ab", ""},
 		"resets":                    {[]spdy.Frame{reply(1), reply(3), data(3, "a", 0), data(1, "{}", 0), &spdy.RstStreamFrame{StreamId: 3, Status: spdy.Cancel}, data(3, "late", 0)}, "a", ""},
 		"the connection ends":       {[]spdy.Frame{reply(1), reply(3), data(3, "a", 0), data(1, "{}", 0)}, "a", ""},
-		"no outcome":                {[]spdy.Frame{reply(1), reply(3), data(3, "a", 1)}, "a", "went away"},
+		"no outcome":                {[]spdy.Frame{reply(1), reply(3), data(3, "a", 1)}, "a", "closed the connection"},
 		"a stream that nobody has":  {[]spdy.Frame{reply(5), reply(2), data(2, "x", 1), data(5, "x", 1), &spdy.RstStreamFrame{StreamId: 9, Status: spdy.Cancel}, data(1, "{}", 0)}, "", ""},
 		"an answer given twice":     {[]spdy.Frame{reply(3), reply(3), data(1, "{}", 0)}, "", ""},
 		"an end given twice":        {[]spdy.Frame{data(3, "a", 1), data(3, "b", 1), data(1, "{}", 0)}, "a", ""},

@@ -124,7 +124,7 @@ func (m *Manager) ask(ctx context.Context, driver, method string, call func(cont
 	defer cancel()
 	err := call(bounded)
 	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
-		return fmt.Errorf("CSI driver %s has not answered %s in %v: %w", driver, method, m.config.Timeout, err)
+		return fmt.Errorf("CSI driver %s did not respond to %s within %v: %w", driver, method, m.config.Timeout, err)
 	}
 	if err != nil {
 		return fmt.Errorf("CSI driver %s: %s: %w", driver, method, err)
@@ -210,7 +210,7 @@ func (m *Manager) undo(ctx context.Context, r *record, method, at string, call f
 			if name != at {
 				return nil // others are in it
 			}
-			return fmt.Errorf("CSI driver %s has answered %s, and left %s: %w", r.Driver, method, at, err)
+			return fmt.Errorf("CSI driver %s reported success for %s, but left %s behind: %w", r.Driver, method, at, err)
 		}
 	}
 	return nil

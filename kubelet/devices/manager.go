@@ -167,7 +167,7 @@ func ask(ctx context.Context, name string, call func() error) (err error) {
 		case p != nil:
 			err = fmt.Errorf("driver %s panicked: %v\n%s", name, p, debug.Stack())
 		case err != nil && ctx.Err() != nil:
-			err = fmt.Errorf("driver %s has not answered in time: %w", name, err)
+			err = fmt.Errorf("driver %s did not respond in time: %w", name, err)
 		case err != nil:
 			err = fmt.Errorf("driver %s: %w", name, err)
 		}

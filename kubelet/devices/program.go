@@ -10,7 +10,7 @@ import (
 )
 
 // errNoAnswer is a driver's fault.
-var errNoAnswer = errors.New("it said nothing about the claim")
+var errNoAnswer = errors.New("the driver's response omits the claim")
 
 // program is a driver behind a socket.
 type program struct {

@@ -104,7 +104,7 @@ func TestRegistry(t *testing.T) {
 	_, err = d.Prepare(ctx, claim("broken"))
 	require.EqualError(t, err, "no such device")
 	_, err = d.Prepare(ctx, claim("forgotten"))
-	require.EqualError(t, err, "it said nothing about the claim")
+	require.EqualError(t, err, "the driver's response omits the claim")
 	require.NoError(t, d.Unprepare(ctx, devices.Claim{UID: "x"}))
 
 	// The driver is updated: its new process has another socket, and the old one goes.

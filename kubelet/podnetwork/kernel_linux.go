@@ -28,7 +28,7 @@ func newKernel() (kernel, error) {
 	}
 	nft, err := knftables.New(knftables.InetFamily, table)
 	if err != nil {
-		return nil, fmt.Errorf("pods' way out of the cluster needs the program nft: %w", err)
+		return nil, fmt.Errorf("masquerading the traffic of pods requires nft: %w", err)
 	}
 	return &linux{nft}, nil
 }

@@ -49,7 +49,8 @@ func parseMounts(table string) ([]mountPoint, error) {
 }
 
 // errPrivate is why mounts would be of no use to containers: systemd gives a service mounts of its own for PrivateTmp, ProtectSystem and the like.
-var errPrivate = fmt.Errorf("the container runtime would not see it, since this program's mounts are its own: %w", errors.ErrUnsupported)
+var errPrivate = fmt.Errorf("the container runtime would not see it, since this process has a private mount namespace: %w",
+	errors.ErrUnsupported)
 
 // visible tells whether the machine's other programs see what is mounted below a directory.
 func visible(dir string) error {

@@ -119,10 +119,12 @@ func (r *Runtime) restore(ctx context.Context) error {
 		record := &podRecord{}
 		err = json.Unmarshal(content, record)
 		if record.Version > recordVersion {
-			return fmt.Errorf("%s has format version %d, and this program reads %d: use a newer program", path, record.Version, recordVersion)
+			return fmt.Errorf("%s has format version %d, but this binary reads only up to %d: use a newer binary", path, record.Version,
+				recordVersion)
 		}
 		if err != nil || record.ID != id || record.Config.GetMetadata() == nil {
-			r.config.Logger.Warn("ignoring a damaged pod record: its pod starts again, and its old tasks are not recovered", zap.String("file", path), zap.Error(err))
+			r.config.Logger.Warn("ignoring a corrupt pod record: its pod starts again, and its old tasks are not recovered",
+				zap.String("file", path), zap.Error(err))
 			continue
 		}
 		if err := r.restorePod(ctx, record); err != nil {

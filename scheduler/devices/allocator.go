@@ -63,7 +63,7 @@ func (a *Allocator) Allocate(node *corev1.Node, claims []*resourcev1.ResourceCla
 // objections are those of all that would do for a request.
 func objections(wishes []*wish) error {
 	if len(wishes) == 0 {
-		return errors.New("a request asks for nothing that is known here")
+		return errors.New("a device request has no supported request type")
 	}
 	err := wishes[0].objection
 	for _, w := range wishes[1:] {
@@ -101,10 +101,10 @@ func (a *Allocator) wishes(i int, claim *resourcev1.ResourceClaim, r *resourcev1
 func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1.Node, pools []*pool) error {
 	var ok bool
 	if w.class, ok = a.Classes(e.DeviceClassName); !ok {
-		return fmt.Errorf("node(s) can't tell devices: there is no device class %s", e.DeviceClassName)
+		return fmt.Errorf("node(s) cannot match devices: there is no device class %s", e.DeviceClassName)
 	}
 	if len(e.DerivedAttributes) > 0 {
-		return errors.New("node(s) can't derive attributes")
+		return errors.New("node(s) do not support derivedAttributes")
 	}
 	selectors, err := a.compile(w.class, e.Selectors)
 	if err != nil {
@@ -142,7 +142,7 @@ func (a *Allocator) look(w *wish, e *resourcev1.ExactDeviceRequest, node *corev1
 	}
 	switch {
 	case w.all && away != nil:
-		return fmt.Errorf("node(s) can't give all devices: %w", away)
+		return fmt.Errorf("node(s) cannot allocate all devices: %w", away)
 	case w.all:
 		w.count = max(fitting, 1)
 	}
@@ -168,11 +168,11 @@ func (a *Allocator) compile(class *resourcev1.DeviceClass, own []resourcev1.Devi
 			whose = "device class " + class.Name
 		}
 		if s.CEL == nil {
-			return nil, fmt.Errorf("node(s) can't tell devices: a selector of %s is of no known type", whose)
+			return nil, fmt.Errorf("node(s) cannot match devices: a selector of %s has an unknown type", whose)
 		}
 		c, err := a.Selectors.Compile(s.CEL.Expression)
 		if err != nil {
-			return nil, fmt.Errorf("node(s) can't tell devices: selector %q of %s: %w", s.CEL.Expression, whose, err)
+			return nil, fmt.Errorf("node(s) cannot match devices: selector %q of %s: %w", s.CEL.Expression, whose, err)
 		}
 		out = append(out, c)
 	}
@@ -192,7 +192,7 @@ func selected(d *stocked, selectors []*device.Selector) (bool, error) {
 		if !ok {
 			yes, err := s.Matches(context.Background(), d.value()) // bounded by what it may cost
 			if err != nil {
-				err = fmt.Errorf("node(s) can't tell devices: a selector fails for %s: %w", d.id, err)
+				err = fmt.Errorf("node(s) cannot match devices: a selector fails for %s: %w", d.id, err)
 			}
 			said = selection{yes, err}
 			d.selections.Store(s, said)

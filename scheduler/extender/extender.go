@@ -250,7 +250,7 @@ func (f *filtered) rejected(asked []*scheduler.Target) (map[string]*scheduler.Ve
 	}
 	for _, name := range left {
 		if !slices.ContainsFunc(asked, func(t *scheduler.Target) bool { return t.Name == name }) {
-			return nil, fmt.Errorf("the answer has node %q, which was not asked about", name)
+			return nil, fmt.Errorf("the response has node %q, which was not in the request", name)
 		}
 		delete(out, name)
 	}
@@ -325,13 +325,13 @@ func (p *preempted) read(s *scheduler.Snapshot) (map[string]scheduler.Victims, e
 	for name, meta := range p.NodeNameToMetaVictims {
 		t, ok := s.Target(name)
 		if !ok || meta == nil || len(meta.Pods) == 0 {
-			return nil, fmt.Errorf("the answer has node %q: want a node that exists, and a victim there", name)
+			return nil, fmt.Errorf("the response has node %q: want an existing node with at least one victim", name)
 		}
 		option := scheduler.Victims{Violations: int(meta.NumPDBViolations)}
 		for _, pod := range meta.Pods {
 			i := slices.IndexFunc(t.Units, func(u *scheduler.Unit) bool { return pod != nil && string(u.Object.GetUID()) == pod.UID })
 			if i < 0 {
-				return nil, fmt.Errorf("the answer has a victim on node %s that is not there", name)
+				return nil, fmt.Errorf("the response has a victim that is not on node %s", name)
 			}
 			option.Units = append(option.Units, t.Units[i])
 		}
@@ -381,10 +381,10 @@ func (e *Extender) ask(ctx context.Context, verb string, question, answer any) e
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(resp.Body, 200))
-		return fmt.Errorf("%s answered %s: %q", at, resp.Status, why)
+		return fmt.Errorf("%s returned %s: %q", at, resp.Status, why)
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(answer); err != nil {
-		return fmt.Errorf("%s: the answer can't be read: %w", at, err)
+		return fmt.Errorf("%s: cannot decode the response: %w", at, err)
 	}
 	return nil
 }

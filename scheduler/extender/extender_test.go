@@ -118,7 +118,7 @@ func TestExtenderIsAskedAboutItsResources(t *testing.T) {
 	require.NotEmpty(t, p.Target)
 	require.Empty(t, s.asked)
 	_, _, err = trial.Place(pod("train", corev1.ResourceList{gpu: resource.MustParse("1")}, 0))
-	require.ErrorContains(t, err, "/scheduler/filter answered 503 Service Unavailable: \"out of order\\n\"")
+	require.ErrorContains(t, err, "/scheduler/filter returned 503 Service Unavailable: \"out of order\\n\"")
 }
 
 func TestExtenderAloneKnowsIgnoredResources(t *testing.T) {
@@ -145,7 +145,9 @@ func TestExtenderAloneKnowsIgnoredResources(t *testing.T) {
 
 func TestIgnorableExtenderKeepsNobodyWaiting(t *testing.T) {
 	for answer, why := range map[string]string{
-		`{"Error": "no database"}`: "no database", `{"NodeNames": ["x"]}`: `the answer has node "x", which was not asked about`, `{`: "the answer can't be read",
+		`{"Error": "no database"}`: "no database",
+		`{"NodeNames": ["x"]}`:     `the response has node "x", which was not in the request`,
+		`{`:                        "cannot decode the response",
 	} {
 		for _, ignorable := range []bool{false, true} {
 			_, _, trial := serve(t, extender.Config{FilterVerb: "filter", NodeCacheCapable: true, Ignorable: ignorable}, map[string]string{"filter": answer})

@@ -97,7 +97,7 @@ func (p *DynamicResources) write(ctx context.Context, pod *corev1.Pod, claim *re
 		case now.DeletionTimestamp != nil:
 			return errors.New("it is being deleted")
 		case devices != nil && now.Status.Allocation != nil:
-			return errors.New("it was allocated by somebody else")
+			return errors.New("it has already been allocated")
 		case devices == nil && now.Status.Allocation == nil:
 			return errors.New("it has lost its devices")
 		}

@@ -267,7 +267,8 @@ func (p *VolumeBinding) PreBind(ctx context.Context, c *scheduler.Cycle, t *sche
 		now, err := p.claims.WaitFor(soon, claim.Namespace, claim.Name, settled)
 		cancel()
 		if err != nil && ctx.Err() == nil {
-			p.events.Event(c.Unit.Object, corev1.EventTypeNormal, "WaitForVolume", "waiting for node %s to have the volume of persistentvolumeclaim %q, whose events say how it gets on", t.Name, claim.Name)
+			p.events.Event(c.Unit.Object, corev1.EventTypeNormal, "WaitForVolume",
+				"waiting for node %s to have the volume of persistentvolumeclaim %q; see the claim's events", t.Name, claim.Name)
 			now, err = p.claims.WaitFor(ctx, claim.Namespace, claim.Name, settled)
 		}
 		if err != nil {

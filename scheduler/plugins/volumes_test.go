@@ -157,7 +157,8 @@ func TestProvisionersMayRefuseANode(t *testing.T) {
 		require.NotEqual(t, first, c.Annotations[selected])
 		require.Contains(t, why(cp, "web"), `binding volumes: provisioning failed for PVC "data"`)
 		require.True(t, slices.ContainsFunc(controllertest.List(cp, kind.Event, "default"), func(e *corev1.Event) bool {
-			return e.InvolvedObject.Name == "web" && e.Message == "waiting for node "+c.Annotations[selected]+` to have the volume of persistentvolumeclaim "data", whose events say how it gets on`
+			return e.InvolvedObject.Name == "web" && e.Message == "waiting for node "+c.Annotations[selected]+
+				` to have the volume of persistentvolumeclaim "data"; see the claim's events`
 		}), "the pod says what it waits for")
 		v := kind.PersistentVolume.New()
 		v.Name, v.Spec.StorageClassName, v.Spec.Capacity, v.Spec.AccessModes = "made", "made", c.Spec.Resources.Requests, c.Spec.AccessModes

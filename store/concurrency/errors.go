@@ -9,10 +9,10 @@ var (
 	// over with a new session.
 	ErrSessionEnded = errors.New("session has ended")
 	// ErrLocked means that the lock is already held.
-	ErrLocked = errors.New("locked by somebody else")
+	ErrLocked = errors.New("the lock is already held")
 	// ErrNotOwner means that this Mutex does not hold the lock, or that this Election is not the leader, because it
 	// either lost or never acquired ownership.
 	ErrNotOwner = errors.New("not the owner")
 	// ErrNoLeader means that the election has no leader.
-	ErrNoLeader = errors.New("nobody leads")
+	ErrNoLeader = errors.New("the election has no leader")
 )

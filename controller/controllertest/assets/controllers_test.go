@@ -53,7 +53,7 @@ func TestCluster(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, text, "it runs in silence")
 		err = into.Exec(t.Context(), "default", pods.Items[0].Name, corev1.PodExecOptions{Command: []string{"ls"}}, client.Streams{})
-		require.ErrorContains(t, err, "runs no commands")
+		require.ErrorContains(t, err, "cannot run commands")
 	})
 }
 

@@ -179,7 +179,7 @@ const (
 // Run calls start, typically a manager's Start method, in a new goroutine, and cancels its context when the test ends.
 // The test fails if start returns an error other than context.Canceled.
 func (cp *ControlPlane) Run(start func(ctx context.Context) error) {
-	cp.run("what Run was given", start)
+	cp.run("the function passed to Run", start)
 }
 
 func (cp *ControlPlane) run(name string, start func(ctx context.Context) error) {

@@ -69,7 +69,7 @@ func (cp *ControlPlane) served(ctx context.Context, names []string) error {
 	}()
 	for _, name := range names {
 		if _, err := definitions.WaitFor(ctx, "", name, func(d *crd.CustomResourceDefinition, exists bool) bool { return exists && crd.InForce(d) }); err != nil {
-			return fmt.Errorf("the definition %s is not served: %w", name, err)
+			return fmt.Errorf("CRD %s is not served: %w", name, err)
 		}
 	}
 	return nil

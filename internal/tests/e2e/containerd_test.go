@@ -254,7 +254,7 @@ func TestPodsOnContainerd(t *testing.T) {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	require.NoError(t, err)
 	require.NotContains(t, string(mounts), "/subpaths/", "only containers have parts of volumes")
-	for name, want := range map[string]string{"root": "image will run as root", "users": "no user namespace"} {
+	for name, want := range map[string]string{"root": "image will run as root", "users": "does not support user namespaces"} {
 		require.Eventually(t, func() bool {
 			pod, err := client.For(cluster.Client(), kind.Pod).Get(ctx, "default", name)
 			require.NoError(t, err)

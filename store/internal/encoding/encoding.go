@@ -22,7 +22,7 @@ type Decoder struct {
 // Fail ends the decoding: what says what is wrong.
 func (d *Decoder) Fail(what string) {
 	if d.Err == nil {
-		d.Err = fmt.Errorf("%w: what was encoded %s", fault.ErrCorrupt, what)
+		d.Err = fmt.Errorf("%w: the encoded data %s", fault.ErrCorrupt, what)
 	}
 	d.Rest = nil
 }

@@ -69,7 +69,7 @@ func (s *Log) check(snapshot uint64, visit func(*raft.Log)) error {
 		return err
 	}
 	if snapshot > 0 && term == 0 {
-		return fmt.Errorf("%w: %s: there is a snapshot, and the log that goes with it is lost, and so how the member voted", fault.ErrCorrupt, s.Dir)
+		return fmt.Errorf("%w: %s: a snapshot exists, but its log, which records the member's vote, is lost", fault.ErrCorrupt, s.Dir)
 	}
 	if last == 0 {
 		return nil
@@ -84,7 +84,7 @@ func (s *Log) check(snapshot uint64, visit func(*raft.Log)) error {
 			return Unreadable(fmt.Errorf("%s: entry %d: %w", s.Dir, i, err))
 		}
 		if entry.Index != i {
-			return fmt.Errorf("%w: %s: entry %d says it is %d", fault.ErrCorrupt, s.Dir, i, entry.Index)
+			return fmt.Errorf("%w: %s: entry %d has index %d", fault.ErrCorrupt, s.Dir, i, entry.Index)
 		}
 		if entry.Term > term {
 			return fmt.Errorf("%w: %s: entry %d is of term %d, and the member's newest term is %d", fault.ErrCorrupt, s.Dir, i, entry.Term, term)

@@ -54,7 +54,7 @@ func (s *Files) Check(ctx context.Context, decode func(io.Reader) error, found f
 			meta, key, err := s.checkOne(ctx, n, decode)
 			found(path, meta, key, err)
 		} else if e.IsDir() || filepath.Ext(path) == suffix {
-			found(path, nil, "", fmt.Errorf("%w: no snapshot that this release knows", fault.ErrVersion))
+			found(path, nil, "", fmt.Errorf("%w: not a snapshot format that this release supports", fault.ErrVersion))
 		}
 	}
 	return nil

@@ -106,7 +106,7 @@ func (p *Peers) Listen(addr string, listener net.Listener, dial func(context.Con
 		}
 	}
 	if p.tls == nil && exposed(p.listen.Addr()) {
-		p.logger.Warnw("members' connections are in plain text, and whoever reaches the port can pass for a member: set TLS", "at", p.listen.Addr())
+		p.logger.Warnw("peer connections are in plain text, so any client can impersonate a member: set TLS", "at", p.listen.Addr())
 	}
 	p.loops.Go(p.accept)
 }

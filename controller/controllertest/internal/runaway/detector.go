@@ -97,7 +97,7 @@ func (d *Detector) validate(_ context.Context, r *admission.Request) error {
 	if first {
 		d.found(&Error{Object: obj, what: what, writes: c.writes, writers: c.most()})
 	}
-	return fmt.Errorf("%s is written without end", what)
+	return fmt.Errorf("%s is written in an endless loop", what)
 }
 
 // add counts a write. It gives the object's count, which is not changed any more, if that has no end, and whether this is new.

@@ -49,7 +49,7 @@ func TestDetector(t *testing.T) {
 		require.NoError(t, write(limit, tests))
 		require.NoError(t, write(limit-alone, update), "the test writes as much, to which a controller may react")
 		require.Empty(t, found)
-		require.ErrorContains(t, write(1, update), "Pod default/web-1 is written without end")
+		require.ErrorContains(t, write(1, update), "Pod default/web-1 is written in an endless loop")
 		time.Sleep(period)
 		require.Error(t, write(2, update), "for good")
 		require.NoError(t, write(alone-1, other))
