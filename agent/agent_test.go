@@ -202,7 +202,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 
 		off(400 * day)
 		_, err := agent.Join(t.Context(), f.agentConfig("a", a.dir, ""))
-		require.ErrorContains(t, err, "AgentToken makes a token")
+		require.ErrorContains(t, err, "create one with AgentToken")
 		_, err = agent.Join(t.Context(), f.agentConfig("a", a.dir, f.token))
 		require.ErrorContains(t, err, "does not accept the token")
 		f.invite()

@@ -101,10 +101,10 @@ func volumeSamples(pods []podStats) samples {
 	var out samples
 	of := []string{"namespace", "persistentvolumeclaim"}
 	families := []family{
-		gauge("kubelet_volume_stats_capacity_bytes", "Size of the volume", of...), gauge("kubelet_volume_stats_available_bytes",
-			"Available bytes of the volume", of...),
-		gauge("kubelet_volume_stats_used_bytes", "Used bytes of the volume", of...), gauge("kubelet_volume_stats_inodes",
-			"Files that the volume can have", of...),
+		gauge("kubelet_volume_stats_capacity_bytes", "Size of the volume", of...),
+		gauge("kubelet_volume_stats_available_bytes", "Available bytes of the volume", of...),
+		gauge("kubelet_volume_stats_used_bytes", "Used bytes of the volume", of...),
+		gauge("kubelet_volume_stats_inodes", "Files that the volume can have", of...),
 		gauge("kubelet_volume_stats_inodes_free", "Files that the volume can have besides those it has", of...),
 		gauge("kubelet_volume_stats_inodes_used", "Files in the volume", of...),
 	}

@@ -32,8 +32,8 @@ var panels = []panel{
 		value: func(s *sample, layer int) float64 { return float64(s.pods[layer]) },
 	},
 	{
-		title: "Nodes, by the share of their CPU that is requested", names: []string{"up to a quarter", "up to a half",
-			"up to three quarters", "more", "not ready"},
+		title:  "Nodes, by the share of their CPU that is requested",
+		names:  []string{"up to a quarter", "up to a half", "up to three quarters", "more", "not ready"},
 		colors: []string{"#dbe8f4", "#a3c7e3", "#5f9bcb", "#28618f", "#d64f4b"},
 		value:  func(s *sample, layer int) float64 { return float64(s.nodes[layer]) },
 	},
@@ -42,8 +42,8 @@ var panels = []panel{
 		value: func(s *sample, _ int) float64 { return float64(s.pods[waiting]) },
 	},
 	{
-		title: "Time from a pod's creation until it is ready", names: []string{"99th percentile", "median"}, colors: []string{"#c77d0a",
-			"#4c78a8"}, lines: true, unit: " s",
+		title: "Time from a pod's creation until it is ready", names: []string{"99th percentile", "median"},
+		colors: []string{"#c77d0a", "#4c78a8"}, lines: true, unit: " s",
 		value: func(s *sample, layer int) float64 { return []time.Duration{s.p99, s.p50}[layer].Seconds() },
 	},
 }

@@ -35,7 +35,7 @@ func (c *Core) Listen(ctx context.Context) error {
 	}
 	var err error
 	if c.Credentials, err = clusterpki.Open(ctx, cfg); err != nil {
-		return fmt.Errorf("certificate authority: %w", err)
+		return fmt.Errorf("CA: %w", err)
 	}
 	c.Gate = flow.New(flow.Config{Seats: c.cfg.MaxRequests, Logger: c.log.Named("flow")})
 	if err := c.openListener(ctx); err != nil {

@@ -77,7 +77,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	added := &pool{Config: cfg, pools: p, resource: cfg.Kind.String()}
 	for _, other := range p.all {
 		if a, b := "."+added.resource, "."+other.resource; strings.HasSuffix(a, b) || strings.HasSuffix(b, a) {
-			return fmt.Errorf("Kind: the Leases of %s could not be told from those of %s: list each kind once", added.resource, other.resource)
+			return fmt.Errorf("Kind: the Leases of %s could have the same names as those of %s: list each kind once", added.resource, other.resource)
 		}
 	}
 	if added.binding, err = stringField(cfg.Units.GoType(), cfg.Field); err != nil {

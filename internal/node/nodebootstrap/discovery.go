@@ -31,7 +31,7 @@ func (id *Identity) discover(ctx context.Context) (*x509.Certificate, error) {
 	info, err := client.For(c, kind.ConfigMap).Get(ctx, metav1.NamespacePublic, clusterinfo.Name)
 	switch {
 	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err):
-		return nil, fmt.Errorf("the cluster at %s lets no machine join yet; %s changes that: %w", servers[0], id.cfg.Joiner.TokenSource, err)
+		return nil, fmt.Errorf("the cluster at %s accepts no joins yet; call %s first: %w", servers[0], id.cfg.Joiner.TokenSource, err)
 	case err != nil:
 		return nil, fmt.Errorf("Servers: none of %s answers; want the address of a control plane that other machines reach: %w", strings.Join(servers, ", "), err)
 	}
@@ -44,7 +44,7 @@ func (id *Identity) discover(ctx context.Context) (*x509.Certificate, error) {
 		ca, err = caIn(found.CAData, pki.KeyHash(saved.anchors[0]))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("CAHash: this is not the cluster that is meant, or the hash is not what Cluster.CAHash answers there: %w", err)
+		return nil, fmt.Errorf("CAHash: it does not match this cluster's CA: check Servers, and compare it with Cluster.CAHash: %w", err)
 	}
 	return ca, nil
 }

@@ -96,7 +96,7 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 	case cfg.Token != "":
 		err = id.bootstrap(ctx, id.discoverTrust)
 	default:
-		err = fmt.Errorf("without a Token, and this machine has no certificate of the cluster that is still good: %s makes a token", cfg.Joiner.TokenSource)
+		err = fmt.Errorf("this machine has no valid certificate, and Token is empty: create one with %s", cfg.Joiner.TokenSource)
 	}
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (id *Identity) bootstrap(ctx context.Context, learnCAs func(context.Context
 	}
 	if apierrors.IsUnauthorized(err) {
 		tokenID, _, _ := strings.Cut(id.cfg.Token, ".")
-		return fmt.Errorf("the cluster does not accept the token %s: it is over, or was deleted; %s makes another one: %w", tokenID, id.cfg.Joiner.TokenSource, err)
+		return fmt.Errorf("the cluster does not accept the token %s: it has expired or was deleted; create another with %s: %w", tokenID, id.cfg.Joiner.TokenSource, err)
 	}
 	if err != nil {
 		return err

@@ -49,7 +49,7 @@ func Node(node *corev1.Node) Joiner {
 	}
 	j.Admit = func(ctx context.Context, c client.Client) error {
 		if _, err := client.For(c, kind.Node).Create(ctx, node.DeepCopy(), client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {
-			return fmt.Errorf("Node.Kubelet: the cluster does not take this node: %w", err)
+			return fmt.Errorf("Node.Kubelet: the cluster rejects this node: %w", err)
 		}
 		return nil
 	}
@@ -70,10 +70,10 @@ func (c *Config) Validate() error {
 	}
 	text, ok := strings.CutPrefix(c.CAHash, "sha256:")
 	if sum, err := hex.DecodeString(text); !ok || err != nil || len(sum) != 32 {
-		return fmt.Errorf("CAHash: %q, want sha256: and 64 hexadecimal digits, as Cluster.CAHash answers", c.CAHash)
+		return fmt.Errorf("CAHash: %q, want sha256: and 64 hexadecimal digits, as Cluster.CAHash returns", c.CAHash)
 	}
 	if c.Token != "" && !tokenForm.MatchString(c.Token) { // an error must not reveal the token
-		return fmt.Errorf("Token: it has %d characters, want 6, a dot and 16, lower-case letters and digits, as %s answers", len(c.Token), c.Joiner.TokenSource)
+		return fmt.Errorf("Token: it has %d characters, want 6, a dot and 16, lower-case letters and digits, as %s returns", len(c.Token), c.Joiner.TokenSource)
 	}
 	return nil
 }

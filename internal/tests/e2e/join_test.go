@@ -169,8 +169,8 @@ func TestJoinErrorsSayWhatToDo(t *testing.T) {
 		{func(c *keelson.JoinConfig) { c.Servers = []string{"10.0.0.1"} }, []string{`Servers[0]: "10.0.0.1", want a URL such as`}},
 		{func(c *keelson.JoinConfig) { c.Servers = []string{"https://" + closed.Addr().String()} }, []string{"none of https://127.0.0.1:", "answers", "refused"}},
 		{func(c *keelson.JoinConfig) { c.CAHash = "sha256:12" }, []string{"CAHash", "Cluster.CAHash"}},
-		{func(c *keelson.JoinConfig) { c.CAHash = "sha256:" + string(bytes.Repeat([]byte("0"), 64)) }, []string{"not the cluster that is meant", good.CAHash}},
-		{func(c *keelson.JoinConfig) { c.Token = "" }, []string{"without a Token", "Cluster.JoinToken"}},
+		{func(c *keelson.JoinConfig) { c.CAHash = "sha256:" + string(bytes.Repeat([]byte("0"), 64)) }, []string{"does not match this cluster's CA", good.CAHash}},
+		{func(c *keelson.JoinConfig) { c.Token = "" }, []string{"Token is empty", "Cluster.JoinToken"}},
 		{func(c *keelson.JoinConfig) { c.Token = "ABC" }, []string{"Token: it has 3 characters"}},
 		{func(c *keelson.JoinConfig) { c.Token = "aaaaaa.aaaaaaaaaaaaaaaa" }, []string{"the token aaaaaa", "is over", "Cluster.JoinToken"}},
 		{func(c *keelson.JoinConfig) { c.Node.Name = "rack-1" }, []string{"has a node rack-1, which is ready: choose another name"}},
@@ -197,7 +197,7 @@ func TestJoinErrorsSayWhatToDo(t *testing.T) {
 	require.ErrorContains(t, err, "a certificate of another cluster")
 	cfg.Servers, cfg.DataDir = []string{other.URL()}, t.TempDir()
 	_, err = keelson.Join(t.Context(), cfg)
-	require.ErrorContains(t, err, "lets no machine join yet")
+	require.ErrorContains(t, err, "accepts no joins yet")
 
 	_, err = cluster.JoinToken(t.Context(), 0)
 	require.ErrorContains(t, err, "time.Hour")
