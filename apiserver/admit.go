@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/managedfields"
 
@@ -28,8 +27,8 @@ func (c *call) admissionRequest(verb client.Verb, obj, old kind.Instance) *admis
 		r.FieldValidation = c.req.FieldValidation
 	}
 	c.trace.plugins(r)
-	if c.blind && c.kind.Group == rbacv1.GroupName {
-		r.Memory = map[any]any{objectmeta.Blind{}: true}
+	if verb == client.Create && c.req.Verb == client.Update {
+		r.Memory = map[any]any{objectmeta.CreatedByPut{}: true}
 	}
 	if verb == client.Delete {
 		r.Delete, r.Collection = &c.req.Delete, c.req.Verb == client.DeleteCollection

@@ -35,7 +35,6 @@ func (c *call) apply(ctx context.Context) (*client.Response, error) {
 				return obj, c.agree(obj)
 			})
 		}
-		c.blind = true
 		resp, err := c.createFrom(ctx, func() (kind.Instance, error) { return c.applyNew(ctx, configuration) })
 		if !c.raced {
 			return resp, err

@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/twins"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -33,10 +34,6 @@ const (
 )
 
 var metadataPath = field.NewPath("metadata")
-
-func (c *call) create(ctx context.Context) (*client.Response, error) {
-	return c.createFrom(ctx, c.object)
-}
 
 // createFrom creates what make answers, which is asked again when a generated name or a claim was taken.
 func (c *call) createFrom(ctx context.Context, make func() (kind.Instance, error)) (*client.Response, error) {
@@ -82,6 +79,21 @@ func (c *call) exists(name, generateName string) error {
 
 // newObject takes the client's object through the pipeline, up to the store.
 func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance, error) {
+	withStatus := c.defaultNew(ctx, obj)
+	if c.kind.Terminating {
+		return nil, apierrors.NewForbidden(c.kind.GroupResource(), obj.GetName(), errors.New("create not allowed while custom resource definition is terminating"))
+	}
+	r := c.admissionRequest(client.Create, obj, nil)
+	if err := c.mutateNew(ctx, r, withStatus); err != nil {
+		return nil, err
+	}
+	obj = r.Object
+	defaulted := c.prepareNew(r, obj)
+	return obj, c.validateNew(ctx, r, obj, defaulted)
+}
+
+// defaultNew clears what a client may not set, applies defaults and tracks the fields. If it drops a status, it returns a copy with it.
+func (c *call) defaultNew(ctx context.Context, obj kind.Instance) (withStatus kind.Instance) {
 	obj.SetNamespace(c.req.Namespace)
 	c.trace.begin(c.kind, obj)
 	obj.SetUID("") // given after the plugins, as upstream
@@ -90,9 +102,7 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 		undelete(obj)
 	}
 	obj.SetSelfLink("")
-	dropsStatus := c.kind.Status && !c.kind.Is(kind.Node.Kind()) // A kubelet registers its Node with a status.
-	var withStatus kind.Instance
-	if dropsStatus && c.kind.Custom == nil {
+	if s := strategyOf(c.kind); c.kind.Status && !s.createsStatus && !s.asSent {
 		if c.kind.Hub != nil { // The field manager sees the annotations that conversion derives from the status.
 			c.applyDefaults(obj)
 		}
@@ -107,53 +117,56 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 	}
 	undelete(obj)
 	c.trace.tell(client.Step{Stage: stageDefault}, obj)
-	if c.kind.Terminating {
-		return nil, apierrors.NewForbidden(c.kind.GroupResource(), obj.GetName(), errors.New("create not allowed while custom resource definition is terminating"))
-	}
-	r := c.admissionRequest(client.Create, obj, nil)
+	return withStatus
+}
+
+// mutateNew runs mutating admission on r.Object. A webhook or a policy may set no more than the client could.
+func (c *call) mutateNew(ctx context.Context, r *admission.Request, withStatus kind.Instance) error {
 	if withStatus != nil {
 		r.AsSent = func() kind.Instance { return c.asSent(r.Object, withStatus) }
 	}
-	sent := obj
+	sent := r.Object
 	obj, err := c.mutate(ctx, r)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := c.keepNamespace(obj); err != nil {
-		return nil, refusal(r, err)
+	if obj != sent && withStatus != nil {
+		kind.ClearStatus(obj)
 	}
-	if c.req.Verb != client.Create { // kube-apiserver clears these fields before admission for a create, and after it for an update.
-		undelete(obj)
-		if err := dropVersion(obj); err != nil {
-			return nil, refusal(r, err)
-		}
+	if err := c.keepNamespace(obj); err != nil || c.req.Verb == client.Create {
+		return refusal(r, err)
 	}
+	undelete(obj) // kube-apiserver clears these fields before admission for a create, and after it for an update.
+	return refusal(r, dropVersion(obj))
+}
+
+// prepareNew fills in what the server chooses. It reports whether it has applied the defaults.
+func (c *call) prepareNew(r *admission.Request, obj kind.Instance) (defaulted bool) {
+	s := strategyOf(c.kind)
+	defaulted = obj.GetName() != "" || !s.defaultsLate
 	if c.kind.CountsGeneration() {
 		obj.SetGeneration(1)
 	}
-	if obj != sent && dropsStatus { // A webhook or a policy has patched it, and may set no more than the client could.
-		kind.ClearStatus(obj)
-	}
 	given, _ := r.Memory[seeded.Identity{}].(seeded.Identity)
-	// The label with a Namespace's generated name is set after validation, which sees the label that was sent.
-	labelLater := obj.GetName() == "" && c.kind.Is(kind.Namespace.Kind())
-	if obj.GetName() == "" && c.kind.Is(kind.IPAddress.Kind()) { // An address takes no suffix.
-		obj.SetName(obj.GetGenerateName())
-	}
-	identify(obj, given)
+	identify(obj, given, s)
 	c.owners(obj, afterAdmission)
-	if !labelLater {
+	if defaulted {
 		c.applyDefaults(obj)
 	}
-	if dropsStatus && c.kind.Custom != nil { // The field manager and admission see its status, and a default applies once it is stored.
+	if c.kind.Status && s.asSent { // A default of the status applies once the object is stored.
 		kind.ClearStatus(obj)
 	}
 	if c.kind.Prepare != nil {
 		c.kind.Prepare(obj, nil)
 	}
 	c.trace.tell(client.Step{Stage: stagePrepare}, obj)
+	return defaulted
+}
+
+// validateNew runs the kind's validation, then validating admission.
+func (c *call) validateNew(ctx context.Context, r *admission.Request, obj kind.Instance, defaulted bool) error {
 	if errs := checkSizes(obj); len(errs) > 0 {
-		return nil, invalid(c.kind, obj.GetName(), errs)
+		return invalid(c.kind, obj.GetName(), errs)
 	}
 	like, known := c.judged(obj)
 	if !known {
@@ -162,16 +175,16 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 			errs = merge(errs, c.kind.Validate(obj, nil))
 		}
 		if len(errs) > 0 {
-			return nil, refusal(r, invalid(c.kind, obj.GetName(), errs))
+			return refusal(r, invalid(c.kind, obj.GetName(), errs))
 		}
 	}
-	if labelLater {
+	if !defaulted {
 		c.applyDefaults(obj)
 	}
 	r.Name = cmp.Or(r.Name, obj.GetName())
 	if err := c.validate(ctx, r); err != nil {
 		c.warn(nil, obj, nil)
-		return nil, err
+		return err
 	}
 	if known {
 		c.warnings = append(c.warnings, r.Warnings...)
@@ -179,9 +192,9 @@ func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance,
 		c.server.verdicts.note(like)
 	}
 	if revision, err := strconv.ParseUint(obj.GetResourceVersion(), 10, 64); err == nil && revision != 0 && !c.req.DryRun { // upstream's storage says so, which a dry run does not reach
-		return nil, badRequest("resourceVersion should not be set on objects to be created")
+		return badRequest("resourceVersion should not be set on objects to be created")
 	}
-	return obj, nil
+	return nil
 }
 
 func undelete(obj kind.Instance) {
@@ -203,17 +216,17 @@ func (c *call) judged(obj kind.Instance) (likeness, bool) {
 }
 
 // identify gives a new object what makes it one of its own. given is empty except in tests with a seed.
-func identify(obj kind.Instance, given seeded.Identity) {
+func identify(obj kind.Instance, given seeded.Identity, s strategy) {
 	if obj.SetUID(types.UID(given.UID)); given.UID == "" {
 		obj.SetUID(uuid.NewUUID())
 	}
 	obj.SetCreationTimestamp(now())
-	if obj.GetName() == "" && obj.GetGenerateName() != "" {
-		base := obj.GetGenerateName()
-		if len(base) > maxNameBase {
-			base = base[:maxNameBase]
-		}
-		obj.SetName(base + cmp.Or(given.Suffix, rand.String(randomSuffix)))
+	switch base := obj.GetGenerateName(); {
+	case obj.GetName() != "" || base == "":
+	case s.noSuffix:
+		obj.SetName(base)
+	default:
+		obj.SetName(base[:min(len(base), maxNameBase)] + cmp.Or(given.Suffix, rand.String(randomSuffix)))
 	}
 }
 
@@ -241,13 +254,13 @@ func (c *call) warn(fromAdmission []string, obj, old kind.Instance) {
 
 // nameRule is what a name must be.
 func (c *call) nameRule() validation.ValidateNameFunc {
-	rule := c.kind.NameRule
+	rule, s := c.kind.NameRule, strategyOf(c.kind)
 	switch {
-	case rule == nil && c.kind.Group == "rbac.authorization.k8s.io": // an authorizer's kinds may be served without their behaviour
+	case rule == nil && s.pathNames:
 		return path.ValidatePathSegmentName
 	case rule == nil:
 		return validation.NameIsDNSSubdomain
-	case c.kind.Is(kind.IPAddress.Kind()): // its generateName is a whole name
+	case s.noSuffix:
 		return func(name string, _ bool) []string { return rule(name) }
 	}
 	return func(name string, prefix bool) []string {

@@ -2,13 +2,11 @@ package apiserver
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
@@ -30,9 +28,8 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 	if ignore := c.req.Delete.IgnoreStoreReadErrorWithClusterBreakingPotential; ignore != nil && *ignore {
 		return c.deleteUnread(ctx)
 	}
-	// As in kube-apiserver, deleting the collection is allowed.
-	if name := c.req.Name; c.req.Verb == client.Delete && c.kind.Is(kind.PriorityClass.Kind()) && (name == "system-node-critical" || name == "system-cluster-critical") {
-		return nil, apierrors.NewForbidden(c.kind.GroupResource(), name, errors.New("this is a system priority class and cannot be deleted"))
+	if s := strategyOf(c.kind); c.req.Verb == client.Delete && slices.Contains(s.protected, c.req.Name) {
+		return nil, apierrors.NewForbidden(c.kind.GroupResource(), c.req.Name, fmt.Errorf("this is a system %s and cannot be deleted", s.noun))
 	}
 	for {
 		old, err := c.current(ctx)
@@ -69,30 +66,20 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 		if p := c.req.Delete.Preconditions; gone && marked == nil && len(old.obj.GetFinalizers()) > 0 && p != nil && p.ResourceVersion != nil && !c.req.DryRun && c.joint == nil {
 			return nil, conflict(c.kind, c.req.Name, textOtherVersion, old.key, "", old.obj.GetResourceVersion())
 		}
-		if gone && marked != nil && c.stays(old.obj) {
-			resp, err := c.deleteTwice(ctx, old, marked)
-			if err == nil {
-				return resp, nil
-			}
-			if retry, err := c.again(ctx, err); !retry {
-				return nil, err
-			}
-			continue
-		}
-		var stored kind.Instance
+		resp := &client.Response{Object: old.obj, Deleted: gone}
 		switch {
+		case gone && marked != nil && c.stays(old.obj):
+			resp, err = c.deleteTwice(ctx, old, marked)
 		case gone:
-			if stored, err = c.remove(ctx, old); err == nil && marked != nil {
-				marked.SetResourceVersion(stored.GetResourceVersion())
-				stored = marked
+			if resp.Object, err = c.remove(ctx, old); err == nil && marked != nil {
+				marked.SetResourceVersion(resp.Object.GetResourceVersion())
+				resp.Object = marked
 			}
-		case marked == nil:
-			stored = old.obj
-		default:
-			stored, err = c.store(ctx, old, marked)
+		case marked != nil:
+			resp.Object, err = c.store(ctx, old, marked)
 		}
 		if err == nil {
-			return &client.Response{Object: stored, Deleted: gone}, nil
+			return resp, nil
 		}
 		if retry, err := c.again(ctx, err); !retry {
 			return nil, err
@@ -103,7 +90,7 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 // underWay reports whether the object is being deleted and the request cannot change that. Admission does not see such a request.
 func (c *call) underWay(old kind.Instance) bool {
 	waiting, shorter := c.gracePending(old)
-	return waiting && !shorter || old.GetDeletionTimestamp() != nil && keptBySpec(old)
+	return waiting && !shorter || old.GetDeletionTimestamp() != nil && strategyOf(c.kind).keeps(old)
 }
 
 // gracePending reports whether the object is in a grace period, and whether the request shortens it.
@@ -160,34 +147,20 @@ func (c *call) checkDelete() error {
 }
 
 func (c *call) preconditions(obj kind.Instance) error {
-	p := c.req.Delete.Preconditions
-	if p == nil {
-		return nil
+	failed := func(field string, want, have any, event string) error {
+		if strategyOf(c.kind).terseConflicts {
+			return conflict(c.kind, c.req.Name, textPrecondition, field, want, have)
+		}
+		about := schema.GroupResource{Group: reportedKind(c.kind).Group, Resource: c.kind.Name} // not the resource: upstream's mistake
+		return apierrors.NewConflict(about, c.req.Name, fmt.Errorf(
+			"the %[1]s in the precondition (%[2]s) does not match the %[1]s in record (%[3]s). The object might have been %[4]s",
+			field, want, have, event))
 	}
-	conflict := func(format string, args ...any) error { // about the kind, where others are about the resource: upstream's mistake
-		return apierrors.NewConflict(schema.GroupResource{Group: reportedKind(c.kind).Group, Resource: c.kind.Name}, c.req.Name, fmt.Errorf(format, args...))
-	}
-	if c.kind.Is(kind.Namespace.Kind()) {
-		return namespacePreconditions(c.kind, obj, p)
-	}
-	if p.UID != nil && *p.UID != obj.GetUID() {
-		return conflict("the UID in the precondition (%s) does not match the UID in record (%s). The object might have been deleted and then recreated",
-			*p.UID, obj.GetUID())
-	}
-	if p.ResourceVersion != nil && *p.ResourceVersion != obj.GetResourceVersion() {
-		return conflict("the ResourceVersion in the precondition (%s) does not match the ResourceVersion in record (%s). The object might have been modified",
-			*p.ResourceVersion, obj.GetResourceVersion())
-	}
-	return nil
-}
-
-// namespacePreconditions is preconditions with the messages that kube-apiserver has for namespaces.
-func namespacePreconditions(k *kind.Kind, ns kind.Instance, p *metav1.Preconditions) error {
-	switch {
-	case p.UID != nil && *p.UID != ns.GetUID():
-		return conflict(k, ns.GetName(), textPrecondition, "UID", *p.UID, ns.GetUID())
-	case p.ResourceVersion != nil && *p.ResourceVersion != ns.GetResourceVersion():
-		return conflict(k, ns.GetName(), textPrecondition, "ResourceVersion", *p.ResourceVersion, ns.GetResourceVersion())
+	switch p := c.req.Delete.Preconditions; {
+	case p != nil && p.UID != nil && *p.UID != obj.GetUID():
+		return failed("UID", *p.UID, obj.GetUID(), "deleted and then recreated")
+	case p != nil && p.ResourceVersion != nil && *p.ResourceVersion != obj.GetResourceVersion():
+		return failed("ResourceVersion", *p.ResourceVersion, obj.GetResourceVersion(), "modified")
 	}
 	return nil
 }
@@ -217,8 +190,8 @@ func (c *call) marked(old kind.Instance, at metav1.Time) (obj kind.Instance, gon
 	case c.kind.GracePeriod != nil && !again:
 		grace = max(0, c.kind.GracePeriod(old, requested))
 	}
-	finalizers := c.finalizers(old)
-	gone = grace == 0 && len(finalizers) == 0 && !keptBySpec(old)
+	finalizers, s := c.finalizers(old), strategyOf(c.kind)
+	gone = grace == 0 && len(finalizers) == 0 && !s.keeps(old)
 	switch {
 	case gone && (c.kind.GracePeriod == nil || again && !shorter):
 		return nil, true
@@ -233,11 +206,10 @@ func (c *call) marked(old kind.Instance, at metav1.Time) (obj kind.Instance, gon
 	if !again {
 		ends := metav1.NewTime(at.Add(time.Duration(grace) * time.Second))
 		obj.SetDeletionTimestamp(&ends)
-		if ns, ok := obj.(*corev1.Namespace); ok {
-			ns.Status.Phase = corev1.NamespaceTerminating
-			return obj, gone
+		if s.terminate != nil {
+			s.terminate(obj)
 		}
-		if c.kind.Terminate != nil { // as with namespaces, upstream has another way for them
+		if s.terminate != nil || c.kind.Terminate != nil { // upstream gives these no grace period and no new generation
 			return obj, gone
 		}
 		obj.SetDeletionGracePeriodSeconds(&grace)
@@ -257,25 +229,16 @@ func (c *call) marked(old kind.Instance, at metav1.Time) (obj kind.Instance, gon
 	return obj, gone
 }
 
-// keptBySpec reports whether a namespace still waits for its controller. The first deletion always leaves it one.
-func keptBySpec(obj kind.Instance) bool {
-	ns, ok := obj.(*corev1.Namespace)
-	return ok && (ns.DeletionTimestamp == nil || len(ns.Spec.Finalizers) > 0)
-}
-
 // finalizers are the object's with those that the propagation policy stands for.
 func (c *call) finalizers(obj kind.Instance) []string {
 	had := obj.GetFinalizers()
 	orphan, foreground := slices.Contains(had, metav1.FinalizerOrphanDependents), slices.Contains(had, metav1.FinalizerDeleteDependents)
-	o := &c.req.Delete
-	ns, isNamespace := obj.(*corev1.Namespace)
-	switch {
-	case isNamespace && ns.DeletionTimestamp != nil && len(ns.Spec.Finalizers) > 0: // only the first delete counts
-	case c.kind.Terminate != nil && c.kind.Group == "apiextensions.k8s.io" && obj.GetDeletionTimestamp() == nil: // the first delete of a CRD does not count
-	case isEvent(c.kind): // the garbage collector ignores Events, so it would never remove these finalizers
+	switch o, s := &c.req.Delete, strategyOf(c.kind); {
+	case s.ignoresPolicy != nil && s.ignoresPolicy(obj):
+	case s.uncollected:
 		orphan, foreground = false, false
 	case o.OrphanDependents != nil: //nolint:staticcheck // clients still send it
-		orphan, foreground = *o.OrphanDependents, isNamespace && !*o.OrphanDependents //nolint:staticcheck // clients still send it
+		orphan, foreground = *o.OrphanDependents, s.foreground && !*o.OrphanDependents //nolint:staticcheck // clients still send it
 	case o.PropagationPolicy != nil:
 		orphan, foreground = *o.PropagationPolicy == metav1.DeletePropagationOrphan, *o.PropagationPolicy == metav1.DeletePropagationForeground
 	case !orphan && !foreground:
@@ -283,9 +246,7 @@ func (c *call) finalizers(obj kind.Instance) []string {
 	}
 	var out []string
 	for _, f := range had {
-		keep := f != metav1.FinalizerOrphanDependents && f != metav1.FinalizerDeleteDependents ||
-			f == metav1.FinalizerOrphanDependents && orphan || f == metav1.FinalizerDeleteDependents && foreground
-		if keep {
+		if (orphan || f != metav1.FinalizerOrphanDependents) && (foreground || f != metav1.FinalizerDeleteDependents) {
 			out = append(out, f)
 		}
 	}

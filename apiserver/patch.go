@@ -91,6 +91,13 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 	})
 }
 
+// rewritesRawJSON reports whether a patch encodes the kind's RawExtension fields again, even if it does not name them. As in kube-apiserver,
+// one that loses its white space or the order of its keys has then changed, which an immutable field must not. Merge patches from this
+// process leave them alone, so that controllers can always remove finalizers and owners.
+func (c *call) rewritesRawJSON() bool {
+	return strategyOf(c.kind).rewritesRawJSON && (c.req.WantForms || c.req.PatchType == types.StrategicMergePatchType)
+}
+
 func (c *call) patchScale(ctx context.Context) (*client.Response, error) {
 	if c.req.PatchType == types.ApplyYAMLPatchType {
 		return c.applyScale(ctx)

@@ -45,7 +45,6 @@ type call struct {
 	req      client.Request     // a shallow copy; Object is still the caller's
 	taken    bool               // req.Object is the server's own, and has been changed
 	applied  bool               // the object is the outcome of a server-side apply, which has settled who manages its fields
-	blind    bool               // an update or a patch lacks the metadata that a read of the object returns, or there is no object
 	raced    bool               // the last attempt to create found the name taken; a webhook's AlreadyExists does not count
 	listed   types.UID          // of the object that a deletecollection has found under the name
 	warnings []string           // of the last attempt
@@ -278,92 +277,61 @@ func (c *call) route(ctx context.Context) (*client.Response, error) {
 	if verb == client.Update { // The warning comes with every response, even if the object is missing or has changed.
 		c.said = objectmeta.DropDuplicateOwners(&metav1.ObjectMeta{OwnerReferences: c.req.Object.GetOwnerReferences()}, beforeAdmission)
 	}
-	switch {
+	switch sub := c.req.Subresource; {
 	case c.kind.Is(kind.ComponentStatus.Kind()):
 		return c.components(ctx)
-	case c.kind.Is(kind.Binding.Kind()) && verb == client.Create && c.req.Subresource == "":
+	case !c.hasSubresource():
+		return nil, c.noSubresource()
+	case verb == client.Create && (sub == subBinding || sub == "" && c.kind.Is(kind.Binding.Kind())):
 		return c.bind(ctx)
-	}
-	switch c.req.Subresource {
-	case "":
-		switch verb {
-		case client.Get:
-			return c.get(ctx)
-		case client.List:
-			return c.list(ctx)
-		case client.Create:
-			return c.create(ctx)
-		case client.Update:
-			return c.update(ctx)
-		case client.Patch:
-			return c.patch(ctx)
-		case client.Delete:
-			return c.delete(ctx)
-		case client.DeleteCollection:
-			return c.deleteCollection(ctx)
-		}
-	case subStatus:
-		if !c.kind.Status {
-			return nil, c.noSubresource()
-		}
-		switch verb {
-		case client.Get:
-			return c.get(ctx)
-		case client.Update:
-			return c.update(ctx)
-		case client.Patch:
-			return c.patch(ctx)
-		}
-	case subScale:
-		if c.kind.Scale == nil {
-			return nil, c.noSubresource()
-		}
-		switch verb {
-		case client.Get:
-			return c.getScale(ctx)
-		case client.Update:
-			return c.updateScale(ctx)
-		case client.Patch:
-			return c.patchScale(ctx)
-		}
-	case subBinding, subEviction:
-		if !c.kind.Is(kind.Pod.Kind()) {
-			return nil, c.noSubresource()
-		}
-		if verb == client.Create && c.req.Subresource == subBinding {
-			return c.bind(ctx)
-		}
-		if verb == client.Create {
-			return c.evict(ctx)
-		}
-	case subToken:
-		if !c.kind.Is(kind.ServiceAccount.Kind()) {
-			return nil, c.noSubresource()
-		}
-		if verb == client.Create {
-			return c.issueToken(ctx)
-		}
-	case subFinalize:
-		if !c.kind.Is(kind.Namespace.Kind()) {
-			return nil, c.noSubresource()
-		}
-		if verb == client.Update {
-			return c.finalize(ctx)
-		}
-	default:
-		if _, ok := c.kind.Parts[c.req.Subresource]; !ok {
-			return nil, c.noSubresource()
-		}
-		switch verb {
-		case client.Get:
-			return c.get(ctx)
-		case client.Update:
-			return c.update(ctx)
-		case client.Patch:
-			return c.patch(ctx)
-		}
+	case verb == client.Create && sub == subEviction:
+		return c.evict(ctx)
+	case verb == client.Create && sub == subToken:
+		return c.issueToken(ctx)
+	case verb == client.Update && sub == subFinalize:
+		return c.finalize(ctx)
+	case sub == subBinding, sub == subEviction, sub == subToken, sub == subFinalize: // They have no other verb.
+	case verb == client.Get && sub == subScale:
+		return c.getScale(ctx)
+	case verb == client.Update && sub == subScale:
+		return c.updateScale(ctx)
+	case verb == client.Patch && sub == subScale:
+		return c.patchScale(ctx)
+	case verb == client.Get:
+		return c.get(ctx)
+	case verb == client.Update:
+		return c.update(ctx)
+	case verb == client.Patch:
+		return c.patch(ctx)
+	case sub != "": // The remaining verbs are for the resource itself.
+	case verb == client.List:
+		return c.list(ctx)
+	case verb == client.Create:
+		return c.createFrom(ctx, c.object)
+	case verb == client.Delete:
+		return c.delete(ctx)
+	case verb == client.DeleteCollection:
+		return c.deleteCollection(ctx)
 	}
 	return nil, apierrors.NewMethodNotSupported(c.kind.GroupResource(), string(verb))
+}
+
+// hasSubresource reports whether the kind has the request's subresource, if it names one.
+func (c *call) hasSubresource() bool {
+	switch c.req.Subresource {
+	case subStatus:
+		return c.kind.Status
+	case subScale:
+		return c.kind.Scale != nil
+	case subBinding, subEviction:
+		return c.kind.Is(kind.Pod.Kind())
+	case subToken:
+		return c.kind.Is(kind.ServiceAccount.Kind())
+	case subFinalize:
+		return c.kind.Is(kind.Namespace.Kind())
+	}
+	_, ok := c.kind.Parts[c.req.Subresource]
+	return ok || c.req.Subresource == ""
 }
 
 func (c *call) noSubresource() error {

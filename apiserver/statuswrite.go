@@ -29,7 +29,7 @@ func (c *call) statusOnly(obj, old kind.Instance) kind.Instance {
 		}
 	}
 	takeMetadata(out, obj, fields)
-	if c.kind.Group == "apiregistration.k8s.io" { // its status strategy leaves this field to validation
+	if strategyOf(c.kind).statusDeletes {
 		out.SetDeletionTimestamp(obj.GetDeletionTimestamp())
 	}
 	return out

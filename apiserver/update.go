@@ -5,7 +5,6 @@ import (
 	"reflect"
 	"strconv"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/api/validation"
@@ -46,7 +45,6 @@ func (c *call) createByUpdate(ctx context.Context) (*client.Response, error) {
 	if _, err := c.current(ctx); !apierrors.IsNotFound(err) {
 		return nil, err
 	}
-	c.blind = true
 	resp, err := c.createFrom(ctx, func() (kind.Instance, error) {
 		obj, err := c.object()
 		if err != nil {
@@ -92,7 +90,7 @@ func (c *call) modify(ctx context.Context, propose proposal) (*client.Response, 
 			return nil, err
 		}
 		var stored kind.Instance
-		gone := finished(obj, old.obj)
+		gone := c.finished(obj, old.obj)
 		if gone {
 			if stored, err = c.remove(ctx, old); err == nil { // the client hears of its change
 				// Over HTTP it keeps its resourceVersion, as in kube-apiserver. Controllers in this process wait for their caches to reach the deletion.
@@ -124,23 +122,21 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if err := c.checkVersion(obj, old); err != nil {
 		return nil, err
 	}
-	c.blind = obj.GetResourceVersion() == "" || obj.GetUID() == "" || !obj.GetCreationTimestamp().Time.Equal(old.GetCreationTimestamp().Time)
 	whole := c.req.Subresource == "" || c.req.Subresource == subScale
 	part, partial := c.kind.Parts[c.req.Subresource]
 	managed := c.applied
-	custom := c.kind.Custom != nil
-	// For custom resources and the subresources of a Pod or a CSR, kube-apiserver tracks what was sent, not what it then drops or fills in.
-	if partial && (c.kind.Is(kind.Pod.Kind()) || c.kind.Is(kind.CertificateSigningRequest.Kind())) || custom && !c.applied && c.req.Subresource != subScale {
+	s := strategyOf(c.kind)
+	if partial && s.partsAsSent || s.asSent && !c.applied && c.req.Subresource != subScale {
 		c.applyDefaults(obj)
 		c.manage(ctx, obj, old)
 		managed = true
 	}
-	// A custom resource was defaulted as it was sent. So is a status that comes with a spec, on which its defaults may depend.
-	sentStatus := !custom && c.req.Subresource == subStatus && (c.req.Again != nil || c.req.Verb == client.Patch)
+	// A status that comes with a spec is defaulted as it was sent, because its defaults may depend on the spec.
+	sentStatus := !s.asSent && c.req.Subresource == subStatus && (c.req.Again != nil || c.req.Verb == client.Patch)
 	if sentStatus {
 		c.applyDefaults(obj)
 	}
-	defaulted := custom || sentStatus
+	defaulted := s.asSent || sentStatus
 	var sent kind.Instance
 	if c.req.Subresource != subStatus || c.req.Again != nil || c.req.Verb != client.Update { // An in-process status update has no spec.
 		sent = kind.Shallow(obj)
@@ -167,8 +163,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	keepDeletion(obj, old)
 	c.trace.tell(client.Step{Stage: stageDefault}, obj)
 	r := c.admissionRequest(client.Update, obj, old)
-	asked := !c.admitted && c.req.Subresource != subScale // rescale has asked about the Scale
-	if asked {
+	if !c.admitted && c.req.Subresource != subScale { // rescale has asked about the Scale
 		if sent != nil {
 			r.AsSent = func() kind.Instance { return c.asSent(r.Object, sent) }
 		}
@@ -207,10 +202,8 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if whole && c.kind.Prepare != nil {
 		c.kind.Prepare(obj, old)
 	}
-	if whole || partial {
-		if c.kind.CountsGeneration() && !c.kind.SameSpec(obj, old) {
-			obj.SetGeneration(old.GetGeneration() + 1)
-		}
+	if (whole || partial) && c.kind.CountsGeneration() && !c.kind.SameSpec(obj, old) {
+		obj.SetGeneration(old.GetGeneration() + 1)
 	}
 	c.trace.tell(client.Step{Stage: stagePrepare}, obj)
 	errs := checkMeta(obj, old)
@@ -229,13 +222,13 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	case c.req.Subresource == subFinalize:
 		errs = merge(errs, checkNamespaceFinalizers(obj))
 	}
-	if custom {
-		c.warnings = append(c.warnings, c.kind.Custom.Ratcheted(obj, old, errs)...)
+	if s.ratcheted != nil {
+		c.warnings = append(c.warnings, s.ratcheted(obj, old, errs)...)
 	}
 	if len(errs) > 0 {
 		return nil, refusal(r, invalid(c.kind, c.req.Name, errs))
 	}
-	if sentStatus && !finished(obj, old) { // as on the next read
+	if sentStatus && !c.finished(obj, old) { // as on the next read
 		c.applyDefaults(obj)
 	}
 	if c.req.Subresource == subScale {
@@ -301,11 +294,8 @@ func keepDeletion(obj, old kind.Instance) {
 }
 
 // finished reports whether a change took away the last thing that kept a deleted object.
-func finished(obj, old kind.Instance) bool {
-	if old.GetDeletionTimestamp() == nil || len(obj.GetFinalizers()) > 0 {
-		return false
-	}
-	if ns, ok := obj.(*corev1.Namespace); ok && len(ns.Spec.Finalizers) > 0 {
+func (c *call) finished(obj, old kind.Instance) bool {
+	if old.GetDeletionTimestamp() == nil || len(obj.GetFinalizers()) > 0 || strategyOf(c.kind).keeps(obj) {
 		return false
 	}
 	grace := old.GetDeletionGracePeriodSeconds()

@@ -31,7 +31,7 @@ type escalation struct {
 }
 
 func (e escalation) check(ctx context.Context, r *admission.Request) error {
-	if r.Kind.Group != rbacv1.GroupName || r.Verb == client.Delete || r.User.In(authn.GroupMasters) || !blind(r) && sameButOwners(r) {
+	if r.Kind.Group != rbacv1.GroupName || r.Verb == client.Delete || r.User.In(authn.GroupMasters) || sameButOwners(r) && !blind(r) {
 		return nil
 	}
 	switch obj := r.Object.(type) {
@@ -52,7 +52,13 @@ func (e escalation) check(ctx context.Context, r *admission.Request) error {
 }
 
 // blind reports whether a PUT or a patch was made without the stored object's metadata. That counts as a change.
-func blind(r *admission.Request) bool { return r.Memory[objectmeta.Blind{}] != nil }
+func blind(r *admission.Request) bool {
+	if r.AsSent == nil {
+		return false
+	}
+	sent := r.AsSent()
+	return sent.GetResourceVersion() == "" || sent.GetUID() == "" || !sent.GetCreationTimestamp().Time.Equal(r.Old.GetCreationTimestamp().Time)
+}
 
 // forbidden is like admission.Forbidden, but does not present a generateName as the name.
 func forbidden(r *admission.Request, why string) error {
@@ -77,7 +83,7 @@ func sameButOwners(r *admission.Request) bool {
 
 func (e escalation) role(ctx context.Context, r *admission.Request, rules []rbacv1.PolicyRule, aggregates bool) error {
 	name := r.Name
-	if r.Verb == client.Create && !blind(r) {
+	if r.Verb == client.Create && !r.Patch && r.Memory[objectmeta.CreatedByPut{}] == nil {
 		name = "" // The URL of a POST has no name.
 	}
 	if e.may(ctx, r, "escalate", r.Kind.GroupResource(), name) {
