@@ -28,8 +28,8 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 	if ignore := c.req.Delete.IgnoreStoreReadErrorWithClusterBreakingPotential; ignore != nil && *ignore {
 		return c.deleteUnread(ctx)
 	}
-	if s := strategyOf(c.kind); c.req.Verb == client.Delete && slices.Contains(s.protected, c.req.Name) {
-		return nil, apierrors.NewForbidden(c.kind.GroupResource(), c.req.Name, fmt.Errorf("this is a system %s and cannot be deleted", s.noun))
+	if s, name := strategyOf(c.kind), c.req.Name; c.req.Verb == client.Delete && slices.Contains(s.protected, name) {
+		return nil, apierrors.NewForbidden(c.kind.GroupResource(), name, fmt.Errorf("this is a system %s and cannot be deleted", s.noun))
 	}
 	for {
 		old, err := c.current(ctx)

@@ -56,8 +56,8 @@ func blind(r *admission.Request) bool {
 	if r.AsSent == nil {
 		return false
 	}
-	sent := r.AsSent()
-	return sent.GetResourceVersion() == "" || sent.GetUID() == "" || !sent.GetCreationTimestamp().Time.Equal(r.Old.GetCreationTimestamp().Time)
+	sent, created := r.AsSent(), r.Old.GetCreationTimestamp().Time
+	return sent.GetResourceVersion() == "" || sent.GetUID() == "" || !sent.GetCreationTimestamp().Time.Equal(created)
 }
 
 // forbidden is like admission.Forbidden, but does not present a generateName as the name.

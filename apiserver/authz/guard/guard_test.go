@@ -29,7 +29,10 @@ func start(t testing.TB) *apiserver.Server {
 	require.NoError(t, err)
 	var rbac *authz.RBAC
 	s, err := apiserver.New(st, apiserver.Config{
-		Kinds: []*kind.Kind{kind.Role.Kind(), kind.RoleBinding.Kind(), kind.ClusterRole.Kind(), kind.ClusterRoleBinding.Kind()},
+		Kinds: []*kind.Kind{
+			kind.Role.Kind(), kind.RoleBinding.Kind(), kind.ClusterRoleBinding.Kind(),
+			kind.ClusterRole.With(kind.Strategy{CreateOnUpdate: true}).Kind(),
+		},
 		AuthorizerFrom: func(c client.Client) authz.Authorizer {
 			rbac = authz.NewRBAC(c)
 			return rbac
@@ -133,4 +136,22 @@ func TestEscalation(t *testing.T) {
 	require.NoError(t, patch(ben, `{"metadata":{"finalizers":["example.com/x"]}}`), "what the garbage collector changes needs no rights")
 	require.True(t, apierrors.IsForbidden(patch(ben, `{"metadata":{"labels":{"a":"b"}}}`)))
 	require.NoError(t, patch(eve, `{"metadata":{"labels":{"a":"b"}}}`))
+	for _, field := range []string{"uid", "resourceVersion", "creationTimestamp"} {
+		require.True(t, apierrors.IsForbidden(patch(ben, `{"metadata":{"`+field+`":null}}`)), "a write without the %s is a change", field)
+	}
+
+	byName := rbacv1.PolicyRule{APIGroups: []string{rbacv1.GroupName}, Resources: []string{"clusterroles"}, Verbs: []string{"escalate"}}
+	byName.ResourceNames = []string{"put", "applied"}
+	require.NoError(t, create(admin, role("", "by-name", byName)))
+	require.NoError(t, create(admin, binding("", "by-name", "ClusterRole", "by-name", "ben")))
+	require.True(t, apierrors.IsForbidden(create(ben, role("", "put", rule("*", "*")))), "the URL of a POST has no name")
+	roles := client.For(s.Client(ben), kind.ClusterRole)
+	_, err := roles.Update(t.Context(), role("", "put", rule("*", "*")).(*rbacv1.ClusterRole))
+	require.NoError(t, err)
+	_, err = s.Client(ben).Do(t.Context(), &client.Request{
+		Verb: client.Patch, Kind: kind.ClusterRole.Kind(), Name: "applied", PatchType: types.ApplyYAMLPatchType, FieldManager: "ben",
+		PatchData: []byte(`{"apiVersion":"rbac.authorization.k8s.io/v1","kind":"ClusterRole","metadata":{"name":"applied"},
+			"rules":[{"apiGroups":[""],"resources":["*"],"verbs":["*"]}]}`),
+	})
+	require.NoError(t, err)
 }
