@@ -35,7 +35,7 @@ func (p *paths) operation(k *kind.Kind, verb, name, action, description string, 
 		Description: description,
 		OperationId: verb + group + version + name,
 		Tags:        []string{tag},
-		Parameters:  params,
+		Parameters:  byName(params),
 		Responses: &spec3.Responses{ResponsesProps: spec3.ResponsesProps{StatusCodeResponses: map[int]*spec3.Response{
 			401: {ResponseProps: spec3.ResponseProps{Description: "Unauthorized"}},
 		}}},

@@ -3,6 +3,7 @@ package openapi
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/kube-openapi/pkg/spec3"
@@ -20,6 +21,11 @@ func inQuery(name, typ, description string) *spec3.Parameter {
 // one is the schema of a parameter. That its items are unique is what kube-apiserver says of every parameter.
 func one(typ string) *spec.Schema {
 	return &spec.Schema{SchemaProps: spec.SchemaProps{Type: []string{typ}, UniqueItems: true}}
+}
+
+// byName returns the parameters in the order in which kube-apiserver lists them.
+func byName(params []*spec3.Parameter) []*spec3.Parameter {
+	return slices.SortedFunc(slices.Values(params), func(a, b *spec3.Parameter) int { return strings.Compare(a.Name, b.Name) })
 }
 
 func pretty() *spec3.Parameter {

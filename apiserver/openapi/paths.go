@@ -249,8 +249,7 @@ func (p *paths) version() {
 }
 
 func (p *paths) add(at string, params []*spec3.Parameter) *spec3.Path {
-	params = slices.SortedFunc(slices.Values(params), func(a, b *spec3.Parameter) int { return strings.Compare(a.Name, b.Name) })
-	p.all[at] = &spec3.Path{PathProps: spec3.PathProps{Parameters: params}}
+	p.all[at] = &spec3.Path{PathProps: spec3.PathProps{Parameters: byName(params)}}
 	return p.all[at]
 }
 
