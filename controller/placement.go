@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -76,18 +77,8 @@ func Tolerated(tolerations []corev1.Toleration, taint *corev1.Taint) bool {
 
 // Tolerates says whether a toleration matches a taint.
 func Tolerates(t *corev1.Toleration, taint *corev1.Taint) bool {
-	if t.Effect != "" && t.Effect != taint.Effect || t.Key != "" && t.Key != taint.Key {
-		return false
+	if t.Key == "" && (t.Operator == "" || t.Operator == corev1.TolerationOpEqual) {
+		return false // It is invalid, and would match every taint with its value.
 	}
-	switch t.Operator {
-	case "", corev1.TolerationOpEqual:
-		return t.Key != "" && t.Value == taint.Value
-	case corev1.TolerationOpExists:
-		return true
-	case corev1.TolerationOpLt, corev1.TolerationOpGt:
-		want, errWant := strconv.ParseInt(t.Value, 10, 64)
-		have, errHave := strconv.ParseInt(taint.Value, 10, 64)
-		return errWant == nil && errHave == nil && (t.Operator == corev1.TolerationOpLt && have < want || t.Operator == corev1.TolerationOpGt && have > want)
-	}
-	return false
+	return t.ToleratesTaint(logr.Discard(), taint, true)
 }
