@@ -5,8 +5,9 @@
 //	go run ./differential -kube-apiserver /tmp/ref/kube-apiserver -etcd /tmp/ref/etcd -seed 1 -n 10000 -findings /tmp/found.jsonl
 //
 // Keelson runs as the kube-apiserver binary that envtest users get, with the same flags as the reference. The command
-// builds that binary unless -keelson names one. It exits with status 1 if it finds a difference that is neither intended
-// (oracle/intended.go) nor recorded as open.
+// builds that binary unless -keelson names one. It exits with status 3 if it finds a difference that is neither intended
+// (oracle/intended.go) nor recorded as open, and with 1 or 2 if the run fails. go run turns all of them into 1, so a script
+// must use go build.
 //
 // # Sequences
 //

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"syscall"
@@ -49,33 +50,47 @@ func main() {
 	flag.BoolVar(&o.coverage, "coverage", false, "print the coverage of each resource and verb")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, o)
+	differences, err := run(ctx, o)
 	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "differential:", err)
-		os.Exit(1)
-	}
+	os.Exit(exitStatus(os.Stderr, o, differences, err))
 }
 
-func run(ctx context.Context, o options) (err error) {
+// statusDifferent is the exit status of a complete run that found differences. A panic or a bad flag exits with 2.
+const statusDifferent = 3
+
+// exitStatus reports the outcome of a run. A failure takes precedence over the differences that were found before it.
+func exitStatus(w io.Writer, o options, differences int, err error) int {
+	switch {
+	case err != nil:
+		fmt.Fprintln(w, "differential:", err)
+		return 1
+	case differences > 0:
+		fmt.Fprintf(w, "differential: %d differences are neither intended nor open: see %s\n", differences, o.findings)
+		return statusDifferent
+	}
+	return 0
+}
+
+// run returns the number of differences that the oracle does not list.
+func run(ctx context.Context, o options) (differences int, err error) {
 	switch {
 	case o.findings == "":
-		return errors.New("-findings is required")
+		return 0, errors.New("-findings is required")
 	case !o.replay && (o.reference == "" || o.etcd == ""):
-		return errors.New("-kube-apiserver and -etcd are required without -replay")
+		return 0, errors.New("-kube-apiserver and -etcd are required without -replay")
 	case o.record && !o.replay || o.open && !o.record:
-		return errors.New("-open requires -record, which requires -replay")
+		return 0, errors.New("-open requires -record, which requires -replay")
 	case o.workers < 1 || o.restart < 1:
-		return errors.New("-workers and -restart must be positive")
+		return 0, errors.New("-workers and -restart must be positive")
 	}
 	dir, err := os.MkdirTemp("", "differential")
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer func() { err = errors.Join(err, files.RemoveAll(dir)) }()
 	if o.keelson == "" {
 		if o.keelson, err = oracle.BuildKeelson(ctx, "..", dir); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	if o.replay {

@@ -14,15 +14,15 @@ import (
 	"github.com/keelson-dev/keelson/compat/oracle"
 )
 
-// replay checks the findings against Keelson alone and prints those that remain.
-func replay(ctx context.Context, o options, dir string) error {
+// replay checks the findings against Keelson alone and prints those that remain. It returns their number.
+func replay(ctx context.Context, o options, dir string) (int, error) {
 	cases, err := oracle.ReadCases(o.findings)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	keelson, err := startAPIServer(ctx, o.keelson, dir, "http://127.0.0.1:0") // Keelson does not use etcd
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer keelson.Close()
 	found, intended := make([][]oracle.Finding, len(cases)), make([][]oracle.Finding, len(cases))
@@ -35,10 +35,10 @@ func replay(ctx context.Context, o options, dir string) error {
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return err
+		return 0, err
 	}
 	if keelson.Exited() {
-		return fmt.Errorf("the Keelson process exited:\n%s", keelson.Log())
+		return 0, fmt.Errorf("the Keelson process exited:\n%s", keelson.Log())
 	}
 	var moved, remaining []oracle.Case
 	open, listed := 0, 0
@@ -61,12 +61,12 @@ func replay(ctx context.Context, o options, dir string) error {
 	}
 	fmt.Printf("# %d findings: %d fixed, %d intended, %d remain\n", len(cases), len(cases)-listed-open, listed, open)
 	if !o.record {
-		return nil
+		return len(remaining), nil
 	}
 	if err := record(o, moved); err != nil {
-		return err
+		return 0, err
 	}
-	return oracle.WriteCases(o.findings, remaining)
+	return len(remaining), oracle.WriteCases(o.findings, remaining)
 }
 
 // record adds cases to the oracle's files, except those whose steps are there already.

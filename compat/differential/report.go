@@ -175,8 +175,8 @@ func clip(text string) string {
 	return text[:half] + " ... " + text[len(text)-half:]
 }
 
-// finish prints the summary. It returns an error if there were differences that the oracle does not list.
-func (r *report) finish(o options) error {
+// finish prints the summary. It returns the number of differences that the oracle does not list.
+func (r *report) finish(o options) int {
 	unlisted, open := 0, 0
 	for _, key := range slices.SortedFunc(maps.Keys(r.different), func(a, b symptom) int { return strings.Compare(a.String(), b.String()) }) {
 		seeds := slices.Sorted(slices.Values(r.different[key]))
@@ -212,10 +212,7 @@ func (r *report) finish(o options) error {
 	fmt.Printf("# %d resources and subresources, %d pairs of resource and verb, %d of them accepted at least once\n", len(r.coverage), pairs, succeeded)
 	fmt.Printf("# differences: %d unlisted, %d open, %d unstable\n", unlisted, open, r.unstable)
 	fmt.Printf("# CPU time: kube-apiserver %.0fs, etcd %.0fs, Keelson %.0fs\n", r.referenceCPU.Seconds(), r.etcdCPU.Seconds(), r.keelsonCPU.Seconds())
-	if unlisted > 0 {
-		return fmt.Errorf("%d differences are neither intended nor open: see %s", unlisted, o.findings)
-	}
-	return nil
+	return unlisted
 }
 
 // describe returns the resource and verb of a step. Each patch type is a verb.

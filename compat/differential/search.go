@@ -78,17 +78,17 @@ func (p *pair) compare(ctx context.Context, s oracle.Sequence) ([]oracle.Answer,
 	return want, out, nil
 }
 
-// search runs the seeds that the options name and prints a report.
-func search(ctx context.Context, o options, dir string) error {
+// search runs the seeds that the options name and prints a report. It returns the number of unlisted differences.
+func search(ctx context.Context, o options, dir string) (int, error) {
 	wanted, err := regexp.Compile(o.family)
 	if err != nil {
-		return fmt.Errorf("-family: %w", err)
+		return 0, fmt.Errorf("-family: %w", err)
 	}
 	var sequences source
 	if o.cases != "" {
 		cases, err := oracle.ReadCases(o.cases)
 		if err != nil {
-			return fmt.Errorf("-cases: %w", err)
+			return 0, fmt.Errorf("-cases: %w", err)
 		}
 		o.seed, o.n = 1, uint64(len(cases))
 		sequences = func(line uint64) (string, oracle.Sequence) {
@@ -97,7 +97,7 @@ func search(ctx context.Context, o options, dir string) error {
 	}
 	rep, err := newReport(o)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	expired := func() bool { return o.duration > 0 && time.Since(rep.start) > o.duration }
 	for first, end := o.seed, o.seed+o.n; first < end && err == nil && !expired(); first += o.restart {
@@ -123,7 +123,7 @@ func search(ctx context.Context, o options, dir string) error {
 		rep.referenceCPU += p.reference.Close()
 		rep.etcdCPU += p.etcd.Close()
 	}
-	return errors.Join(err, rep.finish(o))
+	return rep.finish(o), cmp.Or(err, ctx.Err())
 }
 
 // source returns the sequence of a seed and the name of its family.
