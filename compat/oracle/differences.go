@@ -1,78 +1,195 @@
 package oracle
 
-import "regexp"
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// values limits how the two sides of a difference may look. Its strings are regular expressions, and an empty one sets no limit.
+type values struct {
+	want, got string // the whole of kube-apiserver's and of Keelson's side
+	ignore    string // the sides must be equal without the parts that match
+}
+
+func (v values) cover(want, got string) bool {
+	if ignored := regexp.MustCompile(v.ignore); v.ignore != "" && ignored.ReplaceAllString(want, "") != ignored.ReplaceAllString(got, "") {
+		return false
+	}
+	return whole(v.want, want) && whole(v.got, got)
+}
+
+// Patterns for the tables below.
+const (
+	wholeResponse   = `\.(status|type|body\..*)`
+	noLines         = "()"
+	address         = `\d+(\.\d+){3}:\d+`
+	notReady        = `\{"effect":"NoSchedule","key":"node\.kubernetes\.io/not-ready"\}`
+	quotedVersions  = `Invalid value: \[[^\n]*?\]: must (have exactly one version|contain unique version)`
+	metricsGroup    = `,\{("metadata":\{)?"name":"metrics\.k8s\.io".*?"version":"v1beta1"\}\]\}`
+	podGroupVersion = `,\{"groupVersion":"scheduling\.k8s\.io/v1beta1"[^}]*\}|` +
+		`,\{"freshness":"Current","resources":\[\{"resource":"podgroups".*?"version":"v1beta1"\}`
+	description  = `"description":"(\\.|[^"\\])*"`
+	undocumented = `,\{` + description + `,"in":"query","name":"(shardSelector|ignoreStoreReadError\w+)","schema":\{[^}]*\}\}`
+)
 
 // differences are those that are meant. None of them excuses accepting a request that kube-apiserver rejects.
 var differences = []struct {
-	request, at *regexp.Regexp // whole name of the request, whole place in its answer
+	request, at string // regular expressions for the whole name of the request and the whole place in its answer; no request means all
+	status      int    // of Keelson's answer; 0 means the same as kube-apiserver's
+	values      values // in JSON, or "nothing"
 	reason      string
 }{
-	{every, regexp.MustCompile(`\.columnDefinitions\[\d+\]\.description$`), "Descriptions of columns are in Keelson's own words, and short."},
-	{regexp.MustCompile(`^(create with resourceVersion|get bad version|watch bad version|update bad version|apply unknown field|machine strategic unknown directive|wire apply (unknown field strict|deployment twice the name))$`), regexp.MustCompile(`^(\.status|\.body\.(code|reason))$`),
-		"What the client did wrong is 400 BadRequest. kube-apiserver says 500 without a reason, which looks like its own failure in metrics and to who tries again."},
-	{regexp.MustCompile(`^patch json (test fails|missing path|bad op)$`), regexp.MustCompile(`^\.body\.details\.causes$`),
-		"An operation that does not apply is told with the reason, which kubectl prints."},
-	{regexp.MustCompile(`^(patch json bad|wire patch json object|machine object as list of metadata)$`), regexp.MustCompile(`^\.body\.message$`), "The message ends with the name of a Go type, which is not Keelson's."},
-	{regexp.MustCompile(`^(machine (create (unknown kind|other version)|delete bad options)|wire delete protobuf of another kind)$`), regexp.MustCompile(`^\.body\.message$`),
-		"What is sent is no object of this resource. kube-apiserver names the line of its source that has the list of kinds; Keelson says what was expected."},
-	{regexp.MustCompile(`^machine patch kind$`), regexp.MustCompile(`^(\.status|\.body\.(code|reason|message|details))$`),
-		"A patch can't change what kind an object is, and the answer says so. kube-apiserver reads the outcome as the other kind first, and complains of what it finds there."},
-	{regexp.MustCompile(`^(patch merge (bad type|unknown field strict)|machine strategic bad type)$`), regexp.MustCompile(`^\.body\.(message|details\.causes\[0\]\.message)$`),
-		"The patched object is quoted in part, not whole."},
-	{regexp.MustCompile(`^watch expired$`), regexp.MustCompile(`^(\.status|\.body|\.headers\.Retry-After)$`),
-		"A watch from a version that has not happened is refused, so that the client lists again. kube-apiserver keeps silent until it has happened, and the changes until then are lost."},
-	{regexp.MustCompile(`^cr protobuf$`), regexp.MustCompile(`^\.body\.message$`), "What is accepted for custom resources is told without protobuf, which isn't."},
-	{regexp.MustCompile(`^openapi v3 index method$`), every, "Only GET and HEAD read the index. kube-apiserver does not look at the method."},
-	{regexp.MustCompile(`^(review self|review other|wire token( review)?)$`), regexp.MustCompile(`^\.body\.metadata\.managedFields$`), "A review is answered and not stored: nobody manages its fields."},
-	{regexp.MustCompile(`^whoami$`), regexp.MustCompile(`^\.body\.status\.userInfo\.username$`), "Administrators are called what their certificates say."},
-	{regexp.MustCompile(`^discovery api$`), regexp.MustCompile(`^\.body\.serverAddressByClientCIDRs\[0\]\.serverAddress$`), "Each is reached at its own address."},
-	{regexp.MustCompile(`^(discovery (aggregated )?apis|wire discovery as clients ask)$`), regexp.MustCompile(`^\.body\.(groups|items)$`), "Keelson serves metrics.k8s.io itself; beside kube-apiserver another program does."},
-	{regexp.MustCompile(`^access review `), regexp.MustCompile(`^\.body\.metadata\.managedFields$`), "A review is answered and not stored: there is nothing to manage."},
-	{regexp.MustCompile(`^access review of nobody$`), regexp.MustCompile(`message$`), "The same, where the refusal quotes the metadata."},
-	{regexp.MustCompile(`^access `), regexp.MustCompile(`\.spec\.serviceAccount(Name)?$`), "Pods get the account default; kube-apiserver's plugin for that was switched off for the recording."},
-	{regexp.MustCompile(`^(access encoded slash|wire path with a dot)$`), every, "Keelson refuses paths that have two readings."},
-	{regexp.MustCompile(`^access policy clusterroles$`), regexp.MustCompile(`^\.body\.items\[\d+\]\.(rules|metadata\.managedFields\[0\]\.fieldsV1\.f:rules)$`),
-		"admin, edit and view have their rules from the start; kube-apiserver leaves that to a controller."},
-	{regexp.MustCompile(`^crd two storage$`), regexp.MustCompile(`message$`), "What is said about the versions of a definition names them; it does not repeat their schemas."},
-	{every, regexp.MustCompile(`^\.body\.rows$`), "A table without rows has an empty list of them, never null."},
-	{regexp.MustCompile(`^pod\b`), regexp.MustCompile(`^\.body\.spec\.serviceAccount(Name)?$`), "The recorded kube-apiserver ran without its ServiceAccount plugin."},
-	{regexp.MustCompile(`^(pvc?|wire delete volume)$`), regexp.MustCompile(`^\.body\.metadata\.(finalizers|deletion.*)$`), "Keelson was asked without its controllers, so that nothing would take the finalizer away."},
-	{regexp.MustCompile(`^wire openapi of a group$`), regexp.MustCompile(`\.description$`), "Descriptions of operations and their parameters are in Keelson's own words."},
-	{regexp.MustCompile(`^wire openapi of a group$`), regexp.MustCompile(`\.parameters$`), "Parameters that kube-apiserver serves only with alpha features switched on are left out."},
-	{regexp.MustCompile(`^wire log no container$`), regexp.MustCompile(`^\.body\.message$`), "The containers that there are are named."},
-	{regexp.MustCompile(`^wire exec without a command$`), regexp.MustCompile(`^(\.status|\.body\.(code|reason|message))$`), "A stream of nothing is refused before the node agent is asked."},
-	{regexp.MustCompile(`^wire list version with zeros$`), every, "A version has no leading zeros: clients that compare versions rely on that."},
-	{regexp.MustCompile(`^wire list exact after forgetting$`), every, "What the store has forgotten is 410 Expired. kube-apiserver answers from its cache until it has noticed."},
-	{regexp.MustCompile(`^wire delete what is left$`), every, "A dry run is one also when only the query says so. kube-apiserver reads the body or the query, and deletes the object."},
-	{regexp.MustCompile(`^wire token review$`), regexp.MustCompile(`^\.body\.status\.error$`), "What is wrong with a token is said."},
-	{regexp.MustCompile(`^wire (root|version)$`), regexp.MustCompile(`^\.body\.(paths|git.*|buildDate)$`), "Each tells of itself."},
-	{regexp.MustCompile(`^wire issuer$`), regexp.MustCompile(`^\.body\.(jwks_uri|id_token_signing_alg_values_supported\[0\])$`), "Each is reached at its own address, and signs with its own kind of key."},
-	{regexp.MustCompile(`^node$`), regexp.MustCompile(`^\.body\.spec\.taints$`), "The node controller taints nodes that are not ready; until it has seen a new node, nothing else would take the taint away."},
+	{at: `.*\.columnDefinitions\[\d+\]\.description`, values: values{got: `".+"`},
+		reason: "Descriptions of columns are in Keelson's own words, and short."},
+	{request: "create with resourceVersion|(get|watch|update) bad version|apply unknown field|machine strategic unknown directive|" +
+		"wire apply (unknown field strict|deployment twice the name)", at: `\.status|\.body\.(code|reason)`, status: 400,
+		reason: "What the client did wrong is 400 BadRequest. " +
+			"kube-apiserver says 500 without a reason, which looks like its own failure in metrics and to who tries again."},
+	{request: "patch json (test fails|missing path|bad op)", at: `\.body\.details\.causes`, values: values{want: "nothing",
+		got: `\[\{"field":"patch".*`},
+		reason: "An operation that does not apply is told with the reason, which kubectl prints."},
+	{request: "patch json bad|wire patch json object|machine object as list of metadata", at: `\.body\.message`,
+		values: values{ignore: `\[\]\w+\.\w+"$|( \(\*core\.ConfigMap\))?"$`},
+		reason: "The message ends with the name of a Go type, which is not Keelson's."},
+	{request: "machine (create (unknown kind|other version)|delete bad options)|wire delete protobuf of another kind",
+		at: `\.body\.message`, values: values{want: ".* is registered for version .*",
+			got: ".*(unknown conversion|does not match the expected API version|delete options: got a ).*"},
+		reason: "What is sent is no object of this resource. " +
+			"kube-apiserver names the line of its source that has the list of kinds; Keelson says what was expected."},
+	{request: "machine patch kind", at: `\.status|\.body\.(code|reason|message|details)`, status: 400,
+		reason: "A patch can't change what kind an object is, and the answer says so. " +
+			"kube-apiserver reads the outcome as the other kind first, and complains of what it finds there."},
+	{request: "patch merge (bad type|unknown field strict)|machine strategic bad type",
+		at:     `\.body\.(message|details\.causes\[\d\]\.message)`,
+		values: values{ignore: `Invalid value: \\".*\\": (cannot restore map from slice|json: cannot unmarshal array .*string)?`},
+		reason: "The patched object is quoted in part, not whole."},
+	{request: "watch expired", at: `\.status|\.body|\.headers\.Retry-After`, status: 504,
+		reason: "A watch from a version that has not happened is refused, so that the client lists again. " +
+			"kube-apiserver keeps silent until it has happened, and the changes until then are lost."},
+	{request: "cr protobuf", at: `\.body\.message`, values: values{ignore: `, application/vnd\.kubernetes\.protobuf`},
+		reason: "What is accepted for custom resources is told without protobuf, which isn't."},
+	{request: "openapi v3 index method", at: wholeResponse, status: 405,
+		reason: "Only GET and HEAD read the index. kube-apiserver does not look at the method."},
+	{request: "review self|review other|wire token( review)?|access review .*", at: `\.body\.metadata\.managedFields`,
+		values: values{got: "nothing"},
+		reason: "A review is answered and not stored: nobody manages its fields."},
+	{request: "whoami", at: `\.body\.status\.userInfo\.username`, values: values{got: `"keelson-admin"`},
+		reason: "Administrators are called what their certificates say."},
+	{request: "discovery api", at: `\.body\.serverAddressByClientCIDRs\[0\]\.serverAddress`, values: values{ignore: address},
+		reason: "Each is reached at its own address."},
+	{request: "discovery (aggregated )?apis|wire discovery as clients ask", at: `\.body\.(groups|items)`,
+		values: values{ignore: metricsGroup + "|" + podGroupVersion},
+		reason: "Keelson serves metrics.k8s.io itself; beside kube-apiserver another program does. It also has PodGroups on."},
+	{request: "access review of nobody", at: `\.body\.(message|details\.causes\[\d\]\.message)`,
+		values: values{ignore: `,\\"managedFields\\":\[.*?\}\]`},
+		reason: "A review is answered and not stored, so a rejection quotes its metadata without managedFields."},
+	{request: `access .*|pod\b.*`, at: `\.body(\.items\[\d+\])?\.spec\.serviceAccount(Name)?`, values: values{want: "nothing",
+		got: `"default"`},
+		reason: "Pods get the account default; kube-apiserver's plugin for that was switched off for the recording."},
+	{request: "access encoded slash|wire path with a dot", at: wholeResponse, status: 400,
+		reason: "Keelson refuses paths that have two readings."},
+	{request: "access policy clusterroles", at: `\.body\.items\[(0|2|72)\]\.(rules|metadata\.managedFields\[0\]\.fieldsV1\.f:rules)`,
+		values: values{want: "nothing"},
+		reason: "admin, edit and view have their rules from the start; kube-apiserver leaves that to a controller."},
+	{request: "access policy clusterroles", at: `\.body\.items\[61\]\.rules`,
+		values: values{ignore: `,\{"apiGroups":\[[^]]*\],"resources":\["podgroups(/status)?"\][^}]*\}`},
+		reason: "system:kube-scheduler may use PodGroups, which the recorded kube-apiserver had off."},
+	{request: "crd two storage", at: `\.body\.(message|details\.causes\[\d\]\.message)`, values: values{ignore: quotedVersions},
+		reason: "What is said about the versions of a definition names them; it does not repeat their schemas."},
+	{at: `\.body\.rows`, values: values{want: "nothing", got: `\[\]`},
+		reason: "A table without rows has an empty list of them, never null."},
+	{request: "pvc?|wire delete volume", at: `\.body\.metadata\.(finalizers|deletion.*)`,
+		values: values{want: `\["kubernetes.io/pvc?-protection"\]|0|"TIME"`, got: "nothing"},
+		reason: "Keelson was asked without its controllers, so that nothing would take the finalizer away."},
+	{request: "wire openapi of a group", at: `\.body\.paths\..*\.description`, values: values{got: `".+"`},
+		reason: "Descriptions of operations and their parameters are in Keelson's own words."},
+	{request: "wire openapi of a group", at: `\.body\.paths\..*\.parameters`, values: values{ignore: undocumented + "|" + description},
+		reason: "The parameters shardSelector and ignoreStoreReadErrorWithClusterBreakingPotential are not documented."},
+	{request: "wire log no container", at: `\.body\.message`, values: values{ignore: `, choose one of: \[c\]`},
+		reason: "The containers that there are are named."},
+	{request: "wire exec without a command", at: `\.status|\.body\.(code|reason|message)`, status: 400,
+		reason: "A stream of nothing is refused before the node agent is asked."},
+	{request: "wire list version with zeros", at: wholeResponse, status: 400,
+		reason: "A version has no leading zeros: clients that compare versions rely on that."},
+	{request: "wire list exact after forgetting", at: wholeResponse, status: 410,
+		reason: "What the store has forgotten is 410 Expired. kube-apiserver answers from its cache until it has noticed."},
+	{request: "wire delete what is left", at: `\.body\.items`, values: values{want: `\[\]`},
+		reason: "A dry run is one also when only the query says so. kube-apiserver reads the body or the query, and deletes the object."},
+	{request: "wire token review", at: `\.body\.status\.error`, values: values{got: `"invalid credentials: .*"`},
+		reason: "What is wrong with a token is said."},
+	{request: "wire root", at: `\.body\.paths`,
+		values: values{ignore: `"/([^a]|apis/metrics\.k8s\.io|apis/scheduling\.k8s\.io/v1beta1)[^"]*",?`},
+		reason: "Each lists its own health checks and other paths outside the API, and its own API groups."},
+	{request: "wire version", at: `\.body\.(git\w+|buildDate)`,
+		reason: "Each tells of itself."},
+	{request: "wire issuer", at: `\.body\.(jwks_uri|id_token_signing_alg_values_supported\[0\])`,
+		values: values{ignore: address + "|[RE]S256"},
+		reason: "Each is reached at its own address, and signs with its own kind of key."},
+	{request: "node", at: `\.body\.spec\.taints`, values: values{ignore: "," + notReady},
+		reason: "The node controller taints nodes that are not ready; until it has seen a new node, nothing else would take the taint " +
+			"away."},
 }
 
-// meantVariation is a difference that is meant between answers to variations.
-type meantVariation struct {
-	name   *regexp.Regexp // of the variation
+// meantVariations are the differences that are meant between answers to variations.
+var meantVariations = []struct {
+	name   string // a regular expression for the whole name
+	values values // the lines that the other answer lacks
 	reason string
+}{
+	{name: "binding to update: .*", values: values{want: "500 <nil>", got: "422 Invalid"},
+		reason: "A Binding that makes no sense is 422 Invalid. kube-apiserver says the same words with 500 and no reason."},
+	{name: `crd: spec\.versions.*`, values: values{ignore: quotedVersions},
+		reason: "What is said about the versions of a definition names them; it does not repeat their schemas."},
+	{name: `job: metadata\.name=.*`, values: values{want: noLines,
+		got: `metadata\.labels: Invalid value: "\w+": must be no more than 63 bytes`},
+		reason: "A name too long for a label is reported at the job's own labels too, which are those of its pods."},
+	{name: `node: spec(-|\.taints.*)`, values: values{want: `\.body\.spec\.taints: [^\n]*`,
+		ignore: `\[` + notReady + `\]|,` + notReady + "|nothing"},
+		reason: "The node controller taints nodes that are not ready; until it has seen a new node, nothing else would take the taint " +
+			"away."},
+	{name: `pod: spec\.serviceAccountName(-|="")`, values: values{want: `(\.body\.spec\.serviceAccount(Name)?: nothing\n?)+`,
+		ignore: `nothing|"default"`},
+		reason: "The recorded kube-apiserver ran without its ServiceAccount plugin."},
+	{name: `pod: spec\.serviceAccountName- & spec\.serviceAccount=other`,
+		values: values{got: `403 Forbidden\n[^\n]*serviceaccount "other" not found`},
+		reason: "The recorded kube-apiserver ran without its ServiceAccount plugin."},
+	{name: `pod: metadata\.annotations\."kubernetes\.io/config\.mirror"=x`,
+		values: values{got: `403 Forbidden\n[^\n]*a mirror pod may not reference service accounts`},
+		reason: "The recorded kube-apiserver ran without its ServiceAccount plugin."},
+	{name: `pod: spec\.schedulingGroup=.*`, values: values{want: noLines, got: `\.body\.spec\.schedulingGroup: [^\n]*`},
+		reason: "PodGroups are on. The recorded kube-apiserver had its feature GenericWorkload off, as by default."},
+	{name: `service: .*nodePort: (-1|80)\}.*`,
+		values: values{got: `422 Invalid\nspec\.ports\[0\]\.nodePort: [^\n]*provided port is not in the valid range[^\n]*`},
+		reason: "A dry run refuses what the real one would refuse."},
+	{name: `service: .*clusterIP: 10\.0\.0\.1\}`,
+		values: values{ignore: `the provided (IP \S+ is not in the valid range|network does not match the current range)[^\n]*`},
+		reason: "A dry run rejects a cluster IP in the words of a real write."},
+	{name: `validatingwebhook: .*\.service\.name(space)?(-|="")`, values: values{ignore: "(?m)name(space)?: Required value$"},
+		reason: "The field that is missing is named; kube-apiserver names the other one of the two."},
 }
 
-var meantVariations = []meantVariation{
-	{regexp.MustCompile(`^binding to update: `), "A Binding that makes no sense is 422 Invalid. kube-apiserver says the same words with 500 and no reason."},
-	{regexp.MustCompile(`^crd: spec\.versions(\[\d\])?(\.storage)?[-=]`), "What is said about the versions of a definition names them; it does not repeat their schemas."},
-	{regexp.MustCompile(`^job: metadata\.name=a`), "A name too long for a label is reported at the job's own labels too, which are those of its pods."},
-	{regexp.MustCompile(`^node: spec`), "The node controller taints nodes that are not ready; until it has seen a new node, nothing else would take the taint away."},
-	{regexp.MustCompile(`^pod: (spec\.serviceAccountName|metadata\.annotations\."kubernetes\.io/config\.mirror")`), "The recorded kube-apiserver ran without its ServiceAccount plugin."},
-	{regexp.MustCompile(`^pod: spec\.schedulingGroup=`), "PodGroups are on. The recorded kube-apiserver had its feature GenericWorkload off, as by default."},
-	{regexp.MustCompile(`^service: .*(nodePort: (-1|80)|clusterIP: 10\.0\.0\.1)}`), "A dry run refuses what the real one would refuse."},
-	{regexp.MustCompile(`^validatingwebhook: .*\.service\.name(space)?[-=]`), "The field that is missing is named; kube-apiserver names the other one of the two."},
-}
-
-var every = regexp.MustCompile("")
-
-// meant gives the entry of differences that a difference belongs to, or -1.
-func meant(d difference) int {
+// meant gives the entry of differences that a difference between two answers belongs to, or -1.
+func meant(d difference, want, got Answer) int {
 	for i, m := range differences {
-		if m.request.MatchString(d.request) && m.at.MatchString(d.at) {
+		if whole(m.request, d.request) && whole(m.at, d.at) && got.Status == cmp.Or(m.status, want.Status) && !lenient(want, got) &&
+			m.values.cover(text(d.want), text(d.got)) {
+			return i
+		}
+	}
+	return -1
+}
+
+// meantVariation gives the entry of meantVariations that covers all differences between two short answers, or -1.
+func meantVariation(name, want, got string) int {
+	w, g := strings.Split(want, "\n"), strings.Split(got, "\n")
+	rejection := regexp.MustCompile(`^[45]\d\d\b`).MatchString
+	if slices.ContainsFunc(w, rejection) && !slices.ContainsFunc(g, rejection) { // see lenient
+		return -1
+	}
+	for i, m := range meantVariations {
+		if whole(m.name, name) && m.values.cover(strings.Join(without(w, g), "\n"), strings.Join(without(g, w), "\n")) {
 			return i
 		}
 	}

@@ -10,7 +10,7 @@
 //
 // testdata/cases holds the sequences on which compat/differential found a difference, each with kube-apiserver's answer (TestCases).
 // The package exports what that command shares with these tests: starting servers, running a [Sequence], and [Diff]. The
-// differences that are intended in sequences are in intended.go.
+// differences that are intended in sequences are in intended.go, and match.go explains their fields.
 //
 // Differences that nobody wants and that are there all the same stand in testdata/open.txt. A new one fails the test, and so does one
 // that is gone until -keep has written the file anew. -show REGEXP prints those of some requests. Those of the meant ones that users may notice are in

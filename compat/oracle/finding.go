@@ -17,6 +17,8 @@ type Finding struct {
 	Detail string
 	// Reason says why the difference is intended. It is empty for all others.
 	Reason string
+
+	field string // the path of the field that differs or that a cause names; empty if there is no single one
 }
 
 // Diff compares Keelson's answer to the last of the steps with kube-apiserver's. Diverged reports that the servers may now store different objects,
@@ -53,6 +55,10 @@ func (c cause) String() string { return c.field + ": " + c.message }
 
 func (c cause) signature() string { return tail(c.field, 2) + ": " + shape(c.message) }
 
+func (c cause) finding(how, detail string) Finding {
+	return Finding{Signature: "cause " + how + ": " + c.signature(), Detail: detail, field: c.field}
+}
+
 func causesOf(a Answer) []cause {
 	list, _ := At(a.Body, []any{"details", "causes"}).([]any)
 	var out []cause
@@ -86,7 +92,7 @@ func statusFindings(want, got Answer) []Finding {
 	}
 	var out []Finding
 	for _, c := range causes {
-		out = append(out, Finding{Signature: prefix + c.signature(), Detail: detail})
+		out = append(out, Finding{Signature: prefix + c.signature(), Detail: detail, field: c.field})
 	}
 	return out
 }
@@ -171,11 +177,14 @@ func answerFindings(want, got Answer) []Finding {
 		if d.at == ".unchanged" {
 			detail += " for " + text(got.Body)
 		}
-		reason := intendedAt(d)
+		reason := ""
+		if i := meant(d, want, got); i >= 0 {
+			reason = differences[i].reason
+		}
 		if (d.at == ".unchanged" || strings.HasSuffix(signature, "managedFields.time")) && reordered(want.Body, got.Body) {
 			reason = otherSecond
 		}
-		out = append(out, Finding{Signature: signature, Detail: detail, Reason: reason})
+		out = append(out, Finding{Signature: signature, Detail: detail, Reason: reason, field: strings.TrimPrefix(d.at, ".body.")})
 	}
 	return out
 }
@@ -229,14 +238,14 @@ func causeFindings(want, got []cause) []Finding {
 	for _, w := range missing {
 		i := slices.IndexFunc(extra, func(g cause) bool { return g.field == w.field && g.reason == w.reason })
 		if i < 0 {
-			out = append(out, Finding{Signature: "cause missing: " + w.signature(), Detail: fmt.Sprintf("kube-apiserver %s, Keelson %q", w, extra)})
+			out = append(out, w.finding("missing", fmt.Sprintf("kube-apiserver %s, Keelson %q", w, extra)))
 			continue
 		}
-		out = append(out, Finding{Signature: "cause text: " + w.signature(), Detail: fmt.Sprintf("kube-apiserver %s, Keelson %s", w, extra[i])})
+		out = append(out, w.finding("text", fmt.Sprintf("kube-apiserver %s, Keelson %s", w, extra[i])))
 		extra = slices.Delete(extra, i, i+1)
 	}
 	for _, g := range extra {
-		out = append(out, Finding{Signature: "cause extra: " + g.signature(), Detail: fmt.Sprintf("Keelson %s, kube-apiserver %q", g, missing)})
+		out = append(out, g.finding("extra", fmt.Sprintf("Keelson %s, kube-apiserver %q", g, missing)))
 	}
 	return out
 }

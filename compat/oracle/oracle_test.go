@@ -57,7 +57,7 @@ func TestOracle(t *testing.T) {
 			if *show != "" && regexp.MustCompile(*show).MatchString(d.request) {
 				t.Log(d)
 			}
-			if i := meant(d); i >= 0 && !lenient(w, got[r.name]) {
+			if i := meant(d, w, got[r.name]); i >= 0 {
 				used[i] = true
 				continue
 			}

@@ -44,7 +44,8 @@ func compareOwners(want, got map[string][]string) (found []Finding) {
 			how = "extra"
 		}
 		parents = append(parents, path+".", path+"[")
-		found = append(found, Finding{Signature: "owner " + how + ": " + tail(path, 2), Detail: fmt.Sprintf("%s: kube-apiserver %q, Keelson %q", path, want[path], got[path])})
+		detail := fmt.Sprintf("%s: kube-apiserver %q, Keelson %q", path, want[path], got[path])
+		found = append(found, Finding{Signature: "owner " + how + ": " + tail(path, 2), Detail: detail, field: path})
 	}
 	return found
 }

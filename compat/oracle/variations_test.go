@@ -71,7 +71,7 @@ func TestVariations(t *testing.T) {
 			}
 			continue
 		}
-		if i := slices.IndexFunc(meantVariations, func(m meantVariation) bool { return m.name.MatchString(name) }); i >= 0 {
+		if i := meantVariation(name, w, got[name]); i >= 0 {
 			used[i] = true
 			continue
 		}
