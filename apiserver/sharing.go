@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 const (
@@ -246,7 +246,7 @@ func (s *sharing) remember(key partKey, part reflect.Value, size int) {
 	s.parts[key] = part
 	if !s.aging {
 		s.aging = true
-		memory.ExpireAfter(generationAge, s, (*sharing).age)
+		ttlcache.ExpireAfter(generationAge, s, (*sharing).age)
 	}
 }
 
@@ -256,7 +256,7 @@ func (s *sharing) age() {
 	defer s.mu.Unlock()
 	s.older, s.parts, s.held = s.parts, map[partKey]reflect.Value{}, 0
 	if s.aging = len(s.older) > 0; s.aging {
-		memory.ExpireAfter(generationAge, s, (*sharing).age)
+		ttlcache.ExpireAfter(generationAge, s, (*sharing).age)
 	}
 }
 

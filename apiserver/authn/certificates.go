@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // maxVerified is how many certificates Certificates remembers. Only those of its own authority get there.
@@ -21,7 +21,7 @@ const maxVerified = 4096
 // tls.VerifyClientCertIfGiven); the chain is verified here in either case. What was verified is remembered until a certificate of
 // its chain expires: to verify a signature takes longer than most requests do.
 func Certificates(roots *x509.CertPool) Authenticator {
-	c := &certificates{roots: roots, known: memory.New[verified](maxVerified)}
+	c := &certificates{roots: roots, known: ttlcache.New[verified](maxVerified)}
 	return Func(func(r *http.Request) (User, bool, error) {
 		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
 			return User{}, false, nil
@@ -34,7 +34,7 @@ func Certificates(roots *x509.CertPool) Authenticator {
 // certificates verifies certificates.
 type certificates struct {
 	roots *x509.CertPool
-	known *memory.Memory[verified]
+	known *ttlcache.Cache[verified]
 }
 
 // verified is the user of a chain that is good from a time until another one.
@@ -88,7 +88,7 @@ func (c *certificates) verify(sent []*x509.Certificate) (verified, error) {
 }
 
 // hashOf is of all certificates that a client has sent.
-func hashOf(sent []*x509.Certificate) memory.Key {
+func hashOf(sent []*x509.Certificate) ttlcache.Key {
 	if len(sent) == 1 {
 		return sha256.Sum256(sent[0].Raw)
 	}
@@ -99,5 +99,5 @@ func hashOf(sent []*x509.Certificate) memory.Key {
 		all.Write(size[:])
 		all.Write(cert.Raw)
 	}
-	return memory.Key(all.Sum(nil))
+	return ttlcache.Key(all.Sum(nil))
 }

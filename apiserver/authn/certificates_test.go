@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 func requestWith(t testing.TB, ca *pki.CA, name string, validity time.Duration) *http.Request {
@@ -97,11 +97,11 @@ func BenchmarkCertificates(b *testing.B) {
 	r := requestWith(b, ca, "jane", time.Hour)
 	for _, remembered := range []bool{true, false} {
 		b.Run(fmt.Sprintf("remembered=%v", remembered), func(b *testing.B) {
-			c := &certificates{roots: ca.Pool(), known: memory.New[verified](1)}
+			c := &certificates{roots: ca.Pool(), known: ttlcache.New[verified](1)}
 			b.ReportAllocs()
 			for b.Loop() {
 				if !remembered {
-					c.known = memory.New[verified](1)
+					c.known = ttlcache.New[verified](1)
 				}
 				if _, err := c.user(r.TLS.PeerCertificates); err != nil {
 					b.Fatal(err)

@@ -16,7 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/hook"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // WebhookConfig says where a Webhook asks. URL is required.
@@ -42,7 +42,7 @@ const maxRemembered = 8192 // answers
 // Webhook asks a service over HTTPS. Make one with NewWebhook.
 type Webhook struct {
 	cfg   WebhookConfig
-	known *memory.Memory[Decision]
+	known *ttlcache.Cache[Decision]
 }
 
 // NewWebhook checks a configuration. Nothing is sent before the first question.
@@ -59,7 +59,7 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 	set(&cfg.Timeout, 3*time.Second)
 	set(&cfg.AllowedTTL, 5*time.Minute)
 	set(&cfg.RefusedTTL, 30*time.Second)
-	return &Webhook{cfg: cfg, known: memory.New[Decision](maxRemembered)}, nil
+	return &Webhook{cfg: cfg, known: ttlcache.New[Decision](maxRemembered)}, nil
 }
 
 // Authorize asks the service, unless it has answered the same question lately.

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
 	"github.com/keelson-dev/keelson/apiserver/table"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // DefaultFormBytes is how much of encoded objects is kept when the configuration does not say.
@@ -98,7 +98,7 @@ func (f *forms) keep(at *atomic.Pointer[[]byte], data []byte) {
 
 func (f *forms) expireLater() {
 	if f.expiring.CompareAndSwap(false, true) {
-		memory.ExpireAfter(cacheAge, f, (*forms).expire)
+		ttlcache.ExpireAfter(cacheAge, f, (*forms).expire)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // members keeps compressed pieces of lists. A gzip stream may be several members one after the other (RFC 1952, 2.2), so that a
@@ -122,7 +122,7 @@ func (m *members) keep(key memberKey, data []byte) {
 	m.all = append(m.all, member{key, data})
 	if !m.expiring {
 		m.expiring = true
-		memory.ExpireAfter(cacheAge, m, (*members).expire)
+		ttlcache.ExpireAfter(cacheAge, m, (*members).expire)
 	}
 }
 

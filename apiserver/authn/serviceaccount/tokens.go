@@ -15,7 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // DefaultIssuer is who makes tokens unless Config.Issuer says otherwise.
@@ -53,7 +53,7 @@ type Config struct {
 type Tokens struct {
 	cfg      Config
 	client   client.Client
-	verified *memory.Memory[*content]
+	verified *ttlcache.Cache[*content]
 }
 
 // New checks the configuration. c reads what tokens refer to.
@@ -76,7 +76,7 @@ func New(cfg Config, c client.Client) (*Tokens, error) {
 	if cfg.Keys == nil {
 		cfg.Keys = passing()
 	}
-	return &Tokens{cfg: cfg, client: c, verified: memory.New[*content](maxVerified)}, nil
+	return &Tokens{cfg: cfg, client: c, verified: ttlcache.New[*content](maxVerified)}, nil
 }
 
 // passing is one key that is made at the first call.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/hook"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // Config says whom to ask. URL is required.
@@ -36,7 +36,7 @@ const (
 
 type service struct {
 	cfg   Config
-	known *memory.Memory[verdict]
+	known *ttlcache.Cache[verdict]
 }
 
 type verdict struct {
@@ -52,7 +52,7 @@ func New(cfg Config) (authn.Authenticator, error) {
 	if cfg.TTL == 0 {
 		cfg.TTL = 2 * time.Minute
 	}
-	s := &service{cfg: cfg, known: memory.New[verdict](maxRemember)}
+	s := &service{cfg: cfg, known: ttlcache.New[verdict](maxRemember)}
 	return authn.TokenFunc(s.authenticate), nil
 }
 
@@ -60,7 +60,7 @@ func (s *service) authenticate(ctx context.Context, token string) (authn.User, b
 	if len(token) > maxToken {
 		return authn.User{}, false, nil
 	}
-	key := memory.Key(sha256.Sum256([]byte(token)))
+	key := ttlcache.Key(sha256.Sum256([]byte(token)))
 	if v, ok := s.known.Get(key); ok {
 		return v.user, v.ok, nil
 	}

@@ -16,7 +16,7 @@ import (
 	resourcev1 "k8s.io/api/resource/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // What is remembered of compiled expressions.
@@ -30,7 +30,7 @@ type Compiler struct {
 	env     *expr.Env
 	device  *expr.Type
 	unknown *cel.Type // of an attribute
-	known   *memory.Memory[compiled]
+	known   *ttlcache.Cache[compiled]
 }
 
 type compiled struct {
@@ -61,7 +61,7 @@ func newCompiler(newEnv func() (*expr.Env, error), unknown *cel.Type) (*Compiler
 	byDomain := func(t *expr.Type) *expr.Type {
 		return expr.BoundedMap(expr.BoundedMap(t, most, resourcev1.DeviceMaxIDLength), most, resourcev1.DeviceMaxDomainLength)
 	}
-	return &Compiler{env: env, unknown: unknown, known: memory.New[compiled](remembered), device: expr.Object("kubernetes.DRADevice", map[string]*expr.Type{
+	return &Compiler{env: env, unknown: unknown, known: ttlcache.New[compiled](remembered), device: expr.Object("kubernetes.DRADevice", map[string]*expr.Type{
 		"driver":                   expr.Simple(cel.StringType, resourcev1.DriverNameMaxLength, 2),
 		"allowMultipleAllocations": expr.Simple(cel.BoolType, 1, 4),
 		"attributes":               byDomain(attribute),

@@ -19,7 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 const (
@@ -47,13 +47,13 @@ type Guard struct {
 	log            *zap.Logger
 	tokens, access *kind.Kind
 	direct         Direct
-	allowed        *memory.Memory[bool]
+	allowed        *ttlcache.Cache[bool]
 }
 
 // New returns a Guard that sends reviews with c, the node's HTTPS client or that of InProcess. roots returns the CAs that are trusted now.
 func New(node string, c client.Client, direct Direct, roots func() *x509.CertPool, log *zap.Logger) (*Guard, error) {
 	g := &Guard{
-		node: node, roots: roots, client: c, direct: direct, log: log, allowed: memory.New[bool](maxDecisions),
+		node: node, roots: roots, client: c, direct: direct, log: log, allowed: ttlcache.New[bool](maxDecisions),
 		tokens: &kind.Kind{Group: authenticationv1.GroupName, Version: "v1", Name: "TokenReview", New: func() kind.Instance { return &authenticationv1.TokenReview{} }},
 		access: &kind.Kind{Group: authorizationv1.GroupName, Version: "v1", Name: "SubjectAccessReview", New: func() kind.Instance { return &authorizationv1.SubjectAccessReview{} }},
 	}

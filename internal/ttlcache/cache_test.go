@@ -1,4 +1,4 @@
-package memory_test
+package ttlcache_test
 
 import (
 	"testing"
@@ -7,32 +7,32 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/memory"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
-func TestMemory(t *testing.T) {
+func TestCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := memory.New[int](2)
+		m := ttlcache.New[int](2)
 		for i := range byte(3) {
-			m.Put(memory.Key{i}, int(i), time.Now().Add(time.Second))
+			m.Put(ttlcache.Key{i}, int(i), time.Now().Add(time.Second))
 		}
 		known := 0
 		for i := range byte(3) {
-			if v, ok := m.Get(memory.Key{i}); ok {
+			if v, ok := m.Get(ttlcache.Key{i}); ok {
 				require.Equal(t, int(i), v)
 				known++
 			}
 		}
 		require.Equal(t, 2, known)
-		_, newest := m.Get(memory.Key{2})
+		_, newest := m.Get(ttlcache.Key{2})
 		require.True(t, newest)
-		m.Put(memory.Key{2}, 7, time.Now().Add(time.Minute))
+		m.Put(ttlcache.Key{2}, 7, time.Now().Add(time.Minute))
 		time.Sleep(time.Second)
 		for i := range byte(2) {
-			_, ok := m.Get(memory.Key{i})
+			_, ok := m.Get(ttlcache.Key{i})
 			require.False(t, ok, "its time is over")
 		}
-		v, _ := m.Get(memory.Key{2})
+		v, _ := m.Get(ttlcache.Key{2})
 		require.Equal(t, 7, v)
 	})
 }

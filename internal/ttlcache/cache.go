@@ -1,0 +1,52 @@
+package ttlcache
+
+import (
+	"crypto/sha256"
+	"sync"
+	"time"
+)
+
+// Key is the hash of what was asked about: questions may be secrets, or long.
+type Key = [sha256.Size]byte
+
+// Cache keeps answers. Make one with New. It is safe for concurrent use.
+type Cache[T any] struct {
+	most int
+
+	mu    sync.RWMutex
+	known map[Key]answer[T]
+}
+
+type answer[T any] struct {
+	value T
+	until time.Time
+}
+
+// New makes a cache for a number of answers.
+func New[T any](most int) *Cache[T] {
+	return &Cache[T]{most: most, known: map[Key]answer[T]{}}
+}
+
+// Get is what is known now. It is shared with all who ask.
+func (c *Cache[T]) Get(key Key) (value T, ok bool) {
+	c.mu.RLock()
+	a, ok := c.known[key]
+	c.mu.RUnlock()
+	if !ok || !time.Now().Before(a.until) {
+		return value, false
+	}
+	return a.value, true
+}
+
+// Put keeps an answer until a time.
+func (c *Cache[T]) Put(key Key, value T, until time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.known[key]; !ok && len(c.known) >= c.most {
+		for other := range c.known {
+			delete(c.known, other)
+			break
+		}
+	}
+	c.known[key] = answer[T]{value, until}
+}
