@@ -38,7 +38,8 @@ func (s *Store) Found(ctx context.Context, addr string, listener net.Listener, d
 	if err != nil {
 		return &Error{Op: op, Err: err}
 	}
-	return s.changeMember(ctx, op, memberUpdate, Peer{FirstMember, addr})
+	_, err = s.changeMember(ctx, op, memberUpdate, Peer{FirstMember, addr})
+	return err
 }
 
 func (m *member) acceptPeers(addr string, listener net.Listener, dial func(context.Context, string) (net.Conn, error), tls *tls.Config) error {

@@ -51,6 +51,7 @@ type member struct {
 	notices    commitNotices
 	rounds     rounds
 	soleVoter  soleVoter
+	changeLock chan struct{} // full while a change of membership is checked and committed
 	monitor    *memberMonitor
 
 	describing, forgetting, raising proposal // the monitor's
@@ -102,7 +103,7 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	founding, self := s.cfg.founders()
 	m := &member{
 		durable: d, self: raft.ServerID(self.Name), addr: raft.ServerAddress(self.Addr), founders: founding,
-		session: 1 + rand.Uint64N(1<<63), hurry: make(chan struct{}, 1), monitor: newMemberMonitor(),
+		session: 1 + rand.Uint64N(1<<63), hurry: make(chan struct{}, 1), monitor: newMemberMonitor(), changeLock: make(chan struct{}, 1),
 	}
 	m.background, m.cancel = context.WithCancel(context.Background())
 	if m.notices.last, err = m.logs.LastIndex(); err != nil {

@@ -237,8 +237,7 @@ func (t *memberMonitor) ask(ctx context.Context, m *member, s raft.Server, conte
 		}
 		now.unready = unready != nil
 		if unready == nil && !now.unpromotable && now.lag <= caughtUp && now.applied > 0 && !now.diverged && now.failure == "" {
-			err := m.reconfigure(func() raft.IndexFuture { return m.raft.AddVoter(s.ID, s.Address, 0, memberTimeout) })
-			if err != nil {
+			if err := m.promote(s); err != nil {
 				logger.Infof("member %q could not be made a voter yet: %v", s.ID, err)
 			}
 		}

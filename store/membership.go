@@ -31,6 +31,7 @@ const (
 	memberRemove   byte = 2
 	memberTransfer byte = 3
 	memberUpdate   byte = 4
+	memberSync     byte = 5 // changes nothing, and waits for the changes before it
 )
 
 const (
@@ -75,44 +76,50 @@ type MemberStatus struct {
 // Its name must never have been another member's: Raft's safety depends on what a member remembers. It fails with
 // ErrMember, or when ctx ends.
 func (s *Store) AddMember(ctx context.Context, p Peer) error {
-	return s.changeMember(ctx, "add member", memberAdd, p)
+	_, err := s.AddMemberIfAbsent(ctx, p)
+	return err
 }
 
 // RemoveMember removes a member, which may be the one that leads, or is broken, or this one. Close it afterwards; its
 // files are of no use any more. To replace a member, add the new one, wait for its vote, and remove the old one.
 func (s *Store) RemoveMember(ctx context.Context, name string) error {
-	return s.changeMember(ctx, "remove member", memberRemove, Peer{Name: name})
+	_, err := s.RemoveMemberIfPresent(ctx, name)
+	return err
 }
 
 // TransferLeadership has another voter lead; an empty name leaves the choice to the one that leads now.
 func (s *Store) TransferLeadership(ctx context.Context, name string) error {
-	return s.changeMember(ctx, "transfer leadership", memberTransfer, Peer{Name: name})
+	_, err := s.changeMember(ctx, "transfer leadership", memberTransfer, Peer{Name: name})
+	return err
 }
 
 // UpdateMember tells the members that one of them is at another address now. A member that is opened with another
 // address for itself in Config.Peers than it had does so by itself; this is for when that can't be, such as when the
 // others refuse or can't be reached from there.
 func (s *Store) UpdateMember(ctx context.Context, p Peer) error {
-	return s.changeMember(ctx, "update member", memberUpdate, p)
+	_, err := s.changeMember(ctx, "update member", memberUpdate, p)
+	return err
 }
 
-func (s *Store) changeMember(ctx context.Context, op string, kind byte, p Peer) error {
+func (s *Store) changeMember(ctx context.Context, op string, kind byte, p Peer) (changed bool, err error) {
 	m, ok := s.engine.(*member)
 	if !ok || m.lone() {
-		return &Error{Op: op, Key: p.Name, Err: fmt.Errorf("%w: the store has no name, and so can have no other members", ErrMember)}
+		return false, &Error{Op: op, Key: p.Name, Err: fmt.Errorf("%w: the store has no name, and so can have no other members", ErrMember)}
 	}
-	if err := m.change(ctx, kind, p); err != nil {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		return &Error{Op: op, Key: p.Name, Err: err}
+	switch err := m.change(ctx, kind, p); {
+	case err == nil || errors.Is(err, errUnchanged):
+		return err == nil, nil
+	case ctx.Err() != nil:
+		return false, ctx.Err()
+	default:
+		return false, &Error{Op: op, Key: p.Name, Err: err}
 	}
-	return nil
 }
 
 // change asks the leader, again and again as leaders come and go. All changes can be repeated.
 func (m *member) change(ctx context.Context, kind byte, p Peer) error {
 	content := append(encoding.AppendBytes([]byte{kind}, []byte(p.Name)), p.Addr...)
+	maybeApplied := false // by an earlier attempt
 	for {
 		turn := m.turn.next()
 		if err := m.failure(); err != nil {
@@ -128,9 +135,13 @@ func (m *member) change(ctx context.Context, kind byte, p Peer) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err == nil || errors.Is(err, ErrMember) || errors.Is(err, transport.ErrStranger) {
+		if errors.Is(err, errUnchanged) && maybeApplied {
+			return nil
+		}
+		if err == nil || errors.Is(err, errUnchanged) || errors.Is(err, ErrMember) || errors.Is(err, transport.ErrStranger) {
 			return err
 		}
+		maybeApplied = maybeApplied || !errors.Is(err, errNotApplied)
 		if err := m.pause(ctx, turn); err != nil {
 			return err
 		}
@@ -154,20 +165,28 @@ func (m *member) changeOnce(kind byte, p Peer, content []byte) error {
 	_, leader := m.raft.LeaderWithID()
 	switch leader {
 	case "":
-		return ErrNotLeader
+		return errNotApplied
 	case m.self:
 		return m.changeHere(kind, p)
 	}
 	answer, err := m.callLeader(leader, callMember, content, memberTimeout, nil)
 	switch {
+	case err != nil && kind == memberRemove && p.Name == string(leader): // a leader never removes itself
+		return errors.Join(err, errNotApplied)
 	case err != nil:
 		return err
 	case len(answer) == 0:
 		return ErrNotLeader
-	case answer[0] == 0:
+	case answer[0] == changeDone && len(answer) == 1:
 		return nil
-	case answer[0] == 2:
+	case answer[0] == changeDone && kind == memberSync:
+		return m.awaitNotice(leader, answer[2:])
+	case answer[0] == changeDone:
+		return errUnchanged
+	case answer[0] == changeRejected:
 		return fmt.Errorf("%w: %s", ErrMember, answer[1:])
+	case answer[0] == changeNotApplied:
+		return errNotApplied
 	default:
 		return ErrNotLeader
 	}
@@ -175,19 +194,21 @@ func (m *member) changeOnce(kind byte, p Peer, content []byte) error {
 
 // changeHere is the leader's part.
 func (m *member) changeHere(kind byte, p Peer) error {
-	if m.term() == 0 {
-		return ErrNotLeader
-	}
-	servers := m.configuration().Servers
+	return m.withConfiguration(func(servers []raft.Server) error { return m.changeServers(servers, kind, p) })
+}
+
+func (m *member) changeServers(servers []raft.Server, kind byte, p Peer) error {
 	at := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == p.Name })
 	id := raft.ServerID(p.Name)
 	switch kind {
+	case memberSync:
+		return errUnchanged
 	case memberAdd:
 		switch {
 		case p.Name == "" || p.Addr == "" || len(p.Name) > 255:
 			return fmt.Errorf("%w: a member needs a name of up to 255 bytes and an address", ErrMember)
 		case at >= 0 && string(servers[at].Address) == p.Addr:
-			return nil
+			return errUnchanged
 		case at >= 0:
 			return fmt.Errorf("%w: there is a member of this name at %s", ErrMember, servers[at].Address)
 		case len(servers) >= MaxMembers:
@@ -207,7 +228,7 @@ func (m *member) changeHere(kind byte, p Peer) error {
 		case at < 0:
 			return fmt.Errorf("%w: it is no member", ErrMember)
 		case string(servers[at].Address) == p.Addr:
-			return nil
+			return errUnchanged
 		case slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.Address) == p.Addr }):
 			return fmt.Errorf("%w: another member is at %s", ErrMember, p.Addr)
 		}
@@ -220,14 +241,11 @@ func (m *member) changeHere(kind byte, p Peer) error {
 	case memberRemove:
 		switch {
 		case at < 0:
-			return nil // it may be the second try
+			return errUnchanged
 		case len(servers) == 1:
 			return fmt.Errorf("%w: it is the only member", ErrMember)
 		case id == m.self: // a leader that leaves hands over first: who follows carries on, and removes it
-			if err := m.raft.LeadershipTransfer().Error(); err != nil {
-				return err
-			}
-			return ErrNotLeader
+			return errors.Join(m.raft.LeadershipTransfer().Error(), errNotApplied)
 		}
 		err := m.reconfigure(func() raft.IndexFuture { return m.raft.RemoveServer(id, 0, memberTimeout) })
 		m.monitor.nudge()
@@ -237,7 +255,7 @@ func (m *member) changeHere(kind byte, p Peer) error {
 		case p.Name == "":
 			return m.raft.LeadershipTransfer().Error()
 		case id == m.self:
-			return nil
+			return errUnchanged
 		case at < 0 || servers[at].Suffrage != raft.Voter:
 			return fmt.Errorf("%w: it is no voter", ErrMember)
 		}
@@ -271,11 +289,11 @@ func (m *member) announce() {
 				ctx, cancel := context.WithTimeout(m.background, callTimeout)
 				answer, err := m.peers.To(p.Name).Call(ctx, callMember, content)
 				cancel()
-				if err == nil && len(answer) > 0 && answer[0] == 2 {
+				if err == nil && len(answer) > 0 && answer[0] == changeRejected {
 					m.store.cfg.Logger.Sugar().Warnf("the members can't be told that this one is at %s: %s", m.addr, answer[1:])
 					return
 				}
-				if err == nil && len(answer) == 1 && answer[0] == 0 {
+				if err == nil && len(answer) > 0 && answer[0] == changeDone {
 					break
 				}
 			}
@@ -337,11 +355,15 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 		err := m.changeHere(change, Peer{string(name), string(d.Rest)})
 		switch {
 		case err == nil:
-			return []byte{0}
+			return []byte{changeDone}
+		case errors.Is(err, errUnchanged):
+			return m.notice([]byte{changeDone, 0})
 		case errors.Is(err, ErrMember):
-			return append([]byte{2}, err.Error()...)
+			return append([]byte{changeRejected}, err.Error()...)
+		case errors.Is(err, errNotApplied):
+			return []byte{changeNotApplied}
 		}
-		return refused
+		return []byte{changeFailed}
 	case transport.CallVouch:
 		if !slices.ContainsFunc(m.known(), func(p transport.Peer) bool { return p.Name == string(content) }) {
 			return refused

@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -82,12 +83,10 @@ func (s *Server) protoMembers(m *members) []*pb.Member {
 
 // list returns the members after a change, or when asked for them.
 func (s *Server) list(ctx context.Context, linearizable bool) (members, error) {
-	if linearizable {
-		if _, err := s.store.Revision(ctx); err != nil {
-			return members{}, s.failed(ctx, err)
-		}
-	}
 	st, err := s.store.Status(ctx)
+	if err == nil && linearizable {
+		st.Members, err = s.store.Members(ctx)
+	}
 	if err != nil {
 		return members{}, s.failed(ctx, err)
 	}
@@ -122,20 +121,16 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 		return nil, err
 	}
 	defer done()
-	before, err := s.list(ctx, true)
-	if err != nil {
+	if err := s.checkAbsent(ctx, peer); err != nil {
 		return nil, err
 	}
-	for _, one := range before.all {
-		switch {
-		case one.addr == peer.Addr:
-			return nil, rpctypes.ErrGRPCPeerURLExist
-		case one.name == peer.Name:
-			return nil, rpctypes.ErrGRPCMemberExist
-		}
-	}
-	if err := s.store.AddMember(ctx, peer); err != nil {
-		return nil, s.memberError(ctx, err)
+	switch added, err := s.store.AddMemberIfAbsent(ctx, peer); {
+	case errors.Is(err, store.ErrMember): // a concurrent call may have taken the name or the address
+		return nil, cmp.Or(s.checkAbsent(ctx, peer), s.memberError(ctx, err))
+	case err != nil:
+		return nil, s.failed(ctx, err)
+	case !added:
+		return nil, rpctypes.ErrGRPCPeerURLExist
 	}
 	m, err := s.list(ctx, true)
 	if err != nil {
@@ -150,6 +145,23 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 	return &pb.MemberAddResponse{
 		Header: s.at(0), Member: s.protoMembers(&members{all: []clusterMember{added}})[0], Members: s.protoMembers(&m),
 	}, nil
+}
+
+// checkAbsent returns etcd's error if a member has the peer's address or name.
+func (s *clusterServer) checkAbsent(ctx context.Context, peer store.Peer) error {
+	m, err := s.list(ctx, true)
+	if err != nil {
+		return err
+	}
+	for _, one := range m.all {
+		switch {
+		case one.addr == peer.Addr:
+			return rpctypes.ErrGRPCPeerURLExist
+		case one.name == peer.Name:
+			return rpctypes.ErrGRPCMemberExist
+		}
+	}
+	return nil
 }
 
 // peerOf makes a peer of the URLs that a client gave for it.
@@ -196,8 +208,12 @@ func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequ
 	if one == nil {
 		return nil, rpctypes.ErrGRPCMemberNotFound
 	}
-	if err := s.store.RemoveMember(ctx, one.name); err != nil {
+	removed, err := s.store.RemoveMemberIfPresent(ctx, one.name)
+	if err != nil {
 		return nil, s.memberError(ctx, err)
+	}
+	if !removed {
+		return nil, rpctypes.ErrGRPCMemberNotFound
 	}
 	m.all = slices.DeleteFunc(m.all, func(one clusterMember) bool { return one.id == r.ID })
 	return &pb.MemberRemoveResponse{Header: s.at(0), Members: s.protoMembers(&m)}, nil

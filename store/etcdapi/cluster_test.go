@@ -28,6 +28,8 @@ type cluster struct {
 	peers map[string]*memnet.Listener
 	conns map[string]*grpc.ClientConn
 	stops map[string]func()
+	// delays holds back each write to an address.
+	delays map[string]time.Duration
 }
 
 func newCluster(t *testing.T, names ...string) *cluster {
@@ -56,7 +58,11 @@ func (c *cluster) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if l == nil {
 		return nil, fmt.Errorf("nobody is at %s", addr)
 	}
-	return l.Dial(ctx)
+	conn, err := l.Dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &delayedConn{Conn: conn, cluster: c, to: addr}, nil
 }
 
 func (c *cluster) open(name string, names []string, join bool) {

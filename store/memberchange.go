@@ -1,0 +1,107 @@
+package store
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Outcomes of one attempt to change the membership, in addition to success and ErrMember. After any other error, the
+// change may or may not have been applied.
+var (
+	errUnchanged  = errors.New("the configuration is as requested already")
+	errNotApplied = fmt.Errorf("%w: the change was not applied", ErrNotLeader)
+)
+
+// The first byte of a response to callMember. Earlier releases send and distinguish only the first three, and retry
+// after any other.
+const (
+	changeDone       byte = 0 // with errUnchanged, followed by another 0 and a commit notice
+	changeFailed     byte = 1
+	changeRejected   byte = 2 // followed by the reason
+	changeNotApplied byte = 3
+)
+
+// Members returns the members of the cluster. Unlike Status it is linearizable: it waits for a quorum, and reflects
+// every change of membership that was complete when it was called, through whichever member.
+func (s *Store) Members(ctx context.Context) ([]MemberStatus, error) {
+	if _, err := s.Revision(ctx); err != nil {
+		return nil, err
+	}
+	// A read waits for commands only, and a change of membership is not one. ErrMember means that the store has no name,
+	// or that the leader runs an earlier release: then the read is the only barrier.
+	if _, err := s.changeMember(ctx, "list members", memberSync, Peer{}); err != nil && !errors.Is(err, ErrMember) {
+		return nil, err
+	}
+	return s.status().Members, nil
+}
+
+// AddMemberIfAbsent is AddMember, and reports whether this call added the member. Of repeated or concurrent calls, one
+// reports true. A call that was retried with an unknown outcome, as after a lost response, also reports true, and so does
+// every call while a release without this method leads.
+func (s *Store) AddMemberIfAbsent(ctx context.Context, p Peer) (added bool, err error) {
+	return s.changeMember(ctx, "add member", memberAdd, p)
+}
+
+// RemoveMemberIfPresent is RemoveMember, and reports whether this call removed the member, as AddMemberIfAbsent does.
+func (s *Store) RemoveMemberIfPresent(ctx context.Context, name string) (removed bool, err error) {
+	return s.changeMember(ctx, "remove member", memberRemove, Peer{Name: name})
+}
+
+// withConfiguration runs change on the leader, with a configuration that is committed and that nothing else changes meanwhile.
+// Raft checks nothing itself: it adds a server that it is asked to promote or move, and moves one that it is asked to add.
+func (m *member) withConfiguration(change func([]raft.Server) error) error {
+	select {
+	case m.changeLock <- struct{}{}:
+	case <-time.After(memberTimeout):
+		return errNotApplied
+	case <-m.background.Done():
+		return errNotApplied
+	}
+	term, err := m.term(), errNotApplied
+	if term != 0 {
+		err = change(m.configuration().Servers)
+	}
+	<-m.changeLock
+	if errors.Is(err, errUnchanged) || errors.Is(err, ErrMember) {
+		// Nothing was committed, so nothing has shown yet that this member still leads and its configuration is the newest.
+		ctx, cancel := context.WithTimeout(m.background, callTimeout)
+		defer cancel()
+		if m.confirm(ctx, term, "", 0) != nil {
+			return errNotApplied
+		}
+	}
+	return err
+}
+
+// promote gives a learner its vote, unless it was removed or moved since the caller saw it.
+func (m *member) promote(learner raft.Server) error {
+	return m.withConfiguration(func(servers []raft.Server) error {
+		if !slices.Contains(servers, learner) {
+			return nil
+		}
+		return m.reconfigure(func() raft.IndexFuture { return m.raft.AddVoter(learner.ID, learner.Address, 0, memberTimeout) })
+	})
+}
+
+// awaitNotice waits until this follower has every entry that a leader's commit notice covers.
+func (m *member) awaitNotice(leader raft.ServerID, notice []byte) error {
+	if len(notice) != 16 {
+		return errNotApplied
+	}
+	m.notices.take(string(leader), notice)
+	index := binary.BigEndian.Uint64(notice[8:])
+	ctx, cancel := context.WithTimeout(m.background, callTimeout)
+	defer cancel()
+	for moved := m.progress.next(); m.raft.CommitIndex() < index; moved = m.progress.next() {
+		if m.pause(ctx, moved) != nil {
+			return errNotApplied
+		}
+	}
+	return nil
+}
