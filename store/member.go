@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -202,8 +203,14 @@ func (m *member) lone() bool { return m.store.Name() == "" }
 // leadAlone stands for election now, instead of when the election time-out has passed, and waits for it.
 func (m *member) leadAlone(ctx context.Context) error {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(m.self), Addr: []byte(m.addr)}
-	if _, err := m.transport.Deliver(ctx, &raft.TimeoutNowRequest{RPCHeader: header}); err != nil {
-		return err
+	delivering, cancel := context.WithCancel(ctx)
+	defer cancel()
+	m.loops.Go(func() { // a failure shuts Raft down, and then nothing takes the message
+		_ = m.await(delivering, func() bool { return false })
+		cancel()
+	})
+	if _, err := m.transport.Deliver(delivering, &raft.TimeoutNowRequest{RPCHeader: header}); err != nil {
+		return cmp.Or(m.failure(), err)
 	}
 	for turn := m.turn.next(); !m.leadsAlone(); turn = m.turn.next() {
 		if err := m.failure(); err != nil {
