@@ -181,7 +181,7 @@ func (m *machine) Restore(in io.ReadCloser) (err error) {
 		return err
 	}
 	if m.state.cluster != 0 && st.cluster == m.state.cluster && st.applied < m.state.applied {
-		// Raft (v1.8.0) installs what a leader sends it, also when it is older. What was observed is not taken back.
+		// Raft (v1.7.3, v1.8.0) installs what a leader sends it, also when it is older. What was observed is not taken back.
 		return fmt.Errorf("a snapshot after %d commands was sent, and this member has run %d", st.applied, m.state.applied)
 	}
 	if err := m.store.install(st); err != nil {

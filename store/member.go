@@ -324,7 +324,7 @@ func (m *member) term() uint64 {
 	return term
 }
 
-// enter runs f, which gives Raft an entry and waits for it, unless the member is closing or has failed. Raft (v1.8.0)
+// enter runs f, which gives Raft an entry and waits for it, unless the member is closing or has failed. Raft (v1.7.3, v1.8.0)
 // forgets to answer for entries that are on their way to the state machine when it is shut down, and so that waits
 // for them. It need not wait long: without a majority, a leader steps down.
 func (m *member) enter(f func() error) error {

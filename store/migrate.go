@@ -10,7 +10,7 @@ import (
 // is not among them.
 func stableKeys() map[string]bool {
 	return map[string]bool{
-		"CurrentTerm": true, "LastVoteTerm": true, "LastVoteCand": false, // Raft's (v1.8.0)
+		"CurrentTerm": true, "LastVoteTerm": true, "LastVoteCand": false, // Raft's (v1.7.3, v1.8.0)
 		string(nameKey): false, string(foundersKey): true, string(versionKey): true,
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // edge knows the entry at the index of the newest snapshot also when the log has it no more: its term, which is all
-// that is asked. A leader that sends what follows a snapshot names that entry as the one before, and Raft (v1.8.0) looks
+// that is asked. A leader that sends what follows a snapshot names that entry as the one before, and Raft (v1.7.3, v1.8.0) looks
 // for it in the log alone, unless the snapshot is the newest it has. When there is more, and it is not what the leader
 // has, Raft answers that it lacks what it has a snapshot of, is sent that snapshot, and answers the same, for ever and
 // as fast as it can. The entry is missing after a snapshot that was sent by another member, and after one of its own

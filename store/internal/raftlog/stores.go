@@ -57,7 +57,7 @@ type Store interface {
 // Opener opens, or makes, the log store in a directory that exists. Nil means the one that the directory has.
 type Opener func(dir string) (Store, error)
 
-// NotFound is how Raft recognizes that a stable store does not have a key: by its text (v1.8.0).
+// NotFound is how Raft recognizes that a stable store does not have a key: by its text (v1.7.3, v1.8.0).
 func NotFound(err error) bool { return err != nil && err.Error() == "not found" }
 
 // logName returns what the log store says that it is; empty if it does not.

@@ -2,7 +2,7 @@ package transport
 
 import "github.com/hashicorp/raft"
 
-// Raft (v1.8.0) answers heartbeats beside its main loop, so that a leader hears of a follower whose loop waits for its
+// Raft (v1.7.3, v1.8.0) answers heartbeats beside its main loop, so that a leader hears of a follower whose loop waits for its
 // disk. But what answers them sets the term as the loop does, and nothing keeps the two apart: a heartbeat of term 10
 // that comes while the loop goes from 9 to 11, or stands for election in 11, can leave the member at 10, in memory and on
 // its disk, when it has voted in 11. It would stand in 11 itself then, with a second vote, and take entries of term 10.

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/fault"
 )
 
-// checkMessage refuses what no member sends and what Raft (v1.8.0) panics at, or panics at whenever the log is read from
+// checkMessage refuses what no member sends and what Raft (v1.7.3, v1.8.0) panics at, or panics at whenever the log is read from
 // then on: configurations that can't be decoded or have nobody to lead, entries of unknown kinds, and gaps.
 func checkMessage(command any) error {
 	switch c := command.(type) {

@@ -37,7 +37,7 @@ func NewRaft(p *Peers, logger hclog.Logger) *Raft {
 	t := &Raft{peers: p, rpcs: make(chan raft.RPC), beats: make(chan raft.RPC), done: make(chan struct{}), loops: p.loops, logger: logger}
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: stream{p}, MaxPool: 3, Timeout: raftTimeout, Logger: logger, MsgpackUseNewTimeFormat: true,
-		// No pipeline. Raft's (v1.8.0) can lock up for good: when its decoder ends at an answer that is no success,
+		// No pipeline. Raft's (v1.7.3, v1.8.0) can lock up for good: when its decoder ends at an answer that is no success,
 		// nobody takes the next one, the sender waits for that without looking whether the decoder is there, and
 		// neither replication to that follower nor Shutdown goes on. Entries hold many commands anyway.
 		MaxRPCsInFlight: 1,
