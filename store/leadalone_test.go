@@ -13,7 +13,7 @@ import (
 // A member can fail while it opens, as when its peers report a second cluster.
 func TestLeadAloneReturnsAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(t.Context(), Config{MemoryDisk: &MemoryDisk{}})
+		s, err := Open(t.Context(), Config{Dir: t.TempDir()})
 		require.NoError(t, err)
 		defer func() { _ = s.Close() }()
 		m, failure := s.engine.(*member), errors.New("a second cluster")
