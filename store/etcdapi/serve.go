@@ -3,7 +3,9 @@ package etcdapi
 import (
 	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"errors"
+	"io"
 	"math"
 	"net"
 	"net/http"
@@ -25,6 +27,9 @@ const (
 	drainTime = 5 * time.Second
 	// maxHeadBytes bounds the head of an HTTP request.
 	maxHeadBytes = 16 << 10
+	// maxStreams and maxMetadataBytes bound the concurrent calls of a connection and the headers of a call, as in package transport.
+	maxStreams       = 10_000
+	maxMetadataBytes = 64 << 10
 )
 
 // ErrServed says that a Server serves or has served already, or was closed.
@@ -35,10 +40,12 @@ var ErrServed = errors.New("etcdapi: a Server serves once")
 // serves once; after that, or after Close, it fails with ErrServed.
 //
 // tlsConfig has the certificate and, for certificates of clients, ClientAuth and ClientCAs. Nil means no TLS. The calls go
-// through the package's own transport, see Transport, unless there are opts: then through google.golang.org/grpc's
-// server, which gets bounds on messages, the keep-alives that etcd tolerates, and opts.
+// through google.golang.org/grpc's server, which gets limits on messages, headers and concurrent calls, a keepalive
+// policy that tolerates etcd's clients, and then opts. With Config.FastHTTP2 there must be no opts.
 func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Config, opts ...grpc.ServerOption) error {
-	serve, stop, err := s.calls(opts)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	serve, stop, err := s.calls(ctx, opts)
 	if s.ended() || s.served.Swap(true) {
 		err = ErrServed
 	}
@@ -50,8 +57,6 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Confi
 	}
 	web.Protocols.SetHTTP1(true)
 
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	d := newDoor(ctx, l, tlsConfig, &s.connections)
 	var running sync.WaitGroup
 	var failed error
@@ -74,9 +79,12 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Confi
 	return errors.Join(err, failed)
 }
 
-// calls makes the server of the gRPC services: the package's own transport, or with options google.golang.org/grpc's.
-func (s *Server) calls(opts []grpc.ServerOption) (serve func(net.Listener) error, stop func(), err error) {
-	if len(opts) == 0 {
+// calls makes the server of the gRPC services: google.golang.org/grpc's, or with Config.FastHTTP2 the package's own.
+func (s *Server) calls(ctx context.Context, opts []grpc.ServerOption) (serve func(net.Listener) error, stop func(), err error) {
+	if s.cfg.FastHTTP2 {
+		if len(opts) > 0 {
+			return nil, nil, errors.New("etcdapi: Config.FastHTTP2 is set, and Serve has gRPC options: want one of them")
+		}
 		server, err := s.Transport(transport.Config{})
 		if err != nil {
 			return nil, nil, err
@@ -89,9 +97,10 @@ func (s *Server) calls(opts []grpc.ServerOption) (serve func(net.Listener) error
 	}
 	server := grpc.NewServer(append([]grpc.ServerOption{
 		grpc.MaxRecvMsgSize(s.maxMessage()), grpc.MaxSendMsgSize(math.MaxInt32),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
+		grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(maxMetadataBytes), grpc.ConnectionTimeout(greetTime),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
-		grpc.Creds(greeted{insecure.NewCredentials()}),
+		grpc.Creds(greeted{insecure.NewCredentials(), ctx}),
 	}, opts...)...)
 	s.Register(server)
 	return server.Serve, func() {
@@ -104,21 +113,42 @@ func (s *Server) calls(opts []grpc.ServerOption) (serve func(net.Listener) error
 // greeted lets gRPC take connections whose TLS handshake is done, and others without TLS.
 type greeted struct {
 	credentials.TransportCredentials
+	serving context.Context
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (g greeted) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	first, err := g.readPreface(conn)
+	if err != nil {
+		return nil, nil, err
+	}
+	replayed := &peeked{Conn: conn, first: first}
 	secured, ok := conn.(*tls.Conn)
 	if !ok {
-		return g.TransportCredentials.ServerHandshake(conn)
+		return g.TransportCredentials.ServerHandshake(replayed)
 	}
-	return conn, credentials.TLSInfo{
+	return replayed, credentials.TLSInfo{
 		State:          secured.ConnectionState(),
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 	}, nil
 }
 
+// readPreface reads the client's preface with its SETTINGS frame (RFC 9113, section 3.4), and gives up when Serve stops.
+// gRPC would wait for it before it drains any connection, so one stalled client would cost all others their graceful stop.
+func (g greeted) readPreface(conn net.Conn) ([]byte, error) {
+	const magicBytes, frameHeaderBytes, maxFrameBytes = 24, 9, 16 << 10
+	defer context.AfterFunc(g.serving, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
+	head := make([]byte, magicBytes+frameHeaderBytes)
+	if _, err := io.ReadFull(conn, head); err != nil {
+		return nil, err
+	}
+	size := binary.BigEndian.Uint32(head[magicBytes:]) >> 8
+	settings := make([]byte, min(size, maxFrameBytes)) // gRPC rejects a larger frame
+	_, err := io.ReadFull(conn, settings)
+	return append(head, settings...), err
+}
+
 // Clone implements credentials.TransportCredentials.
 func (g greeted) Clone() credentials.TransportCredentials {
-	return greeted{g.TransportCredentials.Clone()}
+	return greeted{g.TransportCredentials.Clone(), g.serving}
 }
