@@ -17,8 +17,10 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"sigs.k8s.io/yaml"
@@ -128,6 +130,8 @@ func TestReleased(t *testing.T) {
 	for commit := range strings.FieldsSeq(string(commits)) {
 		require.FileExists(t, filepath.Join("testdata/released", commit+".zip"), "every release in .ci/released needs a fixture: see TestWriteRelease")
 	}
+	// These fixtures predate releasedFleet. Every later one must have all of its parts.
+	withoutFleet := []string{"20140cc", "35b1a8a", "87f42ab", "8f42fe8", "9844a5a", "9ca826b", "9dd66a0", "c22a3b8"}
 	for _, release := range releases {
 		archive, err := zip.OpenReader(release)
 		require.NoError(t, err)
@@ -150,10 +154,14 @@ func TestReleased(t *testing.T) {
 				}
 			})
 		}
+		if commit := strings.TrimSuffix(filepath.Base(release), ".zip"); !slices.Contains(withoutFleet, commit) {
+			t.Run(filepath.Base(release)+"/fleet", func(t *testing.T) { openReleasedFleet(t, dir) })
+		}
 	}
 }
 
-// TestWriteRelease stores an object of every kind, of a kind of the program's own, and of a definition.
+// TestWriteRelease stores an object of every kind, of a kind of the program's own, and of a definition, and the parts
+// of releasedFleet.
 func TestWriteRelease(t *testing.T) {
 	if *writeRelease == "" {
 		t.Skip("only with -release, at a commit that is released")
@@ -161,7 +169,11 @@ func TestWriteRelease(t *testing.T) {
 	samples, err := os.ReadFile("../../../compat/oracle/testdata/variations.txt")
 	require.NoError(t, err)
 	dir := t.TempDir()
+	writeReleasedFleet(t, dir)
 	for name, configs := range releasedClusters(dir) {
+		for i := range configs {
+			configs[i].CertificateLifetime = 25 * 365 * 24 * time.Hour // the longest: these clusters run on the real clock
+		}
 		ask, stop := startReleased(t, configs)
 		var objects []written
 		create := func(path string, body []byte) {
@@ -215,12 +227,9 @@ func TestWriteRelease(t *testing.T) {
 			create(l[0], []byte(l[1]))
 		}
 		for i := range objects {
-			require.Eventually(t, func() bool {
-				status, now := ask(http.MethodGet, objects[i].Path, nil)
-				require.Equal(t, http.StatusOK, status, objects[i].Path)
-				objects[i].Object = now
-				return !strings.Contains(objects[i].Path, "/validatingadmissionpolicies/") || bytes.Contains(now, []byte("observedGeneration")) // or the next start writes it
-			}, 10e9, 1e7)
+			status, now := ask(http.MethodGet, objects[i].Path, nil)
+			require.Equal(t, http.StatusOK, status, objects[i].Path)
+			objects[i].Object = now
 		}
 		stop()
 		data, err := json.Marshal(objects)
