@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,6 +52,7 @@ type member struct {
 	notices    commitNotices
 	rounds     rounds
 	soleVoter  soleVoter
+	changeLock chan struct{} // full while a change of membership is checked and committed
 	monitor    *memberMonitor
 
 	describing, forgetting, raising proposal // the monitor's
@@ -102,7 +104,7 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	founding, self := s.cfg.founders()
 	m := &member{
 		durable: d, self: raft.ServerID(self.Name), addr: raft.ServerAddress(self.Addr), founders: founding,
-		session: 1 + rand.Uint64N(1<<63), hurry: make(chan struct{}, 1), monitor: newMemberMonitor(),
+		session: 1 + rand.Uint64N(1<<63), hurry: make(chan struct{}, 1), monitor: newMemberMonitor(), changeLock: make(chan struct{}, 1),
 	}
 	m.background, m.cancel = context.WithCancel(context.Background())
 	if m.notices.last, err = m.logs.LastIndex(); err != nil {
@@ -201,8 +203,14 @@ func (m *member) lone() bool { return m.store.Name() == "" }
 // leadAlone stands for election now, instead of when the election time-out has passed, and waits for it.
 func (m *member) leadAlone(ctx context.Context) error {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(m.self), Addr: []byte(m.addr)}
-	if _, err := m.transport.Deliver(ctx, &raft.TimeoutNowRequest{RPCHeader: header}); err != nil {
-		return err
+	delivering, cancel := context.WithCancel(ctx)
+	defer cancel()
+	m.loops.Go(func() { // a failure shuts Raft down, and then nothing takes the message
+		_ = m.await(delivering, func() bool { return false })
+		cancel()
+	})
+	if _, err := m.transport.Deliver(delivering, &raft.TimeoutNowRequest{RPCHeader: header}); err != nil {
+		return cmp.Or(m.failure(), err)
 	}
 	for turn := m.turn.next(); !m.leadsAlone(); turn = m.turn.next() {
 		if err := m.failure(); err != nil {
@@ -316,7 +324,7 @@ func (m *member) term() uint64 {
 	return term
 }
 
-// enter runs f, which gives Raft an entry and waits for it, unless the member is closing or has failed. Raft (v1.8.0)
+// enter runs f, which gives Raft an entry and waits for it, unless the member is closing or has failed. Raft (v1.7.3, v1.8.0)
 // forgets to answer for entries that are on their way to the state machine when it is shut down, and so that waits
 // for them. It need not wait long: without a majority, a leader steps down.
 func (m *member) enter(f func() error) error {
