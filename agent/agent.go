@@ -10,8 +10,10 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certrotation"
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -31,6 +34,10 @@ import (
 // ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. Its units
 // are no longer its own. After a deletion, a new Join with the same DataDir registers it again.
 var ErrRemoved = errors.New("the agent was removed from the control plane")
+
+// ErrRevoked is returned by [Agent.Run] when the control plane will never accept the agent's certificate again, because it was
+// revoked or its CA was retired.
+var ErrRevoked = errors.New("the agent's certificate is revoked or its CA is retired: join again with a new token")
 
 // Ready reports whether the agent of an object sends heartbeats, by the label agent.keelson.dev/ready.
 func Ready(obj kind.Instance) bool { return obj.GetLabels()[agentapi.ReadyLabel] == "true" }
@@ -42,6 +49,7 @@ type Agent struct {
 	identity *nodebootstrap.Identity
 	listener net.Listener // nil without a Handler
 	address  string       // of listener, as control planes reach it
+	unlock   func()       // releases DataDir; it may be called repeatedly
 	ran      atomic.Bool
 }
 
@@ -49,7 +57,7 @@ type Agent struct {
 // and needs neither a token nor a reachable control plane. An agent whose certificates expired while it was off needs a
 // new token.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
-	a := &Agent{cfg: cfg, listener: cfg.Listener}
+	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}}
 	if err := a.join(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())
 	}
@@ -69,6 +77,9 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	if err := bootstrap.Validate(); err != nil {
 		return err
 	}
+	if err := a.lockDataDir(); err != nil {
+		return fmt.Errorf("DataDir: %w", err)
+	}
 	if cfg.Handler != nil {
 		if err := a.listen(ctx); err != nil {
 			return fmt.Errorf("Listen: %w", err)
@@ -78,6 +89,23 @@ func (a *Agent) join(ctx context.Context) (err error) {
 		return err
 	}
 	a.id, _ = agentapi.Parse(a.id.User(), a.identity.Groups())
+	return nil
+}
+
+// lockDataDir keeps a second process from running as the same agent, and so from running every unit a second time.
+func (a *Agent) lockDataDir() error {
+	if err := files.MkdirAll(a.cfg.DataDir, 0o700); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(filepath.Join(a.cfg.DataDir, "agent.lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	unlock, err := files.Lock(f)
+	if err != nil {
+		return fmt.Errorf("%s is in use by a running agent: stop that one, or choose another directory", a.cfg.DataDir)
+	}
+	a.unlock = sync.OnceFunc(unlock)
 	return nil
 }
 
@@ -142,12 +170,13 @@ func (a *Agent) sourceAddress(ctx context.Context, port uint16) (string, error) 
 func (a *Agent) Client() client.Client { return a.identity.Client }
 
 // Run registers the agent's object, sends heartbeats, renews the certificates and serves Config.Handler. It outlasts any
-// outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], or the reason
-// why Config.Object is invalid. An Agent runs once.
+// outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], or the reason why
+// Config.Object is invalid. Before it returns nil, it tries for up to two seconds to report that the agent stops. An Agent runs once.
 func (a *Agent) Run(ctx context.Context) error {
 	if a.ran.Swap(true) {
 		return errors.New("agent: Run was called before; call Join again")
 	}
+	defer a.unlock()
 	g := rungroup.New(ctx)
 	g.Go("identity", a.identity.Run)
 	g.Go(a.cfg.Kind.Name+" "+a.id.Name, a.sendHeartbeats)
@@ -170,6 +199,7 @@ func (a *Agent) serveHTTP(w http.ResponseWriter, r *http.Request) {
 
 // Close closes the agent's connections and its listener. Call it after Run has returned.
 func (a *Agent) Close() error {
+	defer a.unlock()
 	var errs []error
 	if a.listener != nil {
 		if err := a.listener.Close(); !errors.Is(err, net.ErrClosed) {

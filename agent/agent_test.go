@@ -283,7 +283,8 @@ func TestAgentsSurviveTheLossOfAMember(t *testing.T) {
 
 func TestJoinReportsMistakes(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
-		used := f.join("used")
+		used, running := f.join("used"), f.join("running")
+		require.NoError(t, used.stop())
 		for want, change := range map[string]func(*agent.Config){
 			"DataDir: required":                func(c *agent.Config) { c.DataDir = "" },
 			"Kind: required":                   func(c *agent.Config) { c.Kind = nil },
@@ -299,9 +300,10 @@ func TestJoinReportsMistakes(t *testing.T) {
 			"does not accept the token abcdef": func(c *agent.Config) { c.Token = "abcdef.0123456789abcdef" },
 			"its CA has another hash":          func(c *agent.Config) { c.CAHash = "sha256:" + strings.Repeat("0", 64) },
 			"another agent has this directory": func(c *agent.Config) { c.DataDir = used.dir },
+			"is in use by a running agent":     func(c *agent.Config) { c.DataDir = running.dir },
 			"Object: Machine.example.com":      func(c *agent.Config) { c.Object.SetLabels(map[string]string{"not valid": ""}) },
 			"racks.example.com is not a kind of agents": func(c *agent.Config) {
-				c.Kind = kind.Must(kind.Define[state, state]("example.com/v1", "Rack")).ClusterScoped().Kind()
+				c.Kind = kind.Must(kind.Define[state, machineStatus]("example.com/v1", "Rack")).ClusterScoped().Kind()
 			},
 		} {
 			cfg := f.agentConfig("a", t.TempDir(), f.token)

@@ -26,14 +26,16 @@ type Config struct {
 	// Token is from the control plane's AgentToken method. It is used only while DataDir holds no valid certificate.
 	Token string
 
-	// DataDir holds the agent's certificates, in the subdirectory pki. It is created with mode 0700.
+	// DataDir holds the agent's certificates, in the subdirectory pki. It is created with mode 0700. The file agent.lock in it
+	// is locked from Join until Run returns or Close is called.
 	DataDir string
 
 	// Kind is the cluster-scoped kind of the agent's own object.
 	Kind *kind.Kind
 
 	// Object is the agent's own object, whose name is the agent's. Run creates it unless it exists; from then on its labels
-	// and spec are the administrator's. Its status is merged into the stored one at every start.
+	// and spec are the administrator's. Its status is applied at every start: fields and map entries that an earlier start
+	// reported and this one does not are removed, and those that others have written stay.
 	Object kind.Instance
 
 	// Handler serves the subresources that the control plane forwards, at /SUBRESOURCE/NAMESPACE/NAME (without NAMESPACE for

@@ -17,7 +17,7 @@
 // last a year by default and are renewed. The agent is the user system:agent:RESOURCE:NAME in the group system:agents:RESOURCE, where
 // RESOURCE is machines.example.com, for example. A token cannot take the name of a live agent. It can take that of a lost
 // one, whose certificates then stop working. Deleting an agent's object does not revoke its certificates: to shut an agent out,
-// pass its user to ControlPlane.Revoke.
+// pass its user to ControlPlane.Revoke. Its Run then returns [ErrRevoked].
 //
 // # Permissions
 //
@@ -32,10 +32,14 @@
 // ([Ready]), and unbinds its units when the timeout passes or the object is deleted. Units stay while no agent at all is
 // heard, since it is then probably the control plane that was down or unreachable.
 //
+// An agent whose Run is canceled is not ready at once, so it gets no new units. Its present ones stay for the timeout, which
+// lets it restart. A unit that has ended is never unbound: that is one whose pod, from Scheduler.Workload, has the phase
+// Succeeded or Failed.
+//
 // After a restore, an agent that joined later than the backup finds no object. Its Run returns [ErrRemoved], and a restart registers it.
 //
 // An agent that cannot reach the control plane keeps running, so a unit may run twice until the agent is back and its
 // informer reports the unit as deleted. Stop the unit then. After a restart, stop what the informer does not list.
 //
-// An [Agent] is safe for concurrent use. One process at a time may use a DataDir.
+// An [Agent] is safe for concurrent use. Join fails while another agent uses the DataDir.
 package agent

@@ -30,15 +30,21 @@ type (
 	state struct {
 		State string `json:"state,omitempty"`
 	}
+	machineStatus struct {
+		State string            `json:"state,omitempty"`
+		GPUs  int64             `json:"gpus,omitempty"`
+		Tools map[string]string `json:"tools,omitempty"`
+		Disks []string          `json:"disks,omitempty"`
+	}
 	vmSpec struct {
 		Machine string `json:"machine,omitempty"`
 	}
-	machine = kind.Object[state, state]
+	machine = kind.Object[state, machineStatus]
 	vm      = kind.Object[vmSpec, state]
 )
 
 var (
-	machines = kind.Must(kind.Define[state, state]("example.com/v1", "Machine")).ClusterScoped()
+	machines = kind.Must(kind.Define[state, machineStatus]("example.com/v1", "Machine")).ClusterScoped()
 	vms      = kind.Must(kind.Define[vmSpec, state]("example.com/v1", "VM"))
 )
 
@@ -125,7 +131,8 @@ func (f *fleet) config(address string) controlplane.Config {
 		Agents: []controlplane.Agents{{Kind: machines.Kind(), Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}, Dial: f.dialer("api")}},
 		Scheduler: scheduler.Config{Workload: scheduler.Place(vms, machines,
 			func(v *vm) *corev1.Pod {
-				return &corev1.Pod{ObjectMeta: v.ObjectMeta, Spec: corev1.PodSpec{NodeName: v.Spec.Machine}}
+				status := corev1.PodStatus{Phase: corev1.PodPhase(v.Status.State)}
+				return &corev1.Pod{ObjectMeta: v.ObjectMeta, Spec: corev1.PodSpec{NodeName: v.Spec.Machine}, Status: status}
 			},
 			func(m *machine) *corev1.Node { return &corev1.Node{ObjectMeta: m.ObjectMeta} },
 			func(ctx context.Context, c client.Client, v *vm, target string) error {

@@ -2,15 +2,14 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
+	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -21,6 +20,7 @@ import (
 const (
 	retryDelay  = 2 * time.Second // the longest pause after a heartbeat that failed
 	minPatience = 5 * time.Second // a heartbeat may take this long, or one interval
+	stopTimeout = 2 * time.Second // how long an agent that stops tries to report that
 )
 
 // heartbeat is the state of the loop that renews the agent's Lease.
@@ -33,6 +33,11 @@ type heartbeat struct {
 func (a *Agent) sendHeartbeats(ctx context.Context) error {
 	h := heartbeat{Agent: a, interval: retryDelay}
 	failures := rungroup.NewFailures(a.cfg.Logger)
+	defer func() {
+		if ctx.Err() != nil && h.registered {
+			h.reportStop(ctx)
+		}
+	}()
 	for {
 		next := time.Now()
 		err := h.send(ctx)
@@ -41,6 +46,8 @@ func (a *Agent) sendHeartbeats(ctx context.Context) error {
 			return nil
 		case errors.Is(err, ErrRemoved):
 			return err
+		case apierrors.IsUnauthorized(err) && h.identity.Rejected(ctx):
+			return ErrRevoked
 		case !h.registered && (apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)):
 			return fmt.Errorf("register Config.Object: %w", err)
 		case err != nil:
@@ -86,42 +93,34 @@ func (h *heartbeat) send(ctx context.Context) error {
 	return nil
 }
 
+// reportStop makes the agent not ready at once, so that it gets no new units. Its present ones stay until its Lease expires.
+func (h *heartbeat) reportStop(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+	defer cancel()
+	_, err := client.For(h.Client(), kind.Lease).Mutate(ctx, agentapi.LeaseNamespace, h.id.Lease(), func(l *coordinationv1.Lease) error {
+		agentapi.MarkStopped(l)
+		return nil
+	})
+	if client.IgnoreNotFound(err) != nil {
+		h.cfg.Logger.Info("cannot report that the agent stops; it may get new units until its timeout", zap.Error(err))
+	}
+}
+
 // checkObject registers the agent's object the first time, and afterwards notices its deletion.
 func (h *heartbeat) checkObject(ctx context.Context) error {
 	objects := client.For(h.Client(), kind.Untyped(h.cfg.Kind))
-	_, err := objects.Get(ctx, "", h.id.Name)
+	stored, err := objects.Get(ctx, "", h.id.Name)
 	switch missing := apierrors.IsNotFound(err); {
 	case h.registered && missing:
 		return fmt.Errorf("%w: its object was deleted", ErrRemoved)
 	case h.registered:
 		return err
 	case missing:
-		_, err = objects.Create(ctx, h.cfg.Object)
+		stored, err = objects.Create(ctx, h.cfg.Object)
 	}
 	if err == nil {
-		err = h.reportStatus(ctx)
+		err = h.reportStatus(ctx, stored)
 	}
 	h.registered = err == nil
-	return err
-}
-
-// reportStatus merges the status of Config.Object into the stored one.
-func (h *heartbeat) reportStatus(ctx context.Context) error {
-	var patch struct {
-		Status map[string]json.RawMessage `json:"status"`
-	}
-	data, err := json.Marshal(h.cfg.Object)
-	if err == nil {
-		err = json.Unmarshal(data, &patch)
-	}
-	if err != nil || !h.cfg.Kind.Status || len(patch.Status) == 0 {
-		return err
-	}
-	if data, err = json.Marshal(patch); err != nil {
-		return err
-	}
-	_, err = h.Client().Do(ctx, &client.Request{
-		Verb: client.Patch, Kind: h.cfg.Kind, Subresource: "status", Name: h.id.Name, PatchType: types.MergePatchType, PatchData: data,
-	})
 	return err
 }

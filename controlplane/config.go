@@ -129,7 +129,8 @@ type Agents struct {
 	Units *kind.Kind
 
 	// Field is the JSON path of the string in a unit that names its agent, such as spec.machine. It becomes a field selector.
-	// The control plane clears it when that agent is lost or its object does not exist.
+	// The control plane clears it when that agent is lost or its object does not exist, unless the unit has ended: for that, the
+	// pod that Scheduler.Workload makes of it must have the phase Succeeded or Failed.
 	Field string
 
 	// Subresources are added to Units, such as log. GET and POST requests are authorized and then forwarded to the

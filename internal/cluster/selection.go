@@ -29,7 +29,7 @@ func (c *Core) collectKinds(builtins Builtins) error {
 		}
 	}
 	var own []*kind.Kind
-	if c.agents, own, err = agents.New(c.cfg.Agents, c.cfg.Kinds); err != nil {
+	if c.agents, own, err = agents.New(c.cfg.Agents, c.cfg.Kinds, c.cfg.Scheduler.Workload); err != nil {
 		return fmt.Errorf("keelson: %w", err)
 	}
 	if c.Kinds, err = kind.NewSet(append(selected, own...)...); err != nil {

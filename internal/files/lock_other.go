@@ -1,4 +1,4 @@
-//go:build !linux
+//go:build !windows && (!unix || aix)
 
 package files
 

@@ -45,7 +45,7 @@ func (p *pool) forward(ctx context.Context, method, subresource string, call *ki
 	switch {
 	case client.IgnoreNotFound(err) != nil:
 		return nil, err
-	case err != nil || !live(lease):
+	case err != nil || !live(lease) || agentapi.Stopped(lease):
 		return nil, unavailable("it is not ready")
 	case lease.Annotations[agentapi.AddressAnnotation] == "":
 		return nil, unavailable("its agent.Config has no Handler")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -61,7 +62,9 @@ func (p *pool) addController(m *controller.Manager) error {
 				return []controller.Key{{Name: name}}
 			}
 			return nil
-		}, func(old, now kind.Instance) bool { return old == nil || now == nil || p.agentOf(old) != p.agentOf(now) }))
+		}, func(old, now kind.Instance) bool {
+			return old == nil || now == nil || p.agentOf(old) != p.agentOf(now) || p.ended(old) && !p.ended(now)
+		}))
 	return err
 }
 
@@ -86,7 +89,7 @@ func (r *lifecycle) Reconcile(ctx context.Context, key controller.Key) (controll
 		r.recorder.Event(agent, corev1.EventTypeWarning, "AgentLost", "No heartbeat for %s", r.Timeout)
 	}
 	deleting := agent.GetDeletionTimestamp() != nil
-	if err := r.setReady(ctx, agent, live(lease) && !deleting); err != nil {
+	if err := r.setReady(ctx, agent, live(lease) && !agentapi.Stopped(lease) && !deleting); err != nil {
 		return controller.Result{}, client.IgnoreNotFound(err)
 	}
 	switch {
@@ -94,7 +97,7 @@ func (r *lifecycle) Reconcile(ctx context.Context, key controller.Key) (controll
 		return controller.Result{RequeueAfter: max(0, left)}, r.unbind(ctx, key.Name, "is being deleted")
 	case held(lease), lease == nil && left > 0:
 		return controller.Result{RequeueAfter: left}, nil
-	case len(r.units.ByIndex(r.index(), key.Name)) == 0:
+	case len(r.unfinished(key.Name)) == 0:
 		return controller.Result{}, nil
 	}
 	if wait := r.heartbeats.untilTrusted(time.Now()); wait > 0 {
@@ -136,10 +139,15 @@ func (r *lifecycle) setReady(ctx context.Context, agent kind.Instance, ready boo
 	return err
 }
 
-// unbind clears the binding of an agent's units, so that the scheduler places them again.
+// unfinished returns an agent's units that have not ended. The others keep their binding, as the record of where they ran.
+func (r *lifecycle) unfinished(agent string) []kind.Instance {
+	return slices.DeleteFunc(slices.Clone(r.units.ByIndex(r.index(), agent)), r.ended)
+}
+
+// unbind clears the binding of an agent's unfinished units, so that the scheduler places them again.
 func (r *lifecycle) unbind(ctx context.Context, agent, why string) error {
 	var errs []error
-	for _, unit := range r.units.ByIndex(r.index(), agent) {
+	for _, unit := range r.unfinished(agent) {
 		unbound := r.Units.Copy(unit)
 		*r.binding(unbound) = ""
 		_, err := client.For(r.client, kind.Untyped(r.Units)).Update(ctx, unbound)

@@ -16,7 +16,9 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/scheduler"
 )
 
 // Config has the fields of controlplane.Agents.
@@ -31,9 +33,10 @@ type Config struct {
 
 // Pools are the agents of a control plane, one pool for each kind. They are safe for concurrent use after Connect.
 type Pools struct {
-	all    []*pool
-	client client.Client
-	tls    *tls.Config
+	all      []*pool
+	workload scheduler.Workload
+	client   client.Client
+	tls      *tls.Config
 }
 
 // pool is the agents of one kind.
@@ -45,9 +48,9 @@ type pool struct {
 }
 
 // New checks the configuration. It also returns the application's kinds, with a field selector and subresources added to
-// those of units.
-func New(configs []Config, kinds []*kind.Kind) (*Pools, []*kind.Kind, error) {
-	p, kinds := &Pools{}, slices.Clone(kinds)
+// those of units. workload is the scheduler's, and tells which of its units have ended.
+func New(configs []Config, kinds []*kind.Kind, workload scheduler.Workload) (*Pools, []*kind.Kind, error) {
+	p, kinds := &Pools{workload: workload}, slices.Clone(kinds)
 	for i, cfg := range configs {
 		if err := p.add(cfg, kinds); err != nil {
 			return nil, nil, fmt.Errorf("Agents[%d]: %w", i, err)
@@ -144,6 +147,12 @@ func (p *Pools) of(resource string) *pool {
 
 // agentOf returns the name of the agent that a unit is bound to, or "".
 func (p *pool) agentOf(unit kind.Instance) string { return *p.binding(unit) }
+
+// ended reports whether a unit has succeeded or failed. That is known only for the scheduler's units.
+func (p *pool) ended(unit kind.Instance) bool {
+	w := &p.pools.workload
+	return w.Units != nil && w.Units.GroupVersionKind() == p.Units.GroupVersionKind() && w.Pod != nil && controller.PodEnded(w.Pod(unit))
+}
 
 func (p *pool) leaseName(agent string) string {
 	return agentapi.ID{Resource: p.resource, Name: agent}.Lease()

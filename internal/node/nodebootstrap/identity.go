@@ -89,7 +89,7 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 	}
 	switch {
 	case id.own.Valid():
-		if err = id.loadCA(ctx); err == nil && cfg.Token != "" && id.rejected(ctx) {
+		if err = id.loadCA(ctx); err == nil && cfg.Token != "" && id.Rejected(ctx) {
 			id.own.Forget()
 			err = id.bootstrap(ctx, id.completeTrust)
 		}

@@ -128,8 +128,8 @@ func (id *Identity) completeTrust(ctx context.Context) error {
 	return nil
 }
 
-// rejected reports whether a control plane says that the client certificate is revoked or from a retired CA.
-func (id *Identity) rejected(ctx context.Context) bool {
+// Rejected reports whether a control plane says that the client certificate is revoked or from a retired CA.
+func (id *Identity) Rejected(ctx context.Context) bool {
 	c, err := id.connect(https.Config{Certificate: id.own.Certificate})
 	if err != nil {
 		return false

@@ -51,6 +51,8 @@ var (
 
 // site is a control plane that can be restarted, with a node and an agent. Its addresses exist only in memory.
 type site struct {
+	lockedOut bool // the running agent must return ErrRevoked
+
 	*keelson.Cluster
 	t                 *testing.T
 	cfg               keelson.Config
@@ -143,7 +145,16 @@ func (s *site) machines(nodeToken, agentToken string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- errors.Join(a.Run(ctx), a.Close()) }()
-	stop = sync.OnceFunc(func() { stopNode(); cancel(); require.NoError(s.t, <-ended) })
+	stop = sync.OnceFunc(func() {
+		stopNode()
+		cancel()
+		if err := <-ended; s.lockedOut {
+			require.ErrorIs(s.t, err, agent.ErrRevoked)
+		} else {
+			require.NoError(s.t, err)
+		}
+		s.lockedOut = false
+	})
 	s.t.Cleanup(stop)
 	return stop
 }

@@ -247,6 +247,7 @@ func TestRevocation(t *testing.T) {
 		host, err := client.For(s.Client(), hostKind).Get(t.Context(), "", "a")
 		require.NoError(t, err)
 		require.False(t, agent.Ready(host))
+		s.lockedOut = true
 		stop()
 		_, err = client.For(s.Client(), kind.Secret).Patch(t.Context(), "kube-system", "bootstrap-token-"+nodeToken[:6], "application/merge-patch+json", []byte(`{"metadata":{"labels":{"edited":"yes"}}}`))
 		require.NoError(t, err)

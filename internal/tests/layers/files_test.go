@@ -20,7 +20,7 @@ var directAccess = map[string][]string{
 	"it implements durable writes itself":         {"internal/files", "store", "internal/cluster/backup:publish"},
 	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/netsysctl"},
 	"logs: readers skip damaged lines":            {"kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
-	"empty files: locks and mount points":         {"kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir"},
+	"empty files: locks and mount points":         {"agent:lockDataDir", "kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir"},
 	"in a container's own mount namespace":        {"runtime/process:target", "runtime/process:mirrorEntry"},
 	"written again at every start":                {"examples/orchestrator:printInvitation", "examples/orchestrator:serveDashboard"},
 	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteOwned", "kubelet/volume:file"},
