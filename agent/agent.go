@@ -35,8 +35,8 @@ import (
 // are no longer its own. After a deletion, a new Join with the same DataDir registers it again.
 var ErrRemoved = errors.New("the agent was removed from the control plane")
 
-// ErrRevoked is returned by [Agent.Run] when the control plane will never accept the agent's certificate again, because it was
-// revoked or its CA was retired.
+// ErrRevoked is returned by [Agent.Run] when the control plane responds that it will never accept the agent's certificate again,
+// because it was revoked or its CA was retired. An agent that cannot verify the control plane keeps retrying instead.
 var ErrRevoked = errors.New("the agent's certificate is revoked or its CA is retired: join again with a new token")
 
 // Ready reports whether the agent of an object sends heartbeats, by the label agent.keelson.dev/ready.

@@ -35,7 +35,7 @@ type Config struct {
 
 	// Object is the agent's own object, whose name is the agent's. Run creates it unless it exists; from then on its labels
 	// and spec are the administrator's. Its status is applied at every start: fields and map entries that an earlier start
-	// reported and this one does not are removed, and those that others have written stay.
+	// reported and this one does not are removed, and those that others have written stay. So do those that only release e733163 reported.
 	Object kind.Instance
 
 	// Handler serves the subresources that the control plane forwards, at /SUBRESOURCE/NAMESPACE/NAME (without NAMESPACE for

@@ -32,9 +32,9 @@
 // ([Ready]), and unbinds its units when the timeout passes or the object is deleted. Units stay while no agent at all is
 // heard, since it is then probably the control plane that was down or unreachable.
 //
-// An agent whose Run is canceled is not ready at once, so it gets no new units. Its present ones stay for the timeout, which
-// lets it restart. A unit that has ended is never unbound: that is one whose pod, from Scheduler.Workload, has the phase
-// Succeeded or Failed.
+// An agent whose Run is canceled is not ready at once, so it gets no new units. Its present ones stay until the timeout has
+// passed since its last heartbeat, so it has at least three quarters of the timeout to restart. A unit that has ended is never
+// unbound: that is one whose pod, from Scheduler.Workload, has the phase Succeeded or Failed.
 //
 // After a restore, an agent that joined later than the backup finds no object. Its Run returns [ErrRemoved], and a restart registers it.
 //

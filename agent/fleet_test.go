@@ -131,6 +131,9 @@ func (f *fleet) config(address string) controlplane.Config {
 		Agents: []controlplane.Agents{{Kind: machines.Kind(), Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}, Dial: f.dialer("api")}},
 		Scheduler: scheduler.Config{Workload: scheduler.Place(vms, machines,
 			func(v *vm) *corev1.Pod {
+				if v.Status.State == "panic" {
+					panic("a bug of the application")
+				}
 				status := corev1.PodStatus{Phase: corev1.PodPhase(v.Status.State)}
 				return &corev1.Pod{ObjectMeta: v.ObjectMeta, Spec: corev1.PodSpec{NodeName: v.Spec.Machine}, Status: status}
 			},

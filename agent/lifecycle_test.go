@@ -24,7 +24,7 @@ func patchStatus(t *testing.T, c client.Client, k *kind.Kind, namespace, name, s
 func TestAnEndedUnitKeepsItsBinding(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		a, _ := f.join("a"), f.join("b")
-		for name, phase := range map[string]string{"done": "Succeeded", "failed": "Failed", "web": "Running"} {
+		for name, phase := range map[string]string{"done": "Succeeded", "failed": "Failed", "web": "Running", "bad": "panic"} {
 			f.addVM(name, "a")
 			patchStatus(t, a.Client(), vms.Kind(), "default", name, `{"state":"`+phase+`"}`)
 		}
@@ -34,6 +34,7 @@ func TestAnEndedUnitKeepsItsBinding(t *testing.T) {
 		pass(3 * timeout)
 		require.Equal(t, "b", f.vm("web").Spec.Machine)
 		require.Equal(t, "a", f.vm("done").Spec.Machine)
+		require.Empty(t, f.vm("bad").Spec.Machine)
 		require.NotContains(t, f.events(), "done: Machine a is lost")
 
 		a = f.rejoin("a", a.dir, "")

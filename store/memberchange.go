@@ -27,8 +27,9 @@ const (
 	changeNotApplied byte = 3
 )
 
-// Members returns the members of the cluster. Unlike Status it is linearizable: it waits for a quorum, and reflects
-// every change of membership that was complete when it was called, through whichever member.
+// Members returns the members of the cluster. Unlike Status it waits for a quorum, and reflects every change of membership
+// that was complete when it was called, through whichever member, unless a release without this method leads. It may also show
+// a concurrent change that is not committed yet.
 func (s *Store) Members(ctx context.Context) ([]MemberStatus, error) {
 	if _, err := s.Revision(ctx); err != nil {
 		return nil, err

@@ -83,7 +83,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, tlsConfig *tls.Confi
 func (s *Server) calls(ctx context.Context, opts []grpc.ServerOption) (serve func(net.Listener) error, stop func(), err error) {
 	if s.cfg.FastHTTP2 {
 		if len(opts) > 0 {
-			return nil, nil, errors.New("etcdapi: Config.FastHTTP2 is set, and Serve has gRPC options: want one of them")
+			return nil, nil, errors.New("etcdapi: Config.FastHTTP2 is set, and Serve has gRPC options: use only one of them")
 		}
 		server, err := s.Transport(transport.Config{})
 		if err != nil {

@@ -150,6 +150,7 @@ func (p *pool) agentOf(unit kind.Instance) string { return *p.binding(unit) }
 
 // ended reports whether a unit has succeeded or failed. That is known only for the scheduler's units.
 func (p *pool) ended(unit kind.Instance) bool {
+	defer func() { _ = recover() }() // The scheduler reports a unit for which Pod panics. It must not keep the others from moving.
 	w := &p.pools.workload
 	return w.Units != nil && w.Units.GroupVersionKind() == p.Units.GroupVersionKind() && w.Pod != nil && controller.PodEnded(w.Pod(unit))
 }
