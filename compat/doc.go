@@ -20,6 +20,7 @@
 //   - oracle: Keelson's responses, field by field, against those recorded from kube-apiserver.
 //   - differential: a command that sends generated request sequences to Keelson and to a running kube-apiserver.
 //   - definitions: the validation of CRDs and custom resources, against kube-apiserver's validation code.
+//   - placement: the matching of pods to nodes, against k8s.io/component-helpers.
 //   - portable: a Go kind against the CRD that is exported from it, which Keelson or a running kube-apiserver serves.
 //
 // # Whole systems

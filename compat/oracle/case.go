@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"regexp"
+	"slices"
 
 	"github.com/keelson-dev/keelson/internal/files"
 )
@@ -28,6 +30,7 @@ func (c Case) Check(ctx context.Context, server Server, id uint32) (unintended, 
 	}
 	found, _ := Diff(c.Steps[:c.Step+1], c.Want, got[c.Step])
 	for _, f := range found {
+		f.inconclusive = f.field == ".unchanged" && spansSeconds(got[c.Step].json)
 		if f.Reason == "" {
 			unintended = append(unintended, f)
 		} else {
@@ -35,6 +38,14 @@ func (c Case) Check(ctx context.Context, server Server, id uint32) (unintended, 
 		}
 	}
 	return unintended, intended, nil
+}
+
+var timestamp = regexp.MustCompile(`"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"`)
+
+// spansSeconds reports whether an object was written in more than one second. Whether a further write changes it then depends on
+// when the seconds began, because managedFields are sorted by time.
+func spansSeconds(object []byte) bool {
+	return len(slices.Compact(timestamp.FindAllString(string(object), -1))) > 1
 }
 
 // ReadCases reads a file with one Case per line.

@@ -2,6 +2,7 @@ package oracle
 
 import (
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,15 +22,17 @@ func TestCases(t *testing.T) {
 	defer s.Close()
 	var group errgroup.Group
 	group.SetLimit(16) // a watch takes a second
-	var id uint32
+	var id atomic.Uint32
 	for _, name := range names {
 		cases, err := ReadCases(name)
 		require.NoError(t, err)
 		for line, c := range cases {
-			id++
-			id := id
 			group.Go(func() error {
-				found, _, err := c.Check(t.Context(), s.Server, id)
+				found, _, err := c.Check(t.Context(), s.Server, id.Add(1))
+				// A recording shows writes within one second. A replay that took longer proves nothing about unchanged objects.
+				for replays := 1; replays < 10 && len(found) == 1 && found[0].inconclusive; replays++ {
+					found, _, err = c.Check(t.Context(), s.Server, id.Add(1))
+				}
 				switch {
 				case c.Open && len(found) == 0:
 					t.Errorf("%s:%d: %s: the difference is gone: remove \"open\" from the case", name, line+1, c.Signature)
