@@ -40,19 +40,27 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 	for _, p := range slices.Backward(s.profile(c.Unit).reserves) {
 		s.report(c.Unit.Object, s.calls.call(p.name, "Unreserve", func() *Verdict { p.stage.Unreserve(ctx, c, t); return nil }))
 	}
-	s.cache.forget(c.Unit)
-	s.queue.happened(Event{Kind: UnitGone, Unit: c.Unit})
+	// Any objection counts as a failure, since the capacity that the unit gives up is itself a reason to try it again.
+	preempted := v.Plugin == preemption && c.quorum == nil
+	if !preempted {
+		s.queue.fail(e)
+	}
+	s.unassume(c.Unit)
 	if ctx.Err() != nil {
 		return v
 	}
 	s.log.Info("binding failed", zap.Stringer("unit", c.Unit.key), zap.String("target", t.Name), zap.String("plugin", v.Plugin), zap.String("reason", v.Reason))
 	if v.Code == Failed {
 		s.refuse(ctx, c.Unit, corev1.PodReasonSchedulerError, "binding to "+t.Name+": "+v.failure())
-		s.queue.retry(e)
+		s.queue.resume(e)
 		return v
 	}
 	s.refuse(ctx, c.Unit, corev1.PodReasonUnschedulable, v.Plugin+" refused "+t.Name+": "+v.Reason)
-	s.queue.park(e, []string{v.Plugin})
+	if preempted { // it only lacks capacity now
+		s.queue.resume(e)
+	} else {
+		s.queue.park(e, []string{v.Plugin})
+	}
 	return v
 }
 

@@ -246,6 +246,13 @@ func (c *cache) claimOf(key controller.Key) string {
 	return c.claims[key].target
 }
 
+// placement returns where a unit is bound or assumed, or the zero value.
+func (c *cache) placement(key controller.Key) placed {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.placed[key]
+}
+
 // setTarget takes a target's new offer and keeps the units on it. It returns what was known before, nil if nothing.
 func (c *cache) setTarget(t *Target) (old, now *Target) {
 	c.mu.Lock()
@@ -334,13 +341,13 @@ func (c *cache) namespace(name string) *namespace {
 	return n
 }
 
-// label notes the labels of a namespace.
-func (c *cache) label(name string, now labels.Set) {
+// label notes the labels of a namespace, and reports whether they have changed for one that was known.
+func (c *cache) label(name string, now labels.Set) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n, known := c.namespaces[name]
 	if known && maps.Equal(n.get(), now) {
-		return
+		return false
 	}
 	if known {
 		c.relabelled++
@@ -350,6 +357,7 @@ func (c *cache) label(name string, now labels.Set) {
 		c.namespaces[name] = n
 	}
 	n.labels.Store(&now)
+	return known
 }
 
 func (c *cache) forgetNamespace(name string) {
@@ -377,6 +385,11 @@ func (c *cache) unitsOf(g gang) (out []*Unit) {
 		}
 	}
 	return out
+}
+
+// boundOf returns the units of a gang that are reported as bound.
+func (c *cache) boundOf(g gang) []*Unit {
+	return slices.DeleteFunc(c.unitsOf(g), func(u *Unit) bool { return c.placement(u.key).assumed })
 }
 
 // add counts without keeping what is none.

@@ -44,10 +44,21 @@
 //
 // # The queue
 //
-// Units wait by priority, then by age. One that fits nowhere is parked with the plugins that rejected it, and comes
-// back when something changed that they say could help (see [Requeuer]), not before its back-off is over. A plugin that looks at other objects
-// says itself when they have changed (see [Informed]). After five minutes a unit is tried again in any case. Units that are alike to all plugins share the answer
-// that they fit nowhere for some seconds, or until something changes. One for which others leave does not back off: it is tried again when the last of them is gone.
+// Units wait by priority, then by age, and free capacity goes to the first one that fits. A unit that fits nowhere is parked with the plugins that
+// rejected it, and is tried again as soon as something changes that they say could help (see [Requeuer]). A plugin that looks at other objects
+// says itself when they have changed (see [Informed]). Before a unit takes a target, every earlier one that a change could have helped gets an
+// attempt. A later unit does go first if the earlier one does not fit: no capacity is kept free for a large unit.
+//
+// Parked units have the same shape if their [Grouping] is equal for all filters. After a change only the first of each shape is tried, and the
+// next only if that one was placed, so the cost of freed capacity grows with the number of shapes, not with the backlog. Priority is no part of a
+// shape, and gangs with the same rules and members have one shape. A unit is a shape of its own while a target is nominated for it, and when a
+// plugin that has no grouping for it has rejected it.
+//
+// Every five minutes all parked units are tried again. Until then, the reason in a unit's condition and event can be that of an earlier attempt;
+// Explain always has the present one.
+//
+// A unit backs off (Config.InitialBackoff) after an error, and after a rejection from Reserve on; later units are placed meanwhile. Attempts to
+// free capacity for a unit, by PostFilter or by eviction, back off too, but the unit is placed as soon as it fits.
 //
 // # Gangs
 //

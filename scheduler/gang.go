@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
@@ -25,7 +24,8 @@ type Ganger interface {
 	GangOf(u *Unit) string
 
 	// Gang returns the rules of the named gang, and is called each time they are needed. A non-nil Verdict keeps the
-	// gang's units pending; its reason, if any, is reported on them.
+	// gang's units pending; its reason, if any, is reported on them. An empty reason means that the rules have not been read
+	// yet: a scheduler that starts waits a few seconds for them, so that the gang keeps its place in the queue.
 	Gang(name string) (Gang, *Verdict)
 
 	// GangDecided is called with the outcome of an attempt to schedule a pending gang. The Verdict is nil if the units
@@ -85,13 +85,20 @@ type gangUnit struct {
 	d     Decision // where it fits, if it does
 	room  string   // where others leave for it
 	leave []*Unit  // who has to be told so
+
+	rejectedBy []string // in any domain
 }
 
 // scheduleGang decides a unit with all others of its gang that wait.
 func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 	rules, v := s.rules(u)
 	if v != nil {
-		s.gangWaits(ctx, u.gang, []*gangUnit{{e: e, u: u}}, nil, v)
+		s.gangWaits(ctx, []*gangUnit{{e: e, u: u}}, cohortKey{}, nil, v)
+		return
+	}
+	if rules.Min > 1 && s.queue.backsOff(u.gang) && len(s.cache.boundOf(u.gang)) < rules.Min {
+		// Another attempt would repeat the failure at once, or count on assumed members that are about to be taken back.
+		s.queue.joinBackoff(e)
 		return
 	}
 	on := s.cache.gang(u.gang)
@@ -102,28 +109,72 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 	}
 	members := []*gangUnit{{e: e, u: u}}
 	if need > 1 && s.queue.members(u.gang) >= need {
-		members = append(members, s.queue.gather(e)...)
+		members = s.queue.gather(e, u)
 	}
 	if len(members) < need {
-		s.gangWaits(ctx, u.gang, members, nil, tooFew(u.gang, rules, rules.Min-need+s.queue.members(u.gang)))
+		s.gangWaits(ctx, members, cohortKey{}, nil, tooFew(u.gang, rules, rules.Min-need+s.queue.members(u.gang)))
 		return
 	}
 	need = max(need, 1)
 	domains := s.domains(u.gang, rules.Topology, on)
 	for _, in := range domains {
 		if s.fitGang(members, need, in) {
-			s.bindGang(ctx, u.gang, members, need)
+			if s.gangHasTurn(ctx, members, in) {
+				s.bindGang(ctx, u.gang, members, need)
+			}
 			return
 		}
 	}
 	why := whyNoGang(members, u.gang, rules, need)
-	for _, in := range domains {
-		if s.makeRoomForGang(ctx, members, need, in) {
-			s.gangWaits(ctx, u.gang, members, s.evictForGang(members), why)
-			return
+	if s.queue.mayPreempt(members[0].e) && s.preemptForGang(ctx, members, need, domains) {
+		s.gangWaits(ctx, members, cohortKey{}, s.evictForGang(members), why)
+		return
+	}
+	var key cohortKey
+	if len(on) == 0 && need > 1 {
+		key = s.cohortOfGang(members, rules, need, gangRejecters(members))
+	}
+	s.gangWaits(ctx, members, key, nil, why)
+}
+
+// preemptForGang nominates the members in the first domain where preemption helps, and reports whether there is one.
+func (s *Scheduler) preemptForGang(ctx context.Context, members []*gangUnit, need int, domains []*domain) bool {
+	before := make([]string, len(members))
+	for i, m := range members {
+		before[i] = s.cache.claimOf(m.u.key)
+	}
+	found := slices.ContainsFunc(domains, func(in *domain) bool { return s.makeRoomForGang(ctx, members, need, in) })
+	for i, m := range members { // nominations that were only tried free nothing, and would wake the gang itself
+		if before[i] != "" && before[i] != s.cache.claimOf(m.u.key) {
+			s.queue.happened(Event{Kind: UnitGone, Unit: m.u})
 		}
 	}
-	s.gangWaits(ctx, u.gang, members, nil, why)
+	if found {
+		s.taken++
+	}
+	if found || len(s.profile(members[0].u).postFilters) > 0 {
+		s.queue.preempted(members[0].e)
+	}
+	return found
+}
+
+// noteRejecters remembers the plugins that objected in an attempt that has failed for the gang as a whole.
+func noteRejecters(members []*gangUnit) {
+	for _, m := range members {
+		if m.c != nil {
+			m.rejectedBy = append(m.rejectedBy, m.d.rejecters()...)
+		}
+	}
+}
+
+// gangRejecters returns the gang's own plugin and all that have objected to a member.
+func gangRejecters(members []*gangUnit) []string {
+	names := []string{members[0].u.gang.plugin}
+	for _, m := range members {
+		names = append(names, m.rejectedBy...)
+	}
+	slices.Sort(names)
+	return slices.Clone(slices.Compact(names))
 }
 
 // domain are the targets with a value of a label; nil: all.
@@ -183,6 +234,7 @@ func (s *Scheduler) fitGang(members []*gangUnit, need int, in *domain) bool {
 		}
 	}
 	if fit < need {
+		noteRejecters(members)
 		s.forgetGang(members)
 	}
 	return fit >= need
@@ -210,7 +262,8 @@ func (s *Scheduler) makeRoomForGang(ctx context.Context, members []*gangUnit, ne
 				m.room = s.cache.claimOf(m.u.key) // others are leaving for it already
 			}
 			m.leave = n.Options[n.Target].Units
-			s.claim(m.u, m.room)
+			m.rejectedBy = n.addRejecters(append(m.rejectedBy, m.d.rejecters()...))
+			s.cache.nominate(m.u, m.room)
 		}
 		if m.room != "" {
 			fit++
@@ -223,7 +276,7 @@ func (s *Scheduler) makeRoomForGang(ctx context.Context, members []*gangUnit, ne
 		if fit < need {
 			m.room, m.leave = "", nil
 		}
-		s.claim(m.u, m.room)
+		s.cache.nominate(m.u, m.room)
 	}
 	return fit >= need
 }
@@ -321,18 +374,12 @@ func (s *Scheduler) whyAlone(u *Unit) string {
 }
 
 // gangWaits puts members aside, after others have been evicted for them if that is to be done.
-func (s *Scheduler) gangWaits(ctx context.Context, g gang, members []*gangUnit, evict func(context.Context) error, why *Verdict) {
-	reason, rejecters, tried := corev1.PodReasonUnschedulable, map[string]bool{g.plugin: true}, why.Code == Failed
+// With a zero key, each member is parked on its own.
+func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key cohortKey, evict func(context.Context) error, why *Verdict) {
+	g, reason, rejectedBy := members[0].u.gang, corev1.PodReasonUnschedulable, gangRejecters(members)
+	tried := why.Code == Failed || slices.ContainsFunc(members, func(m *gangUnit) bool { return m.c != nil })
 	if why.Code == Failed {
 		reason = corev1.PodReasonSchedulerError
-	}
-	for _, m := range members {
-		if m.c != nil {
-			tried = true
-			for _, name := range m.d.rejecters() {
-				rejecters[name] = true
-			}
-		}
 	}
 	for _, m := range members {
 		if !s.queue.explain(m.e, why.Reason, tried) { // it left meanwhile, and nobody will tell again
@@ -351,10 +398,13 @@ func (s *Scheduler) gangWaits(ctx context.Context, g gang, members []*gangUnit, 
 	s.tellDecided(ctx, g, members[0].u, why)
 	aside := func(err error) {
 		for _, m := range members {
-			if err != nil || why.Code == Failed {
+			switch {
+			case err != nil || why.Code == Failed:
 				s.queue.retry(m.e)
-			} else {
-				s.queue.park(m.e, slices.Sorted(maps.Keys(rejecters)))
+			case key.gangs:
+				s.queue.parkIn(key, m.e, rejectedBy)
+			default:
+				s.queue.park(m.e, rejectedBy)
 			}
 		}
 	}
@@ -396,47 +446,4 @@ func (s *Scheduler) tellDecided(ctx context.Context, g gang, member *Unit, v *Ve
 	s.binding.Go(func() {
 		s.report(member.Object, s.calls.call(g.plugin, "GangDecided", func() *Verdict { s.ganger(member).GangDecided(ctx, g.name, v); return nil }))
 	})
-}
-
-// quorum lets the members of a gang be bound once enough of them can be: what comes before, such as a volume that is made, may fail for some.
-type quorum struct {
-	gang gang
-	need int
-	all  chan struct{} // closed when everybody has said whether they can be bound
-
-	mu              sync.Mutex
-	expected, ready int
-}
-
-// say notes whether a member can be bound.
-func (q *quorum) say(ready bool) {
-	if q == nil {
-		return // no gang
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if ready {
-		q.ready++
-	}
-	if q.expected--; q.expected == 0 {
-		close(q.all)
-	}
-}
-
-// meet waits for the others. It is for members that can be bound, and says what keeps them from it.
-func (q *quorum) meet(ctx context.Context) *Verdict {
-	if q == nil {
-		return nil
-	}
-	select {
-	case <-q.all:
-	case <-ctx.Done():
-		return Fail(ctx.Err())
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.ready < q.need {
-		return Reject("%s needs %d more at once, and %d could be bound", q.gang.name, q.need, q.ready).by(q.gang.plugin)
-	}
-	return nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// idleAttempts is after how many attempts Idle no longer waits for the backoff of a unit.
+	// idleAttempts is after how many failures Idle no longer waits for the backoff of a unit.
 	idleAttempts = 3
 	// idleBinding is how long Idle waits for a binding, which may be waiting for a permit or a volume.
 	idleBinding = time.Second
@@ -42,9 +42,9 @@ func (s *Scheduler) othersIdle(ctx context.Context) error {
 func (q *queue) idle(ctx context.Context) error {
 	for {
 		q.mu.Lock()
-		busy, until := q.busy || len(q.ready) > 0, time.Now().Add(time.Minute)
+		busy, until := q.busy || len(q.ready)+len(q.woken) > 0, time.Now().Add(time.Minute)
 		for _, e := range q.entries {
-			if e.state == backingOff && e.attempts <= idleAttempts && time.Until(e.until) < 10*time.Second {
+			if e.state == backingOff && e.failures <= idleAttempts && time.Until(e.until) < 10*time.Second {
 				busy, until = true, e.until.Add(time.Millisecond)
 			}
 		}

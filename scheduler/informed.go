@@ -39,7 +39,7 @@ func (s *Scheduler) inform(plugins []Plugin) error {
 			}
 		}
 		v := s.calls.call(p.Name(), "Inform", func() *Verdict {
-			i.Inform(s.others, func() { s.queue.happened(Event{Kind: OtherChanged, by: p.Name()}) })
+			i.Inform(s.others, func() { s.otherChanged(p.Name()) })
 			return nil
 		})
 		if v != nil {
@@ -66,7 +66,18 @@ func (s *Scheduler) namespaceChanged(old, now *corev1.Namespace) {
 		s.cache.forgetNamespace(old.Name)
 		return
 	}
-	s.cache.label(now.Name, now.Labels)
+	s.changes.Lock()
+	defer s.changes.Unlock()
+	if s.cache.label(now.Name, now.Labels) {
+		s.queue.releaseAll()
+	}
+}
+
+// otherChanged handles a change that an Informed plugin has reported.
+func (s *Scheduler) otherChanged(plugin string) {
+	s.queue.rulesChanged(plugin, s.rules)
+	s.queue.happened(Event{Kind: OtherChanged, by: plugin})
+	s.queue.signal() // for awaitGangRules
 }
 
 // runOthers keeps that up to date until ctx ends.

@@ -46,6 +46,16 @@ func (n *Nomination) String() string {
 	return fmt.Sprintf("preemption: 0/%d nodes are available: %s.", len(n.Rejected), reasons(countObjections(n.Rejected)))
 }
 
+// addRejecters adds the plugins that would reject the unit even after a preemption.
+func (n *Nomination) addRejecters(names []string) []string {
+	for _, v := range n.Rejected {
+		if v != nil && v.Plugin != "" && !slices.Contains(names, v.Plugin) {
+			names = append(names, v.Plugin)
+		}
+	}
+	return names
+}
+
 // findRoom has room made for a unit that fits nowhere: by a PostFilter stage, or else by the units that a Preemptor names.
 func (s *Scheduler) findRoom(ctx context.Context, c *Cycle, d *Decision) *Nomination {
 	var failed *Verdict
@@ -132,12 +142,15 @@ func (s *Scheduler) evictAll(ctx context.Context, u *Unit, victims []*Unit, targ
 	})
 }
 
+// preemption stands for the plugin in the verdict on a unit that is preempted while it waits for a permit.
+const preemption = "preemption"
+
 // evict takes a victim away from its target. One that still waits for a permit is only sent back.
 func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) error {
 	if victim.Object.GetDeletionTimestamp() != nil {
 		return nil
 	}
-	if !s.permits.reject(victim.key, Reject("a more important one takes its place").by("preemption")) {
+	if !s.permits.reject(victim.key, Reject("a more important one takes its place").by(preemption)) {
 		v := s.calls.call(workload, "Evict", func() *Verdict {
 			if err := s.cfg.Workload.Evict(ctx, s.client, victim.Object, s.cfg.Name+" makes room for a unit of higher priority"); err != nil {
 				return Fail(err)

@@ -38,7 +38,7 @@ func TestQueueOrdersByPriorityThenAge(t *testing.T) {
 	})
 }
 
-func TestParkedUnitWaitsForAnEventAndItsBackoff(t *testing.T) {
+func TestParkedUnitWaitsForAnEventAndBacksOffOnlyAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		helps := false
 		q := newQueue(time.Second, 10*time.Second, func([]string, *Unit, Event) bool { return helps })
@@ -55,14 +55,24 @@ func TestParkedUnitWaitsForAnEventAndItsBackoff(t *testing.T) {
 		helps = true
 		q.happened(Event{Kind: TargetChanged})
 		e, _, err = q.pop(t.Context())
-		require.NoError(t, err, "its back-off was long over")
+		require.NoError(t, err)
 
 		start := time.Now()
 		q.park(e, []string{"Fit"})
 		q.happened(Event{Kind: TargetChanged})
 		_, _, err = q.pop(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, 2*time.Second, time.Since(start), "the second attempt backs off twice as long")
+		require.Zero(t, time.Since(start), "a lack of capacity is no failure")
+
+		for _, want := range []time.Duration{time.Second, 2 * time.Second} {
+			start = time.Now()
+			q.fail(e)
+			q.park(e, []string{"Permit"})
+			q.happened(Event{Kind: TargetChanged})
+			_, _, err = q.pop(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, want, time.Since(start), "the second failure backs off twice as long")
+		}
 	})
 }
 

@@ -3,7 +3,6 @@ package scheduler
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,8 +13,6 @@ import (
 	"go.uber.org/zap"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -37,8 +34,9 @@ type Config struct {
 	// Profiles are more ways to place units on the same targets, by the schedulerName of units that want them.
 	Profiles map[string]Profile
 
-	// InitialBackoff and MaxBackoff bound how long a unit waits after an attempt; it doubles each time. 0 means 1 s
-	// and 10 s.
+	// InitialBackoff and MaxBackoff bound how long a unit waits after an error or a rejection from Reserve on, and between two
+	// attempts to free capacity for it. The wait doubles each time. A unit that only lacks capacity does not back off.
+	// 0 means 1 s and 10 s.
 	InitialBackoff, MaxBackoff time.Duration
 
 	// Logger is where decisions are reported at debug level and failures above; nil means nowhere.
@@ -74,6 +72,11 @@ type Scheduler struct {
 	tracer   trace.Tracer // may be nil
 	calls    onPanic
 	wording  *strings.Replacer
+
+	// changes is held while a change is applied to both the cache and the queue.
+	changes  sync.Mutex
+	taken    uint64      // counts assumptions and nominations; only the loop uses it
+	outdated atomic.Bool // cached rejections may not hold, because a plugin has reported a change
 
 	answered []corev1.ResourceName // by Answerers
 
@@ -196,6 +199,7 @@ func (s *Scheduler) loop(ctx context.Context) {
 	if s.Ready(ctx) != nil {
 		return
 	}
+	s.awaitGangRules(ctx)
 	for {
 		e, u, err := s.next(ctx)
 		if err != nil {
@@ -235,6 +239,16 @@ func (s *Scheduler) schedule(ctx context.Context, e *entry, u *Unit) {
 
 func (s *Scheduler) scheduleAlone(ctx context.Context, e *entry, u *Unit) {
 	c, d := s.decide(u)
+	if d.Target != nil && s.outranked(e) {
+		ok := !s.yield(ctx, e, gang{})
+		if ok {
+			c, d, ok = s.confirm(u, nil, d.Target.Name)
+		}
+		if !ok {
+			s.queue.putBack(e)
+			return
+		}
+	}
 	s.carryOut(ctx, e, c, d)
 }
 
@@ -248,8 +262,14 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 		s.log.Warn("scheduling failed", zap.Stringer("unit", u.key), zap.String("plugin", d.Failed.Plugin), zap.String("reason", d.Failed.Reason))
 		s.refuse(ctx, u, corev1.PodReasonSchedulerError, d.Failed.failure())
 		s.queue.retry(e)
+	case d.Target == nil && !s.queue.mayPreempt(e):
+		a.end(&Verdict{Reason: d.Sentence(len(c.Snapshot.Targets))})
+		s.queue.parkIn(s.cohortOf(e, c, d.rejecters()), e, d.rejecters())
 	case d.Target == nil:
 		n := s.findRoom(ctx, c, &d)
+		if n.Target != "" || len(s.profile(u).postFilters) > 0 {
+			s.queue.preempted(e)
+		}
 		s.log.Debug("no target fits", zap.Stringer("unit", u.key), zap.Strings("rejected by", d.rejecters()), zap.String("room is made on", n.Target))
 		if n.Refused == "" {
 			s.claim(u, n.Target)
@@ -258,9 +278,11 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 		s.refuse(ctx, u, corev1.PodReasonUnschedulable, why)
 		a.end(&Verdict{Reason: why})
 		if n.Target == "" {
-			s.queue.park(e, d.rejecters())
+			rejectedBy := n.addRejecters(d.rejecters())
+			s.queue.parkIn(s.cohortOf(e, c, rejectedBy), e, rejectedBy)
 			return
 		}
+		s.taken++
 		if !s.queue.holds(e) { // it left during its cycle, and nobody will tell again
 			s.claim(u, "")
 			return
@@ -271,17 +293,41 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 		s.log.Debug("chose a target", zap.Stringer("unit", u.key), zap.String("target", d.Target.Name), zap.Any("scores", d.Scores))
 		s.cache.place(u, d.Target.Name, true)
 		if !s.queue.holds(e) {
-			s.cache.forget(u)
+			s.unassume(u)
 			c.quorum.say(false)
 			a.end(&Verdict{Reason: "it was deleted or bound during the attempt"})
 			return
 		}
+		s.assumed(u, d.Target.Name)
 		s.binding.Go(func() { a.end(s.bind(ctx, e, c, d.Target)) })
 	}
 }
 
+// assumed wakes the units that an assumption could help. They must not wait for the report of the binding, since later units would not.
+func (s *Scheduler) assumed(u *Unit, target string) {
+	s.taken++
+	if kept := s.cache.claimOf(u.key); kept != "" && kept != target {
+		s.queue.happened(Event{Kind: UnitGone, Unit: u})
+	}
+	s.queue.happened(Event{Kind: unitAssumed, Unit: u})
+}
+
+// unassume takes back an assumption, and offers the capacity to the waiting units.
+func (s *Scheduler) unassume(u *Unit) {
+	s.changes.Lock()
+	defer s.changes.Unlock()
+	s.cache.forget(u)
+	s.queue.happened(Event{Kind: UnitGone, Unit: u})
+}
+
 // decide looks at groups of targets if it can, and at each of them if it has to or when none fits.
 func (s *Scheduler) decide(u *Unit) (*Cycle, Decision) {
+	if s.outdated.Swap(false) {
+		for _, p := range s.profiles {
+			clear(p.groups.refusals)
+			clear(p.groups.memos)
+		}
+	}
 	p := s.profile(u)
 	if c, whole := p.groups.cycle(u, s.cache, s.calls); c != nil {
 		if d := p.decide(c); d.Target != nil || d.Failed != nil {
@@ -312,137 +358,4 @@ func (s *Scheduler) cycle(u *Unit) *Cycle {
 	c := NewCycle(u, s.cache.take())
 	c.Nominated, c.calls = s.cache.claimOf(u.key), s.calls
 	return c
-}
-
-// mine says whether a unit waits for this scheduler.
-func (s *Scheduler) mine(u *Unit) bool {
-	name := u.Pod.Spec.SchedulerName
-	return (s.profiles[name] != nil || name == "") && u.target() == "" && u.Object.GetDeletionTimestamp() == nil &&
-		!u.finished() && len(u.Pod.Spec.SchedulingGates) == 0
-}
-
-// unitChanged sorts a unit's new state: on a target, in the queue, or out of sight.
-func (s *Scheduler) unitChanged(old, obj kind.Instance) {
-	if obj == nil {
-		s.ended.forget(controller.KeyOf(old))
-		s.unitGone(controller.KeyOf(old))
-		return
-	}
-	u, v := s.unit(obj)
-	if v != nil { // what it took up, it still does
-		s.queue.remove(controller.KeyOf(obj))
-		s.recorder.Event(obj, corev1.EventTypeWarning, "FailedScheduling", "%s", v.failure())
-		return
-	}
-	s.noteEnded(u)
-	switch {
-	case u.finished():
-		s.unitGone(u.key)
-	case u.target() != "":
-		s.queue.remove(u.key)
-		s.permits.drop(u.key)
-		was := s.cache.place(u, u.target(), false)
-		if kept := s.cache.nominate(u, ""); kept != "" && kept != u.target() {
-			s.queue.happened(Event{Kind: UnitGone, Unit: u}) // what was kept for it elsewhere is free
-		}
-		s.queue.happened(Event{Kind: UnitChanged, Unit: u, Was: was})
-	case s.mine(u):
-		if left := s.cache.unplace(u.key); left != nil {
-			s.queue.happened(Event{Kind: UnitGone, Unit: left})
-		}
-		s.claim(u, s.claimed(old, u))
-		s.queue.put(u, old == nil || differs(s.cfg.Workload.Units, old, obj))
-	default:
-		s.queue.remove(u.key)
-		s.claim(u, "")
-	}
-}
-
-// claimed is where room is kept for a waiting unit: where its object says so anew, as after a restart or from somebody else's
-// hand, or else where this scheduler has it, whose own word may not have arrived yet.
-func (s *Scheduler) claimed(old kind.Instance, u *Unit) string {
-	now, before := u.Pod.Status.NominatedNodeName, ""
-	if old != nil {
-		s.calls.call(workload, "Pod", func() *Verdict { before = s.cfg.Workload.Pod(old).Status.NominatedNodeName; return nil })
-	}
-	if now != before {
-		return now
-	}
-	return s.cache.claimOf(u.key)
-}
-
-func (s *Scheduler) unitGone(key controller.Key) {
-	s.queue.remove(key)
-	s.permits.drop(key)
-	if gone := s.cache.remove(key); gone != nil {
-		s.queue.happened(Event{Kind: UnitGone, Unit: gone})
-	}
-}
-
-// differs says whether a decision could depend on what has changed of a unit or target. Stages may look at anything, so that only what agents and
-// the scheduler itself write all the time is left out.
-func differs(k *kind.Kind, a, b kind.Instance) bool {
-	return !equality.Semantic.DeepEqual(essence(k, a), essence(k, b))
-}
-
-func essence(k *kind.Kind, obj kind.Instance) kind.Instance {
-	obj = k.Copy(obj)
-	obj.SetResourceVersion("")
-	obj.SetManagedFields(nil)
-	switch o := obj.(type) {
-	case *corev1.Pod:
-		o.Status = corev1.PodStatus{ResourceClaimStatuses: o.Status.ResourceClaimStatuses} // what its claims are called
-	case *corev1.Node:
-		for i := range o.Status.Conditions {
-			o.Status.Conditions[i].LastHeartbeatTime = metav1.Time{}
-		}
-		o.Status.Images, o.Status.VolumesInUse, o.Status.VolumesAttached = nil, nil, nil
-	}
-	return obj
-}
-
-func (s *Scheduler) targetChanged(old, obj kind.Instance) {
-	if obj == nil {
-		s.targetGone(old.GetName())
-		return
-	}
-	t, v := s.target(obj)
-	if v != nil {
-		s.report(obj, v)
-		s.targetGone(obj.GetName())
-		return
-	}
-	known, now := s.cache.setTarget(t)
-	switch {
-	case known == nil:
-		s.queue.happened(Event{Kind: TargetAdded, New: now})
-	case differs(s.cfg.Workload.Targets, known.Object, obj):
-		s.queue.happened(Event{Kind: TargetChanged, Old: known, New: now})
-	}
-}
-
-func (s *Scheduler) targetGone(name string) {
-	s.cache.removeTarget(name)
-	s.displace(name, func(*Unit) bool { return true })
-}
-
-// couldHelp asks the plugins that rejected a unit whether an event changes their minds.
-func (s *Scheduler) couldHelp(rejectedBy []string, u *Unit, e Event) bool {
-	if e.Kind == OtherChanged {
-		return slices.Contains(rejectedBy, e.by)
-	}
-	if len(rejectedBy) == 0 {
-		return e.Kind == TargetAdded // there was no target to ask about
-	}
-	for _, name := range rejectedBy {
-		r, ok := s.profile(u).plugin(name).(Requeuer)
-		helps := true // also when it panics
-		if ok {
-			s.calls.call(name, "Requeue", func() *Verdict { helps = r.Requeue(u, e); return nil })
-		}
-		if helps {
-			return true
-		}
-	}
-	return false
 }

@@ -29,6 +29,7 @@ type FilterAll interface {
 
 // PostFilter runs when no target fits. It may make room by itself (start a machine, say) and nominate a target, which is kept for
 // the unit: until it is placed, or nobody leaves there any more and the stage, asked again, does not nominate it again. When none does, Preemptors are asked.
+// The stage is called for each new unit and at the periodic retry. After an event it is called only for the first waiting unit of a shape.
 type PostFilter interface {
 	PostFilter(ctx context.Context, c *Cycle, rejected map[string]*Verdict) (nominated string, v *Verdict)
 }
@@ -100,7 +101,7 @@ type PostBind interface {
 type Answerer interface{ Answers() []corev1.ResourceName }
 
 // Requeuer says which changes could make a unit fit that the plugin rejected. A plugin that is none is asked again
-// after any change.
+// after any change. Of the waiting units that have the same [Grouping], only the first is asked about.
 type Requeuer interface {
 	Requeue(u *Unit, e Event) bool
 }
@@ -159,7 +160,7 @@ type Event struct {
 	Kind EventKind
 	Old  *Target // TargetChanged
 	New  *Target // TargetAdded, TargetChanged
-	Unit *Unit   // UnitGone: the one that left; UnitChanged: the one that was bound or changed
+	Unit *Unit   // UnitGone: the one that left; UnitChanged: the one that was assumed, bound or changed
 	Was  *Unit   // UnitChanged: the bound unit before it changed; nil if it was bound just now
 
 	by string // OtherChanged: the plugin that saw it, the only one to be asked
@@ -176,6 +177,9 @@ const (
 	UnitChanged // a unit was bound, or a bound one changed
 
 	OtherChanged // something that an Informed plugin looks at; Requeuers are not asked
+
+	unitAssumed   // Requeuers see it as UnitChanged, and only for units with affinity or spread constraints
+	targetRemoved // Requeuers are not asked
 )
 
 // MaxScore is the best score a plugin gives.

@@ -164,7 +164,12 @@ func (p *podGroups[T]) follow(m *controller.Manager, t kind.Type[T], changed fun
 	wanted := make(chan struct{})
 	p.want = sync.OnceFunc(func() { close(wanted) })
 	p.informer = controller.NewInformer(m.Client(), t, controller.InformerConfig{Logger: m.Logger()})
-	p.informer.OnChange(func(_, _ T) { changed() })
+	p.informer.OnChange(func(old, now T) {
+		var none T
+		if any(old) == any(none) || any(now) == any(none) || !sameSpec(old, now) {
+			changed()
+		}
+	})
 	m.Add(controller.RunnableFunc(func(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
@@ -193,6 +198,11 @@ func (p *podGroups[T]) follow(m *controller.Manager, t kind.Type[T], changed fun
 		})
 		return p.informer.Run(ctx)
 	}))
+}
+
+// sameSpec reports whether an update left a group's rules alone. Its status changes whenever a gang is decided.
+func sameSpec(old, now kind.Instance) bool {
+	return old.GetUID() == now.GetUID() && old.GetGeneration() == now.GetGeneration() && now.GetGeneration() != 0
 }
 
 // known says whether it is certain which groups exist.

@@ -17,6 +17,17 @@ type PodAffinity struct{ podsOnly }
 // Name implements scheduler.Plugin.
 func (PodAffinity) Name() string { return "InterPodAffinity" }
 
+// Requeue implements scheduler.Requeuer. A pod that is placed helps only those that have affinity to it.
+func (PodAffinity) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
+	switch {
+	case e.Kind != scheduler.UnitChanged:
+		return true
+	case e.Was != nil:
+		return !e.Was.Alike(e.Unit)
+	}
+	return slices.ContainsFunc(u.Preferences, func(t scheduler.WeightedTerm) bool { return t.MatchesUnit(e.Unit) })
+}
+
 // Weight implements scheduler.Weigher.
 func (PodAffinity) Weight() int64 { return 2 }
 

@@ -81,7 +81,12 @@ func (Resources) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
 	case scheduler.UnitChanged:
 		return e.Was != nil && shrank(&u.Requests, &e.Was.Requests, &e.Unit.Requests)
 	case scheduler.TargetAdded, scheduler.TargetChanged:
-		return Resources{}.Filter(scheduler.NewCycle(u, nil), e.New) == nil
+		v := Resources{}.Filter(scheduler.NewCycle(u, nil), e.New)
+		if v == nil || v.Code == scheduler.Unresolvable {
+			return v == nil
+		}
+		// The target is large enough, so preemption may help if it is new or has grown.
+		return e.Old == nil || shrank(&u.Requests, &e.New.Allocatable, &e.Old.Allocatable) || e.Old.Allocatable.Pods < e.New.Allocatable.Pods
 	}
 	return false
 }

@@ -17,6 +17,14 @@ type Spread struct{}
 // Name implements scheduler.Plugin.
 func (Spread) Name() string { return "PodTopologySpread" }
 
+// Requeue implements scheduler.Requeuer. Only pods of the same namespace count toward a constraint.
+func (Spread) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
+	if e.Unit == nil {
+		return true
+	}
+	return e.Unit.Pod.Namespace == u.Pod.Namespace && (e.Was == nil || !e.Was.Alike(e.Unit))
+}
+
 // Weight implements scheduler.Weigher.
 func (Spread) Weight() int64 { return 2 }
 

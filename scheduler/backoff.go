@@ -1,0 +1,134 @@
+package scheduler
+
+import (
+	"maps"
+	"time"
+
+	"github.com/keelson-dev/keelson/controller"
+)
+
+// retry tries a unit again after a failure, when its back-off is over.
+func (q *queue) retry(e *entry) {
+	q.fail(e)
+	q.resume(e)
+}
+
+// fail starts the back-off of a unit that is being decided, and of its gang.
+func (q *queue) fail(e *entry) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.entries[e.unit.key] != e {
+		return
+	}
+	e.failures++
+	e.until = time.Now().Add(q.backoff(e.failures))
+	if g := e.unit.gang; g != (gang{}) && e.until.After(q.gangUntil[g]) {
+		q.gangUntil[g] = e.until
+	}
+}
+
+// resume queues a unit that was being decided, after its back-off if it has one.
+func (q *queue) resume(e *entry) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.entries[e.unit.key] == e {
+		q.release(e, &q.woken)
+	}
+}
+
+func (q *queue) backoff(attempts int) time.Duration {
+	d := q.initial
+	for range attempts - 1 {
+		if d *= 2; d >= q.longest {
+			return q.longest
+		}
+	}
+	return d
+}
+
+// release takes an entry from where it is and pushes it, after its back-off if it has one.
+func (q *queue) release(e *entry, to *entryHeap) {
+	q.detach(e)
+	if time.Until(e.until) <= 0 {
+		q.push(e, to)
+		return
+	}
+	e.state = backingOff
+	q.releaseAt(e, e.until)
+}
+
+// releaseAt sets the entry's timer, which detach stops.
+func (q *queue) releaseAt(e *entry, at time.Time) {
+	if q.closed {
+		return
+	}
+	var timer *time.Timer
+	timer = time.AfterFunc(time.Until(at), func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if e.timer != timer {
+			return
+		}
+		if e.cohort != nil { // its members waited for e's preemption too
+			q.wakeCohort(e.cohort)
+		}
+		q.release(e, &q.ready)
+	})
+	e.timer = timer
+}
+
+// mayPreempt reports whether the back-off after the unit's last attempt to free capacity is over. If not, park sets a timer for
+// its end. Without that back-off, each event would repeat an eviction whose effect the scheduler has yet to see.
+func (q *queue) mayPreempt(e *entry) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e.postponed = time.Until(e.preemptAfter) > 0
+	return !e.postponed
+}
+
+// preempted starts that back-off.
+func (q *queue) preempted(e *entry) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e.preemptions++
+	e.preemptAfter = time.Now().Add(q.backoff(e.preemptions))
+}
+
+// await notes who leaves for a unit: when the last of them is gone, it is tried again at once, however often it was before.
+func (q *queue) await(e *entry, leaving []*Unit) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.awaitNobody(e)
+	if q.entries[e.unit.key] != e {
+		return
+	}
+	for _, u := range leaving {
+		if other := q.awaited[u.key]; other != nil {
+			other.awaits-- // it has lost the room, and was told
+		}
+		q.awaited[u.key] = e
+		e.awaits++
+	}
+}
+
+func (q *queue) awaitNobody(e *entry) {
+	if e.awaits > 0 {
+		maps.DeleteFunc(q.awaited, func(_ controller.Key, other *entry) bool { return other == e })
+		e.awaits = 0
+	}
+}
+
+// left notes that a unit is gone.
+func (q *queue) left(key controller.Key) {
+	e := q.awaited[key]
+	if e == nil {
+		return
+	}
+	delete(q.awaited, key)
+	if e.awaits--; e.awaits > 0 {
+		return
+	}
+	e.failures, e.until = 0, time.Time{}
+	e.preemptions, e.preemptAfter = 0, time.Time{}
+	q.reconsider(e)
+}

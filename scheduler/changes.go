@@ -1,0 +1,181 @@
+package scheduler
+
+import (
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+)
+
+// mine says whether a unit waits for this scheduler.
+func (s *Scheduler) mine(u *Unit) bool {
+	name := u.Pod.Spec.SchedulerName
+	return (s.profiles[name] != nil || name == "") && u.target() == "" && u.Object.GetDeletionTimestamp() == nil &&
+		!u.finished() && len(u.Pod.Spec.SchedulingGates) == 0
+}
+
+// unitChanged sorts a unit's new state: on a target, in the queue, or out of sight.
+func (s *Scheduler) unitChanged(old, obj kind.Instance) {
+	if obj == nil {
+		s.ended.forget(controller.KeyOf(old))
+		s.unitGone(controller.KeyOf(old))
+		return
+	}
+	u, v := s.unit(obj)
+	if v != nil { // what it took up, it still does
+		s.queue.remove(controller.KeyOf(obj))
+		s.recorder.Event(obj, corev1.EventTypeWarning, "FailedScheduling", "%s", v.failure())
+		return
+	}
+	s.noteEnded(u)
+	switch {
+	case u.finished():
+		s.unitGone(u.key)
+	case u.target() != "":
+		s.changes.Lock()
+		defer s.changes.Unlock()
+		s.queue.remove(u.key)
+		s.permits.drop(u.key)
+		before := s.cache.placement(u.key)
+		was := s.cache.place(u, u.target(), false)
+		if before.unit != nil && before.target != u.target() {
+			s.queue.happened(Event{Kind: UnitGone, Unit: before.unit})
+		}
+		if kept := s.cache.nominate(u, ""); kept != "" && kept != u.target() {
+			s.queue.happened(Event{Kind: UnitGone, Unit: u}) // what was kept for it elsewhere is free
+		}
+		s.queue.happened(Event{Kind: UnitChanged, Unit: u, Was: was})
+	case s.mine(u):
+		changed := old == nil || differs(s.cfg.Workload.Units, old, obj)
+		s.changes.Lock()
+		defer s.changes.Unlock()
+		if left := s.cache.unplace(u.key); left != nil {
+			s.queue.happened(Event{Kind: UnitGone, Unit: left})
+		}
+		s.claim(u, s.claimed(old, u))
+		s.queue.put(u, changed)
+	default:
+		s.changes.Lock()
+		defer s.changes.Unlock()
+		s.queue.remove(u.key)
+		s.claim(u, "")
+	}
+}
+
+// claimed is where room is kept for a waiting unit: where its object says so anew, as after a restart or from somebody else's
+// hand, or else where this scheduler has it, whose own word may not have arrived yet.
+func (s *Scheduler) claimed(old kind.Instance, u *Unit) string {
+	now, before := u.Pod.Status.NominatedNodeName, ""
+	if old != nil {
+		s.calls.call(workload, "Pod", func() *Verdict { before = s.cfg.Workload.Pod(old).Status.NominatedNodeName; return nil })
+	}
+	if now != before {
+		return now
+	}
+	return s.cache.claimOf(u.key)
+}
+
+func (s *Scheduler) unitGone(key controller.Key) {
+	s.changes.Lock()
+	defer s.changes.Unlock()
+	s.queue.remove(key)
+	s.permits.drop(key)
+	if gone := s.cache.remove(key); gone != nil {
+		s.queue.happened(Event{Kind: UnitGone, Unit: gone})
+	}
+}
+
+// differs says whether a decision could depend on what has changed of a unit or target. Stages may look at anything, so that only what agents and
+// the scheduler itself write all the time is left out.
+func differs(k *kind.Kind, a, b kind.Instance) bool {
+	return !equality.Semantic.DeepEqual(essence(k, a), essence(k, b))
+}
+
+func essence(k *kind.Kind, obj kind.Instance) kind.Instance {
+	obj = k.Copy(obj)
+	obj.SetResourceVersion("")
+	obj.SetManagedFields(nil)
+	switch o := obj.(type) {
+	case *corev1.Pod:
+		o.Status = corev1.PodStatus{ResourceClaimStatuses: o.Status.ResourceClaimStatuses} // what its claims are called
+	case *corev1.Node:
+		for i := range o.Status.Conditions {
+			o.Status.Conditions[i].LastHeartbeatTime = metav1.Time{}
+		}
+		o.Status.Images, o.Status.VolumesInUse, o.Status.VolumesAttached = nil, nil, nil
+	}
+	return obj
+}
+
+func (s *Scheduler) targetChanged(old, obj kind.Instance) {
+	if obj == nil {
+		s.targetGone(old.GetName())
+		return
+	}
+	t, v := s.target(obj)
+	if v != nil {
+		s.report(obj, v)
+		s.targetGone(obj.GetName())
+		return
+	}
+	s.changes.Lock()
+	defer s.changes.Unlock()
+	known, now := s.cache.setTarget(t)
+	switch {
+	case known == nil:
+		s.queue.happened(Event{Kind: TargetAdded, New: now})
+	case differs(s.cfg.Workload.Targets, known.Object, obj):
+		s.queue.happened(Event{Kind: TargetChanged, Old: known, New: now})
+	}
+}
+
+func (s *Scheduler) targetGone(name string) {
+	s.changes.Lock()
+	defer s.changes.Unlock()
+	s.cache.removeTarget(name)
+	s.queue.happened(Event{Kind: targetRemoved})
+	s.displace(name, func(*Unit) bool { return true })
+}
+
+// couldHelp asks the plugins that rejected a unit whether an event changes their minds.
+func (s *Scheduler) couldHelp(rejectedBy []string, u *Unit, e Event) bool {
+	spec := &u.Pod.Spec
+	switch e.Kind {
+	case OtherChanged:
+		helps := slices.Contains(rejectedBy, e.by)
+		if helps {
+			s.outdated.Store(true)
+		}
+		return helps
+	case targetRemoved: // it may have been the emptiest domain
+		return len(spec.TopologySpreadConstraints) > 0
+	case unitAssumed:
+		if len(spec.TopologySpreadConstraints) == 0 && (spec.Affinity == nil || spec.Affinity.PodAffinity == nil) {
+			return false
+		}
+		e.Kind = UnitChanged
+	case TargetAdded, TargetChanged: // a gang may have lacked a target in its topology, which no filter reports
+		if slices.Contains(rejectedBy, u.gang.plugin) && (e.Old == nil || !maps.Equal(e.Old.Node.Labels, e.New.Node.Labels)) {
+			return true
+		}
+	}
+	if len(rejectedBy) == 0 {
+		return e.Kind == TargetAdded // there was no target to ask about
+	}
+	for _, name := range rejectedBy {
+		r, ok := s.profile(u).plugin(name).(Requeuer)
+		helps := true // also when it panics
+		if ok {
+			s.calls.call(name, "Requeue", func() *Verdict { helps = r.Requeue(u, e); return nil })
+		}
+		if helps {
+			return true
+		}
+	}
+	return false
+}

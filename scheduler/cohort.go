@@ -1,0 +1,263 @@
+package scheduler
+
+import (
+	"container/heap"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/controller"
+)
+
+// cohort holds parked units of one shape: if one of them fits nowhere, neither does any other of the same or a lower priority.
+//
+// An event that could help wakes only the first member, which becomes the leader. When the leader is taken to be decided, the
+// next member replaces it, until one is rejected and returns to the cohort. So an event costs one attempt for each cohort, and
+// one for each unit that is placed.
+type cohort struct {
+	key        cohortKey
+	members    entryHeap
+	leader     *entry // is ready or woken, and comes before all members; nil if nothing has happened that could help
+	rejectedBy []string
+}
+
+// cohortKey identifies a cohort. It has either a shape or a single entry.
+type cohortKey struct {
+	only    *entry
+	profile *profile
+	shape   string
+
+	gangs    bool // the members belong to whole gangs of one shape, with the rules below
+	min      int
+	topology string
+}
+
+// parkedAtMost is when a unit is tried again that no event helped: what it waits for may be something that nobody tells of. Source: kube-scheduler.
+const parkedAtMost = 5 * time.Minute
+
+// maxMissed is how many events a unit's cycle may miss before it is simply repeated.
+const maxMissed = 64
+
+// park sets a unit aside in a cohort of its own.
+func (q *queue) park(e *entry, rejectedBy []string) { q.parkIn(cohortKey{only: e}, e, rejectedBy) }
+
+// parkIn sets aside a unit that fits nowhere. If something that could help has happened since its cycle began, it is tried again.
+func (q *queue) parkIn(key cohortKey, e *entry, rejectedBy []string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.entries[e.unit.key] != e {
+		return // gone meanwhile
+	}
+	c := q.cohorts[key]
+	if c == nil {
+		c = &cohort{key: key}
+		q.cohorts[key] = c
+	}
+	if first := c.first(); first == nil || first.priority <= e.priority { // the rejection holds for all members
+		c.rejectedBy = rejectedBy
+		c.recallLeader()
+	}
+	e.state, e.cohort = parked, c
+	heap.Push(&c.members, e)
+	if q.flush == nil && !q.closed {
+		q.flush = time.AfterFunc(parkedAtMost, q.releaseAll)
+	}
+	if e.postponed {
+		q.releaseAt(e, e.preemptAfter)
+	}
+	if q.missed(e, rejectedBy) {
+		q.wakeCohort(c)
+	}
+	if e.again {
+		q.release(e, &q.woken)
+	}
+}
+
+func (c *cohort) first() *entry {
+	if c.leader != nil || len(c.members) == 0 {
+		return c.leader
+	}
+	return c.members[0]
+}
+
+func (c *cohort) recallLeader() {
+	if e := c.leader; e != nil {
+		heap.Remove(e.heap, e.index)
+		e.state, c.leader = parked, nil
+		heap.Push(&c.members, e)
+	}
+}
+
+// missed says whether something happened while a unit was being decided that could help it.
+func (q *queue) missed(e *entry, rejectedBy []string) bool {
+	if q.happens-e.begun > maxMissed {
+		return true // not all of it is known any more
+	}
+	for n := e.begun; n < q.happens; n++ {
+		if q.requeues(rejectedBy, e.unit, q.events[n%maxMissed]) {
+			return true
+		}
+	}
+	return false
+}
+
+// happened wakes the cohorts that an event could help.
+func (q *queue) happened(ev Event) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.events[q.happens%maxMissed] = ev
+	q.happens++
+	if ev.Kind == UnitGone {
+		q.left(ev.Unit.key)
+	}
+	for _, c := range q.cohorts {
+		if c.leader == nil && q.requeues(c.rejectedBy, c.members[0].unit, ev) {
+			q.wakeCohort(c)
+		}
+	}
+}
+
+func (q *queue) wakeCohort(c *cohort) {
+	switch {
+	case c.key.only != nil: // the only kind of member that can have a back-off
+		q.release(c.key.only, &q.woken)
+	case c.leader == nil:
+		q.promote(c, &q.woken)
+	}
+}
+
+// promote makes the first member the leader.
+func (q *queue) promote(c *cohort, to *entryHeap) {
+	c.leader = heap.Pop(&c.members).(*entry)
+	c.leader.state, c.leader.woken = ready, true
+	heap.Push(to, c.leader)
+	q.signal()
+}
+
+// detach takes an entry out of its heap and its cohort, and stops its timer. The next member replaces a leader.
+func (q *queue) detach(e *entry) {
+	from, c := e.heap, e.cohort
+	if from != nil {
+		heap.Remove(from, e.index)
+	}
+	if e.timer != nil {
+		e.timer.Stop()
+	}
+	e.timer, e.cohort = nil, nil
+	if c == nil {
+		return
+	}
+	if c.leader == e {
+		if c.leader = nil; len(c.members) > 0 {
+			q.promote(c, from)
+		}
+	}
+	if c.first() == nil {
+		delete(q.cohorts, c.key)
+	}
+}
+
+// reconsider tries a unit again on its own, since what was known of it no longer holds.
+func (q *queue) reconsider(e *entry) {
+	switch {
+	case e.state == deciding:
+		e.again = true
+	case e.state == ready && !e.woken: // it keeps its place in this pass
+		q.release(e, &q.ready)
+	default:
+		q.release(e, &q.woken)
+	}
+}
+
+// rouse tries a unit again, whatever it waits for, and lets it preempt at once.
+func (q *queue) rouse(key controller.Key) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if e, ok := q.entries[key]; ok {
+		e.preemptAfter = time.Time{}
+		q.reconsider(e)
+	}
+}
+
+// releaseAll tries all parked units again. That they are tried together lets equal ones share a decision.
+func (q *queue) releaseAll() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.flush != nil {
+		q.flush.Stop()
+		q.flush = nil
+	}
+	for _, e := range q.entries {
+		if e.cohort != nil {
+			q.release(e, &q.ready)
+		}
+	}
+}
+
+// cohortOf returns the cohort for a unit that the named plugins have rejected.
+func (s *Scheduler) cohortOf(e *entry, c *Cycle, rejectedBy []string) cohortKey {
+	shape, ok := s.appendShape(nil, e, c.Unit, rejectedBy)
+	if !ok || c.within != nil {
+		return cohortKey{only: e}
+	}
+	return cohortKey{profile: s.profile(c.Unit), shape: string(shape)}
+}
+
+// cohortOfGang returns the cohort for all members of a gang that does not fit, and of which none is placed. The key is zero if
+// the gang cannot be compared with others.
+func (s *Scheduler) cohortOfGang(members []*gangUnit, rules Gang, need int, rejectedBy []string) cohortKey {
+	p := s.profile(members[0].u)
+	shape := binary.AppendVarint(appendString(nil, members[0].u.gang.plugin), int64(need))
+	for _, m := range members {
+		var ok bool
+		if shape, ok = s.appendShape(shape, m.e, m.u, rejectedBy); !ok || s.profile(m.u) != p {
+			return cohortKey{}
+		}
+		shape = binary.AppendVarint(shape, int64(m.u.Priority()))
+	}
+	sum := sha256.Sum256(shape)
+	return cohortKey{profile: p, shape: string(sum[:]), gangs: true, min: rules.Min, topology: rules.Topology}
+}
+
+// appendShape appends what the rejection of a unit depends on, apart from its priority. It returns false if that is unknown.
+// A plugin without a grouping matters only if it rejected the unit: otherwise the others have ruled out every target.
+func (s *Scheduler) appendShape(shape []byte, e *entry, u *Unit, rejectedBy []string) ([]byte, bool) {
+	if s.cache.claimOf(u.key) != "" {
+		return nil, false
+	}
+	for _, p := range s.profile(u).all {
+		switch p.(type) {
+		case PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims:
+		default:
+			continue
+		}
+		var g Grouping
+		grouper, ok := p.(Grouper)
+		if ok && s.calls.call(p.Name(), "Group", func() *Verdict { g, ok = grouper.Group(u); return nil }) != nil {
+			return nil, false
+		}
+		rejected := slices.Contains(rejectedBy, p.Name())
+		switch {
+		case !ok && rejected:
+			return nil, false
+		case !ok:
+			shape = append(shape, 0)
+		case g.ScoreOnly:
+			shape = append(shape, 1)
+		default:
+			shape = appendString(append(shape, 2), g.Unit)
+		}
+		// The flag stays set, or a backlog would move between two cohorts, unit by unit, whenever the reason changes.
+		e.byPeers = e.byPeers || rejected && (g.ScoreOnly || g.Siblings || g.Peers != nil)
+	}
+	var policy string
+	if p := u.Pod.Spec.PreemptionPolicy; p != nil {
+		policy = string(*p)
+	}
+	var peers uint64
+	if e.byPeers {
+		peers = u.alike
+	}
+	return binary.AppendUvarint(appendString(shape, policy), peers), true
+}
