@@ -24,10 +24,12 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 		}
 		v = s.calls.call(p.name, "PreBind", func() *Verdict { return p.stage.PreBind(ctx, c, t) })
 	}
-	if c.quorum.say(v == nil); v == nil {
-		v = c.quorum.meet(ctx)
-	}
-	if v == nil {
+	switch {
+	case v != nil:
+		c.gang.withdraw()
+	case c.gang != nil:
+		v = s.writeMember(ctx, e, c, t)
+	default:
 		v = s.write(ctx, c, t)
 	}
 	if v == nil {
@@ -41,7 +43,7 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 		s.report(c.Unit.Object, s.calls.call(p.name, "Unreserve", func() *Verdict { p.stage.Unreserve(ctx, c, t); return nil }))
 	}
 	// Any objection counts as a failure, since the capacity that the unit gives up is itself a reason to try it again.
-	preempted := v.Plugin == preemption && c.quorum == nil
+	preempted := v.Plugin == preemption && c.gang == nil
 	if !preempted {
 		s.queue.fail(e)
 	}

@@ -21,9 +21,9 @@ type Cycle struct {
 	reviews []named[ReviewVictims]
 	calls   onPanic
 	state   map[reflect.Type]any
-	within  *domain // where the others of its gang are
-	quorum  *quorum // of its gang, until it is bound
-	memo    *memo   // what is known of targets for such units that fit nowhere; nil: nothing
+	within  *domain      // where the others of its gang are
+	gang    *gangBinding // nil unless it is bound with others
+	memo    *memo        // what is known of targets for such units that fit nowhere; nil: nothing
 }
 
 // NewCycle makes a cycle, for tests of stages.

@@ -428,15 +428,10 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 
 // bindGang binds the members that were assumed. The others wait as any unit that fits nowhere.
 func (s *Scheduler) bindGang(ctx context.Context, g gang, members []*gangUnit, need int) {
-	q := &quorum{gang: g, need: need, all: make(chan struct{})}
-	for _, m := range members {
-		if m.d.Target != nil {
-			q.expected++
-		}
-	}
+	b := newGangBinding(members, need)
 	s.tellDecided(ctx, g, members[0].u, nil)
 	for _, m := range members {
-		m.c.quorum = q
+		m.c.gang = b
 		s.carryOut(ctx, m.e, m.c, m.d)
 	}
 }

@@ -151,18 +151,25 @@ func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) e
 		return nil
 	}
 	if !s.permits.reject(victim.key, Reject("a more important one takes its place").by(preemption)) {
-		v := s.calls.call(workload, "Evict", func() *Verdict {
-			if err := s.cfg.Workload.Evict(ctx, s.client, victim.Object, s.cfg.Name+" makes room for a unit of higher priority"); err != nil {
-				return Fail(err)
-			}
-			return nil
-		})
-		if v != nil {
-			return fmt.Errorf("evict %s: %w", victim.key, v.Err)
+		if err := s.callEvict(ctx, victim, s.cfg.Name+" makes room for a unit of higher priority"); err != nil {
+			return err
 		}
 	}
 	s.recorder.Event(victim.Object, corev1.EventTypeNormal, "Preempted", "Preempted by %s %s on %s %s",
 		s.cfg.Workload.Units.Singular, u.Object.GetUID(), s.cfg.Workload.Targets.Singular, target)
+	return nil
+}
+
+func (s *Scheduler) callEvict(ctx context.Context, u *Unit, why string) error {
+	v := s.calls.call(workload, "Evict", func() *Verdict {
+		if err := s.cfg.Workload.Evict(ctx, s.client, u.Object, why); err != nil {
+			return Fail(err)
+		}
+		return nil
+	})
+	if v != nil {
+		return fmt.Errorf("evict %s: %w", u.key, v.Err)
+	}
 	return nil
 }
 

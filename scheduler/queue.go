@@ -66,7 +66,8 @@ type entry struct {
 	postponed    bool        // this attempt could not preempt yet, so another is due at preemptAfter
 	timer        *time.Timer // for until or preemptAfter
 
-	byPeers bool // a plugin that looks at other units has rejected it; only the scheduler's loop uses this
+	byPeers     bool // a plugin that looks at other units has rejected it; only the scheduler's loop uses this
+	writeFailed bool // its last binding as a member of a gang has failed; only the goroutine that binds it uses this
 }
 
 // eventAge is when an event is written again that still holds: servers forget it after an hour.

@@ -15,11 +15,12 @@ type quorum struct {
 	expected, ready int
 }
 
+func newQuorum(g gang, need, expected int) *quorum {
+	return &quorum{gang: g, need: need, expected: expected, all: make(chan struct{})}
+}
+
 // say notes whether a member can be bound.
 func (q *quorum) say(ready bool) {
-	if q == nil {
-		return // no gang
-	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if ready {
@@ -32,9 +33,6 @@ func (q *quorum) say(ready bool) {
 
 // meet waits for the others. It is for members that can be bound, and says what keeps them from it.
 func (q *quorum) meet(ctx context.Context) *Verdict {
-	if q == nil {
-		return nil
-	}
 	select {
 	case <-q.all:
 	case <-ctx.Done():

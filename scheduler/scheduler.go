@@ -294,7 +294,7 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 		s.cache.place(u, d.Target.Name, true)
 		if !s.queue.holds(e) {
 			s.unassume(u)
-			c.quorum.say(false)
+			c.gang.withdraw()
 			a.end(&Verdict{Reason: "it was deleted or bound during the attempt"})
 			return
 		}

@@ -38,6 +38,7 @@ type Workload struct {
 
 	// Evict makes a unit leave its target for a more important one (the Priority of its Pod): it deletes the unit, or takes back what Bind
 	// wrote, so that it is placed anew. It may return before the unit has left. Nil means that no unit has to leave for another.
+	// It also releases the bound members of a gang whose other members cannot be bound; without it they stay.
 	Evict func(ctx context.Context, c client.Client, unit kind.Instance, why string) error
 }
 
