@@ -51,6 +51,8 @@ type pool struct {
 	work    scheduler.Workload
 	added   int
 	stop    func()
+
+	scheduler *scheduler.Scheduler
 }
 
 func newPool(t *testing.T) *pool {
@@ -93,6 +95,7 @@ func (p *pool) start(more ...scheduler.Plugin) {
 	ctx, cancel := context.WithCancel(p.cp.Context())
 	done := make(chan error)
 	go func() { done <- s.Run(ctx) }()
+	p.scheduler = s
 	p.stop = sync.OnceFunc(func() {
 		cancel()
 		require.NoError(p.t, <-done)
@@ -107,9 +110,11 @@ func (p *pool) addRunner(name string, spec runnerSpec) {
 	controllertest.Create(p.cp, p.runners, r)
 }
 
-func (p *pool) add(spec buildSpec) string {
+func (p *pool) add(spec buildSpec) string { return p.addIn("default", spec) }
+
+func (p *pool) addIn(namespace string, spec buildSpec) string {
 	b := p.builds.New()
-	b.Namespace, b.Name, b.Spec = "default", fmt.Sprintf("b%05d", p.added), spec
+	b.Namespace, b.Name, b.Spec = namespace, fmt.Sprintf("b%05d", p.added), spec
 	p.added++
 	return controllertest.Create(p.cp, p.builds, b).Name
 }

@@ -72,7 +72,7 @@ func (q *queue) releaseAt(e *entry, at time.Time) {
 		if e.cohort != nil { // its members waited for e's preemption too
 			q.wakeCohort(e.cohort)
 		}
-		q.release(e, &q.ready)
+		q.release(e, &e.lane.ready)
 	})
 	e.timer = timer
 }

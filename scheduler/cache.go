@@ -37,6 +37,7 @@ type cache struct {
 	siblings  tally[types.UID] // placed units by controller
 	labels    labelIndex
 	gangs     tally[gang]
+	usage     *usage // nil unless a plugin needs it
 
 	namespaces map[string]*namespace
 	named      uint64 // how many there have been
@@ -122,6 +123,8 @@ func (c *cache) show(slot int, t *Target) {
 	if before == nil || t == nil || before.Node != t.Node {
 		c.countHostname(before, -1)
 		c.countHostname(t, 1)
+		c.usage.countTarget(before, -1)
+		c.usage.countTarget(t, 1)
 	}
 	c.rearrange = c.rearrange || before == nil || t == nil
 	c.slots[slot] = t
@@ -323,6 +326,7 @@ func (c *cache) count(u *Unit, target string, by int) {
 	c.labels.count(u, target, by)
 	c.siblings.add(u.owner(), target, by)
 	c.gangs.add(u.gang, target, by)
+	c.usage.countUnit(u, by)
 }
 
 // namespace is the one that has the name now; nil where units have none.

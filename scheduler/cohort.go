@@ -27,6 +27,7 @@ type cohortKey struct {
 	only    *entry
 	profile *profile
 	shape   string
+	lane    *lane
 
 	gangs    bool // the members belong to whole gangs of one shape, with the rules below
 	min      int
@@ -49,6 +50,7 @@ func (q *queue) parkIn(key cohortKey, e *entry, rejectedBy []string) {
 	if q.entries[e.unit.key] != e {
 		return // gone meanwhile
 	}
+	key.lane = e.lane // a leader's successor takes its place in the same heap
 	c := q.cohorts[key]
 	if c == nil {
 		c = &cohort{key: key}
@@ -164,7 +166,7 @@ func (q *queue) reconsider(e *entry) {
 	case e.state == deciding:
 		e.again = true
 	case e.state == ready && !e.woken: // it keeps its place in this pass
-		q.release(e, &q.ready)
+		q.release(e, &e.lane.ready)
 	default:
 		q.release(e, &q.woken)
 	}
@@ -190,7 +192,7 @@ func (q *queue) releaseAll() {
 	}
 	for _, e := range q.entries {
 		if e.cohort != nil {
-			q.release(e, &q.ready)
+			q.release(e, &e.lane.ready)
 		}
 	}
 }
@@ -228,7 +230,7 @@ func (s *Scheduler) appendShape(shape []byte, e *entry, u *Unit, rejectedBy []st
 	}
 	for _, p := range s.profile(u).all {
 		switch p.(type) {
-		case PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims:
+		case Holder, PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims:
 		default:
 			continue
 		}
@@ -250,6 +252,9 @@ func (s *Scheduler) appendShape(shape []byte, e *entry, u *Unit, rejectedBy []st
 		}
 		// The flag stays set, or a backlog would move between two cohorts, unit by unit, whenever the reason changes.
 		e.byPeers = e.byPeers || rejected && (g.ScoreOnly || g.Siblings || g.Peers != nil)
+	}
+	if len(s.profile(u).holders) > 0 {
+		shape = appendString(shape, u.key.Namespace)
 	}
 	var policy string
 	if p := u.Pod.Spec.PreemptionPolicy; p != nil {

@@ -122,6 +122,7 @@ type Decision struct {
 	Rejected map[string]*Verdict // of the others, by name
 	Failed   *Verdict            // a stage went wrong; then there is no target
 
+	held       *Verdict          // a Holder's objection; no target was looked at
 	whole      *Verdict          // PreFilter's objection, which speaks for all targets
 	objections map[objection]int // of Rejected, which is a memo's then and changes later; nil: it is the decision's own
 }
@@ -317,6 +318,9 @@ func (d *Decision) counted() map[objection]int {
 // Sentence says why nothing fits, in the form that Kubernetes' users know: how many of how many, and each reason with
 // its count.
 func (d *Decision) Sentence(targets int) string {
+	if d.held != nil {
+		return d.held.Reason
+	}
 	if d.whole != nil && targets > 0 {
 		return fmt.Sprintf("0/%d nodes are available: %s.", targets, d.whole.Reason)
 	}

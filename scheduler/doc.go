@@ -54,6 +54,9 @@
 // shape, and gangs with the same rules and members have one shape. A unit is a shape of its own while a target is nominated for it, and when a
 // plugin that has no grouping for it has rejected it.
 //
+// A [Ranker] orders the namespaces among units of one priority, and a [Holder] keeps units waiting although they may fit. Package plugins has
+// FairShare and Quota. With either, units of different namespaces have different shapes.
+//
 // Every five minutes all parked units are tried again. Until then, the reason in a unit's condition and event can be that of an earlier attempt;
 // Explain always has the present one.
 //

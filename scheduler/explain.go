@@ -18,6 +18,9 @@ type Explanation struct {
 	Nominated string // where others would have to leave for it then; empty when that is not done or would not help
 	Message   string // the sentence of the pod's condition; empty when it would be placed
 	Targets   []TargetVerdict
+
+	Position int    // its place in the queue, from 1; 0 if it does not wait there
+	HeldBy   string // the [Holder] that keeps it waiting whether or not it fits; Message has the reason
 }
 
 // TargetVerdict is one target's part of an explanation.
@@ -44,9 +47,11 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 	c := s.cycle(u)
 	e := &Explanation{Unit: strings.TrimPrefix(u.key.String(), "/"), Bound: u.target()}
 
+	e.Position = s.queue.position(u.key)
+	hold, held := s.hold(u)
 	d := s.profile(u).decide(c)
-	if d.Failed != nil {
-		return nil, fmt.Errorf("explain %s: %s", e.Unit, d.Failed.failure())
+	if failed := cmp.Or(hold.Failed, d.Failed); failed != nil {
+		return nil, fmt.Errorf("explain %s: %s", e.Unit, failed.failure())
 	}
 	var feasible []*Target
 	for _, t := range c.Snapshot.Targets {
@@ -63,6 +68,10 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 			feasible = append(feasible, t)
 		}
 		e.Targets = append(e.Targets, tv)
+	}
+	if held {
+		e.HeldBy, e.Message = hold.held.Plugin, hold.held.Reason
+		return s.reword(e), nil
 	}
 	if d.Target == nil {
 		n := s.nominate(c, &d)
@@ -122,6 +131,9 @@ func (e *Explanation) String() string {
 		fmt.Fprintf(&b, "%s would go to %s\n", e.Unit, e.Chosen)
 	default:
 		fmt.Fprintf(&b, "%s: %s\n", e.Unit, e.Message)
+	}
+	if e.Position > 1 {
+		fmt.Fprintf(&b, "  number %d in the queue\n", e.Position)
 	}
 	sorted := slices.Clone(e.Targets)
 	slices.SortStableFunc(sorted, func(a, b TargetVerdict) int {

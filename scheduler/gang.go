@@ -219,6 +219,9 @@ func (s *Scheduler) decideIn(u *Unit, in *domain) (*Cycle, Decision) {
 	}
 	c := s.cycle(u)
 	c.within = in
+	if d, held := s.hold(u); held {
+		return c, d
+	}
 	return c, s.profile(u).decide(c)
 }
 

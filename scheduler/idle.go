@@ -42,8 +42,9 @@ func (s *Scheduler) othersIdle(ctx context.Context) error {
 func (q *queue) idle(ctx context.Context) error {
 	for {
 		q.mu.Lock()
-		busy, until := q.busy || len(q.ready)+len(q.woken) > 0, time.Now().Add(time.Minute)
+		busy, until := q.busy, time.Now().Add(time.Minute)
 		for _, e := range q.entries {
+			busy = busy || e.state == ready
 			if e.state == backingOff && e.failures <= idleAttempts && time.Until(e.until) < 10*time.Second {
 				busy, until = true, e.until.Add(time.Millisecond)
 			}

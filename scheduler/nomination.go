@@ -58,6 +58,9 @@ func (n *Nomination) addRejecters(names []string) []string {
 
 // findRoom has room made for a unit that fits nowhere: by a PostFilter stage, or else by the units that a Preemptor names.
 func (s *Scheduler) findRoom(ctx context.Context, c *Cycle, d *Decision) *Nomination {
+	if d.held != nil {
+		return &Nomination{}
+	}
 	var failed *Verdict
 	for _, p := range s.profile(c.Unit).postFilters {
 		var target string

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"container/heap"
 	"context"
 	"sync"
@@ -9,9 +10,9 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// queue holds the units that wait. An entry is in one place: in ready, in woken, parked in a cohort, backing off, or being decided.
+// queue holds the units that wait. An entry is in one place: ready in its lane, in woken, parked in a cohort, backing off, or being decided.
 //
-// A unit that may fit again goes to woken, not to ready. It joins the others when a new pass begins, or when a unit has found a
+// A unit that may fit again goes to woken, not to its lane. It joins the others when a new pass begins, or when a unit has found a
 // target and must let earlier ones go first (see outranked). Otherwise a stream of events could keep the same few units, which
 // never fit, at the front of the queue.
 //
@@ -21,7 +22,8 @@ type queue struct {
 	entries   map[controller.Key]*entry
 	gangs     map[gang]map[*entry]struct{}
 	gangUntil map[gang]time.Time // when the last back-off of a member ends
-	ready     entryHeap
+	lanes     map[string]*lane
+	rank      func(namespace string) float64 // nil without a Ranker
 	woken     entryHeap
 	cohorts   map[cohortKey]*cohort
 	midPass   bool                      // the last unit taken came from woken
@@ -47,6 +49,7 @@ type entry struct {
 	queued   time.Time // when it entered the queue
 	began    time.Time // when its last attempt began
 	attempts int
+	lane     *lane
 	state    entryState
 	heap     *entryHeap // that it is in, or nil
 	index    int        // in the heap
@@ -88,8 +91,8 @@ const (
 func newQueue(initial, longest time.Duration, requeues func([]string, *Unit, Event) bool) *queue {
 	return &queue{
 		entries: make(map[controller.Key]*entry), gangs: make(map[gang]map[*entry]struct{}), cohorts: make(map[cohortKey]*cohort),
-		gangUntil: make(map[gang]time.Time),
-		awaited:   make(map[controller.Key]*entry), wake: make(chan struct{}, 1), initial: initial, longest: longest, requeues: requeues,
+		gangUntil: make(map[gang]time.Time), lanes: make(map[string]*lane),
+		awaited: make(map[controller.Key]*entry), wake: make(chan struct{}, 1), initial: initial, longest: longest, requeues: requeues,
 	}
 }
 
@@ -109,8 +112,9 @@ func (q *queue) put(u *Unit, changed bool) {
 			e.since = now
 		}
 		q.entries[u.key] = e
+		q.joinLane(e)
 		q.enlist(e)
-		q.push(e, &q.ready)
+		q.push(e, &e.lane.ready)
 		return
 	}
 	if e.unit.gang != u.gang {
@@ -135,6 +139,7 @@ func (q *queue) remove(key controller.Key) {
 func (q *queue) drop(e *entry) {
 	q.dismiss(e)
 	q.detach(e)
+	q.leaveLane(e)
 	delete(q.entries, e.unit.key)
 	q.awaitNobody(e)
 }
@@ -170,14 +175,14 @@ func (q *queue) pop(ctx context.Context) (*entry, *Unit, error) {
 func (q *queue) tryPop() (*entry, *Unit) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !q.midPass || len(q.ready) == 0 {
+	if !q.midPass || q.first() == nil {
 		q.beginPass()
 	}
-	if q.busy = len(q.ready) > 0; !q.busy {
+	e := q.first()
+	if q.busy = e != nil; !q.busy {
 		notify(&q.drained)
 		return nil, nil
 	}
-	e := q.ready[0]
 	q.begin(e)
 	q.midPass = e.woken
 	return e, e.unit
@@ -186,7 +191,8 @@ func (q *queue) tryPop() (*entry, *Unit) {
 func (q *queue) beginPass() {
 	q.reports = reportsPerPass
 	for len(q.woken) > 0 {
-		heap.Push(&q.ready, heap.Pop(&q.woken))
+		e := heap.Pop(&q.woken).(*entry)
+		heap.Push(&e.lane.ready, e)
 	}
 }
 
@@ -202,17 +208,17 @@ func (q *queue) outranked(e *entry) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.beginPass()
-	return len(q.ready) > 0 && q.ready[0].before(e)
+	return q.firstBefore(e) != nil
 }
 
 // popBefore takes the next unit of this pass if it comes before e.
 func (q *queue) popBefore(e *entry) (*entry, *Unit) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.ready) == 0 || !q.ready[0].before(e) {
+	first := q.firstBefore(e)
+	if first == nil {
 		return nil, nil
 	}
-	first := q.ready[0]
 	q.begin(first)
 	return first, first.unit
 }
@@ -223,7 +229,7 @@ func (q *queue) putBack(e *entry) {
 	defer q.mu.Unlock()
 	if q.entries[e.unit.key] == e {
 		e.attempts--
-		q.push(e, &q.ready)
+		q.push(e, &e.lane.ready)
 	}
 }
 
@@ -232,6 +238,24 @@ func (q *queue) knows(key controller.Key) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.entries[key] != nil
+}
+
+// position returns a unit's place among those that wait for a target, from 1, or 0 if it is not in the queue.
+func (q *queue) position(key controller.Key) int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e := q.entries[key]
+	if e == nil {
+		return 0
+	}
+	q.rerank(e.lane)
+	n := 1
+	for _, other := range q.entries {
+		if q.rerank(other.lane); other.state != deciding && other.before(e) {
+			n++
+		}
+	}
+	return n
 }
 
 // holds says whether an entry's unit still waits.
@@ -297,6 +321,9 @@ func (h *entryHeap) Less(i, j int) bool { return (*h)[i].before((*h)[j]) }
 func (e *entry) before(other *entry) bool {
 	if e.priority != other.priority {
 		return e.priority > other.priority
+	}
+	if order := cmp.Compare(e.lane.rank, other.lane.rank); order != 0 {
+		return order < 0
 	}
 	if !e.since.Equal(other.since) {
 		return e.since.Before(other.since)

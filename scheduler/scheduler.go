@@ -119,6 +119,9 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 	}
 	s.calls, s.panics, s.answered = s.panicked, newPanics(all), answered(all)
 	s.queue = newQueue(cfg.InitialBackoff, cfg.MaxBackoff, s.couldHelp)
+	if err := s.share(all); err != nil {
+		return nil, err
+	}
 	s.tracer = tracing.Tracer(cfg.TracerProvider, "scheduler")
 	if cfg.Metrics != nil {
 		s.metrics = s.newMetrics()
@@ -322,6 +325,9 @@ func (s *Scheduler) unassume(u *Unit) {
 
 // decide looks at groups of targets if it can, and at each of them if it has to or when none fits.
 func (s *Scheduler) decide(u *Unit) (*Cycle, Decision) {
+	if d, held := s.hold(u); held {
+		return NewCycle(u, &Snapshot{}), d
+	}
 	if s.outdated.Swap(false) {
 		for _, p := range s.profiles {
 			clear(p.groups.refusals)

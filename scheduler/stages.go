@@ -202,6 +202,7 @@ type stages struct {
 	binds       []named[Bind]
 	postBinds   []named[PostBind]
 	gangers     []named[Ganger]
+	holders     []named[Holder]
 }
 
 type named[S any] struct {
@@ -236,6 +237,7 @@ func newStages(plugins []Plugin) stages {
 		binds:       pick[Bind](plugins),
 		postBinds:   pick[PostBind](plugins),
 		gangers:     pick[Ganger](plugins),
+		holders:     pick[Holder](plugins),
 	}
 }
 
@@ -252,7 +254,8 @@ func answered(plugins []Plugin) (out []corev1.ResourceName) {
 // hasStage says whether the scheduler ever asks a plugin.
 func hasStage(p Plugin) bool {
 	switch p.(type) {
-	case PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims, PreScore, Score, Reserve, Permit, PreBind, Bind, PostBind, Ganger, Informed:
+	case PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims, PreScore, Score, Reserve, Permit, PreBind, Bind, PostBind, Ganger, Informed,
+		Ranker, Holder:
 		return true
 	}
 	return false

@@ -44,11 +44,11 @@ func (s *Scheduler) confirm(u *Unit, in *domain, target string) (*Cycle, Decisio
 
 // gangHasTurn lets earlier units go before a gang whose members are assumed. If it returns false, the members are back in the queue.
 func (s *Scheduler) gangHasTurn(ctx context.Context, members []*gangUnit, in *domain) bool {
-	if !s.outranked(members[0].e) {
+	if s.queue.rank == nil && !s.outranked(members[0].e) { // a rank must not count the assumed members
 		return true
 	}
 	s.forgetGang(members)
-	ok := !s.yield(ctx, members[0].e, members[0].u.gang)
+	ok := !s.outranked(members[0].e) || !s.yield(ctx, members[0].e, members[0].u.gang)
 	for _, m := range members {
 		if !ok || m.d.Target == nil {
 			continue

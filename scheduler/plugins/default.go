@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler/internal/podsonly"
 )
 
-// Default is every plugin of this package, cheap filters first. The values are for one scheduler at a time.
+// Default is every plugin of this package except FairShare and Quota, cheap filters first. The values are for one scheduler at a time.
 func Default() []scheduler.Plugin {
 	return []scheduler.Plugin{
 		NodeName{}, Unschedulable{}, Taints{}, NodeAffinity{}, DeclaredFeatures{}, Ports{}, Resources{}, Spread{}, PodAffinity{}, ImageLocality{},

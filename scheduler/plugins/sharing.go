@@ -1,0 +1,89 @@
+package plugins
+
+import (
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/keelson-dev/keelson/scheduler"
+)
+
+// FairShare gives free capacity to the namespace that has the smallest share of the cluster for its weight. A namespace's share is
+// the largest fraction of any resource that its units request (Ghodsi et al., Dominant Resource Fairness, NSDI 2011).
+//
+// The map holds the weights by namespace; one without a positive weight has 1. Priority comes before the share, and no unit is evicted
+// for the sake of fairness. The map must not change while the scheduler runs.
+type FairShare map[string]float64
+
+// Name implements scheduler.Plugin.
+func (FairShare) Name() string { return "FairShare" }
+
+// Rank implements scheduler.Ranker.
+func (f FairShare) Rank(namespace string, used, total scheduler.Resources) float64 {
+	var share float64
+	count := func(n, of int64) {
+		if of > 0 {
+			share = max(share, float64(n)/float64(of))
+		}
+	}
+	count(used.MilliCPU, total.MilliCPU)
+	count(used.Memory, total.Memory)
+	count(used.EphemeralStorage, total.EphemeralStorage)
+	count(used.Pods, total.Pods)
+	for name, n := range used.Others {
+		count(n, total.Others[name])
+	}
+	if weight := f[namespace]; weight > 0 {
+		return share / weight
+	}
+	return share
+}
+
+// Quota limits what the placed units of a namespace may request in total. A unit that would exceed a limit waits, whereas a
+// ResourceQuota rejects its creation, and it does not preempt. The resource "pods" counts units of any kind.
+//
+// The map holds the limits by namespace; other namespaces and resources are unlimited. It must not change while the scheduler runs.
+type Quota map[string]corev1.ResourceList
+
+// Name implements scheduler.Plugin.
+func (Quota) Name() string { return "Quota" }
+
+// Hold implements scheduler.Holder.
+func (q Quota) Hold(u *scheduler.Unit, used scheduler.Resources) *scheduler.Verdict {
+	namespace := u.Key().Namespace
+	for _, name := range slices.Sorted(maps.Keys(q[namespace])) {
+		limit, sum := q[namespace][name], amount(&u.Requests, name)
+		if sum.IsZero() {
+			continue
+		}
+		if sum.Add(amount(&used, name)); sum.Cmp(limit) > 0 {
+			return scheduler.Reject("namespace %s would exceed its quota of %s %s", namespace, &limit, name)
+		}
+	}
+	return nil
+}
+
+// Group implements scheduler.Grouper.
+func (Quota) Group(u *scheduler.Unit) (scheduler.Grouping, bool) { return Resources{}.Group(u) }
+
+// Requeue implements scheduler.Requeuer.
+func (Quota) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
+	return e.Unit != nil && e.Unit.Key().Namespace == u.Key().Namespace && Resources{}.Requeue(u, e)
+}
+
+func amount(r *scheduler.Resources, name corev1.ResourceName) resource.Quantity {
+	n := r.Others[name]
+	switch name {
+	case corev1.ResourceCPU:
+		return *resource.NewMilliQuantity(r.MilliCPU, resource.DecimalSI)
+	case corev1.ResourceMemory:
+		n = r.Memory
+	case corev1.ResourceEphemeralStorage:
+		n = r.EphemeralStorage
+	case corev1.ResourcePods:
+		n = r.Pods
+	}
+	return *resource.NewQuantity(n, resource.DecimalSI)
+}

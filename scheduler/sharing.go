@@ -1,0 +1,113 @@
+package scheduler
+
+import (
+	"fmt"
+	"math"
+)
+
+// Ranker is implemented by a plugin that orders the waiting units of different namespaces. Among units of one priority, those of the
+// namespace with the lowest rank go first. A scheduler can have one Ranker, which applies to all profiles.
+//
+// used is what the namespace's bound and assumed units request, and total is what all targets offer; targets that take any number of
+// units add nothing to total.Pods. Rank is called again when either may have changed, and when an [Informed] plugin reports a change.
+// It must be fast, and must not call the scheduler.
+type Ranker interface {
+	Rank(namespace string, used, total Resources) float64
+}
+
+// Holder is implemented by plugins that keep a unit waiting whether or not it fits. A held unit does not preempt, and the verdict's
+// reason is reported on it. Hold is called before each attempt, and by [Scheduler.Explain] from any goroutine.
+//
+// used is what the other units of the namespace request: those that are bound or assumed, and those of at least the same priority
+// for which a target is nominated.
+//
+// A held unit is tried again like one that a Filter has rejected; see [Requeuer] and [Informed]. A Holder should also be a [Grouper],
+// or each unit that it holds is tried on its own. The namespace need not be part of its grouping.
+type Holder interface {
+	Hold(u *Unit, used Resources) *Verdict
+}
+
+// share sets up the accounts by namespace if a plugin needs them.
+func (s *Scheduler) share(plugins []Plugin) error {
+	rankers := pick[Ranker](plugins)
+	if len(rankers) > 1 {
+		return fmt.Errorf("scheduler: plugins %s and %s both order the queue: want one Ranker at most", rankers[0].name, rankers[1].name)
+	}
+	if len(rankers) > 0 || len(pick[Holder](plugins)) > 0 {
+		s.cache.usage = &usage{used: make(map[string]Resources)}
+	}
+	if len(rankers) > 0 {
+		s.queue.rank = func(namespace string) (rank float64) {
+			used, total := s.cache.usageOf(namespace)
+			s.calls.call(rankers[0].name, "Rank", func() *Verdict { rank = rankers[0].stage.Rank(namespace, used, total); return nil })
+			return rank
+		}
+	}
+	return nil
+}
+
+// hold returns the decision on a unit that a Holder objects to.
+func (s *Scheduler) hold(u *Unit) (d Decision, held bool) {
+	for _, p := range s.profile(u).holders {
+		used := s.cache.usageBeside(u)
+		v := s.calls.call(p.name, "Hold", func() *Verdict { return p.stage.Hold(u, used) })
+		switch {
+		case v == nil:
+		case v.Code == Failed:
+			return Decision{Failed: v}, true
+		default:
+			return Decision{held: v, objections: map[objection]int{{v.Plugin, v.Reason}: 1}}, true
+		}
+	}
+	return Decision{}, false
+}
+
+// usage is the cache's account of what namespaces use and targets offer. A nil one counts nothing.
+type usage struct {
+	used  map[string]Resources
+	total Resources
+}
+
+func (a *usage) countUnit(u *Unit, by int) {
+	if a == nil {
+		return
+	}
+	namespace := u.key.Namespace
+	a.used[namespace] = a.used[namespace].merge(u.Requests, func(sum, n int64) int64 { return sum + int64(by)*n })
+	if a.used[namespace].Pods == 0 {
+		delete(a.used, namespace)
+	}
+}
+
+func (a *usage) countTarget(t *Target, by int) {
+	if a == nil || t == nil {
+		return
+	}
+	offer := t.Allocatable
+	if offer.Pods == math.MaxInt64 {
+		offer.Pods = 0
+	}
+	a.total = a.total.merge(offer, func(sum, n int64) int64 { return sum + int64(by)*n })
+}
+
+func (c *cache) usageOf(namespace string) (used, total Resources) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.usage.used[namespace], c.usage.total
+}
+
+// usageBeside returns the argument of Holder.Hold.
+func (c *cache) usageBeside(u *Unit) Resources {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	used := c.usage.used[u.key.Namespace]
+	if own, ok := c.placed[u.key]; ok {
+		used = used.minus(own.unit.Requests)
+	}
+	for key, claim := range c.claims {
+		if key.Namespace == u.key.Namespace && key != u.key && c.waits(key) && claim.unit.Priority() >= u.Priority() {
+			used = used.plus(claim.unit.Requests)
+		}
+	}
+	return used
+}
