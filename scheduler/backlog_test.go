@@ -52,7 +52,8 @@ type pool struct {
 	added   int
 	stop    func()
 
-	scheduler *scheduler.Scheduler
+	scheduler    *scheduler.Scheduler
+	reserveAfter time.Duration
 }
 
 func newPool(t *testing.T) *pool {
@@ -90,7 +91,7 @@ func (p *pool) bind(ctx context.Context, c client.Client, b *build, target strin
 // start runs a scheduler until stop is called or the test ends.
 func (p *pool) start(more ...scheduler.Plugin) {
 	all := append(append(more, plugins.Default()...), sizedGangs{})
-	s, err := scheduler.New(p.cp.Faults.Wrap(p.cp.Client), all, scheduler.Config{Workload: p.work})
+	s, err := scheduler.New(p.cp.Faults.Wrap(p.cp.Client), all, scheduler.Config{Workload: p.work, ReserveAfter: p.reserveAfter})
 	require.NoError(p.t, err)
 	ctx, cancel := context.WithCancel(p.cp.Context())
 	done := make(chan error)

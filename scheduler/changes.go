@@ -90,8 +90,8 @@ func (s *Scheduler) unitGone(key controller.Key) {
 	}
 }
 
-// differs says whether a decision could depend on what has changed of a unit or target. Stages may look at anything, so that only what agents and
-// the scheduler itself write all the time is left out.
+// differs says whether a decision could depend on what has changed of a unit or target. Stages may look at anything, so that only what
+// agents and the scheduler itself write all the time is left out.
 func differs(k *kind.Kind, a, b kind.Instance) bool {
 	return !equality.Semantic.DeepEqual(essence(k, a), essence(k, b))
 }

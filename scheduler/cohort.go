@@ -34,7 +34,8 @@ type cohortKey struct {
 	topology string
 }
 
-// parkedAtMost is when a unit is tried again that no event helped: what it waits for may be something that nobody tells of. Source: kube-scheduler.
+// parkedAtMost is when a unit is tried again that no event helped: what it waits for may be something that nobody tells of. Source:
+// kube-scheduler.
 const parkedAtMost = 5 * time.Minute
 
 // maxMissed is how many events a unit's cycle may miss before it is simply repeated.

@@ -44,24 +44,25 @@
 //
 // # The queue
 //
-// Units wait by priority, then by age, and free capacity goes to the first one that fits. A unit that fits nowhere is parked with the plugins that
-// rejected it, and is tried again as soon as something changes that they say could help (see [Requeuer]). A plugin that looks at other objects
-// says itself when they have changed (see [Informed]). Before a unit takes a target, every earlier one that a change could have helped gets an
-// attempt. A later unit does go first if the earlier one does not fit: no capacity is kept free for a large unit.
+// Units wait by priority, then by age, and free capacity goes to the first one that fits. A unit that fits nowhere is parked with the
+// plugins that rejected it, and is tried again as soon as something changes that they say could help (see [Requeuer]). A plugin that
+// looks at other objects says itself when they have changed (see [Informed]). Before a unit takes a target, every earlier one that a
+// change could have helped gets an attempt. A later unit does go first if the earlier one does not fit: capacity is kept free for a large
+// unit only after Config.ReserveAfter.
 //
-// Parked units have the same shape if their [Grouping] is equal for all filters. After a change only the first of each shape is tried, and the
-// next only if that one was placed, so the cost of freed capacity grows with the number of shapes, not with the backlog. Priority is no part of a
-// shape, and gangs with the same rules and members have one shape. A unit is a shape of its own while a target is nominated for it, and when a
-// plugin that has no grouping for it has rejected it.
+// Parked units have the same shape if their [Grouping] is equal for all filters. After a change only the first of each shape is tried,
+// and the next only if that one was placed, so the cost of freed capacity grows with the number of shapes, not with the backlog. Priority
+// is no part of a shape, and gangs with the same rules and members have one shape. A unit is a shape of its own while a target is
+// nominated for it, and when a plugin that has no grouping for it has rejected it.
 //
-// A [Ranker] orders the namespaces among units of one priority, and a [Holder] keeps units waiting although they may fit. Package plugins has
-// FairShare and Quota. With either, units of different namespaces have different shapes.
+// A [Ranker] orders the namespaces among units of one priority, and a [Holder] keeps units waiting although they may fit. Package plugins
+// has FairShare and Quota. With either, units of different namespaces have different shapes.
 //
-// Every five minutes all parked units are tried again. Until then, the reason in a unit's condition and event can be that of an earlier attempt;
-// Explain always has the present one.
+// Every five minutes all parked units are tried again. Until then, the reason in a unit's condition and event can be that of an earlier
+// attempt; Explain always has the present one.
 //
-// A unit backs off (Config.InitialBackoff) after an error, and after a rejection from Reserve on; later units are placed meanwhile. Attempts to
-// free capacity for a unit, by PostFilter or by eviction, back off too, but the unit is placed as soon as it fits.
+// A unit backs off (Config.InitialBackoff) after an error, and after a rejection from Reserve on; later units are placed meanwhile.
+// Attempts to free capacity for a unit, by PostFilter or by eviction, back off too, but the unit is placed as soon as it fits.
 //
 // # Gangs
 //
@@ -69,9 +70,9 @@
 // snapshot that counts those before. If enough fit, they are bound once all of them have been through PreBind. If not, none is assumed any more before
 // the next unit is decided.
 //
-// If the binding of a member fails, its target is kept for it while it backs off. If the gang still lacks its minimum after 30 seconds, the members
-// that were bound with it are evicted (Workload.Evict), and are not bound again before it is. A scheduler that restarts in those 30 seconds leaves
-// them bound.
+// If the binding of a member fails, its target is kept for it while it backs off. If the gang still lacks its minimum after 30 seconds,
+// the members that were bound with it are evicted (Workload.Evict), and are not bound again before it is. A scheduler that restarts in
+// those 30 seconds leaves them bound.
 //
 // Members that have succeeded count toward the gang's minimum, so that a Job can replace a pod or run its last completions. They are read from the
 // pods and from the Job's status, so a restart loses nothing. They do not count for a new controller that reuses the gang.

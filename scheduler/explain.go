@@ -75,6 +75,9 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 	}
 	if d.Target == nil {
 		n := s.nominate(c, &d)
+		if n.Target == "" && s.hasReservation(c) {
+			n = &Nomination{Target: c.Nominated, reserved: true}
+		}
 		e.Nominated, e.Message = n.Target, whyNot(c, &d, n)
 		for i := range e.Targets {
 			e.Targets[i].explainRoom(n)

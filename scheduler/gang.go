@@ -19,6 +19,7 @@ import (
 //
 // No capacity is reserved for a gang if too few of its units exist or fit, so two gangs cannot deadlock by each holding
 // part of the capacity. A gang preempts other units only if that lets its minimum number of units fit.
+// [Config.ReserveAfter] makes an exception for a gang that has waited long, and that will fit once enough units have ended.
 type Ganger interface {
 	// GangOf returns the name of the unit's gang, or "" if it has none. The result must depend only on the unit.
 	GangOf(u *Unit) string

@@ -23,6 +23,8 @@ type Nomination struct {
 	Rejected map[string]*Verdict
 	// Refused is the reason why preemption was not attempted at all. An existing nomination stays in place.
 	Refused string
+
+	reserved bool // nobody is evicted; see Config.ReserveAfter
 }
 
 // Victims are the units to evict from a target in favor of a higher-priority unit.
@@ -36,6 +38,8 @@ func (n *Nomination) String() string {
 	switch {
 	case n.Refused != "":
 		return "preemption: " + n.Refused
+	case n.reserved:
+		return fmt.Sprintf("capacity is reserved on node %s.", n.Target)
 	case n.Target != "" && n.Options == nil:
 		return fmt.Sprintf("room is made on node %s.", n.Target)
 	case n.Target != "":
@@ -56,11 +60,24 @@ func (n *Nomination) addRejecters(names []string) []string {
 	return names
 }
 
-// findRoom has room made for a unit that fits nowhere: by a PostFilter stage, or else by the units that a Preemptor names.
+// findRoom nominates a target for a unit that fits nowhere: one where capacity can be freed, or else one that it reserves.
 func (s *Scheduler) findRoom(ctx context.Context, c *Cycle, d *Decision) *Nomination {
 	if d.held != nil {
 		return &Nomination{}
 	}
+	n := s.freeCapacity(ctx, c, d)
+	reserved := s.hasReservation(c)
+	if n.Target != "" || n.Refused != "" && c.Nominated != "" && !reserved {
+		return n
+	}
+	if reserved && n.Refused != "" { // a refusal keeps a nomination, but this one holds only if it is renewed
+		n = &Nomination{}
+	}
+	return cmp.Or(s.reserveCapacity(c, d), n)
+}
+
+// freeCapacity has room made for a unit that fits nowhere: by a PostFilter stage, or else by the units that a Preemptor names.
+func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *Decision) *Nomination {
 	var failed *Verdict
 	for _, p := range s.profile(c.Unit).postFilters {
 		var target string

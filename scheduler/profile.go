@@ -100,11 +100,19 @@ func (c Config) profiles(plugins []Plugin) (map[string]*profile, error) {
 
 // Validate returns an error if [New] would reject the workload, weights or profiles of c with the given plugins.
 func (c Config) Validate(plugins []Plugin) error {
-	if err := c.Workload.validate(); err != nil {
+	if err := c.validate(); err != nil {
 		return err
 	}
 	_, err := c.profiles(plugins)
 	return err
+}
+
+// validate also fills in the default workload.
+func (c *Config) validate() error {
+	if c.ReserveAfter < 0 {
+		return fmt.Errorf("scheduler: ReserveAfter = %s: want a positive duration, or 0 for never", c.ReserveAfter)
+	}
+	return c.Workload.validate()
 }
 
 // profile is that of a unit. Units that this scheduler does not place have the first one, for who asks what if.

@@ -10,7 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// queue holds the units that wait. An entry is in one place: ready in its lane, in woken, parked in a cohort, backing off, or being decided.
+// queue holds the units that wait. An entry is in one place: ready in its lane, in woken, parked in a cohort, backing off, or being
+// decided.
 //
 // A unit that may fit again goes to woken, not to its lane. It joins the others when a new pass begins, or when a unit has found a
 // target and must let earlier ones go first (see outranked). Otherwise a stream of events could keep the same few units, which

@@ -5,7 +5,8 @@ import (
 	"sync"
 )
 
-// quorum lets the members of a gang be bound once enough of them can be: what comes before, such as a volume that is made, may fail for some.
+// quorum lets the members of a gang be bound once enough of them can be: what comes before, such as a volume that is made, may fail for
+// some.
 type quorum struct {
 	gang gang
 	need int

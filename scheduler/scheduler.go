@@ -39,6 +39,11 @@ type Config struct {
 	// 0 means 1 s and 10 s.
 	InitialBackoff, MaxBackoff time.Duration
 
+	// ReserveAfter is the age at which a unit or gang that fits nowhere reserves capacity as it is freed, so that a stream of smaller
+	// units cannot starve it. Only more important units are placed in that capacity, which is otherwise idle: use it for units that
+	// end. One unit or gang of each priority can reserve at a time. 0 means never.
+	ReserveAfter time.Duration
+
 	// Logger is where decisions are reported at debug level and failures above; nil means nowhere.
 	Logger *zap.Logger
 
@@ -78,6 +83,8 @@ type Scheduler struct {
 	taken    uint64      // counts assumptions and nominations; only the loop uses it
 	outdated atomic.Bool // cached rejections may not hold, because a plugin has reported a change
 
+	reservations reservations
+
 	answered []corev1.ResourceName // by Answerers
 
 	jobs   *controller.Informer[*batchv1.Job] // run by others, and nil without it
@@ -99,7 +106,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	if err := cfg.Workload.validate(); err != nil {
+	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	profiles, err := cfg.profiles(plugins)
@@ -113,6 +120,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 		recorder: controller.NewRecorder(c, cfg.Name, ""),
 		permits:  permits{waiting: make(map[controller.Key]*waiting)},
 	}
+	s.reservations.units = make(map[controller.Key]*Unit)
 	all, err := s.plugins()
 	if err != nil {
 		return nil, err
@@ -291,6 +299,10 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 			return
 		}
 		s.displace(n.Target, func(other *Unit) bool { return other.Priority() < u.Priority() })
+		if n.reserved {
+			s.queue.park(e, d.rejecters())
+			return
+		}
 		s.binding.Go(func() { s.makeRoom(ctx, e, u, n, d.rejecters()) })
 	default:
 		s.log.Debug("chose a target", zap.Stringer("unit", u.key), zap.String("target", d.Target.Name), zap.Any("scores", d.Scores))

@@ -208,6 +208,10 @@ func TestNewNamesWhatIsWrong(t *testing.T) {
 			_, err := scheduler.New(cp.Client, plugins.Default(), scheduler.Config{Weights: map[string]int64{"Nope": 1}})
 			return err
 		},
+		"ReserveAfter = -1s": func() error {
+			_, err := scheduler.New(cp.Client, nil, scheduler.Config{ReserveAfter: -time.Second})
+			return err
+		},
 		"Workload.Targets": func() error {
 			_, err := scheduler.New(cp.Client, nil, scheduler.Config{Workload: scheduler.Workload{Units: kind.Pod.Kind()}})
 			return err

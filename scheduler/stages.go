@@ -254,8 +254,8 @@ func answered(plugins []Plugin) (out []corev1.ResourceName) {
 // hasStage says whether the scheduler ever asks a plugin.
 func hasStage(p Plugin) bool {
 	switch p.(type) {
-	case PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims, PreScore, Score, Reserve, Permit, PreBind, Bind, PostBind, Ganger, Informed,
-		Ranker, Holder:
+	case PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims, PreScore, Score, Reserve, Permit, PreBind, Bind, PostBind,
+		Ganger, Informed, Ranker, Holder:
 		return true
 	}
 	return false

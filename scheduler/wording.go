@@ -20,7 +20,8 @@ func (w *Workload) wording() *strings.Replacer {
 		pairs = append(pairs, "Pod's node affinity", strings.ToLower(w.Units.Name)+"'s "+strings.ToLower(w.Targets.Name)+" affinity")
 	}
 	if !w.Targets.Is(kind.Node.Kind()) {
-		replace("node", w.Targets, "node(s)", " nodes are available", "room on node ", "made on node ", "no node has", "requested node name", "nominated node")
+		replace("node", w.Targets, "node(s)", " nodes are available", "room on node ", "made on node ", "reserved on node ",
+			"no node has", "requested node name", "nominated node")
 	}
 	if !w.isPods() {
 		replace("pod", w.Units, "schedule pods", "incoming pod", "Too many pods", "requested pod ports", "pod affinity rules",
