@@ -24,10 +24,12 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 		}
 		v = s.calls.call(p.name, "PreBind", func() *Verdict { return p.stage.PreBind(ctx, c, t) })
 	}
-	if c.quorum.say(v == nil); v == nil {
-		v = c.quorum.meet(ctx)
-	}
-	if v == nil {
+	switch {
+	case v != nil:
+		c.gang.withdraw()
+	case c.gang != nil:
+		v = s.writeMember(ctx, e, c, t)
+	default:
 		v = s.write(ctx, c, t)
 	}
 	if v == nil {
@@ -40,19 +42,27 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 	for _, p := range slices.Backward(s.profile(c.Unit).reserves) {
 		s.report(c.Unit.Object, s.calls.call(p.name, "Unreserve", func() *Verdict { p.stage.Unreserve(ctx, c, t); return nil }))
 	}
-	s.cache.forget(c.Unit)
-	s.queue.happened(Event{Kind: UnitGone, Unit: c.Unit})
+	// Any objection counts as a failure, since the capacity that the unit gives up is itself a reason to try it again.
+	preempted := v.Plugin == preemption && c.gang == nil
+	if !preempted {
+		s.queue.fail(e)
+	}
+	s.unassume(c.Unit)
 	if ctx.Err() != nil {
 		return v
 	}
 	s.log.Info("binding failed", zap.Stringer("unit", c.Unit.key), zap.String("target", t.Name), zap.String("plugin", v.Plugin), zap.String("reason", v.Reason))
 	if v.Code == Failed {
 		s.refuse(ctx, c.Unit, corev1.PodReasonSchedulerError, "binding to "+t.Name+": "+v.failure())
-		s.queue.retry(e)
+		s.queue.resume(e)
 		return v
 	}
 	s.refuse(ctx, c.Unit, corev1.PodReasonUnschedulable, v.Plugin+" refused "+t.Name+": "+v.Reason)
-	s.queue.park(e, []string{v.Plugin})
+	if preempted { // it only lacks capacity now
+		s.queue.resume(e)
+	} else {
+		s.queue.park(e, []string{v.Plugin})
+	}
 	return v
 }
 

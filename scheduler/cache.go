@@ -37,6 +37,7 @@ type cache struct {
 	siblings  tally[types.UID] // placed units by controller
 	labels    labelIndex
 	gangs     tally[gang]
+	usage     *usage // nil unless a plugin needs it
 
 	namespaces map[string]*namespace
 	named      uint64 // how many there have been
@@ -122,6 +123,8 @@ func (c *cache) show(slot int, t *Target) {
 	if before == nil || t == nil || before.Node != t.Node {
 		c.countHostname(before, -1)
 		c.countHostname(t, 1)
+		c.usage.countTarget(before, -1)
+		c.usage.countTarget(t, 1)
 	}
 	c.rearrange = c.rearrange || before == nil || t == nil
 	c.slots[slot] = t
@@ -246,6 +249,13 @@ func (c *cache) claimOf(key controller.Key) string {
 	return c.claims[key].target
 }
 
+// placement returns where a unit is bound or assumed, or the zero value.
+func (c *cache) placement(key controller.Key) placed {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.placed[key]
+}
+
 // setTarget takes a target's new offer and keeps the units on it. It returns what was known before, nil if nothing.
 func (c *cache) setTarget(t *Target) (old, now *Target) {
 	c.mu.Lock()
@@ -316,6 +326,7 @@ func (c *cache) count(u *Unit, target string, by int) {
 	c.labels.count(u, target, by)
 	c.siblings.add(u.owner(), target, by)
 	c.gangs.add(u.gang, target, by)
+	c.usage.countUnit(u, by)
 }
 
 // namespace is the one that has the name now; nil where units have none.
@@ -334,13 +345,13 @@ func (c *cache) namespace(name string) *namespace {
 	return n
 }
 
-// label notes the labels of a namespace.
-func (c *cache) label(name string, now labels.Set) {
+// label notes the labels of a namespace, and reports whether they have changed for one that was known.
+func (c *cache) label(name string, now labels.Set) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n, known := c.namespaces[name]
 	if known && maps.Equal(n.get(), now) {
-		return
+		return false
 	}
 	if known {
 		c.relabelled++
@@ -350,6 +361,7 @@ func (c *cache) label(name string, now labels.Set) {
 		c.namespaces[name] = n
 	}
 	n.labels.Store(&now)
+	return known
 }
 
 func (c *cache) forgetNamespace(name string) {
@@ -377,6 +389,11 @@ func (c *cache) unitsOf(g gang) (out []*Unit) {
 		}
 	}
 	return out
+}
+
+// boundOf returns the units of a gang that are reported as bound.
+func (c *cache) boundOf(g gang) []*Unit {
+	return slices.DeleteFunc(c.unitsOf(g), func(u *Unit) bool { return c.placement(u.key).assumed })
 }
 
 // add counts without keeping what is none.

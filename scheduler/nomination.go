@@ -23,6 +23,8 @@ type Nomination struct {
 	Rejected map[string]*Verdict
 	// Refused is the reason why preemption was not attempted at all. An existing nomination stays in place.
 	Refused string
+
+	reserved bool // nobody is evicted; see Config.ReserveAfter
 }
 
 // Victims are the units to evict from a target in favor of a higher-priority unit.
@@ -36,6 +38,8 @@ func (n *Nomination) String() string {
 	switch {
 	case n.Refused != "":
 		return "preemption: " + n.Refused
+	case n.reserved:
+		return fmt.Sprintf("capacity is reserved on node %s.", n.Target)
 	case n.Target != "" && n.Options == nil:
 		return fmt.Sprintf("room is made on node %s.", n.Target)
 	case n.Target != "":
@@ -46,8 +50,34 @@ func (n *Nomination) String() string {
 	return fmt.Sprintf("preemption: 0/%d nodes are available: %s.", len(n.Rejected), reasons(countObjections(n.Rejected)))
 }
 
-// findRoom has room made for a unit that fits nowhere: by a PostFilter stage, or else by the units that a Preemptor names.
+// addRejecters adds the plugins that would reject the unit even after a preemption.
+func (n *Nomination) addRejecters(names []string) []string {
+	for _, v := range n.Rejected {
+		if v != nil && v.Plugin != "" && !slices.Contains(names, v.Plugin) {
+			names = append(names, v.Plugin)
+		}
+	}
+	return names
+}
+
+// findRoom nominates a target for a unit that fits nowhere: one where capacity can be freed, or else one that it reserves.
 func (s *Scheduler) findRoom(ctx context.Context, c *Cycle, d *Decision) *Nomination {
+	if d.held != nil {
+		return &Nomination{}
+	}
+	n := s.freeCapacity(ctx, c, d)
+	reserved := s.hasReservation(c)
+	if n.Target != "" || n.Refused != "" && c.Nominated != "" && !reserved {
+		return n
+	}
+	if reserved && n.Refused != "" { // a refusal keeps a nomination, but this one holds only if it is renewed
+		n = &Nomination{}
+	}
+	return cmp.Or(s.reserveCapacity(c, d), n)
+}
+
+// freeCapacity has room made for a unit that fits nowhere: by a PostFilter stage, or else by the units that a Preemptor names.
+func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *Decision) *Nomination {
 	var failed *Verdict
 	for _, p := range s.profile(c.Unit).postFilters {
 		var target string
@@ -132,24 +162,34 @@ func (s *Scheduler) evictAll(ctx context.Context, u *Unit, victims []*Unit, targ
 	})
 }
 
+// preemption stands for the plugin in the verdict on a unit that is preempted while it waits for a permit.
+const preemption = "preemption"
+
 // evict takes a victim away from its target. One that still waits for a permit is only sent back.
 func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) error {
 	if victim.Object.GetDeletionTimestamp() != nil {
 		return nil
 	}
-	if !s.permits.reject(victim.key, Reject("a more important one takes its place").by("preemption")) {
-		v := s.calls.call(workload, "Evict", func() *Verdict {
-			if err := s.cfg.Workload.Evict(ctx, s.client, victim.Object, s.cfg.Name+" makes room for a unit of higher priority"); err != nil {
-				return Fail(err)
-			}
-			return nil
-		})
-		if v != nil {
-			return fmt.Errorf("evict %s: %w", victim.key, v.Err)
+	if !s.permits.reject(victim.key, Reject("a more important one takes its place").by(preemption)) {
+		if err := s.callEvict(ctx, victim, s.cfg.Name+" makes room for a unit of higher priority"); err != nil {
+			return err
 		}
 	}
 	s.recorder.Event(victim.Object, corev1.EventTypeNormal, "Preempted", "Preempted by %s %s on %s %s",
 		s.cfg.Workload.Units.Singular, u.Object.GetUID(), s.cfg.Workload.Targets.Singular, target)
+	return nil
+}
+
+func (s *Scheduler) callEvict(ctx context.Context, u *Unit, why string) error {
+	v := s.calls.call(workload, "Evict", func() *Verdict {
+		if err := s.cfg.Workload.Evict(ctx, s.client, u.Object, why); err != nil {
+			return Fail(err)
+		}
+		return nil
+	})
+	if v != nil {
+		return fmt.Errorf("evict %s: %w", u.key, v.Err)
+	}
 	return nil
 }
 
