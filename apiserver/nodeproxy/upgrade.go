@@ -51,7 +51,7 @@ func (p *Proxy) openSPDY(ctx context.Context, t target, protocol string) (*http.
 	}
 	err = upgradeError(resp)
 	if _, ok := resp.Body.(io.ReadWriteCloser); err == nil && !ok {
-		err = apierrors.NewInternalError(fmt.Errorf("the agent of node %s answers %s, want a connection of SPDY/3.1", t.node.Name, resp.Status))
+		err = apierrors.NewInternalError(fmt.Errorf("the kubelet of node %s returned %s, want an upgrade to SPDY/3.1", t.node.Name, resp.Status))
 	}
 	if err != nil {
 		_ = resp.Body.Close()
