@@ -3,6 +3,7 @@ package kubelet
 import (
 	"os"
 	"path/filepath"
+	goruntime "runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,8 +13,8 @@ import (
 )
 
 func TestCapacity(t *testing.T) {
-	if _, err := machineMemory(); err != nil {
-		t.Skip(err)
+	if goruntime.GOOS != "linux" {
+		t.Skip("the machine's capacity is detected on Linux only")
 	}
 	root := filepath.Join(t.TempDir(), "made", "later")
 	got, err := capacityOf(&Config{Root: root, MaxPods: 110})

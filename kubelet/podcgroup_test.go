@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestPodLimits(t *testing.T) {
@@ -74,13 +76,19 @@ func TestPodCgroupFiles(t *testing.T) {
 	require.ErrorIs(t, (&cgroup{t.TempDir(), driverCgroupfs, []string{"u"}}).set(t.Context(), limits), os.ErrNotExist, "a machine without these controllers")
 }
 
+// needCgroups skips the test unless this process can create cgroups with limits of CPU and memory, in either version of the file system.
+func needCgroups(t *testing.T) {
+	const v1 = "test -w cpu/cpu.cfs_quota_us && test -w memory/memory.limit_in_bytes"
+	const v2 = "test -w . && grep -w cpu cgroup.subtree_control | grep -w memory"
+	testenv.Need(t, "writable cgroups", "sh", "-c", "cd /sys/fs/cgroup && { ("+v1+") || ("+v2+"); }")
+}
+
 // TestPodCgroups makes cgroups of this machine.
 func TestPodCgroups(t *testing.T) {
+	needCgroups(t)
 	g := cgroup{cgroupRoot, driverCgroupfs, []string{"keelson", "test-" + filepath.Base(filepath.Dir(t.TempDir()))}}
 	limits := cgroupLimits{shares: 1024, quota: 150000, memory: 1 << 20}
-	if err := g.set(t.Context(), limits); err != nil {
-		t.Skip("this machine gives no cgroups: ", err)
-	}
+	require.NoError(t, g.set(t.Context(), limits))
 	defer func() {
 		require.NoError(t, g.remove(context.Background()))
 		require.Empty(t, g.dirs())
@@ -107,6 +115,9 @@ func memoryLimit(t *testing.T, g *cgroup) string {
 
 // TestPodSlices has systemd make them, where it answers: on a machine that it has started, to root.
 func TestPodSlices(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("systemd creates slices only for root")
+	}
 	const manager = "org.freedesktop.systemd1"
 	out, err := exec.CommandContext(t.Context(), "busctl", "get-property", manager, "/org/freedesktop/systemd1", manager+".Manager", "ControlGroup").CombinedOutput()
 	if err != nil {
@@ -117,9 +128,7 @@ func TestPodSlices(t *testing.T) {
 		root = cgroupRoot
 	}
 	g := cgroup{root, driverSystemd, []string{"keelson", "test-" + filepath.Base(filepath.Dir(t.TempDir()))}}
-	if err := g.set(t.Context(), cgroupLimits{shares: 1024, quota: 150000, memory: 1 << 20, pids: 9}); err != nil {
-		t.Skip("systemd refuses: ", err)
-	}
+	require.NoError(t, g.set(t.Context(), cgroupLimits{shares: 1024, quota: 150000, memory: 1 << 20, pids: 9}))
 	require.Eventually(t, func() bool { return len(g.dirs()) > 0 }, time.Minute, 10*time.Millisecond)
 	require.Equal(t, "1048576", memoryLimit(t, &g))
 	require.NoError(t, g.set(t.Context(), cgroupLimits{shares: 2, memory: 2 << 20}))

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/keelson-dev/keelson/kubelet/volume"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // mountsBelow are the kinds of the file systems that are mounted below a directory, by the directory's name.
@@ -26,20 +26,8 @@ func mountsBelow(t *testing.T, dir string) map[string]string {
 	return out
 }
 
-// canMount skips a test where nobody may mount.
-func canMount(t *testing.T) {
-	root, err := os.OpenRoot(t.TempDir())
-	require.NoError(t, err)
-	defer func() { require.NoError(t, root.Close()) }()
-	require.NoError(t, root.MkdirAll("a/b", 0o700))
-	if err := volume.Mount(root, "a/b", "tmpfs", ""); err != nil {
-		t.Skip("this machine allows no mounts: ", err)
-	}
-	require.NoError(t, volume.Unmount(filepath.Join(root.Name(), "a")))
-}
-
 func TestSecretsInMemory(t *testing.T) {
-	canMount(t)
+	testenv.NeedMounts(t)
 	objects := shelf{map[string]map[string]string{"cm": {"a": "1"}}, map[string]map[string][]byte{"sec": {"key": []byte("one")}}}
 	v, _ := testVolumes(t, objects)
 	pod := podWith(t, `volumes: [{name: secret, secret: {secretName: sec}}, {name: token, projected: {sources: [{serviceAccountToken: {path: token}}]}}, {name: config, configMap: {name: cm}}]`)
@@ -77,7 +65,7 @@ func TestSecretsInMemory(t *testing.T) {
 
 // TestSubPathsOfContainers exchanges a directory for a link before a container is made, and while it is.
 func TestSubPathsOfContainers(t *testing.T) {
-	canMount(t)
+	testenv.NeedMounts(t)
 	v, _ := testVolumes(t, shelf{})
 	disk, secret := t.TempDir(), t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Join(disk, "kept"), 0o700))

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
-	"github.com/keelson-dev/keelson/proxy/nftables"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
 
@@ -17,9 +17,7 @@ func TestMain(m *testing.M) { measure.TestMain(m, main) }
 // TestTinyRun measures Keelson alone, and asserts nothing about its speed.
 func TestTinyRun(t *testing.T) {
 	proxytest.InNamespace(t, func(t *testing.T) {
-		if _, err := nftables.New(nftables.Config{}); err != nil {
-			t.Skip(err)
-		}
+		testenv.NeedNftables(t)
 		var out strings.Builder
 		require.NoError(t, command(t.Context(), strings.Fields("-kube-proxy none -coredns none -services 5 -rounds 1 -changes 2 -duration 10ms"), &out))
 		for _, row := range []string{"first sync", "endpoint change, CPU time", "cluster names, queries a second", "forwarded names, CPU time a query"} {

@@ -35,6 +35,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/oidc"
 	"github.com/keelson-dev/keelson/compat/cluster"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // TestIdentities has people and programs come with each of the things that say who they are.
@@ -88,7 +89,7 @@ func TestIdentities(t *testing.T) {
 func inPod(t *testing.T, u user) {
 	self, err := os.Executable()
 	require.NoError(t, err)
-	// A mount where there is nothing on the host says whether this machine gives pods a view of files of their own.
+	// A mount where there is nothing on the host shows that pods have a view of files of their own.
 	pod := fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %%s}, spec: {restartPolicy: Never, volumes: [{name: v, emptyDir: {}}], containers: [
 		{name: c, image: none, command: [%q, auth, whoami, -o, "jsonpath={.status.userInfo.username}"], volumeMounts: [%%s],
 		 env: [{name: %s, value: "1"}, {name: HOME, value: /nowhere}, {name: KUBECONFIG, value: ""}]}]}}`, self, asKubectl)
@@ -98,9 +99,8 @@ func inPod(t *testing.T, u user) {
 		{line: "get pod inside -o jsonpath={.status.phase}", until: true, want: `Succeeded|Failed`}, // it has run in any case
 		{line: "get pod mounts -o jsonpath={.status.phase}{.status.containerStatuses[0].state.waiting.reason}", until: true, want: `Succeeded|Failed|PendingCreateContainerError`},
 	})
-	if strings.Contains(u.print(t, "get", "pod", "mounts", "-o", "jsonpath={.status.phase}"), "Pending") {
-		t.Skip("pods have no mounts on this machine: the one that wants none has run, without its account")
-	}
+	testenv.NeedMountNamespace(t) // without one, the pod that wants no mounts has run, but without its account
+	require.NotContains(t, u.print(t, "get", "pod", "mounts", "-o", "jsonpath={.status.phase}"), "Pending")
 	u.run(t, []step{{line: "logs inside", want: `system:serviceaccount:default:default`}})
 }
 

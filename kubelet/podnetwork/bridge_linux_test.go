@@ -41,10 +41,9 @@ func (ns namespace) ip(t *testing.T, commands ...string) string {
 
 // runOnBridge creates the bridge with the gateway 10.244.0.1/24, and runs the network of the node "one".
 func runOnBridge(t *testing.T, cp *controllertest.ControlPlane) namespace {
+	needRouter(t)
 	network, err := podnetwork.New(podnetwork.Config{CNIDir: t.TempDir(), Logger: zaptest.NewLogger(t)})
-	if err != nil {
-		t.Skip(err)
-	}
+	require.NoError(t, err)
 	for _, program := range []string{"ip", "nsenter"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(err)

@@ -14,9 +14,17 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet/podnetwork"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
+
+// needRouter skips the test unless this process can configure nftables and forwarding in its network namespace.
+func needRouter(t *testing.T) {
+	t.Helper()
+	testenv.NeedNftables(t)
+	testenv.Need(t, "a writable /proc/sys", "test", "-w", "/proc/sys/net/ipv4/ip_forward")
+}
 
 func run(t *testing.T, command string) string {
 	t.Helper()
@@ -32,12 +40,11 @@ func run(t *testing.T, command string) string {
 // TestMachineIsPrepared starts a dual-stack node on a machine that does not forward, and has two firewalls and a small MTU.
 func TestMachineIsPrepared(t *testing.T) {
 	proxytest.InNamespace(t, func(t *testing.T) {
+		needRouter(t)
 		dir := t.TempDir()
 		core, logs := observer.New(zap.WarnLevel)
 		network, err := podnetwork.New(podnetwork.Config{CNIDir: dir, Logger: zap.New(core)})
-		if err != nil {
-			t.Skip(err)
-		}
+		require.NoError(t, err)
 		if _, err := os.Stat("/proc/sys/net/ipv6"); err != nil {
 			t.Skip(err)
 		}

@@ -73,11 +73,10 @@ func machine(name, address, pod string) error {
 // TestPodsOfTheOtherMachine reaches a pod's address on another machine, which is a network namespace.
 func TestPodsOfTheOtherMachine(t *testing.T) {
 	proxytest.InNamespace(t, func(t *testing.T) {
+		needRouter(t)
 		dir := t.TempDir()
 		network, err := podnetwork.New(podnetwork.Config{CNIDir: dir})
-		if err != nil {
-			t.Skip(err)
-		}
+		require.NoError(t, err)
 		exe, err := os.Executable()
 		require.NoError(t, err)
 		other := exec.CommandContext(t.Context(), exe)

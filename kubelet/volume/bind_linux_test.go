@@ -8,10 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
 func TestBind(t *testing.T) {
+	testenv.NeedMounts(t)
 	root, dir := open(t)
 	inside, data := open(t)
 	require.NoError(t, os.MkdirAll(filepath.Join(data, "a/b"), 0o700))
@@ -21,9 +23,7 @@ func TestBind(t *testing.T) {
 	require.NoError(t, os.Symlink(secret, filepath.Join(data, "link")))
 	require.NoError(t, unix.Mkfifo(filepath.Join(data, "fifo"), 0o600))
 
-	if err := volume.Bind(inside, "a/b", root, "pod/0"); err != nil {
-		t.Skip("this machine allows no mounts: ", err)
-	}
+	require.NoError(t, volume.Bind(inside, "a/b", root, "pod/0"))
 	defer func() { require.NoError(t, volume.Unmount(filepath.Join(dir, "pod"))) }()
 	for _, bad := range []string{"link", "link/x", "a/../../x", "none", ""} {
 		require.Error(t, volume.Bind(inside, bad, root, "pod/1"), bad)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -79,13 +80,12 @@ func TestSize(t *testing.T) {
 }
 
 func TestMount(t *testing.T) {
+	testenv.NeedMounts(t)
 	root, dir := open(t)
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "pod/v"), 0o700))
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "pod/disk"), 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "pod/v/older"), []byte("secret"), 0o600))
-	if err := volume.Mount(root, "pod/v", "tmpfs", "mode=0777,size=65536"); err != nil {
-		t.Skip("this machine allows no mounts: ", err)
-	}
+	require.NoError(t, volume.Mount(root, "pod/v", "tmpfs", "mode=0777,size=65536"))
 	defer func() { require.NoError(t, volume.Unmount(filepath.Join(dir, "pod"))) }()
 	file := filepath.Join(dir, "pod/v/file")
 	require.Error(t, os.WriteFile(file, make([]byte, 1<<20), 0o600), "it is larger than the volume")

@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
 
@@ -176,7 +177,9 @@ func randomPolicy(r *rand.Rand, name string) string {
 // NETWORKPOLICY_ROUNDS sets how many sets of policies are tried.
 func TestPacketsAgreeWithExplain(t *testing.T) {
 	proxytest.InNamespace(t, func(t *testing.T) {
+		testenv.NeedNftables(t)
 		e, err := New(Config{})
+		require.NoError(t, err)
 		for _, program := range []string{"ip", "nsenter", "sysctl"} {
 			_, missing := exec.LookPath(program)
 			err = errors.Join(err, missing)

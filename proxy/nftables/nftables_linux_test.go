@@ -20,6 +20,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/knftables"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/proxy/nftables"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
@@ -33,9 +34,7 @@ func loopback(block byte) func(int) netip.Addr {
 func onKernel(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	proxytest.InNamespace(t, func(t *testing.T) {
-		if out, err := exec.CommandContext(t.Context(), "nft", "list", "tables").CombinedOutput(); err != nil {
-			t.Skipf("this machine has no usable nftables: nft list tables: %v: %s", err, out)
-		}
+		testenv.NeedNftables(t)
 		test(t)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/process"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
@@ -21,15 +22,14 @@ func mountOf(host, container string) *runtimeapi.Mount {
 	return &runtimeapi.Mount{HostPath: host, ContainerPath: container}
 }
 
-// needNamespaces skips where pods can't have mount namespaces.
+// needNamespaces skips where pods can't have mount namespaces, and fails if they could and r gives them none.
 func needNamespaces(t *testing.T, r *process.Runtime) {
 	t.Helper()
+	testenv.NeedMountNamespace(t)
 	newPod(t, r, "probe")
 	answer, err := r.Status(t.Context(), true)
 	require.NoError(t, err)
-	if answer.Info["isolation"] == "none" {
-		t.Skipf("this machine gives pods no mount namespace (missing: unprivileged user namespaces): %s", answer.Info["isolationDenied"])
-	}
+	require.NotEqual(t, "none", answer.Info["isolation"], answer.Info["isolationDenied"])
 }
 
 func TestMounts(t *testing.T) {

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"os/exec"
 	"testing"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/cri"
 )
 
@@ -74,9 +74,7 @@ func nestedVolumesWork(t *testing.T, cluster *keelson.Cluster) {
 }
 
 func TestNestedVolumesOfProcesses(t *testing.T) {
-	if err := exec.Command("unshare", "--user", "--map-root-user", "--mount", "true").Run(); err != nil {
-		t.Skip("pods get no mount namespace: ", err)
-	}
+	testenv.NeedMountNamespace(t)
 	nestedVolumesWork(t, start(t, keelson.Config{Nodes: []keelson.NodeConfig{{Name: "n"}}, StopPods: true}))
 }
 
