@@ -2,6 +2,7 @@
 # drift, follows a commit after Keelson restarts, and deletes what it created. Its NetworkPolicies are enforced.
 #
 # The manifest is core-install.yaml, unchanged. The image lacks Helm, Kustomize and the web UI, and Redis is Debian's 7.0 in place of 8.2.
+# shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
 packages=(git gpg gpg-agent tini libatomic1 libjemalloc2 liblzf1)
 control_plane_flags+=(--network-policy)

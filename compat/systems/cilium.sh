@@ -3,13 +3,14 @@
 #
 # The machines share this kernel, so the values keep Cilium to their namespaces: it sees only the sysctls of net, gets no cgroup to attach programs to,
 # and has neither SYS_MODULE nor SYS_RESOURCE, which many sandboxes lack.
+# shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
 version=1.20.5
 packages=(clang-19 iptables)
 node_flags=(--services --pod-cidr 10.244.0.0/16)
 
 build() {
-	local flags=(-tags osusergo,ipam_provider_operator -ldflags "-s -w -X 'github.com/cilium/cilium/pkg/version.ciliumVersion=$version none none'")
+	local flags=(-tags 'osusergo,ipam_provider_operator' -ldflags "-s -w -X 'github.com/cilium/cilium/pkg/version.ciliumVersion=$version none none'")
 	module github.com/cilium/cilium@v$version
 	compile cilium-agent ./daemon "${flags[@]}"
 	compile cilium-dbg ./cilium-dbg "${flags[@]}"

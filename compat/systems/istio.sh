@@ -4,6 +4,7 @@
 # Envoy is not built, so no traffic goes through a sidecar: the pods that run have Istio's template for proxyless gRPC, and the default template is only
 # tried in a dry run. Other deviations: the module is an untagged commit of version 1.31. The images are made here, and set CLOUD_PLATFORM=none so that no
 # metadata server is looked for. The requests are lower.
+# shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
 packages=(openssl)
 

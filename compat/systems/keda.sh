@@ -1,4 +1,5 @@
 # KEDA, from its own manifests, scales a Deployment from and to zero, and through a HorizontalPodAutoscaler with an external metric in between.
+# shellcheck shell=bash disable=SC2154 # shares variables with ./run
 
 build() {
 	module github.com/kedacore/keda/v2@v2.20.2

@@ -1,4 +1,5 @@
 # local-path-provisioner, from its own manifest, binds a claim on the node that the scheduler selects, and removes the data with the claim.
+# shellcheck shell=bash disable=SC2154 # shares variables with ./run
 
 build() {
 	module github.com/rancher/local-path-provisioner@v0.0.37

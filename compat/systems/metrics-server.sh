@@ -1,5 +1,6 @@
 # metrics-server, from its own manifests, takes over metrics.k8s.io, scrapes both kubelets, and drives a HorizontalPodAutoscaler. As on a cluster of
 # kubeadm, it needs --kubelet-insecure-tls, because a kubelet's serving certificate has no IP address.
+# shellcheck shell=bash disable=SC2154 # shares variables with ./run
 
 build() {
 	module sigs.k8s.io/metrics-server@v0.8.1

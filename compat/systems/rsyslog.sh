@@ -1,5 +1,6 @@
 # rsyslog tails /var/log/containers on each node and labels every line with its pod's metadata from the API server (mmkubernetes). It has no
 # manifests, so the DaemonSet here has the mounts and permissions that the charts of log collectors have.
+# shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
 packages=(libcurl4 libestr0 libfastjson4 liblognorm5)
 

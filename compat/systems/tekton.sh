@@ -3,6 +3,7 @@
 #
 # The manifests are those in the module's config directory, with ko:// references replaced by image names, as ko does. The remote resolvers are left out,
 # as are two helper images that these Tasks don't need. The shell image, which is pinned by digest, is replaced by busybox.
+# shellcheck shell=bash disable=SC2154 # shares variables with ./run
 
 build() {
 	module github.com/tektoncd/pipeline@v1.15.0

@@ -3,6 +3,7 @@
 #
 # Deviations: k8s.io/cli-runtime is v0.33.4, because the module proxy did not serve v0.33.12. The images are made here, without restic (Kopia is the
 # default), and set AWS_EC2_METADATA_DISABLED. MinIO runs on the first machine, outside the cluster. The server's CPU request is lower.
+# shellcheck shell=bash disable=SC2154 # shares variables with ./run
 
 build() {
 	micromamba create -qy -p "$PWD/minio" -c conda-forge minio-server=2025.01.20.14.49.07
@@ -82,6 +83,7 @@ check() {
 		        volumeMounts: [{name: claim, mountPath: /srv/claim}, {name: scratch, mountPath: /srv/scratch}]
 		      volumes: [{name: claim, persistentVolumeClaim: {claimName: data}}, {name: scratch, emptyDir: {}}]
 	END
+	# shellcheck disable=SC2016 # the pod's shell expands it
 	holds "a pod writes random files to a claim and an emptyDir" k -n shop exec deployment/web -- sh -ec 'for volume in /srv/*; do
 		mkdir -p $volume/files; cd $volume/files; head -c 3000000 /dev/urandom >random; chown 12:34 random; chmod 640 random; ln -sf random link; done'
 	shop >"$state/shop"
@@ -107,6 +109,7 @@ check() {
 		k -n shop get pods -o jsonpath='{range .items[*]}{.metadata.ownerReferences[*].kind} {.spec.initContainers[*].name};{end}'
 
 	velero backup delete shop --confirm >/dev/null
+	# shellcheck disable=SC2016 # eval expands it
 	holds "the backup is deleted, also from the bucket" eval 'absent -n velero backups.velero.io shop && [ ! -e "$state/minio/backups/backups/shop" ]'
 	velero uninstall --force >"$state/uninstall.log"
 	holds "Velero is uninstalled" absent namespace/velero crd/backups.velero.io
