@@ -1,6 +1,7 @@
 package controller_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -35,19 +36,20 @@ import (
 	"github.com/keelson-dev/keelson/controller/podgc"
 	"github.com/keelson-dev/keelson/controller/replicaset"
 	"github.com/keelson-dev/keelson/controller/statefulset"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
 var (
-	seeds = flag.Int("seeds", 100, "how many random sequences TestTogether plays")
+	seeds = flag.Int("seeds", 0, "how many random sequences TestTogether plays; 0 is 10, or 100 with KEELSON_LONG_TESTS=1")
 	seed  = flag.Uint64("seed", 0, "the only `sequence` that TestTogether plays, and tells")
 )
 
 // TestTogether has users do random things to a cluster with all controllers of workloads, while requests fail, watches end and the controllers
 // are restarted. In the end there is what somebody would expect who only knows what the users have asked for.
 func TestTogether(t *testing.T) {
-	first, last := uint64(1), uint64(*seeds)
+	first, last := uint64(1), uint64(cmp.Or(*seeds, testenv.Size(t, 10, 100)))
 	if *seed != 0 {
 		first, last = *seed, *seed
 	}

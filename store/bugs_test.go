@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store/internal/mutant"
 )
 
@@ -149,6 +150,7 @@ var simBugs = []simBug{
 
 // TestSimulationCatches puts known bugs back, one at a time, and runs schedules until one of them shows.
 func TestSimulationCatches(t *testing.T) {
+	testenv.Long(t)
 	const wrong, enough = "the bug shows: ", 100
 	var tests mutant.Tests
 	if mutant.Bug() == "" {

@@ -19,13 +19,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/storetest"
 )
 
-func TestLeader(t *testing.T) { storetest.Run(t, storetest.Leader) }
+func TestLeader(t *testing.T) {
+	testenv.Long(t)
+	storetest.Run(t, storetest.Leader)
+}
 
-func TestFollower(t *testing.T) { storetest.Run(t, storetest.Follower) }
+func TestFollower(t *testing.T) {
+	testenv.Long(t)
+	storetest.Run(t, storetest.Follower)
+}
 
 func TestSole(t *testing.T) { storetest.Run(t, storetest.Sole) }
 

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/stretchr/testify/require"
 )
@@ -174,9 +175,7 @@ func traceChild(t *testing.T, dir, logs string) []traced {
 
 // TestCrashImages traces what a store writes, and opens it on what the disk may hold after a power cut at any moment.
 func TestCrashImages(t *testing.T) {
-	if testing.Short() {
-		t.Skip("traces a process")
-	}
+	testenv.Long(t)
 	for logs, open := range openLogs() {
 		t.Run(logs, func(t *testing.T) {
 			dir, events := traceWriter(t, logs)
@@ -212,9 +211,7 @@ func TestCrashImages(t *testing.T) {
 // TestOpenSyncs opens a log that may hold what a process wrote that died before its sync: that must be on disk before
 // it is relied on. raft-boltdb happens to commit a transaction when it opens.
 func TestOpenSyncs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("traces a process")
-	}
+	testenv.Long(t)
 	for logs, file := range map[string]string{"bolt": "raft.db", "wal": "0000000000000001.wal"} {
 		t.Run(logs, func(t *testing.T) {
 			dir, err := filepath.EvalSymlinks(t.TempDir())

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -293,9 +294,7 @@ func everythingRevision(s *store.Store) int64 {
 // TestKill kills a writing process with SIGKILL, some times over, and checks that everything it had reported is
 // there, once.
 func TestKill(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	testenv.Long(t)
 	dir := t.TempDir()
 	self, err := os.Executable()
 	require.NoError(t, err)

@@ -60,6 +60,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet/csi/csitest"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
@@ -87,6 +88,7 @@ type builtinScenario struct {
 // TestExploreBuiltIn explores each built-in controller. By default it only restarts them at rest, and replays the
 // faults that have shown bugs.
 func TestExploreBuiltIn(t *testing.T) {
+	testenv.Long(t)
 	data, err := os.ReadFile("testdata/builtin.yaml")
 	require.NoError(t, err)
 	var scenarios []builtinScenario

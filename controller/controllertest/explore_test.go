@@ -10,10 +10,12 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // TestExploreCorrect has a controller with random passwords, timestamps and assigned IDs pass all faults.
 func TestExploreCorrect(t *testing.T) {
+	testenv.Long(t)
 	report := controllertest.Explorer{Pairs: 30}.Search(t, siteScenario(""))
 	t.Log(report)
 	require.Empty(t, report.Findings)
@@ -24,6 +26,7 @@ func TestExploreCorrect(t *testing.T) {
 }
 
 func TestExploreFinds(t *testing.T) {
+	testenv.Long(t)
 	for _, c := range []struct{ bug, class, check, text string }{
 		{"no watch", "delete-owned", "state", "ConfigMap default/a: is missing"},
 		{"no watch", "change-owned", "state", `data.text is "one"; without faults "two"`},

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var update = flag.Bool("update", false, "write what kubectl prints into the transcripts instead of comparing it")
@@ -22,6 +24,7 @@ var update = flag.Bool("update", false, "write what kubectl prints into the tran
 // from run to run masked, and [n] when it ends with exit status n. Other lines are headings. Run with -update after a
 // change, and read the difference.
 func TestKubectl(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	m := newMachine(t)
 	k := m.kubectl()

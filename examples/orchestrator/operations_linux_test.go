@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
@@ -174,6 +175,7 @@ func runNode(t *testing.T, cfg keelson.JoinConfig) (stop func()) {
 
 // TestOperations follows the manual's pages on upgrades, high availability, certificates and backup, under continuous writes.
 func TestOperations(t *testing.T) {
+	testenv.Long(t)
 	proxytest.InNamespace(t, func(t *testing.T) {
 		for _, program := range []string{"ip", "nsenter", "kubectl"} {
 			if _, err := exec.LookPath(program); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/internal/crontab"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // zones are the names of all time zones, from the file that time/tzdata is made of.
@@ -36,6 +37,7 @@ type wall struct{ minute, hour, day, month, weekday int }
 // TestAYearInAllZones compares schedules with somebody who looks at the clock on the wall in every minute of a year. Zones whose clocks are moved alike
 // are looked at once.
 func TestAYearInAllZones(t *testing.T) {
+	testenv.Long(t)
 	schedules := []struct {
 		text string
 		due  func(w *wall) bool

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -48,6 +49,7 @@ type node struct {
 // newCluster makes a cluster without members.
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
+	testenv.Long(t)
 	ca, err := pki.NewCA("proctest", 0)
 	require.NoError(t, err)
 	c := &cluster{t: t, dir: t.TempDir(), host: "127.0.0.1", ca: ca, members: map[string]*node{}, given: map[string]bool{}}

@@ -2,9 +2,9 @@
 // with mutual TLS and each with a directory, kill and pause them, cut and slow down their connections, and check that
 // nothing acknowledged is lost. A member is this package's test binary, run again.
 //
-//	go test ./store/proctest                              # 20 cycles of kill -9
-//	go test ./store/proctest -run TestKill -cycles 1000   # as many as wanted
-//	go test ./store/proctest -run TestKill -seed 7        # the choices of a run that failed
+//	KEELSON_LONG_TESTS=1 go test ./store/proctest                              # 20 cycles of kill -9
+//	KEELSON_LONG_TESTS=1 go test ./store/proctest -run TestKill -cycles 1000   # as many as wanted
+//	KEELSON_LONG_TESTS=1 go test ./store/proctest -run TestKill -seed 7        # the choices of a run that failed
 //
 // Clients use etcd's API over gRPC at all members. What they check: every acknowledged write is there and was applied
 // once; reads and writes of keys that all clients share are linearizable (porcupine); the revision never falls; a watch

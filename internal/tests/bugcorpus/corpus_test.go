@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var all = flag.Bool("all", false, "explore every bug and every twin, the twins with pairs of faults too")
@@ -99,6 +100,7 @@ func add(process op, name string, reconcile, gone func(*op), sources []controlle
 func corpus() []bug { return slices.Concat(staleBugs(), crashBugs(), missedBugs(), loopBugs()) }
 
 func TestEveryBugIsFound(t *testing.T) {
+	testenv.Long(t)
 	for i, b := range corpus() {
 		if !*all && i%3 != 0 {
 			continue
@@ -112,6 +114,7 @@ func TestEveryBugIsFound(t *testing.T) {
 }
 
 func TestNoTwinRaisesAnAlarm(t *testing.T) {
+	testenv.Long(t)
 	for i, b := range corpus() {
 		explorer := controllertest.Explorer{}
 		if !*all {

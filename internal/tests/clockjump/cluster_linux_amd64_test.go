@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -53,8 +54,7 @@ func run(m *testing.M) (code int, err error) {
 	}
 	process.Main()
 	if errors.Is(err, errors.ErrUnsupported) {
-		fmt.Println("skipped:", err)
-		return 0, nil
+		return m.Run(), nil // the tests skip themselves
 	}
 	if err != nil {
 		return 0, err
@@ -102,10 +102,14 @@ type cluster struct {
 	rollout int
 }
 
+func needVDSO(t *testing.T) {
+	testenv.Need(t, "a vDSO", "grep", "-F", "[vdso]", "/proc/self/maps")
+	require.NotNil(t, offset, "the clock could not be shifted")
+}
+
 func newCluster(t *testing.T) *cluster {
-	if testing.Short() {
-		t.Skip("runs real processes for minutes")
-	}
+	testenv.Long(t)
+	needVDSO(t)
 	c := &cluster{t: t, dir: t.TempDir()}
 	t.Cleanup(func() {
 		c.stop()

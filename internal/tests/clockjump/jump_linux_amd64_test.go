@@ -46,6 +46,7 @@ func setClock(t *testing.T, d time.Duration) {
 }
 
 func TestShift(t *testing.T) {
+	needVDSO(t)
 	defer offset.Store(0)
 	before := time.Now()
 	offset.Store(-int64(year / time.Second))

@@ -6,7 +6,7 @@
 // injects rounds of faults (faults_test.go). It then ends the faults and checks that the cluster converges, has lost
 // nothing and leaks no goroutines (checks_test.go, goroutines_test.go).
 //
-//	go test ./internal/tests/clustersim                          # a few seeds
+//	go test ./internal/tests/clustersim                          # one seed, or six with KEELSON_LONG_TESTS=1
 //	go test ./internal/tests/clustersim -seed 1 -seeds 2000 -v   # many, with progress
 //	go test ./internal/tests/clustersim -seed 17 -seeds 1 -logs  # one, with the logs of all components
 //	go test ./internal/tests/clustersim -run Mutations -mutations

@@ -1,6 +1,7 @@
 package clustersim_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -19,11 +20,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "first seed")
-	seeds     = flag.Uint64("seeds", 6, "number of seeds")
+	seeds     = flag.Uint64("seeds", 0, "number of seeds; 0 is 1, or 6 with KEELSON_LONG_TESTS=1")
 	showLogs  = flag.Bool("logs", false, "print the timeline and the logs of all components")
 )
 
@@ -36,6 +39,7 @@ const (
 )
 
 func TestSimulation(t *testing.T) {
+	count := cmp.Or(*seeds, testenv.Size[uint64](t, 1, 6))
 	var (
 		mu     sync.Mutex
 		totals = map[string]int{}
@@ -43,7 +47,7 @@ func TestSimulation(t *testing.T) {
 		start  = time.Now()
 	)
 	t.Run("seed", func(t *testing.T) {
-		for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		for seed := *firstSeed; seed < *firstSeed+count; seed++ {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				counts := simulate(t, seed)
@@ -53,7 +57,7 @@ func TestSimulation(t *testing.T) {
 					totals[name] += n
 				}
 				if done++; done%100 == 0 {
-					fmt.Printf("%d of %d seeds in %v\n", done, *seeds, time.Since(start).Round(time.Second))
+					fmt.Printf("%d of %d seeds in %v\n", done, count, time.Since(start).Round(time.Second))
 				}
 			})
 		}

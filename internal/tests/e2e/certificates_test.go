@@ -34,6 +34,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -271,6 +272,7 @@ func corporateCA(t *testing.T, valid time.Duration) (own keelson.CARotation, roo
 }
 
 func TestClusterOutlivesItsCertificates(t *testing.T) {
+	testenv.Long(t)
 	const lifetime = time.Minute
 	inSite(t, lifetime, func(t *testing.T, s *site) {
 		s.machines(s.tokens())

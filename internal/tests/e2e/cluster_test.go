@@ -30,6 +30,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/nodeipam"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/process"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -229,6 +230,7 @@ func TestKubeconfigFile(t *testing.T) {
 
 // TestADayInVirtualTime runs a Deployment on two nodes with a fake runtime through a day.
 func TestADayInVirtualTime(t *testing.T) {
+	testenv.Long(t)
 	t.Setenv("TMPDIR", t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
 		cluster, stop := startStoppable(t, keelson.Config{Nodes: []keelson.NodeConfig{

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var (
@@ -57,8 +58,9 @@ spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: any
 
 // TestNothingLeaks compares an idle cluster before and after many create/delete cycles.
 //
-//	go test ./internal/tests/e2e -run NothingLeaks -v -timeout 2h -leak.cycles 10000
+//	KEELSON_LONG_TESTS=1 go test ./internal/tests/e2e -run NothingLeaks -v -timeout 2h -leak.cycles 10000
 func TestNothingLeaks(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		before := liveHeap() // what other tests have left is not the cluster's

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -208,6 +209,7 @@ func (s seafaring) everything() map[string]any {
 // TestProgramsChangeTheirVersions has a program go through the life of its kinds, with updates and garbage collection at each start. Nothing may be lost or
 // changed but by them.
 func TestProgramsChangeTheirVersions(t *testing.T) {
+	testenv.Long(t)
 	t.Run("own kinds", func(t *testing.T) { changeVersions(t, false) })
 	t.Run("definitions", func(t *testing.T) { changeVersions(t, true) })
 }

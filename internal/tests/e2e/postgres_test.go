@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/kubelet/csi/csitest"
 	"github.com/keelson-dev/keelson/runtime/cri"
@@ -75,6 +76,7 @@ parameters: {csi.storage.k8s.io/fstype: ext4}
 const postgresImage = "example.com/postgres:1"
 
 func TestPostgresKeepsItsRows(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel() // it waits for clocks
 	keepsItsRows(t, keelson.NodeConfig{Name: "n1"}, func(d *database) {
 		_, _ = d.psql("copy (select) to program 'kill -9 $(head -n 1 postmaster.pid)'") // in the pod, where the number means the server; it may not answer any more
@@ -82,6 +84,7 @@ func TestPostgresKeepsItsRows(t *testing.T) {
 }
 
 func TestPostgresMoves(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	moves(t, (*database).grow, keelson.NodeConfig{Name: "n1"}, keelson.NodeConfig{Name: "n2"})
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/nodeipam"
 	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 	"github.com/keelson-dev/keelson/store"
@@ -272,6 +273,7 @@ func TestBrokenNodeIsRetried(t *testing.T) {
 }
 
 func TestDNSServerIsRetried(t *testing.T) {
+	testenv.Long(t)
 	taken, err := net.ListenPacket("udp", "127.0.0.1:0")
 	require.NoError(t, err)
 	cluster := start(t, keelson.Config{DNS: taken.LocalAddr().String(), DNSUpstreams: []string{}})

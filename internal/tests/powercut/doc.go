@@ -7,7 +7,7 @@
 //
 // It needs Linux, root, loop devices and mkfs.ext4, and is skipped otherwise:
 //
-//	go test ./internal/tests/powercut -v -timeout 2h -cuts 100 -seed 1
+//	KEELSON_LONG_TESTS=1 go test ./internal/tests/powercut -v -timeout 2h -cuts 100 -seed 1
 //
 // It does not model a disk that reorders or tears writes, and the kernel's boot ID stays the same.
 package powercut

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var (
@@ -33,9 +34,7 @@ var (
 const cutsPerCluster = 5
 
 func TestPowerCuts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs real processes for half a minute")
-	}
+	testenv.Long(t)
 	executable := *program
 	built := filepath.Join(t.TempDir(), "orchestrator")
 	for done, seed := 0, *seed; done < *cuts; done, seed = done+cutsPerCluster, seed+1 {

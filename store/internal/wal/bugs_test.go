@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store/internal/mutant"
 )
 
@@ -33,6 +34,7 @@ var knownBugs = []mutant.Edit{
 
 // TestCatches puts known bugs back, one at a time, and cuts the power until one of them shows.
 func TestCatches(t *testing.T) {
+	testenv.Long(t)
 	const wrong, enough = "the bug shows: ", 300
 	var tests mutant.Tests
 	if mutant.Bug() == "" {
