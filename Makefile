@@ -10,12 +10,13 @@ check:
 	go vet ./...
 	go test . ./internal/tests/layers ./internal/tests/manual
 
-# The tests of the library and the nested modules. Tests that need root or a missing program are skipped.
+# All tests of the library and the nested modules, the long ones included. Tests that need root or a missing program are skipped.
 test:
-	for module in $(MODULES); do go -C $$module test ./... || exit; done
+	for module in $(MODULES); do KEELSON_LONG_TESTS=1 go -C $$module test ./... || exit; done
 
-# Lint, of the code that is new since the first release. Needs golangci-lint 2.
+# Lint, of the code that is new since the first release. Needs golangci-lint 2 and shellcheck.
 lint:
+	.ci/shellcheck
 	for module in $(MODULES); do (cd $$module && golangci-lint run --new-from-rev=35b1a8a --timeout 30m ./...) || exit; done
 
 # Rewrite .ci/exported-names.

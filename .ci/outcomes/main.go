@@ -1,0 +1,133 @@
+// Outcomes runs a go test command once, and records which tests passed and which were skipped. It fails if the command does.
+//
+//	outcomes FILE go [-C DIR] test [ARGUMENTS]
+//
+// It prints the closing line of each package, the output of the tests that failed, and each skipped test with its reason. It appends to FILE a
+// line "pass PACKAGE TEST" or "skip PACKAGE TEST REASON" for each test and subtest, which .ci/skips reads.
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+)
+
+func main() {
+	if len(os.Args) < 4 || !slices.Contains(os.Args[3:], "test") {
+		fmt.Fprintln(os.Stderr, "usage: outcomes FILE go [-C DIR] test [ARGUMENTS]")
+		os.Exit(2)
+	}
+	if err := run(os.Args[1], os.Args[2:], os.Stdout); err != nil {
+		fmt.Fprintln(os.Stderr, "outcomes:", err)
+		os.Exit(1)
+	}
+}
+
+func run(file string, command []string, w io.Writer) error {
+	command = slices.Insert(slices.Clone(command), slices.Index(command, "test")+1, "-json")
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	r := &report{w: w, output: map[string]map[string][]string{}}
+	r.read(out)
+	err = cmd.Wait()
+	if len(r.skipped) > 0 {
+		fmt.Fprintf(w, "skipped:\n    %s\n", strings.Join(r.skipped, "\n    "))
+	}
+	if len(r.failed) > 0 {
+		err = fmt.Errorf("failed: %s", strings.Join(r.failed, ", "))
+	}
+	return errors.Join(err, appendTo(file, r.outcomes.String()))
+}
+
+func appendTo(name, text string) error {
+	file, err := os.OpenFile(name, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(text)
+	return errors.Join(err, file.Close())
+}
+
+// report collects the results of one command.
+type report struct {
+	w io.Writer
+	// output is kept by package and top-level test until the test passes or is skipped. The empty name stands for the package itself.
+	output   map[string]map[string][]string
+	failed   []string // packages
+	skipped  []string
+	outcomes strings.Builder
+}
+
+// event is one of go test -json (go doc test2json), or of its build output.
+type event struct{ Action, Package, Test, Output string }
+
+func (r *report) read(events io.Reader) {
+	lines := bufio.NewReader(events)
+	for {
+		line, err := lines.ReadString('\n')
+		var e event
+		if json.Unmarshal([]byte(line), &e) == nil {
+			r.add(e)
+		} else {
+			fmt.Fprint(r.w, line)
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+func (r *report) add(e event) {
+	if r.output[e.Package] == nil {
+		r.output[e.Package] = map[string][]string{}
+	}
+	output := r.output[e.Package]
+	top, _, _ := strings.Cut(e.Test, "/")
+	switch {
+	case e.Action == "build-output":
+		fmt.Fprint(r.w, e.Output)
+	case e.Action == "output":
+		output[top] = append(output[top], e.Output)
+		if e.Test == "" && (strings.HasPrefix(e.Output, "ok  \t") || strings.HasPrefix(e.Output, "?   \t")) {
+			fmt.Fprint(r.w, e.Output)
+		}
+	case e.Action == "fail" && e.Test == "":
+		r.failed = append(r.failed, e.Package)
+		for _, test := range slices.Sorted(maps.Keys(output)) {
+			fmt.Fprint(r.w, strings.Join(output[test], ""))
+		}
+	case e.Action == "skip" && e.Test != "":
+		why := reason(output[top])
+		r.skipped = append(r.skipped, e.Package+" "+e.Test+": "+why)
+		fmt.Fprintln(&r.outcomes, "skip", e.Package, e.Test, why)
+		delete(output, e.Test)
+	case e.Action == "pass" && e.Test != "":
+		fmt.Fprintln(&r.outcomes, "pass", e.Package, e.Test)
+		delete(output, e.Test)
+	}
+}
+
+// reason is the last thing that a test wrote before it said that it was skipped.
+func reason(lines []string) string {
+	for _, l := range slices.Backward(lines) {
+		l = strings.TrimSpace(l)
+		if l != "" && l != "PASS" && !strings.HasPrefix(l, "---") && !strings.HasPrefix(l, "===") {
+			return l
+		}
+	}
+	return "no reason given"
+}
