@@ -2,8 +2,8 @@
 //
 //	outcomes FILE go [-C DIR] test [ARGUMENTS]
 //
-// It prints the closing line of each package, the output of the tests that failed, and each skipped test with its reason. It appends to FILE a
-// line "pass PACKAGE TEST" or "skip PACKAGE TEST REASON" for each test and subtest, which .ci/skips reads.
+// It prints the closing line of each package, the output of the tests that failed, and each skipped test with its reason. It appends to
+// FILE a line "pass PACKAGE TEST" or "skip PACKAGE TEST REASON" for each test and subtest, which .ci/skips reads.
 package main
 
 import (

@@ -43,7 +43,7 @@ func TestRun(t *testing.T) {
 			output:    "example.com/m TestOnce: m_test.go:12: no disk",
 			outcomes:  fine + "skip example.com/m TestOnce m_test.go:12: no disk\n",
 		},
-		"failure":     {statement: `t.Run("part", func(t *testing.T) { t.Fatal("not today") })`, err: failed, output: "not today", outcomes: fine},
+		"failure":     {statement: `t.Run("a", func(t *testing.T) { t.Fatal("broken") })`, err: failed, output: "broken", outcomes: fine},
 		"panic":       {statement: `panic("at once")`, err: failed, output: "panic: at once", outcomes: fine},
 		"exit":        {statement: `os.Exit(1)`, err: failed, output: "FAIL\texample.com/m", outcomes: fine},
 		"build error": {statement: `os.Nothing()`, err: failed, output: "undefined: os.Nothing"},

@@ -2,8 +2,8 @@
 //
 //	skips LIST OUTCOMES [CONDITION...]
 //
-// LIST is .ci/allowed-skips, which describes its format. OUTCOMES is the file that .ci/outcomes writes. Each CONDITION, such as no-ipvs, enables
-// the lines of the list that start with it. Unlisted skips are printed as lines for the list.
+// LIST is .ci/allowed-skips, which describes its format. OUTCOMES is the file that .ci/outcomes writes. Each CONDITION, such as no-ipvs,
+// enables the lines of the list that start with it. Unlisted skips are printed as lines for the list.
 package main
 
 import (

@@ -19,8 +19,8 @@ func Long(t testing.TB) {
 	}
 }
 
-// Size returns long if KEELSON_LONG_TESTS is 1, and short otherwise. It requires a running test, because go test invalidates a cached result
-// only for variables that are read after the tests have started.
+// Size returns long if KEELSON_LONG_TESTS is 1, and short otherwise. It requires a running test, because go test invalidates a cached
+// result only for variables that are read after the tests have started.
 func Size[T any](_ testing.TB, short, long T) T {
 	if os.Getenv(longVariable) == "1" {
 		return long
