@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -50,9 +49,6 @@ func TestVariations(t *testing.T) {
 			write(t, recordedVaried, want)
 		}
 	} else {
-		if _, err := os.Stat(recordedVaried); err != nil {
-			t.Skip("no answers are recorded yet")
-		}
 		read(t, recordedVaried, &want)
 	}
 	got := askVariations(t, startKeelson(t))

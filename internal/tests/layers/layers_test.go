@@ -26,6 +26,7 @@ type rule struct {
 
 var rules = []rule{
 	{"internal/tests/layers", nil, "it checks the others"},
+	{"internal/tests/testenv", nil, "a probe must not use the code under test"},
 	{"internal/memnet", nil, "connections know nothing of what they carry"},
 	{"internal/ttlcache", nil, "what is remembered is the business of who remembers it"},
 	{"internal/featuregates", nil, "a table of Kubernetes' gates"},

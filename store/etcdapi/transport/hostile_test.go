@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"io"
 	"net"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -318,9 +320,10 @@ func FuzzConnection(f *testing.F) {
 	r := serveRaw(f, Config{MaxMessageBytes: 10_000, MaxStreams: 20}, func(s *Server) { s.methods["/q/wait"] = new(waiting).method() })
 	f.Fuzz(func(t *testing.T, frames []byte, cut byte) {
 		nc, err := net.Dial("tcp", r.RemoteAddr().String())
-		if err != nil {
+		if errors.Is(err, syscall.EADDRNOTAVAIL) {
 			t.Skip(err) // no ports are left for now
 		}
+		require.NoError(t, err)
 		defer nc.Close()
 		all := slices.Concat(hello(), frames, frame(frameReset, 0, 0, 0))
 		n := min(len(all), len(preface)+int(cut))
