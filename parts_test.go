@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/runtime/cri"
@@ -73,10 +74,8 @@ func TestNodeAddress(t *testing.T) {
 }
 
 func TestMachineAddresses(t *testing.T) {
+	testenv.Need(t, "an address other than loopback", "sh", "-c", `test -n "$(ip -o address show scope global)"`)
 	every := hostnet.IPs()
-	if len(every) == 0 {
-		t.Skip("this machine has no address but loopback")
-	}
 	require.Contains(t, every, hostnet.IP())
 	names := clusterpki.ServerHosts("0.0.0.0:6443", nil)
 	for _, ip := range every {
