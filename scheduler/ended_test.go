@@ -115,3 +115,37 @@ func TestGangStaysWholeAfterMembersEnded(t *testing.T) {
 		endPods(t, cp) // the first Job's pods do not count for a new Job
 	})
 }
+
+// pausing holds up the first decision about a pod for a second.
+type pausing struct {
+	pod    string
+	paused bool
+}
+
+func (*pausing) Name() string { return "Pausing" }
+
+func (p *pausing) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
+	if c.Unit.Key().Name == p.pod && !p.paused {
+		p.paused = true
+		<-time.After(time.Second)
+	}
+	return nil
+}
+
+func TestAMemberThatLeavesDuringADecisionDoesNotCount(t *testing.T) {
+	for _, size := range []int{2, 3} { // one replacement, and several
+		synctest.Test(t, func(t *testing.T) {
+			cp := controllertest.New(t)
+			addNode(cp, "a", "8")
+			controllertest.Create(cp, kind.PodGroup, podGroup("train", int32(size)))
+			pods := gangOf("train", size, "1")
+			pods[0].Spec.NodeName = "a"
+			createAll(cp, pods)
+			run(t, cp, cp.Client, scheduler.Config{}, &pausing{pod: "train-1"})
+			<-time.After(time.Second / 2)
+			controllertest.MutateStatus(cp, kind.Pod, "default", "train-0", func(p *corev1.Pod) { p.Status.Phase = corev1.PodFailed })
+			<-time.After(time.Minute)
+			require.False(t, bound(get(cp, "train-1")), "a gang of %d", size)
+		})
+	}
+}

@@ -105,7 +105,7 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 	on := s.cache.gang(u.gang)
 	need := s.missing(u, rules, on, s.queue.members(u.gang))
 	if need <= 1 && rules.Topology == "" {
-		s.scheduleAlone(ctx, e, u)
+		s.scheduleAlone(ctx, e, u, sum(on))
 		return
 	}
 	members := []*gangUnit{{e: e, u: u}}
@@ -120,7 +120,7 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 	domains := s.domains(u.gang, rules.Topology, on)
 	for _, in := range domains {
 		if s.fitGang(members, need, in) {
-			if s.gangHasTurn(ctx, members, in) {
+			if s.gangHasTurn(ctx, members, in) && s.gangIntact(members, sum(on)) {
 				s.bindGang(ctx, u.gang, members, need)
 			}
 			return
@@ -136,6 +136,35 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 		key = s.cohortOfGang(members, rules, need, gangRejecters(members))
 	}
 	s.gangWaits(ctx, members, key, nil, why)
+}
+
+// gangIntact reports whether a gang still has the placed members, peers of them, that were counted before these were assumed. If it
+// returns false, the members are back in the queue.
+func (s *Scheduler) gangIntact(members []*gangUnit, peers int) bool {
+	for _, m := range members {
+		if m.d.Target != nil {
+			peers++
+		}
+	}
+	if sum(s.cache.gang(members[0].u.gang)) >= peers {
+		return true
+	}
+	s.putBackGang(members)
+	return false
+}
+
+func (s *Scheduler) putBackGang(members []*gangUnit) {
+	s.forgetGang(members)
+	for _, m := range members {
+		s.queue.putBack(m.e)
+	}
+}
+
+func sum(counts map[string]int) (total int) {
+	for _, n := range counts {
+		total += n
+	}
+	return total
 }
 
 // preemptForGang nominates the members in the first domain where preemption helps, and reports whether there is one.
@@ -325,10 +354,7 @@ func (s *Scheduler) wholeGangs(units []*Unit) []*Unit {
 // missing returns how many more units of u's gang must be placed at once, given how many are on each target and how many wait. Members whose work is
 // done will not be created again, so the gang does not wait for them. The members that do wait are still placed together.
 func (s *Scheduler) missing(u *Unit, rules Gang, on map[string]int, waiting int) int {
-	need := rules.Min
-	for _, n := range on {
-		need -= n
-	}
+	need := rules.Min - sum(on)
 	if need <= waiting {
 		return need
 	}

@@ -245,10 +245,11 @@ func (s *Scheduler) schedule(ctx context.Context, e *entry, u *Unit) {
 		s.scheduleGang(ctx, e, u)
 		return
 	}
-	s.scheduleAlone(ctx, e, u)
+	s.scheduleAlone(ctx, e, u, 0)
 }
 
-func (s *Scheduler) scheduleAlone(ctx context.Context, e *entry, u *Unit) {
+// scheduleAlone decides one unit. peers is the number of placed members of its gang that let it go alone.
+func (s *Scheduler) scheduleAlone(ctx context.Context, e *entry, u *Unit, peers int) {
 	c, d := s.decide(u)
 	if d.Target != nil && s.outranked(e) {
 		ok := !s.yield(ctx, e, gang{})
@@ -259,6 +260,10 @@ func (s *Scheduler) scheduleAlone(ctx context.Context, e *entry, u *Unit) {
 			s.queue.putBack(e)
 			return
 		}
+	}
+	if d.Target != nil && peers > 0 && sum(s.cache.gang(u.gang)) < peers { // it may have found the capacity of one that has left
+		s.queue.putBack(e)
+		return
 	}
 	s.carryOut(ctx, e, c, d)
 }

@@ -57,14 +57,10 @@ func (s *Scheduler) gangHasTurn(ctx context.Context, members []*gangUnit, in *do
 			s.cache.place(m.u, m.d.Target.Name, true)
 		}
 	}
-	if ok {
-		return true
+	if !ok {
+		s.putBackGang(members)
 	}
-	s.forgetGang(members)
-	for _, m := range members {
-		s.queue.putBack(m.e)
-	}
-	return false
+	return ok
 }
 
 // gangRulesWait is how long a scheduler that starts waits for the rules of the gangs in its backlog.
