@@ -66,15 +66,24 @@ func (q *queue) releaseAt(e *entry, at time.Time) {
 	timer = time.AfterFunc(time.Until(at), func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if e.timer != timer {
-			return
+		if e.timer == timer {
+			q.release(e, &e.lane.ready)
 		}
-		if e.cohort != nil { // its members waited for e's preemption too
-			q.wakeCohort(e.cohort)
-		}
-		q.release(e, &e.lane.ready)
 	})
 	e.timer = timer
+}
+
+// postpone reports whether the back-off since a parked unit's last attempt still lasts. If so, the unit is tried when it is over.
+func (q *queue) postpone(e *entry) bool {
+	due := e.began.Add(q.backoff(e.attempts))
+	if time.Until(due) <= 0 {
+		return false
+	}
+	if e.timer == nil {
+		e.due = due
+		q.releaseAt(e, due)
+	}
+	return true
 }
 
 // mayPreempt reports whether the back-off after the unit's last attempt to free capacity is over. If not, park sets a timer for

@@ -54,16 +54,26 @@ func (s *Scheduler) unitChanged(old, obj kind.Instance) {
 		changed := old == nil || differs(s.cfg.Workload.Units, old, obj)
 		s.changes.Lock()
 		defer s.changes.Unlock()
-		if left := s.cache.unplace(u.key); left != nil {
-			s.queue.happened(Event{Kind: UnitGone, Unit: left})
+		s.unplace(u.key)
+		before, target := s.cache.claimOf(u.key), s.claimed(old, u)
+		s.claim(u, target)
+		if target != "" && target != before {
+			s.queue.isolate(u.key)
 		}
-		s.claim(u, s.claimed(old, u))
 		s.queue.put(u, changed)
 	default:
 		s.changes.Lock()
 		defer s.changes.Unlock()
 		s.queue.remove(u.key)
+		s.unplace(u.key)
 		s.claim(u, "")
+	}
+}
+
+// unplace frees the capacity of a unit that is no longer bound.
+func (s *Scheduler) unplace(key controller.Key) {
+	if left := s.cache.unplace(key); left != nil {
+		s.queue.happened(Event{Kind: UnitGone, Unit: left})
 	}
 }
 
@@ -178,4 +188,16 @@ func (s *Scheduler) couldHelp(rejectedBy []string, u *Unit, e Event) bool {
 		}
 	}
 	return false
+}
+
+// speculative reports whether an event frees no capacity, and could help a unit only in the view of plugins that are not Requeuers.
+func (s *Scheduler) speculative(rejectedBy []string, u *Unit, e Event) bool {
+	if e.Kind != UnitChanged && e.Kind != unitAssumed {
+		return false
+	}
+	requeuers := slices.DeleteFunc(slices.Clone(rejectedBy), func(name string) bool {
+		_, ok := s.profile(u).plugin(name).(Requeuer)
+		return !ok
+	})
+	return !s.couldHelp(requeuers, u, e)
 }

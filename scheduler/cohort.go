@@ -69,9 +69,7 @@ func (q *queue) parkIn(key cohortKey, e *entry, rejectedBy []string) {
 	if e.postponed {
 		q.releaseAt(e, e.preemptAfter)
 	}
-	if q.missed(e, rejectedBy) {
-		q.wakeCohort(c)
-	}
+	q.catchUp(e, rejectedBy)
 	if e.again {
 		q.release(e, &q.woken)
 	}
@@ -92,17 +90,30 @@ func (c *cohort) recallLeader() {
 	}
 }
 
-// missed says whether something happened while a unit was being decided that could help it.
-func (q *queue) missed(e *entry, rejectedBy []string) bool {
-	if q.happens-e.begun > maxMissed {
-		return true // not all of it is known any more
+// catchUp offers the cohort of a unit that was just parked the events that happened while the unit was being decided.
+func (q *queue) catchUp(e *entry, rejectedBy []string) {
+	if q.happens-e.begun > maxMissed { // not all of them are known any more
+		q.wakeCohort(e.cohort)
+		return
 	}
 	for n := e.begun; n < q.happens; n++ {
-		if q.requeues(rejectedBy, e.unit, q.events[n%maxMissed]) {
-			return true
+		if q.offer(e, rejectedBy, q.events[n%maxMissed]) {
+			return
 		}
 	}
-	return false
+}
+
+// offer wakes the cohort of a parked unit if an event could help the unit, and reports whether it did. A speculative event makes a
+// unit that is a cohort of its own back off first, or each binding would cost an attempt for each such unit.
+func (q *queue) offer(e *entry, rejectedBy []string, ev Event) bool {
+	if !q.requeues(rejectedBy, e.unit, ev) {
+		return false
+	}
+	if e.cohort.key.only != nil && q.speculative != nil && q.speculative(rejectedBy, e.unit, ev) && q.postpone(e) {
+		return false
+	}
+	q.wakeCohort(e.cohort)
+	return true
 }
 
 // happened wakes the cohorts that an event could help.
@@ -115,8 +126,8 @@ func (q *queue) happened(ev Event) {
 		q.left(ev.Unit.key)
 	}
 	for _, c := range q.cohorts {
-		if c.leader == nil && q.requeues(c.rejectedBy, c.members[0].unit, ev) {
-			q.wakeCohort(c)
+		if c.leader == nil {
+			q.offer(c.members[0], c.rejectedBy, ev)
 		}
 	}
 }
@@ -144,10 +155,11 @@ func (q *queue) detach(e *entry) {
 	if from != nil {
 		heap.Remove(from, e.index)
 	}
-	if e.timer != nil {
+	timed := e.timer != nil
+	if timed {
 		e.timer.Stop()
 	}
-	e.timer, e.cohort = nil, nil
+	e.timer, e.due, e.cohort = nil, time.Time{}, nil
 	if c == nil {
 		return
 	}
@@ -158,6 +170,28 @@ func (q *queue) detach(e *entry) {
 	}
 	if c.first() == nil {
 		delete(q.cohorts, c.key)
+	} else if timed { // the others waited for its preemption too
+		q.wakeCohort(c)
+	}
+}
+
+// isolate moves a parked unit into a cohort of its own, because a rejection of the others no longer holds for it.
+func (q *queue) isolate(key controller.Key) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e := q.entries[key]
+	switch {
+	case e == nil:
+	case e.state == deciding: // its cohort may have been chosen already
+		e.again = true
+	case e.cohort == nil || e.cohort.key.only != nil:
+	case e.cohort.leader != nil || e.timer != nil: // an attempt is owed to it
+		q.reconsider(e)
+	default:
+		own := &cohort{key: cohortKey{only: e, lane: e.lane}, rejectedBy: e.cohort.rejectedBy}
+		q.detach(e)
+		q.cohorts[own.key], e.cohort = own, own
+		heap.Push(&own.members, e)
 	}
 }
 

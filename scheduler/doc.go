@@ -62,6 +62,7 @@
 // attempt; Explain always has the present one.
 //
 // A unit backs off (Config.InitialBackoff) after an error, and after a rejection from Reserve on; later units are placed meanwhile.
+// It also backs off if a plugin that is neither a [Grouper] nor a [Requeuer] has rejected it, and other units were only bound or changed.
 // Attempts to free capacity for a unit, by PostFilter or by eviction, back off too, but the unit is placed as soon as it fits.
 //
 // # Gangs

@@ -48,6 +48,9 @@ func (q *queue) idle(ctx context.Context) error {
 			if e.state == backingOff && e.failures <= idleAttempts && time.Until(e.until) < 10*time.Second {
 				busy, until = true, e.until.Add(time.Millisecond)
 			}
+			if !e.due.IsZero() && e.attempts <= idleAttempts && time.Until(e.due) < 10*time.Second {
+				busy, until = true, e.due.Add(time.Millisecond)
+			}
 		}
 		drained := subscribe(&q.drained)
 		q.mu.Unlock()

@@ -16,7 +16,8 @@ import (
 // Informed is implemented by plugins that need to watch objects other than units and targets.
 // [New] calls Inform once, before any extension point. The plugin gets its informers ([controller.InformerFor]) and its
 // client from m, which runs for as long as the scheduler does; extension points are called only after the informers
-// have synced. The plugin must call changed whenever a unit that it rejected might now fit.
+// have synced. The plugin must call changed whenever a unit that it rejected might now fit. It must not hold a lock then
+// that its other methods take, since changed may call them.
 //
 // An Informed plugin must not be shared between schedulers. The plugins of package plugins watch objects that only pods
 // refer to, so they are informed only if the units are pods.

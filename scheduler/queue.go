@@ -40,6 +40,9 @@ type queue struct {
 	drained   chan struct{} // closed when tryPop finds nothing; nil unless a caller waits for that
 	flush     *time.Timer   // set while units are parked
 	requeues  func(rejectedBy []string, u *Unit, e Event) bool
+
+	// speculative reports whether an event that passes requeues is unlikely to help. Nil means that none is.
+	speculative func(rejectedBy []string, u *Unit, e Event) bool
 }
 
 type entry struct {
@@ -68,7 +71,8 @@ type entry struct {
 	preemptions  int
 	preemptAfter time.Time   // end of the back-off after an attempt to free capacity
 	postponed    bool        // this attempt could not preempt yet, so another is due at preemptAfter
-	timer        *time.Timer // for until or preemptAfter
+	due          time.Time   // when a speculative event gets its attempt; zero if there was none
+	timer        *time.Timer // for until, preemptAfter or due
 
 	byPeers     bool // a plugin that looks at other units has rejected it; only the scheduler's loop uses this
 	writeFailed bool // its last binding as a member of a gang has failed; only the goroutine that binds it uses this

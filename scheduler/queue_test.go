@@ -142,3 +142,27 @@ func TestParkedUnitIsTriedAgainAfterFiveMinutes(t *testing.T) {
 		require.True(t, q.news(u.key, "no CPU"), "the event is about to be forgotten")
 	})
 }
+
+func TestCohortIsWokenWhenItsPostponedPreemptorLeaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue(time.Second, time.Second, always)
+		defer q.close()
+		shape := cohortKey{shape: "same"}
+		q.put(waitingUnit("a", 0), true)
+		q.put(waitingUnit("b", 0), true)
+		a, _ := q.tryPop()
+		b, _ := q.tryPop()
+		q.preempted(a)
+		q.parkIn(shape, a, nil)
+		q.parkIn(shape, b, nil)
+
+		q.happened(Event{Kind: TargetAdded})
+		e, _ := q.tryPop()
+		require.Same(t, a, e)
+		require.False(t, q.mayPreempt(a))
+		q.parkIn(shape, a, nil)
+		q.remove(a.unit.key)
+		e, _ = q.tryPop()
+		require.Same(t, b, e)
+	})
+}

@@ -127,6 +127,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 	}
 	s.calls, s.panics, s.answered = s.panicked, newPanics(all), answered(all)
 	s.queue = newQueue(cfg.InitialBackoff, cfg.MaxBackoff, s.couldHelp)
+	s.queue.speculative = s.speculative
 	if err := s.share(all); err != nil {
 		return nil, err
 	}

@@ -101,7 +101,8 @@ type PostBind interface {
 type Answerer interface{ Answers() []corev1.ResourceName }
 
 // Requeuer says which changes could make a unit fit that the plugin rejected. A plugin that is none is asked again
-// after any change. Of the waiting units that have the same [Grouping], only the first is asked about.
+// after any change; if it is no [Grouper] either, and a unit was only bound or changed, after a back-off.
+// Of the waiting units that have the same [Grouping], only the first is asked about.
 type Requeuer interface {
 	Requeue(u *Unit, e Event) bool
 }
