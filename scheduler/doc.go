@@ -71,9 +71,9 @@
 // snapshot that counts those before. If enough fit, they are bound once all of them have been through PreBind. If not, none is assumed any more before
 // the next unit is decided.
 //
-// If the binding of a member fails, its target is kept for it while it backs off. If the gang still lacks its minimum after 30 seconds,
-// the members that were bound with it are evicted (Workload.Evict), and are not bound again before it is. A scheduler that restarts in
-// those 30 seconds leaves them bound.
+// If the binding of a member fails, its target is kept for it while it backs off. If the gang still lacks its minimum after 30 seconds
+// (or three times Config.MaxBackoff, if that is longer), the members that were bound with it are evicted (Workload.Evict), and are not
+// bound again before it is. An outage of the API server restarts that time. A scheduler that restarts during it leaves them bound.
 //
 // Members that have succeeded count toward the gang's minimum, so that a Job can replace a pod or run its last completions. They are read from the
 // pods and from the Job's status, so a restart loses nothing. They do not count for a new controller that reuses the gang.

@@ -9,12 +9,18 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
 )
 
-// gangBindTimeout is how long the bound members of a gang wait for one whose binding has failed.
-const gangBindTimeout = 30 * time.Second
+const (
+	// gangBindTimeout is the least time that the bound members of a gang wait for one whose binding has failed.
+	gangBindTimeout = 30 * time.Second
+	// gangProbeInterval is how often the API server is checked meanwhile.
+	gangProbeInterval = 5 * time.Second
+)
 
 // gangBinding is one attempt to bind the members of a gang. The bindings are separate writes, so some can fail.
 type gangBinding struct {
@@ -73,10 +79,10 @@ func (s *Scheduler) claimWhileQueued(e *entry, u *Unit, target string) {
 	}
 }
 
-// releaseIfIncomplete evicts the members that an attempt has bound, unless the gang has its minimum by gangBindTimeout. Members
+// releaseIfIncomplete evicts the members that an attempt has bound, unless the gang has its minimum after awaitRetries. Members
 // that were bound earlier stay: a running gang is not stopped because a replacement cannot be bound.
 func (s *Scheduler) releaseIfIncomplete(ctx context.Context, b *gangBinding) {
-	for wait := gangBindTimeout; await(ctx, nil, time.Now().Add(wait)) == nil; wait = s.cfg.MaxBackoff {
+	for s.awaitRetries(ctx, b) {
 		for _, m := range b.members {
 			if s.cache.claimOf(m.u.key) == m.d.Target.Name {
 				s.claimWhileQueued(m.e, m.u, "")
@@ -107,9 +113,35 @@ func (s *Scheduler) releaseIfIncomplete(ctx context.Context, b *gangBinding) {
 	}
 }
 
+// awaitRetries waits until the failed members have had several attempts while the API server was available, so that an outage stops
+// no running unit. It returns false if ctx ends, or no member waits any more.
+func (s *Scheduler) awaitRetries(ctx context.Context, b *gangBinding) bool {
+	for since := time.Now(); time.Since(since) < max(gangBindTimeout, 3*s.cfg.MaxBackoff); {
+		if await(ctx, nil, time.Now().Add(gangProbeInterval)) != nil || !s.hasWaitingMember(b) {
+			return false
+		}
+		if !s.serverAvailable(ctx, b.members[0].u.key.Namespace) {
+			since = time.Now()
+		}
+	}
+	return true
+}
+
+func (s *Scheduler) serverAvailable(ctx context.Context, namespace string) bool {
+	ctx, cancel := context.WithTimeout(ctx, gangProbeInterval)
+	defer cancel()
+	probe := &client.Request{Verb: client.List, Kind: s.cfg.Workload.Units, Namespace: namespace, List: metav1.ListOptions{Limit: 1}}
+	_, err := s.client.Do(ctx, probe)
+	return err == nil
+}
+
+func (s *Scheduler) hasWaitingMember(b *gangBinding) bool {
+	return slices.ContainsFunc(b.members, func(m *gangUnit) bool { return s.queue.holds(m.e) })
+}
+
 // stranded returns the members of an attempt that are bound, if one of the others still waits and the gang lacks its minimum.
 func (s *Scheduler) stranded(b *gangBinding) []*Unit {
-	if !slices.ContainsFunc(b.members, func(m *gangUnit) bool { return s.queue.holds(m.e) }) {
+	if !s.hasWaitingMember(b) {
 		return nil
 	}
 	member := b.members[0].u

@@ -107,3 +107,22 @@ func TestGangOfPodsIsReleased(t *testing.T) {
 		require.Empty(t, get(cp, "train-2").Status.NominatedNodeName)
 	})
 }
+
+// The outage begins after two members are bound. It ends between two retries of the third, and before the next eviction would be tried.
+func TestGangIsNotReleasedBecauseOfAnOutage(t *testing.T) {
+	for _, outage := range []time.Duration{27 * time.Second, 97 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			p, members, fault := brokenGang(t)
+			evictions := p.unbindOnEvict()
+			p.start()
+			require.Equal(t, members[:2], p.running())
+			down := p.cp.Faults.Inject(controllertest.Fault{Kind: p.builds.Kind(), Err: errors.New("injected")})
+			time.Sleep(outage)
+			down.Stop()
+			fault.Stop()
+			time.Sleep(2 * time.Minute)
+			require.Equal(t, members, p.running())
+			require.Zero(t, evictions.Load())
+		})
+	}
+}
