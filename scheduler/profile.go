@@ -42,6 +42,9 @@ func newProfile(plugins []Plugin, weights map[string]int64, field string) (*prof
 			return nil, fmt.Errorf("scheduler: %splugin %s is given twice", field, p.Name())
 		}
 		names[p.Name()] = true
+		if err := validateSharing(p); err != nil {
+			return nil, fmt.Errorf("scheduler: %splugin %s: %w", field, p.Name(), err)
+		}
 	}
 	for name, w := range weights {
 		if !names[name] || w < 0 {

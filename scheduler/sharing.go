@@ -11,6 +11,8 @@ import (
 // used is what the namespace's bound and assumed units request, and total is what all targets offer; targets that take any number of
 // units add nothing to total.Pods. Rank is called again when either may have changed, and when an [Informed] plugin reports a change.
 // It must be fast, and must not call the scheduler.
+//
+// If a Ranker or a [Holder] has a method Validate() error, [New] and [Config.Validate] return its error.
 type Ranker interface {
 	Rank(namespace string, used, total Resources) float64
 }
@@ -25,6 +27,17 @@ type Ranker interface {
 // or each unit that it holds is tried on its own. The namespace need not be part of its grouping.
 type Holder interface {
 	Hold(u *Unit, used Resources) *Verdict
+}
+
+// validateSharing lets a Ranker or Holder check its settings.
+func validateSharing(p Plugin) error {
+	switch p.(type) {
+	case Ranker, Holder:
+		if v, ok := p.(interface{ Validate() error }); ok {
+			return v.Validate()
+		}
+	}
+	return nil
 }
 
 // share sets up the accounts by namespace if a plugin needs them.

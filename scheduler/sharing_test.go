@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -225,4 +226,42 @@ func (otherShare) Name() string { return "Other" }
 func TestTwoRankersAreRejected(t *testing.T) {
 	_, err := scheduler.New(controllertest.New(t).Client, []scheduler.Plugin{plugins.FairShare{}, otherShare{}}, scheduler.Config{})
 	require.ErrorContains(t, err, "FairShare and Other both order the queue")
+}
+
+func TestBadWeightsAndLimitsAreRejected(t *testing.T) {
+	for want, p := range map[string]scheduler.Plugin{
+		`FairShare: weight of namespace "a" is 0`:        plugins.FairShare{"a": 0},
+		`FairShare: weight of namespace "a" is -1`:       plugins.FairShare{"a": -1},
+		`FairShare: weight of namespace "a" is NaN`:      plugins.FairShare{"a": math.NaN()},
+		`FairShare: weight of namespace "a" is +Inf`:     plugins.FairShare{"a": math.Inf(1)},
+		`Quota: limit of cpu in namespace "a" is -1`:     plugins.Quota{"a": {"cpu": resource.MustParse("-1")}},
+		`Quota: namespace "a" has a limit of limits.cpu`: plugins.Quota{"a": {"limits.cpu": resource.MustParse("1")}},
+		`Quota: namespace "a" has a limit of requests.`:  plugins.Quota{"a": {"requests.cpu": resource.MustParse("1")}},
+	} {
+		require.ErrorContains(t, scheduler.Config{}.Validate([]scheduler.Plugin{p}), want)
+	}
+	require.NoError(t, scheduler.Config{}.Validate([]scheduler.Plugin{plugins.FairShare{"a": 0.5}, plugins.Quota{"a": slotQuota(0)}}))
+}
+
+// fickleFilter rejects a unit whenever a decision is confirmed, and counts how often.
+type fickleFilter struct{ calls *atomic.Int64 }
+
+func (fickleFilter) Name() string { return "Fickle" }
+func (f fickleFilter) Filter(c *scheduler.Cycle, _ *scheduler.Target) *scheduler.Verdict {
+	if c.Nominated != "" && f.calls.Add(1) < 100 { // a loop without back-off must end too
+		return scheduler.Reject("not this time")
+	}
+	return nil
+}
+
+func TestRankerDoesNotMakeAGangSpin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t)
+		p.addRunner("r", runnerSpec{Slots: 2})
+		members := p.addGang(2, buildSpec{Slots: 1})
+		f := fickleFilter{new(atomic.Int64)}
+		p.start(plugins.FairShare{}, f)
+		require.Equal(t, members, p.running())
+		require.Zero(t, f.calls.Load())
+	})
 }

@@ -48,12 +48,16 @@ func (s *Scheduler) gangHasTurn(ctx context.Context, members []*gangUnit, in *do
 		return true
 	}
 	s.forgetGang(members)
-	ok := !s.outranked(members[0].e) || !s.yield(ctx, members[0].e, members[0].u.gang)
+	outranked := s.outranked(members[0].e)
+	ok := !outranked || !s.yield(ctx, members[0].e, members[0].u.gang)
 	for _, m := range members {
 		if !ok || m.d.Target == nil {
 			continue
 		}
-		if m.c, m.d, ok = s.confirm(m.u, in, m.d.Target.Name); ok {
+		if outranked { // otherwise the decision stands; a confirmation that failed would be repeated at once, without end
+			m.c, m.d, ok = s.confirm(m.u, in, m.d.Target.Name)
+		}
+		if ok {
 			s.cache.place(m.u, m.d.Target.Name, true)
 		}
 	}

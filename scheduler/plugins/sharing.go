@@ -1,8 +1,11 @@
 package plugins
 
 import (
+	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -13,12 +16,22 @@ import (
 // FairShare gives free capacity to the namespace that has the smallest share of the cluster for its weight. A namespace's share is
 // the largest fraction of any resource that its units request (Ghodsi et al., Dominant Resource Fairness, NSDI 2011).
 //
-// The map holds the weights by namespace; one without a positive weight has 1. Priority comes before the share, and no unit is evicted
+// The map holds positive weights by namespace; other namespaces have 1. Priority comes before the share, and no unit is evicted
 // for the sake of fairness. The map must not change while the scheduler runs.
 type FairShare map[string]float64
 
 // Name implements scheduler.Plugin.
 func (FairShare) Name() string { return "FairShare" }
+
+// Validate returns an error if a weight is not a positive number.
+func (f FairShare) Validate() error {
+	for _, namespace := range slices.Sorted(maps.Keys(f)) {
+		if weight := f[namespace]; weight <= 0 || math.IsNaN(weight) || math.IsInf(weight, 0) {
+			return fmt.Errorf("weight of namespace %q is %v: want a finite number above 0", namespace, weight)
+		}
+	}
+	return nil
+}
 
 // Rank implements scheduler.Ranker.
 func (f FairShare) Rank(namespace string, used, total scheduler.Resources) float64 {
@@ -43,12 +56,28 @@ func (f FairShare) Rank(namespace string, used, total scheduler.Resources) float
 
 // Quota limits what the placed units of a namespace may request in total. A unit that would exceed a limit waits, whereas a
 // ResourceQuota rejects its creation, and it does not preempt. The resource "pods" counts units of any kind.
+// Resources that a [scheduler.Answerer] answers for are not counted.
 //
 // The map holds the limits by namespace; other namespaces and resources are unlimited. It must not change while the scheduler runs.
 type Quota map[string]corev1.ResourceList
 
 // Name implements scheduler.Plugin.
 func (Quota) Name() string { return "Quota" }
+
+// Validate returns an error if a limit is negative, or is named as in a ResourceQuota ("requests.cpu") and so would never apply.
+func (q Quota) Validate() error {
+	for _, namespace := range slices.Sorted(maps.Keys(q)) {
+		for _, name := range slices.Sorted(maps.Keys(q[namespace])) {
+			if limit := q[namespace][name]; limit.Sign() < 0 {
+				return fmt.Errorf("limit of %s in namespace %q is %s: want 0 or more", name, namespace, &limit)
+			}
+			if strings.HasPrefix(string(name), "requests.") || strings.HasPrefix(string(name), "limits.") {
+				return fmt.Errorf("namespace %q has a limit of %s: want the name of a requested resource, such as cpu", namespace, name)
+			}
+		}
+	}
+	return nil
+}
 
 // Hold implements scheduler.Holder.
 func (q Quota) Hold(u *scheduler.Unit, used scheduler.Resources) *scheduler.Verdict {
