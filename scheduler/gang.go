@@ -375,10 +375,10 @@ func whyNoGang(members []*gangUnit, g gang, rules Gang, need int) *Verdict {
 		case need <= 1:
 			return Reject("%s", m.d.Sentence(len(m.c.Snapshot.Targets))).by(g.plugin)
 		default:
-			return Reject("gang %s needs %d at once, and beside the others %s does not fit: %s", g.name, rules.Min, m.u.key.Name, m.d.Sentence(len(m.c.Snapshot.Targets))).by(g.plugin)
+			return Reject("gang %s needs %d at once, and with the others placed, %s does not fit: %s", g.name, rules.Min, m.u.key.Name, m.d.Sentence(len(m.c.Snapshot.Targets))).by(g.plugin)
 		}
 	}
-	return Reject("gang %s wants to be together by the label %s, which no node has", g.name, rules.Topology).by(g.plugin)
+	return Reject("gang %s requires the topology label %s, which no node has", g.name, rules.Topology).by(g.plugin)
 }
 
 // whyAlone says what keeps a unit waiting that would fit: others of its gang. Empty: nothing does.
@@ -450,7 +450,7 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 	s.binding.Go(func() {
 		err := evict(ctx)
 		if err != nil && ctx.Err() == nil {
-			s.log.Warn("making room failed", zap.String("gang", g.name), zap.Error(err))
+			s.log.Warn("preemption failed", zap.String("gang", g.name), zap.Error(err))
 		}
 		aside(err)
 	})

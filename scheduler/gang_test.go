@@ -88,7 +88,7 @@ func TestGangIsPlacedWholeOrNotAtAll(t *testing.T) {
 		<-time.After(time.Minute)
 		require.Empty(t, placedOf(cp))
 		p = get(cp, "train-1")
-		require.Regexp(t, "^gang default/train needs 3 at once, and beside the others train-. does not fit: 0/1 nodes are available: 1 Insufficient cpu.$", scheduled(p).Message)
+		require.Regexp(t, "^gang default/train needs 3 at once, and with the others placed, train-. does not fit: 0/1 nodes are available: 1 Insufficient cpu.$", scheduled(p).Message)
 		require.Equal(t, metav1.ConditionFalse, groupCondition(cp, "train").Status)
 		require.Equal(t, scheduled(p).Message, groupCondition(cp, "train").Message)
 		e, err = s.Explain(p)

@@ -98,6 +98,6 @@ func (s *Scheduler) othersReady(ctx context.Context) error {
 	case <-s.others.Leading():
 		return nil
 	case <-ctx.Done():
-		return errors.Join(errors.New("scheduler: what plugins look at is not read yet"), ctx.Err())
+		return errors.Join(errors.New("scheduler: the plugins' informers have not synced"), ctx.Err())
 	}
 }

@@ -83,7 +83,7 @@ func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *Decision) *No
 		var target string
 		v := s.calls.call(p.name, "PostFilter", func() (v *Verdict) { target, v = p.stage.PostFilter(ctx, c, d.told(p.stage)); return v })
 		if v != nil && v.Code == Failed {
-			s.log.Warn("making room failed", zap.Stringer("unit", c.Unit.key), zap.String("plugin", p.name), zap.String("reason", v.Reason))
+			s.log.Warn("preemption failed", zap.Stringer("unit", c.Unit.key), zap.String("plugin", p.name), zap.String("reason", v.Reason))
 			failed = cmp.Or(failed, v)
 		}
 		if target != "" {
@@ -148,7 +148,7 @@ func (s *Scheduler) makeRoom(ctx context.Context, e *entry, u *Unit, n *Nominati
 	s.queue.await(e, victims)
 	if err := s.evictAll(ctx, u, victims, n.Target); err != nil {
 		if ctx.Err() == nil {
-			s.log.Warn("making room failed", zap.Stringer("unit", u.key), zap.String("target", n.Target), zap.Error(err))
+			s.log.Warn("preemption failed", zap.Stringer("unit", u.key), zap.String("target", n.Target), zap.Error(err))
 		}
 		s.queue.retry(e)
 		return
@@ -170,7 +170,7 @@ func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) e
 	if victim.Object.GetDeletionTimestamp() != nil {
 		return nil
 	}
-	if !s.permits.reject(victim.key, Reject("a more important one takes its place").by(preemption)) {
+	if !s.permits.reject(victim.key, Reject("preempted by a unit of higher priority").by(preemption)) {
 		if err := s.callEvict(ctx, victim, s.cfg.Name+" makes room for a unit of higher priority"); err != nil {
 			return err
 		}

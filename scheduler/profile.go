@@ -139,7 +139,7 @@ func (s *Scheduler) plugins() ([]Plugin, error) {
 				continue
 			}
 			if _, informed := p.(Informed); informed && (!reflect.ValueOf(p).Comparable() || p != other) {
-				return nil, fmt.Errorf("scheduler: Profiles[%q]: plugin %s is another value than in another profile: give one pointer to both, since it keeps accounts", name, p.Name())
+				return nil, fmt.Errorf("scheduler: Profiles[%q]: plugin %s has state, so all profiles must share one pointer to it", name, p.Name())
 			}
 		}
 	}

@@ -404,7 +404,7 @@ func TestProfiles(t *testing.T) {
 			"want another name":              {"default-scheduler": {}},
 			`Profiles["packed"]: Weights["Full"] = 1: want a weight of 0 or more for one of Coscheduling, `: {"packed": {Weights: map[string]int64{"Full": 1}}},
 			"the scheduler has no plugin Taints": {"packed": {Without: []string{"Taints"}}},
-			"plugin VolumeRestrictions is another value than in another profile": {
+			"plugin VolumeRestrictions has state, so all profiles must share": {
 				"packed": {Without: []string{"VolumeRestrictions"}, Plugins: []scheduler.Plugin{&plugins.VolumeRestrictions{}}},
 			},
 		} {

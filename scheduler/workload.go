@@ -26,7 +26,8 @@ type Workload struct {
 	Targets *kind.Kind
 
 	// Pod gives a unit's needs in a pod's terms: requests, selectors, tolerations, and NodeName once it is bound. It
-	// must give equal answers for equal objects, and may return the object itself when that is a pod.
+	// must give equal answers for equal objects, and may return the object itself when that is a pod. It is called concurrently.
+	// Set Status.Phase to Succeeded or Failed for a unit that has ended: it then holds no resources and is never placed again.
 	Pod func(unit kind.Instance) *corev1.Pod
 
 	// Node gives a target's offer in a node's terms: labels, taints, status.allocatable. Without pods there, a target of an own kind takes any

@@ -154,7 +154,7 @@ func (x *exchange) take(p []byte) (n int, granted bool, err error) {
 	case s.gone:
 		return 0, false, errGone
 	case x.reading.past:
-		return 0, false, fmt.Errorf("transport: the body does not come: %w", os.ErrDeadlineExceeded)
+		return 0, false, fmt.Errorf("transport: timed out reading the body: %w", os.ErrDeadlineExceeded)
 	}
 	return 0, false, nil
 }

@@ -323,7 +323,7 @@ func (x *exchange) send(p []byte, last bool) error {
 		}
 		if x.writing.past {
 			x.reset(codeInternal)
-			return fmt.Errorf("transport: the client does not take its answer: %w", os.ErrDeadlineExceeded)
+			return fmt.Errorf("transport: the client is not reading the response: %w", os.ErrDeadlineExceeded)
 		}
 		for len(p) > 0 && len(c.out) <= highWater {
 			n := int(min(int64(len(p)), maxFrame, s.window, c.window))
