@@ -49,6 +49,7 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 
 	e.Position = s.queue.position(u.key)
 	hold, held := s.hold(u)
+	held = held && u.target() == "" && !u.finished()
 	d := s.profile(u).decide(c)
 	if failed := cmp.Or(hold.Failed, d.Failed); failed != nil {
 		return nil, fmt.Errorf("explain %s: %s", e.Unit, failed.failure())

@@ -78,6 +78,9 @@ func (s *Scheduler) unit(obj kind.Instance) (u *Unit, v *Verdict) {
 		for _, name := range s.answered {
 			delete(u.Requests.Others, name) // the map is this unit's own
 		}
+		if name := u.Requests.dropNegative(); name != "" && u.target() == "" {
+			return u, Fail(fmt.Errorf("it requests a negative amount of %s: want 0 or more", name))
+		}
 		u.namespace = s.cache.namespace(u.key.Namespace)
 		v = s.joinGang(u)
 	}

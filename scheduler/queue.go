@@ -333,6 +333,9 @@ func (e *entry) before(other *entry) bool {
 	if !e.since.Equal(other.since) {
 		return e.since.Before(other.since)
 	}
+	if !e.queued.Equal(other.queued) { // creation times have whole seconds
+		return e.queued.Before(other.queued)
+	}
 	return e.key < other.key
 }
 

@@ -149,6 +149,12 @@ func TestQuota(t *testing.T) {
   number 2 in the queue
   r: fits, score 0
 `, why.String())
+
+		for _, b := range controllertest.List(p.cp, p.builds, "a") {
+			why, err := p.scheduler.Explain(b)
+			require.NoError(t, err)
+			require.Equal(t, b.Spec.Runner == "", why.HeldBy != "", "only a waiting unit is held")
+		}
 	})
 }
 

@@ -138,6 +138,23 @@ type Resources struct {
 	Others           map[corev1.ResourceName]int64 // extended resources; read-only
 }
 
+// dropNegative sets negative amounts, which would add to a target's capacity, to 0. It returns the first of their names, or "".
+func (r *Resources) dropNegative() (first corev1.ResourceName) {
+	nonNegative := func(name corev1.ResourceName, n int64) int64 {
+		if n < 0 && (first == "" || name < first) {
+			first = name
+		}
+		return max(n, 0)
+	}
+	r.MilliCPU = nonNegative(corev1.ResourceCPU, r.MilliCPU)
+	r.Memory = nonNegative(corev1.ResourceMemory, r.Memory)
+	r.EphemeralStorage = nonNegative(corev1.ResourceEphemeralStorage, r.EphemeralStorage)
+	for name, n := range r.Others {
+		r.Others[name] = nonNegative(name, n)
+	}
+	return first
+}
+
 // ResourcesOf reads a resource list.
 func ResourcesOf(list corev1.ResourceList) Resources {
 	var r Resources

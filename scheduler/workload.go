@@ -47,14 +47,19 @@ type Workload struct {
 func Place[U, T kind.Instance](units kind.Type[U], targets kind.Type[T], pod func(U) *corev1.Pod, node func(T) *corev1.Node,
 	bind func(ctx context.Context, c client.Client, unit U, target string) error,
 ) Workload {
-	return Workload{
-		Units: units.Kind(), Targets: targets.Kind(),
-		Pod:  func(obj kind.Instance) *corev1.Pod { return pod(obj.(U)) },
-		Node: func(obj kind.Instance) *corev1.Node { return node(obj.(T)) },
-		Bind: func(ctx context.Context, c client.Client, obj kind.Instance, target string) error {
-			return bind(ctx, c, obj.(U), target)
-		},
+	w := Workload{Units: units.Kind(), Targets: targets.Kind()} // a nil function stays nil, for New to report
+	if pod != nil {
+		w.Pod = func(obj kind.Instance) *corev1.Pod { return pod(obj.(U)) }
 	}
+	if node != nil {
+		w.Node = func(obj kind.Instance) *corev1.Node { return node(obj.(T)) }
+	}
+	if bind != nil {
+		w.Bind = func(ctx context.Context, c client.Client, obj kind.Instance, target string) error {
+			return bind(ctx, c, obj.(U), target)
+		}
+	}
+	return w
 }
 
 func podsOnNodes() Workload {
