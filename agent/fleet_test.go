@@ -260,7 +260,7 @@ func (f *fleet) events() (out []string) {
 	return out
 }
 
-func (f *fleet) log(name string) (string, error) { //nolint:unparam // tests name the VM
+func (f *fleet) log(name string) (string, error) {
 	r, err := client.For(f.cp.Client(), vms).Stream(f.t.Context(), "default", name, "log", nil)
 	if err != nil {
 		return "", err

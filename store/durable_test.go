@@ -18,11 +18,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/store"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
+
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/store"
 )
 
 func openDir(t *testing.T, cfg store.Config) *store.Store {

@@ -10,12 +10,13 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/runtime/process"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/runtime/process"
 )
 
 func mountOf(host, container string) *runtimeapi.Mount {

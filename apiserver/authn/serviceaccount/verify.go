@@ -19,7 +19,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 const (
@@ -80,7 +79,7 @@ func (t *Tokens) issued(issuer string) bool {
 
 // read verifies a token's signature, or remembers that it did. What the token refers to is looked up each time.
 func (t *Tokens) read(ctx context.Context, token string) (*content, error) {
-	key, now := ttlcache.Key(sha256.Sum256([]byte(token))), time.Now()
+	key, now := sha256.Sum256([]byte(token)), time.Now()
 	if c, ok := t.verified.Get(key); ok {
 		return c, nil
 	}

@@ -60,7 +60,7 @@ func (s *service) authenticate(ctx context.Context, token string) (authn.User, b
 	if len(token) > maxToken {
 		return authn.User{}, false, nil
 	}
-	key := ttlcache.Key(sha256.Sum256([]byte(token)))
+	key := sha256.Sum256([]byte(token))
 	if v, ok := s.known.Get(key); ok {
 		return v.user, v.ok, nil
 	}
