@@ -1,6 +1,9 @@
 package wal
 
-import "errors"
+import (
+	"errors"
+	"sync/atomic"
+)
 
 // ahead is a file for the next segment that is being made while the newest one is written to. It is filled with zeros,
 // since a sync after a write to a block that was never written costs one of the file system's journal too. What is filled
@@ -11,7 +14,8 @@ import "errors"
 type ahead struct {
 	size       int64
 	stop, done chan struct{}
-	err        error // valid after done
+	err        error       // valid after done
+	allocated  atomic.Bool // the disk has granted the space; until then the log cannot count on it
 }
 
 // mostAtOnce is how much is filled with one sync.
@@ -56,6 +60,7 @@ func (a *ahead) make(files files) (err error) {
 	if err := f.allocate(a.size); err != nil {
 		return err
 	}
+	a.allocated.Store(true)
 	zeros := make([]byte, min(max(a.size/8, headerSize), mostAtOnce))
 	for at := int64(0); at < a.size; at += int64(len(zeros)) {
 		select {

@@ -38,7 +38,7 @@ func TestSegmentsGrow(t *testing.T) {
 	require.NotContains(t, disk.names, newName)
 }
 
-// TestAhead takes the file that was made meanwhile, as far as that is: whole, or begun; and it counts as a part of the log.
+// TestAhead takes the file that was made meanwhile, as far as that is: whole, or begun; and it counts as a part of the log once it is allocated.
 func TestAhead(t *testing.T) {
 	for name, begun := range map[string]bool{"whole": false, "begun": true} {
 		t.Run(name, func(t *testing.T) {
@@ -66,8 +66,13 @@ func TestAhead(t *testing.T) {
 			require.GreaterOrEqual(t, l.segments[0].end, int64(firstBytes/2))
 			require.LessOrEqual(t, l.segments[0].end, int64(firstBytes/2+5100))
 			file, free := l.LogSizes()
-			require.EqualValues(t, firstBytes+512<<10, file)
-			require.Greater(t, free, int64(512<<10))
+			if begun { // a full disk may still deny the space
+				require.EqualValues(t, firstBytes, file)
+				require.Less(t, free, int64(firstBytes/2))
+			} else {
+				require.EqualValues(t, firstBytes+512<<10, file)
+				require.Greater(t, free, int64(512<<10))
+			}
 			node := disk.names[newName]
 			last = until(t, l, 2, last)
 			if !begun {

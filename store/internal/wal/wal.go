@@ -116,7 +116,7 @@ func (l *Log) LogSizes() (file, free int64) {
 	for _, f := range l.free {
 		file, free = file+f.size, free+f.size
 	}
-	if l.ahead != nil && !l.ahead.failed() {
+	if l.ahead != nil && l.ahead.allocated.Load() && !l.ahead.failed() {
 		file, free = file+l.ahead.size, free+l.ahead.size
 	}
 	return file, free
