@@ -104,7 +104,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 		"Kinds":    {Kinds: []*kind.Kind{kind.Pod.Kind()}},
 		"is nil":   {Kinds: []*kind.Kind{nil}},
 
-		"Listener: there is one":            {Listen: "127.0.0.1:0", Listener: new(net.TCPListener)},
+		"are both set":                      {Listen: "127.0.0.1:0", Listener: new(net.TCPListener)},
 		"DialNode: there is one, and 1":     {DialNode: controllertest.NewNodes(controllertest.NodeAgent{}).Dial, Nodes: []keelson.NodeConfig{{Name: "rack-1"}}},
 		"Controllers[0]":                    {Controllers: []func(*controller.Manager) error{nil}},
 		"Tokens: one has the user \"\"":     {Tokens: map[string]authn.User{"secret": {}}},

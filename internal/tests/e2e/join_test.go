@@ -172,7 +172,7 @@ func TestJoinErrorsSayWhatToDo(t *testing.T) {
 		{func(c *keelson.JoinConfig) { c.CAHash = "sha256:" + string(bytes.Repeat([]byte("0"), 64)) }, []string{"does not match this cluster's CA", good.CAHash}},
 		{func(c *keelson.JoinConfig) { c.Token = "" }, []string{"Token is empty", "Cluster.JoinToken"}},
 		{func(c *keelson.JoinConfig) { c.Token = "ABC" }, []string{"Token: it has 3 characters"}},
-		{func(c *keelson.JoinConfig) { c.Token = "aaaaaa.aaaaaaaaaaaaaaaa" }, []string{"the token aaaaaa", "is over", "Cluster.JoinToken"}},
+		{func(c *keelson.JoinConfig) { c.Token = "aaaaaa.aaaaaaaaaaaaaaaa" }, []string{"the token aaaaaa", "has expired", "Cluster.JoinToken"}},
 		{func(c *keelson.JoinConfig) { c.Node.Name = "rack-1" }, []string{"has a node rack-1, which is ready: choose another name"}},
 		{func(c *keelson.JoinConfig) {
 			c.Node.Kubelet.Labels = map[string]string{"node-role.kubernetes.io/worker": ""}
