@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,7 +26,7 @@ import (
 
 var names = []string{"a", "b", "c"} // of members
 
-// startMembers starts three control planes over one store, whose disks are in memory.
+// startMembers starts three control planes over one store, whose disks are in memory. They stop with the test at the latest.
 func startMembers(t *testing.T, config func(name string) keelson.Config) (clusters map[string]*keelson.Cluster, stops map[string]func()) {
 	listeners := map[string]*memnet.Listener{}
 	var peers []store.Peer
@@ -40,7 +41,9 @@ func startMembers(t *testing.T, config func(name string) keelson.Config) (cluste
 			Name: name, Peers: peers, Listener: listeners[name], Disk: &store.MemoryDisk{},
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) { return listeners[addr].Dial(ctx) },
 		}
-		clusters[name], stops[name] = startStoppable(t, cfg)
+		cluster, stop := startStoppable(t, cfg)
+		clusters[name], stops[name] = cluster, sync.OnceFunc(stop)
+		t.Cleanup(stops[name])
 	}
 	return clusters, stops
 }
@@ -103,7 +106,6 @@ spec:
 		require.Equal(t, 1, explains)
 
 		stops[leader]()
-		delete(stops, leader)
 		other := names[0]
 		if other == leader {
 			other = names[1]
@@ -124,9 +126,6 @@ spec:
 		status, err := s.Status(ctx)
 		require.NoError(t, err)
 		require.LessOrEqual(t, len(status.Members), 3)
-		for _, stop := range stops {
-			stop()
-		}
 	})
 }
 

@@ -270,13 +270,10 @@ func TestRevocation(t *testing.T) {
 func TestMembersShareRotationAndRevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, listeners := t.Context(), map[string]*memnet.Listener{}
-		clusters, stops := startMembers(t, func(name string) (cfg keelson.Config) {
+		clusters, _ := startMembers(t, func(name string) (cfg keelson.Config) {
 			cfg, listeners[name] = inMemory(keelson.Config{Without: keelson.Controllers | keelson.Scheduler}, "127.0.0.1:6443")
 			return cfg
 		})
-		for _, stop := range stops {
-			defer stop()
-		}
 		for _, end := range []func() error{
 			func() error { return clusters["a"].Revoke(ctx, "keelson-admin") },
 			func() error {

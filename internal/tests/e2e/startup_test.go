@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -380,7 +381,7 @@ func TestDeadMembersLeaveTheAPIService(t *testing.T) {
 
 func TestDeadWebhookDoesNotStopLeaderElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clusters, stops := startMembers(t, func(string) keelson.Config {
+		clusters, _ := startMembers(t, func(string) keelson.Config {
 			return keelson.Config{DialWebhook: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("connection refused") }}
 		})
 		applyManifest(t, clusters["a"], deadWebhook)
@@ -388,25 +389,16 @@ func TestDeadWebhookDoesNotStopLeaderElection(t *testing.T) {
 		lease, err := client.For(clusters["a"].Client(), kind.Lease).Get(t.Context(), "kube-system", "keelson")
 		require.NoError(t, err)
 		require.WithinDuration(t, time.Now(), lease.Spec.RenewTime.Time, 15*time.Second)
-		lease = lease.DeepCopy()
-		lease.Labels = map[string]string{"a": "b"}
-		_, err = client.For(clusters["a"].Client(), kind.Lease).Update(t.Context(), lease)
+		label := []byte(`{"metadata":{"labels":{"a":"b"}}}`) // an update could conflict with the next renewal
+		_, err = client.For(clusters["a"].Client(), kind.Lease).Patch(t.Context(), "kube-system", "keelson", types.MergePatchType, label)
 		require.ErrorContains(t, err, "dead.example.com", "other users are not exempt")
-		for _, stop := range stops {
-			stop()
-		}
 	})
 }
 
 // The quota controller, which could make room, runs only with the leader Lease.
 func TestQuotaDoesNotStopLeaderElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clusters, stops := startMembers(t, func(string) keelson.Config { return keelson.Config{} })
-		defer func() {
-			for _, stop := range stops {
-				stop()
-			}
-		}()
+		clusters, _ := startMembers(t, func(string) keelson.Config { return keelson.Config{} })
 		leases := client.For(clusters["a"].Client(), kind.Lease)
 		applyManifest(t, clusters["a"], `{apiVersion: v1, kind: ResourceQuota, metadata: {name: blocker, namespace: kube-system}, spec: {hard: {count/leases.coordination.k8s.io: "0"}}}`)
 		time.Sleep(time.Minute)
