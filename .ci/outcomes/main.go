@@ -2,8 +2,10 @@
 //
 //	outcomes FILE go [-C DIR] test [ARGUMENTS]
 //
-// It prints the closing line of each package, the output of the tests that failed, and each skipped test with its reason. It appends to
-// FILE a line "pass PACKAGE TEST" or "skip PACKAGE TEST REASON" for each test and subtest, which .ci/skips reads.
+// It prints the closing line of each package, the output of the tests that failed, each skipped test with its reason, and last an
+// excerpt of each failure, so that the end of a long log has the cause.
+//
+// It appends to FILE a line "pass PACKAGE TEST" or "skip PACKAGE TEST REASON" for each test and subtest, which .ci/skips reads.
 package main
 
 import (
@@ -48,6 +50,7 @@ func run(file string, command []string, w io.Writer) error {
 		fmt.Fprintf(w, "skipped:\n    %s\n", strings.Join(r.skipped, "\n    "))
 	}
 	if len(r.failed) > 0 {
+		fmt.Fprint(w, "failures:\n", r.excerpts.String())
 		err = fmt.Errorf("failed: %s", strings.Join(r.failed, ", "))
 	}
 	return errors.Join(err, appendTo(file, r.outcomes.String()))
@@ -70,6 +73,7 @@ type report struct {
 	failed   []string // packages
 	skipped  []string
 	outcomes strings.Builder
+	excerpts strings.Builder
 }
 
 // event is one of go test -json (go doc test2json), or of its build output.
@@ -109,6 +113,9 @@ func (r *report) add(e event) {
 		r.failed = append(r.failed, e.Package)
 		for _, test := range slices.Sorted(maps.Keys(output)) {
 			fmt.Fprint(r.w, strings.Join(output[test], ""))
+			if text := excerpt(output[test]); text != "" {
+				fmt.Fprintf(&r.excerpts, "# %s %s\n%s", e.Package, test, text)
+			}
 		}
 	case e.Action == "skip" && e.Test != "":
 		why := reason(output[top])
@@ -119,6 +126,18 @@ func (r *report) add(e event) {
 		fmt.Fprintln(&r.outcomes, "pass", e.Package, e.Test)
 		delete(output, e.Test)
 	}
+}
+
+// excerpt returns the last messages of a test. Of a dump of goroutines it keeps only the top of the first stack.
+func excerpt(lines []string) string {
+	const maxLines, stackLines = 40, 14
+	lines = slices.DeleteFunc(slices.Clone(lines), func(l string) bool {
+		return strings.HasPrefix(l, "=== ") || strings.HasPrefix(strings.TrimSpace(l), "--- PASS")
+	})
+	if dump := slices.IndexFunc(lines, func(l string) bool { return strings.HasPrefix(l, "goroutine ") }); dump >= 0 {
+		lines = lines[:min(len(lines), dump+stackLines)]
+	}
+	return strings.Join(lines[max(0, len(lines)-maxLines):], "")
 }
 
 // reason is the last thing that a test wrote before it said that it was skipped.

@@ -72,6 +72,35 @@ func TestRun(t *testing.T) {
 	}
 }
 
+func TestOutputEndsWithTheCause(t *testing.T) {
+	const leaky = `package m
+
+import (
+	"testing"
+	"testing/synctest"
+)
+
+func TestLeaks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range 100 {
+			go func() { <-make(chan int) }()
+		}
+		t.Fatal("the cause")
+	})
+}
+`
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module example.com/m\n\ngo 1.26\n"), 0o644))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "m_test.go"), []byte(leaky), 0o644))
+	var out strings.Builder
+	require.Error(t, run(filepath.Join(dir, "outcomes"), []string{"go", "-C", dir, "test", "./..."}, &out))
+	lines := strings.Split(out.String(), "\n")
+	require.Greater(t, len(lines), 300, "the whole dump is printed too")
+	end := strings.Join(lines[len(lines)-30:], "\n")
+	require.Contains(t, end, "example.com/m TestLeaks")
+	require.Contains(t, end, "the cause")
+}
+
 func TestCommandThatTestsNothing(t *testing.T) {
 	dir := t.TempDir()
 	err := run(filepath.Join(dir, "outcomes"), []string{"go", "-C", dir, "test", "-count", "many"}, new(strings.Builder))
