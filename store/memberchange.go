@@ -43,15 +43,39 @@ func (s *Store) Members(ctx context.Context) ([]MemberStatus, error) {
 }
 
 // AddMemberIfAbsent is AddMember, and reports whether this call added the member. Of repeated or concurrent calls, one
-// reports true. A call that was retried with an unknown outcome, as after a lost response, also reports true, and so does
-// every call while a release without this method leads.
+// reports true. A call that was retried with an unknown outcome, because the leader failed or a response was lost, also
+// reports true, and so does every call while a release without this method leads. A call whose context ended may still take effect.
 func (s *Store) AddMemberIfAbsent(ctx context.Context, p Peer) (added bool, err error) {
 	return s.changeMember(ctx, "add member", memberAdd, p)
 }
 
 // RemoveMemberIfPresent is RemoveMember, and reports whether this call removed the member, as AddMemberIfAbsent does.
+// Neither checks that enough of the remaining voters are running to form a quorum.
 func (s *Store) RemoveMemberIfPresent(ctx context.Context, name string) (removed bool, err error) {
 	return s.changeMember(ctx, "remove member", memberRemove, Peer{Name: name})
+}
+
+// formerLeaderWait is how long the response to a change may take after its leader has been replaced.
+const formerLeaderWait = 500 * time.Millisecond
+
+// sendChange sends a change to the leader. Unlike callLeader it keeps waiting for a moment when leadership moves, because only
+// the former leader can tell whether it has applied the change.
+func (m *member) sendChange(leader raft.ServerID, content []byte) ([]byte, error) {
+	turn := m.turn.next()
+	if _, now := m.raft.LeaderWithID(); now != leader {
+		return nil, errNotApplied
+	}
+	ctx, cancel := context.WithTimeout(m.background, memberTimeout)
+	defer cancel()
+	m.loops.Go(func() {
+		select {
+		case <-turn:
+			defer time.AfterFunc(formerLeaderWait, cancel).Stop()
+			<-ctx.Done()
+		case <-ctx.Done():
+		}
+	})
+	return m.peers.To(string(leader)).Call(ctx, callMember, content)
 }
 
 // withConfiguration runs change on the leader, with a configuration that is committed and that nothing else changes meanwhile.
@@ -69,6 +93,9 @@ func (m *member) withConfiguration(change func([]raft.Server) error) error {
 		err = change(m.configuration().Servers)
 	}
 	<-m.changeLock
+	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		return errNotApplied // Raft returns these before it appends anything
+	}
 	if errors.Is(err, errUnchanged) || errors.Is(err, ErrMember) {
 		// Nothing was committed, so nothing has shown yet that this member still leads and its configuration is the newest.
 		ctx, cancel := context.WithTimeout(m.background, callTimeout)

@@ -41,7 +41,7 @@ func withSlowFleet(t *testing.T, test func(t *testing.T, f *fleet, leader string
 }
 
 func TestConcurrentAddsKeepTheMemberLimit(t *testing.T) {
-	withSlowFleet(t, func(t *testing.T, f *fleet, leader string, _ []string) {
+	withSlowFleet(t, func(t *testing.T, f *fleet, leader string, followers []string) {
 		var calls sync.WaitGroup
 		for i := range 2 * store.MaxMembers {
 			calls.Go(func() {
@@ -53,6 +53,10 @@ func TestConcurrentAddsKeepTheMemberLimit(t *testing.T) {
 		}
 		calls.Wait()
 		require.Len(t, statusOf(t, f.members[leader]).Members, store.MaxMembers)
+		late := store.Peer{Name: "late", Addr: "late"}
+		want := f.members[leader].AddMember(t.Context(), late)
+		require.ErrorIs(t, want, store.ErrMember)
+		require.EqualError(t, f.members[followers[0]].AddMember(t.Context(), late), want.Error())
 	})
 }
 
@@ -137,4 +141,35 @@ func TestOneCallRemovesTheLeader(t *testing.T) {
 			require.Len(t, members, 2)
 		}
 	})
+}
+
+// A transfer of leadership loses no response, so it leaves no doubt about which call made a change.
+func TestOneCallRemovesAMemberDuringATransfer(t *testing.T) {
+	for delay := time.Duration(0); delay < 10*time.Millisecond; delay += 500 * time.Microsecond {
+		withSlowFleet(t, func(t *testing.T, f *fleet, leader string, followers []string) {
+			ctx := t.Context()
+			require.NoError(t, f.members[leader].AddMember(ctx, store.Peer{Name: "d", Addr: "d"}))
+			var removals atomic.Int32
+			var calls sync.WaitGroup
+			calls.Go(func() {
+				<-time.After(3 * time.Millisecond)
+				assert.NoError(t, f.members[leader].TransferLeadership(ctx, followers[0]))
+			})
+			<-time.After(delay)
+			for _, via := range f.members {
+				for _, name := range []string{"d", "d", "unknown"} {
+					calls.Go(func() {
+						removed, err := via.RemoveMemberIfPresent(ctx, name)
+						assert.NoError(t, err)
+						if removed {
+							assert.Equal(t, "d", name)
+							removals.Add(1)
+						}
+					})
+				}
+			}
+			calls.Wait()
+			require.EqualValues(t, 1, removals.Load(), "with a delay of %s", delay)
+		})
+	}
 }

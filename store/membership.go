@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -169,7 +170,7 @@ func (m *member) changeOnce(kind byte, p Peer, content []byte) error {
 	case m.self:
 		return m.changeHere(kind, p)
 	}
-	answer, err := m.callLeader(leader, callMember, content, memberTimeout, nil)
+	answer, err := m.sendChange(leader, content)
 	switch {
 	case err != nil && kind == memberRemove && p.Name == string(leader): // a leader never removes itself
 		return errors.Join(err, errNotApplied)
@@ -184,7 +185,7 @@ func (m *member) changeOnce(kind byte, p Peer, content []byte) error {
 	case answer[0] == changeDone:
 		return errUnchanged
 	case answer[0] == changeRejected:
-		return fmt.Errorf("%w: %s", ErrMember, answer[1:])
+		return fmt.Errorf("%w: %s", ErrMember, strings.TrimPrefix(string(answer[1:]), ErrMember.Error()+": "))
 	case answer[0] == changeNotApplied:
 		return errNotApplied
 	default:

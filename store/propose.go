@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -239,7 +238,7 @@ func (m *member) carry(b *batch, turn <-chan struct{}) error {
 	}
 	applied := m.store.current.Load().applied
 	content := append(binary.BigEndian.AppendUint64(nil, applied), b.entry...)
-	answer, err := m.callLeader(leader, callPropose, content, callTimeout, b.running)
+	answer, err := m.callLeader(leader, callPropose, content, b.running)
 	if err != nil {
 		return err
 	}
@@ -251,12 +250,12 @@ func (m *member) carry(b *batch, turn <-chan struct{}) error {
 }
 
 // callLeader is a call that ends early, with errTurn, when somebody else leads, or when over is closed.
-func (m *member) callLeader(leader raft.ServerID, kind byte, content []byte, timeout time.Duration, over <-chan struct{}) ([]byte, error) {
+func (m *member) callLeader(leader raft.ServerID, kind byte, content []byte, over <-chan struct{}) ([]byte, error) {
 	turn := m.turn.next()
 	if _, now := m.raft.LeaderWithID(); now != leader {
 		return nil, ErrNotLeader
 	}
-	ctx, cancel := context.WithTimeout(m.background, timeout)
+	ctx, cancel := context.WithTimeout(m.background, callTimeout)
 	defer cancel()
 	l := m.peers.To(string(leader))
 	if !l.Connected() { // to connect takes longer than an answer: that ends early too

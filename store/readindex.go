@@ -139,7 +139,7 @@ func (m *member) bound() (applied uint64, err error) {
 		return m.readIndex(ctx, "", 0)
 	}
 	term := binary.BigEndian.AppendUint64(nil, m.currentTerm())
-	answer, err := m.callLeader(leader, callReadIndex, term, callTimeout, nil)
+	answer, err := m.callLeader(leader, callReadIndex, term, nil)
 	if err != nil {
 		return 0, err
 	}
