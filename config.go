@@ -76,8 +76,8 @@ type Config struct {
 	Member *MemberConfig
 
 	// Store adjusts the store's settings after the cluster has filled them in, such as HoldVersion, QuotaBytes, MinFreeBytes and
-	// RetainBytes. It must leave Dir and the membership alone, and Restore except in a single control plane without DataDir. Run calls it once.
-	// Nil changes nothing.
+	// RetainBytes. It must leave Dir, Keys and the membership alone, and Restore except in a single control plane without DataDir.
+	// Run calls it once. Nil changes nothing.
 	Store func(*store.Config)
 
 	// Listen is the host:port of the HTTPS API, port 0 for a free one, such as 0.0.0.0:6443 for machines that join. Empty means no socket: only

@@ -41,8 +41,8 @@ type Config struct {
 	Member *MemberConfig
 
 	// Store adjusts the store's settings after the control plane has filled them in, such as HoldVersion, QuotaBytes, MinFreeBytes and
-	// RetainBytes. It must leave Dir and the membership alone, and Restore except in a single control plane without DataDir. Run calls it once.
-	// Nil changes nothing.
+	// RetainBytes. It must leave Dir, Keys and the membership alone, and Restore except in a single control plane without DataDir.
+	// Run calls it once. Nil changes nothing.
 	Store func(*store.Config)
 
 	// APIServer adjusts the API server's settings in the same way, such as HistoryBytes and FormBytes.

@@ -169,6 +169,21 @@ func TestJoinIsRefused(t *testing.T) {
 	})
 }
 
+func TestLostMemberFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.startThree()
+		for host, join := range map[string]controlplane.JoinConfig{first: {}, "b": f.invitation(first, "b")} {
+			require.NoError(t, f.planes[host].stop())
+			file := filepath.Join(f.dir, host, membership.File)
+			require.NoError(t, os.Rename(file, file+".lost"))
+			require.ErrorContains(t, f.start(host, join).ready(), "member.json")
+			require.NoError(t, os.Rename(file+".lost", file))
+			require.NoError(t, f.start(host, join).ready())
+		}
+	})
+}
+
 func TestInterruptedJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)

@@ -89,7 +89,8 @@ func (c *Core) loadMembership(ctx context.Context) error {
 			return nil
 		}
 		if entries, _ := os.ReadDir(filepath.Join(c.Dir, backup.StoreDir)); len(entries) > 0 {
-			return fmt.Errorf("Join: %s holds a cluster of its own: start it without Join, or join with an empty DataDir", c.Dir)
+			return fmt.Errorf("Join: %s holds a cluster of its own, or has lost its member.json: "+
+				"start it without Join, put that file back, or join with an empty DataDir", c.Dir)
 		}
 		state = &membership.State{Name: membership.NewName(), Joining: true}
 	}

@@ -23,8 +23,11 @@ func (c *Core) collectKinds(builtins Builtins) error {
 		return err
 	}
 	c.narrowed = builtins.Partial || len(selected) < len(builtins.Kinds)
-	for i, k := range c.cfg.Kinds { // built-in components would take it for theirs
-		if k != nil && slices.ContainsFunc(builtins.Kinds, k.Is) && !slices.ContainsFunc(selected, k.Is) {
+	for i, k := range c.cfg.Kinds {
+		if k == nil {
+			return fmt.Errorf("keelson: Kinds[%d] is nil", i)
+		}
+		if slices.ContainsFunc(builtins.Kinds, k.Is) && !slices.ContainsFunc(selected, k.Is) { // built-in components would take it for theirs
 			return fmt.Errorf("keelson: Kinds[%d]: %s is built in: add it to APIs instead", i, k)
 		}
 	}
@@ -177,8 +180,8 @@ func (c *Core) protectUnserved() admission.Plugin {
 		}
 		prefixes, err := c.Server.Unserved(ctx, r.Name)
 		if len(prefixes) > 0 {
-			return admission.Forbidden(r, fmt.Sprintf("it holds objects of kinds that are not served now (%s): add those to Config.APIs or Config.Kinds first",
-				strings.Join(prefixes, ", ")))
+			return admission.Forbidden(r, fmt.Sprintf("it holds objects of kinds that are not served now (%s): "+
+				"add those to Config.APIs or Config.Kinds first; only package keelson has all built-in kinds", strings.Join(prefixes, ", ")))
 		}
 		return err
 	}}

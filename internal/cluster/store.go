@@ -107,6 +107,9 @@ func (c *Core) openStore(ctx context.Context) (*store.Store, error) {
 	} else {
 		s, err = store.Open(ctx, cfg)
 	}
+	if errors.Is(err, store.ErrConfig) && cfg.Name == "" && len(entries) > 0 {
+		return nil, fmt.Errorf("%w; if this control plane was a member, put member.json back into %s, or set Config.Member again", err, c.Dir)
+	}
 	if err == nil && unmarked != nil {
 		if err := files.ReplacePath(mark, nil, 0o600); err != nil { // a full disk must not prevent the start
 			c.log.Warn("cannot mark the data directory as initialized", zap.Error(err))

@@ -102,7 +102,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 		"Nodes[0]": {Nodes: []keelson.NodeConfig{{}}},
 		"Nodes[1]": {Nodes: []keelson.NodeConfig{{Name: "a"}, {Name: "a"}}},
 		"Kinds":    {Kinds: []*kind.Kind{kind.Pod.Kind()}},
-		"is nil":   {Kinds: []*kind.Kind{nil}},
+		"Kinds[0]": {Kinds: []*kind.Kind{nil}},
 
 		"are both set":                      {Listen: "127.0.0.1:0", Listener: new(net.TCPListener)},
 		"DialNode: there is one, and 1":     {DialNode: controllertest.NewNodes(controllertest.NodeAgent{}).Dial, Nodes: []keelson.NodeConfig{{Name: "rack-1"}}},
