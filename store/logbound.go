@@ -95,7 +95,7 @@ func (d *durable) overdue(entries uint64) bool {
 	if len(list) > 0 {
 		newest = list[0].Index
 	}
-	return d.raft.AppliedIndex() >= newest+entries
+	return d.raft.CommitIndex() >= newest+entries // AppliedIndex can still be behind the state machine when Open returns
 }
 
 // snapshotBytes returns the size of the newest snapshot.

@@ -70,6 +70,23 @@ func TestShortRunsShortenTheLog(t *testing.T) {
 	})
 }
 
+// TestEveryStartTakesAnOverdueSnapshot restarts often, because Open can return before Raft has noted what it has applied.
+func TestEveryStartTakesAnOverdueSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		var before []string
+		for start := range 100 {
+			s := openDir(t, store.Config{Dir: dir, SnapshotEntries: 1})
+			synctest.Wait()
+			require.NoError(t, s.Close())
+			now, err := filepath.Glob(filepath.Join(dir, "*", "*.snap"))
+			require.NoError(t, err)
+			require.NotEqual(t, before, now, "start %d took no snapshot", start)
+			before = now
+		}
+	})
+}
+
 // TestLogGivesRoom fills a small disk up to the reserve. What was deleted makes room, though the log had most of it.
 func TestLogGivesRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
