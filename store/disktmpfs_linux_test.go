@@ -4,11 +4,17 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/keelson-dev/keelson/store"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 )
+
+// unmount fails if a file stays open. It retries because Close does not wait for a check of the free space, which could hang.
+func unmount(t *testing.T, dir string) {
+	require.Eventually(t, func() bool { return unix.Unmount(dir, 0) == nil }, time.Minute, 10*time.Millisecond, "%s is still in use", dir)
+}
 
 // TestDiskReallyFull fills a small disk: the store stops with a typed error, has lost nothing, and goes on when there
 // is room.
@@ -19,7 +25,7 @@ func TestDiskReallyFull(t *testing.T) {
 			if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=24m"); err != nil {
 				t.Skipf("a small disk can't be mounted: %v", err)
 			}
-			t.Cleanup(func() { require.NoError(t, unix.Unmount(dir, 0)) })
+			t.Cleanup(func() { unmount(t, dir) })
 			home := dir + "/store"
 			cfg := store.Config{Dir: home, OpenLog: open, MinFreeBytes: -1, SnapshotEntries: 20}
 			s := openDir(t, cfg)
@@ -63,7 +69,7 @@ func TestDiskFilledByAnotherProgram(t *testing.T) {
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=96m"); err != nil {
 		t.Skipf("a small disk can't be mounted: %v", err)
 	}
-	t.Cleanup(func() { require.NoError(t, unix.Unmount(dir, 0)) })
+	t.Cleanup(func() { unmount(t, dir) })
 	ctx, cfg := t.Context(), store.Config{Dir: dir + "/store"}
 	s := openDir(t, cfg)
 	for i := range 3 {
@@ -83,7 +89,7 @@ func TestDiskFilledByAnotherProgram(t *testing.T) {
 			_, err = s.Txn(ctx, update)
 		}
 		require.ErrorContains(t, err, "reserve is used up")
-		require.Greater(t, accepted, 10)
+		require.Greater(t, accepted, 40)
 		res, err := s.Delete(ctx, store.DeleteRequest{Key: fmt.Append(nil, i)})
 		require.NoError(t, err)
 		require.EqualValues(t, 1, res.Deleted)

@@ -3,6 +3,8 @@ package wal
 import (
 	"errors"
 	"sync/atomic"
+
+	"github.com/keelson-dev/keelson/store/internal/filesystem"
 )
 
 // ahead is a file for the next segment that is being made while the newest one is written to. It is filled with zeros,
@@ -17,6 +19,8 @@ type ahead struct {
 	err        error       // valid after done
 	allocated  atomic.Bool // the disk has granted the space; until then the log cannot count on it
 }
+
+var errLittleSpace = errors.New("the disk is too full to allocate a segment in advance")
 
 // mostAtOnce is how much is filled with one sync.
 const mostAtOnce = 256 << 10
@@ -34,6 +38,11 @@ func (l *Log) prepare() {
 	l.mu.Unlock()
 	l.start(func() {
 		defer close(a.done)
+		// An allocation holds all free blocks until it fails, and meanwhile the store would reject writes for which there is space.
+		if free, err := filesystem.Free(l.dir); err == nil && free < 2*a.size {
+			a.err = errLittleSpace
+			return
+		}
 		if a.err = a.make(l.files); a.err != nil {
 			_ = l.files.remove(newName) // it must not take up room that others need
 		}
