@@ -32,8 +32,8 @@
 //
 // A key put with a lease is deleted when the lease is revoked or runs out. The member that leads keeps the time: it
 // proposes an expiry that names the lease, the number of its renewals and the Raft term, and the state machine
-// refuses one that does not fit. A restart, or another leader, gives every lease its full time again. What TimeToLive
-// says of the time remaining is what the member that is asked counts itself.
+// refuses one that does not fit. A restart, or another leader, gives every lease its full time again. KeepAlive normally
+// writes nothing: the leader renews the lease in memory, and has a quorum confirm that it still leads. TimeToLive asks the leader too.
 //
 // # Clusters
 //

@@ -56,6 +56,10 @@ func (s *Store) Grant(ctx context.Context, id int64, ttl time.Duration) (Lease, 
 
 // KeepAlive starts a lease's time anew. It fails with ErrLeaseNotFound.
 func (s *Store) KeepAlive(ctx context.Context, id int64) (Lease, error) {
+	if ttl, ok := s.leaseRemaining(ctx, id, true); ok {
+		return Lease{ID: id, TTL: ttl}, nil
+	}
+	// The log orders this renewal against an expiry in flight.
 	r, err := s.propose(ctx, "keepalive", command{kind: commandRenew, lease: id})
 	if err != nil {
 		return Lease{}, err
@@ -89,6 +93,9 @@ func (s *Store) TimeToLive(ctx context.Context, id int64) (LeaseStatus, error) {
 		return LeaseStatus{}, &Error{Op: "timetolive", Err: fmt.Errorf("%w: %d", ErrLeaseNotFound, id)}
 	}
 	status := LeaseStatus{Lease: Lease{ID: id, TTL: rec.ttl}, Remaining: s.leaseKeeper.remaining(rec, time.Now())}
+	if remaining, ok := s.leaseRemaining(ctx, id, false); ok {
+		status.Remaining = remaining
+	}
 	v.attached.AscendGreaterOrEqual(attachment{lease: id}, func(a attachment) bool {
 		if a.lease != id {
 			return false

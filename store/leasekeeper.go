@@ -20,7 +20,10 @@ type leaseKeeper struct {
 
 type leaseDeadline struct {
 	at       time.Time
+	queued   time.Time // of its entry in the queue, which a renewal in memory leaves alone
+	ttl      time.Duration
 	renewals uint64
+	expiring bool // its expiry may have been proposed, so only the log can renew it
 }
 
 type deadline struct {
@@ -50,8 +53,8 @@ func (k *leaseKeeper) note(notes []leaseNote) {
 	if len(notes) == 0 {
 		return
 	}
-	now := time.Now()
 	k.mu.Lock()
+	now := time.Now() // under the mutex, so that it never precedes a renewal that it replaces
 	for _, n := range notes {
 		k.set(n, now)
 	}
@@ -78,8 +81,21 @@ func (k *leaseKeeper) set(n leaseNote, now time.Time) {
 		return
 	}
 	at := now.Add(n.rec.ttl)
-	k.leases[n.rec.id] = leaseDeadline{at, n.rec.renewals}
+	k.leases[n.rec.id] = leaseDeadline{at: at, queued: at, ttl: n.rec.ttl, renewals: n.rec.renewals}
 	heap.Push(&k.queue, deadline{at, n.rec.id})
+}
+
+// renew gives a lease its full time, unless it is unknown or expiring.
+func (k *leaseKeeper) renew(id int64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	lease, found := k.leases[id]
+	if !found || lease.expiring {
+		return false
+	}
+	lease.at = time.Now().Add(lease.ttl)
+	k.leases[id] = lease
+	return true
 }
 
 func (k *leaseKeeper) nudge() {
@@ -100,15 +116,15 @@ func (k *leaseKeeper) remaining(rec leaseRecord, now time.Time) time.Duration {
 }
 
 // due returns the expiries to propose now, and when to look again: the zero time if nothing is waiting. An expiry is
-// due again a while later, in case its proposal fails.
-func (k *leaseKeeper) due(now time.Time) (expired []command, next time.Time) {
+// due again a while later, in case its proposal fails. term is 0 on a follower.
+func (k *leaseKeeper) due(now time.Time, term uint64) (expired []command, next time.Time) {
 	const again = time.Second
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for len(k.queue) > 0 {
 		first := k.queue[0]
 		lease, found := k.leases[first.id]
-		if !found || !lease.at.Equal(first.at) {
+		if !found || !lease.queued.Equal(first.at) {
 			heap.Pop(&k.queue)
 			continue
 		}
@@ -116,10 +132,17 @@ func (k *leaseKeeper) due(now time.Time) (expired []command, next time.Time) {
 			return expired, first.at
 		}
 		heap.Pop(&k.queue)
-		expired = append(expired, command{kind: commandExpire, lease: first.id, renewals: lease.renewals})
-		lease.at = now.Add(again)
+		switch {
+		case lease.at.After(now):
+			lease.queued = lease.at
+		case term == 0: // a follower does not see renewals
+			lease.queued = now.Add(max(again, lease.ttl))
+		default:
+			expired = append(expired, command{kind: commandExpire, lease: first.id, renewals: lease.renewals, term: term})
+			lease.queued, lease.expiring = now.Add(again), true
+		}
 		k.leases[first.id] = lease
-		heap.Push(&k.queue, deadline{lease.at, first.id})
+		heap.Push(&k.queue, deadline{lease.queued, first.id})
 	}
 	return expired, time.Time{}
 }
@@ -135,7 +158,8 @@ func (k *leaseKeeper) run(ctx context.Context, s *Store) {
 		case <-k.wake:
 		case <-timer.C:
 		}
-		expired, next := k.due(time.Now())
+		// The term is read first, so that no expiry carries a term that began after its deadline was checked.
+		expired, next := k.due(time.Now(), s.engine.term())
 		k.expire(ctx, s, expired)
 		if next.IsZero() {
 			timer.Stop()
@@ -148,7 +172,7 @@ func (k *leaseKeeper) run(ctx context.Context, s *Store) {
 func (k *leaseKeeper) expire(ctx context.Context, s *Store, expired []command) {
 	var waiting []proposal
 	for _, cmd := range expired {
-		if cmd.term = s.engine.term(); cmd.term == 0 {
+		if s.engine.term() != cmd.term {
 			return // who leads keeps the time
 		}
 		waiting = append(waiting, s.engine.submit(cmd))

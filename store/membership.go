@@ -24,6 +24,8 @@ const (
 	callMember      byte = 5 // a change of membership: what became of it
 	callTell        byte = 6 // a table: a report
 	// 7 is callVouch.
+	callLeaseRenew     byte = 8 // a lease: its time to live
+	callLeaseRemaining byte = 9 // a lease: the time that it has left
 )
 
 // Changes of membership.
@@ -339,6 +341,11 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 			return refused
 		}
 		return m.enclose(binary.BigEndian.AppendUint64(nil, applied), from)
+	case callLeaseRenew, callLeaseRemaining:
+		if response, ok := m.serveLease(ctx, content, kind == callLeaseRenew); ok {
+			return response
+		}
+		return refused
 	case callConfirm:
 		if len(content) != 8 || binary.BigEndian.Uint64(content) != m.currentTerm() {
 			return refused
