@@ -70,6 +70,9 @@ type cache struct {
 	unread   map[string]*entry     // what the store has and could not be read. Views share it: it is replaced, never changed
 	revision int64                 // newest change of this kind; the tree is exact from there up to the feed's position
 	log      *watch.Log[change]
+
+	index         *index // of tree
+	snapshotIndex *index // of snapshot
 }
 
 func newCache(s *Server, k *kind.Kind) *cache {
@@ -81,31 +84,12 @@ func newCache(s *Server, k *kind.Kind) *cache {
 	return c
 }
 
-// indexed are the field selectors under which watches are found without being compared.
-func indexed(name string) bool { return name == "spec.nodeName" }
-
-func (c *cache) terms(e watch.Event[change]) []string {
-	var out []string
-	for name, get := range c.kind.Fields {
-		if !indexed(name) {
-			continue
-		}
-		for _, side := range []*entry{e.Value.old, e.Value.now} {
-			if side != nil {
-				out = append(out, name+"="+get(side.obj))
-			}
-		}
-	}
-	return out
-}
-
 // reset replaces everything by what the store holds at a revision. Watches of the old log end as expired.
 func (c *cache) reset(entries []*entry, revision int64) error {
 	cfg := watch.Config[change]{Start: revision, MaxBytes: cmp.Or(c.server.cfg.HistoryBytes, historyBytes), MaxAge: historyAge}
-	for name := range c.kind.Fields {
-		if indexed(name) {
-			cfg.Index = c.terms
-		}
+	byField := newIndex(c.kind)
+	if byField != nil {
+		cfg.Index = c.terms
 	}
 	log, err := watch.New(cfg)
 	if err != nil {
@@ -119,11 +103,13 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 			continue
 		}
 		tree.ReplaceOrInsert(e)
+		byField.replace(nil, e)
 		all[e.key] = e
 	}
 	c.mu.Lock()
 	old := c.log
 	c.objects, c.tree, c.snapshot, c.unread, c.revision, c.log = all, tree, nil, unread, revision, log
+	c.index, c.snapshotIndex = byField, nil
 	c.mu.Unlock()
 	if old != nil {
 		old.Close(watch.ErrCompacted)
@@ -136,6 +122,7 @@ func (c *cache) takeOver(old *cache) {
 	old.mu.Lock()
 	defer old.mu.Unlock()
 	c.objects, c.tree, c.unread, c.revision, c.log = maps.Clone(old.objects), old.tree.Clone(), old.unread, old.revision, old.log
+	c.index = old.index.clone()
 }
 
 func (c *cache) close(err error) {
@@ -153,10 +140,11 @@ func (c *cache) apply(revision int64, puts, gone []*entry) error {
 	events := make([]watch.Event[change], 0, len(puts)+len(gone))
 	var replaced []*entry
 	c.mu.Lock()
-	c.snapshot = nil
+	c.snapshot, c.snapshotIndex = nil, nil
 	c.noteUnread(puts, gone)
 	for _, e := range puts {
 		old, _ := c.tree.ReplaceOrInsert(e)
+		c.index.replace(old, e)
 		delete(c.objects, e.key) // whose key would stay the old entry's
 		c.objects[e.key] = e
 		events = append(events, c.event(e.key, revision, e, old))
@@ -164,6 +152,7 @@ func (c *cache) apply(revision int64, puts, gone []*entry) error {
 	}
 	for _, e := range gone {
 		if old, ok := c.tree.Delete(e); ok {
+			c.index.replace(old, nil)
 			delete(c.objects, e.key)
 			events = append(events, c.event(e.key, revision, nil, old))
 			replaced = append(replaced, old)
@@ -207,6 +196,7 @@ func atRevision(obj kind.Instance, revision int64) kind.Instance {
 // view is a kind at a moment: nothing of the kind happened between the snapshot's last change and revision.
 type view struct {
 	tree       *btree.BTreeG[*entry]
+	index      *index
 	lastChange int64
 	revision   int64
 	log        *watch.Log[change]
@@ -220,9 +210,11 @@ func (c *cache) view() view {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.snapshot == nil {
-		c.snapshot = c.tree.Clone()
+		c.snapshot, c.snapshotIndex = c.tree.Clone(), c.index.clone()
 	}
-	return view{tree: c.snapshot, lastChange: c.revision, revision: max(position, c.revision), log: c.log, unread: c.unread}
+	return view{
+		tree: c.snapshot, index: c.snapshotIndex, lastChange: c.revision, revision: max(position, c.revision), log: c.log, unread: c.unread,
+	}
 }
 
 // get answers nil when there is no such object.

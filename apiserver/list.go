@@ -103,7 +103,7 @@ func (c *call) matching(v view, sel *selector) []*entry {
 	if c.req.Namespace == "" && sel.everything() {
 		out = make([]*entry, 0, v.tree.Len())
 	}
-	v.ascend(c.cache.scope(c.req.Namespace), "", func(e *entry) bool {
+	c.candidates(v, sel, "", func(e *entry) bool {
 		c.cache.verify(e)
 		if sel.matches(e.as(c.kind)) {
 			out = append(out, e)
@@ -202,7 +202,7 @@ func (c *call) list(ctx context.Context) (*client.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.convertScope(ctx, v, at.StartKey); err != nil {
+	if err := c.convertScope(ctx, v, sel, at.StartKey); err != nil {
 		return nil, err
 	}
 	return c.cached(v, sel, continueToken{ResourceVersion: v.revision, StartKey: at.StartKey}), nil
@@ -222,7 +222,7 @@ func (c *call) page(ctx context.Context, sel *selector, at continueToken) (*clie
 		}
 	}
 	if remembered || v.lastChange <= at.ResourceVersion {
-		if err := c.convertScope(ctx, v, at.StartKey); err != nil {
+		if err := c.convertScope(ctx, v, sel, at.StartKey); err != nil {
 			return nil, err
 		}
 		return c.cached(v, sel, at), nil
@@ -250,7 +250,7 @@ func (c *call) cached(v view, sel *selector, at continueToken) *client.Response 
 	narrow := limit > 0 && c.narrow(sel)
 	var last string
 	var rest int64
-	v.ascend(c.cache.scope(c.req.Namespace), at.StartKey, func(e *entry) bool {
+	c.candidates(v, sel, at.StartKey, func(e *entry) bool {
 		c.cache.verify(e)
 		obj := e.as(c.kind)
 		switch full := limit > 0 && len(resp.Items) == limit; {

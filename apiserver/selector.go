@@ -111,11 +111,8 @@ func (s *selector) events(c *call) watch.Selector {
 	if c.req.Namespace != "" {
 		sel.Prefix = c.cache.scope(c.req.Namespace)
 	}
-	for i := range s.fields {
-		if r := &s.fields[i]; r.equal && indexed(r.field) {
-			sel.Terms = []string{r.field + "=" + r.value}
-			break
-		}
+	if r := c.indexed(s); r != nil {
+		sel.Terms = []string{r.field + "=" + r.value}
 	}
 	return sel
 }

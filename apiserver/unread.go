@@ -92,8 +92,9 @@ func (c *cache) revive(ctx context.Context, unread []*entry) []failure {
 		if was := left[e.key]; was != nil && was.rev == e.rev { // else it was written meanwhile, or somebody else has revived it
 			delete(left, e.key)
 			c.tree.ReplaceOrInsert(e)
+			c.index.replace(nil, e)
 			c.objects[e.key] = e
-			c.snapshot = nil
+			c.snapshot, c.snapshotIndex = nil, nil
 		}
 	}
 	c.unread = left

@@ -177,13 +177,13 @@ func (c *call) shared(ctx context.Context, e *entry) (kind.Instance, error) {
 	return e.as(c.kind), nil
 }
 
-// convertScope converts what a page may be made of: everything from a key on in the call's scope.
-func (c *call) convertScope(ctx context.Context, v view, from string) error {
+// convertScope converts what a page may be made of: the candidates from a key on.
+func (c *call) convertScope(ctx context.Context, v view, sel *selector, from string) error {
 	if c.kind.Hub == nil {
 		return nil
 	}
 	var entries []*entry
-	v.ascend(c.cache.scope(c.req.Namespace), from, func(e *entry) bool {
+	c.candidates(v, sel, from, func(e *entry) bool {
 		entries = append(entries, e)
 		return true
 	})

@@ -123,7 +123,7 @@ func (c *call) watch(ctx context.Context) (*watcher, error) {
 		return nil, err
 	}
 	if initial {
-		if err := c.convertScope(ctx, v, ""); err != nil {
+		if err := c.convertScope(ctx, v, sel, ""); err != nil {
 			return nil, err
 		}
 	}
@@ -157,7 +157,7 @@ func (c *call) open(ctx context.Context) (*client.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.convertScope(ctx, v, ""); err != nil {
+	if err := c.convertScope(ctx, v, sel, ""); err != nil {
 		return nil, err
 	}
 	w, err := c.follow(ctx, period, sel, v, v.revision)

@@ -143,6 +143,13 @@ func (k *Kind) Complete() error {
 			bad("Former", "each version needs a Hub that converts to this one")
 		}
 	}
+	fields := k.Fields
+	if fields == nil && k.Stored() != nil { // they are inherited
+		fields = k.Stored().Fields
+	}
+	if k.IndexedField != "" && fields[k.IndexedField] == nil {
+		bad("IndexedField", "%q is not a key of Fields: add a function for it there", k.IndexedField)
+	}
 	for _, problem := range k.checkHandlers() {
 		bad("Handlers", "%s", problem)
 	}

@@ -101,6 +101,11 @@ type Strategy struct {
 	// Fields are the field selectors beside metadata.name and metadata.namespace, such as spec.nodeName.
 	Fields map[string]func(Instance) string
 
+	// IndexedField is the key of Fields that a server indexes: a list or watch that selects one value of it costs nothing for objects
+	// with other values. Empty means spec.nodeName, if Fields has it. Only the stored version has an index. It also serves the
+	// selector of that name in other versions, which must return the same value.
+	IndexedField string
+
 	// Claims are names that at most one object in the store may hold, such as a Service's cluster IP. The server keeps
 	// them in the transaction that writes the object, and frees them with it: so there is no allocator to repair, and several servers need
 	// not agree. Objects that were copied into the store past a server hold none.
