@@ -144,8 +144,14 @@ func (p *pool) running() (names []string) {
 // sizedGangs reads a gang's size from its name.
 type sizedGangs struct{}
 
-func (sizedGangs) Name() string                                            { return "SizedGangs" }
-func (sizedGangs) GangOf(u *scheduler.Unit) string                         { return u.Object.(*build).Spec.Gang }
+func (sizedGangs) Name() string { return "SizedGangs" }
+func (sizedGangs) GangOf(u *scheduler.Unit) string {
+	if t, ok := u.Object.(*task); ok {
+		return t.Spec.Gang
+	}
+	return u.Object.(*build).Spec.Gang
+}
+
 func (sizedGangs) GangDecided(context.Context, string, *scheduler.Verdict) {}
 func (sizedGangs) Gang(name string) (scheduler.Gang, *scheduler.Verdict) {
 	return scheduler.Gang{Min: gangSize(name)}, nil

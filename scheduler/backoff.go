@@ -3,8 +3,6 @@ package scheduler
 import (
 	"maps"
 	"time"
-
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // retry tries a unit again after a failure, when its back-off is over.
@@ -122,13 +120,13 @@ func (q *queue) await(e *entry, leaving []*Unit) {
 
 func (q *queue) awaitNobody(e *entry) {
 	if e.awaits > 0 {
-		maps.DeleteFunc(q.awaited, func(_ controller.Key, other *entry) bool { return other == e })
+		maps.DeleteFunc(q.awaited, func(_ unitKey, other *entry) bool { return other == e })
 		e.awaits = 0
 	}
 }
 
 // left notes that a unit is gone.
-func (q *queue) left(key controller.Key) {
+func (q *queue) left(key unitKey) {
 	e := q.awaited[key]
 	if e == nil {
 		return

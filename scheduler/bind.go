@@ -84,17 +84,17 @@ func (s *Scheduler) write(ctx context.Context, c *Cycle, t *Target) *Verdict {
 		}
 	}
 	var err error
-	if v := s.calls.call(workload, "Bind", func() *Verdict { err = s.cfg.Workload.Bind(ctx, s.client, c.Unit.Object, t.Name); return nil }); v != nil {
+	if v := s.calls.call(workload, "Bind", func() *Verdict { err = c.Unit.key.kind.Bind(ctx, s.client, c.Unit.Object, t.Name); return nil }); v != nil {
 		return v
 	}
 	if err == nil || apierrors.IsNotFound(err) {
 		return nil // not found: the unit is gone, and its deletion frees the target
 	}
 	resp, getErr := s.client.Do(ctx, &client.Request{
-		Verb: client.Get, Kind: s.cfg.Workload.Units, Namespace: c.Unit.key.Namespace, Name: c.Unit.key.Name,
+		Verb: client.Get, Kind: c.Unit.Kind(), Namespace: c.Unit.key.Namespace, Name: c.Unit.key.Name,
 	})
 	if getErr == nil && sameUID(resp.Object, c.Unit.Object) {
-		if now, v := s.unit(resp.Object); v == nil && now.target() == t.Name {
+		if now, v := s.unitOf(c.Unit.key.kind, resp.Object); v == nil && now.target() == t.Name {
 			return nil
 		}
 	}

@@ -10,8 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
-
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // cache is the scheduler's picture of targets and of the units on them: what the informers reported, and what was
@@ -19,8 +17,8 @@ import (
 type cache struct {
 	mu      sync.Mutex
 	targets map[string]*Target // Node nil: units are bound to a target that is not, or no longer, there
-	placed  map[controller.Key]placed
-	claims  map[controller.Key]placed // where room is kept for units that wait
+	placed  map[unitKey]placed
+	claims  map[unitKey]placed // where room is kept for units that wait
 
 	slots   []*Target // the targets with a Node, each in a slot of its own as long as it is known
 	free    []int     // slots of targets that are known no more
@@ -70,7 +68,7 @@ type placed struct {
 
 func newCache() *cache {
 	return &cache{
-		targets: make(map[string]*Target), placed: make(map[controller.Key]placed), claims: make(map[controller.Key]placed),
+		targets: make(map[string]*Target), placed: make(map[unitKey]placed), claims: make(map[unitKey]placed),
 		hostnames: make(map[string]int), terms: terms{byID: make(map[uint64]*countedTerm)}, siblings: make(tally[types.UID]), gangs: make(tally[gang]),
 		namespaces: make(map[string]*namespace),
 	}
@@ -196,7 +194,7 @@ func (c *cache) nominated() map[string][]*Unit {
 	return out
 }
 
-func (c *cache) waits(key controller.Key) bool {
+func (c *cache) waits(key unitKey) bool {
 	_, ok := c.placed[key]
 	return !ok
 }
@@ -243,14 +241,14 @@ func (c *cache) touch(target string) {
 }
 
 // claimOf is where room is kept for a unit; empty: nowhere.
-func (c *cache) claimOf(key controller.Key) string {
+func (c *cache) claimOf(key unitKey) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.claims[key].target
 }
 
 // placement returns where a unit is bound or assumed, or the zero value.
-func (c *cache) placement(key controller.Key) placed {
+func (c *cache) placement(key unitKey) placed {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.placed[key]
@@ -404,7 +402,7 @@ func add(counts map[string]int, key string, by int) {
 }
 
 // remove forgets a unit and returns it as it was known; nil if nothing was taken up by it or kept for it.
-func (c *cache) remove(key controller.Key) *Unit {
+func (c *cache) remove(key unitKey) *Unit {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	claim := c.claims[key]
@@ -423,7 +421,7 @@ func (c *cache) remove(key controller.Key) *Unit {
 }
 
 // unplace takes a unit off a target that it was reported on and is reported on no more; nil if there is none.
-func (c *cache) unplace(key controller.Key) *Unit {
+func (c *cache) unplace(key unitKey) *Unit {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	known, ok := c.placed[key]
@@ -456,7 +454,7 @@ func (c *cache) leave(p placed) {
 	if !ok {
 		return
 	}
-	t = t.Without(p.unit.key)
+	t = t.Keep(func(u *Unit) bool { return u.key != p.unit.key })
 	if t.Node == nil && len(t.Units) == 0 {
 		c.drop(t)
 	} else {

@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // mine says whether a unit waits for this scheduler.
@@ -20,15 +19,15 @@ func (s *Scheduler) mine(u *Unit) bool {
 }
 
 // unitChanged sorts a unit's new state: on a target, in the queue, or out of sight.
-func (s *Scheduler) unitChanged(old, obj kind.Instance) {
+func (s *Scheduler) unitChanged(k *unitKind, old, obj kind.Instance) {
 	if obj == nil {
-		s.ended.forget(controller.KeyOf(old))
-		s.unitGone(controller.KeyOf(old))
+		s.ended.forget(k.key(old))
+		s.unitGone(k.key(old))
 		return
 	}
-	u, v := s.unit(obj)
+	u, v := s.unitOf(k, obj)
 	if v != nil { // what it took up, it still does
-		s.queue.remove(controller.KeyOf(obj))
+		s.queue.remove(k.key(obj))
 		s.recorder.Event(obj, corev1.EventTypeWarning, "FailedScheduling", "%s", v.failure())
 		return
 	}
@@ -51,7 +50,7 @@ func (s *Scheduler) unitChanged(old, obj kind.Instance) {
 		}
 		s.queue.happened(Event{Kind: UnitChanged, Unit: u, Was: was})
 	case s.mine(u):
-		changed := old == nil || differs(s.cfg.Workload.Units, old, obj)
+		changed := old == nil || differs(k.Units, old, obj)
 		s.changes.Lock()
 		defer s.changes.Unlock()
 		s.unplace(u.key)
@@ -71,7 +70,7 @@ func (s *Scheduler) unitChanged(old, obj kind.Instance) {
 }
 
 // unplace frees the capacity of a unit that is no longer bound.
-func (s *Scheduler) unplace(key controller.Key) {
+func (s *Scheduler) unplace(key unitKey) {
 	if left := s.cache.unplace(key); left != nil {
 		s.queue.happened(Event{Kind: UnitGone, Unit: left})
 	}
@@ -82,7 +81,7 @@ func (s *Scheduler) unplace(key controller.Key) {
 func (s *Scheduler) claimed(old kind.Instance, u *Unit) string {
 	now, before := u.Pod.Status.NominatedNodeName, ""
 	if old != nil {
-		s.calls.call(workload, "Pod", func() *Verdict { before = s.cfg.Workload.Pod(old).Status.NominatedNodeName; return nil })
+		s.calls.call(workload, "Pod", func() *Verdict { before = u.key.kind.Pod(old).Status.NominatedNodeName; return nil })
 	}
 	if now != before {
 		return now
@@ -90,7 +89,7 @@ func (s *Scheduler) claimed(old kind.Instance, u *Unit) string {
 	return s.cache.claimOf(u.key)
 }
 
-func (s *Scheduler) unitGone(key controller.Key) {
+func (s *Scheduler) unitGone(key unitKey) {
 	s.changes.Lock()
 	defer s.changes.Unlock()
 	s.queue.remove(key)

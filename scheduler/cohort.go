@@ -6,8 +6,6 @@ import (
 	"encoding/binary"
 	"slices"
 	"time"
-
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // cohort holds parked units of one shape: if one of them fits nowhere, neither does any other of the same or a lower priority.
@@ -125,6 +123,11 @@ func (q *queue) happened(ev Event) {
 	if ev.Kind == UnitGone {
 		q.left(ev.Unit.key)
 	}
+	if ev.Kind == UnitChanged && ev.Was == nil && len(q.awaited) > 0 {
+		if e := q.awaited[ev.Unit.key]; e != nil { // The victim was not bound yet, so its eviction may have had no effect.
+			q.reconsider(e)
+		}
+	}
 	for _, c := range q.cohorts {
 		if c.leader == nil {
 			q.offer(c.members[0], c.rejectedBy, ev)
@@ -176,7 +179,7 @@ func (q *queue) detach(e *entry) {
 }
 
 // isolate moves a parked unit into a cohort of its own, because a rejection of the others no longer holds for it.
-func (q *queue) isolate(key controller.Key) {
+func (q *queue) isolate(key unitKey) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[key]
@@ -208,7 +211,7 @@ func (q *queue) reconsider(e *entry) {
 }
 
 // rouse tries a unit again, whatever it waits for, and lets it preempt at once.
-func (q *queue) rouse(key controller.Key) {
+func (q *queue) rouse(key unitKey) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if e, ok := q.entries[key]; ok {
@@ -263,6 +266,7 @@ func (s *Scheduler) appendShape(shape []byte, e *entry, u *Unit, rejectedBy []st
 	if s.cache.claimOf(u.key) != "" {
 		return nil, false
 	}
+	shape = binary.AppendUvarint(shape, u.key.kindIndex())
 	for _, p := range s.profile(u).all {
 		switch p.(type) {
 		case Holder, PreFilter, Filter, FilterAll, PostFilter, Preemptor, ReviewVictims:

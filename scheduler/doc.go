@@ -113,7 +113,7 @@
 // A [Workload] says which kinds are placed where, and translates them: Pod gives a unit's needs in a pod's terms, Node
 // a target's offer in a node's terms. All default stages then work for own kinds too. They are preempted if the workload has
 // an Evict, which may delete a unit or only take it off its target. Events and explanations name the workload's kinds: the phrase
-// "node(s)" in a plugin's reason becomes "machine(s)", for example.
+// "node(s)" in a plugin's reason becomes "machine(s)", for example. Workload.More adds further kinds of unit on the same targets.
 //
 // # Concurrency
 //

@@ -16,8 +16,8 @@ import (
 // endedMembers holds the members of gangs that have succeeded or failed and still exist. The zero value is empty.
 type endedMembers struct {
 	mu     sync.Mutex
-	gangOf map[controller.Key]gang
-	byGang map[gang]map[controller.Key]endedMember
+	gangOf map[unitKey]gang
+	byGang map[gang]map[unitKey]endedMember
 }
 
 type endedMember struct {
@@ -29,16 +29,16 @@ func (e *endedMembers) add(u *Unit) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.gangOf == nil {
-		e.gangOf, e.byGang = map[controller.Key]gang{}, map[gang]map[controller.Key]endedMember{}
+		e.gangOf, e.byGang = map[unitKey]gang{}, map[gang]map[unitKey]endedMember{}
 	}
 	if e.byGang[u.gang] == nil {
-		e.byGang[u.gang] = map[controller.Key]endedMember{}
+		e.byGang[u.gang] = map[unitKey]endedMember{}
 	}
 	e.gangOf[u.key] = u.gang
 	e.byGang[u.gang][u.key] = endedMember{u.owner(), u.Pod.Status.Phase == corev1.PodSucceeded}
 }
 
-func (e *endedMembers) forget(key controller.Key) {
+func (e *endedMembers) forget(key unitKey) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	g, ok := e.gangOf[key]
@@ -121,7 +121,7 @@ func settled(j *batchv1.Job) int {
 
 // rouseMembers tries the waiting gang members that match again. match runs with the queue locked.
 func (q *queue) rouseMembers(match func(*Unit) bool) {
-	var keys []controller.Key
+	var keys []unitKey
 	q.mu.Lock()
 	for _, members := range q.gangs {
 		for e := range members {

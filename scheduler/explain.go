@@ -38,7 +38,7 @@ type TargetVerdict struct {
 
 // Explain answers, for any unit of the workload and without changing anything, each target's verdict and score. The
 // object need not exist: what would happen to a pod can be asked before it is created. The error names a stage that
-// failed.
+// failed. If several kinds of unit have the object's Go type, it needs its apiVersion and kind, or the UID of an existing unit.
 func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 	u, v := s.unit(obj)
 	if v != nil {
@@ -72,7 +72,7 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 	}
 	if held {
 		e.HeldBy, e.Message = hold.held.Plugin, hold.held.Reason
-		return s.reword(e), nil
+		return u.key.kind.reword(e), nil
 	}
 	if d.Target == nil {
 		n := s.nominate(c, &d)
@@ -81,9 +81,9 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 		}
 		e.Nominated, e.Message = n.Target, whyNot(c, &d, n)
 		for i := range e.Targets {
-			e.Targets[i].explainRoom(n)
+			e.Targets[i].explainRoom(u, n)
 		}
-		return s.reword(e), nil
+		return u.key.kind.reword(e), nil
 	}
 	if e.Message = cmp.Or(s.whyElsewhere(u), s.whyAlone(u)); e.Message == "" {
 		e.Chosen = d.Target.Name
@@ -104,7 +104,7 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 		}
 		next++
 	}
-	return s.reword(e), nil
+	return u.key.kind.reword(e), nil
 }
 
 // whyElsewhere says that another scheduler is to place a unit. Empty: it is this one's.
@@ -116,14 +116,14 @@ func (s *Scheduler) whyElsewhere(u *Unit) string {
 	return fmt.Sprintf("it waits for a scheduler called %s; this one is called %s", name, strings.Join(slices.Sorted(maps.Keys(s.profiles)), ", "))
 }
 
-func (t *TargetVerdict) explainRoom(n *Nomination) {
+func (t *TargetVerdict) explainRoom(u *Unit, n *Nomination) {
 	if v := n.Rejected[t.Target]; v != nil {
 		t.NoRoom = v.Reason
 	}
 	option := n.Options[t.Target]
 	t.Violations = option.Violations
-	for _, u := range option.Units {
-		t.Victims = append(t.Victims, strings.TrimPrefix(u.key.String(), "/"))
+	for _, victim := range option.Units {
+		t.Victims = append(t.Victims, victim.nameFor(u))
 	}
 }
 

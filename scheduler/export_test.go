@@ -12,8 +12,8 @@ func (s *Scheduler) ReportNodeGone(name string) {
 	s.targetChanged(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, nil)
 }
 
-func (s *Scheduler) ReportPod(p *corev1.Pod)     { s.unitChanged(nil, p) }
-func (s *Scheduler) ReportPodGone(p *corev1.Pod) { s.unitChanged(p, nil) }
+func (s *Scheduler) ReportPod(p *corev1.Pod)     { s.unitChanged(s.kinds[0], nil, p) }
+func (s *Scheduler) ReportPodGone(p *corev1.Pod) { s.unitChanged(s.kinds[0], p, nil) }
 
 // ReportNamespace is the informer's report of a namespace with labels.
 func (s *Scheduler) ReportNamespace(name string, labels map[string]string) {

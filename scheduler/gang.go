@@ -10,8 +10,6 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // Ganger is implemented by plugins that provide gang scheduling: they identify groups of units (pods, by default) that
@@ -329,7 +327,7 @@ func (s *Scheduler) evictForGang(members []*gangUnit) func(context.Context) erro
 
 // wholeGangs adds the rest of the gangs that leave as a whole to units that have to leave.
 func (s *Scheduler) wholeGangs(units []*Unit) []*Unit {
-	leave := make(map[controller.Key]bool, len(units))
+	leave := make(map[unitKey]bool, len(units))
 	for _, u := range units {
 		leave[u.key] = true
 	}
@@ -342,7 +340,7 @@ func (s *Scheduler) wholeGangs(units []*Unit) []*Unit {
 			continue
 		}
 		for _, other := range s.cache.unitsOf(u.gang) {
-			if !leave[other.key] {
+			if !leave[other.key] && other.Evictable() {
 				leave[other.key] = true
 				units = append(units, other)
 			}

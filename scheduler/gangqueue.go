@@ -3,8 +3,6 @@ package scheduler
 import (
 	"slices"
 	"time"
-
-	"github.com/keelson-dev/keelson/controller"
 )
 
 func (q *queue) enlist(e *entry) {
@@ -134,7 +132,7 @@ func (q *queue) explain(e *entry, why string, tried bool) bool {
 }
 
 // why is what was noted of a unit.
-func (q *queue) why(key controller.Key) string {
+func (q *queue) why(key unitKey) string {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if e, ok := q.entries[key]; ok {

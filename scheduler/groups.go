@@ -174,7 +174,7 @@ func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 func (g *groups) ask(u *Unit, c *cache, calls onPanic) (ok bool) {
 	d := &g.demand
 	d.concern = g.concern(u, c)
-	d.key, d.more, d.groupings = d.key[:0], d.more[:0], d.groupings[:0]
+	d.key, d.more, d.groupings = binary.AppendUvarint(d.key[:0], u.key.kindIndex()), d.more[:0], d.groupings[:0]
 	d.peers = peers{about: d.concern.terms, matched: d.peers.matched[:0], kept: c.keeps()}
 	if d.more = strconv.AppendBool(d.more, d.peers.kept); d.peers.kept {
 		d.more = binary.AppendVarint(d.more, int64(u.Priority()))

@@ -20,7 +20,7 @@ const (
 func (s *Scheduler) Idle(ctx context.Context) error {
 	for {
 		before, _, _ := s.binding.state()
-		for _, idle := range []func(context.Context) error{s.othersIdle, s.targets.Idle, s.units.Idle, s.queue.idle, s.binding.idle, s.recorder.Idle} {
+		for _, idle := range []func(context.Context) error{s.othersIdle, s.targets.Idle, s.unitsIdle, s.queue.idle, s.binding.idle, s.recorder.Idle} {
 			if err := idle(ctx); err != nil {
 				return fmt.Errorf("the scheduler is busy: %w", err)
 			}
@@ -29,6 +29,15 @@ func (s *Scheduler) Idle(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+func (s *Scheduler) unitsIdle(ctx context.Context) error {
+	for _, k := range s.kinds {
+		if err := k.informer.Idle(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *Scheduler) othersIdle(ctx context.Context) error {

@@ -27,7 +27,7 @@ type Informed interface {
 
 // inform gives plugins what they want to look at.
 func (s *Scheduler) inform(plugins []Plugin) error {
-	pods := s.cfg.Workload.isPods()
+	pods := slices.ContainsFunc(s.kinds, (*unitKind).isPods)
 	for _, p := range plugins {
 		i, ok := p.(Informed)
 		if !ok || !pods && podsonly.Is(p) {

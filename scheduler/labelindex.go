@@ -3,8 +3,6 @@ package scheduler
 import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/selection"
-
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // labelIndex counts placed units by label and target, for the keys that selectors have asked about.
@@ -30,7 +28,7 @@ func (x *labelIndex) count(u *Unit, target string, by int) {
 }
 
 // find gives tallies that together have all targets with units that a selector matches, and maybe others. It says false where these may be any.
-func (x *labelIndex) find(s labels.Selector, all map[controller.Key]placed) (found []map[string]int, ok bool) {
+func (x *labelIndex) find(s labels.Selector, all map[unitKey]placed) (found []map[string]int, ok bool) {
 	requirements, selectable := s.Requirements()
 	if !selectable {
 		return nil, true
@@ -60,7 +58,7 @@ func (x *labelIndex) find(s labels.Selector, all map[controller.Key]placed) (fou
 }
 
 // add begins to count a key.
-func (x *labelIndex) add(key string, all map[controller.Key]placed) {
+func (x *labelIndex) add(key string, all map[unitKey]placed) {
 	if x.keys[key] {
 		return
 	}

@@ -38,6 +38,7 @@ func (g *groups) memo(u *Unit, targets int) *memo {
 		return nil
 	}
 	key := binary.AppendVarint(nil, int64(u.Priority()))
+	key = binary.AppendUvarint(key, u.key.kindIndex())
 	for i := range g.askers {
 		grouping := &g.demand.groupings[i]
 		if grouping.ScoreOnly || !g.askers[i].objects {

@@ -106,13 +106,13 @@ func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *Decision) *No
 // nothing to add.
 func (c *Cycle) leaving() bool {
 	t, ok := c.Snapshot.Target(c.Nominated)
-	return ok && slices.ContainsFunc(t.Units, func(u *Unit) bool { return u.Object.GetDeletionTimestamp() != nil })
+	return ok && slices.ContainsFunc(t.Units, (*Unit).stopping)
 }
 
 // nominate asks the Preemptors how room could be made for a unit that fits nowhere. The nomination is empty where there is no such
 // stage, or nobody to carry out what it says.
 func (s *Scheduler) nominate(c *Cycle, d *Decision) *Nomination {
-	if s.cfg.Workload.Evict == nil || len(c.Snapshot.Targets) == 0 {
+	if !slices.ContainsFunc(s.kinds, func(k *unitKind) bool { return k.Evict != nil }) || len(c.Snapshot.Targets) == 0 {
 		return &Nomination{}
 	}
 	var first *Nomination
@@ -167,7 +167,7 @@ const preemption = "preemption"
 
 // evict takes a victim away from its target. One that still waits for a permit is only sent back.
 func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) error {
-	if victim.Object.GetDeletionTimestamp() != nil {
+	if victim.stopping() {
 		return nil
 	}
 	if !s.permits.reject(victim.key, Reject("preempted by a unit of higher priority").by(preemption)) {
@@ -176,13 +176,16 @@ func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) e
 		}
 	}
 	s.recorder.Event(victim.Object, corev1.EventTypeNormal, "Preempted", "Preempted by %s %s on %s %s",
-		s.cfg.Workload.Units.Singular, u.Object.GetUID(), s.cfg.Workload.Targets.Singular, target)
+		u.Kind().Singular, u.Object.GetUID(), s.cfg.Workload.Targets.Singular, target)
 	return nil
 }
 
 func (s *Scheduler) callEvict(ctx context.Context, u *Unit, why string) error {
+	if !u.Evictable() {
+		return fmt.Errorf("evict %s: the workload of %s has no Evict", u.key, u.Kind())
+	}
 	v := s.calls.call(workload, "Evict", func() *Verdict {
-		if err := s.cfg.Workload.Evict(ctx, s.client, u.Object, why); err != nil {
+		if err := u.key.kind.Evict(ctx, s.client, u.Object, why); err != nil {
 			return Fail(err)
 		}
 		return nil

@@ -68,12 +68,18 @@ func (s *Scheduler) report(obj kind.Instance, v *Verdict) {
 	}
 }
 
-// unit reads an object; the verdict says why that can't be done.
-func (s *Scheduler) unit(obj kind.Instance) (u *Unit, v *Verdict) {
-	if v := wrongKind(s.cfg.Workload.Units, obj); v != nil {
-		return nil, v
+// unit reads an object of any of the workload's kinds; the verdict says why that can't be done.
+func (s *Scheduler) unit(obj kind.Instance) (*Unit, *Verdict) {
+	k, err := s.kindOf(obj)
+	if err != nil {
+		return nil, Fail(err)
 	}
-	v = s.calls.call(workload, "Pod", func() *Verdict { u = s.cfg.Workload.unit(obj); return nil })
+	return s.unitOf(k, obj)
+}
+
+// unitOf is unit for an object whose kind is known.
+func (s *Scheduler) unitOf(k *unitKind, obj kind.Instance) (u *Unit, v *Verdict) {
+	v = s.calls.call(workload, "Pod", func() *Verdict { u = k.unit(obj); return nil })
 	if v == nil {
 		for _, name := range s.answered {
 			delete(u.Requests.Others, name) // the map is this unit's own

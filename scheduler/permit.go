@@ -43,21 +43,28 @@ func (s *Scheduler) permit(ctx context.Context, c *Cycle, t *Target) *Verdict {
 
 // Allow approves, on behalf of the named plugin, a unit that is waiting at the Permit extension point. It can be called
 // as soon as the plugin's Permit method has been invoked for the unit, even before that method returns. It reports
-// whether the unit was waiting for that plugin.
+// whether the unit was waiting for that plugin. With [Workload.More], it applies to the waiting units of all kinds with that key.
 func (s *Scheduler) Allow(unit controller.Key, plugin string) bool {
-	return s.permits.answer(unit, plugin, nil)
+	return s.answerPermit(unit, plugin, nil)
 }
 
 // Refuse rejects, on behalf of the named plugin, a unit that is waiting at the Permit extension point. It reports
-// whether the unit was waiting for that plugin.
+// whether the unit was waiting for that plugin. With [Workload.More], it applies to the waiting units of all kinds with that key.
 func (s *Scheduler) Refuse(unit controller.Key, plugin, reason string) bool {
-	return s.permits.answer(unit, plugin, Reject("%s", reason).by(plugin))
+	return s.answerPermit(unit, plugin, Reject("%s", reason).by(plugin))
+}
+
+func (s *Scheduler) answerPermit(unit controller.Key, plugin string, v *Verdict) (waited bool) {
+	for _, k := range s.kinds {
+		waited = s.permits.answer(unitKey{unit, k}, plugin, v) || waited
+	}
+	return waited
 }
 
 // permits are the units that wait for one.
 type permits struct {
 	mu      sync.Mutex
-	waiting map[controller.Key]*waiting
+	waiting map[unitKey]*waiting
 }
 
 // waiting is one unit's wait. Its fields are guarded by the mutex of permits.
@@ -68,14 +75,14 @@ type waiting struct {
 	ended   bool
 }
 
-func (p *permits) add(key controller.Key, w *waiting) {
+func (p *permits) add(key unitKey, w *waiting) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting[key] = w
 }
 
 // remove ends a wait; a later one, of another object of that name, goes on.
-func (p *permits) remove(key controller.Key, w *waiting) {
+func (p *permits) remove(key unitKey, w *waiting) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.waiting[key] == w {
@@ -84,7 +91,7 @@ func (p *permits) remove(key controller.Key, w *waiting) {
 }
 
 // drop ends a wait whose unit is gone.
-func (p *permits) drop(key controller.Key) {
+func (p *permits) drop(key unitKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if w, ok := p.waiting[key]; ok {
@@ -94,7 +101,7 @@ func (p *permits) drop(key controller.Key) {
 }
 
 // reject ends a unit's wait, if it waits.
-func (p *permits) reject(key controller.Key, v *Verdict) bool {
+func (p *permits) reject(key unitKey, v *Verdict) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w, ok := p.waiting[key]
@@ -118,7 +125,7 @@ func (p *permits) askedAll(w *waiting) {
 	w.endIfGiven()
 }
 
-func (p *permits) answer(key controller.Key, plugin string, v *Verdict) bool {
+func (p *permits) answer(key unitKey, plugin string, v *Verdict) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w, ok := p.waiting[key]

@@ -6,8 +6,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // queue holds the units that wait. An entry is in one place: ready in its lane, in woken, parked in a cohort, backing off, or being
@@ -20,19 +18,19 @@ import (
 // The mutex is never held while waiting.
 type queue struct {
 	mu        sync.Mutex
-	entries   map[controller.Key]*entry
+	entries   map[unitKey]*entry
 	gangs     map[gang]map[*entry]struct{}
 	gangUntil map[gang]time.Time // when the last back-off of a member ends
 	lanes     map[string]*lane
 	rank      func(namespace string) float64 // nil without a Ranker
 	woken     entryHeap
 	cohorts   map[cohortKey]*cohort
-	midPass   bool                      // the last unit taken came from woken
-	reports   int                       // how many more units may get a new reason in this pass
-	awaited   map[controller.Key]*entry // those for whom a placed unit leaves, by that one
-	events    [maxMissed]Event          // the last ones
-	happens   uint64                    // how many there have been
-	wake      chan struct{}             // a token: there may be something ready
+	midPass   bool               // the last unit taken came from woken
+	reports   int                // how many more units may get a new reason in this pass
+	awaited   map[unitKey]*entry // those for whom a placed unit leaves, by that one
+	events    [maxMissed]Event   // the last ones
+	happens   uint64             // how many there have been
+	wake      chan struct{}      // a token: there may be something ready
 	initial   time.Duration
 	longest   time.Duration
 	closed    bool
@@ -48,6 +46,7 @@ type queue struct {
 type entry struct {
 	unit     *Unit
 	key      string    // the unit's, which decides between equal ages
+	kind     uint64    // the index of its kind, which decides between equal keys
 	priority int32     // the unit's when it was last queued: that of a gang can change, but the order of a heap must not
 	since    time.Time // first seen: age decides between equal priorities
 	queued   time.Time // when it entered the queue
@@ -95,9 +94,9 @@ const (
 
 func newQueue(initial, longest time.Duration, requeues func([]string, *Unit, Event) bool) *queue {
 	return &queue{
-		entries: make(map[controller.Key]*entry), gangs: make(map[gang]map[*entry]struct{}), cohorts: make(map[cohortKey]*cohort),
+		entries: make(map[unitKey]*entry), gangs: make(map[gang]map[*entry]struct{}), cohorts: make(map[cohortKey]*cohort),
 		gangUntil: make(map[gang]time.Time), lanes: make(map[string]*lane),
-		awaited: make(map[controller.Key]*entry), wake: make(chan struct{}, 1), initial: initial, longest: longest, requeues: requeues,
+		awaited: make(map[unitKey]*entry), wake: make(chan struct{}, 1), initial: initial, longest: longest, requeues: requeues,
 	}
 }
 
@@ -112,7 +111,7 @@ func (q *queue) put(u *Unit, changed bool) {
 		ok = false
 	}
 	if !ok {
-		e = &entry{unit: u, key: u.key.String(), since: u.Object.GetCreationTimestamp().Time, queued: time.Now()}
+		e = &entry{unit: u, key: u.key.String(), kind: u.key.kindIndex(), since: u.Object.GetCreationTimestamp().Time, queued: time.Now()}
 		if now := time.Now().Round(0); e.since.After(now) { // created before the clock was set back: do not queue it behind all later units
 			e.since = now
 		}
@@ -133,7 +132,7 @@ func (q *queue) put(u *Unit, changed bool) {
 }
 
 // remove forgets a unit that is gone or bound.
-func (q *queue) remove(key controller.Key) {
+func (q *queue) remove(key unitKey) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if e, ok := q.entries[key]; ok {
@@ -239,14 +238,14 @@ func (q *queue) putBack(e *entry) {
 }
 
 // knows says whether a unit waits.
-func (q *queue) knows(key controller.Key) bool {
+func (q *queue) knows(key unitKey) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.entries[key] != nil
 }
 
 // position returns a unit's place among those that wait for a target, from 1, or 0 if it is not in the queue.
-func (q *queue) position(key controller.Key) int {
+func (q *queue) position(key unitKey) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[key]
@@ -271,7 +270,7 @@ func (q *queue) holds(e *entry) bool {
 }
 
 // news notes what a unit is told of why it waits. It says false if that is known, and an event about it still there.
-func (q *queue) news(key controller.Key, message string) bool {
+func (q *queue) news(key unitKey, message string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e, ok := q.entries[key]
@@ -284,7 +283,7 @@ func (q *queue) news(key controller.Key, message string) bool {
 }
 
 // muted reports whether a unit keeps its old reason for waiting because too many others have had a new one in this pass.
-func (q *queue) muted(key controller.Key, message string) bool {
+func (q *queue) muted(key unitKey, message string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e, ok := q.entries[key]
@@ -336,7 +335,10 @@ func (e *entry) before(other *entry) bool {
 	if !e.queued.Equal(other.queued) { // creation times have whole seconds
 		return e.queued.Before(other.queued)
 	}
-	return e.key < other.key
+	if e.key != other.key {
+		return e.key < other.key
+	}
+	return e.kind < other.kind
 }
 
 func (h *entryHeap) Swap(i, j int) {

@@ -93,13 +93,11 @@ func (s *Scheduler) releaseIfIncomplete(ctx context.Context, b *gangBinding) {
 			return
 		}
 		why := fmt.Sprintf("Gang %s is incomplete, because a member could not be bound", b.prepared.gang.name)
-		if s.cfg.Workload.Evict == nil {
-			for _, u := range stranded {
-				s.recorder.Event(u.Object, corev1.EventTypeWarning, "GangIncomplete", "%s; set Workload.Evict to release the others", why)
-			}
-			return
-		}
 		err := controller.SideBySide(len(stranded), func(i int) error {
+			if u := stranded[i]; !u.Evictable() {
+				s.recorder.Event(u.Object, corev1.EventTypeWarning, "GangIncomplete", "%s; set Workload.Evict to release the others", why)
+				return nil
+			}
 			if err := s.callEvict(ctx, stranded[i], why); err != nil {
 				return err
 			}
@@ -120,17 +118,17 @@ func (s *Scheduler) awaitRetries(ctx context.Context, b *gangBinding) bool {
 		if await(ctx, nil, time.Now().Add(gangProbeInterval)) != nil || !s.hasWaitingMember(b) {
 			return false
 		}
-		if !s.serverAvailable(ctx, b.members[0].u.key.Namespace) {
+		if !s.serverAvailable(ctx, b.members[0].u) {
 			since = time.Now()
 		}
 	}
 	return true
 }
 
-func (s *Scheduler) serverAvailable(ctx context.Context, namespace string) bool {
+func (s *Scheduler) serverAvailable(ctx context.Context, u *Unit) bool {
 	ctx, cancel := context.WithTimeout(ctx, gangProbeInterval)
 	defer cancel()
-	probe := &client.Request{Verb: client.List, Kind: s.cfg.Workload.Units, Namespace: namespace, List: metav1.ListOptions{Limit: 1}}
+	probe := &client.Request{Verb: client.List, Kind: u.Kind(), Namespace: u.key.Namespace, List: metav1.ListOptions{Limit: 1}}
 	_, err := s.client.Do(ctx, probe)
 	return err == nil
 }
@@ -151,6 +149,6 @@ func (s *Scheduler) stranded(b *gangBinding) []*Unit {
 	}
 	return slices.DeleteFunc(bound, func(u *Unit) bool {
 		inAttempt := slices.ContainsFunc(b.members, func(m *gangUnit) bool { return sameUID(m.u.Object, u.Object) })
-		return !inAttempt || u.Object.GetDeletionTimestamp() != nil
+		return !inAttempt || u.stopping()
 	})
 }

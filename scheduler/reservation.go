@@ -4,14 +4,12 @@ import (
 	"maps"
 	"sync"
 	"time"
-
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // reservations are the units whose nomination is owed to Config.ReserveAfter. An entry counts only while its unit has a nomination.
 type reservations struct {
 	mu    sync.Mutex
-	units map[controller.Key]*Unit
+	units map[unitKey]*Unit
 }
 
 // reserveCapacity nominates the target that a unit which has waited long is likely to fit first. It returns nil if the unit may not
@@ -45,7 +43,7 @@ func (s *Scheduler) reserveCapacity(c *Cycle, d *Decision) *Nomination {
 // reserved a target, they would block each other, and each would be tried after every change.
 func (s *Scheduler) mayReserve(u *Unit) bool {
 	s.reservations.mu.Lock()
-	maps.DeleteFunc(s.reservations.units, func(key controller.Key, _ *Unit) bool { return s.cache.claimOf(key) == "" })
+	maps.DeleteFunc(s.reservations.units, func(key unitKey, _ *Unit) bool { return s.cache.claimOf(key) == "" })
 	holders := maps.Clone(s.reservations.units)
 	s.reservations.mu.Unlock()
 	may := true

@@ -3,7 +3,6 @@ package scheduler
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -64,7 +63,7 @@ type Scheduler struct {
 	profiles map[string]*profile // by schedulerName
 	cache    *cache
 	queue    *queue
-	units    *controller.Informer[kind.Instance]
+	kinds    []*unitKind
 	targets  *controller.Informer[kind.Instance]
 	recorder *controller.Recorder
 	permits  permits
@@ -76,7 +75,6 @@ type Scheduler struct {
 	metrics  *metrics     // nil without Config.Metrics
 	tracer   trace.Tracer // may be nil
 	calls    onPanic
-	wording  *strings.Replacer
 
 	// changes is held while a change is applied to both the cache and the queue.
 	changes  sync.Mutex
@@ -114,13 +112,12 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 		return nil, err
 	}
 	s := &Scheduler{
-		client: c, cfg: cfg, profiles: profiles, cache: newCache(), log: cfg.Logger, wording: cfg.Workload.wording(),
-		units:    controller.NewInformer(c, kind.Untyped(cfg.Workload.Units), controller.InformerConfig{Logger: cfg.Logger}),
+		client: c, cfg: cfg, profiles: profiles, cache: newCache(), log: cfg.Logger,
 		targets:  controller.NewInformer(c, kind.Untyped(cfg.Workload.Targets), controller.InformerConfig{Logger: cfg.Logger}),
 		recorder: controller.NewRecorder(c, cfg.Name, ""),
-		permits:  permits{waiting: make(map[controller.Key]*waiting)},
+		permits:  permits{waiting: make(map[unitKey]*waiting)},
 	}
-	s.reservations.units = make(map[controller.Key]*Unit)
+	s.reservations.units = make(map[unitKey]*Unit)
 	all, err := s.plugins()
 	if err != nil {
 		return nil, err
@@ -135,7 +132,10 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 	if cfg.Metrics != nil {
 		s.metrics = s.newMetrics()
 	}
-	s.units.OnChange(s.unitChanged)
+	s.addKind(cfg.Workload)
+	for _, w := range cfg.Workload.More {
+		s.addKind(w)
+	}
 	if cfg.Workload.Targets.Namespaced {
 		if err := s.targets.AddIndex(targetsByName, func(t kind.Instance) []string { return []string{t.GetName()} }); err != nil {
 			return nil, err
@@ -169,8 +169,12 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	failures := make(chan error, 5)
-	for _, run := range []func(context.Context) error{s.units.Run, s.targets.Run, s.recorder.Run, s.runOthers, s.findKinds} {
+	parts := []func(context.Context) error{s.targets.Run, s.recorder.Run, s.runOthers, s.findKinds}
+	for _, k := range s.kinds {
+		parts = append(parts, k.informer.Run)
+	}
+	failures := make(chan error, len(parts))
+	for _, run := range parts {
 		wg.Go(func() {
 			if err := run(ctx); err != nil {
 				failures <- err
@@ -198,7 +202,12 @@ func (s *Scheduler) Ready(ctx context.Context) error {
 	if err := s.targets.Wait(ctx); err != nil {
 		return err
 	}
-	return s.units.Wait(ctx)
+	for _, k := range s.kinds {
+		if err := k.informer.Wait(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Pending is how many units wait for a target.

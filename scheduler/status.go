@@ -14,14 +14,14 @@ import (
 
 // refuse tells the user why a unit waits: an event, and for pods the PodScheduled condition, and where room is kept for them.
 func (s *Scheduler) refuse(ctx context.Context, u *Unit, reason, message string) {
-	message = s.wording.Replace(message)
+	message = u.key.kind.words.Replace(message)
 	if reason == corev1.PodReasonUnschedulable && u.Pod.Status.NominatedNodeName == s.cache.claimOf(u.key) && s.queue.muted(u.key, message) {
 		return
 	}
 	if s.queue.news(u.key, message) {
 		s.recorder.Event(u.Object, corev1.EventTypeWarning, "FailedScheduling", "%s", message)
 	}
-	if !s.cfg.Workload.isPods() {
+	if !u.key.kind.isPods() {
 		return
 	}
 	want := corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: reason, Message: message}

@@ -42,9 +42,9 @@ func (t *Target) replace(old, now *Unit) *Target {
 	return &c
 }
 
-// Without is the target as it would be when a unit had left.
+// Without is the target as it would be when the units with that key, of any kind, had left.
 func (t *Target) Without(key controller.Key) *Target {
-	return t.Keep(func(u *Unit) bool { return u.key != key })
+	return t.Keep(func(u *Unit) bool { return u.Key() != key })
 }
 
 // Keep is the target as it would be when all units had left but those that stay.

@@ -54,13 +54,13 @@ func (t *Trial) Place(unit kind.Instance) (*Trial, Placement, error) {
 		return t.replace(d.Target.With(u)), Placement{Target: d.Target.Name}, nil
 	}
 	n := t.s.nominate(c, &d)
-	p := Placement{Target: n.Target, Message: t.s.wording.Replace(whyNot(c, &d, n))}
+	p := Placement{Target: n.Target, Message: u.key.kind.words.Replace(whyNot(c, &d, n))}
 	if n.Target == "" {
 		return t, p, nil
 	}
 	victims := n.Options[n.Target].Units
 	for _, victim := range victims {
-		p.Victims = append(p.Victims, strings.TrimPrefix(victim.key.String(), "/"))
+		p.Victims = append(p.Victims, victim.nameFor(u))
 	}
 	room, _ := c.Snapshot.Target(n.Target)
 	return t.replace(room.Keep(func(u *Unit) bool { return !slices.Contains(victims, u) }).With(u)), p, nil

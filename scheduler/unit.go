@@ -28,7 +28,7 @@ type Unit struct {
 	// Preferences are the terms by which others are preferred in its domains once it is placed, or elsewhere: the other ones of its pod.
 	Preferences []WeightedTerm
 
-	key       controller.Key
+	key       unitKey
 	gang      gang
 	rank      func() *int32 // the priority that it has by its gang; nil: it has none
 	namespace *namespace    // nil: it has no labels
@@ -37,19 +37,35 @@ type Unit struct {
 	marks, alike uint64
 }
 
-// Key names the unit.
-func (u *Unit) Key() controller.Key { return u.key }
+// Key is the unit's namespace and name. Units of different kinds can have the same key.
+func (u *Unit) Key() controller.Key { return u.key.Key }
+
+// Kind is the Units of the [Workload] that the unit belongs to.
+func (u *Unit) Kind() *kind.Kind {
+	if u.key.kind == nil {
+		return kind.Pod.Kind()
+	}
+	return u.key.kind.Units
+}
+
+// Evictable reports whether the unit's [Workload] has an Evict. A [Preemptor] must choose no other unit as a victim.
+func (u *Unit) Evictable() bool { return u.key.kind == nil || u.key.kind.Evict != nil }
+
+// stopping reports whether the unit has been deleted or asked to leave its target.
+func (u *Unit) stopping() bool {
+	return u.Pod.DeletionTimestamp != nil || u.Object.GetDeletionTimestamp() != nil
+}
 
 // Alike says whether the rules of other units can't tell two units on a target apart: by namespace, labels, controller, terms of affinity, and whether they
 // are being deleted. It may say false of some that are.
 func (u *Unit) Alike(other *Unit) bool { return u.alike == other.alike && u.alike != 0 }
 
 func newUnit(obj kind.Instance, pod *corev1.Pod) *Unit {
-	u := &Unit{Object: obj, Pod: pod, Requests: RequestsOf(pod), key: controller.KeyOf(obj)}
+	u := &Unit{Object: obj, Pod: pod, Requests: RequestsOf(pod), key: unitKey{Key: controller.KeyOf(obj)}}
 	u.readTerms()
 	u.marks = 1
 	u.alike = mix(xxhash.Sum64String(pod.Namespace), xxhash.Sum64String(string(u.owner())))
-	if pod.DeletionTimestamp != nil || obj.GetDeletionTimestamp() != nil {
+	if u.stopping() {
 		u.alike++
 	}
 	var all uint64 // in whatever order

@@ -31,13 +31,13 @@ func (w *Workload) wording() *strings.Replacer {
 }
 
 // reword applies the workload's wording to all text of an explanation.
-func (s *Scheduler) reword(e *Explanation) *Explanation {
-	e.Message = s.wording.Replace(e.Message)
+func (k *unitKind) reword(e *Explanation) *Explanation {
+	e.Message = k.words.Replace(e.Message)
 	for i := range e.Targets {
 		t := &e.Targets[i]
-		t.NoRoom = s.wording.Replace(t.NoRoom)
+		t.NoRoom = k.words.Replace(t.NoRoom)
 		for j := range t.Reasons {
-			t.Reasons[j].Reason = s.wording.Replace(t.Reasons[j].Reason)
+			t.Reasons[j].Reason = k.words.Replace(t.Reasons[j].Reason)
 		}
 	}
 	return e

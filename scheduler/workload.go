@@ -1,10 +1,11 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -38,9 +39,14 @@ type Workload struct {
 	Bind func(ctx context.Context, c client.Client, unit kind.Instance, target string) error
 
 	// Evict makes a unit leave its target for a more important one (the Priority of its Pod): it deletes the unit, or takes back what Bind
-	// wrote, so that it is placed anew. It may return before the unit has left. Nil means that no unit has to leave for another.
+	// wrote, so that it is placed anew. Nil means that no unit of this kind has to leave for another.
+	// It may also just ask the unit to stop. The unit's Pod must then have a DeletionTimestamp until it is unbound, ends or is deleted.
 	// It also releases the bound members of a gang whose other members cannot be bound; without it they stay.
 	Evict func(ctx context.Context, c client.Client, unit kind.Instance, why string) error
+
+	// More are further kinds of unit, each with its own Units, Pod, Bind and Evict. All kinds share the targets and their resources,
+	// the queue, quotas and gangs, and preempt each other. An entry's Targets must be nil or the same kind, and its Node is not used.
+	More []Workload
 }
 
 // Place makes a workload of own kinds, without Evict. A Bind that returns a conflict error is tried again with the unit's next state.
@@ -77,27 +83,50 @@ func podsOnNodes() Workload {
 
 func (w *Workload) validate() error {
 	if w.Units == nil && w.Targets == nil && w.Pod == nil && w.Node == nil && w.Bind == nil && w.Evict == nil {
+		more := w.More
 		*w = podsOnNodes()
+		w.More = more
 	}
-	switch {
-	case w.Units == nil:
-		return errors.New("scheduler: Workload.Units: required")
-	case w.Targets == nil:
-		return errors.New("scheduler: Workload.Targets: required")
-	case w.Pod == nil:
-		return errors.New("scheduler: Workload.Pod: required")
-	case w.Node == nil:
-		return errors.New("scheduler: Workload.Node: required")
-	case w.Bind == nil:
-		return errors.New("scheduler: Workload.Bind: required")
+	if field := w.missing(); field != "" {
+		return fmt.Errorf("scheduler: Workload.%s: required", field)
+	}
+	seen := []*kind.Kind{w.Units}
+	for i, m := range w.More {
+		m.Targets, m.Node = cmp.Or(m.Targets, w.Targets), w.Node
+		switch field := m.missing(); {
+		case field != "":
+			return fmt.Errorf("scheduler: Workload.More[%d].%s: required", i, field)
+		case !m.Targets.Is(w.Targets):
+			return fmt.Errorf("scheduler: Workload.More[%d].Targets is %s: want nil or %s", i, m.Targets, w.Targets)
+		case len(m.More) > 0:
+			return fmt.Errorf("scheduler: Workload.More[%d].More: must be empty; list all kinds in Workload.More", i)
+		case slices.ContainsFunc(seen, m.Units.Is):
+			return fmt.Errorf("scheduler: Workload.More[%d].Units: %s is given twice", i, m.Units)
+		}
+		seen = append(seen, m.Units)
 	}
 	return nil
 }
 
+// missing returns the first required field that is nil, or "".
+func (w *Workload) missing() string {
+	switch {
+	case w.Units == nil:
+		return "Units"
+	case w.Targets == nil:
+		return "Targets"
+	case w.Pod == nil:
+		return "Pod"
+	case w.Node == nil:
+		return "Node"
+	case w.Bind == nil:
+		return "Bind"
+	}
+	return ""
+}
+
 // isPods says whether units are the API's own pods, whose status carries the PodScheduled condition.
 func (w *Workload) isPods() bool { return w.Units.Is(kind.Pod.Kind()) }
-
-func (w *Workload) unit(obj kind.Instance) *Unit { return newUnit(obj, w.Pod(obj)) }
 
 func (w *Workload) target(obj kind.Instance) *Target {
 	node := w.Node(obj)
@@ -118,7 +147,11 @@ func (s *Scheduler) findKinds(ctx context.Context) error {
 	defer cancel()
 	again := time.NewTicker(kindWait / 50)
 	defer again.Stop()
-	for field, k := range map[string]*kind.Kind{"Units": s.cfg.Workload.Units, "Targets": s.cfg.Workload.Targets} {
+	kinds := map[string]*kind.Kind{"Units": s.cfg.Workload.Units, "Targets": s.cfg.Workload.Targets}
+	for i, w := range s.cfg.Workload.More {
+		kinds[fmt.Sprintf("More[%d].Units", i)] = w.Units
+	}
+	for field, k := range kinds {
 		for !k.IsDynamic() {
 			_, err := s.client.Do(waits, &client.Request{Verb: client.List, Kind: k, List: metav1.ListOptions{Limit: 1}})
 			if !apierrors.IsNotFound(err) {

@@ -29,6 +29,11 @@ func difference(c *scheduler.Cycle, t *scheduler.Target, count func(*scheduler.T
 	return count(t) - count(seen)
 }
 
+func isPod(u *scheduler.Unit) bool {
+	_, ok := u.Object.(*corev1.Pod)
+	return ok
+}
+
 // nodeChanged is a Requeue for plugins that look at the node alone.
 func nodeChanged(e scheduler.Event) bool {
 	return e.Kind == scheduler.TargetAdded || e.Kind == scheduler.TargetChanged

@@ -129,13 +129,18 @@ func ineligible(c *scheduler.Cycle, nominated *scheduler.Verdict) string {
 	return ""
 }
 
+// stopping reports whether a unit of a custom kind is leaving its target. Such a unit is the preferred victim: a custom kind does not
+// store its nomination, so a scheduler that restarts would otherwise evict a second unit.
+func stopping(u *scheduler.Unit) bool {
+	return !isPod(u) && (u.Pod.DeletionTimestamp != nil || u.Object.GetDeletionTimestamp() != nil)
+}
+
+func running(u *scheduler.Unit) bool { return !stopping(u) }
+
 // preempted says whether a unit is on its way out for another one. Own kinds have no condition that says for what they go.
 func preempted(u *scheduler.Unit) bool {
-	if u.Object.GetDeletionTimestamp() == nil {
-		return false
-	}
-	if _, isPod := u.Object.(*corev1.Pod); !isPod {
-		return true
+	if !isPod(u) || u.Object.GetDeletionTimestamp() == nil {
+		return stopping(u)
 	}
 	return slices.ContainsFunc(u.Pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.DisruptionTarget && c.Status == corev1.ConditionTrue && c.Reason == corev1.PodReasonPreemptionByScheduler
@@ -163,8 +168,9 @@ func (r *room) ask(c *scheduler.Cycle, t *scheduler.Target, rejected *scheduler.
 		return
 	}
 	priority := c.Unit.Priority()
+	stays := func(u *scheduler.Unit) bool { return u.Priority() >= priority || !u.Evictable() }
 	for _, u := range t.Units {
-		if u.Priority() < priority {
+		if !stays(u) {
 			r.less = append(r.less, u)
 		}
 	}
@@ -173,7 +179,7 @@ func (r *room) ask(c *scheduler.Cycle, t *scheduler.Target, rejected *scheduler.
 		return
 	}
 	slices.SortFunc(r.less, byImportance)
-	r.rest = t.Keep(func(u *scheduler.Unit) bool { return u.Priority() >= priority })
+	r.rest = t.Keep(stays)
 	r.why = c.Fits(r.rest)
 }
 
@@ -185,6 +191,10 @@ func (r *room) find(c *scheduler.Cycle, budgets budgets) *scheduler.Verdict {
 		return nil
 	}
 	back := slices.Concat(protected, others)
+	if slices.ContainsFunc(back, stopping) {
+		last := slices.DeleteFunc(slices.Clone(back), running)
+		back = append(slices.DeleteFunc(back, stopping), last...)
+	}
 	leave, rest := r.leave(c, back, true)
 	if c.Fits(rest) != nil {
 		leave, _ = r.leave(c, back, false)
@@ -233,6 +243,7 @@ func started(u *scheduler.Unit) time.Time {
 
 // harm is what a choice of victims does. Source: the order of criteria is kube-scheduler's.
 type harm struct {
+	evicts     int // 0 if all victims are stopping already, else 1
 	violations int
 	priority   int32 // the highest
 	sum        int64 // of priorities
@@ -245,6 +256,9 @@ func harmOf(v *scheduler.Victims) harm {
 	h := harm{violations: v.Violations, priority: v.Units[0].Priority(), units: len(v.Units), started: started(v.Units[0])}
 	for _, u := range v.Units {
 		h.sum += int64(u.Priority()) - math.MinInt32 // so that more of them are more, whatever their priority
+		if running(u) {
+			h.evicts = 1
+		}
 	}
 	return h
 }
@@ -252,6 +266,7 @@ func harmOf(v *scheduler.Victims) harm {
 // compare gives less than 0 if h does less than other.
 func (h *harm) compare(other *harm) int {
 	return cmp.Or(
+		cmp.Compare(h.evicts, other.evicts),
 		cmp.Compare(h.violations, other.violations),
 		cmp.Compare(h.priority, other.priority),
 		cmp.Compare(h.sum, other.sum),

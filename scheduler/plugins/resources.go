@@ -11,7 +11,8 @@ import (
 )
 
 // Resources keeps a pod off nodes that don't have what it requests, and prefers nodes that would be left with the most
-// free CPU and memory, used evenly.
+// free CPU and memory, used evenly. A unit of a custom kind that requests other resources prefers the target with the largest
+// free share of all that it requests.
 type Resources struct{}
 
 // Name implements scheduler.Plugin.
@@ -55,6 +56,11 @@ func (Resources) Weight() int64 { return 2 }
 // the latter. Source: kube-scheduler's LeastAllocated and NodeResourcesBalancedAllocation.
 func (Resources) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 	need, all := &c.Unit.Requests, &t.Allocatable
+	if len(need.Others) > 0 && !isPod(c.Unit) {
+		if score, ok := freeShare(need, t); ok {
+			return score
+		}
+	}
 	cpu, memory := likelyUse(need)
 	for _, u := range t.Units {
 		moreCPU, moreMemory := likelyUse(&u.Requests)
@@ -66,6 +72,23 @@ func (Resources) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 		score += 0.75 + (uneven(t.Requested.MilliCPU, t.Requested.Memory)-uneven(t.Requested.MilliCPU+need.MilliCPU, t.Requested.Memory+need.Memory))/2
 	}
 	return int64(score / 2 * float64(scheduler.MaxScore))
+}
+
+// freeShare scores the mean share of the requested resources that would stay free. It returns false if all requests are zero.
+func freeShare(need *scheduler.Resources, t *scheduler.Target) (int64, bool) {
+	var sum, n int64 // integers, so that the order of the map does not matter
+	count := func(need, taken, all int64) {
+		if need > 0 {
+			sum += int64((1 - used(taken+need, all)) * float64(scheduler.MaxScore))
+			n++
+		}
+	}
+	count(need.MilliCPU, t.Requested.MilliCPU, t.Allocatable.MilliCPU)
+	count(need.Memory, t.Requested.Memory, t.Allocatable.Memory)
+	for name, amount := range need.Others {
+		count(amount, t.Requested.Others[name], t.Allocatable.Others[name])
+	}
+	return sum / max(n, 1), n > 0
 }
 
 // likelyUse is what a unit is taken to use: something, also if it requests nothing.
