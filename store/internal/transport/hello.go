@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/keelson-dev/keelson/store/internal/fault"
@@ -26,6 +27,9 @@ const (
 	helloOther    = 2 // another member is meant, or another cluster
 	helloFounders = 3 // the two were begun with different Peers
 )
+
+// helloApplication is the kind of the connections of Peers.DialApplication.
+const helloApplication = 'A'
 
 var errOther = errors.New("another member, or a member of another cluster, is at this address")
 
@@ -54,7 +58,7 @@ func readHello(r io.Reader) (h hello, err error) {
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return h, err
 	}
-	if h.kind = head[0]; (h.kind != helloRaft && h.kind != helloStore && h.kind != helloQuery) || head[1] != helloVersion {
+	if h.kind = head[0]; !slices.Contains([]byte{helloRaft, helloStore, helloQuery, helloApplication}, h.kind) || head[1] != helloVersion {
 		return h, fmt.Errorf("%w: it began with %q", fault.ErrVersion, head)
 	}
 	for _, name := range []*string{&h.from, &h.to} {

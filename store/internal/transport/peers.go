@@ -56,6 +56,8 @@ type Peers struct {
 	closed  chan struct{}
 	loops   *sync.WaitGroup
 
+	application chan net.Conn // accepted for AcceptApplication
+
 	handshakes handshakes
 	vouches    vouches // whom other members vouch for
 
@@ -72,7 +74,7 @@ func New(cfg Config) (*Peers, error) {
 	p := &Peers{
 		cfg: cfg, loops: cfg.Loops, silent: map[string]silence{},
 		logger: cfg.Logger.Named("peers").Sugar(), raft: make(chan net.Conn), closed: make(chan struct{}),
-		conns: map[net.Conn]struct{}{}, links: map[string]*Link{},
+		conns: map[net.Conn]struct{}{}, links: map[string]*Link{}, application: make(chan net.Conn),
 	}
 	if cfg.Alone {
 		return p, nil
@@ -180,6 +182,10 @@ func (p *Peers) serve(raw *handshake) {
 		return
 	}
 	p.handshakes.settle(name, raw.RemoteAddr())
+	if kind == helloApplication {
+		p.offer(&ownedConn{Conn: conn, release: func() { p.disown(raw) }})
+		return
+	}
 	if kind == helloRaft {
 		select {
 		case p.raft <- &raftConn{&ownedConn{Conn: conn, release: func() { p.disown(raw) }}, p.cfg.Failed}:
