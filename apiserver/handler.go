@@ -30,6 +30,9 @@ func (s *Server) handle(ctx context.Context, user authn.User, req *client.Reques
 	if req.Verb != client.Get && req.Verb != client.Create {
 		return nil, badRequest("%s %s: a request with a Call must be a get or a create", req.Verb, req.Kind)
 	}
+	if req.Call.Input != nil && (req.Verb != client.Create || len(req.Call.Body) > 0) {
+		return nil, badRequest("%s %s: a Call with an Input must be a create without a Body", req.Verb, req.Kind)
+	}
 	if req.Name == "" {
 		return nil, badRequest("%s %s: a name is required", req.Verb, req.Kind)
 	}
@@ -52,7 +55,13 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 	if c.req.Verb == client.Create {
 		serve = h.Post
 	}
+	input := c.req.Call.Input
+	if input != nil {
+		serve = h.Upgrade
+	}
 	switch {
+	case serve == nil && input != nil:
+		return nil, badRequest("%s/%s does not support two-way streams: see kind.Handler.Upgrade", c.kind, c.req.Subresource)
 	case serve == nil:
 		return nil, apierrors.NewMethodNotSupported(c.kind.GroupResource(), string(c.req.Verb))
 	case c.req.DryRun:
@@ -81,7 +90,9 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 		case <-own.Done():
 		}
 	}(c.server.stopped)
-	body, err := c.invoke(own, serve, kind.Call{Object: current.obj, User: c.user.Info(), Query: c.req.Call.Query, Body: bytes.Clone(c.req.Call.Body)})
+	body, err := c.invoke(own, serve, kind.Call{
+		Object: current.obj, User: c.user.Info(), Query: c.req.Call.Query, Body: bytes.Clone(c.req.Call.Body), Input: input,
+	})
 	if err != nil {
 		cancel(nil)
 		return nil, err

@@ -35,7 +35,11 @@ func (s *Server) record(ctx context.Context, user authn.User, req *client.Reques
 	if req.Object != nil && a.Namespace == "" && k.Namespaced {
 		a.Namespace = req.Object.GetNamespace()
 	}
-	r := s.cfg.Audit.Begin(audit.Request{ID: string(uuid.NewUUID()), URI: uriOf(a), UserAgent: req.FieldManager, Received: time.Now(), Attributes: a})
+	uri := uriOf(a)
+	if req.Call != nil && req.Call.Input != nil { // the query has the command of an exec
+		uri += "?" + req.Call.Query.Encode()
+	}
+	r := s.cfg.Audit.Begin(audit.Request{ID: string(uuid.NewUUID()), URI: uri, UserAgent: req.FieldManager, Received: time.Now(), Attributes: a})
 	if r != nil && req.Object != nil {
 		r.Sent(k.Sent(req.Subresource), k.Sent(req.Subresource).Copy(req.Object)) // the caller may change it when we are done
 	}

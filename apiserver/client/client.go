@@ -223,13 +223,13 @@ type Streamer interface {
 	Exec(ctx context.Context, namespace, pod string, opts corev1.PodExecOptions, streams Streams) error
 }
 
-// Streams are what a command in a container reads and writes; nil ones are not connected.
+// Streams are what a command in a container or on an agent reads and writes; nil ones are not connected.
 type Streams struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 }
 
-// ExitError says that a command in a container ended with a non-zero code.
+// ExitError says that a command in a container or on an agent ended with a non-zero code.
 type ExitError struct{ Code int }
 
 // Error says the code.

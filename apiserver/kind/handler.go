@@ -26,14 +26,21 @@ type Handler struct {
 	Post func(ctx context.Context, call Call) (io.ReadCloser, error)
 
 	ContentType string // of responses; empty means text/plain
+
+	// Upgrade serves a POST that has a Call.Input, which needs the verb create and has no time limit. It must return before it
+	// waits for input. Over HTTPS, the end of either direction closes the connection, so the content must mark its own end.
+	Upgrade func(ctx context.Context, call Call) (io.ReadCloser, error)
 }
 
-// Call is a request to a [Handler]. A client sets Query and Body, and the server sets the rest.
+// Call is a request to a [Handler]. A client sets Query, and Body or Input, and the server sets the rest.
 type Call struct {
 	Object Instance // the current object; shared and read-only
 	User   authenticationv1.UserInfo
 	Query  url.Values
 	Body   []byte // of a POST; at most 3 MiB over HTTPS
+
+	// Input is what the client sends while it reads the response. It is nil except for Handler.Upgrade.
+	Input io.Reader
 }
 
 // checkHandlers returns what is wrong with the kind's handlers.
@@ -68,7 +75,7 @@ func (k *Kind) inheritHandlers(of map[string]Handler) map[string]Handler {
 	}
 	handlers := maps.Clone(of)
 	for name, h := range of {
-		handlers[name] = Handler{Get: convert(h.Get), Post: convert(h.Post), ContentType: h.ContentType}
+		handlers[name] = Handler{Get: convert(h.Get), Post: convert(h.Post), Upgrade: convert(h.Upgrade), ContentType: h.ContentType}
 	}
 	return handlers
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/duplex"
 )
 
 // handle serves a subresource that has a kind.Handler. The response is flushed as the handler produces it.
@@ -18,6 +19,8 @@ func (c *call) handle(h kind.Handler) error {
 	switch {
 	case c.path.watch:
 		return notFound()
+	case duplex.Requested(c.r):
+		return c.upgrade()
 	case c.r.Method == http.MethodGet && h.Get != nil:
 		c.req.Verb, c.w.stream = client.Get, true
 		if err := c.beginStream(); err != nil {
@@ -67,10 +70,38 @@ func (c *call) handle(h kind.Handler) error {
 	}
 }
 
-// beginStream waits for the turn of a GET that lasts until its client leaves or the server drains.
+// upgrade serves a request for kind.Handler.Upgrade.
+func (c *call) upgrade() error {
+	c.req.Verb, c.w.stream = client.Create, true
+	if err := c.beginStream(); err != nil {
+		return err
+	}
+	c.w.ticket.Release()
+	received, input := io.Pipe()
+	defer duplex.CloseOnCancel(c.r.Context(), input)()
+	c.req.Call.Input = received
+	resp, err := c.client().Do(c.r.Context(), c.req)
+	if err != nil {
+		return err
+	}
+	if resp.Body == nil {
+		return notFound()
+	}
+	warn(c.w, resp.Warnings)
+	conn, err := duplex.Accept(c.w)
+	if err != nil {
+		return errors.Join(err, resp.Body.Close())
+	}
+	defer duplex.CloseOnCancel(c.r.Context(), conn)()
+	c.w.begin(http.StatusSwitchingProtocols)
+	duplex.Relay(conn, input, resp.Body)
+	return nil
+}
+
+// beginStream waits for the turn of a request that lasts until its client leaves or the server drains.
 func (c *call) beginStream() error {
 	ctx, end := context.WithCancel(c.r.Context())
 	stop := context.AfterFunc(c.h.streams, end)
 	c.r, c.w.cancel = c.r.WithContext(ctx), func() { stop(); end() }
-	return c.w.sit(func() (*flow.Ticket, error) { return c.h.turn(ctx, c.w, c.attributes("get"), 1) })
+	return c.w.sit(func() (*flow.Ticket, error) { return c.h.turn(ctx, c.w, c.attributes(string(c.req.Verb)), 1) })
 }

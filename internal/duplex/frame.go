@@ -1,0 +1,84 @@
+package duplex
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"io"
+	"math"
+	"slices"
+)
+
+// The channels of exec, numbered as in Kubernetes. A frame is a channel, a big-endian 16-bit length and that many bytes. Receivers
+// skip channels that they do not know.
+const (
+	Stdin     byte = iota // an empty frame closes it
+	Stdout                // from the agent
+	Stderr                // from the agent
+	Exit                  // a Result in JSON, after all output; the client then closes the stream
+	Resize                // a client.TerminalSize in JSON
+	KeepAlive             // empty, from the agent
+)
+
+// Result is how a command has ended.
+type Result struct {
+	Code  int    `json:"code"`
+	Error string `json:"error,omitempty"` // why there is no code
+}
+
+// ReadFrame reads one frame.
+func ReadFrame(r io.Reader) (channel byte, data []byte, err error) {
+	var head [3]byte
+	if _, err = io.ReadFull(r, head[:]); err == nil {
+		data = make([]byte, binary.BigEndian.Uint16(head[1:]))
+		_, err = io.ReadFull(r, data)
+	}
+	if err == io.EOF { // only an Exit frame ends a stream
+		err = io.ErrUnexpectedEOF
+	}
+	return head[0], data, err
+}
+
+// Sender writes frames. It is safe for concurrent use.
+type Sender struct {
+	to      io.Writer
+	writing chan struct{} // has a value during a write
+}
+
+// NewSender returns a Sender that writes to w.
+func NewSender(w io.Writer) *Sender { return &Sender{to: w, writing: make(chan struct{}, 1)} }
+
+// Send writes one frame of less than 64 KiB.
+func (s *Sender) Send(channel byte, data []byte) error {
+	s.writing <- struct{}{}
+	defer func() { <-s.writing }()
+	head := binary.BigEndian.AppendUint16([]byte{channel}, uint16(len(data)))
+	_, err := s.to.Write(append(head, data...))
+	return err
+}
+
+// SendJSON writes a value as one frame.
+func (s *Sender) SendJSON(channel byte, value any) error {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return s.Send(channel, data)
+}
+
+// Writer returns a writer to a channel. It sends no empty frames.
+func (s *Sender) Writer(channel byte) io.Writer { return channelWriter{s, channel} }
+
+type channelWriter struct {
+	sender  *Sender
+	channel byte
+}
+
+func (w channelWriter) Write(p []byte) (n int, err error) {
+	for chunk := range slices.Chunk(p, math.MaxUint16) {
+		if err := w.sender.Send(w.channel, chunk); err != nil {
+			return n, err
+		}
+		n += len(chunk)
+	}
+	return n, nil
+}
