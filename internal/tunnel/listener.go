@@ -1,0 +1,115 @@
+package tunnel
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"sync"
+
+	"github.com/keelson-dev/keelson/internal/duplex"
+)
+
+// Path is where a control plane accepts tunnels.
+const Path = "/keelson/v1/tunnel"
+
+// prefaceLength is the length of an HTTP/2 client's preface (RFC 9113, section 3.4).
+const prefaceLength = 24
+
+// ErrRejected means that a control plane accepts no tunnel from this machine, or none at all because it is an earlier release.
+var ErrRejected = errors.New("the control plane rejects the tunnel")
+
+// Open upgrades a TLS connection to a control plane to a tunnel, for Listener.Serve. If it fails, it closes conn.
+func Open(ctx context.Context, conn net.Conn, server *url.URL) (_ net.Conn, err error) {
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	defer func() {
+		if err != nil {
+			_ = conn.Close()
+		}
+	}()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, server.JoinPath(Path).String(), nil)
+	if err != nil {
+		return nil, err
+	}
+	duplex.Request(req.Header)
+	if err := req.Write(conn); err != nil {
+		return nil, err
+	}
+	reader := bufio.NewReader(conn)
+	resp, err := http.ReadResponse(reader, req) //nolint:bodyclose // conn is closed instead
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusSwitchingProtocols {
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1024)) // the status is enough
+		err := fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(text))
+		if resp.StatusCode < http.StatusInternalServerError && resp.StatusCode != http.StatusUnauthorized {
+			err = fmt.Errorf("%w: %w", ErrRejected, err)
+		}
+		return nil, err
+	}
+	if _, err := reader.Peek(prefaceLength); err != nil { // pings begin only after it
+		return nil, err
+	}
+	return duplex.Resume(conn, reader), nil
+}
+
+// Listener accepts the connections that control planes open through a machine's tunnels.
+type Listener struct {
+	conns   chan net.Conn
+	closed  chan struct{}
+	closing sync.Once
+}
+
+// NewListener returns a Listener that has no tunnel yet.
+func NewListener() *Listener {
+	return &Listener{conns: make(chan net.Conn), closed: make(chan struct{})}
+}
+
+// Serve passes the connections in a tunnel to Accept, until the tunnel breaks or ctx is canceled. It closes the tunnel.
+func (l *Listener) Serve(ctx context.Context, tunnel net.Conn) {
+	serveStreams(ctx, tunnel, func(w http.ResponseWriter, r *http.Request) {
+		if acceptStream(w) != nil {
+			return
+		}
+		body := bufio.NewReader(r.Body)
+		if _, err := body.Peek(1); err != nil { // it has lost a race, and would be logged as a failed handshake
+			return
+		}
+		near, far := net.Pipe()
+		l.deliver(near)
+		relayStream(w, r, body, far)
+	})
+}
+
+func (l *Listener) deliver(conn net.Conn) {
+	select {
+	case l.conns <- conn:
+	case <-l.closed:
+		_ = conn.Close()
+	}
+}
+
+// Accept implements net.Listener.
+func (l *Listener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener. Accepted connections stay open.
+func (l *Listener) Close() error {
+	l.closing.Do(func() { close(l.closed) })
+	return nil
+}
+
+// Addr implements net.Listener.
+func (l *Listener) Addr() net.Addr { return &net.UnixAddr{Net: "tunnel", Name: "tunnel"} }

@@ -1,0 +1,110 @@
+package tunnel
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/duplex"
+)
+
+const (
+	maxStreams   = 1000
+	streamWindow = 512 << 10
+
+	// The client pings first, so that an idle connection has one ping in each interval and not two.
+	clientPingAfter = 20 * time.Second
+	serverPingAfter = 25 * time.Second
+	pingTimeout     = 10 * time.Second
+)
+
+func http2Config(pingAfter time.Duration) (*http.Protocols, *http.HTTP2Config) {
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true) // the connections have TLS already
+	return &protocols, &http.HTTP2Config{
+		MaxConcurrentStreams: maxStreams, MaxReadFrameSize: 32 << 10, SendPingTimeout: pingAfter, PingTimeout: pingTimeout,
+		MaxReceiveBufferPerStream:     streamWindow,
+		MaxReceiveBufferPerConnection: streamWindow * maxStreams, // stalled streams can never use it up
+	}
+}
+
+func newTransport(dial func(ctx context.Context, network, address string) (net.Conn, error)) *http.Transport {
+	t := &http.Transport{DialContext: dial, DisableCompression: true, MaxResponseHeaderBytes: 4 << 10}
+	t.Protocols, t.HTTP2 = http2Config(clientPingAfter)
+	return t
+}
+
+// serveStreams is the HTTP/2 server of one connection, until that breaks or ctx is canceled.
+func serveStreams(ctx context.Context, conn net.Conn, handler http.HandlerFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer func() { _ = conn.Close() }()
+	single := NewListener()
+	defer duplex.CloseOnCancel(ctx, single)()
+	go single.deliver(&cancelConn{conn, cancel})
+	server := &http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)}
+	server.Protocols, server.HTTP2 = http2Config(serverPingAfter)
+	_ = server.Serve(single) // fails only because the listener is closed
+}
+
+// openStream opens a stream and returns it as a connection. ctx bounds only the opening. Closing the connection resets the stream.
+func openStream(ctx context.Context, over http.RoundTripper, host, key string) (net.Conn, error) {
+	lifetime, cancel := context.WithCancel(context.Background())
+	defer context.AfterFunc(ctx, cancel)()
+	body, input := io.Pipe()
+	context.AfterFunc(lifetime, func() { _ = body.Close() }) // the transport does not see a cancellation while it reads
+	target := &url.URL{Scheme: "http", Host: host, Path: "/" + key}
+	req := &http.Request{Method: http.MethodPost, URL: target, Header: http.Header{}, Body: body}
+	resp, err := over.RoundTrip(req.WithContext(lifetime))
+	if err == nil && resp.StatusCode != http.StatusOK {
+		_ = resp.Body.Close()
+		err = fmt.Errorf("open a stream: %s", resp.Status)
+	}
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	near, far := net.Pipe() // which adds deadlines
+	go duplex.Relay(far, input, resp.Body)
+	return &cancelConn{near, cancel}, nil
+}
+
+// acceptStream tells openStream that the stream is open.
+func acceptStream(w http.ResponseWriter) error { return http.NewResponseController(w).Flush() }
+
+// relayStream connects an accepted stream with conn, until either ends. It closes conn.
+func relayStream(w http.ResponseWriter, r *http.Request, body io.Reader, conn net.Conn) {
+	defer duplex.CloseOnCancel(r.Context(), conn)()
+	duplex.Relay(serverStream{body, r.Body, w}, conn, conn)
+}
+
+// serverStream is a request's body and its unbuffered response.
+type serverStream struct {
+	io.Reader
+	io.Closer
+	response http.ResponseWriter
+}
+
+func (s serverStream) Write(p []byte) (int, error) {
+	n, err := s.response.Write(p)
+	if err != nil {
+		return n, err
+	}
+	return n, http.NewResponseController(s.response).Flush()
+}
+
+// cancelConn cancels a context when it is closed.
+type cancelConn struct {
+	net.Conn
+	cancel context.CancelFunc
+}
+
+func (c *cancelConn) Close() error {
+	defer c.cancel()
+	return c.Conn.Close()
+}
