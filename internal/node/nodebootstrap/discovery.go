@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,7 +24,8 @@ import (
 // and the CAs that the node has saved.
 func (id *Identity) discover(ctx context.Context) (*x509.Certificate, error) {
 	servers := id.cfg.Servers
-	c, err := https.New(https.Config{Server: servers[0], Servers: append(id.savedServers(), servers[1:]...), Insecure: true, Dial: id.cfg.Dial})
+	others := slices.Concat(servers[1:], id.savedServers())
+	c, err := https.New(https.Config{Server: servers[0], Servers: others, Insecure: true, Dial: id.Dial})
 	if err != nil {
 		return nil, err
 	}

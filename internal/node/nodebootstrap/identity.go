@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io/fs"
 	"net"
 	"os"
@@ -169,14 +168,11 @@ func (id *Identity) loadCA(ctx context.Context) error {
 	return id.saveTrust(fetched)
 }
 
-// connect returns a client for all known control planes. Nodes start at different ones, to spread the load.
+// connect returns a client for all known control planes.
 func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
-	all := append(slices.Clone(id.cfg.Servers), id.savedServers()...)
-	hash := fnv.New32a()
-	_, _ = hash.Write([]byte(id.cfg.Joiner.Name)) // never fails
-	first := int(hash.Sum32() % uint32(len(all)))
-	cfg.Server, cfg.Servers = all[first], append(slices.Clone(all[first+1:]), all[:first]...)
-	cfg.RootCAs, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.Roots, trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.cfg.Dial
+	all := id.ordered(id.savedServers())
+	cfg.Server, cfg.Servers = all[0], all[1:]
+	cfg.RootCAs, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.Roots, trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.Dial
 	return https.New(cfg)
 }
 

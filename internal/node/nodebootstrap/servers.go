@@ -57,7 +57,7 @@ func (id *Identity) followServers(ctx context.Context) error {
 			all := append(live, slices.DeleteFunc(slices.Clone(known), func(s string) bool { return slices.Contains(live, s) })...)
 			all = all[:min(len(all), max(maxServers, len(live)))]
 			if !applied || !slices.Equal(all, known) {
-				err = errors.Join(id.Client.SetServers(slices.Concat(live, id.cfg.Servers, all[len(live):])...),
+				err = errors.Join(id.Client.SetServers(slices.Concat(id.ordered(live), all[len(live):])...),
 					files.Replace(id.dir, serversFile, []byte(strings.Join(all, "\n")+"\n"), 0o600))
 				known, applied = all, err == nil
 			}

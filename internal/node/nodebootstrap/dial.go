@@ -1,0 +1,77 @@
+package nodebootstrap
+
+import (
+	"cmp"
+	"context"
+	"hash/fnv"
+	"net"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+const (
+	discoveredHeadStart = 250 * time.Millisecond
+	redialInterval      = 500 * time.Millisecond
+)
+
+// Dial connects to the control plane at an address, with Config.Dial or as HTTPS_PROXY specifies.
+//
+// A discovered address may be private, so that nothing ever responds. While it is silent, Dial also tries the configured servers, and
+// may return a connection to one of those: all control planes have the same name in their certificates. The discovered address has a
+// head start because a configured server may accept connections although it has lost its quorum.
+func (id *Identity) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	dial := id.cfg.Dial
+	if dial == nil {
+		dial = dialWithProxy
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	attempts := []hostnet.Attempt{func(ctx context.Context) (net.Conn, error) {
+		defer cancel() // after a failure, the client chooses the next server
+		return dial(ctx, network, address)
+	}}
+	for _, server := range id.cfg.Servers {
+		u, err := url.Parse(server)
+		if err != nil || addressOf(u) == address {
+			return dial(ctx, network, address)
+		}
+		attempts = append(attempts, func(ctx context.Context) (net.Conn, error) {
+			for delay := discoveredHeadStart; rungroup.Sleep(ctx, delay); delay = redialInterval {
+				if conn, err := dial(ctx, network, addressOf(u)); err == nil {
+					return conn, nil
+				}
+			}
+			return nil, ctx.Err()
+		})
+	}
+	return hostnet.Race(0, attempts...)(ctx)
+}
+
+// ordered returns the configured servers and then the discovered ones. Machines start at different ones of each, to spread the load.
+func (id *Identity) ordered(discovered []string) (all []string) {
+	for _, servers := range [][]string{id.cfg.Servers, discovered} {
+		first := id.spread(max(1, len(servers)))
+		all = slices.Concat(all, servers[first:], servers[:first])
+	}
+	return all
+}
+
+// spread returns a number below n that depends on the machine's name.
+func (id *Identity) spread(n int) int {
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(id.cfg.Joiner.Name)) // never fails
+	return int(hash.Sum32() % uint32(n))
+}
+
+// addressOf returns the host and port of an http or https URL.
+func addressOf(u *url.URL) string {
+	port := "443"
+	if u.Scheme == "http" {
+		port = "80"
+	}
+	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+}

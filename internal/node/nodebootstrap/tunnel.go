@@ -1,0 +1,97 @@
+package nodebootstrap
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/tunnel"
+)
+
+const (
+	tunnelTimeout = 10 * time.Second // for opening one
+
+	// The delay between attempts doubles from minTunnelDelay to maxTunnelDelay. Each machine waits between half and all of it.
+	minTunnelDelay = 250 * time.Millisecond
+	maxTunnelDelay = 4 * time.Second
+	rejectedDelay  = time.Minute
+)
+
+// Serve serves HTTPS with the serving certificate until ctx is canceled.
+func (id *Identity) Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, ErrorLog: zap.NewStdLog(id.cfg.Logger)}
+	return rungroup.Serve(ctx, server, tls.NewListener(l, id.ServerTLS()), time.Second)
+}
+
+// ServeTunnel is like Serve, through a tunnel to a control plane that it keeps open.
+func (id *Identity) ServeTunnel(ctx context.Context, handler http.Handler) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	serving, cancel := context.WithCancel(context.WithoutCancel(ctx)) // requests in flight need the tunnel to finish
+	defer cancel()
+	listener := tunnel.NewListener()
+	wg.Go(func() { id.keepTunnel(serving, listener) })
+	return id.Serve(ctx, listener, handler)
+}
+
+func (id *Identity) keepTunnel(ctx context.Context, listener *tunnel.Listener) {
+	var logged time.Time
+	for delay := minTunnelDelay; ; delay = min(2*delay, maxTunnelDelay) {
+		conn, err := id.openTunnel(ctx)
+		switch {
+		case err == nil:
+			opened := time.Now()
+			listener.Serve(ctx, conn)
+			if time.Since(opened) > maxTunnelDelay {
+				delay = minTunnelDelay
+			}
+		case errors.Is(err, tunnel.ErrRejected):
+			delay = rejectedDelay
+		default:
+			id.checkServer(ctx)
+		}
+		if err != nil && ctx.Err() == nil && time.Since(logged) > 10*time.Minute {
+			id.cfg.Logger.Info("cannot open a tunnel; meanwhile, logs and exec need a route to this machine", zap.Error(err))
+			logged = time.Now()
+		}
+		if !rungroup.Sleep(ctx, delay-delay*time.Duration(id.spread(500))/1000) {
+			return
+		}
+	}
+}
+
+// openTunnel connects to the control plane that the client uses. The tunnel has its own connection, so that its traffic never
+// queues in front of a heartbeat.
+func (id *Identity) openTunnel(ctx context.Context) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, tunnelTimeout)
+	defer cancel()
+	server, err := url.Parse(id.Client.Server())
+	if err != nil {
+		return nil, err
+	}
+	conn, err := id.Dial(ctx, "tcp", addressOf(server))
+	if err != nil {
+		return nil, err
+	}
+	cfg := &tls.Config{
+		ServerName: trust.ServerName, RootCAs: id.Roots(), NextProtos: []string{"http/1.1"},
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.own.Certificate() },
+	}
+	return tunnel.Open(ctx, tls.Client(conn, cfg), server)
+}
+
+// checkServer sends a request, which moves the client to another control plane if its current one has failed.
+func (id *Identity) checkServer(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, tunnelTimeout)
+	defer cancel()
+	_, _ = Servers(ctx, id.Client)
+}
