@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tunnel"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -37,6 +38,7 @@ type Pools struct {
 	workload scheduler.Workload
 	client   client.Client
 	tls      *tls.Config
+	tunnels  *tunnel.Hub
 }
 
 // pool is the agents of one kind.
