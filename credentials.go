@@ -37,8 +37,9 @@ func (c *Cluster) CAHash(ctx context.Context) (string, error) {
 	return c.core.CAHash(ctx)
 }
 
-// Servers returns the URLs of all control planes, for JoinConfig.Servers. Other machines can reach them unless
-// Config.Listen is a loopback address. Servers waits until the cluster is ready.
+// Servers returns the URLs of the running control planes, for JoinConfig.Servers. Those that listen on a loopback address are not
+// published, so nodes do not discover them either. If none is published, Servers returns this control plane's URL alone. It waits
+// until the cluster is ready.
 func (c *Cluster) Servers(ctx context.Context) ([]string, error) {
 	return c.core.Servers(ctx)
 }

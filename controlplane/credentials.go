@@ -32,8 +32,9 @@ func (c *ControlPlane) KubeconfigValidFor(ctx context.Context, user authn.User, 
 // It is not a secret. CAHash waits until the control plane is ready.
 func (c *ControlPlane) CAHash(ctx context.Context) (string, error) { return c.core.CAHash(ctx) }
 
-// Servers returns the URLs of all control planes, for agent.Config.Servers. Other machines can reach them unless
-// Config.Listen is a loopback address. Servers waits until the control plane is ready.
+// Servers returns the URLs of the running control planes, for agent.Config.Servers. Those that listen on a loopback address are not
+// published, so agents do not discover them either. If none is published, Servers returns this control plane's URL alone. It waits
+// until the control plane is ready.
 func (c *ControlPlane) Servers(ctx context.Context) ([]string, error) { return c.core.Servers(ctx) }
 
 // AgentToken creates a bootstrap token with which agents of a kind in Config.Agents can join for the given time; see package

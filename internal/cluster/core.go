@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/tunnel"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -45,8 +46,9 @@ type Core struct {
 	Store        *store.Store
 	AccountKeys  *clusterpki.AccountKeys
 	ServiceCIDRs systemobjects.ServiceCIDRs // zero if there are no Services
-	Credentials  *clusterpki.Credentials    // nil without an HTTPS API, like Gate and Listener
+	Credentials  *clusterpki.Credentials    // nil without an HTTPS API, like Gate, Tunnels and Listener
 	Gate         *flow.Gate
+	Tunnels      *tunnel.Hub
 	Listener     net.Listener
 	Server       *apiserver.Server
 	Objects      *systemobjects.Reconciler

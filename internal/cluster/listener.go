@@ -38,6 +38,7 @@ func (c *Core) Listen(ctx context.Context) error {
 		return fmt.Errorf("CA: %w", err)
 	}
 	c.Gate = flow.New(flow.Config{Seats: c.cfg.MaxRequests, Logger: c.log.Named("flow")})
+	c.Tunnels = c.newHub()
 	if err := c.openListener(ctx); err != nil {
 		return err
 	}

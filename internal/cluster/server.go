@@ -63,6 +63,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	}
 	if len(c.cfg.Agents) > 0 {
 		c.agents.Connect(c.As("apiserver"), c.Credentials.KubeletClientTLS())
+		c.agents.SetTunnels(c.Tunnels)
 	}
 	if c.Store.Name() != "" {
 		return c.serveMembers()
@@ -83,6 +84,7 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 	api.Go("API server", c.Server.Run)
 	if c.Credentials != nil {
 		api.Go("certificates", c.Credentials.Run)
+		api.Go("tunnels", c.Tunnels.Run)
 	}
 	for name, run := range components {
 		api.Go(name, run)
@@ -96,11 +98,13 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 	return c.Server.Ready(ctx)
 }
 
+func (c *Core) maxConnections() int { return cmp.Or(c.cfg.MaxConnections, hostnet.MaxFiles()/2) }
+
 func (c *Core) serveHTTPS(ctx context.Context, configure func(*http.Server) error) error {
-	listener := flow.NewListener(c.Listener, cmp.Or(c.cfg.MaxConnections, hostnet.MaxFiles()/2))
+	listener := flow.NewListener(c.Listener, c.maxConnections())
 	server := &http.Server{
 		ConnState:         listener.ConnState,
-		Handler:           c.withCertificates(c.handler()),
+		Handler:           c.withCertificates(c.withTunnels(c.handler())),
 		TLSConfig:         c.Credentials.ServerTLS(),
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
@@ -123,7 +127,7 @@ func (c *Core) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	c.withCertificates(c.Server).ServeHTTP(w, r)
+	c.withCertificates(c.withTunnels(c.Server)).ServeHTTP(w, r)
 }
 
 func (c *Core) HandlerFor(user authn.User) http.Handler {

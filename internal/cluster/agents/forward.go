@@ -2,6 +2,7 @@ package agents
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -15,13 +16,34 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/duplex"
+	"github.com/keelson-dev/keelson/internal/tunnel"
 )
 
-// connectTimeout bounds the connection to an agent, and the TLS handshake.
-const connectTimeout = 10 * time.Second
+const (
+	handshakeTimeout = 10 * time.Second
+	tunnelPatience   = 5 * time.Second // longer than an agent waits between attempts to open its tunnel
+)
+
+// SetTunnels gives the pools the tunnels of their agents. Call it before the API server runs.
+func (p *Pools) SetTunnels(hub *tunnel.Hub) { p.tunnels = hub }
+
+// TunnelOwner describes a user as the owner of a tunnel, if the user is an agent.
+func (p *Pools) TunnelOwner(user authn.User) (tunnel.Owner, bool) {
+	id, ok := agentapi.Parse(user.Name, user.Groups)
+	replaced := func(ctx context.Context) bool {
+		current, err := p.holdsName(ctx, id)
+		return err == nil && !current
+	}
+	return tunnel.Owner{Key: tunnelKey(id), Replaced: replaced}, ok && p.of(id.Resource) != nil
+}
+
+// tunnelKey includes the instance, so that a replaced agent can neither receive nor displace its successor's requests.
+func tunnelKey(id agentapi.ID) string { return id.User() + "/" + id.Instance }
 
 // forwarder returns the handler that passes a subresource on to a unit's agent.
 func (p *pool) forwarder(subresource string) kind.Handler {
@@ -30,7 +52,11 @@ func (p *pool) forwarder(subresource string) kind.Handler {
 			return p.forward(ctx, method, subresource, &call)
 		}
 	}
-	return kind.Handler{Get: with(http.MethodGet), Post: with(http.MethodPost)}
+	handler := kind.Handler{Get: with(http.MethodGet), Post: with(http.MethodPost)}
+	if subresource == "exec" {
+		handler.Upgrade = handler.Post
+	}
+	return handler
 }
 
 func (p *pool) forward(ctx context.Context, method, subresource string, call *kind.Call) (io.ReadCloser, error) {
@@ -47,20 +73,33 @@ func (p *pool) forward(ctx context.Context, method, subresource string, call *ki
 		return nil, err
 	case err != nil || !live(lease) || agentapi.Stopped(lease):
 		return nil, unavailable("it is not ready")
-	case lease.Annotations[agentapi.AddressAnnotation] == "":
-		return nil, unavailable("its agent.Config has no Handler")
 	}
+	address := lease.Annotations[agentapi.AddressAnnotation]
 	target := url.URL{
-		Scheme: "https", Host: lease.Annotations[agentapi.AddressAnnotation],
+		Scheme: "https", Host: cmp.Or(address, agentapi.ServerName),
 		Path: path.Join("/", subresource, unit.GetNamespace(), unit.GetName()), RawQuery: call.Query.Encode(),
 	}
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(call.Body))
 	if err != nil {
 		return nil, err
 	}
-	resp, err := p.transport(agentapi.ID{Resource: p.resource, Name: name, Instance: holder(lease)}).RoundTrip(req) // follows no redirect
-	if err != nil {
+	agentapi.SetCall(req.Header, agentapi.Call{User: call.User, Resource: p.Units.String(), UID: unit.GetUID()})
+	if call.Input != nil {
+		duplex.Request(req.Header)
+	}
+	id := agentapi.ID{Resource: p.resource, Name: name, Instance: holder(lease)}
+	resp, err := p.transport(id, address).RoundTrip(req) // follows no redirect
+	switch {
+	case err != nil && address == "":
+		return nil, unavailable(fmt.Sprintf("%v (it is disconnected, or its agent.Config has no Handler)", err))
+	case err != nil:
 		return nil, unavailable(err)
+	case call.Input != nil && resp.StatusCode < http.StatusMultipleChoices:
+		output, err := duplex.Open(ctx, resp, call.Input)
+		if err != nil {
+			return nil, apierrors.NewBadRequest(fmt.Sprintf("%s %s does not serve exec with agent.ExecHandler: %v", p.Kind.Name, name, err))
+		}
+		return output, nil
 	}
 	if resp.StatusCode >= http.StatusOK && resp.StatusCode < http.StatusMultipleChoices {
 		return resp.Body, nil
@@ -79,7 +118,7 @@ func (p *pool) forward(ctx context.Context, method, subresource string, call *ki
 
 // transport returns a transport for one request, which accepts no other server than the agent. An address is only what
 // an agent has claimed.
-func (p *pool) transport(want agentapi.ID) *http.Transport {
+func (p *pool) transport(want agentapi.ID, address string) *http.Transport {
 	cfg := p.pools.tls.Clone()
 	cfg.ServerName = agentapi.ServerName
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
@@ -92,9 +131,16 @@ func (p *pool) transport(want agentapi.ID) *http.Transport {
 		}
 		return nil
 	}
-	dial := p.Dial
-	if dial == nil {
-		dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
+	route := tunnel.Route{Key: tunnelKey(want), PreferDirect: p.Dial != nil, Patience: tunnelPatience}
+	if address != "" {
+		dial := p.Dial
+		if dial == nil {
+			dial = new(net.Dialer).DialContext
+		}
+		route.Direct = func(ctx context.Context) (net.Conn, error) { return dial(ctx, "tcp", address) }
 	}
-	return &http.Transport{DialContext: dial, TLSClientConfig: cfg, TLSHandshakeTimeout: connectTimeout, DisableKeepAlives: true}
+	return &http.Transport{
+		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return p.pools.tunnels.Dial(ctx, route) },
+		TLSClientConfig: cfg, TLSHandshakeTimeout: handshakeTimeout, DisableKeepAlives: true,
+	}
 }
