@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"crypto"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -15,9 +14,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -25,10 +22,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certrotation"
 	"github.com/keelson-dev/keelson/internal/files"
-	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. Its units
@@ -47,6 +42,7 @@ type Agent struct {
 	cfg      Config
 	id       agentapi.ID
 	identity *nodebootstrap.Identity
+	handler  http.Handler // nil if the agent serves nothing
 	listener net.Listener // nil without a Handler
 	address  string       // of listener, as control planes reach it
 	unlock   func()       // releases DataDir; it may be called repeatedly
@@ -80,6 +76,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	if err := a.lockDataDir(); err != nil {
 		return fmt.Errorf("DataDir: %w", err)
 	}
+	a.handler = cfg.Handler
 	if cfg.Handler != nil {
 		if err := a.listen(ctx); err != nil {
 			return fmt.Errorf("Listen: %w", err)
@@ -159,7 +156,7 @@ func (a *Agent) listen(ctx context.Context) (err error) {
 }
 
 func (a *Agent) sourceAddress(ctx context.Context, port uint16) (string, error) {
-	ip, err := hostnet.SourceIP(ctx, a.cfg.Servers[0])
+	ip, err := nodebootstrap.SourceIP(ctx, a.cfg.Servers[0])
 	if err != nil {
 		return "", fmt.Errorf("cannot detect this machine's address, so specify it: %w", err)
 	}
@@ -180,21 +177,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	g := rungroup.New(ctx)
 	g.Go("identity", a.identity.Run)
 	g.Go(a.cfg.Kind.Name+" "+a.id.Name, a.sendHeartbeats)
-	if a.listener != nil {
-		server := &http.Server{Handler: http.HandlerFunc(a.serveHTTP), ReadHeaderTimeout: 10 * time.Second, ErrorLog: zap.NewStdLog(a.cfg.Logger)}
-		g.Go("server", func(ctx context.Context) error {
-			return rungroup.Serve(ctx, server, tls.NewListener(a.listener, a.identity.ServerTLS()), time.Second)
-		})
+	if a.handler != nil {
+		g.Go("server", a.serve)
 	}
 	return g.Wait()
-}
-
-func (a *Agent) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	if trust.RequireAPIServer(r) != nil {
-		http.Error(w, "only the control plane may call an agent", http.StatusForbidden)
-		return
-	}
-	a.cfg.Handler.ServeHTTP(w, r)
 }
 
 // Close closes the agent's connections and its listener. Call it after Run has returned.
