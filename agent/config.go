@@ -50,8 +50,8 @@ type Config struct {
 	// The agent closes it.
 	Listener net.Listener
 
-	// Dial opens connections to control planes. Nil means TCP. With Dial and Listener in memory, an agent runs in a
-	// testing/synctest bubble.
+	// Dial opens connections to control planes. Nil means TCP, through HTTPS_PROXY if that is set. With Dial and Listener in
+	// memory, an agent runs in a testing/synctest bubble.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// Logger receives the agent's logs. Nil discards them.

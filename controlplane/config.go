@@ -140,7 +140,7 @@ type Agents struct {
 	// Timeout is how long an agent may be silent before it is lost, in whole seconds. 0 means 40 s.
 	Timeout time.Duration
 
-	// Dial opens connections to agents. Nil means TCP.
+	// Dial opens connections to agents' addresses, in preference to their tunnels. Nil means the tunnel, or TCP if there is none.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
