@@ -1,0 +1,172 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os/exec"
+	"sync"
+	"time"
+
+	authenticationv1 "k8s.io/api/authentication/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/duplex"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// execKeepAlive is the interval of the frames that keep a quiet command's connection open. They also reveal that the client has left
+// while unread input hides the end of the stream.
+const execKeepAlive = 5 * time.Second
+
+// Exec is a client's request to run a command for a unit. It is valid until the function given to [ExecHandler] returns.
+type Exec struct {
+	Command []string // the program and its arguments; never empty
+
+	// Stdin, Stdout and Stderr are the client's, and never nil. Writes wait for a slow client. To connect a process, use [Exec.Run].
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+
+	// TTY reports whether the client asks for a terminal. Allocating one is up to the application.
+	TTY bool
+
+	Caller  authenticationv1.UserInfo
+	Request *http.Request // for its path, which names the unit, and for CallOf
+
+	sizes chan client.TerminalSize // holds the latest that was not read
+}
+
+// ExecHandler returns a handler for /exec/NAMESPACE/NAME that serves the Exec and ExecTTY methods of client.Typed. It rejects plain
+// GET and POST requests, which have no Upgrade header.
+//
+// The context of run is canceled when the client disconnects or the agent stops. If run returns nil, the exit code is 0. An error with
+// a method ExitCode() int, such as an *exec.ExitError, gives the exit code if that is positive. Of any other, the client gets the text.
+func ExecHandler(run func(ctx context.Context, e *Exec) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		query := r.URL.Query()
+		if !isExec(r) || !query.Has("command") {
+			http.Error(w, "exec needs a command and a two-way stream: use the Exec method of client.For", http.StatusBadRequest)
+			return
+		}
+		conn, err := duplex.Accept(w)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		e := &Exec{
+			Command: query["command"], TTY: query.Get("tty") == "true", Caller: CallOf(r).User, Request: r,
+			sizes: make(chan client.TerminalSize, 1),
+		}
+		e.serve(conn, run)
+	})
+}
+
+// isExec tells the requests of client.Typed.Exec from plain ones to the same subresource.
+func isExec(r *http.Request) bool { return duplex.Requested(r) }
+
+// NextSize waits until the client reports the size of its terminal, and returns the latest. It fails only when ctx is canceled.
+func (e *Exec) NextSize(ctx context.Context) (client.TerminalSize, error) {
+	select {
+	case size := <-e.sizes:
+		return size, nil
+	case <-ctx.Done():
+		return client.TerminalSize{}, ctx.Err()
+	}
+}
+
+// Run runs cmd with pipes to the client's streams, and returns when it has exited and its output is sent. Unlike cmd.Run, it does not
+// wait for the client to close stdin. It kills the process when the client disconnects or the agent stops. The Stdin, Stdout and Stderr
+// of cmd must be nil.
+func (e *Exec) Run(cmd *exec.Cmd) error {
+	stdin, inErr := cmd.StdinPipe()
+	stdout, outErr := cmd.StdoutPipe()
+	stderr, errErr := cmd.StderrPipe()
+	if err := errors.Join(inErr, outErr, errErr); err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	defer context.AfterFunc(e.Request.Context(), func() {
+		_ = errors.Join(cmd.Process.Kill(), stdout.Close(), stderr.Close()) // its children may hold the pipes open
+	})()
+	go func() {
+		if _, err := io.Copy(stdin, e.Stdin); err == nil { // input that was cut off must not look complete
+			_ = stdin.Close()
+		}
+	}()
+	var output sync.WaitGroup // a copy fails only if the client has left
+	output.Go(func() { _, _ = io.Copy(e.Stdout, stdout) })
+	output.Go(func() { _, _ = io.Copy(e.Stderr, stderr) })
+	output.Wait()
+	return cmd.Wait()
+}
+
+func (e *Exec) serve(conn net.Conn, run func(context.Context, *Exec) error) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(e.Request.Context())
+	defer cancel()
+	defer duplex.CloseOnCancel(ctx, conn)()
+	sender := duplex.NewSender(conn)
+	stdin, input := io.Pipe()
+	context.AfterFunc(ctx, func() { input.CloseWithError(ctx.Err()) })
+	e.Request = e.Request.WithContext(ctx)
+	e.Stdin, e.Stdout, e.Stderr = stdin, sender.Writer(duplex.Stdout), sender.Writer(duplex.Stderr)
+	wg.Go(func() {
+		defer cancel()
+		e.receive(conn, input)
+	})
+	wg.Go(func() {
+		for rungroup.Sleep(ctx, execKeepAlive) {
+			if sender.Send(duplex.KeepAlive, nil) != nil {
+				cancel()
+			}
+		}
+	})
+	err := run(ctx, e)
+	_ = stdin.Close()
+	if ctx.Err() == nil && sender.SendJSON(duplex.Exit, execResult(err)) == nil {
+		<-ctx.Done() // The client closes first. Closing a socket that has unread input would discard the output in flight.
+	}
+}
+
+// receive handles the client's frames until the stream ends.
+func (e *Exec) receive(conn net.Conn, stdin io.WriteCloser) {
+	for {
+		channel, data, err := duplex.ReadFrame(conn)
+		switch {
+		case err != nil:
+			return
+		case channel == duplex.Stdin && len(data) == 0:
+			_ = stdin.Close()
+		case channel == duplex.Stdin:
+			_, _ = stdin.Write(data) // fails once the command has exited
+		case channel == duplex.Resize:
+			var size client.TerminalSize
+			if json.Unmarshal(data, &size) != nil {
+				return
+			}
+			select {
+			case <-e.sizes:
+			default:
+			}
+			e.sizes <- size
+		}
+	}
+}
+
+func execResult(err error) duplex.Result {
+	var exited interface{ ExitCode() int }
+	switch {
+	case err == nil:
+		return duplex.Result{}
+	case errors.As(err, &exited) && exited.ExitCode() > 0:
+		return duplex.Result{Code: exited.ExitCode()}
+	}
+	return duplex.Result{Error: fmt.Sprintf("the command failed on the agent: %.4096s", err)} // it must fit in a frame
+}
