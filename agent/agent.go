@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -47,13 +48,23 @@ type Agent struct {
 	address  string       // of listener, as control planes reach it
 	unlock   func()       // releases DataDir; it may be called repeatedly
 	ran      atomic.Bool
+
+	supervisors []*supervisor
+	session     atomic.Pointer[session] // nil until a heartbeat is acknowledged
+	exclusive   atomic.Int64            // how many Exclusive units are running
+
+	draining, drainReported, leaving, stopped *latch
+	stopErr                                   error // why the stop was not reported; set before stopped
 }
 
 // Join waits until the control plane has issued the agent's certificates. A later Join with the same DataDir loads them,
 // and needs neither a token nor a reachable control plane. An agent whose certificates expired while it was off needs a
 // new token.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
-	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}}
+	a := &Agent{
+		cfg: cfg, listener: cfg.Listener, unlock: func() {},
+		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(),
+	}
 	if err := a.join(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())
 	}
@@ -63,6 +74,9 @@ func Join(ctx context.Context, cfg Config) (*Agent, error) {
 func (a *Agent) join(ctx context.Context) (err error) {
 	cfg := &a.cfg
 	if err := cfg.complete(); err != nil {
+		return err
+	}
+	if err := a.addSupervisors(); err != nil {
 		return err
 	}
 	a.id = cfg.id()
@@ -77,6 +91,9 @@ func (a *Agent) join(ctx context.Context) (err error) {
 		return fmt.Errorf("DataDir: %w", err)
 	}
 	a.handler = cfg.Handler
+	if len(a.supervisors) > 0 {
+		a.handler = http.HandlerFunc(a.serveUnits)
+	}
 	if cfg.Handler != nil {
 		if err := a.listen(ctx); err != nil {
 			return fmt.Errorf("Listen: %w", err)
@@ -166,21 +183,31 @@ func (a *Agent) sourceAddress(ctx context.Context, port uint16) (string, error) 
 // Client returns a client that acts as the agent. It switches to another control plane when one fails.
 func (a *Agent) Client() client.Client { return a.identity.Client }
 
-// Run registers the agent's object, sends heartbeats, renews the certificates and serves Config.Handler. It outlasts any
-// outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], or the reason why
-// Config.Object is invalid. Before it returns nil, it tries for up to two seconds to report that the agent stops. An Agent runs once.
+// Run registers the agent's object, sends heartbeats, renews the certificates, runs its units and serves Config.Handler.
+// It outlasts any outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], or the reason why
+// Config.Object is invalid. It first stops its units and waits for them. Before it returns nil, it tries for a few seconds to
+// report that. An Agent runs once.
 func (a *Agent) Run(ctx context.Context) error {
 	if a.ran.Swap(true) {
 		return errors.New("agent: Run was called before; call Join again")
 	}
+	defer a.stopped.set()
 	defer a.unlock()
-	g := rungroup.New(ctx)
+	h := &heartbeat{Agent: a, interval: retryDelay}
+	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop
 	g.Go("identity", a.identity.Run)
-	g.Go(a.cfg.Kind.Name+" "+a.id.Name, a.sendHeartbeats)
+	g.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)
 	if a.handler != nil {
 		g.Go("server", a.serve)
 	}
-	return g.Wait()
+	a.runUnits(ctx, g.Context())
+	if a.stopErr = g.Stop(); a.stopErr != nil || !h.registered && !a.leaves() {
+		return a.stopErr
+	}
+	if a.stopErr = h.reportStop(ctx); a.stopErr != nil {
+		a.cfg.Logger.Info("cannot report that the agent stops; it may get new units until its timeout", zap.Error(a.stopErr))
+	}
+	return nil
 }
 
 // Close closes the agent's connections and its listener. Call it after Run has returned.

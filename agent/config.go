@@ -7,8 +7,10 @@ import (
 	"net"
 	"net/http"
 	"reflect"
+	"time"
 
 	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -38,8 +40,19 @@ type Config struct {
 	// reported and this one does not are removed, and those that others have written stay. So do those that only release e733163 reported.
 	Object kind.Instance
 
+	// Runners run the units that are bound to the agent: one [Runner] for each kind that the control plane lists in Agents.Runs.
+	// The agent gets no units of the kinds that it lacks. Their state and logs are in the subdirectory units of DataDir.
+	Runners []AnyRunner
+
+	// DrainTimeout is how long the Runners' units may keep running after Run's context is canceled. The agent takes no new ones
+	// meanwhile, and does not wait for those that always restart. 0 stops them at once.
+	DrainTimeout time.Duration
+
+	// Ephemeral makes the agent leave when Run's context is canceled. The control plane deletes its object when it leaves or is lost.
+	Ephemeral bool
+
 	// Handler serves the subresources that the control plane forwards, at /SUBRESOURCE/NAMESPACE/NAME (without NAMESPACE for
-	// cluster-scoped units). Only the control plane can call it. Nil means that the agent has no server.
+	// cluster-scoped units). Only the control plane can call it. Nil means none but those of Runners.
 	Handler http.Handler
 
 	// Listen is the host:port of Handler's server. Empty means a free port. If the host is empty or a wildcard, the
@@ -68,6 +81,10 @@ func (c *Config) complete() error {
 		return fmt.Errorf("Kind: %s is namespaced, want a cluster-scoped kind: see kind.Type.ClusterScoped", c.Kind)
 	case reflect.TypeOf(c.Object) != c.Kind.GoType() || reflect.ValueOf(c.Object).IsNil():
 		return fmt.Errorf("Object: got %T, want a %s that is not nil", c.Object, c.Kind.GoType())
+	case c.DrainTimeout < 0:
+		return fmt.Errorf("DrainTimeout: %s, want how long units may take to end, or 0", c.DrainTimeout)
+	case c.DrainTimeout > 0 && len(c.Runners) == 0:
+		return errors.New("Runners: required with DrainTimeout")
 	case c.Listen != "" && c.Listener != nil:
 		return fmt.Errorf("Listener and Listen (%q) are both set: set only one of them", c.Listen)
 	case c.Handler == nil && (c.Listen != "" || c.Listener != nil):
@@ -77,6 +94,9 @@ func (c *Config) complete() error {
 		return fmt.Errorf("Object: %w", err)
 	}
 	c.Object = c.Kind.Copy(c.Object)
+	if c.Ephemeral {
+		c.Object.SetLabels(labels.Merge(c.Object.GetLabels(), labels.Set{agentapi.EphemeralLabel: "true"}))
+	}
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}

@@ -2,11 +2,11 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
-	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -18,26 +18,23 @@ import (
 )
 
 const (
-	retryDelay  = 2 * time.Second // the longest pause after a heartbeat that failed
+	retryDelay  = 2 * time.Second // the longest pause after a request that failed
 	minPatience = 5 * time.Second // a heartbeat may take this long, or one interval
 	stopTimeout = 2 * time.Second // how long an agent that stops tries to report that
 )
 
-// heartbeat is the state of the loop that renews the agent's Lease.
+// heartbeat is the state of the loop that renews the agent's session. It writes the Lease only when the agent's state has changed, the
+// control plane asks for it, or the control plane offers no session.
 type heartbeat struct {
 	*Agent
 	registered bool
-	interval   time.Duration // a quarter of the timeout, which the control plane writes into the Lease
+	renewed    int64         // see agentapi.Heartbeat
+	interval   time.Duration // a quarter of the timeout
 }
 
-func (a *Agent) sendHeartbeats(ctx context.Context) error {
-	h := heartbeat{Agent: a, interval: retryDelay}
-	failures := rungroup.NewFailures(a.cfg.Logger)
-	defer func() {
-		if ctx.Err() != nil && h.registered {
-			h.reportStop(ctx)
-		}
-	}()
+func (h *heartbeat) run(ctx context.Context) error {
+	failures := rungroup.NewFailures(h.cfg.Logger)
+	draining := h.draining.done
 	for {
 		next := time.Now()
 		err := h.send(ctx)
@@ -56,8 +53,12 @@ func (a *Agent) sendHeartbeats(ctx context.Context) error {
 			next = next.Add(h.interval)
 		}
 		failures.Report("heartbeat", err)
-		if !rungroup.Sleep(ctx, time.Until(next)) {
+		select {
+		case <-ctx.Done():
 			return nil
+		case <-draining:
+			draining = nil
+		case <-time.After(time.Until(next)):
 		}
 	}
 }
@@ -65,6 +66,49 @@ func (a *Agent) sendHeartbeats(ctx context.Context) error {
 func (h *heartbeat) send(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, max(h.interval, minPatience))
 	defer cancel()
+	first := h.renewed == 0
+	if first {
+		if err := h.renewLease(ctx); err != nil {
+			return err
+		}
+	}
+	ack, err := h.renewSession(ctx)
+	var leaseErr error
+	if !first && (err != nil || ack.RenewLease || h.draining.isSet() != h.drainReported.isSet()) {
+		leaseErr = h.renewLease(ctx)
+	}
+	switch {
+	case err == nil:
+		h.interval = time.Duration(ack.TimeoutSeconds) * time.Second / 4
+	case leaseErr == nil && unreachable(err): // rather than a control plane of an earlier release
+		return err
+	}
+	return leaseErr
+}
+
+func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgment, err error) {
+	request := agentapi.Heartbeat{InUse: h.exclusive.Load() > 0, Renewed: h.renewed}
+	if s := h.session.Load(); s != nil {
+		request.Session = s.id
+	}
+	body, err := json.Marshal(request)
+	if err != nil {
+		return ack, err
+	}
+	next := &session{sent: time.Now()}
+	next.suspended = suspended(next.sent)
+	if body, err = client.For(h.Client(), kind.Untyped(h.cfg.Kind)).Post(ctx, "", h.id.Name, agentapi.HeartbeatSubresource, body); err != nil {
+		return ack, err
+	}
+	if err := json.Unmarshal(body, &ack); err != nil || ack.TimeoutSeconds <= 0 {
+		return ack, fmt.Errorf("the response to a heartbeat is %.100q, want a session and its timeout", body)
+	}
+	next.id, next.timeout = ack.Session, time.Duration(ack.TimeoutSeconds)*time.Second
+	h.session.Store(next)
+	return ack, nil
+}
+
+func (h *heartbeat) renewLease(ctx context.Context) error {
 	leases := client.For(h.Client(), kind.Lease)
 	write := leases.Update
 	lease, err := leases.Get(ctx, agentapi.LeaseNamespace, h.id.Lease())
@@ -79,7 +123,9 @@ func (h *heartbeat) send(ctx context.Context) error {
 	if err := h.checkObject(ctx); err != nil {
 		return err
 	}
-	lease.Spec.RenewTime = new(metav1.NowMicro())
+	now, state := metav1.NowMicro(), h.state()
+	lease.Spec.RenewTime = &now
+	agentapi.SetState(lease, state)
 	delete(lease.Annotations, agentapi.AddressAnnotation)
 	if h.address != "" {
 		metav1.SetMetaDataAnnotation(&lease.ObjectMeta, agentapi.AddressAnnotation, h.address)
@@ -87,23 +133,37 @@ func (h *heartbeat) send(ctx context.Context) error {
 	if lease, err = write(ctx, lease); err != nil {
 		return err
 	}
+	h.renewed = now.UnixMicro()
+	if state.Draining {
+		h.drainReported.set()
+	}
 	if seconds := lease.Spec.LeaseDurationSeconds; seconds != nil {
 		h.interval = time.Duration(*seconds) * time.Second / 4
 	}
 	return nil
 }
 
-// reportStop makes the agent not ready at once, so that it gets no new units. Its present ones stay until its Lease expires.
-func (h *heartbeat) reportStop(ctx context.Context) {
+func (h *heartbeat) state() agentapi.State {
+	state := agentapi.State{Draining: h.draining.isSet()}
+	for _, s := range h.supervisors {
+		state.Runs = append(state.Runs, s.kind.String())
+	}
+	return state
+}
+
+// reportStop makes the agent not ready at once, so that it gets no new units. Unless it leaves, its present ones stay for the timeout.
+func (h *heartbeat) reportStop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
+	state := agentapi.State{Runs: h.state().Runs, Stopped: true, Left: h.leaves()}
 	_, err := client.For(h.Client(), kind.Lease).Mutate(ctx, agentapi.LeaseNamespace, h.id.Lease(), func(l *coordinationv1.Lease) error {
-		agentapi.MarkStopped(l)
+		if state.Left && l.Spec.RenewTime == nil {
+			l.Spec.RenewTime = new(metav1.NowMicro())
+		}
+		agentapi.SetState(l, state)
 		return nil
 	})
-	if client.IgnoreNotFound(err) != nil {
-		h.cfg.Logger.Info("cannot report that the agent stops; it may get new units until its timeout", zap.Error(err))
-	}
+	return client.IgnoreNotFound(err)
 }
 
 // checkObject registers the agent's object the first time, and afterwards notices its deletion.
@@ -118,9 +178,19 @@ func (h *heartbeat) checkObject(ctx context.Context) error {
 	case missing:
 		stored, err = objects.Create(ctx, h.cfg.Object)
 	}
+	if err == nil && h.cfg.Ephemeral && stored.GetLabels()[agentapi.EphemeralLabel] != "true" {
+		return apierrors.NewBadRequest("Ephemeral is set, but the object exists without the label " + agentapi.EphemeralLabel +
+			"=true: add the label, delete the object or choose another name")
+	}
 	if err == nil {
 		err = h.reportStatus(ctx, stored)
 	}
 	h.registered = err == nil
 	return err
+}
+
+// unreachable reports whether a request failed without a decision of the control plane.
+func unreachable(err error) bool {
+	var status apierrors.APIStatus
+	return !errors.As(err, &status) || status.Status().Code >= 500 || apierrors.IsTooManyRequests(err) || apierrors.IsConflict(err)
 }

@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/audit"
@@ -120,20 +121,22 @@ type Config struct {
 }
 
 // Agents describes the agents of one kind, and the units that they run. Package agent is their side, and describes their
-// permissions and what happens when one is lost. Kind, Units and Field are required.
+// permissions and what happens when one is lost. Kind is required, and so is Runs, or else Units and Field.
 type Agents struct {
-	// Kind is the cluster-scoped kind of the agents' own objects, and Units is the kind that is bound to them. Both must be
-	// in Config.Kinds, with Go types and in their storage versions. If Kind is the scheduler's target, the plugin AgentReady
-	// keeps units off agents that send no heartbeats.
-	Kind  *kind.Kind
+	// Kind is the cluster-scoped kind of the agents' own objects. It and the kinds of units must be in Config.Kinds, with Go types
+	// and in their storage versions.
+	Kind *kind.Kind
+
+	// Units is the alternative to Runs for an application that places and runs its units itself. If Kind is the target of
+	// Config.Scheduler, the plugin AgentReady keeps them off agents that are not ready.
 	Units *kind.Kind
 
-	// Field is the JSON path of the string in a unit that names its agent, such as spec.machine. It becomes a field selector.
+	// Field is the JSON path of the string in one of Units that names its agent, such as spec.machine. It becomes a field selector.
 	// The control plane clears it when that agent is lost or its object does not exist, unless the unit has ended: for that, the
 	// pod that Scheduler.Workload makes of it must have the phase Succeeded or Failed.
 	Field string
 
-	// Subresources are added to Units, such as log. GET and POST requests are authorized and then forwarded to the
+	// Subresources are added to the kinds of units. GET and POST requests are authorized and then forwarded to the
 	// agent.Config.Handler of the unit's agent, over mutual TLS.
 	Subresources []string
 
@@ -142,6 +145,19 @@ type Agents struct {
 
 	// Dial opens connections to agents' addresses, in preference to their tunnels. Nil means the tunnel, or TCP if there is none.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+
+	// Runs are the kinds that the agents run, each an agent.Units. They share the agents' resources and one queue, in a scheduler
+	// of their own. They get the subresources log and exec, and kinds without columns get some.
+	Runs []agent.AnyUnits
+
+	// Offer returns what an agent provides to them; create it with agent.Offers. Nil means no resources.
+	Offer func(kind.Instance) agent.Offer
+
+	// Stages are further plugins for that scheduler, such as plugins.Quota and plugins.FairShare.
+	Stages []scheduler.Plugin
+
+	// ReserveAfter is that scheduler's scheduler.Config.ReserveAfter. 0 means that no unit reserves capacity.
+	ReserveAfter time.Duration
 }
 
 // core returns the configuration of the shared implementation, which validates it.

@@ -41,7 +41,10 @@ func New(cfg Config) (*ControlPlane, error) {
 	if s := cfg.Scheduler; s.Workload.Units != nil || s.Workload.Targets != nil {
 		err = core.SelectScheduler(defaultPlugins)
 	} else if len(cfg.Stages)+len(s.Profiles)+len(s.Weights) > 0 {
-		err = errors.New("keelson: Scheduler.Workload: required with Stages, Profiles or Weights, since there are no pods to schedule")
+		err = errors.New("keelson: Scheduler.Workload: required with Stages, Profiles or Weights, since there are no pods to schedule; " +
+			"for the units of Agents.Runs, use Agents.Stages")
+	} else if s.ReserveAfter != 0 {
+		err = errors.New("keelson: Scheduler.Workload: required with ReserveAfter; for the units of Agents.Runs, use Agents.ReserveAfter")
 	}
 	if err := errors.Join(core.CheckControllers(), err); err != nil {
 		return nil, err

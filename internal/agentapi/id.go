@@ -17,6 +17,15 @@ const (
 	// ReadyLabel is on an agent's object, as "true" or "false". Only the control plane sets it.
 	ReadyLabel = "agent.keelson.dev/ready"
 
+	// DrainingLabel is "true" on the object of an agent that takes no new units. Only the control plane sets it.
+	DrainingLabel = "agent.keelson.dev/draining"
+
+	// EphemeralLabel is "true" on an object that is deleted when its agent leaves or is lost.
+	EphemeralLabel = "agent.keelson.dev/ephemeral"
+
+	// RunsAnnotation is on an agent's object, and holds State.Runs, separated by commas.
+	RunsAnnotation = "agent.keelson.dev/runs"
+
 	// AddressAnnotation is on an agent's Lease, and holds the IP address and port of its server.
 	AddressAnnotation = "agent.keelson.dev/address"
 

@@ -1,28 +1,54 @@
 package agentapi
 
 import (
-	"strconv"
+	"encoding/json"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// stoppedAnnotation is on the Lease of an agent that has stopped, and names its last heartbeat. Any later heartbeat therefore
-// cancels it, even one of an earlier release that does not know the annotation.
-const stoppedAnnotation = "agent.keelson.dev/stopped-after"
+const stateAnnotation = "agent.keelson.dev/state"
 
-// MarkStopped records in a Lease that its agent sends no further heartbeats.
-func MarkStopped(l *coordinationv1.Lease) {
+// State is what an agent reports about itself in its Lease.
+type State struct {
+	Runs     []string `json:"runs,omitempty"`     // the resources for which it has a runner
+	Draining bool     `json:"draining,omitempty"` // it takes no new units
+	Stopped  bool     `json:"stopped,omitempty"`  // it sends no further heartbeats
+	Left     bool     `json:"left,omitempty"`     // it has stopped, and its units need not wait for it
+}
+
+// storedState names the renewal that it belongs to. A later one therefore cancels it, even if it comes from an earlier release that
+// does not know the annotation.
+type storedState struct {
+	State
+	Renewed int64 `json:"renewed"`
+}
+
+// SetState records an agent's state in its Lease, unless that is not live.
+func SetState(l *coordinationv1.Lease, s State) {
 	if l.Spec.RenewTime != nil {
-		metav1.SetMetaDataAnnotation(&l.ObjectMeta, stoppedAnnotation, lastHeartbeat(l))
+		data, _ := json.Marshal(storedState{s, l.Spec.RenewTime.UnixMicro()}) // cannot fail
+		metav1.SetMetaDataAnnotation(&l.ObjectMeta, stateAnnotation, string(data))
 	}
 }
 
-// Stopped reports whether the agent of a live Lease has stopped since its last heartbeat.
-func Stopped(l *coordinationv1.Lease) bool {
-	return l.Spec.RenewTime != nil && l.Annotations[stoppedAnnotation] == lastHeartbeat(l)
+// StateOf returns the state in a Lease, which may be nil. An expired Lease keeps its last state.
+func StateOf(l *coordinationv1.Lease) State {
+	var s storedState
+	if l == nil || json.Unmarshal([]byte(l.Annotations[stateAnnotation]), &s) != nil {
+		return State{}
+	}
+	if l.Spec.RenewTime != nil && l.Spec.RenewTime.UnixMicro() != s.Renewed {
+		return State{}
+	}
+	return s.State
 }
 
-func lastHeartbeat(l *coordinationv1.Lease) string {
-	return strconv.FormatInt(l.Spec.RenewTime.UnixMicro(), 10)
+// Stopped reports whether the agent of a Lease has stopped since its last heartbeat.
+func Stopped(l *coordinationv1.Lease) bool { return StateOf(l).Stopped }
+
+// Expire marks a Lease as expired.
+func Expire(l *coordinationv1.Lease) {
+	SetState(l, StateOf(l)) // drops a canceled state
+	l.Spec.AcquireTime, l.Spec.RenewTime = nil, nil
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,8 @@ type Term struct {
 	Scheduler *scheduler.Scheduler // nil if there is none; set after the controllers were added
 	Plugins   []scheduler.Plugin   // the scheduler's
 	Elected   bool                 // it runs only while it holds LeaderLease
+
+	pools map[string]*scheduler.Scheduler // those of declared units, by the resource of their agents
 }
 
 // coreControllers are the built-in controllers that every kind of control plane has.
@@ -109,7 +112,12 @@ func (c *Core) schedulerPlugins() []scheduler.Plugin {
 // reject, and its kinds that are not served. Those without a Go type may come later, from a CRD.
 func (c *Core) SelectScheduler(defaults func() []scheduler.Plugin) error {
 	c.plugins = defaults
-	for field, k := range map[string]*kind.Kind{"Units": c.cfg.Scheduler.Workload.Units, "Targets": c.cfg.Scheduler.Workload.Targets} {
+	w := c.cfg.Scheduler.Workload
+	kinds := map[string]*kind.Kind{"Units": w.Units, "Targets": w.Targets}
+	for i, more := range w.More {
+		kinds[fmt.Sprintf("More[%d].Units", i)] = more.Units
+	}
+	for field, k := range kinds {
 		if k == nil || k.IsDynamic() && c.Serves("customresourcedefinitions.apiextensions.k8s.io") {
 			continue
 		}
@@ -156,12 +164,21 @@ func (c *Core) NewTerm() error {
 		}
 		t.Scheduler, err = scheduler.New(c.As("kube-scheduler"), t.Plugins, cfg)
 	}
+	if err == nil {
+		t.pools, err = c.agents.NewSchedulers(c.As("kube-scheduler"), c.log.Named("scheduler"), c.cfg.TracerProvider)
+	}
 	if err != nil {
 		return err
 	}
-	if t.Scheduler != nil && t.Elected {
-		err = m.Independently(func() error { m.Add(t.Scheduler); return nil })
-	}
+	err = m.Independently(func() error {
+		if t.Scheduler != nil && t.Elected {
+			m.Add(t.Scheduler)
+		}
+		for _, s := range t.pools {
+			m.Add(s)
+		}
+		return nil
+	})
 	c.term.Store(t)
 	return err
 }
@@ -179,6 +196,12 @@ func (c *Core) StartControllers(ctx context.Context) *rungroup.Group {
 
 // runTerms runs one term after the other, until ctx is canceled or something fails.
 func (c *Core) runTerms(ctx context.Context) error {
+	if len(c.cfg.Agents) > 0 {
+		if err := c.Metrics.Register(c.agents.Metrics()); err != nil {
+			return err
+		}
+		defer c.Metrics.Unregister(c.agents.Metrics())
+	}
 	if t := c.term.Load(); !t.Elected {
 		if err := c.runAlone(ctx, t); err != nil || ctx.Err() != nil {
 			return err
@@ -234,21 +257,27 @@ func (c *Core) leads(t *Term) bool {
 
 // Scheduler waits for the scheduler, and fails if it does not run in this control plane.
 func (c *Core) Scheduler(ctx context.Context) (*scheduler.Scheduler, error) {
+	return c.schedulerOf(ctx, "")
+}
+
+// schedulerOf returns the scheduler of a pool of agents, or else that of Config.Scheduler.
+func (c *Core) schedulerOf(ctx context.Context, pool string) (*scheduler.Scheduler, error) {
 	if err := c.Ready(ctx); err != nil {
 		return nil, err
 	}
 	t := c.term.Load()
+	s := cmp.Or(t.pools[pool], t.Scheduler)
 	switch {
-	case t.Scheduler == nil:
+	case s == nil:
 		return nil, errors.New("keelson: this cluster runs without a scheduler")
 	case !c.leads(t):
 		return nil, errors.New("keelson: the scheduler runs on another member: call the one that holds the Lease kube-system/keelson")
 	}
-	return t.Scheduler, t.Scheduler.Ready(ctx)
+	return s, s.Ready(ctx)
 }
 
 func (c *Core) Explain(ctx context.Context, unit kind.Instance) (*scheduler.Explanation, error) {
-	s, err := c.Scheduler(ctx)
+	s, err := c.schedulerOf(ctx, c.agents.PoolOf(unit))
 	if err != nil {
 		return nil, err
 	}

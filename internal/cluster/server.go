@@ -62,8 +62,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		return err
 	}
 	if len(c.cfg.Agents) > 0 {
-		c.agents.Connect(c.As("apiserver"), c.Credentials.KubeletClientTLS())
-		c.agents.SetTunnels(c.Tunnels)
+		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials.KubeletClientTLS())
 	}
 	if c.Store.Name() != "" {
 		return c.serveMembers()

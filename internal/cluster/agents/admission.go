@@ -24,11 +24,27 @@ import (
 func (p *Pools) Admission() admission.Plugin {
 	return admission.Plugin{Name: "AgentRestriction", Mutate: p.completeLease, Validate: func(ctx context.Context, r *admission.Request) error {
 		denial, err := p.restrict(ctx, r)
+		if denial == "" && err == nil {
+			denial, err = p.guardDeclared(ctx, r)
+		}
 		if denial != "" {
 			return admission.Forbidden(r, denial)
 		}
 		return err
 	}}
+}
+
+// guardDeclared checks what any user writes to declared units and to their agents' objects.
+func (p *Pools) guardDeclared(ctx context.Context, r *admission.Request) (denial string, err error) {
+	for _, d := range p.declared {
+		switch {
+		case r.Kind.Is(d.Units):
+			return d.guard(ctx, r)
+		case r.Kind.Is(d.Kind):
+			return "", d.checkOffer(ctx, r)
+		}
+	}
+	return "", nil
 }
 
 // completeLease makes an agent the holder of the Lease that it writes, and tells it the timeout.
@@ -63,8 +79,9 @@ func (p *Pools) restrict(ctx context.Context, r *admission.Request) (denial stri
 		return pool.restrictEvent(ctx, r, id)
 	case r.Kind.Is(pool.Kind):
 		return restrictOwnObject(r, id), nil
-	case r.Kind.Is(pool.Units):
-		return pool.restrictUnit(ctx, r, id)
+	}
+	if units := pool.kindOf(r.Kind.Is); units != nil {
+		return units.restrictUnit(ctx, r, id)
 	}
 	return "", nil
 }
@@ -106,17 +123,17 @@ func restrictOwnObject(r *admission.Request, id agentapi.ID) string {
 	return ""
 }
 
-func (p *pool) restrictUnit(ctx context.Context, r *admission.Request, id agentapi.ID) (string, error) {
+func (u *unitKind) restrictUnit(ctx context.Context, r *admission.Request, id agentapi.ID) (string, error) {
 	for _, unit := range []kind.Instance{r.Old, r.Object} {
 		if unit == nil {
 			continue
 		}
-		agent, err := p.agentOfVersion(ctx, r.Kind, unit)
+		agent, err := u.agentOfVersion(ctx, r.Kind, unit)
 		if err != nil {
 			return "", err
 		}
 		if agent != id.Name {
-			return fmt.Sprintf("an agent may write only %s whose %s is %s, and may not change that", p.Units.Plural, p.Field, id.Name), nil
+			return fmt.Sprintf("an agent may write only %s whose %s is %s, and may not change that", u.Units.Plural, u.Field, id.Name), nil
 		}
 	}
 	if r.Verb == client.Update {
@@ -126,16 +143,23 @@ func (p *pool) restrictUnit(ctx context.Context, r *admission.Request, id agenta
 }
 
 // agentOfVersion is agentOf for an object in any version of the kind, or a Scale, which is bound to no agent.
-func (p *pool) agentOfVersion(ctx context.Context, k *kind.Kind, obj kind.Instance) (agent string, err error) {
-	if k.Hub != nil && reflect.TypeOf(obj) == k.GoType() {
-		if obj, err = k.ToStored(ctx, obj); err != nil {
-			return "", err
-		}
+func (u *unitKind) agentOfVersion(ctx context.Context, k *kind.Kind, obj kind.Instance) (agent string, err error) {
+	if obj, err = storedAs(ctx, u.Units, k, obj); obj == nil {
+		return "", err
 	}
-	if reflect.TypeOf(obj) != p.Units.GoType() {
-		return "", nil
+	return u.agentOf(obj), nil
+}
+
+// storedAs converts an object from the version of a request to the storage version. It returns nil for nil, and for an object of
+// a subresource's own type.
+func storedAs(ctx context.Context, stored, version *kind.Kind, obj kind.Instance) (_ kind.Instance, err error) {
+	if version.Hub != nil && reflect.TypeOf(obj) == version.GoType() {
+		obj, err = version.ToStored(ctx, obj)
 	}
-	return p.agentOf(obj), nil
+	if reflect.TypeOf(obj) != stored.GoType() {
+		return nil, err
+	}
+	return obj, nil
 }
 
 // restrictMetadata keeps an agent from changing what selects or owns an object. The status subresource would otherwise
@@ -161,17 +185,20 @@ func (p *pool) restrictEvent(ctx context.Context, r *admission.Request, id agent
 		}
 		about := &event.InvolvedObject
 		var own bool
-		switch about.GroupVersionKind().GroupKind() {
-		case p.Kind.GroupVersionKind().GroupKind():
+		is := func(k *kind.Kind) bool {
+			return k.GroupVersionKind().GroupKind() == about.GroupVersionKind().GroupKind()
+		}
+		switch units := p.kindOf(is); {
+		case is(p.Kind):
 			own = about.Name == id.Name
-		case p.Units.GroupVersionKind().GroupKind():
+		case units != nil:
 			var err error
-			if own, err = p.isBound(ctx, about.Namespace, about.Name, id.Name); err != nil {
+			if own, err = units.isBound(ctx, about.Namespace, about.Name, id.Name); err != nil {
 				return "", err
 			}
 		}
 		if !own {
-			return fmt.Sprintf("an agent may write events only about its own object and its %s", p.Units.Plural), nil
+			return "an agent may write events only about its own object and its units", nil
 		}
 	}
 	return "", nil

@@ -49,18 +49,53 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 		r.is(kind.Endpoints.Kind(), "", "get") && a.Namespace == metav1.NamespaceDefault && a.Name == "kubernetes",
 		r.is(pool.Kind, "", "create"):
 		return authz.Decision{Allowed: true}, nil
-	case r.is(pool.Kind, "", "get", "list", "watch"), r.is(pool.Kind, "status", "get", "update", "patch"):
+	case r.is(pool.Kind, "", "get", "list", "watch"), r.is(pool.Kind, "status", "get", "update", "patch"),
+		r.is(pool.Kind, agentapi.HeartbeatSubresource, "create"):
 		return decide(a.Name == id.Name, "an agent may access only its own object, %s", id.Name), nil
-	case r.is(pool.Units, "", "list", "watch"):
-		selected := slices.ContainsFunc(a.Fields, func(f fields.Requirement) bool {
-			return f.Field == pool.Field && f.Value == id.Name && (f.Operator == selection.Equals || f.Operator == selection.DoubleEquals)
-		})
-		return decide(selected, "an agent may list and watch only with the field selector %s=%s", pool.Field, id.Name), nil
-	case r.is(pool.Units, "", "get"), r.is(pool.Units, "status", "get", "update", "patch"):
-		bound, err := pool.isBound(ctx, a.Namespace, a.Name, id.Name)
-		return decide(bound, "an agent may access only %s whose %s is %s", pool.Units.Plural, pool.Field, id.Name), err
+	case r.is(kind.Secret.Kind(), "", "get"):
+		return pool.authorizeSecret(ctx, a.Namespace, a.Name, id.Name)
+	}
+	if units := pool.kindOf(func(k *kind.Kind) bool { return a.Resource == k.Plural && a.Group == k.Group }); units != nil {
+		return units.authorize(ctx, &r, id.Name)
 	}
 	return authz.Decision{}, nil
+}
+
+func (u *unitKind) authorize(ctx context.Context, r *request, agent string) (authz.Decision, error) {
+	switch {
+	case r.is(u.Units, "", "list", "watch"):
+		selected := slices.ContainsFunc(r.Fields, func(f fields.Requirement) bool {
+			return u.selectsAgent(r.Version, f.Field) && f.Value == agent && (f.Operator == selection.Equals || f.Operator == selection.DoubleEquals)
+		})
+		return decide(selected, "an agent may list and watch only with the field selector %s=%s", u.Field, agent), nil
+	case r.is(u.Units, "", "get"), r.is(u.Units, "status", "get", "update", "patch"), r.is(u.Units, agentapi.SavedLogSubresource, "create"):
+		bound, err := u.isBound(ctx, r.Namespace, r.Name, agent)
+		return decide(bound, "an agent may access only %s whose %s is %s", u.Units.Plural, u.Field, agent), err
+	}
+	return authz.Decision{}, nil
+}
+
+// authorizeSecret allows an agent the Secrets that its units need.
+func (p *pool) authorizeSecret(ctx context.Context, namespace, name, agent string) (authz.Decision, error) {
+	if len(p.Runs) == 0 || namespace == "" {
+		return authz.Decision{}, nil
+	}
+	for _, u := range p.kinds {
+		if !u.Units.Namespaced {
+			continue
+		}
+		own := client.Fields(fields.OneTermEqualSelector(u.Field, agent))
+		page, err := client.For(p.pools.client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(namespace), own)
+		if err != nil {
+			return authz.Decision{}, err
+		}
+		for _, unit := range page.Items {
+			if needs, _ := u.declared.needs(unit); holds(u.declared.status(unit)) && slices.Contains(needs.Secrets, name) {
+				return authz.Decision{Allowed: true}, nil
+			}
+		}
+	}
+	return decide(false, "an agent may get only the Secrets in the Needs of its units"), nil
 }
 
 // Rules implements authz.RuleLister. What an agent may do depends on objects, so its list is incomplete.
@@ -99,13 +134,13 @@ func (p *Pools) holdsName(ctx context.Context, id agentapi.ID) (bool, error) {
 }
 
 // isBound reports whether a unit exists and is bound to an agent.
-func (p *pool) isBound(ctx context.Context, namespace, name, agent string) (bool, error) {
-	if name == "" || p.Units.Namespaced != (namespace != "") {
+func (u *unitKind) isBound(ctx context.Context, namespace, name, agent string) (bool, error) {
+	if name == "" || u.Units.Namespaced != (namespace != "") {
 		return false, nil
 	}
 	return confirmed(func(opts ...client.Option) (bool, error) {
-		unit, err := client.For(p.pools.client, kind.Untyped(p.Units)).Get(ctx, namespace, name, opts...)
-		return err == nil && p.agentOf(unit) == agent, client.IgnoreNotFound(err)
+		unit, err := client.For(u.pools.client, kind.Untyped(u.Units)).Get(ctx, namespace, name, opts...)
+		return err == nil && u.agentOf(unit) == agent, client.IgnoreNotFound(err)
 	})
 }
 

@@ -29,9 +29,6 @@ const (
 	tunnelPatience   = 5 * time.Second // longer than an agent waits between attempts to open its tunnel
 )
 
-// SetTunnels gives the pools the tunnels of their agents. Call it before the API server runs.
-func (p *Pools) SetTunnels(hub *tunnel.Hub) { p.tunnels = hub }
-
 // TunnelOwner describes a user as the owner of a tunnel, if the user is an agent.
 func (p *Pools) TunnelOwner(user authn.User) (tunnel.Owner, bool) {
 	id, ok := agentapi.Parse(user.Name, user.Groups)
@@ -46,10 +43,10 @@ func (p *Pools) TunnelOwner(user authn.User) (tunnel.Owner, bool) {
 func tunnelKey(id agentapi.ID) string { return id.User() + "/" + id.Instance }
 
 // forwarder returns the handler that passes a subresource on to a unit's agent.
-func (p *pool) forwarder(subresource string) kind.Handler {
+func (u *unitKind) forwarder(subresource string) kind.Handler {
 	with := func(method string) func(context.Context, kind.Call) (io.ReadCloser, error) {
 		return func(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
-			return p.forward(ctx, method, subresource, &call)
+			return u.forward(ctx, method, subresource, &call)
 		}
 	}
 	handler := kind.Handler{Get: with(http.MethodGet), Post: with(http.MethodPost)}
@@ -59,15 +56,15 @@ func (p *pool) forwarder(subresource string) kind.Handler {
 	return handler
 }
 
-func (p *pool) forward(ctx context.Context, method, subresource string, call *kind.Call) (io.ReadCloser, error) {
-	unit, name := call.Object, p.agentOf(call.Object)
+func (u *unitKind) forward(ctx context.Context, method, subresource string, call *kind.Call) (io.ReadCloser, error) {
+	unit, name := call.Object, u.agentOf(call.Object)
 	if name == "" {
-		return nil, apierrors.NewBadRequest(fmt.Sprintf("%s %s is not bound to a %s yet", p.Units.Name, unit.GetName(), p.Kind.Name))
+		return nil, apierrors.NewBadRequest(fmt.Sprintf("%s %s is not bound to a %s yet", u.Units.Name, unit.GetName(), u.Kind.Name))
 	}
 	unavailable := func(why any) error {
-		return apierrors.NewServiceUnavailable(fmt.Sprintf("cannot reach %s %s: %v", p.Kind.Name, name, why))
+		return apierrors.NewServiceUnavailable(fmt.Sprintf("cannot reach %s %s: %v", u.Kind.Name, name, why))
 	}
-	lease, err := p.pools.leases().Get(ctx, agentapi.LeaseNamespace, p.leaseName(name))
+	lease, err := u.pools.leases().Get(ctx, agentapi.LeaseNamespace, u.leaseName(name))
 	switch {
 	case client.IgnoreNotFound(err) != nil:
 		return nil, err
@@ -83,21 +80,21 @@ func (p *pool) forward(ctx context.Context, method, subresource string, call *ki
 	if err != nil {
 		return nil, err
 	}
-	agentapi.SetCall(req.Header, agentapi.Call{User: call.User, Resource: p.Units.String(), UID: unit.GetUID()})
+	agentapi.SetCall(req.Header, agentapi.Call{User: call.User, Resource: u.Units.String(), UID: unit.GetUID()})
 	if call.Input != nil {
 		duplex.Request(req.Header)
 	}
-	id := agentapi.ID{Resource: p.resource, Name: name, Instance: holder(lease)}
-	resp, err := p.transport(id, address).RoundTrip(req) // follows no redirect
+	id := agentapi.ID{Resource: u.resource, Name: name, Instance: holder(lease)}
+	resp, err := u.transport(id, address).RoundTrip(req) // follows no redirect
 	switch {
-	case err != nil && address == "":
+	case err != nil && address == "" && u.declared == nil:
 		return nil, unavailable(fmt.Sprintf("%v (it is disconnected, or its agent.Config has no Handler)", err))
 	case err != nil:
 		return nil, unavailable(err)
 	case call.Input != nil && resp.StatusCode < http.StatusMultipleChoices:
 		output, err := duplex.Open(ctx, resp, call.Input)
 		if err != nil {
-			return nil, apierrors.NewBadRequest(fmt.Sprintf("%s %s does not serve exec with agent.ExecHandler: %v", p.Kind.Name, name, err))
+			return nil, apierrors.NewBadRequest(fmt.Sprintf("%s %s does not serve exec with agent.ExecHandler: %v", u.Kind.Name, name, err))
 		}
 		return output, nil
 	}
@@ -112,7 +109,7 @@ func (p *pool) forward(ctx context.Context, method, subresource string, call *ki
 	}
 	return nil, &apierrors.StatusError{ErrStatus: metav1.Status{
 		Status: metav1.StatusFailure, Code: int32(code),
-		Message: fmt.Sprintf("%s %s responded %s: %s", p.Kind.Name, name, resp.Status, bytes.TrimSpace(text)),
+		Message: fmt.Sprintf("%s %s responded %s: %s", u.Kind.Name, name, resp.Status, bytes.TrimSpace(text)),
 	}}
 }
 

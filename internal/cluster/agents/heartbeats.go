@@ -25,14 +25,28 @@ type observation struct {
 
 type leaseTimes struct{ acquired, renewed int64 }
 
-// observe notes the state of an agent's Lease, which may be nil, and returns for how long that has not changed.
-func (h *heartbeats) observe(name string, lease *coordinationv1.Lease, now time.Time) time.Duration {
-	var times leaseTimes
+func timesOf(lease *coordinationv1.Lease) (times leaseTimes) {
 	if live(lease) {
 		times.renewed = lease.Spec.RenewTime.UnixMicro()
 	} else if held(lease) {
 		times.acquired = lease.Spec.AcquireTime.UnixMicro()
 	}
+	return times
+}
+
+// unchanged is observe without the note.
+func (h *heartbeats) unchanged(name string, lease *coordinationv1.Lease, now time.Time) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if before, known := h.seen[name]; known && before.lease == timesOf(lease) {
+		return now.Sub(before.at)
+	}
+	return 0
+}
+
+// observe notes the state of an agent's Lease, which may be nil, and returns for how long that has not changed.
+func (h *heartbeats) observe(name string, lease *coordinationv1.Lease, now time.Time) time.Duration {
+	times := timesOf(lease)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	before, known := h.seen[name]
@@ -41,12 +55,25 @@ func (h *heartbeats) observe(name string, lease *coordinationv1.Lease, now time.
 	}
 	h.seen[name] = observation{times, now}
 	if known && live(lease) {
-		if h.cutOff(now) {
-			h.since = now
-		}
-		h.last = now
+		h.hearLocked(now)
 	}
 	return 0
+}
+
+// hear notes that some agent sent a heartbeat at a time.
+func (h *heartbeats) hear(at time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.hearLocked(at)
+}
+
+func (h *heartbeats) hearLocked(at time.Time) {
+	if h.cutOff(at) {
+		h.since = at
+	}
+	if at.After(h.last) {
+		h.last = at
+	}
 }
 
 func (h *heartbeats) forget(name string) {

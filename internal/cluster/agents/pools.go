@@ -2,24 +2,27 @@ package agents
 
 import (
 	"cmp"
+	"compress/gzip"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tunnel"
 	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/store"
 )
 
 // Config has the fields of controlplane.Agents.
@@ -30,11 +33,21 @@ type Config struct {
 	Subresources []string
 	Timeout      time.Duration
 	Dial         func(ctx context.Context, network, address string) (net.Conn, error)
+
+	Runs         []agent.AnyUnits
+	Offer        func(kind.Instance) agent.Offer
+	Stages       []scheduler.Plugin
+	ReserveAfter time.Duration
 }
 
 // Pools are the agents of a control plane, one pool for each kind. They are safe for concurrent use after Connect.
 type Pools struct {
-	all      []*pool
+	all         []*pool
+	declared    []*declared
+	store       *store.Store
+	metrics     *metrics
+	compressors sync.Pool // of *gzip.Writer
+
 	workload scheduler.Workload
 	client   client.Client
 	tls      *tls.Config
@@ -46,13 +59,16 @@ type pool struct {
 	Config
 	pools    *Pools
 	resource string
-	binding  func(unit kind.Instance) *string
+	kinds    []*unitKind
+	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
 }
 
 // New checks the configuration. It also returns the application's kinds, with a field selector and subresources added to
 // those of units. workload is the scheduler's, and tells which of its units have ended.
 func New(configs []Config, kinds []*kind.Kind, workload scheduler.Workload) (*Pools, []*kind.Kind, error) {
 	p, kinds := &Pools{workload: workload}, slices.Clone(kinds)
+	p.metrics = newMetrics(p)
+	p.compressors.New = func() any { return gzip.NewWriter(nil) }
 	for i, cfg := range configs {
 		if err := p.add(cfg, kinds); err != nil {
 			return nil, nil, fmt.Errorf("Agents[%d]: %w", i, err)
@@ -63,36 +79,35 @@ func New(configs []Config, kinds []*kind.Kind, workload scheduler.Workload) (*Po
 
 // add checks one pool and adds it.
 func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
-	if _, err := find(kinds, cfg.Kind); err != nil {
-		return fmt.Errorf("Kind: %w", err)
-	}
-	units, err := find(kinds, cfg.Units)
+	at, err := find(kinds, cfg.Kind)
 	if err != nil {
-		return fmt.Errorf("Units: %w", err)
+		return fmt.Errorf("Kind: %w", err)
 	}
 	cfg.Timeout = cmp.Or(cfg.Timeout, 40*time.Second)
 	switch {
 	case cfg.Kind.Namespaced:
 		return fmt.Errorf("Kind: %s is namespaced, want a cluster-scoped kind: see kind.Type.ClusterScoped", cfg.Kind)
-	case cfg.Kind.Is(cfg.Units):
-		return fmt.Errorf("Units: %s is also Kind, want the kind that agents run", cfg.Units)
 	case cfg.Timeout < time.Second || cfg.Timeout%time.Second != 0:
 		return fmt.Errorf("Timeout: %s, want a whole number of seconds, or 0 for 40 s", cfg.Timeout)
 	}
 	added := &pool{Config: cfg, pools: p, resource: cfg.Kind.String()}
 	for _, other := range p.all {
 		if a, b := "."+added.resource, "."+other.resource; strings.HasSuffix(a, b) || strings.HasSuffix(b, a) {
-			return fmt.Errorf("Kind: the Leases of %s could have the same names as those of %s: list each kind once", added.resource, other.resource)
+			return fmt.Errorf("Kind: the Leases of %s could have the same names as those of %s: list each kind once, with its units in Runs", added.resource, other.resource)
 		}
 	}
-	if added.binding, err = stringField(cfg.Units.GoType(), cfg.Field); err != nil {
-		return fmt.Errorf("Field: %w", err)
-	}
-	if kinds[units], err = added.extend(kinds[units]); err != nil {
-		return err
+	heartbeat := kind.Handler{Post: added.serveHeartbeat, ContentType: "application/json"}
+	if err := addHandlers(kinds, at, map[string]kind.Handler{agentapi.HeartbeatSubresource: heartbeat}); err != nil {
+		return fmt.Errorf("Kind: %w", err)
 	}
 	p.all = append(p.all, added)
-	return nil
+	if len(cfg.Runs) == 0 {
+		return added.addUnits(kinds)
+	}
+	if kinds[at].Columns == nil {
+		kinds[at].Columns = agentColumns() // addHandlers has copied the kind
+	}
+	return added.addRuns(kinds)
 }
 
 // find returns the index of k in the application's kinds.
@@ -112,28 +127,11 @@ func find(kinds []*kind.Kind, k *kind.Kind) (int, error) {
 	return i, nil
 }
 
-// extend returns the kind of units with the field selector and the forwarded subresources.
-func (p *pool) extend(units *kind.Kind) (*kind.Kind, error) {
-	s := kind.Strategy{Fields: map[string]func(kind.Instance) string{}, Handlers: map[string]kind.Handler{}}
-	maps.Copy(s.Fields, units.Fields)
-	maps.Copy(s.Handlers, units.Handlers)
-	s.Fields[p.Field] = p.agentOf
-	for _, name := range p.Subresources {
-		if _, taken := s.Handlers[name]; taken {
-			return nil, fmt.Errorf("Subresources: %s already has a handler for %q", units, name)
-		}
-		s.Handlers[name] = p.forwarder(name)
-	}
-	units = units.With(s)
-	if err := units.Complete(); err != nil {
-		return nil, fmt.Errorf("Subresources: %w", err)
-	}
-	return units, nil
-}
-
 // Connect gives the pools a client that may do anything, and the TLS configuration with which the API server calls
 // kubelets. Call it before the API server runs.
-func (p *Pools) Connect(self client.Client, tls *tls.Config) { p.client, p.tls = self, tls }
+func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, tls *tls.Config) {
+	p.store, p.client, p.tunnels, p.tls = s, self, tunnels, tls
+}
 
 // Has reports whether k is a kind of agents.
 func (p *Pools) Has(k *kind.Kind) bool { return k != nil && p.of(k.String()) != nil }
@@ -147,14 +145,14 @@ func (p *Pools) of(resource string) *pool {
 	return nil
 }
 
-// agentOf returns the name of the agent that a unit is bound to, or "".
-func (p *pool) agentOf(unit kind.Instance) string { return *p.binding(unit) }
-
-// ended reports whether a unit has succeeded or failed. That is known only for the scheduler's units.
-func (p *pool) ended(unit kind.Instance) bool {
-	defer func() { _ = recover() }() // The scheduler reports a unit for which Pod panics. It must not keep the others from moving.
-	w := &p.pools.workload
-	return w.Units != nil && w.Units.GroupVersionKind() == p.Units.GroupVersionKind() && w.Pod != nil && controller.PodEnded(w.Pod(unit))
+// kindOf returns the pool's kind of units that matches, or nil.
+func (p *pool) kindOf(match func(*kind.Kind) bool) *unitKind {
+	for _, u := range p.kinds {
+		if match(u.Units) {
+			return u
+		}
+	}
+	return nil
 }
 
 func (p *pool) leaseName(agent string) string {

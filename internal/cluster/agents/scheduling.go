@@ -1,12 +1,24 @@
 package agents
 
 import (
+	"context"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.opentelemetry.io/otel/trace"
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// SchedulerPlugins returns the plugins that a scheduler needs for targets of a kind.
+// SchedulerPlugins returns the plugins that the application's scheduler needs for targets of a kind.
 func (p *Pools) SchedulerPlugins(targets *kind.Kind) []scheduler.Plugin {
 	if !p.Has(targets) {
 		return nil
@@ -14,16 +26,62 @@ func (p *Pools) SchedulerPlugins(targets *kind.Kind) []scheduler.Plugin {
 	return []scheduler.Plugin{readyFilter{}}
 }
 
-// readyFilter keeps units off agents that send no heartbeats.
-type readyFilter struct{}
+// NewSchedulers returns a scheduler for each pool with declared kinds, by the pool's resource.
+func (p *Pools) NewSchedulers(c client.Client, log *zap.Logger, traces trace.TracerProvider) (map[string]*scheduler.Scheduler, error) {
+	all := map[string]*scheduler.Scheduler{}
+	for _, pool := range p.all {
+		if len(pool.Runs) == 0 {
+			continue
+		}
+		cfg := pool.schedulerConfig()
+		cfg.Logger, cfg.TracerProvider = log, traces
+		s, err := scheduler.New(c, pool.plugins(), cfg)
+		if err != nil {
+			return nil, err
+		}
+		all[pool.resource] = s
+	}
+	return all, nil
+}
+
+// PoolOf returns the resource of the pool that declares a unit's kind, or "".
+func (p *Pools) PoolOf(unit kind.Instance) (resource string) {
+	for _, d := range p.declared {
+		if reflect.TypeOf(unit) != d.Units.GoType() {
+			continue
+		}
+		if resource == "" || unit.GetObjectKind().GroupVersionKind() == d.Units.GroupVersionKind() { // kinds can share a Go type
+			resource = d.resource
+		}
+	}
+	return resource
+}
+
+func (p *pool) plugins() []scheduler.Plugin {
+	return append([]scheduler.Plugin{
+		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, plugins.Resources{}, gangs{}, &plugins.Preemption{},
+	}, p.Stages...)
+}
+
+// readyFilter keeps units off agents that send no heartbeats, or would not run them.
+type readyFilter struct{ declared bool }
 
 // Name implements scheduler.Plugin.
 func (readyFilter) Name() string { return "AgentReady" }
 
 // Filter implements scheduler.Filter.
-func (readyFilter) Filter(_ *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
-	if t.Object.GetLabels()[agentapi.ReadyLabel] != "true" {
+func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
+	switch {
+	case !agent.Ready(t.Object):
 		return scheduler.RejectForGood("node(s) were not ready")
+	case draining(t.Object):
+		return scheduler.RejectForGood("node(s) were draining")
+	case !f.declared:
+		return nil
+	case t.Node.Spec.Unschedulable: // which no toleration overrides
+		return scheduler.RejectForGood("node(s) were unschedulable")
+	case !slices.Contains(strings.Split(t.Object.GetAnnotations()[agentapi.RunsAnnotation], ","), c.Unit.Kind().String()):
+		return scheduler.RejectForGood("node(s) did not run %s", c.Unit.Kind().Plural)
 	}
 	return nil
 }
@@ -37,3 +95,24 @@ func (readyFilter) Group(*scheduler.Unit) (scheduler.Grouping, bool) {
 func (readyFilter) Requeue(_ *scheduler.Unit, e scheduler.Event) bool {
 	return e.Kind == scheduler.TargetAdded || e.Kind == scheduler.TargetChanged
 }
+
+// gangAnnotation is on the pod of a declared unit. It holds the name of its gang, whose last word is the size.
+const gangAnnotation = "agent.keelson.dev/gang"
+
+// gangs is the scheduler.Ganger of declared units.
+type gangs struct{}
+
+// Name implements scheduler.Plugin.
+func (gangs) Name() string { return "AgentGangs" }
+
+// GangOf implements scheduler.Ganger.
+func (gangs) GangOf(u *scheduler.Unit) string { return u.Pod.Annotations[gangAnnotation] }
+
+// Gang implements scheduler.Ganger.
+func (gangs) Gang(name string) (scheduler.Gang, *scheduler.Verdict) {
+	size, _ := strconv.Atoi(name[strings.LastIndex(name, " ")+1:])
+	return scheduler.Gang{Min: size, EvictedWhole: true}, nil
+}
+
+// GangDecided implements scheduler.Ganger.
+func (gangs) GangDecided(context.Context, string, *scheduler.Verdict) {}

@@ -1,0 +1,132 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+)
+
+// Drain makes the agent take no new units until it is restarted, and waits until those of its Runners have ended or ctx is canceled.
+// It stops none. Call it while Run runs.
+func (a *Agent) Drain(ctx context.Context) error {
+	a.draining.set()
+	await := func(done <-chan struct{}) error {
+		select {
+		case <-done:
+			return nil
+		case <-a.stopped.done:
+			return errors.New("agent: Drain: Run has returned")
+		case <-ctx.Done():
+			return fmt.Errorf("agent: Drain: %w", ctx.Err())
+		}
+	}
+	if err := await(a.drainReported.done); err != nil {
+		return err
+	}
+	for _, s := range a.supervisors {
+		if err := await(s.synced.done); err != nil {
+			return err
+		}
+	}
+	if !a.awaitWorkers(ctx, func(*worker) bool { return true }) {
+		return fmt.Errorf("agent: Drain: %w", ctx.Err())
+	}
+	return nil
+}
+
+// Leave stops the agent's units, has them placed elsewhere at once whatever their policy, and makes Run return nil. It waits for that,
+// and returns an error if the control plane could not be told. The agent's object stays, unless the agent is ephemeral. Call it while Run runs.
+func (a *Agent) Leave(ctx context.Context) error {
+	if a.stopped.isSet() && !a.leaves() {
+		return errors.New("agent: Leave: Run has returned")
+	}
+	a.leaving.set()
+	select {
+	case <-a.stopped.done:
+	case <-ctx.Done():
+		return fmt.Errorf("agent: Leave: %w", ctx.Err())
+	}
+	if a.stopErr != nil {
+		return fmt.Errorf("agent: Leave: %w", a.stopErr)
+	}
+	return nil
+}
+
+// leaves reports whether the agent gives up its units when it stops.
+func (a *Agent) leaves() bool { return a.cfg.Ephemeral || a.leaving.isSet() }
+
+// runUnits runs the units until ctx is canceled and the drain is over, the agent leaves, or it fails, which cancels alive. It waits
+// until they have stopped.
+func (a *Agent) runUnits(ctx, alive context.Context) {
+	units, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	var running sync.WaitGroup
+	for _, s := range a.supervisors {
+		running.Go(func() { s.supervise(units) })
+	}
+	drained := make(chan struct{})
+	running.Go(func() {
+		defer close(drained)
+		select {
+		case <-units.Done():
+			return
+		case <-ctx.Done():
+		}
+		if len(a.supervisors) > 0 {
+			a.draining.set()
+			drain, cancel := context.WithTimeout(units, a.cfg.DrainTimeout)
+			defer cancel()
+			a.awaitWorkers(drain, func(w *worker) bool { return w.policy.Restart != Always && w.started.Load() })
+		}
+	})
+	select {
+	case <-drained:
+	case <-a.leaving.done:
+		a.draining.set()
+	case <-alive.Done():
+	}
+	if a.leaves() || alive.Err() != nil {
+		stop(errAgentLeft)
+	} else {
+		stop(errAgentStopped)
+	}
+	running.Wait()
+}
+
+// awaitWorkers waits until no worker that matches is busy. It reports false if ctx is canceled first.
+func (a *Agent) awaitWorkers(ctx context.Context, match func(*worker) bool) bool {
+	for _, s := range a.supervisors {
+		for {
+			w := s.find(func(w *worker) bool { return !w.finished.isSet() && match(w) })
+			if w == nil {
+				break
+			}
+			select {
+			case <-w.finished.done:
+			case <-ctx.Done():
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// latch is a flag that is set once, and that goroutines can wait for.
+type latch struct {
+	done chan struct{}
+	set  func()
+}
+
+func newLatch() *latch {
+	done := make(chan struct{})
+	return &latch{done, sync.OnceFunc(func() { close(done) })}
+}
+
+func (l *latch) isSet() bool {
+	select {
+	case <-l.done:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,69 @@
+package agent
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/files"
+)
+
+// The files in the directory of a binding, besides its log.
+const (
+	unitFile    = "unit.json"    // a Stay unit, to start it offline
+	outcomeFile = "outcome.json" // how the binding ended, so that a restart of the agent does not run it again
+)
+
+// savedUnits returns the Stay units that an earlier run of the agent had.
+func (s *supervisor) savedUnits() (units []kind.Instance) {
+	entries, _ := os.ReadDir(s.root) // it need not exist
+	for _, e := range entries {
+		unit := s.kind.New()
+		found := s.load(filepath.Join(s.root, e.Name(), unitFile), unit)
+		// A copy in another version of the kind would be misread.
+		if found && unit.GetObjectKind().GroupVersionKind() == s.kind.GroupVersionKind() && s.bindingOf(unit) == e.Name() {
+			units = append(units, unit)
+		}
+	}
+	return units
+}
+
+func (s *supervisor) load(path string, into any) bool {
+	data, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(data, into)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.agent.cfg.Logger.Warn("cannot read a unit's local state; using the control plane's", zap.String("file", path), zap.Error(err))
+	}
+	return err == nil
+}
+
+// saveUnit keeps a copy of a Stay unit.
+func (w *worker) saveUnit(unit kind.Instance) {
+	if w.policy.OnLost == Stay {
+		unit = w.kind.Copy(unit)
+		w.kind.Stamp(unit)
+		w.save(unitFile, unit)
+	}
+}
+
+func (w *worker) save(name string, value any) {
+	data, err := json.Marshal(value)
+	if err == nil {
+		err = files.MkdirAll(w.dir, 0o700)
+	}
+	if err == nil {
+		err = files.ReplacePath(filepath.Join(w.dir, name), data, 0o600)
+	}
+	if err != nil {
+		w.log.Warn("cannot save the unit's local state, which a restart of the agent needs", zap.Error(err))
+	}
+}
+
+func (w *worker) workDir() string { return filepath.Join(w.dir, "work") }

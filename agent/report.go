@@ -1,0 +1,184 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// writeTimeout bounds one attempt to write a unit's status.
+const writeTimeout = 15 * time.Second
+
+// begin records a start with the control plane, which makes sure that the binding is still current. Where the policy allows it, the
+// unit also starts if the control plane is unreachable.
+func (w *worker) begin(restart bool) (*attempt, error) {
+	a := &attempt{worker: w, reported: make(chan struct{})}
+	known := w.status(w.unit())
+	w.started.Store(true)
+	if !restart && known.StartedAt == nil && w.agent.draining.isSet() {
+		return nil, errDraining
+	}
+	claim := w.claim(nil)
+	stays := w.policy.OnLost == Stay && (restart || known.StartedAt != nil)
+	serves := w.policy.OnLost != Exclusive && w.policy.Restart == Always && restart
+	var err error
+	if w.policy.MaxStarts == 0 && (stays || serves) {
+		ctx, cancel := context.WithTimeout(w.wanted, minPatience)
+		defer cancel()
+		if a.unit, err = w.write(ctx, func(error) bool { return false }, claim); err == nil || final(err) {
+			return a, err
+		}
+		if unreachable(err) {
+			a.unit, a.offline = w.unit(), true
+			return a, w.wanted.Err()
+		}
+	}
+	a.unit, err = w.write(w.wanted, always, claim)
+	return a, err
+}
+
+// claim returns the change that records one start, however often it is written. started is the unit if it is running already.
+func (w *worker) claim(started kind.Instance) func(kind.Instance, *UnitStatus) error {
+	var number int32
+	return func(unit kind.Instance, s *UnitStatus) error {
+		if cause := stopRequest(unit, s); cause != nil {
+			return cause
+		}
+		if number == 0 || s.Starts != number { // otherwise an earlier write succeeded, and its response was lost
+			if exhausted(s) {
+				return errExhausted
+			}
+			number = s.Starts + 1
+		}
+		if w.policy.OnLost == Exclusive {
+			current := w.agent.session.Load()
+			if current == nil || current.remaining(current.id) <= 0 {
+				return errors.New("an Exclusive unit waits until a heartbeat is acknowledged")
+			}
+			w.sessions.Store(current.id, true)
+			s.Session = current.id
+		}
+		s.Phase, s.Ready = Running, !w.policy.ReportsReady
+		s.Reason, s.Message, s.ExitCode = "", "", 0
+		s.Starts, s.StartedAt, s.StartedGeneration = number, new(metav1.Now()), unit.GetGeneration()
+		if started != nil {
+			s.StartedGeneration = started.GetGeneration()
+		}
+		return nil
+	}
+}
+
+// reportOutcome retries until the control plane has the outcome, the binding is gone, or shortly after stopping is canceled.
+func (w *worker) reportOutcome(stopping context.Context, result *outcome) bool {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(stopping))
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	watching.Go(func() {
+		defer cancel()
+		select {
+		case <-ctx.Done():
+		case <-w.unbound.done:
+		case <-stopping.Done():
+			rungroup.Sleep(ctx, minPatience)
+		}
+	})
+	w.saveLog(ctx)
+	_, err := w.write(ctx, always, result.apply)
+	return err == nil || !active(w.status(w.unit()))
+}
+
+// saveLog copies the end of the log to the control plane.
+func (w *worker) saveLog(ctx context.Context) {
+	if w.savedLogBytes < 0 || w.unit().GetDeletionTimestamp() != nil {
+		return
+	}
+	tail, omitted, err := w.output.tail(ctx, w.savedLogBytes)
+	query := url.Values{"fence": {strconv.FormatInt(w.status(w.unit()).Fence, 10)}, "omitted": {strconv.FormatInt(omitted, 10)}}
+	request := &client.Request{
+		Verb: client.Create, Kind: w.kind, Namespace: w.key.Namespace, Name: w.key.Name,
+		Subresource: agentapi.SavedLogSubresource, Call: &kind.Call{Query: query, Body: tail},
+	}
+	if err == nil {
+		// An internal error, such as a full store, must not hold back the unit's status.
+		transient := func(err error) bool { return unreachable(err) && !apierrors.IsInternalError(err) }
+		err = w.retry(ctx, transient, func(ctx context.Context) error {
+			response, err := w.agent.Client().Do(ctx, request)
+			if err != nil {
+				return err
+			}
+			return response.Body.Close()
+		})
+	}
+	if err != nil && !errors.Is(err, ErrUnbound) && ctx.Err() == nil {
+		w.log.Warn("cannot copy the unit's log to the control plane", zap.Error(err))
+	}
+}
+
+// write changes the unit's status if this worker's binding is still current, and returns the result.
+func (w *worker) write(ctx context.Context, again func(error) bool, change func(kind.Instance, *UnitStatus) error) (kind.Instance, error) {
+	units := client.For(w.agent.Client(), kind.Untyped(w.kind))
+	var written kind.Instance
+	err := w.retry(ctx, again, func(ctx context.Context) (err error) {
+		written, err = units.MutateStatus(ctx, w.key.Namespace, w.key.Name, func(unit kind.Instance) error {
+			s := w.status(unit)
+			if _, own := w.sessions.Load(s.Session); w.bindingOf(unit) != w.binding || !active(s) || s.Session != "" && !own {
+				return ErrUnbound
+			}
+			return change(unit, s)
+		})
+		return err
+	})
+	return written, err
+}
+
+// retry repeats a request while again accepts its error.
+func (w *worker) retry(ctx context.Context, again func(error) bool, request func(context.Context) error) error {
+	warned := false
+	for delay := 50 * time.Millisecond; ; delay = min(2*delay, retryDelay) {
+		one, cancel := context.WithTimeout(ctx, writeTimeout)
+		err := request(one)
+		cancel()
+		if apierrors.IsForbidden(err) && w.isUnbound(ctx) {
+			err = ErrUnbound
+		}
+		if err == nil || final(err) || !again(err) {
+			return err
+		}
+		if delay == retryDelay && !warned {
+			warned = true
+			w.log.Warn("cannot report the unit's state; retrying", zap.Error(err))
+		}
+		if !rungroup.Sleep(ctx, delay) {
+			return errors.Join(ctx.Err(), err)
+		}
+	}
+}
+
+// isUnbound reports whether the control plane confirms that the binding is gone. An agent is denied access to such a unit, but other
+// authorizers and admission plugins deny requests too.
+func (w *worker) isUnbound(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	selector := fields.SelectorFromSet(fields.Set{agentapi.UnitField: w.agent.id.Name, "metadata.name": w.key.Name})
+	page, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).List(ctx, client.InNamespace(w.key.Namespace), client.Fields(selector))
+	return err == nil && (len(page.Items) == 0 || w.bindingOf(page.Items[0]) != w.binding)
+}
+
+func always(error) bool { return true }
+
+// final reports whether an error means that the unit must not run.
+func final(err error) bool { return errors.Is(err, ErrUnbound) || errors.As(err, new(*interruption)) }

@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// Runner runs the units of one kind, which the control plane declares with [Units]. The agent starts, stops and restarts
+// them, reports their status, and serves their log and exec subresources. Kind and Run are required.
+type Runner[U kind.Instance] struct {
+	// Kind is any served version of the units' kind.
+	Kind kind.Type[U]
+
+	// Run runs one unit, which succeeds if Run returns nil and fails otherwise. When ctx is canceled, Run must return within the
+	// unit's grace period; the unit then counts as interrupted, whatever Run returns. context.Cause has the reason.
+	Run func(ctx context.Context, t *Task[U]) error
+
+	// Exec runs a command for a caller of a running unit's exec subresource. ctx is also canceled when the unit stops.
+	// Nil leaves such requests to Config.Handler.
+	Exec func(ctx context.Context, t *Task[U], e *Exec) error
+
+	// MaxLogBytes is how much of a unit's latest output the agent keeps while the unit is bound to it. It discards 4 MiB at a time.
+	// 0 means 64 MiB.
+	MaxLogBytes int64
+
+	// SavedLogBytes is how much of the end of that output is copied to the control plane when a unit ends, for when the agent is gone.
+	// It takes memory there, compressed, until the unit is deleted. 0 means 64 KiB, a negative value none, and the limit is 1 MiB.
+	SavedLogBytes int64
+}
+
+// AnyRunner is a [Runner] of any kind.
+type AnyRunner interface{ untyped() (*runner, error) }
+
+// runner is a checked Runner without its type parameter.
+type runner struct {
+	kind                       *kind.Kind
+	status                     func(unit any) *UnitStatus
+	run                        func(context.Context, *attempt) error
+	exec                       func(context.Context, *attempt, *Exec) error // may be nil
+	maxLogBytes, savedLogBytes int64
+}
+
+func (r Runner[U]) untyped() (*runner, error) {
+	k := r.Kind.Kind()
+	switch {
+	case k == nil:
+		return nil, errors.New("Kind: required")
+	case r.Run == nil:
+		return nil, errors.New("Run: required")
+	case r.MaxLogBytes < 0:
+		return nil, fmt.Errorf("MaxLogBytes: %d, want a number of bytes, or 0 for 64 MiB", r.MaxLogBytes)
+	case r.SavedLogBytes > agentapi.MaxSavedLogBytes:
+		return nil, fmt.Errorf("SavedLogBytes: %d, want at most %d", r.SavedLogBytes, agentapi.MaxSavedLogBytes)
+	}
+	status, err := agentapi.LocateStatus[UnitStatus](k.GoType())
+	if err != nil {
+		return nil, fmt.Errorf("Kind: %s: %w", k, err)
+	}
+	out := &runner{kind: k, status: status, maxLogBytes: cmp.Or(r.MaxLogBytes, 64<<20), savedLogBytes: cmp.Or(r.SavedLogBytes, 64<<10)}
+	out.run = func(ctx context.Context, a *attempt) error { return r.Run(ctx, newTask[U](a)) }
+	if r.Exec != nil {
+		out.exec = func(ctx context.Context, a *attempt, e *Exec) error { return r.Exec(ctx, newTask[U](a), e) }
+	}
+	return out, nil
+}

@@ -1,0 +1,165 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/files"
+)
+
+// supervisor keeps one worker for each binding of a unit of one kind to this agent.
+type supervisor struct {
+	*runner
+	agent   *Agent
+	root    string                             // has a directory for each binding
+	workers atomic.Pointer[map[string]*worker] // by binding; only supervise replaces the map, and never changes it
+	wake    chan struct{}
+	synced  *latch // the workers have been compared with the control plane's units
+	group   sync.WaitGroup
+}
+
+func (a *Agent) addSupervisors() error {
+	for i, typed := range a.cfg.Runners {
+		if typed == nil {
+			return fmt.Errorf("Runners[%d] is nil", i)
+		}
+		r, err := typed.untyped()
+		if err != nil {
+			return fmt.Errorf("Runners[%d]: %w", i, err)
+		}
+		if a.supervisorOf(r.kind.String()) != nil {
+			return fmt.Errorf("Runners[%d]: %s has a runner already: list each kind once", i, r.kind)
+		}
+		s := &supervisor{runner: r, agent: a, wake: make(chan struct{}, 1), synced: newLatch()}
+		if s.root, err = filepath.Abs(filepath.Join(a.cfg.DataDir, "units", r.kind.String())); err != nil {
+			return fmt.Errorf("DataDir: %w", err)
+		}
+		s.workers.Store(&map[string]*worker{})
+		a.supervisors = append(a.supervisors, s)
+	}
+	return nil
+}
+
+func (a *Agent) supervisorOf(resource string) *supervisor {
+	for _, s := range a.supervisors {
+		if s.kind.String() == resource {
+			return s
+		}
+	}
+	return nil
+}
+
+// supervise runs the units until ctx is canceled, and waits until they have stopped. The cause of ctx is why they stop.
+func (s *supervisor) supervise(ctx context.Context) {
+	defer s.group.Wait()
+	units := controller.NewInformer(s.agent.Client(), kind.Untyped(s.kind), controller.InformerConfig{
+		FieldSelector: agentapi.UnitField + "=" + s.agent.id.Name, Logger: s.agent.cfg.Logger,
+	})
+	units.OnChange(func(_, _ kind.Instance) { notify(s.wake) })
+	s.group.Go(func() { _ = units.Run(ctx) }) // fails only if it runs twice
+	s.sync(ctx, s.savedUnits())
+	if units.Wait(ctx) != nil {
+		return
+	}
+	s.sync(ctx, units.List())
+	s.removeLeftovers()
+	s.synced.set()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.wake:
+		case <-time.After(time.Minute): // for a change that arrived just before its worker finished
+		}
+		s.sync(ctx, units.List())
+	}
+}
+
+// sync makes the workers match the units that are bound to the agent.
+func (s *supervisor) sync(ctx context.Context, units []kind.Instance) {
+	bound := map[string]kind.Instance{}
+	for _, unit := range units {
+		bound[s.bindingOf(unit)] = unit
+	}
+	workers := maps.Clone(*s.workers.Load())
+	for binding, w := range workers {
+		if bound[binding] != nil {
+			continue
+		}
+		w.unbind()
+		if w.finished.isSet() {
+			delete(workers, binding)
+			s.remove(w.dir)
+		}
+	}
+	var added []*worker
+	for binding, unit := range bound {
+		w := workers[binding]
+		// After a restore, the control plane may have forgotten what a worker reported. A new one reports it again.
+		if w == nil || w.finished.isSet() && active(s.status(unit)) {
+			w = s.newWorker(ctx, unit)
+			workers[binding], added = w, append(added, w)
+		}
+		w.update(unit)
+	}
+	s.workers.Store(&workers)
+	for _, w := range added {
+		s.group.Go(func() {
+			w.work(ctx)
+			if w.unbound.isSet() {
+				notify(s.wake)
+			}
+		})
+	}
+}
+
+// bindingOf returns the name of a unit's current binding.
+func (s *supervisor) bindingOf(unit kind.Instance) string {
+	return fmt.Sprintf("%s.%d", filepath.Base(string(unit.GetUID())), s.status(unit).Fence)
+}
+
+func (s *supervisor) find(match func(*worker) bool) *worker {
+	for _, w := range *s.workers.Load() {
+		if match(w) {
+			return w
+		}
+	}
+	return nil
+}
+
+// removeLeftovers removes the files of units that were unbound while the agent was not running.
+func (s *supervisor) removeLeftovers() {
+	entries, _ := os.ReadDir(s.root) // it need not exist
+	for _, e := range entries {
+		if (*s.workers.Load())[e.Name()] == nil {
+			s.remove(filepath.Join(s.root, e.Name()))
+		}
+	}
+}
+
+func (s *supervisor) remove(dir string) {
+	if err := files.RemoveAll(dir); err != nil {
+		s.agent.cfg.Logger.Warn("cannot remove a unit's files", zap.Error(err))
+	}
+}
+
+// active reports whether the control plane expects something from a unit's agent.
+func active(s *UnitStatus) bool { return s.Phase == Bound || s.Phase == Running || s.Phase == Stopping }
+
+func notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,65 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// ErrUnbound is returned by [Task.UpdateStatus] when the unit was deleted, has ended or has a later binding.
+var ErrUnbound = errors.New("the unit is no longer bound to this agent")
+
+// Task is one run of a unit. It is safe for concurrent use.
+type Task[U kind.Instance] struct {
+	// Unit is a copy of the unit as it was started. Its status has the fencing token and the grace period.
+	Unit U
+
+	// Log takes the unit's output. Writes never fail, and never wait for a reader.
+	Log io.Writer
+
+	// Dir is a directory for the unit's files. It survives restarts, and is removed when the unit ends or leaves the agent.
+	Dir string
+
+	// Client acts as the agent, which may read the Secrets that the unit declares.
+	Client client.Client
+
+	attempt *attempt
+}
+
+func newTask[U kind.Instance](a *attempt) *Task[U] {
+	w := a.worker
+	return &Task[U]{Unit: w.kind.Copy(a.unit).(U), Log: w.output, Dir: w.workDir(), Client: w.agent.Client(), attempt: a}
+}
+
+// UpdateStatus changes the application's own fields in the unit's status, and UnitStatus.Ready. change gets the current unit, and may
+// be called repeatedly. While the control plane is unreachable, UpdateStatus retries until ctx is canceled.
+func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
+	a, w := t.attempt, t.attempt.worker
+	select {
+	case <-a.reported: // or that report would undo this one
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	_, err := w.write(ctx, unreachable, func(unit kind.Instance, s *UnitStatus) error {
+		if w.running.Load() != a {
+			return ErrUnbound
+		}
+		want := w.status(w.kind.Copy(unit))
+		change(unit.(U))
+		if want.Ready = s.Ready; !equality.Semantic.DeepEqual(want, s) {
+			return apierrors.NewBadRequest("of the fields of agent.UnitStatus, a unit may change only Ready")
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("agent: UpdateStatus: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package agent
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// Units declares a kind whose objects the control plane queues, binds to agents and follows until they end. It belongs in
+// controlplane.Agents.Runs, and agents run it with a [Runner].
+type Units[U kind.Instance] struct {
+	// Kind is the storage version of a kind whose status is a [UnitStatus], or embeds one. It is required.
+	Kind kind.Type[U]
+
+	// Needs describes a unit. It is called often and concurrently, must depend only on the unit, and must not change it.
+	// The API rejects a unit whose needs are invalid. Nil means the zero value for all.
+	Needs func(U) Needs
+
+	// ExpireAfter is how long an ended unit is kept before it is deleted. 0 means that it is kept.
+	ExpireAfter time.Duration
+
+	// Archive is called before a unit expires, with what remains of its log. The unit stays until Archive returns nil, so it can be
+	// called more than once, and on any member. It is not called for a unit that a client deletes. Nil means none.
+	Archive func(ctx context.Context, unit U, log io.Reader) error
+}
+
+// AnyUnits is [Units] of any kind.
+type AnyUnits interface{ Untyped() Units[kind.Instance] }
+
+// Untyped implements AnyUnits.
+func (u Units[U]) Untyped() Units[kind.Instance] {
+	out := Units[kind.Instance]{Kind: kind.Untyped(u.Kind.Kind()), ExpireAfter: u.ExpireAfter}
+	if u.Needs != nil {
+		out.Needs = func(unit kind.Instance) Needs { return u.Needs(unit.(U)) }
+	}
+	if u.Archive != nil {
+		out.Archive = func(ctx context.Context, unit kind.Instance, log io.Reader) error {
+			return u.Archive(ctx, unit.(U), log)
+		}
+	}
+	return out
+}
+
+// Needs is what a unit asks of the control plane. The zero value runs on any agent without taints.
+type Needs struct {
+	// Resources are held on the unit's agent. The API rejects a change of them, or of Policy, while the unit is bound.
+	Resources Resources
+
+	// Policy specifies how the unit is run.
+	Policy Policy
+
+	// Priority orders the queue, highest first. With Preempts, a unit that does not fit evicts units of lower priority.
+	Priority int32
+	Preempts bool
+
+	// Selector has labels that the agent must have, Agent is the name that it must have, and Tolerates are taints that it may have.
+	// They are checked when the unit is placed.
+	Selector  map[string]string
+	Agent     string
+	Tolerates []string
+
+	// Gang names a group of units in the namespace, of which none is placed until GangSize can be. All must give the same size.
+	Gang     string
+	GangSize int
+
+	// Secrets names Secrets in the unit's namespace that its agent may get until the unit ends.
+	Secrets []string
+
+	// Suspended evicts the unit and keeps it waiting. Canceled stops it and ends it.
+	Suspended, Canceled bool
+}
+
+// Resources are amounts by name, such as {"cpu": 4, "gpu": 1}. The application chooses names and units of measure. An amount is
+// between 0 and 2^50, and the name "pods" is reserved.
+type Resources map[string]int64
+
+// Offer is what an agent provides to the units of all its kinds.
+type Offer struct {
+	// Resources is the agent's capacity. It has none of a resource that is not listed.
+	Resources Resources
+
+	// Labels are matched by Needs.Selector, in addition to the labels of the agent's object, which take precedence.
+	Labels map[string]string
+
+	// Taints keep away the units that do not tolerate them.
+	Taints []string
+
+	// Unschedulable keeps new units away, such as from an agent that is unhealthy. Evacuate also evicts the present ones.
+	Unschedulable, Evacuate bool
+}
+
+// Offers adapts a function of the agents' own type for controlplane.Agents.Offer. It has the same duties as Units.Needs.
+func Offers[A kind.Instance](offer func(A) Offer) func(kind.Instance) Offer {
+	return func(obj kind.Instance) Offer { return offer(obj.(A)) }
+}

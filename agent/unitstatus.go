@@ -1,0 +1,125 @@
+package agent
+
+import (
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// UnitStatus is the part of a unit's status that Keelson maintains. Use it as the status of a kind in [Units], or embed it
+// in that status with the tag `json:",inline"`. The only change that other clients may make is to set Phase to Stopping, which evicts the unit.
+type UnitStatus struct {
+	Phase Phase `json:"phase,omitempty"`
+
+	// Agent is the name of the agent that the unit is bound to. An ended unit keeps it. It is also a field selector.
+	Agent string `json:"agent,omitempty"`
+
+	// Fence identifies the binding, and is greater for each later one. Pass it to outside systems as a fencing token.
+	Fence int64 `json:"fence,omitempty"`
+
+	// Ready is set when the unit starts, or by the unit itself if its policy has ReportsReady. See Available.
+	Ready bool `json:"ready,omitempty"`
+
+	// AgentLost means that the unit stays with an agent that is lost, so the other fields may be out of date.
+	AgentLost bool `json:"agentLost,omitempty"`
+
+	// Reason and Message explain the latest stop, such as Error, Preempted or AgentLost.
+	Reason  string `json:"reason,omitempty"`
+	Message string `json:"message,omitempty"`
+
+	// ExitCode is that of the latest run, if its error has a method ExitCode, as exec.ExitError does.
+	ExitCode int32 `json:"exitCode,omitempty"`
+
+	// Starts counts the starts on all agents. Those of an agent that is offline may count as one.
+	Starts int32 `json:"starts,omitempty"`
+
+	// StartedGeneration is the metadata.generation with which the unit was last started.
+	StartedGeneration int64 `json:"startedGeneration,omitempty"`
+
+	// QueuedAt is when the unit was last unbound, and StartedAt is its latest start in this binding.
+	QueuedAt  *metav1.Time `json:"queuedAt,omitempty"`
+	StartedAt *metav1.Time `json:"startedAt,omitempty"`
+	EndedAt   *metav1.Time `json:"endedAt,omitempty"`
+
+	// Policy is what the application declared when the unit was bound.
+	Policy Policy `json:"policy,omitempty,omitzero"`
+
+	// Session is the agent's session under which an Exclusive unit may be running.
+	Session string `json:"session,omitempty"`
+}
+
+// Ended reports whether the unit has succeeded, failed or was canceled. It then holds no resources and never runs again.
+func (s UnitStatus) Ended() bool {
+	return s.Phase == Succeeded || s.Phase == Failed || s.Phase == Canceled
+}
+
+// Available reports whether the unit is running and ready, on an agent that is not lost.
+func (s UnitStatus) Available() bool { return s.Phase == Running && s.Ready && !s.AgentLost }
+
+// Phase is where a unit is in its life. It holds its agent's resources from Bound to Stopped.
+type Phase string
+
+// The phases of a unit.
+const (
+	Waiting   Phase = "Waiting"   // it has no agent
+	Bound     Phase = "Bound"     // its agent is about to start or restart it
+	Running   Phase = "Running"   // its agent has started it
+	Stopping  Phase = "Stopping"  // its agent was asked to stop it
+	Stopped   Phase = "Stopped"   // its agent has given it up; the control plane is about to unbind or end it
+	Succeeded Phase = "Succeeded" // its function returned nil
+	Failed    Phase = "Failed"    // its function returned an error, or it was interrupted and has no starts left
+	Canceled  Phase = "Canceled"  // the application canceled it
+)
+
+// Policy specifies how a unit is run. The zero value is a job that runs until it ends, and starts over if it is interrupted.
+type Policy struct {
+	// OnLost is what happens when the unit's agent is lost. Empty means Move.
+	OnLost LossPolicy `json:"onLost,omitempty"`
+
+	// Restart specifies whether the agent runs the unit again when its function returns. Empty means that the unit ends.
+	Restart RestartPolicy `json:"restart,omitempty"`
+
+	// MaxStarts limits the starts for any reason, on all agents. 1 means at most once. Each start then needs the control plane.
+	// 0 means no limit.
+	MaxStarts int32 `json:"maxStarts,omitempty"`
+
+	// GraceSeconds is how long the unit may take to stop. 0 means 10.
+	GraceSeconds int32 `json:"graceSeconds,omitempty"`
+
+	// ReportsReady means that the unit sets UnitStatus.Ready itself after each start, with Task.UpdateStatus.
+	ReportsReady bool `json:"reportsReady,omitempty"`
+}
+
+// GracePeriod returns GraceSeconds, or its default.
+func (p Policy) GracePeriod() time.Duration {
+	if p.GraceSeconds <= 0 {
+		return 10 * time.Second
+	}
+	return time.Duration(p.GraceSeconds) * time.Second
+}
+
+// LossPolicy is what happens to a unit whose agent is lost.
+type LossPolicy string
+
+const (
+	// Move places the unit again. An agent that is only cut off keeps running it until it is back, so it can run twice.
+	Move LossPolicy = "Move"
+
+	// Stay waits for the agent, which also starts the unit when it restarts without reaching the control plane.
+	Stay LossPolicy = "Stay"
+
+	// Exclusive makes an agent that is cut off stop the unit, and places it again only after that. The unit never runs twice at
+	// once, unless its agent is frozen or it outlives its grace period.
+	Exclusive LossPolicy = "Exclusive"
+)
+
+// RestartPolicy specifies when an agent runs a unit again. It waits one second at first, and twice as long each time up to a minute.
+type RestartPolicy string
+
+const (
+	// OnFailure restarts a unit whose function returns an error.
+	OnFailure RestartPolicy = "OnFailure"
+
+	// Always restarts a unit whenever its function returns, and when its spec changes.
+	Always RestartPolicy = "Always"
+)

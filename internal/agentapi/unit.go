@@ -1,0 +1,88 @@
+package agentapi
+
+import (
+	"fmt"
+	"net/url"
+	"reflect"
+	"strconv"
+	"strings"
+)
+
+const (
+	// UnitField is the field selector that names the agent of a declared unit.
+	UnitField = "status.agent"
+
+	// SavedLogSubresource of a unit takes the end of its log from its agent, up to MaxSavedLogBytes.
+	SavedLogSubresource = "keelson-saved-log"
+	MaxSavedLogBytes    = 1 << 20
+)
+
+// LocateStatus returns a function that finds the S in objects of a Go type. Their field Status must be an S, or embed one.
+func LocateStatus[S any](object reflect.Type) (func(obj any) *S, error) {
+	want := reflect.TypeFor[S]()
+	status, ok := object.Elem().FieldByName("Status")
+	index := status.Index
+	if ok && status.Type != want {
+		at, err := embedded(status.Type, want)
+		if err != nil {
+			return nil, err
+		}
+		index, ok = append(index, at), at >= 0
+	}
+	if !ok {
+		return nil, fmt.Errorf("its status must be an %s, or a struct that embeds one with the tag `json:\",inline\"`", want)
+	}
+	return func(obj any) *S { return reflect.ValueOf(obj).Elem().FieldByIndex(index).Addr().Interface().(*S) }, nil
+}
+
+// embedded returns the index of the field by which outer embeds inner, or -1.
+func embedded(outer, inner reflect.Type) (int, error) {
+	if outer.Kind() != reflect.Struct {
+		return -1, nil
+	}
+	at, ok := outer.FieldByName(inner.Name())
+	if !ok || len(at.Index) > 1 || !at.Anonymous || at.Type != inner || jsonName(at) != "" {
+		return -1, nil
+	}
+	for _, own := range reflect.VisibleFields(outer) {
+		for _, taken := range reflect.VisibleFields(inner) {
+			if own.Index[0] != at.Index[0] && jsonName(own) == jsonName(taken) {
+				return -1, fmt.Errorf("%s.%s has the JSON name %q, which %s uses: rename it", outer, own.Name, jsonName(own), inner)
+			}
+		}
+	}
+	return at.Index[0], nil
+}
+
+func jsonName(f reflect.StructField) string {
+	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+	return name
+}
+
+// LogOptions are the parameters of a declared unit's log subresource.
+type LogOptions struct {
+	Follow    bool
+	TailBytes int64 // -1 means all
+}
+
+// ParseLogOptions reads a request's query.
+func ParseLogOptions(query url.Values) (LogOptions, error) {
+	o := LogOptions{TailBytes: -1}
+	for name := range query {
+		var err error
+		switch value := query.Get(name); name {
+		case "follow":
+			if o.Follow, err = strconv.ParseBool(value); err != nil {
+				return o, fmt.Errorf("follow is %q, want true or false", value)
+			}
+		case "tailBytes":
+			if o.TailBytes, err = strconv.ParseInt(value, 10, 64); err != nil || o.TailBytes < 0 {
+				return o, fmt.Errorf("tailBytes is %q, want a number of bytes", value)
+			}
+		case "timeout": // the client's own, which kubectl adds
+		default:
+			return o, fmt.Errorf("unknown parameter %q, want follow or tailBytes", name)
+		}
+	}
+	return o, nil
+}

@@ -1,0 +1,187 @@
+package agents
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// declared is a kind of Config.Runs, whose whole life the control plane manages.
+type declared struct {
+	*unitKind
+	declaration agent.Units[kind.Instance]
+	status      func(unit any) *agent.UnitStatus
+}
+
+// addRuns adds the kinds of Config.Runs.
+func (p *pool) addRuns(kinds []*kind.Kind) error {
+	targets := p.pools.workload.Targets
+	switch _, err := p.offer(p.Kind.New()); {
+	case p.Config.Units != nil || p.Config.Field != "":
+		return errors.New("Runs: Units or Field is also set: declare every kind of units in Runs, or none")
+	case targets != nil && targets.Is(p.Kind):
+		return fmt.Errorf("Runs: Config.Scheduler also places units on %s, so their resources would be used twice: remove its Workload", p.Kind)
+	case errors.As(err, new(*runtime.TypeAssertionError)):
+		return fmt.Errorf("Offer: want a function of %s: %w", p.Kind.GoType(), err)
+	}
+	for i, units := range p.Runs {
+		if units == nil {
+			return fmt.Errorf("Runs[%d] is nil", i)
+		}
+		if err := p.declare(units.Untyped(), kinds); err != nil {
+			return fmt.Errorf("Runs[%d]: %w", i, err)
+		}
+	}
+	return p.schedulerConfig().Validate(p.plugins())
+}
+
+func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) error {
+	at, err := p.findUnits(kinds, units.Kind.Kind())
+	if err != nil {
+		return fmt.Errorf("Kind: %w", err)
+	}
+	k := kinds[at]
+	ownGrace := func(version *kind.Kind) bool { return version != nil && version.Is(k) && version.GracePeriod != nil }
+	switch {
+	case p.pools.declaredAs(k) != nil || p.pools.workloadOf(k) != nil:
+		return fmt.Errorf("Kind: %s is placed elsewhere already: list each kind once, and not in Config.Scheduler", k)
+	case !k.Status:
+		return fmt.Errorf("Kind: %s needs a status subresource: set kind.Strategy.Status", k)
+	case slices.ContainsFunc(kinds, ownGrace):
+		return fmt.Errorf("Kind: %s has a kind.Strategy.GracePeriod: use agent.Policy.GraceSeconds instead", k)
+	case units.ExpireAfter < 0 || units.ExpireAfter == 0 && units.Archive != nil:
+		return fmt.Errorf("ExpireAfter: %s, want how long ended units are kept; Archive requires it", units.ExpireAfter)
+	}
+	d := &declared{declaration: units}
+	if d.status, err = agentapi.LocateStatus[agent.UnitStatus](k.GoType()); err != nil {
+		return fmt.Errorf("Kind: %s: %w", k, err)
+	}
+	d.unitKind = &unitKind{pool: p, Units: units.Kind.Kind(), Field: agentapi.UnitField, declared: d}
+	d.binding = func(unit kind.Instance) *string { return &d.status(unit).Agent }
+	kinds[at] = k.With(d.strategy(k))
+	p.pools.declared = append(p.pools.declared, d)
+	return d.register(kinds, at, map[string]kind.Handler{
+		"log":                        {Get: d.serveLog},
+		"exec":                       d.forwarder("exec"),
+		agentapi.SavedLogSubresource: {Post: d.saveLog},
+	})
+}
+
+func (p *Pools) declaredAs(k *kind.Kind) *declared {
+	for _, d := range p.declared {
+		if d.Units.Is(k) {
+			return d
+		}
+	}
+	return nil
+}
+
+// strategy returns what the kind k gains. Where another version replaces a Prepare function, the unit controller makes up for it.
+func (d *declared) strategy(k *kind.Kind) kind.Strategy {
+	then := func(own func(unit, old kind.Instance)) func(unit, old kind.Instance) {
+		return func(unit, old kind.Instance) {
+			if own != nil {
+				own(unit, old)
+			}
+			complete(d.status(unit), time.Now())
+		}
+	}
+	s := kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}
+	if k.Columns == nil {
+		s.Columns = []kind.Column{
+			{Name: "Phase", Cell: func(unit kind.Instance, _ time.Time) any { return string(d.status(unit).Phase) }},
+			{Name: d.Kind.Name, Cell: func(unit kind.Instance, _ time.Time) any { return d.agentOf(unit) }},
+			{Name: "Starts", Type: "integer", Cell: func(unit kind.Instance, _ time.Time) any { return int64(d.status(unit).Starts) }},
+			{Name: "Reason", Cell: func(unit kind.Instance, _ time.Time) any {
+				if d.status(unit).AgentLost {
+					return reasonLost
+				}
+				return d.status(unit).Reason
+			}},
+			ageColumn(),
+		}
+	}
+	return s
+}
+
+func agentColumns() []kind.Column {
+	return []kind.Column{
+		{Name: "Ready", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any { return agent.Ready(obj) }},
+		{Name: "Draining", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any { return draining(obj) }},
+		ageColumn(),
+	}
+}
+
+func ageColumn() kind.Column {
+	return kind.Column{Name: "Age", Cell: func(obj kind.Instance, now time.Time) any {
+		return duration.HumanDuration(now.Sub(obj.GetCreationTimestamp().Time))
+	}}
+}
+
+// complete fills in what follows from a status.
+func complete(s *agent.UnitStatus, now time.Time) {
+	s.Phase = cmp.Or(s.Phase, agent.Waiting)
+	if s.Ended() && s.EndedAt == nil {
+		s.EndedAt, s.AgentLost = new(metav1.NewTime(now)), false
+	}
+}
+
+// gracePeriod keeps a deleted unit until it has stopped. A client can skip that, but not for an Exclusive unit that may be running.
+func (d *declared) gracePeriod(unit kind.Instance, requested *int64) int64 {
+	s := d.status(unit)
+	if !holds(s) || requested != nil && *requested == 0 && s.Session == "" {
+		return 0
+	}
+	return int64(s.Policy.GracePeriod() / time.Second)
+}
+
+// needs calls the application's function.
+func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
+	defer catch("Needs", &err)
+	if d.declaration.Needs != nil {
+		needs = d.declaration.Needs(unit)
+	}
+	return needs, nil
+}
+
+// offer calls the application's function.
+func (p *pool) offer(obj kind.Instance) (offer agent.Offer, err error) {
+	defer catch("Offer", &err)
+	if p.Offer != nil {
+		offer = p.Offer(obj)
+	}
+	return offer, nil
+}
+
+func catch(function string, err *error) {
+	switch v := recover().(type) {
+	case nil:
+	case error:
+		*err = fmt.Errorf("the application's function %s panicked: %w", function, v)
+	default:
+		*err = fmt.Errorf("the application's function %s panicked: %v", function, v)
+	}
+}
+
+// ownWrite marks the context of this package's writes. The application's controllers act as the same user.
+type ownWrite struct{}
+
+// setStatus writes a unit's status, unless the unit has changed.
+func (d *declared) setStatus(ctx context.Context, c client.Client, unit kind.Instance, s agent.UnitStatus) error {
+	unit = d.Units.Copy(unit)
+	*d.status(unit) = s
+	_, err := client.For(c, kind.Untyped(d.Units)).UpdateStatus(context.WithValue(ctx, ownWrite{}, true), unit)
+	return err
+}

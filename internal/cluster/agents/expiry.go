@@ -1,0 +1,109 @@
+package agents
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// expiry archives and deletes ended units, and deletes the saved logs of deleted ones. It is a controller of its own, so that a slow
+// Archive delays no running unit.
+type expiry struct {
+	*declared
+	client   client.Client
+	units    *controller.Informer[kind.Instance]
+	recorder *controller.Recorder
+	queue    *controller.Controller
+}
+
+func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[kind.Instance]) (err error) {
+	r := &expiry{declared: d, client: m.Client(), units: units, recorder: m.Recorder("agent-controller")}
+	r.queue, err = controller.New(m, "unitexpiry-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: time.Minute},
+		controller.For(kind.Untyped(d.Units), func(_, now kind.Instance) bool { return now == nil || d.status(now).Ended() }))
+	m.Add(r)
+	return err
+}
+
+// Run finds the saved logs whose units were deleted while no controller ran, or while they were being saved.
+func (r *expiry) Run(ctx context.Context) error {
+	for {
+		for _, key := range r.savedLogs(ctx) {
+			if _, exists := r.units.Get(key.Namespace, key.Name); !exists {
+				r.queue.Enqueue(key)
+			}
+		}
+		if !rungroup.Sleep(ctx, time.Hour) {
+			return nil
+		}
+	}
+}
+
+// Reconcile implements controller.Reconciler.
+func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
+	unit, exists := r.units.Get(key.Namespace, key.Name)
+	if !exists {
+		return controller.Result{}, r.deleteSavedLog(ctx, key)
+	}
+	s, keep := r.status(unit), r.declaration.ExpireAfter
+	if keep == 0 || !s.Ended() || s.EndedAt == nil || unit.GetDeletionTimestamp() != nil {
+		return controller.Result{}, nil
+	}
+	if left := time.Until(s.EndedAt.Add(keep)); left > 0 {
+		return controller.Result{RequeueAfter: left}, nil
+	}
+	if err := r.archive(ctx, unit); err != nil {
+		r.recorder.Event(unit, corev1.EventTypeWarning, "ArchiveFailed", "%v", err)
+		return controller.Result{}, err
+	}
+	err := client.For(r.client, kind.Untyped(r.Units)).Delete(ctx, key.Namespace, key.Name, client.IfUID(unit.GetUID()))
+	return controller.Result{}, client.IgnoreNotFound(err)
+}
+
+func (r *expiry) archive(ctx context.Context, unit kind.Instance) (err error) {
+	if r.declaration.Archive == nil {
+		return nil
+	}
+	log, err := r.wholeLog(ctx, unit)
+	if err != nil {
+		return fmt.Errorf("read the log: %w", err)
+	}
+	defer func() { _ = log.Close() }()
+	defer catch("Archive", &err)
+	return r.declaration.Archive(ctx, r.Units.Copy(unit), log)
+}
+
+// wholeLog returns a unit's log from its agent. It settles for the saved part only if the agent is lost or does not have the log.
+func (r *expiry) wholeLog(ctx context.Context, unit kind.Instance) (io.ReadCloser, error) {
+	if name := r.agentOf(unit); name != "" {
+		user := authn.System("kube-controller-manager")
+		log, err := r.forward(ctx, http.MethodGet, "log", &kind.Call{Object: unit, User: user.Info()})
+		if err == nil {
+			return log, nil
+		}
+		lease, leaseErr := r.pools.leases().Get(ctx, agentapi.LeaseNamespace, r.leaseName(name))
+		if client.IgnoreNotFound(leaseErr) != nil {
+			return nil, leaseErr
+		}
+		if leaseErr == nil && live(lease) && slices.Contains(agentapi.StateOf(lease).Runs, r.Units.String()) && !apierrors.IsNotFound(err) {
+			return nil, err
+		}
+	}
+	log, err := r.savedLog(ctx, unit, -1)
+	if log == nil {
+		log = http.NoBody
+	}
+	return log, err
+}

@@ -1,0 +1,174 @@
+package agents
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// guard returns why a write of a declared unit is denied, or "". It applies to every user, administrators included.
+func (d *declared) guard(ctx context.Context, r *admission.Request) (denial string, err error) {
+	if ctx.Value(ownWrite{}) != nil {
+		return "", nil
+	}
+	old, err := storedAs(ctx, d.Units, r.Kind, r.Old)
+	if err != nil {
+		return "", err
+	}
+	if r.Verb == client.Delete && old != nil {
+		forced := r.Delete != nil && r.Delete.GracePeriodSeconds != nil && *r.Delete.GracePeriodSeconds <= 0
+		if forced && old.GetDeletionTimestamp() != nil && d.status(old).Session != "" {
+			return "an Exclusive unit is removed only when it has stopped, or its session and grace period have expired", nil
+		}
+	}
+	unit, err := storedAs(ctx, d.Units, r.Kind, r.Object)
+	if err != nil || unit == nil {
+		return "", err
+	}
+	if r.Subresource != "status" {
+		if err := d.checkNeeds(r, unit, old); err != nil || old == nil {
+			return "", err
+		}
+	}
+	was, now := *d.status(old), *d.status(unit)
+	was.Phase, now.Phase = cmp.Or(was.Phase, agent.Waiting), cmp.Or(now.Phase, agent.Waiting)
+	if was.Ended() && was.EndedAt == nil {
+		was.EndedAt, was.AgentLost = now.EndedAt, now.AgentLost // see complete
+	}
+	if equality.Semantic.DeepEqual(was, now) {
+		return "", nil
+	}
+	if id, ok := agentapi.Parse(r.User.Name, r.User.Groups); ok && id.Resource == d.resource {
+		return d.guardReport(ctx, id, unit, &was, &now)
+	}
+	if was.Phase == agent.Bound || was.Phase == agent.Running {
+		was.Phase, was.Reason, was.Message = agent.Stopping, now.Reason, now.Message
+	}
+	if !equality.Semantic.DeepEqual(was, now) {
+		return "the control plane maintains the fields of agent.UnitStatus, so writes and conversions must keep them; " +
+			"to evict a unit that is Bound or Running, set status.phase to Stopping", nil
+	}
+	return "", nil
+}
+
+// guardReport checks the status that a unit's agent writes.
+func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.Instance, was, now *agent.UnitStatus) (string, error) {
+	allowed := []agent.Phase{was.Phase, agent.Stopped, agent.Succeeded, agent.Failed}
+	if was.Phase != agent.Stopping {
+		allowed = append(allowed, agent.Bound, agent.Running)
+	}
+	mayRun := now.Phase == agent.Running || now.Phase == agent.Stopping
+	starts := now.Phase == agent.Running && (was.Phase != agent.Running || now.Starts != was.Starts || now.Session != was.Session)
+	switch {
+	case now.Fence != was.Fence:
+		return fmt.Sprintf("status.fence is %d, but the unit's binding is %d", now.Fence, was.Fence), nil
+	case was.Ended() || was.Phase == agent.Stopped || !slices.Contains(allowed, now.Phase):
+		return fmt.Sprintf("an agent may not report the phase %q of a unit that is %s", now.Phase, was.Phase), nil
+	case now.Policy != was.Policy || now.Starts < was.Starts:
+		return "an agent may not change status.policy or lower status.starts", nil
+	case !mayRun && now.Session != "" || mayRun && !starts && now.Session != was.Session:
+		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
+	case !starts:
+		return "", nil
+	}
+	if needs, _ := d.needs(unit); needs.Canceled || needs.Suspended {
+		return "the unit is canceled or suspended", nil
+	}
+	if now.Policy.OnLost != agent.Exclusive {
+		return "", nil
+	}
+	if lease, err := d.leaseOf(ctx, id, now.Session); err != nil {
+		return "", err
+	} else if lease == 0 {
+		return "an Exclusive unit starts only under a current session", nil
+	}
+	if _, restored, err := d.readEpoch(ctx); err != nil || !restored {
+		return "", err
+	}
+	return "after a restore, Exclusive units start only when the agents' timeout and the longest grace period have passed", nil
+}
+
+// checkNeeds rejects invalid needs, and changes that a bound unit cannot follow. old may be nil.
+func (d *declared) checkNeeds(r *admission.Request, unit, old kind.Instance) error {
+	needs, err := d.needs(unit)
+	if old != nil {
+		s := d.status(old)
+		before, errBefore := d.needs(old)
+		if s.Phase == agent.Running && s.Policy.Restart != agent.Always && !d.Units.SameSpec(unit, old) && !needs.Canceled && !needs.Suspended {
+			r.Warnings = append(r.Warnings, "the unit keeps running with the spec that it was started with")
+		}
+		switch {
+		case (err == nil) == (errBefore == nil) && reflect.DeepEqual(needs, before): // so that an invalid unit can lose its finalizers
+			return nil
+		case err == nil && holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy):
+			err = fmt.Errorf("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+		}
+	}
+	if err == nil {
+		err = d.validate(&needs)
+	}
+	if err != nil {
+		problem := field.Invalid(field.NewPath("spec"), field.OmitValueType{}, err.Error())
+		return apierrors.NewInvalid(d.Units.GroupVersionKind().GroupKind(), unit.GetName(), field.ErrorList{problem})
+	}
+	return nil
+}
+
+// maxAmount keeps the scheduler's sums within the range of int64.
+const maxAmount = 1 << 50
+
+func (d *declared) validate(n *agent.Needs) error {
+	switch p := n.Policy; {
+	case !slices.Contains([]agent.LossPolicy{"", agent.Move, agent.Stay, agent.Exclusive}, p.OnLost):
+		return fmt.Errorf("its policy for a lost agent is %q, want Move, Stay or Exclusive", p.OnLost)
+	case !slices.Contains([]agent.RestartPolicy{"", agent.OnFailure, agent.Always}, p.Restart):
+		return fmt.Errorf("its restart policy is %q, want OnFailure, Always or none", p.Restart)
+	case p.MaxStarts < 0:
+		return fmt.Errorf("its limit of starts is %d, want a positive number, or 0 for none", p.MaxStarts)
+	case p.GraceSeconds < 0:
+		return fmt.Errorf("its grace period is %d s, want a positive number, or 0 for 10 s", p.GraceSeconds)
+	case n.GangSize < 0 || (n.Gang == "") != (n.GangSize == 0):
+		return fmt.Errorf("its gang is %q with the size %d, want a name and a positive size, or neither", n.Gang, n.GangSize)
+	case len(n.Secrets) > 0 && !d.Units.Namespaced:
+		return fmt.Errorf("it names Secrets, but %s have no namespace", d.Units.Plural)
+	}
+	return validateResources("requests", n.Resources)
+}
+
+func validateResources(verb string, resources agent.Resources) error {
+	for name, amount := range resources {
+		if name == "" || name == "pods" || amount < 0 || amount > maxAmount {
+			return fmt.Errorf(`it %s %d of %q, want between 0 and 2^50 of a resource that has a name other than "pods"`, verb, amount, name)
+		}
+	}
+	return nil
+}
+
+// checkOffer rejects a write of an agent's object that makes its offer invalid.
+func (p *pool) checkOffer(ctx context.Context, r *admission.Request) error {
+	check := func(obj kind.Instance) error {
+		obj, err := storedAs(ctx, p.Kind, r.Kind, obj)
+		if err != nil || obj == nil {
+			return nil //nolint:nilerr // the write reports a failed conversion
+		}
+		offer, _ := p.offer(obj) // the scheduler reports a panic, which the object may cause until it has a status
+		return validateResources("offers", offer.Resources)
+	}
+	if err := check(r.Object); err != nil && check(r.Old) == nil {
+		return apierrors.NewBadRequest(fmt.Sprintf("%s %s is invalid: %v", p.Kind.Name, r.Name, err))
+	}
+	return nil
+}

@@ -1,0 +1,133 @@
+package agents
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/store"
+)
+
+// keyPrefix begins this package's keys in the store.
+const keyPrefix = "/keelson/agents/"
+
+// maxSessions limits the sessions of one agent. Each start opens one, which expires a timeout after that process has stopped.
+const maxSessions = 64
+
+// A session is a lease of the store, with one key whose value is the agent's instance. The store's leader therefore both acknowledges
+// heartbeats and declares their end, and only opening and expiry are writes. The session's ID includes the cluster's, so that none
+// is renewed after a restore.
+func (p *pool) sessionID(lease int64) string {
+	return fmt.Sprintf("%016x-%016x", p.pools.store.Position().ClusterID, lease)
+}
+
+func (p *pool) sessionPrefix() string { return keyPrefix + "sessions/" + p.resource + "/" }
+
+// sessionKey returns the key of a session. With an empty ID, it is the prefix of all that the agent has.
+func (p *pool) sessionKey(agentName, id string) []byte {
+	return []byte(p.sessionPrefix() + agentName + "/" + id)
+}
+
+// monitorKey exists while the controllers run on a member that knows sessions. An earlier release only watches Leases.
+func (p *pool) monitorKey() []byte { return []byte(keyPrefix + "monitors/" + p.resource) }
+
+// findSession returns a session whose key has a prefix, and that belongs to an instance unless that is empty. That there is none
+// is confirmed by a consistent read.
+func (p *pool) findSession(ctx context.Context, prefix []byte, instance string) (session store.KV, found bool, err error) {
+	for _, local := range []bool{true, false} {
+		all, err := p.pools.store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: local})
+		if err != nil {
+			return store.KV{}, false, err
+		}
+		for _, kv := range all.KVs {
+			if instance == "" || string(kv.Value) == instance {
+				return kv, true, nil
+			}
+		}
+	}
+	return store.KV{}, false, nil
+}
+
+func (p *pool) hasSession(ctx context.Context, prefix []byte, instance string) (bool, error) {
+	_, found, err := p.findSession(ctx, prefix, instance)
+	return found, err
+}
+
+// leaseOf returns the lease of an agent's session, or 0 if that has expired or is from before a restore.
+func (p *pool) leaseOf(ctx context.Context, id agentapi.ID, session string) (int64, error) {
+	if session == "" {
+		return 0, nil
+	}
+	kv, found, err := p.findSession(ctx, p.sessionKey(id.Name, session), id.Instance)
+	if !found || p.sessionID(kv.Lease) != session {
+		return 0, err
+	}
+	return kv.Lease, nil
+}
+
+// serveHeartbeat renews or opens the caller's session.
+func (p *pool) serveHeartbeat(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
+	id, _ := agentapi.Parse(call.User.Username, call.User.Groups)
+	if name := call.Object.GetName(); id.Resource != p.resource || id.Name != name {
+		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may send its heartbeats"))
+	}
+	var beat agentapi.Heartbeat
+	if err := json.Unmarshal(call.Body, &beat); err != nil {
+		return nil, apierrors.NewBadRequest("want a heartbeat in JSON: " + err.Error())
+	}
+	lease, err := p.renewSession(ctx, id, &beat)
+	if err != nil {
+		return nil, err
+	}
+	ack := agentapi.Acknowledgment{Session: p.sessionID(lease.ID), TimeoutSeconds: int64(lease.TTL / time.Second)}
+	ack.RenewLease = ack.Session != beat.Session || !p.sessionSuffices(ctx, id, &beat)
+	body, err := json.Marshal(ack)
+	return io.NopCloser(bytes.NewReader(body)), err
+}
+
+func (p *pool) renewSession(ctx context.Context, id agentapi.ID, beat *agentapi.Heartbeat) (store.Lease, error) {
+	s := p.pools.store
+	current, err := p.leaseOf(ctx, id, beat.Session)
+	if err != nil {
+		return store.Lease{}, err
+	}
+	if current != 0 {
+		lease, err := s.KeepAlive(ctx, current)
+		outdated := err == nil && lease.TTL != p.Timeout && !beat.InUse
+		if !outdated && !errors.Is(err, store.ErrLeaseNotFound) {
+			return lease, err
+		}
+	}
+	prefix := p.sessionKey(id.Name, "")
+	open, err := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), CountOnly: true, Serializable: true})
+	if err != nil {
+		return store.Lease{}, err
+	}
+	if open.Count >= maxSessions {
+		return store.Lease{}, apierrors.NewTooManyRequests(fmt.Sprintf("the agent has opened %d sessions within %s", open.Count, p.Timeout), 1)
+	}
+	lease, err := s.Grant(ctx, 0, p.Timeout)
+	if err == nil {
+		_, err = s.Put(ctx, store.PutRequest{Key: p.sessionKey(id.Name, p.sessionID(lease.ID)), Value: []byte(id.Instance), Lease: lease.ID})
+	}
+	return lease, err
+}
+
+// sessionSuffices reports whether the agent's Lease is as it last wrote it, and the controllers need no renewals of it.
+func (p *pool) sessionSuffices(ctx context.Context, id agentapi.ID, beat *agentapi.Heartbeat) bool {
+	lease, err := p.pools.leases().Get(ctx, agentapi.LeaseNamespace, id.Lease(), client.Cached())
+	if err != nil || !live(lease) || lease.Spec.RenewTime.UnixMicro() != beat.Renewed || agentapi.Stopped(lease) {
+		return false
+	}
+	monitor, err := p.pools.store.Range(ctx, store.RangeRequest{Key: p.monitorKey(), Serializable: true})
+	return err == nil && len(monitor.KVs) > 0
+}

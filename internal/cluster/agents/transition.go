@@ -1,0 +1,107 @@
+package agents
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+const reasonLost = "AgentLost"
+
+// presence is what the control plane concludes about an agent.
+type presence int
+
+const (
+	present presence = iota
+	silent           // it has timed out, but no other agent shows that the control plane is reachable
+	lost
+	gone // it has left, was deleted or no longer runs the kind, so no unit waits for it
+)
+
+// circumstances are what decides a declared unit's next status.
+type circumstances struct {
+	deleted, canceled, suspended, evacuated bool
+
+	agent  presence
+	why    string // the agent is not present
+	fenced bool   // the unit's session has expired, and its grace period has passed since
+}
+
+// holds reports whether a unit holds resources of an agent.
+func holds(s *agent.UnitStatus) bool { return s.Agent != "" && !s.Ended() }
+
+// transition returns the next status of a declared unit.
+func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitStatus {
+	if holds(&s) {
+		switch {
+		case c.deleted:
+			requestStop(&s, "Deleted", "the unit was deleted")
+		case c.canceled:
+			requestStop(&s, "Canceled", "the unit was canceled")
+		case c.suspended:
+			requestStop(&s, "Suspended", "the unit was suspended")
+		case c.evacuated:
+			requestStop(&s, "Evacuated", s.Agent+" is being evacuated")
+		case c.agent == gone:
+			requestStop(&s, "AgentGone", c.why)
+		}
+		if s.AgentLost = c.agent == silent || c.agent == lost; abandoned(&s, c) {
+			requestStop(&s, reasonLost, cmp.Or(c.why, "the session of "+s.Agent+" has expired"))
+			s.Phase = agent.Stopped
+		}
+		if s.Phase == agent.Stopped || s.Phase == agent.Bound && exhausted(&s) {
+			release(&s, c, now)
+		}
+	} else if !s.Ended() && (c.canceled || c.deleted) {
+		s.Phase, s.Reason, s.Message = agent.Canceled, "Canceled", "the unit was canceled"
+	}
+	complete(&s, now)
+	return s
+}
+
+// requestStop asks a bound unit's agent to stop it. That is not needed if the agent cannot start it without a write, which would
+// conflict with this one.
+func requestStop(s *agent.UnitStatus, reason, message string) {
+	switch {
+	case s.Phase == agent.Bound && (s.StartedAt == nil || s.Policy.OnLost == agent.Exclusive):
+		s.Phase = agent.Stopped
+	case s.Phase == agent.Bound || s.Phase == agent.Running:
+		s.Phase = agent.Stopping
+	default:
+		return
+	}
+	s.Ready, s.Reason, s.Message = false, reason, message
+}
+
+// abandoned reports whether a unit counts as stopped without its agent's confirmation.
+func abandoned(s *agent.UnitStatus, c circumstances) bool {
+	switch {
+	case s.Session != "": // whatever has become of the agent's object, name or certificate
+		return c.fenced
+	case s.Phase == agent.Stopping:
+		return c.agent != present
+	}
+	return c.agent == lost && s.Policy.OnLost != agent.Stay
+}
+
+func exhausted(s *agent.UnitStatus) bool {
+	return s.Policy.MaxStarts > 0 && s.Starts >= s.Policy.MaxStarts
+}
+
+// release ends a stopped unit, or returns it to the queue.
+func release(s *agent.UnitStatus, c circumstances, now time.Time) {
+	s.Ready, s.AgentLost, s.Session = false, false, ""
+	switch {
+	case c.canceled || c.deleted:
+		s.Phase = agent.Canceled
+	case exhausted(s):
+		s.Phase = agent.Failed
+		s.Message = fmt.Sprintf("%s, and no start is left (the limit is %d)", cmp.Or(s.Message, "the unit was evicted"), s.Policy.MaxStarts)
+	default:
+		*s = agent.UnitStatus{Phase: agent.Waiting, Reason: s.Reason, Message: s.Message, Starts: s.Starts, QueuedAt: new(metav1.NewTime(now))}
+	}
+}

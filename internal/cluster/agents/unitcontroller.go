@@ -1,0 +1,128 @@
+package agents
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// unitController applies transition to the units of one declared kind, and completes their deletion.
+type unitController struct {
+	*declared
+	lifecycle *lifecycle
+	units     *controller.Informer[kind.Instance]
+	queue     *controller.Controller
+	expired   sync.Map // a sessionEnd by controller.Key
+}
+
+// sessionEnd is when the controller found that a unit's session had expired.
+type sessionEnd struct {
+	session string
+	seen    time.Time
+}
+
+func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitController, err error) {
+	r := &unitController{declared: d, lifecycle: l}
+	if r.units, err = d.informer(m); err != nil {
+		return nil, err
+	}
+	r.queue, err = controller.New(m, "unitlifecycle-"+d.Units.String(), r, controller.Config{Workers: 8, MaxDelay: d.Timeout / 4},
+		controller.For(kind.Untyped(d.Units)),
+		controller.From(l.agents, func(obj kind.Instance) []controller.Key { return r.keysOf(obj.GetName()) }),
+		controller.From(l.leases, func(lease *coordinationv1.Lease) []controller.Key {
+			if name, ok := agentapi.NameOfLease(lease.Name, d.resource); ok {
+				return r.keysOf(name)
+			}
+			return nil
+		}))
+	return r, errors.Join(err, d.addExpiry(m, r.units))
+}
+
+// keysOf returns the units that hold resources of an agent.
+func (r *unitController) keysOf(agentName string) (keys []controller.Key) {
+	for _, unit := range r.units.ByIndex(r.byAgent(), agentName) {
+		if holds(r.status(unit)) {
+			keys = append(keys, controller.KeyOf(unit))
+		}
+	}
+	return keys
+}
+
+// Reconcile implements controller.Reconciler.
+func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (result controller.Result, err error) {
+	unit, exists := r.units.Get(key.Namespace, key.Name)
+	if !exists || r.status(unit).Session == "" {
+		r.expired.Delete(key)
+	}
+	if !exists {
+		return result, nil
+	}
+	s := r.status(unit)
+	needs, _ := r.needs(unit) // the scheduler reports a panic
+	c := circumstances{deleted: unit.GetDeletionTimestamp() != nil, canceled: needs.Canceled, suspended: needs.Suspended}
+	if holds(s) {
+		if result, err = r.examine(ctx, key, s, &c); err != nil {
+			return result, err
+		}
+	}
+	next := transition(*s, c, time.Now())
+	if !equality.Semantic.DeepEqual(next, *s) {
+		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
+		if err == nil && next.Agent != s.Agent {
+			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, cmp.Or(next.Message, "evicted"))
+		}
+	} else if grace := unit.GetDeletionGracePeriodSeconds(); grace != nil && *grace > 0 && s.Ended() {
+		units := client.For(r.lifecycle.client, kind.Untyped(r.Units))
+		err = units.Delete(ctx, key.Namespace, key.Name, client.GracePeriod(0), client.IfUID(unit.GetUID()))
+	}
+	return result, client.IgnoreNotFound(err)
+}
+
+// examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
+func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, c *circumstances) (controller.Result, error) {
+	verdict, err := r.lifecycle.judge(ctx, s.Agent)
+	if err != nil {
+		return controller.Result{}, err
+	}
+	lease, _ := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(s.Agent))
+	if live(lease) && !slices.Contains(agentapi.StateOf(lease).Runs, r.Units.String()) {
+		verdict.presence, verdict.why = gone, "has no runner for "+r.Units.Plural
+	}
+	if c.agent = verdict.presence; c.agent != present {
+		c.why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.why)
+	}
+	if obj, ok := r.lifecycle.agents.Get("", s.Agent); ok {
+		offer, _ := r.offer(obj) // the scheduler reports a panic
+		c.evacuated = offer.Evacuate
+	}
+	result := controller.Result{RequeueAfter: verdict.recheck, Message: c.why}
+	if s.Session == "" {
+		return result, nil
+	}
+	if open, err := r.hasSession(ctx, r.sessionKey(s.Agent, s.Session), ""); open || err != nil {
+		return result, err
+	}
+	stored, _ := r.expired.Load(key)
+	end, _ := stored.(sessionEnd)
+	if end.session != s.Session {
+		end = sessionEnd{s.Session, time.Now()}
+		r.expired.Store(key, end)
+	}
+	left := s.Policy.GracePeriod() - time.Since(end.seen)
+	c.fenced = left <= 0
+	return controller.Result{RequeueAfter: max(0, left), Message: "its session has expired, and it may still be stopping"}, nil
+}

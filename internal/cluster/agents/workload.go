@@ -1,0 +1,141 @@
+package agents
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/scheduler"
+)
+
+// schedulerConfig presents a pool's declared kinds to a scheduler, which reads pods and nodes.
+func (p *pool) schedulerConfig() scheduler.Config {
+	var all []scheduler.Workload
+	for _, u := range p.kinds {
+		d := u.declared
+		all = append(all, scheduler.Workload{Units: d.Units, Pod: d.pod, Bind: d.bind, Evict: d.evict})
+	}
+	w := all[0]
+	w.Targets, w.Node, w.More = p.Kind, p.node, all[1:]
+	return scheduler.Config{Workload: w, ReserveAfter: p.ReserveAfter}
+}
+
+func (d *declared) pod(unit kind.Instance) *corev1.Pod {
+	s := d.status(unit)
+	needs, err := d.needs(unit)
+	if err == nil && s.Agent == "" && !s.Ended() {
+		err = d.validate(&needs) // it may have been stored under an earlier declaration
+	}
+	if err != nil {
+		panic(err) // which the scheduler reports for this unit alone
+	}
+	pod := &corev1.Pod{
+		ObjectMeta: metaOf(unit),
+		Spec: corev1.PodSpec{
+			NodeName: s.Agent, NodeSelector: needs.Selector, Priority: &needs.Priority, PreemptionPolicy: new(corev1.PreemptNever),
+			Containers: []corev1.Container{{Resources: corev1.ResourceRequirements{Requests: resourceList(needs.Resources)}}},
+		},
+		Status: corev1.PodStatus{StartTime: s.StartedAt},
+	}
+	if needs.Preempts {
+		pod.Spec.PreemptionPolicy = new(corev1.PreemptLowerPriority)
+	}
+	if needs.Agent != "" {
+		name := corev1.NodeSelectorRequirement{Key: "metadata.name", Operator: corev1.NodeSelectorOpIn, Values: []string{needs.Agent}}
+		required := &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchFields: []corev1.NodeSelectorRequirement{name}}}}
+		pod.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: required}}
+	}
+	for _, taint := range needs.Tolerates {
+		if taint != "" { // which would tolerate all
+			pod.Spec.Tolerations = append(pod.Spec.Tolerations, corev1.Toleration{Key: taint, Operator: corev1.TolerationOpExists})
+		}
+	}
+	if needs.Gang != "" {
+		pod.Annotations = map[string]string{gangAnnotation: fmt.Sprintf("%s/%s of %d", unit.GetNamespace(), needs.Gang, needs.GangSize)}
+	}
+	switch {
+	case s.Phase == agent.Succeeded:
+		pod.Status.Phase = corev1.PodSucceeded
+	case s.Ended(), s.Agent == "" && needs.Canceled:
+		pod.Status.Phase = corev1.PodFailed
+	case s.Phase == agent.Stopping || s.Phase == agent.Stopped:
+		pod.DeletionTimestamp = &pod.CreationTimestamp
+	case s.Agent == "" && needs.Suspended:
+		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "suspended"}}
+	}
+	return pod
+}
+
+func (p *pool) node(obj kind.Instance) *corev1.Node {
+	offer, err := p.offer(obj)
+	if err := cmp.Or(err, validateResources("offers", offer.Resources)); err != nil {
+		panic(err) // which the scheduler reports for this agent alone
+	}
+	node := &corev1.Node{ObjectMeta: metaOf(obj), Status: corev1.NodeStatus{Allocatable: resourceList(offer.Resources)}}
+	node.Labels = labels.Merge(offer.Labels, node.Labels)
+	node.Spec.Unschedulable = offer.Unschedulable || offer.Evacuate
+	for _, taint := range offer.Taints {
+		node.Spec.Taints = append(node.Spec.Taints, corev1.Taint{Key: taint, Effect: corev1.TaintEffectNoSchedule})
+	}
+	return node
+}
+
+func metaOf(obj kind.Instance) metav1.ObjectMeta {
+	return metav1.ObjectMeta{
+		Namespace: obj.GetNamespace(), Name: obj.GetName(), UID: obj.GetUID(), Labels: obj.GetLabels(), OwnerReferences: obj.GetOwnerReferences(),
+		CreationTimestamp: obj.GetCreationTimestamp(), DeletionTimestamp: obj.GetDeletionTimestamp(),
+	}
+}
+
+func resourceList(resources agent.Resources) corev1.ResourceList {
+	list := corev1.ResourceList{}
+	for name, amount := range resources {
+		if amount > 0 {
+			list[corev1.ResourceName(name)] = *resource.NewQuantity(amount, resource.DecimalSI)
+		}
+	}
+	return list
+}
+
+// bind gives a unit an agent, and the store's revision as its fence. The write fails if the unit has changed, so that revision is
+// later than the write of every earlier binding.
+func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance, target string) error {
+	needs, err := d.needs(unit)
+	if err != nil {
+		return err
+	}
+	s := *d.status(unit)
+	s.Phase, s.Agent, s.Fence, s.Policy = agent.Bound, target, d.pools.store.Position().Revision, needs.Policy
+	s.Reason, s.Message = "", ""
+	if err := d.setStatus(ctx, c, unit, s); err != nil {
+		return err
+	}
+	d.pools.metrics.wait.WithLabelValues(d.Units.String()).Observe(d.waited(unit).Seconds())
+	return nil
+}
+
+// waited returns for how long a waiting unit has been in the queue.
+func (d *declared) waited(unit kind.Instance) time.Duration {
+	return max(0, time.Since(cmp.Or(d.status(unit).QueuedAt, new(unit.GetCreationTimestamp())).Time))
+}
+
+func (d *declared) evict(ctx context.Context, c client.Client, victim kind.Instance, why string) error {
+	fence := d.status(victim).Fence // 0 if the scheduler has not seen its own binding yet
+	ctx = context.WithValue(ctx, ownWrite{}, true)
+	_, err := client.For(c, kind.Untyped(d.Units)).MutateStatus(ctx, victim.GetNamespace(), victim.GetName(), func(unit kind.Instance) error {
+		if s := d.status(unit); unit.GetUID() == victim.GetUID() && (fence == 0 || s.Fence == fence) {
+			requestStop(s, "Preempted", why)
+		}
+		return nil
+	})
+	return client.IgnoreNotFound(err)
+}
