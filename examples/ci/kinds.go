@@ -1,0 +1,65 @@
+package main
+
+import (
+	"cmp"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// Runner is a machine that runs jobs and services. Its status is its capacity.
+type Runner = kind.Object[RunnerSpec, RunnerStatus]
+
+// RunnerSpec is the administrator's.
+type RunnerSpec struct {
+	Drain bool `json:"drain,omitempty"` // take no new work
+}
+
+// RunnerStatus is what a runner reports when it starts.
+type RunnerStatus struct {
+	CPUs int64 `json:"cpus"`
+	GPUs int64 `json:"gpus"`
+}
+
+// Work is a Job, whose script runs to its end, or a Service, such as a cache, whose script is kept running.
+type Work = kind.Object[WorkSpec, agent.UnitStatus]
+
+// WorkSpec describes a Job or a Service.
+type WorkSpec struct {
+	Script   string `json:"script"`
+	CPUs     int64  `json:"cpus,omitempty"`
+	GPUs     int64  `json:"gpus,omitempty"`
+	Priority int32  `json:"priority,omitempty"`
+	Secret   string `json:"secret,omitempty"` // its keys become environment variables
+	Once     bool   `json:"once,omitempty"`   // fail instead of starting a second time, as a deployment should
+	Cancel   bool   `json:"cancel,omitempty"`
+}
+
+var (
+	runners  = kind.Must(kind.Define[RunnerSpec, RunnerStatus]("ci.example.com/v1", "Runner")).ClusterScoped()
+	jobs     = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Job"))
+	services = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Service"))
+)
+
+func offer(r *Runner) agent.Offer {
+	return agent.Offer{Resources: agent.Resources{"cpu": r.Status.CPUs, "gpu": r.Status.GPUs}, Unschedulable: r.Spec.Drain}
+}
+
+func jobNeeds(w *Work) agent.Needs {
+	needs := agent.Needs{
+		Resources: agent.Resources{"cpu": cmp.Or(w.Spec.CPUs, 1), "gpu": w.Spec.GPUs},
+		Priority:  w.Spec.Priority,
+		Secrets:   []string{w.Spec.Secret},
+		Canceled:  w.Spec.Cancel,
+	}
+	if w.Spec.Once {
+		needs.Policy = agent.Policy{OnLost: agent.Exclusive, MaxStarts: 1}
+	}
+	return needs
+}
+
+func serviceNeeds(w *Work) agent.Needs {
+	needs := jobNeeds(w)
+	needs.Policy.Restart = agent.Always
+	return needs
+}
