@@ -84,7 +84,8 @@ func (s *Scheduler) write(ctx context.Context, c *Cycle, t *Target) *Verdict {
 		}
 	}
 	var err error
-	if v := s.calls.call(workload, "Bind", func() *Verdict { err = c.Unit.key.kind.Bind(ctx, s.client, c.Unit.Object, t.Name); return nil }); v != nil {
+	bind := c.Unit.key.kind.Bind
+	if v := s.calls.call(workload, "Bind", func() *Verdict { err = bind(ctx, s.client, c.Unit.Object, t.Name); return nil }); v != nil {
 		return v
 	}
 	if err == nil || apierrors.IsNotFound(err) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	corev1 "k8s.io/api/core/v1"
@@ -259,7 +260,7 @@ func (c *cache) setTarget(t *Target) (old, now *Target) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if known, ok := c.targets[t.Name]; ok {
-		t.Units, t.Requested = known.Units, known.Requested
+		t.Units, t.Requested, t.freed = known.Units, known.Requested, known.freed
 		if known.Node != nil {
 			old = known
 		}
@@ -455,6 +456,9 @@ func (c *cache) leave(p placed) {
 		return
 	}
 	t = t.Keep(func(u *Unit) bool { return u.key != p.unit.key })
+	if !p.assumed {
+		t.freed = time.Now() // t is a copy
+	}
 	if t.Node == nil && len(t.Units) == 0 {
 		c.drop(t)
 	} else {

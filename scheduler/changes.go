@@ -161,6 +161,9 @@ func (s *Scheduler) couldHelp(rejectedBy []string, u *Unit, e Event) bool {
 			s.outdated.Store(true)
 		}
 		return helps
+	case quotaReleased:
+		held := slices.ContainsFunc(s.profile(u).holders, func(p named[Holder]) bool { return slices.Contains(rejectedBy, p.name) })
+		return held && u.key.Namespace == e.Unit.key.Namespace
 	case targetRemoved: // it may have been the emptiest domain
 		return len(spec.TopologySpreadConstraints) > 0
 	case unitAssumed:

@@ -96,7 +96,7 @@ func (c *Cycle) objections(t *Target) []Verdict {
 func (c *Cycle) cases(t *Target) [2]*Target {
 	full := t
 	for _, u := range c.Snapshot.Nominated[t.Name] {
-		if u.key != c.Unit.key && u.Priority() >= c.Unit.Priority() {
+		if c.Unit.yieldsTo(u) {
 			full = full.With(u)
 		}
 	}

@@ -21,6 +21,9 @@ type Explanation struct {
 
 	Position int    // its place in the queue, from 1; 0 if it does not wait there
 	HeldBy   string // the [Holder] that keeps it waiting whether or not it fits; Message has the reason
+
+	// ReservedFor names the waiting units whose reservation or nomination keeps it waiting: of quota if HeldBy is set, else of capacity.
+	ReservedFor []string
 }
 
 // TargetVerdict is one target's part of an explanation.
@@ -72,6 +75,7 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 	}
 	if held {
 		e.HeldBy, e.Message = hold.held.Plugin, hold.held.Reason
+		e.ReservedFor = u.names(s.quotaBlockers(u))
 		return u.key.kind.reword(e), nil
 	}
 	if d.Target == nil {
@@ -80,6 +84,7 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 			n = &Nomination{Target: c.Nominated, reserved: true}
 		}
 		e.Nominated, e.Message = n.Target, whyNot(c, &d, n)
+		e.ReservedFor = u.names(capacityBlockers(c, &d))
 		for i := range e.Targets {
 			e.Targets[i].explainRoom(u, n)
 		}
@@ -105,6 +110,47 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 		next++
 	}
 	return u.key.kind.reword(e), nil
+}
+
+// quotaBlockers returns the waiting units without whose share of the quota u would not be held.
+func (s *Scheduler) quotaBlockers(u *Unit) []*Unit {
+	used, _ := s.cache.usageOf(u.key.Namespace)
+	if _, held := s.holdAt(u, used); held {
+		return nil
+	}
+	units := s.quotaReservers(u)
+	for _, nominated := range s.cache.take().Nominated {
+		for _, other := range nominated {
+			if other.key.Namespace == u.key.Namespace && u.yieldsTo(other) {
+				units = append(units, other)
+			}
+		}
+	}
+	return units
+}
+
+// capacityBlockers returns the units that are nominated to targets where the cycle's unit would otherwise fit.
+func capacityBlockers(c *Cycle, d *Decision) (units []*Unit) {
+	if d.whole != nil {
+		return nil
+	}
+	alone, snapshot := *c, *c.Snapshot
+	alone.Snapshot, snapshot.Nominated = &snapshot, nil
+	for name, nominated := range c.Snapshot.Nominated {
+		if t, ok := snapshot.Target(name); ok && c.Fits(t) != nil && alone.Fits(t) == nil {
+			units = append(units, nominated...)
+		}
+	}
+	return slices.DeleteFunc(units, func(other *Unit) bool { return !c.Unit.yieldsTo(other) })
+}
+
+// names returns the sorted names of other units, for a text about u.
+func (u *Unit) names(others []*Unit) (names []string) {
+	for _, other := range others {
+		names = append(names, other.nameFor(u))
+	}
+	slices.Sort(names)
+	return names
 }
 
 // whyElsewhere says that another scheduler is to place a unit. Empty: it is this one's.
@@ -138,6 +184,9 @@ func (e *Explanation) String() string {
 	}
 	if e.Position > 1 {
 		fmt.Fprintf(&b, "  number %d in the queue\n", e.Position)
+	}
+	if len(e.ReservedFor) > 0 {
+		fmt.Fprintf(&b, "  what it needs is reserved for %s\n", strings.Join(e.ReservedFor, ", "))
 	}
 	sorted := slices.Clone(e.Targets)
 	slices.SortStableFunc(sorted, func(a, b TargetVerdict) int {

@@ -125,7 +125,9 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 		}
 	}
 	why := whyNoGang(members, u.gang, rules, need)
-	if s.queue.mayPreempt(members[0].e) && s.preemptForGang(ctx, members, need, domains) {
+	nominated := s.queue.mayPreempt(members[0].e) && s.preemptForGang(ctx, members, need, domains)
+	s.reserveQuota(members[:need], domains) // A later member may be held only once the earlier ones are nominated.
+	if nominated {
 		s.gangWaits(ctx, members, cohortKey{}, s.evictForGang(members), why)
 		return
 	}
@@ -288,7 +290,7 @@ func (s *Scheduler) makeRoomForGang(ctx context.Context, members []*gangUnit, ne
 			m.room = m.d.Target.Name
 			s.cache.place(m.u, m.room, true) // the next ones are decided faster so than with a claim
 		} else if m.d.Failed == nil {
-			n := s.findRoom(ctx, m.c, &m.d)
+			n := s.findRoom(ctx, m.e, m.c, &m.d)
 			if m.room = n.Target; n.Refused != "" {
 				m.room = s.cache.claimOf(m.u.key) // others are leaving for it already
 			}
@@ -410,6 +412,9 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 		reason = corev1.PodReasonSchedulerError
 	}
 	for _, m := range members {
+		if !tried {
+			s.queue.releaseQuota(m.u)
+		}
 		if !s.queue.explain(m.e, why.Reason, tried) { // it left meanwhile, and nobody will tell again
 			s.claim(m.u, "")
 			continue

@@ -18,9 +18,10 @@ const (
 // not wait for a unit that keeps failing, nor longer than a second for a binding that waits for a permit or a volume. It
 // implements controller.Idler.
 func (s *Scheduler) Idle(ctx context.Context) error {
+	parts := []func(context.Context) error{s.othersIdle, s.targets.Idle, s.unitsIdle, s.queue.idle, s.binding.idle, s.recorder.Idle}
 	for {
 		before, _, _ := s.binding.state()
-		for _, idle := range []func(context.Context) error{s.othersIdle, s.targets.Idle, s.unitsIdle, s.queue.idle, s.binding.idle, s.recorder.Idle} {
+		for _, idle := range parts {
 			if err := idle(ctx); err != nil {
 				return fmt.Errorf("the scheduler is busy: %w", err)
 			}

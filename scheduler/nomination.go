@@ -61,7 +61,7 @@ func (n *Nomination) addRejecters(names []string) []string {
 }
 
 // findRoom nominates a target for a unit that fits nowhere: one where capacity can be freed, or else one that it reserves.
-func (s *Scheduler) findRoom(ctx context.Context, c *Cycle, d *Decision) *Nomination {
+func (s *Scheduler) findRoom(ctx context.Context, e *entry, c *Cycle, d *Decision) *Nomination {
 	if d.held != nil {
 		return &Nomination{}
 	}
@@ -73,7 +73,7 @@ func (s *Scheduler) findRoom(ctx context.Context, c *Cycle, d *Decision) *Nomina
 	if reserved && n.Refused != "" { // a refusal keeps a nomination, but this one holds only if it is renewed
 		n = &Nomination{}
 	}
-	return cmp.Or(s.reserveCapacity(c, d), n)
+	return cmp.Or(s.reserveCapacity(e, c, d), n)
 }
 
 // freeCapacity has room made for a unit that fits nowhere: by a PostFilter stage, or else by the units that a Preemptor names.

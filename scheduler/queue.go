@@ -25,12 +25,13 @@ type queue struct {
 	rank      func(namespace string) float64 // nil without a Ranker
 	woken     entryHeap
 	cohorts   map[cohortKey]*cohort
-	midPass   bool               // the last unit taken came from woken
-	reports   int                // how many more units may get a new reason in this pass
-	awaited   map[unitKey]*entry // those for whom a placed unit leaves, by that one
-	events    [maxMissed]Event   // the last ones
-	happens   uint64             // how many there have been
-	wake      chan struct{}      // a token: there may be something ready
+	quotas    map[string]*reservedQuota // by namespace
+	midPass   bool                      // the last unit taken came from woken
+	reports   int                       // how many more units may get a new reason in this pass
+	awaited   map[unitKey]*entry        // those for whom a placed unit leaves, by that one
+	events    [maxMissed]Event          // the last ones
+	happens   uint64                    // how many there have been
+	wake      chan struct{}             // a token: there may be something ready
 	initial   time.Duration
 	longest   time.Duration
 	closed    bool
@@ -73,6 +74,8 @@ type entry struct {
 	due          time.Time   // when a speculative event gets its attempt; zero if there was none
 	timer        *time.Timer // for until, preemptAfter or due
 
+	reserved *reservedTarget // nil until it reserves capacity; only the scheduler's loop uses this
+
 	byPeers     bool // a plugin that looks at other units has rejected it; only the scheduler's loop uses this
 	writeFailed bool // its last binding as a member of a gang has failed; only the goroutine that binds it uses this
 }
@@ -95,7 +98,7 @@ const (
 func newQueue(initial, longest time.Duration, requeues func([]string, *Unit, Event) bool) *queue {
 	return &queue{
 		entries: make(map[unitKey]*entry), gangs: make(map[gang]map[*entry]struct{}), cohorts: make(map[cohortKey]*cohort),
-		gangUntil: make(map[gang]time.Time), lanes: make(map[string]*lane),
+		gangUntil: make(map[gang]time.Time), lanes: make(map[string]*lane), quotas: make(map[string]*reservedQuota),
 		awaited: make(map[unitKey]*entry), wake: make(chan struct{}, 1), initial: initial, longest: longest, requeues: requeues,
 	}
 }
@@ -146,6 +149,7 @@ func (q *queue) drop(e *entry) {
 	q.leaveLane(e)
 	delete(q.entries, e.unit.key)
 	q.awaitNobody(e)
+	q.releaseQuotaLocked(e.unit)
 }
 
 // push makes an entry that is in no heap ready or woken.

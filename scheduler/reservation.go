@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"time"
@@ -14,22 +15,15 @@ type reservations struct {
 
 // reserveCapacity nominates the target that a unit which has waited long is likely to fit first. It returns nil if the unit may not
 // reserve, or would fit no target even if the units there left.
-func (s *Scheduler) reserveCapacity(c *Cycle, d *Decision) *Nomination {
+func (s *Scheduler) reserveCapacity(e *entry, c *Cycle, d *Decision) *Nomination {
 	u := c.Unit
-	if s.cfg.ReserveAfter == 0 || time.Since(u.Object.GetCreationTimestamp().Time) < s.cfg.ReserveAfter || !s.mayReserve(u) {
+	if !s.oldEnough(u) || !s.mayReserve(u) {
 		return nil
 	}
-	var best *Target
-	for _, t := range c.Snapshot.Targets {
-		if v := d.Rejected[t.Name]; v == nil || v.Code != Unschedulable {
-			continue
-		}
-		// The unit stays with its target, or it would give up what has been freed there.
-		better := best == nil || t.Name == c.Nominated || best.Name != c.Nominated && len(t.Units) < len(best.Units)
-		if better && c.Fits(t.Keep(u.inGangWith)) == nil {
-			best = t
-		}
+	if e.reserved == nil {
+		e.reserved = &reservedTarget{patience: s.cfg.ReserveAfter, givenUp: make(map[string]int)}
 	}
+	best := e.reserved.choose(c, d, time.Now())
 	if best == nil {
 		return nil
 	}
@@ -37,6 +31,64 @@ func (s *Scheduler) reserveCapacity(c *Cycle, d *Decision) *Nomination {
 	defer s.reservations.mu.Unlock()
 	s.reservations.units[u.key] = u
 	return &Nomination{Target: best.Name, reserved: true}
+}
+
+func (s *Scheduler) oldEnough(u *Unit) bool {
+	return s.cfg.ReserveAfter > 0 && time.Since(u.Object.GetCreationTimestamp().Time) >= s.cfg.ReserveAfter
+}
+
+// reservedTarget follows how the target that a unit has reserved drains. Moving gives up what has been freed there, so the unit moves
+// only when that target has stalled and another has not.
+type reservedTarget struct {
+	name     string
+	fewest   int            // the lowest number of other units seen there; more important ones that come and go are no progress
+	since    time.Time      // when that was first seen
+	patience time.Duration  // doubles with each move, or the unit would never outwait units that run for longer
+	givenUp  map[string]int // how often, by target, so that it does not alternate between two that never drain
+}
+
+// choose returns the target to reserve, or nil if none is suitable.
+func (r *reservedTarget) choose(c *Cycle, d *Decision, now time.Time) *Target {
+	suitable := func(t *Target) bool {
+		v := d.Rejected[t.Name]
+		return v != nil && v.Code == Unschedulable && c.Fits(t.Keep(c.Unit.inGangWith)) == nil
+	}
+	current, ok := c.Snapshot.Target(cmp.Or(c.Nominated, r.name))
+	if !ok || !suitable(current) {
+		return r.follow(c.Unit, r.best(c, suitable), now)
+	}
+	r.follow(c.Unit, current, now)
+	if now.Sub(r.since) < r.patience {
+		return current
+	}
+	other := r.best(c, func(t *Target) bool { return t != current && t.freed.After(r.since) && suitable(t) })
+	if other == nil {
+		return current
+	}
+	r.givenUp[current.Name]++
+	r.patience *= 2
+	return r.follow(c.Unit, other, now)
+}
+
+func (r *reservedTarget) best(c *Cycle, suitable func(*Target) bool) (best *Target) {
+	for _, t := range c.Snapshot.Targets {
+		better := best == nil || cmp.Or(r.givenUp[t.Name]-r.givenUp[best.Name], len(t.Units)-len(best.Units)) < 0
+		if better && suitable(t) {
+			best = t
+		}
+	}
+	return best
+}
+
+// follow records the state of t, which may be nil, and returns t.
+func (r *reservedTarget) follow(u *Unit, t *Target, now time.Time) *Target {
+	if t == nil {
+		return nil
+	}
+	if others := len(t.Units) - len(t.Keep(u.inGangWith).Units); t.Name != r.name || others < r.fewest {
+		r.name, r.fewest, r.since = t.Name, others, now
+	}
+	return t
 }
 
 // mayReserve allows one unit or gang to reserve at a time, and beside it only more important ones. If every unit of an old backlog
@@ -64,3 +116,8 @@ func (s *Scheduler) hasReservation(c *Cycle) bool {
 }
 
 func (u *Unit) inGangWith(other *Unit) bool { return u.gang != (gang{}) && u.gang == other.gang }
+
+// yieldsTo reports whether u must leave alone what is kept for other.
+func (u *Unit) yieldsTo(other *Unit) bool {
+	return other.key != u.key && other.Priority() >= u.Priority()
+}

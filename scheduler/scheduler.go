@@ -40,7 +40,8 @@ type Config struct {
 
 	// ReserveAfter is the age at which a unit or gang that fits nowhere reserves capacity as it is freed, so that a stream of smaller
 	// units cannot starve it. Only more important units are placed in that capacity, which is otherwise idle: use it for units that
-	// end. One unit or gang of each priority can reserve at a time. 0 means never.
+	// end. One unit or gang of each priority can reserve at a time. Likewise, the first unit or gang of a namespace that a [Holder]
+	// holds reserves quota as it is freed. 0 means never.
 	ReserveAfter time.Duration
 
 	// Logger is where decisions are reported at debug level and failures above; nil means nowhere.
@@ -282,6 +283,11 @@ func (s *Scheduler) scheduleAlone(ctx context.Context, e *entry, u *Unit, peers 
 func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision) {
 	u := c.Unit
 	ctx, a := s.decided(ctx, e, u, d.Target)
+	if d.Target == nil && d.Failed == nil {
+		s.reserveQuota([]*gangUnit{{e: e, u: u, d: d}}, []*domain{c.within})
+	} else {
+		s.queue.releaseQuota(u)
+	}
 	switch {
 	case d.Failed != nil:
 		defer a.end(&Verdict{Code: Failed, Plugin: d.Failed.Plugin, Reason: d.Failed.Reason})
@@ -292,7 +298,7 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 		a.end(&Verdict{Reason: d.Sentence(len(c.Snapshot.Targets))})
 		s.queue.parkIn(s.cohortOf(e, c, d.rejecters()), e, d.rejecters())
 	case d.Target == nil:
-		n := s.findRoom(ctx, c, &d)
+		n := s.findRoom(ctx, e, c, &d)
 		if n.Target != "" || len(s.profile(u).postFilters) > 0 {
 			s.queue.preempted(e)
 		}

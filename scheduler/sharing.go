@@ -21,7 +21,8 @@ type Ranker interface {
 // reason is reported on it. Hold is called before each attempt, and by [Scheduler.Explain] from any goroutine.
 //
 // used is what the other units of the namespace request: those that are bound or assumed, and those of at least the same priority
-// for which a target is nominated.
+// for which a target is nominated or quota is reserved. With [Config.ReserveAfter], Hold is also called as if those had all ended, to
+// find out whether a reservation would help.
 //
 // A held unit is tried again like one that a Filter has rejected; see [Requeuer] and [Informed]. A Holder should also be a [Grouper],
 // or each unit that it holds is tried on its own. The namespace need not be part of its grouping.
@@ -61,8 +62,19 @@ func (s *Scheduler) share(plugins []Plugin) error {
 
 // hold returns the decision on a unit that a Holder objects to.
 func (s *Scheduler) hold(u *Unit) (d Decision, held bool) {
+	if len(s.profile(u).holders) == 0 {
+		return Decision{}, false
+	}
+	used := s.cache.usageBeside(u)
+	for _, other := range s.quotaReservers(u) {
+		used = used.plus(other.Requests)
+	}
+	return s.holdAt(u, used)
+}
+
+// holdAt is hold for a given usage of the namespace.
+func (s *Scheduler) holdAt(u *Unit, used Resources) (d Decision, held bool) {
 	for _, p := range s.profile(u).holders {
-		used := s.cache.usageBeside(u)
 		v := s.calls.call(p.name, "Hold", func() *Verdict { return p.stage.Hold(u, used) })
 		switch {
 		case v == nil:

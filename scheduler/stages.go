@@ -181,6 +181,7 @@ const (
 
 	unitAssumed   // Requeuers see it as UnitChanged, and only for units with affinity or spread constraints
 	targetRemoved // Requeuers are not asked
+	quotaReleased // a reservation in the namespace of Unit has ended or changed; Requeuers are not asked
 )
 
 // MaxScore is the best score a plugin gives.

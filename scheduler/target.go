@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -19,7 +20,8 @@ type Target struct {
 	Requested   Resources // the sum over Units
 	Units       []*Unit   // read-only
 
-	seat uint64 // its place among equals (see Snapshot.choose), and its slot in the cache
+	seat  uint64    // its place among equals (see Snapshot.choose), and its slot in the cache
+	freed time.Time // when a bound unit last left it
 }
 
 // Free is what is left.
