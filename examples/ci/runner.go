@@ -34,7 +34,7 @@ func runRunner(ctx context.Context, cfg agent.Config) error {
 }
 
 func runScript(ctx context.Context, t *agent.Task[*Work]) error {
-	cmd := exec.Command("sh", "-ec", t.Unit.Spec.Script) //nolint:noctx // RunCommand stops it
+	cmd := exec.Command("sh", "-ec", t.Unit.Spec.Script)
 	if name := t.Unit.Spec.Secret; name != "" {
 		secret, err := client.For(t.Client, kind.Secret).Get(ctx, t.Unit.Namespace, name)
 		if err != nil {

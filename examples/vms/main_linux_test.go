@@ -26,10 +26,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func program(t *testing.T, args ...string) *exec.Cmd {
-	self, err := os.Executable()
-	require.NoError(t, err)
-	cmd := exec.CommandContext(t.Context(), self, args...)
+// releasedVariable names a binary of this example from an earlier release, which the test then also mixes with this one.
+const releasedVariable = "KEELSON_RELEASED_VMS"
+
+func program(t *testing.T, executable string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(t.Context(), executable, args...)
 	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), asProgram+"=1"), t.Output(), dieWithAgent()
 	t.Cleanup(func() { _ = cmd.Wait() })
 	return cmd
@@ -39,9 +40,20 @@ func TestVMsMoveWhenTheirAgentIsKilled(t *testing.T) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("kubectl is not in PATH")
 	}
+	self, err := os.Executable()
+	require.NoError(t, err)
+	testVMsMove(t, self, self)
+	if released := os.Getenv(releasedVariable); released != "" {
+		t.Run("released control plane", func(t *testing.T) { testVMsMove(t, released, self) })
+		t.Run("released agents", func(t *testing.T) { testVMsMove(t, self, released) })
+	}
+}
+
+func testVMsMove(t *testing.T, serverBinary, agentBinary string) {
 	dir := t.TempDir()
 	kubeconfig := filepath.Join(dir, "kubeconfig")
-	server := program(t, "serve", "--data-dir", filepath.Join(dir, "plane"), "--listen", "127.0.0.1:0", "--kubeconfig", kubeconfig, "--timeout", "4s")
+	server := program(t, serverBinary, "serve", "--data-dir", filepath.Join(dir, "plane"),
+		"--listen", "127.0.0.1:0", "--kubeconfig", kubeconfig, "--timeout", "4s")
 	stdout, err := server.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, server.Start())
@@ -49,7 +61,8 @@ func TestVMsMoveWhenTheirAgentIsKilled(t *testing.T) {
 	require.NoError(t, err)
 	join := func(name, rack string) *exec.Cmd {
 		flags := strings.Fields(strings.TrimPrefix(line, "agents join with:"))
-		cmd := program(t, append([]string{"agent", "--name", name, "--rack", rack, "--data-dir", filepath.Join(dir, name)}, flags...)...)
+		args := []string{"agent", "--name", name, "--rack", rack, "--data-dir", filepath.Join(dir, name)}
+		cmd := program(t, agentBinary, append(args, flags...)...)
 		require.NoError(t, cmd.Start())
 		return cmd
 	}
