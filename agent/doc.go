@@ -4,12 +4,14 @@
 //	a, err := agent.Join(ctx, agent.Config{
 //		Servers: servers, CAHash: hash, Token: token, DataDir: "/var/lib/vms",
 //		Kind: machines.Kind(), Object: machine,
+//		Runners: []agent.AnyRunner{agent.Runner[*VM]{Kind: vms, Run: runVM}},
 //	})
 //	defer a.Close()
-//	m, err := controller.NewManager(a.Client(), controller.ManagerConfig{})
-//	mine := controller.SelectedInformer(m, vms, controller.InformerConfig{FieldSelector: "spec.machine=" + machine.Name})
-//	m.AddStandby(a)
-//	err = m.Run(ctx)
+//	err = a.Run(ctx)
+//
+// The control plane declares the kinds that agents run with [Units], [Needs] and [Offer]. The agent runs each with a [Runner], and
+// [UnitStatus] is the state that they share. docs/agents.md describes a unit's life, and docs/orchestrators.md how an application
+// places and runs units itself instead.
 //
 // # Identity
 //
@@ -28,18 +30,13 @@
 //
 // # Lost agents
 //
-// An agent renews a Lease four times per timeout. The control plane keeps the label agent.keelson.dev/ready on its object
-// ([Ready]), and unbinds its units when the timeout passes or the object is deleted. Units stay while no agent at all is
-// heard, since it is then probably the control plane that was down or unreachable.
+// An agent sends four heartbeats per timeout, and the control plane keeps the label agent.keelson.dev/ready on its object ([Ready]).
+// When the timeout passes, each unit follows its [LossPolicy].
 //
-// An agent whose Run is canceled is not ready at once, so it gets no new units. Its present ones stay until the timeout has
-// passed since its last heartbeat, so it has at least three quarters of the timeout to restart. A unit that has ended is never
-// unbound: that is one whose pod, from Scheduler.Workload, has the phase Succeeded or Failed.
+// An agent whose Run is canceled gets no new units. Its present ones stay until the timeout has passed since its last heartbeat, so
+// it has at least three quarters of the timeout to restart.
 //
 // After a restore, an agent that joined later than the backup finds no object. Its Run returns [ErrRemoved], and a restart registers it.
-//
-// An agent that cannot reach the control plane keeps running, so a unit may run twice until the agent is back and its
-// informer reports the unit as deleted. Stop the unit then. After a restart, stop what the informer does not list.
 //
 // An [Agent] is safe for concurrent use. Join fails while another agent uses the DataDir.
 package agent

@@ -6,7 +6,7 @@
 //	go cp.Run(ctx)
 //	page, err := client.For(cp.Client(), vms).List(ctx) // a request waits until the control plane is ready
 //
-// [Config.Agents] lets processes on other machines join with package agent. examples/vms is a complete orchestrator.
+// [Config.Agents] lets processes on other machines join with package agent. examples/ci is a complete orchestrator.
 //
 // # Data
 //
