@@ -19,7 +19,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/node/kubeletauth"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/kubelet"
@@ -31,7 +30,7 @@ import (
 // the first join.
 type JoinConfig struct {
 	// Servers are the URLs of one or more control planes, such as https://10.0.0.1:6443; see Cluster.Servers. The node
-	// discovers the others.
+	// discovers the others, and uses them when these fail.
 	Servers []string
 
 	// CAHash is the hash of the cluster CA's public key, from Cluster.CAHash. The node verifies the cluster with it.
@@ -47,7 +46,7 @@ type JoinConfig struct {
 
 	// Node describes the node. To name it after the machine, use DefaultNodeName.
 	//
-	// Node.Kubelet.Address is where control planes reach this machine; empty means the address from which it reaches the
+	// Node.Kubelet.Address is the node's address in the cluster; empty means the address from which it reaches the
 	// first of Servers. Node.Kubelet.Port is the kubelet's port; 0 means a free one, or 10250 with
 	// Node.Kubelet.StandardLayout. Control planes verify the kubelet by the node's name.
 	// Only an administrator can set labels such as node-role.kubernetes.io/worker, so leave them out of
@@ -63,8 +62,8 @@ type JoinConfig struct {
 	// 0.0.0.0:10256. The zero value means nowhere.
 	ProxyHealthzAddress netip.AddrPort
 
-	// Dial opens connections to control planes. Nil means TCP. With Dial and Listener in memory, a joined node runs in a
-	// testing/synctest bubble. Dial requires Node.Kubelet.Address.
+	// Dial opens connections to control planes. Nil means TCP, through HTTPS_PROXY if that is set. With Dial and Listener in
+	// memory, a joined node runs in a testing/synctest bubble. Dial requires Node.Kubelet.Address.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// Listener accepts connections to the kubelet's server, instead of a socket at Node.Kubelet.Address and Port. The node
@@ -138,7 +137,7 @@ func joinedNodes(dataDir string) []string {
 // Join waits until the cluster has issued the node's certificates, which are renewed while the node
 // runs. A later Join with the same DataDir loads them and needs neither the token nor a reachable cluster. A machine
 // whose certificates expired while it was off, or were revoked, needs a new token. When a control plane fails or loses quorum, the node
-// switches to another.
+// switches to another. Logs, exec and port-forward reach it through a tunnel that it opens, so it can be behind NAT.
 func Join(ctx context.Context, cfg JoinConfig) (*Node, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
@@ -183,7 +182,7 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	kcfg := cfg.Node.kubeletConfig()
 	kcfg.NodeName, kcfg.Logger = n.name, cfg.Logger.Named("node") // it adds the node's name
 	if kcfg.Address == "" {
-		if kcfg.Address, err = hostnet.SourceIP(ctx, cfg.Servers[0]); err != nil {
+		if kcfg.Address, err = nodebootstrap.SourceIP(ctx, cfg.Servers[0]); err != nil {
 			return nil, fmt.Errorf("Node.Kubelet.Address: empty, and this machine's address can't be told: %w", err)
 		}
 	}
@@ -202,7 +201,8 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 		}
 	}
 	kcfg.Authorize = nil // the guard decides
-	if n.guard, err = kubeletauth.New(n.name, n.client, kubeletauth.Direct{URL: n.identity.Client.Server, Dial: cfg.Dial}, n.identity.Roots, n.log); err != nil {
+	direct := kubeletauth.Direct{URL: n.identity.Client.Server, Dial: n.identity.Dial}
+	if n.guard, err = kubeletauth.New(n.name, n.client, direct, n.identity.Roots, n.log); err != nil {
 		return nil, err
 	}
 	gatherers := prometheus.Gatherers{metrics}

@@ -4,10 +4,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
 
 	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver"
@@ -25,6 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/kubernetes"
+	"github.com/keelson-dev/keelson/internal/tunnel"
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
@@ -130,11 +135,44 @@ func (c *Cluster) nodesConfig() nodeproxy.Config {
 	case c.cfg.DialNode != nil:
 		cfg.Dial = c.cfg.DialNode
 	case c.cfg.Listen != "":
-		cfg.TLS = c.core.Credentials.KubeletClientTLS()
+		cfg.Dial, cfg.TLS = c.dialKubelet, c.core.Credentials.KubeletClientTLS()
+	case c.cfg.Listener != nil:
+		cfg.Dial = c.dialWithoutSocket
 	default:
 		cfg.Dial = c.kubelets.dial
 	}
 	return cfg
+}
+
+// dialKubelet connects through a node's tunnel, or to its address.
+func (c *Cluster) dialKubelet(ctx context.Context, node *corev1.Node) (net.Conn, error) {
+	direct := func(ctx context.Context) (net.Conn, error) {
+		address, err := nodeproxy.Address(node)
+		if err != nil {
+			return nil, err
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	return c.core.Tunnels.Dial(ctx, tunnel.Route{Key: nodeUser(node.Name).Name, Direct: direct})
+}
+
+// dialWithoutSocket connects to a kubelet of this process, which has no TLS, or through a joined node's tunnel.
+func (c *Cluster) dialWithoutSocket(ctx context.Context, node *corev1.Node) (net.Conn, error) {
+	conn, localErr := c.kubelets.dial(ctx, node)
+	if localErr == nil {
+		return conn, nil
+	}
+	conn, err := c.core.Tunnels.Dial(ctx, tunnel.Route{Key: nodeUser(node.Name).Name})
+	if err != nil {
+		return nil, fmt.Errorf("%w, and %w", localErr, err)
+	}
+	cfg := c.core.Credentials.KubeletClientTLS()
+	cfg.ServerName = node.Name
+	secured := tls.Client(conn, cfg)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return secured, nil
 }
 
 // serviceAddress is where the control plane reaches a Service, such as one with a webhook.

@@ -17,7 +17,10 @@ const (
 	dialTimeout    = 10 * time.Second
 	localHeadStart = 250 * time.Millisecond // of this member's tunnel over those of the others
 	routeHeadStart = time.Second            // of tunnels over Route.Direct, or the reverse
-	searchInterval = 500 * time.Millisecond // during Route.Patience
+
+	// The search is repeated for longer than a machine waits between attempts to open its tunnel.
+	searchInterval = 500 * time.Millisecond
+	searchDuration = 5 * time.Second
 )
 
 var errNoTunnel = errors.New("it has no working tunnel")
@@ -27,7 +30,7 @@ type Route struct {
 	Key          string          // as in Owner
 	Direct       hostnet.Attempt // dials its address; nil if it has none
 	PreferDirect bool
-	Patience     time.Duration // how long to wait for a tunnel, in case the machine is reconnecting
+	ExpectTunnel bool // keep searching after Direct has failed, in case the machine is reconnecting
 }
 
 // Dial opens a connection to a machine, through its tunnel on any member or directly. The caller must authenticate the other end.
@@ -41,15 +44,21 @@ func (h *Hub) Dial(ctx context.Context, route Route) (net.Conn, error) {
 		return conn, directErr
 	}
 	search := h.search(route.Key)
-	attempts := []hostnet.Attempt{search}
+	first := search
 	switch {
 	case route.Direct == nil:
 	case route.PreferDirect:
-		attempts[0] = hostnet.Race(routeHeadStart, direct, search)
+		first = hostnet.Race(routeHeadStart, direct, search)
 	default:
-		attempts[0] = hostnet.Race(routeHeadStart, search, direct)
+		first = hostnet.Race(routeHeadStart, search, direct)
 	}
-	for delay := searchInterval; delay <= route.Patience; delay += searchInterval { // side by side, since a silent member stalls each
+	attempts := []hostnet.Attempt{func(ctx context.Context) (net.Conn, error) {
+		if !route.ExpectTunnel {
+			defer cancel()
+		}
+		return first(ctx)
+	}}
+	for delay := searchInterval; delay <= searchDuration; delay += searchInterval { // side by side, since a silent member stalls each
 		attempts = append(attempts, hostnet.After(delay, search))
 	}
 	conn, err := hostnet.Race(0, attempts...)(ctx)

@@ -2,7 +2,6 @@ package tunnel
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"log"
 	"net"
@@ -55,15 +54,15 @@ func serveStreams(ctx context.Context, conn net.Conn, handler http.HandlerFunc) 
 // openStream opens a stream and returns it as a connection. ctx bounds only the opening. Closing the connection resets the stream.
 func openStream(ctx context.Context, over http.RoundTripper, host, key string) (net.Conn, error) {
 	lifetime, cancel := context.WithCancel(context.Background())
-	defer context.AfterFunc(ctx, cancel)()
+	detach := context.AfterFunc(ctx, cancel)
 	body, input := io.Pipe()
 	context.AfterFunc(lifetime, func() { _ = body.Close() }) // the transport does not see a cancellation while it reads
 	target := &url.URL{Scheme: "http", Host: host, Path: "/" + key}
 	req := &http.Request{Method: http.MethodPost, URL: target, Header: http.Header{}, Body: body}
 	resp, err := over.RoundTrip(req.WithContext(lifetime))
-	if err == nil && resp.StatusCode != http.StatusOK {
+	if canceled := !detach(); err == nil && (canceled || resp.StatusCode != http.StatusOK) {
 		_ = resp.Body.Close()
-		err = fmt.Errorf("open a stream: %s", resp.Status)
+		err = errNoTunnel
 	}
 	if err != nil {
 		cancel()

@@ -24,10 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tunnel"
 )
 
-const (
-	handshakeTimeout = 10 * time.Second
-	tunnelPatience   = 5 * time.Second // longer than an agent waits between attempts to open its tunnel
-)
+const handshakeTimeout = 10 * time.Second
 
 // SetTunnels gives the pools the tunnels of their agents. Call it before the API server runs.
 func (p *Pools) SetTunnels(hub *tunnel.Hub) { p.tunnels = hub }
@@ -131,7 +128,7 @@ func (p *pool) transport(want agentapi.ID, address string) *http.Transport {
 		}
 		return nil
 	}
-	route := tunnel.Route{Key: tunnelKey(want), PreferDirect: p.Dial != nil, Patience: tunnelPatience}
+	route := tunnel.Route{Key: tunnelKey(want), PreferDirect: p.Dial != nil, ExpectTunnel: true}
 	if address != "" {
 		dial := p.Dial
 		if dial == nil {
