@@ -24,10 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tunnel"
 )
 
-const (
-	handshakeTimeout = 10 * time.Second
-	tunnelPatience   = 5 * time.Second // longer than an agent waits between attempts to open its tunnel
-)
+const handshakeTimeout = 10 * time.Second
 
 // TunnelOwner describes a user as the owner of a tunnel, if the user is an agent.
 func (p *Pools) TunnelOwner(user authn.User) (tunnel.Owner, bool) {
@@ -128,7 +125,7 @@ func (p *pool) transport(want agentapi.ID, address string) *http.Transport {
 		}
 		return nil
 	}
-	route := tunnel.Route{Key: tunnelKey(want), PreferDirect: p.Dial != nil, Patience: tunnelPatience}
+	route := tunnel.Route{Key: tunnelKey(want), PreferDirect: p.Dial != nil, ExpectTunnel: true}
 	if address != "" {
 		dial := p.Dial
 		if dial == nil {
