@@ -26,7 +26,7 @@ const (
 func (id *Identity) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	dial := id.cfg.Dial
 	if dial == nil {
-		dial = dialWithProxy
+		dial = id.dialWithProxy
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -42,6 +42,8 @@ type Config struct {
 	Dial    func(ctx context.Context, network, address string) (net.Conn, error)
 	Logger  *zap.Logger
 	Metrics prometheus.Registerer // an empty registry for a kubelet's metrics; may be nil
+
+	direct func(context.Context) (net.Conn, error) // replaces TCP in tests of the proxy
 }
 
 // Identity is a joined node's certificates and its connection to the control planes.

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"time"
 
 	"golang.org/x/net/http/httpproxy"
 	"golang.org/x/net/proxy"
@@ -37,17 +38,27 @@ func SourceIP(ctx context.Context, server string) (string, error) {
 	return ip, err
 }
 
-func dialWithProxy(ctx context.Context, network, address string) (net.Conn, error) {
+// proxyHeadStart is how long a proxy may take before a direct connection is tried too.
+const proxyHeadStart = 2 * time.Second
+
+// dialWithProxy connects through HTTPS_PROXY, and directly if that fails. Machines often have a proxy for the internet that cannot
+// reach their control plane, and earlier releases ignored it.
+func (id *Identity) dialWithProxy(ctx context.Context, network, address string) (net.Conn, error) {
+	direct := id.cfg.direct
+	if direct == nil {
+		direct = func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, network, address) }
+	}
 	via, err := proxyFor(address)
 	if err != nil {
 		return nil, err
 	}
 	if via == nil {
-		return new(net.Dialer).DialContext(ctx, network, address)
+		return direct(ctx)
 	}
-	conn, err := dialThrough(ctx, via, address)
+	proxied := func(ctx context.Context) (net.Conn, error) { return dialThrough(ctx, via, address) }
+	conn, err := hostnet.Race(proxyHeadStart, proxied, direct)(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("HTTPS_PROXY %s (list the server in NO_PROXY to connect directly): %w", via.Host, err)
+		return nil, fmt.Errorf("no direct connection, and none through HTTPS_PROXY %s: %w", via.Host, err)
 	}
 	return conn, nil
 }

@@ -1,7 +1,10 @@
 package nodebootstrap
 
 import (
+	"context"
+	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -31,6 +34,7 @@ func TestHTTPSProxy(t *testing.T) {
 	t.Setenv("no_proxy", "")
 	t.Setenv("https_proxy", "")
 	cfg := Config{Dir: t.TempDir(), Joiner: Node(&corev1.Node{}), Servers: []string{"https://" + server}, Token: "any", Logger: zap.NewNop()}
+	cfg.direct = func(context.Context) (net.Conn, error) { return nil, errors.New("no route") }
 
 	conn, err := (&Identity{cfg: cfg}).Dial(t.Context(), "tcp", server)
 	require.NoError(t, err)
@@ -53,6 +57,12 @@ func TestHTTPSProxy(t *testing.T) {
 	t.Setenv("HTTPS_PROXY", "ftp://"+proxy.Listener.Addr().String())
 	_, err = Open(t.Context(), cfg)
 	require.ErrorContains(t, err, "want http, https or socks5")
+
+	want := &net.TCPConn{}
+	cfg.direct = func(context.Context) (net.Conn, error) { return want, nil }
+	got, err := (&Identity{cfg: cfg}).Dial(t.Context(), "tcp", server)
+	require.NoError(t, err)
+	require.Same(t, want, got, "a proxy that fails is bypassed")
 }
 
 func TestConfiguredServersComeFirst(t *testing.T) {
