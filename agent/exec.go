@@ -31,7 +31,7 @@ type Exec struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 
-	// TTY reports whether the client asks for a terminal. Allocating one is up to the application.
+	// TTY reports whether the client asks for a terminal. [Exec.Run] then allocates one, which Windows does not support.
 	TTY bool
 
 	Caller  authenticationv1.UserInfo
@@ -78,10 +78,13 @@ func (e *Exec) NextSize(ctx context.Context) (client.TerminalSize, error) {
 	}
 }
 
-// Run runs cmd with pipes to the client's streams, and returns when it has exited and its output is sent. Unlike cmd.Run, it does not
+// Run connects cmd to the client's streams, and returns when it has exited and its output is sent. Unlike cmd.Run, it does not
 // wait for the client to close stdin. It kills the process when the client disconnects or the agent stops. The Stdin, Stdout and Stderr
 // of cmd must be nil.
 func (e *Exec) Run(cmd *exec.Cmd) error {
+	if e.TTY {
+		return e.runOnTerminal(cmd)
+	}
 	stdin, inErr := cmd.StdinPipe()
 	stdout, outErr := cmd.StdoutPipe()
 	stderr, errErr := cmd.StderrPipe()

@@ -154,6 +154,21 @@ func TestExecRunsAProcess(t *testing.T) {
 	require.NoError(t, run("cat", client.Streams{}))
 	<-returned
 
+	stdout.Reset()
+	sent := false
+	size := func(context.Context) (client.TerminalSize, error) {
+		if sent {
+			return client.TerminalSize{}, io.EOF
+		}
+		sent = true
+		return client.TerminalSize{Width: 100, Height: 30}, nil
+	}
+	script := []string{`test -t 0 || exit 1; until [ "$(stty size)" = "30 100" ]; do :; done; tr a-z A-Z >&2; exit 5`}
+	err = client.For(c, vms).ExecTTY(t.Context(), "default", "a", script, client.Streams{Stdin: strings.NewReader("typed\n"), Stdout: &stdout}, size)
+	require.Equal(t, &client.ExitError{Code: 5}, err)
+	require.Contains(t, stdout.String(), "TYPED\r\n")
+	<-returned
+
 	_, broken := io.Pipe()
 	require.NoError(t, broken.Close())
 	require.ErrorContains(t, run("echo started; read line", client.Streams{Stdin: open, Stdout: broken}), "write output")

@@ -16,7 +16,7 @@ func (a *Agent) serveUnits(w http.ResponseWriter, r *http.Request) {
 	subresource, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	call := CallOf(r)
 	s := a.supervisorOf(call.Resource)
-	if s == nil || subresource != "log" && (subresource != "exec" || s.exec == nil) {
+	if s == nil || subresource != "log" && (subresource != "exec" || s.exec == nil || !isExec(r) && a.cfg.Handler != nil) {
 		if a.cfg.Handler == nil {
 			http.Error(w, fmt.Sprintf("the agent does not serve %s: see Runner.Exec and Config.Handler", subresource), http.StatusNotFound)
 			return

@@ -14,7 +14,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/client/https"
 )
 
 var errUsage = errors.New("usage: ci server [flags] | ci runner [flags] | ci exec [flags] JOB COMMAND [ARGUMENT...]")
@@ -62,7 +61,9 @@ func run(ctx context.Context, args []string) error {
 		kubeconfig := flags.String("kubeconfig", "kubeconfig", "the user's kubeconfig")
 		namespace := flags.String("n", "default", "namespace of the job")
 		_ = flags.Parse(args[1:])
-		return execInJob(ctx, *kubeconfig, *namespace, flags.Args())
+		if flags.NArg() >= 2 {
+			return execInJob(ctx, *kubeconfig, *namespace, flags.Arg(0), flags.Args()[1:])
+		}
 	}
 	return errUsage
 }
@@ -79,16 +80,4 @@ func list(into *[]string) func(string) error {
 		*into = append(*into, strings.Split(text, ",")...)
 		return nil
 	}
-}
-
-func execInJob(ctx context.Context, kubeconfig, namespace string, args []string) error {
-	if len(args) < 2 {
-		return errUsage
-	}
-	c, err := https.FromKubeconfig(kubeconfig)
-	if err != nil {
-		return err
-	}
-	streams := client.Streams{Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
-	return errors.Join(client.For(c, jobs).Exec(ctx, namespace, args[0], args[1:], streams), c.Close())
 }
