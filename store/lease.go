@@ -28,10 +28,26 @@ type LeaseStatus struct {
 // Grant makes a lease that runs out after ttl unless it is kept alive. An id of 0 has one chosen. It fails with
 // ErrLeaseExists or ErrLeaseTTL.
 func (s *Store) Grant(ctx context.Context, id int64, ttl time.Duration) (Lease, error) {
+	return s.grant(ctx, id, ttl, false)
+}
+
+// GrantFromReserve is Grant with a chosen id. It also works while the store is out of space, as Txn.UseReserve does.
+func (s *Store) GrantFromReserve(ctx context.Context, ttl time.Duration) (Lease, error) {
+	return s.grant(ctx, 0, ttl, true)
+}
+
+func (s *Store) grant(ctx context.Context, id int64, ttl time.Duration, useReserve bool) (Lease, error) {
 	if ttl <= 0 || ttl > MaxLeaseTTL || id < 0 {
 		return Lease{}, &Error{Op: "grant", Err: fmt.Errorf("%w: lease %d with %v, want more than 0 and at most %v", ErrLeaseTTL, id, ttl, MaxLeaseTTL)}
 	}
-	if err := s.room(ctx, "grant"); err != nil {
+	bound := s.cfg.QuotaBytes
+	var err error
+	if useReserve {
+		bound, err = s.quotaWithReserve(), s.spare("grant", &Txn{UseReserve: true})
+	} else {
+		err = s.room(ctx, "grant")
+	}
+	if err != nil {
 		return Lease{}, err
 	}
 	chosen := id == 0
@@ -39,11 +55,13 @@ func (s *Store) Grant(ctx context.Context, id int64, ttl time.Duration) (Lease, 
 		if chosen {
 			id = 1 + rand.Int64N(1<<62)
 		}
-		r, err := s.propose(ctx, "grant", command{kind: commandGrant, lease: id, ttl: ttl, bound: s.cfg.QuotaBytes})
+		r, err := s.propose(ctx, "grant", command{kind: commandGrant, lease: id, ttl: ttl, bound: bound})
 		if err != nil {
 			return Lease{}, err
 		}
-		s.noteQuota(r.err)
+		if !useReserve {
+			s.noteQuota(r.err)
+		}
 		if r.err == ErrLeaseExists && chosen {
 			continue
 		}

@@ -35,7 +35,7 @@ func (s *Store) leaseRemaining(ctx context.Context, id int64, renew bool) (time.
 // then elected after the renewal, and gives the lease its full time.
 func (s *Store) leaseRemainingHere(ctx context.Context, id int64, renew bool) (time.Duration, bool) {
 	term := s.engine.term()
-	if term == 0 || renew && (!s.leaseKeeper.renew(id) || s.engine.readable(ctx) != nil) {
+	if term == 0 || renew && (s.hasEarlierMember() || !s.leaseKeeper.renew(id) || s.engine.readable(ctx) != nil) {
 		return 0, false
 	}
 	rec, found := s.current.Load().leases.Get(leaseRecord{id: id})
@@ -46,6 +46,20 @@ func (s *Store) leaseRemainingHere(ctx context.Context, id int64, renew bool) (t
 		return rec.ttl, true
 	}
 	return s.leaseKeeper.remaining(rec, time.Now()), true
+}
+
+// hasEarlierMember reports whether the leader has heard from a member that needs every renewal in the log.
+func (s *Store) hasEarlierMember() bool {
+	m, replicated := s.engine.(*member)
+	if !replicated {
+		return false
+	}
+	for _, peer := range m.known() {
+		if h, found := m.monitor.last(peer.Name); found && h.supported != 0 && !h.renewsInMemory {
+			return true
+		}
+	}
+	return false
 }
 
 // serveLease handles another member's leaseRemaining.

@@ -281,7 +281,7 @@ func (m *member) hear(from string, content []byte) []byte {
 	said := report{
 		willing: m.store.willing(), supported: m.store.cfg.supported(), applied: m.store.current.Load().applied,
 		hashes: m.machine.checkpoints(), unseen: err == nil && m.store.observers.none(), release: m.monitor.release,
-		unpromotable: m.store.cfg.Promotable != nil && !m.store.cfg.Promotable(),
+		unpromotable: m.store.cfg.Promotable != nil && !m.store.cfg.Promotable(), renewsInMemory: true,
 	}
 	if failure := m.failure(); failure != nil {
 		said.failure = failure.Error()

@@ -19,6 +19,7 @@ type report struct {
 	failure            string // why it has stopped, if it has
 	unseen             bool   // nobody there sees what is committed without asking, see observers
 	unpromotable       bool   // see Config.Promotable
+	renewsInMemory     bool   // its release expects lease renewals that are not in the log
 	release            string
 }
 
@@ -35,7 +36,7 @@ func (r *report) encode() []byte {
 		p = binary.AppendUvarint(p, c.applied)
 		p = binary.BigEndian.AppendUint64(p, c.hash)
 	}
-	return encoding.AppendBytes(append(p, bit(r.unseen, 1)|bit(r.unpromotable, 2)), []byte(r.release))
+	return encoding.AppendBytes(append(p, bit(r.unseen, 1)|bit(r.unpromotable, 2)|bit(r.renewsInMemory, 4)), []byte(r.release))
 }
 
 func decodeReport(p []byte) (report, error) {
@@ -46,7 +47,7 @@ func decodeReport(p []byte) (report, error) {
 	}
 	if d.Err == nil && len(d.Rest) > 0 {
 		flags := d.Byte()
-		r.unseen, r.unpromotable = flags&1 != 0, flags&2 != 0
+		r.unseen, r.unpromotable, r.renewsInMemory = flags&1 != 0, flags&2 != 0, flags&4 != 0
 	}
 	if d.Err == nil && len(d.Rest) > 0 {
 		r.release = string(d.Bytes())

@@ -149,7 +149,7 @@ func (s *Store) overQuota(op string) error {
 func (s *Store) proposeBounded(ctx context.Context, op string, cmd command) (result, error) {
 	cmd.bound = s.cfg.QuotaBytes
 	if cmd.txn.UseReserve {
-		cmd.bound += min(cmd.bound/8, math.MaxInt64-cmd.bound)
+		cmd.bound = s.quotaWithReserve()
 	}
 	full := s.spare(op, cmd.txn)
 	if full != nil {
@@ -179,6 +179,10 @@ func (s *Store) proposeBounded(ctx context.Context, op string, cmd command) (res
 		s.noteQuota(r.err)
 	}
 	return r, nil
+}
+
+func (s *Store) quotaWithReserve() int64 {
+	return s.cfg.QuotaBytes + min(s.cfg.QuotaBytes/8, math.MaxInt64-s.cfg.QuotaBytes)
 }
 
 // crowded reports whether this member's newest view holds more than is allowed.
