@@ -49,9 +49,12 @@ type Agent struct {
 	unlock   func()       // releases DataDir; it may be called repeatedly
 	ran      atomic.Bool
 
-	supervisors []*supervisor
-	session     atomic.Pointer[session] // nil until a heartbeat is acknowledged
-	exclusive   atomic.Int64            // how many Exclusive units are running
+	supervisors  []*supervisor
+	session      atomic.Pointer[session] // nil until a heartbeat is acknowledged
+	exclusive    atomic.Int64            // how many Exclusive units are running
+	unwritable   atomic.Bool             // a unit's directory could not be created
+	removed      atomic.Bool             // Run is about to return ErrRemoved
+	stateChanged chan struct{}           // asks for a heartbeat
 
 	draining, drainReported, leaving, stopped *latch
 	stopErr                                   error // why the stop was not reported; set before stopped
@@ -62,7 +65,7 @@ type Agent struct {
 // new token.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{
-		cfg: cfg, listener: cfg.Listener, unlock: func() {},
+		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1),
 		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(),
 	}
 	if err := a.join(ctx); err != nil {

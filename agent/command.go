@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -76,6 +77,7 @@ func runProcess(ctx context.Context, cmd *exec.Cmd, grace time.Duration) error {
 	runtime.LockOSThread() // Linux sends the parent-death signal when the starting thread exits
 	defer runtime.UnlockOSThread()
 	isolate(cmd)
+	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, grace) // a child may hold the pipe to a writer of the caller
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -84,6 +86,9 @@ func runProcess(ctx context.Context, cmd *exec.Cmd, grace time.Duration) error {
 	go func() { exited <- cmd.Wait() }()
 	select {
 	case err := <-exited:
+		if errors.Is(err, exec.ErrWaitDelay) {
+			return nil
+		}
 		return err
 	case <-ctx.Done():
 		signalGroup(cmd.Process, false)

@@ -7,26 +7,24 @@ import (
 	"sync"
 )
 
-// Drain makes the agent take no new units until it is restarted, and waits until those of its Runners have ended or ctx is canceled.
+// Drain makes the agent take no new units until it is restarted, and waits until none of its Runners' units runs or ctx is canceled.
 // It stops none. Call it while Run runs.
 func (a *Agent) Drain(ctx context.Context) error {
 	a.draining.set()
-	await := func(done <-chan struct{}) error {
-		select {
-		case <-done:
-			return nil
-		case <-a.stopped.done:
-			return errors.New("agent: Drain: Run has returned")
-		case <-ctx.Done():
-			return fmt.Errorf("agent: Drain: %w", ctx.Err())
-		}
+	select {
+	case <-a.drainReported.done:
+	case <-a.stopped.done:
+		return errors.New("agent: Drain: Run has returned")
+	case <-ctx.Done():
+		return fmt.Errorf("agent: Drain: %w", ctx.Err())
 	}
-	if err := await(a.drainReported.done); err != nil {
-		return err
-	}
+	// Units from before a restart need not have workers yet. A kind that the control plane does not declare never syncs.
+	patience, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
 	for _, s := range a.supervisors {
-		if err := await(s.synced.done); err != nil {
-			return err
+		select {
+		case <-s.synced.done:
+		case <-patience.Done():
 		}
 	}
 	if !a.awaitWorkers(ctx, func(*worker) bool { return true }) {
@@ -85,7 +83,7 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 		a.draining.set()
 	case <-alive.Done():
 	}
-	if a.leaves() || alive.Err() != nil {
+	if a.leaves() || a.removed.Load() {
 		stop(errAgentLeft)
 	} else {
 		stop(errAgentStopped)

@@ -28,6 +28,8 @@ const (
 type heartbeat struct {
 	*Agent
 	registered bool
+	drains     bool          // as last reported
+	written    time.Time     // when the Lease was last written
 	renewed    int64         // see agentapi.Heartbeat
 	interval   time.Duration // a quarter of the timeout
 }
@@ -42,6 +44,7 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, ErrRemoved):
+			h.removed.Store(true)
 			return err
 		case apierrors.IsUnauthorized(err) && h.identity.Rejected(ctx):
 			return ErrRevoked
@@ -56,6 +59,7 @@ func (h *heartbeat) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-h.stateChanged:
 		case <-draining:
 			draining = nil
 		case <-time.After(time.Until(next)):
@@ -66,6 +70,9 @@ func (h *heartbeat) run(ctx context.Context) error {
 func (h *heartbeat) send(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, max(h.interval, minPatience))
 	defer cancel()
+	if h.unwritable.Load() && h.canCreateDirs() {
+		h.unwritable.Store(false)
+	}
 	first := h.renewed == 0
 	if first {
 		if err := h.renewLease(ctx); err != nil {
@@ -74,7 +81,9 @@ func (h *heartbeat) send(ctx context.Context) error {
 	}
 	ack, err := h.renewSession(ctx)
 	var leaseErr error
-	if !first && (err != nil || ack.RenewLease || h.draining.isSet() != h.drainReported.isSet()) {
+	changed := h.state().Draining != h.drains || h.draining.isSet() != h.drainReported.isSet()
+	fallBack := err != nil && (!unreachable(err) || time.Since(h.written) >= h.interval) // retries must not add to an overload
+	if !first && (changed || fallBack || ack.RenewLease) {
 		leaseErr = h.renewLease(ctx)
 	}
 	switch {
@@ -133,8 +142,8 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 	if lease, err = write(ctx, lease); err != nil {
 		return err
 	}
-	h.renewed = now.UnixMicro()
-	if state.Draining {
+	h.renewed, h.written, h.drains = now.UnixMicro(), now.Time, state.Draining
+	if state.Draining && h.draining.isSet() {
 		h.drainReported.set()
 	}
 	if seconds := lease.Spec.LeaseDurationSeconds; seconds != nil {
@@ -144,7 +153,7 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 }
 
 func (h *heartbeat) state() agentapi.State {
-	state := agentapi.State{Draining: h.draining.isSet()}
+	state := agentapi.State{Draining: h.draining.isSet() || h.unwritable.Load()}
 	for _, s := range h.supervisors {
 		state.Runs = append(state.Runs, s.kind.String())
 	}
@@ -178,9 +187,9 @@ func (h *heartbeat) checkObject(ctx context.Context) error {
 	case missing:
 		stored, err = objects.Create(ctx, h.cfg.Object)
 	}
-	if err == nil && h.cfg.Ephemeral && stored.GetLabels()[agentapi.EphemeralLabel] != "true" {
-		return apierrors.NewBadRequest("Ephemeral is set, but the object exists without the label " + agentapi.EphemeralLabel +
-			"=true: add the label, delete the object or choose another name")
+	if err == nil && h.cfg.Ephemeral != (stored.GetLabels()[agentapi.EphemeralLabel] == "true") {
+		return apierrors.NewBadRequest(fmt.Sprintf("Ephemeral is %t, unlike the label %s of the existing object: change one of them, "+
+			"or delete the object", h.cfg.Ephemeral, agentapi.EphemeralLabel))
 	}
 	if err == nil {
 		err = h.reportStatus(ctx, stored)

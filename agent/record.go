@@ -53,6 +53,24 @@ func (w *worker) saveUnit(unit kind.Instance) {
 	}
 }
 
+// forgetUnit keeps a Stay unit from being started offline.
+func (w *worker) forgetUnit() {
+	if w.policy.OnLost == Stay {
+		w.remove(filepath.Join(w.dir, unitFile))
+	}
+}
+
+// canCreateDirs reports whether new units would get their directories.
+func (a *Agent) canCreateDirs() bool {
+	for _, s := range a.supervisors {
+		probe := filepath.Join(s.root, "probe")
+		if errors.Join(files.MkdirAll(filepath.Join(probe, "work"), 0o700), files.RemoveAll(probe)) != nil {
+			return false
+		}
+	}
+	return true
+}
+
 func (w *worker) save(name string, value any) {
 	data, err := json.Marshal(value)
 	if err == nil {

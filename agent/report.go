@@ -25,7 +25,7 @@ const writeTimeout = 15 * time.Second
 // begin records a start with the control plane, which makes sure that the binding is still current. Where the policy allows it, the
 // unit also starts if the control plane is unreachable.
 func (w *worker) begin(restart bool) (*attempt, error) {
-	a := &attempt{worker: w, reported: make(chan struct{})}
+	a := &attempt{worker: w, before: w.unit(), reported: make(chan struct{})}
 	known := w.status(w.unit())
 	w.started.Store(true)
 	if !restart && known.StartedAt == nil && w.agent.draining.isSet() {
@@ -81,7 +81,8 @@ func (w *worker) claim(started kind.Instance) func(kind.Instance, *UnitStatus) e
 	}
 }
 
-// reportOutcome retries until the control plane has the outcome, the binding is gone, or shortly after stopping is canceled.
+// reportOutcome retries until the control plane has the outcome, the binding is gone, or shortly after stopping is canceled. It
+// reports whether the control plane is known to be done with the binding.
 func (w *worker) reportOutcome(stopping context.Context, result *outcome) bool {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stopping))
 	var watching sync.WaitGroup
@@ -97,13 +98,13 @@ func (w *worker) reportOutcome(stopping context.Context, result *outcome) bool {
 		}
 	})
 	w.saveLog(ctx)
-	_, err := w.write(ctx, always, result.apply)
-	return err == nil || !active(w.status(w.unit()))
+	written, err := w.write(ctx, always, result.apply)
+	return err == nil && !active(w.status(written)) || w.superseded()
 }
 
 // saveLog copies the end of the log to the control plane.
 func (w *worker) saveLog(ctx context.Context) {
-	if w.savedLogBytes < 0 || w.unit().GetDeletionTimestamp() != nil {
+	if w.savedLogBytes < 0 || w.unbound.isSet() || w.unit().GetDeletionTimestamp() != nil {
 		return
 	}
 	tail, omitted, err := w.output.tail(ctx, w.savedLogBytes)

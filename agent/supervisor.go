@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,7 +127,7 @@ func (s *supervisor) sync(ctx context.Context, units []kind.Instance) {
 
 // bindingOf returns the name of a unit's current binding.
 func (s *supervisor) bindingOf(unit kind.Instance) string {
-	return fmt.Sprintf("%s.%d", filepath.Base(string(unit.GetUID())), s.status(unit).Fence)
+	return filepath.Base(string(unit.GetUID())) + "." + strconv.FormatInt(s.status(unit).Fence, 10)
 }
 
 func (s *supervisor) find(match func(*worker) bool) *worker {

@@ -56,6 +56,7 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 		if want.Ready = s.Ready; !equality.Semantic.DeepEqual(want, s) {
 			return apierrors.NewBadRequest("of the fields of agent.UnitStatus, a unit may change only Ready")
 		}
+		a.ready.Store(s.Ready)
 		return nil
 	})
 	if err != nil {

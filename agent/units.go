@@ -21,8 +21,8 @@ type Units[U kind.Instance] struct {
 	// ExpireAfter is how long an ended unit is kept before it is deleted. 0 means that it is kept.
 	ExpireAfter time.Duration
 
-	// Archive is called before a unit expires, with what remains of its log. The unit stays until Archive returns nil, so it can be
-	// called more than once, and on any member. It is not called for a unit that a client deletes. Nil means none.
+	// Archive is called before a unit expires, with what remains of its log, and has ten minutes. The unit stays until it returns nil, so
+	// it can be called more than once, and on any member. It is not called for a unit that a client deletes. Nil means none.
 	Archive func(ctx context.Context, unit U, log io.Reader) error
 }
 
@@ -45,7 +45,8 @@ func (u Units[U]) Untyped() Units[kind.Instance] {
 
 // Needs is what a unit asks of the control plane. The zero value runs on any agent without taints.
 type Needs struct {
-	// Resources are held on the unit's agent. The API rejects a change of them, or of Policy, while the unit is bound.
+	// Resources are held on the unit's agent. The API rejects a change of them, or of Policy, while the unit is bound, so they must
+	// not depend on its UnitStatus.
 	Resources Resources
 
 	// Policy specifies how the unit is run.
@@ -62,6 +63,7 @@ type Needs struct {
 	Tolerates []string
 
 	// Gang names a group of units in the namespace, of which none is placed until GangSize can be. All must give the same size.
+	// Members that have run and ended count until they expire or are deleted.
 	Gang     string
 	GangSize int
 

@@ -3,10 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"path/filepath"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +12,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -40,6 +36,7 @@ type worker struct {
 	stop     context.CancelCauseFunc
 	changed  chan struct{}
 	unbound  *latch // the control plane no longer has the binding
+	overdue  *latch // the unit has outlived a grace period
 	finished *latch // work has returned
 
 	latest  atomic.Pointer[kind.Instance]
@@ -50,19 +47,10 @@ type worker struct {
 	sessions sync.Map
 }
 
-// attempt is one call of Runner.Run.
-type attempt struct {
-	worker   *worker
-	unit     kind.Instance
-	offline  bool            // it starts without the control plane's consent
-	reported chan struct{}   // closed when the control plane knows that it has started, or never will
-	ctx      context.Context // of Runner.Run
-}
-
 func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker {
 	w := &worker{
 		supervisor: s, key: controller.KeyOf(unit), binding: s.bindingOf(unit), policy: s.status(unit).Policy,
-		changed: make(chan struct{}, 1), unbound: newLatch(), finished: newLatch(),
+		changed: make(chan struct{}, 1), unbound: newLatch(), overdue: newLatch(), finished: newLatch(),
 	}
 	w.dir = filepath.Join(s.root, w.binding)
 	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
@@ -73,9 +61,13 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 
 // update gives the worker the control plane's current version of its unit.
 func (w *worker) update(unit kind.Instance) {
+	if known := w.latest.Load(); known != nil && *known == unit {
+		return
+	}
 	w.latest.Store(&unit)
 	if cause := stopRequest(unit, w.status(unit)); cause != nil {
 		w.stop(cause)
+		w.forgetUnit()
 	}
 	notify(w.changed)
 }
@@ -85,6 +77,7 @@ func (w *worker) unit() kind.Instance { return *w.latest.Load() }
 func (w *worker) unbind() {
 	w.unbound.set()
 	w.stop(ErrUnbound)
+	w.forgetUnit()
 }
 
 // superseded reports whether the control plane has freed the unit's resources.
@@ -107,21 +100,28 @@ func (w *worker) work(ctx context.Context) {
 		}
 		if result.Phase != Bound {
 			w.save(outcomeFile, result)
-			w.remove(filepath.Join(w.dir, unitFile))
+			w.forgetUnit()
 		}
 	}
 	for _, id := range result.Sessions {
 		w.sessions.Store(id, true)
 	}
-	if w.reportOutcome(ctx, &result) && result.Phase != Bound {
+	if w.reportOutcome(ctx, &result) {
+		w.forgetUnit()
 		w.remove(w.workDir())
 	}
 }
 
 // execute runs and restarts the unit until it ends or is interrupted.
 func (w *worker) execute() outcome {
-	// The control plane may have given this unit the resources of one that is still stopping here.
-	w.agent.awaitWorkers(w.wanted, func(other *worker) bool { return other != w && other.superseded() })
+	w.awaitPredecessors()
+	if err := files.MkdirAll(w.workDir(), 0o700); err != nil { // the machine's fault, which must not fail one unit after the other
+		w.log.Error("cannot create the unit's directory; the agent takes no new units until it can", zap.Error(err))
+		w.agent.unwritable.Store(true)
+		notify(w.agent.stateChanged)
+		rungroup.Sleep(w.wanted, retryDelay) // so that the scheduler knows before it gets the unit back
+		return interrupted(&interruption{"AgentDiskError", err.Error()})
+	}
 	delay := minRestartDelay
 	for restart := false; ; restart = true {
 		a, err := w.begin(restart)
@@ -153,106 +153,31 @@ func (w *worker) backOff(result *outcome, delay time.Duration, generation int64)
 	report, cancelReport := context.WithTimeout(w.wanted, minPatience)
 	defer cancelReport()
 	_, _ = w.write(report, func(error) bool { return ctx.Err() == nil }, result.apply) // the next start replaces it
-	w.awaitNewSpec(ctx, generation)
-}
-
-// awaitNewSpec reports whether the unit gets a later generation before ctx is canceled.
-func (w *worker) awaitNewSpec(ctx context.Context, generation int64) bool {
-	for w.unit().GetGeneration() <= generation {
+	for w.unit().GetGeneration() <= generation && ctx.Err() == nil {
 		select {
 		case <-w.changed:
 		case <-ctx.Done():
-			return false
 		}
 	}
-	return true
 }
 
-// runAttempt calls the application's function, and cancels it when it has to stop.
-func (w *worker) runAttempt(a *attempt) outcome {
-	ctx, cancel := context.WithCancelCause(w.wanted)
-	a.ctx = ctx
-	var helpers sync.WaitGroup
-	defer helpers.Wait()
-	defer cancel(nil)
-	w.saveUnit(a.unit)
-	if err := files.MkdirAll(w.workDir(), 0o700); err != nil {
-		return returned(err)
-	}
-	agentapi.WaitWhileFrozen(ctx)
-	if w.policy.OnLost == Exclusive {
-		id := w.status(a.unit).Session
-		if w.agent.session.Load().remaining(id) <= 0 {
-			return interrupted(errSessionExpired)
-		}
-		helpers.Go(func() {
-			w.agent.awaitExpiry(ctx, id)
-			cancel(errSessionExpired)
-		})
-	}
-	helpers.Go(func() {
-		defer close(a.reported)
-		if a.offline {
-			if _, err := w.write(ctx, always, w.claim(a.unit)); err != nil {
-				cancel(err)
+// awaitPredecessors waits for the units that are still stopping here although the control plane has given their resources away. One
+// that outlives its grace period holds back only its own next binding.
+func (w *worker) awaitPredecessors() {
+	for _, s := range w.agent.supervisors {
+		for _, other := range *s.workers.Load() {
+			if other == w || other.finished.isSet() || !other.superseded() {
+				continue
 			}
-		}
-	})
-	if w.policy.Restart == Always {
-		helpers.Go(func() {
-			if w.awaitNewSpec(ctx, a.unit.GetGeneration()) {
-				cancel(errSpecChanged)
+			overdue := other.overdue.done
+			if other.unit().GetUID() == w.unit().GetUID() {
+				overdue = nil
 			}
-		})
-	}
-	err := w.call(a)
-	if ctx.Err() != nil {
-		return interrupted(context.Cause(ctx))
-	}
-	return returned(err)
-}
-
-// call calls the application's function, and warns if it does not stop in time.
-func (w *worker) call(a *attempt) (err error) {
-	if a.ctx.Err() != nil {
-		return a.ctx.Err()
-	}
-	w.running.Store(a)
-	defer w.running.Store(nil)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		defer func() {
-			if v := recover(); v != nil {
-				err = fmt.Errorf("panic: %v", v)
-				w.log.Error("Runner.Run panicked", zap.Any("panic", v), zap.ByteString("stack", debug.Stack()))
+			select {
+			case <-other.finished.done:
+			case <-overdue:
+			case <-w.wanted.Done():
 			}
-		}()
-		err = errors.New("Runner.Run exited its goroutine")
-		err = w.run(a.ctx, a)
-	}()
-	select {
-	case <-done:
-	case <-a.ctx.Done():
-	}
-	select {
-	case <-done:
-	case <-time.After(w.policy.GracePeriod() + time.Second):
-		w.log.Warn("Runner.Run has not returned within the grace period after its context was canceled", zap.Error(context.Cause(a.ctx)))
-		<-done
-	}
-	return err
-}
-
-// awaitExpiry waits until units may no longer run under a session, or ctx is canceled.
-func (a *Agent) awaitExpiry(ctx context.Context, id string) {
-	a.exclusive.Add(1)
-	defer a.exclusive.Add(-1)
-	for {
-		agentapi.WaitWhileFrozen(ctx)
-		left := a.session.Load().remaining(id)
-		if left <= 0 || !rungroup.Sleep(ctx, min(left, time.Second)) { // no timer notices a suspend
-			return
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // usesReserve reports whether a write is accepted while the store is out of space. Deleting is the way out, and a deletion takes more than
@@ -24,6 +25,8 @@ func (c *call) usesReserve(old *entry, obj kind.Instance) bool {
 	case c.req.Subresource == subStatus, c.req.Verb == client.Delete, obj.GetDeletionTimestamp() != nil:
 		return true
 	case len(obj.GetFinalizers()) < len(old.obj.GetFinalizers()), releasesOwner(old.obj, obj):
+		return true
+	case !c.kind.Namespaced && obj.GetLabels()[agentapi.ReadyLabel] != "": // an agent, which is like a Node
 		return true
 	}
 	// These follow the pods and claims that go away.

@@ -16,7 +16,7 @@ import (
 // TerminalSize is the size of a terminal, in characters.
 type TerminalSize struct{ Width, Height uint16 }
 
-// Exec runs a command on the agent of a unit whose kind has "exec" in controlplane.Agents.Subresources. It needs the verb create on
+// Exec runs a command on the agent of a unit in controlplane.Agents.Runs, or with "exec" in Subresources. It needs the verb create on
 // that subresource, and has no time limit but ctx. For pods, use [Streamer].
 //
 // It returns when the command has exited and its output is written. A non-zero exit code is an [*ExitError], and a broken connection is

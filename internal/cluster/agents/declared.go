@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
@@ -70,6 +71,11 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 	}
 	d.unitKind = &unitKind{pool: p, Units: units.Kind.Kind(), Field: agentapi.UnitField, declared: d}
 	d.binding = func(unit kind.Instance) *string { return &d.status(unit).Agent }
+	for _, version := range kinds {
+		if version != nil && version.Is(k) && version.Hub != nil && d.losesStatus(version) {
+			return fmt.Errorf("Kind: the conversions of %s %s lose fields of agent.UnitStatus: keep it whole in every version", k, version.Version)
+		}
+	}
 	kinds[at] = k.With(d.strategy(k))
 	p.pools.declared = append(p.pools.declared, d)
 	return d.register(kinds, at, map[string]kind.Handler{
@@ -77,6 +83,22 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		"exec":                       d.forwarder("exec"),
 		agentapi.SavedLogSubresource: {Post: d.saveLog},
 	})
+}
+
+// losesStatus reports whether a write through another version would change a unit's UnitStatus. guard catches what this misses.
+func (d *declared) losesStatus(version *kind.Kind) bool {
+	at := new(metav1.Unix(1, 0))
+	want := agent.UnitStatus{
+		Phase: agent.Running, Agent: "a", Fence: 1, Ready: true, Starts: 1, StartedAt: at, EndedAt: at, Session: "s",
+		Policy: agent.Policy{OnLost: agent.Exclusive, MaxStarts: 1},
+	}
+	unit := d.Units.New()
+	*d.status(unit) = want
+	converted, err := version.FromStored(context.Background(), []kind.Instance{unit})
+	if err == nil {
+		unit, err = version.ToStored(context.Background(), converted[0])
+	}
+	return err == nil && !equality.Semantic.DeepEqual(*d.status(unit), want)
 }
 
 func (p *Pools) declaredAs(k *kind.Kind) *declared {
@@ -95,11 +117,14 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 			if own != nil {
 				own(unit, old)
 			}
+			if old != nil && !d.status(old).Ended() {
+				d.status(unit).EndedAt = nil // expiry goes by the control plane's clock
+			}
 			complete(d.status(unit), time.Now())
 		}
 	}
 	s := kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}
-	if k.Columns == nil {
+	if !hasColumns(k) {
 		s.Columns = []kind.Column{
 			{Name: "Phase", Cell: func(unit kind.Instance, _ time.Time) any { return string(d.status(unit).Phase) }},
 			{Name: d.Kind.Name, Cell: func(unit kind.Instance, _ time.Time) any { return d.agentOf(unit) }},
@@ -114,6 +139,10 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 		}
 	}
 	return s
+}
+
+func hasColumns(k *kind.Kind) bool {
+	return slices.ContainsFunc(k.Columns, func(c kind.Column) bool { return c.Name != "Name" && c.Name != "Age" })
 }
 
 func agentColumns() []kind.Column {

@@ -55,8 +55,7 @@ func (r *lifecycle) openEpoch(ctx context.Context) {
 			next.Timeout = r.Timeout
 		}
 		value, _ := json.Marshal(next) // cannot fail
-		_, err = r.pools.store.Txn(ctx, store.Txn{UseReserve: true, Then: []store.Op{{Put: &store.PutRequest{Key: r.epochKey(), Value: value}}}})
-		return err == nil
+		return r.put(ctx, store.PutRequest{Key: r.epochKey(), Value: value}) == nil
 	})
 }
 

@@ -76,6 +76,8 @@ func (r *expiry) archive(ctx context.Context, unit kind.Instance) (err error) {
 	if r.declaration.Archive == nil {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	defer cancel()
 	log, err := r.wholeLog(ctx, unit)
 	if err != nil {
 		return fmt.Errorf("read the log: %w", err)

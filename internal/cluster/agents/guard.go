@@ -3,11 +3,13 @@ package agents
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 
+	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -24,24 +26,21 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 	if ctx.Value(ownWrite{}) != nil {
 		return "", nil
 	}
-	old, err := storedAs(ctx, d.Units, r.Kind, r.Old)
+	old, unit, err := d.change(ctx, r)
 	if err != nil {
 		return "", err
 	}
 	if r.Verb == client.Delete && old != nil {
 		forced := r.Delete != nil && r.Delete.GracePeriodSeconds != nil && *r.Delete.GracePeriodSeconds <= 0
-		if forced && old.GetDeletionTimestamp() != nil && d.status(old).Session != "" {
+		if forced && d.status(old).Session != "" {
 			return "an Exclusive unit is removed only when it has stopped, or its session and grace period have expired", nil
 		}
 	}
-	unit, err := storedAs(ctx, d.Units, r.Kind, r.Object)
-	if err != nil || unit == nil {
-		return "", err
+	if unit == nil {
+		return "", nil
 	}
-	if r.Subresource != "status" {
-		if err := d.checkNeeds(r, unit, old); err != nil || old == nil {
-			return "", err
-		}
+	if old == nil {
+		return "", d.checkNeeds(r, unit, nil)
 	}
 	was, now := *d.status(old), *d.status(unit)
 	was.Phase, now.Phase = cmp.Or(was.Phase, agent.Waiting), cmp.Or(now.Phase, agent.Waiting)
@@ -49,9 +48,9 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		was.EndedAt, was.AgentLost = now.EndedAt, now.AgentLost // see complete
 	}
 	if equality.Semantic.DeepEqual(was, now) {
-		return "", nil
+		return "", d.checkNeeds(r, unit, old)
 	}
-	if id, ok := agentapi.Parse(r.User.Name, r.User.Groups); ok && id.Resource == d.resource {
+	if id, ok := agentapi.Parse(r.User.Name, r.User.Groups); ok && r.Subresource == "status" && id.Resource == d.resource {
 		return d.guardReport(ctx, id, unit, &was, &now)
 	}
 	if was.Phase == agent.Bound || was.Phase == agent.Running {
@@ -61,7 +60,30 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		return "the control plane maintains the fields of agent.UnitStatus, so writes and conversions must keep them; " +
 			"to evict a unit that is Bound or Running, set status.phase to Stopping", nil
 	}
-	return "", nil
+	return "", d.checkNeeds(r, unit, old)
+}
+
+// change returns the unit before and after a write, in the storage version. Either may be nil.
+func (d *declared) change(ctx context.Context, r *admission.Request) (old, unit kind.Instance, err error) {
+	scale, scales := r.Object.(*autoscalingv1.Scale)
+	if old = r.Old; old != nil && (r.Kind.Hub != nil || reflect.TypeOf(old) != d.Units.GoType()) { // a conversion may have lost fields
+		if old, err = client.For(d.pools.client, kind.Untyped(d.Units)).Get(ctx, r.Namespace, r.Old.GetName()); err != nil {
+			return nil, nil, err
+		}
+		if r.Verb == client.Update && old.GetResourceVersion() != r.Old.GetResourceVersion() {
+			return nil, nil, apierrors.NewConflict(d.Units.GroupResource(), r.Name, errors.New("it has changed meanwhile: try again"))
+		}
+	}
+	if unit = r.Object; scales && old != nil && r.Kind.Scale != nil {
+		converted, err := r.Kind.FromStored(ctx, []kind.Instance{old})
+		if err != nil {
+			return nil, nil, err
+		}
+		unit = r.Kind.Copy(converted[0])
+		r.Kind.Scale.Set(unit, scale.Spec.Replicas)
+	}
+	unit, err = storedAs(ctx, d.Units, r.Kind, unit)
+	return old, unit, err
 }
 
 // guardReport checks the status that a unit's agent writes.

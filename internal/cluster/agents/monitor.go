@@ -81,9 +81,9 @@ func (r *lifecycle) announce(ctx context.Context, lease int64) int64 {
 			return lease
 		}
 	}
-	granted, err := s.Grant(ctx, 0, r.Timeout/2)
+	granted, err := s.GrantFromReserve(ctx, r.Timeout/2)
 	if err == nil {
-		_, _ = s.Put(ctx, store.PutRequest{Key: r.monitorKey(), Lease: granted.ID})
+		_ = r.put(ctx, store.PutRequest{Key: r.monitorKey(), Lease: granted.ID})
 	}
 	return granted.ID
 }

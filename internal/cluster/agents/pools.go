@@ -104,7 +104,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	if len(cfg.Runs) == 0 {
 		return added.addUnits(kinds)
 	}
-	if kinds[at].Columns == nil {
+	if !hasColumns(kinds[at]) {
 		kinds[at].Columns = agentColumns() // addHandlers has copied the kind
 	}
 	return added.addRuns(kinds)

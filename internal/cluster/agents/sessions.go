@@ -115,11 +115,17 @@ func (p *pool) renewSession(ctx context.Context, id agentapi.ID, beat *agentapi.
 	if open.Count >= maxSessions {
 		return store.Lease{}, apierrors.NewTooManyRequests(fmt.Sprintf("the agent has opened %d sessions within %s", open.Count, p.Timeout), 1)
 	}
-	lease, err := s.Grant(ctx, 0, p.Timeout)
+	lease, err := s.GrantFromReserve(ctx, p.Timeout)
 	if err == nil {
-		_, err = s.Put(ctx, store.PutRequest{Key: p.sessionKey(id.Name, p.sessionID(lease.ID)), Value: []byte(id.Instance), Lease: lease.ID})
+		err = p.put(ctx, store.PutRequest{Key: p.sessionKey(id.Name, p.sessionID(lease.ID)), Value: []byte(id.Instance), Lease: lease.ID})
 	}
 	return lease, err
+}
+
+// put writes a small key that agents need even while the store is full.
+func (p *pool) put(ctx context.Context, req store.PutRequest) error {
+	_, err := p.pools.store.Txn(ctx, store.Txn{UseReserve: true, Then: []store.Op{{Put: &req}}})
+	return err
 }
 
 // sessionSuffices reports whether the agent's Lease is as it last wrote it, and the controllers need no renewals of it.

@@ -85,7 +85,7 @@ func abandoned(s *agent.UnitStatus, c circumstances) bool {
 	case s.Phase == agent.Stopping:
 		return c.agent != present
 	}
-	return c.agent == lost && s.Policy.OnLost != agent.Stay
+	return c.agent == lost && (s.Policy.OnLost != agent.Stay || s.StartedAt == nil)
 }
 
 func exhausted(s *agent.UnitStatus) bool {

@@ -55,9 +55,7 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 // keysOf returns the units that hold resources of an agent.
 func (r *unitController) keysOf(agentName string) (keys []controller.Key) {
 	for _, unit := range r.units.ByIndex(r.byAgent(), agentName) {
-		if holds(r.status(unit)) {
-			keys = append(keys, controller.KeyOf(unit))
-		}
+		keys = append(keys, controller.KeyOf(unit))
 	}
 	return keys
 }

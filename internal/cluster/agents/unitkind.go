@@ -160,8 +160,13 @@ func (p *Pools) workloadOf(k *kind.Kind) *scheduler.Workload {
 // informer returns the kind's informer, with the index byAgent.
 func (u *unitKind) informer(m *controller.Manager) (*controller.Informer[kind.Instance], error) {
 	units := controller.InformerFor(m, kind.Untyped(u.Units))
-	return units, units.AddIndex(u.byAgent(), func(unit kind.Instance) []string { return []string{u.agentOf(unit)} })
+	return units, units.AddIndex(u.byAgent(), func(unit kind.Instance) []string {
+		if u.declared != nil && !holds(u.declared.status(unit)) {
+			return nil
+		}
+		return []string{u.agentOf(unit)}
+	})
 }
 
-// byAgent is the name of the index of units by agent.
+// byAgent is the name of the index of units by agent. It omits the declared units that have ended.
 func (p *pool) byAgent() string { return "agents." + p.resource }

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -63,7 +64,7 @@ func (d *declared) pod(unit kind.Instance) *corev1.Pod {
 		pod.Annotations = map[string]string{gangAnnotation: fmt.Sprintf("%s/%s of %d", unit.GetNamespace(), needs.Gang, needs.GangSize)}
 	}
 	switch {
-	case s.Phase == agent.Succeeded:
+	case s.Ended() && s.Agent != "": // no controller replaces a failed member of a gang, so it counts as done
 		pod.Status.Phase = corev1.PodSucceeded
 	case s.Ended(), s.Agent == "" && needs.Canceled:
 		pod.Status.Phase = corev1.PodFailed
@@ -112,6 +113,11 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	needs, err := d.needs(unit)
 	if err != nil {
 		return err
+	}
+	// The scheduler goes by the agent's labels, which follow its Lease unless something rejects their update.
+	lease, err := d.pools.leases().Get(ctx, agentapi.LeaseNamespace, d.leaseName(target), client.Cached())
+	if err != nil || !live(lease) || agentapi.Stopped(lease) || agentapi.StateOf(lease).Draining {
+		return fmt.Errorf("%s %s no longer takes units", d.Kind.Name, target)
 	}
 	s := *d.status(unit)
 	s.Phase, s.Agent, s.Fence, s.Policy = agent.Bound, target, d.pools.store.Position().Revision, needs.Policy
