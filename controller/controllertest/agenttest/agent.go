@@ -1,0 +1,213 @@
+package agenttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing/synctest"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/memnet"
+)
+
+// Agent is the machine of one agent. It keeps its DataDir across restarts.
+type Agent struct {
+	fleet       *Fleet
+	cfg         agent.Config
+	loops       []func(context.Context, *agent.Agent) error
+	address     string
+	cut, frozen gate
+	current     *process
+}
+
+// process is one run of an agent.
+type process struct {
+	agent            *agent.Agent
+	stop, disconnect context.CancelFunc
+	done             chan struct{}
+	err              error // set before done is closed
+	checked          bool  // the test has seen err, or has crashed the process
+}
+
+// AddAgent joins and runs an agent, and waits until it is ready or has exited. It replaces Servers, CAHash, Token, DataDir, Listen,
+// Listener and Dial in cfg.
+//
+// loops are the application's own code in the agent's process. Each start calls them concurrently with Run, and cancels their context
+// together with Run's, or when Run returns. An error of one stops the agent.
+func (f *Fleet) AddAgent(cfg agent.Config, loops ...func(context.Context, *agent.Agent) error) *Agent {
+	f.t.Helper()
+	if cfg.Kind == nil {
+		f.t.Fatalf("agenttest: AddAgent: Kind: required")
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	defer cancel()
+	var err error
+	cfg.CAHash, err = f.plane.CAHash(ctx)
+	f.must("AddAgent", err)
+	cfg.Token, err = f.plane.AgentToken(ctx, cfg.Kind, waitLimit)
+	f.must("AddAgent", err)
+	cfg.Servers, cfg.DataDir = []string{"https://" + apiAddress}, filepath.Join(f.t.TempDir(), "agent")
+	cfg.Listen, cfg.Listener = "", nil
+	f.agents++
+	a := &Agent{fleet: f, cfg: cfg, loops: loops, address: fmt.Sprint("192.0.2.2:", f.agents)}
+	a.start()
+	f.t.Cleanup(a.kill)
+	for delay := time.Millisecond; a.Running(); delay *= 2 {
+		obj, err := client.For(f.Client(), kind.Untyped(cfg.Kind)).Get(ctx, "", a.name())
+		f.must("wait until "+a.name()+" is ready", errors.Join(ctx.Err(), client.IgnoreNotFound(err)))
+		if err == nil && agent.Ready(obj) {
+			break
+		}
+		f.Advance(delay)
+	}
+	return a
+}
+
+// Agent returns the result of the latest agent.Join, for its Client, Drain and Leave.
+func (a *Agent) Agent() *agent.Agent { return a.current.agent }
+
+// Cut stalls the agent's traffic in both directions until Heal, also across restarts. Neither side is told.
+func (a *Agent) Cut() { a.change(a.cut.shut) }
+
+// Heal undoes Cut. The data that was held up arrives, and connections that have timed out are opened again as time passes.
+func (a *Agent) Heal() { a.change(a.cut.open) }
+
+// Freeze imitates SIGSTOP of the agent's process until Thaw, Stop or Crash: its traffic stalls, and it neither starts nor stops units,
+// not even Exclusive ones. The application's own goroutines keep running, as child processes would.
+func (a *Agent) Freeze() { a.change(a.frozen.shut) }
+
+// Thaw undoes Freeze.
+func (a *Agent) Thaw() { a.change(a.frozen.open) }
+
+// Stop cancels the context of Run, as SIGTERM would. It does not wait, so that a test can observe the drain.
+func (a *Agent) Stop() {
+	a.Thaw()
+	a.change(a.current.stop)
+}
+
+// Crash kills the agent: it reports nothing more, and its DataDir stays as it is now. Since goroutines cannot be killed, Crash cancels
+// the contexts of units and loops and waits for them, which takes a few seconds of virtual time more than they need to return.
+func (a *Agent) Crash() {
+	a.fleet.t.Helper()
+	synctest.Wait()
+	dir, saved := a.cfg.DataDir, a.cfg.DataDir+".crashed"
+	a.fleet.must("copy the DataDir of "+a.name(), os.CopyFS(saved, os.DirFS(dir)))
+	a.kill()
+	a.fleet.must("restore the DataDir of "+a.name(), errors.Join(files.RemoveAll(dir), os.Rename(saved, dir)))
+}
+
+// Restart stops the agent if it runs, waits for that, and starts it again with the current value of Config.Object. It needs no
+// control plane, and does not wait until the agent is ready.
+func (a *Agent) Restart() {
+	a.fleet.t.Helper()
+	a.Stop()
+	a.finish()
+	a.start()
+}
+
+// Running reports whether Run or one of the loops has yet to return.
+func (a *Agent) Running() bool {
+	select {
+	case <-a.current.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// Wait lets time pass until the agent has exited, for up to DrainTimeout plus an hour, and returns the errors of Run and the loops.
+// An error that the test does not get from Wait fails it.
+func (a *Agent) Wait() error {
+	a.fleet.t.Helper()
+	limit := a.cfg.DrainTimeout + waitLimit
+	select {
+	case <-a.current.done:
+	case <-time.After(limit):
+		a.fleet.t.Fatalf("agenttest: %s still runs after %s: it was not stopped, or a unit or loop ignores its context", a.name(), limit)
+	}
+	synctest.Wait()
+	a.current.checked = true
+	return a.current.err
+}
+
+func (a *Agent) name() string { return a.cfg.Object.GetName() }
+
+// change makes a change at a well-defined point, and lets everything react that needs no time for it.
+func (a *Agent) change(apply func()) {
+	synctest.Wait()
+	apply()
+	synctest.Wait()
+}
+
+func (a *Agent) start() {
+	a.fleet.t.Helper()
+	alive, disconnect := context.WithCancel(context.Background())
+	l, cfg := link{alive: alive, cut: &a.cut, frozen: &a.frozen}, a.cfg
+	cfg.Dial = l.wrap(a.fleet.dial)
+	if cfg.Handler != nil {
+		listener := memnet.Listen(a.address)
+		cfg.Listener = listener
+		a.fleet.dialers.Store(a.address, l.wrap(listener.DialContext))
+	}
+	joining, cancel := context.WithTimeout(alive, waitLimit)
+	defer cancel()
+	joined, err := agent.Join(joining, cfg)
+	if err != nil {
+		disconnect()
+	}
+	a.fleet.must("start an agent", err)
+	ctx, stop := context.WithCancel(agentapi.WithFreeze(alive, a.frozen.wait))
+	a.current = &process{agent: joined, stop: stop, disconnect: disconnect, done: make(chan struct{})}
+	go a.current.run(ctx, a.loops)
+	synctest.Wait()
+}
+
+// kill disconnects the agent and stops it without a drain.
+func (a *Agent) kill() {
+	a.fleet.t.Helper()
+	if p := a.current; a.Running() {
+		p.checked = true
+		p.disconnect()
+		canceled, cancel := context.WithCancel(context.Background())
+		cancel()
+		_ = p.agent.Leave(canceled) // it cannot be reported
+	}
+	a.finish()
+	a.frozen.open()
+}
+
+// finish waits for the agent, and reports an error that the test has not seen.
+func (a *Agent) finish() {
+	a.fleet.t.Helper()
+	checked := a.current.checked
+	if err := a.Wait(); err != nil && !checked {
+		a.fleet.t.Errorf("agenttest: %s has exited: %v; if that is expected, get the error from Wait", a.name(), err)
+	}
+}
+
+func (p *process) run(ctx context.Context, loops []func(context.Context, *agent.Agent) error) {
+	defer close(p.done)
+	defer p.disconnect()
+	var running sync.WaitGroup
+	errs := make([]error, len(loops))
+	for i, loop := range loops {
+		running.Go(func() {
+			if err := loop(ctx, p.agent); err != nil && !errors.Is(err, ctx.Err()) {
+				errs[i] = err
+				p.stop()
+			}
+		})
+	}
+	err := p.agent.Run(ctx)
+	p.stop()
+	running.Wait()
+	p.err = errors.Join(err, errors.Join(errs...), p.agent.Close())
+}

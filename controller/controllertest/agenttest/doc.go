@@ -1,0 +1,11 @@
+// Package agenttest runs an application's control plane and its real agents on an in-memory network, in virtual time.
+//
+// Inside synctest.Test, pass the application's own configurations to [New] and [Fleet.AddAgent]. Then cut, freeze, stop, crash and
+// restart agents, and let time pass with [Fleet.Advance] or [WaitFor]. The file examples/ci/fleet_test.go has complete tests.
+//
+// Virtual time stands still while a goroutine waits for a process or a socket, so give agents a Runner.Run that only waits for
+// timers, channels and its context.
+//
+// Call the functions and methods from the test's goroutine. They fail the test on an error. The end of the test stops everything,
+// without waiting for a drain. There is one control plane, so failovers are not covered.
+package agenttest
