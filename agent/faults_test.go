@@ -122,11 +122,12 @@ func TestWhenAStayUnitStays(t *testing.T) {
 		f.requireState("j", agent.Bound, "a")
 
 		a = f.boot(a.cfg)
-		go func() { _ = a.stop() }()
+		stopped := make(chan error)
+		go func() { stopped <- a.stop() }()
 		pass(time.Second)
 		require.False(t, f.job("j").Status.Available(), "while it stops")
 		require.NoError(t, f.edit(func(s *jobSpec) { s.Needs.Canceled = true }))
-		require.NoError(t, a.stop())
+		require.NoError(t, <-stopped)
 		f.history = nil
 		f.setCut(true, "a")
 		f.boot(a.cfg)
