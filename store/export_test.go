@@ -73,3 +73,11 @@ func ReadIndex(ctx context.Context, s *Store, asker string, term uint64) error {
 	_, err := s.engine.(*member).readIndex(ctx, raft.ServerID(asker), term)
 	return err
 }
+
+// HearEarlierRelease makes a leader take a member for one of release e733163, until its next report.
+func (s *Store) HearEarlierRelease(name string) {
+	monitor := s.engine.(*member).monitor
+	h, _ := monitor.last(name)
+	h.renewsInMemory = false
+	monitor.keep(name, h)
+}

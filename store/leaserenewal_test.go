@@ -42,7 +42,14 @@ func TestKeepAliveWritesNothing(t *testing.T) {
 			}
 			require.Equal(t, before, applied())
 		}
-		<-time.After(5 * time.Second)
+		before := applied()
+		synctest.Wait()
+		sim.member("c").HearEarlierRelease("b")
+		_, err = sim.member("c").KeepAlive(ctx, lease.ID)
+		require.NoError(t, err)
+		require.Greater(t, applied(), before, "that member keeps time only from the log")
+
+		<-time.After(11 * time.Second)
 		_, err = a.KeepAlive(ctx, lease.ID)
 		require.ErrorIs(t, err, store.ErrLeaseNotFound)
 	})

@@ -42,7 +42,7 @@ func TestVMsMoveWhenTheirAgentIsKilled(t *testing.T) {
 	}
 	self, err := os.Executable()
 	require.NoError(t, err)
-	testVMsMove(t, self, self)
+	t.Run("same release", func(t *testing.T) { testVMsMove(t, self, self) })
 	if released := os.Getenv(releasedVariable); released != "" {
 		t.Run("released control plane", func(t *testing.T) { testVMsMove(t, released, self) })
 		t.Run("released agents", func(t *testing.T) { testVMsMove(t, self, released) })
