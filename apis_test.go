@@ -267,3 +267,38 @@ func TestNodesAndAgentsHaveTheirOwnTokens(t *testing.T) {
 		})
 	})
 }
+
+func TestDeclaredUnitsRunInAWholeCluster(t *testing.T) {
+	type task = kind.Object[struct{}, agent.UnitStatus]
+	machines := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Machine")).ClusterScoped()
+	tasks := kind.Must(kind.Define[struct{}, agent.UnitStatus]("example.com/v1", "Task"))
+	synctest.Test(t, func(t *testing.T) {
+		api := memnet.Listen("api")
+		c, err := keelson.New(keelson.Config{
+			Listener: api, Kinds: []*kind.Kind{machines.Kind(), tasks.Kind()},
+			Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{agent.Units[*task]{Kind: tasks}}}},
+		})
+		require.NoError(t, err)
+		during(t, c, func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			cfg := agent.Config{
+				Servers: []string{"https://localhost"}, DataDir: t.TempDir(), Dial: api.DialContext, Kind: machines.Kind(), Object: machines.New(),
+				Runners: []agent.AnyRunner{agent.Runner[*task]{Kind: tasks, Run: func(context.Context, *agent.Task[*task]) error { return nil }}},
+			}
+			cfg.Object.SetName("a")
+			cfg.CAHash, err = c.CAHash(ctx)
+			require.NoError(t, err)
+			cfg.Token, err = c.AgentToken(ctx, machines.Kind(), time.Hour)
+			require.NoError(t, err)
+			a, err := agent.Join(ctx, cfg)
+			require.NoError(t, err)
+			apply(t, c, "apiVersion: example.com/v1\nkind: Task\nmetadata: {name: one, namespace: default}")
+			require.NoError(t, a.Run(ctx))
+			require.NoError(t, a.Close())
+			one, err := client.For(c.Client(), tasks).Get(t.Context(), "default", "one")
+			require.NoError(t, err)
+			require.Equal(t, agent.Succeeded, one.Status.Phase)
+		})
+	})
+}

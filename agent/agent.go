@@ -106,6 +106,11 @@ func (a *Agent) join(ctx context.Context) (err error) {
 		return err
 	}
 	a.id, _ = agentapi.Parse(a.id.User(), a.identity.Groups())
+	for _, s := range a.supervisors {
+		if err := s.connect(); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -19,15 +20,21 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// supervisor keeps one worker for each binding of a unit of one kind to this agent.
+// byEnded indexes units by whether they have ended.
+const byEnded = "ended"
+
+// supervisor keeps one worker for each binding of a unit of one kind to this agent. An ended unit has only its directory, so that
+// the cost of a change does not grow with the agent's history.
 type supervisor struct {
 	*runner
-	agent   *Agent
-	root    string                             // has a directory for each binding
-	workers atomic.Pointer[map[string]*worker] // by binding; only supervise replaces the map, and never changes it
-	wake    chan struct{}
-	synced  *latch // the workers have been compared with the control plane's units
-	group   sync.WaitGroup
+	agent    *Agent
+	root     string                             // has a directory for each binding
+	workers  atomic.Pointer[map[string]*worker] // by binding; only supervise replaces the map, and never changes it
+	units    *controller.Informer[kind.Instance]
+	obsolete sync.Map // its keys are the bindings of ended units that were deleted
+	wake     chan struct{}
+	synced   *latch // the workers have been compared with the control plane's units
+	group    sync.WaitGroup
 }
 
 func (a *Agent) addSupervisors() error {
@@ -61,19 +68,29 @@ func (a *Agent) supervisorOf(resource string) *supervisor {
 	return nil
 }
 
+// connect prepares the informer, once the agent has joined.
+func (s *supervisor) connect() error {
+	s.units = controller.NewInformer(s.agent.Client(), kind.Untyped(s.kind), controller.InformerConfig{
+		FieldSelector: agentapi.UnitField + "=" + s.agent.id.Name, Logger: s.agent.cfg.Logger,
+	})
+	s.units.OnChange(func(old, now kind.Instance) {
+		if old != nil && s.status(old).Ended() && (now == nil || s.bindingOf(now) != s.bindingOf(old)) {
+			s.obsolete.Store(s.bindingOf(old), true)
+		}
+		notify(s.wake)
+	})
+	return s.units.AddIndex(byEnded, func(unit kind.Instance) []string { return []string{strconv.FormatBool(s.status(unit).Ended())} })
+}
+
 // supervise runs the units until ctx is canceled, and waits until they have stopped. The cause of ctx is why they stop.
 func (s *supervisor) supervise(ctx context.Context) {
 	defer s.group.Wait()
-	units := controller.NewInformer(s.agent.Client(), kind.Untyped(s.kind), controller.InformerConfig{
-		FieldSelector: agentapi.UnitField + "=" + s.agent.id.Name, Logger: s.agent.cfg.Logger,
-	})
-	units.OnChange(func(_, _ kind.Instance) { notify(s.wake) })
-	s.group.Go(func() { _ = units.Run(ctx) }) // fails only if it runs twice
+	s.group.Go(func() { _ = s.units.Run(ctx) }) // fails only if it runs twice
 	s.sync(ctx, s.savedUnits())
-	if units.Wait(ctx) != nil {
+	if s.units.Wait(ctx) != nil {
 		return
 	}
-	s.sync(ctx, units.List())
+	s.sync(ctx, s.units.List()) // the workers of ended units only clean up
 	s.removeLeftovers()
 	s.synced.set()
 	for {
@@ -83,7 +100,17 @@ func (s *supervisor) supervise(ctx context.Context) {
 		case <-s.wake:
 		case <-time.After(time.Minute): // for a change that arrived just before its worker finished
 		}
-		s.sync(ctx, units.List())
+		units := slices.Clone(s.units.ByIndex(byEnded, "false"))
+		for _, w := range *s.workers.Load() {
+			if unit, ok := s.units.Get(w.key.Namespace, w.key.Name); ok {
+				units = append(units, unit)
+			}
+		}
+		s.sync(ctx, units)
+		for binding := range s.obsolete.Range {
+			s.obsolete.Delete(binding)
+			s.removeUnlessUsed(binding.(string))
+		}
 	}
 }
 
@@ -107,6 +134,11 @@ func (s *supervisor) sync(ctx context.Context, units []kind.Instance) {
 	var added []*worker
 	for binding, unit := range bound {
 		w := workers[binding]
+		if w != nil && w.finished.isSet() && s.status(unit).Ended() && s.synced.isSet() {
+			s.remove(w.workDir())
+			delete(workers, binding)
+			continue
+		}
 		// After a restore, the control plane may have forgotten what a worker reported. A new one reports it again.
 		if w == nil || w.finished.isSet() && active(s.status(unit)) {
 			w = s.newWorker(ctx, unit)
@@ -143,9 +175,13 @@ func (s *supervisor) find(match func(*worker) bool) *worker {
 func (s *supervisor) removeLeftovers() {
 	entries, _ := os.ReadDir(s.root) // it need not exist
 	for _, e := range entries {
-		if (*s.workers.Load())[e.Name()] == nil {
-			s.remove(filepath.Join(s.root, e.Name()))
-		}
+		s.removeUnlessUsed(e.Name())
+	}
+}
+
+func (s *supervisor) removeUnlessUsed(binding string) {
+	if (*s.workers.Load())[binding] == nil {
+		s.remove(filepath.Join(s.root, binding))
 	}
 }
 

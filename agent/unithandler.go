@@ -4,8 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
+
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -26,32 +30,53 @@ func (a *Agent) serveUnits(w http.ResponseWriter, r *http.Request) {
 	}
 	unit := s.find(func(w *worker) bool { return w.unit().GetUID() == call.UID && !w.unbound.isSet() })
 	switch {
-	case unit == nil:
-		http.Error(w, "the agent has not started the unit", http.StatusNotFound)
-	case subresource == "log":
-		unit.serveLog(w, r)
+	case subresource == "exec":
+		serveExec(w, r, unit)
+	case unit != nil && !unit.finished.isSet():
+		serveLog(w, r, unit.output)
 	default:
-		unit.serveExec(w, r)
+		s.serveClosedLog(w, r, call.UID)
 	}
 }
 
-func (w *worker) serveLog(out http.ResponseWriter, r *http.Request) {
+// serveClosedLog serves the log of a unit that has no running worker.
+func (s *supervisor) serveClosedLog(w http.ResponseWriter, r *http.Request, uid types.UID) {
+	if !s.synced.isSet() {
+		http.Error(w, "the agent has not read its units yet", http.StatusServiceUnavailable)
+		return
+	}
+	for _, unit := range s.units.List() {
+		if unit.GetUID() != uid {
+			continue
+		}
+		dir := filepath.Join(s.root, s.bindingOf(unit))
+		if _, err := os.Stat(dir); err == nil { // a machine that took over the name does not have it
+			log := openLog(dir, s.maxLogBytes, s.agent.cfg.Logger)
+			log.close()
+			serveLog(w, r, log)
+			return
+		}
+	}
+	http.Error(w, "the agent has no output of the unit", http.StatusNotFound)
+}
+
+func serveLog(out http.ResponseWriter, r *http.Request, log *unitLog) {
 	options, err := agentapi.ParseLogOptions(r.URL.Query())
 	if err != nil {
 		http.Error(out, err.Error(), http.StatusBadRequest)
 		return
 	}
-	if _, end, grown := w.output.extent(); end == 0 && grown == nil && !w.started.Load() { // such as on a machine that took over the name
-		http.Error(out, "the agent has no output of the unit", http.StatusNotFound)
-		return
-	}
-	if w.output.copyTo(r.Context(), out, options, http.NewResponseController(out).Flush) != nil {
+	if log.copyTo(r.Context(), out, options, http.NewResponseController(out).Flush) != nil {
 		panic(http.ErrAbortHandler) // so that the client does not take what it got for the whole log
 	}
 }
 
-func (w *worker) serveExec(out http.ResponseWriter, r *http.Request) {
-	a := w.awaitAttempt(r.Context())
+// serveExec runs a command for the unit of w, which may be nil.
+func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
+	var a *attempt
+	if w != nil {
+		a = w.awaitAttempt(r.Context())
+	}
 	if a == nil {
 		http.Error(out, "the unit is not running", http.StatusBadRequest)
 		return

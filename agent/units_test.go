@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -238,6 +239,9 @@ func TestLogOutlivesItsAgentUntilTheUnitExpires(t *testing.T) {
 		require.Equal(t, "begin\nend\n", f.output(url.Values{"follow": {"true"}}))
 		f.requireState("j", agent.Succeeded, "a")
 		require.NoError(t, f.jobs().Delete(t.Context(), "default", "first"))
+		pass(time.Second)
+		kept, _ := filepath.Glob(filepath.Join(a.cfg.DataDir, "units", "*", "*", "*"))
+		require.Len(t, kept, 2, "the log and the outcome of j")
 		_, err := f.jobs().Stream(t.Context(), "default", "j", "log", url.Values{"tail": {"1"}})
 		require.ErrorContains(t, err, "want follow or tailBytes")
 
