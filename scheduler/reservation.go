@@ -17,13 +17,13 @@ type reservations struct {
 // reserve, or would fit no target even if the units there left.
 func (s *Scheduler) reserveCapacity(e *entry, c *Cycle, d *Decision) *Nomination {
 	u := c.Unit
-	if !s.oldEnough(u) || !s.mayReserve(u) {
+	if d.whole != nil || !s.oldEnough(u) || !s.mayReserve(u) {
 		return nil
 	}
 	if e.reserved == nil {
 		e.reserved = &reservedTarget{patience: s.cfg.ReserveAfter, givenUp: make(map[string]int)}
 	}
-	best := e.reserved.choose(c, d, time.Now())
+	best := e.reserved.choose(c, d, s.profile(u).vetoes(c), time.Now())
 	if best == nil {
 		return nil
 	}
@@ -31,6 +31,23 @@ func (s *Scheduler) reserveCapacity(e *entry, c *Cycle, d *Decision) *Nomination
 	defer s.reservations.mu.Unlock()
 	s.reservations.units[u.key] = u
 	return &Nomination{Target: best.Name, reserved: true}
+}
+
+// vetoes returns the objections of the FilterAll stages to the targets that the unit would fit if the units there left. Cycle.Fits
+// does not ask those stages. PreFilter must have passed.
+func (s *profile) vetoes(c *Cycle) map[string]*Verdict {
+	if len(s.filterAlls) == 0 {
+		return nil
+	}
+	var emptied []*Target
+	for _, t := range c.Snapshot.Targets {
+		if t = t.Keep(c.Unit.inGangWith); c.Fits(t) == nil {
+			emptied = append(emptied, t)
+		}
+	}
+	rejected := make(map[string]*Verdict)
+	s.filterAll(c, emptied, rejected) // a stage that fails has not objected
+	return rejected
 }
 
 func (s *Scheduler) oldEnough(u *Unit) bool {
@@ -48,10 +65,10 @@ type reservedTarget struct {
 }
 
 // choose returns the target to reserve, or nil if none is suitable.
-func (r *reservedTarget) choose(c *Cycle, d *Decision, now time.Time) *Target {
+func (r *reservedTarget) choose(c *Cycle, d *Decision, vetoes map[string]*Verdict, now time.Time) *Target {
 	suitable := func(t *Target) bool {
 		v := d.Rejected[t.Name]
-		return v != nil && v.Code == Unschedulable && c.Fits(t.Keep(c.Unit.inGangWith)) == nil
+		return v != nil && v.Code == Unschedulable && vetoes[t.Name] == nil && c.Fits(t.Keep(c.Unit.inGangWith)) == nil
 	}
 	current, ok := c.Snapshot.Target(cmp.Or(c.Nominated, r.name))
 	if !ok || !suitable(current) {

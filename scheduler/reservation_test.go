@@ -182,3 +182,39 @@ func TestReservationLeavesStalledTargets(t *testing.T) {
 		}
 	})
 }
+
+// rejectsLarge is a FilterAll, as an extender is, that accepts only units of one slot.
+type rejectsLarge struct{}
+
+func (rejectsLarge) Name() string { return "rejectsLarge" }
+
+func (rejectsLarge) FilterAll(c *scheduler.Cycle, feasible []*scheduler.Target) (map[string]*scheduler.Verdict, *scheduler.Verdict) {
+	rejected := map[string]*scheduler.Verdict{}
+	for _, t := range feasible {
+		if c.Unit.Object.(*build).Spec.Slots > 1 {
+			rejected[t.Name] = scheduler.Reject("too large")
+		}
+	}
+	return rejected, nil
+}
+
+func TestUnitThatFilterAllRejectsReservesNothing(t *testing.T) {
+	for name, limits := range map[string]struct{ slots, quota int64 }{"capacity": {3, 9}, "quota": {9, 3}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newPool(t)
+				p.reserveAfter = time.Minute
+				p.addRunner("r", runnerSpec{Slots: limits.slots})
+				first := p.add(buildSpec{Slots: 1, Runner: "r"})
+				p.add(buildSpec{Slots: 3})
+				time.Sleep(time.Minute)
+				small := p.add(buildSpec{Slots: 1})
+				p.start(plugins.Quota{"default": slotQuota(limits.quota)}, rejectsLarge{})
+				synctest.Wait()
+				p.end(first)
+				time.Sleep(10 * time.Minute)
+				require.Equal(t, []string{small}, p.running())
+			})
+		})
+	}
+}

@@ -67,17 +67,21 @@ func (s *Scheduler) fitEmptyTargets(units []*Unit, in *domain) bool {
 	for _, u := range units {
 		c, p := NewCycle(u, &snapshot), s.profile(u)
 		c.begin, c.filters, c.calls, c.within = p.preFilters, p.filters, s.calls, in
+		if c.PreFilter() != nil {
+			return false
+		}
+		vetoes := p.vetoes(c)
 		takes := func(t *Target) bool {
 			if with := filled[t.Name]; with != nil {
 				t = with
 			}
-			if t = t.Keep(u.inGangWith); c.Fits(t) != nil {
+			if t = t.Keep(u.inGangWith); vetoes[t.Name] != nil || c.Fits(t) != nil {
 				return false
 			}
 			filled[t.Name] = t.With(u)
 			return true
 		}
-		if c.PreFilter() != nil || !slices.ContainsFunc(snapshot.Targets, takes) {
+		if !slices.ContainsFunc(snapshot.Targets, takes) {
 			return false
 		}
 	}

@@ -23,6 +23,7 @@ type Filter interface {
 
 // FilterAll looks at all targets at once that every Filter lets pass, and gives its objections by name. It is for plugins that ask somebody else, for whom a
 // question about each target would take too long. The second verdict is for a stage that went wrong.
+// With [Config.ReserveAfter], it is also asked about targets without their units, to find out whether a reservation would help.
 type FilterAll interface {
 	FilterAll(c *Cycle, feasible []*Target) (rejected map[string]*Verdict, failed *Verdict)
 }
