@@ -64,6 +64,7 @@ type Listener struct {
 	conns   chan net.Conn
 	closed  chan struct{}
 	closing sync.Once
+	backlog backlog
 }
 
 // NewListener returns a Listener that has no tunnel yet.
@@ -82,7 +83,7 @@ func (l *Listener) Serve(ctx context.Context, tunnel net.Conn) {
 			return
 		}
 		near, far := net.Pipe()
-		l.deliver(near)
+		l.deliver(&trackedConn{near, &l.backlog})
 		relayStream(w, r, body, far)
 	})
 }

@@ -19,6 +19,7 @@ import (
 
 const (
 	tunnelTimeout = 10 * time.Second // for opening one
+	readerTimeout = 10 * time.Second // for slow clients to read what a stopping machine has left to send
 
 	// The delay between attempts doubles from minTunnelDelay to maxTunnelDelay. Each machine waits between half and all of it.
 	minTunnelDelay = 250 * time.Millisecond
@@ -32,7 +33,8 @@ func (id *Identity) Serve(ctx context.Context, l net.Listener, handler http.Hand
 	return rungroup.Serve(ctx, server, tls.NewListener(l, id.ServerTLS()), time.Second)
 }
 
-// ServeTunnel is like Serve, through a tunnel to a control plane that it keeps open.
+// ServeTunnel is like Serve, through a tunnel to a control plane that it keeps open. When ctx is canceled, it first lets slow
+// clients catch up, since a log may be gone with its machine.
 func (id *Identity) ServeTunnel(ctx context.Context, handler http.Handler) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -40,7 +42,19 @@ func (id *Identity) ServeTunnel(ctx context.Context, handler http.Handler) error
 	defer cancel()
 	listener := tunnel.NewListener()
 	wg.Go(func() { id.keepTunnel(serving, listener) })
-	return id.Serve(ctx, listener, handler)
+	accepting, stop := context.WithCancel(serving)
+	defer stop()
+	defer context.AfterFunc(ctx, func() {
+		awaitReaders(accepting, listener)
+		stop()
+	})()
+	return id.Serve(accepting, listener, handler)
+}
+
+func awaitReaders(ctx context.Context, listener *tunnel.Listener) {
+	ctx, cancel := context.WithTimeout(ctx, readerTimeout)
+	defer cancel()
+	listener.AwaitReaders(ctx)
 }
 
 func (id *Identity) keepTunnel(ctx context.Context, listener *tunnel.Listener) {
