@@ -160,24 +160,3 @@ func (w *worker) backOff(result *outcome, delay time.Duration, generation int64)
 		}
 	}
 }
-
-// awaitPredecessors waits for the units that are still stopping here although the control plane has given their resources away. One
-// that outlives its grace period holds back only its own next binding.
-func (w *worker) awaitPredecessors() {
-	for _, s := range w.agent.supervisors {
-		for _, other := range *s.workers.Load() {
-			if other == w || other.finished.isSet() || !other.superseded() {
-				continue
-			}
-			overdue := other.overdue.done
-			if other.unit().GetUID() == w.unit().GetUID() {
-				overdue = nil
-			}
-			select {
-			case <-other.finished.done:
-			case <-overdue:
-			case <-w.wanted.Done():
-			}
-		}
-	}
-}
