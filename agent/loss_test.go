@@ -132,6 +132,31 @@ func TestExclusiveUnitAfterARestore(t *testing.T) {
 	})
 }
 
+func TestRestoreDoesNotReviveAFence(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.host("a")
+		f.submit("j", withPolicy(agent.Policy{OnLost: agent.Exclusive}))
+		require.NoError(t, a.stop())
+		f.requireState("j", agent.Bound, "a")
+		var backup bytes.Buffer
+		require.NoError(t, f.cp.Backup(t.Context(), &backup, controlplane.BackupOptions{}))
+		b := f.host("b")
+		pass(2 * timeout)
+		f.requireState("j", agent.Running, "b")
+		before := f.job("j").Status.Fence
+		f.crash(b)
+		f.stop()
+		f.dataDir = t.TempDir()
+		_, err := controlplane.Restore(t.Context(), &backup, f.dataDir, nil, controlplane.BackupOptions{})
+		require.NoError(t, err)
+		f.start()
+		f.boot(a.cfg)
+		pass(2 * timeout)
+		f.requireState("j", agent.Running, "a")
+		require.Greater(t, f.job("j").Status.Fence, before)
+	})
+}
+
 func TestOutageStopsOnlyExclusiveUnits(t *testing.T) {
 	inFarm(t, func(_ *testing.T, f *farm) {
 		f.host("a")

@@ -8,6 +8,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -44,6 +46,10 @@ func (r *lifecycle) openEpoch(ctx context.Context) {
 			return true
 		}
 		if restored {
+			if err := r.evictExclusive(ctx); err != nil {
+				r.log.Warn("after a restore, no Exclusive unit starts until all were evicted", zap.String("agents", r.resource), zap.Error(err))
+				return false
+			}
 			// Units that are created again meanwhile can prolong the wait.
 			left := func() time.Duration { return next.Timeout + r.longestGracePeriod() - time.Since(began) }
 			r.log.Info("after a restore, Exclusive units wait before they start", zap.String("agents", r.resource), zap.Duration("wait", left()))
@@ -57,6 +63,25 @@ func (r *lifecycle) openEpoch(ctx context.Context) {
 		value, _ := json.Marshal(next) // cannot fail
 		return r.put(ctx, store.PutRequest{Key: r.epochKey(), Value: value}) == nil
 	})
+}
+
+// evictExclusive ends the bindings of Exclusive units. Those from a backup have fences that later ones may have exceeded.
+func (r *lifecycle) evictExclusive(ctx context.Context) error {
+	for _, c := range r.unitControllers {
+		page, err := client.For(r.client, kind.Untyped(c.Units)).List(ctx)
+		if err != nil {
+			return err
+		}
+		for _, unit := range page.Items {
+			if s := c.status(unit); !holds(s) || s.Policy.OnLost != agent.Exclusive {
+				continue
+			}
+			if err := c.stop(ctx, r.client, unit, "Restored", "the control plane was restored from a backup"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // longestGracePeriod returns the longest grace period of an Exclusive unit.

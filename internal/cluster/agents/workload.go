@@ -135,11 +135,16 @@ func (d *declared) waited(unit kind.Instance) time.Duration {
 }
 
 func (d *declared) evict(ctx context.Context, c client.Client, victim kind.Instance, why string) error {
+	return d.stop(ctx, c, victim, "Preempted", why)
+}
+
+// stop requests the end of a unit's binding, unless it has a later one.
+func (d *declared) stop(ctx context.Context, c client.Client, victim kind.Instance, reason, message string) error {
 	fence := d.status(victim).Fence // 0 if the scheduler has not seen its own binding yet
 	ctx = context.WithValue(ctx, ownWrite{}, true)
 	_, err := client.For(c, kind.Untyped(d.Units)).MutateStatus(ctx, victim.GetNamespace(), victim.GetName(), func(unit kind.Instance) error {
 		if s := d.status(unit); unit.GetUID() == victim.GetUID() && (fence == 0 || s.Fence == fence) {
-			requestStop(s, "Preempted", why)
+			requestStop(s, reason, message)
 		}
 		return nil
 	})
