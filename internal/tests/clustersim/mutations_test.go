@@ -1,6 +1,7 @@
 package clustersim_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -18,6 +19,7 @@ var runMutations = flag.Bool("mutations", false, "check that the simulation find
 // mutation puts a fixed bug back, in a build with go test -overlay.
 type mutation struct {
 	name    string
+	test    string // that must fail; empty means TestSimulation
 	edits   []edit
 	failure string // part of the failure that the simulation must report
 }
@@ -50,6 +52,36 @@ var mutations = []mutation{
 			{"kubelet/objects.go", "if d.terminating() || d.over() {", "if false {"},
 		},
 	},
+	{
+		name:    "an agent ignores the expiry of its session",
+		test:    "TestAgents",
+		failure: "runs twice at once",
+		edits:   []edit{{"agent/attempt.go", "cancel(errSessionExpired)", ""}},
+	},
+	{
+		name:    "an Exclusive unit moves within its grace period",
+		test:    "TestAgents",
+		failure: "runs twice at once",
+		edits:   []edit{{"internal/cluster/agents/unitcontroller.go", "c.fenced = left <= 0", "c.fenced = true"}},
+	},
+	{
+		name:    "Exclusive units start at once after a restore",
+		test:    "TestAgents",
+		failure: "runs twice at once",
+		edits:   []edit{{"internal/cluster/agents/epoch.go", "for left() > 0 {", "for false {"}},
+	},
+	{
+		name:    "a restore revives a fence",
+		test:    "TestAgents",
+		failure: "the fence does not rise",
+		edits:   []edit{{"internal/cluster/agents/epoch.go", "r.evictExclusive(ctx)", "ctx.Err()"}},
+	},
+	{
+		name:    "a unit starts before its predecessor has stopped",
+		test:    "TestAgents",
+		failure: "is overcommitted",
+		edits:   []edit{{"agent/worker.go", "w.awaitPredecessors()", ""}},
+	},
 }
 
 // TestMutations always checks that the edits still apply. With -mutations, it checks that the simulation finds each bug.
@@ -63,8 +95,9 @@ func TestMutations(t *testing.T) {
 			binary := filepath.Join(t.TempDir(), "simulation.test")
 			out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binary, ".").CombinedOutput()
 			require.NoError(t, err, "%s", out)
+			run := "-test.run=" + cmp.Or(m.test, "TestSimulation")
 			for seed := 1; seed <= 200; seed++ {
-				out, err := exec.CommandContext(t.Context(), binary, "-test.run=TestSimulation", "-seeds=1", fmt.Sprint("-seed=", seed)).CombinedOutput()
+				out, err := exec.CommandContext(t.Context(), binary, run, "-seeds=1", fmt.Sprint("-seed=", seed)).CombinedOutput()
 				if failure, _, _ := strings.Cut(string(out), "timeline"); err != nil && strings.Contains(failure, m.failure) {
 					t.Log(failure)
 					return

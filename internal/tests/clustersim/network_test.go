@@ -58,6 +58,20 @@ func (n *network) heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.blocked)
+	n.resume()
+}
+
+// unblock heals only some routes.
+func (n *network) unblock(routes ...route) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, r := range routes {
+		delete(n.blocked, r)
+	}
+	n.resume()
+}
+
+func (n *network) resume() {
 	n.wake()
 	for c := range n.conns {
 		c.flush()

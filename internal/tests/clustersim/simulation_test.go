@@ -26,7 +26,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "first seed")
-	seeds     = flag.Uint64("seeds", 0, "number of seeds; 0 is 1, or 6 with KEELSON_LONG_TESTS=1")
+	seeds     = flag.Uint64("seeds", 0, "number of seeds; 0 is 3 with agents, and otherwise 1, or 6 with KEELSON_LONG_TESTS=1")
 	showLogs  = flag.Bool("logs", false, "print the timeline and the logs of all components")
 )
 
@@ -39,35 +39,7 @@ const (
 )
 
 func TestSimulation(t *testing.T) {
-	count := cmp.Or(*seeds, testenv.Size[uint64](t, 1, 6))
-	var (
-		mu     sync.Mutex
-		totals = map[string]int{}
-		done   uint64
-		start  = time.Now()
-	)
-	t.Run("seed", func(t *testing.T) {
-		for seed := *firstSeed; seed < *firstSeed+count; seed++ {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) {
-				t.Parallel()
-				counts := simulate(t, seed)
-				mu.Lock()
-				defer mu.Unlock()
-				for name, n := range counts {
-					totals[name] += n
-				}
-				if done++; done%100 == 0 {
-					fmt.Printf("%d of %d seeds in %v\n", done, count, time.Since(start).Round(time.Second))
-				}
-			})
-		}
-	})
-	if t.Failed() {
-		return // the totals would bury the report
-	}
-	for _, name := range slices.Sorted(maps.Keys(totals)) {
-		t.Logf("%7d %s", totals[name], name)
-	}
+	totals, done := runSeeds(t, cmp.Or(*seeds, testenv.Size[uint64](t, 1, 6)), (*simulation).run)
 	var want []string
 	if done >= faultSeeds {
 		for _, f := range faults {
@@ -80,6 +52,42 @@ func TestSimulation(t *testing.T) {
 	for _, name := range want {
 		require.Positive(t, totals[name], "%d seeds never covered: %s", done, name)
 	}
+}
+
+// runSeeds runs a scenario for each seed. It returns how often each fault and effect occurred, and how many seeds ran.
+func runSeeds(t *testing.T, count uint64, scenario func(*simulation)) (map[string]int, uint64) {
+	var (
+		mu     sync.Mutex
+		totals = map[string]int{}
+		done   uint64
+		start  = time.Now()
+	)
+	t.Run("seed", func(t *testing.T) {
+		for seed := *firstSeed; seed < *firstSeed+count; seed++ {
+			t.Run(fmt.Sprint(seed), func(t *testing.T) {
+				t.Parallel()
+				s := simulate(t, seed, scenario)
+				if len(s.problems) > 0 {
+					t.Error(s.report())
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				for name, n := range s.counts {
+					totals[name] += n
+				}
+				if done++; done%100 == 0 {
+					fmt.Printf("%d of %d seeds in %v\n", done, count, time.Since(start).Round(time.Second))
+				}
+			})
+		}
+	})
+	if t.Failed() {
+		t.FailNow() // the totals would bury the report
+	}
+	for _, name := range slices.Sorted(maps.Keys(totals)) {
+		t.Logf("%7d %s", totals[name], name)
+	}
+	return totals, done
 }
 
 // Effects show that faults and checks were not vacuous.
@@ -105,25 +113,28 @@ var effects = []string{
 	claimReread, neverPodRan, builtinDamaged, objectConverted, convergedDegraded, grewByToken,
 }
 
-// simulate runs one seed and returns how often each fault and effect occurred.
-func simulate(t *testing.T, seed uint64) map[string]int {
+// simulate runs one seed of a scenario.
+func simulate(t *testing.T, seed uint64, scenario func(*simulation)) (s *simulation) {
 	dir, err := os.MkdirTemp("/dev/shm", "keelson-sim-")
 	if err != nil {
 		dir = t.TempDir()
 	}
 	defer func() { require.NoError(t, os.RemoveAll(dir)) }()
-	s := &simulation{seed: seed, dir: dir, rand: rand.New(rand.NewPCG(seed, 1)), pods: newPodHistory(), counts: map[string]int{}}
+	s = &simulation{seed: seed, dir: dir, rand: rand.New(rand.NewPCG(seed, 1)), pods: newPodHistory(), counts: map[string]int{}}
+	s.test, _, _ = strings.Cut(t.Name(), "/")
 	go s.watchdog(t.Context())
 	defer func() {
 		if r := recover(); r != nil { // synctest panics if goroutines outlive the bubble
 			s.problems = append(s.problems, fmt.Sprint(r))
 		}
-		if len(s.problems) > 0 {
-			t.Error(s.report())
-		}
 	}()
-	synctest.Test(t, func(*testing.T) { s.run() })
-	return s.counts
+	synctest.Test(t, func(*testing.T) {
+		s.start = time.Now()
+		s.ctx, s.abort = context.WithCancel(context.Background())
+		defer s.abort()
+		scenario(s)
+	})
+	return s
 }
 
 // watchdog runs outside the bubble and dumps all stacks if the simulation is stuck.
@@ -143,6 +154,7 @@ const steps = "steps"
 
 // simulation is the world of one seed. Its main goroutine injects the faults and makes the checks.
 type simulation struct {
+	test  string
 	seed  uint64
 	dir   string
 	rand  *rand.Rand      // main goroutine only
@@ -169,9 +181,6 @@ type simulation struct {
 }
 
 func (s *simulation) run() {
-	s.start = time.Now()
-	s.ctx, s.abort = context.WithCancel(context.Background())
-	defer s.abort()
 	s.net = newNetwork(s, pick(s.rand, 0, time.Millisecond, 5*time.Millisecond))
 	s.admission, s.conversion = newWebhook(s, "10.0.2.1", admit), newWebhook(s, "10.0.2.2", convert)
 	s.workload = newWorkload(s)
@@ -345,8 +354,9 @@ func (s *simulation) report() string {
 	if i := slices.Index(timeline, "         FAILURE"); i >= 0 {
 		timeline = timeline[:i]
 	}
-	return fmt.Sprintf("seed %d failed %s\ntimeline (end):\n%s\nreplay: go test ./internal/tests/clustersim -run TestSimulation -seed %d -seeds 1 -count 10 -failfast -logs",
-		s.seed, strings.Join(s.problems, "\n"), strings.Join(timeline[max(0, len(timeline)-60):], "\n"), s.seed)
+	return fmt.Sprintf("seed %d failed %s\ntimeline (end):\n%s\n"+
+		"replay: go test ./internal/tests/clustersim -run %s -seed %d -seeds 1 -count 10 -failfast -logs",
+		s.seed, strings.Join(s.problems, "\n"), strings.Join(timeline[max(0, len(timeline)-60):], "\n"), s.test, s.seed)
 }
 
 // logger returns the logger of one machine, which is nil without -logs.

@@ -1,0 +1,195 @@
+package clustersim_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/scheduler/plugins"
+	"github.com/keelson-dev/keelson/store"
+)
+
+var memberHosts = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
+
+// server is the machine of a fleet's member.
+type server struct {
+	fleet           *fleet
+	name, host, dir string
+	join            *controlplane.JoinConfig // nil until a restore, since members without TLS take less CPU time
+	running         atomic.Pointer[serverProcess]
+}
+
+type serverProcess struct {
+	*process
+	plane *controlplane.ControlPlane
+}
+
+// start starts the member unless it runs. It does not wait for it.
+func (s *server) start() {
+	if s.running.Load() != nil {
+		return
+	}
+	f := s.fleet
+	proc := &serverProcess{process: f.newProcess(s.name, s.host)}
+	needs := func(u *unit) agent.Needs { return u.Spec.Needs }
+	cfg := controlplane.Config{
+		DataDir: s.dir, Listener: proc.sockets.listen(apiPort), Hosts: []string{s.host}, Logger: f.logger(s.name),
+		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind()},
+		Agents: []controlplane.Agents{{
+			Kind: workers.Kind(), Timeout: f.timeout, ReserveAfter: f.reserveAfter, Dial: proc.sockets.dial,
+			Offer:  agent.Offers(func(w *worker) agent.Offer { return agent.Offer{Resources: w.Status.Capacity} }),
+			Runs:   []agent.AnyUnits{agent.Units[*unit]{Kind: jobs, Needs: needs}, agent.Units[*unit]{Kind: daemons, Needs: needs}},
+			Stages: []scheduler.Plugin{plugins.Quota{limitedNamespace: {"cpu": *resource.NewQuantity(quotaCPUs, resource.DecimalSI)}}},
+		}},
+	}
+	if s.join != nil {
+		cfg.Join = *s.join
+		cfg.Join.Dial = proc.sockets.dial
+	} else {
+		cfg.Member = &controlplane.MemberConfig{
+			Name: s.name, Listener: proc.sockets.listen(peerPort),
+			Dial: func(ctx context.Context, addr string) (net.Conn, error) { return proc.sockets.dial(ctx, "tcp", addr) },
+		}
+		for i, host := range memberHosts {
+			cfg.Member.Peers = append(cfg.Member.Peers, store.Peer{Name: f.servers[i].name, Addr: net.JoinHostPort(host, peerPort)})
+		}
+	}
+	var err error
+	if proc.plane, err = controlplane.New(cfg); !f.must("configure "+s.name, err) {
+		return
+	}
+	s.running.Store(proc)
+	f.launch(proc.process, func(ctx context.Context) error {
+		var observers sync.WaitGroup
+		defer observers.Wait()
+		observing, cancel := context.WithCancel(ctx)
+		defer cancel()
+		for _, k := range unitKinds {
+			observers.Go(func() { f.observeUnits(observing, proc, k) })
+		}
+		return proc.plane.Run(ctx)
+	})
+}
+
+func (s *server) stop() {
+	if proc := s.running.Swap(nil); proc != nil {
+		s.fleet.notef("%s shuts down", s.name)
+		proc.stop()
+	}
+}
+
+func (s *server) crash(powerLoss bool) {
+	if proc := s.running.Swap(nil); proc != nil {
+		s.dir = s.fleet.kill(proc.process, s.dir, powerLoss)
+	}
+}
+
+// observeUnits passes every version of a unit that one member shows to the history, until ctx is canceled.
+func (f *fleet) observeUnits(ctx context.Context, proc *serverProcess, k kind.Type[*unit]) {
+	for ; ctx.Err() == nil; sleep(ctx, 100*time.Millisecond) {
+		watcher, err := client.For(proc.plane.Client(), k).Watch(ctx)
+		if err != nil {
+			continue
+		}
+		previous := map[types.UID]*unit{}
+		for event, err := watcher.Next(ctx); err == nil && !proc.crashed.Load(); event, err = watcher.Next(ctx) {
+			u, ok := event.Object.(*unit)
+			if !ok || event.Type == client.Bookmark {
+				continue
+			}
+			old := previous[u.UID]
+			previous[u.UID] = u
+			f.history.observe(old, u, event.Type == client.Deleted)
+			if old != nil && u.Status.Starts > old.Status.Starts {
+				f.startRecorded(u)
+			}
+		}
+		_ = watcher.Close() // faults end watches
+	}
+}
+
+func (f *fleet) awaitServers() bool {
+	return f.eventually("members start", startBound, func(ctx context.Context) error {
+		for i := range f.servers {
+			if proc := f.servers[i].running.Load(); proc != nil {
+				if err := proc.plane.Ready(ctx); err != nil {
+					return fmt.Errorf("%s: %w", proc.name, err)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// addMembers joins the other members to the first.
+func (f *fleet) addMembers() {
+	token, err := f.servers[0].running.Load().plane.MemberToken(f.ctx, time.Hour)
+	f.must("create a member token", err)
+	for i := 1; i < len(f.servers) && f.ctx.Err() == nil; i++ {
+		s := &f.servers[i]
+		s.dir = f.newDir()
+		s.join = &controlplane.JoinConfig{Servers: serverURLs()[:1], CAHash: f.caHash, Token: token, Name: fmt.Sprint(s.name, "-", f.dirs)}
+		s.start()
+		f.awaitServers()
+	}
+}
+
+func (f *fleet) takeBackup() {
+	f.eventually("a backup is taken", startBound, func(ctx context.Context) error {
+		var file bytes.Buffer
+		err := f.servers[0].running.Load().plane.Backup(ctx, &file, controlplane.BackupOptions{})
+		f.backup = file.Bytes()
+		return err
+	})
+	f.notef("a backup was taken")
+}
+
+// restore replaces the cluster by one from the backup, as the manual describes. The agents' partitions stay.
+func (f *fleet) restore() {
+	if f.backup == nil {
+		return
+	}
+	f.crashServers()
+	f.history.restored()
+	first := &f.servers[0]
+	first.dir, first.join = f.newDir(), &controlplane.JoinConfig{}
+	_, err := controlplane.Restore(f.ctx, bytes.NewReader(f.backup), first.dir, nil, controlplane.BackupOptions{})
+	f.must("restore", err)
+	f.backup = nil
+	for _, host := range memberHosts {
+		f.net.unblock(routesTo(host)...)
+	}
+	first.start()
+	if f.awaitServers() {
+		f.addMembers()
+	}
+}
+
+func serverURLs() (urls []string) {
+	for _, host := range memberHosts {
+		urls = append(urls, "https://"+host+":"+apiPort)
+	}
+	return urls
+}
+
+// routesTo returns the routes from the members to a host.
+func routesTo(host string) (routes []route) {
+	for _, from := range memberHosts {
+		if from != host {
+			routes = append(routes, route{from, host})
+		}
+	}
+	return routes
+}
