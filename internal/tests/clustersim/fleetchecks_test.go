@@ -31,7 +31,7 @@ func (f *fleet) checkSettles() {
 // checkQueueMoves frees capacity in a healthy fleet, which must be used at once.
 func (f *fleet) checkQueueMoves() {
 	for _, r := range f.history.running() {
-		if r.unit.Status.Policy.OnLost == agent.Exclusive || f.rand.IntN(4) == 0 { // the deletion of an Exclusive unit cannot be forced
+		if r.unit.Status.Policy.OnLost == agent.Exclusive { // its deletion cannot be forced
 			continue
 		}
 		f.notef("delete %s at once", r.unit.Name)

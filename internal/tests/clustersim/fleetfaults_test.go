@@ -85,7 +85,13 @@ func (f *fleet) endFaults() {
 	for i := range f.servers {
 		f.servers[i].start()
 	}
-	f.awaitServers()
+	// A member that was cut off is ready, but takes a moment to find the others.
+	f.eventually("every member serves", startBound, func(ctx context.Context) (err error) {
+		for i := 0; i < len(f.servers) && err == nil; i++ {
+			_, err = client.For(f.servers[i].running.Load().plane.Client(), workers).List(ctx)
+		}
+		return err
+	})
 	f.history.setFaulty(false)
 }
 

@@ -29,7 +29,8 @@ type machine struct {
 type agentProcess struct {
 	*process
 	agent       string
-	era         int64                         // the number of restores before its start
+	began       time.Time
+	joined      atomic.Bool                   // Join has succeeded with this directory, now or before
 	replaced    atomic.Bool                   // it has exited because another agent has its name
 	resumed     atomic.Pointer[chan struct{}] // nil unless it is paused
 	frozenUntil atomic.Pointer[time.Time]     // nil if it was never frozen
@@ -62,8 +63,9 @@ func (m *machine) start() {
 	if m.current != nil && m.current.replaced.Load() { // as the error advises
 		m.dir = f.newDir()
 	}
-	p := &agentProcess{process: f.newProcess(m.name+"@"+m.host, m.host), agent: m.name, era: f.history.restores()}
+	p := &agentProcess{process: f.newProcess(m.name+"@"+m.host, m.host), agent: m.name, began: time.Now()}
 	p.mayEnd.Store(true) // see checkExit
+	p.joined.Store(m.current != nil && m.current.joined.Load() && !m.current.replaced.Load())
 	m.current = p
 	object := workers.New()
 	object.Name, object.Status.Capacity = m.name, agent.Resources{"cpu": agentCPUs}
@@ -80,6 +82,7 @@ func (m *machine) start() {
 	f.launch(p.process, func(ctx context.Context) error {
 		a, err := agent.Join(ctx, cfg)
 		if err == nil {
+			p.joined.Store(true)
 			err = errors.Join(a.Run(agentapi.WithFreeze(ctx, p.waitWhilePaused)), a.Close())
 		}
 		f.checkExit(p, err)
@@ -100,7 +103,7 @@ func (f *fleet) checkExit(p *agentProcess, err error) {
 		p.replaced.Store(true)
 		f.count(nameTaken, 1)
 	case removable && strings.Contains(text, "belongs to a live agent"):
-	case p.era < f.history.restores() && strings.Contains(text, "certificate request was deleted"): // it was joining
+	case !p.joined.Load() && f.history.faultySince(p.began): // the first Join does not outlast an outage
 	case errors.Is(err, agent.ErrRemoved) && (removable || p.agent == ephemeralAgent):
 	default:
 		f.failf("%s exited: %v", p.name, err)

@@ -78,10 +78,10 @@ func (h *unitHistory) restored() {
 	clear(h.versions)
 }
 
-func (h *unitHistory) restores() int64 {
+func (h *unitHistory) faultySince(t time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.era
+	return !h.faultyUntil.Before(t)
 }
 
 // offlineDelay is how long an agent tries to record a start before it starts a unit offline.
