@@ -22,7 +22,7 @@ import (
 func TestAgents(t *testing.T) {
 	totals, done := runSeeds(t, cmp.Or(*seeds, 3), func(s *simulation) {
 		f := newFleet(s)
-		f.run(f.injectFaults, f.checkSettles, f.checkQueueMoves, f.checkEmpties, f.history.checkBindings)
+		f.run(f.pinUnits, f.injectFaults, f.checkSettles, f.checkQueueMoves, f.checkEmpties, f.history.checkBindings)
 	})
 	if done < effectSeeds {
 		return
@@ -53,7 +53,7 @@ func TestMissingFencingIsFound(t *testing.T) {
 			s.sleep(time.Minute)
 		})
 	})
-	require.Contains(t, strings.Join(s.problems, "\n"), "runs twice at once")
+	require.Contains(t, strings.Join(s.problems, "\n"), notExclusive)
 }
 
 const (

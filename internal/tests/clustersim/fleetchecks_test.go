@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -135,7 +136,7 @@ func (f *fleet) nothingFits(ctx context.Context) error {
 		}
 	}
 	for _, u := range all {
-		if !queued(u) || cpusOf(u) == 0 {
+		if !queued(u) {
 			continue
 		}
 		switch needed, complete := placesNeeded(u, all); {
@@ -213,6 +214,9 @@ func (f *fleet) explain(ctx context.Context, u *unit) (e *scheduler.Explanation,
 
 // places returns how many units like u fit into the free CPUs of the agents.
 func places(u *unit, free map[string]int64) (count int64) {
+	if cpusOf(u) == 0 {
+		return math.MaxInt64
+	}
 	for _, cpus := range free {
 		count += max(0, cpus) / cpusOf(u)
 	}

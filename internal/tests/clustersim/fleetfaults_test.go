@@ -65,7 +65,8 @@ func (f *fleet) injectFaults() {
 			inject(restoreFault)
 		}
 		// Some faults are brief, some end near the timeout, and some outlast every grace period.
-		f.sleep(pick(f.rand, 0, f.timeout*3/4, f.timeout+9*time.Second) + upTo(f.rand, 5*time.Second))
+		lengths := []time.Duration{f.timeout + 9*time.Second, f.timeout * 3 / 4, 0}
+		f.sleep(lengths[(round+int(f.seed/uint64(len(fleetFaults))))%len(lengths)] + upTo(f.rand, 5*time.Second))
 		f.endFaults()
 	}
 }

@@ -55,19 +55,19 @@ var mutations = []mutation{
 	{
 		name:    "an agent ignores the expiry of its session",
 		test:    "TestAgents",
-		failure: "runs twice at once",
+		failure: notExclusive,
 		edits:   []edit{{"agent/attempt.go", "cancel(errSessionExpired)", ""}},
 	},
 	{
 		name:    "an Exclusive unit moves within its grace period",
 		test:    "TestAgents",
-		failure: "runs twice at once",
+		failure: notExclusive,
 		edits:   []edit{{"internal/cluster/agents/unitcontroller.go", "c.fenced = left <= 0", "c.fenced = true"}},
 	},
 	{
 		name:    "Exclusive units start at once after a restore",
 		test:    "TestAgents",
-		failure: "runs twice at once",
+		failure: notExclusive,
 		edits:   []edit{{"internal/cluster/agents/epoch.go", "for left() > 0 {", "for false {"}},
 	},
 	{

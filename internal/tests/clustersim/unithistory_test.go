@@ -65,6 +65,13 @@ func eraOf(u *unit) int64 { return revisionOf(u) / store.RestoreBump }
 
 func (r *unitRun) active() bool { return !r.ended && !r.process.crashed.Load() }
 
+const notExclusive = "an Exclusive unit is not fenced"
+
+// excludes reports whether the guarantee of Exclusive applies to the run now.
+func (r *unitRun) excludes() bool {
+	return r.active() && r.unit.Spec.Needs.Policy.OnLost == agent.Exclusive && !r.frozen()
+}
+
 // frozen reports whether the agent is frozen, or has not had the time to stop this run since.
 func (r *unitRun) frozen() bool {
 	until := r.process.frozenUntil.Load()
@@ -109,6 +116,7 @@ func (h *unitHistory) observe(old, u *unit, deleted bool) {
 	if old != nil {
 		h.hold(old, revision-1)
 	}
+	h.checkRelease(u, deleted)
 	if deleted || h.versions[u.UID][revision] != nil {
 		return
 	}
@@ -130,6 +138,17 @@ func (h *unitHistory) observe(old, u *unit, deleted bool) {
 		}
 	}
 	h.versions[u.UID][revision] = u
+}
+
+// checkRelease checks that an Exclusive unit has stopped when the store lets it start again. Waiting for that start would miss most
+// faults, since the other agents are often full.
+func (h *unitHistory) checkRelease(u *unit, deleted bool) {
+	for _, r := range h.runs {
+		later := r.unit.UID == u.UID && eraOf(r.unit) == eraOf(u) && revisionOf(r.unit) < revisionOf(u)
+		if later && r.excludes() && (deleted || u.Status.Session == "") {
+			h.sim.failf("%s: %s still runs, but the store has released it: %s", notExclusive, describe(r.unit), describe(u))
+		}
+	}
 }
 
 // hold notes that a version of a unit was current at a revision.
@@ -219,13 +238,15 @@ func (h *unitHistory) checkOverlaps(r *unitRun) {
 			used, units = used+cpusOf(other.unit), append(units, describe(other.unit))
 		}
 		switch {
+		case r.excludes() && other.excludes() && eraOf(other.unit) < eraOf(r.unit): // the store cannot know which units still run
+			h.sim.failf("%s: %s starts while %s still runs from before the restore", notExclusive, describe(r.unit), describe(other.unit))
 		case !other.active() || other.unit.Name != r.unit.Name:
 		case r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive:
 			h.sim.count(allowedOverlap, 1)
 		case other.frozen():
 			h.sim.count(frozenOverlap, 1)
 		default:
-			h.sim.failf("an Exclusive unit runs twice at once: %s and %s", describe(other.unit), describe(r.unit))
+			h.sim.failf("%s: it runs twice at once, as %s and %s", notExclusive, describe(other.unit), describe(r.unit))
 		}
 	}
 	if used > agentCPUs {

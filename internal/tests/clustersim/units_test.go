@@ -97,6 +97,16 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 	return nil
 }
 
+// pinUnits gives each agent an Exclusive unit that is slow to stop, so that every fault meets one.
+func (f *fleet) pinUnits() {
+	for _, name := range agentNames {
+		policy := agent.Policy{OnLost: agent.Exclusive, GraceSeconds: 5}
+		spec := unitSpec{Lingers: true, Needs: agent.Needs{Agent: name, Policy: policy}}
+		_, err := client.For(f.client(), daemons).Create(f.ctx, newUnit("default", "daemon-"+name, spec))
+		f.must("create a unit", err)
+	}
+}
+
 // unitUser creates and changes units at random, through any member.
 type unitUser struct {
 	fleet   *fleet
@@ -125,7 +135,7 @@ func (w *unitUser) act(ctx context.Context, c client.Client) error {
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(u *unit) bool { return u.Status.Ended() })
+	all = slices.DeleteFunc(all, func(u *unit) bool { return u.Status.Ended() || u.Spec.Needs.Agent != "" })
 	for range w.backlog - len(all) {
 		err = errors.Join(err, w.create(ctx, c))
 	}
@@ -139,7 +149,7 @@ func (w *unitUser) create(ctx context.Context, c client.Client) error {
 	r := w.rand
 	spec := unitSpec{Seconds: pick(r, 0, 0, 2, 6, 15), Fails: r.IntN(3) == 0, Lingers: r.IntN(2) == 0}
 	spec.Needs = agent.Needs{
-		Resources: agent.Resources{"cpu": pick[int64](r, 1, 1, 1, 2, 3)}, Priority: r.Int32N(3), Preempts: r.IntN(3) == 0,
+		Resources: agent.Resources{"cpu": pick[int64](r, 0, 1, 1, 1, 2, 3)}, Priority: r.Int32N(3), Preempts: r.IntN(3) == 0,
 		Policy: agent.Policy{
 			OnLost: pick(r, agent.Move, agent.Stay, agent.Exclusive, agent.Exclusive), Restart: pick(r, "", "", agent.OnFailure, agent.Always),
 			MaxStarts: pick[int32](r, 0, 0, 0, 1, 3), GraceSeconds: pick[int32](r, 0, 1, 3),
