@@ -204,18 +204,19 @@ func (a *Agent) Run(ctx context.Context) error {
 	h := &heartbeat{Agent: a, interval: retryDelay}
 	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop
 	g.Go("identity", a.identity.Run)
-	g.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)
+	heartbeats := rungroup.New(g.Context())
+	heartbeats.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)
 	if a.handler != nil {
 		g.Go("server", a.serve)
 	}
-	a.runUnits(ctx, g.Context())
-	if a.stopErr = g.Stop(); a.stopErr != nil || !h.registered && !a.leaves() {
-		return a.stopErr
+	a.runUnits(ctx, heartbeats.Context())
+	if a.stopErr = heartbeats.Stop(); a.stopErr != nil || !h.registered && !a.leaves() {
+		return errors.Join(a.stopErr, g.Stop())
 	}
 	if a.stopErr = h.reportStop(ctx); a.stopErr != nil {
 		a.cfg.Logger.Info("cannot report that the agent stops; it may get new units until its timeout", zap.Error(a.stopErr))
 	}
-	return nil
+	return g.Stop() // which waits for slow readers of logs
 }
 
 // Close closes the agent's connections and its listener. Call it after Run has returned.

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"strings"
@@ -46,4 +47,21 @@ func TestRunCommandTerminatesAndThenKills(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", "trap "+trap+" TERM; echo ready; exec sleep 3600")
 		require.EqualError(t, commandTask(t, w).RunCommand(ctx, cmd), want)
 	}
+}
+
+func TestExecKeepsOutputAndLeavesNoChildrenWhenItsUnitStops(t *testing.T) {
+	stdout, slow := io.Pipe()
+	stderr, progress := io.Pipe()
+	unit, stop := context.WithCancel(t.Context())
+	defer stop()
+	e := &Exec{Stdin: strings.NewReader(""), Stdout: slow, Stderr: progress, Request: &http.Request{}, lifetime: unit}
+	go func() {
+		slow.CloseWithError(e.Run(exec.Command("sh", "-c", "sleep 3600 & head -c 40000 /dev/zero; echo >&2; wait")))
+	}()
+	_, err := bufio.NewReader(stderr).ReadString('\n')
+	require.NoError(t, err)
+	stop()
+	n, err := io.Copy(io.Discard, stdout) // ends when the child is gone
+	require.EqualError(t, err, "signal: killed")
+	require.EqualValues(t, 40000, n)
 }

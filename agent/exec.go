@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os/exec"
+	"runtime"
 	"sync"
 	"time"
 
@@ -37,7 +38,8 @@ type Exec struct {
 	Caller  authenticationv1.UserInfo
 	Request *http.Request // for its path, which names the unit, and for CallOf
 
-	sizes chan client.TerminalSize // holds the latest that was not read
+	sizes    chan client.TerminalSize // holds the latest that was not read
+	lifetime context.Context          // of a process; it also ends with the unit, when the client may still be reading
 }
 
 // ExecHandler returns a handler for /exec/NAMESPACE/NAME that serves the Exec and ExecTTY methods of client.Typed. It rejects plain
@@ -79,9 +81,11 @@ func (e *Exec) NextSize(ctx context.Context) (client.TerminalSize, error) {
 }
 
 // Run connects cmd to the client's streams, and returns when it has exited and its output is sent. Unlike cmd.Run, it does not
-// wait for the client to close stdin. It kills the process when the client disconnects or the agent stops. The Stdin, Stdout and Stderr
-// of cmd must be nil.
+// wait for the client to close stdin. It kills the process group when the client disconnects, or the unit or the agent stops.
+// The Stdin, Stdout and Stderr of cmd must be nil.
 func (e *Exec) Run(cmd *exec.Cmd) error {
+	runtime.LockOSThread() // see runProcess
+	defer runtime.UnlockOSThread()
 	if e.TTY {
 		return e.runOnTerminal(cmd)
 	}
@@ -91,11 +95,13 @@ func (e *Exec) Run(cmd *exec.Cmd) error {
 	if err := errors.Join(inErr, outErr, errErr); err != nil {
 		return err
 	}
+	isolate(cmd)
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+	defer context.AfterFunc(e.lifetime, func() { signalGroup(cmd.Process, true) })()
 	defer context.AfterFunc(e.Request.Context(), func() {
-		_ = errors.Join(cmd.Process.Kill(), stdout.Close(), stderr.Close()) // its children may hold the pipes open
+		_ = errors.Join(stdout.Close(), stderr.Close()) // a daemon may hold the pipes open
 	})()
 	go func() {
 		if _, err := io.Copy(stdin, e.Stdin); err == nil { // input that was cut off must not look complete
@@ -118,7 +124,7 @@ func (e *Exec) serve(conn net.Conn, run func(context.Context, *Exec) error) {
 	sender := duplex.NewSender(conn)
 	stdin, input := io.Pipe()
 	context.AfterFunc(ctx, func() { input.CloseWithError(ctx.Err()) })
-	e.Request = e.Request.WithContext(ctx)
+	e.Request, e.lifetime = e.Request.WithContext(ctx), ctx
 	e.Stdin, e.Stdout, e.Stderr = stdin, sender.Writer(duplex.Stdout), sender.Writer(duplex.Stderr)
 	wg.Go(func() {
 		defer cancel()

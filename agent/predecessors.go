@@ -50,8 +50,11 @@ func (s *supervisor) unbindSuperseded(ctx context.Context) error {
 	if len(started) == 0 {
 		return nil
 	}
-	own := client.Fields(fields.OneTermEqualSelector(agentapi.UnitField, s.agent.id.Name))
-	page, err := client.For(s.agent.Client(), kind.Untyped(s.kind)).List(ctx, own)
+	own := fields.OneTermEqualSelector(agentapi.UnitField, s.agent.id.Name)
+	for _, ended := range []Phase{Succeeded, Failed, Canceled} {
+		own = fields.AndSelectors(own, fields.OneTermNotEqualSelector(agentapi.PhaseField, string(ended)))
+	}
+	page, err := client.For(s.agent.Client(), kind.Untyped(s.kind)).List(ctx, client.Fields(own))
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func (e *Exec) runOnTerminal(cmd *exec.Cmd) error {
 	defer resizing.Wait()
 	ctx, cancel := context.WithCancel(e.Request.Context())
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { signalGroup(cmd.Process, true) })()
+	defer context.AfterFunc(e.lifetime, func() { signalGroup(cmd.Process, true) })()
 	resizing.Go(func() {
 		for size, err := e.NextSize(ctx); err == nil; size, err = e.NextSize(ctx) {
 			_ = pty.Setsize(terminal, &pty.Winsize{Cols: size.Width, Rows: size.Height}) // the command works without it

@@ -85,7 +85,7 @@ func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(a.ctx, cancel)()
-		e.Request = e.Request.WithContext(ctx) // for e.Run
+		e.lifetime = ctx
 		return w.exec(ctx, a, e)
 	}).ServeHTTP(out, r)
 }

@@ -284,6 +284,28 @@ func TestLogIsBounded(t *testing.T) {
 	})
 }
 
+func TestStoppingAgentWaitsForASlowReader(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		const size = 2_000_000
+		a := f.host("a", withRunner(agent.Runner[*job]{Run: func(_ context.Context, t *task) error {
+			_, err := t.Log.Write(make([]byte, size))
+			return err
+		}}))
+		f.submit("j", jobSpec{})
+		log, err := f.jobs().Stream(t.Context(), "default", "j", "log", nil)
+		require.NoError(t, err)
+		pass(time.Second)
+		stopped := make(chan error, 1)
+		go func() { stopped <- a.stop() }()
+		pass(5 * time.Second)
+		ready := agent.Ready(f.machine("a"))
+		n, err := io.Copy(io.Discard, log)
+		require.NoError(t, errors.Join(err, log.Close(), <-stopped))
+		require.EqualValues(t, size, n)
+		require.False(t, ready)
+	})
+}
+
 func TestMetricsOfAgentsAndUnits(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	inFarm(t, func(t *testing.T, f *farm) {

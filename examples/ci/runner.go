@@ -47,8 +47,8 @@ func runScript(ctx context.Context, t *agent.Task[*Work]) error {
 	return t.RunCommand(ctx, cmd)
 }
 
-func runCommand(ctx context.Context, t *agent.Task[*Work], e *agent.Exec) error {
-	cmd := exec.CommandContext(ctx, e.Command[0], e.Command[1:]...)
+func runCommand(_ context.Context, t *agent.Task[*Work], e *agent.Exec) error {
+	cmd := exec.Command(e.Command[0], e.Command[1:]...)
 	cmd.Dir = t.Dir
 	return e.Run(cmd)
 }

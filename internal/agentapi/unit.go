@@ -12,6 +12,9 @@ const (
 	// UnitField is the field selector that names the agent of a declared unit.
 	UnitField = "status.agent"
 
+	// PhaseField is the field selector of its phase.
+	PhaseField = "status.phase"
+
 	// SavedLogSubresource of a unit takes the end of its log from its agent, up to MaxSavedLogBytes.
 	SavedLogSubresource = "keelson-saved-log"
 	MaxSavedLogBytes    = 1 << 20

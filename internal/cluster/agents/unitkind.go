@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -72,6 +73,14 @@ func (u *unitKind) register(kinds []*kind.Kind, at int, handlers map[string]kind
 		fields[u.Field] = func(unit kind.Instance) string {
 			agent, _ := u.agentOfVersion(context.Background(), k, unit)
 			return agent
+		}
+		if u.declared != nil {
+			fields[agentapi.PhaseField] = func(unit kind.Instance) string {
+				if unit, _ = storedAs(context.Background(), u.Units, k, unit); unit == nil {
+					return ""
+				}
+				return string(u.declared.status(unit).Phase)
+			}
 		}
 		if i != at {
 			u.aliases[k.Version] = u.findAliases(k)
