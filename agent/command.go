@@ -14,7 +14,8 @@ import (
 // RunCommand runs a process, by default in Dir and with its output in Log. Create cmd with exec.Command, without a context.
 //
 // When ctx is canceled, the process group gets SIGTERM, and SIGKILL after the grace period. What is left of the group when the process
-// exits is killed. On Linux the process, but not its children, is also killed when the agent's process dies. On Windows it is killed at once.
+// exits is killed. On Linux the process, but not its children, is also killed when the agent's process dies.
+// On Windows it is killed at once.
 func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {
 	if err := ctx.Err(); err != nil {
 		return err

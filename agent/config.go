@@ -88,7 +88,7 @@ func (c *Config) complete() error {
 	case c.Listen != "" && c.Listener != nil:
 		return fmt.Errorf("Listener and Listen (%q) are both set: set only one of them", c.Listen)
 	case c.Handler == nil && (c.Listen != "" || c.Listener != nil):
-		return errors.New("Handler: required with Listen or Listener")
+		return errors.New("Handler: required with Listen or Listener; Runners need neither")
 	}
 	if err := c.id().Validate(); err != nil {
 		return fmt.Errorf("Object: %w", err)

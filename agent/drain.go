@@ -34,7 +34,8 @@ func (a *Agent) Drain(ctx context.Context) error {
 }
 
 // Leave stops the agent's units, has them placed elsewhere at once whatever their policy, and makes Run return nil. It waits for that,
-// and returns an error if the control plane could not be told. The agent's object stays, unless the agent is ephemeral. Call it while Run runs.
+// and returns an error if the control plane could not be told. The agent's object stays, unless the agent is ephemeral.
+// Call it while Run runs.
 func (a *Agent) Leave(ctx context.Context) error {
 	if a.stopped.isSet() && !a.leaves() {
 		return errors.New("agent: Leave: Run has returned")

@@ -164,7 +164,8 @@ func TestExecRunsAProcess(t *testing.T) {
 		return client.TerminalSize{Width: 100, Height: 30}, nil
 	}
 	script := []string{`test -t 0 || exit 1; until [ "$(stty size)" = "30 100" ]; do :; done; tr a-z A-Z >&2; exit 5`}
-	err = client.For(c, vms).ExecTTY(t.Context(), "default", "a", script, client.Streams{Stdin: strings.NewReader("typed\n"), Stdout: &stdout}, size)
+	streams = client.Streams{Stdin: strings.NewReader("typed\n"), Stdout: &stdout}
+	err = client.For(c, vms).ExecTTY(t.Context(), "default", "a", script, streams, size)
 	require.Equal(t, &client.ExitError{Code: 5}, err)
 	require.Contains(t, stdout.String(), "TYPED\r\n")
 	<-returned

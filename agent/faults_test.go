@@ -166,8 +166,20 @@ func TestGangMemberReturnsAfterAnotherHasFailed(t *testing.T) {
 		f.submit("j", jobSpec{Needs: pair})
 		f.submit("fails", jobSpec{Needs: pair, Seconds: 1, Fails: true})
 		f.host("b")
+		pass(5 * time.Second)
 		require.NoError(t, a.Leave(t.Context()))
 		pass(5 * time.Second)
 		f.requireState("j", agent.Running, "b")
+
+		f.submit("odd", jobSpec{Needs: agent.Needs{Gang: "pair", GangSize: 3}})
+		require.Contains(t, f.events(), "odd: Its gang pair has the size 3, but 2 for j: give all the same")
+		require.NoError(t, f.jobs().Delete(t.Context(), "default", "odd"))
+		require.NoError(t, f.edit(func(s *jobSpec) { s.Needs.Canceled = true }))
+		pass(time.Minute)
+		page, err := f.jobs().List(t.Context())
+		require.NoError(t, err)
+		require.Empty(t, page.Items)
+	}, func(cfg *controlplane.Config) {
+		cfg.Agents[0].Runs[0] = agent.Units[*job]{Kind: jobs, Needs: needsOf, ExpireAfter: time.Second}
 	})
 }

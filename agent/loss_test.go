@@ -225,7 +225,10 @@ func TestDrainLeaveAndEvacuate(t *testing.T) {
 		pass(time.Second)
 		require.False(t, agent.Ready(f.machine("b")))
 		f.boot(b.cfg)
-		_, err := client.For(f.cp.Client(), machines).Mutate(t.Context(), "", "c", func(m *machine) error { m.Spec.State = "evacuate"; return nil })
+		_, err := client.For(f.cp.Client(), machines).Mutate(t.Context(), "", "c", func(m *machine) error {
+			m.Spec.State = "evacuate"
+			return nil
+		})
 		require.NoError(t, err)
 		pass(time.Second)
 		f.expect("+short@a", "-short@a", "+j@b", "-j@b", "+j@c", "-j@c", "+j@b")

@@ -24,7 +24,7 @@ type Task[U kind.Instance] struct {
 	// Log takes the unit's output. Writes never fail, and never wait for a reader.
 	Log io.Writer
 
-	// Dir is a directory for the unit's files. It survives restarts, and is removed when the unit ends or leaves the agent.
+	// Dir is a scratch directory. It survives restarts, and is removed when the unit ends or is evicted.
 	Dir string
 
 	// Client acts as the agent, which may read the Secrets that the unit declares.

@@ -57,13 +57,13 @@ type Needs struct {
 	Preempts bool
 
 	// Selector has labels that the agent must have, Agent is the name that it must have, and Tolerates are taints that it may have.
-	// They are checked when the unit is placed.
+	// They are checked when the unit is placed, and another Agent also evicts it.
 	Selector  map[string]string
 	Agent     string
 	Tolerates []string
 
 	// Gang names a group of units in the namespace, of which none is placed until GangSize can be. All must give the same size.
-	// Members that have run and ended count until they expire or are deleted.
+	// Members that have run and ended still count, and expire only after the last. Preempting one member evicts all.
 	Gang     string
 	GangSize int
 

@@ -7,7 +7,8 @@ import (
 )
 
 // UnitStatus is the part of a unit's status that Keelson maintains. Use it as the status of a kind in [Units], or embed it
-// in that status with the tag `json:",inline"`. The only change that other clients may make is to set Phase to Stopping, which evicts the unit.
+// in that status with the tag `json:",inline"`. The only change that other clients may make is to set Phase to Stopping,
+// which evicts the unit.
 type UnitStatus struct {
 	Phase Phase `json:"phase,omitempty"`
 

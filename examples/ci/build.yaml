@@ -3,4 +3,4 @@ kind: Job
 metadata:
   name: build
 spec:
-  script: for step in 1 2 3 4 5 6; do echo "step $step" | tee -a steps; sleep 5; done
+  script: for step in 1 2 3 4 5 6; do echo "step $step" | tee -a steps; sleep 10; done

@@ -119,7 +119,8 @@ func TestRunnersBehindNAT(t *testing.T) {
 		first, _ := in.runner("r1", "198.51.100.1")
 		finish := filepath.Join(t.TempDir(), "finish")
 		in.submit(services, "cache", WorkSpec{Script: "exec sleep 3600"})
-		in.submit(jobs, "build", WorkSpec{Secret: "key", Script: "echo $KEY; until [ -e " + finish + " ]; do sleep 0.2; done; echo built; exit 3"})
+		script := "echo $KEY; until [ -e " + finish + " ]; do sleep 0.2; done; echo built; exit 3"
+		in.submit(jobs, "build", WorkSpec{Secret: "key", Script: script})
 		require.Equal(t, "hunter2", in.firstLine("build"))
 		in.await(services, "cache", agent.Running, "r1")
 

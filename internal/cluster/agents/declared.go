@@ -62,8 +62,8 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		return fmt.Errorf("Kind: %s needs a status subresource: set kind.Strategy.Status", k)
 	case slices.ContainsFunc(kinds, ownGrace):
 		return fmt.Errorf("Kind: %s has a kind.Strategy.GracePeriod: use agent.Policy.GraceSeconds instead", k)
-	case units.ExpireAfter < 0 || units.ExpireAfter == 0 && units.Archive != nil:
-		return fmt.Errorf("ExpireAfter: %s, want how long ended units are kept; Archive requires it", units.ExpireAfter)
+	case units.ExpireAfter < time.Second && (units.ExpireAfter != 0 || units.Archive != nil):
+		return fmt.Errorf("ExpireAfter: %s, want at least a second, or 0 and no Archive to keep ended units", units.ExpireAfter)
 	}
 	d := &declared{declaration: units}
 	if d.status, err = agentapi.LocateStatus[agent.UnitStatus](k.GoType()); err != nil {
@@ -127,6 +127,7 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 	if !hasColumns(k) {
 		s.Columns = []kind.Column{
 			{Name: "Phase", Cell: func(unit kind.Instance, _ time.Time) any { return string(d.status(unit).Phase) }},
+			{Name: "Ready", Type: "boolean", Cell: func(unit kind.Instance, _ time.Time) any { return d.status(unit).Available() }},
 			{Name: d.Kind.Name, Cell: func(unit kind.Instance, _ time.Time) any { return d.agentOf(unit) }},
 			{Name: "Starts", Type: "integer", Cell: func(unit kind.Instance, _ time.Time) any { return int64(d.status(unit).Starts) }},
 			{Name: "Reason", Cell: func(unit kind.Instance, _ time.Time) any {
@@ -145,10 +146,13 @@ func hasColumns(k *kind.Kind) bool {
 	return slices.ContainsFunc(k.Columns, func(c kind.Column) bool { return c.Name != "Name" && c.Name != "Age" })
 }
 
-func agentColumns() []kind.Column {
+func (p *pool) agentColumns() []kind.Column {
 	return []kind.Column{
 		{Name: "Ready", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any { return agent.Ready(obj) }},
-		{Name: "Draining", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any { return draining(obj) }},
+		{Name: "Draining", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any {
+			offer, _ := p.offer(obj)
+			return draining(obj) || offer.Unschedulable || offer.Evacuate
+		}},
 		ageColumn(),
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -23,14 +22,14 @@ import (
 // Archive delays no running unit.
 type expiry struct {
 	*declared
-	client   client.Client
-	units    *controller.Informer[kind.Instance]
-	recorder *controller.Recorder
-	queue    *controller.Controller
+	client    client.Client
+	units     *controller.Informer[kind.Instance]
+	lifecycle *lifecycle
+	queue     *controller.Controller
 }
 
-func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[kind.Instance]) (err error) {
-	r := &expiry{declared: d, client: m.Client(), units: units, recorder: m.Recorder("agent-controller")}
+func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[kind.Instance], l *lifecycle) (err error) {
+	r := &expiry{declared: d, lifecycle: l, client: m.Client(), units: units}
 	r.queue, err = controller.New(m, "unitexpiry-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: time.Minute},
 		controller.For(kind.Untyped(d.Units), func(_, now kind.Instance) bool { return now == nil || d.status(now).Ended() }))
 	m.Add(r)
@@ -64,9 +63,11 @@ func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.
 	if left := time.Until(s.EndedAt.Add(keep)); left > 0 {
 		return controller.Result{RequeueAfter: left}, nil
 	}
+	if needs, _ := r.needs(unit); r.lifecycle.gangIsUnfinished(key.Namespace, needs.Gang) {
+		return controller.Result{RequeueAfter: time.Minute, Message: "the rest of its gang may need it to be placed again"}, nil
+	}
 	if err := r.archive(ctx, unit); err != nil {
-		r.recorder.Event(unit, corev1.EventTypeWarning, "ArchiveFailed", "%v", err)
-		return controller.Result{}, err
+		return controller.Result{}, fmt.Errorf("archive: %w", err)
 	}
 	err := client.For(r.client, kind.Untyped(r.Units)).Delete(ctx, key.Namespace, key.Name, client.IfUID(unit.GetUID()))
 	return controller.Result{}, client.IgnoreNotFound(err)

@@ -106,8 +106,8 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	case !starts:
 		return "", nil
 	}
-	if needs, _ := d.needs(unit); needs.Canceled || needs.Suspended {
-		return "the unit is canceled or suspended", nil
+	if needs, _ := d.needs(unit); needs.Canceled || needs.Suspended || needs.Agent != "" && needs.Agent != id.Name {
+		return "the unit is canceled, suspended or needs another agent", nil
 	}
 	if now.Policy.OnLost != agent.Exclusive {
 		return "", nil
@@ -126,27 +126,40 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 // checkNeeds rejects invalid needs, and changes that a bound unit cannot follow. old may be nil.
 func (d *declared) checkNeeds(r *admission.Request, unit, old kind.Instance) error {
 	needs, err := d.needs(unit)
-	if old != nil {
-		s := d.status(old)
-		before, errBefore := d.needs(old)
-		if s.Phase == agent.Running && s.Policy.Restart != agent.Always && !d.Units.SameSpec(unit, old) && !needs.Canceled && !needs.Suspended {
-			r.Warnings = append(r.Warnings, "the unit keeps running with the spec that it was started with")
-		}
-		switch {
-		case (err == nil) == (errBefore == nil) && reflect.DeepEqual(needs, before): // so that an invalid unit can lose its finalizers
-			return nil
-		case err == nil && holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy):
-			err = fmt.Errorf("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
-		}
-	}
 	if err == nil {
 		err = d.validate(&needs)
+	}
+	if old != nil {
+		s := d.status(old)
+		switch before, errBefore := d.needs(old); {
+		case (errBefore != nil || d.validate(&before) != nil) && reflect.DeepEqual(needs, before): // so that it can lose its finalizers
+			return nil
+		case err != nil:
+		case holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy):
+			err = fmt.Errorf("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+		case !d.Units.SameSpec(unit, old):
+			r.Warnings = append(r.Warnings, deferredChanges(s, &before, &needs)...)
+		}
 	}
 	if err != nil {
 		problem := field.Invalid(field.NewPath("spec"), field.OmitValueType{}, err.Error())
 		return apierrors.NewInvalid(d.Units.GroupVersionKind().GroupKind(), unit.GetName(), field.ErrorList{problem})
 	}
 	return nil
+}
+
+// deferredChanges returns warnings about the parts of a changed spec that do not apply at once.
+func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
+	if !holds(s) || now.Canceled || now.Suspended || now.Agent != "" && now.Agent != s.Agent {
+		return nil
+	}
+	if !maps.Equal(now.Selector, before.Selector) || !slices.Equal(now.Tolerates, before.Tolerates) {
+		warnings = append(warnings, "the unit stays on "+s.Agent+" until it is evicted")
+	}
+	if s.Phase == agent.Running && s.Policy.Restart != agent.Always {
+		warnings = append(warnings, "the unit keeps running with the spec that it was started with")
+	}
+	return warnings
 }
 
 // maxAmount keeps the scheduler's sums within the range of int64.

@@ -93,7 +93,8 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	added := &pool{Config: cfg, pools: p, resource: cfg.Kind.String()}
 	for _, other := range p.all {
 		if a, b := "."+added.resource, "."+other.resource; strings.HasSuffix(a, b) || strings.HasSuffix(b, a) {
-			return fmt.Errorf("Kind: the Leases of %s could have the same names as those of %s: list each kind once, with its units in Runs", added.resource, other.resource)
+			return fmt.Errorf("Kind: the Leases of %s could have the same names as those of %s: list each kind once, with its units in Runs",
+				added.resource, other.resource)
 		}
 	}
 	heartbeat := kind.Handler{Post: added.serveHeartbeat, ContentType: "application/json"}
@@ -105,7 +106,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 		return added.addUnits(kinds)
 	}
 	if !hasColumns(kinds[at]) {
-		kinds[at].Columns = agentColumns() // addHandlers has copied the kind
+		kinds[at].Columns = added.agentColumns() // addHandlers has copied the kind
 	}
 	return added.addRuns(kinds)
 }

@@ -1,10 +1,8 @@
 package agents
 
 import (
-	"context"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
 	"go.opentelemetry.io/otel/trace"
@@ -95,24 +93,3 @@ func (readyFilter) Group(*scheduler.Unit) (scheduler.Grouping, bool) {
 func (readyFilter) Requeue(_ *scheduler.Unit, e scheduler.Event) bool {
 	return e.Kind == scheduler.TargetAdded || e.Kind == scheduler.TargetChanged
 }
-
-// gangAnnotation is on the pod of a declared unit. It holds the name of its gang, whose last word is the size.
-const gangAnnotation = "agent.keelson.dev/gang"
-
-// gangs is the scheduler.Ganger of declared units.
-type gangs struct{}
-
-// Name implements scheduler.Plugin.
-func (gangs) Name() string { return "AgentGangs" }
-
-// GangOf implements scheduler.Ganger.
-func (gangs) GangOf(u *scheduler.Unit) string { return u.Pod.Annotations[gangAnnotation] }
-
-// Gang implements scheduler.Ganger.
-func (gangs) Gang(name string) (scheduler.Gang, *scheduler.Verdict) {
-	size, _ := strconv.Atoi(name[strings.LastIndex(name, " ")+1:])
-	return scheduler.Gang{Min: size, EvictedWhole: true}, nil
-}
-
-// GangDecided implements scheduler.Ganger.
-func (gangs) GangDecided(context.Context, string, *scheduler.Verdict) {}

@@ -24,7 +24,7 @@ const (
 
 // circumstances are what decides a declared unit's next status.
 type circumstances struct {
-	deleted, canceled, suspended, evacuated bool
+	deleted, canceled, suspended, evacuated, reassigned bool
 
 	agent  presence
 	why    string // the agent is not present
@@ -46,6 +46,8 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 			requestStop(&s, "Suspended", "the unit was suspended")
 		case c.evacuated:
 			requestStop(&s, "Evacuated", s.Agent+" is being evacuated")
+		case c.reassigned:
+			requestStop(&s, "Reassigned", "the unit needs another agent")
 		case c.agent == gone:
 			requestStop(&s, "AgentGone", c.why)
 		}
@@ -58,6 +60,10 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 		}
 	} else if !s.Ended() && (c.canceled || c.deleted) {
 		s.Phase, s.Reason, s.Message = agent.Canceled, "Canceled", "the unit was canceled"
+	} else if !s.Ended() && c.suspended {
+		s.Reason, s.Message = "Suspended", "the unit was suspended"
+	} else if !s.Ended() && s.Reason == "Suspended" {
+		s.Reason, s.Message = "", ""
 	}
 	complete(&s, now)
 	return s
@@ -95,12 +101,13 @@ func exhausted(s *agent.UnitStatus) bool {
 // release ends a stopped unit, or returns it to the queue.
 func release(s *agent.UnitStatus, c circumstances, now time.Time) {
 	s.Ready, s.AgentLost, s.Session = false, false, ""
+	s.Reason, s.Message = cmp.Or(s.Reason, "Evicted"), cmp.Or(s.Message, "the unit was evicted")
 	switch {
 	case c.canceled || c.deleted:
 		s.Phase = agent.Canceled
 	case exhausted(s):
 		s.Phase = agent.Failed
-		s.Message = fmt.Sprintf("%s, and no start is left (the limit is %d)", cmp.Or(s.Message, "the unit was evicted"), s.Policy.MaxStarts)
+		s.Message = fmt.Sprintf("%s, and no start is left (the limit is %d)", s.Message, s.Policy.MaxStarts)
 	default:
 		*s = agent.UnitStatus{Phase: agent.Waiting, Reason: s.Reason, Message: s.Message, Starts: s.Starts, QueuedAt: new(metav1.NewTime(now))}
 	}

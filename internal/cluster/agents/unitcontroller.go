@@ -1,7 +1,6 @@
 package agents
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +48,7 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 			}
 			return nil
 		}))
-	return r, errors.Join(err, d.addExpiry(m, r.units))
+	return r, errors.Join(err, r.units.AddIndex(byGang, d.gangIndex), d.addExpiry(m, r.units, l))
 }
 
 // keysOf returns the units that hold resources of an agent.
@@ -72,7 +71,11 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	s := r.status(unit)
 	needs, _ := r.needs(unit) // the scheduler reports a panic
 	c := circumstances{deleted: unit.GetDeletionTimestamp() != nil, canceled: needs.Canceled, suspended: needs.Suspended}
+	if s.Phase == agent.Waiting && needs.Gang != "" {
+		r.lifecycle.checkGangSize(unit, &needs)
+	}
 	if holds(s) {
+		c.reassigned = needs.Agent != "" && needs.Agent != s.Agent
 		if result, err = r.examine(ctx, key, s, &c); err != nil {
 			return result, err
 		}
@@ -81,7 +84,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 		if err == nil && next.Agent != s.Agent {
-			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, cmp.Or(next.Message, "evicted"))
+			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, next.Message)
 		}
 	} else if grace := unit.GetDeletionGracePeriodSeconds(); grace != nil && *grace > 0 && s.Ended() {
 		units := client.For(r.lifecycle.client, kind.Untyped(r.Units))
@@ -91,7 +94,8 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 }
 
 // examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
-func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, c *circumstances) (controller.Result, error) {
+func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, c *circumstances,
+) (controller.Result, error) {
 	verdict, err := r.lifecycle.judge(ctx, s.Agent)
 	if err != nil {
 		return controller.Result{}, err
