@@ -245,7 +245,7 @@ func (f *fleet) vm(name string) *vm {
 	return v
 }
 
-func (f *fleet) machine(name string) *machine { //nolint:unparam // tests name the machine
+func (f *fleet) machine(name string) *machine {
 	m, err := client.For(f.cp.Client(), machines).Get(f.t.Context(), "", name)
 	require.NoError(f.t, err)
 	return m
