@@ -183,3 +183,23 @@ func TestGangMemberReturnsAfterAnotherHasFailed(t *testing.T) {
 		cfg.Agents[0].Runs[0] = agent.Units[*job]{Kind: jobs, Needs: needsOf, ExpireAfter: time.Second}
 	})
 }
+
+func TestIncompleteGangKeepsNoCapacity(t *testing.T) {
+	for name, withdraw := range map[string]func(*farm) error{
+		"deleted":   func(f *farm) error { return f.jobs().Delete(f.t.Context(), "default", "j") },
+		"suspended": func(f *farm) error { return f.edit(func(s *jobSpec) { s.Needs.Suspended = true }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.host("a", func(cfg *agent.Config) { cfg.Object.(*machine).Status.GPUs = 2 })
+				f.submit("victim", jobSpec{Lingers: 5, Needs: agent.Needs{Resources: agent.Resources{"gpu": 2}}})
+				member := jobSpec{Needs: agent.Needs{Resources: oneGPU, Gang: "pair", GangSize: 2, Priority: 1, Preempts: true}}
+				f.submit("rest", member)
+				f.submit("j", member)
+				require.NoError(t, withdraw(f))
+				pass(6 * time.Second)
+				f.expect("+victim@a", "-victim@a", "+victim@a")
+			})
+		})
+	}
+}

@@ -415,6 +415,9 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 		if !tried {
 			s.queue.releaseQuota(m.u)
 		}
+		if !tried && why.Reason != "" { // it has lost members or its rules, so the capacity could stay idle indefinitely
+			s.claim(m.u, "")
+		}
 		if !s.queue.explain(m.e, why.Reason, tried) { // it left meanwhile, and nobody will tell again
 			s.claim(m.u, "")
 			continue
