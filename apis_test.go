@@ -280,6 +280,7 @@ func TestDeclaredUnitsRunInAWholeCluster(t *testing.T) {
 		})
 		require.NoError(t, err)
 		during(t, c, func() {
+			apply(t, c, "apiVersion: example.com/v1\nkind: Task\nmetadata: {name: one, namespace: default}")
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
 			cfg := agent.Config{
@@ -293,7 +294,6 @@ func TestDeclaredUnitsRunInAWholeCluster(t *testing.T) {
 			require.NoError(t, err)
 			a, err := agent.Join(ctx, cfg)
 			require.NoError(t, err)
-			apply(t, c, "apiVersion: example.com/v1\nkind: Task\nmetadata: {name: one, namespace: default}")
 			require.NoError(t, a.Run(ctx))
 			require.NoError(t, a.Close())
 			one, err := client.For(c.Client(), tasks).Get(t.Context(), "default", "one")
