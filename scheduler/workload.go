@@ -39,7 +39,7 @@ type Workload struct {
 	Bind func(ctx context.Context, c client.Client, unit kind.Instance, target string) error
 
 	// Evict makes a unit leave its target for a more important one (the Priority of its Pod): it deletes the unit, or takes back what Bind
-	// wrote, so that it is placed anew. Nil means that no unit of this kind has to leave for another.
+	// wrote, so that it is placed again. Nil means that no unit of this kind has to leave for another.
 	// It may also just ask the unit to stop. The unit's Pod must then have a DeletionTimestamp until it is unbound, ends or is deleted.
 	// It also releases the bound members of a gang whose other members cannot be bound; without it they stay.
 	Evict func(ctx context.Context, c client.Client, unit kind.Instance, why string) error

@@ -106,7 +106,7 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	case !starts:
 		return "", nil
 	}
-	if needs, _ := d.needs(unit); needs.Canceled || needs.Suspended || needs.Agent != "" && needs.Agent != id.Name {
+	if needs, _ := d.needs(unit); mustLeave(&needs, id.Name) {
 		return "the unit is canceled, suspended or needs another agent", nil
 	}
 	if now.Policy.OnLost != agent.Exclusive {
@@ -121,6 +121,11 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		return "", err
 	}
 	return "after a restore, Exclusive units start only when the agents' timeout and the longest grace period have passed", nil
+}
+
+// mustLeave reports whether a unit's needs make the control plane take it off an agent.
+func mustLeave(needs *agent.Needs, agentName string) bool {
+	return needs.Canceled || needs.Suspended || needs.Agent != "" && needs.Agent != agentName
 }
 
 // checkNeeds rejects invalid needs, and changes that a bound unit cannot follow. old may be nil.
@@ -150,7 +155,7 @@ func (d *declared) checkNeeds(r *admission.Request, unit, old kind.Instance) err
 
 // deferredChanges returns warnings about the parts of a changed spec that do not apply at once.
 func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
-	if !holds(s) || now.Canceled || now.Suspended || now.Agent != "" && now.Agent != s.Agent {
+	if !holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
 	if !maps.Equal(now.Selector, before.Selector) || !slices.Equal(now.Tolerates, before.Tolerates) {
