@@ -38,7 +38,8 @@ var copied = fmt.Sprintf("/tmp/keelson-copied-%d", os.Getpid())
 var inside = []step{
 	{line: "cp config sleeper:" + copied, want: ``},
 	{line: "exec sleeper -- grep -c server: " + copied, want: `1`},
-	{line: "cp sleeper:" + copied + " back", want: `(tar: .*)?`},
+	// kubectl exits at the end of the archive without waiting for stderr, so it may print only the first words of tar's warning.
+	{line: "cp sleeper:" + copied + " back", want: `(tar:.*)?`},
 	{line: "--kubeconfig=back get namespace default -o name", want: `namespace/default`},
 	{line: "exec sleeper -- rm " + copied, want: ``},
 	{line: "apply -f -", in: talker, want: `pod/talker created`},
