@@ -34,8 +34,11 @@ func (id *Identity) discover(ctx context.Context) (*x509.Certificate, error) {
 	switch {
 	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err):
 		return nil, fmt.Errorf("the cluster at %s accepts no joins yet; call %s first: %w", servers[0], id.cfg.Joiner.TokenSource, err)
+	case isUnavailable(err):
+		return nil, fmt.Errorf("get the cluster's CA: %w", err)
 	case err != nil:
-		return nil, fmt.Errorf("Servers: none of %s answers; want the address of a control plane that other machines reach: %w", strings.Join(servers, ", "), err)
+		return nil, fmt.Errorf("Servers: none of %s answers; want the address of a control plane that other machines reach: %w",
+			strings.Join(servers, ", "), unreachableError{err})
 	}
 	found, err := https.ParseKubeconfig([]byte(info.Data[clusterinfo.Kubeconfig]))
 	if err != nil {

@@ -88,29 +88,34 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 			return nil, err
 		}
 	}
-	switch {
-	case id.own.Valid():
-		if err = id.loadCA(ctx); err == nil && cfg.Token != "" && id.Rejected(ctx) {
-			id.own.Forget()
-			err = id.bootstrap(ctx, id.completeTrust)
-		}
-	case cfg.Token != "":
-		err = id.bootstrap(ctx, id.discoverTrust)
-	default:
-		err = fmt.Errorf("this machine has no valid certificate, and Token is empty: create one with %s", cfg.Joiner.TokenSource)
-	}
-	if err != nil {
+	if err := id.throughOutage(ctx, func() error { return id.authenticate(ctx) }); err != nil {
 		return nil, err
 	}
 	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate, Observe: id.registerMetrics(cfg.Metrics)}); err != nil {
 		return nil, err
 	}
 	if !id.serving.Valid() || !slices.Equal(id.serving.Groups(), id.own.Groups()) {
-		if err := id.serving.Obtain(ctx, id.Client); err != nil {
+		if err := id.throughOutage(ctx, func() error { return id.serving.Obtain(ctx, id.Client) }); err != nil {
 			return nil, err
 		}
 	}
 	return id, nil
+}
+
+// authenticate loads or obtains the CAs and the client certificate.
+func (id *Identity) authenticate(ctx context.Context) (err error) {
+	switch {
+	case id.own.Valid():
+		if err = id.loadCA(ctx); err == nil && id.cfg.Token != "" && id.Rejected(ctx) {
+			id.own.Forget()
+			err = id.bootstrap(ctx, id.completeTrust)
+		}
+	case id.cfg.Token != "":
+		err = id.bootstrap(ctx, id.discoverTrust)
+	default:
+		err = fmt.Errorf("this machine has no valid certificate, and Token is empty: create one with %s", id.cfg.Joiner.TokenSource)
+	}
+	return err
 }
 
 // awaitClock waits while both the node's certificate and the control plane's look expired. A control plane renews its

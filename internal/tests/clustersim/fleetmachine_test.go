@@ -103,7 +103,7 @@ func (f *fleet) checkExit(p *agentProcess, err error) {
 		p.replaced.Store(true)
 		f.count(nameTaken, 1)
 	case removable && strings.Contains(text, "belongs to a live agent"):
-	case !p.joined.Load() && f.history.faultySince(p.began): // the first Join does not outlast an outage
+	case !p.joined.Load() && f.history.faultySince(p.began) && strings.Contains(text, "Servers: none of"): // like a mistyped address
 	case errors.Is(err, agent.ErrRemoved) && (removable || p.agent == ephemeralAgent):
 	default:
 		f.failf("%s exited: %v", p.name, err)
