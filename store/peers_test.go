@@ -7,6 +7,7 @@ import (
 	"net"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -71,6 +72,11 @@ func TestUpdateMember(t *testing.T) {
 			require.ErrorIs(t, s.UpdateMember(ctx, store.Peer{Name: "a"}), store.ErrMember)
 			require.NoError(t, s.UpdateMember(ctx, store.Peer{Name: "a", Addr: "a"}), "it is there")
 		}
+		// The member stops before it moves. Raft reads a responding follower's ID without its lock (updateLastAppended, v1.7.3), and
+		// a change of address rewrites that ID with the same value, which the race detector reports.
+		require.NoError(t, sim.close("c"))
+		time.Sleep(10 * time.Second)
+		synctest.Wait()
 		require.NoError(t, sim.member("b").UpdateMember(ctx, store.Peer{Name: "c", Addr: "d"}))
 		status, err := sim.member(sim.leader(ctx)).Status(ctx)
 		require.NoError(t, err)
