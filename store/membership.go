@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,19 +12,6 @@ import (
 
 	"github.com/keelson-dev/keelson/store/internal/encoding"
 	"github.com/keelson-dev/keelson/store/internal/transport"
-)
-
-// Kinds of calls between members; their numbers are part of the protocol.
-const (
-	callPropose     byte = 1 // the proposer's applied count, an entry: 0 if it was committed, and maybe a notice
-	callReadIndex   byte = 2 // the term that the asker knows: an applied count, and maybe a notice
-	callConfirm     byte = 3 // a term: 0 if it stands
-	noticeCommitted byte = 4 // a term, an index of it
-	callMember      byte = 5 // a change of membership: what became of it
-	callTell        byte = 6 // a table: a report
-	// 7 is callVouch.
-	callLeaseRenew     byte = 8 // a lease: its time to live
-	callLeaseRemaining byte = 9 // a lease: the time that it has left
 )
 
 // Changes of membership.
@@ -266,144 +252,6 @@ func (m *member) changeServers(servers []raft.Server, kind byte, p Peer) error {
 	default:
 		return fmt.Errorf("%w: unknown change %d", ErrMember, kind)
 	}
-}
-
-// announce tells the leader when this member's address has changed. Whoever leads may not reach this member before it
-// knows that, and so this one may not know who leads: all are asked.
-func (m *member) announce() {
-	moved := func() bool {
-		servers := m.configuration().Servers
-		i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == m.self })
-		return i >= 0 && servers[i].Address != m.addr
-	}
-	content := append(encoding.AppendBytes([]byte{memberUpdate}, []byte(m.self)), m.addr...)
-	for m.background.Err() == nil && m.failure() == nil && moved() {
-		turn := m.turn.next()
-		if m.term() != 0 {
-			if err := m.changeHere(memberUpdate, Peer{string(m.self), string(m.addr)}); errors.Is(err, ErrMember) {
-				m.store.cfg.Logger.Sugar().Warnf("the members can't be told that this one is at %s: %v", m.addr, err)
-				return
-			}
-		} else {
-			for _, p := range m.known() {
-				if p.Name == string(m.self) {
-					continue
-				}
-				ctx, cancel := context.WithTimeout(m.background, callTimeout)
-				answer, err := m.peers.To(p.Name).Call(ctx, callMember, content)
-				cancel()
-				if err == nil && len(answer) > 0 && answer[0] == changeRejected {
-					m.store.cfg.Logger.Sugar().Warnf("the members can't be told that this one is at %s: %s", m.addr, answer[1:])
-					return
-				}
-				if err == nil && len(answer) > 0 && answer[0] == changeDone {
-					break
-				}
-			}
-		}
-		_ = m.pause(m.background, turn)
-	}
-}
-
-// Answer implements handler.
-func (m *member) Answer(ctx context.Context, from string, kind byte, content []byte) []byte {
-	refused := []byte{1}
-	m.mu.Lock()
-	started := m.raft != nil
-	m.mu.Unlock()
-	if !started {
-		return refused
-	}
-	if kind == callTell { // it says also that this member has stopped, and why
-		return m.hear(from, content)
-	}
-	if m.failure() != nil {
-		return refused
-	}
-	switch kind {
-	case callPropose:
-		if len(content) < 8 || !m.admits(binary.BigEndian.Uint64(content), content[8:]) {
-			return refused
-		}
-		if m.apply(content[8:]) != nil {
-			return refused
-		}
-		return m.enclose([]byte{0}, from)
-	case callReadIndex:
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
-		defer cancel()
-		known := uint64(0) // which no leader's term is: releases before this one said nothing
-		if len(content) == 8 {
-			known = binary.BigEndian.Uint64(content)
-		}
-		applied, err := m.readIndex(ctx, raft.ServerID(from), known)
-		if err != nil {
-			return refused
-		}
-		return m.enclose(binary.BigEndian.AppendUint64(nil, applied), from)
-	case callLeaseRenew, callLeaseRemaining:
-		if response, ok := m.serveLease(ctx, content, kind == callLeaseRenew); ok {
-			return response
-		}
-		return refused
-	case callConfirm:
-		if len(content) != 8 || binary.BigEndian.Uint64(content) != m.currentTerm() {
-			return refused
-		}
-		return []byte{0}
-	case noticeCommitted:
-		m.notices.take(from, content)
-		return nil
-	case callMember:
-		d := encoding.Decoder{Rest: content}
-		change, name := d.Byte(), d.Bytes()
-		if d.Err != nil {
-			return refused
-		}
-		err := m.changeHere(change, Peer{string(name), string(d.Rest)})
-		switch {
-		case err == nil:
-			return []byte{changeDone}
-		case errors.Is(err, errUnchanged):
-			return m.notice([]byte{changeDone, 0})
-		case errors.Is(err, ErrMember):
-			return append([]byte{changeRejected}, err.Error()...)
-		case errors.Is(err, errNotApplied):
-			return []byte{changeNotApplied}
-		}
-		return []byte{changeFailed}
-	case transport.CallVouch:
-		if !slices.ContainsFunc(m.known(), func(p transport.Peer) bool { return p.Name == string(content) }) {
-			return refused
-		}
-		return []byte{0}
-	default:
-		return refused
-	}
-}
-
-// Quick implements handler.
-func (m *member) Quick(kind byte) bool {
-	return kind == callConfirm || kind == callTell || kind == transport.CallVouch || kind == noticeCommitted
-}
-
-// admits looks at another member's entry before it becomes part of the log: a damaged one would stop everybody, and
-// one that was long under way may hold commands of a session that has been forgotten.
-func (m *member) admits(applied uint64, entry []byte) bool {
-	if m.term() == 0 || applied+sessionStale < m.store.current.Load().applied {
-		return false
-	}
-	if len(entry) > 0 && uint64(entry[0]) > m.store.current.Load().version {
-		return false // it would be refused; or this member has not applied yet what raised the version
-	}
-	commands, err := decodeEntry(entry)
-	var c command
-	for _, p := range commands {
-		if err == nil {
-			err = c.decodeInto(p)
-		}
-	}
-	return err == nil
 }
 
 // status implements engine.
