@@ -30,6 +30,7 @@ var rules = []rule{
 	{"internal/memnet", nil, "connections know nothing of what they carry"},
 	{"internal/ttlcache", nil, "what is remembered is the business of who remembers it"},
 	{"internal/featuregates", nil, "a table of Kubernetes' gates"},
+	{"internal/memlimit", nil, "it reads the limits of the process"},
 	{"apiserver/internal/apimetrics", []string{"internal/featuregates"}, "it is told what to count"},
 	{"internal/tracing", nil, "it is told what to trace"},
 	{"internal/profiling", nil, "its callers authorize"},
