@@ -33,8 +33,8 @@ type Config struct {
 	// Logger receives what an operator may want to know. Nil means none.
 	Logger *zap.Logger
 	// Restore is a snapshot, as Store.Snapshot wrote it, to begin with. It is an error (ErrNotEmpty) if Dir holds
-	// data. The restored store's revision is RestoreBump above the snapshot's, its history is compacted, and its
-	// cluster id is new. Nil means to begin empty, or with what Dir holds.
+	// data. The restored store's revision is at least RestoreBump above the snapshot's, its history is compacted, and
+	// its cluster id is new. Nil means to begin empty, or with what Dir holds.
 	Restore io.Reader
 	// MaxRequestBytes bounds one transaction. Zero means 4 MiB.
 	MaxRequestBytes int
@@ -106,8 +106,11 @@ type Config struct {
 // DefaultDiskTimeout is what a Config.DiskTimeout of zero means.
 const DefaultDiskTimeout = 15 * time.Second
 
-// RestoreBump is how far a restore moves the revision: so far that no client can have seen what comes after it. Revisions that
-// clients remember are compacted then: a watch from one ends, and a compare with one fails, where both would else meet other contents.
+// RestoreBump is the least by which a restore or recovery moves the revision. A watch from a revision that a client remembers then
+// ends, and a compare with one fails, where both would otherwise meet other contents.
+//
+// The new revision comes from the clock and a random number. If clocks are correct and restores at least 20 minutes apart, it is also
+// above every revision of the earlier ones. Otherwise it may be below those, but is very unlikely to be among them.
 const RestoreBump = 1_000_000_000
 
 func (c Config) withDefaults() (Config, error) {

@@ -22,7 +22,7 @@ func openMemory(s *Store) (*memory, error) {
 	st := newState()
 	if s.cfg.Restore != nil {
 		var err error
-		if st, err = restore(s.cfg.Restore, s.cfg.supported()); err != nil {
+		if st, err = s.restore(s.cfg.Restore); err != nil {
 			return nil, err
 		}
 	}

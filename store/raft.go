@@ -182,7 +182,7 @@ func (d *durable) restore(in io.Reader) error {
 	if v.revision > firstRevision || v.leases.Len() > 0 {
 		return fmt.Errorf("%w: it is at revision %d", ErrNotEmpty, v.revision)
 	}
-	st, err := restore(in, d.store.cfg.supported())
+	st, err := d.store.restore(in)
 	if err != nil {
 		return err
 	}

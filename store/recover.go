@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
@@ -27,7 +28,7 @@ type RecoverOptions struct {
 const recoverTerms = 1 << 20
 
 // Recover makes a new cluster of one member from the files of a member that is closed, when so many others are lost that
-// there is no majority. The cluster's id is new, the revision moves RestoreBump ahead and history is compacted, as by a
+// there is no majority. The cluster's id is new, the revision jumps (RestoreBump) and history is compacted, as by a
 // restore: what the survivor lacks, others may have told their clients. Open the directory with the same Name, and have
 // others join with empty directories. What is left of the old cluster must never be started again.
 //
@@ -150,7 +151,7 @@ func (st *state) renew() error {
 		return true
 	})
 	st.items, st.sessions, st.members = newest, newSessions(), nil
-	st.revision += RestoreBump
+	st.revision = restoredRevision(st.revision, time.Now())
 	st.compacted = st.revision
 	st.cluster = newClusterID()
 	return nil

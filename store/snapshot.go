@@ -383,11 +383,12 @@ func (r *snapshotReader) items(st *state) {
 }
 
 // restore reads a snapshot as the beginning of a new store: the newest versions only, at a revision far above.
-func restore(in io.Reader, supported uint64) (*state, error) {
-	st, err := decodeSnapshot(in, supported)
+func (s *Store) restore(in io.Reader) (*state, error) {
+	st, err := decodeSnapshot(in, s.cfg.supported())
 	if err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
+	s.restored.Store(st.revision)
 	if err := st.renew(); err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}

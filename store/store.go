@@ -38,6 +38,7 @@ type Store struct {
 	metrics     *metrics
 	space       *diskSpace
 	full        atomic.Int64 // what the store held when it had no room for something; 0 if it has
+	restored    atomic.Int64 // the revision of the snapshot in Config.Restore
 	observers   observers
 	founder     atomic.Bool // Found has given it a name
 	// delivered is what watchers were given last, without and with previous values.
@@ -273,6 +274,8 @@ type Status struct {
 	ClusterID uint64
 	// Revision is the newest revision, CompactRevision the oldest that can be read.
 	Revision, CompactRevision int64
+	// RestoredRevision is the revision of the snapshot in Config.Restore, or 0 if the store was opened without one.
+	RestoredRevision int64
 	// Keys is the number of keys that exist, Bytes what all versions that are kept take up in memory.
 	Keys, Bytes int64
 	// Leases is the number of leases.
@@ -323,7 +326,7 @@ func (s *Store) status() Status {
 	v := s.current.Load()
 	status := Status{
 		ClusterID: v.cluster, Revision: v.revision, CompactRevision: v.compacted, Keys: v.keys, Bytes: v.bytes,
-		Leases: v.leases.Len(), Applied: v.applied, Hash: v.hash, MemberID: MemberID(s.Name()),
+		Leases: v.leases.Len(), Applied: v.applied, Hash: v.hash, MemberID: MemberID(s.Name()), RestoredRevision: s.restored.Load(),
 		QuotaBytes: s.cfg.QuotaBytes, DiskFree: s.space.left.Load(), Alarms: s.allAlarms(),
 	}
 	_, status.EventBytes = s.events().Len()

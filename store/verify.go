@@ -18,6 +18,8 @@ import (
 // Report is what Verify found in a directory.
 type Report struct {
 	Dir string
+	// Name is the member that the files belong to; empty for a store without peers.
+	Name string
 	// Files are all files below Dir, by name.
 	Files []FileReport
 	// Damage is all that is wrong; empty if nothing is.
@@ -175,6 +177,11 @@ func (r *Report) log(ctx context.Context, o *offline) (err error) {
 	if r.Term, err = o.GetUint64([]byte("CurrentTerm")); err != nil && !raftlog.NotFound(err) { // Raft's
 		return err
 	}
+	name, err := o.Get(nameKey)
+	if err != nil && !raftlog.NotFound(err) {
+		return err
+	}
+	r.Name = string(name)
 	if r.FirstIndex, err = o.FirstIndex(); err != nil {
 		return err
 	}

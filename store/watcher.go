@@ -73,6 +73,9 @@ type Watcher struct {
 
 // Watch opens a watcher. Key "\x00" with End "\x00" watches everything. It fails with ErrCompacted if the history
 // from Revision on is gone; Error.Revision is then the oldest that can be watched from. Close the watcher when done.
+//
+// A Revision in the future is waited for. In a store that was restored or recovered, one that is more than 10,000 ahead of the
+// cluster is taken to be from before that, and fails with ErrCompacted.
 func (s *Store) Watch(ctx context.Context, req WatchRequest) (*Watcher, error) {
 	if len(req.Key) == 0 || req.Revision < 0 {
 		err := ErrEmptyKey
@@ -84,6 +87,9 @@ func (s *Store) Watch(ctx context.Context, req WatchRequest) (*Watcher, error) {
 	// From a revision that is given, what this member has or will have is all that is needed.
 	v, err := s.view(ctx, "watch", req.Revision > 0)
 	if err != nil {
+		return nil, err
+	}
+	if err := s.checkWatchStart(ctx, v, req); err != nil {
 		return nil, err
 	}
 	from := req.Revision

@@ -123,7 +123,7 @@ func read(ctx context.Context, r io.Reader, o Options, open func(snapshot io.Rea
 		return Info{}, err
 	}
 	counted.flush()
-	info.Revision, info.Keys = status.Revision-store.RestoreBump, status.Keys
+	info.Revision, info.Keys = status.RestoredRevision, status.Keys
 	return info, nil
 }
 

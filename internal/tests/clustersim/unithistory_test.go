@@ -60,7 +60,7 @@ func revisionOf(u *unit) int64 {
 	return revision
 }
 
-// eraOf returns the number of restores before a version of a unit was written.
+// eraOf returns a number that rises with each restore, of the newest backup, before a version of a unit was written.
 func eraOf(u *unit) int64 { return revisionOf(u) / store.RestoreBump }
 
 func (r *unitRun) active() bool { return !r.ended && !r.process.crashed.Load() }
@@ -174,7 +174,7 @@ func (h *unitHistory) checkBindings() {
 	for key, b := range h.bindings {
 		var onAgent, limited int64
 		for otherKey, other := range h.bindings {
-			restored := key.fence < key.era*store.RestoreBump && h.bindings[bindingKey{key.era - 1, key.uid, key.fence}] != nil
+			restored := h.bindings[bindingKey{key.era - 1, key.uid, key.fence}] != nil
 			if otherKey.uid == key.uid && other.first < b.first && otherKey.fence > key.fence && !restored {
 				h.sim.failf("the fence does not rise from %s to %s", describe(other.unit), describe(b.unit))
 			}
