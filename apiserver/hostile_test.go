@@ -1,6 +1,7 @@
 package apiserver_test
 
 import (
+	"encoding/base64"
 	"fmt"
 	"strings"
 	"testing"
@@ -92,6 +93,10 @@ func TestWatchOfTheFuture(t *testing.T) {
 	_, c := start(t)
 	_, err := client.For(c, pods).Watch(t.Context(), func(r *client.Request) { r.List.ResourceVersion = "1000000" })
 	require.True(t, apierrors.HasStatusCause(err, metav1.CauseTypeResourceVersionTooLarge), "events before it would be lost: %v", err)
+	require.True(t, apierrors.IsResourceExpired(err), "clients must list again: %v", err)
+	token := base64.RawURLEncoding.EncodeToString([]byte(`{"v":"meta.k8s.io/v1","rv":1000000,"start":"a"}`))
+	_, err = c.Do(t.Context(), &client.Request{Verb: client.List, Kind: pods.Kind(), List: metav1.ListOptions{Continue: token}})
+	require.True(t, apierrors.IsResourceExpired(err), "a list that began before a restore: %v", err)
 
 	huge := int64(1) << 62
 	w, err := client.For(c, pods).Watch(t.Context(), func(r *client.Request) { r.List.TimeoutSeconds = &huge })

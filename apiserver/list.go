@@ -212,6 +212,9 @@ func (c *call) list(ctx context.Context) (*client.Response, error) {
 // its state then is remembered, else from the store.
 func (c *call) page(ctx context.Context, sel *selector, at continueToken) (*client.Response, error) {
 	if err := c.reachRevision(ctx, at.ResourceVersion); err != nil {
+		if at.StartKey != "" && isTooNew(err) { // the list began before a restore
+			return nil, c.tooLate(at)
+		}
 		return nil, err
 	}
 	v, remembered := c.cache.pages.at(at.ResourceVersion)

@@ -3,6 +3,7 @@ package apiserver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -113,6 +114,9 @@ func (c *call) watch(ctx context.Context) (*watcher, error) {
 	}
 	period := c.server.quorum.current()
 	if err := during(ctx, period, func(ctx context.Context) error { return c.reach(ctx, o.ResourceVersion) }); err != nil {
+		if !initial && isTooNew(err) {
+			return nil, notReached(revision)
+		}
 		return nil, err
 	}
 	if revision != 0 && !initial {
@@ -136,6 +140,18 @@ func (c *call) watch(ctx context.Context) (*watcher, error) {
 		w.endInitial = o.SendInitialEvents != nil && o.AllowWatchBookmarks
 	}
 	return w, nil
+}
+
+// notReached is the 410 for a watch from a revision that the cluster has not reached, as after a restore of an older backup. Only a 410
+// makes every client list again.
+func notReached(revision int64) error {
+	err := apierrors.NewResourceExpired(fmt.Sprintf("resource version %d is ahead of this cluster, which may have been restored", revision))
+	err.ErrStatus.Details = &metav1.StatusDetails{Causes: []metav1.StatusCause{{Type: metav1.CauseTypeResourceVersionTooLarge}}}
+	return err
+}
+
+func isTooNew(err error) bool {
+	return apierrors.HasStatusCause(err, metav1.CauseTypeResourceVersionTooLarge)
 }
 
 // open gives a snapshot and the watcher that continues it.

@@ -214,13 +214,13 @@ func (p *Proxy) toldTable() Table {
 }
 
 // Revision is the store revision up to which Services and slices are in the table; 0 before Synced. It rises as well
-// when changes of other objects are known to have passed without touching the table.
+// when changes of other objects are known to have passed without touching the table, and may fall after a restore.
 func (p *Proxy) Revision() int64 {
 	seen := min(p.services.Told(), p.slices.Told())
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.pending && p.revision > 0 {
-		return max(p.revision, seen)
+		return max(seen, 1)
 	}
 	return p.revision
 }

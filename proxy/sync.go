@@ -85,7 +85,7 @@ func (p *Proxy) sync(ctx context.Context) bool {
 	}
 	failed := slices.Concat(p.failing, p.unanswered)
 	p.mu.Lock()
-	p.told, p.table, p.revision = p.rules.Clone(), nil, max(revision, p.revision, 1)
+	p.told, p.table, p.revision = p.rules.Clone(), nil, max(revision, 1)
 	if p.pending = false; len(p.dirty) > 0 {
 		p.behind()
 	}
