@@ -30,3 +30,8 @@ func VerifyBackup(ctx context.Context, r io.Reader, options BackupOptions) (Back
 func Restore(ctx context.Context, r io.Reader, dataDir string, keys store.Keyring, options BackupOptions) (BackupInfo, error) {
 	return controlplane.Restore(ctx, r, dataDir, keys, options)
 }
+
+// Recover makes a new cluster from the DataDir of a surviving member, or from a copy of a DataDir; see [controlplane.Recover].
+func Recover(ctx context.Context, dataDir string, keys store.Keyring) (BackupInfo, error) {
+	return controlplane.Recover(ctx, dataDir, keys)
+}

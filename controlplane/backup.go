@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/cluster/backup"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -22,7 +23,7 @@ type BackupOptions struct {
 
 // BackupInfo describes a backup.
 type BackupInfo struct {
-	Time      time.Time // when it was taken; zero for a bare snapshot of the store
+	Time      time.Time // when it was taken; zero for a bare snapshot of the store, and from Recover
 	Revision  int64     // the last write that it holds
 	Keys      int64     // the number of stored keys, which is about that of objects
 	Encrypted bool
@@ -67,6 +68,23 @@ func Restore(ctx context.Context, r io.Reader, dataDir string, keys store.Keyrin
 	info, err := backup.Restore(ctx, r, dataDir, keys, backup.Options(options))
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("keelson: restore: %w", err)
+	}
+	return BackupInfo(info), nil
+}
+
+// Recover turns the DataDir of a stopped control plane into that of a new cluster, with all of its data and no other member. Call it on
+// a survivor when quorum is permanently lost, and on a copy of a DataDir before starting it. Stop all other control planes first, and
+// afterwards start this one with the Config that it had. keys is its Config.Keys, usually nil.
+//
+// As after [Restore], kubeconfigs, tokens, nodes and agents keep working, and watches start over. Other control planes can join with
+// empty directories, and the former members cannot connect. The result has the Revision and Keys that the directory held.
+//
+// Recover changes nothing if the control plane is running (store.ErrLocked), or if its store is corrupt or cannot be decrypted. If it is
+// interrupted later, the control plane does not start until it has been called again.
+func Recover(ctx context.Context, dataDir string, keys store.Keyring) (BackupInfo, error) {
+	info, err := cluster.Recover(ctx, dataDir, keys)
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("keelson: recover: %w", err)
 	}
 	return BackupInfo(info), nil
 }

@@ -57,6 +57,9 @@ func main() {
 }
 
 func run(ctx context.Context, o options) error {
+	if o.recover {
+		return recoverDataDir(ctx, o.dataDir)
+	}
 	log, err := logger(o.verbose)
 	if err != nil {
 		return err

@@ -34,6 +34,7 @@ type options struct {
 	join         controlplane.JoinConfig
 	backups      keelson.BackupSchedule
 	restore      string
+	recover      bool
 	passphrase   string
 }
 
@@ -69,6 +70,8 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&o.backups.Every, "backup-every", 0, "time between backups (default 12h)")
 	f.IntVar(&o.backups.Keep, "backup-keep", 0, "how many backups to keep (default 5)")
 	f.StringVar(&o.restore, "restore", "", "backup to restore into an empty --data-dir before starting; its passphrase is read from "+passphraseVariable)
+	f.BoolVar(&o.recover, "recover", false,
+		"make --data-dir, of a member that has lost its quorum or copied from elsewhere, a cluster of its own, and exit")
 	f.BoolVar(&o.verbose, "v", false, "verbose logging")
 	if err := f.Parse(args); err != nil {
 		return o, err
@@ -102,6 +105,7 @@ func cidrs(to *[]netip.Prefix) func(string) error {
 func (o *options) check(given map[string]bool) error {
 	for _, pair := range [][2]string{
 		{"ca-hash", "join"}, {"token", "join"}, {"name", "join"}, {"join", "data-dir"}, {"restore", "data-dir"},
+		{"recover", "data-dir"},
 		{"backup-every", "backup-dir"}, {"backup-keep", "backup-dir"}, {"cni", "runtime"}, {"shared", "runtime"}, {"standard-layout", "runtime"}, {"healthz", "runtime"},
 	} {
 		if given[pair[0]] && !given[pair[1]] {
@@ -115,6 +119,8 @@ func (o *options) check(given map[string]bool) error {
 		return errors.New("--nodes runs process pods, which cannot be combined with --runtime or --join")
 	case o.keepPods && o.dataDir == "":
 		return errors.New("--keep-pods needs --data-dir: without it nothing could find the pods again")
+	case given["restore"] && o.recover:
+		return errors.New("--restore reads a backup, and --recover keeps what --data-dir holds: choose one")
 	case given["restore"] && given["join"]:
 		return errors.New("--restore starts a cluster, and --join enters one: restore one control plane, and let the others join it")
 	case o.networkPolicy && !given["runtime"] && !o.machines && !given["join"]:

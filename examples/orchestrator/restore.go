@@ -33,3 +33,13 @@ func restore(ctx context.Context, o options) error {
 	fmt.Printf("restored %d keys, up to revision %d; omit --restore at the next start\n", info.Keys, info.Revision)
 	return nil
 }
+
+// recoverDataDir does not start the cluster: a --recover that was left in a service's flags would drop all other members at each restart.
+func recoverDataDir(ctx context.Context, dir string) error {
+	info, err := keelson.Recover(ctx, dir, nil)
+	if err != nil {
+		return err
+	}
+	fmt.Printf("recovered %d keys, up to revision %d; now start without --recover, and add the other control planes\n", info.Keys, info.Revision)
+	return nil
+}

@@ -118,13 +118,16 @@ func (c *Core) found(ctx context.Context, joiner string) (err error) {
 		if err := c.Credentials.Persist(ctx); err != nil {
 			return err
 		}
-		if state.CA, err = membership.NewCA(ctx, c.Store); err != nil {
+		if state.CA, err = membership.NewCA(); err != nil {
 			return err
 		}
 		if err := state.Save(c.Dir); err != nil {
 			return err
 		}
 		c.member = state
+	}
+	if err := c.member.StoreCA(ctx, c.Store); err != nil {
+		return err
 	}
 	select {
 	case <-c.replicated:

@@ -27,6 +27,9 @@ func (c *Core) OpenDataDir(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("DataDir: %w", err)
 	}
+	if err := c.checkRecovered(); err != nil {
+		return err
+	}
 	return c.loadMembership(ctx)
 }
 

@@ -87,10 +87,33 @@ func (s *State) TLS(lifetime time.Duration) (*tls.Config, error) {
 	}, nil
 }
 
-// NewCA creates and stores a peer CA. It replaces the one of a restored backup, whose members belong to the old cluster.
+// Recover saves the state of the only member of a recovered cluster. Its peer CA is new, which shuts out the members that were lost.
+func (s *State) Recover(dir string) error {
+	ca, err := NewCA()
+	if err != nil {
+		return err
+	}
+	return (&State{Name: s.Name, Address: s.Address, Fixed: s.Fixed, CA: ca}).Save(dir)
+}
+
+// StoreCA stores this member's peer CA for those that join, and reserves its name, unless that has been done. After a restore or
+// recovery, the store has the CA of the old cluster.
+func (s *State) StoreCA(ctx context.Context, st *store.Store) error {
+	stored, _, err := st.Get(ctx, []byte(caKey))
+	if err != nil || string(stored.Value) == s.CA {
+		return err
+	}
+	_, err = st.Txn(ctx, store.Txn{UseReserve: true, Then: []store.Op{
+		{Put: &store.PutRequest{Key: []byte(caKey), Value: []byte(s.CA)}},
+		{Put: &store.PutRequest{Key: usedKey(st, s.Name)}},
+	}})
+	return err
+}
+
+// NewCA creates a peer CA.
 //
 // The CA has no expiry (RFC 5280, section 4.1.2.5), since members with an expired one could never regain the quorum to renew it.
-func NewCA(ctx context.Context, s *store.Store) (string, error) {
+func NewCA() (string, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return "", err
@@ -105,8 +128,7 @@ func NewCA(ctx context.Context, s *store.Store) (string, error) {
 		return "", err
 	}
 	ca := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})...)
-	_, err = s.Put(ctx, store.PutRequest{Key: []byte(caKey), Value: ca})
-	return string(ca), err
+	return string(ca), nil
 }
 
 // NewName returns the host name as a DNS label, with a random suffix because a member's name is never used again.
