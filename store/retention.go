@@ -20,6 +20,23 @@ type retention struct {
 	counted   counted
 }
 
+// A second of large writes can be hundreds of megabytes, so history that is twice burstBytes above its bound is compacted at once. burstBytes
+// of the excess stay until the next tick, for watchers that are still reading the burst.
+const (
+	burstBytes = 8 << 20
+	burstStep  = burstBytes / 4
+)
+
+// noteGrowth wakes retention each time the state has grown by burstStep.
+func (s *Store) noteGrowth(before, now *view) {
+	if now.bytes/burstStep > before.bytes/burstStep {
+		select {
+		case s.grown <- struct{}{}:
+		default:
+		}
+	}
+}
+
 // counted is how much versions that were replaced take, up to a revision and since a compaction.
 type counted struct{ bytes, revision, compacted int64 }
 
@@ -91,8 +108,9 @@ func (r *retention) run(ctx context.Context, s *Store) {
 	if r.age > 0 {
 		aged = time.Tick(r.interval())
 	}
+	var grown <-chan struct{}
 	if r.bytes > 0 {
-		full = time.Tick(time.Second)
+		full, grown = time.Tick(time.Second), s.grown
 	}
 	for {
 		select {
@@ -103,6 +121,10 @@ func (r *retention) run(ctx context.Context, s *Store) {
 		case <-full:
 			if v := s.current.Load(); r.counted.add(v) > r.bytes {
 				s.compactHistory(ctx, v.beyond(r.bytes))
+			}
+		case <-grown:
+			if v := s.current.Load(); r.counted.add(v)-2*burstBytes > r.bytes {
+				s.compactHistory(ctx, v.beyond(r.bytes+burstBytes))
 			}
 		}
 	}

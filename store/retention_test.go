@@ -2,6 +2,7 @@ package store
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -73,4 +74,19 @@ func TestHistoryIsCountedAsItGrows(t *testing.T) {
 	st = newState()
 	put(2)
 	require.EqualValues(t, 1000, c.add(st.snapshot()), "a state that is younger, as from another member")
+}
+
+func TestBurstOfHistoryIsCompactedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := Open(t.Context(), Config{RetainBytes: 1 << 20})
+		require.NoError(t, err)
+		defer s.Close()
+		value := make([]byte, 1<<20)
+		for range 60 { // in no time at all
+			_, err := s.Put(t.Context(), PutRequest{Key: []byte("k"), Value: value})
+			require.NoError(t, err)
+			synctest.Wait()
+			require.Less(t, s.status().Bytes, int64(21<<20))
+		}
+	})
 }

@@ -40,7 +40,8 @@ type Store struct {
 	full        atomic.Int64 // what the store held when it had no room for something; 0 if it has
 	restored    atomic.Int64 // the revision of the snapshot in Config.Restore
 	observers   observers
-	founder     atomic.Bool // Found has given it a name
+	grown       chan struct{} // wakes retention when the state has grown by burstStep
+	founder     atomic.Bool   // Found has given it a name
 	// delivered is what watchers were given last, without and with previous values.
 	delivered [2]atomic.Pointer[delivered]
 	close     func() error
@@ -60,6 +61,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{cfg: cfg, leaseKeeper: newLeaseKeeper(), space: newDiskSpace(&cfg), stopped: make(chan struct{})}
+	s.grown = make(chan struct{}, 1)
 	s.markStopped = sync.OnceFunc(func() { close(s.stopped) })
 	s.space.beforeOpen()
 	if cfg.Metrics != nil {
@@ -426,6 +428,7 @@ func (s *Store) publish(st *state) {
 	before, v := s.current.Load(), st.snapshot()
 	changes, notes := st.drain()
 	s.current.Store(v)
+	s.noteGrowth(before, v)
 	s.metrics.published(changes, v.compacted > before.compacted)
 	log := s.events()
 	if len(changes) > 0 {
