@@ -23,6 +23,10 @@ const (
 	// 7 is callVouch.
 	callLeaseRenew     byte = 8 // a lease: its time to live
 	callLeaseRemaining byte = 9 // a lease: the time that it has left
+
+	callVitals   byte = 10 // the caller's vitals: this member's
+	callTestDisk byte = 11 // nothing: the duration of a write
+	callTakeOver byte = 12 // a term: 0 if this member has started an election
 )
 
 // Answer implements handler.
@@ -71,6 +75,18 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 			return refused
 		}
 		return []byte{0}
+	case callVitals:
+		return m.servePoll(from, content)
+	case callTestDisk:
+		if response, ok := m.serveDiskTest(); ok {
+			return response
+		}
+		return refused
+	case callTakeOver:
+		if !m.serveTakeover(ctx, from, content) {
+			return refused
+		}
+		return []byte{0}
 	case noticeCommitted:
 		m.notices.take(from, content)
 		return nil
@@ -104,7 +120,7 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 
 // Quick implements handler.
 func (m *member) Quick(kind byte) bool {
-	return kind == callConfirm || kind == callTell || kind == transport.CallVouch || kind == noticeCommitted
+	return kind == callConfirm || kind == callTell || kind == callVitals || kind == transport.CallVouch || kind == noticeCommitted
 }
 
 // admits looks at another member's entry before it becomes part of the log: a damaged one would stop everybody, and

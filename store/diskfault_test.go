@@ -152,7 +152,9 @@ func TestDiskOfTheLeader(t *testing.T) {
 				failed, hung, _ := disks[old].counts()
 				if hangs {
 					require.Positive(t, hung, "the fault was the leader's")
-					require.GreaterOrEqual(t, took, store.DefaultDiskTimeout, "nothing else ended the hang")
+					require.Less(t, took, 10*time.Second, "it hands over before it stops")
+					require.ErrorIs(t, members[old].Wait(opCtx), store.ErrDiskTimeout)
+					require.GreaterOrEqual(t, time.Since(start), store.DefaultDiskTimeout)
 				} else {
 					require.Positive(t, failed, "the fault was the leader's")
 				}

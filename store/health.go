@@ -15,7 +15,7 @@ type Health struct {
 	// no majority. It recovers when they are back. Nil if one could.
 	Uncommitted error
 	// Alarms are what does not keep the store from serving now, but needs somebody to look: a quota that is used up,
-	// members that have stopped, differ, or were not heard. A sentence each.
+	// members that have stopped, differ, have a slow disk, cannot be reached or were not heard. A sentence each.
 	Alarms []string
 }
 
@@ -49,6 +49,12 @@ func (s *Store) Health(ctx context.Context) Health {
 		h.Alarms = append(h.Alarms, fmt.Sprintf("member %q: %v", a.Member, a.Kind))
 	}
 	for _, m := range status.Members {
+		if m.SlowDisk > 0 {
+			h.Alarms = append(h.Alarms, fmt.Sprintf("member %q has a slow disk: a write takes %v", m.Name, m.SlowDisk))
+		}
+		if len(m.UnreachableFrom) > 0 {
+			h.Alarms = append(h.Alarms, fmt.Sprintf("member %q is running, but %q cannot connect to it", m.Name, m.UnreachableFrom))
+		}
 		switch {
 		case m.Name == status.Name:
 		case m.Failure != "":

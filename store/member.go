@@ -116,7 +116,7 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	} else {
 		m.logs = raftlog.Cached(m.logs)
 	}
-	m.logs = &noticingDisk{Disk: m.logs, notices: &m.notices}
+	m.logs = &noticingDisk{Disk: &measuredDisk{m.logs, &m.monitor.disk}, notices: &m.notices}
 	m.failing = func() { m.progress.fire(); m.turn.fire() } // nobody waits for what will not come
 	m.machine.owned, m.machine.moving, m.machine.moved, m.machine.restored = m.owned, m.moving, m.progress.fire, m.onRestored
 	defer func() {
@@ -356,7 +356,7 @@ func (m *member) spawn(f func()) bool {
 func (m *member) close() error {
 	if m.raft != nil && m.term() != 0 && len(m.configuration().Servers) > 1 {
 		// Who leads hands over before it goes: the others need not find out.
-		if err := m.raft.LeadershipTransfer().Error(); err != nil {
+		if err := m.transfer(); err != nil {
 			m.store.cfg.Logger.Sugar().Infof("leadership could not be handed over: %v", err)
 		}
 	}

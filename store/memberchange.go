@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -50,9 +49,21 @@ func (s *Store) AddMemberIfAbsent(ctx context.Context, p Peer) (added bool, err 
 }
 
 // RemoveMemberIfPresent is RemoveMember, and reports whether this call removed the member, as AddMemberIfAbsent does.
-// Neither checks that enough of the remaining voters are running to form a quorum.
 func (s *Store) RemoveMemberIfPresent(ctx context.Context, name string) (removed bool, err error) {
 	return s.changeMember(ctx, "remove member", memberRemove, Peer{Name: name})
+}
+
+// RemoveAbandonedLearner removes a member only if the leader finds it to be a learner at p.Addr that does not respond, and fails with
+// ErrMember otherwise, so it is safe against a join that resumes at that moment. It succeeds if there is no such member. The store
+// never does this by itself, since a member may be opened long after it was added; MemberStatus.Silence tells how long the leader has waited.
+// A leader of a release without this method removes the member unconditionally.
+func (s *Store) RemoveAbandonedLearner(ctx context.Context, p Peer) error {
+	const op = "remove learner"
+	if p.Addr == "" {
+		return &Error{Op: op, Key: p.Name, Err: fmt.Errorf("%w: the learner's address is required", ErrMember)}
+	}
+	_, err := s.changeMember(ctx, op, memberRemove, p)
+	return err
 }
 
 // formerLeaderWait is how long the response to a change may take after its leader has been replaced.
@@ -105,16 +116,6 @@ func (m *member) withConfiguration(change func([]raft.Server) error) error {
 		}
 	}
 	return err
-}
-
-// promote gives a learner its vote, unless it was removed or moved since the caller saw it.
-func (m *member) promote(learner raft.Server) error {
-	return m.withConfiguration(func(servers []raft.Server) error {
-		if !slices.Contains(servers, learner) {
-			return nil
-		}
-		return m.reconfigure(func() raft.IndexFuture { return m.raft.AddVoter(learner.ID, learner.Address, 0, memberTimeout) })
-	})
 }
 
 // awaitNotice waits until this follower has every entry that a leader's commit notice covers.

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -33,6 +34,11 @@ type memberMonitor struct {
 	contact map[string]time.Time // when each member last responded to this one, or told it a table
 	missed  map[string]bool      // while this member leads: the last request got no response
 	release string
+
+	// These have their own locks, and are kept up whoever leads.
+	disk    diskLatency
+	vitals  peerVitals
+	testing atomic.Bool // a test of the disk is in progress
 }
 
 // heard is what a member said of itself, and what the leader makes of it.
@@ -90,6 +96,15 @@ func (t *memberMonitor) keep(name string, h heard) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.seen[name] = h
+}
+
+// forget drops what is known under a name, before a new member gets it.
+func (t *memberMonitor) forget(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.seen, name)
+	delete(t.contact, name)
+	delete(t.missed, name)
 }
 
 // noteResponse records the outcome of a request that was sent at a time.

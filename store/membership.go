@@ -58,6 +58,11 @@ type MemberStatus struct {
 	Diverged bool
 	// Failure says why the member has stopped, if it has: a failed disk, say.
 	Failure string
+	// SlowDisk is how long a write to the member's log takes, if most have taken over 250 ms for three seconds. Otherwise it is 0.
+	SlowDisk time.Duration
+	// UnreachableFrom are the members that hear from this voter but have been unable to connect to it for four seconds, as when a
+	// firewall closes its port. Earlier releases report neither this nor SlowDisk.
+	UnreachableFrom []string
 }
 
 // AddMember has a new member join, by way of whichever member it is called on. The new one begins without a vote,
@@ -71,6 +76,9 @@ func (s *Store) AddMember(ctx context.Context, p Peer) error {
 
 // RemoveMember removes a member, which may be the one that leads, or is broken, or this one. Close it afterwards; its
 // files are of no use any more. To replace a member, add the new one, wait for its vote, and remove the old one.
+//
+// The leader makes one change at a time. It rejects the removal of a voter with ErrMember unless a quorum of the remaining voters
+// respond within two seconds and have caught up.
 func (s *Store) RemoveMember(ctx context.Context, name string) error {
 	_, err := s.RemoveMemberIfPresent(ctx, name)
 	return err
@@ -85,6 +93,8 @@ func (s *Store) TransferLeadership(ctx context.Context, name string) error {
 // UpdateMember tells the members that one of them is at another address now. A member that is opened with another
 // address for itself in Config.Peers than it had does so by itself; this is for when that can't be, such as when the
 // others refuse or can't be reached from there.
+//
+// It fails with ErrMember if the quorum depends on the member, and it cannot be reached.
 func (s *Store) UpdateMember(ctx context.Context, p Peer) error {
 	_, err := s.changeMember(ctx, "update member", memberUpdate, p)
 	return err
@@ -205,6 +215,7 @@ func (m *member) changeServers(servers []raft.Server, kind byte, p Peer) error {
 		case slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.Address) == p.Addr }):
 			return fmt.Errorf("%w: another member is at %s", ErrMember, p.Addr)
 		}
+		m.monitor.forget(p.Name)
 		err := m.reconfigure(func() raft.IndexFuture {
 			return m.raft.AddNonvoter(id, raft.ServerAddress(p.Addr), 0, memberTimeout)
 		})
@@ -221,6 +232,9 @@ func (m *member) changeServers(servers []raft.Server, kind byte, p Peer) error {
 		case slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.Address) == p.Addr }):
 			return fmt.Errorf("%w: another member is at %s", ErrMember, p.Addr)
 		}
+		if err := m.checkMove(servers, servers[at], p.Addr); err != nil {
+			return err
+		}
 		return m.enter(func() error {
 			if servers[at].Suffrage == raft.Voter {
 				return m.raft.AddVoter(id, raft.ServerAddress(p.Addr), 0, memberTimeout).Error()
@@ -228,27 +242,17 @@ func (m *member) changeServers(servers []raft.Server, kind byte, p Peer) error {
 			return m.raft.AddNonvoter(id, raft.ServerAddress(p.Addr), 0, memberTimeout).Error()
 		})
 	case memberRemove:
-		switch {
-		case at < 0:
-			return errUnchanged
-		case len(servers) == 1:
-			return fmt.Errorf("%w: it is the only member", ErrMember)
-		case id == m.self: // a leader that leaves hands over first: who follows carries on, and removes it
-			return errors.Join(m.raft.LeadershipTransfer().Error(), errNotApplied)
-		}
-		err := m.reconfigure(func() raft.IndexFuture { return m.raft.RemoveServer(id, 0, memberTimeout) })
-		m.monitor.nudge()
-		return err
+		return m.removeServer(servers, p)
 	case memberTransfer:
 		switch {
 		case p.Name == "":
-			return m.raft.LeadershipTransfer().Error()
+			return m.transfer()
 		case id == m.self:
 			return errUnchanged
 		case at < 0 || servers[at].Suffrage != raft.Voter:
 			return fmt.Errorf("%w: it is no voter", ErrMember)
 		}
-		return m.raft.LeadershipTransferToServer(id, servers[at].Address).Error()
+		return m.transferTo(id)
 	default:
 		return fmt.Errorf("%w: unknown change %d", ErrMember, kind)
 	}
@@ -268,7 +272,7 @@ func (m *member) status(status *Status) {
 	if failure := m.failure(); failure != nil {
 		self.failure = failure.Error()
 	}
-	rows := m.rows(self)
+	rows, vitals := m.rows(self), m.allVitals()
 	for _, s := range m.configuration().Servers {
 		member := MemberStatus{
 			Peer:  Peer{string(s.ID), string(s.Address)},
@@ -278,7 +282,10 @@ func (m *member) status(status *Status) {
 		member.Version, member.ClientURLs = int(about.version), slices.Clone(about.urls)
 		row := rows[member.Name]
 		member.Known, member.Applied, member.Lag, member.Diverged = row.known, row.applied, row.lag, row.diverged
-		member.Failure = row.failure
+		member.Failure, member.UnreachableFrom = row.failure, vitals.unreachableFrom(member.Name)
+		if disk := vitals[member.Name].disk; disk.slow {
+			member.SlowDisk = disk.latency.Round(time.Millisecond)
+		}
 		if status.Leader {
 			member.Silence = m.monitor.silence(member.Name)
 		}

@@ -35,6 +35,7 @@ type metrics struct {
 
 	compactions prometheus.Counter
 	leaders     prometheus.Counter
+	handovers   *prometheus.CounterVec // by cause
 	snapshots   *prometheus.CounterVec // by outcome
 
 	calling   *prometheus.HistogramVec // by member
@@ -85,6 +86,7 @@ func newMetrics() *metrics {
 
 		compactions: counter("compactions_total", "Compactions of history."),
 		leaders:     counter("leader_changes_total", "Times that another member came to lead, as seen here."),
+		handovers:   counters("leader_handovers_total", "Times that this member gave up leading, by cause: unreachable, slow_disk.", "cause"),
 		snapshots:   counters("snapshots_total", "Snapshots of the state machine, by outcome: saved, restored, failed.", "outcome"),
 		calling:     histograms("peer_call_duration_seconds", "Time of the store's own calls to another member, without Raft's messages.", seconds, "member"),
 		callFails:   counters("peer_call_failures_total", "The store's own calls to another member that were not answered.", "member"),
@@ -94,7 +96,7 @@ func newMetrics() *metrics {
 func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{
 		m.proposals, m.proposing, m.rejects, m.entries, m.commands, m.bytes, m.syncing, m.syncFails, m.applying, m.rounds, m.reading,
-		m.events, m.delivered, m.watchers, m.slow, m.compactions, m.leaders, m.snapshots, m.calling, m.callFails,
+		m.events, m.delivered, m.watchers, m.slow, m.compactions, m.leaders, m.handovers, m.snapshots, m.calling, m.callFails,
 	}
 }
 
@@ -236,6 +238,12 @@ func (m *metrics) fellBehind(err error) {
 func (m *metrics) led() {
 	if m != nil {
 		m.leaders.Inc()
+	}
+}
+
+func (m *metrics) handedOver(cause string) {
+	if m != nil {
+		m.handovers.WithLabelValues(cause).Inc()
 	}
 }
 

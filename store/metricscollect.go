@@ -77,6 +77,14 @@ func (c *storeCollector) diverged() *prometheus.Desc {
 	return c.desc("member_diverged", "1 if the member's data differ from the leader's.", "member")
 }
 
+func (c *storeCollector) slowDisk() *prometheus.Desc {
+	return c.desc("member_slow_disk", "1 if most writes to the member's log have taken over 250 ms for three seconds.", "member")
+}
+
+func (c *storeCollector) unreachable() *prometheus.Desc {
+	return c.desc("member_unreachable_peers", "Members that hear from the member but cannot connect to it.", "member")
+}
+
 func (c *storeCollector) alarm() *prometheus.Desc {
 	return c.desc("alarm", "1 while the member has the alarm: disk, quota.", "member", "alarm")
 }
@@ -89,7 +97,7 @@ func (c *storeCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, g := range gauges() {
 		ch <- c.desc(g.name, g.help)
 	}
-	for _, d := range []*prometheus.Desc{c.stopped(), c.heard(), c.lag(), c.diverged(), c.alarm()} {
+	for _, d := range []*prometheus.Desc{c.stopped(), c.heard(), c.lag(), c.diverged(), c.slowDisk(), c.unreachable(), c.alarm()} {
 		ch <- d
 	}
 }
@@ -114,6 +122,8 @@ func (c *storeCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.heard(), prometheus.GaugeValue, number(m.Known), m.Name)
 		ch <- prometheus.MustNewConstMetric(c.lag(), prometheus.GaugeValue, float64(m.Lag), m.Name)
 		ch <- prometheus.MustNewConstMetric(c.diverged(), prometheus.GaugeValue, number(m.Diverged), m.Name)
+		ch <- prometheus.MustNewConstMetric(c.slowDisk(), prometheus.GaugeValue, number(m.SlowDisk > 0), m.Name)
+		ch <- prometheus.MustNewConstMetric(c.unreachable(), prometheus.GaugeValue, float64(len(m.UnreachableFrom)), m.Name)
 		for _, kind := range []AlarmKind{AlarmQuota, AlarmDisk} {
 			raised := slices.Contains(status.Alarms, Alarm{m.Name, m.ID, kind})
 			ch <- prometheus.MustNewConstMetric(c.alarm(), prometheus.GaugeValue, number(raised), m.Name, kind.label())

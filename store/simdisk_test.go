@@ -22,6 +22,7 @@ type SimDisk struct {
 	mu     sync.Mutex
 	rnd    *rand.Rand
 	slow   time.Duration
+	delay  time.Duration // of every sync, in addition
 	open   *simLog
 	hang   chan struct{} // closed when syncs go on; nil while they don't hang
 	look   chan struct{} // closed when who opens the disk may look at it; nil while nobody is held up
@@ -98,6 +99,13 @@ func copyInmem(to, from *raft.InmemStore) {
 			_ = to.Set([]byte(key), p)
 		}
 	}
+}
+
+// Delay makes every sync from now on take longer.
+func (d *SimDisk) Delay(delay time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.delay = delay
 }
 
 // Hang stops syncs until the function that it returns is called.
@@ -182,9 +190,9 @@ func (l *simLog) write(do func() error, w simWrite, skip bool) error {
 	l.numbers++
 	w.number = l.numbers
 	l.unsynced = append(l.unsynced, w)
-	hang, delay := d.hang, time.Duration(0)
+	hang, delay := d.hang, d.delay
 	if d.slow > 0 {
-		delay = time.Duration(d.rnd.Int64N(int64(d.slow)))
+		delay += time.Duration(d.rnd.Int64N(int64(d.slow)))
 	}
 	d.mu.Unlock()
 	if skip {

@@ -16,12 +16,17 @@ const silenceLimit = 4 * time.Second
 // writes, and only that member ever takes a Lease early.
 type Liveness struct{ Store *store.Store }
 
-// Gone reports whether a member has failed, is silent, or is no member any more.
+// Gone reports whether a member has failed, is silent or is no member any more, or has a slow disk while the leader has not.
 func (l Liveness) Gone(identity string) bool {
 	status, err := l.Store.Status(context.Background()) // from memory
 	if err != nil || !status.Leader {
 		return false
 	}
 	i := slices.IndexFunc(status.Members, named(identity))
-	return i < 0 || status.Members[i].Silence >= silenceLimit || status.Members[i].Failure != ""
+	if i < 0 {
+		return true
+	}
+	m := status.Members[i]
+	leaderIsFast := slices.ContainsFunc(status.Members, func(m store.MemberStatus) bool { return m.Leader && m.SlowDisk == 0 })
+	return m.Silence >= silenceLimit || m.Failure != "" || m.SlowDisk > 0 && leaderIsFast
 }

@@ -46,12 +46,14 @@ func summarize(probed []store.MemberStatus) []Member {
 	for _, p := range probed {
 		m := Member{Name: p.Name, Address: p.Addr, Release: p.Release, Voter: p.Voter, Leader: p.Leader, Lag: int64(p.Lag)}
 		switch {
-		case !p.Known:
+		case !p.Known && Impairment(probed, p) == "":
 			m.Problem = "it does not respond"
 		case p.Failure != "":
 			m.Problem = p.Failure
 		case p.Diverged:
 			m.Problem = "its data differ from the leader's"
+		case Impairment(probed, p) != "":
+			m.Problem = Impairment(probed, p)
 		case !quorum:
 			m.Problem = "there is no quorum"
 		case p.Lag > 0:
@@ -67,6 +69,24 @@ func summarize(probed []store.MemberStatus) []Member {
 		all[i].SafeToStop = checkQuorum(all, all[i].Name, false) == nil
 	}
 	return all
+}
+
+// Impairment returns why a member that runs cannot serve well, or "". If only one follower cannot connect to the leader, it is the
+// follower that cannot serve; a single broken link between two followers impairs neither.
+func Impairment(all []store.MemberStatus, m store.MemberStatus) string {
+	var leader store.MemberStatus
+	if i := slices.IndexFunc(all, func(m store.MemberStatus) bool { return m.Leader }); i >= 0 {
+		leader = all[i]
+	}
+	switch {
+	case len(m.UnreachableFrom) > 1 || slices.Contains(m.UnreachableFrom, leader.Name):
+		return strings.Join(m.UnreachableFrom, ", ") + " cannot connect to it"
+	case slices.Contains(leader.UnreachableFrom, m.Name):
+		return "it cannot connect to the leader"
+	case m.SlowDisk > 0:
+		return "its disk is slow"
+	}
+	return ""
 }
 
 // checkQuorum returns a Refusal unless the other voters keep a quorum when a member stops or, if removed is set, leaves the cluster.
@@ -113,14 +133,20 @@ func Check(ctx context.Context, s *store.Store, name string, removed bool) error
 	return checkQuorum(all, name, removed)
 }
 
-// Remove removes a member if the others keep their quorum.
+// Remove removes a member if the others keep their quorum. The store's leader decides that, together with the change. Check comes first
+// because it fails without a quorum instead of waiting, and because leaders of earlier releases check nothing.
 func Remove(ctx context.Context, s *store.Store, name string) error {
 	if err := Check(ctx, s, name, true); err != nil {
 		return err
 	}
-	err := s.RemoveMember(ctx, name)
-	if name == s.Name() && errors.Is(err, store.ErrNotMember) {
+	removed, err := s.RemoveMemberIfPresent(ctx, name)
+	switch {
+	case name == s.Name() && errors.Is(err, store.ErrNotMember):
 		return nil
+	case errors.Is(err, store.ErrMember):
+		return Refusal(err.Error())
+	case err == nil && !removed:
+		return fmt.Errorf("%w: %q was just removed by another request", ErrNotFound, name)
 	}
 	for err == nil && name != s.Name() { // a follower learns of it a moment later
 		var status store.Status

@@ -1,0 +1,318 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Causes of a handover, as the metric labels them.
+const (
+	causeUnreachable = "unreachable"
+	causeSlowDisk    = "slow_disk"
+)
+
+const (
+	// muchFaster is how many times faster than the leader's a disk must be to justify an election.
+	muchFaster = 4
+	// maxHandoverBackoff bounds the pause between attempts. Raft rejects writes while a transfer is in progress.
+	maxHandoverBackoff = 30 * time.Second
+	// diskTestKey is the key in the log store that a test of the disk writes. Nothing reads it.
+	diskTestKey = "DiskTest"
+)
+
+// electorate is what a leader knows when it considers a handover. Its methods are pure.
+//
+// Leadership cannot bounce while the faults stay the same: it moves from an unreachable member only to one that is connected to more
+// voters, and from a slow member only to one that is neither slow nor unreachable.
+type electorate struct {
+	leader string
+	size   int          // the number of voters
+	voters vitalsByName // those of them with recent vitals
+}
+
+func (m *member) electorate() electorate {
+	e := electorate{leader: string(m.self), voters: vitalsByName{}}
+	all := m.allVitals()
+	for _, s := range m.configuration().Servers {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		e.size++
+		h, _ := m.monitor.last(string(s.ID))
+		if v, found := all[string(s.ID)]; found && !h.diverged {
+			e.voters[string(s.ID)] = v
+		}
+	}
+	return e
+}
+
+// unreachable reports whether at least two voters cannot connect to one. A single voter may be at fault itself.
+func (e electorate) unreachable(name string) bool { return len(e.voters.unreachableFrom(name)) >= 2 }
+
+func (e electorate) impaired(name string) bool {
+	return e.voters[name].disk.slow || e.unreachable(name)
+}
+
+// fault returns why the leader should hand over, as a label and for the log; nothing if it should not.
+func (e electorate) fault() (cause, reason string) {
+	switch disk := e.voters[e.leader].disk; {
+	case e.unreachable(e.leader):
+		return causeUnreachable, strings.Join(e.voters.unreachableFrom(e.leader), ", ") + " cannot connect to it"
+	case disk.slow:
+		return causeSlowDisk, fmt.Sprintf("its disk takes %v for a write", disk.latency.Round(time.Millisecond))
+	}
+	return "", ""
+}
+
+// replaced reports whether a newer term has begun. A leader that waits for its disk learns that from Raft only afterwards.
+func (e electorate) replaced() bool {
+	for _, v := range e.voters {
+		if v.term > e.voters[e.leader].term {
+			return true
+		}
+	}
+	return false
+}
+
+// supporters returns a voter and those with which it has connections in both directions.
+func (e electorate) supporters(name string) []string {
+	names := []string{name}
+	for _, other := range e.voters[name].reaches {
+		if slices.Contains(e.voters[other].reaches, name) {
+			names = append(names, other)
+		}
+	}
+	return names
+}
+
+// fast reports whether a disk with a latency is fast, and much faster than the leader's.
+func (e electorate) fast(latency time.Duration) bool {
+	return latency < min(slowWrite, e.voters[e.leader].disk.latency/muchFaster)
+}
+
+// successor returns the best voter that can win an election and does not have the leader's fault; "" if there is none.
+func (e electorate) successor(cause string) string {
+	leader := e.voters[e.leader]
+	slow := func(name string) bool { return !e.fast(e.voters[name].disk.latency) }
+	for _, name := range e.ranked() {
+		v, supporters := e.voters[name], e.supporters(name)
+		better := len(supporters) > len(e.supporters(e.leader))
+		if cause == causeSlowDisk { // a quorum that includes a slow disk would commit no faster, and might never elect anyone
+			better = !slow(name) && !e.unreachable(name)
+			supporters = slices.DeleteFunc(supporters, slow)
+		}
+		if better && 2*len(supporters) > e.size && behind(v.applied, leader.applied) <= caughtUp {
+			return name
+		}
+	}
+	return ""
+}
+
+// ranked returns the followers, the best candidate first.
+func (e electorate) ranked() []string {
+	names := slices.DeleteFunc(slices.Collect(maps.Keys(e.voters)), func(name string) bool { return name == e.leader })
+	slices.SortFunc(names, func(a, b string) int {
+		return cmp.Or(
+			cmp.Compare(bit(e.impaired(a), 1), bit(e.impaired(b), 1)),
+			cmp.Compare(len(e.supporters(b)), len(e.supporters(a))),
+			cmp.Compare(e.voters[b].applied, e.voters[a].applied),
+			cmp.Compare(a, b),
+		)
+	})
+	return names
+}
+
+// leaderWatchdog hands over the leadership of a member that is unreachable or has a slow disk. Raft notices neither, because the
+// leader's heartbeats use connections that it opened, and do not wait for its disk. It belongs to one goroutine.
+type leaderWatchdog struct {
+	*member
+	slowDisk bool     // as last logged
+	blocked  []string // as last logged
+	stuck    string   // the cause for which it last logged that there is no successor
+	retryAt  time.Time
+	backoff  time.Duration
+	applied  uint64   // at the last check
+	noop     proposal // see exerciseDisks
+}
+
+func (w *leaderWatchdog) run() {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for w.failure() == nil {
+		turn := w.turn.next()
+		w.logChanges()
+		if w.raft.State() == raft.Leader { // not term, which a slow leader takes long to set
+			w.check()
+		}
+		select {
+		case <-ticker.C:
+			w.exerciseDisks()
+		case <-turn:
+		case <-w.background.Done():
+			return
+		}
+	}
+}
+
+func (w *leaderWatchdog) logChanges() {
+	logger, own := w.store.cfg.Logger.Sugar(), w.ownVitals()
+	switch {
+	case own.disk.slow && !w.slowDisk:
+		logger.Warnf("the disk of member %q is slow: a write takes %v", w.self, own.disk.latency.Round(time.Millisecond))
+	case !own.disk.slow && w.slowDisk:
+		logger.Infof("the disk of member %q is no longer slow", w.self)
+	}
+	for _, name := range own.blocked {
+		if !slices.Contains(w.blocked, name) {
+			logger.Warnf("member %q is running, but %q cannot connect to it: check its address, and the firewalls between them", name, w.self)
+		}
+	}
+	w.slowDisk, w.blocked = own.disk.slow, own.blocked
+}
+
+// exerciseDisks has an idle cluster write while a disk is suspect, so that the suspicion is confirmed or cleared. Otherwise an idle
+// cluster writes nothing.
+func (w *leaderWatchdog) exerciseDisks() {
+	before := w.applied
+	if w.applied = w.store.current.Load().applied; w.applied != before || w.term() == 0 || !w.noop.over() {
+		return
+	}
+	for _, v := range w.allVitals() {
+		if v.disk.suspect() {
+			w.noop = w.submit(command{kind: commandForget}) // no member has the empty name
+			return
+		}
+	}
+}
+
+func (w *leaderWatchdog) check() {
+	e := w.electorate()
+	cause, reason := e.fault()
+	if cause == "" {
+		w.stuck, w.backoff = "", 0
+		return
+	}
+	if time.Now().Before(w.retryAt) || e.replaced() {
+		return
+	}
+	successor := e.successor(cause)
+	if successor != "" && cause == causeSlowDisk {
+		successor = w.testDisks(e).successor(cause)
+	}
+	logger := w.store.cfg.Logger.Sugar()
+	if successor == "" {
+		if w.stuck != cause {
+			logger.Warnf("member %q remains the leader although %s: no other voter would do better", w.self, reason)
+		}
+		w.stuck = cause
+		return
+	}
+	logger.Warnf("member %q hands over leadership to %q because %s", w.self, successor, reason)
+	var err error
+	if own := e.voters[e.leader]; own.disk.slow {
+		err = w.requestTakeover(successor, own.term)
+	} else {
+		err = w.transferTo(raft.ServerID(successor))
+	}
+	if err != nil {
+		logger.Warnf("leadership could not be handed over to %q: %v", successor, err)
+		w.backoff = min(2*w.backoff+pollInterval, maxHandoverBackoff)
+	} else {
+		w.store.metrics.handedOver(cause)
+		w.backoff = 0
+	}
+	w.stuck, w.retryAt = "", time.Now().Add(max(w.backoff, vitalsLifetime))
+}
+
+// testDisks returns the electorate in which the followers that fail to write quickly now are suspect. Their vitals may not show
+// that: while the leader waits for its disk, they get nothing to write.
+func (m *member) testDisks(e electorate) electorate {
+	ctx, cancel := context.WithCancel(m.background) // a deadline would close the connections
+	defer cancel()
+	defer time.AfterFunc(pollInterval, cancel).Stop()
+	followers := e.ranked()
+	failed := make(chan string, len(followers)) // or "" for one that passed
+	for _, name := range followers {
+		m.loops.Go(func() {
+			response, err := m.peers.To(name).Call(ctx, callTestDisk, nil)
+			if err == nil && len(response) == 8 && e.fast(time.Duration(binary.BigEndian.Uint64(response))) {
+				name = ""
+			}
+			failed <- name
+		})
+	}
+	tested := electorate{leader: e.leader, size: e.size, voters: maps.Clone(e.voters)}
+	for range followers {
+		if name := <-failed; name != "" {
+			v := tested.voters[name]
+			v.disk.latency = max(v.disk.latency, slowWrite)
+			tested.voters[name] = v
+		}
+	}
+	return tested
+}
+
+// serveDiskTest responds to callTestDisk with the duration of a write. It does not queue tests behind one that hangs.
+func (m *member) serveDiskTest() (response []byte, ok bool) {
+	if !m.monitor.testing.CompareAndSwap(false, true) {
+		return nil, false
+	}
+	defer m.monitor.testing.Store(false)
+	began := time.Now()
+	err := m.logs.SetUint64([]byte(diskTestKey), uint64(began.UnixNano()))
+	return binary.BigEndian.AppendUint64(nil, uint64(time.Since(began))), err == nil && m.failure() == nil
+}
+
+// requestTakeover has a follower start an election. Raft's own transfer would first wait for this member's disk, more than once.
+// Entries that only this member has are dropped, as after a crash, and their proposers send them again.
+func (m *member) requestTakeover(name string, term uint64) error {
+	ctx, cancel := context.WithTimeout(m.background, callTimeout)
+	defer cancel()
+	response, err := m.peers.To(name).Call(ctx, callTakeOver, binary.BigEndian.AppendUint64(nil, term))
+	if err == nil && !slices.Equal(response, []byte{0}) {
+		return errors.New("it follows another leader, or has stopped")
+	}
+	return err
+}
+
+// serveTakeover responds to callTakeOver. Raft does not check who sends TimeoutNow, and a leader that waits for its disk learns late
+// that it has been replaced.
+func (m *member) serveTakeover(ctx context.Context, from string, content []byte) bool {
+	addr, leader := m.raft.LeaderWithID()
+	if string(leader) != from || len(content) != 8 || binary.BigEndian.Uint64(content) != m.raft.CurrentTerm() {
+		return false
+	}
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader), Addr: []byte(addr)}
+	_, err := m.transport.Deliver(ctx, &raft.TimeoutNowRequest{RPCHeader: header})
+	return err == nil
+}
+
+// transfer hands leadership to another voter, for a reason other than a fault. Raft chooses the one with the longest log, unless
+// some are known to be down or impaired: in an idle cluster their logs are as long as any.
+func (m *member) transfer() error {
+	e := m.electorate()
+	if ranked := e.ranked(); len(ranked) > 0 && (len(e.voters) < e.size || slices.ContainsFunc(ranked, e.impaired)) {
+		if m.transferTo(raft.ServerID(ranked[0])) == nil {
+			return nil
+		}
+	}
+	return m.enter(func() error { return m.raft.LeadershipTransfer().Error() })
+}
+
+func (m *member) transferTo(id raft.ServerID) error {
+	for _, s := range m.configuration().Servers {
+		if s.ID == id && s.Suffrage == raft.Voter {
+			return m.enter(func() error { return m.raft.LeadershipTransferToServer(id, s.Address).Error() })
+		}
+	}
+	return fmt.Errorf("%q is no longer a voter", id)
+}
