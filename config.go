@@ -99,8 +99,8 @@ type Config struct {
 	// apiserver/flow). 0 means 600.
 	MaxRequests int
 
-	// MaxConnections is how many connections the HTTPS API has at most. When all are taken, the next takes the place of the one that has been
-	// without a request for the longest. 0 means half of the files that the process may open.
+	// MaxConnections is how many connections the HTTPS API has at most. When all are taken, the next takes the place of an idle one.
+	// No user can have them all. 0 means half of the files that the process may open.
 	MaxConnections int
 
 	// Hosts are further names and addresses that the API's certificate is to be valid for. A node that joins under one of them is not given a

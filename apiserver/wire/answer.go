@@ -51,8 +51,11 @@ func (h *Handler) send(w http.ResponseWriter, r *http.Request, code int, content
 	header := w.Header()
 	header.Set("Content-Type", contentType)
 	if len(data) > gzipFrom && acceptsGzip(r) {
+		if err := claimOf(w).Reserve(r.Context()); err != nil {
+			return err
+		}
 		var buf bytes.Buffer
-		z := h.buffers.compressor(nil)
+		z := h.buffers.compressor()
 		z.Reset(&buf)
 		_, _ = z.Write(data) // a buffer takes everything
 		_ = z.Close()
@@ -74,6 +77,7 @@ func deliver(w http.ResponseWriter, code int, data []byte) {
 		return
 	}
 	out := newOutlet(w)
+	out.claim, out.held = claimOf(w), len(data) // what it was made of
 	defer out.within(writeTimeout)()
 	_ = out.write(data) // a client that is gone needs no answer
 }
@@ -152,6 +156,9 @@ func (h *Handler) writeMeta(w http.ResponseWriter, r *http.Request, code int, f 
 // writeObject answers with one object.
 func (h *Handler) writeObject(w http.ResponseWriter, r *http.Request, code int, f form, k *kind.Kind, obj kind.Instance, of *client.Forms) error {
 	recordOf(w).Answered(k, obj)
+	if err := claimOf(w).Reserve(r.Context()); err != nil {
+		return err
+	}
 	switch f.as {
 	case asTable:
 		rows, err := h.newRows(r, k, f.version)

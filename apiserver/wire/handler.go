@@ -28,6 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
+	"github.com/keelson-dev/keelson/internal/shares"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -199,7 +200,7 @@ func (h *Handler) Drain() { h.drain() }
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	grow(false)
-	rw := &response{ResponseWriter: w, start: time.Now()}
+	rw := &response{ResponseWriter: w, start: time.Now(), claim: shares.Take(r.Context())}
 	defer h.measure(rw, r)
 	defer rw.recorded()
 	defer h.recover(rw, r)
@@ -238,6 +239,8 @@ type response struct {
 	part     *part // of a transaction; nil: the request is by itself
 
 	deprecated *kind.Kind // the kind of the request, if its version is deprecated
+
+	claim *shares.Claim // nil: the request is not limited
 
 	ticket *flow.Ticket                 // nil: without a gate
 	enter  func() (*flow.Ticket, error) // has given it
@@ -325,6 +328,9 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 	sender := user
 	user, err = h.impersonate(w, r, segments, user)
 	if err != nil {
+		return err
+	}
+	if err := h.admit(w, r, sender, user); err != nil {
 		return err
 	}
 	if h.cfg.Audit != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/table"
+	"github.com/keelson-dev/keelson/internal/shares"
 )
 
 const (
@@ -45,6 +46,9 @@ func (h *Handler) writeList(w http.ResponseWriter, r *http.Request, f form, k *k
 		ResourceVersion: client.FormatRevision(resp.Revision), Continue: resp.Continue, RemainingItemCount: resp.Remaining,
 	}
 	recordOf(w).ListedWith(k, resp.Items, meta)
+	if err := claimOf(w).Reserve(r.Context()); err != nil {
+		return err
+	}
 	forms := func(i int) *client.Forms {
 		if i < len(resp.ItemForms) {
 			return resp.ItemForms[i]
@@ -275,6 +279,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request, l *listing) err
 		return h.send(w, r, http.StatusOK, l.media, buf)
 	}
 	out := newOutlet(w)
+	out.claim, out.held = claimOf(w), listMemory
 	defer out.within(writeTimeout)()
 	header := w.Header()
 	header.Set("Content-Type", l.media)
@@ -310,6 +315,9 @@ type outlet struct {
 	control  *http.ResponseController
 	patience *time.Timer // runs while something is written
 	whole    bool        // it runs on between writes
+
+	claim *shares.Claim // is charged for what is written; may be nil
+	held  int           // bytes that the response holds in addition
 }
 
 func newOutlet(w http.ResponseWriter) *outlet {
@@ -332,6 +340,8 @@ func (o *outlet) Write(data []byte) (int, error) {
 		o.patience.Reset(writeTimeout)
 		defer o.patience.Stop()
 	}
+	o.claim.Writing(o.held + cap(data))
+	defer o.claim.Written()
 	return o.w.Write(data)
 }
 

@@ -209,15 +209,12 @@ func (m *members) lasting(l *listing, from, to int, key memberKey) (memberKey, e
 
 // sendMembers sends a list as gzip members: its head, its pieces and its tail. buf is scratch, and given away.
 func (h *Handler) sendMembers(ctx context.Context, out *outlet, l *listing, buf []byte) error {
-	z := h.buffers.compressor(nil)
-	defer func() {
-		h.buffers.release(z)
-		h.buffers.put(buf)
-	}()
-	var into bytes.Buffer
+	defer func() { h.buffers.put(buf) }()
 	compressed := func(data []byte) []byte {
-		into.Reset()
-		z.Reset(&into)
+		z, into := h.buffers.compressor(), bytes.NewBuffer(h.buffers.get()) // a list that waits for its client holds neither
+		defer h.buffers.release(z)
+		defer func() { h.buffers.put(into.Bytes()) }()
+		z.Reset(into)
 		_, _ = z.Write(data) // a buffer takes everything
 		_ = z.Close()
 		return bytes.Clone(into.Bytes())
@@ -263,6 +260,7 @@ func (h *Handler) sendMembers(ctx context.Context, out *outlet, l *listing, buf 
 		}
 		pending = append(pending, data...)
 		if len(pending) > flushAt {
+			out.held = listMemory + cap(buf)
 			if err := out.write(pending); err != nil {
 				return nil // the client is gone
 			}
@@ -303,14 +301,11 @@ func (b *buffers) put(data []byte) {
 	}
 }
 
-// compressor is a gzip.Writer for an outlet, which may be set later. release takes it back.
-func (b *buffers) compressor(out *outlet) *gzip.Writer {
+// compressor is a gzip.Writer that has yet to be Reset. release takes it back.
+func (b *buffers) compressor() *gzip.Writer {
 	z, ok := b.compressors.Get().(*gzip.Writer)
 	if !ok {
 		z, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // a level that there is
-	}
-	if out != nil {
-		z.Reset(out)
 	}
 	return z
 }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"compress/gzip"
 	"context"
 	"encoding/binary"
@@ -20,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/table"
+	"github.com/keelson-dev/keelson/internal/shares"
 )
 
 const (
@@ -58,6 +60,10 @@ func (c *call) watch() error {
 	case apierrors.IsResourceExpired(err), initial && apierrors.HasStatusCause(err, metav1.CauseTypeResourceVersionTooLarge):
 		watcher = failedWatcher{err} // as in kube-apiserver: some clients relist only after an ERROR event
 	case err != nil:
+		return err
+	}
+	if enc.caughtUp, err = c.w.chargeInitialEvents(watcher); err != nil {
+		_ = watcher.Close()
 		return err
 	}
 	if enc.ticket = c.w.ticket; !initial {
@@ -101,7 +107,7 @@ func (w failedWatcher) Close() error                               { return nil 
 // copy sends events until the stream ends. With batch, one call of send may carry several frames.
 func (e *eventEncoder) copy(ctx context.Context, watcher client.Watcher, send func([]byte) error, batch bool) error {
 	more := func() bool { return false }
-	if b, ok := watcher.(client.Buffered); ok && batch {
+	if b, ok := watcher.(client.Buffered); ok {
 		more = b.More
 	}
 	listed := false // the initial state is in what was sent, or is about to be
@@ -115,6 +121,9 @@ func (e *eventEncoder) copy(ctx context.Context, watcher client.Watcher, send fu
 			return err
 		}
 		if buf == nil {
+			if e.claim.Reserve(ctx) != nil {
+				return nil
+			}
 			buf = e.h.buffers.get()
 		}
 		listed = listed || event.InitialEventsEnd
@@ -130,10 +139,12 @@ func (e *eventEncoder) copy(ctx context.Context, watcher client.Watcher, send fu
 				return err
 			}
 		}
-		if !ended && len(buf) < flushAt && more() {
+		if batch && !ended && len(buf) < flushAt && more() {
 			continue // many events in one write
 		}
+		e.claim.Writing(cap(buf) + len(buf)) // and a compressed copy
 		err = send(buf)
+		e.claim.Written()
 		if listed {
 			e.ticket.Release()
 		}
@@ -141,6 +152,12 @@ func (e *eventEncoder) copy(ctx context.Context, watcher client.Watcher, send fu
 		buf = nil
 		if err != nil || ended {
 			return nil // the client is gone, or has been told why this ends
+		}
+		behind := e.claim != nil && more()
+		e.claim.Release(!behind)
+		if !behind && e.caughtUp != nil {
+			e.caughtUp()
+			e.caughtUp = nil
 		}
 	}
 }
@@ -156,27 +173,32 @@ type eventWriter struct {
 const smallSend = 4 << 10
 
 func (w *eventWriter) send(data []byte) error {
-	if !w.gzip {
-		if err := w.outlet.write(data); err != nil {
-			return err
-		}
-		return w.outlet.flush()
+	if w.gzip {
+		data = w.compress(data)
+		defer w.h.buffers.put(data)
 	}
-	// A member for each piece: a quiet stream holds no compressor.
+	if err := w.outlet.write(data); err != nil {
+		return err
+	}
+	return w.outlet.flush()
+}
+
+// compress returns data as a gzip member of its own, so that a stream holds no compressor while it is quiet or waits for its client.
+func (w *eventWriter) compress(data []byte) []byte {
 	var z *gzip.Writer
 	if len(data) < smallSend {
 		z = w.h.buffers.storer()
 		defer w.h.buffers.stored.Put(z)
 	} else {
-		z = w.h.buffers.compressor(nil)
+		z = w.h.buffers.compressor()
 		defer w.h.buffers.release(z)
 	}
-	z.Reset(w.outlet)
-	_, err := z.Write(data)
-	if err = errors.Join(err, z.Flush(), z.Close()); err != nil { // the flush is what readers get the data by, before the next member begins
-		return err
-	}
-	return w.outlet.flush()
+	member := bytes.NewBuffer(w.h.buffers.get())
+	z.Reset(member)
+	_, _ = z.Write(data) // a buffer takes everything
+	_ = z.Flush()        // the flush is what readers get the data by, before the next member begins
+	_ = z.Close()
+	return member.Bytes()
 }
 
 // eventEncoder turns events into frames. It belongs to one stream.
@@ -189,11 +211,13 @@ type eventEncoder struct {
 	rows   *rows     // of tables
 	headed bool      // the column definitions were sent
 
-	ticket *flow.Ticket // given back when the initial state is sent
+	ticket   *flow.Ticket // given back when the initial state is sent
+	claim    *shares.Claim
+	caughtUp func() // called then too; nil afterwards
 }
 
 func (c *call) encoder(f form) (*eventEncoder, error) {
-	e := &eventEncoder{h: c.h, kind: c.kind, form: f}
+	e := &eventEncoder{h: c.h, kind: c.kind, form: f, claim: c.w.claim}
 	var err error
 	if f.as == asTable {
 		e.rows, err = c.h.newRows(c.r, c.kind, f.version)

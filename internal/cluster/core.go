@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/shares"
 	"github.com/keelson-dev/keelson/internal/tunnel"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
@@ -75,6 +76,7 @@ type Core struct {
 	term    atomic.Pointer[Term] // set before ready is closed
 
 	listener   net.Listener         // of the HTTPS API
+	budget     *shares.Budget       // of its clients
 	splitter   *membership.Splitter // shares it with the store; nil if no control plane can join by token
 	member     *membership.State    // nil unless membership is by token; guarded by changing once ready is closed
 	changing   chan struct{}        // has a value while the members are being changed

@@ -13,6 +13,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/memlimit"
+	"github.com/keelson-dev/keelson/internal/shares"
 )
 
 // Listen loads the certificates and opens the listener, if there is an HTTPS API.
@@ -38,6 +40,7 @@ func (c *Core) Listen(ctx context.Context) error {
 		return fmt.Errorf("CA: %w", err)
 	}
 	c.Gate = flow.New(flow.Config{Seats: c.cfg.MaxRequests, Logger: c.log.Named("flow")})
+	c.budget = shares.New(shares.Config{Memory: memlimit.Bytes(), Connections: c.maxConnections(), Logger: c.log.Named("limits")})
 	c.Tunnels = c.newHub()
 	if err := c.openListener(ctx); err != nil {
 		return err
@@ -62,7 +65,7 @@ func (c *Core) openListener(ctx context.Context) (err error) {
 		return nil
 	}
 	if c.listener = c.cfg.Listener; c.listener == nil {
-		if c.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", c.cfg.Listen); err != nil {
+		if c.listener, err = (&net.ListenConfig{Control: hostnet.LimitUnsent}).Listen(ctx, "tcp", c.cfg.Listen); err != nil {
 			return fmt.Errorf("listen on %s: %w", c.cfg.Listen, err)
 		}
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/bootstrap"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
 	"github.com/keelson-dev/keelson/internal/hostnet"
@@ -100,9 +99,11 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 func (c *Core) maxConnections() int { return cmp.Or(c.cfg.MaxConnections, hostnet.MaxFiles()/2) }
 
 func (c *Core) serveHTTPS(ctx context.Context, configure func(*http.Server) error) error {
-	listener := flow.NewListener(c.Listener, c.maxConnections())
+	if err := c.Metrics.Register(c.budget); err != nil {
+		return err
+	}
+	defer c.Metrics.Unregister(c.budget)
 	server := &http.Server{
-		ConnState:         listener.ConnState,
 		Handler:           c.withCertificates(c.withTunnels(c.handler())),
 		TLSConfig:         c.Credentials.ServerTLS(),
 		ReadHeaderTimeout: 10 * time.Second,
@@ -118,6 +119,7 @@ func (c *Core) serveHTTPS(ctx context.Context, configure func(*http.Server) erro
 			return err
 		}
 	}
+	listener := c.budget.Serve(server, c.Listener)
 	return rungroup.Serve(ctx, server, tls.NewListener(listener, server.TLSConfig), drainTime)
 }
 
@@ -126,7 +128,7 @@ func (c *Core) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	c.withCertificates(c.withTunnels(c.Server)).ServeHTTP(w, r)
+	c.budget.Handler(c.withCertificates(c.withTunnels(c.Server))).ServeHTTP(w, r)
 }
 
 func (c *Core) HandlerFor(user authn.User) http.Handler {

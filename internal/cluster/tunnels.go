@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/shares"
 	"github.com/keelson-dev/keelson/internal/tunnel"
 )
 
@@ -47,6 +48,11 @@ func (c *Core) withTunnels(api http.Handler) http.Handler {
 		owner, ok := c.tunnelOwner(user)
 		if !ok {
 			http.Error(w, "only agents and nodes can open a tunnel", http.StatusForbidden)
+			return
+		}
+		if err := shares.Take(r.Context()).Admit(shares.AccountOf(user), shares.Watch); err != nil {
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, err.Error(), http.StatusTooManyRequests)
 			return
 		}
 		c.Tunnels.Serve(w, r, owner)

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/hostnet"
 )
 
 const (
@@ -95,6 +97,7 @@ func (s *Splitter) closeListener() error {
 
 func (s *Splitter) accept() {
 	defer close(s.ended)
+	most := max(1, min(maxPending, hostnet.MaxFiles()/4)) // the API has half of the descriptors, and the store needs some
 	for {
 		conn, err := s.listener.Accept()
 		var temporary interface{ Temporary() bool }
@@ -108,7 +111,7 @@ func (s *Splitter) accept() {
 		case !s.peers.wanted.Load() && s.api.wanted.Load():
 			s.api.deliver(conn, nil)
 		default:
-			s.evict(maxPending - 1)
+			s.evict(most - 1)
 			s.mu.Lock()
 			s.pending = append(s.pending, conn)
 			s.mu.Unlock()

@@ -1,0 +1,81 @@
+package wire
+
+import (
+	"net/http"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/shares"
+)
+
+const (
+	// listMemory is what a list may come to hold between two writes: its next objects, encoded and compressed.
+	listMemory = 1 << 20
+
+	// pointerSize is what a watch holds for each of its initial events.
+	pointerSize = 8
+)
+
+// admit charges a request to its sender, or to the user whom an administrator impersonates. Health checks, and public requests without
+// credentials, are charged to their connection.
+func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) error {
+	if w.claim == nil || !w.known && (!w.authenticated || w.segments[0] != "api") {
+		return nil
+	}
+	if sender.In(authn.GroupMasters) {
+		sender = user
+	}
+	return w.overLimit(w.claim.Admit(shares.AccountOf(sender), h.kindOfRequest(r, w.segments)))
+}
+
+// kindOfRequest tells streams from other requests.
+func (h *Handler) kindOfRequest(r *http.Request, segments []string) shares.Kind {
+	p, ok := parseResource(segments)
+	if !ok {
+		return shares.Request
+	}
+	if p.watch || p.name == "" && r.URL.RawQuery != "" && verbOf(r.Method, r.URL.Query(), true) == "watch" {
+		return shares.Watch
+	}
+	if streams(p.subresource) {
+		return shares.Relay
+	}
+	if p.subresource != "" && (r.Method == http.MethodGet || r.Header.Get("Upgrade") != "") {
+		k, ok := h.served.Load().kinds.ByResource(schema.GroupVersionResource{Group: p.group, Version: p.version, Resource: p.resource})
+		if ok {
+			if _, handled := k.Handlers[p.subresource]; handled {
+				return shares.Relay
+			}
+		}
+	}
+	return shares.Request
+}
+
+// chargeInitialEvents charges a watch for the objects that it has selected, until release is called.
+func (w *response) chargeInitialEvents(watcher client.Watcher) (release func(), err error) {
+	var count int
+	if initial, ok := watcher.(interface{ InitialEvents() int }); ok {
+		count = initial.InitialEvents()
+	}
+	release, err = w.claim.Grow(int64(count) * pointerSize)
+	return release, w.overLimit(err)
+}
+
+// overLimit turns the error of a Claim, if there is one, into a 429.
+func (w *response) overLimit(err error) error {
+	if err == nil {
+		return nil
+	}
+	w.rejected = true
+	return apierrors.NewTooManyRequests(err.Error(), 1)
+}
+
+func claimOf(w http.ResponseWriter) *shares.Claim {
+	if rw, ok := w.(*response); ok {
+		return rw.claim
+	}
+	return nil
+}

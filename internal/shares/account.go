@@ -1,0 +1,59 @@
+package shares
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+)
+
+// Class decides from which pools an account is served.
+type Class int
+
+const (
+	// Tenant is any user without another class.
+	Tenant Class = iota
+	// Machine is a node or an agent. Their streams have a pool of their own.
+	Machine
+	// Administrator is a member of system:masters. Only its streams are limited, and they displace those of others.
+	Administrator
+)
+
+// Account is who is charged for a request.
+type Account struct {
+	Name  string // as messages show it
+	Class Class
+}
+
+// AccountOf returns the account of a user. The ServiceAccounts of a namespace have one together, because a tenant can create any number of them.
+// Those of kube-system, which belong to the cluster's own components, have one each.
+func AccountOf(user authn.User) Account {
+	a := Account{Name: `user "` + user.Name + `"`}
+	rest, serviceAccount := strings.CutPrefix(user.Name, "system:serviceaccount:")
+	namespace, _, _ := strings.Cut(rest, ":")
+	switch {
+	case user.In(authn.GroupMasters):
+		a.Class = Administrator
+	case user.In(authn.GroupNodes), strings.HasPrefix(user.Name, "system:agent:"):
+		a.Class = Machine
+	case serviceAccount && namespace != "kube-system":
+		a.Name = `the ServiceAccounts of namespace "` + namespace + `"`
+	}
+	return a
+}
+
+// limitError returns the error for an account that cannot have more of a pool. The caller holds mu.
+func (b *Budget) limitError(p *pool, a Account) error {
+	what, remedy := "watches and streams", "close some, share them between informers, or give the control plane more memory"
+	switch p {
+	case b.requests:
+		what, remedy = "requests in flight", "send fewer at once, or give the control plane more memory"
+	case b.connections:
+		what, remedy = "connections", "close some, use HTTP/2, or raise the control plane's MaxConnections and its limit on open files"
+	}
+	held := 0
+	if own := p.accounts[a.Name]; own != nil {
+		held = own.charges.Len()
+	}
+	return fmt.Errorf("too many %s for %s (%d open; this server's limit is %d%% used): %s", what, a.Name, held, 100*p.used/p.limit, remedy)
+}

@@ -1,0 +1,284 @@
+package shares
+
+import (
+	"math"
+	"net"
+	"net/http"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// handshakeGrace is how long a new connection is safe from eviction once its client has sent something, so that a burst of clients
+	// waits in the kernel instead of displacing each other. A silent one has a twentieth of that.
+	handshakeGrace = time.Second
+
+	// An idle connection that has received largeRequest bytes reads on only if few others do, and waits up to largeWait for that. Headers
+	// take many times their size in memory before anything is known about their sender.
+	largeRequest = 16 << 10
+	largeWait    = 10 * time.Second
+)
+
+// Listener accepts a bounded number of connections. A connection is idle unless it is held for a request. At a limit, a new connection
+// replaces the oldest idle one of the user or address that has the most of them, or waits if there is none.
+type Listener struct {
+	net.Listener
+	most       int
+	grace      time.Duration
+	writerCost int64
+	large      chan struct{}      // has a token for each idle connection that reads a large request; nil: no limit
+	evicted    func(owner string) // may be nil
+
+	changed chan struct{} // has a token when there may be capacity
+	done    chan struct{} // closed by Close
+	once    sync.Once
+
+	mu   sync.Mutex
+	open int
+	idle *pool // counts connections
+}
+
+// NewListener bounds inner, which it takes over, to most connections; at least one.
+func NewListener(inner net.Listener, most int) *Listener {
+	return &Listener{
+		Listener: inner, most: max(1, most), idle: newPool("idle", math.MaxInt64), changed: make(chan struct{}, 1), done: make(chan struct{}),
+	}
+}
+
+// Accept waits for a connection, and for capacity for it.
+func (l *Listener) Accept() (net.Conn, error) {
+	inner, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	c := &conn{Conn: inner, listener: l, wake: make(chan struct{}, 1)}
+	c.idle.holder = c
+	if at, ok := inner.RemoteAddr().(*net.TCPAddr); ok && l.evicted != nil { // without a Budget, all are alike
+		c.owner = at.IP.String()
+	}
+	for {
+		victim, owner, wait, ok := l.admit(c)
+		if ok {
+			return c, nil
+		}
+		var retry <-chan time.Time
+		if victim != nil && wait > 0 {
+			retry = time.After(wait)
+		} else if victim != nil {
+			victim.evict()
+			if l.evicted != nil {
+				l.evicted(owner)
+			}
+			continue
+		}
+		select {
+		case <-retry:
+		case <-l.changed:
+		case <-l.done:
+			_ = inner.Close()
+			return nil, net.ErrClosed
+		}
+	}
+}
+
+// admit takes a connection in, or returns the one to close for it, if any, and how long that one is still safe.
+func (l *Listener) admit(c *conn) (victim *conn, owner string, wait time.Duration, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.open < l.most && l.idle.used < l.idle.limit {
+		l.open++
+		c.opened = time.Now()
+		l.idle.add(&c.idle, c.owner, 1)
+		return nil, "", 0, true
+	}
+	if l.idle.used == 0 {
+		return nil, "", 0, false
+	}
+	victim = l.idle.largest[0].charges.Front().Value.(*charge).holder.(*conn)
+	switch {
+	case victim.served:
+	case victim.received.Load() > 0:
+		wait = l.grace - time.Since(victim.opened)
+	default:
+		wait = l.grace/20 - time.Since(victim.opened)
+	}
+	return victim, victim.owner, wait, false
+}
+
+// Close ends Accept. Connections stay open.
+func (l *Listener) Close() error {
+	l.once.Do(func() { close(l.done) })
+	return l.Listener.Close()
+}
+
+// ConnState is for the http.Server.ConnState of a server without a Budget. It holds a connection for any request.
+func (l *Listener) ConnState(of net.Conn, state http.ConnState) {
+	c := accepted(of)
+	switch {
+	case c == nil:
+	case state == http.StateIdle && c.holds.Load() > 0:
+		c.end(true)
+	case (state == http.StateActive || state == http.StateHijacked) && c.holds.Load() == 0:
+		c.begin()
+		c.hold("")
+	}
+}
+
+func signal(ch chan struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// conn is an accepted connection. The methods that requests call do nothing on nil.
+type conn struct {
+	net.Conn
+	listener *Listener
+	wake     chan struct{} // has a token when Read may no longer need to wait
+	holds    atomic.Int32  // admitted requests; changed under listener.mu
+	received atomic.Int64  // bytes, since it last had no request
+
+	// Guarded by listener.mu.
+	owner    string // the account of its last request, or else its IP address
+	opened   time.Time
+	idle     charge
+	requests int // admitted or not
+	served   bool
+	large    bool // it has a token in listener.large
+	closed   bool
+
+	// Guarded by the Budget's mutex.
+	busy   charge
+	claims int // the requests that busy is for
+}
+
+type connKey struct{}
+
+// accepted returns the conn below a server's connection, or nil.
+func accepted(of net.Conn) *conn {
+	if t, ok := of.(interface{ NetConn() net.Conn }); ok { // TLS
+		of = t.NetConn()
+	}
+	c, _ := of.(*conn)
+	return c
+}
+
+// begin counts a request, and reports whether all others on the connection have been admitted.
+func (c *conn) begin() (alone bool) {
+	if c == nil {
+		return false
+	}
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	c.requests++
+	return c.requests-int(c.holds.Load()) == 1
+}
+
+// hold protects the connection from eviction, for a request that has begun.
+func (c *conn) hold(owner string) {
+	if c == nil {
+		return
+	}
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	c.owner = owner
+	if c.holds.Add(1) == 1 {
+		c.leaveIdle()
+	}
+}
+
+// end counts the end of a request.
+func (c *conn) end(held bool) {
+	if c == nil {
+		return
+	}
+	l := c.listener
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if held {
+		c.holds.Add(-1)
+	}
+	if c.requests--; c.requests == 0 {
+		c.received.Store(0)
+		c.leaveIdle() // it becomes the newest
+	}
+	c.served = c.served || held
+	if c.holds.Load() == 0 && c.idle.pool == nil && !c.closed {
+		l.idle.add(&c.idle, c.owner, 1)
+	}
+}
+
+// leaveIdle returns what the connection has as an idle one. The caller holds listener.mu.
+func (c *conn) leaveIdle() {
+	c.idle.release()
+	if c.large {
+		c.large = false
+		<-c.listener.large // never blocks: this connection's token is there
+	}
+	signal(c.wake)
+	signal(c.listener.changed)
+}
+
+// Read waits before it reads much for a client that has no admitted request.
+func (c *conn) Read(p []byte) (int, error) {
+	if c.listener.large != nil && c.mustWait() {
+		if err := c.waitForTurn(); err != nil {
+			return 0, err
+		}
+	}
+	n, err := c.Conn.Read(p)
+	if c.holds.Load() == 0 {
+		c.received.Add(int64(n))
+	}
+	return n, err
+}
+
+func (c *conn) mustWait() bool {
+	if c.holds.Load() > 0 || c.received.Load() < largeRequest {
+		return false
+	}
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	return !c.large && !c.closed
+}
+
+func (c *conn) waitForTurn() error {
+	l := c.listener
+	timeout := time.NewTimer(largeWait)
+	defer timeout.Stop()
+	for c.mustWait() {
+		select {
+		case <-c.wake:
+		case <-timeout.C:
+			_ = c.Close() // a buffered reader may ignore one error
+			return os.ErrDeadlineExceeded
+		case l.large <- struct{}{}:
+			l.mu.Lock()
+			c.large = true
+			if c.closed || c.holds.Load() > 0 {
+				c.leaveIdle()
+			}
+			l.mu.Unlock()
+		}
+	}
+	return nil
+}
+
+func (c *conn) evict() { _ = c.Close() }
+
+// Close gives the connection's place to others.
+func (c *conn) Close() error {
+	err := c.Conn.Close()
+	l := c.listener
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !c.closed {
+		c.closed = true
+		l.open--
+		c.leaveIdle()
+	}
+	return err
+}
