@@ -51,6 +51,15 @@
 // applied if it was under way. A watch may be opened again at another member, after the last revision seen. Close
 // hands leadership over.
 //
+// The leader makes one change of membership at a time, and checks each against the configuration that it changes. It rejects
+// a removal or a change of address after which too few voters would respond, and promotes a learner only if it responds then.
+// A learner stays until it is removed; see [Store.RemoveAbandonedLearner].
+//
+// Raft's heartbeats show neither a leader's closed port nor its slow disk, so each member also calls the voters every second, and
+// measures the writes to its log. A leader hands over within ten seconds if at least two voters cannot connect to it, or if most of its
+// writes take over 250 ms and a quorum's are four times as fast. It stays if no voter is both better and able to win an election;
+// voters of earlier releases count as neither. An idle cluster writes nothing, so a slow disk shows from its first write on.
+//
 // A store that has run without a name becomes the first member of a cluster when it is opened with a Name, and Peers that
 // has only this, or while it runs by [Store.Found]; its files are the cluster's from then on. A member that is opened with another address for itself in
 // Peers tells the others, and when all have moved they find each other by their Peers; there is no other way back to an

@@ -27,6 +27,9 @@ func FuzzAnswer(f *testing.F) {
 	f.Add(callMember, encoding.AppendBytes([]byte{memberTransfer}, []byte("a")))
 	f.Add(callMember, append(encoding.AppendBytes([]byte{memberUpdate}, []byte("a")), "elsewhere"...))
 	f.Add(callTell, []byte{})
+	f.Add(callVitals, (&vitals{term: 2, reaches: []string{"a"}, blocked: []string{"c"}}).encode())
+	f.Add(callTestDisk, []byte{})
+	f.Add(callTakeOver, []byte{0, 0, 0, 0, 0, 0, 0, 2})
 	f.Add(transport.CallVouch, []byte("a"))
 	f.Add(byte(200), []byte{1})
 	s, err := Open(f.Context(), Config{

@@ -164,7 +164,7 @@ func (c *Core) storeHealth() error {
 	for _, alarm := range status.Alarms {
 		err = errors.Join(err, fmt.Errorf("store %s: %v", cmp.Or(alarm.Member, c.Dir), alarm.Kind))
 	}
-	return err
+	return errors.Join(err, impairments(status.Members))
 }
 
 // ended returns ErrStopped, with the reason if Run failed.

@@ -84,6 +84,7 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 		api.Go("certificates", c.Credentials.Run)
 		api.Go("tunnels", c.Tunnels.Run)
 	}
+	api.Go("expiry of learners", c.expireLearners)
 	for name, run := range components {
 		api.Go(name, run)
 	}

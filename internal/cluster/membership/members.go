@@ -15,6 +15,9 @@ import (
 // quorumWait is how long a decision waits for a leader election to end.
 const quorumWait = 10 * time.Second
 
+// slowDisk is the one Problem that does not prevent a removal: a cluster on slow disks must be able to replace them.
+const slowDisk = "its disk is slow"
+
 // ErrNotFound means that no member has a name.
 var ErrNotFound = errors.New("no such member")
 
@@ -45,17 +48,21 @@ func summarize(probed []store.MemberStatus) []Member {
 	var all []Member
 	for _, p := range probed {
 		m := Member{Name: p.Name, Address: p.Addr, Release: p.Release, Voter: p.Voter, Leader: p.Leader, Lag: int64(p.Lag)}
-		switch {
-		case !p.Known && Impairment(probed, p) == "":
+		switch impairment := Impairment(probed, p); {
+		case impairment != "" && impairment != slowDisk:
+			m.Problem = impairment
+		case !p.Known:
 			m.Problem = "it does not respond"
 		case p.Failure != "":
 			m.Problem = p.Failure
 		case p.Diverged:
 			m.Problem = "its data differ from the leader's"
-		case Impairment(probed, p) != "":
-			m.Problem = Impairment(probed, p)
+		case !quorum && impairment == slowDisk:
+			m.Problem = slowDisk + ", and there is no quorum"
 		case !quorum:
 			m.Problem = "there is no quorum"
+		case impairment == slowDisk:
+			m.Problem = slowDisk
 		case p.Lag > 0:
 			m.Problem = "it is catching up"
 		}
@@ -84,7 +91,7 @@ func Impairment(all []store.MemberStatus, m store.MemberStatus) string {
 	case slices.Contains(leader.UnreachableFrom, m.Name):
 		return "it cannot connect to the leader"
 	case m.SlowDisk > 0:
-		return "its disk is slow"
+		return slowDisk
 	}
 	return ""
 }
@@ -99,7 +106,7 @@ func checkQuorum(all []Member, name string, removed bool) error {
 		}
 		switch voters++; {
 		case m.Name == name:
-		case m.Healthy:
+		case m.Healthy, removed && m.Problem == slowDisk:
 			healthy++
 		default:
 			problems = append(problems, fmt.Sprintf("; %s: %s", m.Name, m.Problem))

@@ -1,0 +1,138 @@
+package controlplane_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/cluster"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/store"
+)
+
+func TestConcurrentRemovalsThroughSeveralMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.startThree()
+		d, e := f.start("d", f.invitation("b", "d")), f.start("e", f.invitation("c", "e"))
+		require.NoError(t, errors.Join(d.ready(), e.ready()))
+		f.kill("e")
+		var rejected atomic.Int32
+		var calls sync.WaitGroup
+		for _, name := range []string{"b", "c", "d"} {
+			calls.Go(func() {
+				if err := f.planes[name].RemoveMember(t.Context(), name); err != nil {
+					assert.ErrorContains(t, err, "no quorum without "+name)
+					assert.ErrorAs(t, err, new(membership.Refusal))
+					rejected.Add(1)
+				}
+			})
+		}
+		calls.Wait()
+		require.EqualValues(t, 1, rejected.Load())
+		require.Equal(t, 1, f.write(first))
+	})
+}
+
+func TestUnreachableMemberIsNotHealthy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		var closed atomic.Bool // the first member's port
+		f.adjust = func(_ string, cfg *controlplane.Config) {
+			dial := cfg.Join.Dial
+			cfg.Join.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := dial(ctx, network, address)
+				if err == nil && strings.HasPrefix(address, first) {
+					conn = &droppingConn{conn, &closed}
+				}
+				return conn, err
+			}
+		}
+		f.startThree()
+		closed.Store(true)
+		require.Equal(t, 1, f.write("b"))
+		time.Sleep(5 * time.Second)
+		for _, host := range []string{first, "b"} {
+			members, err := f.planes[host].Members(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, "b, c cannot connect to it", members[2].Problem, host)
+			require.False(t, members[0].SafeToStop || members[1].SafeToStop, host)
+			require.ErrorContains(t, f.planes[host].Health(), "store member-1: b, c cannot connect to it")
+		}
+	})
+}
+
+// droppingConn silently drops what is written while a flag is set.
+type droppingConn struct {
+	net.Conn
+	drop *atomic.Bool
+}
+
+func (c *droppingConn) Write(p []byte) (int, error) {
+	if c.drop.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+func TestSlowMemberLosesBothLeaderships(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, f := t.Context(), newFleet(t)
+		var slow atomic.Bool
+		defer slow.Store(false)
+		f.adjust = func(host string, cfg *controlplane.Config) {
+			if host != first {
+				return
+			}
+			cfg.Store = func(c *store.Config) {
+				c.OpenLog = func(dir string) (store.LogStore, error) {
+					log, err := store.OpenBoltLog(dir)
+					return &slowLog{log, &slow}, err
+				}
+			}
+		}
+		f.startThree()
+		holder := func() string {
+			lease, err := client.For(f.planes["b"].Client(), kind.Lease).Get(ctx, "kube-system", cluster.LeaderLease)
+			require.NoError(t, err)
+			return *lease.Spec.HolderIdentity
+		}
+		require.Contains(t, holder(), first)
+		slow.Store(true)
+		time.Sleep(10 * time.Second)
+		require.NotContains(t, holder(), first)
+		members, err := f.planes["b"].Members(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "its disk is slow", members[2].Problem)
+		require.True(t, members[2].SafeToStop && !members[2].Leader)
+		require.ErrorContains(t, f.planes["b"].CheckStop(ctx, "c"), "member-1: its disk is slow")
+		require.ErrorContains(t, f.planes[first].Health(), "store member-1: its disk is slow")
+		require.NoError(t, f.planes["b"].RemoveMember(ctx, "c"), "a slow voter is still a voter")
+	})
+}
+
+// slowLog takes half a second for each write while a flag is set.
+type slowLog struct {
+	store.LogStore
+	slow *atomic.Bool
+}
+
+func (l *slowLog) StoreLogs(entries []*raft.Log) error {
+	if l.slow.Load() {
+		time.Sleep(500 * time.Millisecond)
+	}
+	return l.LogStore.StoreLogs(entries)
+}
