@@ -119,6 +119,7 @@ func TestMemberWithoutQuorum(t *testing.T) {
 				_, err = rbac.Authorize(ctx, authz.Attributes{Verb: "get", Path: "/readyz"})
 				require.NoError(t, err, "authorization goes on")
 				require.Contains(t, serveGet(t, s, "/readyz").Body.String(), "[-]etcd failed")
+				require.Contains(t, serveGet(t, s, "/readyz").Body.String(), "has no quorum")
 				for path, code := range map[string]int{
 					"/readyz": 500, "/readyz/etcd": 500, "/healthz/etcd": 500, "/livez": 200, "/livez/etcd": 200, "/version": 200,
 					"/api/v1/configmaps": 503, "/api/v1/configmaps?watch=1&resourceVersion=0": 503, "/api/v1/configmaps?resourceVersion=0": 200,

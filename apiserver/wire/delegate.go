@@ -35,6 +35,9 @@ type Delegate struct {
 	// Fallback makes the delegate serve its version only while the handler has no kind of that version, such as a CRD's.
 	Fallback bool
 
+	// AlwaysReadable exempts GET requests from Config.Unavailable.
+	AlwaysReadable bool
+
 	// Serve answers a request of a user who may make it. An error means that nothing was written yet.
 	Serve func(w http.ResponseWriter, r *http.Request, user authn.User) error
 

@@ -352,6 +352,9 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		}
 		r = r.WithContext(client.WithFence(r.Context(), f))
 	}
+	if route := routeOf(r); route != nil {
+		return route(w, r, user)
+	}
 	if r.URL.Path == client.TransactionPath {
 		return h.transaction(w, r, sender, user)
 	}
@@ -390,11 +393,15 @@ func (h *Handler) available(w *response, r *http.Request, segments []string) err
 	if err == nil {
 		return nil
 	}
-	_, resource := parseResource(segments)
-	if !resource && r.URL.Path != client.TransactionPath {
+	p, resource := parseResource(segments)
+	if !resource && r.URL.Path != client.TransactionPath && routeOf(r) == nil {
 		return nil
 	}
-	if q := r.URL.Query(); r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch") {
+	d := h.served.Load().delegate(schema.GroupVersion{Group: p.group, Version: p.version})
+	if d != nil && d.AlwaysReadable && r.Method == http.MethodGet {
+		return nil
+	}
+	if q := r.URL.Query(); resource && r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch") {
 		return nil
 	}
 	w.Header().Set("Connection", "close")

@@ -86,11 +86,22 @@ func (h *Handler) health(w http.ResponseWriter, r *http.Request, segments []stri
 	_, verbose := q["verbose"]
 	switch {
 	case failed:
-		code, text = http.StatusInternalServerError, report.String()+path+" check failed\n"
+		code, text = http.StatusInternalServerError, report.String()+h.whyUnavailable(path)+path+" check failed\n"
 	case verbose:
 		text = report.String() + path + " check passed\n"
 	}
 	return h.send(w, r, code, mediaText, []byte(text))
+}
+
+// whyUnavailable returns a line with the error of Config.Unavailable, which any request for an object is told too, or nothing.
+func (h *Handler) whyUnavailable(path string) string {
+	if h.cfg.Unavailable == nil || path == "livez" {
+		return ""
+	}
+	if err := h.cfg.Unavailable(); err != nil {
+		return err.Error() + "\n"
+	}
+	return ""
 }
 
 const mediaText = "text/plain; charset=utf-8"

@@ -1,0 +1,26 @@
+package wire
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+)
+
+// Route serves a request that is not part of the Kubernetes API. It authorizes the user itself. An error means that nothing was
+// written yet, and is sent as a Status.
+type Route func(w http.ResponseWriter, r *http.Request, user authn.User) error
+
+type routeKey struct{}
+
+// WithRoute returns a request that a Handler authenticates and audits like any other, and then passes to route. It is rejected while
+// Config.Unavailable says so.
+func WithRoute(r *http.Request, route Route) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), routeKey{}, route))
+}
+
+// routeOf returns the route of WithRoute, or nil.
+func routeOf(r *http.Request) Route {
+	route, _ := r.Context().Value(routeKey{}).(Route)
+	return route
+}
