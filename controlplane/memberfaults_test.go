@@ -75,6 +75,38 @@ func TestUnreachableMemberIsNotHealthy(t *testing.T) {
 	})
 }
 
+func TestBlameForBrokenLinks(t *testing.T) {
+	const leaderless = "it cannot connect to the leader"
+	type links = map[string][]string // the members that cannot connect to one
+	for name, c := range map[string]struct {
+		broken links
+		want   map[string]string
+	}{
+		"between followers":  {links{"c": {"b"}}, map[string]string{}},
+		"to the leader":      {links{"a": {"b"}}, map[string]string{"b": leaderless}},
+		"from the leader":    {links{"b": {"a"}}, map[string]string{"b": "a cannot connect to it"}},
+		"from two followers": {links{"b": {"c", "d"}}, map[string]string{"b": "c, d cannot connect to it"}},
+		"from learners":      {links{"a": {"x", "y"}}, map[string]string{"x": leaderless, "y": leaderless}},
+		"two followers dial none": {
+			links{"a": {"d", "e"}, "b": {"d", "e"}, "c": {"d", "e"}}, map[string]string{"d": leaderless, "e": leaderless},
+		},
+	} {
+		var all []store.MemberStatus
+		for _, name := range []string{"a", "b", "c", "d", "e", "x", "y"} {
+			all = append(all, store.MemberStatus{
+				Peer: store.Peer{Name: name}, Leader: name == "a", Voter: name < "x", UnreachableFrom: c.broken[name],
+			})
+		}
+		got := map[string]string{}
+		for _, m := range all {
+			if problem := membership.Impairment(all, m); problem != "" {
+				got[m.Name] = problem
+			}
+		}
+		require.Equal(t, c.want, got, name)
+	}
+}
+
 // droppingConn silently drops what is written while a flag is set.
 type droppingConn struct {
 	net.Conn

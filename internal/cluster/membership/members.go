@@ -85,15 +85,32 @@ func Impairment(all []store.MemberStatus, m store.MemberStatus) string {
 	if i := slices.IndexFunc(all, func(m store.MemberStatus) bool { return m.Leader }); i >= 0 {
 		leader = all[i]
 	}
+	witnesses := slices.DeleteFunc(slices.Clone(m.UnreachableFrom), func(name string) bool { return !credible(all, name) })
 	switch {
-	case len(m.UnreachableFrom) > 1 || slices.Contains(m.UnreachableFrom, leader.Name):
-		return strings.Join(m.UnreachableFrom, ", ") + " cannot connect to it"
+	case len(witnesses) > 1 || slices.Contains(witnesses, leader.Name):
+		return strings.Join(witnesses, ", ") + " cannot connect to it"
 	case slices.Contains(leader.UnreachableFrom, m.Name):
 		return "it cannot connect to the leader"
 	case m.SlowDisk > 0:
 		return slowDisk
 	}
 	return ""
+}
+
+// credible reports whether a member's failure to connect counts against the other side: it is a voter, and has not failed with most voters.
+func credible(all []store.MemberStatus, name string) bool {
+	voters, failures, voter := 0, 0, false
+	for _, m := range all {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		voter = voter || m.Name == name
+		if slices.Contains(m.UnreachableFrom, name) {
+			failures++
+		}
+	}
+	return voter && 2*failures <= voters
 }
 
 // checkQuorum returns a Refusal unless the other voters keep a quorum when a member stops or, if removed is set, leaves the cluster.
