@@ -129,7 +129,7 @@ func Add(ctx context.Context, s *store.Store, req Request) (Response, error) {
 		return Response{}, err
 	}
 	resp := Response{CA: string(ca.Value)}
-	var abandoned []string
+	var abandoned []store.Peer
 	for _, m := range members {
 		switch {
 		case m.Name != req.Name && m.Addr != req.Address:
@@ -138,7 +138,7 @@ func Add(ctx context.Context, s *store.Store, req Request) (Response, error) {
 		case m.Voter || m.Known:
 			return Response{}, refusef("%q at %s is a member already: choose another name and address, or remove that member first", m.Name, m.Addr)
 		default:
-			abandoned = append(abandoned, m.Name)
+			abandoned = append(abandoned, m.Peer)
 		}
 	}
 	if _, used, err := s.Get(ctx, usedKey(s, req.Name)); err != nil {
@@ -146,14 +146,14 @@ func Add(ctx context.Context, s *store.Store, req Request) (Response, error) {
 	} else if used {
 		return Response{}, refusef("a former member was named %q, and names cannot be used again: choose another, or leave Name empty", req.Name)
 	}
-	for _, name := range abandoned {
-		if err := s.RemoveMember(ctx, name); err != nil {
-			return Response{}, err
+	for _, learner := range abandoned { // the leader checks each change again
+		if err := s.RemoveAbandonedLearner(ctx, learner); err != nil {
+			return Response{}, err // if its join has just resumed, the next request is refused above
 		}
 	}
 	err = s.AddMember(ctx, store.Peer{Name: req.Name, Addr: req.Address})
 	if errors.Is(err, store.ErrMember) {
-		err = Refusal(err.Error())
+		err = rejection(ctx, s, err)
 	}
 	return resp, err
 }
