@@ -8,41 +8,76 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelson-dev/keelson/store/internal/encoding"
+	"github.com/keelson-dev/keelson/store/internal/transport"
 )
 
-// announce tells the leader when this member's address has changed. Whoever leads may not reach this member before it
-// knows that, and so this one may not know who leads: all are asked.
-func (m *member) announce() {
-	moved := func() bool {
-		servers := m.configuration().Servers
-		i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == m.self })
-		return i >= 0 && servers[i].Address != m.addr
+// announce tells the leader this member's address, and reports whether the configuration has it now. A member does so at each start:
+// its own configuration may lack an address that it has announced before. A member of an earlier release does not say whether it leads,
+// so each of those is asked.
+func (m *member) announce(met []encounter) bool {
+	self := Peer(m.peers.Self())
+	if m.term() != 0 {
+		return slices.Contains(m.known(), transport.Peer(self)) || m.announced(m.move(self))
 	}
-	content := append(encoding.AppendBytes([]byte{memberUpdate}, []byte(m.self)), m.addr...)
-	for m.background.Err() == nil && m.failure() == nil && moved() {
-		turn := m.turn.next()
-		if m.term() != 0 {
-			if err := m.changeHere(memberUpdate, Peer{string(m.self), string(m.addr)}); errors.Is(err, ErrMember) {
-				m.store.cfg.Logger.Sugar().Warnf("the members can't be told that this one is at %s: %v", m.addr, err)
-				return
-			}
-		} else {
-			for _, p := range m.known() {
-				if p.Name == string(m.self) {
-					continue
-				}
-				ctx, cancel := context.WithTimeout(m.background, callTimeout)
-				answer, err := m.peers.To(p.Name).Call(ctx, callMember, content)
-				cancel()
-				if err == nil && len(answer) > 0 && answer[0] == changeRejected {
-					m.store.cfg.Logger.Sugar().Warnf("the members can't be told that this one is at %s: %s", m.addr, answer[1:])
-					return
-				}
-				if err == nil && len(answer) > 0 && answer[0] == changeDone {
-					break
-				}
-			}
+	content := append(encoding.AppendBytes([]byte{memberUpdate}, []byte(self.Name)), self.Addr...)
+	for _, e := range met {
+		if !e.leads && !e.earlier() {
+			continue
 		}
-		_ = m.pause(m.background, turn)
+		ctx, cancel := context.WithTimeout(m.background, callTimeout)
+		response, err := m.peers.CallAt(ctx, e.Peer, callMember, content)
+		cancel()
+		switch {
+		case err != nil || len(response) == 0:
+		case response[0] == changeDone:
+			return true
+		case response[0] == changeRejected:
+			m.warnUnlisted(string(response[1:]))
+		}
+	}
+	return false
+}
+
+// announced reports whether a move of this member has succeeded.
+func (m *member) announced(err error) bool {
+	if errors.Is(err, ErrMember) {
+		m.warnUnlisted(err.Error())
+	}
+	return err == nil || errors.Is(err, errUnchanged)
+}
+
+// warnUnlisted logs each reason once. Only discover's goroutine calls it.
+func (m *member) warnUnlisted(reason string) {
+	if reason != m.discovery.rejection {
+		m.discovery.rejection = reason
+		m.store.cfg.Logger.Sugar().Warnf("the member list cannot have this member at %s yet: %s", m.peers.Self().Addr, reason)
+	}
+}
+
+// move is the leader's part when a member announces its own address. If the configuration has another member there that has left, as
+// after a swap, that one's address becomes unknown until it is found.
+func (m *member) move(p Peer) error {
+	former, err := m.peers.Find(func(other transport.Peer) bool { return other.Addr == p.Addr && other.Name != p.Name })
+	if err == nil && m.term() != 0 && m.introductionAt(former.Name, p.Addr) == nil &&
+		(p.Name == string(m.self) || m.introductionAt(p.Name, p.Addr) != nil) {
+		err := m.withConfiguration(func(servers []raft.Server) error {
+			if !slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == former.Name && string(s.Address) == p.Addr }) {
+				return nil // it has announced its own address meanwhile
+			}
+			return m.changeServers(servers, memberUpdate, Peer{former.Name, transport.Unknown(former.Name)})
+		})
+		if err != nil {
+			return errNotApplied
+		}
+	}
+	return m.changeHere(memberUpdate, p)
+}
+
+// relist has the leader list members of an earlier release where it has found them, if their address is unknown. Others announce it.
+func (m *member) relist(met []encounter) {
+	for _, e := range met {
+		if m.term() != 0 && e.earlier() && slices.Contains(m.known(), transport.Peer{Name: e.Name, Addr: transport.Unknown(e.Name)}) {
+			_ = m.move(Peer(e.Peer)) // the next search tries again
+		}
 	}
 }

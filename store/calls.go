@@ -27,6 +27,8 @@ const (
 	callVitals   byte = 10 // the caller's vitals: this member's
 	callTestDisk byte = 11 // nothing: the duration of a write
 	callTakeOver byte = 12 // a term: 0 if this member has started an election
+
+	callIntroduce byte = 20 // an introduction, or nothing: this member's
 )
 
 // Answer implements handler.
@@ -40,6 +42,9 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 	}
 	if kind == callTell { // it says also that this member has stopped, and why
 		return m.hear(from, content)
+	}
+	if kind == callIntroduce { // likewise
+		return m.respondToIntroduction(from, content)
 	}
 	if m.failure() != nil {
 		return refused
@@ -96,7 +101,12 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 		if d.Err != nil {
 			return refused
 		}
-		err := m.changeHere(change, Peer{string(name), string(d.Rest)})
+		var err error
+		if p := (Peer{string(name), string(d.Rest)}); change == memberUpdate && p.Name == from {
+			err = m.move(p)
+		} else {
+			err = m.changeHere(change, p)
+		}
 		switch {
 		case err == nil:
 			return []byte{changeDone}

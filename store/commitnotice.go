@@ -134,6 +134,9 @@ func (m *member) learn() {
 		}
 		if stored && m.raft.CommitIndex() < index {
 			if sender, err := m.peers.Find(func(p transport.Peer) bool { return p.Name == from }); err == nil {
+				if addr, leader := m.raft.LeaderWithID(); string(leader) == from { // to Raft, another address is another leader
+					sender.Addr = string(addr)
+				}
 				header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(sender.Name), Addr: []byte(sender.Addr)}
 				_, _ = m.transport.Deliver(m.background, &raft.AppendEntriesRequest{ // Raft's next message tells it too
 					RPCHeader: header, Term: term, PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index,

@@ -67,6 +67,9 @@ type Config struct {
 	// not among them can't reach it. Once Dir holds data, that says who is a member, and Peers only where this one is
 	// now, and where others may be if they are not where they were.
 	Peers []Peer
+	// Hints are addresses at which other members may be now, without saying which. They are tried when this member starts and while it
+	// misses a member. Whoever is there is authenticated as usual, and tells where it believes the rest to be.
+	Hints []string
 	// Join makes a member with an empty Dir wait until the cluster has added it, with Store.AddMember.
 	Join bool
 	// Promotable keeps a joining member a learner for as long as it returns false, so that a program which then fails to start never

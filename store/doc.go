@@ -61,9 +61,15 @@
 // voters of earlier releases count as neither. An idle cluster writes nothing, so a slow disk shows from its first write on.
 //
 // A store that has run without a name becomes the first member of a cluster when it is opened with a Name, and Peers that
-// has only this, or while it runs by [Store.Found]; its files are the cluster's from then on. A member that is opened with another address for itself in
-// Peers tells the others, and when all have moved they find each other by their Peers; there is no other way back to an
-// address that nobody remembers. A member's files know its name, and are refused under another.
+// has only this, or while it runs by [Store.Found]; its files are the cluster's from then on. A member's files know its name, and are refused under another.
+//
+// A member that is opened with another address for itself in Peers tells the others. Members pass on where they have found each other,
+// so after all have moved, one current address is enough, in Peers or in Config.Hints. Of two processes with one name, one stops with
+// [ErrConfig]: normally the copy, unless it has taken over while the original was away.
+//
+// Never return a member to an earlier copy of its directory. It catches up if the others are running, and does not vote for a candidate
+// that lacks what a responding peer has committed. But with members that are behind, it can form a quorum that lacks acknowledged
+// writes. A member that has those then stops with [ErrDiverged] and keeps them for [Recover].
 //
 // A member without data takes no part until its peers confirm its Config: a majority of them for a founder, one for a member that joins.
 // It stops with [ErrConfig] if a peer already belongs to another cluster, if the founders' Peers differ, or if the cluster has seen it

@@ -57,7 +57,8 @@ var (
 	// newer format than the cluster uses yet.
 	ErrVersion = fault.ErrVersion
 	// ErrDiverged says that this member's data differ from what most members of its cluster have, though all ran the
-	// same commands. It has stopped; it goes with ErrFailed.
+	// same commands, or that the cluster has replaced entries which this member knew to be committed. It has stopped; it
+	// goes with ErrFailed. In the second case Open fails with it from then on.
 	ErrDiverged = errors.New("data differ from the other members'")
 	// ErrLocked says that another process, or another Store, has the directory open.
 	ErrLocked = fault.ErrLocked

@@ -62,6 +62,8 @@ func (m *member) runPeerLoops() {
 	m.loops.Go(m.learn)
 	m.loops.Go(func() { m.monitor.run(m) })
 	m.loops.Go(m.watchRemoval)
+	m.loops.Go(m.discover)
+	m.loops.Go(m.keepMemo)
 	m.loops.Go(m.pollPeers)
 	m.loops.Go((&leaderWatchdog{member: m}).run)
 }

@@ -17,6 +17,17 @@ type termDisk struct {
 	kept    atomic.Uint64
 }
 
+// Get implements raft.StableStore. Raft grants a second vote in a term, without a look at the log, to a candidate at the address that
+// got the first. That may be another member after a swap of addresses, or one with a shorter log after a revert. A candidate asks only
+// once in a term, so no address is to match.
+func (d *termDisk) Get(key []byte) ([]byte, error) {
+	value, err := d.StableStore.Get(key)
+	if len(value) > 0 && string(key) == "LastVoteCand" {
+		value = append([]byte{0}, value...)
+	}
+	return value, err
+}
+
 // GetUint64 implements raft.StableStore.
 func (d *termDisk) GetUint64(key []byte) (uint64, error) {
 	value, err := d.StableStore.GetUint64(key)

@@ -54,6 +54,8 @@ type member struct {
 	soleVoter  soleVoter
 	changeLock chan struct{} // full while a change of membership is checked and committed
 	monitor    *memberMonitor
+	record     commitRecord
+	discovery  discovery
 
 	describing, forgetting, raising proposal // the monitor's
 
@@ -101,11 +103,14 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	if err != nil {
 		return nil, err
 	}
+	d.warnOfCut()
 	founding, self := s.cfg.founders()
 	m := &member{
 		durable: d, self: raft.ServerID(self.Name), addr: raft.ServerAddress(self.Addr), founders: founding,
 		session: 1 + rand.Uint64N(1<<63), hurry: make(chan struct{}, 1), monitor: newMemberMonitor(), changeLock: make(chan struct{}, 1),
 	}
+	m.record.saving = make(chan struct{}, 1)
+	m.discovery.met, m.discovery.occupant = map[string]*introduction{}, map[string]string{}
 	m.background, m.cancel = context.WithCancel(context.Background())
 	if m.notices.last, err = m.logs.LastIndex(); err != nil {
 		return nil, errors.Join(err, m.logs.Close())
@@ -126,8 +131,8 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	}()
 	m.peers, err = transport.New(transport.Config{
 		Self: self, Peers: m.founders, Alone: m.lone(), Listener: s.cfg.Listener, Dial: s.cfg.Dial, TLS: s.cfg.TLS, Logger: s.cfg.Logger,
-		Members: m.known, Cluster: func() uint64 { return s.current.Load().cluster }, Handler: m, Loops: &m.loops, Called: s.metrics.called,
-		Held: m.held.Load, Describe: m.respond,
+		Members: m.known, Cluster: m.knownCluster, Handler: m, Loops: &m.loops, Called: s.metrics.called,
+		Held: m.held.Load, Describe: m.respond, Screen: m.screen,
 		Failed: func() error {
 			if err := m.failure(); hasFailed(err) {
 				return err
@@ -158,6 +163,10 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 		close(m.done)
 		return nil, err
 	}
+	if err := m.loadMemo(); err != nil {
+		close(m.done)
+		return nil, err
+	}
 	m.peers.Admit(m.founding)
 	changes := make(chan raft.Observation, 16)
 	m.raft.RegisterObserver(raft.NewObserver(changes, false, func(o *raft.Observation) bool {
@@ -168,7 +177,6 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	m.loops.Go(func() { m.watchLeader(changes) })
 	if !m.lone() {
 		m.runPeerLoops()
-		m.loops.Go(m.announce)
 		if m.held.Load() {
 			m.loops.Go(m.seekAdmission)
 		} else {
@@ -340,7 +348,7 @@ func (m *member) enter(f func() error) error {
 }
 
 func (m *member) apply(entry []byte) error {
-	return m.enter(func() error { return m.raft.Apply(entry, 0).Error() })
+	return m.enter(func() error { return m.raft.ApplyLog(raft.Log{Data: entry, Extensions: m.commitStamp()}, 0).Error() })
 }
 
 // spawn runs f, unless the member is closing.
@@ -384,5 +392,8 @@ func (m *member) close() error {
 		err = errors.Join(err, m.transport.Close())
 	}
 	m.loops.Wait()
+	if err == nil && m.record.known.Load() != nil && !m.lone() && !hasFailed(m.failure()) {
+		m.saveMemo(true)
+	}
 	return errors.Join(err, m.logs.Close())
 }

@@ -11,7 +11,7 @@ import (
 func stableKeys() map[string]bool {
 	return map[string]bool{
 		"CurrentTerm": true, "LastVoteTerm": true, "LastVoteCand": false, // Raft's (v1.7.3, v1.8.0)
-		string(nameKey): false, string(foundersKey): true, string(versionKey): true,
+		string(nameKey): false, string(foundersKey): true, string(versionKey): true, memoKey: false,
 	}
 }
 

@@ -15,7 +15,7 @@ const MaxMembers = 7
 
 func (c Config) validateMember() error {
 	if c.Name == "" {
-		if len(c.Peers) > 0 || c.Join || c.Listener != nil || c.Dial != nil || c.TLS != nil || c.MemoryDisk != nil {
+		if len(c.Peers) > 0 || len(c.Hints) > 0 || c.Join || c.Listener != nil || c.Dial != nil || c.TLS != nil || c.MemoryDisk != nil {
 			return fmt.Errorf("%w: Name is empty, and a member of a cluster must have one", ErrConfig)
 		}
 		return nil
@@ -39,6 +39,11 @@ func (c Config) validateMember() error {
 			if _, _, err := net.SplitHostPort(p.Addr); err != nil {
 				return fmt.Errorf("%w: Peers has %q at %q, want HOST:PORT: %w", ErrConfig, p.Name, p.Addr, err)
 			}
+		}
+	}
+	for i, addr := range c.Hints {
+		if _, _, err := net.SplitHostPort(addr); addr == "" || err != nil && c.Dial == nil {
+			return fmt.Errorf("%w: Hints[%d] is %q, want HOST:PORT", ErrConfig, i, addr)
 		}
 	}
 	switch {

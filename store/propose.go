@@ -229,7 +229,7 @@ func (m *member) carry(b *batch, turn <-chan struct{}) error {
 		return ErrNotLeader
 	case m.self:
 		return m.enter(func() error {
-			future := m.raft.Apply(b.entry, 0)
+			future := m.raft.ApplyLog(raft.Log{Data: b.entry, Extensions: m.commitStamp()}, 0)
 			if b.begins(turn) {
 				return nil
 			}

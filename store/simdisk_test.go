@@ -94,7 +94,7 @@ func copyInmem(to, from *raft.InmemStore) {
 			_ = to.SetUint64([]byte(key), n)
 		}
 	}
-	for _, key := range []string{"LastVoteCand", string(nameKey)} {
+	for _, key := range []string{"LastVoteCand", string(nameKey), memoKey} {
 		if p, err := from.Get([]byte(key)); err == nil {
 			_ = to.Set([]byte(key), p)
 		}

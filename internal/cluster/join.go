@@ -169,9 +169,11 @@ func (c *Core) locate(ctx context.Context, state *membership.State, others []str
 		others = append(slices.Clone(others), "https://"+previous.String())
 	}
 	var source netip.Addr
-	if len(others) > 0 && c.cfg.Join.Dial == nil {
-		text, _ := hostnet.SourceIP(ctx, others[0])
-		source, _ = netip.ParseAddr(text) // invalid if there is no route
+	for _, other := range others {
+		if !source.IsValid() && c.cfg.Join.Dial == nil {
+			text, _ := hostnet.SourceIP(ctx, other)
+			source, _ = netip.ParseAddr(text) // invalid if there is no route
+		}
 	}
 	if ip := chooseAddress(previous.Addr(), source, hostnet.IP(), hostnet.IPs()); ip.IsValid() {
 		state.Address = net.JoinHostPort(ip.String(), strconv.Itoa(at.Port))
@@ -197,6 +199,11 @@ func (c *Core) configureMember(cfg *store.Config) (err error) {
 	state := c.member
 	cfg.Name, cfg.Join, cfg.Promotable = state.Name, state.Joining, c.promotable.Load
 	cfg.Peers = append([]store.Peer{{Name: state.Name, Addr: state.Address}}, state.Peers...)
+	for _, server := range c.cfg.Join.Servers {
+		if u, err := url.Parse(server); err == nil { // checkJoin has seen to that
+			cfg.Hints = append(cfg.Hints, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
+		}
+	}
 	cfg.Listener, cfg.Dial = c.splitter.Peers(), membership.DialFunc(c.cfg.Join.Dial).Peer
 	cfg.TLS, err = state.TLS(c.cfg.CertificateLifetime)
 	return err

@@ -35,6 +35,11 @@ func (t *Raft) relay(beside func(raft.RPC)) {
 			select {
 			case rpc = <-t.NetworkTransport.Consumer():
 				if err := checkMessage(rpc.Command); err != nil {
+					t.logger.Warn("a message of a member was refused", "error", err)
+					t.refuse(rpc, err)
+					continue
+				}
+				if err := t.peers.screen(rpc.Command); err != nil {
 					t.refuse(rpc, err)
 					continue
 				}

@@ -93,7 +93,7 @@ func (p *Peers) welcome(raw *handshake) (conn net.Conn, kind byte, name string, 
 	}
 	kind, name = hello.kind, hello.from
 	query := kind == helloQuery // for finding out just these things
-	if !query && !p.knows(name) && !p.vouched(name) {
+	if !query && hello.to == p.cfg.Self.Name && !p.knows(name) && !p.vouched(name) {
 		_, _ = conn.Write([]byte{helloStranger})
 		return nil, 0, "", fmt.Errorf("%q is no member", name)
 	}

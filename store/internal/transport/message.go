@@ -72,7 +72,6 @@ func decodeConfiguration(p []byte) (c raft.Configuration, err error) {
 // refuse answers a message that Raft does not get to see. What follows the message is read: the connection's next message
 // comes after it.
 func (t *Raft) refuse(rpc raft.RPC, reason error) {
-	t.logger.Warn("a message of a member was refused", "error", reason)
 	response := any(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}})
 	if rpc.Reader == nil {
 		rpc.RespChan <- raft.RPCResponse{Response: response, Error: reason} // has room for it

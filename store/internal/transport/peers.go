@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -32,6 +33,7 @@ type Config struct {
 	Cluster  func() uint64                                   // the cluster's id, 0 while it is not known
 	Failed   func() error                                    // why nobody may hear what Raft says any more; nil if they may
 	Held     func() bool                                     // whether Raft gets no connections yet
+	Screen   func(request any) error                         // why a request of Raft's, received or for votes, must not pass; nil means that all do
 	Describe func(asker string) []byte                       // the response to a query
 	Handler  Handler                                         // of calls
 	Loops    *sync.WaitGroup                                 // has the goroutines: wait for it after close
@@ -65,7 +67,8 @@ type Peers struct {
 	ended  bool
 	warned time.Time // when a connection was last said to be refused
 	silent map[string]silence
-	conns  map[net.Conn]struct{}
+	conns  map[net.Conn]Peer // with whom was dialed; zero for those that were accepted
+	found  map[string]sighting
 	links  map[string]*Link
 }
 
@@ -74,7 +77,7 @@ func New(cfg Config) (*Peers, error) {
 	p := &Peers{
 		cfg: cfg, loops: cfg.Loops, silent: map[string]silence{},
 		logger: cfg.Logger.Named("peers").Sugar(), raft: make(chan net.Conn), closed: make(chan struct{}),
-		conns: map[net.Conn]struct{}{}, links: map[string]*Link{}, application: make(chan net.Conn),
+		conns: map[net.Conn]Peer{}, found: map[string]sighting{}, links: map[string]*Link{}, application: make(chan net.Conn),
 	}
 	if cfg.Alone {
 		return p, nil
@@ -141,7 +144,7 @@ func (p *Peers) accept() {
 		if victim != nil {
 			_ = victim.Close() // who serves it sees that
 		}
-		if !p.own(h) {
+		if !p.own(h, Peer{}) {
 			_ = conn.Close()
 			return
 		}
@@ -149,11 +152,11 @@ func (p *Peers) accept() {
 	}
 }
 
-func (p *Peers) own(conn net.Conn) bool {
+func (p *Peers) own(conn net.Conn, dialed Peer) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.ended {
-		p.conns[conn] = struct{}{}
+		p.conns[conn] = dialed
 	}
 	return !p.ended
 }
@@ -215,19 +218,18 @@ func (p *Peers) dial(ctx context.Context, to Peer, kind byte) (net.Conn, error) 
 	return conn, err
 }
 
-// dialAnywhere connects to a member. One that is not where the cluster believes is looked for where the Config has it: so
-// members find each other after all have moved.
-func (p *Peers) dialAnywhere(ctx context.Context, to Peer, kind byte) (net.Conn, error) {
-	conn, err := p.dialAt(ctx, to, kind)
-	if err == nil || errors.Is(err, ErrStranger) {
-		return conn, err
-	}
-	if i := slices.IndexFunc(p.cfg.Peers, func(m Peer) bool { return m.Name == to.Name && m.Addr != to.Addr }); i >= 0 {
-		if conn, otherErr := p.dialAt(ctx, p.cfg.Peers[i], kind); otherErr == nil {
+// dialAnywhere connects to a member at the first of its Addresses where it is. The error is that of the most likely one.
+func (p *Peers) dialAnywhere(ctx context.Context, to Peer, kind byte) (_ net.Conn, first error) {
+	for _, addr := range p.Addresses(to) {
+		conn, err := p.dialAt(ctx, Peer{to.Name, addr}, kind)
+		if err == nil {
 			return conn, nil
 		}
+		if first = cmp.Or(first, err); errors.Is(err, ErrStranger) {
+			break
+		}
 	}
-	return nil, err
+	return nil, cmp.Or(first, fmt.Errorf("the address of member %q is unknown", to.Name))
 }
 
 func (p *Peers) dialAt(ctx context.Context, to Peer, kind byte) (net.Conn, error) {
@@ -237,7 +239,7 @@ func (p *Peers) dialAt(ctx context.Context, to Peer, kind byte) (net.Conn, error
 	if err != nil {
 		return nil, err
 	}
-	if !p.own(raw) {
+	if !p.own(raw, to) {
 		_ = raw.Close()
 		return nil, fault.ErrClosed
 	}
@@ -319,13 +321,14 @@ func (s stream) Accept() (net.Conn, error) {
 func (s stream) Close() error   { return nil } // the member closes its peers
 func (s stream) Addr() net.Addr { return peerAddr(s.peers.cfg.Self.Addr) }
 
-func (s stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+// Dial implements raft.StreamLayer. Its address is a member's name: see send.go.
+func (s stream) Dial(name raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if s.peers.held() {
 		return nil, errHeld
 	}
-	to, err := s.peers.Find(func(p Peer) bool { return p.Addr == string(addr) })
+	to, err := s.peers.Find(func(p Peer) bool { return p.Name == string(name) })
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", addr, err)
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

@@ -29,9 +29,14 @@ func (p *Peers) Query(ctx context.Context, to Peer) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(conn, maxQueryResponse))
 }
 
-// Greet returns nil if a peer accepts this member's connections. It fails with ErrStranger or ErrFounders if the peer rejects them.
+// Greet returns nil if a peer accepts this member's connections at exactly this address, or at any if that is Unknown. It fails with
+// ErrStranger or ErrFounders if the peer rejects them.
 func (p *Peers) Greet(ctx context.Context, to Peer) error {
-	conn, err := p.dialAnywhere(ctx, to, helloStore)
+	dial := p.dialAt
+	if IsUnknown(to.Addr) {
+		dial = p.dialAnywhere
+	}
+	conn, err := dial(ctx, to, helloStore)
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@
 // before is sealed once the next one has its name on disk, and before anything else is written there. Segments go oldest
 // first, when all their entries are dropped or cut and this is on disk; the state in the next one stands for the rest.
 //
-// So at most one frame can be half written: the very last one, which nobody was told is stored. It is cut off. Where
+// So at most one frame can be half written: the very last one, which nobody was told is stored. It is cut off, and Cut reports it. Where
 // a frame can't be read and a later one can, or the next segment's begins with too high a number, it is damage:
 // fault.ErrCorrupt, with the file and the offset. The salt tells a frame from what an earlier use of the file left. What
 // was read last is written again before anything follows it, because what comes from the system's memory after a failed

@@ -10,6 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/store/internal/wal"
 	facade "github.com/keelson-dev/keelson/store/wal"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 )
 
 // TestLostTail takes away the end of a store's log, more than one write of it: whether the file is cut or has zeros
@@ -58,4 +60,37 @@ func TestLostTail(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, puts, res.Count)
 	require.NoError(t, s.Close())
+}
+
+// TestCutTailIsLogged flips a bit in the last frame of a log that was not closed, which looks like a write that a crash interrupted.
+func TestCutTailIsLogged(t *testing.T) {
+	dir := t.TempDir()
+	s, err := store.Open(t.Context(), store.Config{Dir: dir, MinFreeBytes: -1})
+	require.NoError(t, err)
+	_, err = s.Put(t.Context(), store.PutRequest{Key: []byte("k"), Value: make([]byte, 100)})
+	require.NoError(t, err)
+	running := filepath.Join(t.TempDir(), "running")
+	require.NoError(t, os.CopyFS(running, os.DirFS(dir)))
+	require.NoError(t, s.Close())
+
+	for name, offset := range map[string]int{"nothing": -1, "checksum": 0, "number": 8, "salt": 16, "content": 100} {
+		crashed := filepath.Join(t.TempDir(), "crashed")
+		require.NoError(t, os.CopyFS(crashed, os.DirFS(running)))
+		path := filepath.Join(crashed, "wal", wal.SegmentName(1))
+		content, err := os.ReadFile(path)
+		require.NoError(t, err)
+		want := 0
+		if ends := wal.FrameEnds(t, content); offset >= 0 {
+			content[ends[len(ends)-2]+offset] ^= 1
+			want = 1
+		}
+		require.NoError(t, os.WriteFile(path, content, 0o600))
+		core, logs := observer.New(zap.WarnLevel)
+		for range 2 { // the second start has nothing to report
+			s, err := store.Open(t.Context(), store.Config{Dir: crashed, Logger: zap.New(core), MinFreeBytes: -1})
+			require.NoError(t, err, name)
+			require.NoError(t, s.Close())
+			require.Equal(t, want, logs.FilterMessageSnippet(wal.SegmentName(1)).Len(), name)
+		}
+	}
 }

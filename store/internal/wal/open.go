@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -80,6 +81,14 @@ func (l *Log) open() (err error) {
 		return fmt.Errorf("%s: %w", l.dir, err)
 	}
 	return nil
+}
+
+// Cut returns which unreadable frame was cut off the end of the log when it was opened, or nil.
+func (l *Log) Cut() error { return l.cut }
+
+// beginsFrame reports whether p begins with what is left of a frame. One of two fields is enough, since the other may be the corrupt one.
+func beginsFrame(p []byte, salt, number uint64) bool {
+	return len(p) >= frameHead && (binary.LittleEndian.Uint64(p[8:]) == number || binary.LittleEndian.Uint64(p[16:]) == salt)
 }
 
 func (l *Log) readOnly() bool { return errors.Is(l.failed, errReadOnly) }
@@ -207,6 +216,8 @@ func (l *Log) replay(number uint64, newest bool, spare []byte) (last, unused []b
 		return fail(at, fault.ErrCorrupt, "%s follows and is missing", segmentName(number+1))
 	case newest && laterFrame(p[at:], s.salt, l.number):
 		return fail(at, fault.ErrCorrupt, "frame %d can't be read, and a later one can", l.number)
+	case newest && beginsFrame(p[at:], s.salt, l.number):
+		l.cut = fmt.Errorf("%s/%s at %d: frame %d is incomplete or corrupt", l.dir, name, at, l.number)
 	}
 	if l.held += len(p); l.held <= mostHeld {
 		s.held = p

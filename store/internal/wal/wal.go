@@ -66,6 +66,7 @@ type Log struct {
 	segmentBytes int64
 	id           uint64
 	lock         io.Closer
+	cut          error // see Cut
 
 	// Who writes holds the one token in writing, and then alone changes what follows; for what others read of it, it
 	// also holds mu. No lock is held while the disk works.

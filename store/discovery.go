@@ -1,0 +1,304 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/keelson-dev/keelson/store/internal/transport"
+)
+
+const (
+	// identifyTimeout bounds a check of who is at an address. It fits into the call that has caused it.
+	identifyTimeout = callTimeout / 2
+	// The pause between searches doubles from the first of these to the second, or to the third while there is a leader.
+	minSearchPause  = 100 * time.Millisecond
+	maxSearchPause  = 3 * time.Second
+	idleSearchPause = 15 * time.Second
+)
+
+// discovery is how members find each other without a leader. A member introduces itself at every address that it has heard of when it
+// starts, and again while it has no leader or misses a member. Each side learns where the other is, and where the other believes the
+// rest to be. Such hearsay only says where to look: an address is used once the member itself has been authenticated there, or has
+// named it on an authenticated connection.
+//
+// Introductions also show a second process with a member's name (see meet), and what the others have committed (see screenVote).
+type discovery struct {
+	mu       sync.Mutex
+	met      map[string]*introduction // the newest of each member
+	occupant map[string]string        // by address: the member that was last found there
+
+	informed   bool   // this member has heard whom it could since it started, and has no twin
+	spentTerm  uint64 // the highest term that a peer had reached before, and this member's files had not
+	objections int    // to candidates, since this member last had a leader
+
+	rejection string // the last one of an announcement that was logged; not guarded by mu
+}
+
+// encounter is a member that was reached at an address.
+type encounter struct {
+	transport.Peer
+	*introduction
+}
+
+func (m *member) introduction() *introduction {
+	self := m.peers.Self()
+	i := &introduction{
+		addr: self.Addr, session: m.session, cluster: m.knownCluster(), term: m.currentTerm(), committed: m.committed(),
+		leads: m.raft.State() == raft.Leader, led: m.store.HasLeader(), stopped: m.failure() != nil,
+	}
+	for _, p := range m.known() {
+		if p.Name == self.Name {
+			i.moved = p.Addr != self.Addr
+		} else if addr := m.addressOf(p); addr != "" {
+			i.others = append(i.others, transport.Peer{Name: p.Name, Addr: addr})
+		}
+	}
+	return i
+}
+
+// addressOf returns where a listed member is dialed first. It is empty if nothing is known.
+func (m *member) addressOf(listed transport.Peer) string { return cmp.Or(m.peers.Addresses(listed)...) }
+
+// displaced returns the other members that were found at another address than the configuration has.
+func (m *member) displaced() (found []transport.Peer) {
+	for _, p := range m.known() {
+		if addr := m.peers.Found(p.Name); addr != "" && addr != p.Addr {
+			found = append(found, transport.Peer{Name: p.Name, Addr: addr})
+		}
+	}
+	return found
+}
+
+// discover searches for the other members whenever there is a reason to, and has the configuration list this member's address.
+func (m *member) discover() {
+	listed := false // the leader has confirmed the address since this member started
+	for pause := minSearchPause; m.failure() == nil; {
+		turn := m.turn.next()
+		lost := !m.store.HasLeader()
+		if !lost {
+			m.discovery.mu.Lock()
+			m.discovery.objections = 0
+			m.discovery.mu.Unlock()
+		}
+		for _, p := range m.known() {
+			lost = lost || m.peers.Silent(p.Name) || transport.IsUnknown(p.Addr)
+			listed = listed && (p.Name != string(m.self) || !transport.IsUnknown(p.Addr))
+		}
+		wait := monitorIdle
+		if lost || !listed {
+			met, unique := m.search()
+			listed = listed || unique && m.announce(met)
+			m.relist(met)
+			if wait = pause; !listed || !m.store.HasLeader() {
+				wait = min(wait, maxSearchPause)
+			}
+			pause = min(2*wait, idleSearchPause)
+		} else {
+			pause = minSearchPause
+		}
+		if listed && wait <= monitorIdle {
+			turn = nil // most elections are over by then
+		}
+		select {
+		case <-time.After(wait):
+		case <-turn:
+		case <-m.background.Done():
+			return
+		}
+	}
+}
+
+// candidates returns all addresses at which a member may be, each with a guess of which one. This member's former address is among them.
+func (m *member) candidates() map[string]string {
+	guesses := map[string]string{}
+	for _, addr := range m.store.cfg.Hints {
+		guesses[addr] = ""
+	}
+	for _, p := range m.known() {
+		for _, addr := range m.peers.Addresses(p) {
+			guesses[addr] = p.Name
+		}
+	}
+	d := &m.discovery
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, i := range d.met {
+		for _, p := range i.others {
+			guesses[p.Addr] = cmp.Or(guesses[p.Addr], p.Name)
+		}
+	}
+	delete(guesses, m.peers.Self().Addr)
+	delete(guesses, string(loneAddr))
+	maps.DeleteFunc(d.occupant, func(addr, _ string) bool { _, kept := guesses[addr]; return !kept })
+	maps.Copy(guesses, d.occupant)
+	return guesses
+}
+
+// search introduces this member at all addresses at once. unique means that no other process was found to run under its name.
+func (m *member) search() (met []encounter, unique bool) {
+	mine, guesses := m.introduction(), m.candidates()
+	results := make(chan *encounter, len(guesses))
+	for addr, name := range guesses {
+		m.loops.Go(func() { results <- m.visit(transport.Peer{Name: name, Addr: addr}, mine) })
+	}
+	unique = true
+	for range guesses {
+		e := <-results
+		if e == nil {
+			continue
+		}
+		met, unique = append(met, *e), unique && e.twin == ""
+		if e.leads && unique && !mine.moved { // the leader knows all that matters, so members that are down need not be waited for
+			m.inform(met, mine.term)
+		}
+	}
+	if unique {
+		m.inform(met, mine.term)
+	}
+	return met, unique && m.failure() == nil
+}
+
+// visit introduces this member at an address. It returns nil unless another member runs there.
+func (m *member) visit(guess transport.Peer, mine *introduction) *encounter {
+	ctx, cancel := context.WithTimeout(m.background, callTimeout)
+	defer cancel()
+	name, response, err := m.peers.CallWhoever(ctx, guess, callIntroduce, mine.encode())
+	m.discovery.mu.Lock()
+	if m.discovery.occupant[guess.Addr] = name; err != nil {
+		delete(m.discovery.occupant, guess.Addr)
+	}
+	m.discovery.mu.Unlock()
+	if err != nil {
+		return nil
+	}
+	theirs, err := decodeIntroduction(response)
+	if err != nil {
+		return nil
+	}
+	if name == string(m.self) {
+		if theirs.session != m.session && !theirs.stopped { // it has compared the two, and would have stopped if it were outranked
+			m.stopAsTwin(guess.Addr)
+		}
+		return nil
+	}
+	if m.meet(name, theirs, guess.Addr) != nil || theirs.stopped {
+		return nil
+	}
+	if theirs.outranked {
+		m.stopAsTwin(theirs.twin)
+	} else if theirs.twin != "" {
+		m.store.cfg.Logger.Sugar().Warnf("an outdated copy of member %q is running at %s, and has to stop", m.self, theirs.twin)
+		m.challenge(theirs.twin, mine)
+	}
+	return &encounter{transport.Peer{Name: name, Addr: guess.Addr}, theirs}
+}
+
+// challenge introduces this member to a twin that it outranks, which then stops.
+func (m *member) challenge(addr string, mine *introduction) {
+	ctx, cancel := context.WithTimeout(m.background, identifyTimeout)
+	defer cancel()
+	_, _ = m.peers.CallAt(ctx, transport.Peer{Name: string(m.self), Addr: addr}, callIntroduce, mine.encode()) // the next search tells
+}
+
+// respondToIntroduction serves callIntroduce. Without content, it only tells who this is.
+func (m *member) respondToIntroduction(from string, content []byte) []byte {
+	theirs, err := decodeIntroduction(content)
+	if err != nil || theirs.earlier() || m.failure() != nil {
+		return m.introduction().encode()
+	}
+	var twin *encounter
+	if from != string(m.self) {
+		twin = m.meet(from, theirs, "")
+	} else if theirs.session != m.session && theirs.outranks(m.introduction()) {
+		m.stopAsTwin(theirs.addr)
+	}
+	mine := m.introduction()
+	if twin != nil {
+		mine.twin, mine.outranked = twin.Addr, twin.outranks(theirs)
+	}
+	return mine.encode()
+}
+
+// meet takes in another member's introduction. reached is where this member has dialed it, if it has.
+//
+// A member's address changes only if no other process runs under its name at the old one. Otherwise meet returns that twin and changes
+// nothing, so that the address never flaps. A twin that should stop hears so from the one that outranks it: an introduction that others
+// pass on might come from a process that has ended since.
+func (m *member) meet(name string, theirs *introduction, reached string) (twin *encounter) {
+	listed, err := m.peers.Find(func(p transport.Peer) bool { return p.Name == name })
+	if err != nil {
+		return nil
+	}
+	d := &m.discovery
+	d.mu.Lock()
+	before := d.met[name]
+	d.mu.Unlock()
+	same := before != nil && before.session == theirs.session
+	current := m.addressOf(listed)
+	if theirs.stopped {
+		if !same {
+			return nil
+		}
+	} else if current != reached && (!same || current != theirs.addr) {
+		switch there := m.introductionAt(name, current); {
+		case there == nil || there.stopped:
+			m.relocate(listed, theirs, reached)
+		case there.session != theirs.session:
+			return &encounter{transport.Peer{Name: name, Addr: current}, there}
+		}
+	}
+	d.mu.Lock()
+	d.met[name] = theirs
+	d.mu.Unlock()
+	// Of two histories, the one that has a leader has the quorum.
+	if theirs.cluster != 0 && theirs.cluster == m.knownCluster() && !theirs.stopped && m.failure() == nil &&
+		(theirs.leads && theirs.term >= m.currentTerm() || theirs.led && !m.store.HasLeader()) {
+		if index := m.committed().fork(theirs.committed); index != 0 {
+			_ = m.stopAtFork(index) // returns why the member has stopped
+		}
+	}
+	return nil
+}
+
+// relocate records a member's new address. The one that it names is preferred, since the one that was dialed may be a load balancer's.
+func (m *member) relocate(listed transport.Peer, theirs *introduction, reached string) {
+	addr := cmp.Or(theirs.addr, reached)
+	if reached != "" && addr != reached {
+		if there := m.introductionAt(listed.Name, addr); there == nil || there.session != theirs.session {
+			addr = reached
+		}
+	}
+	if addr != m.addressOf(listed) {
+		m.store.cfg.Logger.Sugar().Infof("member %q was found at %s", listed.Name, addr)
+		m.peers.Learn(listed, addr)
+	}
+}
+
+// introductionAt returns the introduction of a member, or nil if it does not respond at an address.
+func (m *member) introductionAt(name, addr string) *introduction {
+	if addr == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(m.background, identifyTimeout)
+	defer cancel()
+	response, err := m.peers.CallAt(ctx, transport.Peer{Name: name, Addr: addr}, callIntroduce, nil)
+	if err != nil {
+		return nil
+	}
+	theirs, err := decodeIntroduction(response)
+	if err != nil {
+		return nil
+	}
+	return theirs
+}
+
+func (m *member) stopAsTwin(other string) {
+	m.fail(fmt.Errorf("%w: member %q is already running at %s, so this directory is a copy of its data, or an outdated original: "+
+		"to move a member, stop it first; to add one, %s", ErrConfig, m.self, other, joinAdvice))
+}
