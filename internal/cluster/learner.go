@@ -18,6 +18,7 @@ func (c *Core) expireLearners(ctx context.Context) error {
 		}
 	case <-ctx.Done():
 	}
+	<-ctx.Done() // a component that returns earlier stops the control plane
 	return nil
 }
 
