@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
+	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -83,15 +85,38 @@ func (c *call) agree(obj kind.Instance) error {
 	return nil
 }
 
-// configuration reads what is applied: YAML or JSON. A key that is there twice is refused or warned of, as the client asks.
+// configuration reads what is applied, and checks what it costs as an object of the kind.
 func (c *call) configuration(ctx context.Context) (map[string]any, error) {
-	if deep := depth(c.req.PatchData); deep*len(c.req.PatchData) > maxPatchWork {
-		return nil, badRequest("the configuration is nested %d deep, too much for its %d bytes", deep, len(c.req.PatchData))
+	document := c.req.PatchData
+	out := plainJSON(document)
+	if out == nil {
+		var err error
+		if out, err = c.yamlConfiguration(ctx); err != nil {
+			return nil, err
+		}
+		if document, err = jsonvalue.Marshal(out); err != nil {
+			return nil, badRequest("error encoding patch: %v", err)
+		}
 	}
-	out := plainJSON(c.req.PatchData)
-	if out != nil {
-		return out, nil
+	size := c.server.sizes.JSON(document, c.kind.Sent(c.req.Subresource).GoType())
+	if err := size.Check(); err != nil {
+		return nil, tooCostly(err)
 	}
+	return out, charge(ctx, &c.paid.decoding, size.Cost())
+}
+
+// yamlConfiguration reads YAML, or JSON as YAML. A key that is there twice is refused or warned of, as the client asks.
+func (c *call) yamlConfiguration(ctx context.Context) (map[string]any, error) {
+	cost := footprint.YAML(c.req.PatchData).Cost()
+	if cost > footprint.MaxCost {
+		return nil, tooCostly(footprint.TooCostly(cost))
+	}
+	if json.Valid(c.req.PatchData) { // Anything else has been charged as YAML when it was received.
+		if err := charge(ctx, &c.paid.patching, cost); err != nil {
+			return nil, err
+		}
+	}
+	var out map[string]any
 	if err := yaml.Unmarshal(c.req.PatchData, &out); err != nil {
 		if _, bad := yaml.ToJSON(c.req.PatchData); bad != nil {
 			return nil, badRequest("error encoding patch: %v", bad)

@@ -79,6 +79,9 @@ func (c *call) exists(name, generateName string) error {
 
 // newObject takes the client's object through the pipeline, up to the store.
 func (c *call) newObject(ctx context.Context, obj kind.Instance) (kind.Instance, error) {
+	if err := c.admitObject(ctx, obj, nil); err != nil {
+		return nil, err
+	}
 	withStatus := c.defaultNew(ctx, obj)
 	if c.kind.Terminating {
 		return nil, apierrors.NewForbidden(c.kind.GroupResource(), obj.GetName(), errors.New("create not allowed while custom resource definition is terminating"))

@@ -83,7 +83,7 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 				return stored, nil, nil
 			}
 			if sameTimes(entries, before) || c.kind.Custom != nil && sameAsRead(obj, old.obj) {
-				return stored, raw, c.server.checkSize(raw)
+				return stored, raw, c.checkStored(old, raw)
 			}
 			objectmeta.SetManagedFields(obj, entries)
 		}
@@ -92,16 +92,20 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 	if err != nil {
 		return nil, nil, err
 	}
-	if c.server.checkSize(raw) != nil && len(entries) > 0 && !c.applied {
-		obj.SetManagedFields(nil)
-		if stored, raw, err = c.encodeAs(ctx, old, obj); err != nil {
-			return nil, nil, err
-		}
+	if !changed && packed.Equal(old.raw, raw) {
+		return stored, nil, nil
+	}
+	if err = c.checkStored(old, raw); err == nil || len(entries) == 0 || c.applied {
+		return stored, raw, err
+	}
+	obj.SetManagedFields(nil)
+	if stored, raw, err = c.encodeAs(ctx, old, obj); err != nil {
+		return nil, nil, err
 	}
 	if !changed && packed.Equal(old.raw, raw) {
 		return stored, nil, nil
 	}
-	return stored, raw, c.server.checkSize(raw)
+	return stored, raw, c.checkStored(old, raw)
 }
 
 // sameAsRead reports whether obj, which has no resourceVersion, equals old. Its stored form differs even so if its CRD has gained a default.

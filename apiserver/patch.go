@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 
 	jsonpatch "github.com/evanphx/json-patch/v5"
@@ -30,13 +31,8 @@ import (
 // maxPatchOperations bounds a JSON patch, as kube-apiserver does.
 const maxPatchOperations = 10_000
 
-// maxMergeSteps bounds a strategic merge, which looks for each element of the patch's lists in all of the object's.
-const maxMergeSteps = 4 << 20
-
-// structures counts the objects and lists in a document, and the braces and brackets in its strings too.
-func structures(document []byte) int {
-	return bytes.Count(document, []byte{'{'}) + bytes.Count(document, []byte{'['})
-}
+// maxMergeSteps bounds a strategic merge, which searches a whole list for each item that it merges or sorts.
+const maxMergeSteps = 16 << 20
 
 // patcher makes a patched JSON document. sample is the Go type that a strategic merge reads its rules from.
 type patcher func(document []byte, sample any) ([]byte, error)
@@ -52,7 +48,7 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 				if err != nil {
 					return nil, err
 				}
-				return c.decodePatched(c.kind, document)
+				return c.decodePatched(ctx, c.kind, document, func() ([]byte, error) { return mergePlain(old, nil) })
 			})
 		}
 	}
@@ -74,10 +70,11 @@ func (c *call) patch(ctx context.Context) (*client.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		if document, err = apply(document, c.kind.New()); err != nil {
+		result, err := apply(document, c.kind.New())
+		if err != nil {
 			return nil, err
 		}
-		patched, err := c.decodePatched(c.kind, document)
+		patched, err := c.decodePatched(ctx, c.kind, result, func() ([]byte, error) { return document, nil })
 		if err != nil || rest == nil {
 			return patched, err
 		}
@@ -114,7 +111,7 @@ func (c *call) patchScale(ctx context.Context) (*client.Response, error) {
 		if document, err = apply(document, autoscalingv1.Scale{}); err != nil {
 			return nil, err
 		}
-		scale, err := c.decodePatched(c.kind.Sent(subScale), document)
+		scale, err := c.decodePatched(ctx, c.kind.Sent(subScale), document, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -122,10 +119,10 @@ func (c *call) patchScale(ctx context.Context) (*client.Response, error) {
 	})
 }
 
-// decodePatched reads the patched document, as strictly as the client asked.
-func (c *call) decodePatched(k *kind.Kind, document []byte) (kind.Instance, error) {
-	if len(document) > maxObjectBytes {
-		return nil, tooLarge(len(document), maxObjectBytes)
+// decodePatched reads the patched document, as strictly as the client asked. original is as for admitDocument.
+func (c *call) decodePatched(ctx context.Context, k *kind.Kind, document []byte, original func() ([]byte, error)) (kind.Instance, error) {
+	if err := c.admitDocument(ctx, document, k.GoType(), original); err != nil {
+		return nil, err
 	}
 	if bytes.Contains(c.req.PatchData, []byte("apiVersion")) && c.req.PatchType != types.StrategicMergePatchType {
 		var head metav1.TypeMeta
@@ -205,8 +202,8 @@ const maxPatchWork = 64 << 20
 
 // safePatcher is patcher behind what the libraries of patches do not check: depth, and types that they take for granted.
 func (c *call) safePatcher(ctx context.Context) (patcher, error) {
-	if deep := depth(c.req.PatchData); deep*len(c.req.PatchData) > maxPatchWork {
-		return nil, badRequest("the patch is nested %d deep, too much for its %d bytes", deep, len(c.req.PatchData))
+	if size := c.server.sizes.JSON(c.req.PatchData, nil); size.Nested(size.Depth) > maxPatchWork {
+		return nil, badRequest("the patch is nested %d deep, too much for its %d bytes", size.Depth, len(c.req.PatchData))
 	}
 	if !json.Valid(c.req.PatchData) {
 		return nil, badRequest("invalid JSON patch")
@@ -214,7 +211,7 @@ func (c *call) safePatcher(ctx context.Context) (patcher, error) {
 	if err := c.proofread(); err != nil {
 		return nil, c.unlessMissing(ctx, err)
 	}
-	apply, err := c.patcher()
+	apply, err := c.patcher(ctx)
 	if apierrors.IsUnsupportedMediaType(err) {
 		return nil, err
 	}
@@ -243,34 +240,17 @@ func (c *call) unlessMissing(ctx context.Context, err error) error {
 	return err
 }
 
-// depth is how deep JSON is nested.
-func depth(data []byte) int {
-	deepest, now, quoted := 0, 0, false
-	for i := 0; i < len(data); i++ {
-		switch b := data[i]; {
-		case quoted && b == '\\':
-			i++
-		case b == '"':
-			quoted = !quoted
-		case quoted:
-		case b == '{' || b == '[':
-			now++
-			deepest = max(deepest, now)
-		case b == '}' || b == ']':
-			now--
-		}
-	}
-	return deepest
-}
-
 // patcher reads the patch once; applying it may be repeated.
-func (c *call) patcher() (patcher, error) {
+func (c *call) patcher(ctx context.Context) (patcher, error) {
 	data := c.req.PatchData
 	switch c.req.PatchType {
 	case types.JSONPatchType:
-		return c.jsonPatcher(data)
+		return c.jsonPatcher(ctx, data)
 	case types.MergePatchType:
 		return func(document []byte, _ any) ([]byte, error) {
+			if err := c.chargeNested(ctx, document); err != nil {
+				return nil, err
+			}
 			merge := jsonpatch.MergePatch
 			if c.rewritesRawJSON() { // kube-apiserver's version is slower, and sorts the keys of each object that the patch goes into
 				merge = jsonpatch4.MergePatch
@@ -286,12 +266,9 @@ func (c *call) patcher() (patcher, error) {
 			return nil, status(http.StatusUnsupportedMediaType, metav1.StatusReasonUnsupportedMediaType,
 				"%s have no strategic merge: use a JSON patch or a merge patch", c.kind)
 		}
-		changes := structures(data)
 		return func(document []byte, sample any) ([]byte, error) {
-			if changes*(changes+structures(document)) > maxMergeSteps {
-				return nil, status(http.StatusRequestEntityTooLarge, metav1.StatusReasonRequestEntityTooLarge,
-					"the strategic merge patch has %d objects and lists, too many to find in an object with %d: use a JSON patch or a merge patch",
-					changes, structures(document))
+			if err := c.checkMerges(document, reflect.TypeOf(sample)); err != nil {
+				return nil, err
 			}
 			out, err := strategicpatch.StrategicMergePatch(document, data, sample)
 			if errors.Is(err, mergepatch.ErrNoListOfLists) || errors.Is(err, mergepatch.ErrPatchContentNotMatchRetainKeys) {
@@ -307,7 +284,7 @@ func (c *call) patcher() (patcher, error) {
 		"the patch type %q is unknown: use %s, %s, %s or %s", c.req.PatchType, types.JSONPatchType, types.MergePatchType, types.StrategicMergePatchType, types.ApplyYAMLPatchType)
 }
 
-func (c *call) jsonPatcher(data []byte) (patcher, error) {
+func (c *call) jsonPatcher(ctx context.Context, data []byte) (patcher, error) {
 	patch, err := jsonpatch4.DecodePatch(data)
 	if err != nil {
 		return nil, unpatched(err)
@@ -317,12 +294,40 @@ func (c *call) jsonPatcher(data []byte) (patcher, error) {
 			fmt.Sprintf("The allowed maximum operations in a JSON patch is %d, got %d", maxPatchOperations, len(patch)))
 	}
 	return func(document []byte, _ any) ([]byte, error) {
-		out, err := kjsonpatch.Apply(document, patch, 2*maxObjectBytes)
+		if err := charge(ctx, &c.paid.patching, kjsonpatch.Cost(document, patch)); err != nil {
+			return nil, err
+		}
+		out, err := kjsonpatch.Apply(document, patch, max(2*maxObjectBytes, len(document)))
 		if err != nil {
 			return nil, unpatched(err)
 		}
 		return out, nil
 	}, nil
+}
+
+// checkMerges rejects a strategic merge that would take too long. Only the lists that have a merge key count.
+func (c *call) checkMerges(document []byte, of reflect.Type) error {
+	patch := c.server.sizes.JSON(c.req.PatchData, of).Merges
+	if patch.Lists == 0 {
+		return nil
+	}
+	longest := int64(c.server.sizes.JSON(document, of).Merges.Longest)
+	if items := int64(patch.Items) + longest; items*items+int64(patch.Lists-1)*longest*longest > maxMergeSteps {
+		return status(http.StatusRequestEntityTooLarge, metav1.StatusReasonRequestEntityTooLarge,
+			"the strategic merge patch has %d items in %d lists, too many to merge into lists of up to %d: use a JSON patch or a merge patch",
+			patch.Items, patch.Lists, longest)
+	}
+	return nil
+}
+
+// chargeNested checks and charges a patch that the library applies by decoding both documents again at each level.
+func (c *call) chargeNested(ctx context.Context, document []byte) error {
+	patch := c.server.sizes.JSON(c.req.PatchData, nil)
+	work := patch.Nested(patch.Depth) + c.server.sizes.JSON(document, nil).Nested(patch.Depth)
+	if work > maxPatchWork {
+		return badRequest("the patch is nested %d deep, too much for an object of %d bytes: use an update", patch.Depth, len(document))
+	}
+	return charge(ctx, &c.paid.patching, work)
 }
 
 // unpatched is the answer to a JSON patch whose operations don't apply: upstream's, which does not say why, and the reason beside it.

@@ -57,6 +57,8 @@ type call struct {
 	claims   []string           // names that the last attempt wanted for the object, which had not had them
 	refused  []string           // claims of the attempt before that, if one of them was taken
 
+	paid charges // to the budget of the server
+
 	before func(old kind.Instance, at metav1.Time) kind.Instance  // what a delete notes on the object; nil: nothing
 	guard  func(ctx context.Context, old *entry) (*beside, error) // decides for each attempt of a delete what else it writes, or refuses; nil: nothing
 	beside []beside                                               // what the attempt's transaction writes beside the object; nil: nothing
@@ -422,6 +424,9 @@ func (c *call) current(ctx context.Context) (*entry, error) {
 		if e, err = c.missing(ctx); err != nil {
 			return nil, err
 		}
+	}
+	if err := c.chargeStored(ctx, e); err != nil {
+		return nil, err
 	}
 	obj, err := c.form(ctx, e)
 	if err != nil || obj == e.obj {

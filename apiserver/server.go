@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
@@ -131,6 +132,7 @@ type Server struct {
 	seed       maphash.Seed
 	sharing    *sharing
 	verdicts   *verdicts
+	sizes      footprint.Types
 	expiry     expiry
 	quorum     quorum
 

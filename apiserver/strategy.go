@@ -5,6 +5,7 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -20,6 +21,8 @@ type strategy struct {
 	partsAsSent     bool // the field manager sees the whole object that was sent to one of the kind's Parts
 	statusDeletes   bool // a write to the status takes deletionTimestamp along, for validation to reject
 	rewritesRawJSON bool // see call.rewritesRawJSON
+
+	maxCompileCost int64 // bounds the CEL expressions that validation compiles; 0 if there are none
 
 	protected      []string // names of system objects, which a delete rejects and a deletecollection does not
 	noun           string   // what that error calls them
@@ -64,6 +67,12 @@ func strategyOf(k *kind.Kind) (s strategy) {
 		s.ignoresPolicy = func(ns kind.Instance) bool { return ns.GetDeletionTimestamp() != nil && hasSpecFinalizers(ns) }
 		s.kept = func(ns kind.Instance) bool { return ns.GetDeletionTimestamp() == nil || hasSpecFinalizers(ns) }
 		s.terminate = func(ns kind.Instance) { ns.(*corev1.Namespace).Status.Phase = corev1.NamespaceTerminating }
+	}
+	switch {
+	case k.Group == "apiextensions.k8s.io", k.Group == "admissionregistration.k8s.io":
+		s.maxCompileCost = footprint.MaxCost
+	case k.Is(kind.DeviceClass.Kind()), k.Is(kind.ResourceClaim.Kind()), k.Is(kind.ResourceClaimTemplate.Kind()):
+		s.maxCompileCost = footprint.MaxSelectorCost
 	}
 	if k.Custom != nil {
 		s.asSent, s.ratcheted = true, k.Custom.Ratcheted

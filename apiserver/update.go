@@ -122,6 +122,9 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if err := c.checkVersion(obj, old); err != nil {
 		return nil, err
 	}
+	if err := c.admitObject(ctx, obj, old); err != nil {
+		return nil, err
+	}
 	whole := c.req.Subresource == "" || c.req.Subresource == subScale
 	part, partial := c.kind.Parts[c.req.Subresource]
 	managed := c.applied

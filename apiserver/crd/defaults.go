@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 )
 
@@ -44,6 +45,50 @@ func applyDefaults(v any, n *node) {
 			applyDefaults(v[i], n.items)
 		}
 	}
+}
+
+// defaultsCost returns what applyDefaults would add to the cost of a value. It stops counting just above footprint.MaxCost, because
+// defaults within the items of defaults grow exponentially.
+func defaultsCost(v any, n *node) (cost int64) {
+	const lookup = 8 // stands for the time that it takes to find a field absent
+	if n == nil || !n.hasDefaults {
+		return 0
+	}
+	within := func(v any, c *node) bool {
+		if v == nil && c != nil && c.hasDef && !c.nullable {
+			cost += c.defCost
+		} else {
+			cost += defaultsCost(v, c)
+		}
+		return cost <= footprint.MaxCost
+	}
+	switch v := v.(type) {
+	case map[string]any:
+		for _, name := range n.defaulted {
+			c := n.properties[name]
+			each, ok := v[name]
+			if cost += lookup; !ok && c.hasDef {
+				cost += footprint.Field(name) + c.defCost
+			} else if !within(each, c) {
+				break
+			}
+		}
+		if n.additional == nil {
+			break
+		}
+		for _, each := range v {
+			if !within(each, n.additional) {
+				break
+			}
+		}
+	case []any:
+		for _, each := range v {
+			if !within(each, n.items) {
+				break
+			}
+		}
+	}
+	return min(cost, footprint.MaxCost+1)
 }
 
 // pruneDefaults prunes the defaults of a schema that is not yet in use. Validation does not reach those in additionalProperties.

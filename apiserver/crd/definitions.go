@@ -223,7 +223,10 @@ func (m *Kinds) version(d *CustomResourceDefinition, v *DefinitionVersion, store
 		Group: d.Spec.Group, Version: v.Name, Name: names.Kind, ListName: names.ListKind, Plural: names.Plural, Singular: names.Singular,
 		ShortNames: names.ShortNames, Categories: names.Categories, Namespaced: d.Spec.Scope == NamespaceScoped,
 		Schema: r.openAPI, Strategy: r.strategy(d),
-		Custom: &kind.Custom{Convert: converter{definition: d, cfg: m.cfg}.one, Malformed: r.malformed, Ratcheted: r.ratcheted, Unscaled: r.unscaled},
+		Custom: &kind.Custom{
+			Convert: converter{definition: d, cfg: m.cfg}.one, Malformed: r.malformed, Ratcheted: r.ratcheted, Unscaled: r.unscaled,
+			SchemaCost: r.schemaCost,
+		},
 	})
 	return t.Kind(), err
 }

@@ -56,7 +56,7 @@ func duplicates(n *node, at trail, list []any) (errs field.ErrorList) {
 			}
 			id = encoded(data)
 		}
-		if times[id]++; times[id] == 2 {
+		if times[id]++; times[id] == 2 && len(errs) < maxValueErrors {
 			errs = append(errs, field.Duplicate(at.index(i).path(nil), shown))
 		}
 	}

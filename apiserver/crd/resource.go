@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/apiserver/internal/jsonpath"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
@@ -105,10 +106,28 @@ func (r *resource) unscaled(obj kind.Instance) (string, error) {
 	return sub.Scale.SpecReplicasPath, nil
 }
 
+// defaults leaves an object alone if they are too large. The server rejects such an object, but a stored one must stay readable when its
+// CRD gains defaults.
 func (r *resource) defaults(obj kind.Instance) {
-	if root, err := r.root(); err == nil {
-		applyDefaults(obj.(*unstructured.Unstructured).Object, root)
+	if root, err := r.root(); err == nil && defaultsCost(content(obj), root) <= footprint.MaxCost {
+		applyDefaults(content(obj), root)
 	}
+}
+
+// schemaCost is the cost of the defaults that an object lacks, and of the items of its sets, each of which is a managed field.
+func (r *resource) schemaCost(obj kind.Instance) int64 {
+	const perSetItem = 768
+	root, err := r.root()
+	if err != nil {
+		return 0
+	}
+	cost := defaultsCost(content(obj), root)
+	walk(root, newTrail(), content(obj), func(n *node) bool { return n.hasSets }, func(n *node, _ trail, v any) {
+		if list, ok := v.([]any); ok && n.listType == listSet {
+			cost += perSetItem * int64(len(list))
+		}
+	})
+	return cost
 }
 
 // validate validates an object against its schema and CEL rules; old is nil on create.

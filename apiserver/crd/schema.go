@@ -7,6 +7,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 )
 
 // The values of x-kubernetes-list-type and x-kubernetes-map-type.
@@ -35,6 +36,7 @@ type node struct {
 
 	def      any // default
 	hasDef   bool
+	defCost  int64 // of def with the defaults within it; see defaultsCost
 	listType string
 	keys     []string // of a list that is a map
 
@@ -121,6 +123,9 @@ func (n *node) summarize() {
 			}
 			n.escaped[escaped] = name
 		}
+	}
+	if n.hasDef {
+		n.defCost = footprint.Value(n.def) + defaultsCost(n.def, n)
 	}
 	if n.embedded {
 		n.resource = n.asResource()

@@ -87,16 +87,17 @@ func TestFunctions(t *testing.T) {
 func TestFunctionsThatFail(t *testing.T) {
 	e := env(t)
 	for text, want := range map[string]string{
-		`[1].filter(x, x > 1).min() == 1`:    "min called on empty list",
-		`quantity('x').sign() == 0`:          "quantities must match",
-		`url('x y') == url('x')`:             "URL parse error",
-		`quantity('1.5').asInteger() == 1`:   "cannot convert value to integer",
-		`semver('1') == semver('1')`:         "No Major.Minor.Patch elements found",
-		`'a'.find('(') == ''`:                "Illegal regex",
-		`ip('a').family() == 4`:              `IP Address "a" parse error`,
-		`cidr('::/0').containsIP('a')`:       "no such overload",
-		`dyn(quantity('1')) == 1`:            "no such overload",
-		`[9223372036854775807, 1].sum() > 0`: "overflow",
+		`[1].filter(x, x > 1).min() == 1`:     "min called on empty list",
+		`quantity('x').sign() == 0`:           "quantities must match",
+		`quantity('1e-99999999').sign() == 1`: "the exponent",
+		`url('x y') == url('x')`:              "URL parse error",
+		`quantity('1.5').asInteger() == 1`:    "cannot convert value to integer",
+		`semver('1') == semver('1')`:          "No Major.Minor.Patch elements found",
+		`'a'.find('(') == ''`:                 "Illegal regex",
+		`ip('a').family() == 4`:               `IP Address "a" parse error`,
+		`cidr('::/0').containsIP('a')`:        "no such overload",
+		`dyn(quantity('1')) == 1`:             "no such overload",
+		`[9223372036854775807, 1].sum() > 0`:  "overflow",
 	} {
 		p, err := e.Compile(text, expr.Options{})
 		require.NoError(t, err, text)

@@ -5,6 +5,8 @@ import (
 	"github.com/google/cel-go/common/types"
 	"github.com/google/cel-go/common/types/ref"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 )
 
 // QuantityType is the type of quantities.
@@ -39,14 +41,14 @@ func quantities() cel.EnvOption {
 	return cel.Lib(library{
 		cel.Types(t),
 		cel.Function("quantity", cel.Overload("string_to_quantity", []*cel.Type{cel.StringType}, t, cel.UnaryBinding(onText(func(s string) ref.Val {
-			v, err := resource.ParseQuantity(s)
+			v, err := parseQuantity(s)
 			if err != nil {
 				return types.WrapErr(err)
 			}
 			return value(v)
 		})))),
 		cel.Function("isQuantity", cel.Overload("is_quantity_string", []*cel.Type{cel.StringType}, cel.BoolType, cel.UnaryBinding(onText(func(s string) ref.Val {
-			_, err := resource.ParseQuantity(s)
+			_, err := parseQuantity(s)
 			return types.Bool(err == nil)
 		})))),
 		cel.Function("sign", cel.Overload("quantity_sign", self, cel.IntType, cel.UnaryBinding(on(sign)))),
@@ -68,6 +70,14 @@ func quantities() cel.EnvOption {
 		cel.Function("add", cel.MemberOverload("quantity_add", pair, t, cel.BinaryBinding(both(add))), cel.MemberOverload("quantity_add_int", withInt, t, cel.BinaryBinding(int64s(add)))),
 		cel.Function("sub", cel.MemberOverload("quantity_sub", pair, t, cel.BinaryBinding(both(sub))), cel.MemberOverload("quantity_sub_int", withInt, t, cel.BinaryBinding(int64s(sub)))),
 	})
+}
+
+// parseQuantity rejects a quantity such as 1e999999999, whose digits would be written out at no cost to the expression.
+func parseQuantity(text string) (resource.Quantity, error) {
+	if err := footprint.CheckQuantity([]byte(text)); err != nil {
+		return resource.Quantity{}, err
+	}
+	return resource.ParseQuantity(text)
 }
 
 func sign(q *resource.Quantity) ref.Val { return types.Int(q.Sign()) }

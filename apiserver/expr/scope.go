@@ -93,12 +93,22 @@ func (s *Scope) Define(name, text string) (*Program, error) {
 	return p, err
 }
 
-// typeOf returns the type of a program's result, or dyn if there is no program.
+// typeOf returns the type of a program's result, or dyn if there is no program. It is also dyn for a very large type, since each variable
+// could double the type of the one before it.
 func typeOf(p *Program) *cel.Type {
-	if p == nil {
+	const maxTypeSize = 16
+	if p == nil || typeSize(p.of) > maxTypeSize {
 		return cel.DynType
 	}
 	return p.of
+}
+
+func typeSize(t *cel.Type) int {
+	size := 1
+	for _, parameter := range t.Parameters() {
+		size += typeSize(parameter)
+	}
+	return size
 }
 
 // erased returns the type that Kubernetes gives a variable: it keeps only scalars, lists and maps.

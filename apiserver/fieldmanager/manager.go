@@ -45,7 +45,7 @@ func New(versions func() []*kind.Kind) *Manager {
 //
 // What obj's managed fields say counts as the client's wish, on the main resource: they replace live's, an empty list or
 // one with an empty entry forgets them all, none or unreadable ones leave them. When the fields cannot be worked out, as
-// with a list map whose items have no key, live's stay, as upstream.
+// with a list map whose items have no key, live's stay, as upstream. They also stay if working them out would take too long.
 func (m *Manager) Update(ctx context.Context, k *kind.Kind, subresource string, live, obj kind.Instance, manager string) {
 	if m.quick(k, subresource, live, obj, manager) || m.quickUpdate(k, subresource, live, obj, manager) {
 		return
@@ -68,6 +68,9 @@ func (m *Manager) update(ctx context.Context, k *kind.Kind, subresource string, 
 	}()
 	if live == nil {
 		live = k.New()
+	}
+	if err := m.checkSteps(k, live, obj); err != nil {
+		return err
 	}
 	general, err := m.general(ctx, k, subresource)
 	if err != nil {
@@ -99,6 +102,9 @@ func (m *Manager) Apply(ctx context.Context, k *kind.Kind, subresource string, l
 }
 
 func (m *Manager) apply(ctx context.Context, k *kind.Kind, subresource string, live kind.Instance, configuration map[string]any, manager string, force bool) (merged kind.Instance, err error) {
+	if err := m.checkSteps(k, live, &unstructured.Unstructured{Object: configuration}); err != nil {
+		return nil, err
+	}
 	general, err := m.general(ctx, k, subresource)
 	if err != nil {
 		return nil, apierrors.NewInternalError(err)

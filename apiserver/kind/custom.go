@@ -6,7 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Custom is the behavior that sets a version of a CRD apart from other kinds. Package crd sets it; all functions are required.
+// Custom is the behavior that sets a version of a CRD apart from other kinds. Package crd sets it; all functions but SchemaCost are required.
 //
 // Such a version inherits nothing from the storage version. An object is defaulted when it is written and when it is decoded
 // from storage, but not after it is converted. Server-side apply fails if a field manager used a version that was removed.
@@ -16,6 +16,9 @@ type Custom struct {
 
 	// Malformed returns an error if an object cannot be decoded from a request. Prune repairs a stored object instead.
 	Malformed func(obj Instance) error
+
+	// SchemaCost estimates the memory, in bytes, that the schema adds to a write of obj, as with defaults. Nil means none.
+	SchemaCost func(obj Instance) int64
 
 	// Ratcheted returns warnings about what the validation of an update, which found errs, has ignored in unchanged values.
 	Ratcheted func(obj, old Instance, errs field.ErrorList) []string

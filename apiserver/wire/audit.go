@@ -93,6 +93,7 @@ func (w *response) begin(code int) {
 	if w.code == 0 {
 		w.code = code
 		w.record.Started(code, w.stream)
+		w.limitResponse()
 	}
 }
 

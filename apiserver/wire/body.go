@@ -2,6 +2,7 @@ package wire
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	kjson "sigs.k8s.io/json"
 	yamlconv "sigs.k8s.io/yaml"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/budget"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -57,11 +59,15 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		lends = time.AfterFunc(lingering, rw.ticket.Release)
 	}
 	var room []byte
+	var hold *budget.Hold // nil for a part of a transaction, whose body has been received
 	if ok {
-		room = rw.room
+		room, hold = rw.room, rw.hold
 	}
-	data, err := readAll(io.LimitReader(r.Body, maxBody+1), r.ContentLength, room)
+	data, err := receive(r, hold, room)
 	lent := seated && !lends.Stop()
+	if isBusy(err) {
+		return nil, err
+	}
 	if err != nil {
 		var limit *http.MaxBytesError
 		if errors.As(err, &limit) {
@@ -87,15 +93,37 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	return data, nil
 }
 
-// readAll is io.ReadAll in memory of the size that the client announces, as long as that is what most send: in room where it has enough.
-func readAll(r io.Reader, size int64, room []byte) ([]byte, error) {
-	const most = 64 << 10
-	if size <= 0 || size > most {
-		return io.ReadAll(r)
+// receive reads a body of at most maxBody+1 bytes once the budget has memory for it: into room if that is large enough.
+func receive(r *http.Request, hold *budget.Hold, room []byte) ([]byte, error) {
+	// The streams of an HTTP/2 connection share a flow-control window. Bodies that wait fill it and stall those that are being read.
+	patience := budget.Patience
+	if r.ProtoMajor >= 2 {
+		patience = time.Second
 	}
-	data := slices.Grow(room[:0], int(size))[:size]
-	_, err := io.ReadFull(r, data)
-	return data, err
+	steps := []int64{r.ContentLength}
+	if r.ContentLength <= 0 && r.Body != http.NoBody { // The length is unknown, and most bodies are short.
+		steps = []int64{4 << 10, 64 << 10, maxBody + 1}
+	}
+	data := room[:0]
+	for _, size := range steps {
+		if err := hold.Receive(r.Context(), size-int64(len(data)), patience); err != nil {
+			return nil, err
+		}
+		data = slices.Grow(data, int(size)-len(data))
+		for int64(len(data)) < size {
+			n, err := r.Body.Read(data[len(data):size])
+			data = data[:len(data)+n]
+			switch {
+			case errors.Is(err, io.EOF) && int64(len(data)) < r.ContentLength:
+				return nil, io.ErrUnexpectedEOF
+			case errors.Is(err, io.EOF):
+				return data, nil
+			case err != nil:
+				return nil, err
+			}
+		}
+	}
+	return data, nil
 }
 
 // limitBody makes a body that does not come fail to be read. It is done before anything is known about the request, because a
@@ -165,30 +193,32 @@ func (g *goTypes) decodeObject(w http.ResponseWriter, r *http.Request, k *kind.K
 	if err != nil {
 		return nil, nil, err
 	}
-	return g.decode(body, media, k, "", validation)
+	return g.decode(r.Context(), body, media, k, "", validation)
 }
 
 // decode reads an object, which is sent for a subresource or, when that is empty, for itself.
-func (g *goTypes) decode(body []byte, media string, k *kind.Kind, subresource, validation string) (kind.Instance, []string, error) {
+func (g *goTypes) decode(
+	ctx context.Context, body []byte, media string, k *kind.Kind, subresource, validation string,
+) (kind.Instance, []string, error) {
 	data := body
 	var problems []error
 	switch media {
 	case mediaJSON:
 	case mediaYAML:
 		var duplicate, err error
-		if data, duplicate, err = fromYAML(body, validation != validateIgnore); err != nil {
+		if data, duplicate, err = fromYAML(ctx, body, validation != validateIgnore); err != nil {
 			return nil, nil, unrecognized(k, body, err)
 		}
 		if duplicate != nil {
 			problems = append(problems, duplicate)
 		}
 	case mediaProtobuf:
-		obj, err := g.decodeProtobuf(k, data)
+		obj, err := g.decodeProtobuf(ctx, k, data)
 		return obj, nil, err
 	default:
 		return nil, nil, unsupportedMedia(mediaJSON, mediaYAML, mediaProtobuf)
 	}
-	if err := checkJSON(data); err != nil {
+	if err := g.admitJSON(ctx, data, k.GoType()); err != nil {
 		return nil, nil, unrecognized(k, body, err)
 	}
 	obj, err := k.DecodeRequest(data, validation != validateIgnore)
@@ -220,8 +250,8 @@ func (g *goTypes) decode(body []byte, media string, k *kind.Kind, subresource, v
 }
 
 // fromYAML converts one YAML document. duplicate says that a key is there twice, of which the last one counts.
-func fromYAML(data []byte, strict bool) (converted []byte, duplicate, err error) {
-	if err := checkYAML(data); err != nil {
+func fromYAML(ctx context.Context, data []byte, strict bool) (converted []byte, duplicate, err error) {
+	if err := admitYAML(ctx, data); err != nil {
 		return nil, nil, err
 	}
 	if strict {
@@ -233,7 +263,7 @@ func fromYAML(data []byte, strict bool) (converted []byte, duplicate, err error)
 	return converted, duplicate, err
 }
 
-func (g *goTypes) decodeProtobuf(k *kind.Kind, data []byte) (kind.Instance, error) {
+func (g *goTypes) decodeProtobuf(ctx context.Context, k *kind.Kind, data []byte) (kind.Instance, error) {
 	if !k.Protobuf() {
 		return nil, unsupportedMedia(mediaJSON, mediaYAML)
 	}
@@ -241,7 +271,7 @@ func (g *goTypes) decodeProtobuf(k *kind.Kind, data []byte) (kind.Instance, erro
 	if err != nil {
 		return nil, unrecognized(k, data, err)
 	}
-	if err := g.checkProtobuf(k.GoType().Elem(), raw); err != nil {
+	if err := admit(ctx, g.sizes.Protobuf(raw, k.GoType())); err != nil {
 		return nil, badObject(k, said, err)
 	}
 	obj, err := k.DecodeProtobuf(data)
@@ -257,6 +287,9 @@ func (g *goTypes) decodeProtobuf(k *kind.Kind, data []byte) (kind.Instance, erro
 // badObject is the answer to a body that says which kind it is, and is not what it has to be. The words are upstream's, which names Go
 // types when kinds differ.
 func badObject(k *kind.Kind, said schema.GroupVersionKind, err error) error {
+	if isBusy(err) {
+		return err
+	}
 	if said.Kind = cmp.Or(said.Kind, k.Name); said.GroupVersion().Empty() {
 		said.Group, said.Version = k.Group, k.Version
 	}
@@ -280,6 +313,9 @@ const maxSummary = 30 // bytes of a body that are quoted
 
 // unrecognized is the answer to a body that can't be read far enough to know what it is.
 func unrecognized(k *kind.Kind, body []byte, err error) error {
+	if isBusy(err) {
+		return err
+	}
 	summary, more := body, ""
 	if len(body) > maxSummary {
 		summary, more = body[:maxSummary], " ..."
@@ -296,7 +332,7 @@ func unrecognized(k *kind.Kind, body []byte, err error) error {
 }
 
 // decodeDeleteOptions reads delete options from the body or, without one, from the query.
-func decodeDeleteOptions(w http.ResponseWriter, r *http.Request) (metav1.DeleteOptions, error) {
+func (g *goTypes) decodeDeleteOptions(w http.ResponseWriter, r *http.Request) (metav1.DeleteOptions, error) {
 	var o metav1.DeleteOptions
 	data, err := readBody(w, r)
 	if err != nil {
@@ -322,21 +358,24 @@ func decodeDeleteOptions(w http.ResponseWriter, r *http.Request) (metav1.DeleteO
 		if gvk.Kind != "" && gvk.Kind != "DeleteOptions" {
 			return o, apierrors.NewBadRequest(fmt.Sprintf("delete options: got a %s", gvk.Kind))
 		}
+		if err := admit(r.Context(), g.sizes.Protobuf(raw, reflect.TypeOf(o))); err != nil {
+			return o, badBody("delete options", err)
+		}
 		if err := o.Unmarshal(raw); err != nil {
 			return o, apierrors.NewBadRequest("delete options: " + err.Error())
 		}
 		recordDeleteOptions(w, &o)
 		return o, checkDeleteOptions(&o)
 	case mediaYAML:
-		if data, _, err = fromYAML(data, false); err != nil {
-			return o, apierrors.NewBadRequest("delete options: " + err.Error())
+		if data, _, err = fromYAML(r.Context(), data, false); err != nil {
+			return o, badBody("delete options", err)
 		}
 	case mediaJSON:
 	default:
 		return o, unsupportedMedia(mediaJSON, mediaYAML, mediaProtobuf)
 	}
-	if err := checkJSON(data); err != nil {
-		return o, apierrors.NewBadRequest("delete options: " + err.Error())
+	if err := g.admitJSON(r.Context(), data, reflect.TypeOf(o)); err != nil {
+		return o, badBody("delete options", err)
 	}
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(data, &o); err != nil {
 		return o, apierrors.NewBadRequest("delete options: " + err.Error())

@@ -40,6 +40,7 @@ func (c *call) handle(h kind.Handler) error {
 	}
 	c.w.ticket.Release() // a handler may wait for a long time
 	resp, err := c.client().Do(c.r.Context(), c.req)
+	c.w.hold.Close() // the response may last as long as the client wants
 	if err != nil {
 		return err
 	}

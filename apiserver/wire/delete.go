@@ -18,7 +18,7 @@ func (c *call) deleteOptions(verb client.Verb) error {
 	if err := c.authorized(verb); err != nil {
 		return err
 	}
-	opts, err := decodeDeleteOptions(c.w, c.r)
+	opts, err := c.h.goTypes.decodeDeleteOptions(c.w, c.r)
 	if err != nil {
 		return err
 	}

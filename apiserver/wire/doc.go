@@ -9,7 +9,8 @@
 //
 // Paths, parameters and bodies become a client.Request; content is negotiated (JSON, YAML, protobuf, tables, metadata
 // alone); watches become streams; discovery and OpenAPI are made from the kinds; errors are always a metav1.Status. A
-// request body may have 3 MiB.
+// request body may have 3 MiB. The memory that it needs is estimated before it is decoded, and all requests share an eighth of the
+// process's memory limit; see docs/limits.md.
 //
 // # Who is asked
 //

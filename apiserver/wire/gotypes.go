@@ -2,22 +2,20 @@ package wire
 
 import (
 	"reflect"
-	"strconv"
-	"strings"
 	"sync"
 	"unicode/utf8"
 
-	"google.golang.org/protobuf/encoding/protowire"
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 )
 
-// goTypes are what the checks of protobuf bodies want to know of Go types, found out once for each. The zero value knows none.
-type goTypes struct{ known sync.Map } // reflect.Type to *goType
+// goTypes are what the checks of bodies want to know of Go types, found out once for each. The zero value knows none.
+type goTypes struct {
+	known sync.Map // reflect.Type to *goType
+	sizes footprint.Types
+}
 
 // goType is what there is to check in a type's values. It is immutable once it is known.
 type goType struct {
-	// messages are the fields of a struct that are messages in protobuf, by their number there, without pointers and slices; nil where there
-	// is none.
-	messages []*goType
 	// fields are a struct's fields that can hold text.
 	fields []textField
 	// inner is what a pointer points to, or what a list or a map has; nil for others.
@@ -69,72 +67,12 @@ func (g *goTypes) find(t reflect.Type, made map[reflect.Type]*goType) *goType {
 			if typ := g.find(f.Type, made); f.IsExported() && typ.text {
 				found.fields = append(found.fields, textField{i, typ})
 			}
-			if number, message := messageField(f); message != nil {
-				for len(found.messages) <= number {
-					found.messages = append(found.messages, nil)
-				}
-				found.messages[number] = g.find(message, made)
-			}
 		}
 		found.text = len(found.fields) > 0
 	default:
 		found.text = false
 	}
 	return found
-}
-
-// maxFieldNumber bounds the tables of messages; generated types have less than a hundred fields.
-const maxFieldNumber = 1000
-
-// messageField reads the struct tags that generated types have: protobuf:"bytes,2,rep,name=containers". It answers no type for a field
-// that is no message.
-func messageField(f reflect.StructField) (int, reflect.Type) {
-	parts := strings.SplitN(f.Tag.Get("protobuf"), ",", 3)
-	if len(parts) < 2 || parts[0] != "bytes" {
-		return 0, nil
-	}
-	inner := f.Type
-	for inner.Kind() == reflect.Pointer || inner.Kind() == reflect.Slice {
-		inner = inner.Elem()
-	}
-	number, err := strconv.Atoi(parts[1])
-	if err != nil || number < 1 || number > maxFieldNumber || inner.Kind() != reflect.Struct {
-		return 0, nil
-	}
-	return number, inner
-}
-
-// checkProtobuf refuses protobuf that would take far more memory than its bytes, by the Go type that it is to be decoded into.
-func (g *goTypes) checkProtobuf(into reflect.Type, raw []byte) error {
-	left := maxStructures
-	return g.of(into).checkMessage(raw, &left, 0)
-}
-
-func (t *goType) checkMessage(raw []byte, left *int, depth int) error {
-	if *left--; *left < 0 {
-		return errTooMany
-	}
-	if depth > maxNesting {
-		return errTooDeep
-	}
-	for len(raw) > 0 {
-		number, wireType, n := protowire.ConsumeTag(raw)
-		if n < 0 {
-			return nil // malformed: for the decoder to say
-		}
-		raw = raw[n:]
-		if n = protowire.ConsumeFieldValue(number, wireType, raw); n < 0 {
-			return nil
-		}
-		if wireType == protowire.BytesType && int(number) < len(t.messages) && t.messages[number] != nil {
-			content, _ := protowire.ConsumeBytes(raw)
-			if err := t.messages[number].checkMessage(content, left, depth+1); err != nil {
-				return err
-			}
-		}
-		raw = raw[n:]
-	}
-	return nil
 }
 
 // checkStrings refuses text that is not UTF-8, which protobuf decoders let through: JSON could not carry it, and a name

@@ -90,16 +90,6 @@ type branch struct {
 	Count int
 }
 
-func TestMessageFieldsOfPod(t *testing.T) {
-	var g goTypes
-	pod := g.of(reflect.TypeFor[corev1.Pod]())
-	require.Same(t, g.of(reflect.TypeFor[metav1.ObjectMeta]()), pod.messages[1])
-	require.Same(t, g.of(reflect.TypeFor[corev1.PodSpec]()), pod.messages[2])
-	require.Same(t, g.of(reflect.TypeFor[corev1.Container]()), pod.messages[2].messages[2])
-	require.Nil(t, pod.messages[1].messages[1], "a name is no message")
-	require.Same(t, pod, g.of(reflect.TypeFor[corev1.Pod]()), "found out once")
-}
-
 func BenchmarkChecksOfProtobuf(b *testing.B) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a", Namespace: "b", Labels: map[string]string{"a": "b", "c": "d"}}}
 	for range 3 {
@@ -113,7 +103,7 @@ func BenchmarkChecksOfProtobuf(b *testing.B) {
 	var g goTypes
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := g.checkProtobuf(reflect.TypeFor[corev1.Pod](), raw); err != nil {
+		if err := g.sizes.Protobuf(raw, reflect.TypeFor[corev1.Pod]()).Check(); err != nil {
 			b.Fatal(err)
 		}
 		if err := g.checkStrings(reflect.ValueOf(pod)); err != nil {

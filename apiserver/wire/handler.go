@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/internal/apimetrics"
+	"github.com/keelson-dev/keelson/apiserver/internal/budget"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
@@ -93,6 +94,7 @@ type Handler struct {
 	drain   context.CancelFunc
 	buffers buffers
 	goTypes goTypes
+	budget  *budget.Budget
 	version versionInfo
 	metrics *apimetrics.Metrics
 	tracer  trace.Tracer // may be nil
@@ -124,6 +126,7 @@ func New(cfg Config) (*Handler, error) {
 		return nil, fmt.Errorf("wire: Config.Version: %w", err)
 	}
 	h.version = version
+	h.budget = newBudget()
 	h.metrics = h.newMetrics()
 	h.hideReviews()
 	for _, c := range cfg.Checks {
@@ -246,6 +249,7 @@ type response struct {
 	enter  func() (*flow.Ticket, error) // has given it
 	cancel context.CancelFunc           // of the request's context; nil: it has none of its own
 	room   []byte                       // for the request's body
+	hold   *budget.Hold                 // the request's memory; nil for a GET and for a part of a transaction
 
 	// follow sends what a watch sees. It is called when everything that found out what to watch has returned: a quiet watch then needs
 	// half the stack, of which there are as many as watches.

@@ -42,6 +42,10 @@ type call struct {
 
 // resource answers a request for a resource. A user who may not send it learns only that, whatever else is wrong with it.
 func (h *Handler) resource(w *response, r *http.Request, user authn.User, p resourcePath) error {
+	if r.Method != http.MethodGet && w.part == nil {
+		r, w.hold = h.withBudget(r, user)
+		defer w.hold.Close()
+	}
 	err := h.route(w, r, user, p)
 	if err != nil && !w.begun && w.part == nil {
 		if forbidden := h.forbidden(w, r, user, p, err); forbidden != nil {

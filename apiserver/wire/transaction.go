@@ -10,6 +10,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"reflect"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -19,10 +20,14 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 )
 
 // maxTransaction is how many requests one transaction may have.
 const maxTransaction = 500
+
+// maxTransactionCost bounds the sum over those requests. It is enough for one update of the largest object.
+const maxTransactionCost = 2 * footprint.MaxCost
 
 // transaction answers a client.Transaction. Each request takes the way that it would take by itself, up to the point where the client would
 // carry it; then all are carried together, and each goes on with its answer. The right to send a transaction is the right to send what is in it.
@@ -39,19 +44,21 @@ func (h *Handler) transaction(w *response, r *http.Request, sender, user authn.U
 	if err != nil {
 		return err
 	}
+	r, w.hold = h.withBudget(r, user)
+	defer w.hold.Close()
 	data, err := readBody(w, r)
 	if err != nil {
 		return err
 	}
 	var sent client.Transaction
-	if err = checkJSON(data); err == nil {
+	if err = h.goTypes.admitJSON(r.Context(), data, reflect.TypeOf(sent)); err == nil {
 		d := json.NewDecoder(bytes.NewReader(data))
 		d.DisallowUnknownFields()
 		err = d.Decode(&sent)
 	}
 	switch {
 	case err != nil:
-		return apierrors.NewBadRequest("the body is no transaction in JSON: " + err.Error())
+		return badBody("the body is no transaction in JSON", err)
 	case len(sent.Requests) > maxTransaction:
 		return apierrors.NewBadRequest(fmt.Sprintf("the transaction has %d requests, may have %d", len(sent.Requests), maxTransaction))
 	}
@@ -63,6 +70,7 @@ func (h *Handler) transaction(w *response, r *http.Request, sender, user authn.U
 	ctx, cancel := context.WithTimeout(r.Context(), h.longest())
 	defer cancel()
 
+	w.hold.Limit(maxTransactionCost)
 	parts, reqs := make([]*part, len(sent.Requests)), make([]*client.Request, len(sent.Requests))
 	refuse := func(err error) error {
 		for _, p := range parts {

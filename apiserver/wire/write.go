@@ -1,6 +1,8 @@
 package wire
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -69,11 +71,11 @@ func (c *call) body() error {
 	if err != nil {
 		return err
 	}
-	obj, warnings, err := c.h.goTypes.decode(data, media, c.sent, c.path.subresource, c.req.FieldValidation)
-	if err != nil && c.sent.Name == "Eviction" { // kube-apiserver still accepts policy/v1beta1, which has the same fields.
+	obj, warnings, err := c.h.goTypes.decode(c.r.Context(), data, media, c.sent, c.path.subresource, c.req.FieldValidation)
+	if err != nil && !isBusy(err) && c.sent.Name == "Eviction" { // kube-apiserver still accepts policy/v1beta1, which has the same fields.
 		beta := *c.sent
 		beta.Version = "v1beta1"
-		if old, said, failed := c.h.goTypes.decode(data, media, &beta, c.path.subresource, c.req.FieldValidation); failed == nil {
+		if old, said, failed := c.h.goTypes.decode(c.r.Context(), data, media, &beta, c.path.subresource, c.req.FieldValidation); failed == nil {
 			obj, warnings, err = old, said, nil
 			c.sent.Stamp(obj)
 		}
@@ -107,7 +109,7 @@ func (c *call) body() error {
 	}
 	namespace, name := obj.GetNamespace(), obj.GetName()
 	c.req.Again = func() (kind.Instance, error) {
-		obj, _, err := c.h.goTypes.decode(data, media, c.sent, c.path.subresource, validateIgnore)
+		obj, _, err := c.h.goTypes.decode(context.Background(), data, media, c.sent, c.path.subresource, validateIgnore) // already paid for
 		if err != nil {
 			return nil, err
 		}
@@ -182,12 +184,13 @@ func (c *call) patch() error {
 		return err
 	}
 	c.w.record.Patched(c.req.PatchData)
-	check := checkJSON
-	if c.req.PatchType == types.ApplyPatchType {
-		check = checkYAML
+	if c.req.PatchType == types.ApplyPatchType && !json.Valid(c.req.PatchData) {
+		err = admitYAML(c.r.Context(), c.req.PatchData)
+	} else {
+		err = c.h.goTypes.admitJSON(c.r.Context(), c.req.PatchData, nil)
 	}
-	if err := check(c.req.PatchData); err != nil {
-		return apierrors.NewBadRequest("patch: " + err.Error())
+	if err != nil {
+		return badBody("patch", err)
 	}
 	return c.answer(f, http.StatusOK)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/cel-go/cel"
@@ -16,13 +17,15 @@ import (
 	resourcev1 "k8s.io/api/resource/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // What is remembered of compiled expressions.
 const (
-	remembered   = 1000
-	rememberedTo = time.Hour
+	remembered     = 1000
+	rememberedTo   = time.Hour
+	rememberedCost = 3 * footprint.MaxSelectorCost / 2
 )
 
 // Compiler compiles device selectors. Create one with [NewCompiler].
@@ -30,8 +33,17 @@ type Compiler struct {
 	env     *expr.Env
 	device  *expr.Type
 	unknown *cel.Type // of an attribute
-	known   *ttlcache.Cache[compiled]
+	known   atomic.Pointer[cache]
 }
+
+// cache is replaced when its selectors have cost more than rememberedCost together, since one of them can take megabytes.
+type cache struct {
+	*ttlcache.Cache[compiled]
+
+	cost atomic.Int64
+}
+
+func newCache() *cache { return &cache{Cache: ttlcache.New[compiled](remembered)} }
 
 type compiled struct {
 	selector *Selector
@@ -61,12 +73,14 @@ func newCompiler(newEnv func() (*expr.Env, error), unknown *cel.Type) (*Compiler
 	byDomain := func(t *expr.Type) *expr.Type {
 		return expr.BoundedMap(expr.BoundedMap(t, most, resourcev1.DeviceMaxIDLength), most, resourcev1.DeviceMaxDomainLength)
 	}
-	return &Compiler{env: env, unknown: unknown, known: ttlcache.New[compiled](remembered), device: expr.Object("kubernetes.DRADevice", map[string]*expr.Type{
+	c := &Compiler{env: env, unknown: unknown, device: expr.Object("kubernetes.DRADevice", map[string]*expr.Type{
 		"driver":                   expr.Simple(cel.StringType, resourcev1.DriverNameMaxLength, 2),
 		"allowMultipleAllocations": expr.Simple(cel.BoolType, 1, 4),
 		"attributes":               byDomain(attribute),
 		"capacity":                 byDomain(expr.Simple(expr.QuantityType(), 0, 1)),
-	}, 2)}, nil
+	}, 2)}
+	c.known.Store(newCache())
+	return c, nil
 }
 
 // Selector is a compiled device selector expression.
@@ -78,7 +92,7 @@ func (s *Selector) MaxCost() uint64 { return s.program.Estimate }
 // Compile compiles a selector expression. The error message is suitable for showing to the expression's author.
 func (c *Compiler) Compile(text string) (*Selector, error) {
 	key := sha256.Sum256([]byte(text))
-	if known, ok := c.known.Get(key); ok {
+	if known, ok := c.known.Load().Get(key); ok {
 		return known.selector, known.err
 	}
 	var out compiled
@@ -88,7 +102,13 @@ func (c *Compiler) Compile(text string) (*Selector, error) {
 	} else {
 		out.selector = &Selector{p}
 	}
-	c.known.Put(key, out, time.Now().Add(rememberedTo))
+	known, cost := c.known.Load(), footprint.Expression(text)
+	if known.cost.Add(cost) > rememberedCost {
+		known = newCache()
+		known.cost.Store(cost)
+		c.known.Store(known)
+	}
+	known.Put(key, out, time.Now().Add(rememberedTo))
 	return out.selector, out.err
 }
 
