@@ -13,7 +13,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -207,27 +206,6 @@ func (c *Core) configureMember(cfg *store.Config) (err error) {
 	cfg.Listener, cfg.Dial = c.splitter.Peers(), membership.DialFunc(c.cfg.Join.Dial).Peer
 	cfg.TLS, err = state.TLS(c.cfg.CertificateLifetime)
 	return err
-}
-
-// joinPatience is how long a learner waits for the cluster before Health says so.
-const joinPatience = 15 * time.Second
-
-// catchUp waits until a joining member has the cluster's data.
-func (c *Core) catchUp(ctx context.Context) error {
-	if c.member == nil || !c.member.Joining {
-		return nil
-	}
-	for {
-		waiting, cancel := context.WithTimeout(ctx, joinPatience)
-		_, err := c.Store.Revision(waiting)
-		cancel()
-		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
-			c.Failures.Report(joinComponent, nil)
-			return err
-		}
-		c.Failures.Report(joinComponent, fmt.Errorf("not caught up yet: check that the other members can connect to %s (Join.Address), "+
-			"and this one to %v", c.member.Address, c.member.Peers))
-	}
 }
 
 // SetServiceCIDRs sets the CIDRs of a control plane that has Services, before Listen. A joining member must not change the cluster's.

@@ -4,10 +4,56 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/store"
 )
+
+// joinPatience is how long a learner waits for the cluster before Health says so.
+const joinPatience = 15 * time.Second
+
+// catchUp waits until a joining member has the cluster's data.
+func (c *Core) catchUp(ctx context.Context) error {
+	if c.member == nil || !c.member.Joining {
+		return nil
+	}
+	advice := fmt.Sprintf("the cluster removes a learner that has not responded for %s; to resume, start this control plane again "+
+		"with the same DataDir, and with Servers, CAHash and a valid Token in Join", membership.LearnerExpiry)
+	for {
+		waiting, cancel := context.WithTimeout(ctx, joinPatience)
+		_, err := c.Store.Revision(waiting)
+		cancel()
+		if errors.Is(err, store.ErrNotMember) {
+			return fmt.Errorf("Join: %w: %s", store.ErrNotMember, advice)
+		}
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+			c.Failures.Report(joinComponent, nil)
+			return err
+		}
+		problem := fmt.Errorf("not caught up yet: check that the other members can connect to %s (Join.Address), and this one to %v",
+			c.member.Address, c.member.Peers)
+		if !c.Store.HasLeader() {
+			if err := c.renewJoin(ctx); err != nil {
+				problem = fmt.Errorf("%w; %s (%w)", problem, advice, err)
+			}
+		}
+		c.Failures.Report(joinComponent, problem)
+	}
+}
+
+// renewJoin asks for this learner's place again, in case it has expired while the leader could not reach it.
+func (c *Core) renewJoin(ctx context.Context) error {
+	j := &c.cfg.Join
+	if len(j.Servers) == 0 || j.CAHash == "" || j.Token == "" {
+		return errors.New("one of them is missing now")
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinPatience)
+	defer cancel()
+	client := membership.Client{Servers: j.Servers, CAHash: j.CAHash, Token: j.Token, Dial: j.Dial}
+	_, err := client.Join(ctx, membership.Request{Name: c.member.Name, Address: c.member.Address})
+	return err
+}
 
 // expireLearners removes the learners of abandoned joins. With Config.Member the application adds members, and may start them at any time.
 func (c *Core) expireLearners(ctx context.Context) error {
