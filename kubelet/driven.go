@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -131,13 +132,32 @@ func inlineOf(driver *storagev1.CSIDriver, pod *corev1.Pod, vol *corev1.Volume) 
 
 // placeOf is where a driver mounts a volume for a pod.
 func (v *volumes) placeOf(pod *corev1.Pod, d *driven) place {
-	return place{outside: filepath.Join(v.path, filepath.FromSlash(d.volume.Target(pod.UID))), readOnly: d.volume.ReadOnly, block: d.volume.Block, driven: d}
+	target := filepath.Join(v.path, filepath.FromSlash(v.csi.Target(pod.UID, &d.volume)))
+	return place{outside: target, readOnly: d.volume.ReadOnly, block: d.volume.Block, driven: d}
+}
+
+// writes reports whether any of a pod's volumes needs write access to the driver's volume behind d. They share one mount.
+func (v *volumes) writes(ctx context.Context, pod *corev1.Pod, d *driven) bool {
+	if !d.volume.ReadOnly || d.volume.Ephemeral {
+		return !d.volume.ReadOnly
+	}
+	return slices.ContainsFunc(pod.Spec.Volumes, func(vol corev1.Volume) bool {
+		if vol.Ephemeral == nil && (vol.PersistentVolumeClaim == nil || vol.PersistentVolumeClaim.ReadOnly) {
+			return false
+		}
+		p, err := v.persistent(ctx, pod, &vol) // that volume's own mount reports the error
+		return err == nil && p.driven != nil && !p.readOnly &&
+			p.driven.volume.Driver == d.volume.Driver && p.driven.volume.Handle == d.volume.Handle
+	})
 }
 
 // mountDriven has the driver mount a volume, and make it larger if it has grown. Unless the driver does, the agent gives the files to the pod's group.
 func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.Volume, p *place, group int) (again time.Time, err error) {
 	d := p.driven
 	wanted := d.volume
+	wanted.ReadOnly = !v.writes(ctx, pod, d)
+	// Another of the pod's volumes with the same handle may have been published first, and so have decided the path.
+	relocate := func() { *p = v.keep(path.Join(string(pod.UID), vol.Name), v.placeOf(pod, d)) }
 	if !v.csi.Mounted(pod.UID, &wanted) {
 		if wanted.SELinuxContext, err = v.mountLabel(pod, vol.Name, d); err != nil {
 			return again, err
@@ -145,6 +165,7 @@ func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.
 	}
 	theirs, err := v.drivers.Can(ctx, wanted.Driver, csi.CanSetGroup)
 	if err != nil && v.csi.Mounted(pod.UID, &wanted) {
+		relocate()
 		return time.Now().Add(republishEvery), nil // the agent has started again, and the driver not yet: the pod goes on
 	} else if err != nil {
 		return again, err
@@ -156,6 +177,7 @@ func (v *volumes) mountDriven(ctx context.Context, pod *corev1.Pod, vol *corev1.
 	if err := v.csi.Mount(ctx, pod.UID, &wanted, republish, func(ctx context.Context) (*csi.Details, error) { return v.details(ctx, pod, vol, d) }); err != nil {
 		return again, err
 	}
+	relocate()
 	if group >= 0 && wanted.Group == "" && !wanted.Block && !wanted.ReadOnly && d.group == storagev1.FileFSGroupPolicy {
 		if err := v.once(pod, vol, func() error { return v.setGroup(p, pod, group) }); err != nil {
 			return again, err

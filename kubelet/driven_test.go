@@ -387,3 +387,36 @@ volumes: [{name: a, hostPath: {path: `+n.root+`/plugins_registry, type: Director
 		n.wait("driver", ready)
 	})
 }
+
+func TestPersistentVolumesWithOneHandleShareAMount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDriven(t, csitest.Config{})
+		id := d.volume("data", "")
+		d.claimed("copy", fmt.Sprintf("csi: {driver: %s, volumeHandle: %s, fsType: ext4}", csitest.Name, id))
+		d.attach(id, "data")
+		d.run(podOf("web", `containers: [{name: main, image: app, command: [serve],
+  volumeMounts: [{name: a, mountPath: /a}, {name: b, mountPath: /b}, {name: c, mountPath: /c}]}]
+volumes:
+- {name: a, persistentVolumeClaim: {claimName: data, readOnly: true}}
+- {name: b, persistentVolumeClaim: {claimName: copy}}
+- {name: c, persistentVolumeClaim: {claimName: data, readOnly: true}}`))
+		d.wait("web", ready)
+		calls := d.calls()
+		require.Equal(t, []string{"NodeStageVolume", "NodePublishVolume"}, methods(calls))
+		publish := calls[1].Request.(*spec.NodePublishVolumeRequest)
+		require.False(t, publish.Readonly)
+		st, err := d.rt.ContainerStatus(t.Context(), d.processes("web")["main"], false)
+		require.NoError(t, err)
+		got := map[string]bool{}
+		for _, m := range st.Status.Mounts {
+			if m.HostPath == publish.TargetPath {
+				got[m.ContainerPath] = m.Readonly
+			}
+		}
+		require.Equal(t, map[string]bool{"/a": true, "/b": false, "/c": true}, got)
+
+		controllertest.Delete(d.cp, kind.Pod, "default", "web")
+		controllertest.WaitGone(d.cp, kind.Pod, "default", "web")
+		d.clean()
+	})
+}

@@ -26,7 +26,8 @@ func (m *Manager) Expand(ctx context.Context, pod types.UID, v *Volume, size int
 		return 0, err
 	}
 	request := &spec.NodeExpandVolumeRequest{
-		VolumeId: v.Handle, VolumePath: m.path(v.Target(pod)), CapacityRange: &spec.CapacityRange{RequiredBytes: size}, VolumeCapability: v.capability(d.can), Secrets: secrets,
+		VolumeId: v.Handle, VolumePath: m.path(m.Target(pod, v)), CapacityRange: &spec.CapacityRange{RequiredBytes: size},
+		VolumeCapability: v.capability(d.can), Secrets: secrets,
 	}
 	if r.Stage != "" {
 		request.StagingTargetPath = m.path(r.Stage)
@@ -54,7 +55,7 @@ func (m *Manager) Usage(ctx context.Context, pod types.UID, v *Volume) (Usage, e
 	if err != nil {
 		return use, err
 	}
-	request := &spec.NodeGetVolumeStatsRequest{VolumeId: v.Handle, VolumePath: m.path(v.Target(pod))}
+	request := &spec.NodeGetVolumeStatsRequest{VolumeId: v.Handle, VolumePath: m.path(m.Target(pod, v))}
 	if r := m.find(keyOf(v.Driver, v.Handle)); r != nil && r.Stage != "" {
 		request.StagingTargetPath = m.path(r.Stage)
 	}

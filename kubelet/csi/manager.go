@@ -138,6 +138,15 @@ func (m *Manager) Mounted(pod types.UID, v *Volume) bool {
 	return r != nil && r.Pods[pod].done
 }
 
+// Target returns the path, relative to the kubelet's root directory, at which the pod finds v once it is mounted. It differs
+// from [Volume.Target] if the volume was first published for the pod under the name of another PersistentVolume.
+func (m *Manager) Target(pod types.UID, v *Volume) string {
+	if r := m.find(keyOf(v.Driver, v.Handle)); r != nil && r.Pods[pod].Target != "" {
+		return r.Pods[pod].Target
+	}
+	return v.Target(pod)
+}
+
 // SELinuxContext returns the SELinux label with which v is mounted on the node, or "" if there is none.
 func (m *Manager) SELinuxContext(v *Volume) string {
 	if r := m.find(keyOf(v.Driver, v.Handle)); r != nil {

@@ -1,12 +1,14 @@
 package csi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
 	"path"
+	"strings"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
@@ -18,7 +20,8 @@ import (
 
 // Mount stages v if necessary and publishes it for the pod. If v is already mounted for the pod, Mount does nothing
 // unless again is true, in which case it republishes the volume. It calls details only when it is about to call the
-// driver, and only after it has recorded the volume as in use.
+// driver, and only after it has recorded the volume as in use. Volumes with one driver and handle are one volume, which is
+// published once for a pod, at [Manager.Target].
 func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again bool, details func(context.Context) (*Details, error)) error {
 	key := keyOf(v.Driver, v.Handle)
 	end, err := m.turns.Take(ctx, key)
@@ -31,6 +34,9 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 		r = &record{Driver: v.Driver, Handle: v.Handle, Attach: v.Attach, Label: v.SELinuxContext, Pods: map[types.UID]use{}}
 	}
 	u, known := r.Pods[pod]
+	if u.Target != "" && strings.HasPrefix(u.Target, "pods/") == v.Block {
+		return fmt.Errorf("the pod uses volume handle %q both as a block device and as a file system: want one volumeMode", v.Handle)
+	}
 	if u.done && !again {
 		return nil
 	}
@@ -57,7 +63,7 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 	if r, err = m.stage(ctx, d, r, v, more); err != nil {
 		return err
 	}
-	if u.Target != v.Target(pod) { // republishing changes nothing, and a save waits for the disk
+	if u.Target == "" { // republishing changes nothing, and a save waits for the disk
 		u.Target = v.Target(pod)
 		r = r.with(pod, u)
 		if err := m.save(r); err != nil {
@@ -96,7 +102,7 @@ func (m *Manager) stage(ctx context.Context, d *connection, r *record, v *Volume
 		return r, nil
 	}
 	next := *r
-	next.Stage = v.staging()
+	next.Stage = cmp.Or(r.Stage, v.staging())
 	if err := m.save(&next); err != nil {
 		return r, err
 	}
