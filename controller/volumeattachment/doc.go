@@ -16,6 +16,9 @@
 // same write that removes the volume from volumesAttached, so a kubelet that is about to mount the volume either
 // prevents the detach or observes it.
 //
+// A volume is identified by its driver and handle, so PersistentVolumes that share both share their attachments. Deleting
+// or replacing a PersistentVolume object does not detach a volume that is in use.
+//
 // # Node failures
 //
 // A node that is not ready or has been deleted cannot report that it has unmounted a volume. The volume is

@@ -2,6 +2,7 @@ package volumeattachment
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/controller"
 )
@@ -20,10 +22,14 @@ const patience = 6 * time.Minute
 type state struct {
 	name      corev1.UniqueVolumeName // in the status of nodes
 	exclusive bool                    // for one node at a time
-	pods      []*corev1.Pod           // that have a node and use the volume, all of one namespace; none if it need not be attached
+	pods      []*corev1.Pod           // that have a node and use the volume; none if it need not be attached
 	attached  []*storagev1.VolumeAttachment
 	nodes     map[string]*corev1.Node // those of pods and attached, and those that list it; without those that are gone
 	idle      map[string]time.Time    // since when no pod of a node uses it
+
+	through map[types.UID]*corev1.PersistentVolume // the object through which each pod uses it
+	held    map[string]bool                        // nodes that keep it for a pod whose PersistentVolume is missing or unbound
+	stuck   map[string]bool                        // nodes whose attachment can never succeed, since its PersistentVolume is gone
 }
 
 // decision is what to do about one volume.
@@ -50,7 +56,12 @@ func decide(s *state, now time.Time) decision {
 	for _, a := range s.attached {
 		node := a.Spec.NodeName
 		has[node] = a
-		if len(users[node]) == 0 && a.DeletionTimestamp == nil {
+		switch {
+		case a.DeletionTimestamp != nil:
+		case s.stuck[node]: // It was never attached, so it is not mounted. The next one refers to a PersistentVolume that exists.
+			d.force[node] = true
+			d.detach = append(d.detach, a)
+		case len(users[node]) == 0 && !s.held[node]:
 			d.leave(s, a, now)
 		}
 	}
@@ -128,13 +139,25 @@ func older(a, b *corev1.Pod) int {
 // whoHas says who keeps a pod from its volume, in Kubernetes' words.
 func whoHas(p *corev1.Pod, users []*corev1.Pod) string {
 	var others []string
+	foreign := 0 // the names of pods in other namespaces are not for this pod's readers
 	for _, o := range users {
-		if o.Spec.NodeName != p.Spec.NodeName {
+		switch {
+		case o.Spec.NodeName == p.Spec.NodeName:
+		case o.Namespace == p.Namespace:
 			others = append(others, o.Name)
+		default:
+			foreign++
 		}
 	}
-	if len(others) == 0 {
+	var parts []string
+	if len(others) > 0 {
+		parts = append(parts, "pod(s) "+strings.Join(others, ", "))
+	}
+	if foreign > 0 {
+		parts = append(parts, fmt.Sprintf("%d pod(s) in different namespaces", foreign))
+	}
+	if len(parts) == 0 {
 		return "Volume is already exclusively attached to one node and can't be attached to another"
 	}
-	return "Volume is already used by pod(s) " + strings.Join(others, ", ")
+	return "Volume is already used by " + strings.Join(parts, " and ")
 }

@@ -3,17 +3,15 @@ package volumeattachment
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -27,7 +25,8 @@ const (
 	byVolume = "volumeattachment-volume" // attachments by their volume
 	byNode   = "volumeattachment-node"   // attachments by their node
 	byClaim  = "volumeattachment-claim"  // pods that have a node, by the claims that they use
-	byListed = "volumeattachment-listed" // nodes by what their status says is attached
+	byListed = "volumeattachment-listed" // nodes by what their status says is attached or in use
+	byHandle = "volumeattachment-handle" // PersistentVolumes by their driver and handle
 )
 
 type reconciler struct {
@@ -42,7 +41,7 @@ type reconciler struct {
 	recorder    *controller.Recorder
 
 	mu     sync.Mutex
-	memory map[string]memory // by volume
+	memory map[corev1.UniqueVolumeName]memory // by volume
 }
 
 // memory is what no object says.
@@ -59,7 +58,8 @@ func New(m *controller.Manager) error {
 	r := &reconciler{
 		client: m.Client(), volumes: controller.InformerFor(m, kind.PersistentVolume), claims: controller.InformerFor(m, kind.PersistentVolumeClaim),
 		pods: controller.InformerFor(m, kind.Pod), nodes: controller.InformerFor(m, kind.Node), drivers: controller.InformerFor(m, kind.CSIDriver),
-		attachments: controller.InformerFor(m, kind.VolumeAttachment), recorder: m.Recorder("attachdetach-controller"), memory: map[string]memory{},
+		attachments: controller.InformerFor(m, kind.VolumeAttachment), recorder: m.Recorder("attachdetach-controller"),
+		memory: map[corev1.UniqueVolumeName]memory{},
 	}
 	placed, err := controller.PlacedIn(r.pods)
 	err = errors.Join(err, r.pods.AddIndex(byClaim, func(p *corev1.Pod) []string {
@@ -69,25 +69,23 @@ func New(m *controller.Manager) error {
 		return claimsOf(p)
 	}), r.attachments.AddIndex(byVolume, func(a *storagev1.VolumeAttachment) []string { return []string{controller.AttachedVolume(a)} }),
 		r.attachments.AddIndex(byNode, func(a *storagev1.VolumeAttachment) []string { return []string{a.Spec.NodeName} }),
-		r.nodes.AddIndex(byListed, func(n *corev1.Node) []string {
-			names := make([]string, len(n.Status.VolumesAttached))
-			for i, v := range n.Status.VolumesAttached {
-				names[i] = string(v.Name)
+		r.nodes.AddIndex(byListed, namesOn), r.volumes.AddIndex(byHandle, func(v *corev1.PersistentVolume) []string {
+			if v.Spec.CSI == nil {
+				return nil
 			}
-			return names
+			return []string{nameOf(v)}
 		}))
 	if err != nil {
 		return err
 	}
 	r.placed = placed
 	_, err = controller.New(m, "attachdetach", r, controller.Config{Workers: 4},
-		controller.For(kind.PersistentVolume, controller.Where(func(old, now *corev1.PersistentVolume) bool {
-			return old == nil || now == nil || old.Status.Phase != now.Status.Phase
+		controller.Watches(kind.PersistentVolume, r.keysOfVolume, controller.Where(func(old, now *corev1.PersistentVolume) bool {
+			return old == nil || now == nil || old.UID != now.UID || old.Status.Phase != now.Status.Phase ||
+				!equality.Semantic.DeepEqual(old.Spec.ClaimRef, now.Spec.ClaimRef) || exclusive(old) != exclusive(now)
 		})),
-		controller.Watches(kind.VolumeAttachment, func(a *storagev1.VolumeAttachment) []controller.Key {
-			return []controller.Key{{Name: controller.AttachedVolume(a)}}
-		}),
-		controller.Watches(kind.PersistentVolumeClaim, volumeOfClaim, controller.Where(func(old, now *corev1.PersistentVolumeClaim) bool {
+		controller.Watches(kind.VolumeAttachment, r.keysOfAttachment),
+		controller.Watches(kind.PersistentVolumeClaim, r.keysOfClaim, controller.Where(func(old, now *corev1.PersistentVolumeClaim) bool {
 			return old == nil || now == nil || old.Spec.VolumeName != now.Spec.VolumeName
 		})),
 		controller.Watches(kind.Pod, r.volumesOf, controller.Where(func(old, now *corev1.Pod) bool {
@@ -111,19 +109,12 @@ func claimsOf(p *corev1.Pod) []string {
 	return out
 }
 
-func volumeOfClaim(c *corev1.PersistentVolumeClaim) []controller.Key {
-	if c.Spec.VolumeName == "" {
-		return nil
-	}
-	return []controller.Key{{Name: c.Spec.VolumeName}}
-}
-
 func (r *reconciler) volumesOf(p *corev1.Pod) []controller.Key {
 	var keys []controller.Key
 	for i := range p.Spec.Volumes {
 		if name := controller.ClaimOf(p, &p.Spec.Volumes[i]); name != "" {
 			if c, ok := r.claims.Get(p.Namespace, name); ok {
-				keys = append(keys, volumeOfClaim(c)...)
+				keys = append(keys, r.keysOfClaim(c)...)
 			}
 		}
 	}
@@ -134,7 +125,7 @@ func (r *reconciler) volumesOf(p *corev1.Pod) []controller.Key {
 func (r *reconciler) on(n *corev1.Node) []controller.Key {
 	var keys []controller.Key
 	for _, a := range r.attachments.ByIndex(byNode, n.Name) {
-		keys = append(keys, controller.Key{Name: controller.AttachedVolume(a)})
+		keys = append(keys, r.keysOfAttachment(a)...)
 	}
 	for _, p := range r.placed.On(n.Name) {
 		keys = append(keys, r.volumesOf(p)...)
@@ -152,96 +143,80 @@ func (r *reconciler) of(d *storagev1.CSIDriver) []controller.Key {
 	var keys []controller.Key
 	for _, v := range r.volumes.List() {
 		if v.Spec.CSI != nil && v.Spec.CSI.Driver == d.Name {
-			keys = append(keys, controller.KeyOf(v))
+			keys = append(keys, controller.Key{Name: nameOf(v)})
 		}
 	}
 	return keys
 }
 
-// Reconcile implements controller.Reconciler for a PersistentVolume.
+// Reconcile implements controller.Reconciler for a driver's volume, or for a stray attachment.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
-	v, ok := r.volumes.Get("", key.Name)
-	if !ok || v.Spec.CSI == nil {
-		r.forget(key.Name)
-		return controller.Result{}, r.abandon(ctx, key.Name)
-	}
 	now := time.Now()
-	s := r.state(v, now)
+	s := r.state(key, now)
 	d := decide(s, now)
-	r.tell(v, s, &d)
+	r.tell(s, &d)
 	var errs []error
 	for _, node := range d.unlist {
-		errs = append(errs, r.unlist(ctx, node, s.name, true))
+		errs = append(errs, r.unlist(ctx, node, func(name corev1.UniqueVolumeName) bool { return name == s.name }, true))
 	}
 	for _, a := range d.detach {
 		errs = append(errs, r.detach(ctx, a, s.name, d.force[a.Spec.NodeName]))
 	}
 	for _, node := range d.list {
-		errs = append(errs, r.list(ctx, v, node, s))
+		errs = append(errs, r.list(ctx, node, s))
 	}
 	for _, node := range d.attach {
-		errs = append(errs, r.attach(ctx, v, node))
+		i := slices.IndexFunc(s.pods, func(p *corev1.Pod) bool { return p.Spec.NodeName == node })
+		errs = append(errs, r.attach(ctx, s.through[s.pods[i].UID], node))
 	}
 	return controller.Result{RequeueAfter: d.after}, errors.Join(errs...)
 }
 
-// abandon deletes the controller's attachments of a volume that does not exist. Those that others created are theirs to delete.
-func (r *reconciler) abandon(ctx context.Context, volume string) error {
-	var errs []error
-	for _, a := range r.attachments.ByIndex(byVolume, volume) {
-		if a.DeletionTimestamp == nil && volume != "" && generated(a.Name) {
-			errs = append(errs, client.IgnoreNotFound(client.For(r.client, kind.VolumeAttachment).Delete(ctx, "", a.Name, client.IfUID(a.UID))))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// generated reports whether a name has the form of controller.AttachmentName.
-func generated(name string) bool {
-	digest, ok := strings.CutPrefix(name, "csi-")
-	sum, err := hex.DecodeString(digest)
-	return ok && err == nil && len(sum) == sha256.Size
-}
-
-func (r *reconciler) forget(volume string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.memory, volume)
-}
-
-func (r *reconciler) state(v *corev1.PersistentVolume, now time.Time) *state {
+func (r *reconciler) state(key controller.Key, now time.Time) *state {
 	s := &state{
-		name: controller.AttachedName(v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle), exclusive: exclusive(v), pods: r.users(v),
-		attached: r.attachments.ByIndex(byVolume, v.Name), nodes: map[string]*corev1.Node{}, idle: map[string]time.Time{},
+		name: corev1.UniqueVolumeName(key.Name), through: map[types.UID]*corev1.PersistentVolume{}, nodes: map[string]*corev1.Node{},
+		idle: map[string]time.Time{}, held: map[string]bool{}, stuck: map[string]bool{},
 	}
-	for _, n := range r.nodes.ByIndex(byListed, string(s.name)) {
+	for _, n := range r.nodes.ByIndex(byListed, key.Name) {
 		s.nodes[n.Name] = n
 	}
 	busy := map[string]bool{}
-	for _, p := range s.pods {
-		busy[p.Spec.NodeName] = true
-		if n, ok := r.nodes.Get("", p.Spec.NodeName); ok {
-			s.nodes[n.Name] = n
+	for _, v := range r.volumes.ByIndex(byHandle, key.Name) {
+		for _, p := range r.users(v) {
+			if s.through[p.UID] == nil {
+				s.through[p.UID] = v
+				s.pods = append(s.pods, p)
+			}
+			s.exclusive = s.exclusive || exclusive(v)
+			busy[p.Spec.NodeName] = true
+			if n, ok := r.nodes.Get("", p.Spec.NodeName); ok {
+				s.nodes[n.Name] = n
+			}
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	old := r.memory[v.Name]
+	s.attached = r.attachmentsOf(key, s)
 	for _, a := range s.attached {
 		node := a.Spec.NodeName
 		if n, ok := r.nodes.Get("", node); ok {
 			s.nodes[node] = n
 		}
-		if !busy[node] {
+		s.stuck[node] = busy[node] && !a.Status.Attached && r.source(a) == nil
+		s.held[node] = !busy[node] && r.held(a)
+		if !busy[node] && !s.held[node] {
 			s.idle[node] = now
-			if since, ok := old.idle[node]; ok {
-				s.idle[node] = since
-			}
 		}
 	}
-	r.memory[v.Name] = memory{idle: s.idle, told: old.told}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	old := r.memory[s.name]
+	for node := range s.idle {
+		if since, ok := old.idle[node]; ok {
+			s.idle[node] = since
+		}
+	}
+	r.memory[s.name] = memory{idle: s.idle, told: old.told}
 	if len(s.attached)+len(s.pods) == 0 {
-		delete(r.memory, v.Name)
+		delete(r.memory, s.name)
 	}
 	return s
 }
@@ -274,27 +249,27 @@ func (r *reconciler) users(v *corev1.PersistentVolume) []*corev1.Pod {
 }
 
 // tell has pods know why they wait, each once.
-func (r *reconciler) tell(v *corev1.PersistentVolume, s *state, d *decision) {
+func (r *reconciler) tell(s *state, d *decision) {
 	told := map[types.UID]string{}
 	messages := map[*corev1.Pod]string{}
 	for p, why := range d.refuse {
-		messages[p] = fmt.Sprintf("Multi-Attach error for volume %q %s", v.Name, why)
+		messages[p] = fmt.Sprintf("Multi-Attach error for volume %q %s", s.through[p.UID].Name, why)
 		told[p.UID] = messages[p]
 	}
 	for _, a := range s.attached {
 		e := a.Status.AttachError
 		for _, p := range s.pods {
 			if e != nil && !a.Status.Attached && p.Spec.NodeName == a.Spec.NodeName {
-				messages[p] = fmt.Sprintf("AttachVolume.Attach failed for volume %q : %s", v.Name, e.Message)
+				messages[p] = fmt.Sprintf("AttachVolume.Attach failed for volume %q : %s", s.through[p.UID].Name, e.Message)
 				told[p.UID] = messages[p] + e.Time.String() // each try counts
 			}
 		}
 	}
 	r.mu.Lock()
-	m := r.memory[v.Name]
+	m := r.memory[s.name]
 	old := m.told
 	if m.told = told; len(s.pods) > 0 {
-		r.memory[v.Name] = m
+		r.memory[s.name] = m
 	}
 	r.mu.Unlock()
 	for p, message := range messages {
@@ -322,19 +297,19 @@ func (r *reconciler) attach(ctx context.Context, v *corev1.PersistentVolume, nod
 var errInUse = errors.New("in use")
 
 // unlist takes a volume out of a node's volumesAttached: from then on the agent there does not mount it.
-func (r *reconciler) unlist(ctx context.Context, node string, name corev1.UniqueVolumeName, force bool) error {
+func (r *reconciler) unlist(ctx context.Context, node string, is func(corev1.UniqueVolumeName) bool, force bool) error {
 	_, err := client.For(r.client, kind.Node).MutateStatus(ctx, "", node, func(now *corev1.Node) error {
-		if !force && slices.Contains(now.Status.VolumesInUse, name) {
+		if !force && slices.ContainsFunc(now.Status.VolumesInUse, is) {
 			return errInUse
 		}
-		now.Status.VolumesAttached = slices.DeleteFunc(now.Status.VolumesAttached, func(v corev1.AttachedVolume) bool { return v.Name == name })
+		now.Status.VolumesAttached = slices.DeleteFunc(now.Status.VolumesAttached, func(v corev1.AttachedVolume) bool { return is(v.Name) })
 		return nil
 	})
 	return client.IgnoreNotFound(err)
 }
 
 func (r *reconciler) detach(ctx context.Context, a *storagev1.VolumeAttachment, name corev1.UniqueVolumeName, force bool) error {
-	err := r.unlist(ctx, a.Spec.NodeName, name, force)
+	err := r.unlist(ctx, a.Spec.NodeName, func(n corev1.UniqueVolumeName) bool { return n == name || isFor(a, string(n)) }, force)
 	if errors.Is(err, errInUse) {
 		return nil // the node's next status wakes this
 	}
@@ -345,7 +320,7 @@ func (r *reconciler) detach(ctx context.Context, a *storagev1.VolumeAttachment, 
 }
 
 // list tells a node's agent that a volume is there.
-func (r *reconciler) list(ctx context.Context, v *corev1.PersistentVolume, node string, s *state) error {
+func (r *reconciler) list(ctx context.Context, node string, s *state) error {
 	i := slices.IndexFunc(s.attached, func(a *storagev1.VolumeAttachment) bool { return a.Spec.NodeName == node })
 	a, err := client.For(r.client, kind.VolumeAttachment).Get(ctx, "", s.attached[i].Name)
 	if err != nil || a.DeletionTimestamp != nil || !a.Status.Attached {
@@ -362,7 +337,8 @@ func (r *reconciler) list(ctx context.Context, v *corev1.PersistentVolume, node 
 	}
 	for _, p := range s.pods {
 		if p.Spec.NodeName == node {
-			r.recorder.Event(p, corev1.EventTypeNormal, "SuccessfulAttachVolume", "AttachVolume.Attach succeeded for volume %q", v.Name)
+			r.recorder.Event(p, corev1.EventTypeNormal, "SuccessfulAttachVolume", "AttachVolume.Attach succeeded for volume %q",
+				s.through[p.UID].Name)
 		}
 	}
 	return nil
