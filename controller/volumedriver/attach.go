@@ -18,6 +18,10 @@ import (
 // nodeID is the annotation of an attachment with what the driver calls its node, which must be known when the node is gone. It is external-attacher's.
 const nodeID = "csi.alpha.kubernetes.io/node-id"
 
+// attachedHandle is the annotation of an attachment with its volume's handle. The PersistentVolume can be replaced or deleted
+// before the volume is detached.
+const attachedHandle = "keelson.dev/volume-handle"
+
 // attachFinalizer keeps attachments, and volumes that are attached, until the driver has detached them. It is external-attacher's.
 func (d *driver) attachFinalizer() string {
 	return "external-attacher/" + strings.ReplaceAll(d.cfg.Name, "/", "-")
@@ -101,8 +105,8 @@ func (d *driver) publish(ctx context.Context, a *storagev1.VolumeAttachment) (ma
 	if err != nil || !can[csi.ControllerServiceCapability_RPC_PUBLISH_UNPUBLISH_VOLUME] {
 		return nil, err
 	}
-	v, ok := d.volumes.Get("", controller.AttachedVolume(a))
-	if !ok || v.Spec.CSI == nil {
+	v := d.volumeOf(a)
+	if v == nil {
 		return nil, fmt.Errorf("persistent volume %q of driver %s was not found", controller.AttachedVolume(a), d.cfg.Name)
 	}
 	node := a.Annotations[nodeID]
@@ -126,6 +130,19 @@ func (d *driver) publish(ctx context.Context, a *storagev1.VolumeAttachment) (ma
 		VolumeCapability: capabilityOf(v, can[csi.ControllerServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER]),
 	})
 	return out.GetPublishContext(), err
+}
+
+// volumeOf returns the PersistentVolume of an attachment, or nil if it is missing or was replaced by one with another handle.
+func (d *driver) volumeOf(a *storagev1.VolumeAttachment) *corev1.PersistentVolume {
+	v, ok := d.volumes.Get("", controller.AttachedVolume(a))
+	if !ok || v.Spec.CSI == nil {
+		return nil
+	}
+	name := controller.AttachmentName(v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle, a.Spec.NodeName)
+	if generated := strings.HasPrefix(a.Name, "csi-") && len(a.Name) == len(name); generated && a.Name != name {
+		return nil
+	}
+	return v
 }
 
 // idOf is what the driver calls a node; empty if the driver is not there.
@@ -166,18 +183,22 @@ func (d *driver) hold(ctx context.Context, v *corev1.PersistentVolume, a *storag
 			now.Finalizers = append(now.Finalizers, d.attachFinalizer())
 		}
 		metav1.SetMetaDataAnnotation(&now.ObjectMeta, nodeID, node)
+		metav1.SetMetaDataAnnotation(&now.ObjectMeta, attachedHandle, v.Spec.CSI.VolumeHandle)
 		return nil
 	})
 	return err
 }
 
 func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) error {
-	v, ok := d.volumes.Get("", controller.AttachedVolume(a))
-	if !ok || v.Spec.CSI == nil {
+	source := &corev1.CSIPersistentVolumeSource{VolumeHandle: a.Annotations[attachedHandle]}
+	if v := d.volumeOf(a); v != nil {
+		source = v.Spec.CSI
+	}
+	if source.VolumeHandle == "" {
 		return fmt.Errorf("persistent volume %q of driver %s was not found, so its volume handle is unknown", controller.AttachedVolume(a),
 			d.cfg.Name)
 	}
-	secrets, err := d.secret(ctx, v.Spec.CSI.ControllerPublishSecretRef)
+	secrets, err := d.secret(ctx, source.ControllerPublishSecretRef)
 	if err != nil {
 		return err
 	}
@@ -187,7 +208,9 @@ func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) e
 	}
 	ctx, cancel := d.call(ctx)
 	defer cancel()
-	_, err = d.service.ControllerUnpublishVolume(ctx, &csi.ControllerUnpublishVolumeRequest{VolumeId: v.Spec.CSI.VolumeHandle, NodeId: node, Secrets: secrets})
+	_, err = d.service.ControllerUnpublishVolume(ctx, &csi.ControllerUnpublishVolumeRequest{
+		VolumeId: source.VolumeHandle, NodeId: node, Secrets: secrets,
+	})
 	return err
 }
 

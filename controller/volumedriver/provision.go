@@ -41,6 +41,17 @@ func claimOf(v *corev1.PersistentVolume) []controller.Key {
 	return nil
 }
 
+// claimsFor returns the unbound claims for which a node was selected: they may be waiting for its topology.
+func (d *driver) claimsFor(host *storagev1.CSINode) []controller.Key {
+	var keys []controller.Key
+	for _, c := range d.claims.List() {
+		if c.Spec.VolumeName == "" && c.Annotations[controller.SelectedNode] == host.Name {
+			keys = append(keys, controller.KeyOf(c))
+		}
+	}
+	return keys
+}
+
 // provision makes the volume that a claim waits for.
 func (d *driver) provision(ctx context.Context, key controller.Key) (controller.Result, error) {
 	c, ok := d.claims.Get(key.Namespace, key.Name)
@@ -185,6 +196,7 @@ func (d *driver) orderOf(ctx context.Context, c *corev1.PersistentVolumeClaim) (
 	if o.source, err = d.sourceOf(c, can); err != nil {
 		return nil, err
 	}
+	places := d.places(class)
 	var chosen place
 	if name := c.Annotations[controller.SelectedNode]; name != "" {
 		node, ok := d.nodes.Get("", name)
@@ -193,8 +205,12 @@ func (d *driver) orderOf(ctx context.Context, c *corev1.PersistentVolumeClaim) (
 		}
 		host, _ := d.hosts.Get("", name)
 		chosen = placeOf(node, host, d.cfg.Name)
+		if chosen == nil && len(places) > 0 && !slices.Contains(c.Finalizers, underWay) { // a begun call must be finished
+			return nil, fmt.Errorf("the selected node %s has no topology for driver %s yet: "+
+				"want the driver's topology keys in its CSINode and its labels", name, d.cfg.Name)
+		}
 	}
-	o.topology = requirement(c.Name, d.places(class), chosen)
+	o.topology = requirement(c.Name, places, chosen)
 	return o, nil
 }
 

@@ -127,6 +127,7 @@ func (d *driver) register(m *controller.Manager) error {
 	}
 	registrar := add("registrar", d.announce, controller.For(kind.CSIDriver, controller.Where(func(_, now *storagev1.CSIDriver) bool { return now == nil })))
 	add("provisioner", d.provision, controller.For(kind.PersistentVolumeClaim, controller.Where(orderChanged)),
+		controller.Watches(kind.CSINode, d.claimsFor),
 		controller.Watches(kind.PersistentVolume, claimOf, controller.Where(func(_, now *corev1.PersistentVolume) bool { return now == nil })))
 	add("remover", d.remove, controller.For(kind.PersistentVolume), controller.Watches(kind.VolumeAttachment, func(a *storagev1.VolumeAttachment) []controller.Key {
 		return []controller.Key{{Name: controller.AttachedVolume(a)}}

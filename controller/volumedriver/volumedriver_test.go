@@ -314,3 +314,42 @@ func TestAttributesOfAVolume(t *testing.T) {
 		require.Equal(t, "gold", s.Parameters(id)[csitest.Mutable])
 	})
 }
+
+func TestProvisioningWaitsForTheSelectedNodesTopology(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp, s := begin(t, csitest.Config{})
+		cp.Apply(`{apiVersion: v1, kind: Node, metadata: {name: c, labels: {example.com/zone: c}}}`)
+		apply(cp, "data", "late", "")
+		controllertest.Mutate(cp, kind.PersistentVolumeClaim, "default", "data", func(c *corev1.PersistentVolumeClaim) {
+			c.Annotations = map[string]string{"volume.kubernetes.io/selected-node": "c"}
+		})
+		require.Equal(t, corev1.ClaimPending, settled(cp, "data").Status.Phase)
+		require.Empty(t, s.Volumes())
+		require.Contains(t, reasons(cp, "ProvisioningFailed")[0], "the selected node c has no topology")
+
+		s.Node("id-c", map[string]string{"example.com/zone": "c"})
+		cp.Apply(`{apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: c},
+  spec: {drivers: [{name: ` + csitest.Name + `, nodeID: id-c, topologyKeys: [example.com/zone]}]}}`)
+		cp.Idle()
+		v := controllertest.Get(cp, kind.PersistentVolume, "", settled(cp, "data").Spec.VolumeName)
+		require.Equal(t, []string{"c"}, v.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values)
+	})
+}
+
+func TestDetachUsesTheHandleThatWasAttached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp, s := begin(t, csitest.Config{})
+		v := controllertest.Get(cp, kind.PersistentVolume, "", apply(cp, "data", "kept", "").Spec.VolumeName)
+		zone := v.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0]
+		cp.Apply(`{apiVersion: v1, kind: Pod, metadata: {name: web},
+  spec: {nodeName: ` + zone + `, containers: [{name: c, image: i}], volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]}}`)
+		cp.Idle()
+		controllertest.Delete(cp, kind.PersistentVolume, "", v.Name)
+		controllertest.Mutate(cp, kind.PersistentVolume, "", v.Name, func(v *corev1.PersistentVolume) { v.Finalizers = nil })
+		cp.Apply(`{apiVersion: v1, kind: PersistentVolume, metadata: {name: ` + v.Name + `},
+  spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], csi: {driver: ` + csitest.Name + `, volumeHandle: other}}}`)
+		controllertest.Delete(cp, kind.Pod, "default", "web", client.GracePeriod(0))
+		settled(cp, "data")
+		require.Empty(t, s.Attached(v.Spec.CSI.VolumeHandle))
+	})
+}
