@@ -28,7 +28,8 @@ func (c *call) fenced(ctx context.Context) (*entry, error) {
 		}
 	}
 	return nil, apierrors.NewForbidden(c.kind.GroupResource(), c.req.Name,
-		fmt.Errorf("%q does not hold the lease %s/%s any more, on which this write depends", f.Holder, f.Namespace, f.Name))
+		fmt.Errorf("%q does not hold the lease %s/%s any more, on which this write depends "+
+			"(if the lease is in another cluster, remove the fence from the context: see client.WithFence)", f.Holder, f.Namespace, f.Name))
 }
 
 func value[T any](p *T) (v T) {

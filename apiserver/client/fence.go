@@ -19,6 +19,7 @@ type Fence struct {
 type fenceKey struct{}
 
 // WithFence is a context for writes that depend on a Lease. A controller.Manager with leader election gives such a one to all that it runs.
+// The zero Fence removes the fence of ctx, which is needed to write to a cluster other than that of the Lease.
 func WithFence(ctx context.Context, f Fence) context.Context {
 	return context.WithValue(ctx, fenceKey{}, f)
 }
@@ -26,7 +27,7 @@ func WithFence(ctx context.Context, f Fence) context.Context {
 // FenceOf finds the fence of a context.
 func FenceOf(ctx context.Context) (Fence, bool) {
 	f, ok := ctx.Value(fenceKey{}).(Fence)
-	return f, ok
+	return f, ok && f != Fence{}
 }
 
 // FenceHeader carries a fence over HTTP, in the form that String gives.

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -51,6 +52,9 @@ type Config struct {
 	CertData   []byte // PEM of a client certificate; empty: none
 	KeyData    []byte // PEM of its key
 	Token      string // bearer token; empty: none
+
+	// Impersonate is the user that requests act as, like kubectl's --as flags. The zero value means the user of the credentials.
+	Impersonate authenticationv1.UserInfo
 
 	// Certificate answers a client certificate that changes over time, instead of CertData: it is asked with each request, and another one than
 	// before makes new connections. Nil means none.
@@ -109,6 +113,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	if cfg.RootCAs != nil && len(cfg.CAData) > 0 {
 		return nil, errors.New("https: Config.RootCAs cannot be combined with CAData")
+	}
+	if as := cfg.Impersonate; as.Username == "" && len(as.UID)+len(as.Groups)+len(as.Extra) > 0 {
+		return nil, errors.New("https: Config.Impersonate: a UID, groups or extra values require a Username (as, in a kubeconfig)")
 	}
 	all := []*url.URL{base}
 	for i, text := range cfg.Servers {
@@ -240,6 +247,7 @@ func (c *Client) identify(h http.Header) {
 	if c.cfg.Token != "" {
 		h.Set("Authorization", "Bearer "+c.cfg.Token)
 	}
+	impersonate(h, &c.cfg.Impersonate)
 }
 
 func retryAfter(resp *http.Response) time.Duration {

@@ -1,12 +1,14 @@
 package https
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
+	authenticationv1 "k8s.io/api/authentication/v1"
 	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/internal/files"
@@ -74,6 +76,12 @@ type user struct {
 	Exec      any    `json:"exec,omitempty"`
 	Provider  any    `json:"auth-provider,omitempty"`
 	Username  string `json:"username,omitempty"`
+	Password  string `json:"password,omitempty"`
+
+	As       string                                 `json:"as,omitempty"`
+	AsUID    string                                 `json:"as-uid,omitempty"`
+	AsGroups []string                               `json:"as-groups,omitempty"`
+	AsExtra  map[string]authenticationv1.ExtraValue `json:"as-user-extra,omitempty"`
 }
 
 // Encode gives the file's content.
@@ -193,9 +201,10 @@ func parseKubeconfig(data []byte, read func(name string) ([]byte, error)) (Confi
 }
 
 func (u user) into(cfg *Config, read func(string) ([]byte, error)) error {
-	if u.Exec != nil || u.Provider != nil || u.Username != "" {
+	if u.Exec != nil || u.Provider != nil || u.Username != "" || u.Password != "" {
 		return errors.New("user: only certificates and tokens are supported, no exec, auth-provider or password")
 	}
+	cfg.Impersonate = authenticationv1.UserInfo{Username: u.As, UID: u.AsUID, Groups: u.AsGroups, Extra: u.AsExtra}
 	var err error
 	if cfg.CertData, err = inline(u.CertData, u.Cert, read); err != nil {
 		return fmt.Errorf("client-certificate: %w", err)
@@ -203,11 +212,11 @@ func (u user) into(cfg *Config, read func(string) ([]byte, error)) error {
 	if cfg.KeyData, err = inline(u.KeyData, u.Key, read); err != nil {
 		return fmt.Errorf("client-key: %w", err)
 	}
-	token, err := inline([]byte(u.Token), u.TokenFile, read)
-	if err != nil {
+	token, err := inline(nil, u.TokenFile, read) // as in client-go, the file takes precedence if it can be read
+	if err != nil && u.Token == "" {
 		return fmt.Errorf("tokenFile: %w", err)
 	}
-	cfg.Token = strings.TrimSpace(string(token))
+	cfg.Token = cmp.Or(strings.TrimSpace(string(token)), strings.TrimSpace(u.Token))
 	return nil
 }
 

@@ -84,7 +84,7 @@ contexts:
 clusters:
 - {name: c, cluster: {server: "https://h", certificate-authority: ca.pem, insecure-skip-tls-verify: true}}
 users:
-- {name: u, user: {tokenFile: token}}
+- {name: u, user: {token: outdated, tokenFile: token}}
 `)
 	got, err := https.LoadKubeconfig(filepath.Join(dir, "config"))
 	require.NoError(t, err)
