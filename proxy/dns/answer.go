@@ -85,7 +85,7 @@ func (r *Records) answerName(msg *dns.Msg, q dns.Question, name string) {
 	if q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA || any {
 		msg.Answer = r.appendAddrs(msg.Answer, q.Name, n, q.Qtype)
 	}
-	if q.Qtype == dns.TypeSRV || any {
+	if q.Qtype == dns.TypeSRV || any && len(n.addrs) == 0 { // one kind of record is enough for ANY (RFC 8482)
 		for _, s := range n.srv {
 			msg.Answer = append(msg.Answer, &dns.SRV{Hdr: r.header(q.Name, dns.TypeSRV), Weight: 100, Port: s.port, Target: s.target})
 			if t := r.find(s.target); t != nil {

@@ -97,9 +97,10 @@ func partOf(root string, svc *corev1.Service, endpointSlices []*discoveryv1.Endp
 			p.at(root).cname = normal(svc.Spec.ExternalName)
 		}
 	case svc.Spec.ClusterIP == corev1.ClusterIPNone:
-		p.addHeadless(root, svc, endpointSlices)
+		p.addEndpoints(root, svc, endpointSlices)
 	default:
 		p.addService(root, svc)
+		p.addEndpoints(root, svc, endpointSlices)
 	}
 	for _, n := range p.names {
 		slices.SortFunc(n.addrs, netip.Addr.Compare)
@@ -143,22 +144,22 @@ func (p *part) addService(name string, svc *corev1.Service) {
 		return
 	}
 	for _, port := range svc.Spec.Ports {
-		if n := p.port(name, port.Name, port.Protocol); n != nil {
-			n.srv = append(n.srv, service{name, uint16(port.Port)})
-		}
+		p.addPort(name, port.Name, port.Protocol, service{name, uint16(port.Port)})
 	}
 }
 
-// port is the node of a named port's SRV records.
-func (p *part) port(name, port string, protocol corev1.Protocol) *node {
-	if port == "" {
-		return nil
+// addPort adds an SRV record under the Service's own name and, if the port is named, under _port._protocol.
+func (p *part) addPort(name, port string, protocol corev1.Protocol, record service) {
+	n := p.at(name)
+	n.srv = append(n.srv, record)
+	if port != "" {
+		n = p.at("_" + strings.ToLower(port) + "._" + strings.ToLower(string(cmp.Or(protocol, corev1.ProtocolTCP))) + "." + name)
+		n.srv = append(n.srv, record)
 	}
-	return p.at("_" + strings.ToLower(port) + "._" + strings.ToLower(string(cmp.Or(protocol, corev1.ProtocolTCP))) + "." + name)
 }
 
-func (p *part) addHeadless(name string, svc *corev1.Service, endpointSlices []*discoveryv1.EndpointSlice) {
-	p.at(name)
+// addEndpoints gives each ready endpoint a name. A headless Service's own records are those of its endpoints.
+func (p *part) addEndpoints(name string, svc *corev1.Service, endpointSlices []*discoveryv1.EndpointSlice) {
 	for _, s := range endpointSlices {
 		if s.AddressType == discoveryv1.AddressTypeFQDN {
 			continue
@@ -176,23 +177,27 @@ func (p *part) addHeadless(name string, svc *corev1.Service, endpointSlices []*d
 				if ep.Hostname != nil && *ep.Hostname != "" {
 					host = strings.ToLower(*ep.Hostname)
 				}
-				target := host + "." + name
-				p.at(name).addrs = append(p.at(name).addrs, ip)
-				p.at(target).addrs = append(p.at(target).addrs, ip)
-				p.pointers = append(p.pointers, pointer{ip, target})
-				for _, port := range s.Ports {
-					if port.Name == nil || port.Port == nil {
-						continue
-					}
-					protocol := corev1.ProtocolTCP
-					if port.Protocol != nil {
-						protocol = *port.Protocol
-					}
-					if n := p.port(name, *port.Name, protocol); n != nil {
-						n.srv = append(n.srv, service{target, uint16(*port.Port)})
-					}
-				}
+				p.addEndpoint(name, host+"."+name, ip, s.Ports, svc.Spec.ClusterIP == corev1.ClusterIPNone)
 			}
+		}
+	}
+}
+
+func (p *part) addEndpoint(name, target string, ip netip.Addr, ports []discoveryv1.EndpointPort, headless bool) {
+	own := p.at(target)
+	own.addrs = append(own.addrs, ip)
+	if headless {
+		p.at(name).addrs = append(p.at(name).addrs, ip)
+		p.pointers = append(p.pointers, pointer{ip, target})
+	}
+	for _, port := range ports {
+		if port.Port == nil {
+			continue
+		}
+		record := service{target, uint16(*port.Port)}
+		own.srv = append(own.srv, record)
+		if headless {
+			p.addPort(name, *cmp.Or(port.Name, new("")), *cmp.Or(port.Protocol, new(corev1.ProtocolTCP)), record)
 		}
 	}
 }

@@ -9,13 +9,14 @@
 // The names follow the Kubernetes DNS-based service discovery specification, version 1.1.0. Under svc.cluster.local:
 //
 //	name.ns                  A, AAAA   the cluster IPs, or of a headless Service its endpoints
-//	host.name.ns             A, AAAA   one endpoint of a headless Service; host is its hostname, or its address with dashes
+//	host.name.ns             A, AAAA   one endpoint of any Service; host is its hostname, or its address with dashes
 //	_port._tcp.name.ns       SRV       each named port; a headless Service has one record per endpoint
+//	name.ns, host.name.ns    SRV       the same for all ports, named or not, as with CoreDNS
 //	name.ns                  CNAME     an ExternalName Service's name
 //
 // and a-b-c-d.ns.pod.cluster.local is the address a.b.c.d, made from the name without asking whether there is such a
 // pod. The addresses of Services, and of endpoints of headless ones, have PTR records. Endpoints that are not ready
-// are left out unless the Service publishes them.
+// are left out unless the Service publishes them. A headless Service without such endpoints has no name.
 //
 // # Answers
 //

@@ -69,12 +69,28 @@ fd00::3 PTR fd00-0000-0000-0000-0000-0000-0000-0003.db.default.svc.cluster.local
 mail.default.svc.cluster.local. CNAME mail.example.com.
 seeds.default.svc.cluster.local. A 10.0.0.5
 web.default.svc.cluster.local. A 10.96.0.10
+web.default.svc.cluster.local. SRV 53 web.default.svc.cluster.local.
+web.default.svc.cluster.local. SRV 80 web.default.svc.cluster.local.
+dual.default.svc.cluster.local. SRV 80 dual.default.svc.cluster.local.
+db.default.svc.cluster.local. SRV 5432 10-0-0-3.db.default.svc.cluster.local.
+db.default.svc.cluster.local. SRV 5432 db-0.db.default.svc.cluster.local.
+db.default.svc.cluster.local. SRV 5433 fd00-0000-0000-0000-0000-0000-0000-0003.db.default.svc.cluster.local.
+seeds.default.svc.cluster.local. SRV 5432 10-0-0-5.seeds.default.svc.cluster.local.
+10-0-0-1.web.default.svc.cluster.local. A 10.0.0.1
+10-0-0-1.web.default.svc.cluster.local. SRV 8080 10-0-0-1.web.default.svc.cluster.local.
+10-0-0-3.db.default.svc.cluster.local. SRV 5432 10-0-0-3.db.default.svc.cluster.local.
+10-0-0-5.seeds.default.svc.cluster.local. SRV 5432 10-0-0-5.seeds.default.svc.cluster.local.
+db-0.db.default.svc.cluster.local. SRV 5432 db-0.db.default.svc.cluster.local.
+fd00-0000-0000-0000-0000-0000-0000-0003.db.default.svc.cluster.local. SRV 5433 fd00-0000-0000-0000-0000-0000-0000-0003.db.default.svc.cluster.local.
 `
 	require.ElementsMatch(t, strings.Split(strings.TrimSpace(want), "\n"), strings.Split(strings.TrimSpace(got), "\n"))
 }
 
 func TestAnswers(t *testing.T) {
 	services, slices := cluster()
+	services = append(services, proxytest.Service("plain", "10.96.0.12", []string{":80"}), proxytest.Service("peers", "None", nil))
+	slices = append(slices, proxytest.Slice("peers", "a", []string{":7000"}, []string{"10.0.0.8 host=p0"}),
+		proxytest.Slice("plain", "a", []string{":8080"}, []string{"10.0.0.6 host=w1", "10.0.0.7 host=w2 notready"}))
 	r := dns.Build(dns.Zone{TTL: 7}, services, slices)
 	const zone = ".default.svc.cluster.local."
 	for _, c := range []struct {
@@ -89,7 +105,13 @@ func TestAnswers(t *testing.T) {
 		{"dual" + zone, mdns.TypeANY, "NOERROR 10.96.0.11 fd00::11"},
 		{"db" + zone, mdns.TypeA, "NOERROR 10.0.0.2 10.0.0.3"},
 		{"db-0.db" + zone, mdns.TypeA, "NOERROR 10.0.0.2"},
-		{"empty" + zone, mdns.TypeA, "NOERROR"},
+		{"empty" + zone, mdns.TypeA, "NXDOMAIN"},
+		{"10-0-0-1.web" + zone, mdns.TypeA, "NOERROR 10.0.0.1"},
+		{"w1.plain" + zone, mdns.TypeA, "NOERROR 10.0.0.6"},
+		{"w2.plain" + zone, mdns.TypeA, "NXDOMAIN"},
+		{"plain" + zone, mdns.TypeA, "NOERROR 10.96.0.12"},
+		{"plain" + zone, mdns.TypeSRV, "NOERROR 0 100 80 plain" + zone},
+		{"peers" + zone, mdns.TypeSRV, "NOERROR 0 100 7000 p0.peers" + zone},
 		{"pending" + zone, mdns.TypeA, "NXDOMAIN"},
 		{"gone" + zone, mdns.TypeA, "NXDOMAIN"},
 		{"x.web" + zone, mdns.TypeA, "NXDOMAIN"},
@@ -140,6 +162,7 @@ func ExampleBuild() {
 	// 10.96.0.10 PTR web.default.svc.k.example.
 	// _http._tcp.web.default.svc.k.example. SRV 80 web.default.svc.k.example.
 	// web.default.svc.k.example. A 10.96.0.10
+	// web.default.svc.k.example. SRV 80 web.default.svc.k.example.
 }
 
 func ExampleRecords_Answer() {
