@@ -210,6 +210,11 @@ func TestFilters(t *testing.T) {
 		{"empty term matches nothing", plugins.NodeAffinity{}, pod("p", required()), []*scheduler.Target{
 			scheduler.NewTarget(node("a")),
 		}, []string{"node(s) didn't match Pod's node affinity/selector"}},
+		{"spread with an empty selector", plugins.Spread{}, pod("p", spread("zone", 1), func(p *corev1.Pod) {
+			p.Spec.TopologySpreadConstraints[0].LabelSelector = &metav1.LabelSelector{}
+		}), []*scheduler.Target{
+			scheduler.NewTarget(node("a", zone("z1")), pod("x", web)), scheduler.NewTarget(node("b", zone("z2"))),
+		}, []string{"", ""}},
 		{"spread", plugins.Spread{}, pod("p", spread("zone", 1)), []*scheduler.Target{
 			scheduler.NewTarget(node("a", zone("z1")), pod("x", web)), scheduler.NewTarget(node("b", zone("z2"))), scheduler.NewTarget(node("c")),
 		}, []string{"node(s) didn't match pod topology spread constraints", "", "node(s) didn't match pod topology spread constraints (missing required label)"}},

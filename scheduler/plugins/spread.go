@@ -87,6 +87,9 @@ func spreadSelector(pod *corev1.Pod, tsc *corev1.TopologySpreadConstraint) (*met
 			selector.MatchExpressions = append(selector.MatchExpressions, metav1.LabelSelectorRequirement{Key: key, Operator: metav1.LabelSelectorOpIn, Values: []string{value}})
 		}
 	}
+	if len(selector.MatchLabels)+len(selector.MatchExpressions) == 0 {
+		return nil, nil // kube-scheduler counts no pods for an empty selector
+	}
 	if len(selector.MatchExpressions) > 0 {
 		if _, err := metav1.LabelSelectorAsSelector(selector); err != nil {
 			return nil, err
