@@ -43,11 +43,12 @@
 //
 // An informer outlives every error of its stream: it continues the watch where it ended or, when the server no longer
 // has that history (410), lists again and reports the difference, so that a deletion that it did not see is still
-// reported, with the last state it knew. Retries back off exponentially with jitter. A reconcile that fails or panics
+// reported, with the last state it knew. It also lists again if two streams in a row fail at one revision, as on an object that
+// cannot be decoded. Retries back off exponentially with jitter. A reconcile that fails or panics
 // is retried with back-off by key; [Terminal] errors are not. A manager that loses its lease cancels its controllers,
 // waits for them and returns [ErrLeadershipLost]; a process usually ends then, or builds a new manager. What it ran can't write any more
 // from the moment in which another process has the lease, even if it does not know yet: its contexts carry a client.Fence, which
-// Keelson's server compares with each write.
+// Keelson's server compares with each write. To write to another cluster, remove it with client.WithFence(ctx, client.Fence{}).
 //
 // # Why nothing moves
 //

@@ -109,7 +109,7 @@ func TestEventsOfLastingFailures(t *testing.T) {
 		count  int32
 	}{
 		"the same text": {func(int) error { return errors.New("no network") }, 1, 14},
-		"other texts":   {func(n int) error { return fmt.Errorf("no network at try %d", n) }, 14, 1},
+		"other texts":   {func(n int) error { return fmt.Errorf("no network at try %d", n) }, 10, 14},
 		"in vain":       {func(int) error { return Terminal(errors.New("no such thing")) }, 1, 1},
 		"told already":  {func(int) error { return Reported(errors.New("no network")) }, 0, 0},
 		"soon over": {func(n int) error {
@@ -134,12 +134,14 @@ func TestEventsOfLastingFailures(t *testing.T) {
 				<-time.After(time.Hour)
 				require.NoError(t, m.Idle(t.Context()))
 				require.Len(t, c.objects["events"], want.events)
+				var count int32
 				for _, obj := range c.objects["events"] {
 					e := obj.(*corev1.Event)
-					require.Equal(t, want.count, e.Count)
+					count += e.Count
 					require.Equal(t, "Warning FailedReconcile c", e.Type+" "+e.Reason+" "+e.Source.Component)
 					require.Equal(t, "ConfigMap a/b", e.InvolvedObject.Kind+" "+e.InvolvedObject.Namespace+"/"+e.InvolvedObject.Name)
 				}
+				require.Equal(t, want.count, count)
 			})
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -152,7 +153,8 @@ func (i *informer) tell(handlers []func(old, new kind.Instance)) []func(old, new
 // follow keeps a stream open until ctx ends. It continues where the last one ended while the server has that history.
 func (i *informer) follow(ctx context.Context) {
 	retry := backoff{base: informerBaseDelay, max: informerMaxDelay}
-	anew := true // there is nothing to continue
+	anew := true         // there is nothing to continue
+	stuckAt := int64(-1) // the revision at which the last stream failed for a reason that may recur
 	for ctx.Err() == nil {
 		began := time.Now()
 		opened, err := i.stream(ctx, anew)
@@ -163,6 +165,15 @@ func (i *informer) follow(ctx context.Context) {
 		i.failure = err
 		i.mu.Unlock()
 		anew = anew && !opened || expired(err) || errors.Is(err, errUnusable)
+		if opened {
+			// An event that cannot be decoded or converted fails every stream that resumes before it. Only a list gets past it.
+			was := stuckAt
+			stuckAt = -1
+			if !transient(err) {
+				stuckAt = i.cache.revisionNow()
+				anew = anew || stuckAt == was
+			}
+		}
 		if time.Since(began) >= steadyStream {
 			retry.reset()
 		}
@@ -316,6 +327,11 @@ func (i *informer) setWatcher(w client.Watcher) {
 }
 
 func expired(err error) bool { return apierrors.IsResourceExpired(err) || apierrors.IsGone(err) }
+
+// transient reports whether the end of a stream is known to be unrelated to its events.
+func transient(err error) bool {
+	return errors.Is(err, io.EOF) || errors.As(err, new(net.Error)) || apierrors.IsServiceUnavailable(err) || apierrors.IsTooManyRequests(err)
+}
 
 func (i *informer) wait(ctx context.Context) error {
 	select {

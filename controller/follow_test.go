@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -8,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -46,5 +49,45 @@ func TestInProcessInformerResumesSoonAfterAnOutage(t *testing.T) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		require.Equal(t, 1, f.lists)
+	})
+}
+
+// undecodable fails a watch at each ConfigMap with the label value=bad.
+type undecodable struct{ *fake }
+
+type undecodableWatcher struct{ client.Watcher }
+
+func (u undecodable) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
+	w, err := u.fake.Watch(ctx, req)
+	return undecodableWatcher{w}, err
+}
+
+func (w undecodableWatcher) Next(ctx context.Context) (client.Event, error) {
+	event, err := w.Watcher.Next(ctx)
+	if cm, ok := event.Object.(*corev1.ConfigMap); ok && cm.Labels["value"] == "bad" {
+		return client.Event{}, errors.New("cannot decode")
+	}
+	return event, err
+}
+
+func TestInformerGetsPastAnUndecodableEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		maps := client.For(f, kind.ConfigMap)
+		_, err := maps.Create(t.Context(), configMap("a", "b", ""))
+		require.NoError(t, err)
+		informer := NewInformer(undecodable{f}, kind.ConfigMap, InformerConfig{})
+		runs(t, informer)
+		require.NoError(t, informer.Wait(t.Context()))
+		for _, value := range []string{"bad", "corrected"} {
+			_, err := maps.Mutate(t.Context(), "a", "b", func(cm *corev1.ConfigMap) error {
+				cm.Labels = map[string]string{"value": value}
+				return nil
+			})
+			require.NoError(t, err)
+		}
+		time.Sleep(time.Second)
+		cm, _ := informer.Get("a", "b")
+		require.Equal(t, "corrected", cm.Labels["value"])
 	})
 }

@@ -36,6 +36,9 @@ const (
 
 // Recorder writes events about objects. Recording never blocks: events are written by Run in the background, and
 // dropped when too many are pending. An event that repeats one is counted in the first. It is safe for concurrent use.
+//
+// The limits are client-go's. Events about one object with one reason are combined from the tenth different message on, until
+// none has come for ten minutes. For each object and event type, 25 events are written at once, and then one every five minutes.
 type Recorder struct {
 	client          client.Client
 	component, host string
@@ -51,7 +54,8 @@ type Recorder struct {
 
 	known  map[eventID]*list.Element // of *knownEvent; this and the following are Run's alone
 	recent list.List                 // most recently used first
-	last   int64                     // number in the last event's name
+	limits eventLimits
+	last   int64 // number in the last event's name
 }
 
 type occurrence struct {
@@ -60,6 +64,16 @@ type occurrence struct {
 	reason  string
 	message string
 	at      time.Time
+
+	combined bool // it is counted with all others of its reason, whatever their messages
+}
+
+func (o *occurrence) id() eventID {
+	id := eventID{o.about.APIVersion, o.about.Kind, o.about.Namespace, o.about.Name, o.about.UID, o.kind, o.reason, o.message}
+	if o.combined {
+		id.message = combinedPrefix
+	}
+	return id
 }
 
 // eventID is what makes two occurrences the same event.
@@ -92,7 +106,7 @@ func (r *Recorder) Event(obj kind.Instance, eventtype, reason, message string, a
 	if len(args) > 0 {
 		message = fmt.Sprintf(message, args...)
 	}
-	o := occurrence{referenceTo(obj), eventtype, reason, shorten(message), time.Now()}
+	o := occurrence{about: referenceTo(obj), kind: eventtype, reason: reason, message: shorten(message), at: time.Now()}
 	r.mu.Lock()
 	if len(r.pending) == maxPendingEvents {
 		r.dropped++
@@ -171,6 +185,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 
 // shrink forgets all but the most recent events. The map is rebuilt, since maps do not shrink.
 func (r *Recorder) shrink() {
+	r.limits = eventLimits{}
 	for r.recent.Len() > idleKnownEvents {
 		r.recent.Remove(r.recent.Back())
 	}
@@ -229,6 +244,12 @@ func (r *Recorder) Idle(ctx context.Context) error {
 }
 
 func (r *Recorder) write(ctx context.Context, o occurrence) {
+	if !r.limits.admit(&o) {
+		if e, ok := r.known[o.id()]; ok {
+			e.Value.(*knownEvent).count++ // the next write includes it
+		}
+		return
+	}
 	retry := backoff{base: 100 * time.Millisecond, max: time.Second}
 	for n := 1; ; n++ {
 		err := r.store(ctx, o)
@@ -245,10 +266,10 @@ func (r *Recorder) write(ctx context.Context, o occurrence) {
 // store counts the event in one that is known, or creates it.
 func (r *Recorder) store(ctx context.Context, o occurrence) error {
 	events := client.For(r.client, kind.Event)
-	id := eventID{o.about.APIVersion, o.about.Kind, o.about.Namespace, o.about.Name, o.about.UID, o.kind, o.reason, o.message}
+	id := o.id()
 	if e, ok := r.known[id]; ok {
 		known := e.Value.(*knownEvent)
-		patch, err := json.Marshal(map[string]any{"count": known.count + 1, "lastTimestamp": metav1.NewTime(o.at)})
+		patch, err := json.Marshal(map[string]any{"count": known.count + 1, "message": o.message, "lastTimestamp": metav1.NewTime(o.at)})
 		if err != nil {
 			return err
 		}
@@ -301,5 +322,5 @@ func (r *Recorder) eventOf(o occurrence) *corev1.Event {
 // nameFor never gives a name twice.
 func (r *Recorder) nameFor(o occurrence) string {
 	r.last = max(r.last+1, o.at.UnixNano())
-	return o.about.Name + "." + strconv.FormatInt(r.last, 16)
+	return withSuffix(o.about.Name, "."+strconv.FormatInt(r.last, 16))
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -82,7 +83,7 @@ func TestRecorderNeverBlocksAndFlushes(t *testing.T) {
 		f := newFake()
 		r := NewRecorder(f, "test", "")
 		for n := range maxPendingEvents + 10 {
-			r.Event(configMap("a", "b", ""), corev1.EventTypeNormal, "R", "number %d", n)
+			r.Event(configMap("a", fmt.Sprint("b", n), ""), corev1.EventTypeNormal, "R", "number %d", n)
 		}
 		require.Equal(t, 10, r.dropped)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -103,5 +104,41 @@ func TestRecordersOfTwoComponentsAtOneInstant(t *testing.T) {
 			require.NoError(t, r.Idle(t.Context()))
 		}
 		require.Len(t, f.objects["events"], 3)
+	})
+}
+
+func TestRecorderLimitsEventsAboutOneObject(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		r := NewRecorder(f, "test", "")
+		runs(t, r)
+		counts := func() map[string]int32 {
+			require.NoError(t, r.Idle(t.Context()))
+			out := map[string]int32{}
+			for _, obj := range f.objects["events"] {
+				out[obj.(*corev1.Event).Message] = obj.(*corev1.Event).Count
+			}
+			return out
+		}
+		cm := configMap("a", "b", "")
+		want := map[string]int32{"(combined from similar events): request 24": 16, "other type": 1, "other object": 1}
+		for i := range 200 {
+			r.Event(cm, corev1.EventTypeWarning, "Failed", "request %d", i)
+			if i < 9 {
+				want[fmt.Sprint("request ", i)] = 1
+			}
+		}
+		r.Event(cm, corev1.EventTypeNormal, "Failed", "other type")
+		r.Event(configMap("a", "c", ""), corev1.EventTypeWarning, "Failed", "other object")
+		require.Equal(t, want, counts())
+
+		time.Sleep(5 * time.Minute)
+		r.Event(cm, corev1.EventTypeWarning, "Failed", "request 200")
+		r.Event(cm, corev1.EventTypeWarning, "Failed", "request 201")
+		require.EqualValues(t, 192, counts()["(combined from similar events): request 200"], "suppressed events are counted")
+
+		time.Sleep(11 * time.Minute)
+		r.Event(cm, corev1.EventTypeWarning, "Failed", "request 202")
+		require.EqualValues(t, 1, counts()["request 202"])
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -18,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -116,7 +118,8 @@ func (r *RevisionsOf[T]) create(ctx context.Context, owner T, template *corev1.P
 		hash := rand.SafeEncodeString(strconv.FormatUint(uint64(h.Sum32()), 10))
 		c := &appsv1.ControllerRevision{
 			ObjectMeta: metav1.ObjectMeta{
-				Name: owner.GetName() + "-" + hash, Namespace: owner.GetNamespace(), Labels: maps.Clone(template.Labels), Annotations: owner.GetAnnotations(),
+				Name: withSuffix(owner.GetName(), "-"+hash), Namespace: owner.GetNamespace(),
+				Labels: maps.Clone(template.Labels), Annotations: owner.GetAnnotations(),
 			},
 			Data: runtime.RawExtension{Raw: data}, Revision: revision,
 		}
@@ -188,4 +191,12 @@ func RevisionTemplate(c *appsv1.ControllerRevision) (*corev1.PodTemplateSpec, er
 		return nil, fmt.Errorf("revision %s: %w", c.Name, err)
 	}
 	return &patch.Spec.Template, nil
+}
+
+// withSuffix appends a suffix to an object's name, which it shortens as far as needed for the result to be a valid name.
+func withSuffix(name, suffix string) string {
+	if limit := validation.DNS1123SubdomainMaxLength - len(suffix); len(name) > limit {
+		name = strings.TrimRight(name[:limit], ".-")
+	}
+	return name + suffix
 }

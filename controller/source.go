@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -30,12 +32,12 @@ func For[T kind.Instance](t kind.Type[T], where ...Predicate) Source {
 }
 
 // Owns reconciles the controlling owner, of the given kind, when an object that it owns changes. When the owner
-// changes, both are reconciled.
+// changes, both are reconciled. An owner reference may name any version of the kind.
 func Owns[T, O kind.Instance](t kind.Type[T], owner kind.Type[O], where ...Predicate) Source {
 	k := owner.Kind()
 	return Watches(t, func(obj T) []Key {
 		ref := OwnerOf(obj)
-		if ref == nil || ref.Kind != k.Name || ref.APIVersion != k.APIVersion() {
+		if ref == nil || ref.Kind != k.Name || schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind).Group != k.Group {
 			return nil
 		}
 		key := Key{Name: ref.Name}
