@@ -57,7 +57,7 @@ func (r *reconciler) aggregated(*rbacv1.ClusterRole) []controller.Key {
 // Reconcile implements controller.Reconciler.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	role, ok := r.roles.Get("", key.Name)
-	if !ok || role.AggregationRule == nil || role.DeletionTimestamp != nil {
+	if !ok || role.AggregationRule == nil {
 		return controller.Result{}, nil
 	}
 	rules, err := collect(role, r.roles.List())

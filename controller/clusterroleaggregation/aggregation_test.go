@@ -64,6 +64,8 @@ func TestAggregation(t *testing.T) {
 		require.Equal(t, "a b", resources("all"), "by name, each rule once, and what it had itself is gone")
 		require.Positive(t, conflicts.Hits())
 
+		controllertest.Mutate(cp, kind.ClusterRole, "", "some", func(r *rbacv1.ClusterRole) { r.Finalizers = []string{"example.com/hold"} })
+		controllertest.Delete(cp, kind.ClusterRole, "", "some") // it is still in force, so it has to stay current
 		controllertest.Mutate(cp, kind.ClusterRole, "", "other", func(r *rbacv1.ClusterRole) { r.Labels = map[string]string{"to": "some"} })
 		require.Equal(t, "b other", resources("some"))
 		require.Equal(t, "a b other", resources("all"), "through another one")

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -131,7 +132,7 @@ func (r *reconciler) budgetsOf(p *corev1.Pod) []controller.Key {
 // Reconcile implements controller.Reconciler.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	b, ok := r.budgets.Get(key.Namespace, key.Name)
-	if !ok || b.DeletionTimestamp != nil {
+	if !ok {
 		return controller.Result{}, nil
 	}
 	pods, err := r.selected(b)
@@ -225,8 +226,8 @@ func (r *reconciler) scale(ctx context.Context, namespace string, ref *metav1.Ow
 
 // workload finds who of the built-in workloads decides how many pods there are, and how many that is. An owner that is gone asks for none.
 func (r *reconciler) workload(namespace string, ref *metav1.OwnerReference) (owner types.UID, replicas int, ok bool) {
-	switch ref.Kind {
-	case kind.ReplicaSet.Kind().Name:
+	switch schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind).GroupKind().String() {
+	case "ReplicaSet.apps", "ReplicaSet.extensions":
 		set, ok := r.sets.Get(namespace, ref.Name)
 		if !ok || set.UID != ref.UID {
 			return ref.UID, 0, true
@@ -237,12 +238,12 @@ func (r *reconciler) workload(namespace string, ref *metav1.OwnerReference) (own
 			}
 		}
 		return ref.UID, count(set.Spec.Replicas), true
-	case kind.StatefulSet.Kind().Name:
+	case "StatefulSet.apps":
 		if s, ok := r.stateful.Get(namespace, ref.Name); ok && s.UID == ref.UID {
 			return ref.UID, count(s.Spec.Replicas), true
 		}
 		return ref.UID, 0, true
-	case kind.ReplicationController.Kind().Name:
+	case "ReplicationController":
 		if c, ok := r.replication.Get(namespace, ref.Name); ok && c.UID == ref.UID {
 			return ref.UID, count(c.Spec.Replicas), true
 		}

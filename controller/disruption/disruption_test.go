@@ -178,3 +178,36 @@ func TestEvictionOfWhichNothingCame(t *testing.T) {
 func TestConfig(t *testing.T) {
 	require.ErrorContains(t, disruption.New(nil, disruption.Config{}), "manager is nil")
 }
+
+func TestCustomOwnerWithTheNameOfABuiltInKind(t *testing.T) {
+	for _, name := range []string{"StatefulSet", "ReplicaSet", "ReplicationController"} {
+		synctest.Test(t, func(t *testing.T) {
+			custom := kind.Must(kind.Define[struct {
+				Replicas int32 `json:"replicas"`
+			}, struct{}]("example.com/v1", name)).With(kind.Strategy{Scale: fleets.Kind().Scale})
+			cp := controllertest.New(t, controllertest.Kinds(custom.Kind()))
+			require.NoError(t, disruption.New(cp.Manager, disruption.Config{Server: cp.Server}))
+			cp.Start()
+			budget(cp, "maxUnavailable: 1")
+			owner := cp.Apply("{apiVersion: example.com/v1, kind: " + name + ", metadata: {name: f}, spec: {replicas: 1}}")[0]
+			pod(cp, "a", "", corev1.ConditionTrue)
+			controllertest.Mutate(cp, kind.Pod, "default", "a", func(p *corev1.Pod) {
+				p.OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(owner, custom.Kind().GroupVersionKind())}
+			})
+			require.Equal(t, "1 0 1 1", status(cp), name)
+		})
+	}
+}
+
+func TestABudgetWithAFinalizerStaysCurrent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := start(t)
+		budget(cp, "minAvailable: 1")
+		controllertest.Mutate(cp, kind.PodDisruptionBudget, "default", "web", func(b *policyv1.PodDisruptionBudget) {
+			b.Finalizers = []string{"example.com/hold"}
+		})
+		controllertest.Delete(cp, kind.PodDisruptionBudget, "default", "web")
+		pod(cp, "a", "", corev1.ConditionTrue)
+		require.Equal(t, "1 1 1 0", status(cp))
+	})
+}

@@ -18,6 +18,7 @@
 // A Service without a selector has the endpoints that somebody writes: slices, or an Endpoints object, which is mirrored into
 // slices unless it has the label endpointslice.kubernetes.io/skip-mirror. Slices that others manage are left alone. When a Service goes, its slices and
 // Endpoints go with it, with or without garbage collection. Those that have no owner yet, as during a restore, wait for their Service.
+// While a finalizer holds a deleted Service, its existing slices and Endpoints stay current, but no new ones are created.
 //
 // # What it does not do
 //

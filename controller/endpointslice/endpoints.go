@@ -28,7 +28,7 @@ func endpointsOf(svc *corev1.Service, pods []*corev1.Pod, old *corev1.Endpoints)
 	out.Namespace, out.Name = svc.Namespace, svc.Name
 	out.Labels = mirrored(svc)
 	out.Labels[endpointsManagedBy] = endpointsManager
-	if !controller.OwnedBy(out, svc) {
+	if !controller.OwnedBy(out, svc) && svc.DeletionTimestamp == nil {
 		controller.SetOwner(svc, out, kind.Service.Kind())
 	}
 	subsets, truncated := subsets(svc, pods)

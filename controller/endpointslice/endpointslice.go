@@ -138,7 +138,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	switch {
 	case !ok:
 		return controller.Result{}, r.removeAll(ctx, key, existing)
-	case svc.DeletionTimestamp != nil || svc.Spec.Type == corev1.ServiceTypeExternalName:
+	case svc.Spec.Type == corev1.ServiceTypeExternalName:
 		return controller.Result{}, nil
 	case len(svc.Spec.Selector) == 0:
 		e, ok := r.endpoints.Get(key.Namespace, key.Name)
@@ -256,6 +256,9 @@ func (r *reconciler) writeEndpoints(ctx context.Context, svc *corev1.Service, po
 	}
 	if now, ok := r.services.Get(svc.Namespace, svc.Name); !ok || now.UID != svc.UID {
 		return nil // old may be its successor's, and would be garbage collected with svc as its owner
+	}
+	if old == nil && svc.DeletionTimestamp != nil {
+		return nil // a foreground deletion would never end
 	}
 	want := endpointsOf(svc, pods, old)
 	if old != nil && equality.Semantic.DeepEqual(old, want) {

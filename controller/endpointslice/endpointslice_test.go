@@ -311,3 +311,48 @@ func TestConfig(t *testing.T) {
 	cp := controllertest.New(t)
 	require.ErrorContains(t, endpointslice.New(cp.Manager, endpointslice.Config{MaxEndpoints: 1001}), "MaxEndpoints")
 }
+
+func startWithPod(t *testing.T) *controllertest.ControlPlane {
+	cp := controllertest.New(t)
+	require.NoError(t, endpointslice.New(cp.Manager, endpointslice.Config{}))
+	cp.Start()
+	cp.Apply(serviceManifest)
+	run(cp, "a", "10.0.0.1", corev1.ConditionTrue)
+	cp.Idle()
+	return cp
+}
+
+func TestEndpointsOfAServiceWithAFinalizerStayCurrent(t *testing.T) {
+	cp := startWithPod(t)
+	controllertest.Mutate(cp, kind.Service, "default", "web", func(s *corev1.Service) { s.Finalizers = []string{"example.com/hold"} })
+	controllertest.Delete(cp, kind.Service, "default", "web")
+	cp.Idle()
+	slice := controllertest.List(cp, kind.EndpointSlice, "default")[0].Name
+	controllertest.Mutate(cp, kind.EndpointSlice, "default", slice, func(s *discoveryv1.EndpointSlice) { s.OwnerReferences = nil })
+	controllertest.Delete(cp, kind.Pod, "default", "a", client.GracePeriod(0))
+	cp.Idle()
+	require.Empty(t, state(cp, "web"))
+	require.Empty(t, controllertest.Get(cp, kind.Endpoints, "default", "web").Subsets)
+	require.Empty(t, controllertest.Get(cp, kind.EndpointSlice, "default", slice).OwnerReferences, "an orphan is not adopted")
+
+	controllertest.Delete(cp, kind.EndpointSlice, "default", slice)
+	controllertest.Delete(cp, kind.Endpoints, "default", "web")
+	cp.Idle()
+	require.Empty(t, controllertest.List(cp, kind.EndpointSlice, "default"))
+	require.Empty(t, controllertest.List(cp, kind.Endpoints, "default"))
+}
+
+func TestEndpointsAreMirroredAfterTheSelectorIsRemoved(t *testing.T) {
+	cp := startWithPod(t)
+	controllertest.Mutate(cp, kind.Service, "default", "web", func(s *corev1.Service) { s.Spec.Selector = nil })
+	cp.Idle()
+	controllertest.Mutate(cp, kind.Endpoints, "default", "web", func(e *corev1.Endpoints) {
+		e.Subsets[0].Addresses = []corev1.EndpointAddress{{IP: "192.0.2.7"}}
+	})
+	cp.Idle()
+	var addresses []string
+	for _, s := range controllertest.List(cp, kind.EndpointSlice, "default") {
+		addresses = append(addresses, s.Endpoints[0].Addresses...)
+	}
+	require.ElementsMatch(t, []string{"10.0.0.1", "192.0.2.7"}, addresses, "the old slice stays, as in Kubernetes")
+}

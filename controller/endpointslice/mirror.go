@@ -14,10 +14,10 @@ const mirrorManagedBy = "endpointslicemirroring-controller.k8s.io"
 // annotationLeader is on Endpoints objects that old leader elections used as a lock.
 const annotationLeader = "control-plane.alpha.kubernetes.io/leader"
 
-// mirrorGroups sorts the addresses of an Endpoints object that somebody wrote into what slices should say. A nil object, one
-// that is not to be mirrored, and one that this controller wrote while the Service had a selector give none.
+// mirrorGroups sorts the addresses of an Endpoints object that somebody wrote into what slices should say. A nil object, and one
+// that is not to be mirrored, give none.
 func mirrorGroups(e *corev1.Endpoints) []*group {
-	if e == nil || e.Labels[discoveryv1.LabelSkipMirror] == "true" || e.Labels[endpointsManagedBy] == endpointsManager || e.Annotations[annotationLeader] != "" {
+	if e == nil || e.Labels[discoveryv1.LabelSkipMirror] == "true" || e.Annotations[annotationLeader] != "" {
 		return nil
 	}
 	byKey, seen := map[string]*group{}, map[string]bool{}

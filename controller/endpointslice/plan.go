@@ -244,11 +244,13 @@ func (d *draft) finish(svc *corev1.Service, out *plan) {
 	if !maps.Equal(labels, d.next.Labels) {
 		d.next.Labels, d.changed = labels, true
 	}
-	if !controller.OwnedBy(d.next, svc) {
+	deleted := svc.DeletionTimestamp != nil // the garbage collector may be deleting or orphaning its slices
+	if !controller.OwnedBy(d.next, svc) && !deleted {
 		controller.SetOwner(svc, d.next, kind.Service.Kind())
 		d.changed = true
 	}
 	switch {
+	case d.old == nil && deleted:
 	case d.old == nil:
 		out.create = append(out.create, d.next)
 	case d.changed:

@@ -116,7 +116,7 @@ func New(m *controller.Manager, cfg Config) error {
 // evaluation.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	a, ok := r.autoscalers.Get(key.Namespace, key.Name)
-	if !ok || a.DeletionTimestamp != nil {
+	if !ok {
 		r.mu.Lock()
 		delete(r.seen, key)
 		r.mu.Unlock()

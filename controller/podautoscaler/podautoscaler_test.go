@@ -246,3 +246,18 @@ func TestWhatGoesWrong(t *testing.T) {
 		require.Equal(p.t, "False FailedUpdateScale", p.condition("rival", autoscalingv2.AbleToScale))
 	})
 }
+
+func TestAnAutoscalerWithAFinalizerKeepsScaling(t *testing.T) {
+	run(t, func(p *plane) {
+		p.target(1)
+		p.queue.Store(1)
+		p.apply("web", "  metrics: [{type: External, external: {metric: {name: queue}, target: {type: AverageValue, averageValue: 1}}}]")
+		controllertest.Mutate(p.ControlPlane, kind.HorizontalPodAutoscaler, "default", "web", func(a *autoscalingv2.HorizontalPodAutoscaler) {
+			a.Finalizers = []string{"example.com/hold"}
+		})
+		controllertest.Delete(p.ControlPlane, kind.HorizontalPodAutoscaler, "default", "web")
+		p.Idle()
+		p.queue.Store(3)
+		require.EqualValues(t, 3, p.after(time.Minute))
+	})
+}

@@ -123,7 +123,7 @@ func (r *reconciler) of(obj kind.Instance) []controller.Key {
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	// The informer may not yet have the charge for an object that is already deleted, and that charge would cause no further count.
 	q, err := client.For(r.client, kind.ResourceQuota).Get(ctx, key.Namespace, key.Name)
-	if err != nil || q.DeletionTimestamp != nil {
+	if err != nil {
 		return controller.Result{}, client.IgnoreNotFound(err)
 	}
 	used := corev1.ResourceList{}

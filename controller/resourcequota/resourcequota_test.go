@@ -261,3 +261,16 @@ func TestChargesAreNotCounted(t *testing.T) {
 		require.True(t, counted().After(first))
 	})
 }
+
+func TestAQuotaWithAFinalizerStaysCurrent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := start(t)
+		cp.Apply(`{apiVersion: v1, kind: ResourceQuota, metadata: {name: q, finalizers: [example.com/hold]}, spec: {hard: {secrets: 1}}}`)
+		cp.Idle()
+		cp.Apply(`{apiVersion: v1, kind: Secret, metadata: {name: s}}`)
+		require.Equal(t, "secrets 1/1", used(cp, "q"))
+		controllertest.Delete(cp, kind.ResourceQuota, "default", "q")
+		controllertest.Delete(cp, kind.Secret, "default", "s")
+		require.Equal(t, "secrets 0/1", used(cp, "q"))
+	})
+}
