@@ -2,12 +2,14 @@ package daemonset_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -95,5 +97,37 @@ func TestRolloutAndUndo(t *testing.T) {
 		controllertest.Delete(cp, kind.Pod, "default", controllertest.List(cp, kind.Pod, "default")[0].Name)
 		settled(3)
 		require.Len(t, controllertest.List(cp, kind.Pod, "default"), 3)
+	})
+}
+
+func TestAnEndedPodWithAFinalizerIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := controllertest.New(t)
+		bind(t, cp)
+		require.NoError(t, daemonset.New(cp.Manager, daemonset.Config{}))
+		cp.Start()
+		cp.Apply(agents)
+		cp.Idle()
+		name := controllertest.List(cp, kind.Pod, "default")[0].Name
+		controllertest.Mutate(cp, kind.Pod, "default", name, func(p *corev1.Pod) { p.Finalizers = []string{"example.com/hold"} })
+		controllertest.Delete(cp, kind.Pod, "default", name)
+		cp.Idle()
+		require.Len(t, controllertest.List(cp, kind.Pod, "default"), 2, "it is still running")
+		controllertest.MutateStatus(cp, kind.Pod, "default", name, func(p *corev1.Pod) { p.Status.Phase = corev1.PodFailed })
+		cp.Idle()
+		require.Len(t, controllertest.List(cp, kind.Pod, "default"), 3)
+	})
+}
+
+func TestLongName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := controllertest.New(t)
+		require.NoError(t, daemonset.New(cp.Manager, daemonset.Config{}))
+		cp.Start()
+		name := strings.Repeat("a", 56) + "." + strings.Repeat("b", 196) // the prefix of its pods' names ends at the dot
+		cp.Apply(strings.Replace(agents, "metadata: {name: agent}", "metadata: {name: "+name+"}", 1))
+		cp.Idle()
+		require.Len(t, controllertest.List(cp, kind.Pod, "default"), 2)
+		require.NotEmpty(t, controllertest.List(cp, kind.Event, "default"))
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -27,15 +28,28 @@ var ownTaints = []corev1.Toleration{
 	{Key: corev1.TaintNodeUnschedulable, Effect: corev1.TaintEffectNoSchedule, Operator: corev1.TolerationOpExists},
 }
 
+// templateGeneration is the label of a pod with its DaemonSet's annotation appsv1.DeprecatedTemplateGeneration.
+const templateGeneration = "pod-template-generation"
+
+// tolerations adds ownTaints to a template's tolerations, in place of those that differ only in their time limit.
 func tolerations(spec *corev1.PodSpec) []corev1.Toleration {
+	own := slices.Clone(ownTaints)
+	if spec.HostNetwork {
+		own = append(own, corev1.Toleration{
+			Key: corev1.TaintNodeNetworkUnavailable, Effect: corev1.TaintEffectNoSchedule, Operator: corev1.TolerationOpExists,
+		})
+	}
 	out := slices.Clone(spec.Tolerations)
-	for _, t := range ownTaints {
-		if !slices.Contains(out, t) {
+	for _, t := range own {
+		found := false
+		for i := range out {
+			if t.MatchToleration(&out[i]) {
+				out[i], found = t, true
+			}
+		}
+		if !found {
 			out = append(out, t)
 		}
-	}
-	if spec.HostNetwork {
-		out = append(out, corev1.Toleration{Key: corev1.TaintNodeNetworkUnavailable, Effect: corev1.TaintEffectNoSchedule, Operator: corev1.TolerationOpExists})
 	}
 	return out
 }
@@ -77,13 +91,14 @@ func newPod(ds *appsv1.DaemonSet, hash, node string) *corev1.Pod {
 	t := ds.Spec.Template.DeepCopy()
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
-			GenerateName: ds.Name[:min(len(ds.Name), 57)] + "-", Namespace: ds.Namespace, Labels: t.Labels, Annotations: t.Annotations, Finalizers: t.Finalizers,
+			GenerateName: strings.TrimRight(ds.Name[:min(len(ds.Name), 57)], ".") + "-", Namespace: ds.Namespace,
+			Labels: t.Labels, Annotations: t.Annotations, Finalizers: t.Finalizers,
 		},
 		Spec: t.Spec,
 	}
 	p.Labels = maps.Clone(p.Labels)
 	p.Labels[appsv1.ControllerRevisionHashLabelKey] = hash
-	p.Labels[appsv1.DeprecatedTemplateGeneration] = ds.Annotations[appsv1.DeprecatedTemplateGeneration]
+	p.Labels[templateGeneration] = ds.Annotations[appsv1.DeprecatedTemplateGeneration]
 	p.Spec.Tolerations = tolerations(&t.Spec)
 	if p.Spec.Affinity == nil {
 		p.Spec.Affinity = &corev1.Affinity{}
@@ -126,6 +141,9 @@ func plan(ds *appsv1.DaemonSet, nodes []*corev1.Node, pods []*corev1.Pod, hash s
 	minReady := time.Duration(ds.Spec.MinReadySeconds) * time.Second
 	byNode := map[string][]*corev1.Pod{}
 	for _, p := range pods {
+		if p.DeletionTimestamp != nil && controller.PodEnded(p) {
+			continue // only a finalizer keeps it, which its replacement may have to remove
+		}
 		byNode[nodeOf(p)] = append(byNode[nodeOf(p)], p)
 	}
 	tolerated := tolerations(&ds.Spec.Template.Spec)

@@ -124,3 +124,17 @@ func TestBackoff(t *testing.T) {
 	b.replace(ds, "a", now)
 	require.Equal(t, time.Second, b.left(ds, now)["a"], "that was long ago")
 }
+
+func TestPodOverridesTimeLimitsOfTolerations(t *testing.T) {
+	ds := &appsv1.DaemonSet{}
+	ds.Annotations = map[string]string{appsv1.DeprecatedTemplateGeneration: "3"}
+	ds.Spec.Template.Labels = map[string]string{}
+	limited := corev1.Toleration{
+		Key: corev1.TaintNodeUnreachable, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute,
+		TolerationSeconds: new(int64(5)),
+	}
+	ds.Spec.Template.Spec.Tolerations = []corev1.Toleration{limited}
+	p := newPod(ds, "hash", "n1")
+	require.ElementsMatch(t, ownTaints, p.Spec.Tolerations)
+	require.Equal(t, map[string]string{"controller-revision-hash": "hash", "pod-template-generation": "3"}, p.Labels)
+}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // newDeployment is one of a size; surge and unavailable are numbers or percentages.
@@ -245,5 +247,16 @@ func TestRollingUpdateKeepsItsBounds(t *testing.T) {
 			require.Empty(t, w.pods[i], "seed %d: set %d is left", seed, i)
 		}
 		require.Len(t, w.pods[last], int(size), "seed %d", seed)
+	}
+}
+
+func TestReplicaSetNameFits(t *testing.T) {
+	for dot := 235; dot < 250; dot++ {
+		d := &appsv1.Deployment{Spec: appsv1.DeploymentSpec{Replicas: new(int32(1)), Selector: &metav1.LabelSelector{}}}
+		d.Name = strings.Repeat("a", dot) + "." + strings.Repeat("b", 252-dot)
+		rs, err := newReplicaSet(d, 1)
+		require.NoError(t, err)
+		require.Empty(t, validation.IsDNS1123Subdomain(rs.Name), rs.Name)
+		require.True(t, strings.HasSuffix(rs.Name, "-"+rs.Labels[appsv1.DefaultDeploymentUniqueLabelKey]))
 	}
 }

@@ -6,12 +6,14 @@ import (
 	"hash/fnv"
 	"maps"
 	"strconv"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -58,9 +60,10 @@ func newReplicaSet(d *appsv1.Deployment, revision int64) (*appsv1.ReplicaSet, er
 	selector := d.Spec.Selector.DeepCopy()
 	selector.MatchLabels = withLabel(selector.MatchLabels, name)
 	none := int32(0)
+	prefix := strings.TrimRight(d.Name[:min(len(d.Name), validation.DNS1123SubdomainMaxLength-len(name)-1)], ".")
 	rs := &appsv1.ReplicaSet{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: fmt.Sprintf("%s-%s", d.Name, name), Namespace: d.Namespace, Labels: template.Labels,
+			Name: prefix + "-" + name, Namespace: d.Namespace, Labels: template.Labels,
 			Annotations: withSizes(annotations(nil, d, revision), d),
 		},
 		Spec: appsv1.ReplicaSetSpec{Replicas: &none, MinReadySeconds: d.Spec.MinReadySeconds, Selector: selector, Template: template},

@@ -102,7 +102,7 @@ func backoff(j *batchv1.Job, pods []*corev1.Pod, now elapsed.Instant) time.Durat
 	}
 	n := 0
 	for _, p := range pods {
-		if !failed(j, p) || !judge(j, p).counts {
+		if !failed(j, p) { // failures that the policy ignores delay the next pod too
 			continue
 		}
 		if at := endedAt(p); later(at, success) {

@@ -228,6 +228,9 @@ func TestFailurePolicy(t *testing.T) {
     - {action: Ignore, onExitCodes: {operator: NotIn, values: [1, 42]}}`)
 		p.end(p.running(1)[0], 7)
 		require.Zero(p.t, p.job().Status.Failed)
+		p.running(0) // an ignored failure is not counted, but it delays the next pod
+		<-time.After(11 * time.Second)
+		p.Idle()
 		p.end(p.running(1)[0], 42)
 		require.Equal(p.t, int32(1), p.ended(batchv1.JobFailed, batchv1.JobReasonPodFailurePolicy).Status.Failed)
 	})

@@ -186,3 +186,13 @@ func TestIndexesWaitByThemselves(t *testing.T) {
 	require.Equal(t, "1", next.Annotations[batchv1.JobIndexIgnoredFailureCountAnnotation])
 	require.Equal(t, "0", newPod(j, 3, d.before[3]).Annotations[batchv1.JobIndexFailureCountAnnotation])
 }
+
+func TestIgnoredFailuresBackOff(t *testing.T) {
+	j := newJob(1)
+	j.Spec.PodFailurePolicy = &batchv1.PodFailurePolicy{Rules: []batchv1.PodFailurePolicyRule{{
+		Action:      batchv1.PodFailurePolicyActionIgnore,
+		OnExitCodes: &batchv1.PodFailurePolicyOnExitCodesRequirement{Operator: batchv1.PodFailurePolicyOnExitCodesOpIn, Values: []int32{1}},
+	}}}
+	pods := []*corev1.Pod{newTestPod("a", corev1.PodFailed, 0), newTestPod("b", corev1.PodFailed, time.Second)}
+	require.Equal(t, 20*time.Second, backoff(j, pods, elapsed.Instant{Time: epoch.Add(time.Second)}))
+}

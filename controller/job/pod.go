@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -80,7 +81,8 @@ func newPod(j *batchv1.Job, index int, before *corev1.Pod) *corev1.Pod {
 	t := j.Spec.Template.DeepCopy()
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
-			GenerateName: j.Name[:min(len(j.Name), maxPrefix-1)] + "-", Namespace: j.Namespace, Labels: t.Labels, Annotations: t.Annotations,
+			GenerateName: strings.TrimRight(j.Name[:min(len(j.Name), maxPrefix-1)], ".") + "-", Namespace: j.Namespace,
+			Labels: t.Labels, Annotations: t.Annotations,
 			Finalizers: append(slices.Clone(t.Finalizers), batchv1.JobTrackingFinalizer),
 		},
 		Spec: t.Spec,
@@ -88,7 +90,7 @@ func newPod(j *batchv1.Job, index int, before *corev1.Pod) *corev1.Pod {
 	if index >= 0 {
 		number := strconv.Itoa(index)
 		end := "-" + number + "-"
-		pod.GenerateName = j.Name[:min(len(j.Name), maxPrefix-len(end))] + end
+		pod.GenerateName = strings.TrimRight(j.Name[:min(len(j.Name), maxPrefix-len(end))], ".") + end
 		pod.Labels = with(pod.Labels, batchv1.JobCompletionIndexAnnotation, number)
 		pod.Annotations = with(pod.Annotations, batchv1.JobCompletionIndexAnnotation, number)
 		if pod.Spec.Hostname == "" {

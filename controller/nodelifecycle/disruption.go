@@ -25,6 +25,9 @@ type nodeHealth struct {
 
 type zoneHealth struct{ ready, unready int }
 
+// excludeDisruption is the label of nodes that do not count toward the health of their zone or of the cluster.
+const excludeDisruption = "node.kubernetes.io/exclude-disruption"
+
 // countEvery is how long nodes are not counted anew.
 const countEvery = time.Second
 
@@ -93,7 +96,7 @@ func (d *disruption) take(c nodeHealth) (cutOff, changed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.last = c
-	cutOff = c.ready == 0
+	cutOff = c.ready == 0 && len(c.zones) > 0
 	if cutOff {
 		d.held = c.at.Add(d.cfg.GracePeriod)
 	}
@@ -139,6 +142,9 @@ func (d *disruption) decide(n *corev1.Node, tainted bool, now time.Time) (taintA
 func (r *reconciler) count(now time.Time) nodeHealth {
 	out := nodeHealth{at: now, zones: map[string]zoneHealth{}}
 	for _, n := range r.nodes.List() {
+		if _, excluded := n.Labels[excludeDisruption]; excluded {
+			continue
+		}
 		z := out.zones[zoneOf(n)]
 		if status(n, corev1.NodeReady) == corev1.ConditionTrue && now.Sub(r.lastSign(n.Name)) <= r.cfg.GracePeriod/2 {
 			z.ready++

@@ -33,5 +33,5 @@
 // topology.kubernetes.io/region and zone). When most nodes of a zone are ill and some are not, next to none gets them: it is
 // rather the network. When no node of the cluster is well, this control plane is cut off: the taints are taken away, pods
 // stay, and after the first node is back all others have a whole period to report. So it is in a cluster whose only node
-// is gone: delete the Node to have its pods elsewhere.
+// is gone: delete the Node to have its pods elsewhere. Nodes with the label node.kubernetes.io/exclude-disruption are not counted.
 package nodelifecycle

@@ -63,3 +63,22 @@ func TestManySilent(t *testing.T) {
 		})
 	}
 }
+
+// A node that is excluded from the count does not hide that all others are cut off.
+func TestExcludedNodesAreNotCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := controllertest.New(t, controllertest.Timeout(24*time.Hour))
+		require.NoError(t, nodelifecycle.New(cp.Manager, nodelifecycle.Config{}))
+		cp.Start()
+		cp.Apply(`{apiVersion: v1, kind: Node, metadata: {name: local, labels: {node.kubernetes.io/exclude-disruption: ""}}}`)
+		cp.Apply(`{apiVersion: v1, kind: Node, metadata: {name: node}}`)
+		cp.Apply(strings.NewReplacer("NAME", "p", "TOLERATIONS", "[]").Replace(podManifest))
+		for range 30 {
+			controllertest.MutateStatus(cp, kind.Node, "", "local", func(n *corev1.Node) {
+				n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue, LastHeartbeatTime: metav1.Now()}}
+			})
+			<-time.After(10 * time.Second)
+		}
+		require.Equal(t, "p", pods(cp))
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -101,7 +102,9 @@ func newPod(rs *appsv1.ReplicaSet) *corev1.Pod {
 }
 
 // generateName leaves room for the server's five characters in a DNS label of 63, which a pod's host name must be.
-func generateName(owner string) string { return owner[:min(len(owner), 57)] + "-" }
+func generateName(owner string) string {
+	return strings.TrimRight(owner[:min(len(owner), 57)], ".") + "-"
+}
 
 // statusOf is the set's status as its pods are now, and when it will change by itself because a pod becomes available
 // (0: it will not).

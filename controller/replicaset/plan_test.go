@@ -116,3 +116,7 @@ func TestNewPodName(t *testing.T) {
 	rs := &appsv1.ReplicaSet{ObjectMeta: metav1.ObjectMeta{Name: strings.Repeat("x", 70), Namespace: "default"}}
 	require.Len(t, newPod(rs).GenerateName, 58)
 }
+
+func TestPodPrefixDoesNotEndAtADot(t *testing.T) {
+	require.Equal(t, strings.Repeat("a", 56)+"-", generateName(strings.Repeat("a", 56)+".b"))
+}

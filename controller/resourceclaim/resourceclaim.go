@@ -14,6 +14,9 @@ import (
 // templateIndex finds pods by the templates of their claims.
 const templateIndex = "resourceclaim/template"
 
+// claimIndex finds the pods that have a node by their claims.
+const claimIndex = "resourceclaim/claim"
+
 // New registers the ResourceClaim controllers with m.
 func New(m *controller.Manager) error {
 	if m == nil {
@@ -24,7 +27,7 @@ func New(m *controller.Manager) error {
 	if err != nil {
 		return err
 	}
-	if err := pods.AddIndex(templateIndex, templatesOf); err != nil {
+	if err := errors.Join(pods.AddIndex(templateIndex, templatesOf), pods.AddIndex(claimIndex, claimsOnNode)); err != nil {
 		return err
 	}
 	mk := &maker{
@@ -34,6 +37,15 @@ func New(m *controller.Manager) error {
 	_, err = controller.New(m, "resourceclaim-maker", mk, controller.Config{Workers: 2},
 		controller.For(kind.Pod, controller.Where(func(_, now *corev1.Pod) bool { return now != nil && len(now.Spec.ResourceClaims) > 0 })),
 		controller.Owns(kind.ResourceClaim, kind.Pod, controller.Where(func(_, now *resourcev1.ResourceClaim) bool { return now == nil })),
+		controller.Watches(kind.ResourceClaim, func(c *resourcev1.ResourceClaim) []controller.Key {
+			var keys []controller.Key
+			for _, p := range pods.ByIndex(claimIndex, controller.KeyOf(c).String()) {
+				if !controller.ReservedForPod(c, p) {
+					keys = append(keys, controller.KeyOf(p))
+				}
+			}
+			return keys
+		}, controller.Where(func(_, now *resourcev1.ResourceClaim) bool { return now != nil && now.Status.Allocation != nil })),
 		controller.Watches(kind.ResourceClaimTemplate, func(t *resourcev1.ResourceClaimTemplate) []controller.Key {
 			var keys []controller.Key
 			for _, p := range pods.ByIndex(templateIndex, t.Namespace+"/"+t.Name) {
@@ -69,6 +81,17 @@ func claimsOf(p *corev1.Pod) []controller.Key {
 		if name, _ := controller.ResourceClaimOf(p, &p.Spec.ResourceClaims[i]); name != "" {
 			out = append(out, controller.Key{Namespace: p.Namespace, Name: name})
 		}
+	}
+	return out
+}
+
+func claimsOnNode(p *corev1.Pod) []string {
+	if p.Spec.NodeName == "" {
+		return nil
+	}
+	var out []string
+	for _, key := range claimsOf(p) {
+		out = append(out, key.String())
 	}
 	return out
 }

@@ -136,3 +136,17 @@ func TestClaimsInUseStay(t *testing.T) {
 		require.True(t, apierrors.IsNotFound(err), "%v", err)
 	})
 }
+
+func TestAPodWithANodeIsReservedWhenItsClaimIsAllocated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := start(t)
+		cp.Apply(`{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: shared},
+  spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}`)
+		p := cp.Apply(strings.Replace(pod("web", "{name: c, resourceClaimName: shared}"), "spec: {", "spec: {nodeName: n1, ", 1))[0]
+		cp.Idle()
+		allocate(cp, "shared")
+		cp.Idle()
+		require.Equal(t, []resourcev1.ResourceClaimConsumerReference{{Resource: "pods", Name: "web", UID: p.GetUID()}},
+			controllertest.Get(cp, kind.ResourceClaim, "default", "shared").Status.ReservedFor)
+	})
+}

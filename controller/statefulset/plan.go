@@ -212,7 +212,8 @@ func (p *planner) roll(wanted []member) {
 	}
 	budget := 1
 	if u.RollingUpdate != nil && u.RollingUpdate.MaxUnavailable != nil {
-		if n, err := intstr.GetScaledValueFromIntOrPercent(u.RollingUpdate.MaxUnavailable, p.replicas, true); err == nil {
+		// kube-controller-manager rounds down, although the field's documentation says up.
+		if n, err := intstr.GetScaledValueFromIntOrPercent(u.RollingUpdate.MaxUnavailable, p.replicas, false); err == nil {
 			budget = max(n, 1)
 		}
 	}

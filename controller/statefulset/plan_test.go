@@ -49,6 +49,12 @@ func TestPlan(t *testing.T) {
 	two := func(s *appsv1.StatefulSetSpec) {
 		s.UpdateStrategy.RollingUpdate.MaxUnavailable = new(intstr.FromInt32(2))
 	}
+	percent := func(value string) func(*appsv1.StatefulSetSpec) {
+		return func(s *appsv1.StatefulSetSpec) {
+			s.UpdateStrategy.RollingUpdate.MaxUnavailable = new(intstr.FromString(value))
+		}
+	}
+	outdated := []*corev1.Pod{one(0, "old", "ready"), one(1, "old", "ready"), one(2, "old", "ready")}
 	from5 := func(s *appsv1.StatefulSetSpec) { s.Ordinals = &appsv1.StatefulSetOrdinals{Start: 5} }
 	byHand := func(s *appsv1.StatefulSetSpec) {
 		s.UpdateStrategy = appsv1.StatefulSetUpdateStrategy{Type: appsv1.OnDeleteStatefulSetStrategyType}
@@ -74,6 +80,8 @@ func TestPlan(t *testing.T) {
 		"update, the last is new":   {set(3), []*corev1.Pod{one(0, "old", "ready"), one(1, "old", "ready"), one(2, "new", "ready")}, "[] [web-1] []"},
 		"update, the last waits":    {set(3), []*corev1.Pod{one(0, "old", "ready"), one(1, "old", "ready"), one(2, "new", "unready")}, "[] [] []"},
 		"update, two at a time":     {set(3, two), []*corev1.Pod{one(0, "old", "ready"), one(1, "old", "ready"), one(2, "old", "ready")}, "[] [web-2 web-1] []"},
+		"percentages round down":    {set(3, percent("50%")), outdated, "[] [web-2] []"},
+		"but not to zero":           {set(3, percent("1%")), outdated, "[] [web-2] []"},
 		"update of a part":          {set(3, partition(2)), []*corev1.Pod{one(0, "old", "ready"), one(1, "old", "ready"), one(2, "new", "ready")}, "[] [] []"},
 		"made below the partition":  {set(3, partition(2)), []*corev1.Pod{one(1, "old", "ready"), one(2, "new", "ready")}, "[0:old] [] []"},
 		"update by hand":            {set(1, byHand), []*corev1.Pod{one(0, "old", "ready")}, "[] [] []"},

@@ -1,6 +1,6 @@
 // Package volumeprotection keeps volumes from being deleted under those who use them: a claim that is deleted stays, terminating, as long as a
 // pod that was placed on a node refers to it, a volume as long as it is bound to a claim, and a VolumeAttributesClass as long as a claim or a volume
-// names it.
+// names it. A deleted pod that only finalizers keep no longer protects the claims of its ephemeral volumes.
 //
 //	err := volumeprotection.New(manager)
 //

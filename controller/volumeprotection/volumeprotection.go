@@ -23,9 +23,7 @@ func New(m *controller.Manager) error {
 		used: func(ctx context.Context, c *corev1.PersistentVolumeClaim) (bool, error) {
 			// The newest pods count, and not what an informer has seen: a pod that was just placed may be about to mount the volume.
 			page, err := client.For(m.Client(), kind.Pod).List(ctx, client.InNamespace(c.Namespace))
-			return slices.ContainsFunc(page.Items, func(p *corev1.Pod) bool {
-				return p.Spec.NodeName != "" && slices.Contains(claimsOf(p), controller.KeyOf(c))
-			}), err
+			return slices.ContainsFunc(page.Items, func(p *corev1.Pod) bool { return holds(p, c) }), err
 		},
 	}
 	volumes := &protector[*corev1.PersistentVolume]{
@@ -57,6 +55,15 @@ func New(m *controller.Manager) error {
 	_, err = controller.New(m, "volumeattributesclass-protection", classes, controller.Config{}, controller.For(kind.VolumeAttributesClass),
 		controller.Watches(kind.PersistentVolumeClaim, classesOfClaim), controller.Watches(kind.PersistentVolume, classesOfVolume))
 	return err
+}
+
+// holds reports whether a pod keeps a claim from being deleted. A pod that only finalizers still keep does not hold its
+// ephemeral claims: in a foreground deletion, it waits for them.
+func holds(p *corev1.Pod, c *corev1.PersistentVolumeClaim) bool {
+	shutDown := p.DeletionTimestamp != nil && p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0
+	return p.Spec.NodeName != "" && slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool {
+		return controller.ClaimOf(p, &v) == c.Name && (v.Ephemeral == nil || !shutDown)
+	})
 }
 
 // classesOfClaim are the VolumeAttributesClasses that a claim has, asks for, or is on its way to.

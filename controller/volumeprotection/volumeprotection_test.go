@@ -104,3 +104,28 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, volu
 		require.Empty(t, left())
 	})
 }
+
+func TestAShutDownPodReleasesItsEphemeralClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cp := controllertest.New(t)
+		require.NoError(t, volumeprotection.New(cp.Manager))
+		cp.Start()
+		const spec = "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}"
+		cp.Apply(`{apiVersion: v1, kind: Pod, metadata: {name: web, finalizers: [example.com/hold]},
+  spec: {nodeName: n1, containers: [{name: c, image: i}], volumes: [
+    {name: data, persistentVolumeClaim: {claimName: data}}, {name: scratch, ephemeral: {volumeClaimTemplate: {` + spec + `}}}]}}`)
+		for _, name := range []string{"data", "web-scratch"} {
+			cp.Apply(`{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: ` + name + `}, ` + spec + `}`)
+			cp.Idle()
+			controllertest.Delete(cp, kind.PersistentVolumeClaim, "default", name)
+		}
+		controllertest.Delete(cp, kind.Pod, "default", "web")
+		cp.Idle()
+		require.Len(t, controllertest.List(cp, kind.PersistentVolumeClaim, "default"), 2, "the pod is still stopping")
+		controllertest.Delete(cp, kind.Pod, "default", "web", client.GracePeriod(0))
+		cp.Idle()
+		left := controllertest.List(cp, kind.PersistentVolumeClaim, "default")
+		require.Len(t, left, 1)
+		require.Equal(t, "data", left[0].Name)
+	})
+}
