@@ -55,8 +55,8 @@ func (s *Store) RemoveMemberIfPresent(ctx context.Context, name string) (removed
 
 // RemoveAbandonedLearner removes a member only if the leader finds it to be a learner at p.Addr that does not respond, and fails with
 // ErrMember otherwise, so it is safe against a join that resumes at that moment. It succeeds if there is no such member. The store
-// never does this by itself, since a member may be opened long after it was added; MemberStatus.Silence tells how long the leader has waited.
-// A leader of a release without this method removes the member unconditionally.
+// never does this by itself, since a member may be opened long after it was added; MemberStatus.Silence tells how long the leader
+// has waited. A leader of a release without this method removes the member unconditionally.
 func (s *Store) RemoveAbandonedLearner(ctx context.Context, p Peer) error {
 	const op = "remove learner"
 	if p.Addr == "" {
