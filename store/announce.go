@@ -55,8 +55,14 @@ func (m *member) warnUnlisted(reason string) {
 }
 
 // move is the leader's part when a member announces its own address. If the configuration has another member there that has left, as
-// after a swap, that one's address becomes unknown until it is found.
+// after a swap, that one's address becomes unknown until it is found. An address that works is never replaced by one that does not.
 func (m *member) move(p Peer) error {
+	listed, err := m.peers.Find(func(other transport.Peer) bool { return other.Name == p.Name })
+	if err == nil && m.term() != 0 && listed.Addr != p.Addr && p.Name != string(m.self) && !transport.IsUnknown(listed.Addr) &&
+		m.introductionAt(p.Name, p.Addr) == nil && m.introductionAt(p.Name, listed.Addr) != nil {
+		m.store.cfg.Logger.Sugar().Warnf("member %q stays listed at %s: it does not respond at its own address, %s", p.Name, listed.Addr, p.Addr)
+		return errUnchanged
+	}
 	former, err := m.peers.Find(func(other transport.Peer) bool { return other.Addr == p.Addr && other.Name != p.Name })
 	if err == nil && m.term() != 0 && m.introductionAt(former.Name, p.Addr) == nil &&
 		(p.Name == string(m.self) || m.introductionAt(p.Name, p.Addr) != nil) {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/store"
@@ -200,6 +201,23 @@ func TestRevertedMemberDoesNotElectALeaderThatLacksEntries(t *testing.T) {
 		f.net.freeAll(true)
 		for _, s := range f.members {
 			require.Equal(t, 5, countKeys(t, s, "lost"))
+		}
+	})
+}
+
+// Raft knows the candidate that has its vote only by its address.
+func TestNoSecondVoteForAnAddress(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		f.found(t, "a", "b", "c")
+		term := statusOf(t, f.members["c"]).Term + 10
+		f.close(t, "a")
+		f.close(t, "b")
+		for _, candidate := range []string{"a", "b"} {
+			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(candidate), Addr: []byte("a")}
+			request := &raft.RequestVoteRequest{RPCHeader: header, Term: term, LastLogTerm: term - 1, LeadershipTransfer: true}
+			response, err := f.members["c"].Hear(t.Context(), request, false)
+			require.NoError(t, err)
+			require.Equal(t, candidate == "a", response.(*raft.RequestVoteResponse).Granted, candidate)
 		}
 	})
 }

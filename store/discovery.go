@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -120,7 +121,8 @@ func (m *member) candidates() map[string]string {
 	for _, addr := range m.store.cfg.Hints {
 		guesses[addr] = ""
 	}
-	for _, p := range m.known() {
+	members := m.known()
+	for _, p := range members {
 		for _, addr := range m.peers.Addresses(p) {
 			guesses[addr] = p.Name
 		}
@@ -128,6 +130,9 @@ func (m *member) candidates() map[string]string {
 	d := &m.discovery
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	maps.DeleteFunc(d.met, func(name string, _ *introduction) bool {
+		return !slices.ContainsFunc(members, func(p transport.Peer) bool { return p.Name == name })
+	})
 	for _, i := range d.met {
 		for _, p := range i.others {
 			guesses[p.Addr] = cmp.Or(guesses[p.Addr], p.Name)
@@ -135,7 +140,10 @@ func (m *member) candidates() map[string]string {
 	}
 	delete(guesses, m.peers.Self().Addr)
 	delete(guesses, string(loneAddr))
-	maps.DeleteFunc(d.occupant, func(addr, _ string) bool { _, kept := guesses[addr]; return !kept })
+	maps.DeleteFunc(d.occupant, func(addr, _ string) bool {
+		_, kept := guesses[addr]
+		return !kept
+	})
 	maps.Copy(guesses, d.occupant)
 	return guesses
 }

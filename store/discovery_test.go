@@ -31,7 +31,7 @@ func (f *fleet) openAt(t *testing.T, name, addr string, edit func(*store.Config)
 	return s
 }
 
-// blackHole makes connections to and from addresses time out.
+// blackHole makes connections to addresses time out.
 func (f *fleet) blackHole(addresses ...string) {
 	for _, addr := range addresses {
 		f.net.listen(addr)
@@ -136,14 +136,16 @@ func TestSwapUnderARunningLeader(t *testing.T) {
 	})
 }
 
-func TestMemberCannotTakeTheAddressOfOneThatIsThere(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		f.found(t, "a", "b", "c")
-		f.close(t, "c")
-		f.openAt(t, "c", "c", func(cfg *store.Config) { cfg.Peers[0].Addr = "b" })
-		time.Sleep(20 * time.Second)
-		f.settles(t, map[string]string{"a": "a", "b": "b", "c": "c"})
-	})
+func TestWrongOwnAddressIsNotListed(t *testing.T) {
+	for _, wrong := range []string{"b", "wildcard"} {
+		inFleet(t, func(t *testing.T, f *fleet) {
+			f.found(t, "a", "b", "c")
+			f.close(t, "c")
+			f.openAt(t, "c", "c", func(cfg *store.Config) { cfg.Peers[0].Addr = wrong })
+			time.Sleep(10 * time.Second)
+			f.settles(t, map[string]string{"a": "a", "b": "b", "c": "c"})
+		})
+	}
 }
 
 func TestOthersAtOldAddresses(t *testing.T) {

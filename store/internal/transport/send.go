@@ -13,7 +13,9 @@ import (
 var errReaddressed = errors.New("the member's address has changed during the request")
 
 // AppendEntries implements raft.Transport.
-func (t *Raft) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Raft) AppendEntries(
+	id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	err := t.NetworkTransport.AppendEntries(id, raft.ServerAddress(id), req, resp)
 	if err != nil || len(req.Entries) == 0 {
 		return err
@@ -34,7 +36,9 @@ func (t *Raft) InstallSnapshot(
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t *Raft) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *Raft) RequestPreVote(
+	id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if err := t.peers.screen(req); err != nil {
 		return err
 	}
