@@ -37,7 +37,8 @@ type entry struct {
 	enc client.Forms
 	sum uint32 // of the object as it was published, when mutations are detected
 
-	former bool // it is stored in another version than today's
+	size   int64 // see cache.charge
+	former bool  // it is stored in another version than today's
 
 	stored   *entry                  // of which this one is another version, in a call; nil in the cache
 	versions atomic.Pointer[version] // the object in other versions than the stored one
@@ -60,6 +61,9 @@ type cache struct {
 	scale  *fieldmanager.Scale // nil for kinds that can't be scaled
 
 	pages pages
+
+	bytes  atomic.Int64 // what its objects count towards the storage quota
+	copies int64        // how many decoded forms an object can have: one for each version of a CRD
 
 	retired atomic.Bool // the kind was removed or replaced: nothing comes any more
 
@@ -97,7 +101,9 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 	}
 	tree, all := btree.NewG(treeDegree, byKey), make(map[string]*entry, len(entries))
 	unread := map[string]*entry{}
+	var bytes int64
 	for _, e := range entries {
+		bytes += e.charged()
 		if e.obj == nil {
 			unread[e.key] = e
 			continue
@@ -110,6 +116,7 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 	old := c.log
 	c.objects, c.tree, c.snapshot, c.unread, c.revision, c.log = all, tree, nil, unread, revision, log
 	c.index, c.snapshotIndex = byField, nil
+	c.bytes.Store(bytes)
 	c.mu.Unlock()
 	if old != nil {
 		old.Close(watch.ErrCompacted)
@@ -123,6 +130,7 @@ func (c *cache) takeOver(old *cache) {
 	defer old.mu.Unlock()
 	c.objects, c.tree, c.unread, c.revision, c.log = maps.Clone(old.objects), old.tree.Clone(), old.unread, old.revision, old.log
 	c.index = old.index.clone()
+	c.bytes.Store(old.bytes.Load())
 }
 
 func (c *cache) close(err error) {
@@ -139,12 +147,14 @@ func (c *cache) close(err error) {
 func (c *cache) apply(revision int64, puts, gone []*entry) error {
 	events := make([]watch.Event[change], 0, len(puts)+len(gone))
 	var replaced []*entry
+	var added, removed int64
 	c.mu.Lock()
 	c.snapshot, c.snapshotIndex = nil, nil
 	c.noteUnread(puts, gone)
 	for _, e := range puts {
 		old, _ := c.tree.ReplaceOrInsert(e)
 		c.index.replace(old, e)
+		added += e.size
 		delete(c.objects, e.key) // whose key would stay the old entry's
 		c.objects[e.key] = e
 		events = append(events, c.event(e.key, revision, e, old))
@@ -165,15 +175,20 @@ func (c *cache) apply(revision int64, puts, gone []*entry) error {
 	c.mu.Unlock()
 	for _, old := range replaced {
 		c.verify(old)
+		c.pages.pin(old)
+		removed += old.charged()
 	}
-	return log.Append(revision, events)
+	c.grow(added - removed)
+	err := log.Append(revision, events)
+	c.server.feed.retained.add(removed+eventBytes*int64(len(events)), c.server.served.Load())
+	return err
 }
 
 func (c *cache) event(key string, revision int64, now, old *entry) watch.Event[change] {
 	ch := change{now: now, old: old}
 	size := eventBytes
 	if old != nil {
-		size += len(old.raw) + packed.Size(old.raw) // as it is stored, and decoded, of which much is shared
+		size += max(len(old.raw)+packed.Size(old.raw), int(old.size/2)) // as it is stored, and decoded, of which much is shared
 		ch.gone = sync.OnceValue(func() *entry { return old.at(revision) })
 	}
 	return watch.Event[change]{Key: key, Value: ch, Size: size}
@@ -181,7 +196,7 @@ func (c *cache) event(key string, revision int64, now, old *entry) watch.Event[c
 
 // at is the same object at another revision. Its stored bytes are the same, because they carry no revision.
 func (e *entry) at(revision int64) *entry {
-	out := &entry{key: e.key, obj: atRevision(e.obj, revision), rev: revision, raw: e.raw}
+	out := &entry{key: e.key, obj: atRevision(e.obj, revision), rev: revision, raw: e.raw, size: e.size}
 	out.enc.Init(e.raw)
 	return out
 }
@@ -271,9 +286,12 @@ func (c *cache) decode(ctx context.Context, kv *store.KV) (*entry, error) {
 	if as == c.kind {
 		c.server.sharing.share(obj, raw, true)
 	}
+	key := string(kv.Key)
+	obj.SetResourceVersion("")
+	size := c.charge(key, obj, len(raw))
 	obj.SetResourceVersion(client.FormatRevision(kv.ModRevision))
-	e := c.entry(string(kv.Key), obj, kv)
-	e.former = as != c.kind
+	e := c.entry(key, obj, kv)
+	e.size, e.former = size, as != c.kind
 	return e, nil
 }
 

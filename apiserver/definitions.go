@@ -150,6 +150,7 @@ func (f *feed) redefine(key string, obj kind.Instance, fill func(*cache) error) 
 		return nil
 	}
 	s.served.Store(next)
+	s.quota.recount(next)
 	s.handler.SetKinds(next.kinds)
 	for stored, c := range now.caches {
 		if next.caches[stored] == nil {
@@ -194,6 +195,11 @@ func (f *feed) serve(now *served, old, with []*kind.Kind) (*served, error) {
 		}
 		next.caches[stored] = c
 	}
+	for _, k := range set.All() {
+		if stored := k.Stored(); now.caches[stored] == nil && k.IsDynamic() {
+			next.caches[stored].copies++
+		}
+	}
 	return next, nil
 }
 
@@ -207,6 +213,7 @@ func (f *feed) fill(ctx context.Context, c *cache, revision int64) error {
 	}
 	var entries []*entry
 	for i := range res.KVs {
+		f.server.quota.setOther(string(res.KVs[i].Key), nil)
 		entries = append(entries, f.decode(c, &res.KVs[i]))
 	}
 	return c.reset(entries, revision)

@@ -22,6 +22,8 @@ type feed struct {
 	defined map[string]*defined // by key, of definitions; the feed's own
 	over    context.Context     // has ended: what it is given to waits for nobody
 
+	retained retained
+
 	mu       sync.Mutex
 	moved    chan struct{}       // closed when the position moves; nil while nobody waits
 	expected map[string]*written // writes of this process whose event has not come yet
@@ -32,6 +34,7 @@ type written struct {
 	obj   kind.Instance
 	value []byte     // as it is stored
 	kind  *kind.Kind // the stored version
+	size  int64      // see cache.charge
 	once  sync.Once
 }
 
@@ -44,6 +47,7 @@ func newFeed(s *Server, kinds *kind.Set) (*feed, error) {
 	over, end := context.WithCancel(context.Background())
 	end()
 	f := &feed{server: s, routes: router{}, expected: make(map[string]*written), defined: make(map[string]*defined), over: over}
+	f.retained.limit = max(s.memory/cacheShare, s.cfg.HistoryBytes)
 	first, err := f.serve(&served{kinds: kinds}, nil, nil)
 	if err != nil {
 		return nil, err
@@ -83,13 +87,14 @@ func (f *feed) run(ctx context.Context) error {
 		if err := f.dispatch(ctx, batch.Events); err != nil {
 			return err
 		}
+		f.server.warnOfQuota()
 		f.advance(batch.Revision)
 	}
 }
 
 // load reads everything at one revision.
 func (f *feed) load(ctx context.Context) (int64, error) {
-	res, err := f.server.store.Range(ctx, store.RangeRequest{Key: []byte(registry), End: store.PrefixEnd([]byte(registry))})
+	res, err := f.server.store.Range(ctx, store.RangeRequest{Key: []byte{0}, End: []byte{0}})
 	if err != nil {
 		return 0, err
 	}
@@ -97,9 +102,13 @@ func (f *feed) load(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 	found := make(map[*cache][]*entry)
+	f.server.quota.others = map[string]int64{}
 	for i := range res.KVs {
-		if c := f.routes.find(string(res.KVs[i].Key)); c != nil {
-			found[c] = append(found[c], f.decode(c, &res.KVs[i]))
+		kv := &res.KVs[i]
+		if c := f.routes.find(string(kv.Key)); c == nil {
+			f.server.quota.setOther(string(kv.Key), kv)
+		} else {
+			found[c] = append(found[c], f.reuse(c, kv))
 		}
 	}
 	for _, c := range f.server.served.Load().caches {
@@ -107,10 +116,19 @@ func (f *feed) load(ctx context.Context) (int64, error) {
 			return 0, err
 		}
 	}
+	f.server.quota.recount(f.server.served.Load())
 	f.mu.Lock()
 	clear(f.expected) // what was written before is in the caches, its events will not come
 	f.mu.Unlock()
 	return res.Revision, nil
+}
+
+// reuse returns the cache's entry if it is current, so that reading everything again does not take twice the memory, and else decodes.
+func (f *feed) reuse(c *cache, kv *store.KV) *entry {
+	if e := c.get(string(kv.Key)); e != nil && e.rev == kv.ModRevision && bytes.Equal(e.raw, kv.Value) {
+		return e
+	}
+	return f.decode(c, kv)
 }
 
 // dispatch hands the events of whole transactions on, one revision after the other.
@@ -139,6 +157,11 @@ func (f *feed) transaction(ctx context.Context, revision int64, events []store.E
 		key := string(events[i].KV.Key)
 		c := f.routes.find(key)
 		if c == nil {
+			if events[i].Type == store.EventPut {
+				f.server.quota.setOther(key, events[i].KV)
+			} else {
+				f.server.quota.setOther(key, nil)
+			}
 			continue
 		}
 		at := -1
@@ -206,6 +229,7 @@ func (f *feed) adopt(c *cache, key string, kv *store.KV) *entry {
 	}
 	w.finish(kv.ModRevision)
 	e := c.entry(key, w.obj, kv)
+	e.size = w.size
 	e.enc.Checked(true) // the bytes were made of this object
 	return e
 }

@@ -198,7 +198,7 @@ func (c *cache) rewrite(ctx context.Context, key string) (*failure, error) {
 			return &failure{e.key, e.rev, err}, nil
 		}
 		s.sharing.share(obj, raw, false)
-		w := &written{obj: obj, value: packed.Pack(raw), kind: c.kind}
+		w := &written{obj: obj, value: packed.Pack(raw), kind: c.kind, size: c.charge(key, obj, len(raw))}
 		s.feed.expect(key, w)
 		res, err := s.commit(ctx, store.Txn{
 			Compares: []store.Compare{{Key: []byte(key), Target: store.CompareMod, Op: store.Equal, Number: e.rev}},

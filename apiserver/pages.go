@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -23,6 +24,7 @@ type snapshot struct {
 	view
 	lists  int // that have begun and not ended
 	expire *time.Timer
+	pinned int64 // bytes of its objects that have been replaced or deleted since
 }
 
 // begin remembers a snapshot for a list whose first page was answered from it, at a revision since which nothing has changed in it.
@@ -67,6 +69,42 @@ func (p *pages) end(revision int64) {
 		}
 		return s.lists == 0 && s.expire.Stop()
 	})
+}
+
+// pin notes that an entry, which may be nil, has left the cache. The snapshots that have it keep it in memory.
+func (p *pages) pin(old *entry) {
+	if old == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, s := range p.kept {
+		if old.rev <= s.revision {
+			s.pinned += old.size
+		}
+	}
+}
+
+// pinned returns how many bytes the snapshots keep in memory at most.
+func (p *pages) pinned() (bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, s := range p.kept {
+		bytes += s.pinned
+	}
+	return bytes
+}
+
+// dropLargest forgets the snapshot that pins the most. Its lists get 410 once the store has compacted their revision.
+func (p *pages) dropLargest() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.kept) == 0 {
+		return
+	}
+	largest := slices.MaxFunc(p.kept, func(a, b *snapshot) int { return cmp.Compare(a.pinned, b.pinned) })
+	largest.expire.Stop()
+	p.kept = slices.DeleteFunc(p.kept, func(s *snapshot) bool { return s == largest })
 }
 
 func (p *pages) drop(s *snapshot) {

@@ -2,45 +2,117 @@ package apiserver
 
 import (
 	"slices"
+	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// usesReserve reports whether a write is accepted while the store is out of space. Deleting is the way out, and a deletion takes more than
-// deletes: objects are marked, finalizers and owner references are removed, and controllers and kubelets record their progress. They also
-// have to keep their Leases, or the controllers stop and the nodes look dead. old is nil for a create.
-func (c *call) usesReserve(old *entry, obj kind.Instance) bool {
-	if c.kind.Is(kind.Lease.Kind()) {
-		return true
-	}
-	if old == nil { // a control plane that returns has to be found again
-		return c.kind.Is(kind.EndpointSlice.Kind()) && obj.GetNamespace() == metav1.NamespaceDefault && obj.GetLabels()[discoveryv1.LabelServiceName] == "kubernetes"
-	}
+// reserve is how far beyond the storage quota a write may go. Controllers act for tenants, so they stop before administrators do.
+type reserve int
+
+const (
+	noReserve         reserve = iota
+	controllerReserve         // a sixteenth of the quota
+	adminReserve              // an eighth
+	unlimitedReserve
+)
+
+// reserveFor returns the reserve of a write that makes an object larger. old is nil for a create.
+func (c *call) reserveFor(old *entry, obj kind.Instance) reserve {
 	switch {
-	case c.req.Subresource == subStatus, c.req.Verb == client.Delete, obj.GetDeletionTimestamp() != nil:
-		return true
-	case len(obj.GetFinalizers()) < len(old.obj.GetFinalizers()), releasesOwner(old.obj, obj):
-		return true
-	case !c.kind.Namespaced && obj.GetLabels()[agentapi.ReadyLabel] != "": // an agent, which is like a Node
-		return true
+	case c.user.Name == "system:kube-apiserver" && c.user.In(authn.GroupMasters): // the fixed set of built-in objects
+		return unlimitedReserve
+	case c.essential(old, obj) && !c.multiplied(obj):
+		return unlimitedReserve
+	case isAdministrator(c.user):
+		return adminReserve
+	case !isTrusted(c.user):
+		return noReserve
+	case c.kind.Is(kind.CertificateSigningRequest.Kind()): // a node or an agent renews its certificate
+		return adminReserve
+	case old != nil:
+		return controllerReserve
 	}
-	// These follow the pods and claims that go away.
-	return slices.ContainsFunc([]*kind.Kind{
-		kind.Node.Kind(), kind.Endpoints.Kind(), kind.EndpointSlice.Kind(), kind.PersistentVolume.Kind(), kind.ResourceClaim.Kind(),
-	}, c.kind.Is)
+	return noReserve
 }
 
-// releasesOwner reports whether an update removes an owner reference, or lets one stop blocking its owner's deletion.
-func releasesOwner(old, obj kind.Instance) bool {
+// usesReserve reports whether a write is accepted while the store itself is out of space. Every write takes disk space, even one that makes
+// its object no larger.
+func (c *call) usesReserve(old *entry, obj kind.Instance, growth int64) bool {
+	if c.essential(old, obj) {
+		return true
+	}
+	return old != nil && growth <= 0 && (c.kind.Is(kind.Lease.Kind()) && old.charged() <= leaseBytes || releases(old.obj, obj))
+}
+
+// essential reports whether the cluster needs a write to stay alive or to free space. Deleting is the way out, and a deletion takes more
+// than deletes: objects are marked, finalizers and owner references are removed, and controllers and kubelets record their progress. They
+// also have to keep their Leases, or the controllers stop and the nodes look dead.
+func (c *call) essential(old *entry, obj kind.Instance) bool {
+	switch {
+	case c.req.Verb == client.Delete, c.req.Verb == client.DeleteCollection, c.req.Subresource == subEviction: // the server makes the change
+		return true
+	case !isTrusted(c.user):
+		return false
+	case c.kind.Is(kind.Lease.Kind()):
+		return true
+	case old == nil: // a control plane that returns has to be found again
+		return c.kind.Is(kind.EndpointSlice.Kind()) && obj.GetNamespace() == metav1.NamespaceDefault &&
+			obj.GetLabels()[discoveryv1.LabelServiceName] == "kubernetes"
+	case c.req.Subresource == subStatus, obj.GetDeletionTimestamp() != nil, releases(old.obj, obj):
+		return true
+	case !c.kind.Namespaced: // such as Nodes, agents and PersistentVolumes
+		return true
+	}
+	// These follow the pods that go away.
+	return c.isEndpoints() || c.kind.Is(kind.ResourceClaim.Kind())
+}
+
+// multiplied reports whether tenants can have controllers make any number of such writes: each Service can select each pod, and no node's
+// capacity limits the pods that wait for one.
+func (c *call) multiplied(obj kind.Instance) bool {
+	pod, ok := obj.(*corev1.Pod)
+	waits := ok && pod.Spec.NodeName == "" && c.req.Subresource == subStatus
+	return (waits || c.isEndpoints()) && obj.GetDeletionTimestamp() == nil
+}
+
+func (c *call) isEndpoints() bool {
+	return c.kind.Is(kind.Endpoints.Kind()) || c.kind.Is(kind.EndpointSlice.Kind())
+}
+
+// isTrusted reports whether a user is an administrator, a component of the control plane, a node or an agent. All others are tenants.
+func isTrusted(user authn.User) bool {
+	if user.In(authn.GroupMasters) || user.In(authn.GroupNodes) {
+		return true
+	}
+	_, agent := agentapi.Parse(user.Name, user.Groups)
+	return agent
+}
+
+// isAdministrator tells administrators from the components of the control plane, which are in the same group.
+func isAdministrator(user authn.User) bool {
+	return user.In(authn.GroupMasters) && (user.Name == "system:admin" || !strings.HasPrefix(user.Name, "system:"))
+}
+
+// releases reports whether an update removes a finalizer or an owner reference, or lets one stop blocking its owner's deletion.
+func releases(old, obj kind.Instance) bool {
+	if len(obj.GetFinalizers()) < len(old.GetFinalizers()) {
+		return true
+	}
 	blocks := func(ref metav1.OwnerReference) bool { return ref.BlockOwnerDeletion != nil && *ref.BlockOwnerDeletion }
+	blocking := make(map[string]bool)
+	for _, ref := range obj.GetOwnerReferences() {
+		blocking[string(ref.UID)] = blocking[string(ref.UID)] || blocks(ref)
+	}
 	return slices.ContainsFunc(old.GetOwnerReferences(), func(had metav1.OwnerReference) bool {
-		return !slices.ContainsFunc(obj.GetOwnerReferences(), func(has metav1.OwnerReference) bool {
-			return has.UID == had.UID && (blocks(has) || !blocks(had))
-		})
+		stillBlocks, kept := blocking[string(had.UID)]
+		return !kept || blocks(had) && !stillBlocks
 	})
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/memlimit"
 	"github.com/keelson-dev/keelson/internal/tracing"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -74,8 +75,9 @@ type Config struct {
 	EventTTL time.Duration // how long Events are kept; 0 means an hour, negative means for ever
 
 	// HistoryBytes bounds the replaced and deleted objects that each kind keeps for watches that resume; 0 means 16 MiB.
+	// All kinds together keep this much, or 1/32 of the memory limit if that is more.
 	HistoryBytes int64
-	// FormBytes bounds the cache of encoded objects; see wire.Config.FormBytes.
+	// FormBytes bounds the cache of encoded objects; see wire.Config.FormBytes. 0 means 1/32 of the memory limit, at most 64 MiB.
 	FormBytes int64
 
 	// MaxObjectBytes limits an object in its stored form; 0 means 3 MiB, which is also the most.
@@ -135,6 +137,8 @@ type Server struct {
 	sizes      footprint.Types
 	expiry     expiry
 	quorum     quorum
+	quota      storageQuota
+	memory     int64 // the process's limit
 
 	calls   sync.Pool // of *call, for what reads
 	running atomic.Bool
@@ -142,6 +146,9 @@ type Server struct {
 	ready   chan struct{} // closed when the caches have been filled for the first time
 	stopped chan struct{} // closed when Run ends
 }
+
+// cacheShare is the part of the memory limit that each of these may take: watch histories, paginated lists, and encoded objects.
+const cacheShare = 32
 
 // New checks the configuration and makes a server. It starts nothing.
 func New(st *store.Store, cfg Config) (*Server, error) {
@@ -172,10 +179,13 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, store: st, log: cfg.Logger, authorizer: cfg.Authorizer, tracer: tracing.Tracer(cfg.TracerProvider, "apiserver"),
 		ready: make(chan struct{}), stopped: make(chan struct{}),
-		seed: maphash.MakeSeed(), sharing: newSharing(), verdicts: newVerdicts(),
+		seed: maphash.MakeSeed(), sharing: newSharing(), verdicts: newVerdicts(), memory: memlimit.Bytes(),
 	}
 	if s.log == nil {
 		s.log = zap.NewNop()
+	}
+	if cfg.FormBytes == 0 {
+		cfg.FormBytes = min(wire.DefaultFormBytes, s.memory/cacheShare)
 	}
 	s.warnUnhandled(kinds)
 	if s.feed, err = newFeed(s, kinds); err != nil {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/heapsize"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
@@ -239,7 +240,7 @@ func (w *walk) inside(p *place, data []byte, v reflect.Value) {
 }
 
 func (s *sharing) remember(key partKey, part reflect.Value, size int) {
-	size += partOverhead
+	size = partOverhead + max(size, int(heapsize.Of(part.Interface())/2)) // a few stored bytes can be many empty structs
 	if s.held += size; s.held > maxSharedBytes {
 		s.older, s.parts, s.held = s.parts, map[partKey]reflect.Value{}, size
 	}

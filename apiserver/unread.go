@@ -55,11 +55,14 @@ func (c *cache) noteUnread(puts, gone []*entry) {
 	}
 	unread := maps.Clone(c.unread)
 	for _, e := range puts {
+		c.grow(-unread[e.key].charged())
 		delete(unread, e.key)
 	}
 	for _, e := range gone {
+		c.grow(-unread[e.key].charged())
 		if delete(unread, e.key); e.rev != 0 {
 			unread[e.key] = e
+			c.grow(e.charged())
 		}
 	}
 	c.unread = unread
@@ -91,6 +94,7 @@ func (c *cache) revive(ctx context.Context, unread []*entry) []failure {
 	for _, e := range read {
 		if was := left[e.key]; was != nil && was.rev == e.rev { // else it was written meanwhile, or somebody else has revived it
 			delete(left, e.key)
+			c.grow(e.size - was.charged())
 			c.tree.ReplaceOrInsert(e)
 			c.index.replace(nil, e)
 			c.objects[e.key] = e

@@ -68,6 +68,14 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 		}
 		return c.readBack(ctx, obj, stored)
 	}
+	charge := c.cache.charge(key, stored, size)
+	growth := charge - old.charged()
+	if growth > 0 {
+		if err := c.reserveSpace(ctx, old, obj, growth); err != nil {
+			return nil, err
+		}
+		defer c.server.quota.pending.Add(-growth)
+	}
 	lease, err := c.server.leaseFor(ctx, c.cache.kind)
 	if err != nil {
 		return nil, err
@@ -76,8 +84,8 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	value := packed.Pack(raw)
 	txn := c.transaction(key, old, stored)
 	txn.Then = append(txn.Then, store.Op{Put: &store.PutRequest{Key: []byte(key), Value: value, Lease: lease}})
-	txn.UseReserve = c.usesReserve(old, obj)
-	w := &written{obj: stored, value: value, kind: c.cache.kind}
+	txn.UseReserve = c.usesReserve(old, obj, growth)
+	w := &written{obj: stored, value: value, kind: c.cache.kind, size: charge}
 	c.server.feed.expect(key, w)
 	revision, err := c.commit(ctx, key, old, txn)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -19,7 +20,7 @@ import (
 // DefaultFormBytes is how much of encoded objects is kept when the configuration does not say.
 const DefaultFormBytes = 64 << 20
 
-// cacheAge is how long encoded objects are kept at most. They keep their objects in memory, also deleted ones.
+// cacheAge is how long encoded objects are kept at most.
 const cacheAge = 5 * time.Minute
 
 // forms makes the encodings of objects and bounds what is kept of them. They are kept beside the objects (client.Forms), so that a
@@ -47,9 +48,17 @@ const (
 	maxOpened   = 32 << 10 // larger ones are opened for each watch
 )
 
+// kept is a form. Its place is inside a cache's entry, which it must not keep in memory after the object was replaced: that can be
+// thousands of times larger.
 type kept struct {
-	at   *atomic.Pointer[[]byte]
+	at   weak.Pointer[atomic.Pointer[[]byte]]
 	data *[]byte
+}
+
+func (k kept) drop() {
+	if at := k.at.Value(); at != nil {
+		at.CompareAndSwap(k.data, nil)
+	}
 }
 
 // newForms makes a cache; one with a limit below 1 keeps nothing.
@@ -89,9 +98,9 @@ func (f *forms) keep(at *atomic.Pointer[[]byte], data []byte) {
 		f.all[i], f.all[last] = f.all[last], kept{}
 		f.all = f.all[:last]
 		f.held -= int64(len(*drop.data))
-		drop.at.CompareAndSwap(drop.data, nil)
+		drop.drop()
 	}
-	f.all = append(f.all, kept{at, &data})
+	f.all = append(f.all, kept{weak.Make(at), &data})
 	f.held += size
 	f.expireLater()
 }
@@ -111,7 +120,7 @@ func (f *forms) expire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, k := range f.all {
-		k.at.CompareAndSwap(k.data, nil)
+		k.drop()
 	}
 	f.all, f.held = nil, 0
 }

@@ -2,8 +2,10 @@ package wire
 
 import (
 	"fmt"
+	goruntime "runtime"
 	"strings"
 	"testing"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -149,4 +151,15 @@ func BenchmarkWatchEvent(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestFormsDoNotKeepTheirObjects(t *testing.T) {
+	f := newForms(100)
+	of := new(client.Forms)
+	_, err := f.get(of, client.FormMetadataJSON, func() ([]byte, error) { return []byte("{}"), nil })
+	require.NoError(t, err)
+	replaced := weak.Make(of)
+	goruntime.GC()
+	require.Nil(t, replaced.Value())
+	f.expire()
 }
