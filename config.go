@@ -80,6 +80,11 @@ type Config struct {
 	// Run calls it once. Nil changes nothing.
 	Store func(*store.Config)
 
+	// StorageQuota limits the memory that the cluster's data takes, in bytes; beyond it, writes get 507. 0 means about a quarter of the
+	// memory limit, or no limit if Store sets QuotaBytes. A negative value means no limit. The smallest value among the voters applies to
+	// the whole cluster. See docs/limits.md.
+	StorageQuota int64
+
 	// Listen is the host:port of the HTTPS API, port 0 for a free one, such as 0.0.0.0:6443 for machines that join. Empty means no socket: only
 	// Client reaches it. Leave it empty in a testing/synctest bubble: with a socket, virtual time does not advance.
 	Listen string
@@ -356,7 +361,8 @@ type ProxyConfig struct {
 func (c *Config) core() cluster.Config {
 	cfg := cluster.Config{
 		DataDir: c.DataDir, Keys: c.Keys, Backups: cluster.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
-		Join: cluster.JoinConfig(c.Join), Member: (*cluster.MemberConfig)(c.Member),
+		StorageQuota: c.StorageQuota,
+		Join:         cluster.JoinConfig(c.Join), Member: (*cluster.MemberConfig)(c.Member),
 		Listen: c.Listen, Listener: c.Listener, MaxRequests: c.MaxRequests, MaxConnections: c.MaxConnections,
 		Hosts: c.Hosts, CertificateLifetime: c.CertificateLifetime,
 		Tokens: c.Tokens, Authenticators: c.Authenticators, Authorizers: c.Authorizers, Admission: c.Admission, Audit: c.Audit,

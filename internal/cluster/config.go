@@ -35,6 +35,7 @@ type Config struct {
 	Join                        JoinConfig
 	Member                      *MemberConfig
 	Store                       func(*store.Config)
+	StorageQuota                int64
 	APIServer                   func(*apiserver.Config)
 	Listen                      string
 	Listener                    net.Listener
@@ -92,6 +93,8 @@ func (c *Config) complete() error {
 		return fmt.Errorf("keelson: CertificateLifetime: %s, want between 10 s and 25 years, or 0 for a year", c.CertificateLifetime)
 	case c.MaxConnections < 0:
 		return fmt.Errorf("keelson: MaxConnections: %d, want how many connections there may be, or 0 for half of the files that the process may open", c.MaxConnections)
+	case c.StorageQuota > 0 && c.StorageQuota < minStorageQuota:
+		return fmt.Errorf("keelson: StorageQuota: %d bytes, want at least 1 MiB, 0 for the default, or -1 for no limit", c.StorageQuota)
 	case c.MaxRequests < 0:
 		return fmt.Errorf("keelson: MaxRequests: %d, want how many requests are served at once, or 0 for 600", c.MaxRequests)
 	case len(c.Agents) > 0 && !c.serves():

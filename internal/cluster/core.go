@@ -20,7 +20,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/storagequota"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
+	"github.com/keelson-dev/keelson/internal/memlimit"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/shares"
 	"github.com/keelson-dev/keelson/internal/tunnel"
@@ -65,6 +67,7 @@ type Core struct {
 	gatherer   prometheus.Gatherer // what /metrics serves of the other components; nil without an HTTPS API
 	delegates  delegates
 	log        *zap.Logger
+	offer      storagequota.Offer // this member's part in the storage quota
 
 	started atomic.Bool
 	cancel  context.CancelFunc   // stops the run
@@ -74,6 +77,8 @@ type Core struct {
 	stopped chan struct{}        // closed when Run has returned
 	failure error                // what Run returned; set before stopped is closed
 	term    atomic.Pointer[Term] // set before ready is closed
+
+	quota atomic.Pointer[storagequota.Keeper] // set once the caches are filled
 
 	listener   net.Listener         // of the HTTPS API
 	budget     *shares.Budget       // of its clients
@@ -105,6 +110,7 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 		opened: make(chan struct{}), ready: make(chan struct{}), stopped: make(chan struct{}),
 		changing: make(chan struct{}, 1), replicated: make(chan struct{}), electing: make(chan struct{}),
 	}
+	c.offer = storagequota.Offer{Memory: memlimit.Bytes(), Bytes: cfg.StorageQuota}
 	c.setUpMetrics()
 	if err := c.collectKinds(builtins); err != nil {
 		return nil, err
@@ -147,7 +153,7 @@ func (c *Core) Health() error {
 	case <-c.stopped:
 		return c.ended()
 	default:
-		return errors.Join(c.storeHealth(), c.Failures.Err())
+		return errors.Join(c.storeHealth(), c.quotaHealth(), c.Failures.Err())
 	}
 }
 

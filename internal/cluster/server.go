@@ -61,7 +61,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		return err
 	}
 	if len(c.cfg.Agents) > 0 {
-		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials.KubeletClientTLS())
+		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials.KubeletClientTLS(), c.quotaFits)
 	}
 	if c.Store.Name() != "" {
 		return c.serveMembers()
@@ -94,7 +94,10 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 	if c.Listener != nil { // in a group of its own, so that it stops first and the API server finishes the requests in flight
 		c.newGroup(ctx).Go("HTTPS", func(ctx context.Context) error { return c.serveHTTPS(ctx, configure) })
 	}
-	return c.Server.Ready(ctx)
+	if err := c.Server.Ready(ctx); err != nil {
+		return err
+	}
+	return c.startQuota(api)
 }
 
 func (c *Core) maxConnections() int { return cmp.Or(c.cfg.MaxConnections, hostnet.MaxFiles()/2) }

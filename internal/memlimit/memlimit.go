@@ -10,14 +10,29 @@ const assumedMemory = 2 << 30
 
 // Bytes returns the smallest of Go's soft memory limit (GOMEMLIMIT), the limit of the process's cgroup or Windows job, and the machine's
 // memory. The result is positive. Each call reads a few small files, so call it once, in a constructor.
-func Bytes() int64 {
-	soft := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}}
-	metrics.Read(soft) // unlike debug.SetMemoryLimit(-1), this does not stop the world
-	system := systemLimit()
-	if system <= 0 {
-		system = assumedMemory
+func Bytes() int64 { return min(hard(), soft()) }
+
+// Soft returns a value for Go's soft memory limit: the one that is set, or else 7/8 of Bytes. The rest is for the binary's code and the
+// kernel's buffers, which Go does not count.
+func Soft() int64 {
+	if set := soft(); set != math.MaxInt64 {
+		return set
 	}
-	return smallest(system, int64(soft[0].Value.Uint64()), math.MaxInt)
+	return hard() / 8 * 7
+}
+
+func hard() int64 {
+	if limit := systemLimit(); limit > 0 {
+		return min(limit, math.MaxInt)
+	}
+	return min(assumedMemory, math.MaxInt)
+}
+
+// soft returns Go's soft limit. Zero, which only makes the collector run all the time, counts as none.
+func soft() int64 {
+	sample := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(sample) // unlike debug.SetMemoryLimit(-1), this does not stop the world
+	return smallest(int64(sample[0].Value.Uint64()), math.MaxInt64)
 }
 
 // smallest returns the smallest positive limit, or 0 if there is none.

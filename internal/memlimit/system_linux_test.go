@@ -1,6 +1,7 @@
 package memlimit
 
 import (
+	"math"
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
@@ -52,5 +53,16 @@ func TestBytesFollowsTheSoftLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(soft))
 	if got := Bytes(); got != soft {
 		t.Errorf("got %d, want %d", got, soft)
+	}
+}
+
+func TestSoftKeepsALimitThatIsSet(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
+	want := Bytes() / 8 * 7
+	for range 2 {
+		if got := Soft(); got != want {
+			t.Errorf("got %d, want %d", got, want)
+		}
+		debug.SetMemoryLimit(want)
 	}
 }

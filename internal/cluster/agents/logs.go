@@ -95,6 +95,9 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 	if err := errors.Join(err, w.Close()); err != nil {
 		return nil, err
 	}
+	if !d.pools.fits(int64(value.Len())) {
+		return nil, fmt.Errorf("cannot save the log: storage %w", store.ErrQuota)
+	}
 	_, err = d.pools.store.Put(ctx, store.PutRequest{Key: d.logKey(controller.KeyOf(unit)), Value: value.Bytes()})
 	if err != nil && !errors.Is(err, store.ErrQuota) && !errors.Is(err, store.ErrTooLarge) {
 		err = apierrors.NewServiceUnavailable(err.Error())

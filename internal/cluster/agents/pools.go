@@ -51,6 +51,7 @@ type Pools struct {
 	workload scheduler.Workload
 	client   client.Client
 	tls      *tls.Config
+	fits     func(bytes int64) bool // reports whether the storage quota has room
 	tunnels  *tunnel.Hub
 }
 
@@ -130,8 +131,8 @@ func find(kinds []*kind.Kind, k *kind.Kind) (int, error) {
 
 // Connect gives the pools a client that may do anything, and the TLS configuration with which the API server calls
 // kubelets. Call it before the API server runs.
-func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, tls *tls.Config) {
-	p.store, p.client, p.tunnels, p.tls = s, self, tunnels, tls
+func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, tls *tls.Config, fits func(bytes int64) bool) {
+	p.store, p.client, p.tunnels, p.tls, p.fits = s, self, tunnels, tls, fits
 }
 
 // Has reports whether k is a kind of agents.

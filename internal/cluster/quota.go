@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/keelson-dev/keelson/internal/cluster/storagequota"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// minStorageQuota is about what the built-in objects take. Less is probably a mistake in the unit.
+const minStorageQuota = 1 << 20
+
+// startQuota sets the storage quota, once the API server is ready, and keeps it current.
+func (c *Core) startQuota(api *rungroup.Group) error {
+	offer := c.offer
+	if status, _ := c.Store.Status(context.Background()); status.QuotaBytes > 0 && offer.Bytes == 0 { // the application has chosen a limit
+		offer.Bytes = -1
+	}
+	keeper, err := storagequota.New(c.Store, c.Server, offer, c.log.Named("quota"))
+	if err != nil {
+		return err
+	}
+	if c.Metrics != nil {
+		for _, gauge := range keeper.Metrics() {
+			if err := c.Metrics.Register(gauge); err != nil {
+				return fmt.Errorf("register the storage quota's metrics: %w", err)
+			}
+			c.Defer(func() error {
+				c.Metrics.Unregister(gauge)
+				return nil
+			})
+		}
+	}
+	c.quota.Store(keeper)
+	if c.cfg.DataDir != "" || c.Store.Name() != "" { // otherwise there is no restart and no other member
+		api.Go("storage quota", keeper.Run)
+	}
+	return nil
+}
+
+func (c *Core) quotaHealth() error {
+	if keeper := c.quota.Load(); keeper != nil {
+		return keeper.Health()
+	}
+	return nil
+}
+
+// quotaFits is for data that is written past the API server on behalf of tenants.
+func (c *Core) quotaFits(bytes int64) bool {
+	keeper := c.quota.Load()
+	return keeper == nil || keeper.Fits(bytes)
+}

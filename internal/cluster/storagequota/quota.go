@@ -1,0 +1,83 @@
+package storagequota
+
+import (
+	"fmt"
+	"math"
+	"slices"
+)
+
+// fixedMemory is set aside for what does not grow with the data: code, built-in kinds and a burst of history.
+const fixedMemory = 128 << 20
+
+// defaultQuota returns the quota for a memory limit. With histories and caches of encoded objects, the data then takes less than half of
+// the limit, which leaves room for requests, watches and garbage.
+func defaultQuota(memory int64) int64 { return max(memory/8, (memory-fixedMemory)/4) }
+
+// Offer is what a member publishes.
+type Offer struct {
+	Memory int64 `json:"memory"`          // its memory limit
+	Bytes  int64 `json:"bytes,omitempty"` // the configured quota; 0 means the default, and a negative value no limit
+}
+
+// floor keeps the default quota above the data that an earlier release stored.
+type floor struct {
+	Bytes   int64    `json:"bytes,omitempty"`
+	Memory  int64    `json:"memory,omitempty"`  // the smallest limit when Bytes was set
+	Awaited []string `json:"awaited,omitempty"` // members that have not started with a quota yet, and so may accept more data
+}
+
+// quota returns the smallest quota that the offers allow, or 0 for no limit.
+func quota(offers []Offer, f floor) int64 {
+	least := int64(math.MaxInt64)
+	for _, o := range offers {
+		switch {
+		case o.Bytes > 0:
+			least = min(least, o.Bytes)
+		case o.Bytes == 0:
+			least = min(least, max(defaultQuota(o.Memory), f.on(o.Memory)))
+		}
+	}
+	if least == math.MaxInt64 {
+		return 0
+	}
+	return least
+}
+
+// on returns the floor on a machine. It shrinks with the memory, as after a restore to a smaller one.
+func (f floor) on(memory int64) int64 {
+	if memory >= f.Memory {
+		return f.Bytes
+	}
+	return int64(float64(f.Bytes) * float64(memory) / float64(f.Memory))
+}
+
+// next returns the floor as a member should leave it. memory is the smallest voter's limit.
+func (f floor) next(member string, used, memory int64) floor {
+	needed := used + used/3 // which is below the warning at 80%
+	if i := slices.Index(f.Awaited, member); i >= 0 {
+		f = floor{Bytes: max(f.on(memory), needed), Memory: memory, Awaited: slices.Delete(slices.Clone(f.Awaited), i, i+1)}
+	}
+	if needed <= defaultQuota(memory) {
+		f.Bytes, f.Memory = 0, 0
+	}
+	return f
+}
+
+func smallestMemory(offers []Offer) int64 {
+	least := int64(math.MaxInt64)
+	for _, o := range offers {
+		least = min(least, o.Memory)
+	}
+	return least
+}
+
+// checkJoiner returns an error if a control plane is too small for the data. One that is about as large as the smallest voter is always
+// accepted, so that a cluster over its quota can replace a member.
+func checkJoiner(joiner Offer, voters []Offer, used int64) error {
+	smallest := smallestMemory(voters)
+	if joiner.Memory == 0 || joiner.Bytes != 0 || used <= defaultQuota(joiner.Memory) || joiner.Memory >= smallest-smallest/10 {
+		return nil
+	}
+	return fmt.Errorf("a memory limit of %d MiB is too small for the cluster's %d MiB of data: give the new control plane %d MiB, "+
+		"delete objects, or set its Config.StorageQuota", joiner.Memory>>20, used>>20, min(smallest, 4*used+fixedMemory)>>20+1)
+}
