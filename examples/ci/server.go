@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime/debug"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -36,6 +37,7 @@ func serverConfig() controlplane.Config {
 }
 
 func serve(ctx context.Context, cfg controlplane.Config, kubeconfig string) error {
+	debug.SetMemoryLimit(controlplane.SoftMemoryLimit())
 	cp, err := controlplane.New(cfg)
 	if err != nil {
 		return err

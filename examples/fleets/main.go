@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 
 	"go.uber.org/zap"
@@ -19,6 +20,7 @@ import (
 
 func main() {
 	process.Main() // must come first: this binary is also the supervisor of each pod
+	debug.SetMemoryLimit(keelson.SoftMemoryLimit())
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, "127.0.0.1:6443"); err != nil {

@@ -26,6 +26,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"syscall"
@@ -40,6 +41,7 @@ import (
 
 func main() {
 	process.Main() // lets the nodes of this program supervise pods; never returns in a supervisor
+	debug.SetMemoryLimit(keelson.SoftMemoryLimit())
 	o, err := parse(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
 		return

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -126,6 +127,7 @@ const fleet = `{apiVersion: games.example.com/v1, kind: Fleet, metadata: {name: 
 
 func main() {
 	process.Main()
+	debug.SetMemoryLimit(keelson.SoftMemoryLimit())
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	cluster, err := orchestrator(keelson.Config{Listen: "127.0.0.1:0", Nodes: []keelson.NodeConfig{node("rack-1", "eu"), node("rack-2", "us")}})

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -87,6 +88,7 @@ func serve(ctx context.Context, flags *flag.FlagSet, log *zap.Logger) error {
 	kubeconfig := flags.String("kubeconfig", "kubeconfig", "file to write the administrator's kubeconfig to")
 	timeout := flags.Duration("timeout", 20*time.Second, "how long a machine may be silent before its VMs move")
 	_ = flags.Parse(os.Args[2:]) // exits on an error
+	debug.SetMemoryLimit(controlplane.SoftMemoryLimit())
 	cp, err := controlplane.New(controlplane.Config{
 		DataDir: *dataDir, Listen: *listen, Logger: log,
 		Kinds:     []*kind.Kind{machines.Kind(), vms.Kind()},

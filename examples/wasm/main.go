@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/tetratelabs/wazero"
@@ -26,6 +27,7 @@ import (
 )
 
 func main() {
+	debug.SetMemoryLimit(keelson.SoftMemoryLimit())
 	modules := flag.String("modules", ".", "directory of the WebAssembly modules")
 	dataDir := flag.String("data-dir", "data", "directory for the cluster's state and its kubeconfig")
 	listen := flag.String("listen", "127.0.0.1:0", "address of the API server")
