@@ -116,6 +116,9 @@ func TestControlPlaneWorksOverItsQuota(t *testing.T) {
 		require.ErrorContains(t, a.fill(t, "full", 20), "storage quota exceeded")
 		f.requireQuota(8*mib, first)
 
+		require.ErrorContains(t, f.boot("small", 48*mib, 0, f.invitation(first, "small")).ready(), "48 MiB is too small")
+		f.requireQuota(8*mib, first)
+
 		a = f.restart(first, 64*mib, 2*mib) // more than four times over
 		require.ErrorContains(t, a.fill(t, "default", 1), "storage quota exceeded")
 		require.NoError(t, f.boot("b", 64*mib, 0, f.invitation(first, "b")).ready())

@@ -21,6 +21,11 @@ func (c *Core) startQuota(api *rungroup.Group) error {
 	if err != nil {
 		return err
 	}
+	if c.member != nil && c.member.Joining { // as a voter, it would lower the quota to less than the data
+		if err := keeper.CheckJoin(); err != nil {
+			return fmt.Errorf("Join: %w", err) //nolint:staticcheck // the name of a configuration field
+		}
+	}
 	if c.Metrics != nil {
 		for _, gauge := range keeper.Metrics() {
 			if err := c.Metrics.Register(gauge); err != nil {

@@ -41,7 +41,7 @@ type Keeper struct {
 
 	existing int64 // the data at the start
 	quota    atomic.Int64
-	voters   atomic.Pointer[[]Offer]
+	voters   []Offer // this member's first; Run's own once that is called
 }
 
 // New sets the quota of a server, which must be ready. It does not wait for other members.
@@ -123,7 +123,7 @@ func (k *Keeper) apply() (store.Txn, error) {
 }
 
 func (k *Keeper) set(quota int64, voters []Offer) {
-	k.voters.Store(&voters)
+	k.voters = voters
 	k.server.SetStorageQuota(quota)
 	if before := k.quota.Swap(quota); before != quota {
 		k.log.Info("set the storage quota", zap.Int64("quotaBytes", quota), zap.Int64("usedBytes", k.server.StorageUsed()),
@@ -152,9 +152,9 @@ func deleteFormer(view store.View, self string, members []store.MemberStatus) (o
 	return ops
 }
 
-// CheckJoiner returns an error if a control plane is too small to join. The zero Offer, of an earlier release, is accepted.
-func (k *Keeper) CheckJoiner(joiner Offer) error {
-	return checkJoiner(joiner, *k.voters.Load(), k.server.StorageUsed())
+// CheckJoin returns an error if this member is too small to become a voter. Call it before Run.
+func (k *Keeper) CheckJoin() error {
+	return checkJoiner(k.own, k.voters[1:], k.existing)
 }
 
 // Fits reports whether the quota has room for so many more bytes.

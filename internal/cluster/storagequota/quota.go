@@ -72,10 +72,10 @@ func smallestMemory(offers []Offer) int64 {
 }
 
 // checkJoiner returns an error if a control plane is too small for the data. One that is about as large as the smallest voter is always
-// accepted, so that a cluster over its quota can replace a member.
+// accepted, so that a cluster over its quota can replace a member. So is any if no voter has published an offer.
 func checkJoiner(joiner Offer, voters []Offer, used int64) error {
 	smallest := smallestMemory(voters)
-	if joiner.Memory == 0 || joiner.Bytes != 0 || used <= defaultQuota(joiner.Memory) || joiner.Memory >= smallest-smallest/10 {
+	if len(voters) == 0 || joiner.Bytes != 0 || used <= defaultQuota(joiner.Memory) || joiner.Memory >= smallest-smallest/10 {
 		return nil
 	}
 	return fmt.Errorf("a memory limit of %d MiB is too small for the cluster's %d MiB of data: give the new control plane %d MiB, "+

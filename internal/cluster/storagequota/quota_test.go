@@ -30,5 +30,5 @@ func TestCheckJoiner(t *testing.T) {
 	require.NoError(t, checkJoiner(Offer{Memory: 512 * mib}, voters, 90*mib))
 	require.NoError(t, checkJoiner(Offer{Memory: 1000 * mib}, voters, 900*mib), "a replacement joins a full cluster")
 	require.NoError(t, checkJoiner(Offer{Memory: 512 * mib, Bytes: -1}, voters, 100*mib))
-	require.NoError(t, checkJoiner(Offer{}, voters, 100*mib), "an earlier release")
+	require.NoError(t, checkJoiner(Offer{Memory: 512 * mib}, nil, 100*mib), "voters of an earlier release")
 }
