@@ -82,6 +82,30 @@ var mutations = []mutation{
 		failure: "is overcommitted",
 		edits:   []edit{{"agent/worker.go", "w.awaitPredecessors()", ""}},
 	},
+	{
+		name:    "a leader behind a firewall keeps leading",
+		test:    "TestOperations",
+		failure: noHandover,
+		edits:   []edit{{"store/handover.go", "len(e.voters.unreachableFrom(name)) >= 2", "false"}},
+	},
+	{
+		name:    "members that have all moved ignore Join.Servers",
+		test:    "TestOperations",
+		failure: membersAgree,
+		edits:   []edit{{"store/discovery.go", `guesses[addr] = ""`, "_ = addr"}},
+	},
+	{
+		name:    "two restores share revisions",
+		test:    "TestOperations",
+		failure: staleInformer,
+		edits:   []edit{{"store/revisionjump.go", "least + rand.Int64N(blindSpread)", "least"}},
+	},
+	{
+		name:    "only the caller checks a removal",
+		test:    "TestOperations",
+		failure: noQuorum,
+		edits:   []edit{{"store/changecheck.go", "; fit < quorum {", "; false {"}},
+	},
 }
 
 // TestMutations always checks that the edits still apply. With -mutations, it checks that the simulation finds each bug.

@@ -17,10 +17,12 @@ import (
 type network struct {
 	sim     *simulation
 	latency time.Duration
+	balance func() string // returns the host to which balancerHost passes a connection; nil if there is no load balancer
 
 	mu        sync.Mutex
 	listeners map[string]*listener // by host:port
 	blocked   map[route]bool
+	firewalls map[route]bool  // connections that are opened in this direction carry nothing, unlike those opened in the other
 	off       map[string]bool // hosts without power
 	conns     map[*conn]bool
 	changed   chan struct{} // closed when a waiting dial may be able to finish
@@ -29,10 +31,20 @@ type network struct {
 // route is one direction between two hosts.
 type route struct{ from, to string }
 
+const (
+	anyHost      = "*" // in a route
+	balancerHost = "10.0.3.1"
+)
+
+// in reports whether a set has the route, by itself or with anyHost at one end.
+func (r route) in(set map[route]bool) bool {
+	return set[r] || set[route{r.from, anyHost}] || set[route{anyHost, r.to}]
+}
+
 func newNetwork(s *simulation, latency time.Duration) *network {
 	return &network{
 		sim: s, latency: latency, listeners: map[string]*listener{}, blocked: map[route]bool{}, off: map[string]bool{},
-		conns: map[*conn]bool{}, changed: make(chan struct{}),
+		firewalls: map[route]bool{}, conns: map[*conn]bool{}, changed: make(chan struct{}),
 	}
 }
 
@@ -54,10 +66,20 @@ func (n *network) separate(host string, others ...string) {
 	}
 }
 
+// closePort drops the packets of all connections, new or established, that some hosts open to host, until heal.
+func (n *network) closePort(host string, from ...string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, other := range from {
+		n.firewalls[route{other, host}] = true
+	}
+}
+
 func (n *network) heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.blocked)
+	clear(n.firewalls)
 	n.resume()
 }
 
@@ -160,19 +182,24 @@ func (s *sockets) listen(port string) net.Listener {
 const dialTimeout = 30 * time.Second
 
 func (s *sockets) dial(ctx context.Context, _, addr string) (net.Conn, error) {
-	host, _, err := net.SplitHostPort(addr)
+	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	n := s.net
+	if host == balancerHost {
+		host = n.balance()
+		addr = net.JoinHostPort(host, port)
+	}
+	out, back := route{s.host, host}, route{host, s.host}
 	if n.latency > 0 {
 		sleep(ctx, 2*n.latency)
 	}
 	for ctx.Err() == nil {
 		n.mu.Lock()
-		if s.killed || !n.off[host] && !n.blocked[route{s.host, host}] && !n.blocked[route{host, s.host}] {
+		if s.killed || !n.off[host] && !out.in(n.blocked) && !back.in(n.blocked) && !out.in(n.firewalls) {
 			defer n.mu.Unlock()
 			return s.connect(n.listeners[addr])
 		}
@@ -292,17 +319,25 @@ func (c *conn) send(data []byte) {
 	n := c.owner.net
 	c.queue = append(c.queue, packet{time.Now().Add(n.latency), data})
 	if len(c.queue) == 1 {
-		if n.blocked[c.route] {
+		if c.stalled() {
 			n.sim.count(packetsHeld, 1)
 		}
 		c.flush()
 	}
 }
 
+func (c *conn) stalled() bool {
+	opened := c.route
+	if !c.client {
+		opened = c.peer.route
+	}
+	return c.in(c.owner.net.blocked) || opened.in(c.owner.net.firewalls)
+}
+
 // flush delivers the packets that are due, and sets the timer for the next one.
 func (c *conn) flush() {
 	n := c.owner.net
-	for len(c.queue) > 0 && !n.blocked[c.route] {
+	for len(c.queue) > 0 && !c.stalled() {
 		next := c.queue[0]
 		if wait := time.Until(next.due); wait > 0 {
 			if c.timer == nil {

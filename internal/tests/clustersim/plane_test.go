@@ -41,6 +41,7 @@ type process struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	done    chan struct{}
+	err     error       // what it returned; set before done is closed
 	crashed atomic.Bool // nothing that the process says or returns counts any more
 	mayEnd  atomic.Bool // it may end by itself, with an error
 }
@@ -56,11 +57,20 @@ func (s *simulation) newProcess(name, host string) *process {
 func (p *process) run(main func(context.Context) error) {
 	defer close(p.done)
 	defer p.cancel()
-	err := main(p.ctx)
-	if !p.crashed.Load() && !p.mayEnd.Load() && (err != nil || p.ctx.Err() == nil) {
-		p.sim.failf("%s exited: %v", p.name, err)
+	p.err = main(p.ctx)
+	if !p.crashed.Load() && !p.mayEnd.Load() && (p.err != nil || p.ctx.Err() == nil) {
+		p.sim.failf("%s exited: %v", p.name, p.err)
 	}
 	p.sockets.kill(false)
+}
+
+func (p *process) exited() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // stop ends the process and waits for it.
@@ -96,6 +106,9 @@ type plane struct {
 	disk       *store.MemoryDisk       // of a member
 	joins      bool                    // it was added to a running cluster
 	join       controlplane.JoinConfig // of a member that joins by token
+	adjust     func(*keelson.Config)   // may be nil
+	diskDelay  atomic.Int64            // nanoseconds for each write to a slowLog
+	mayEnd     bool                    // the processes that start from now on may end by themselves
 	running    atomic.Pointer[planeProcess]
 }
 
@@ -126,6 +139,7 @@ func (p *plane) start() {
 	}
 	s := p.sim
 	proc := &planeProcess{process: s.newProcess(p.name, p.host)}
+	proc.mayEnd.Store(p.mayEnd)
 	cfg := keelson.Config{
 		DataDir: p.dir, Listener: proc.sockets.listen(apiPort), Hosts: []string{p.host}, Logger: s.logger(p.name),
 		DialWebhook: proc.sockets.dial,
@@ -143,6 +157,9 @@ func (p *plane) start() {
 		cfg.Join = p.join
 		cfg.Join.Dial = proc.sockets.dial
 	}
+	if p.adjust != nil {
+		p.adjust(&cfg)
+	}
 	var err error
 	if proc.cluster, err = keelson.New(cfg); !s.must("configure "+p.name, err) {
 		return
@@ -159,6 +176,9 @@ func (p *plane) start() {
 			}
 			proc.ready.Store(true)
 			s.notef("%s is ready", p.name)
+			if s.workload == nil { // in TestOperations, where restores take pods back in time
+				return
+			}
 			if s.workload.blockers.Load() > 0 {
 				s.count(startedBlocked, 1)
 			}
