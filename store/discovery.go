@@ -53,6 +53,9 @@ func (m *member) introduction() *introduction {
 		addr: self.Addr, session: m.session, cluster: m.knownCluster(), term: m.currentTerm(), committed: m.committed(),
 		leads: m.raft.State() == raft.Leader, led: m.store.HasLeader(), stopped: m.failure() != nil,
 	}
+	m.discovery.mu.Lock()
+	i.votes = m.discovery.informed
+	m.discovery.mu.Unlock()
 	for _, p := range m.known() {
 		if p.Name == self.Name {
 			i.moved = p.Addr != self.Addr

@@ -20,6 +20,7 @@ type introduction struct {
 	moved   bool // its own configuration has it at another address
 	leads   bool
 	led     bool // it knows a leader
+	votes   bool // see discovery.informed
 	stopped bool
 
 	// In a response: the address of another process that runs under the asker's name, and whether that one outranks the asker.
@@ -39,12 +40,13 @@ func (i *introduction) outranks(twin *introduction) bool {
 		cmp.Compare(bit(twin.moved, 1), bit(i.moved, 1)),
 		cmp.Compare(i.committed.end().last, twin.committed.end().last),
 		cmp.Compare(bit(i.led, 1), bit(twin.led, 1)),
+		cmp.Compare(bit(i.votes, 1), bit(twin.votes, 1)),
 		cmp.Compare(i.session, twin.session),
 	) > 0
 }
 
 func (i *introduction) encode() []byte {
-	p := []byte{0, bit(i.moved, 1) | bit(i.leads, 2) | bit(i.led, 4) | bit(i.stopped, 8) | bit(i.outranked, 16)}
+	p := []byte{0, bit(i.moved, 1) | bit(i.leads, 2) | bit(i.led, 4) | bit(i.stopped, 8) | bit(i.outranked, 16) | bit(i.votes, 32)}
 	p = encoding.AppendBytes(p, []byte(i.addr))
 	for _, n := range []uint64{i.session, i.cluster, i.term} {
 		p = binary.AppendUvarint(p, n)
@@ -61,7 +63,7 @@ func decodeIntroduction(p []byte) (*introduction, error) {
 	}
 	flags := d.Byte()
 	i := &introduction{
-		moved: flags&1 != 0, leads: flags&2 != 0, led: flags&4 != 0, stopped: flags&8 != 0, outranked: flags&16 != 0,
+		moved: flags&1 != 0, leads: flags&2 != 0, led: flags&4 != 0, stopped: flags&8 != 0, outranked: flags&16 != 0, votes: flags&32 != 0,
 		addr: string(d.Bytes()), session: d.Uint(), cluster: d.Uint(), term: d.Uint(),
 		committed: decodeLineage(&d), others: decodePeers(&d), twin: string(d.Bytes()),
 	}

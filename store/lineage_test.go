@@ -42,6 +42,17 @@ func TestLineageIsBounded(t *testing.T) {
 	require.Equal(t, span{term: 2 * maxSpans, first: 20 * maxSpans, last: 20*maxSpans + 9}, l.end())
 }
 
+func TestMemberAbstainsAfterAStart(t *testing.T) {
+	m := &member{durable: &durable{store: &Store{}}}
+	m.store.current.Store(&view{})
+	m.record.known.Store(&lineage{})
+	require.ErrorIs(t, m.screenVote(ballot{candidate: "b"}), errUninformed)
+	m.inform([]encounter{{introduction: &introduction{term: 7}}}, 5)
+	require.NoError(t, m.screenVote(ballot{candidate: "b"}), "a pre-vote promises nothing")
+	require.ErrorContains(t, m.screenVote(ballot{candidate: "b", term: 7}), "may have forgotten a vote")
+	require.NoError(t, m.screenVote(ballot{candidate: "b", term: 8}))
+}
+
 func FuzzIntroductionAndMemo(f *testing.F) {
 	peers := []transport.Peer{{Name: "b", Addr: "B"}}
 	f.Add((&introduction{addr: "A", session: 1, committed: entryOf(2, 3), others: peers, leads: true, twin: "C"}).encode())

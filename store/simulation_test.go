@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -294,6 +295,11 @@ func (l simLogger) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 		f.AddTo(with)
 	}
 	l.sim.note("log of %s: %s %v", l.name, entry.Message, with.Fields)
+	if strings.Contains(entry.Message, store.ErrDiverged.Error()) || strings.Contains(entry.Message, "is already running at") {
+		l.sim.mu.Lock()
+		l.sim.problems = append(l.sim.problems, l.name+": "+entry.Message)
+		l.sim.mu.Unlock()
+	}
 	if entry.Message == "Installed remote snapshot" {
 		l.sim.mu.Lock()
 		l.sim.installed++
