@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	goruntime "runtime"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -83,10 +85,11 @@ func podMessage(t *testing.T, content string, path ...protowire.Number) string {
 func TestCostlyBodiesAreRejectedCheaply(t *testing.T) {
 	const protobuf, apply, memory = "vnd.kubernetes.protobuf", "apply-patch+yaml", "MiB of memory"
 	s, _ := start(t, withBlobs)
+	deep := strings.Replace(nestedTo(400), "1", `"`+strings.Repeat("x", 200_000)+`"`, 1)
 	zeros := "[" + listOf(400_000, "0") + "]"
 	for path, body := range map[string]string{
 		podsPath:  `{"metadata":{"name":"a"},"spec":{"containers":[{"name":"c"}]}}`,
-		blobsPath: blobOf("a", `{"list":[`+listOf(20_000, "0")+`],"deep":`+strings.Replace(nestedTo(400), "1", `"`+strings.Repeat("x", 200_000)+`"`, 1)+`}`),
+		blobsPath: blobOf("a", `{"list":[`+listOf(20_000, "0")+`],"deep":`+deep+`}`),
 	} {
 		require.Equal(t, http.StatusCreated, sendBody(s, "POST", path, "json", body).Code)
 	}
@@ -117,7 +120,9 @@ func TestCostlyBodiesAreRejectedCheaply(t *testing.T) {
 			"PATCH", podsPath + "/a", "strategic-merge-patch+json", `{"metadata":{"$setElementOrder/finalizers":[` + listOf(20_000, `"#"`) + `]}}`,
 			"too many to merge",
 		},
-		"insertions": {"PATCH", blobsPath + "/a", "json-patch+json", "[" + listOf(4000, `{"op":"remove","path":"/spec/list/0"}`) + "]", "replace the list"},
+		"removals": {
+			"PATCH", blobsPath + "/a", "json-patch+json", "[" + listOf(4000, `{"op":"remove","path":"/spec/list/0"}`) + "]", "replace the list",
+		},
 		"a long path": {
 			"PATCH", blobsPath + "/a", "json-patch+json", `[{"op":"remove","path":"/spec/deep` + strings.Repeat("/a", 400) + `"}]`, "levels deep",
 		},
@@ -149,11 +154,12 @@ func TestLargeManifestsAreAccepted(t *testing.T) {
 	quoted, err := json.Marshal(dashboard)
 	require.NoError(t, err)
 	address := `{"ip":"fd00::#","nodeName":"node-#","targetRef":{"kind":"Pod","namespace":"default","name":"web-#","uid":"#"}}`
+	endpoints := `{"metadata":{"name":"a"},"subsets":[{"addresses":[` + listOf(10_000, address) + `]}]}`
 	for _, tt := range []struct{ method, path, media, body string }{
 		{"POST", configMapsPath, "yaml", "metadata: {name: a}\ndata:\n  a.json: |\n    " + dashboard + "\n"},
 		{"PATCH", configMapsPath + "/a", "strategic-merge-patch+json", `{"data":{"a.json":` + string(quoted) + `}}`},
 		{"POST", configMapsPath, "json", `{"metadata":{"name":"b"},"data":{` + listOf(40_000, `"key-#":"value"`) + `}}`},
-		{"POST", "/api/v1/namespaces/default/endpoints", "json", `{"metadata":{"name":"a"},"subsets":[{"addresses":[` + listOf(10_000, address) + `]}]}`},
+		{"POST", "/api/v1/namespaces/default/endpoints", "json", endpoints},
 		{"POST", blobsPath, "json", blobOf("a", `{"numbers":[`+listOf(150_000, "#")+`],"names":[`+listOf(100_000, `"n#"`)+`]}`)},
 	} {
 		w := sendBody(s, tt.method, tt.path, tt.media, tt.body)
@@ -176,18 +182,39 @@ func TestAcceptedObjectsCanBeListed(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, http.StatusOK, sendBody(s, "PUT", blobsPath+"/a", "json", string(again)).Code, "what is read can be written")
 
+	ports := []corev1.ServicePort{{TargetPort: intstr.IntOrString{Type: 2}}}
 	meta := metav1.ObjectMeta{Namespace: "default", Name: "a"}
 	for text, obj := range map[string]kind.Instance{
 		"not valid JSON":    &appsv1.ControllerRevision{ObjectMeta: meta, Data: runtime.RawExtension{Raw: []byte("{")}},
 		"nested too deeply": &appsv1.ControllerRevision{ObjectMeta: meta, Data: runtime.RawExtension{Raw: []byte(nestedTo(9999))}},
 		"years 0 to 9999":   &corev1.Event{ObjectMeta: meta, LastTimestamp: metav1.Date(10_000, 6, 1, 0, 0, 0, 0, time.UTC)},
-		"IntOrString":       &corev1.Service{ObjectMeta: meta, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{TargetPort: intstr.IntOrString{Type: 2}}}}},
+		"IntOrString":       &corev1.Service{ObjectMeta: meta, Spec: corev1.ServiceSpec{Ports: ports}},
 	} {
 		for _, k := range []*kind.Kind{kind.ControllerRevision.Kind(), kind.Event.Kind(), kind.Service.Kind()} {
 			if fmt.Sprintf("%T", obj) == k.GoType().String() {
 				_, err := c.Do(t.Context(), &client.Request{Verb: client.Create, Kind: k, Object: obj})
 				require.ErrorContains(t, err, text)
 			}
+		}
+	}
+}
+
+func TestResponsesForPeopleAreBounded(t *testing.T) {
+	s, _ := start(t, withBlobs)
+	spec := strings.Replace(nestedTo(500), "1", "["+listOf(20_000, "0")+"]", 1)
+	require.Equal(t, http.StatusCreated, sendBody(s, "POST", blobsPath, "json", blobOf("a", spec)).Code)
+	require.Equal(t, http.StatusCreated, sendBody(s, "POST", blobsPath, "json", blobOf("b", "{}")).Code)
+	for _, path := range []string{blobsPath, blobsPath + "/a"} {
+		var want any
+		require.NoError(t, json.Unmarshal(sendBody(s, "GET", path, "json", "").Body.Bytes(), &want))
+		for _, accept := range []string{"application/yaml", "application/json"} {
+			r, w := httptest.NewRequest("GET", path+"?pretty=true", nil), httptest.NewRecorder()
+			r.Header.Set("Accept", accept)
+			s.ServeHTTP(w, r)
+			require.Less(t, w.Body.Len(), 1<<20, "indented, it has 20 MB")
+			var got any
+			require.NoError(t, yaml.Unmarshal(w.Body.Bytes(), &got))
+			require.True(t, reflect.DeepEqual(want, got), "%s as %s", path, accept)
 		}
 	}
 }
@@ -208,7 +235,8 @@ func TestObjectsAboveTheLimitsCanBeDeleted(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, st.Close()) })
 	stored := `{"apiVersion":"example.com/v1","kind":"Blob","metadata":{"name":"a","namespace":"default","uid":"u",` +
-		`"finalizers":["example.com/a","example.com/b","example.com/c"]},"spec":{"deep":` + nestedTo(1500) + `,"long":[` + listOf(33_000, "[]") + `]}}`
+		`"finalizers":["example.com/a","example.com/b","example.com/c"]},` +
+		`"spec":{"deep":` + nestedTo(1500) + `,"long":[` + listOf(33_000, "[]") + `]}}`
 	put := &store.PutRequest{Key: []byte("/registry/example.com/blobs/default/a"), Value: []byte(stored)}
 	_, err = st.Txn(t.Context(), store.Txn{Then: []store.Op{{Put: put}}})
 	require.NoError(t, err)

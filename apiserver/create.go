@@ -276,6 +276,9 @@ func (c *call) nameRule() validation.ValidateNameFunc {
 
 // merge adds the kind's findings to the general ones, each once.
 func merge(general, own field.ErrorList) field.ErrorList {
+	if len(general) == 0 || len(own) > maxErrors { // Formatting thousands of errors costs more than a repeated one, if it is shown.
+		return append(general, own...)
+	}
 	said := make(map[string]bool, len(general))
 	for _, e := range general {
 		said[e.Error()] = true

@@ -32,7 +32,8 @@ func TestRulesThatAreExpensiveToCompile(t *testing.T) {
 
 func TestDefaultsThatAreTooLarge(t *testing.T) {
 	p := start(t, crd.Config{})
-	p.define(games("list: {type: array, items: {type: object, properties: {text: {type: string, default: " + strings.Repeat("x", 100_000) + "}}}}"))
+	text := strings.Repeat("x", 100_000)
+	p.define(games("list: {type: array, items: {type: object, properties: {text: {type: string, default: " + text + "}}}}"))
 	list := func(n int) string { return "{list: [" + strings.Repeat("{},", n) + "]}" }
 	p.ok("POST", all, game("a", list(2)))
 	require.Contains(t, p.bad(413, "POST", all, game("b", list(10_000))), "the defaults of its schema")

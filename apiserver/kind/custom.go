@@ -6,7 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Custom is the behavior that sets a version of a CRD apart from other kinds. Package crd sets it; all functions but SchemaCost are required.
+// Custom is the behavior that sets a version of a CRD apart from other kinds. Package crd sets it; only SchemaCost is optional.
 //
 // Such a version inherits nothing from the storage version. An object is defaulted when it is written and when it is decoded
 // from storage, but not after it is converted. Server-side apply fails if a field manager used a version that was removed.

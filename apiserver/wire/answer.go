@@ -14,7 +14,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
-	yamlconv "sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -104,7 +103,7 @@ func (h *Handler) writeJSON(w http.ResponseWriter, r *http.Request, code int, v 
 // indented is JSON for people.
 func indented(data []byte) []byte {
 	var out bytes.Buffer
-	if json.Indent(&out, data, "", "  ") != nil {
+	if !indentable(data) || json.Indent(&out, data, "", "  ") != nil {
 		return data
 	}
 	return out.Bytes()
@@ -113,9 +112,12 @@ func indented(data []byte) []byte {
 // writeEncoded answers with JSON that is there, as YAML or for people if that was asked for. data is not changed.
 func (h *Handler) writeEncoded(w http.ResponseWriter, r *http.Request, code int, f form, data []byte) error {
 	if f.media == mediaYAML {
-		var err error
-		if data, err = yamlconv.JSONToYAML(data); err != nil {
+		converted, ok, err := toYAML(r.Context(), data)
+		if err != nil {
 			return fmt.Errorf("encode answer: %w", err)
+		}
+		if ok {
+			data = converted
 		}
 		return h.send(w, r, code, f.media, data)
 	}

@@ -64,7 +64,7 @@ func (w *response) limitResponse() {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(timeout)) // not every connection has deadlines
 }
 
-// isBusy reports whether a check has failed for lack of memory or time, and not because of the body. The client gets such an error as it is.
+// isBusy reports whether a check has failed for lack of memory or time, and not because of the body. The client gets that error.
 func isBusy(err error) bool {
 	return apierrors.IsTooManyRequests(err) || apierrors.IsRequestEntityTooLargeError(err) ||
 		errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
@@ -130,7 +130,8 @@ func admitYAML(ctx context.Context, data []byte) error {
 // nodeBytes is what a node counts for besides its text, so that maxBody bytes of nodes cost about footprint.MaxCost.
 const nodeBytes = 10
 
-// expanded is how many bytes a node stands for, with its aliases replaced. It is false above the limit, and for a node that contains itself.
+// expanded is how many bytes a node stands for, with its aliases replaced. It is false above the limit, and for a node that
+// contains itself.
 func expanded(n *yamlnode.Node, known map[*yamlnode.Node]int) (int, bool) {
 	if n.Kind == yamlnode.AliasNode {
 		n = n.Alias

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -69,7 +70,7 @@ func (h *Handler) writeList(w http.ResponseWriter, r *http.Request, f form, k *k
 		return err
 	}
 	if f.media == mediaYAML || f.pretty {
-		if err := h.forPeople(&l, f); err != nil {
+		if err := h.forPeople(r.Context(), &l, f); err != nil {
 			return err
 		}
 	}
@@ -77,9 +78,12 @@ func (h *Handler) writeList(w http.ResponseWriter, r *http.Request, f form, k *k
 }
 
 // forPeople makes a list in JSON one in YAML, or with line breaks, item by item: a list for people is no smaller than others.
-func (h *Handler) forPeople(l *listing, f form) error {
+func (h *Handler) forPeople(ctx context.Context, l *listing, f form) error {
 	empty := append(slices.Clip(l.head), "]}"...)
 	write := func(to, item []byte) ([]byte, error) {
+		if !indentable(item) {
+			return append(to, item...), nil
+		}
 		out := bytes.NewBuffer(append(to, "\n    "...))
 		err := json.Indent(out, item, "    ", "  ")
 		return out.Bytes(), err
@@ -96,7 +100,10 @@ func (h *Handler) forPeople(l *listing, f form) error {
 			}
 		}
 		write = func(to, item []byte) ([]byte, error) {
-			one, err := yamlconv.JSONToYAML(fmt.Appendf(nil, "[%s]", item))
+			one, ok, err := toYAML(ctx, fmt.Appendf(nil, "[%s]", item))
+			if err == nil && !ok {
+				return fmt.Appendf(to, "- %s\n", item), nil
+			}
 			return append(to, one...), err
 		}
 	} else {

@@ -42,7 +42,7 @@ type call struct {
 
 // resource answers a request for a resource. A user who may not send it learns only that, whatever else is wrong with it.
 func (h *Handler) resource(w *response, r *http.Request, user authn.User, p resourcePath) error {
-	if r.Method != http.MethodGet && w.part == nil {
+	if w.part == nil && (r.Method != http.MethodGet || wantsYAML(r)) {
 		r, w.hold = h.withBudget(r, user)
 		defer w.hold.Close()
 	}

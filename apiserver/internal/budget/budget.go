@@ -82,6 +82,24 @@ func (h *Hold) Charge(ctx context.Context, n int64) error {
 	return h.wait(ctx, w, Patience)
 }
 
+// While charges n bytes for as long as f runs. A request that holds other memory for processing keeps them until it ends.
+func (h *Hold) While(ctx context.Context, n int64, f func()) error {
+	if h != nil {
+		h.budget.mu.Lock()
+		idle := h.charged == 0
+		h.budget.mu.Unlock()
+		if idle { // Otherwise a second hold could wait for the first.
+			h = h.budget.Open(h.work.user)
+			defer h.Close()
+		}
+	}
+	if err := h.Charge(ctx, n); err != nil {
+		return err
+	}
+	f()
+	return nil
+}
+
 // Limit makes Charge fail once it has been asked for more than n further bytes. It is for a request with many objects.
 func (h *Hold) Limit(n int64) {
 	h.budget.mu.Lock()

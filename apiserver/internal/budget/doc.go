@@ -7,6 +7,6 @@
 // One request at a time may overdraw the second half. That lets an object through that costs more than a small machine's budget, and
 // ensures progress when all holders wait for more. So the bound is the budget plus the largest request.
 //
-// Requests wait in rounds, one for each user, and privileged users go first. A user gets at most a quarter of either half. The last quarter
-// is reserved for small requests, such as heartbeats, and for privileged users.
+// Requests wait in rounds, one for each user, and privileged users go first. A user gets at most a quarter of either half. The last
+// quarter is reserved for small requests, such as heartbeats, and for privileged users.
 package budget

@@ -2,13 +2,14 @@ package footprint
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"reflect"
 	goruntime "runtime"
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -116,15 +117,44 @@ func FuzzYAML(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, head, middle, tail string) {
 		data := []byte(head + strings.Repeat(middle[:min(len(middle), 50)], repeats/10) + tail)
+		if !utf8.Valid(data) { // The server rejects it first.
+			return
+		}
 		stream := YAML(data)
 		var root yamlnode.Node
-		if json.Valid(fmt.Appendf(nil, "%q", data[:min(len(data), 2)])) && yamlnode.Unmarshal(data, &root) == nil { // not UTF-16
+		if yamlnode.Unmarshal(data, &root) == nil {
 			require.GreaterOrEqual(t, stream.Nodes, countNodes(&root))
 		}
 		if !stream.Aliases {
 			requireCovered(t, stream.Cost(), func() { _, _ = yaml.YAMLToJSON(data) })
 		}
 	})
+}
+
+// TestYAMLNeverHidesNodes puts a long list into random YAML, and compares the count with the parser's.
+func TestYAMLNeverHidesNodes(t *testing.T) {
+	pieces := []string{
+		"\n", "\n", "\n ", "\n  ", "\n   ", "\r\n", " ", "\t", "a", "é", "a: ", "b:", "- ", "-", ": ",
+		"|", ">", "|1", "|2-", "'", `"`, `\`, "#", " #",
+		"[", "]", "{", "}", ",", "&x ", "? ", "---", "...", "!t ",
+	}
+	list := "[" + strings.Repeat("1,", 50) + "]"
+	random, parsed := rand.New(rand.NewPCG(1, 2)), 0
+	for range 10_000 {
+		var document []byte
+		for i := range 2 {
+			for range random.IntN(10 - 6*i) {
+				document = append(document, pieces[random.IntN(len(pieces))]...)
+			}
+			document = append(document, list[:len(list)*(1-i)]...)
+		}
+		var root yamlnode.Node
+		if yamlnode.Unmarshal(document, &root) == nil {
+			parsed++
+			require.GreaterOrEqual(t, YAML(document).Nodes, countNodes(&root), "%q", document)
+		}
+	}
+	require.Greater(t, parsed, 1000)
 }
 
 func TestYAMLSkipsScalars(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"reflect"
+	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -115,7 +116,8 @@ func (s *scan) key(in *container, quoted []byte) {
 		}
 	case in.shape.form == formMap:
 		in.next = member{shape: in.shape.elem}
-		s.entry(in.shape, in.length, len(quoted), in.validated)
+		s.entry(in.shape, in.length, in.validated)
+		s.entryKey(quoted[1:len(quoted)-1], in.validated)
 		known = true
 	default:
 		if in.next, known = in.shape.field(quoted); !known { // Patches keep it for a while, and it may be one of their directives.
@@ -139,7 +141,7 @@ func isMetadata(quoted []byte) bool {
 }
 
 // entry counts the nth entry of a Go map.
-func (s *scan) entry(of *shape, nth, keyLength int, validated bool) {
+func (s *scan) entry(of *shape, nth int, validated bool) {
 	const largestInline, pointer = 128, 8
 	slot := of.elem.slot()
 	if slot > largestInline {
@@ -152,7 +154,6 @@ func (s *scan) entry(of *shape, nth, keyLength int, validated bool) {
 	} else if nth > 8 {
 		s.Bytes += 2 * slot
 	}
-	s.Bytes += int64(keyLength)
 	s.work += perKey
 	if validated {
 		s.work += perValidated
@@ -162,9 +163,17 @@ func (s *scan) entry(of *shape, nth, keyLength int, validated bool) {
 	}
 }
 
+// entryKey counts the key of an entry. One with a prefix or unusual characters may have an error for each of its parts.
+func (s *scan) entryKey(key []byte, validated bool) {
+	s.Bytes += int64(len(key))
+	if validated && slices.ContainsFunc(key, func(c byte) bool { return !isWord(c) && c != '-' && c != '.' }) {
+		s.work += perValidated
+	}
+}
+
 // value counts the place of the next value in its container, and returns the shape that the value is decoded into.
 func (s *scan) value(in *container) *shape {
-	s.work += 2 * int64(in.depth) // its indentation in YAML
+	s.Indentation += 2 * int64(in.depth)
 	if in.list {
 		in.length++
 		s.item(in.next.shape, in.validated)

@@ -85,7 +85,7 @@ func (s *scan) next(data *[]byte) (f wireField) {
 
 // content counts a length-delimited value. depth is that of its container in JSON.
 func (s *scan) content(data []byte, of *shape, depth int) {
-	s.work += 2 * int64(depth)
+	s.Indentation += 2 * int64(depth)
 	if len(data) == 0 || of == nil {
 		return
 	}
@@ -185,7 +185,7 @@ func (s *scan) repeated(f wireField, item *shape, nth, depth int) {
 }
 
 func (s *scan) mapEntry(data []byte, of *shape, nth, depth int) {
-	s.entry(of, nth, 0, true)
+	s.entry(of, nth, true)
 	value, allocated := of.elem.target()
 	number := value != nil && (value.form == formScalar || value.form == formFloat)
 	for values := 0; len(data) > 0; {
@@ -194,7 +194,7 @@ func (s *scan) mapEntry(data []byte, of *shape, nth, depth int) {
 		case f.typ != protowire.BytesType: // Generated decoders would take it for a length all the same.
 			s.rejected = errMalformed
 		case f.number == 1:
-			s.Bytes += int64(len(f.content))
+			s.entryKey(f.content, true)
 		default:
 			if values++; values > 1 { // Each is decoded, and the last one is kept.
 				s.Bytes += value.slot()

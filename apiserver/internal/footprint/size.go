@@ -46,6 +46,8 @@ type Size struct {
 	Bytes int64
 	// Depth is how deeply objects and lists are nested.
 	Depth int
+	// Indentation is how many spaces the values get in YAML, or in JSON for people.
+	Indentation int64
 	// Longest is the length of the longest list.
 	Longest int
 	// Merges describes the lists of a JSON document that a strategic merge patch merges item by item.
@@ -64,7 +66,9 @@ type Size struct {
 type Merges struct{ Lists, Items, Longest int }
 
 // Cost is the memory that a write of the object needs at its peak, in bytes. CPU time is about proportional to it.
-func (s Size) Cost() int64 { return copies*s.Bytes + textCopies*s.text + s.nested/8 + s.work }
+func (s Size) Cost() int64 {
+	return copies*s.Bytes + textCopies*s.text + s.nested/8 + s.Indentation + s.work
+}
 
 // Nested is how many bytes are read if each object and list is decoded by itself, down to a depth, as the patch libraries do.
 func (s Size) Nested(depth int) int64 { return min(s.nested, s.text*int64(depth)) }

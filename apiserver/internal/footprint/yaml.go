@@ -18,7 +18,10 @@ type Stream struct {
 }
 
 // Cost is the memory that converting the stream to JSON needs, in bytes, unless it has aliases.
-func (s Stream) Cost() int64 { return perNode*int64(s.Nodes) + (copies+textCopies)*int64(s.length) }
+func (s Stream) Cost() int64 { return s.NodeCost() + (copies+textCopies)*int64(s.length) }
+
+// NodeCost is the part of Cost that is not for text.
+func (s Stream) NodeCost() int64 { return perNode * int64(s.Nodes) }
 
 // YAML counts the nodes of a stream. Scalars are skipped by the rules of the parser, libyaml's, so that a file within a ConfigMap is one
 // node. From the first rare construct on, such as a tag or an explicit key, every character that could start nodes counts.

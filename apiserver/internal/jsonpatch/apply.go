@@ -10,7 +10,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 )
 
-// The library decodes a document level by level along each path, and keeps a copy of each level. It copies a list to insert or remove an item.
+// The library decodes a document level by level along each path, and keeps a copy of each level. It copies a list to insert or
+// remove an item.
 const (
 	maxLevels = 64 << 20  // bytes of those copies for one document
 	maxWork   = 512 << 20 // the cost of all the intermediate documents of one patch
