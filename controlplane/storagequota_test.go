@@ -170,12 +170,16 @@ func TestUpgradeLeavesHeadroom(t *testing.T) {
 func TestStorageQuotaSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSizedFleet(t)
+		var logBytes int64
 		f.metrics["own"] = prometheus.NewRegistry()
 		f.adjust = func(_ string, cfg *controlplane.Config) {
-			cfg.Metrics, cfg.Store = f.metrics["own"], func(c *store.Config) { c.QuotaBytes = 50 * mib }
+			cfg.Metrics = f.metrics["own"]
+			cfg.Store = func(c *store.Config) { c.QuotaBytes, logBytes = 50*mib, c.SnapshotBytes }
 		}
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(512 * mib))
 		require.NoError(t, f.start("own", controlplane.JoinConfig{}).ready())
 		f.requireQuota(0, "own")
+		require.EqualValues(t, 64*mib, logBytes, "a start must be able to read the log into memory")
 		_, err := controlplane.New(controlplane.Config{StorageQuota: 512})
 		require.ErrorContains(t, err, fmt.Sprint("StorageQuota: ", 512))
 	})
