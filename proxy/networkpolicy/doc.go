@@ -19,4 +19,7 @@
 // As in Kubernetes, a pod can always reach itself and its own node, and be reached from them. Pods with hostNetwork count as their
 // node: no policy isolates them, and only an ipBlock matches them. Established connections outlive a change of policy. Pods are
 // identified by IP address, so deny untrusted pods the capability NET_RAW.
+//
+// Packets between pods that do not carry the pods' own addresses cannot be matched with a policy. On a bridge that has an isolated pod,
+// IPv6 link-local traffic between any two pods is therefore dropped. So are broadcasts and multicasts, if the pod is isolated for ingress.
 package networkpolicy

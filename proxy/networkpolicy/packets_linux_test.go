@@ -173,28 +173,34 @@ func randomPolicy(r *rand.Rand, name string) string {
 		pick("default", "default", "team"), name, selector(), pick("[Ingress]", "[Egress]", "[Ingress, Egress]"), rules("from"), rules("to"))
 }
 
+// newNode returns an enforcer for the current network namespace, which gets a bridge and a Service.
+func newNode(t *testing.T) (*Enforcer, host) {
+	testenv.NeedNftables(t)
+	e, err := New(Config{})
+	require.NoError(t, err)
+	for _, program := range []string{"ip", "nsenter", "sysctl"} {
+		_, missing := exec.LookPath(program)
+		err = errors.Join(err, missing)
+	}
+	for _, feature := range []string{"bridge", "ipv6"} {
+		_, missing := os.Stat("/proc/sys/net/" + feature)
+		err = errors.Join(err, missing)
+	}
+	if err != nil {
+		t.Skip(err)
+	}
+	node := spawn(t, 0)
+	node.run(t, "sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv6.conf.default.accept_dad=0 net.bridge.bridge-nf-call-iptables=0 net.bridge.bridge-nf-call-ip6tables=0",
+		"ip link add br0 up address 02:00:00:00:00:01 type bridge mcast_snooping 0", "ip address add 10.0.0.1/24 dev br0", "ip address add fd00::1/64 dev br0 nodad",
+		"nft add table ip service", "nft -- add chain ip service c { type nat hook prerouting priority -100 ; }", "nft add rule ip service c ip daddr 10.96.0.1 dnat to 10.0.0.2")
+	return e, node
+}
+
 // TestPacketsAgreeWithExplain sends packets between three local pods, a pod of another node and an outside host under random policies.
 // NETWORKPOLICY_ROUNDS sets how many sets of policies are tried.
 func TestPacketsAgreeWithExplain(t *testing.T) {
 	proxytest.InNamespace(t, func(t *testing.T) {
-		testenv.NeedNftables(t)
-		e, err := New(Config{})
-		require.NoError(t, err)
-		for _, program := range []string{"ip", "nsenter", "sysctl"} {
-			_, missing := exec.LookPath(program)
-			err = errors.Join(err, missing)
-		}
-		for _, feature := range []string{"bridge", "ipv6"} {
-			_, missing := os.Stat("/proc/sys/net/" + feature)
-			err = errors.Join(err, missing)
-		}
-		if err != nil {
-			t.Skip(err)
-		}
-		node := spawn(t, 0)
-		node.run(t, "sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv6.conf.default.accept_dad=0 net.bridge.bridge-nf-call-iptables=0 net.bridge.bridge-nf-call-ip6tables=0",
-			"ip link add br0 up address 02:00:00:00:00:01 type bridge mcast_snooping 0", "ip address add 10.0.0.1/24 dev br0", "ip address add fd00::1/64 dev br0 nodad",
-			"nft add table ip service", "nft -- add chain ip service c { type nat hook prerouting priority -100 ; }", "nft add rule ip service c ip daddr 10.96.0.1 dnat to 10.0.0.2")
+		e, node := newNode(t)
 		hosts := []host{attach(t, node, 0, 2), attach(t, node, 0, 3), attach(t, node, 0, 4), attach(t, node, 1, 2), attach(t, node, 2, 2)}
 		cp := controllertest.New(t)
 		cp.Apply(`{apiVersion: v1, kind: Namespace, metadata: {name: team, labels: {project: a}}}

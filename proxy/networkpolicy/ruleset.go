@@ -26,6 +26,8 @@ type cluster struct {
 type ruleset struct {
 	sets   []set
 	chains []chain // a chain comes after those that it jumps to
+
+	isolated map[direction][]netip.Addr // of local pods, sorted; their links are closed, see linkChain
 }
 
 type set struct {
@@ -110,6 +112,10 @@ func (b *builder) addDirection(d direction) {
 	if len(jumps) == 0 {
 		return
 	}
+	if b.isolated == nil {
+		b.isolated = map[direction][]netip.Addr{}
+	}
+	b.isolated[d] = slices.SortedFunc(maps.Keys(jumps), netip.Addr.Compare)
 	own, peer := fieldsOf(d)
 	base := chain{name: name, base: true, rules: []string{"ct state established,related accept"}}
 	if d == ingress {
