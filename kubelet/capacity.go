@@ -115,7 +115,10 @@ func (k *Kubelet) configureResources() (err error) {
 
 // diskUse is a file system's room, in bytes and inodes. Free is what is left for who is not root. File systems that make inodes as they need them say
 // zero for both.
-type diskUse struct{ size, free, inodes, inodesFree int64 }
+type diskUse struct {
+	size, free, inodes, inodesFree int64
+	device                         uint64 // identifies the filesystem
+}
 
 // diskOf is the disk on which path is, or will be.
 func diskOf(path string) (diskUse, error) {

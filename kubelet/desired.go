@@ -79,6 +79,7 @@ type observed struct {
 	volumes  bool              // prepared at least once since the agent started
 	stale    bool              // volumes have to be rendered again
 	reported bool              // the last status was written, or could not be
+	tornDown bool              // the volumes and the cgroup of the ended pod are removed
 	freed    bool              // the disk that the ended pod held was given back
 	cleaned  bool              // nothing of the pod is left on the node
 	deleted  bool              // the API was told to forget the pod
@@ -91,6 +92,8 @@ const (
 	stepStop    = "step:stop"
 	stepClean   = "step:clean"
 	stepDelete  = "step:delete"
+
+	stepTearDown = "step:teardown"
 )
 
 type sandbox struct {

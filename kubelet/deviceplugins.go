@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 
 	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
@@ -89,15 +90,22 @@ func (k *Kubelet) reserve(ctx context.Context, pod *corev1.Pod) error {
 	return k.devicePlugins.Allocate(ctx, pod)
 }
 
-// addPluginDevices gives a container the devices of device plugins. Its own variables and mounts take precedence.
-func (k *Kubelet) addPluginDevices(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, config *runtimeapi.ContainerConfig, f *features) error {
-	responses, err := k.devicePlugins.Prepare(ctx, pod.UID, spec.Name)
+// addPluginVariables gives a container the environment variables of device plugins. Its own take precedence.
+func addPluginVariables(config *runtimeapi.ContainerConfig, responses []*pluginapi.ContainerAllocateResponse) {
 	for _, r := range responses {
 		for _, key := range slices.Sorted(maps.Keys(r.GetEnvs())) {
 			if !slices.ContainsFunc(config.Envs, func(e *runtimeapi.KeyValue) bool { return e.Key == key }) {
 				config.Envs = append(config.Envs, &runtimeapi.KeyValue{Key: key, Value: []byte(r.GetEnvs()[key])})
 			}
 		}
+	}
+}
+
+// addPluginDevices gives a container the devices of device plugins. Its own mounts take precedence.
+func (k *Kubelet) addPluginDevices(
+	pod *corev1.Pod, config *runtimeapi.ContainerConfig, responses []*pluginapi.ContainerAllocateResponse, f *features,
+) {
+	for _, r := range responses {
 		for key, value := range r.GetAnnotations() {
 			if _, ok := config.Annotations[key]; !ok {
 				config.Annotations[key] = value
@@ -106,7 +114,8 @@ func (k *Kubelet) addPluginDevices(ctx context.Context, pod *corev1.Pod, spec *c
 		if !f.containers {
 			if len(r.GetMounts())+len(r.GetDevices())+len(r.GetCdiDevices()) > 0 {
 				k.event(pod, corev1.EventTypeWarning, "DevicesNotInjected",
-					"Container %s runs as a process: it has the machine's own device files, and only the environment variables of its device plugin", spec.Name)
+					"Container %s runs as a process: it has the machine's own device files, and only the environment variables of its device plugin",
+					config.GetMetadata().GetName())
 			}
 			continue
 		}
@@ -126,7 +135,6 @@ func (k *Kubelet) addPluginDevices(ctx context.Context, pod *corev1.Pod, spec *c
 			}
 		}
 	}
-	return err
 }
 
 // deviceHealth returns the allocatedResourcesStatus of a pod's containers.

@@ -163,11 +163,13 @@ func TestDevicePlugins(t *testing.T) {
 	offers("4/4")
 
 	n.run(podOf("train", `initContainers:
-- {name: init, image: app, command: ["true"], resources: `+two+`}
-- {name: sidecar, image: app, restartPolicy: Always, resources: `+one+`}
+- {name: init, image: app, command: ["true"], args: ["$(GPUS)"], env: [{name: GPUS, value: own}], resources: `+two+`}
+- {name: sidecar, image: app, command: [serve, "$(GPUS)"], args: ["-a=$(GPUS)"], restartPolicy: Always, resources: `+one+`}
 `+servingWith(two)))
 	n.wait("train", ready)
 	require.Equal(t, []string{"dc", "c", "db"}, []string{gpus("train/init"), gpus("train/sidecar"), gpus("train/main")})
+	require.Equal(t, []string{"serve", "c", "-a=c"}, slices.Concat(config("train/sidecar").Command, config("train/sidecar").Args))
+	require.Equal(t, []string{"own"}, config("train/init").Args)
 	c := config("train/main")
 	env, mount := c.Envs[len(c.Envs)-1], c.Mounts[len(c.Mounts)-1]
 	require.Equal(t, "GPUS=db /opt/driver:/driver:true /dev/null:/dev/gpu:rw example.com/gpu=db", fmt.Sprintf("%s=%s %s:%s:%t %s:%s:%s %s",

@@ -20,6 +20,9 @@ import (
 // reasonEvicted is why a pod failed that the machine had no room for.
 const reasonEvicted = "Evicted"
 
+// reclaimWait is how long the next eviction waits for the volumes of an evicted pod to be removed, as in Kubernetes.
+const reclaimWait = 30 * time.Second
+
 // eviction is how a pod is terminated that the kubelet has given up for its resources.
 type eviction struct {
 	grace      time.Duration // at most
@@ -106,14 +109,17 @@ func (k *Kubelet) manageResources(ctx context.Context) {
 
 // relieve evicts one pod when the machine runs short, unless something else can go.
 func (k *Kubelet) relieve(ctx context.Context, images *imageKeeper) {
+	busy := k.evicting("") || k.reclaiming() // first, or the measurement might not include what they free
 	short := k.measure(ctx)
-	if len(short) == 0 || k.evicting("") {
+	if len(short) == 0 || busy {
 		return
 	}
 	k.nodeEvent(corev1.EventTypeWarning, "EvictionThresholdMet", "Attempting to reclaim "+string(short[0].resource))
 	if short[0].condition == corev1.NodeDiskPressure {
-		if _, err := images.look(ctx); err == nil {
-			images.remove(ctx, math.MaxInt64)
+		if slices.ContainsFunc(short, func(s shortage) bool { return k.contentsOf(ctx, &s).images }) {
+			if _, err := images.look(ctx); err == nil {
+				images.remove(ctx, math.MaxInt64)
+			}
 		}
 		freeing := false
 		for _, w := range k.all() {
@@ -153,6 +159,49 @@ func (k *Kubelet) evicting(preemptor types.UID) bool {
 	})
 }
 
+// reclaiming reports whether the volumes of an evicted pod are still being removed.
+func (k *Kubelet) reclaiming() bool {
+	return slices.ContainsFunc(k.all(), func(w *worker) bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return time.Now().Before(w.reclaimBy)
+	})
+}
+
+// diskContents is what a filesystem holds.
+type diskContents struct {
+	node   bool // logs and emptyDir volumes
+	images bool
+	layers bool // the writable layers of containers
+}
+
+// contentsOf returns what is on the filesystem that is short: removing anything else would not help. What cannot be located counts.
+func (k *Kubelet) contentsOf(ctx context.Context, s *shortage) diskContents {
+	if s.condition != corev1.NodeDiskPressure {
+		return diskContents{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
+	defer cancel()
+	info, _ := k.runtime.ImageFsInfo(ctx) // without it, the paths are empty
+	var images, layers string
+	if list := info.GetImageFilesystems(); len(list) > 0 {
+		images = list[0].GetFsId().GetMountpoint()
+	}
+	if list := info.GetContainerFilesystems(); len(list) > 0 {
+		layers = list[0].GetFsId().GetMountpoint()
+	}
+	short := k.config.Root
+	if s.name == signalImageDisk || s.name == signalImageInodes {
+		short = images
+	}
+	holds := func(path string) bool {
+		a, errA := k.diskOf(short)
+		b, errB := k.diskOf(path)
+		return short == "" || path == "" || errA != nil || errB != nil || a.device == b.device
+	}
+	return diskContents{node: holds(k.config.Root), images: holds(images), layers: holds(cmp.Or(layers, images))}
+}
+
 // candidates are the pods that run, with what they use of what is short.
 func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, error) {
 	all, err := k.summarize(ctx)
@@ -163,6 +212,7 @@ func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, err
 	if s.resource == resourcePIDs {
 		processes = k.processCounts(ctx)
 	}
+	disk := k.contentsOf(ctx, s)
 	var out []candidate
 	for _, w := range k.all() {
 		pod, seen, _ := w.snapshot()
@@ -181,10 +231,10 @@ func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, err
 		if i := slices.IndexFunc(all.Pods, func(p podStats) bool { return p.pod.UID == pod.UID }); i >= 0 {
 			c.known = true
 			for _, one := range all.Pods[i].Containers {
-				c.containers[one.Name] = one.uses(s.resource)
+				c.containers[one.Name] = one.uses(s.resource, disk)
 				c.used += c.containers[one.Name]
 			}
-			if s.condition == corev1.NodeDiskPressure {
+			if disk.node {
 				c.used += k.scratch(pod, s.resource)
 			}
 		}
@@ -206,12 +256,19 @@ func (k *Kubelet) processCounts(ctx context.Context) map[types.UID]int64 {
 }
 
 // uses is how much a container has of a resource that can run short.
-func (c *containerStats) uses(name corev1.ResourceName) int64 {
+func (c *containerStats) uses(name corev1.ResourceName, on diskContents) int64 {
 	var parts []*uint64
 	if name == corev1.ResourceMemory && c.Memory != nil {
 		parts = append(parts, c.Memory.WorkingSetBytes)
 	}
-	for _, disk := range []*fsStats{c.Rootfs, c.Logs} {
+	var disks []*fsStats
+	if on.layers {
+		disks = append(disks, c.Rootfs)
+	}
+	if on.node {
+		disks = append(disks, c.Logs)
+	}
+	for _, disk := range disks {
 		if disk != nil && name == corev1.ResourceEphemeralStorage {
 			parts = append(parts, disk.UsedBytes)
 		} else if disk != nil && name == resourceInodes {
@@ -251,6 +308,7 @@ func (w *worker) evict(why failure, how eviction) bool {
 	pod, first := w.pod, w.evicted == nil
 	if first {
 		w.failed, w.evicted, w.released = cmp.Or(w.failed, &why), &how, w.released || how.release
+		w.reclaimBy = time.Now().Add(how.grace + reclaimWait)
 	}
 	w.mu.Unlock()
 	if first {
@@ -260,7 +318,14 @@ func (w *worker) evict(why failure, how eviction) bool {
 	return first
 }
 
-// release gives back the disk that a pod holds which has ended: its volumes, its logs, what its containers wrote. False means that there is none.
+// reclaimed lets the next eviction proceed.
+func (w *worker) reclaimed() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.reclaimBy = time.Time{}
+}
+
+// release gives back the disk that a pod holds which has ended: its logs, and what its containers wrote. False means that there is none.
 func (w *worker) release() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -27,6 +27,14 @@ func (k *Kubelet) PretendMachine(memory func() int64, disk func() (size, free in
 	}
 }
 
+// PretendDisks has the kubelet find a filesystem of 100 GiB at each path, with a device number and so many GiB free.
+func (k *Kubelet) PretendDisks(disk func(path string) (device uint64, free int64)) {
+	k.diskOf = func(path string) (diskUse, error) {
+		device, free := disk(path)
+		return diskUse{size: 100 << 30, free: free << 30, device: device}, nil
+	}
+}
+
 // PretendFiles has the agent find other files below the machine's root than there are, where it only looks.
 func (k *Kubelet) PretendFiles(files fs.FS) { k.files = files }
 

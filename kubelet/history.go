@@ -50,8 +50,8 @@ func recall(s sight, known []container, now time.Time) []container {
 		c := &out[i]
 		c.interrupted, c.replaced = c.interrupted || k.interrupted, k.replaced
 		switch {
-		case c.live():
-		case k.state == stateExited && k.reason != reasonLost && (c.state == stateCreated || c.exitCode != k.exitCode):
+		case c.state == stateRunning:
+		case k.state == stateExited && k.reason != reasonLost && (c.state != stateExited || c.exitCode != k.exitCode):
 			k.sandbox, k.lost = c.sandbox, c.lost
 			*c = k
 		case c.state == stateCreated && !slices.ContainsFunc(s.sandboxes, func(sb sandbox) bool { return sb.id == c.sandbox && sb.ready }):
@@ -74,6 +74,15 @@ func sortContainers(list []container) {
 func (c *container) vanish(now time.Time) {
 	c.state, c.exitCode, c.finished = stateExited, exitLost, now
 	c.reason, c.message = reasonLost, "the container runtime no longer has a record of how the container exited"
+}
+
+// giveUp marks a container in an unknown state as failed once it has been stopped, as Kubernetes does. The runtime may never report an
+// exit, and one with code 0 may only be the response to SIGTERM.
+func (o *observed) giveUp(id string, now time.Time) {
+	if i := slices.IndexFunc(o.containers, func(c container) bool { return c.id == id }); i >= 0 {
+		o.containers = slices.Clone(o.containers) // readers of the worker's snapshot share the slice
+		o.containers[i].vanish(now)
+	}
 }
 
 // reportedContainers returns the containers that a pod's status shows as running or terminated.

@@ -254,6 +254,8 @@ func (h *HollowPod) perform(d *desired, a action, now time.Time) bool {
 		o.reported = true
 	case actClean:
 		o.cleaned = true
+	case actTearDown:
+		o.tornDown = true
 	case actFree:
 		o.freed = true
 	}

@@ -59,11 +59,15 @@ func machineBoot() (string, error) {
 
 func statDisk(path string) (diskUse, error) {
 	var st syscall.Statfs_t
-	if err := syscall.Statfs(path, &st); err != nil {
+	var file syscall.Stat_t
+	if err := cmp.Or(syscall.Statfs(path, &st), syscall.Stat(path, &file)); err != nil {
 		return diskUse{}, fmt.Errorf("disk of %s: %w", path, err)
 	}
 	block := int64(st.Bsize) //nolint:unconvert // it has 32 bits on some machines
-	return diskUse{size: int64(st.Blocks) * block, free: int64(st.Bavail) * block, inodes: int64(st.Files), inodesFree: int64(st.Ffree)}, nil
+	return diskUse{
+		size: int64(st.Blocks) * block, free: int64(st.Bavail) * block, inodes: int64(st.Files), inodesFree: int64(st.Ffree),
+		device: uint64(file.Dev), //nolint:unconvert // it has 32 bits on some machines
+	}, nil
 }
 
 // tick is the unit of /proc/stat: the kernel tells programs a hundredth of a second, whatever it uses itself (proc(5), USER_HZ).

@@ -119,14 +119,36 @@ func (i *imageKeeper) look(ctx context.Context) (diskUse, error) {
 	containers, err2 := k.runtime.ListContainers(ctx, nil)
 	state, err3 := k.runtime.Status(ctx, true)
 	disk, err4 := k.imageDisk(ctx)
-	if err := errors.Join(err, err2, err3, err4); err != nil {
+	mounted, err5 := k.mountedImages(ctx)
+	if err := errors.Join(err, err2, err3, err4, err5); err != nil {
 		return diskUse{}, err
 	}
 	// containerd pins the image of its sandboxes since 1.7.3, and names it in its configuration before.
 	var config struct{ SandboxImage string }
 	_ = json.Unmarshal([]byte(state.GetInfo()["config"]), &config)
-	i.images = imagesOf(list, containers, config.SandboxImage, i.images, time.Now())
+	i.images = imagesOf(list, slices.Concat(containers, mounted), config.SandboxImage, i.images, time.Now())
 	return disk, nil
+}
+
+// mountedImages returns the images that unfinished pods use as volumes, each as a container of that image. The runtime's list of
+// containers does not include their mounts.
+func (k *Kubelet) mountedImages(ctx context.Context) ([]*runtimeapi.Container, error) {
+	var users []*runtimeapi.Container
+	for _, w := range k.all() {
+		pod, _, _ := w.snapshot()
+		for i := range pod.Spec.Volumes {
+			source := pod.Spec.Volumes[i].Image
+			if source == nil || w.rests() {
+				continue
+			}
+			found, err := k.runtime.ImageStatus(ctx, &runtimeapi.ImageSpec{Image: source.Reference, UserSpecifiedImage: source.Reference}, false)
+			if err != nil && ctx.Err() != nil { // any other error is that of an invalid reference, which must not stop the collection
+				return nil, err
+			}
+			users = append(users, &runtimeapi.Container{ImageId: found.GetImage().GetId(), ImageRef: source.Reference})
+		}
+	}
+	return users, nil
 }
 
 // imageDisk is the disk that images are on.

@@ -24,6 +24,7 @@ const (
 	actReport                    // write the last status before the pod goes
 	actClean                     // remove everything the pod has on the node
 	actFree                      // the same, for a pod that has ended and that the API still has
+	actTearDown                  // remove the volumes and the cgroup of a pod that has ended
 	actDelete                    // tell the API that the pod is gone
 	actDone                      // nothing is left: forget the pod
 )
@@ -132,8 +133,8 @@ func (m *machine) sandbox(o *observed, now time.Time) action {
 	return gated(o, stepSandbox, now, action{verb: actRunSandbox, attempt: attempt})
 }
 
-// strays are processes that should not be: containers of another sandbox than the current one, and older instances of
-// a container that has a newer one.
+// strays are processes that should not be: containers of another sandbox than the current one, older instances of
+// a container that has a newer one, and containers whose state the runtime cannot determine.
 func (m *machine) strays(d *desired, o *observed) []stop {
 	s := o.current()
 	var out []stop
@@ -142,12 +143,16 @@ func (m *machine) strays(d *desired, o *observed) []stop {
 		if !c.live() {
 			continue
 		}
-		if s == nil || c.sandbox != s.id || o.latest(c.name).id != c.id {
-			out = append(out, stop{
-				container: *c, grace: grace(d.pod), reason: "Killing",
-				message: fmt.Sprintf("Stopping container %s: its sandbox has been replaced", c.name),
-			})
+		var why string
+		switch {
+		case c.state == stateUnknown:
+			why = "the runtime reports its state as unknown"
+		case s == nil || c.sandbox != s.id || o.latest(c.name).id != c.id:
+			why = "its sandbox has been replaced"
+		default:
+			continue
 		}
+		out = append(out, stop{container: *c, grace: grace(d.pod), reason: "Killing", message: "Stopping container " + c.name + ": " + why})
 	}
 	return out
 }
@@ -308,7 +313,7 @@ func emptied(o *observed, s *sandbox) []string {
 const evictedGrace = time.Second
 
 // finish brings a pod to rest that has ended for good: what still runs (sidecars, or everything when the pod was given
-// up) is stopped, then the sandbox. Containers stay for their logs until the pod is deleted.
+// up) is stopped, then the sandbox, and then its volumes and cgroup are removed. Containers stay for their logs until the pod is deleted.
 func (m *machine) finish(d *desired, o *observed, now time.Time) action {
 	limit := grace(d.pod)
 	if d.evicted != nil {
@@ -325,6 +330,10 @@ func (m *machine) finish(d *desired, o *observed, now time.Time) action {
 	}
 	if d.released && !o.freed {
 		return gated(o, stepClean, now, action{verb: actFree})
+	}
+	// A pod that a shutdown has failed starts again after the reboot unless the API has heard of that, and needs its volumes then.
+	if !o.tornDown && (!d.shutdown || terminal(&d.pod.Status)) {
+		return gated(o, stepTearDown, now, action{verb: actTearDown})
 	}
 	return wait(time.Time{})
 }

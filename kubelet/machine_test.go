@@ -58,6 +58,7 @@ func brief(a action) string {
 	name := map[verb]string{
 		actWait: "wait", actVolumes: "volumes", actRunSandbox: "sandbox", actStart: "start", actStop: "stop", actStopSandbox: "stopSandbox",
 		actResize: "resize", actRemove: "remove", actRemoveSandbox: "removeSandbox", actReport: "report", actClean: "clean", actDelete: "delete", actDone: "done",
+		actTearDown: "tearDown",
 	}[a.verb]
 	switch a.verb {
 	case actWait:
@@ -214,7 +215,11 @@ func TestNext(t *testing.T) {
 			p.Spec.InitContainers[1].ResizePolicy, p.Spec.Containers[0].Resources = p.Spec.Containers[0].ResizePolicy, corev1.ResourceRequirements{}
 			p.Spec.Resources = &corev1.ResourceRequirements{Limits: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}}
 		}, observe: func(o *observed) { o.sandboxes, o.containers = oneSandbox, sized(all) }, want: "resize [side-0]"},
-		"refused": {desired: func(d *desired) { d.failed = &failure{reason: "OutOfcpu"} }, want: "wait"},
+		"refused": {desired: func(d *desired) { d.failed = &failure{reason: "OutOfcpu"} }, want: "tearDown"},
+		"torn down": {
+			desired: func(d *desired) { d.failed = &failure{} }, observe: func(o *observed) { o.tornDown = true }, want: "wait",
+		},
+		"shut down, and the API has not heard": {desired: func(d *desired) { d.failed, d.shutdown = &failure{}, true }, want: "wait"},
 		"deadline": {desired: func(d *desired) { d.failed = &failure{reason: "DeadlineExceeded"} }, observe: func(o *observed) {
 			o.sandboxes, o.containers = oneSandbox, all
 		}, want: "stop a-0(30s) b-0(30s)"},
@@ -350,6 +355,8 @@ func (w *world) do(a action) {
 		w.o.containers = slices.DeleteFunc(w.o.containers, func(c container) bool { return slices.Contains(a.ids, c.id) })
 	case actRemoveSandbox:
 		w.o.sandboxes = slices.DeleteFunc(w.o.sandboxes, func(s sandbox) bool { return slices.Contains(a.ids, s.id) })
+	case actTearDown:
+		w.o.tornDown = true
 	case actReport:
 		w.o.reported = true
 	case actClean:

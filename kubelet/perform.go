@@ -133,7 +133,14 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 			all.Go(func() { errs[i] = k.stop(ctx, pod, &a.stops[i]) })
 		}
 		k.volumes.renewDuring(ctx, k.addressed(pod, view), all.Wait)
-		return func(w *worker) { w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...)) }
+		return func(w *worker) {
+			for i := range a.stops {
+				if errs[i] == nil && a.stops[i].container.state == stateUnknown {
+					w.observed.giveUp(a.stops[i].container.id, time.Now())
+				}
+			}
+			w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...))
+		}
 	case actStopSandbox:
 		var errs []error
 		for i := range view.sandboxes {
@@ -192,7 +199,16 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		return func(w *worker) {
 			w.settle(ctx, pod, stepClean, "", err)
 			if w.observed.freed = err == nil; w.observed.freed {
-				w.observed.containers = nil
+				w.observed.containers, w.observed.tornDown = nil, true
+				w.reclaimed()
+			}
+		}
+	case actTearDown:
+		err := errors.Join(k.volumes.tearDown(string(pod.UID)), k.removePodCgroup(ctx, string(pod.UID)))
+		return func(w *worker) {
+			w.settle(ctx, pod, stepTearDown, "FailedCleanup", err)
+			if w.observed.tornDown = err == nil; w.observed.tornDown {
+				w.reclaimed()
 			}
 		}
 	case actDelete:

@@ -15,8 +15,14 @@ import (
 )
 
 // limitsOf are a pod's own limits or, where each of its containers has one, their sum. Source: upstream's ResourceConfigForPod.
-func limitsOf(pod *corev1.Pod, pids int64) cgroupLimits {
-	limits := sumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits })
+func limitsOf(pod *corev1.Pod, pids int64, driver string) cgroupLimits {
+	applied := func(limits corev1.ResourceList) corev1.ResourceList {
+		if driver == driverSystemd {
+			return roundCPU(limits)
+		}
+		return limits
+	}
+	limits := sumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return applied(r.Limits) })
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
 		open := func(c corev1.Container) bool { return c.Resources.Limits.Name(name, "").IsZero() }
 		own := pod.Spec.Resources != nil && !pod.Spec.Resources.Limits.Name(name, "").IsZero()
@@ -27,7 +33,7 @@ func limitsOf(pod *corev1.Pod, pids int64) cgroupLimits {
 		}
 	}
 	out := cgroupLimits{shares: minimumShares, pids: pids}
-	if r := linuxResources(requests(pod), limits); r != nil {
+	if r := linuxResources(requests(pod), applied(limits)); r != nil {
 		out.shares, out.quota, out.memory = r.CpuShares, r.CpuQuota, r.MemoryLimitInBytes
 	}
 	return out
@@ -55,7 +61,7 @@ func (k *Kubelet) confine(ctx context.Context, pod *corev1.Pod, f *features, con
 	if len(g.dirs()) == 0 {
 		defer k.metrics.cgroupChanged("create", time.Now())
 	}
-	err := g.set(ctx, limitsOf(pod, k.config.PodPidsLimit))
+	err := g.set(ctx, limitsOf(pod, k.config.PodPidsLimit, f.driver))
 	switch {
 	case err == nil, errors.Is(err, errBelowUsage): // a resize is waiting
 		config.Linux.CgroupParent = g.path()
@@ -77,7 +83,7 @@ func (k *Kubelet) loosen(ctx context.Context, pod *corev1.Pod) (func() error, er
 	if f.driver == "" || !k.remote || len(g.dirs()) == 0 {
 		return func() error { return nil }, nil
 	}
-	limits := limitsOf(pod, k.config.PodPidsLimit)
+	limits := limitsOf(pod, k.config.PodPidsLimit, f.driver)
 	tighten := func() error {
 		defer k.metrics.cgroupChanged("update", time.Now())
 		if err := g.set(ctx, limits); !errors.Is(err, syscall.EINVAL) { // v1, and a container that has more is still to be resized

@@ -30,7 +30,22 @@ func TestPodLimits(t *testing.T) {
 		{`{` + init + `containers: [{name: a}]}`, cgroupLimits{shares: 2}},
 	} {
 		tc.want.pids = 7
-		require.Equal(t, tc.want, limitsOf(podWith(t, tc.spec), 7), tc.spec)
+		require.Equal(t, tc.want, limitsOf(podWith(t, tc.spec), 7, driverCgroupfs), tc.spec)
+	}
+}
+
+func TestSliceQuotaCoversRoundedContainers(t *testing.T) {
+	const odd = `{name: a, resources: {limits: {cpu: 125m}}}`
+	for spec, want := range map[string][2]int64{ // under cgroupfs and systemd
+		`{containers: [` + odd + `]}`:                                 {12500, 13000},
+		`{containers: [` + odd + `, ` + odd + `]}`:                    {25000, 26000},
+		`{overhead: {cpu: 1m}, containers: [` + odd + `]}`:            {12600, 14000},
+		`{resources: {limits: {cpu: 125m}}, containers: [{name: a}]}`: {12500, 13000},
+		`{containers: [{name: a, resources: {limits: {cpu: 120m}}}]}`: {12000, 12000},
+	} {
+		pod := podWith(t, spec)
+		require.Equal(t, want[1], limitsOf(pod, 0, driverSystemd).quota, spec)
+		require.Equal(t, want[0], limitsOf(pod, 0, driverCgroupfs).quota, spec)
 	}
 }
 

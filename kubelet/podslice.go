@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 )
 
 // unitProperty is a property of a unit of systemd, with its type as D-Bus writes it.
@@ -28,6 +32,19 @@ func (l *cgroupLimits) properties() []unitProperty {
 		{"MemoryMax", "t", or(l.memory, 1)},
 		{"TasksMax", "t", or(l.pids, 1)},
 	}
+}
+
+// roundCPU rounds a CPU limit up to a whole percent, as runc does for each container under systemd (opencontainers/cgroups, addCPUQuota).
+// Cgroup v1 rejects a container whose quota exceeds that of its pod.
+func roundCPU(limits corev1.ResourceList) corev1.ResourceList {
+	const percent = 10 // millicores
+	cpu := limits.Cpu().MilliValue()
+	if cpu%percent == 0 {
+		return limits
+	}
+	limits = maps.Clone(limits)
+	limits[corev1.ResourceCPU] = *resource.NewMilliQuantity(cpu+percent-cpu%percent, resource.DecimalSI)
+	return limits
 }
 
 // setUnit has systemd create the slice, or change it. It owns the cgroups of its units, and would undo what another process writes there.

@@ -103,7 +103,7 @@ func (k *Kubelet) setResources(ctx context.Context, pod *corev1.Pod, spec *corev
 
 // checkMemoryUsage rejects a resize after which the kernel would kill a process of the container or of its pod.
 func (k *Kubelet) checkMemoryUsage(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, id string) error {
-	own, all := containerResources(pod, spec, nil, nil).MemoryLimitInBytes, limitsOf(pod, 0).memory
+	own, all := containerResources(pod, spec, nil, nil).MemoryLimitInBytes, limitsOf(pod, 0, "").memory
 	if !k.remote || own == 0 {
 		return nil
 	}

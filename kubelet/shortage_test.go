@@ -79,7 +79,7 @@ func TestPodsAreEvictedWhenTheMachineRunsShort(t *testing.T) {
 		wait("asks", corev1.PodRunning)
 
 		// Disk: what has ended gives its room back first, and then what was evicted.
-		taken := filepath.Join(root, "pods", string(p.UID), "volumes", "scratch")
+		taken := filepath.Join(root, "pods", string(p.UID))
 		require.DirExists(t, taken)
 		disk.Store(5)
 		<-time.After(kubelet.PressureEvery)

@@ -97,7 +97,11 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 	if err != nil {
 		return nil, &stepError{reasonConfig, err}
 	}
-	values := make(map[string]string, len(env))
+	devices, err := k.devicePlugins.Prepare(ctx, pod.UID, spec.Name)
+	if err != nil {
+		return nil, &stepError{reasonConfig, err}
+	}
+	values := map[string]string{}
 	config := &runtimeapi.ContainerConfig{
 		Metadata:   &runtimeapi.ContainerMetadata{Name: spec.Name, Attempt: attempt},
 		Image:      &runtimeapi.ImageSpec{Image: spec.Image, UserSpecifiedImage: spec.Image},
@@ -122,8 +126,11 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 		sc.MaskedPaths = slices.Concat(sc.MaskedPaths, throttling)
 	}
 	for _, e := range env {
-		values[e.name] = e.value
 		config.Envs = append(config.Envs, &runtimeapi.KeyValue{Key: e.name, Value: []byte(e.value)})
+	}
+	addPluginVariables(config, devices)
+	for _, e := range config.Envs {
+		values[e.Key] = string(e.Value)
 	}
 	find := func(name string) (string, bool) { v, ok := values[name]; return v, ok }
 	for _, c := range spec.Command {
@@ -141,9 +148,7 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 	if err := k.addBlockDevices(ctx, pod, spec, config, f); err != nil {
 		return nil, &stepError{reasonConfig, err}
 	}
-	if err := k.addPluginDevices(ctx, pod, spec, config, f); err != nil {
-		return nil, &stepError{reasonConfig, err}
-	}
+	k.addPluginDevices(pod, config, devices, f)
 	return config, nil
 }
 

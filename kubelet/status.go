@@ -202,7 +202,9 @@ func (in *statusInput) container(spec *corev1.Container, init, initialized bool,
 	}
 	in.resources(&st, spec, c, previous)
 	switch c.state {
-	case stateRunning, stateUnknown:
+	case stateUnknown: // not terminated before it has been stopped: it may still run
+		st.State.Waiting = &corev1.ContainerStateWaiting{Reason: reasonLost, Message: "the container runtime cannot determine the container's state"}
+	case stateRunning:
 		h := o.healthOf(c, spec)
 		st.State.Running = &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(c.started.Truncate(time.Second))}
 		*st.Started = h.started

@@ -353,9 +353,43 @@ func (v *volumes) file(pod *corev1.Pod, name, file string) ([]byte, error) {
 	return text, err
 }
 
+// tearDown removes the volumes of a pod that has ended, and with them the memory and disk space that they hold. Those of CSI drivers are
+// left to releaseLost, so that a driver that hangs does not delay this.
+func (v *volumes) tearDown(uid string) error {
+	v.dropState(uid)
+	parent := path.Join(podDir(uid), "volumes")
+	entries, err := fs.ReadDir(v.root.FS(), parent)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	errs := []error{err}
+	for _, e := range entries {
+		if e.Name() == "kubernetes.io~csi" {
+			continue
+		}
+		dir := path.Join(parent, e.Name())
+		err := volume.Unmount(filepath.Join(v.path, filepath.FromSlash(dir)))
+		if err == nil {
+			err = volume.Remove(v.root, dir)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
 // forget removes what a pod has below the root.
 func (v *volumes) forget(uid string) error {
+	v.dropState(uid)
+	if err := volume.Unmount(filepath.Join(v.path, "pods", uid)); err != nil {
+		return err
+	}
+	return volume.Remove(v.root, podDir(uid))
+}
+
+// dropState discards what is kept in memory about a pod's volumes.
+func (v *volumes) dropState(uid string) {
 	v.mu.Lock()
+	defer v.mu.Unlock()
 	for key := range v.tokens {
 		if strings.HasPrefix(key, uid+"/") {
 			delete(v.tokens, key)
@@ -372,9 +406,4 @@ func (v *volumes) forget(uid string) error {
 		}
 	}
 	maps.DeleteFunc(v.ready, func(key string, _ bool) bool { return strings.HasPrefix(key, uid+"/") })
-	v.mu.Unlock()
-	if err := volume.Unmount(filepath.Join(v.path, "pods", uid)); err != nil {
-		return err
-	}
-	return volume.Remove(v.root, podDir(uid))
 }

@@ -31,6 +31,7 @@ type worker struct {
 	failed     *failure
 	evicted    *eviction // as in desired
 	released   bool      // as in desired
+	reclaimBy  time.Time // until when the next eviction waits for this pod's resources; zero once they are free
 	shutdownBy time.Time // when its containers are killed because the machine shuts down; zero otherwise
 	fresh      bool      // an object that the pod refers to has changed
 	results    map[string]health
