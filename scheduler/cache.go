@@ -20,6 +20,7 @@ type cache struct {
 	targets map[string]*Target // Node nil: units are bound to a target that is not, or no longer, there
 	placed  map[unitKey]placed
 	claims  map[unitKey]placed // where room is kept for units that wait
+	settled map[unitKey]string // the earlier claims of units for which others are being tried
 
 	slots   []*Target // the targets with a Node, each in a slot of its own as long as it is known
 	free    []int     // slots of targets that are known no more
@@ -385,6 +386,20 @@ func (c *cache) unitsOf(g gang) (out []*Unit) {
 			if u.gang == g {
 				out = append(out, u)
 			}
+		}
+	}
+	return out
+}
+
+// oneOfEachGang returns a placed member of each gang.
+func (c *cache) oneOfEachGang() (out []*Unit) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for g, on := range c.gangs {
+		for target := range on {
+			units := c.targets[target].Units
+			out = append(out, units[slices.IndexFunc(units, func(u *Unit) bool { return u.gang == g })])
+			break
 		}
 	}
 	return out

@@ -24,6 +24,7 @@ type Cycle struct {
 	within  *domain      // where the others of its gang are
 	gang    *gangBinding // nil unless it is bound with others
 	memo    *memo        // what is known of targets for such units that fit nowhere; nil: nothing
+	victims *victimIndex // during a preemption; nil otherwise
 }
 
 // NewCycle makes a cycle, for tests of stages.

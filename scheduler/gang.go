@@ -3,7 +3,6 @@ package scheduler
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -78,12 +77,11 @@ func (s *Scheduler) ganger(u *Unit) Ganger { return s.profile(u).plugin(u.gang.p
 
 // gangUnit is a unit of a gang, and what was found out about it.
 type gangUnit struct {
-	e     *entry
-	u     *Unit
-	c     *Cycle   // nil: it was not looked at
-	d     Decision // where it fits, if it does
-	room  string   // where others leave for it
-	leave []*Unit  // who has to be told so
+	e    *entry
+	u    *Unit
+	c    *Cycle   // nil: it was not looked at
+	d    Decision // where it fits, if it does
+	room string   // where others leave for it
 
 	rejectedBy []string // in any domain
 }
@@ -125,10 +123,17 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 		}
 	}
 	why := whyNoGang(members, u.gang, rules, need)
-	nominated := s.queue.mayPreempt(members[0].e) && s.preemptForGang(ctx, members, need, domains)
-	s.reserveQuota(members[:need], domains) // A later member may be held only once the earlier ones are nominated.
-	if nominated {
-		s.gangWaits(ctx, members, cohortKey{}, s.evictForGang(members), why)
+	var plan *preemptionPlan
+	if s.queue.mayPreempt(members[0].e) {
+		plan = s.preemptForGang(ctx, members, need, domains)
+	}
+	s.reserveQuota(members[:need], domains)                     // A later member may be held only once the earlier ones are nominated.
+	if plan != nil && plan.improved && len(plan.victims) == 0 { // it fits as it is nominated, so no event would wake it
+		s.putBackGang(members)
+		return
+	}
+	if plan != nil {
+		s.gangWaits(ctx, members, cohortKey{}, s.evictForGang(members, plan), why)
 		return
 	}
 	var key cohortKey
@@ -167,27 +172,6 @@ func sum(counts map[string]int) (total int) {
 	return total
 }
 
-// preemptForGang nominates the members in the first domain where preemption helps, and reports whether there is one.
-func (s *Scheduler) preemptForGang(ctx context.Context, members []*gangUnit, need int, domains []*domain) bool {
-	before := make([]string, len(members))
-	for i, m := range members {
-		before[i] = s.cache.claimOf(m.u.key)
-	}
-	found := slices.ContainsFunc(domains, func(in *domain) bool { return s.makeRoomForGang(ctx, members, need, in) })
-	for i, m := range members { // nominations that were only tried free nothing, and would wake the gang itself
-		if before[i] != "" && before[i] != s.cache.claimOf(m.u.key) {
-			s.queue.happened(Event{Kind: UnitGone, Unit: m.u})
-		}
-	}
-	if found {
-		s.taken++
-	}
-	if found || len(s.profile(members[0].u).postFilters) > 0 {
-		s.queue.preempted(members[0].e)
-	}
-	return found
-}
-
 // noteRejecters remembers the plugins that objected in an attempt that has failed for the gang as a whole.
 func noteRejecters(members []*gangUnit) {
 	for _, m := range members {
@@ -210,7 +194,7 @@ func gangRejecters(members []*gangUnit) []string {
 // domain are the targets with a value of a label; nil: all.
 type domain struct {
 	key, value string
-	of         gang
+	outside    *Verdict // on the other targets
 }
 
 func (d *domain) objects(t *Target) *Verdict {
@@ -220,7 +204,7 @@ func (d *domain) objects(t *Target) *Verdict {
 	if value, ok := t.Node.Labels[d.key]; ok && value == d.value {
 		return nil
 	}
-	return RejectForGood("node(s) were not in %s %s with the others of %s", d.key, d.value, d.of.name).by(d.of.plugin)
+	return d.outside
 }
 
 // domains are where a gang may go as a whole: where a part of it is, or else each domain in the order of names, so that gangs fill one after the other
@@ -237,7 +221,8 @@ func (s *Scheduler) domains(g gang, key string, on map[string]int) []*domain {
 	}
 	var out []*domain
 	for _, value := range slices.Sorted(maps.Keys(values)) {
-		out = append(out, &domain{key, value, g})
+		outside := RejectForGood("node(s) were not in %s %s with the others of %s", key, value, g.name).by(g.plugin)
+		out = append(out, &domain{key, value, outside})
 	}
 	return out
 }
@@ -281,52 +266,6 @@ func (s *Scheduler) forgetGang(members []*gangUnit) {
 	}
 }
 
-// makeRoomForGang finds out who has to leave so that enough members fit, and keeps the room for these. It keeps none if that does not help.
-func (s *Scheduler) makeRoomForGang(ctx context.Context, members []*gangUnit, need int, in *domain) bool {
-	fit := 0
-	for i, m := range members {
-		m.room, m.leave = "", nil
-		if m.c, m.d = s.decideIn(m.u, in); m.d.Target != nil {
-			m.room = m.d.Target.Name
-			s.cache.place(m.u, m.room, true) // the next ones are decided faster so than with a claim
-		} else if m.d.Failed == nil {
-			n := s.findRoom(ctx, m.e, m.c, &m.d)
-			if m.room = n.Target; n.Refused != "" {
-				m.room = s.cache.claimOf(m.u.key) // others are leaving for it already
-			}
-			m.leave = n.Options[n.Target].Units
-			m.rejectedBy = n.addRejecters(append(m.rejectedBy, m.d.rejecters()...))
-			s.cache.nominate(m.u, m.room)
-		}
-		if m.room != "" {
-			fit++
-		} else if fit+len(members)-i-1 < need {
-			break
-		}
-	}
-	s.forgetGang(members)
-	for _, m := range members {
-		if fit < need {
-			m.room, m.leave = "", nil
-		}
-		s.cache.nominate(m.u, m.room)
-	}
-	return fit >= need
-}
-
-// evictForGang gives what has to be done for the room that is kept.
-func (s *Scheduler) evictForGang(members []*gangUnit) func(context.Context) error {
-	return func(ctx context.Context) error {
-		var errs []error
-		for _, m := range members {
-			if len(m.leave) > 0 {
-				errs = append(errs, s.evictAll(ctx, m.u, s.wholeGangs(m.leave), m.room))
-			}
-		}
-		return errors.Join(errs...)
-	}
-}
-
 // wholeGangs adds the rest of the gangs that leave as a whole to units that have to leave.
 func (s *Scheduler) wholeGangs(units []*Unit) []*Unit {
 	leave := make(map[unitKey]bool, len(units))
@@ -334,10 +273,12 @@ func (s *Scheduler) wholeGangs(units []*Unit) []*Unit {
 		leave[u.key] = true
 	}
 	units = slices.Clip(units) // which are the Preemptor's
+	seen := map[gang]bool{{}: true}
 	for _, u := range units {
-		if u.gang == (gang{}) {
+		if seen[u.gang] {
 			continue
 		}
+		seen[u.gang] = true
 		if rules, _ := s.rules(u); !rules.EvictedWhole {
 			continue
 		}

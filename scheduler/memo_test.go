@@ -40,15 +40,21 @@ func plainVictims(c *scheduler.Cycle, t *scheduler.Target, budgets []*policyv1.P
 		return cmp.Or(cmp.Compare(b.Priority(), a.Priority()), cmp.Compare(start(a), start(b)), cmp.Compare(a.Key().Name, b.Key().Name))
 	}
 	slices.SortFunc(less, order)
-	used, guarded := make(map[string]int32), make(map[*scheduler.Unit]bool)
-	for _, u := range less {
-		for _, b := range budgets {
-			if b.Namespace == u.Pod.Namespace && labels.SelectorFromSet(b.Spec.Selector.MatchLabels).Matches(labels.Set(u.Pod.Labels)) {
-				used[b.Name]++
-				guarded[u] = guarded[u] || used[b.Name] > b.Status.DisruptionsAllowed
+	exceeding := func(evicted []*scheduler.Unit) map[*scheduler.Unit]bool {
+		used, out := make(map[string]int32), make(map[*scheduler.Unit]bool)
+		for _, u := range evicted {
+			for _, b := range budgets {
+				if b.Namespace != u.Pod.Namespace || !labels.SelectorFromSet(b.Spec.Selector.MatchLabels).Matches(labels.Set(u.Pod.Labels)) {
+					continue
+				}
+				if used[b.Name]++; used[b.Name] > b.Status.DisruptionsAllowed {
+					out[u] = true
+				}
 			}
 		}
+		return out
 	}
+	guarded := exceeding(less)
 	rest := t.Keep(important)
 	if len(less) == 0 || c.Fits(rest) != nil {
 		return victims{}, false
@@ -66,21 +72,22 @@ func plainVictims(c *scheduler.Cycle, t *scheduler.Target, budgets []*policyv1.P
 			}
 			leave = append(leave, u)
 			out.criteria[2] += int64(u.Priority()) + 1<<31
-			if turn {
-				out.criteria[0]++
-			}
 		}
 	}
 	if len(leave) == 0 {
 		return out, false
 	}
 	slices.SortFunc(leave, order)
+	out.criteria[0] = int64(len(exceeding(leave)))
 	out.criteria[1], out.criteria[3], out.criteria[4] = int64(leave[0].Priority()), int64(len(leave)), -start(leave[0])
 	for _, u := range leave {
 		out.names = append(out.names, u.Key().Name)
 	}
 	return out, true
 }
+
+// unsearched embeds the plugin, so the scheduler must take its victims as they are.
+type unsearched struct{ *plugins.Preemption }
 
 // TestRememberedRoomIsAsAskedAnew lets small clusters be full, and compares what the scheduler says of pods that fit nowhere, with what it remembers of
 // others, to the answers of all stages about all nodes.
@@ -91,7 +98,7 @@ func TestRememberedRoomIsAsAskedAnew(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		var budgets []*policyv1.PodDisruptionBudget
 		all := slices.DeleteFunc(plugins.Default(), func(p scheduler.Plugin) bool { return p.Name() == (&plugins.Preemption{}).Name() })
-		all = append(all, even{}, &plugins.Preemption{Budgets: func() []*policyv1.PodDisruptionBudget { return budgets }})
+		all = append(all, even{}, unsearched{&plugins.Preemption{Budgets: func() []*policyv1.PodDisruptionBudget { return budgets }}})
 		s, err := scheduler.New(cp.Client, all, scheduler.Config{})
 		require.NoError(t, err)
 		w := world{r: r}

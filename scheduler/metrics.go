@@ -109,10 +109,10 @@ func (s *Scheduler) decided(ctx context.Context, e *entry, u *Unit, target *Targ
 	}
 	if s.tracer != nil {
 		ctx, a.span = s.tracer.Start(ctx, "schedule", trace.WithNewRoot(), trace.WithTimestamp(a.began), trace.WithAttributes( //nolint:spancheck // end ends it
-			attribute.String("k8s.namespace.name", u.key.Namespace), attribute.String("keelson.object.name", u.key.Name), attribute.Int("keelson.attempt", a.number)))
+			tracing.String("k8s.namespace.name", u.key.Namespace), tracing.String("keelson.object.name", u.key.Name), attribute.Int("keelson.attempt", a.number)))
 		a.span.AddEvent("decided")
 		if target != nil {
-			a.span.SetAttributes(attribute.String("keelson.target", target.Name))
+			a.span.SetAttributes(tracing.String("keelson.target", target.Name))
 		}
 	}
 	return ctx, a //nolint:spancheck // the same
@@ -132,9 +132,9 @@ func (a *attempt) end(v *Verdict) {
 		}
 	}
 	if a.span != nil {
-		a.span.SetAttributes(attribute.String("keelson.result", result))
+		a.span.SetAttributes(tracing.String("keelson.result", result))
 		if v != nil {
-			a.span.SetAttributes(attribute.String("keelson.reason", v.Reason))
+			a.span.SetAttributes(tracing.String("keelson.reason", v.Reason))
 		}
 		tracing.End(a.span, err)
 	}

@@ -24,12 +24,13 @@ type Nomination struct {
 	// Refused is the reason why preemption was not attempted at all. An existing nomination stays in place.
 	Refused string
 
-	reserved bool // nobody is evicted; see Config.ReserveAfter
+	reserved bool     // nobody is evicted; see Config.ReserveAfter
+	unread   []string // the plugins that have yet to read the rules of a possible victim's gang
 }
 
 // Victims are the units to evict from a target in favor of a higher-priority unit.
 type Victims struct {
-	Units      []*Unit // in order of decreasing importance
+	Units      []*Unit // in order of decreasing importance; the scheduler adds those of [Cycle.EvictedWith] on other targets
 	Violations int     // number of evictions that violate a PodDisruptionBudget
 }
 
@@ -52,6 +53,7 @@ func (n *Nomination) String() string {
 
 // addRejecters adds the plugins that would reject the unit even after a preemption.
 func (n *Nomination) addRejecters(names []string) []string {
+	names = append(names, n.unread...)
 	for _, v := range n.Rejected {
 		if v != nil && v.Plugin != "" && !slices.Contains(names, v.Plugin) {
 			names = append(names, v.Plugin)
@@ -96,15 +98,15 @@ func (s *Scheduler) freeCapacity(ctx context.Context, c *Cycle, d *Decision) *No
 		return n
 	case failed != nil:
 		return &Nomination{Refused: failed.failure()}
-	case c.leaving():
+	case c.awaitsDeparture():
 		return &Nomination{Target: c.Nominated}
 	}
 	return n
 }
 
-// leaving says whether somebody is about to leave the target where room is kept for the unit: who had that done may be asked again meanwhile, and have
+// awaitsDeparture says whether somebody is about to leave the target where room is kept for the unit: who had that done may be asked again meanwhile, and have
 // nothing to add.
-func (c *Cycle) leaving() bool {
+func (c *Cycle) awaitsDeparture() bool {
 	t, ok := c.Snapshot.Target(c.Nominated)
 	return ok && slices.ContainsFunc(t.Units, (*Unit).stopping)
 }
@@ -115,6 +117,11 @@ func (s *Scheduler) nominate(c *Cycle, d *Decision) *Nomination {
 	if !slices.ContainsFunc(s.kinds, func(k *unitKind) bool { return k.Evict != nil }) || len(c.Snapshot.Targets) == 0 {
 		return &Nomination{}
 	}
+	alone := c.victims == nil // otherwise the victims of its gang are improved together
+	if alone {
+		c.victims = s.newVictimIndex()
+		defer func() { c.victims = nil }()
+	}
 	var first *Nomination
 	for _, p := range s.profile(c.Unit).preemptors {
 		var n *Nomination
@@ -122,11 +129,16 @@ func (s *Scheduler) nominate(c *Cycle, d *Decision) *Nomination {
 			n = &Nomination{Refused: v.failure()}
 		}
 		if n != nil && n.Target != "" {
+			if alone && n.Options[n.Target].Violations > 0 {
+				s.avoidViolations(c, n)
+			}
 			return n
 		}
 		first = cmp.Or(first, n)
 	}
-	return cmp.Or(first, &Nomination{})
+	out := *cmp.Or(first, &Nomination{})
+	out.unread = c.victims.unread
+	return &out
 }
 
 // whyNot is the whole sentence of why a unit waits.

@@ -93,6 +93,9 @@ func TestPodsAreBoundAndExplained(t *testing.T) {
 			reasons[ev.Reason]++
 		}
 		require.Equal(t, map[string]int{"Scheduled": 2, "FailedScheduling": 1}, reasons)
+		require.True(t, slices.ContainsFunc(controllertest.List(cp, kind.Event, "default"), func(e *corev1.Event) bool {
+			return e.Message == "Successfully assigned default/fits to small"
+		}))
 	})
 }
 

@@ -41,6 +41,14 @@ type Preemptor interface {
 	Preempt(c *Cycle, rejected map[string]*Verdict) *Nomination
 }
 
+// BudgetCounter is a Preemptor whose only rules for victims are those of [Cycle.EvictedWith], priorities and disruption budgets. The
+// scheduler may then replace its victims by others that do less harm, which it cannot find one unit and one target at a time.
+type BudgetCounter interface {
+	// CountViolations returns a function that counts the evictions that exceed the current budgets. It must return nil unless plugin is
+	// the receiver: a plugin that embeds a BudgetCounter may have further rules.
+	CountViolations(plugin Preemptor) func(victims []*Unit) int
+}
+
 // Borrower is a PostFilter or a Preemptor that only reads what it is told of the targets that don't fit, and keeps none of it: it gets no copy of its own,
 // which takes time with thousands of targets.
 type Borrower interface{ BorrowsRejected() }

@@ -32,7 +32,7 @@ func (s *Scheduler) refuse(ctx context.Context, u *Unit, reason, message string)
 		_, err := client.For(s.client, kind.Pod).MutateStatus(ctx, u.key.Namespace, u.key.Name, func(p *corev1.Pod) error {
 			if p.UID == u.Object.GetUID() && p.Spec.NodeName == "" {
 				setCondition(p, want)
-				p.Status.NominatedNodeName = s.cache.claimOf(u.key) // by now
+				p.Status.NominatedNodeName = s.cache.settledClaimOf(u.key) // by now
 			}
 			return nil
 		})

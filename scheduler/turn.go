@@ -67,10 +67,11 @@ func (s *Scheduler) gangHasTurn(ctx context.Context, members []*gangUnit, in *do
 	return ok
 }
 
-// gangRulesWait is how long a scheduler that starts waits for the rules of the gangs in its backlog.
+// gangRulesWait is how long a scheduler that starts waits for the rules of the gangs that are waiting or placed.
 const gangRulesWait = 5 * time.Second
 
-// awaitGangRules keeps later units from taking the capacity of gangs whose plugin has yet to read their rules.
+// awaitGangRules keeps later units from taking the capacity of gangs whose plugin has yet to read their rules, and from
+// choosing victims without them.
 func (s *Scheduler) awaitGangRules(ctx context.Context) {
 	unknown := func(u *Unit) bool {
 		_, v := s.rules(u)
@@ -78,7 +79,7 @@ func (s *Scheduler) awaitGangRules(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gangRulesWait)
 	defer cancel()
-	for ctx.Err() == nil && slices.ContainsFunc(s.queue.oneOfEachGang(), unknown) {
+	for ctx.Err() == nil && slices.ContainsFunc(append(s.queue.oneOfEachGang(), s.cache.oneOfEachGang()...), unknown) {
 		select {
 		case <-ctx.Done():
 		case <-s.queue.wake:

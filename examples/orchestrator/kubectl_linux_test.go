@@ -94,7 +94,7 @@ func follow(t *testing.T, k *kubectl) {
 	k.do("label", "pod", "talks", "seen=yes") // the watch has begun, so this is a change to it
 	pods.out.wait(t, "MODIFIED")
 	pods.out.wait(t, "Running")
-	for _, text := range []string{"Scheduled", "Assigned follow/talks to node-", "Started container talks"} {
+	for _, text := range []string{"Scheduled", "Successfully assigned follow/talks to node-", "Started container talks"} {
 		events.out.wait(t, text)
 	}
 	logs := k.follow("logs", "--follow", "talks")

@@ -38,8 +38,9 @@ func (p *GangScheduling) Inform(m *controller.Manager, changed func()) {
 }
 
 // GangOf implements scheduler.Ganger.
-func (*GangScheduling) GangOf(u *scheduler.Unit) string {
+func (p *GangScheduling) GangOf(u *scheduler.Unit) string {
 	if g := u.Pod.Spec.SchedulingGroup; g != nil && g.PodGroupName != nil {
+		p.groups.start() // also for a pod that is running: preemption needs its group's priority
 		return u.Pod.Namespace + "/" + *g.PodGroupName
 	}
 	return ""
@@ -120,8 +121,9 @@ func (p *Coscheduling) Inform(m *controller.Manager, changed func()) {
 }
 
 // GangOf implements scheduler.Ganger.
-func (*Coscheduling) GangOf(u *scheduler.Unit) string {
+func (p *Coscheduling) GangOf(u *scheduler.Unit) string {
 	if name := u.Pod.Labels[PodGroupLabel]; name != "" {
+		p.groups.start()
 		return u.Pod.Namespace + "/" + name
 	}
 	return ""
@@ -203,6 +205,13 @@ func (p *podGroups[T]) follow(m *controller.Manager, t kind.Type[T], changed fun
 // sameSpec reports whether an update left a group's rules alone. Its status changes whenever a gang is decided.
 func sameSpec(old, now kind.Instance) bool {
 	return old.GetUID() == now.GetUID() && old.GetGeneration() == now.GetGeneration() && now.GetGeneration() != 0
+}
+
+// start has the groups read from now on.
+func (p *podGroups[T]) start() {
+	if p.want != nil {
+		p.want()
+	}
 }
 
 // known says whether it is certain which groups exist.

@@ -3,23 +3,22 @@ package plugins
 import (
 	"cmp"
 	"hash/fnv"
-	"math"
 	"slices"
 	"strings"
-	"time"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
 
 // Preemption makes an unschedulable pod fit by evicting lower-priority pods. It evicts no more pods than necessary and
-// chooses the node where this is least disruptive. It avoids violating PodDisruptionBudgets if other victims suffice.
+// chooses the node where this is least disruptive. It avoids violating PodDisruptionBudgets if other victims suffice. A gang that
+// is evicted whole counts as one victim, with all its pods on any node.
 type Preemption struct {
 	podsOnly
 
@@ -61,13 +60,7 @@ func (p *Preemption) Preempt(c *scheduler.Cycle, rejected map[string]*scheduler.
 	if why := ineligible(c, rejected[c.Nominated]); why != "" {
 		return &scheduler.Nomination{Refused: why}
 	}
-	var protected budgets
-	switch {
-	case p.Budgets != nil:
-		protected = readBudgets(p.Budgets())
-	case p.cluster != nil:
-		protected = readBudgets(p.cluster.List())
-	}
+	a := newAttempt(c, p.budgets())
 	all := c.Snapshot.Targets
 	enough := max(minCandidates, len(all)/minCandidatesShare)
 	out := &scheduler.Nomination{Options: make(map[string]scheduler.Victims, min(enough, len(all))), Rejected: make(map[string]*scheduler.Verdict)}
@@ -77,10 +70,10 @@ func (p *Preemption) Preempt(c *scheduler.Cycle, rejected map[string]*scheduler.
 		t := all[(start+i)%len(all)]
 		r := scheduler.Recall[room](c, t)
 		if r.on == nil {
-			r.ask(c, t, rejected[t.Name])
+			r.ask(a, t, rejected[t.Name])
 		}
 		if r.why == nil {
-			r.why = r.find(c, protected)
+			r.why = r.find(a)
 		}
 		if r.why != nil {
 			out.Rejected[t.Name] = r.why
@@ -95,7 +88,7 @@ func (p *Preemption) Preempt(c *scheduler.Cycle, rejected map[string]*scheduler.
 		return &scheduler.Nomination{Refused: v.Reason}
 	}
 	out.Options = left
-	var least harm
+	var least harm.Harm
 	for _, r := range found {
 		victims := left[r.on.Name]
 		if len(victims.Units) == 0 {
@@ -103,13 +96,35 @@ func (p *Preemption) Preempt(c *scheduler.Cycle, rejected map[string]*scheduler.
 		}
 		does := r.harm
 		if victims.Violations != r.victims.Violations || !slices.Equal(victims.Units, r.victims.Units) {
-			does = harmOf(&victims)
+			if _, does = a.assess(a.victimsAmong(victims.Units)); does.Units < len(victims.Units) { // a reviewer may name any unit
+				does = harmOf(victims.Units)
+			}
+			does.Violations = victims.Violations
 		}
-		if out.Target == "" || does.compare(&least) < 0 {
+		if out.Target == "" || does.Compare(&least) < 0 {
 			out.Target, least = r.on.Name, does
 		}
 	}
 	return out
+}
+
+// CountViolations implements scheduler.BudgetCounter.
+func (p *Preemption) CountViolations(plugin scheduler.Preemptor) func(victims []*scheduler.Unit) int {
+	if plugin != scheduler.Preemptor(p) {
+		return nil
+	}
+	b := sync.OnceValue(p.budgets) // most attempts find no victims to count
+	return func(victims []*scheduler.Unit) int { return b().violations(victims, tally{}) }
+}
+
+func (p *Preemption) budgets() budgets {
+	switch {
+	case p.Budgets != nil:
+		return readBudgets(p.Budgets())
+	case p.cluster != nil:
+		return readBudgets(p.cluster.List())
+	}
+	return nil
 }
 
 // ineligible says why a unit may not push out others, at all or while those leave that it pushed out before.
@@ -135,8 +150,6 @@ func stopping(u *scheduler.Unit) bool {
 	return !isPod(u) && (u.Pod.DeletionTimestamp != nil || u.Object.GetDeletionTimestamp() != nil)
 }
 
-func running(u *scheduler.Unit) bool { return !stopping(u) }
-
 // preempted says whether a unit is on its way out for another one. Own kinds have no condition that says for what they go.
 func preempted(u *scheduler.Unit) bool {
 	if !isPod(u) || u.Object.GetDeletionTimestamp() == nil {
@@ -147,132 +160,185 @@ func preempted(u *scheduler.Unit) bool {
 	})
 }
 
+// victim is what is evicted as one: a unit, or a gang that is evicted whole.
+type victim struct {
+	here []*scheduler.Unit // its units on the target
+	all  []*scheduler.Unit
+	harm harm.Harm // of all, without violations
+}
+
+// unitID identifies a unit, whose Unit changes with each update.
+type unitID struct {
+	kind *kind.Kind
+	key  controller.Key
+}
+
+func idOf(u *scheduler.Unit) unitID { return unitID{u.Kind(), u.Key()} }
+
+// attempt is the state of one call of Preempt.
+type attempt struct {
+	*scheduler.Cycle
+	budgets budgets
+	leaving map[unitID]bool                // Cycle.Leaving
+	gangs   map[*scheduler.Unit]*harm.Harm // of gangs that are evicted whole, by their first unit
+}
+
+func newAttempt(c *scheduler.Cycle, b budgets) *attempt {
+	a := &attempt{Cycle: c, budgets: b, leaving: map[unitID]bool{}, gangs: map[*scheduler.Unit]*harm.Harm{}}
+	for _, u := range c.Leaving() {
+		a.leaving[idOf(u)] = true
+	}
+	b.spend(c.Leaving())
+	return a
+}
+
+// isLeaving reports whether a victim is evicted for another member of the gang anyway.
+func (a *attempt) isLeaving(v *victim) bool { return len(a.leaving) > 0 && a.leaving[idOf(v.here[0])] }
+
+// victimsAmong groups the units of a target that may be preempted, the most important first.
+func (a *attempt) victimsAmong(units []*scheduler.Unit) []*victim {
+	found := make([]victim, 0, len(units))
+	out := make([]*victim, 0, len(units))
+	for i, u := range units {
+		whole, allowed := a.EvictedWith(u)
+		if !allowed {
+			continue
+		}
+		v := victim{here: units[i : i+1 : i+1], all: whole}
+		if whole == nil {
+			v.all, v.harm = v.here, harmOf(v.here)
+		} else if j := slices.IndexFunc(out, func(v *victim) bool { return v.all[0] == whole[0] }); j >= 0 {
+			out[j].here = append(out[j].here, u)
+			continue
+		} else {
+			if a.gangs[whole[0]] == nil {
+				a.gangs[whole[0]] = new(harmOf(whole))
+			}
+			v.harm = *a.gangs[whole[0]]
+		}
+		found = append(found, v)
+		out = append(out, &found[len(found)-1])
+	}
+	slices.SortFunc(out, byImportance)
+	return out
+}
+
+// assess returns the units that victims have on their target, and the harm that evicting them adds.
+func (a *attempt) assess(victims []*victim) (out scheduler.Victims, h harm.Harm) {
+	taken := tally{}
+	out.Units = make([]*scheduler.Unit, 0, len(victims))
+	for _, v := range victims {
+		out.Units = append(out.Units, v.here...)
+		if !a.isLeaving(v) {
+			h.Add(&v.harm)
+			h.Violations += a.budgets.violations(v.all, taken)
+		}
+	}
+	out.Violations = h.Violations
+	return out, h
+}
+
 // room is what is known of a target for units that are alike and of one priority.
 type room struct {
 	on   *scheduler.Target  // nil: nothing is known
 	why  *scheduler.Verdict // it does not help if others leave; nil: it does
-	less []*scheduler.Unit  // who is less important, the most important first
+	less []*victim          // who is less important, the most important first
 	rest *scheduler.Target  // without them
 
-	// Who of them has to leave, when budgets protected these. No victims: nobody has asked yet.
-	protected []*scheduler.Unit
-	victims   scheduler.Victims
-	harm      harm
+	// Who of them has to leave, when they came back in this order. No order: nobody has asked yet.
+	order    []*victim
+	chosen   []*victim
+	budgeted bool // there were budgets when the next two were computed
+	victims  scheduler.Victims
+	harm     harm.Harm
 }
 
 // ask finds out whether it helps if all leave that are less important.
-func (r *room) ask(c *scheduler.Cycle, t *scheduler.Target, rejected *scheduler.Verdict) {
+func (r *room) ask(a *attempt, t *scheduler.Target, rejected *scheduler.Verdict) {
 	r.on = t
 	if rejected == nil || rejected.Code != scheduler.Unschedulable {
 		r.why = noHelp
 		return
 	}
-	priority := c.Unit.Priority()
-	stays := func(u *scheduler.Unit) bool { return u.Priority() >= priority || !u.Evictable() }
-	for _, u := range t.Units {
-		if !stays(u) {
-			r.less = append(r.less, u)
-		}
-	}
-	if len(r.less) == 0 {
+	stays := func(u *scheduler.Unit) bool { _, allowed := a.EvictedWith(u); return !allowed }
+	if !slices.ContainsFunc(t.Units, func(u *scheduler.Unit) bool { return !stays(u) }) {
 		r.why = noVictims
 		return
 	}
-	slices.SortFunc(r.less, byImportance)
-	r.rest = t.Keep(stays)
-	r.why = c.Fits(r.rest)
+	r.less, r.rest = a.victimsAmong(t.Units), t.Keep(stays)
+	r.why = a.Fits(r.rest)
 }
 
 // find finds the units that have to leave so that the cycle's unit fits: all that are less important have left, and come back one by one, the protected and
 // the important first, as long as it still fits.
-func (r *room) find(c *scheduler.Cycle, budgets budgets) *scheduler.Verdict {
-	protected, others := budgets.split(r.less)
-	if len(r.victims.Units) > 0 && slices.Equal(protected, r.protected) {
+func (r *room) find(a *attempt) *scheduler.Verdict {
+	if order := a.reprieveOrder(r.less); !slices.Equal(order, r.order) {
+		leave, rest := r.leave(a.Cycle, order, true)
+		if a.Fits(rest) != nil {
+			leave, _ = r.leave(a.Cycle, order, false)
+		}
+		if len(leave) == 0 { // a stage that changed its mind
+			return noVictims
+		}
+		slices.SortFunc(leave, byImportance)
+		r.order, r.chosen = order, leave
+	} else if !r.budgeted && len(a.budgets) == 0 {
 		return nil
 	}
-	back := slices.Concat(protected, others)
-	if slices.ContainsFunc(back, stopping) {
-		last := slices.DeleteFunc(slices.Clone(back), running)
-		back = append(slices.DeleteFunc(back, stopping), last...)
+	r.victims, r.harm = a.assess(r.chosen)
+	r.budgeted = len(a.budgets) > 0
+	return nil
+}
+
+// reprieveOrder puts first the victims that a budget protects once those before them are evicted, and last those that leave anyway.
+func (a *attempt) reprieveOrder(victims []*victim) []*victim {
+	leaves := func(v *victim) bool { return !v.harm.Running || a.isLeaving(v) }
+	if len(a.budgets) == 0 && !slices.ContainsFunc(victims, leaves) {
+		return victims
 	}
-	leave, rest := r.leave(c, back, true)
-	if c.Fits(rest) != nil {
-		leave, _ = r.leave(c, back, false)
-	}
-	if len(leave) == 0 { // a stage that changed its mind
-		return noVictims
-	}
-	out := scheduler.Victims{Units: leave}
-	for _, u := range leave {
-		if slices.Contains(protected, u) {
-			out.Violations++
+	var protected, others, last []*victim
+	taken := tally{}
+	for _, v := range victims {
+		switch {
+		case leaves(v):
+			last = append(last, v)
+		case a.budgets.violations(v.all, taken) > 0:
+			protected = append(protected, v)
+		default:
+			others = append(others, v)
 		}
 	}
-	slices.SortFunc(out.Units, byImportance)
-	r.protected, r.victims, r.harm = protected, out, harmOf(&out)
-	return nil
+	return slices.Concat(protected, others, last)
 }
 
 // leave gives those who can't come back, and the target with the others. If free resources are taken to be all that matters to those who can, most filters
 // need not be asked about each: it is right if the unit fits in the end, since it does not fit any worse with fewer others.
-func (r *room) leave(c *scheduler.Cycle, units []*scheduler.Unit, resourcesMatter bool) (leave []*scheduler.Unit, rest *scheduler.Target) {
+func (r *room) leave(c *scheduler.Cycle, victims []*victim, resourcesMatter bool) (leave []*victim, rest *scheduler.Target) {
 	rest = r.rest
-	for _, u := range units {
-		back := rest.With(u)
+	for _, v := range victims {
+		back := rest
+		for _, u := range v.here {
+			back = back.With(u)
+		}
 		if resourcesMatter && (Resources{}).Filter(c, back) == nil || c.Fits(back) == nil {
 			rest = back
 		} else {
-			leave = append(leave, u)
+			leave = append(leave, v)
 		}
 	}
 	return leave, rest
 }
 
-// byImportance puts the higher priority first, and then what has run for longer.
-func byImportance(a, b *scheduler.Unit) int {
-	return cmp.Or(cmp.Compare(b.Priority(), a.Priority()), started(a).Compare(started(b)), strings.Compare(a.Key().Name, b.Key().Name))
+func byImportance(a, b *victim) int {
+	return cmp.Or(harm.Importance(&a.harm, &b.harm), strings.Compare(a.here[0].Key().Name, b.here[0].Key().Name))
 }
 
-// started is in the far future for what has not started: nothing is lost with it.
-func started(u *scheduler.Unit) time.Time {
-	if at := u.Pod.Status.StartTime; at != nil {
-		return at.Time
-	}
-	return time.Unix(math.MaxInt32, 0)
-}
-
-// harm is what a choice of victims does. Source: the order of criteria is kube-scheduler's.
-type harm struct {
-	evicts     int // 0 if all victims are stopping already, else 1
-	violations int
-	priority   int32 // the highest
-	sum        int64 // of priorities
-	units      int
-	started    time.Time // the first of those with the highest priority
-}
-
-func harmOf(v *scheduler.Victims) harm {
-	// The first is of the highest priority, and of those the one that has run for the longest.
-	h := harm{violations: v.Violations, priority: v.Units[0].Priority(), units: len(v.Units), started: started(v.Units[0])}
-	for _, u := range v.Units {
-		h.sum += int64(u.Priority()) - math.MinInt32 // so that more of them are more, whatever their priority
-		if running(u) {
-			h.evicts = 1
-		}
+func harmOf(units []*scheduler.Unit) (h harm.Harm) {
+	for _, u := range units {
+		one := harm.Of(u.Pod, u.Priority(), !stopping(u))
+		h.Add(&one)
 	}
 	return h
-}
-
-// compare gives less than 0 if h does less than other.
-func (h *harm) compare(other *harm) int {
-	return cmp.Or(
-		cmp.Compare(h.evicts, other.evicts),
-		cmp.Compare(h.violations, other.violations),
-		cmp.Compare(h.priority, other.priority),
-		cmp.Compare(h.sum, other.sum),
-		cmp.Compare(h.units, other.units),
-		other.started.Compare(h.started),
-	)
 }
 
 // offset is the first target that a unit looks at, so that not all push out others on the same ones.
@@ -283,46 +349,4 @@ func offset(u *scheduler.Unit, n int) int {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(u.Object.GetUID()))
 	return int(h.Sum32() % uint32(n))
-}
-
-// budgets are PodDisruptionBudgets by namespace.
-type budgets map[string][]budget
-
-type budget struct {
-	selector labels.Selector
-	status   *policyv1.PodDisruptionBudgetStatus
-}
-
-func readBudgets(list []*policyv1.PodDisruptionBudget) budgets {
-	out := make(budgets)
-	for _, b := range list {
-		if selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector); err == nil { // or it selects nothing
-			out[b.Namespace] = append(out[b.Namespace], budget{selector, &b.Status})
-		}
-	}
-	return out
-}
-
-// split tells the units that may not be disrupted, after those before them have been, from the others.
-func (b budgets) split(units []*scheduler.Unit) (protected, others []*scheduler.Unit) {
-	if len(b) == 0 {
-		return nil, units
-	}
-	taken := make(map[*policyv1.PodDisruptionBudgetStatus]int32)
-	for _, u := range units {
-		allowed := true
-		for _, budget := range b[u.Pod.Namespace] {
-			if _, counted := budget.status.DisruptedPods[u.Pod.Name]; counted || !budget.selector.Matches(labels.Set(u.Pod.Labels)) {
-				continue
-			}
-			taken[budget.status]++
-			allowed = allowed && taken[budget.status] <= budget.status.DisruptionsAllowed
-		}
-		if allowed {
-			others = append(others, u)
-		} else {
-			protected = append(protected, u)
-		}
-	}
-	return protected, others
 }

@@ -1,0 +1,2 @@
+// Package harm compares choices of preemption victims. The scheduler and its preemption plugin share it, so that they agree on which is better.
+package harm

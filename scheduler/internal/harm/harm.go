@@ -1,0 +1,68 @@
+package harm
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// Harm is what evicting a set of units does. The zero value is that of no eviction. A larger set always does more harm.
+type Harm struct {
+	Violations int       // evictions that exceed a PodDisruptionBudget
+	Priority   int32     // the highest
+	Units      int       // how many are evicted
+	Started    time.Time // the earliest start among those with the highest priority
+	Running    bool      // not all are stopping already
+
+	sum int64 // of priorities
+}
+
+// Of returns the harm of evicting one unit, without violations.
+func Of(pod *corev1.Pod, priority int32, running bool) Harm {
+	h := Harm{Priority: priority, Units: 1, Running: running, Started: time.Unix(math.MaxInt32, 0)} // nothing is lost if it has not started
+	h.sum = int64(priority) - math.MinInt32                                                         // so that more units count for more, whatever their priority
+	if at := pod.Status.StartTime; at != nil {
+		h.Started = at.Time
+	}
+	return h
+}
+
+// Add adds the harm of evicting other units.
+func (h *Harm) Add(other *Harm) {
+	if other.Units == 0 {
+		return
+	}
+	if h.Units == 0 || other.Priority > h.Priority || other.Priority == h.Priority && other.Started.Before(h.Started) {
+		h.Priority, h.Started = other.Priority, other.Started
+	}
+	h.Violations += other.Violations
+	h.Units += other.Units
+	h.sum += other.sum
+	h.Running = h.Running || other.Running
+}
+
+// Compare returns a negative number if h is less harm than other. From the violations on, the order of criteria is kube-scheduler's.
+func (h *Harm) Compare(other *Harm) int {
+	return cmp.Or(
+		cmp.Compare(h.severity(), other.severity()),
+		cmp.Compare(h.Violations, other.Violations),
+		cmp.Compare(h.Priority, other.Priority),
+		cmp.Compare(h.sum, other.sum),
+		cmp.Compare(h.Units, other.Units),
+		other.Started.Compare(h.Started),
+	)
+}
+
+func (h *Harm) severity() int {
+	if h.Running {
+		return 2
+	}
+	return min(h.Units, 1)
+}
+
+// Importance orders victims as they are spared: by priority, then the larger gang, then the one that has run for longer.
+func Importance(a, b *Harm) int {
+	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.Units, a.Units), a.Started.Compare(b.Started))
+}
