@@ -52,62 +52,66 @@ func newKeys(issuer string, c *http.Client) *keys {
 	return k
 }
 
-// find gives the key of a name, or the only one for a token that names none. A key that is known is answered at once, whoever else makes the
-// provider be asked for one that is not.
-func (k *keys) find(ctx context.Context, id string) (any, error) {
+// verify calls check with the keys of an ID, or with all for a token that names none, until one passes. If none does, it reads the keys
+// again, since a provider may reuse an ID. A known key passes at once, even while another caller waits for the provider.
+func (k *keys) verify(ctx context.Context, id string, check func(key any) error) error {
 	last := k.known.Load()
-	known, isKnown := pick(&last.set, id)
-	if isKnown && time.Since(last.read) <= keysAge {
-		return known, nil
+	failure := last.try(id, check)
+	if failure == nil && time.Since(last.read) <= keysAge {
+		return nil
 	}
 	var s keyState
 	select {
 	case s = <-k.state:
 	default:
-		if isKnown {
-			return known, nil // old, and being read anew
+		if failure == nil {
+			return nil // old, and being read anew
 		}
 		select {
 		case s = <-k.state:
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return ctx.Err()
 		}
 	}
 	defer func() {
 		k.known.Store(&s)
 		k.state <- s
 	}()
-	key, ok := pick(&s.set, id)
+	if !s.read.Equal(last.read) {
+		failure = s.try(id, check)
+	}
 	now := time.Now()
-	if stale := now.Sub(s.read) > keysAge; (stale || !ok) && now.Sub(s.tried) > keysPause {
+	if stale := now.Sub(s.read) > keysAge; (stale || failure != nil) && now.Sub(s.tried) > keysPause {
 		// What was asked for in vain is not asked for again by the next token: the answer is for all of them.
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), keysTimeout)
 		set, err := k.fetch(bounded)
 		cancel()
 		if s.tried, s.err = now, err; err == nil {
 			s.set, s.read = *set, now
+			failure = s.try(id, check)
 		}
-		key, ok = pick(&s.set, id)
 	}
-	switch {
-	case ok:
-		return key, nil
-	case s.err != nil:
-		return nil, fmt.Errorf("the provider's keys: %w", s.err)
+	if failure != nil && s.err != nil {
+		return fmt.Errorf("%w; the provider's keys: %w", failure, s.err)
 	}
-	return nil, fmt.Errorf("failed to verify signature: the provider has no key %q", id)
+	return failure
 }
 
-func pick(set *jose.JSONWebKeySet, id string) (any, bool) {
-	if id == "" && len(set.Keys) == 1 {
-		return set.Keys[0].Key, true
-	}
-	for _, key := range set.Key(id) {
-		if key.Use == "" || key.Use == "sig" {
-			return key.Key, true
+// try returns nil if a signing key with the ID passes the check.
+func (s *keyState) try(id string, check func(key any) error) error {
+	var err error
+	for _, key := range s.set.Keys {
+		if id != "" && key.KeyID != id || key.Use != "" && key.Use != "sig" {
+			continue
+		}
+		if err = check(key.Key); err == nil {
+			return nil
 		}
 	}
-	return nil, false
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("failed to verify signature: the provider has no key %q", id)
 }
 
 // fetch reads the discovery document and the keys that it names.
@@ -125,8 +129,26 @@ func (k *keys) fetch(ctx context.Context) (*jose.JSONWebKeySet, error) {
 	if !strings.HasPrefix(about.Keys, "https://") {
 		return nil, fmt.Errorf("jwks_uri is %q, want an https URL", about.Keys)
 	}
+	var document struct {
+		Keys []json.RawMessage `json:"keys"`
+	}
+	if err := k.get(ctx, about.Keys, &document); err != nil {
+		return nil, err
+	}
 	var set jose.JSONWebKeySet
-	return &set, k.get(ctx, about.Keys, &set)
+	var skipped error
+	for _, text := range document.Keys {
+		var key jose.JSONWebKey
+		if err := key.UnmarshalJSON(text); err != nil { // RFC 7517, section 5: keys that are not understood are ignored
+			skipped = err
+			continue
+		}
+		set.Keys = append(set.Keys, key)
+	}
+	if len(set.Keys) == 0 && skipped != nil {
+		return nil, fmt.Errorf("%s has no usable key: %w", about.Keys, skipped)
+	}
+	return &set, nil
 }
 
 func (k *keys) get(ctx context.Context, url string, into any) error {

@@ -6,6 +6,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"strings"
@@ -41,23 +42,62 @@ func TestStrangersDelayNobody(t *testing.T) {
 			}
 			return answer(map[string]string{"issuer": "https://login", "jwks_uri": "https://login/keys"})
 		})})
-		_, err = k.find(t.Context(), "one")
+		err = k.verify(t.Context(), "one", func(any) error { return nil })
 		require.NoError(t, err)
 		for _, later := range []time.Duration{time.Minute, 2 * keysAge} { // also when the known key is to be read anew
 			time.Sleep(later)
 			hangs = true
 			strange := make(chan error)
 			go func() {
-				_, err := k.find(t.Context(), "strange")
+				err := k.verify(t.Context(), "strange", func(any) error { return nil })
 				strange <- err
 			}()
 			synctest.Wait()
 			begun := time.Now()
-			_, err = k.find(t.Context(), "one")
+			err = k.verify(t.Context(), "one", func(any) error { return nil })
 			require.NoError(t, err)
 			require.Zero(t, time.Since(begun))
 			require.Error(t, <-strange)
 			hangs = false
 		}
+	})
+}
+
+func TestKeyRotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var pairs [3]*ecdsa.PrivateKey
+		for i := range pairs {
+			var err error
+			pairs[i], err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+			require.NoError(t, err)
+		}
+		exchange := map[string]string{"kty": "OKP", "crv": "X25519", "x": "hSDwCYkwp1R0i33ctD73Wg2_Og0mOBr066SpjqqbTmo"}
+		served := []any{exchange, jose.JSONWebKey{Key: pairs[0].Public(), KeyID: "a"}, jose.JSONWebKey{Key: pairs[1].Public(), KeyID: "b"}}
+		reads := 0
+		k := newKeys("https://login", &http.Client{Transport: roundTrip(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Path == "/keys" {
+				reads++
+			}
+			data, err := json.Marshal(map[string]any{"issuer": "https://login", "jwks_uri": "https://login/keys", "keys": served})
+			return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(data))}, err
+		})})
+		verify := func(id string, signer int) error {
+			return k.verify(t.Context(), id, func(key any) error {
+				if !pairs[signer].PublicKey.Equal(key) {
+					return errors.New("wrong key")
+				}
+				return nil
+			})
+		}
+		require.NoError(t, verify("a", 0), "a key of an unknown type is skipped")
+		require.NoError(t, verify("", 1), "without an ID, each key is tried")
+		require.Error(t, verify("a", 1))
+		require.Error(t, verify("", 2))
+		require.Equal(t, 1, reads, "wrong signatures do not each cause a request")
+
+		served[1] = jose.JSONWebKey{Key: pairs[2].Public(), KeyID: "a"}
+		time.Sleep(2 * keysPause)
+		require.NoError(t, verify("a", 2), "a new key under an old ID")
+		require.Error(t, verify("a", 0))
 	})
 }

@@ -113,13 +113,12 @@ func (p *provider) user(ctx context.Context, token string) (authn.User, error) {
 	if err != nil {
 		return authn.User{}, err
 	}
-	key, err := p.keys.find(ctx, parsed.Headers[0].KeyID)
-	if err != nil {
+	if err := p.keys.verify(ctx, parsed.Headers[0].KeyID, func(key any) error { return parsed.Claims(key) }); err != nil {
 		return authn.User{}, err
 	}
 	var registered jwt.Claims
 	claims := map[string]any{}
-	if err := parsed.Claims(key, &registered, &claims); err != nil {
+	if err := parsed.UnsafeClaimsWithoutVerification(&registered, &claims); err != nil { // verified above
 		return authn.User{}, err
 	}
 	now := time.Now()
