@@ -4,11 +4,11 @@ import (
 	"context"
 	"path"
 
-	"go.opentelemetry.io/otel/attribute"
 	oteltrace "go.opentelemetry.io/otel/trace"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 // startWrite starts the span of a write, such as "create pods/binding". The server must have a tracer.
@@ -20,6 +20,6 @@ func (s *Server) startWrite(ctx context.Context, user authn.User, req *client.Re
 	if req.Kind != nil {
 		resource = path.Join(req.Kind.Plural, req.Subresource)
 	}
-	return s.tracer.Start(ctx, string(req.Verb)+" "+resource, oteltrace.WithAttributes( //nolint:spancheck // the caller ends it
-		attribute.String("k8s.namespace.name", req.Namespace), attribute.String("keelson.object.name", name), attribute.String("user.name", user.Name)))
+	return s.tracer.Start(ctx, tracing.Text(string(req.Verb)+" "+resource), oteltrace.WithAttributes( //nolint:spancheck // the caller ends it
+		tracing.String("k8s.namespace.name", req.Namespace), tracing.String("keelson.object.name", name), tracing.String("user.name", user.Name)))
 }

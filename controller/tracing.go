@@ -3,8 +3,9 @@ package controller
 import (
 	"context"
 
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
 // startSpan starts the trace of a reconcile. The span is nil without ManagerConfig.TracerProvider.
@@ -13,5 +14,6 @@ func (c *Controller) startSpan(ctx context.Context, key Key, causes Causes) (con
 		return ctx, nil
 	}
 	return c.tracer.Start(ctx, "reconcile "+c.name, trace.WithNewRoot(), trace.WithAttributes( //nolint:spancheck // the caller ends it
-		attribute.String("k8s.namespace.name", key.Namespace), attribute.String("keelson.object.name", key.Name), attribute.Stringer("keelson.trigger", causes)))
+		tracing.String("k8s.namespace.name", key.Namespace), tracing.String("keelson.object.name", key.Name),
+		tracing.String("keelson.trigger", causes.String())))
 }

@@ -3,7 +3,9 @@ package tracing
 import (
 	"context"
 	"net/http"
+	"strings"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
@@ -31,10 +33,16 @@ func End(span trace.Span, err error) {
 		return
 	}
 	if err != nil {
-		span.SetStatus(codes.Error, err.Error())
+		span.SetStatus(codes.Error, Text(err.Error()))
 	}
 	span.End()
 }
+
+// Text replaces invalid UTF-8, of which one byte makes the OTLP exporter drop a whole batch of spans.
+func Text(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+
+// String returns an attribute whose value may be any bytes.
+func String(key, value string) attribute.KeyValue { return attribute.String(key, Text(value)) }
 
 // Inject adds the W3C trace context of ctx, if it has one, to the headers of a request.
 func Inject(ctx context.Context, h http.Header) {
