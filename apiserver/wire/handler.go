@@ -321,7 +321,7 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		h.measureCertificate(w, r, user)
 	}
 	if h.tracer != nil {
-		r = h.startSpan(w, r)
+		r = h.startSpan(w, r, user)
 	}
 	if h.cfg.Audit != nil {
 		h.audit(w, r, segments, user, err)

@@ -9,21 +9,45 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
-// startSpan starts the span of a request. Only an authenticated caller's trace is continued: anyone else could have every
-// request sampled.
-func (h *Handler) startSpan(w *response, r *http.Request) *http.Request {
+// startSpan starts the span of a request. As in kube-apiserver, only a privileged caller's trace is continued: anyone else could have
+// every request sampled. Another authenticated caller's trace is linked.
+func (h *Handler) startSpan(w *response, r *http.Request, user authn.User) *http.Request {
 	ctx := r.Context()
+	options := []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(w.start), requestAttributes(r)}
 	if w.authenticated {
-		ctx = tracing.Extract(ctx, r.Header)
+		remote := tracing.Extract(ctx, r.Header)
+		if user.In(authn.GroupMasters) || user.In("system:monitoring") {
+			ctx = remote
+		} else if link := trace.LinkFromContext(remote); link.SpanContext.IsRemote() {
+			options = append(options, trace.WithLinks(link))
+		}
 	}
 	labels := h.labelsOf(r, w.segments)
 	name := strings.TrimSpace(labels.Verb + " " + path.Join(labels.Resource, labels.Subresource))
-	ctx, w.span = h.tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(w.start), //nolint:spancheck // endSpan ends it
-		trace.WithAttributes(attribute.String("http.request.method", r.Method), attribute.String("url.path", r.URL.Path)))
-	return r.WithContext(ctx) //nolint:spancheck // the same
+	ctx, w.span = h.tracer.Start(ctx, name, options...) //nolint:spancheck // endSpan ends it
+	return r.WithContext(ctx)                           //nolint:spancheck // the same
+}
+
+// requestAttributes follows OpenTelemetry's semantic conventions for HTTP servers.
+func requestAttributes(r *http.Request) trace.SpanStartOption {
+	scheme := "http"
+	if r.TLS != nil {
+		scheme = "https"
+	}
+	attributes := []attribute.KeyValue{attribute.String("url.scheme", scheme), attribute.String("url.path", r.URL.EscapedPath())}
+	method := r.Method
+	switch method {
+	case http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete,
+		http.MethodConnect, http.MethodOptions, http.MethodTrace:
+	default:
+		attributes = append(attributes, tracing.String("http.request.method_original", method))
+		method = "_OTHER"
+	}
+	return trace.WithAttributes(append(attributes, attribute.String("http.request.method", method))...)
 }
 
 // endSpan ends the request's span, if it has one. As OpenTelemetry's conventions say, only a 5xx status is a server's failure.

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -33,6 +34,7 @@ type spanLog struct {
 	noop.TracerProvider
 	mu    sync.Mutex
 	ended []string
+	texts []string // the descriptions of statuses, and the attributes at the start as KEY=VALUE
 }
 
 type spanLogTracer struct {
@@ -51,6 +53,12 @@ func (l *spanLog) Tracer(string, ...trace.TracerOption) trace.Tracer { return sp
 func (t spanLogTracer) Start(ctx context.Context, name string, opts ...trace.SpanStartOption) (context.Context, trace.Span) {
 	s := &loggedSpan{log: t.log, path: name}
 	cfg := trace.NewSpanStartConfig(opts...)
+	for _, a := range cfg.Attributes() {
+		t.log.note(string(a.Key) + "=" + a.Value.AsString())
+	}
+	for _, link := range cfg.Links() {
+		t.log.note("link=" + link.SpanContext.TraceID().String())
+	}
 	if parent, ok := trace.SpanFromContext(ctx).(*loggedSpan); ok && !cfg.NewRoot() {
 		s.path = parent.path + " > " + name
 	} else if remote := trace.SpanContextFromContext(ctx); remote.IsRemote() {
@@ -59,8 +67,18 @@ func (t spanLogTracer) Start(ctx context.Context, name string, opts ...trace.Spa
 	return trace.ContextWithSpan(ctx, s), s
 }
 
-func (s *loggedSpan) IsRecording() bool                   { return true }
-func (s *loggedSpan) SetStatus(code codes.Code, _ string) { s.status = " " + code.String() }
+func (s *loggedSpan) IsRecording() bool { return true }
+
+func (s *loggedSpan) SetStatus(code codes.Code, description string) {
+	s.status = " " + code.String()
+	s.log.note(description)
+}
+
+func (l *spanLog) note(text string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.texts = append(l.texts, text)
+}
 
 func (s *loggedSpan) End(...trace.SpanEndOption) {
 	s.log.mu.Lock()
@@ -90,6 +108,9 @@ func TestTraces(t *testing.T) {
 		require.Equal(t, http.StatusCreated, send(authn.System("admin"), http.MethodPost, deployments, deploymentManifest("web", "1m")))
 		require.Equal(t, http.StatusConflict, send(authn.System("admin"), http.MethodPost, deployments, deploymentManifest("web", "1m")))
 		send(authn.Anonymous(), http.MethodGet, "/healthz", "")
+		send(authn.Anonymous(), "BREW", "/caf%e9", "")
+		send(authn.System("admin"), http.MethodDelete, "/api/v1/namespaces/caf%e9/secrets/caf%e9", "")
+		send(authn.User{Name: "caf\xe9"}, http.MethodGet, "/livez", "")
 		time.Sleep(time.Minute)
 		spans.mu.Lock()
 		defer spans.mu.Unlock()
@@ -100,7 +121,12 @@ func TestTraces(t *testing.T) {
 			"reconcile deployment", "reconcile deployment > create replicasets > commit",
 			"schedule", "schedule > create pods/binding > commit",
 			"GET /healthz", // an anonymous caller's trace is not continued
+			"GET /livez",   // nor is an unprivileged one's
 		})
+		require.Subset(t, spans.texts, []string{"url.path=/caf%e9", "url.scheme=http", "http.request.method=_OTHER", "link=" + caller})
+		for _, text := range append(spans.texts, spans.ended...) {
+			require.True(t, utf8.ValidString(text), "%q", text)
+		}
 	})
 }
 
