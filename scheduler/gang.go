@@ -109,6 +109,11 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 		members = s.queue.gather(e, u)
 	}
 	if len(members) < need {
+		if s.queue.members(u.gang) >= need { // the last attempt is still putting the others aside, and its nominations hold
+			for _, m := range members {
+				m.room = s.cache.claimOf(m.u.key)
+			}
+		}
 		s.gangWaits(ctx, members, cohortKey{}, nil, tooFew(u.gang, rules, rules.Min-need+s.queue.members(u.gang)))
 		return
 	}
@@ -356,7 +361,7 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 		if !tried {
 			s.queue.releaseQuota(m.u)
 		}
-		if !tried && why.Reason != "" { // it has lost members or its rules, so the capacity could stay idle indefinitely
+		if !tried && why.Reason != "" && m.room == "" { // it has lost members or its rules, so the capacity could stay idle indefinitely
 			s.claim(m.u, "")
 		}
 		if !s.queue.explain(m.e, why.Reason, tried) { // it left meanwhile, and nobody will tell again
