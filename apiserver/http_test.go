@@ -187,7 +187,7 @@ func TestListRefusals(t *testing.T) {
 		})
 	}
 	t.Run("the future", func(t *testing.T) {
-		for _, query := range []string{"", "&resourceVersionMatch=NotOlderThan", "&resourceVersionMatch=Exact", "&watch=true", "&limit=1"} {
+		for _, query := range []string{"", "&resourceVersionMatch=NotOlderThan", "&resourceVersionMatch=Exact", "&limit=1"} {
 			var s metav1.Status
 			resp := f.open(fmt.Sprintf("/api/v1/pods?resourceVersion=%d%s", now+1000, query))
 			require.NoError(t, json.NewDecoder(resp.Body).Decode(&s))
@@ -198,6 +198,14 @@ func TestListRefusals(t *testing.T) {
 			require.EqualValues(t, 1, s.Details.RetryAfterSeconds)
 			require.Equal(t, "1", resp.Header.Get("Retry-After"))
 		}
+		var event struct {
+			Type   string
+			Object metav1.Status
+		}
+		resp := f.open(fmt.Sprintf("/api/v1/pods?watch=true&resourceVersion=%d", now+1000))
+		require.NoError(t, json.NewDecoder(resp.Body).Decode(&event))
+		require.Equal(t, "ERROR", event.Type)
+		require.EqualValues(t, 410, event.Object.Code)
 	})
 	t.Run("a page that comes too late", func(t *testing.T) {
 		var s metav1.Status
