@@ -13,6 +13,11 @@ func (c *Cluster) MemberToken(ctx context.Context, valid time.Duration) (string,
 	return c.core.MemberToken(ctx, valid)
 }
 
+// MemberTokenExpiry returns when a token of MemberToken expires, or the zero time if it is unknown, revoked or has expired.
+func (c *Cluster) MemberTokenExpiry(ctx context.Context, token string) (time.Time, error) {
+	return c.core.MemberTokenExpiry(ctx, token)
+}
+
 // RevokeMemberTokens invalidates all tokens that MemberToken has returned.
 func (c *Cluster) RevokeMemberTokens(ctx context.Context) error {
 	return c.core.RevokeMemberTokens(ctx)

@@ -64,7 +64,7 @@ type Member struct {
 	Voter  bool // it counts for quorum, which a learner does not yet
 	Leader bool // of the store; the holder of the Lease kube-system/keelson runs the controllers
 
-	Healthy bool   // it responds and has every acknowledged write
+	Healthy bool   // it responds, has every acknowledged write, is reachable and has no slow disk
 	Problem string // why it is not healthy
 	Lag     int64  // how many store commands it is behind; at least 1 if it has stopped
 
@@ -89,7 +89,7 @@ func (c *ControlPlane) CheckStop(ctx context.Context, name string) error {
 }
 
 // RemoveMember permanently removes a control plane from the cluster, whether it runs or not. Its Run returns store.ErrNotMember; delete its
-// DataDir then. RemoveMember refuses, with the reason, if the remaining voters would have no quorum. Remove one member at a time.
+// DataDir then. RemoveMember refuses, with the reason, if the remaining voters would have no quorum. Concurrent calls are safe.
 func (c *ControlPlane) RemoveMember(ctx context.Context, name string) error {
 	return c.core.RemoveMember(ctx, name)
 }
@@ -103,7 +103,13 @@ func (c *ControlPlane) MemberToken(ctx context.Context, valid time.Duration) (st
 	return c.core.MemberToken(ctx, valid)
 }
 
-// RevokeMemberTokens invalidates all tokens that MemberToken has returned. Members that have joined are not affected.
+// MemberTokenExpiry returns when a token of MemberToken expires, or the zero time if it is unknown, revoked or has expired.
+func (c *ControlPlane) MemberTokenExpiry(ctx context.Context, token string) (time.Time, error) {
+	return c.core.MemberTokenExpiry(ctx, token)
+}
+
+// RevokeMemberTokens invalidates all tokens that MemberToken has returned, as retiring a CA does. Members that have joined are not
+// affected.
 func (c *ControlPlane) RevokeMemberTokens(ctx context.Context) error {
 	return c.core.RevokeMemberTokens(ctx)
 }

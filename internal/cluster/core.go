@@ -62,7 +62,6 @@ type Core struct {
 	builtin    []Controller              // those that run
 	plugins    func() []scheduler.Plugin // the scheduler's default ones; nil if there is no scheduler
 	agents     *agents.Pools
-	users      authn.Authenticator // the API server's, for the routes beside it; nil: none
 	audit      *audit.Log          // nil: none
 	gatherer   prometheus.Gatherer // what /metrics serves of the other components; nil without an HTTPS API
 	delegates  delegates

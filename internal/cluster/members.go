@@ -72,14 +72,25 @@ func (c *Core) MemberToken(ctx context.Context, valid time.Duration) (string, er
 	if err != nil {
 		return "", fmt.Errorf("keelson: MemberToken: %w", err)
 	}
-	return token, nil
+	return token.Secret, nil
+}
+
+func (c *Core) MemberTokenExpiry(ctx context.Context, token string) (time.Time, error) {
+	if err := c.Ready(ctx); err != nil {
+		return time.Time{}, err
+	}
+	expires, err := membership.TokenExpiry(ctx, c.Store, token)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("keelson: MemberTokenExpiry: %w", err)
+	}
+	return expires, nil
 }
 
 func (c *Core) RevokeMemberTokens(ctx context.Context) error {
 	if err := c.Ready(ctx); err != nil {
 		return err
 	}
-	if err := membership.RevokeTokens(ctx, c.Store); err != nil {
+	if _, err := c.Store.Delete(ctx, membership.AllTokens()); err != nil {
 		return fmt.Errorf("keelson: RevokeMemberTokens: %w", err)
 	}
 	return nil
@@ -139,6 +150,7 @@ func (c *Core) found(ctx context.Context, joiner string) (err error) {
 		if err := c.Store.Found(ctx, c.member.Address, cfg.Listener, cfg.Dial, cfg.TLS); err != nil {
 			return err
 		}
+		c.Credentials.SaveTrust()
 		if err := c.serveMembers(); err != nil {
 			return err
 		}
@@ -157,6 +169,7 @@ func (c *Core) serveMembers() error {
 	if err != nil {
 		return err
 	}
+	d.AlwaysReadable = true
 	c.addDelegate(d)
 	close(c.replicated)
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
 )
 
 // CARotation has the fields of controlplane.CARotation.
@@ -48,7 +49,7 @@ func (c *Core) RotateCA(ctx context.Context, step CARotation) error {
 	case step.Step == clusterpki.StepCancel:
 		err = cr.Cancel(ctx)
 	case step.Step == clusterpki.StepRetire:
-		err = cr.Retire(ctx, func() error {
+		err = cr.Retire(ctx, membership.AllTokens(), func() error {
 			waiting, err := c.waitingForCA(ctx)
 			if err != nil || len(waiting) == 0 || step.Force {
 				return err

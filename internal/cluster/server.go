@@ -56,7 +56,6 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	if c.cfg.APIServer != nil {
 		c.cfg.APIServer(&cfg)
 	}
-	c.users = cfg.Authenticator
 	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func (c *Core) OpenDataDir(ctx context.Context) (err error) {
 	return c.loadMembership(ctx)
 }
 
-// OpenStore opens the store. A joining member waits until it has the cluster's data.
+// OpenStore opens the store. A member waits until it has quorum and the cluster's data.
 func (c *Core) OpenStore(ctx context.Context) (err error) {
 	if c.Store, err = c.openStore(ctx); err != nil {
 		return fmt.Errorf("open the store: %w", err)
@@ -41,7 +41,10 @@ func (c *Core) OpenStore(ctx context.Context) (err error) {
 	c.Defer(c.Store.Close)
 	c.AccountKeys = clusterpki.NewAccountKeys(c.Store)
 	close(c.opened)
-	return c.catchUp(ctx)
+	if err := c.catchUp(ctx); err != nil {
+		return err
+	}
+	return c.awaitQuorum(ctx)
 }
 
 // How much history the store keeps. The API server caches what it needs for paginated lists and watches, so only the API servers of

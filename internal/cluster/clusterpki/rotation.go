@@ -135,7 +135,8 @@ func (c *Credentials) Switch(ctx context.Context) error {
 }
 
 // Retire ends the trust in the previous CA and deletes its key. It fails if check does.
-func (c *Credentials) Retire(ctx context.Context, check func() error) error {
+// It deletes tokens in the same transaction, since their holders would get the key of the new CA.
+func (c *Credentials) Retire(ctx context.Context, tokens store.DeleteRequest, check func() error) error {
 	return c.change(ctx, func(s *state) ([]store.Op, error) {
 		r := s.rotation
 		if r.Step != StepIssue {
@@ -146,7 +147,8 @@ func (c *Credentials) Retire(ctx context.Context, check func() error) error {
 			return nil, err
 		}
 		r.Step, r.Former = "", append(slices.Clone(r.Former), s.other.hash)
-		return r.writes(s.ca, nil)
+		ops, err := r.writes(s.ca, nil)
+		return append(ops, store.Op{Delete: &tokens}), err
 	})
 }
 

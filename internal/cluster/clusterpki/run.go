@@ -109,6 +109,7 @@ func (c *Credentials) renewCAs(ctx context.Context) error {
 
 // saveFiles brings the directory pki up to date. It leaves CA files alone that were replaced by hand for the next start.
 func (c *Credentials) saveFiles() error {
+	c.SaveTrust()
 	if _, err := c.Admin(); err != nil || c.cfg.Dir == "" {
 		return err
 	}
