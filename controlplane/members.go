@@ -15,7 +15,8 @@ import (
 // The control plane starts as a learner, and is ready once it has caught up and become a voter. An interrupted join resumes at the next
 // start. DataDir then records the membership, so later starts need only Dial, and work with an expired token.
 type JoinConfig struct {
-	// Servers are URLs of control planes of the cluster; one is enough. They are tried until one responds.
+	// Servers are URLs of control planes of the cluster; one is enough. They are tried until one responds. A member looks there for
+	// the others after they have changed addresses, which needs neither CAHash nor Token.
 	Servers []string
 
 	// CAHash and Token come from ControlPlane.CAHash and ControlPlane.MemberToken.
