@@ -63,6 +63,7 @@ func eachProtocol(t *testing.T, protocols string, cfg shares.Config, test func(*
 func startBudgeted(t *testing.T, protocol string, cfg shares.Config) *budgeted {
 	b := &budgeted{t: t, network: memnet.Listen("api"), registry: prometheus.NewRegistry(), http2: protocol != "HTTP1"}
 	b.server, b.local = start(t, func(cfg *apiserver.Config) {
+		cfg.Kinds = append(cfg.Kinds, consoles().Kind())
 		cfg.Authenticator = authn.Func(func(r *http.Request) (authn.User, bool, error) {
 			name, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 			groups := map[string][]string{"admin": {authn.GroupMasters}, "system:node:a": {authn.GroupNodes}}
@@ -357,4 +358,35 @@ func TestUnreadSmallResponsesAreCharged(t *testing.T) {
 		b.served("", "/livez")
 		b.served("bob", sharedMaps)
 	})
+}
+
+// A stream that is passed on needs a second descriptor, also if it shares its connection with others.
+func TestRelayedStreamsAreShared(t *testing.T) {
+	eachProtocol(t, "HTTP2", shares.Config{Memory: 1 << 30, Connections: 18}, func(t *testing.T, b *budgeted) {
+		_, err := client.For(b.local, consoles()).Create(t.Context(), &machine{ObjectMeta: metav1.ObjectMeta{Name: "m"}})
+		require.NoError(t, err)
+		c := b.client(0)
+		for range 11 {
+			code, _ := b.open(c, "alice", "/apis/vms.example.com/v1/machines/m/console")
+			require.Equal(t, http.StatusOK, code)
+		}
+		for _, path := range []string{
+			"/apis/vms.example.com/v1/machines/m/console", "/api/v1/namespaces/default/pods/a/log", "/api/v1/namespaces/default/pods/a/exec",
+			"/api/v1/namespaces/default/services/a/proxy/path",
+		} {
+			code, _ := b.open(c, "alice", path)
+			require.Equal(t, http.StatusTooManyRequests, code, path)
+		}
+		code, _ := b.open(c, "alice", sharedWatch)
+		require.Equal(t, http.StatusOK, code)
+	})
+}
+
+func consoles() kind.Type[*machine] {
+	silent := kind.Handler{Get: func(context.Context, kind.Call) (io.ReadCloser, error) {
+		r, _ := io.Pipe()
+		return r, nil
+	}}
+	machines := kind.Must(kind.Define[machineSpec, struct{}]("vms.example.com/v1", "Machine")).ClusterScoped()
+	return machines.With(kind.Strategy{Handlers: map[string]kind.Handler{"console": silent}})
 }

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/keelson-dev/keelson/internal/shares"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -78,6 +79,8 @@ func (h *Handler) join(w http.ResponseWriter, r *http.Request) {
 		fail(err, http.StatusUnauthorized)
 		return
 	}
+	// This keeps the connection from being closed as an idle one. An administrator's request is never rejected.
+	_ = shares.Take(ctx).Admit(shares.Account{Name: "members", Class: shares.Administrator}, shares.Request)
 	var req Request
 	if err := errors.Join(json.NewDecoder(http.MaxBytesReader(w, r.Body, maxMessage)).Decode(&req), CheckName(req.Name)); err != nil || req.Address == "" {
 		http.Error(w, fmt.Sprintf("want a name and an address: %v", err), http.StatusBadRequest)

@@ -58,7 +58,7 @@ var rules = []rule{
 	{"internal/cluster/backup", []string{"store", "internal/cluster/clusterpki", "internal/rungroup"}, "a backup holds a store, whatever is in it"},
 	{"internal/tests/bugcorpus", nil, "it has only tests"},
 	{"internal/release", nil, "it reads only the build information"},
-	{"internal/cluster/membership", []string{"internal/hostnet", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/cluster/clusterpki", "internal/rungroup", "internal/trust"}, "a control plane joins before its API server exists"},
+	{"internal/cluster/membership", []string{"internal/shares", "internal/hostnet", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/cluster/clusterpki", "internal/rungroup", "internal/trust"}, "a control plane joins before its API server exists"},
 	{"internal/rungroup", nil, "it runs components without knowing what they are"},
 	{"internal/hostnet", nil, "the machine's addresses do not depend on a cluster"},
 	{"internal/kubernetes/embeddednet", []string{"internal/rungroup"}, "it reserves addresses and knows no API objects"},
