@@ -31,6 +31,7 @@ type Listener struct {
 	large      chan struct{}      // has a token for each idle connection that reads a large request; nil: no limit
 	evicted    func(owner string) // may be nil
 
+	closing chan struct{} // has a token for each displaced connection that is not closed yet
 	changed chan struct{} // has a token when there may be capacity
 	done    chan struct{} // closed by Close
 	once    sync.Once
@@ -43,7 +44,8 @@ type Listener struct {
 // NewListener bounds inner, which it takes over, to most connections; at least one.
 func NewListener(inner net.Listener, most int) *Listener {
 	return &Listener{
-		Listener: inner, most: max(1, most), idle: newPool("idle", math.MaxInt64), changed: make(chan struct{}, 1), done: make(chan struct{}),
+		Listener: inner, most: max(1, most), idle: newPool("idle", math.MaxInt64),
+		closing: make(chan struct{}, min(max(0, most/8), 256)), changed: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 }
 
@@ -67,7 +69,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if victim != nil && wait > 0 {
 			retry = time.After(wait)
 		} else if victim != nil {
-			victim.evict()
+			l.displace(victim)
 			if l.evicted != nil {
 				l.evicted(owner)
 			}
@@ -105,6 +107,21 @@ func (l *Listener) admit(c *conn) (victim *conn, owner string, wait time.Duratio
 		wait = l.grace/20 - time.Since(victim.opened)
 	}
 	return victim, victim.owner, wait, false
+}
+
+// displace closes a connection for a new one. Closing waits until the goroutine that reads the connection has run, which takes long on a
+// busy server. If Accept waited for each, new clients would queue in the kernel behind a flood.
+func (l *Listener) displace(c *conn) {
+	select {
+	case l.closing <- struct{}{}:
+		c.vacate()
+		go func() {
+			_ = c.Conn.Close()
+			<-l.closing
+		}()
+	default:
+		c.evict()
+	}
 }
 
 // Close ends Accept. Connections stay open.
@@ -271,7 +288,11 @@ func (c *conn) evict() { _ = c.Close() }
 
 // Close gives the connection's place to others.
 func (c *conn) Close() error {
-	err := c.Conn.Close()
+	defer c.vacate()
+	return c.Conn.Close()
+}
+
+func (c *conn) vacate() {
 	l := c.listener
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -280,5 +301,4 @@ func (c *conn) Close() error {
 		l.open--
 		c.leaveIdle()
 	}
-	return err
 }
