@@ -287,6 +287,10 @@ func TestUnreadResponsesWaitForTheirTurn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			eachProtocol(t, "HTTP2 FastHTTP2", shares.Config{Memory: 512 << 20, Connections: 100}, func(t *testing.T, b *budgeted) {
 				b.createLarge(2)
+				_, err := client.For(b.local, kind.ConfigMap).Create(t.Context(), &corev1.ConfigMap{
+					ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "small"},
+				})
+				require.NoError(t, err)
 				c := b.client(1 << 10)
 				b.open(c, "alice", "/livez") // so that all use one connection
 				for range 12 {
@@ -296,6 +300,7 @@ func TestUnreadResponsesWaitForTheirTurn(t *testing.T) {
 				begun := time.Now()
 				b.served("bob", sharedMaps)
 				b.served("admin", sharedMaps)
+				b.served("alice", sharedMaps+"/small")
 				require.Zero(t, time.Since(begun))
 
 				b.served("alice", sharedMaps)

@@ -158,7 +158,7 @@ func (h *Handler) writeMeta(w http.ResponseWriter, r *http.Request, code int, f 
 // writeObject answers with one object.
 func (h *Handler) writeObject(w http.ResponseWriter, r *http.Request, code int, f form, k *kind.Kind, obj kind.Instance, of *client.Forms) error {
 	recordOf(w).Answered(k, obj)
-	if err := claimOf(w).Reserve(r.Context()); err != nil {
+	if err := reserveFor(w, r, obj); err != nil {
 		return err
 	}
 	switch f.as {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/shares"
 )
 
@@ -62,6 +63,15 @@ func (w *response) chargeInitialEvents(watcher client.Watcher) (release func(), 
 	}
 	release, err = w.claim.Grow(int64(count) * pointerSize)
 	return release, w.overLimit(err)
+}
+
+// reserveFor waits until an object may be encoded. One that is known to be small does not wait, so that a client's heartbeats get past its lists.
+func reserveFor(w http.ResponseWriter, r *http.Request, obj kind.Instance) error {
+	claim := claimOf(w)
+	if sized, ok := obj.(interface{ Size() int }); claim == nil || ok && sized.Size() <= buffered {
+		return nil
+	}
+	return claim.Reserve(r.Context())
 }
 
 // overLimit turns the error of a Claim, if there is one, into a 429.
