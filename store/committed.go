@@ -271,7 +271,10 @@ func (m *member) screenSnapshot(r *raft.InstallSnapshotRequest) error {
 	if err != nil { // it has joined while this member was away
 		return nil
 	}
-	theirs := m.introductionAt(leader.Name, m.addressOf(leader))
+	theirs := m.introductionOf(leader.Name)
+	if theirs == nil { // it may have moved while this member was away, and then the snapshot has its new address
+		theirs = m.introductionAt(leader.Name, string(r.Addr))
+	}
 	if theirs == nil {
 		return errors.New("cannot connect to the leader to compare its snapshot with the entries that this member has committed")
 	}

@@ -221,3 +221,34 @@ func TestNoSecondVoteForAnAddress(t *testing.T) {
 		}
 	})
 }
+
+// A member compares a snapshot with its committed entries first, and for that it has to reach the leader.
+func TestSnapshotIsInstalledAfterTheComparison(t *testing.T) {
+	for name, meanwhile := range map[string]func(*testing.T, *fleet){
+		"all others have moved": func(t *testing.T, f *fleet) {
+			f.close(t, "a")
+			f.close(t, "b")
+			f.openAt(t, "a", "A", nil)
+			f.openAt(t, "b", "B", nil, "A")
+			f.settles(t, map[string]string{"a": "A", "b": "B", "c": "c"})
+		},
+		"a new connection takes long": func(_ *testing.T, f *fleet) {
+			f.net.slow(600*time.Millisecond, direction{"c", "a"}, direction{"c", "b"})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, func(t *testing.T, f *fleet) {
+				f.found(t, "a", "b", "c")
+				f.close(t, "c")
+				meanwhile(t, f)
+				f.putMany(t, "a", "new", 2*store.Trailing)
+				time.Sleep(20 * time.Second) // until the others rarely search for it
+				for _, s := range f.members {
+					require.NoError(t, s.Compacting())
+				}
+				want, s := statusOf(t, f.members["a"]).Revision, f.open(t, "c", nil)
+				f.until(t, "it has caught up", func() bool { return statusOf(t, s).Revision == want })
+			})
+		})
+	}
+}

@@ -185,11 +185,8 @@ func (m *member) visit(guess transport.Peer, mine *introduction) *encounter {
 		delete(m.discovery.occupant, guess.Addr)
 	}
 	m.discovery.mu.Unlock()
-	if err != nil {
-		return nil
-	}
-	theirs, err := decodeIntroduction(response)
-	if err != nil {
+	theirs := introductionIn(response, err)
+	if theirs == nil {
 		return nil
 	}
 	if name == string(m.self) {
@@ -298,7 +295,18 @@ func (m *member) introductionAt(name, addr string) *introduction {
 	}
 	ctx, cancel := context.WithTimeout(m.background, identifyTimeout)
 	defer cancel()
-	response, err := m.peers.CallAt(ctx, transport.Peer{Name: name, Addr: addr}, callIntroduce, nil)
+	return introductionIn(m.peers.CallAt(ctx, transport.Peer{Name: name, Addr: addr}, callIntroduce, nil))
+}
+
+// introductionOf is introductionAt on the standing connection to a member. On a slow link, a new one takes too many round trips.
+func (m *member) introductionOf(name string) *introduction {
+	ctx, cancel := context.WithTimeout(m.background, callTimeout)
+	defer cancel()
+	return introductionIn(m.peers.To(name).Call(ctx, callIntroduce, nil))
+}
+
+// introductionIn returns the introduction that a call has brought, or nil.
+func introductionIn(response []byte, err error) *introduction {
 	if err != nil {
 		return nil
 	}
