@@ -37,6 +37,7 @@ type diskLatency struct {
 	latency time.Duration
 	strikes int       // a slow write adds one, and a fast write takes one away
 	since   time.Time // when the write of the first strike was due
+	until   time.Time // when the last slow write ended
 }
 
 func (l *diskLatency) begin(bytes int) {
@@ -52,7 +53,7 @@ func (l *diskLatency) end() {
 		if l.strikes == 0 {
 			l.since = l.due
 		}
-		l.strikes, l.latency = min(l.strikes+1, maxStrikes), took
+		l.strikes, l.latency, l.until = min(l.strikes+1, maxStrikes), took, time.Now()
 	} else if l.strikes = max(0, l.strikes-1); l.strikes == 0 {
 		l.latency = took
 	}
@@ -64,14 +65,14 @@ func (l *diskLatency) state() diskState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := diskState{latency: l.latency}
-	strikes := l.strikes
+	strikes, until := l.strikes, l.until
 	if waited := time.Since(l.due); !l.due.IsZero() && waited >= slowWrite {
 		if s.latency = max(s.latency, waited); waited >= slowFor && l.strikes == 0 {
 			l.strikes, l.since = 1, l.due // so that the disk is still slow when this write ends
 		}
-		strikes = l.strikes + 1
+		strikes, until = l.strikes+1, time.Now()
 	}
-	s.slow = strikes >= 2 && time.Since(l.since) >= slowFor
+	s.slow = strikes >= 2 && until.Sub(l.since) >= slowFor
 	return s
 }
 

@@ -241,3 +241,14 @@ func TestBriefFaultsRaiseNoAlarm(t *testing.T) {
 		require.Zero(t, f.logged("is slow")+f.logged("cannot connect to it"))
 	})
 }
+
+// The time after the last slow write does not count, although an idle cluster takes seconds to clear the disk of suspicion.
+func TestSlowSecondOfAnIdleLeaderRaisesNoAlarm(t *testing.T) {
+	withFaultyFleet(t, 3, func(t *testing.T, f *faultyFleet) {
+		f.sims["a"].Delay(300 * time.Millisecond)
+		f.putMany(t, "a", "slow", 4)
+		f.sims["a"].Delay(0)
+		f.stays("a")
+		require.Zero(t, f.logged("is slow"))
+	})
+}
