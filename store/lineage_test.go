@@ -71,3 +71,10 @@ func FuzzIntroductionAndMemo(f *testing.F) {
 		}
 	})
 }
+
+func TestVitalsAreBounded(t *testing.T) {
+	_, err := decodeVitals((&vitals{reaches: make([]string, MaxMembers)}).encode())
+	require.NoError(t, err)
+	_, err = decodeVitals((&vitals{blocked: make([]string, MaxMembers+1)}).encode())
+	require.ErrorContains(t, err, "too many members")
+}

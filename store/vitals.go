@@ -51,7 +51,11 @@ func decodeVitals(p []byte) (vitals, error) {
 	d := encoding.Decoder{Rest: p}
 	v := vitals{term: d.Uint(), applied: d.Uint(), disk: diskState{latency: time.Duration(d.Uint()), slow: d.Byte()&1 != 0}}
 	for _, names := range []*[]string{&v.reaches, &v.blocked} {
-		for n := d.Count(); n > 0 && d.Err == nil; n-- {
+		n := d.Count()
+		if n > MaxMembers {
+			d.Fail("has too many members")
+		}
+		for ; n > 0 && d.Err == nil; n-- {
 			*names = append(*names, string(d.Bytes()))
 		}
 	}
