@@ -183,6 +183,9 @@ func (s *Files) List() (list []*raft.SnapshotMeta, err error) {
 			continue
 		}
 		f, meta, _, err := s.head(n)
+		if unopened(err) {
+			return nil, err
+		}
 		if err != nil {
 			_ = s.spoil(n.String(), err)
 			continue
@@ -196,6 +199,13 @@ func (s *Files) List() (list []*raft.SnapshotMeta, err error) {
 		return nil, s.trouble()
 	}
 	return list, nil
+}
+
+// unopened reports whether a file exists and could not be opened, as when the process is out of descriptors. That says nothing about
+// the file, and a member lists its snapshots every second.
+func unopened(err error) bool {
+	var path *fs.PathError
+	return errors.As(err, &path) && path.Op == "open" && !errors.Is(err, fs.ErrNotExist)
 }
 
 // head opens a file and reads its header.

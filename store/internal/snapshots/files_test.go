@@ -128,3 +128,24 @@ func FuzzSnapshotAbout(f *testing.F) {
 		require.Equal(t, about, again)
 	})
 }
+
+func TestSnapshotThatCouldNotBeOpenedIsListedAgain(t *testing.T) {
+	dir := t.TempDir()
+	seal, err := seal.New(t.Context(), oneKey{}, 1)
+	require.NoError(t, err)
+	s, err := Open(dir, 1, seal, zap.NewNop())
+	require.NoError(t, err)
+	writeSnapshot(t, s, 10, "older")
+	newest := writeSnapshot(t, s, 20, "newest")
+	path, aside := filepath.Join(s.dir, newest), filepath.Join(dir, "aside")
+	require.NoError(t, os.Rename(path, aside))
+	require.NoError(t, os.Symlink(path, path)) // fails to open for any user, as all files do without free descriptors
+	_, err = s.List()
+	require.ErrorContains(t, err, newest, "the older one must not pass for the newest")
+
+	require.NoError(t, os.Rename(aside, path))
+	list, err := s.List()
+	require.NoError(t, err)
+	require.Len(t, list, 2)
+	require.Equal(t, newest, list[0].ID)
+}
