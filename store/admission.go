@@ -157,7 +157,8 @@ func (a applicant) conflict(r response) error {
 }
 
 // checkPeers looks at the Peers that are no members of the stored cluster. A stale list is harmless. But if they have founded a cluster from
-// this very list while this member was away, there are two, and this member stops.
+// this very list while this member was away, there are two, and this member stops. So it does if it is the only voter, and they have
+// committed entries that it lacks.
 func (m *member) checkPeers() {
 	servers := m.configuration().Servers
 	strangers := slices.DeleteFunc(slices.Clone(m.founders), func(p transport.Peer) bool {
@@ -165,6 +166,12 @@ func (m *member) checkPeers() {
 	})
 	listed := foundersSum(voters(m.founders))
 	for _, r := range m.survey(strangers) {
+		if r.err == nil && r.cluster == m.clusterID() && m.onlyVoter() &&
+			(r.committed.end().last > m.raft.LastIndex() || r.committed.fork(m.committed()) != 0) {
+			m.fail(fmt.Errorf("%w: member %q is the only voter in its directory, but %q has committed entries that it lacks, so the "+
+				"directory is a copy from before the others joined: remove this member, %s", ErrConfig, m.self, r.peer.Name, joinAdvice))
+			return
+		}
 		if r.err == nil && r.started && r.founded == listed && listed != m.founding && r.cluster != m.clusterID() {
 			m.fail(fmt.Errorf("%w: Peers has %q, which is no member of the cluster stored here and has founded a second one with the members %q: "+
 				"stop that cluster, list only the stored members in Peers, and for each new machine %s", ErrConfig, r.peer.Name, r.members, joinAdvice))

@@ -252,3 +252,43 @@ func TestSnapshotIsInstalledAfterTheComparison(t *testing.T) {
 		})
 	}
 }
+
+// Such a member leads by itself, and has the cluster's ID.
+func TestFirstMemberRevertedToWhenItWasAlone(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		f.disks["a"] = &store.MemoryDisk{}
+		f.openAt(t, "a", "a", nil)
+		f.put(t, "a", "k", "v")
+		earlier := f.disks["a"].Copy()
+		for _, name := range []string{"b", "c"} {
+			require.NoError(t, f.members["a"].AddMember(t.Context(), store.Peer{Name: name, Addr: name}))
+			f.open(t, name, func(cfg *store.Config) { cfg.Join = true })
+		}
+		f.until(t, "all vote", func() bool { return len(voters(t, f.members["b"])) == 3 })
+		f.put(t, "b", "later", "v")
+		time.Sleep(time.Second)
+		f.close(t, "a")
+		f.close(t, "c")
+		f.disks["a"] = earlier
+
+		f.openAt(t, "a", "a", nil) // it knows of nobody to ask
+		f.putMany(t, "a", "other", 50)
+		time.Sleep(10 * time.Second)
+		ctx, cancel := contextWithTimeout(t, time.Second)
+		defer cancel()
+		require.NoError(t, f.members["b"].Health(ctx).Stopped)
+		f.close(t, "a")
+
+		a, err := store.Open(t.Context(), f.config("a"))
+		if err == nil { // it stops during Open or just after
+			ctx, cancel := contextWithTimeout(t, time.Minute)
+			defer cancel()
+			err = a.Wait(ctx)
+			require.NoError(t, a.Close())
+		}
+		require.ErrorIs(t, err, store.ErrConfig)
+		require.ErrorContains(t, err, "from before the others joined")
+		f.open(t, "c", nil)
+		require.Equal(t, 1, countKeys(t, f.members["b"], "later"))
+	})
+}

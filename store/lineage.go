@@ -65,6 +65,11 @@ func (l lineage) fork(other lineage) uint64 {
 	return 0
 }
 
+// covers reports whether a lineage reaches as far as another, and does not contradict it.
+func (l lineage) covers(other lineage) bool {
+	return l.end().last >= other.end().last && l.fork(other) == 0
+}
+
 // entryOf returns the lineage of a single entry.
 func entryOf(term, index uint64) lineage { return lineage{{term: term, first: index, last: index}} }
 

@@ -21,6 +21,8 @@ type standing struct {
 	founded uint64 // see foundersSum
 	members []string
 
+	committed lineage // empty if it has stopped, or runs an earlier release
+
 	started   bool // it takes part in Raft
 	voter     bool // the asker is a voter
 	tookPart  bool // the asker is a voter, and has been running before
@@ -34,7 +36,7 @@ func (s *standing) encode() []byte {
 	for _, name := range s.members {
 		p = encoding.AppendBytes(p, []byte(name))
 	}
-	return p
+	return s.committed.encode(p)
 }
 
 func decodeStanding(p []byte) (standing, error) {
@@ -46,6 +48,9 @@ func decodeStanding(p []byte) (standing, error) {
 	}
 	for n := d.Count(); n > 0 && d.Err == nil; n-- {
 		s.members = append(s.members, string(d.Bytes()))
+	}
+	if len(d.Rest) > 0 {
+		s.committed = decodeLineage(&d)
 	}
 	return s, d.Err
 }
@@ -66,6 +71,9 @@ func (m *member) respond(asker string) []byte {
 		s.tookPart = m.tookPart(asker)
 	case s.started && !slices.Contains(s.members, asker):
 		s.confirmed = m.confirmAbsent(asker)
+	}
+	if m.failure() == nil {
+		s.committed = m.committed()
 	}
 	return s.encode()
 }
@@ -176,8 +184,10 @@ func (m *member) query(ctx context.Context, r *response) {
 }
 
 // watchRemoval stops this member once it has been removed. Raft does not tell a member that: it only stops hearing a leader. So a member
-// without a leader asks the others.
+// without a leader asks the others. It does not believe one that lacks committed entries: that may have been reverted to a time before
+// this member joined.
 func (m *member) watchRemoval() {
+	warned := false
 	for had := true; m.failure() == nil; {
 		select {
 		case <-time.After(monitorIdle):
@@ -187,9 +197,15 @@ func (m *member) watchRemoval() {
 		has := m.store.HasLeader()
 		if !had && !has && m.raft.CurrentTerm() > 0 {
 			for _, r := range m.survey(m.known()) {
-				if r.err == nil && r.confirmed && r.cluster == m.clusterID() {
+				switch {
+				case r.err != nil || !r.confirmed || r.cluster != m.clusterID():
+				case len(r.committed) == 0 || r.committed.covers(m.committed()):
 					m.fail(fmt.Errorf("%w: %q was removed, and the members are %q: to bring this machine back, add it under a new name and "+
 						"start it with Join and an empty directory", ErrNotMember, m.self, r.members))
+				case !warned:
+					warned = true
+					m.store.cfg.Logger.Sugar().Warnf("member %q does not list this member, and lacks entries that were committed: "+
+						"its directory may have been reverted", r.peer.Name)
 				}
 			}
 		}
