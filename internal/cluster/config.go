@@ -23,7 +23,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/hostnet"
-	"github.com/keelson-dev/keelson/internal/memlimit"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -78,7 +77,6 @@ func (c *Config) complete() error {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}
-	c.Store = sizeStore(memlimit.Bytes(), c.Store)
 	if c.CertificateLifetime == 0 {
 		c.CertificateLifetime = clusterpki.DefaultLifetime
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/cluster/storagequota"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/store"
 )
 
 // minStorageQuota is about what the built-in objects take. Less is probably a mistake in the unit.
@@ -43,19 +42,6 @@ func (c *Core) startQuota(api *rungroup.Group) error {
 		api.Go("storage quota", keeper.Run)
 	}
 	return nil
-}
-
-// sizeStore returns a Config.Store that fits the history and the Raft log to a small memory limit, and then calls adjust, which may be nil.
-func sizeStore(memory int64, adjust func(*store.Config)) func(*store.Config) {
-	return func(cfg *store.Config) {
-		cfg.RetainBytes = min(cfg.RetainBytes, max(historyBytes, memory/32))
-		if memory < 2<<30 { // A start reads the log since the last snapshot into memory, by default up to 256 MiB.
-			cfg.SnapshotBytes = memory / 8
-		}
-		if adjust != nil {
-			adjust(cfg)
-		}
-	}
 }
 
 func (c *Core) quotaHealth() error {

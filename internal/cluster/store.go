@@ -73,7 +73,10 @@ func (c *Core) storeConfig() (store.Config, error) {
 		}
 	}
 	if cfg.Name != "" {
-		cfg.RetainBytes = memberHistoryBytes
+		cfg.RetainBytes = min(memberHistoryBytes, max(historyBytes, c.offer.Memory/32))
+	}
+	if c.offer.Memory < 2<<30 { // A start reads the log since the last snapshot into memory, by default up to 256 MiB.
+		cfg.SnapshotBytes = c.offer.Memory / 8
 	}
 	if c.cfg.Store == nil {
 		return cfg, nil
