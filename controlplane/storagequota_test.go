@@ -184,3 +184,17 @@ func TestStorageQuotaSettings(t *testing.T) {
 		require.ErrorContains(t, err, fmt.Sprint("StorageQuota: ", 512))
 	})
 }
+
+// GOMEMLIMIT is a soft limit, and programs set it far below what they may use.
+func TestInformersStartWithATinyMemoryLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newSizedFleet(t)
+		f.restart(first, 32*mib, 0)
+		remote := f.admin(first)
+		for i := range 200 {
+			w, err := remote.Watch(t.Context(), &client.Request{Verb: client.Watch, Kind: kind.ConfigMap.Kind(), Namespace: fmt.Sprint("n", i)})
+			require.NoError(t, err)
+			t.Cleanup(func() { _ = w.Close() })
+		}
+	})
+}

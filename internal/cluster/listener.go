@@ -13,9 +13,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/hostnet"
-	"github.com/keelson-dev/keelson/internal/memlimit"
 	"github.com/keelson-dev/keelson/internal/shares"
 )
+
+// minSharedMemory is the least memory limit that the shares of clients follow from. With less, one operator could not start its informers.
+const minSharedMemory = 256 << 20
 
 // Listen loads the certificates and opens the listener, if there is an HTTPS API.
 func (c *Core) Listen(ctx context.Context) error {
@@ -40,7 +42,8 @@ func (c *Core) Listen(ctx context.Context) error {
 		return fmt.Errorf("CA: %w", err)
 	}
 	c.Gate = flow.New(flow.Config{Seats: c.cfg.MaxRequests, Logger: c.log.Named("flow")})
-	c.budget = shares.New(shares.Config{Memory: memlimit.Bytes(), Connections: c.maxConnections(), Logger: c.log.Named("limits")})
+	memory := max(c.offer.Memory, minSharedMemory)
+	c.budget = shares.New(shares.Config{Memory: memory, Connections: c.maxConnections(), Logger: c.log.Named("limits")})
 	c.Tunnels = c.newHub()
 	if err := c.openListener(ctx); err != nil {
 		return err
