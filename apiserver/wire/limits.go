@@ -12,13 +12,13 @@ import (
 	"unicode/utf8"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	yamlnode "sigs.k8s.io/yaml/goyaml.v3"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"
 	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/internal/memlimit"
+	"github.com/keelson-dev/keelson/internal/shares"
 )
 
 var (
@@ -36,16 +36,11 @@ func (h *Handler) withBudget(r *http.Request, user authn.User) (*http.Request, *
 	return r.WithContext(budget.With(r.Context(), hold)), hold
 }
 
-// budgetUser counts the service accounts of a namespace as one user, because a tenant can create any number of them.
+// budgetUser tells users apart as their other limits do, and gives administrators and the cluster's own components the reserve.
 func budgetUser(user authn.User) budget.User {
-	if account, ok := strings.CutPrefix(user.Name, "system:serviceaccount:"); ok {
-		if namespace, name, _ := strings.Cut(account, ":"); namespace != metav1.NamespaceSystem {
-			return budget.User{Name: strings.TrimSuffix(user.Name, name)}
-		}
-		return budget.User{Name: user.Name, Privileged: true}
-	}
-	component := user.Name == "system:kube-controller-manager" || user.Name == "system:kube-scheduler"
-	return budget.User{Name: user.Name, Privileged: component || user.In(authn.GroupMasters)}
+	component := user.Name == "system:kube-controller-manager" || user.Name == "system:kube-scheduler" ||
+		strings.HasPrefix(user.Name, "system:serviceaccount:kube-system:")
+	return budget.User{Name: shares.AccountOf(user).Name, Privileged: component || user.In(authn.GroupMasters)}
 }
 
 // overdrawnTimeout is how long the client of the request that overdraws the budget may take to read its response.
