@@ -2,13 +2,16 @@ package apiserver
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"sync/atomic"
 
 	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/heapsize"
+	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -89,6 +92,25 @@ func (c *call) reserveSpace(ctx context.Context, old *entry, obj kind.Instance, 
 	return status(http.StatusInsufficientStorage, metav1.StatusReasonInternalError,
 		"storage quota exceeded: the cluster's data takes %d of %d bytes of memory, and this write needs %d more: "+
 			"delete objects, give every control plane more memory, or raise Config.StorageQuota", q.used.Load(), limit, growth)
+}
+
+func isOverQuota(err error) bool {
+	failure, ok := errors.AsType[*apierrors.StatusError](err)
+	return ok && failure.ErrStatus.Code == http.StatusInsufficientStorage
+}
+
+// dropUpdaters removes the managed fields of updates, and reports whether there were any. That leaves a terminating object space for what
+// its operator writes in order to finish. Those of applies stay, because an apply removes only a finalizer that it manages.
+func dropUpdaters(obj kind.Instance) bool {
+	entries := objectmeta.ManagedFields(obj)
+	var applied []metav1.ManagedFieldsEntry
+	for _, e := range entries {
+		if e.Operation == metav1.ManagedFieldsOperationApply {
+			applied = append(applied, e)
+		}
+	}
+	obj.SetManagedFields(applied)
+	return len(applied) < len(entries)
 }
 
 func (q *storageQuota) take(growth, allowed int64) bool {

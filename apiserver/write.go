@@ -72,6 +72,9 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	growth := charge - old.charged()
 	if growth > 0 {
 		if err := c.reserveSpace(ctx, old, obj, growth); err != nil {
+			if isOverQuota(err) && obj.GetDeletionTimestamp() != nil && dropUpdaters(obj) {
+				return c.store(ctx, old, obj)
+			}
 			return nil, err
 		}
 		defer c.server.quota.pending.Add(-growth)

@@ -41,3 +41,26 @@ func TestDefaultsThatAreTooLarge(t *testing.T) {
 	require.Contains(t, p.bad(413, "PATCH", all+"/b?fieldManager=m", game("b", list(10_000)), "Content-Type", "application/apply-patch+yaml"),
 		"the defaults")
 }
+
+// An operator with Go types sends the zero values of its structs, and so becomes their manager.
+func TestOperatorsFinishDeletionsOverTheQuota(t *testing.T) {
+	p := start(t, crd.Config{})
+	p.define(games("template: {type: object, x-kubernetes-preserve-unknown-fields: true}"))
+	apply := func(metadata string) {
+		p.ok("PATCH", all+"/a?fieldManager=applier", "{apiVersion: example.com/v1, kind: Game, metadata: "+metadata+"}",
+			"Content-Type", "application/apply-patch+yaml")
+	}
+	p.ok("POST", all, game("a, finalizers: [example.com/operator]", "{replicas: 1}"))
+	apply("{name: a, finalizers: [example.com/applier]}")
+	p.server.SetStorageQuota(1)
+	p.ok("DELETE", all+"/a", "")
+	used := p.server.StorageUsed()
+
+	version := p.ok("GET", all+"/a", "")["metadata"].(map[string]any)["resourceVersion"].(string)
+	metadata := "a, finalizers: [example.com/applier], resourceVersion: '" + version + "'"
+	p.bad(507, "PUT", all+"/a", game(metadata, "{template: {data: "+strings.Repeat("x", 10_000)+"}}"))
+	p.ok("PUT", all+"/a?fieldManager=operator", game(metadata, "{replicas: 1, template: {metadata: {}, spec: {resources: {}}}}"))
+	require.LessOrEqual(t, p.server.StorageUsed(), used)
+	apply("{name: a}")
+	p.bad(404, "GET", all+"/a", "")
+}
