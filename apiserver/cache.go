@@ -38,6 +38,7 @@ type entry struct {
 	sum uint32 // of the object as it was published, when mutations are detected
 
 	size   int64 // see cache.charge
+	cost   int64 // of a write of the object, if this server has estimated it when it wrote it; else 0
 	former bool  // it is stored in another version than today's
 
 	stored   *entry                  // of which this one is another version, in a call; nil in the cache

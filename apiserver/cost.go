@@ -33,11 +33,11 @@ func (c *call) chargeStored(ctx context.Context, e *entry) error {
 	if !writes(c.req.Verb) || c.paid.stored > 0 || budget.From(ctx) == nil {
 		return nil
 	}
-	raw, err := packed.Open(nil, e.raw)
-	if err != nil {
-		return nil // it has been decoded before
+	cost := e.cost
+	if cost == 0 {
+		raw, _ := packed.Open(nil, e.raw) // it has been decoded before
+		cost = c.server.sizes.Stored(raw, c.cache.kind.GoType()).Cost()
 	}
-	cost := c.server.sizes.Stored(raw, c.cache.kind.GoType()).Cost()
 	if c.req.Verb == client.DeleteCollection && cost < cheapDelete {
 		return nil
 	}
@@ -90,6 +90,7 @@ func (c *call) checkStored(old *entry, raw []byte) error {
 		return err
 	}
 	size := c.server.sizes.Stored(raw, c.cache.kind.GoType())
+	c.cost = size.Cost()
 	if size.Check() == nil && size.Unreadable == nil {
 		return nil
 	}

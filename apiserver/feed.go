@@ -35,6 +35,7 @@ type written struct {
 	value []byte     // as it is stored
 	kind  *kind.Kind // the stored version
 	size  int64      // see cache.charge
+	cost  int64      // see entry.cost
 	once  sync.Once
 }
 
@@ -229,7 +230,7 @@ func (f *feed) adopt(c *cache, key string, kv *store.KV) *entry {
 	}
 	w.finish(kv.ModRevision)
 	e := c.entry(key, w.obj, kv)
-	e.size = w.size
+	e.size, e.cost = w.size, w.cost
 	e.enc.Checked(true) // the bytes were made of this object
 	return e
 }

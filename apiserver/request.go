@@ -58,6 +58,7 @@ type call struct {
 	refused  []string           // claims of the attempt before that, if one of them was taken
 
 	paid charges // to the budget of the server
+	cost int64   // of the stored form that checkStored has seen last
 
 	before func(old kind.Instance, at metav1.Time) kind.Instance  // what a delete notes on the object; nil: nothing
 	guard  func(ctx context.Context, old *entry) (*beside, error) // decides for each attempt of a delete what else it writes, or refuses; nil: nothing

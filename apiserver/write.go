@@ -88,7 +88,7 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	txn := c.transaction(key, old, stored)
 	txn.Then = append(txn.Then, store.Op{Put: &store.PutRequest{Key: []byte(key), Value: value, Lease: lease}})
 	txn.UseReserve = c.usesReserve(old, obj, growth)
-	w := &written{obj: stored, value: value, kind: c.cache.kind, size: charge}
+	w := &written{obj: stored, value: value, kind: c.cache.kind, size: charge, cost: c.cost}
 	c.server.feed.expect(key, w)
 	revision, err := c.commit(ctx, key, old, txn)
 	if err != nil {
