@@ -89,7 +89,7 @@ func (c *call) reserveSpace(ctx context.Context, old *entry, obj kind.Instance, 
 	if old == nil && c.cache.get(c.cache.key(obj.GetNamespace(), obj.GetName())) != nil { // callers that ensure an object rely on this
 		return errExists
 	}
-	return status(http.StatusInsufficientStorage, metav1.StatusReasonInternalError,
+	return status(http.StatusInsufficientStorage, "InsufficientStorage",
 		"storage quota exceeded: the cluster's data takes %d of %d bytes of memory, and this write needs %d more: "+
 			"delete objects, give every control plane more memory, or raise Config.StorageQuota", q.used.Load(), limit, growth)
 }

@@ -88,9 +88,9 @@ type Config struct {
 	// Kinds are the application's own.
 	Kinds []*kind.Kind
 
-	// APIs adds built-in resources to those that are always served, in the form of keelson.Config.APIs. This package has
-	// configmaps, secrets, certificatesigningrequests.certificates.k8s.io, endpoints and endpointslices.discovery.k8s.io.
-	// Agents implies the first three, and with Member or DataDir all five.
+	// APIs adds built-in resources to those that are always served, in the form of keelson.Config.APIs. This package offers
+	// configmaps, secrets, certificatesigningrequests.certificates.k8s.io, endpoints and endpointslices.discovery.k8s.io, and serves
+	// none of them by default. Agents implies the first three, or all five if Member or DataDir is set too.
 	APIs []string
 
 	// BuiltinControllers selects controllers by name, in the form of keelson.Config.BuiltinControllers. Nil means all whose

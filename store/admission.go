@@ -17,7 +17,8 @@ import (
 const admissionPatience = 10 * time.Second
 
 // joinAdvice is how a machine becomes a member of a cluster that exists.
-const joinAdvice = "add it with AddMember under a name that no member has had, and start it with Join and an empty directory"
+const joinAdvice = "add it with AddMember under a name that no member has had, and start it with Join and an empty directory " +
+	"(a control plane needs only an empty DataDir and a member token)"
 
 // pristine reports whether the member has never taken part in Raft: it has promised nothing, and its log has at most the founders' entry.
 func (d *durable) pristine() (bool, error) {

@@ -67,7 +67,7 @@ func newMetrics() *metrics {
 		return prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: namespace + name, Help: help, Buckets: buckets}, labels)
 	}
 	seconds := prometheus.ExponentialBuckets(20e-6, 2.5, 16) // 20 µs to 18 s
-	return &metrics{
+	m := &metrics{
 		proposals: counters("proposals_total", "Writes handed in at this member, by kind and outcome: applied, refused (nothing was changed), unknown, abandoned (its context ended first), failed (not applied).", "kind", "outcome"),
 		proposing: histograms("proposal_duration_seconds", "Time from handing a write in to its outcome.", seconds, "kind"),
 		rejects:   counters("writes_rejected_total", "Writes that this member rejected for lack of space, by alarm: disk, quota.", "alarm"),
@@ -91,6 +91,10 @@ func newMetrics() *metrics {
 		calling:     histograms("peer_call_duration_seconds", "Time of the store's own calls to another member, without Raft's messages.", seconds, "member"),
 		callFails:   counters("peer_call_failures_total", "The store's own calls to another member that were not answered.", "member"),
 	}
+	for _, cause := range []string{causeUnreachable, causeSlowDisk} {
+		m.handovers.WithLabelValues(cause) // a series that starts at 0 shows its first increase
+	}
+	return m
 }
 
 func (m *metrics) all() []prometheus.Collector {

@@ -32,6 +32,9 @@ const (
 	waitingDrain = 100 * time.Millisecond
 )
 
+const quorumAdvice = "if the other members are permanently lost, stop this one and call Recover; " +
+	"if the cluster was restored or recovered without it, empty its DataDir and join again"
+
 // awaitQuorum waits until a member can read from its store, and serves a waitingAPI meanwhile.
 func (c *Core) awaitQuorum(ctx context.Context) error {
 	if c.Store.Name() == "" || !c.cfg.serves() {
@@ -47,7 +50,7 @@ func (c *Core) awaitQuorum(ctx context.Context) error {
 	if err := c.serveWaiting(ctx, g); err != nil {
 		return errors.Join(err, g.Stop())
 	}
-	c.log.Info("waiting for quorum", zap.String("member", c.Store.Name()))
+	c.log.Info("waiting for quorum: "+quorumAdvice, zap.String("member", c.Store.Name()))
 	rungroup.Retry(g.Context(), func() bool {
 		_, err = c.Store.Revision(g.Context())
 		return !errors.Is(err, store.ErrNotLeader) && !errors.Is(err, store.ErrUnknownOutcome)
@@ -109,8 +112,8 @@ func (c *Core) newWaitingAPI(certificates authn.Authenticator) (*waitingAPI, err
 		return nil, err
 	}
 	a := &waitingAPI{members: "/apis/" + members.String() + "/" + members.Resources[0].Name}
-	a.unavailable = apierrors.NewServiceUnavailable(
-		fmt.Sprintf("member %q has no quorum, and is waiting for it to start: retry, or use another control plane", c.Store.Name()))
+	a.unavailable = apierrors.NewServiceUnavailable(fmt.Sprintf(
+		"member %q has no quorum, and is waiting for it to start: retry, or use another control plane; %s", c.Store.Name(), quorumAdvice))
 	a.unavailable.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1}
 	if certificates != nil && c.cfg.APIServer == nil { // which may replace the authenticator and the authorizer
 		a.users = authn.Union(append([]authn.Authenticator{certificates, authn.Tokens(c.cfg.Tokens)}, c.cfg.Authenticators...)...)
