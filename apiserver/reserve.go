@@ -76,11 +76,13 @@ func (c *call) essential(old *entry, obj kind.Instance) bool {
 }
 
 // multiplied reports whether tenants can have controllers make any number of such writes: each Service can select each pod, and no node's
-// capacity limits the pods that wait for one.
+// capacity limits the pods that wait for one, or the workloads that report why they have none. Jobs are not among those, because their pods
+// keep a finalizer until the status has counted them.
 func (c *call) multiplied(obj kind.Instance) bool {
 	pod, ok := obj.(*corev1.Pod)
-	waits := ok && pod.Spec.NodeName == "" && c.req.Subresource == subStatus
-	return (waits || c.isEndpoints()) && obj.GetDeletionTimestamp() == nil
+	waits := ok && pod.Spec.NodeName == ""
+	workload := c.kind.Group == "apps" || c.kind.Is(kind.ReplicationController.Kind())
+	return ((waits || workload) && c.req.Subresource == subStatus || c.isEndpoints()) && obj.GetDeletionTimestamp() == nil
 }
 
 func (c *call) isEndpoints() bool {
