@@ -301,6 +301,14 @@ func TestUnreadResponsesWaitForTheirTurn(t *testing.T) {
 				b.served("bob", sharedMaps)
 				b.served("admin", sharedMaps)
 				b.served("alice", sharedMaps+"/small")
+				body := `{"metadata":{"name":"written"},"data":{"a":"` + strings.Repeat("x", 10<<10) + `"}}`
+				write, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://api"+sharedMaps, strings.NewReader(body))
+				require.NoError(t, err)
+				write.Header.Set("Authorization", "Bearer alice")
+				written, err := b.client(0).Do(write)
+				require.NoError(t, err)
+				require.NoError(t, written.Body.Close())
+				require.Equal(t, http.StatusCreated, written.StatusCode)
 				require.Zero(t, time.Since(begun))
 
 				b.served("alice", sharedMaps)

@@ -50,7 +50,7 @@ func (h *Handler) send(w http.ResponseWriter, r *http.Request, code int, content
 	header := w.Header()
 	header.Set("Content-Type", contentType)
 	if len(data) > gzipFrom && acceptsGzip(r) {
-		if err := claimOf(w).Reserve(r.Context()); err != nil {
+		if err := reserve(w, r); err != nil {
 			return err
 		}
 		var buf bytes.Buffer

@@ -47,7 +47,7 @@ func (h *Handler) writeList(w http.ResponseWriter, r *http.Request, f form, k *k
 		ResourceVersion: client.FormatRevision(resp.Revision), Continue: resp.Continue, RemainingItemCount: resp.Remaining,
 	}
 	recordOf(w).ListedWith(k, resp.Items, meta)
-	if err := claimOf(w).Reserve(r.Context()); err != nil {
+	if err := reserve(w, r); err != nil {
 		return err
 	}
 	forms := func(i int) *client.Forms {

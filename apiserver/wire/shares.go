@@ -65,13 +65,20 @@ func (w *response) chargeInitialEvents(watcher client.Watcher) (release func(), 
 	return release, w.overLimit(err)
 }
 
-// reserveFor waits until an object may be encoded. One that is known to be small does not wait, so that a client's heartbeats get past its lists.
-func reserveFor(w http.ResponseWriter, r *http.Request, obj kind.Instance) error {
-	claim := claimOf(w)
-	if sized, ok := obj.(interface{ Size() int }); claim == nil || ok && sized.Size() <= buffered {
+// reserve waits until the response to a read may be encoded. A write has its memory from the budget of requests, which other users wait for.
+func reserve(w http.ResponseWriter, r *http.Request) error {
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return nil
 	}
-	return claim.Reserve(r.Context())
+	return claimOf(w).Reserve(r.Context())
+}
+
+// reserveFor is reserve for an object. One that is known to be small does not wait, so that a client's heartbeats get past its lists.
+func reserveFor(w http.ResponseWriter, r *http.Request, obj kind.Instance) error {
+	if sized, ok := obj.(interface{ Size() int }); claimOf(w) == nil || ok && sized.Size() <= buffered {
+		return nil
+	}
+	return reserve(w, r)
 }
 
 // overLimit turns the error of a Claim, if there is one, into a 429.
