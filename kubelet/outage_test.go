@@ -154,6 +154,37 @@ func TestNodeMissingAfterARestoreIsRegisteredAgain(t *testing.T) {
 	})
 }
 
+// forgetful acknowledges the status updates of pods without keeping them, as a cluster does that is restored right afterwards.
+type forgetful struct {
+	client.Client
+	forgets atomic.Bool
+}
+
+func (f *forgetful) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
+	if f.forgets.Load() && req.Verb == client.Update && req.Subresource == "status" && req.Kind.Is(kind.Pod.Kind()) {
+		return &client.Response{Object: req.Object}, nil
+	}
+	return f.Client.Do(ctx, req)
+}
+
+func TestPodStatusThatARestoreUndoesIsWrittenAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, runtimetest.New(runtimetest.Config{}))
+		n.stop()
+		api := &forgetful{Client: n.api}
+		api.forgets.Store(true)
+		n.api = api
+		n.start()
+		n.run(podOf("web", serving))
+		time.Sleep(2 * time.Minute)
+		require.Len(t, n.processes("web"), 1)
+		require.False(t, ready(controllertest.Get(n.cp, kind.Pod, "default", "web")))
+		api.forgets.Store(false)
+		time.Sleep(time.Minute)
+		require.True(t, ready(controllertest.Get(n.cp, kind.Pod, "default", "web")))
+	})
+}
+
 func TestNodeWritesThatAreRejectedAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{}))

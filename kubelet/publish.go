@@ -36,12 +36,10 @@ func (w *worker) publish(d *desired, now time.Time) {
 	if w.status != nil && equality.Semantic.DeepEqual(w.status, &st) {
 		// Another client may have overwritten the status: the pods of an unreachable node are marked not ready, for example.
 		// One check for each version of the object is enough; the writer writes only what differs.
-		merged := *d.pod.Status.DeepCopy()
-		mergeStatus(&merged, &st)
-		if w.compared != d.pod.ResourceVersion && !equality.Semantic.DeepEqual(&merged, &d.pod.Status) {
-			w.compared = d.pod.ResourceVersion
+		if w.compared != d.pod.ResourceVersion && !shows(d.pod, &st) {
 			token1(w.dirty)
 		}
+		w.compared = d.pod.ResourceVersion
 		return
 	}
 	if w.status == nil && isStatic(d.pod) {
@@ -56,6 +54,13 @@ func (w *worker) publish(d *desired, now time.Time) {
 	token1(w.dirty)
 }
 
+// shows reports whether a pod has all of the status that the kubelet owns.
+func shows(pod *corev1.Pod, st *corev1.PodStatus) bool {
+	merged := pod.Status.DeepCopy()
+	mergeStatus(merged, st)
+	return equality.Semantic.DeepEqual(merged, &pod.Status)
+}
+
 // tellBackOff has an event for each container that began to wait for its next start.
 func (w *worker) tellBackOff(pod *corev1.Pod, before, now *corev1.PodStatus) {
 	waits := func(c *corev1.ContainerStatus) bool {
@@ -68,9 +73,14 @@ func (w *worker) tellBackOff(pod *corev1.Pod, before, now *corev1.PodStatus) {
 	}
 }
 
+// confirmAfter is when a written status is written again unless the informer has shown it. A restore can undo the write before that, and
+// the informer then reports no change.
+const confirmAfter = 30 * time.Second
+
 // write writes the newest status whenever there is a new one, and again while that fails.
 func (w *worker) write(ctx context.Context) {
 	delay := time.Duration(0)
+	var confirm <-chan time.Time
 	for {
 		if delay > 0 {
 			t := time.NewTimer(delay)
@@ -83,6 +93,10 @@ func (w *worker) write(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-w.dirty:
+			case <-confirm:
+				if pod, _, st := w.snapshot(); st == nil || isStatic(pod) || shows(pod, st) {
+					continue
+				}
 			}
 		}
 		if ctx.Err() != nil {
@@ -98,6 +112,6 @@ func (w *worker) write(ctx context.Context) {
 			delay = min(max(2*delay, 200*time.Millisecond), 10*time.Second)
 			continue
 		}
-		delay = 0
+		delay, confirm = 0, time.After(confirmAfter)
 	}
 }
