@@ -19,11 +19,15 @@ func (m *member) announce(met []encounter) bool {
 	if m.term() != 0 {
 		return slices.Contains(m.known(), transport.Peer(self)) || m.announced(m.move(self))
 	}
-	content := append(encoding.AppendBytes([]byte{memberUpdate}, []byte(self.Name)), self.Addr...)
 	for _, e := range met {
 		if !e.leads && !e.earlier() {
 			continue
 		}
+		kind := memberAnnounce
+		if e.earlier() {
+			kind = memberUpdate
+		}
+		content := append(encoding.AppendBytes([]byte{kind}, []byte(self.Name)), self.Addr...)
 		ctx, cancel := context.WithTimeout(m.background, callTimeout)
 		response, err := m.peers.CallAt(ctx, e.Peer, callMember, content)
 		cancel()

@@ -102,7 +102,7 @@ func (m *member) Answer(ctx context.Context, from string, kind byte, content []b
 			return refused
 		}
 		var err error
-		if p := (Peer{string(name), string(d.Rest)}); change == memberUpdate && p.Name == from {
+		if p := (Peer{string(name), string(d.Rest)}); change == memberAnnounce && p.Name == from {
 			err = m.move(p)
 		} else {
 			err = m.changeHere(change, p)

@@ -21,6 +21,7 @@ const (
 	memberTransfer byte = 3
 	memberUpdate   byte = 4
 	memberSync     byte = 5 // changes nothing, and waits for the changes before it
+	memberAnnounce byte = 6 // memberUpdate for a member's own address at its start, which the leader may improve on (see move)
 )
 
 const (
