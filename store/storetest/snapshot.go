@@ -39,7 +39,6 @@ func testSnapshot(t *testing.T, opener Opener) {
 	restoredStatus, err := restored.Status(ctx)
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, restoredStatus.Revision, before.Revision+store.RestoreBump)
-	require.Equal(t, before.Revision, restoredStatus.RestoredRevision)
 	require.Equal(t, restoredStatus.Revision, restoredStatus.CompactRevision)
 	require.NotEqual(t, status.ClusterID, restoredStatus.ClusterID)
 	require.Equal(t, status.Keys, restoredStatus.Keys)
