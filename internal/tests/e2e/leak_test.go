@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	goruntime "runtime"
 	"runtime/pprof"
 	"testing"
@@ -61,9 +62,13 @@ spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: any
 //	KEELSON_LONG_TESTS=1 go test ./internal/tests/e2e -run NothingLeaks -v -timeout 2h -leak.cycles 10000
 func TestNothingLeaks(t *testing.T) {
 	testenv.Long(t)
+	if os.Getenv(aloneVariable) == "" {
+		rerunAlone(t, fmt.Sprint("-leak.cycles=", *leakCycles), "-leak.profile="+*leakProfile)
+		return
+	}
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		before := liveHeap() // what other tests have left is not the cluster's
+		before := liveHeap()
 		cluster := start(t, keelson.Config{Nodes: []keelson.NodeConfig{{Name: "a", Runtime: talkative()}, {Name: "b", Runtime: talkative()}}})
 		c := cluster.Client()
 		cycle := func(i int) {
@@ -105,6 +110,20 @@ func TestNothingLeaks(t *testing.T) {
 		require.LessOrEqual(t, goroutinesAfter, goroutines)
 		require.Less(t, heapAfter, 2*heap)
 	})
+}
+
+const aloneVariable = "KEELSON_TEST_ALONE"
+
+// rerunAlone runs a test in a process of its own, where no memory of earlier tests is released while it measures the heap.
+func rerunAlone(t *testing.T, flags ...string) {
+	self, err := os.Executable()
+	require.NoError(t, err)
+	cmd := exec.CommandContext(t.Context(), self, append(flags, "-test.v", "-test.run=^"+t.Name()+"$")...)
+	cmd.Env = append(os.Environ(), aloneVariable+"=1")
+	out, err := cmd.CombinedOutput()
+	t.Logf("%s", out)
+	require.NoError(t, err)
+	require.Contains(t, string(out), "--- PASS: "+t.Name())
 }
 
 // pollUntil waits for up to five minutes of virtual time.
