@@ -65,8 +65,8 @@ var differences = []struct {
 		at:     `\.body\.(message|details\.causes\[\d\]\.message)`,
 		values: values{ignore: `Invalid value: \\".*\\": (cannot restore map from slice|json: cannot unmarshal array .*string)?`},
 		reason: "The patched object is quoted in part, not whole."},
-	{request: "watch expired", at: `\.status|\.body|\.headers\.Retry-After`, status: 504,
-		reason: "A watch from a version that has not happened is refused, so that the client lists again. " +
+	{request: "watch expired", at: `\.body`, values: values{want: "nothing", got: `.*"code":410,.*"reason":"ResourceVersionTooLarge".*`},
+		reason: "A watch from a version that has not happened gets 410, so that the client lists again. " +
 			"kube-apiserver keeps silent until it has happened, and the changes until then are lost."},
 	{request: "cr protobuf", at: `\.body\.message`, values: values{ignore: `, application/vnd\.kubernetes\.protobuf`},
 		reason: "What is accepted for custom resources is told without protobuf, which isn't."},
