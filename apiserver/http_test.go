@@ -203,6 +203,7 @@ func TestListRefusals(t *testing.T) {
 			Object metav1.Status
 		}
 		resp := f.open(fmt.Sprintf("/api/v1/pods?watch=true&resourceVersion=%d", now+1000))
+		defer resp.Body.Close()
 		require.NoError(t, json.NewDecoder(resp.Body).Decode(&event))
 		require.Equal(t, "ERROR", event.Type)
 		require.EqualValues(t, 410, event.Object.Code)

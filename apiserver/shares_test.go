@@ -294,7 +294,7 @@ func TestUnreadResponsesWaitForTheirTurn(t *testing.T) {
 				c := b.client(1 << 10)
 				b.open(c, "alice", "/livez") // so that all use one connection
 				for range 12 {
-					go b.send(c, "alice", path) //nolint:errcheck,bodyclose // it is never read
+					go b.send(c, "alice", path) //nolint:errcheck // it is never read
 				}
 				require.InDelta(t, 0.85, b.metric("usage_ratio", "responses"), 0.25)
 				begun := time.Now()

@@ -295,42 +295,40 @@ func TestHintsAreChecked(t *testing.T) {
 	require.ErrorContains(t, err, `Hints[1] is "c", want HOST:PORT`)
 }
 
-// openTwin opens a second process under a member's name. The fleet has it under its address.
-func (f *fleet) openTwin(t *testing.T, name, addr string, disk *store.MemoryDisk, edit func(*store.Config)) {
+// openTwin opens a second process under the name c. The fleet has it under its address, C.
+func (f *fleet) openTwin(t *testing.T, disk *store.MemoryDisk, edit func(*store.Config)) {
 	twin := newFleet()
-	twin.net, twin.disks[name] = f.net, disk
-	f.disks[addr], f.members[addr] = disk, twin.openAt(t, name, addr, edit)
+	twin.net, twin.disks["c"] = f.net, disk
+	f.disks["C"], f.members["C"] = disk, twin.openAt(t, "c", "C", edit)
 }
 
 func TestCopyOfARunningMemberStops(t *testing.T) {
 	unchanged := map[string]string{"a": "a", "b": "b", "c": "c"}
-	for name, arrange := range map[string]func(*testing.T, *fleet) func(*store.Config){
-		"of a follower": func(*testing.T, *fleet) func(*store.Config) { return nil },
-		"of the leader": func(t *testing.T, f *fleet) func(*store.Config) {
+	for name, tt := range map[string]struct {
+		arrange func(*testing.T, *fleet)
+		edit    func(*store.Config)
+	}{
+		"of a follower": {},
+		"of the leader": {arrange: func(t *testing.T, f *fleet) {
 			require.NoError(t, f.members["c"].TransferLeadership(t.Context(), "c"))
-			return nil
-		},
-		"that cannot reach the original": func(_ *testing.T, f *fleet) func(*store.Config) {
-			f.net.block(direction{"C", "c"})
-			return nil
-		},
-		"that claims the original's address": func(*testing.T, *fleet) func(*store.Config) {
-			return func(cfg *store.Config) { cfg.Peers[0].Addr = "c" }
-		},
-		"while there is no quorum": func(t *testing.T, f *fleet) func(*store.Config) {
+		}},
+		"that cannot reach the original":     {arrange: func(_ *testing.T, f *fleet) { f.net.block(direction{"C", "c"}) }},
+		"that claims the original's address": {edit: func(cfg *store.Config) { cfg.Peers[0].Addr = "c" }},
+		"while there is no quorum": {arrange: func(t *testing.T, f *fleet) {
 			f.close(t, "a")
 			f.close(t, "b")
-			return nil
-		},
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, func(t *testing.T, f *fleet) {
 				f.found(t, "a", "b", "c")
 				require.NoError(t, f.members["a"].TransferLeadership(t.Context(), "a"))
-				edit := arrange(t, f)
+				if tt.arrange != nil {
+					tt.arrange(t, f)
+				}
 				disk := f.disks["c"].Copy()
 				for range 2 {
-					f.openTwin(t, "c", "C", disk, edit)
+					f.openTwin(t, disk, tt.edit)
 					f.stops(t, "C", store.ErrConfig, `member "c" is already running at c`)
 					require.Equal(t, unchanged, addressesOf(t, f.members["c"]))
 				}
@@ -348,14 +346,14 @@ func TestOutdatedOriginalStops(t *testing.T) {
 		inFleet(t, func(t *testing.T, f *fleet) {
 			f.found(t, "a", "b", "c")
 			f.close(t, "c")
-			f.openTwin(t, "c", "C", f.disks["c"].Copy(), nil)
+			f.openTwin(t, f.disks["c"].Copy(), nil)
 			moved := map[string]string{"a": "a", "b": "b", "c": "C"}
 			f.settles(t, moved)
 			if together {
 				f.closeAll(t)
 				f.open(t, "a", nil)
 				f.open(t, "b", nil)
-				f.openTwin(t, "c", "C", f.disks["C"], nil)
+				f.openTwin(t, f.disks["C"], nil)
 			}
 			f.open(t, "c", nil)
 			f.stops(t, "c", store.ErrConfig, `member "c" is already running at C`)
@@ -369,7 +367,7 @@ func TestCopyOfAMemberThatIsCutOff(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		f.found(t, "a", "b", "c")
 		f.net.block(direction{"a", "c"}, direction{"b", "c"}, direction{"C", "c"}, direction{"c", "a"}, direction{"c", "b"})
-		f.openTwin(t, "c", "C", f.disks["c"].Copy(), nil)
+		f.openTwin(t, f.disks["c"].Copy(), nil)
 		f.hasData(t, "C")
 		time.Sleep(15 * time.Second)
 		f.net.freeAll(true)

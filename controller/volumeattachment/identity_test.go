@@ -67,7 +67,7 @@ func TestReplacingAPersistentVolumeKeepsItsAttachment(t *testing.T) {
 				}
 				<-time.After(10 * time.Minute)
 				require.Equal(t, before.UID, controllertest.Get(cp, kind.VolumeAttachment, "", before.Name).UID)
-				end(cp, "web")
+				endPod(cp)
 				require.Equal(t, "a, listed by a", attached(cp), "it is still mounted")
 				inUse(cp)
 				require.Empty(t, attached(cp))
@@ -83,7 +83,7 @@ func TestAPodHoldsTheAttachmentOfAMissingVolume(t *testing.T) {
 		removeVolume(cp, "disk")
 		share(cp, "copy", "b", "ReadWriteOnce")
 		require.Equal(t, "a", attached(cp))
-		end(cp, "web")
+		endPod(cp)
 		require.Equal(t, "b", attached(cp))
 	})
 }
@@ -93,7 +93,7 @@ func TestAPendingAttachmentOfAMissingVolumeIsReplaced(t *testing.T) {
 		cp := begin(t)
 		pod(cp, "web", "a")
 		share(cp, "copy", "a", "ReadWriteOnce")
-		end(cp, "web")
+		endPod(cp)
 		removeVolume(cp, "disk")
 		require.Equal(t, "a", attached(cp))
 		require.Equal(t, "copy", controller.AttachedVolume(controllertest.List(cp, kind.VolumeAttachment, "")[0]))
@@ -111,7 +111,7 @@ func TestMultiAttachGoesByHandle(t *testing.T) {
 			messages = append(messages, e.Message)
 		}
 		require.Contains(t, messages, `Multi-Attach error for volume "copy" Volume is already used by 1 pod(s) in different namespaces`)
-		end(cp, "web")
+		endPod(cp)
 		require.Equal(t, "b", attached(cp))
 	})
 }

@@ -45,8 +45,8 @@ func pod(cp *controllertest.ControlPlane, name, node string) {
 	cp.Idle()
 }
 
-func end(cp *controllertest.ControlPlane, name string) {
-	controllertest.Delete(cp, kind.Pod, "default", name, client.GracePeriod(0))
+func endPod(cp *controllertest.ControlPlane) {
+	controllertest.Delete(cp, kind.Pod, "default", "web", client.GracePeriod(0))
 	cp.Idle()
 }
 
@@ -102,7 +102,7 @@ func TestAVolumeMovesWithItsPod(t *testing.T) {
 
 		pod(cp, "next", "b")
 		require.Equal(t, "a, listed by a", attached(cp), "it is for one node at a time")
-		end(cp, "web")
+		endPod(cp)
 		require.Equal(t, "a, listed by a", attached(cp), "it is still mounted")
 		inUse(cp)
 		require.Equal(t, "b", attached(cp))
@@ -122,7 +122,7 @@ func TestASilentNodeLosesItsVolume(t *testing.T) {
 			pod(cp, "web", "a")
 			inUse(cp, controller.AttachedName("disks.example.com", "h"))
 			controllertest.MutateStatus(cp, kind.Node, "", "a", func(n *corev1.Node) { n.Status.Conditions[0].Status = corev1.ConditionUnknown })
-			end(cp, "web")
+			endPod(cp)
 			<-time.After(5 * time.Minute)
 			require.Equal(t, "a", attached(cp))
 			if taint {

@@ -23,7 +23,7 @@ func (c *Core) startQuota(api *rungroup.Group) error {
 	}
 	if c.member != nil && c.member.Joining { // as a voter, it would lower the quota to less than the data
 		if err := keeper.CheckJoin(); err != nil {
-			return fmt.Errorf("Join: %w", err) //nolint:staticcheck // the name of a configuration field
+			return fmt.Errorf("Join: %w", err)
 		}
 	}
 	if c.Metrics != nil {

@@ -6,12 +6,13 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/keelson-dev/keelson/store"
-	"github.com/keelson-dev/keelson/store/internal/wal"
-	facade "github.com/keelson-dev/keelson/store/wal"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/keelson-dev/keelson/store"
+	"github.com/keelson-dev/keelson/store/internal/wal"
+	facade "github.com/keelson-dev/keelson/store/wal"
 )
 
 // TestLostTail takes away the end of a store's log, more than one write of it: whether the file is cut or has zeros
