@@ -51,7 +51,7 @@ func (m *member) introduction() *introduction {
 	self := m.peers.Self()
 	i := &introduction{
 		addr: self.Addr, session: m.session, cluster: m.knownCluster(), term: m.currentTerm(), committed: m.committed(),
-		leads: m.raft.State() == raft.Leader, led: m.store.HasLeader(), stopped: m.failure() != nil,
+		leads: m.raft.State() == raft.Leader, led: m.hasLeader(), stopped: m.failure() != nil,
 	}
 	m.discovery.mu.Lock()
 	i.votes = m.discovery.informed
@@ -84,7 +84,7 @@ func (m *member) discover() {
 	listed := false // the leader has confirmed the address since this member started
 	for pause := minSearchPause; m.failure() == nil; {
 		turn := m.turn.next()
-		lost := !m.store.HasLeader()
+		lost := !m.hasLeader()
 		if !lost {
 			m.discovery.mu.Lock()
 			m.discovery.objections = 0
@@ -99,7 +99,7 @@ func (m *member) discover() {
 			met, unique := m.search()
 			listed = listed || unique && m.announce(met)
 			m.relist(met)
-			if wait = pause; !listed || !m.store.HasLeader() {
+			if wait = pause; !listed || !m.hasLeader() {
 				wait = min(wait, maxSearchPause)
 			}
 			pause = min(2*wait, idleSearchPause)
@@ -266,7 +266,7 @@ func (m *member) meet(name string, theirs *introduction, reached string) (twin *
 	d.mu.Unlock()
 	// Of two histories, the one that has a leader has the quorum.
 	if theirs.cluster != 0 && theirs.cluster == m.knownCluster() && !theirs.stopped && m.failure() == nil &&
-		(theirs.leads && theirs.term >= m.currentTerm() || theirs.led && !m.store.HasLeader()) {
+		(theirs.leads && theirs.term >= m.currentTerm() || theirs.led && !m.hasLeader()) {
 		if index := m.committed().fork(theirs.committed); index != 0 {
 			_ = m.stopAtFork(index) // returns why the member has stopped
 		}

@@ -23,9 +23,11 @@ func (s *Store) Position() Position {
 // HasLeader reports whether, as far as this member knows, some member leads. A store without peers leads itself.
 func (s *Store) HasLeader() bool {
 	m, ok := s.engine.(*member)
-	if !ok || m.lone() {
-		return true
-	}
+	return !ok || m.lone() || m.hasLeader()
+}
+
+// hasLeader is for the member's own loops, which start before the Store has its engine.
+func (m *member) hasLeader() bool {
 	_, leader := m.raft.LeaderWithID()
 	return leader != ""
 }

@@ -86,7 +86,7 @@ func (m *member) confirmAbsent(name string) bool {
 	absent := func() bool {
 		return !slices.ContainsFunc(m.configuration().Servers, func(s raft.Server) bool { return string(s.ID) == name })
 	}
-	if !m.store.HasLeader() || m.readable(ctx) != nil || !absent() {
+	if !m.hasLeader() || m.readable(ctx) != nil || !absent() {
 		return false
 	}
 	last := m.raft.LastIndex()
@@ -194,7 +194,7 @@ func (m *member) watchRemoval() {
 		case <-m.background.Done():
 			return
 		}
-		has := m.store.HasLeader()
+		has := m.hasLeader()
 		if !had && !has && m.raft.CurrentTerm() > 0 {
 			for _, r := range m.survey(m.known()) {
 				switch {
