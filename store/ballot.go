@@ -34,8 +34,8 @@ func (m *member) screenVote(b ballot) error {
 	warn, spent := err != nil && d.objections == persistentObjections, d.spentTerm
 	d.mu.Unlock()
 	if warn {
-		m.store.cfg.Logger.Sugar().Warnf("no leader is elected: this member does not vote for %v. If that member is gone for good, "+
-			"restart this one to go on without those entries", err)
+		m.store.cfg.Logger.Sugar().Warnf("no leader is elected: this member does not vote for %v. If that member is permanently lost, "+
+			"restart this one to continue without those entries", err)
 	}
 	if err == nil && b.term != 0 && b.term <= spent {
 		return fmt.Errorf("term %d began before this member started, so it may have forgotten a vote in it", b.term)

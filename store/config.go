@@ -68,7 +68,7 @@ type Config struct {
 	// now, and where others may be if they are not where they were.
 	Peers []Peer
 	// Hints are addresses at which other members may be now, without saying which. They are tried when this member starts and while it
-	// misses a member. Whoever is there is authenticated as usual, and tells where it believes the rest to be.
+	// misses a member. The member there is authenticated as usual, and reports the addresses that it has for the others.
 	Hints []string
 	// Join makes a member with an empty Dir wait until the cluster has added it, with Store.AddMember.
 	Join bool
