@@ -125,6 +125,7 @@ func TestSlowMemberLosesBothLeaderships(t *testing.T) {
 		ctx, f := t.Context(), newFleet(t)
 		var slow atomic.Bool
 		defer slow.Store(false)
+		delayed := make(chan struct{}, 1)
 		f.adjust = func(host string, cfg *controlplane.Config) {
 			if host != first {
 				return
@@ -132,7 +133,7 @@ func TestSlowMemberLosesBothLeaderships(t *testing.T) {
 			cfg.Store = func(c *store.Config) {
 				c.OpenLog = func(dir string) (store.LogStore, error) {
 					log, err := store.OpenBoltLog(dir)
-					return &slowLog{log, &slow}, err
+					return &slowLog{log, &slow, delayed}, err
 				}
 			}
 		}
@@ -144,6 +145,7 @@ func TestSlowMemberLosesBothLeaderships(t *testing.T) {
 		}
 		require.Contains(t, holder(), first)
 		slow.Store(true)
+		<-delayed // the limit in docs/failures.md counts from the first slow write, and allows for one failed election
 		time.Sleep(10 * time.Second)
 		require.NotContains(t, holder(), first)
 		members, err := f.planes["b"].Members(ctx)
@@ -159,11 +161,16 @@ func TestSlowMemberLosesBothLeaderships(t *testing.T) {
 // slowLog takes half a second for each write while a flag is set.
 type slowLog struct {
 	store.LogStore
-	slow *atomic.Bool
+	slow    *atomic.Bool
+	delayed chan<- struct{} // notified when a slow write begins
 }
 
 func (l *slowLog) StoreLogs(entries []*raft.Log) error {
 	if l.slow.Load() {
+		select {
+		case l.delayed <- struct{}{}:
+		default:
+		}
 		time.Sleep(500 * time.Millisecond)
 	}
 	return l.LogStore.StoreLogs(entries)
