@@ -114,6 +114,14 @@ func (m *member) knownCluster() uint64 {
 // committed returns all that this member knows to be committed.
 func (m *member) committed() lineage { return m.noteCommitted(m.raft.CommitIndex()) }
 
+// noteBeforeSnapshot extends the lineage while the log can still tell where each term begins. Afterwards that would be a gap, in which no
+// member can find a fork.
+func (m *member) noteBeforeSnapshot() {
+	if m.record.known.Load() != nil && !m.lone() {
+		m.committed()
+	}
+}
+
 // noteCommitted extends the lineage to a committed index and to the newest snapshot. What cannot be read is left out.
 func (m *member) noteCommitted(index uint64) lineage {
 	before := m.record.known.Load()

@@ -119,6 +119,20 @@ func TestMemberKeepsCommittedEntries(t *testing.T) {
 	}
 }
 
+// A member that returns finds a fork by where the leader's terms begin.
+func TestSnapshotKeepsTheBeginningOfATerm(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		f.found(t, "a", "b", "c")
+		time.Sleep(5 * time.Second)
+		for _, leader := range []string{"a", "b", "c"} {
+			require.NoError(t, f.members["a"].TransferLeadership(t.Context(), leader))
+			f.putMany(t, leader, "k", 5)
+			require.NoError(t, f.members[leader].Compacting())
+			require.Zero(t, f.members[leader].CommittedGaps(), leader)
+		}
+	})
+}
+
 func TestRecoverFromAMemberThatKeptItsEntries(t *testing.T) {
 	for name, openLog := range map[string]func(string) (store.LogStore, error){"wal": nil, "bolt": store.OpenBoltLog} {
 		t.Run(name, func(t *testing.T) {

@@ -37,6 +37,16 @@ func (s *Store) Compacting() error {
 	return m.raft.Snapshot().Error()
 }
 
+// CommittedGaps returns how many committed entries the member does not know the term of.
+func (s *Store) CommittedGaps() uint64 {
+	l := s.engine.(*member).committed()
+	gaps := l.end().last
+	for _, known := range l {
+		gaps -= known.last - known.first + 1
+	}
+	return gaps
+}
+
 // Described returns the names of the members whose attributes the state has.
 func (s *Store) Described() (names []string) {
 	for _, a := range s.current.Load().members {

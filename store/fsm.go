@@ -34,6 +34,8 @@ type machine struct {
 	spare         [2]decoded // the memory that every entry is decoded into
 	// restored, if set, is called when a snapshot took the state's place; it must not keep the state.
 	restored func(*state)
+	// snapshotting, if set, is called before a snapshot is taken, while the log still has the entries that it replaces.
+	snapshotting func()
 
 	// versioned, if set, is called when the version of the formats in use is another.
 	versioned func(uint64)
@@ -164,6 +166,9 @@ func (m *machine) entry(entry *raft.Log, e *decoded) error {
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	if err := m.failure(); err != nil {
 		return nil, err
+	}
+	if m.snapshotting != nil {
+		m.snapshotting()
 	}
 	return &machineSnapshot{m.state.snapshot(), m.state.sharedSessions(), m.halt, m.store.metrics}, nil
 }

@@ -124,6 +124,7 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 	m.logs = &noticingDisk{Disk: &measuredDisk{m.logs, &m.monitor.disk}, notices: &m.notices}
 	m.failing = func() { m.progress.fire(); m.turn.fire() } // nobody waits for what will not come
 	m.machine.owned, m.machine.moving, m.machine.moved, m.machine.restored = m.owned, m.moving, m.progress.fire, m.onRestored
+	m.machine.snapshotting = m.noteBeforeSnapshot
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, m.close())
