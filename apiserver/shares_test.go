@@ -296,7 +296,11 @@ func TestUnreadResponsesWaitForTheirTurn(t *testing.T) {
 				for range 12 {
 					go b.send(c, "alice", path) //nolint:errcheck // it is never read
 				}
-				require.InDelta(t, 0.85, b.metric("usage_ratio", "responses"), 0.25)
+				// Of 8 MiB, alice may have 6. A response counts as 1 MiB until it is encoded, so up to six begin together, and
+				// each of these then takes less than 2 MiB.
+				usage := b.metric("usage_ratio", "responses")
+				require.Greater(t, usage, 5.0/8)
+				require.Less(t, usage, 6*2.0/8)
 				begun := time.Now()
 				b.served("bob", sharedMaps)
 				b.served("admin", sharedMaps)
