@@ -14,11 +14,19 @@ type (
 	BackupOptions  = controlplane.BackupOptions
 	BackupInfo     = controlplane.BackupInfo
 	BackupSchedule = controlplane.BackupSchedule
+	BackupStorage  = controlplane.BackupStorage
+	StoredBackup   = controlplane.StoredBackup
 )
 
 // Backup writes a consistent backup of the running cluster; see [controlplane.ControlPlane.Backup].
 func (c *Cluster) Backup(ctx context.Context, w io.Writer, options BackupOptions) error {
 	return c.core.Backup(ctx, w, backup.Options(options))
+}
+
+// SaveBackup takes a backup now, into the storage of Config.Backups; see [controlplane.ControlPlane.SaveBackup].
+func (c *Cluster) SaveBackup(ctx context.Context) (StoredBackup, error) {
+	b, err := c.core.SaveBackup(ctx)
+	return StoredBackup(b), err
 }
 
 // VerifyBackup reads a whole backup and writes nothing; see [controlplane.VerifyBackup].

@@ -31,7 +31,8 @@ type BackupInfo struct {
 
 // BackupSchedule describes regular backups. The zero value means none.
 type BackupSchedule struct {
-	// Dir receives the files, named keelson-TIME-CLUSTER.backup. Put it on another disk than DataDir. Members may share it.
+	// Dir receives the files, named keelson-TIME-CLUSTER.backup. Put it on another disk than DataDir. Every member takes
+	// backups; members may share the directory. Set either Dir or Storage.
 	Dir string
 
 	// Every is the time between backups, in whole seconds, also across restarts. Zero means 12 hours.
@@ -42,6 +43,18 @@ type BackupSchedule struct {
 
 	// Passphrase encrypts the backups; see BackupOptions.
 	Passphrase string
+
+	// Storage receives the backups instead of Dir. All members must use the same one, because only the leader takes scheduled backups.
+	Storage BackupStorage
+
+	// RestoreIfEmpty restores the newest backup when Run finds no cluster in DataDir, as on a new machine. Run fails if the storage
+	// is unreachable, has no backup, is used by two clusters at once, or if the newest backup is corrupt. It is for a single control
+	// plane: it excludes Config.Join and Config.Member, and no member can join.
+	RestoreIfEmpty bool
+
+	// FirstStart lets RestoreIfEmpty start a new cluster if the storage has no backup. Unset it afterwards, so that a mistyped bucket
+	// or a missing mount does not result in an empty cluster.
+	FirstStart bool
 }
 
 // Backup writes a consistent backup with every write that was acknowledged before the call. It holds all that [Restore] needs on a new

@@ -18,20 +18,74 @@ import (
 
 // BackupSchedule has the fields of controlplane.BackupSchedule.
 type BackupSchedule struct {
-	Dir        string
-	Every      time.Duration
-	Keep       int
-	Passphrase string
+	Dir            string
+	Every          time.Duration
+	Keep           int
+	Passphrase     string
+	Storage        backup.Storage
+	RestoreIfEmpty bool
+	FirstStart     bool
 }
 
-func (s BackupSchedule) check() error {
+// ErrNoBackupStorage is returned by the methods that need Config.Backups.
+var ErrNoBackupStorage = errors.New("keelson: this control plane has no storage for backups: set Dir or Storage in Config.Backups")
+
+// storage returns where backups go, or nil if there is no schedule.
+func (s BackupSchedule) storage() backup.Storage {
+	if s.Dir != "" {
+		return backup.Dir(s.Dir)
+	}
+	return s.Storage
+}
+
+func (c *Config) checkBackups() error {
+	s := c.Backups
 	switch {
-	case s.Dir == "" && s != BackupSchedule{}:
-		return errors.New("keelson: Backups: Dir is empty: want the directory for the backups")
+	case s.storage() == nil && s != BackupSchedule{}:
+		return errors.New("keelson: Backups: Dir is empty: want the directory for the backups, or a Storage")
+	case s.Dir != "" && s.Storage != nil:
+		return fmt.Errorf("keelson: Backups: Storage and Dir (%q) are both set: set only one of them", s.Dir)
 	case s.Every < 0 || s.Every%time.Second != 0:
 		return fmt.Errorf("keelson: Backups: Every is %s: want whole seconds, or 0 for 12 hours", s.Every)
 	case s.Keep < 0:
 		return fmt.Errorf("keelson: Backups: Keep is %d: want how many backups to keep, or 0 for 5", s.Keep)
+	case s.FirstStart && !s.RestoreIfEmpty:
+		return errors.New("keelson: Backups: FirstStart has no effect without RestoreIfEmpty")
+	case s.RestoreIfEmpty && c.DataDir == "":
+		return errors.New("keelson: Backups: RestoreIfEmpty needs a DataDir to restore into")
+	case s.RestoreIfEmpty && (c.Member != nil || c.Join.isSet()):
+		return errors.New("keelson: Backups: RestoreIfEmpty is for a single control plane, but Join or Member is set: " +
+			"a member that has lost its data gets it from the others, and would otherwise start a second cluster")
+	}
+	return nil
+}
+
+// restoreIfEmpty fills a DataDir that holds no cluster from the newest backup, if Config.Backups asks for that.
+func (c *Core) restoreIfEmpty(ctx context.Context) error {
+	s := c.cfg.Backups
+	if !s.RestoreIfEmpty || backup.HoldsCluster(c.Dir) {
+		return nil
+	}
+	c.log.Info("the data directory is empty: looking for the newest backup")
+	logged := time.Now()
+	progress := func(bytes int64) {
+		if time.Since(logged) >= 10*time.Second {
+			logged = time.Now()
+			c.log.Info("restoring the newest backup", zap.Int64("bytesRead", bytes))
+		}
+	}
+	b, info, err := backup.RestoreNewest(ctx, s.storage(), c.Dir, c.cfg.Keys, backup.Options{Passphrase: s.Passphrase, Progress: progress})
+	switch {
+	case errors.Is(err, backup.ErrNoBackup) && s.FirstStart:
+		c.log.Info("there is no backup: starting a new cluster")
+	case errors.Is(err, backup.ErrNoBackup):
+		return fmt.Errorf("%s is empty, and there is no backup to restore: check where Backups points, or set Backups.FirstStart "+
+			"for one start to create a new cluster", c.Dir)
+	case err != nil:
+		return fmt.Errorf("restore the newest backup into %s: %w", c.Dir, err)
+	default:
+		c.log.Warn("restored the newest backup: later writes are lost",
+			zap.String("name", b.Name), zap.Time("taken", info.Time), zap.Int64("revision", info.Revision))
 	}
 	return nil
 }
@@ -59,6 +113,52 @@ func (c *Core) backup(ctx context.Context, w io.Writer, options backup.Options) 
 	return backup.Write(ctx, c.Store, w, options)
 }
 
+// SaveBackup takes a backup into the storage of Config.Backups.
+func (c *Core) SaveBackup(ctx context.Context) (backup.Stored, error) {
+	schedule, err := c.backupSchedule(ctx)
+	if err != nil {
+		return backup.Stored{}, err
+	}
+	b, err := schedule.Save(ctx)
+	if err != nil {
+		return backup.Stored{}, fmt.Errorf("keelson: backup: %w", err)
+	}
+	c.log.Info("wrote a backup", zap.String("file", b.Name))
+	return b, nil
+}
+
+// StoredBackups lists the storage of Config.Backups. own is the Cluster of those that this cluster has taken.
+func (c *Core) StoredBackups(ctx context.Context) (all []backup.Stored, own string, err error) {
+	schedule, err := c.backupSchedule(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	all, err = backup.List(ctx, schedule.Storage)
+	return all, schedule.Cluster, err
+}
+
+// backupSchedule waits until the control plane is ready.
+func (c *Core) backupSchedule(ctx context.Context) (backup.Schedule, error) {
+	cfg := c.cfg.Backups
+	if cfg.storage() == nil {
+		return backup.Schedule{}, ErrNoBackupStorage
+	}
+	if err := c.Ready(ctx); err != nil {
+		return backup.Schedule{}, err
+	}
+	status, err := c.Store.Status(ctx)
+	if err != nil {
+		return backup.Schedule{}, err
+	}
+	return backup.Schedule{
+		Storage: cfg.storage(), Every: cmp.Or(cfg.Every, 12*time.Hour), Keep: cmp.Or(cfg.Keep, 5),
+		Cluster: backup.ClusterName(status.ClusterID),
+		Write: func(ctx context.Context, w io.Writer) error {
+			return c.backup(ctx, w, backup.Options{Passphrase: cfg.Passphrase})
+		},
+	}, nil
+}
+
 // runBackups takes the scheduled backups. A failure is reported by Health, and retried.
 func (c *Core) runBackups(ctx context.Context) error {
 	last := prometheus.NewGauge(prometheus.GaugeOpts{Name: "keelson_backup_last_timestamp_seconds", Help: "Time of the newest scheduled backup, or 0 if there is none."})
@@ -68,23 +168,25 @@ func (c *Core) runBackups(ctx context.Context) error {
 		}
 		defer m.Unregister(last)
 	}
-	status, err := c.Store.Status(ctx)
+	schedule, err := c.backupSchedule(ctx)
 	if err != nil {
 		return endedBy(ctx, err)
 	}
-	cfg := c.cfg.Backups
-	backup.Schedule{
-		Dir: cfg.Dir, Every: cmp.Or(cfg.Every, 12*time.Hour), Keep: cmp.Or(cfg.Keep, 5), Cluster: status.ClusterID,
-		Write: func(ctx context.Context, w io.Writer) error {
-			return c.backup(ctx, w, backup.Options{Passphrase: cfg.Passphrase})
-		},
-		Report: func(newest time.Time, written string, err error) {
-			c.Failures.Report("scheduled backup", err)
-			last.Set(float64(max(newest.Unix(), 0)))
-			if written != "" {
-				c.log.Info("wrote a backup", zap.String("file", written))
-			}
-		},
-	}.Run(ctx)
+	// A Dir may be on each member's own machine. A Storage is shared, so one upload is enough.
+	schedule.Responsible = func() bool {
+		if c.cfg.Backups.Dir != "" {
+			return true
+		}
+		status, err := c.Store.Status(ctx)
+		return err == nil && status.Leader
+	}
+	schedule.Report = func(newest time.Time, written string, err error) {
+		c.Failures.Report("scheduled backup", err)
+		last.Set(float64(max(newest.Unix(), 0)))
+		if written != "" {
+			c.log.Info("wrote a backup", zap.String("file", filepath.Join(c.cfg.Backups.Dir, written)))
+		}
+	}
+	schedule.Run(ctx)
 	return nil
 }

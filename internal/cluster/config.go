@@ -107,7 +107,7 @@ func (c *Config) complete() error {
 	if err := c.checkJoin(); err != nil {
 		return fmt.Errorf("keelson: Join: %w", err)
 	}
-	return errors.Join(c.Backups.check(), c.checkAccess())
+	return errors.Join(c.checkBackups(), c.checkAccess())
 }
 
 // checkAccess rejects settings of authentication, authorization and admission that would fail at the first request.

@@ -188,7 +188,7 @@ func (c *Core) NewTerm() error {
 func (c *Core) StartControllers(ctx context.Context) *rungroup.Group {
 	g := c.newGroup(ctx)
 	g.Go("controllers", c.runTerms)
-	if c.cfg.Backups.Dir != "" {
+	if c.cfg.Backups.storage() != nil {
 		g.Go("backups", c.runBackups)
 	}
 	return g

@@ -36,10 +36,14 @@ type JoinConfig struct {
 func (j *JoinConfig) joins() bool { return len(j.Servers) > 0 || j.CAHash != "" || j.Token != "" }
 
 // checkJoin finds the mistakes that do not depend on what DataDir holds.
+func (j *JoinConfig) isSet() bool {
+	return j.joins() || j.Name != "" || j.Address != "" || j.Dial != nil
+}
+
 func (c *Config) checkJoin() error {
 	j := &c.Join
 	switch {
-	case !j.joins() && j.Name == "" && j.Address == "" && j.Dial == nil:
+	case !j.isSet():
 		return nil
 	case c.Member != nil:
 		return errors.New("Member is also set: set only one of them")
@@ -72,6 +76,8 @@ func (c *Core) checkGrowth() error {
 		return errors.New("this cluster's members have certificates of their own (Config.Member): add others with Store.AddMember")
 	case c.cfg.DataDir == "" || !c.cfg.serves():
 		return errors.New("a member needs DataDir, and Listen or Listener")
+	case c.cfg.Backups.RestoreIfEmpty:
+		return errors.New("a control plane with Backups.RestoreIfEmpty cannot be a member, since a restore would start a second cluster: unset it")
 	}
 	return c.standalone
 }

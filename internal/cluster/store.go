@@ -16,7 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/store"
 )
 
-// OpenDataDir creates DataDir and reads this control plane's membership from it. A new member asks the cluster to accept it.
+// OpenDataDir creates DataDir and reads this control plane's membership from it. A new member asks the cluster to accept it,
+// and a single control plane may restore a backup.
 func (c *Core) OpenDataDir(ctx context.Context) (err error) {
 	if c.cfg.DataDir == "" {
 		return nil
@@ -30,7 +31,10 @@ func (c *Core) OpenDataDir(ctx context.Context) (err error) {
 	if err := c.checkRecovered(); err != nil {
 		return err
 	}
-	return c.loadMembership(ctx)
+	if err := c.loadMembership(ctx); err != nil {
+		return err
+	}
+	return c.restoreIfEmpty(ctx)
 }
 
 // OpenStore opens the store. A member waits until it has quorum and the cluster's data.

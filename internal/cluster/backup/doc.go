@@ -1,4 +1,4 @@
-// Package backup writes, verifies and restores backups of a control plane, and keeps a directory of scheduled ones.
+// Package backup writes, verifies and restores backups of a control plane, and keeps scheduled ones in a storage.
 //
 // A backup is a gzip stream that holds one line of JSON, with the format's name and version, and then a snapshot of the store. The store
 // has everything that a new machine needs: objects, CAs, signing keys and network ranges. With a passphrase, the stream is encrypted

@@ -3,50 +3,41 @@ package backup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-const (
-	namePrefix = "keelson-"
-	timeLayout = "20060102T150405Z"
+// pollEvery is the longest wait before the storage and the clock are read again, and so the pause after a failure.
+const pollEvery = time.Minute
 
-	// pollEvery is the longest wait before the directory and the clock are read again, and so the pause after a failure.
-	pollEvery = time.Minute
-)
-
-// Schedule keeps backups of one cluster in a directory, as keelson-TIME-CLUSTER.backup. It never touches those of another cluster, so
+// Schedule keeps backups of one cluster in a storage, as keelson-TIME-CLUSTER.backup. It never touches those of another cluster, so
 // a cluster that was started empty by mistake does not push out the backups of the one that was lost.
 type Schedule struct {
-	Dir     string
+	Storage Storage
 	Every   time.Duration
 	Keep    int
-	Cluster uint64 // the store's cluster ID
+	Cluster string // from ClusterName
 
-	Write  func(context.Context, io.Writer) error
-	Report func(newest time.Time, written string, err error) // after each look at the directory; written is empty if none was due
+	Write       func(context.Context, io.Writer) error
+	Responsible func() bool                                       // whether this member takes a backup that is due
+	Report      func(newest time.Time, written string, err error) // after each look at the storage; written is empty if none was due
 }
 
 // Run writes a backup whenever the newest is older than Every, until ctx ends. So restarts neither delay backups nor add any.
 func (s Schedule) Run(ctx context.Context) {
+	var newest time.Time
 	for {
-		newest, written, err := s.step(ctx)
+		written, err := s.step(ctx, &newest)
 		if ctx.Err() != nil {
 			return
 		}
 		s.Report(newest, written, err)
 		wait := min(s.Every, pollEvery)
-		if err == nil {
-			wait = min(wait, time.Until(newest.Add(s.Every)))
+		if due := time.Until(newest.Add(s.Every)); err == nil && (due > 0 || written != "") {
+			wait = min(wait, due)
 		}
 		if !rungroup.Sleep(ctx, wait) {
 			return
@@ -54,35 +45,39 @@ func (s Schedule) Run(ctx context.Context) {
 	}
 }
 
-func (s Schedule) step(ctx context.Context) (newest time.Time, written string, err error) {
-	if err := files.MkdirAll(s.Dir, 0o700); err != nil {
-		return newest, "", err
-	}
-	entries, err := os.ReadDir(s.Dir) // sorted by name, and so by time
+// step takes a backup if one is due. It updates *newest, unless the storage cannot be listed.
+func (s Schedule) step(ctx context.Context, newest *time.Time) (written string, err error) {
+	all, err := List(ctx, s.Storage)
 	if err != nil {
-		return newest, "", err
+		return "", err
 	}
-	now, suffix := time.Now().UTC().Truncate(time.Second), fmt.Sprintf("-%016x.backup", s.Cluster)
-	var past []string // those dated in the future, by a wrong clock, neither count nor are deleted
-	for _, e := range entries {
-		if at, err := time.Parse(namePrefix+timeLayout, strings.TrimSuffix(e.Name(), suffix)); err == nil && strings.HasSuffix(e.Name(), suffix) && !at.After(now) {
-			newest, past = at, append(past, e.Name())
-		} else if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), "."+namePrefix) && strings.HasSuffix(e.Name(), ".new") && now.Sub(info.ModTime()) > 24*time.Hour {
-			_ = os.Remove(filepath.Join(s.Dir, e.Name())) // left by a crash; it only takes up space
-		}
+	now := time.Now()
+	// Those dated in the future, by a wrong clock, neither count nor are deleted.
+	own := slices.DeleteFunc(slices.Clone(all), func(b Stored) bool { return b.Cluster != s.Cluster || b.Time.After(now) })
+	slices.Reverse(own)
+	*newest = time.Time{}
+	if len(own) > 0 {
+		*newest = own[0].Time
 	}
-	if now.Before(newest.Add(s.Every)) {
-		return newest, "", nil
+	if now.Before(newest.Add(s.Every)) || !s.Responsible() {
+		return "", nil
 	}
-	written = filepath.Join(s.Dir, now.Format(namePrefix+timeLayout)+suffix)
-	if err := files.ReplacePathFrom(written, 0o600, func(w io.Writer) error { return s.Write(ctx, w) }); err != nil {
-		return newest, "", err
+	b, err := save(ctx, s.Storage, s.Cluster, all, s.Write)
+	if err != nil {
+		return "", err
 	}
-	slices.Reverse(past)
-	for _, name := range past[min(len(past), s.Keep-1):] {
-		if removed := os.Remove(filepath.Join(s.Dir, name)); !errors.Is(removed, fs.ErrNotExist) {
-			err = errors.Join(err, removed)
-		}
+	*newest = b.Time
+	for _, old := range own[min(len(own), s.Keep-1):] {
+		err = errors.Join(err, remove(ctx, s.Storage, old.Name))
 	}
-	return now, written, err
+	return b.Name, err
+}
+
+// Save takes a backup now. It deletes none.
+func (s Schedule) Save(ctx context.Context) (Stored, error) {
+	all, err := List(ctx, s.Storage)
+	if err != nil {
+		return Stored{}, err
+	}
+	return save(ctx, s.Storage, s.Cluster, all, s.Write)
 }

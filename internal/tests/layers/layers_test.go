@@ -75,6 +75,7 @@ var rules = []rule{
 	{"internal/cluster", []string{"store", "apiserver/...", "controller/...", "scheduler", "internal/..."}, "it never calls who calls it"},
 	{"internal/kubernetes", []string{"apiserver/..."}, "controllertest imports it, and must not link a whole cluster"},
 	{"agent", []string{"controller", "internal/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
+	{"controlplane/backuptest", []string{"controlplane"}, "a suite for storages of backups"},
 	{"controlplane", []string{"agent", "store", "apiserver/...", "controller/...", "scheduler/...", "internal/..."}, "it runs no pods: the root package adds those"},
 	{"kubelet/internal/logind", nil, "a client of systemd-logind knows no pods"},
 	{"internal/node/staticpod", []string{"apiserver/kind", "apiserver/authz", "apiserver/builtin"}, "it validates manifests as the API server does, which the kubelet must not link"},
