@@ -1,5 +1,5 @@
 # Shortcuts for contributors. CONTRIBUTING.md says when to use which.
-MODULES := . compat bench examples/wasm
+MODULES := . compat bench examples/wasm s3backup
 
 .PHONY: check test lint exports ci
 
