@@ -133,12 +133,13 @@ var rules = []rule{
 	{"apiserver/usage", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/wire", "apiserver/usage/metrics"}, "an API server of its own, over what node agents say"},
 	{"scheduler", []string{"internal/tracing", "controller", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/expr/device", "scheduler/..."}, "the scheduler runs on any machine, over any client"},
 	{"scheduler/devices", []string{"controller", "apiserver/expr/device"}, "a choice among objects, by their selectors; it asks nobody"},
-	{"kubelet", []string{"internal/profiling", "controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/netsysctl", "internal/certrotation", "internal/csivolume", "kubelet/internal/logind", "internal/memnet"}, "the node agent runs on any machine, over any client"},
+	{"kubelet", []string{"internal/memlimit", "internal/profiling", "controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/netsysctl", "internal/certrotation", "internal/csivolume", "kubelet/internal/logind", "internal/memnet"}, "the node agent runs on any machine, over any client"},
 	{"proxy", []string{"controller", "apiserver/kind", "apiserver/client", "proxy/...", "internal/netsysctl"}, "the proxy runs on any machine, over any client"},
 	{"dashboard", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
+	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{"runtime/...", "internal/spdyclient"}, "container runtimes know nothing of clusters"},
 	{"", []string{"controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/..."}, "the root assembles everything"},
-	{"examples", []string{"", "agent", "controlplane", "dashboard", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
+	{"examples", []string{"", "agent", "controlplane", "dashboard", "logging", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
 }
 
 // nowhere lists modules that must not be imported at all: Keelson replaces them.

@@ -1,0 +1,49 @@
+package logging_test
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/logging"
+)
+
+func withoutTime(_ []string, a slog.Attr) slog.Attr {
+	if a.Key == slog.TimeKey {
+		return slog.Attr{}
+	}
+	return a
+}
+
+func ExampleFromSlog() {
+	handler := slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{ReplaceAttr: withoutTime})
+	logger := logging.FromSlog(slog.New(handler)) // for Config.Logger
+	logger.Named("store").Info("took a snapshot", zap.Int("revision", 7))
+	// Output: level=INFO msg="took a snapshot" logger=store revision=7
+}
+
+func TestFromSlog(t *testing.T) {
+	var out bytes.Buffer
+	handler := slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: withoutTime})
+	logger := logging.FromSlog(slog.New(handler)).With(zap.Int("n", 1))
+	logger.Info("hidden")
+	logger.Named("api").Warn("slow", zap.Error(errors.New("disk")), zap.Error(nil), zap.Duration("after", time.Second))
+	logger.Error("failed", zap.Strings("peers", []string{"a", "b"}), zap.Namespace("request"), zap.String("verb", "get"))
+	logger.DPanic("impossible")
+	require.Equal(t, `level=WARN msg=slow n=1 logger=api error=disk after=1s
+level=ERROR msg=failed n=1 peers="[a b]" request.verb=get
+level=ERROR msg=impossible n=1
+`, out.String())
+}
+
+func TestSourceIsTheCaller(t *testing.T) {
+	var out bytes.Buffer
+	logging.FromSlog(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{AddSource: true}))).Info("here")
+	require.Contains(t, out.String(), "slog_test.go:")
+}
