@@ -2,7 +2,6 @@ package wire
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -101,8 +100,7 @@ func (c *call) upgrade() error {
 
 // beginStream waits for the turn of a request that lasts until its client leaves or the server drains.
 func (c *call) beginStream() error {
-	ctx, end := context.WithCancel(c.r.Context())
-	stop := context.AfterFunc(c.h.streams, end)
-	c.r, c.w.cancel = c.r.WithContext(ctx), func() { stop(); end() }
+	ctx, cancel := c.h.drainer.stream(c.r.Context())
+	c.r, c.w.cancel = c.r.WithContext(ctx), cancel
 	return c.w.sit(func() (*flow.Ticket, error) { return c.h.turn(ctx, c.w, c.attributes(string(c.req.Verb)), 1) })
 }

@@ -90,8 +90,7 @@ type Handler struct {
 	log     *zap.Logger
 	forms   *forms
 	members *members
-	streams context.Context // ends with Drain, and all streams with it
-	drain   context.CancelFunc
+	drainer drainer
 	buffers buffers
 	goTypes goTypes
 	budget  *budget.Budget
@@ -114,7 +113,7 @@ func New(cfg Config) (*Handler, error) {
 		cfg.Version = DefaultVersion
 	}
 	h := &Handler{cfg: cfg, log: cfg.Logger, reviews: reviews(), tracer: tracing.Tracer(cfg.TracerProvider, "apiserver/wire")}
-	h.streams, h.drain = context.WithCancel(context.Background())
+	h.drainer.all, h.drainer.drain = context.WithCancel(context.Background())
 	if h.log == nil {
 		h.log = zap.NewNop()
 	}
@@ -196,9 +195,9 @@ func (h *Handler) serveKinds(kinds *kind.Set, docs *openapi.Documents) {
 	})
 }
 
-// Drain ends what lasts as long as its client wants, watches, logs and the like, in order, and goes on answering everything else: for
-// http.Server.RegisterOnShutdown.
-func (h *Handler) Drain() { h.drain() }
+// Drain ends watches, logs and other streams in order, including later ones, and keeps serving everything else. The streams that an
+// http.Server has accepted also end when it shuts down.
+func (h *Handler) Drain() { h.drainer.drain() }
 
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {

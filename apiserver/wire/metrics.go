@@ -48,9 +48,8 @@ func (h *Handler) serveProfile(w *response, r *http.Request, segments []string) 
 	if len(segments) < 2 || segments[1] != "pprof" || !w.authenticated {
 		return h.notFoundPage(w, r)
 	}
-	ctx, cancel := context.WithCancel(r.Context())
+	ctx, cancel := h.drainer.stream(r.Context())
 	defer cancel()
-	defer context.AfterFunc(h.streams, cancel)()
 	profiling.Serve(w, r.WithContext(ctx), strings.Join(segments[2:], "/"))
 	return nil
 }

@@ -73,9 +73,8 @@ func (c *call) begin() error {
 	a := c.attributes(c.verb(collection))
 	watch := c.path.watch || a.Verb == "watch"
 	if watch || streams(c.path.subresource) {
-		ctx, end := context.WithCancel(c.r.Context())
-		stays := context.AfterFunc(c.h.streams, end)
-		c.r, c.w.cancel = c.r.WithContext(ctx), func() { stays(); end() }
+		ctx, cancel := c.h.drainer.stream(c.r.Context())
+		c.r, c.w.cancel = c.r.WithContext(ctx), cancel
 	} else {
 		asked, err := timeout(c.q)
 		if err != nil {
