@@ -133,7 +133,7 @@ func (c *ControlPlane) URL() string { return c.core.URL() }
 func (c *ControlPlane) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.core.ServeHTTP(w, r) }
 
 // HandlerFor serves the API as user, without checking credentials and without Config.Listen. It is for callers in this
-// process, such as package restconfig. A request waits until the control plane is ready.
+// process, such as package restconfig, and for a server with its own login; see docs/embedding.md. A request waits until it is ready.
 func (c *ControlPlane) HandlerFor(user authn.User) http.Handler { return c.core.HandlerFor(user) }
 
 // Explain returns the scheduler's verdict and score of each target for a unit, which need not exist; see

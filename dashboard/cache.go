@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -24,20 +23,20 @@ const (
 	watchQuiet = 50 * time.Millisecond
 )
 
-// tableCache keeps large tables between the pages of one token.
+// tableCache keeps large tables between the pages of one viewer.
 type tableCache struct {
 	mu      sync.Mutex
 	entries map[tableKey]*table
 }
 
 type tableKey struct {
-	token digest
-	path  string
+	viewer digest
+	path   string
 }
 
 // table returns the current table at a path from tablePath.
 func (v *viewer) table(ctx context.Context, path string) (*table, error) {
-	key := tableKey{sha256.Sum256([]byte(v.token)), path}
+	key := tableKey{v.identity, path}
 	if cached := v.tables.get(key); cached != nil {
 		head, err := v.readTable(ctx, path+"&limit=1") // checks that the viewer may still list it
 		if err != nil {

@@ -11,7 +11,7 @@
 // The dashboard has no credentials of its own: it sends the viewer's token with every request to the API server, so RBAC, audit
 // logging and API Priority and Fairness apply, and a token that expires or is revoked stops working at once. Tokens stay in this
 // process's memory; the browser gets a random session cookie. A session ends after 12 hours, at logout, and with the process.
-// Serve the dashboard over TLS unless it listens on loopback.
+// Serve the dashboard over TLS unless it listens on loopback. An application with its own login sets Config.User instead.
 //
 // History needs the permission get on RESOURCE/history. What controllers and the scheduler report needs the verb explain on the
 // object. Reports on dependents and nodes that the viewer cannot read are left out, but the object's own may name them.

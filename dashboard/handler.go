@@ -28,6 +28,7 @@ const (
 )
 
 type handler struct {
+	cfg       Config
 	api       http.Handler
 	templates *template.Template
 	origins   *http.CrossOriginProtection
@@ -40,8 +41,11 @@ type handler struct {
 // report what the controllers and the scheduler are waiting for, and only on the member where those run.
 //
 // Mount the handler at any path, with or without http.StripPrefix: its pages differ only in their query strings.
-func New(api http.Handler) http.Handler {
+func New(api http.Handler) http.Handler { return newHandler(api, Config{}) }
+
+func newHandler(api http.Handler, cfg Config) *handler {
 	return &handler{
+		cfg:       cfg,
 		api:       api,
 		templates: template.Must(template.New("").Funcs(templateFuncs()).ParseFS(embedded, "templates/*.html")),
 		origins:   http.NewCrossOriginProtection(),
@@ -63,19 +67,32 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	p := newPage(r.URL.Query())
 	switch {
-	case r.Method == http.MethodPost:
+	case r.Method == http.MethodPost && h.cfg.User == nil:
 		h.serveSessionForm(ctx, w, r, p)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		header.Set("Allow", "GET, HEAD, POST")
 		http.Error(w, "the dashboard is read-only", http.StatusMethodNotAllowed)
 	case r.URL.Query().Has("asset"):
 		serveAsset(w, r, r.URL.Query().Get("asset"))
+	case h.cfg.User != nil:
+		h.serveUser(ctx, w, r, p)
 	default:
-		h.servePage(ctx, w, r, p)
+		h.serveToken(ctx, w, r, p)
 	}
 }
 
-func (h *handler) servePage(ctx context.Context, w http.ResponseWriter, r *http.Request, p *page) {
+// serveUser serves a page to a viewer whom the application has logged in.
+func (h *handler) serveUser(ctx context.Context, w http.ResponseWriter, r *http.Request, p *page) {
+	user, ok := h.cfg.User(r)
+	if !ok || user.Name == "" {
+		http.Error(w, "Log in to the application first.", http.StatusUnauthorized)
+		return
+	}
+	h.renderPage(w, p, h.viewerAs(r, user).fill(ctx, p))
+}
+
+// serveToken serves a page to a viewer with a bearer token or a session, or else the login form.
+func (h *handler) serveToken(ctx context.Context, w http.ResponseWriter, r *http.Request, p *page) {
 	token, notice := h.sessions.token(r)
 	if token == "" {
 		h.renderLogin(w, p, http.StatusUnauthorized, notice)
@@ -88,6 +105,12 @@ func (h *handler) servePage(ctx context.Context, w http.ResponseWriter, r *http.
 		h.renderLogin(w, p, http.StatusUnauthorized, "Your token has expired or was revoked. Log in again.")
 		return
 	}
+	p.CanLogOut = true
+	h.renderPage(w, p, err)
+}
+
+// renderPage renders what was read for a page, and the error that ended the reading, if any.
+func (h *handler) renderPage(w http.ResponseWriter, p *page, err error) {
 	code := http.StatusOK
 	if err != nil {
 		p.Failure = describeFailure(err)

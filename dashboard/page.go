@@ -17,6 +17,7 @@ type page struct {
 
 	Title      string
 	User       string
+	CanLogOut  bool
 	Namespace  string // the filter; empty means all
 	Namespaces []string
 	Navigation []resourceGroup

@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,22 +27,35 @@ const (
 	probeTimeout = 5 * time.Second
 )
 
-// viewer reads from the API server with one person's token, for the time of one page.
+// viewer reads from the API server with one person's permissions, for the time of one page.
 type viewer struct {
 	api        http.Handler
+	explainer  explainer // may be nil
 	tables     *tableCache
-	token      string
+	token      string // empty if api serves as the viewer
+	trusted    bool   // api serves as the viewer
+	identity   digest // of the token or the user
 	remoteAddr string // for the audit log
 	resources  resources
 }
 
 func (h *handler) viewer(r *http.Request, token string) *viewer {
-	return &viewer{api: h.api, tables: h.tables, token: token, remoteAddr: r.RemoteAddr}
+	v := &viewer{api: h.api, tables: h.tables, token: token, identity: sha256.Sum256([]byte(token)), remoteAddr: r.RemoteAddr}
+	v.explainer, _ = h.api.(explainer)
+	return v
+}
+
+// viewerAs returns the viewer for a user whom the application has logged in.
+func (h *handler) viewerAs(r *http.Request, user authn.User) *viewer {
+	v := h.viewer(r, "")
+	v.api, v.trusted = h.api.(impersonator).HandlerFor(user), true
+	v.identity = sha256.Sum256(fmt.Appendf(nil, "%#v", user))
+	return v
 }
 
 // whoAmI returns the viewer's user name. An anonymous user is unauthorized, whatever the API server allows it.
 func (v *viewer) whoAmI(ctx context.Context) (string, error) {
-	if v.token == "" || strings.ContainsFunc(v.token, func(c rune) bool { return c < ' ' || c > '~' }) {
+	if v.token == "" && !v.trusted || strings.ContainsFunc(v.token, func(c rune) bool { return c < ' ' || c > '~' }) {
 		return "", apierrors.NewUnauthorized("not a bearer token")
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -92,8 +106,9 @@ func (v *viewer) send(ctx context.Context, method, path, accept string, content 
 		return nil, apierrors.NewBadRequest(err.Error())
 	}
 	r.RequestURI, r.RemoteAddr = path, v.remoteAddr
-	r.Header = http.Header{
-		"Authorization": {"Bearer " + v.token}, "Accept": {accept}, "Content-Type": {mediaJSON}, "User-Agent": {"keelson-dashboard"},
+	r.Header = http.Header{"Accept": {accept}, "Content-Type": {mediaJSON}, "User-Agent": {"keelson-dashboard"}}
+	if !v.trusted {
+		r.Header.Set("Authorization", "Bearer "+v.token)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	reader, writer := io.Pipe()

@@ -57,8 +57,8 @@ type verdict struct {
 }
 
 func (v *viewer) why(ctx context.Context, p *page, o *objectPage) (w why) {
-	e, ok := v.api.(explainer)
-	if !ok {
+	e := v.explainer
+	if e == nil {
 		return w
 	}
 	r := p.Resource

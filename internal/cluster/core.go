@@ -110,6 +110,7 @@ func New(cfg Config, builtins Builtins) (_ *Core, err error) {
 		changing: make(chan struct{}, 1), replicated: make(chan struct{}), electing: make(chan struct{}),
 	}
 	c.offer = storagequota.Offer{Memory: memlimit.Bytes(), Bytes: cfg.StorageQuota}
+	c.budget = c.newBudget()
 	c.setUpMetrics()
 	if err := c.collectKinds(builtins); err != nil {
 		return nil, err

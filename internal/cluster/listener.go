@@ -19,6 +19,11 @@ import (
 // minSharedMemory is the least memory limit that the shares of clients follow from. With less, one operator could not start its informers.
 const minSharedMemory = 256 << 20
 
+func (c *Core) newBudget() *shares.Budget {
+	memory := max(c.offer.Memory, minSharedMemory)
+	return shares.New(shares.Config{Memory: memory, Connections: c.maxConnections(), Logger: c.log.Named("limits")})
+}
+
 // Listen loads the certificates and opens the listener, if there is an HTTPS API.
 func (c *Core) Listen(ctx context.Context) error {
 	if !c.cfg.serves() {
@@ -42,8 +47,6 @@ func (c *Core) Listen(ctx context.Context) error {
 		return fmt.Errorf("CA: %w", err)
 	}
 	c.Gate = flow.New(flow.Config{Seats: c.cfg.MaxRequests, Logger: c.log.Named("flow")})
-	memory := max(c.offer.Memory, minSharedMemory)
-	c.budget = shares.New(shares.Config{Memory: memory, Connections: c.maxConnections(), Logger: c.log.Named("limits")})
 	c.Tunnels = c.newHub()
 	if err := c.openListener(ctx); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"net"
 	"net/http"
 	"time"
 
@@ -140,6 +141,19 @@ func (c *Core) HandlerFor(user authn.User) http.Handler {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		c.Server.HandlerFor(user).ServeHTTP(w, r)
+		api := c.Server.HandlerFor(user)
+		if fromNetwork(r) {
+			api = c.budget.Handler(api)
+		}
+		api.ServeHTTP(w, r)
 	})
+}
+
+// fromNetwork reports whether a request has arrived on a socket. Clients in this process have no share to keep to.
+func fromNetwork(r *http.Request) bool {
+	switch r.Context().Value(http.LocalAddrContextKey).(type) {
+	case *net.TCPAddr, *net.UnixAddr:
+		return true
+	}
+	return false
 }

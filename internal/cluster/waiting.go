@@ -19,9 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
-	"github.com/keelson-dev/keelson/internal/memlimit"
 	"github.com/keelson-dev/keelson/internal/rungroup"
-	"github.com/keelson-dev/keelson/internal/shares"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -87,8 +85,7 @@ func (c *Core) serveWaiting(ctx context.Context, g *rungroup.Group) error {
 		Handler: api, TLSConfig: serving, ErrorLog: zap.NewStdLog(c.log.Named("https")),
 		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 10 * time.Second, MaxHeaderBytes: 1 << 18,
 	}
-	budget := shares.New(shares.Config{Memory: memlimit.Bytes(), Connections: c.maxConnections(), Logger: c.log.Named("limits")})
-	listener := budget.Serve(server, c.splitter.Interim())
+	listener := c.newBudget().Serve(server, c.splitter.Interim())
 	g.Go("HTTPS", func(ctx context.Context) error {
 		return rungroup.Serve(ctx, server, tls.NewListener(listener, serving), waitingDrain)
 	})
