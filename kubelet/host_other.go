@@ -5,10 +5,15 @@ package kubelet
 import (
 	"errors"
 	goruntime "runtime"
+
+	"github.com/keelson-dev/keelson/internal/memlimit"
 )
 
-// machineMemory is known on Linux only; elsewhere Config.Capacity has to say it.
+// machineMemory is the machine's memory in bytes.
 func machineMemory() (int64, error) {
+	if memory := memlimit.Machine(); memory > 0 {
+		return memory, nil
+	}
 	return 0, errors.New("not supported on " + goruntime.GOOS + ": set Config.Capacity")
 }
 

@@ -95,14 +95,17 @@ func (d *demo) start(ctx context.Context) (string, error) {
 
 // startPlane starts store, API server, controllers, scheduler and proxy.
 func (d *demo) startPlane(ctx context.Context) error {
-	cluster, err := keelson.New(keelson.Config{
+	cfg := keelson.Config{
 		DataDir:         filepath.Join(d.dir, "cluster"),
 		Listen:          d.listen,
 		EmbeddedNetwork: true,
-		Proxy:           &keelson.ProxyConfig{},
 		// A node that is silent for two seconds counts as lost: this tour has no time for the usual forty.
 		NodeLifecycle: nodelifecycle.Config{GracePeriod: 2 * time.Second, CheckEvery: 200 * time.Millisecond},
-	})
+	}
+	if ownAddresses {
+		cfg.Proxy = &keelson.ProxyConfig{}
+	}
+	cluster, err := keelson.New(cfg)
 	if err != nil {
 		return err
 	}
@@ -111,14 +114,14 @@ func (d *demo) startPlane(ctx context.Context) error {
 	if err := d.orFailure(ctx, cluster.Ready); err != nil {
 		return err
 	}
-	cfg, err := cluster.Kubeconfig(ctx)
+	admin, err := cluster.Kubeconfig(ctx)
 	if err != nil {
 		return err
 	}
 	if err := d.closeClient(); err != nil {
 		return err
 	}
-	d.client, err = https.New(https.Config{Server: cfg.Server, CAData: cfg.CAData, CertData: cfg.CertData, KeyData: cfg.KeyData})
+	d.client, err = https.New(https.Config{Server: admin.Server, CAData: admin.CAData, CertData: admin.CertData, KeyData: admin.KeyData})
 	return err
 }
 

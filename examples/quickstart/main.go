@@ -5,6 +5,7 @@
 //	go run ./examples/quickstart          # the whole tour, then everything is removed
 //	go run ./examples/quickstart --keep   # stay up after the rollout, and say how to use kubectl
 //
+// It runs on Linux and macOS, where it skips the requests to the Service.
 // It needs no privilege, no network and no other program. Nothing survives it, not when it fails, and not when it is told
 // to end by Ctrl-C, SIGTERM or a terminal that closes. What ends it without a word (kill -9, a panic) leaves the pods
 // running, as a cluster should: each has a process called keelson-supervisor that ends its pod on SIGTERM, and the
@@ -19,6 +20,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -41,6 +43,10 @@ func main() {
 	if flag.NArg() > 0 {
 		fmt.Fprintf(os.Stderr, "quickstart: unknown argument %q; it takes only --keep\n", flag.Arg(0))
 		os.Exit(2)
+	}
+	if runtime.GOOS == "windows" {
+		fmt.Fprintln(os.Stderr, "quickstart: pods need Linux or macOS; examples/ci, which has agents instead, also runs on Windows")
+		os.Exit(1)
 	}
 	// These end the tour; further ones change nothing, so that tear-down always comes to its end.
 	ends := []os.Signal{os.Interrupt, syscall.SIGTERM}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -48,11 +49,17 @@ var whole = []string{
 }
 
 func TestTour(t *testing.T) {
-	parallelOnLinux(t)
+	parallelWithPods(t)
 	var out screen
 	dir := t.TempDir()
 	require.NoError(t, run(t.Context(), &out, dir, false), "%s", &out)
-	requireLines(t, whole, out.String())
+	want := slices.Clone(whole)
+	if !ownAddresses {
+		want[2] = `3\. .*s  3 pods are ready; ` + noService
+		want[5] = `6\. .*s  v2, then v1 again; ` + noService
+		want[7] = strings.TrimSuffix(want[7], ", and answers")
+	}
+	requireLines(t, want, out.String())
 	requireNothingLeft(t, dir)
 }
 
@@ -60,7 +67,7 @@ func TestTour(t *testing.T) {
 func TestInterruption(t *testing.T) {
 	for _, until := range []string{"1. ", "2. ", "3. ", "4. ", "6. ", "8. "} {
 		t.Run("at step "+until[:1], func(t *testing.T) {
-			parallelOnLinux(t)
+			parallelWithPods(t)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			out := screen{until: until, reached: cancel}
@@ -71,7 +78,7 @@ func TestInterruption(t *testing.T) {
 		})
 	}
 	t.Run("with a pod half started", func(t *testing.T) {
-		parallelOnLinux(t)
+		parallelWithPods(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		dir := t.TempDir()
@@ -91,7 +98,7 @@ func TestInterruption(t *testing.T) {
 
 // TestOutputGone is `quickstart | head -1`: when nobody reads any more, the tour ends, and as completely as ever.
 func TestOutputGone(t *testing.T) {
-	parallelOnLinux(t)
+	parallelWithPods(t)
 	gone := errors.New("nobody reads")
 	dir := t.TempDir()
 	err := run(t.Context(), &screen{until: "3. ", err: gone}, dir, false)
@@ -101,7 +108,7 @@ func TestOutputGone(t *testing.T) {
 }
 
 func TestStepFails(t *testing.T) {
-	parallelOnLinux(t)
+	parallelWithPods(t)
 	dir := t.TempDir()
 	d := &demo{dir: dir}
 	var out screen
@@ -113,7 +120,7 @@ func TestStepFails(t *testing.T) {
 
 // TestKeep stays up after the rollout, and each command that it prints works when it is pasted.
 func TestKeep(t *testing.T) {
-	parallelOnLinux(t)
+	parallelWithPods(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	up := make(chan struct{})
@@ -144,10 +151,10 @@ func TestKeep(t *testing.T) {
 	requireNothingLeft(t, dir)
 }
 
-// parallelOnLinux lets a tour run beside others. Elsewhere there is no tour: it needs an address for each pod.
-func parallelOnLinux(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skipf("the tour needs Linux's whole 127.0.0.0/8, and this is %s", runtime.GOOS)
+// parallelWithPods lets a tour run beside others, on a system that can run pods.
+func parallelWithPods(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("pods need Linux or macOS")
 	}
 	t.Parallel()
 }

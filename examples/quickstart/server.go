@@ -41,10 +41,18 @@ func serve() error {
 	mux.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /live", func(http.ResponseWriter, *http.Request) {})
 
-	server := &http.Server{Addr: net.JoinHostPort(os.Getenv("POD_IP"), "8080"), Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	port := "8080"
+	if !ownAddresses {
+		port = "0"
+	}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(os.Getenv("POD_IP"), port))
+	if err != nil {
+		return err
+	}
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	ended := make(chan error, 1)
-	go func() { ended <- server.ListenAndServe() }()
-	fmt.Printf("%s %s listens on %s\n", os.Getenv("POD_NAME"), os.Getenv("VERSION"), server.Addr)
+	go func() { ended <- server.Serve(listener) }()
+	fmt.Printf("%s %s listens on %s\n", os.Getenv("POD_NAME"), os.Getenv("VERSION"), listener.Addr())
 
 	select {
 	case err := <-ended:

@@ -22,6 +22,13 @@ import (
 const ns, app = "quickstart", "web"
 
 func (d *demo) apply(ctx context.Context) (string, error) {
+	manifest := manifest
+	if !ownAddresses {
+		var err error
+		if manifest, err = withoutProbes(d.cluster.Kinds(), manifest); err != nil {
+			return "", err
+		}
+	}
 	objects, err := client.Apply(ctx, d.client, d.cluster.Kinds(), manifest)
 	if err != nil {
 		return "", err
@@ -36,6 +43,9 @@ func (d *demo) apply(ctx context.Context) (string, error) {
 func (d *demo) rollout(ctx context.Context) (string, error) {
 	if err := d.rolledOut(ctx, 3, "v1"); err != nil {
 		return "", err
+	}
+	if !ownAddresses {
+		return "3 pods are ready; " + noService, nil
 	}
 	svc, err := client.For(d.client, kind.Service).Get(ctx, ns, app)
 	if err != nil {
@@ -99,8 +109,10 @@ func (d *demo) loseNode(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if _, err := d.reached(ctx, 30, names(after)); err != nil {
-		return "", err
+	if ownAddresses {
+		if _, err := d.reached(ctx, 30, names(after)); err != nil {
+			return "", err
+		}
 	}
 	moved := len(readyOn(before, "node-b"))
 	if err := d.startNode(ctx, "node-b"); err != nil {
@@ -113,7 +125,7 @@ func (d *demo) loseNode(ctx context.Context) (string, error) {
 }
 
 func (d *demo) update(ctx context.Context) (string, error) {
-	load, err := d.underLoad(ctx, func() error {
+	updateAndUndo := func() error {
 		if _, err := client.For(d.client, kind.Deployment).Mutate(ctx, ns, app, func(dep *appsv1.Deployment) error {
 			dep.Spec.Template.Spec.Containers[0].Image = "quickstart/server:v2"
 			return nil
@@ -127,7 +139,11 @@ func (d *demo) update(ctx context.Context) (string, error) {
 			return err
 		}
 		return d.rolledOut(ctx, 3, "v1")
-	})
+	}
+	if !ownAddresses {
+		return "v2, then v1 again; " + noService, updateAndUndo()
+	}
+	load, err := d.underLoad(ctx, updateAndUndo)
 	if err != nil {
 		return "", err
 	}
@@ -178,6 +194,9 @@ func (d *demo) restart(ctx context.Context) (string, error) {
 	}
 	if len(after) != 1 || after[0].UID != before[0].UID || restarts(after[0]) != restarts(before[0]) || again != pid {
 		return "", fmt.Errorf("the pod was %s (process %d) and is %v (process %d)", before[0].Name, pid, names(after), again)
+	}
+	if !ownAddresses {
+		return fmt.Sprintf("%s is still process %d", after[0].Name, pid), nil
 	}
 	if _, err := d.reached(ctx, 3, names(after)); err != nil {
 		return "", err

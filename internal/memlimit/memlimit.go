@@ -21,6 +21,9 @@ func Soft() int64 {
 	return hard() / 8 * 7
 }
 
+// Machine returns the machine's memory, or 0 if it cannot be read.
+func Machine() int64 { return machineMemory() }
+
 func hard() int64 {
 	if limit := systemLimit(); limit > 0 {
 		return min(limit, math.MaxInt)

@@ -11,9 +11,13 @@ import (
 
 func systemLimit() int64 { return linuxLimit(os.DirFS("/")) }
 
+func machineMemory() int64 { return memTotal(os.DirFS("/")) }
+
+func memTotal(root fs.FS) int64 { return field(read(root, "/proc/meminfo"), "MemTotal:") << 10 }
+
 // linuxLimit returns the smallest of the machine's memory and the limits of the process's cgroups, or 0 if none is readable.
 func linuxLimit(root fs.FS) int64 {
-	limit := field(read(root, "/proc/meminfo"), "MemTotal:") << 10
+	limit := memTotal(root)
 	mounts := read(root, "/proc/self/mountinfo")
 	for line := range strings.Lines(read(root, "/proc/self/cgroup")) {
 		_, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ":")

@@ -3,3 +3,5 @@
 package memlimit
 
 func systemLimit() int64 { return 0 }
+
+func machineMemory() int64 { return 0 }

@@ -124,17 +124,6 @@ func openTerminal() (master, slave *os.File, err error) {
 
 func resizeTerminal(*os.File, uint16, uint16) error { return nil }
 
-// startTime returns when a process started, in microseconds since 1970.
-func startTime(pid int) (uint64, bool) {
-	info, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
-	if err != nil || info.Proc.P_pid != int32(pid) {
-		return 0, false
-	}
-	const zombie = 5 // SZOMB
-	t := info.Proc.P_starttime
-	return uint64(t.Sec)*1e6 + uint64(t.Usec), info.Proc.P_stat != zombie
-}
-
 func bootID() string { return "" }
 
 // socketPath returns a path to the socket in dir that fits a socket address, and what to call when it has been used.
