@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 const (
@@ -85,7 +86,7 @@ func (c *Controller) remote(a *APIService) (*server, *http.Transport, error) {
 		},
 	}
 	s.pass = func(w http.ResponseWriter, r *http.Request, user authn.User) (err error) {
-		(&httputil.ReverseProxy{
+		linger.Proxy(&httputil.ReverseProxy{
 			Transport: transport, FlushInterval: -1,
 			Rewrite: func(pr *httputil.ProxyRequest) {
 				pr.Out.URL.Scheme, pr.Out.URL.Host, pr.Out.Host = "https", host, host
@@ -106,7 +107,7 @@ func (c *Controller) remote(a *APIService) (*server, *http.Transport, error) {
 				return nil
 			},
 			ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, cause error) { err = cause },
-		}).ServeHTTP(w, r)
+		}, w, r)
 		return err
 	}
 	return s, transport, nil

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // Forward passes a request on to the program behind a pod, a Service or a node, which is their subresource proxy. id is NAME, NAME:PORT
@@ -82,7 +83,7 @@ func (p *Proxy) Forward(w http.ResponseWriter, r *http.Request, k *kind.Kind, na
 			}
 		},
 	}
-	rp.ServeHTTP(w, r)
+	linger.Proxy(rp, w, r)
 	return err
 }
 

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // The WebSocket subprotocols of logs. Without one, messages are binary.
@@ -70,7 +71,7 @@ func (p *Proxy) serveLog(w http.ResponseWriter, r *http.Request, namespace, pod 
 		}
 		return nil
 	}
-	socket, err := accept(w, r, protocolBinary, protocolBase64)
+	socket, err := linger.Accept(w, r, protocolBinary, protocolBase64)
 	if err != nil {
 		return nil // the client has been told
 	}
@@ -79,7 +80,7 @@ func (p *Proxy) serveLog(w http.ResponseWriter, r *http.Request, namespace, pod 
 	if _, err := io.Copy(logWriter{ctx, socket}, resp.Body); err != nil {
 		code = websocket.StatusInternalError
 	}
-	_ = socket.Close(code, "")
+	socket.Close(code, "", ctx.Done())
 	return nil
 }
 
@@ -135,7 +136,7 @@ func (f flushWriter) Write(p []byte) (int, error) {
 // logWriter sends each write as one message.
 type logWriter struct {
 	ctx    context.Context
-	socket *websocket.Conn
+	socket *linger.Socket
 }
 
 func (l logWriter) Write(p []byte) (int, error) {

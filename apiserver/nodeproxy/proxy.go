@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // DefaultPort is where a node agent listens when its node does not say.
@@ -128,7 +129,7 @@ func (p *Proxy) pass(w http.ResponseWriter, r *http.Request, t target) (refused 
 			}
 		},
 	}
-	rp.ServeHTTP(w, r)
+	linger.Proxy(rp, w, r)
 	return refused, err
 }
 

@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/coder/websocket"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
+	"github.com/keelson-dev/keelson/internal/linger"
 	"github.com/keelson-dev/keelson/internal/spdyclient"
 )
 
@@ -43,7 +43,7 @@ func (p *Proxy) translate(w http.ResponseWriter, r *http.Request, t target) erro
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	socket, err := accept(w, r, stream.Protocol)
+	socket, err := linger.Accept(w, r, stream.Protocol)
 	if err != nil {
 		return nil // the client has been told
 	}
@@ -74,8 +74,9 @@ func (p *Proxy) translate(w http.ResponseWriter, r *http.Request, t target) erro
 			_ = in.Close()
 		}
 	}
-	var reading sync.WaitGroup
-	reading.Go(func() {
+	reading := make(chan struct{})
+	go func() {
+		defer close(reading)
 		defer cancel()
 		err := readChannels(r.Context(), socket, inputs)
 		closeInputs()
@@ -85,7 +86,7 @@ func (p *Proxy) translate(w http.ResponseWriter, r *http.Request, t target) erro
 			case <-time.After(drainTime):
 			}
 		}
-	})
+	}()
 	outcome, err := spdyclient.Command(&http.Client{Transport: opened{resp}}, resp.Request, ends)
 	if err != nil {
 		outcome, _ = json.Marshal(apierrors.NewInternalError(err).Status())
@@ -93,13 +94,13 @@ func (p *Proxy) translate(w http.ResponseWriter, r *http.Request, t target) erro
 	cancel()
 	closeInputs()
 	_, _ = status.Write(outcome)
-	_ = socket.Close(websocket.StatusNormalClosure, "")
-	reading.Wait()
+	socket.Close(websocket.StatusNormalClosure, "", reading)
+	<-reading
 	return nil
 }
 
 // readChannels copies a client's messages to the pipes of their channels, and returns why the connection ended.
-func readChannels(ctx context.Context, socket *websocket.Conn, inputs map[byte]*io.PipeWriter) error {
+func readChannels(ctx context.Context, socket *linger.Socket, inputs map[byte]*io.PipeWriter) error {
 	for {
 		_, message, err := socket.Reader(ctx)
 		if err != nil {
@@ -125,7 +126,7 @@ func readChannels(ctx context.Context, socket *websocket.Conn, inputs map[byte]*
 // channelWriter sends each write as one message of a channel.
 type channelWriter struct {
 	ctx     context.Context
-	socket  *websocket.Conn
+	socket  *linger.Socket
 	channel byte
 }
 

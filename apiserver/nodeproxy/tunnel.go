@@ -3,9 +3,11 @@ package nodeproxy
 import (
 	"io"
 	"net/http"
-	"sync"
 
 	"github.com/coder/websocket"
+
+	"github.com/keelson-dev/keelson/internal/duplex"
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // A client that forwards ports speaks SPDY, inside a WebSocket where it can. Not all agents know the latter, Kubernetes' own among them.
@@ -23,23 +25,20 @@ func (p *Proxy) tunnel(w http.ResponseWriter, r *http.Request, t target) error {
 	}
 	defer func() { _ = resp.Body.Close() }()
 	agent, _ := resp.Body.(io.ReadWriteCloser)
-	socket, err := accept(w, r, protocolTunnel)
+	socket, err := linger.Accept(w, r, protocolTunnel)
 	if err != nil {
 		return nil // the client has been told
 	}
-	socket.SetReadLimit(maxMessage)
-	client := websocket.NetConn(r.Context(), socket, websocket.MessageBinary)
-	var both sync.WaitGroup
-	for _, way := range [][2]io.ReadWriteCloser{{client, agent}, {agent, client}} {
-		both.Go(func() {
-			_, _ = io.Copy(way[0], way[1])
-			_ = agent.Close()
-			_ = client.Close()
-		})
-	}
-	both.Wait()
+	client := socket.Stream(r.Context())
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		duplex.Send(agent, client)
+		_ = agent.Close()
+	}()
+	_, _ = io.Copy(client, agent)
+	_ = agent.Close()
+	socket.Close(websocket.StatusNormalClosure, "", sent)
+	<-sent
 	return nil
 }
-
-// maxMessage bounds a client's message, of which it makes as many as it likes.
-const maxMessage = 1 << 20

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coder/websocket"
 	"golang.org/x/net/http/httpguts"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -29,13 +28,6 @@ func isWebSocket(r *http.Request) bool {
 func offers(r *http.Request, protocol string) bool {
 	offered := strings.Split(strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ","), ",")
 	return isWebSocket(r) && slices.ContainsFunc(offered, func(name string) bool { return strings.TrimSpace(name) == protocol })
-}
-
-// accept upgrades a client's request to a WebSocket. After an error, the client has had its response.
-func accept(w http.ResponseWriter, r *http.Request, protocols ...string) (*websocket.Conn, error) {
-	return websocket.Accept(w, r, &websocket.AcceptOptions{
-		Subprotocols: protocols, InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled, // credentials decide, not origins
-	})
 }
 
 // openSPDY asks a kubelet for a SPDY connection. The body of the response is that connection, an io.ReadWriteCloser.

@@ -77,7 +77,7 @@ func deliver(w http.ResponseWriter, code int, data []byte) {
 	}
 	out := newOutlet(w)
 	out.claim, out.held = claimOf(w), len(data) // what it was made of
-	defer out.within(writeTimeout)()
+	defer out.asWhole()()
 	_ = out.write(data) // a client that is gone needs no answer
 }
 

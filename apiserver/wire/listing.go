@@ -13,6 +13,7 @@ import (
 	yamlconv "sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/table"
 	"github.com/keelson-dev/keelson/internal/shares"
@@ -287,7 +288,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request, l *listing) err
 	}
 	out := newOutlet(w)
 	out.claim, out.held = claimOf(w), listMemory
-	defer out.within(writeTimeout)()
+	defer out.asWhole()()
 	header := w.Header()
 	header.Set("Content-Type", l.media)
 	if !acceptsGzip(r) {
@@ -312,16 +313,20 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request, l *listing) err
 	w.WriteHeader(http.StatusOK)
 	scratch := buf
 	buf = nil
-	return h.sendMembers(r.Context(), out, l, scratch)
+	return h.sendMembers(context.WithoutCancel(r.Context()), out, l, scratch) // the request's timeout is not for a slow client
 }
 
-// outlet writes to a client that may be slow. One that takes nothing for writeTimeout is given up. The connection has a deadline only
+// writePiece is what a client has to take in writeTimeout, of a response or of an event that is longer.
+const writePiece = 128 << 10
+
+// outlet writes to a client that may be slow. One that takes no writePiece in writeTimeout is given up. The connection has a deadline only
 // then: one that is set before each write would end a stream that is quiet afterwards.
 type outlet struct {
 	w        http.ResponseWriter
 	control  *http.ResponseController
 	patience *time.Timer // runs while something is written
 	whole    bool        // it runs on between writes
+	taken    int         // bytes since it was set
 
 	claim *shares.Claim // is charged for what is written; may be nil
 	held  int           // bytes that the response holds in addition
@@ -334,22 +339,42 @@ func newOutlet(w http.ResponseWriter) *outlet {
 	return o
 }
 
-// within gives the client so long for all that is written until end is called: an answer that is no stream holds seats and memory, also when its
-// client takes some bytes now and then.
-func (o *outlet) within(d time.Duration) (end func() bool) {
+// asWhole counts all that is written until end is called as one write, so that some bytes now and then are not enough. A response that takes
+// longer than writeTimeout gives its seats back.
+func (o *outlet) asWhole() (end func()) {
 	o.whole = true
-	o.patience.Reset(d)
-	return o.patience.Stop
+	o.patience.Reset(writeTimeout)
+	var ticket *flow.Ticket
+	if rw, ok := o.w.(*response); ok {
+		ticket = rw.ticket
+	}
+	seated := time.AfterFunc(writeTimeout, ticket.Release)
+	return func() {
+		o.patience.Stop()
+		seated.Stop()
+	}
 }
 
 func (o *outlet) Write(data []byte) (int, error) {
 	if !o.whole {
+		o.taken = 0
 		o.patience.Reset(writeTimeout)
 		defer o.patience.Stop()
 	}
-	o.claim.Writing(o.held + cap(data))
-	defer o.claim.Written()
-	return o.w.Write(data)
+	written := 0
+	for piece := range slices.Chunk(data, writePiece) {
+		o.claim.Writing(o.held + cap(data))
+		n, err := o.w.Write(piece)
+		o.claim.Written()
+		if written += n; err != nil {
+			return written, err
+		}
+		if o.taken += n; o.taken >= writePiece {
+			o.taken = 0
+			o.patience.Reset(writeTimeout)
+		}
+	}
+	return written, nil
 }
 
 func (o *outlet) write(data []byte) error {

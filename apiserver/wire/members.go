@@ -249,9 +249,6 @@ func (h *Handler) sendMembers(ctx context.Context, out *outlet, l *listing, buf 
 			}
 			return h.members.get(ctx, longer, write)
 		})
-		if ctx.Err() != nil {
-			return ctx.Err() // what was sent ends like a whole list, so the connection has to end too
-		}
 		if err != nil {
 			return err
 		}

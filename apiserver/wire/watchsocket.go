@@ -5,11 +5,13 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/coder/websocket"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // protobufLength is the size of the length that precedes a protobuf event in a stream. A WebSocket message has none.
@@ -26,9 +28,7 @@ func (c *call) watchOverWebSocket(enc *eventEncoder, watcher client.Watcher) err
 	offered := c.r.Header.Clone()
 	authn.DropCredentials(offered)
 	protocols := strings.FieldsFunc(strings.Join(offered.Values("Sec-WebSocket-Protocol"), ","), func(r rune) bool { return r == ',' || r == ' ' })
-	conn, err := websocket.Accept(c.w, c.r, &websocket.AcceptOptions{
-		Subprotocols: protocols, InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled, // credentials decide, not origins
-	})
+	conn, err := linger.Accept(c.w, c.r, protocols...)
 	if err != nil {
 		return nil // Accept has responded
 	}
@@ -43,7 +43,7 @@ func (c *call) watchOverWebSocket(enc *eventEncoder, watcher client.Watcher) err
 		discardMessages(readCtx, conn)
 	}()
 	err = enc.copy(ctx, watcher, func(frame []byte) error {
-		ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+		ctx, cancel := context.WithTimeout(ctx, writeTimeout*time.Duration(1+len(frame)/writePiece))
 		defer cancel()
 		if enc.form.media == mediaProtobuf {
 			return conn.Write(ctx, websocket.MessageBinary, frame[protobufLength:])
@@ -51,15 +51,15 @@ func (c *call) watchOverWebSocket(enc *eventEncoder, watcher client.Watcher) err
 		return conn.Write(ctx, websocket.MessageText, frame)
 	}, false)
 	if err == nil {
-		_ = conn.Close(websocket.StatusNormalClosure, "")
+		conn.Close(websocket.StatusNormalClosure, "", gone)
 	}
-	_ = conn.CloseNow()
+	conn.CloseNow()
 	<-gone
 	return err
 }
 
 // discardMessages reads until the connection ends. Reading also responds to pings and to the close frame.
-func discardMessages(ctx context.Context, conn *websocket.Conn) {
+func discardMessages(ctx context.Context, conn *linger.Socket) {
 	for {
 		_, message, err := conn.Reader(ctx)
 		if err == nil {

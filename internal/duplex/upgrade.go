@@ -63,7 +63,7 @@ func Open(ctx context.Context, resp *http.Response, input io.Reader) (io.ReadClo
 	}
 	go func() {
 		defer CloseOnCancel(ctx, conn)()
-		send(conn, input)
+		Send(conn, input)
 	}()
 	return conn, nil
 }
@@ -87,13 +87,13 @@ func Relay(caller io.ReadWriteCloser, input io.WriteCloser, output io.ReadCloser
 	}
 	go func() {
 		defer cancel()
-		send(input, caller)
+		Send(input, caller)
 	}()
 	_, _ = io.Copy(caller, output) // the protocol on top notices a stream that ends early
 }
 
-// send copies until from ends. It outlasts a receiver that has stopped reading, whose output may still be on its way.
-func send(to io.Writer, from io.Reader) {
+// Send copies until from ends. It outlasts a receiver that has stopped reading, whose output may still be on its way.
+func Send(to io.Writer, from io.Reader) {
 	if _, err := io.Copy(to, from); err != nil {
 		_, _ = io.Copy(io.Discard, from)
 	}

@@ -1,6 +1,7 @@
 package shares
 
 import (
+	"errors"
 	"math"
 	"net"
 	"net/http"
@@ -282,6 +283,14 @@ func (c *conn) waitForTurn() error {
 		}
 	}
 	return nil
+}
+
+// CloseWrite ends the direction to the client only.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
 }
 
 func (c *conn) evict() { _ = c.Close() }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/coder/websocket"
+
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // The subprotocols of what is only read, such as logs. Without one, messages are binary.
@@ -24,26 +26,23 @@ func IsWebSocket(r *http.Request) bool {
 // ServeOutput upgrades the request to a WebSocket and streams the output of write to the client until write returns.
 // The context passed to write is canceled when the client disconnects.
 func ServeOutput(w http.ResponseWriter, r *http.Request, write func(ctx context.Context, out io.Writer) error) {
-	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{
-		Subprotocols: []string{protocolBinary, protocolText}, InsecureSkipVerify: true, // as for Serve
-		CompressionMode: websocket.CompressionDisabled,
-	})
+	conn, err := linger.Accept(w, r, protocolBinary, protocolText)
 	if err != nil {
 		return // Accept has answered
 	}
-	defer func() { _ = conn.CloseNow() }()
+	defer conn.CloseNow()
 	ctx := conn.CloseRead(r.Context())
 	if err := write(ctx, messages{ctx, conn}); err != nil {
-		_ = conn.Close(websocket.StatusInternalError, err.Error()[:min(len(err.Error()), 100)])
+		conn.Close(websocket.StatusInternalError, err.Error(), ctx.Done())
 		return
 	}
-	_ = conn.Close(websocket.StatusNormalClosure, "")
+	conn.Close(websocket.StatusNormalClosure, "", ctx.Done())
 }
 
 // messages are what is written, one each.
 type messages struct {
 	ctx  context.Context
-	conn *websocket.Conn
+	conn *linger.Socket
 }
 
 func (m messages) Write(p []byte) (int, error) {

@@ -12,6 +12,8 @@ import (
 	"sync"
 
 	"github.com/coder/websocket"
+
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // Each port takes two channels. A channel is one byte, which in the base64 protocol is an ASCII character from '0' on.
@@ -67,13 +69,11 @@ func servePortChannels(w http.ResponseWriter, r *http.Request, forward Forward) 
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{
-		Subprotocols: []string{protocol}, InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled,
-	})
+	conn, err := linger.Accept(w, r, protocol)
 	if err != nil {
 		return // Accept has responded
 	}
-	defer func() { _ = conn.CloseNow() }()
+	defer conn.CloseNow()
 	conn.SetReadLimit(maxMessage)
 	messages := frames{conn, protocol == protocolV4Text}
 	ctx, cancel := context.WithCancel(r.Context())
@@ -91,19 +91,21 @@ func servePortChannels(w http.ResponseWriter, r *http.Request, forward Forward) 
 		stream.input, inputs[i] = io.Pipe()
 		forwarding.Go(func() {
 			defer func() { _ = stream.Close() }()
-			if err := forward(ctx, int32(port), stream); err != nil && !errors.Is(err, context.Canceled) {
+			if err := forward(ctx, int32(port), stream); isFailure(err) {
 				_, _ = fmt.Fprintf(output{ctx, messages, byte(2*i + 1)}, "error forwarding port %d: %v", port, err)
 			}
 		})
 	}
+	giveUp := newDrain(cancel)
+	defer giveUp.stop()
 	reading := make(chan struct{})
 	go func() {
 		defer close(reading)
-		awaitDrain(ctx, demultiplex(ctx, messages, inputs))
+		giveUp.await(ctx, demultiplex(ctx, messages, inputs))
 		cancel()
 	}()
 	forwarding.Wait()
-	_ = conn.Close(websocket.StatusNormalClosure, "")
+	conn.Close(websocket.StatusNormalClosure, "", reading)
 	cancel()
 	<-reading
 }

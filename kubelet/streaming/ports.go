@@ -1,13 +1,12 @@
 package streaming
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +15,8 @@ import (
 	"github.com/coder/websocket"
 	"k8s.io/streaming/pkg/httpstream"
 	"k8s.io/streaming/pkg/httpstream/spdy"
+
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // The protocol of port-forward: SPDY streams in pairs, one for a connection's bytes, one for what went wrong with it.
@@ -43,7 +44,7 @@ const (
 type Forward func(ctx context.Context, port int32, stream io.ReadWriteCloser) error
 
 // ServePorts upgrades the request, to SPDY or to a WebSocket that carries it, and forwards the connections that the client opens until the
-// client goes. A forward's error is told to the client on that connection's error stream.
+// client goes. A forward's error is told to the client on that connection's error stream, unless it is a reset or a broken pipe.
 //
 // A WebSocket client that does not offer ProtocolTunnel gets the channel protocol instead: one connection to each port in the
 // query parameter "port".
@@ -63,7 +64,8 @@ func ServePorts(w http.ResponseWriter, r *http.Request, forward Forward) {
 			return ctx.Err()
 		}
 	}
-	conn := upgrade(ctx, w, r, ProtocolPorts, accept)
+	conn, finish := upgrade(ctx, w, r, accept)
+	defer finish()
 	if conn == nil {
 		return // the client has been told
 	}
@@ -90,49 +92,36 @@ func ServePorts(w http.ResponseWriter, r *http.Request, forward Forward) {
 }
 
 // upgrade makes a SPDY connection of a request: of its own, or inside a WebSocket. Nil means that it could not, and has answered.
-func upgrade(ctx context.Context, w http.ResponseWriter, r *http.Request, protocol string, accept httpstream.NewStreamHandler) httpstream.Connection {
-	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
-		if _, err := httpstream.Handshake(r, w, []string{protocol}); err != nil {
-			return nil
+// The caller calls finish in either case, after it has canceled ctx and closed conn.
+func upgrade(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, accept httpstream.NewStreamHandler,
+) (conn httpstream.Connection, finish func()) {
+	if !IsWebSocket(r) {
+		if _, err := httpstream.Handshake(r, w, []string{ProtocolPorts}); err != nil {
+			return nil, func() {}
 		}
-		return spdy.NewResponseUpgrader().UpgradeResponse(hijackable{w}, r, accept)
+		w, finish = linger.Wrap(w, r)
+		return spdy.NewResponseUpgrader().UpgradeResponse(w, r, accept), finish
 	}
-	socket, err := websocket.Accept(w, r, &websocket.AcceptOptions{
-		Subprotocols: []string{"SPDY/3.1+" + protocol}, InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled,
-	})
+	socket, err := linger.Accept(w, r, ProtocolTunnel)
 	if err != nil {
-		return nil
+		return nil, func() {}
 	}
-	if socket.Subprotocol() == "" {
-		_ = socket.Close(websocket.StatusProtocolError, "want the subprotocol SPDY/3.1+"+protocol)
-		return nil
-	}
-	socket.SetReadLimit(maxMessage)
-	conn, err := spdy.NewServerConnection(quiet{websocket.NetConn(ctx, socket, websocket.MessageBinary)}, accept)
+	conn, err = spdy.NewServerConnection(socket.Stream(ctx), accept)
 	if err != nil {
-		_ = socket.CloseNow()
-		return nil
+		return nil, socket.CloseNow
 	}
-	return conn
+	return conn, func() { socket.Close(websocket.StatusNormalClosure, "", ctx.Done()) }
 }
 
-// quiet is a connection that may be closed twice: SPDY's goes on for a second after a close that failed.
-type quiet struct{ net.Conn }
-
-func (q quiet) Close() error {
-	_ = q.Conn.Close()
-	return nil
-}
-
-// hijackable gives a quiet connection away.
-type hijackable struct{ http.ResponseWriter }
-
-func (h hijackable) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	conn, rw, err := http.NewResponseController(h.ResponseWriter).Hijack()
-	if err != nil {
-		return nil, nil, err
+// isFailure reports whether the client should be told a forward's error. kubectl exits on any, so the end of one connection is none,
+// however abrupt. The errors of container runtimes arrive as text.
+func isFailure(err error) bool {
+	if err == nil || errors.Is(err, context.Canceled) {
+		return false
 	}
-	return quiet{conn}, rw, nil
+	ends := []string{"connection reset by peer", "broken pipe", "forcibly closed by the remote host"}
+	return !slices.ContainsFunc(ends, func(end string) bool { return strings.Contains(err.Error(), end) })
 }
 
 type arrival struct {
@@ -266,10 +255,11 @@ func (f *forwarder) serve(p *pair, full bool) {
 	default:
 		err = f.forward(f.ctx, port, stream)
 	}
-	if err != nil && !errors.Is(err, context.Canceled) {
+	if isFailure(err) {
 		_, _ = fmt.Fprintf(failure, "error forwarding port %d: %v", port, err)
 	}
 	_ = stream.Close()
+	_ = data.Reset() // sends nothing after Close, but discards further input, which would block the client's other connections
 }
 
 // lingering is a stream whose Close ends this side's half, and the other half after a while: a reader of it waits for the client

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -268,4 +269,26 @@ func TestSPDYClientThatGoes(t *testing.T) {
 	}
 	require.NoError(t, conn.Close())
 	<-ended
+}
+
+// TestOneConnectionEndsAlone has connections end abruptly, with input that nothing reads. kubectl would exit on any error text.
+func TestOneConnectionEndsAlone(t *testing.T) {
+	ends := []error{
+		&net.OpError{Op: "read", Err: syscall.ECONNRESET}, &net.OpError{Op: "write", Err: syscall.EPIPE},
+		errors.New(`failed to execute portforward in network namespace "x": read tcp4: read: connection reset by peer`),
+	}
+	for _, tunnel := range []bool{false, true} {
+		conn := open(t, tunnel, streaming.ProtocolPorts, "", func(w http.ResponseWriter, r *http.Request) {
+			streaming.ServePorts(w, r, func(_ context.Context, port int32, _ io.ReadWriteCloser) error { return ends[int(port)%len(ends)] })
+		})
+		for i := range 12 {
+			data, failure := connect(t, conn, fmt.Sprint(i), fmt.Sprint(80+i))
+			_, err := io.WriteString(data, "unread")
+			require.NoError(t, err)
+			text, err := io.ReadAll(failure)
+			require.NoError(t, err)
+			require.Empty(t, string(text))
+		}
+		require.NoError(t, conn.Close())
+	}
 }

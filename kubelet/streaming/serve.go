@@ -8,12 +8,11 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"sync"
-	"time"
 
 	"github.com/coder/websocket"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/internal/linger"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -32,7 +31,7 @@ const (
 
 // frames are how messages look in a connection's subprotocol.
 type frames struct {
-	conn *websocket.Conn
+	conn *linger.Socket
 	text bool // channels are digits, data is base64
 }
 
@@ -77,21 +76,6 @@ const (
 	chunk      = 32 << 10 // of output in one message
 )
 
-// drainTime is how long a command may go on with the input of a client that has closed its WebSocket in order. Before v5, that is
-// the only way to end standard input, so clients that copy a file close right after its last byte.
-const drainTime = time.Minute
-
-// awaitDrain waits for ctx to end, but no longer than drainTime, if readErr means that the client sent a close frame.
-func awaitDrain(ctx context.Context, readErr error) {
-	if websocket.CloseStatus(readErr) == -1 {
-		return
-	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(drainTime):
-	}
-}
-
 // Options say which streams the client wants.
 type Options struct{ Stdin, Stdout, Stderr, TTY bool }
 
@@ -124,11 +108,7 @@ func Serve(w http.ResponseWriter, r *http.Request, o Options, run func(ctx conte
 		serveSPDY(w, r, o, run)
 		return
 	}
-	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{
-		Subprotocols:       []string{ProtocolV5, ProtocolV4, protocolV4Text, protocolV1, protocolV1Text},
-		InsecureSkipVerify: true, // no browser talks to a node: who may was decided before
-		CompressionMode:    websocket.CompressionDisabled,
-	})
+	conn, err := linger.Accept(w, r, ProtocolV5, ProtocolV4, protocolV4Text, protocolV1, protocolV1Text)
 	if err != nil {
 		return // Accept has answered
 	}
@@ -138,7 +118,7 @@ func Serve(w http.ResponseWriter, r *http.Request, o Options, run func(ctx conte
 		protocol = protocolV1
 	}
 	if protocol == "" {
-		_ = conn.Close(websocket.StatusProtocolError, "want the subprotocol "+ProtocolV5+" or "+ProtocolV4)
+		conn.Close(websocket.StatusProtocolError, "want the subprotocol "+ProtocolV5+" or "+ProtocolV4, conn.CloseRead(r.Context()).Done())
 		return
 	}
 	conn.SetReadLimit(maxMessage)
@@ -147,22 +127,20 @@ func Serve(w http.ResponseWriter, r *http.Request, o Options, run func(ctx conte
 	defer cancel()
 
 	// A reader that waits for space in the backlog does not notice that the client is gone, but a writer does.
-	giveUp := time.AfterFunc(drainTime, cancel)
-	giveUp.Stop()
-	defer giveUp.Stop()
-	failed := sync.OnceFunc(func() { giveUp.Reset(drainTime) })
+	giveUp := newDrain(cancel)
+	defer giveUp.stop()
 
 	var streams kruntime.Streams
 	in := &input{sizes: make(chan kruntime.TerminalSize, 1)}
 	if o.Stdin {
 		in.stdin = newBacklog()
-		streams.Stdin = in.stdin
+		streams.Stdin = drainReader{in.stdin, giveUp}
 	}
 	if o.Stdout {
-		streams.Stdout = lossy{output{ctx, messages, channelStdout}, failed}
+		streams.Stdout = lossy{output{ctx, messages, channelStdout}, giveUp.begin}
 	}
 	if o.Stderr {
-		streams.Stderr = lossy{output{ctx, messages, channelStderr}, failed}
+		streams.Stderr = lossy{output{ctx, messages, channelStderr}, giveUp.begin}
 	}
 	if o.TTY {
 		streams.TTY, streams.Resize = true, in.resize
@@ -171,7 +149,7 @@ func Serve(w http.ResponseWriter, r *http.Request, o Options, run func(ctx conte
 	go func() {
 		defer close(reading)
 		if err := in.read(ctx, messages); in.received && !o.TTY {
-			awaitDrain(ctx, err)
+			giveUp.await(ctx, err)
 		}
 		cancel() // the client has gone
 	}()
@@ -186,7 +164,7 @@ func Serve(w http.ResponseWriter, r *http.Request, o Options, run func(ctx conte
 	if err == nil {
 		_, _ = output{ctx, messages, channelError}.Write(message)
 	}
-	_ = conn.Close(websocket.StatusNormalClosure, "")
+	conn.Close(websocket.StatusNormalClosure, "", reading)
 	cancel()
 	<-reading
 }

@@ -10,6 +10,7 @@ import (
 	"k8s.io/streaming/pkg/httpstream"
 	"k8s.io/streaming/pkg/httpstream/spdy"
 
+	"github.com/keelson-dev/keelson/internal/linger"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -34,7 +35,9 @@ func serveSPDY(w http.ResponseWriter, r *http.Request, o Options, run func(ctx c
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	arrivals := make(chan arrival)
-	conn := spdy.NewResponseUpgrader().UpgradeResponse(hijackable{w}, r, func(s httpstream.Stream, replied <-chan struct{}) error {
+	w, finish := linger.Wrap(w, r)
+	defer finish()
+	conn := spdy.NewResponseUpgrader().UpgradeResponse(w, r, func(s httpstream.Stream, replied <-chan struct{}) error {
 		select {
 		case arrivals <- arrival{s, replied}:
 			return nil

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/linger"
 )
 
 // ErrAlreadyRun is the sentinel for a second call of Run.
@@ -199,7 +200,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "ingress: service "+route.Backend.String()+" has no endpoints", http.StatusServiceUnavailable)
 		return
 	}
-	s.proxy.ServeHTTP(w, req.WithContext(withPool(req.Context(), p)))
+	linger.Proxy(s.proxy, w, req.WithContext(withPool(req.Context(), p)))
 }
 
 func (s *Server) failed(w http.ResponseWriter, req *http.Request, err error) {

@@ -8,12 +8,12 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-dev/keelson/internal/duplex"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
@@ -96,22 +96,7 @@ func (r *Runtime) StreamPortForward(ctx context.Context, sandboxID string, port 
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "forward port %d: %v", port, err)
 	}
-	closeBoth := func() {
-		conn.Close()
-		stream.Close()
-	}
-	defer context.AfterFunc(ctx, closeBoth)()
-	var sending sync.WaitGroup
-	sending.Go(func() {
-		if _, err := io.Copy(conn, stream); err != nil {
-			conn.Close()
-		} else if tcp, ok := conn.(*net.TCPConn); ok {
-			_ = tcp.CloseWrite() // the response may still be coming
-		}
-	})
-	_, _ = io.Copy(stream, conn) // either side may end the connection
-	closeBoth()
-	sending.Wait()
+	duplex.Forward(ctx, stream, conn)
 	if ctx.Err() != nil {
 		return contextError(ctx)
 	}

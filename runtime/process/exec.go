@@ -3,13 +3,12 @@ package process
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"net"
 	"net/netip"
-	"sync"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/duplex"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -103,27 +102,9 @@ func (r *Runtime) StreamPortForward(ctx context.Context, sandboxID string, port 
 	} else if err != nil {
 		return status.Errorf(codes.Unavailable, "forward to port %d of sandbox %s: %v", port, sandboxID, err)
 	}
-	stop := context.AfterFunc(ctx, func() {
-		conn.Close()
-		stream.Close()
-	})
-	defer stop()
-	var copying sync.WaitGroup
-	copying.Go(func() {
-		io.Copy(conn, stream)
-		if tcp, ok := conn.(*net.TCPConn); ok {
-			tcp.CloseWrite()
-		}
-	})
-	_, err = io.Copy(stream, conn)
-	conn.Close()
-	stream.Close()
-	copying.Wait()
+	duplex.Forward(ctx, stream, conn)
 	if ctx.Err() != nil {
 		return status.FromContextError(ctx.Err()).Err()
-	}
-	if err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, io.ErrClosedPipe) {
-		return status.Errorf(codes.Unavailable, "forward to port %d of sandbox %s: %v", port, sandboxID, err)
 	}
 	return nil
 }

@@ -53,28 +53,20 @@ func (s *supervisor) runExec(conn *frameConn, q request, c *container) (int, err
 	s.mu.Unlock()
 
 	var copying sync.WaitGroup
-	copying.Go(func() { sendStream(conn, frameStdout, stdio.stdout) })
+	copying.Go(func() { sendStream(conn, frameStdout, newTail(stdio.stdout, p.done)) })
 	if stdio.stderr != nil {
-		copying.Go(func() { sendStream(conn, frameStderr, stdio.stderr) })
+		copying.Go(func() { sendStream(conn, frameStderr, newTail(stdio.stderr, p.done)) })
 	}
 	go func() { // ends with the connection, which is closed after us
 		receiveInput(conn, stdio.stdin, stdio.master, true)
 		s.killExec(c.id, p) // the other side is gone
 	}()
 	<-p.done
-	drained := make(chan struct{})
-	go func() {
-		copying.Wait()
-		close(drained)
-	}()
-	limit := time.NewTimer(drainTime) // something that it left running may hold its output open
-	select {
-	case <-drained:
-	case <-limit.C:
+	for _, f := range stdio.opened {
+		_ = f.SetReadDeadline(time.Now().Add(drainTime)) // for a read that waits already; see tail
 	}
-	limit.Stop()
+	copying.Wait()
 	stdio.closeOurs()
-	<-drained
 	s.mu.Lock()
 	delete(s.execs, q.Exec)
 	s.mu.Unlock()
@@ -133,7 +125,8 @@ func receiveInput(conn *frameConn, stdin, terminal *os.File, closes bool) {
 
 // tap is an attached reader of a container's output.
 type tap struct {
-	frames chan tapFrame
+	frames  chan tapFrame
+	overrun bool // set before frames is closed
 }
 
 type tapFrame struct {
@@ -150,6 +143,7 @@ func (c *container) tap(kind byte) func([]byte) {
 			select {
 			case t.frames <- tapFrame{kind, append([]byte(nil), data...)}:
 			default:
+				t.overrun = true
 				delete(c.readers, t)
 				close(t.frames)
 			}
@@ -209,6 +203,9 @@ func (s *supervisor) attach(conn *frameConn, q request) {
 		select {
 		case f, ok := <-t.frames:
 			if !ok {
+				if t.overrun {
+					end.Code, end.Message = codes.ResourceExhausted, "the container writes faster than this client reads: its log has all output"
+				}
 				conn.writeJSON(frameExit, end)
 				return
 			}

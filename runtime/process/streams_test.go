@@ -212,3 +212,42 @@ func TestSignalled(t *testing.T) {
 	s, _ := p.status(id)
 	require.Contains(t, []int32{9, 130}, s.ExitCode, "130 when the trap was not set yet")
 }
+
+func TestPortForwardToAServerThatResets(t *testing.T) {
+	r := open(t, process.Config{})
+	p := newPod(t, r, "one")
+	answer, err := r.PodSandboxStatus(t.Context(), p.id, false)
+	require.NoError(t, err)
+	listener, err := net.Listen("tcp", net.JoinHostPort(answer.Status.Network.Ip, "0"))
+	require.NoError(t, err)
+	defer listener.Close()
+	go func() {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		_, _ = conn.Read(make([]byte, 1))
+		_ = conn.(*net.TCPConn).SetLinger(0)
+		_ = conn.Close()
+	}()
+	here, there, err := socketPair(t)
+	require.NoError(t, err)
+	defer here.Close()
+	_, err = here.Write([]byte("x"))
+	require.NoError(t, err)
+	require.NoError(t, r.StreamPortForward(t.Context(), p.id, int32(listener.Addr().(*net.TCPAddr).Port), there))
+}
+
+func TestAttachReportsLostOutput(t *testing.T) {
+	r := open(t, process.Config{})
+	p := newPod(t, r, "one")
+	config := containerConfig("c", "sh", "-c", "read x; head -c 20000000 /dev/zero")
+	config.Stdin = true
+	id := p.start(config)
+	stalled := writerFunc(func(b []byte) (int, error) {
+		p.exit(id)
+		return len(b), nil
+	})
+	err := r.StreamAttach(t.Context(), id, kruntime.Streams{Stdin: strings.NewReader("go\n"), Stdout: stalled})
+	require.Equal(t, codes.ResourceExhausted, status.Code(err), "%v", err)
+}

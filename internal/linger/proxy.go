@@ -1,0 +1,44 @@
+package linger
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httputil"
+)
+
+// Proxy is proxy.ServeHTTP, except that the client of an upgraded connection gets all that the backend has sent before it closed.
+func Proxy(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Upgrade") == "" {
+		proxy.ServeHTTP(w, r)
+		return
+	}
+	upgrading := *proxy
+	upgrading.ModifyResponse = func(resp *http.Response) error {
+		if body, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
+			resp.Body = backend{body}
+		}
+		if proxy.ModifyResponse == nil {
+			return nil
+		}
+		return proxy.ModifyResponse(resp)
+	}
+	w, finish := Wrap(w, r)
+	defer finish()
+	upgrading.ServeHTTP(w, r)
+}
+
+// backend hides failed writes, after which a ReverseProxy would drop the output that it has yet to copy. Reading fails too, after that output.
+type backend struct{ io.ReadWriteCloser }
+
+func (b backend) Write(p []byte) (int, error) {
+	_, _ = b.ReadWriteCloser.Write(p)
+	return len(p), nil
+}
+
+func (b backend) CloseWrite() error {
+	if half, ok := b.ReadWriteCloser.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
