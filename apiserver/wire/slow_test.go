@@ -93,7 +93,9 @@ func TestSlowClientsGetEverything(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://api/api/v1/"+c.path, nil)
 					require.NoError(t, err)
-					req.Header.Set("Accept-Encoding", c.encoding)
+					if c.encoding != "" {
+						req.Header.Set("Accept-Encoding", c.encoding)
+					}
 					resp, err := overSlowLink(t, nil, http2).Do(req)
 					require.NoError(t, err)
 					defer func() { _ = resp.Body.Close() }()
