@@ -15,11 +15,11 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/types"
-	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/hook"
+	"github.com/keelson-dev/keelson/apiserver/internal/hookbody"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -245,7 +245,7 @@ func (c converter) post(ctx context.Context, cc *WebhookClientConfig, review Con
 		return nil, err
 	}
 	var answer ConversionReview
-	if err := utiljson.Unmarshal(data, &answer); err != nil {
+	if err := hookbody.Decode(data, &answer); err != nil {
 		return nil, fmt.Errorf("the answer is no ConversionReview: %w", err)
 	}
 	beta := review.APIVersion == Group+"/v1beta1" // Its webhooks need not repeat the type and the UID.

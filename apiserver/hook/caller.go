@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"mime"
 	"net"
 	"net/http"
 	"net/url"
@@ -105,7 +106,8 @@ func (c *Caller) Close() {
 }
 
 // Post sends JSON and answers the body that comes back, of at most limit bytes. The time that ctx leaves is told to the webhook, as its
-// parameter timeout. An answer that is no success is an error with an API status.
+// parameter timeout. An answer that is no success is an error with an API status. Post retries after a 429 or 5xx with a Retry-After
+// header, and follows redirects within the same server.
 func (c *Caller) Post(ctx context.Context, t Target, body []byte, limit int) ([]byte, error) {
 	u, err := t.url()
 	if err != nil {
@@ -116,7 +118,7 @@ func (c *Caller) Post(ctx context.Context, t Target, body []byte, limit int) ([]
 			u.RawQuery = "timeout=" + strconv.Itoa(int((left+time.Second-1)/time.Second)) + "s"
 		}
 	}
-	data, err := c.post(ctx, t, u, body, limit)
+	data, err := retryBusy(ctx, func() ([]byte, error) { return c.post(ctx, t, u, body, limit) })
 	if wrong := (*url.Error)(nil); errors.As(err, &wrong) { // which names the address that was dialed
 		return nil, &url.Error{Op: wrong.Op, URL: u.String(), Err: wrong.Err}
 	}
@@ -145,8 +147,9 @@ func (c *Caller) post(ctx context.Context, t Target, u *url.URL, body []byte, li
 	tracing.Inject(ctx, req.Header)
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("Accept", "application/json")
+	req.Header.Set("User-Agent", "kube-apiserver-admission")
 	req.Header["Idempotency-Key"] = nil // not sent: it lets the transport try again when a kept connection turns out to be closed
-	resp, err := (&http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}).Do(req)
+	resp, err := (&http.Client{Transport: transport, CheckRedirect: followWithin(u, &to)}).Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -155,13 +158,17 @@ func (c *Caller) post(ctx context.Context, t Target, u *url.URL, body []byte, li
 	switch {
 	case err != nil:
 		return nil, &url.Error{Op: "Post", URL: u.String(), Err: err}
-	case resp.StatusCode >= 300 && resp.StatusCode < 400:
-		return nil, fmt.Errorf("the webhook answered %s: redirects are not followed", resp.Status)
 	case resp.StatusCode < 200 || resp.StatusCode > 206:
 		text := strings.TrimSpace(strings.ToValidUTF8(string(data[:min(len(data), maxQuoted)]), "?"))
-		return nil, apierrors.NewGenericServerResponse(resp.StatusCode, http.MethodPost, schema.GroupResource{}, "", text, 0, true)
+		failure := apierrors.NewGenericServerResponse(resp.StatusCode, http.MethodPost, schema.GroupResource{}, "", text, 0, true)
+		return nil, withRetryAfter(failure, resp)
 	case len(data) > limit:
 		return nil, fmt.Errorf("the webhook's answer has more than %d bytes", limit)
+	}
+	if contentType := resp.Header.Get("Content-Type"); contentType != "" {
+		if _, _, err := mime.ParseMediaType(contentType); err != nil {
+			return nil, apierrors.NewInternalError(err)
+		}
 	}
 	return data, nil
 }

@@ -6,8 +6,8 @@
 //	answer, err := hooks.Post(ctx, hook.Target{Service: &hook.Service{Namespace: "default", Name: "policy", Path: "/pods", Port: 443}, CA: bundle}, body, 1<<20)
 //
 // A webhook is not trusted: its certificate must chain to the target's authorities (the system's, when the target names none),
-// redirects are not followed, answers are bounded, and a call ends with its context. Connections are kept for later calls, until
-// [Caller.Close].
+// redirects to another host, port or scheme are not followed, answers are bounded, and a call ends with its context. Connections are
+// kept for later calls, until [Caller.Close].
 //
 // What the bodies mean is the business of packages crd and admission/webhook.
 package hook

@@ -3,13 +3,14 @@ package hook
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"time"
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
+
+	"github.com/keelson-dev/keelson/apiserver/internal/hookbody"
 )
 
 const (
@@ -66,7 +67,7 @@ func review(ctx context.Context, c *http.Client, url string, question []byte, an
 	case resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusCreated:
 		return false, fmt.Errorf("it answered %s", resp.Status)
 	}
-	if err := json.Unmarshal(data, answer); err != nil {
+	if err := hookbody.Decode(data, answer); err != nil {
 		return false, fmt.Errorf("its answer is no review: %w", err)
 	}
 	return false, nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/admission/review"
 	"github.com/keelson-dev/keelson/apiserver/hook"
+	"github.com/keelson-dev/keelson/apiserver/internal/hookbody"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -98,7 +99,7 @@ func (q *question) put(ctx context.Context, calls *hook.Caller, mutating bool) (
 		return nil, &failure{w.name, fmt.Errorf("failed to call webhook: %w", err)}
 	}
 	var answer admissionv1.AdmissionReview // v1beta1 has the same form
-	if err := json.Unmarshal(data, &answer); err != nil {
+	if err := hookbody.Decode(data, &answer); err != nil {
 		return nil, &failure{w.name, fmt.Errorf("failed to call webhook: the answer is no AdmissionReview: %w", err)}
 	}
 	if err := q.check(&answer, mutating); err != nil {
@@ -113,7 +114,10 @@ func (q *question) check(a *admissionv1.AdmissionReview, mutating bool) error {
 	if r == nil {
 		return errors.New("webhook response was absent")
 	}
-	if q.version == "v1beta1" { // which asks for nothing else
+	if q.version == "v1beta1" { // which may leave out the type and the UID
+		if a.APIVersion != "" && a.APIVersion != group+q.version || a.Kind != "" && a.Kind != "AdmissionReview" {
+			return fmt.Errorf("expected webhook response of %s, Kind=AdmissionReview, got %v", group+q.version, a.GroupVersionKind())
+		}
 		if !mutating {
 			r.Patch = nil
 		}

@@ -354,8 +354,8 @@ func TestMischief(t *testing.T) {
 				<-r.Context().Done()
 			}, "context deadline exceeded", false},
 			"redirects": {func(w http.ResponseWriter, r *http.Request) {
-				http.Redirect(w, r, "https://hooks.example.com/fine", http.StatusTemporaryRedirect)
-			}, "redirects are not followed", false},
+				http.Redirect(w, r, "https://other.example.com/fine", http.StatusTemporaryRedirect)
+			}, "only redirects within https://hooks.example.com are followed", false},
 			"panics": {func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, "EOF", false},
 			"fails": {func(w http.ResponseWriter, _ *http.Request) {
 				http.Error(w, "out of order", http.StatusInternalServerError)

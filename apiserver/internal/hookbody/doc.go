@@ -1,0 +1,3 @@
+// Package hookbody decodes the response of an admission, conversion, authentication or authorization webhook as
+// kube-apiserver does.
+package hookbody
