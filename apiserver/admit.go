@@ -41,6 +41,9 @@ func (c *call) mutate(ctx context.Context, r *admission.Request) (_ kind.Instanc
 	ctx, span := tracing.Child(ctx, c.server.tracer, "mutating admission")
 	defer func() {
 		r.AsSent = nil
+		if err != nil { // Validation, which records the notes otherwise, is not reached.
+			auditNotes(ctx, r)
+		}
 		tracing.End(span, err)
 	}()
 	if r.Object == nil {
@@ -101,14 +104,18 @@ func (c *call) validate(ctx context.Context, r *admission.Request) error {
 	traced, span := tracing.Child(ctx, c.server.tracer, "validating admission")
 	err := c.server.admission.Validate(traced, r)
 	tracing.End(span, err)
-	for key, value := range r.Notes {
-		audit.Annotate(ctx, key, value)
-	}
+	auditNotes(ctx, r)
 	if err != nil {
 		return refusal(r, err)
 	}
 	c.asked = r
 	return c.writeWith(r.With)
+}
+
+func auditNotes(ctx context.Context, r *admission.Request) {
+	for key, value := range r.Notes {
+		audit.Annotate(ctx, key, value)
+	}
 }
 
 // refusal is err with the warnings that the user would have got with the answer.
@@ -124,9 +131,13 @@ func refusal(r *admission.Request, err error) error {
 func (c *call) admitSent(ctx context.Context, obj kind.Instance) (kind.Instance, error) {
 	r := c.admissionRequest(client.Create, c.kind.Sent(c.req.Subresource).Copy(obj), nil)
 	r.Warnings = objectmeta.DropDuplicateOwners(r.Object, beforeAdmission)
+	name := obj.GetName()
 	obj, err := c.mutate(ctx, r)
 	if err != nil {
 		return nil, err
+	}
+	if c.req.Subresource != "" && obj.GetName() != name && obj.GetName() != c.req.Name {
+		return nil, refusal(r, badRequest("name in URL does not match name in %s object", c.kind.Sent(c.req.Subresource).Name))
 	}
 	if err := c.validate(ctx, r); err != nil {
 		return nil, err

@@ -139,6 +139,9 @@ func (c *call) mutateNew(ctx context.Context, r *admission.Request, withStatus k
 	if err := c.keepNamespace(obj); err != nil || c.req.Verb == client.Create {
 		return refusal(r, err)
 	}
+	if obj.GetName() == "" && obj.GetGenerateName() != "" { // Only a create generates a name.
+		return refusal(r, apierrors.NewInternalError(errors.New("metadata.name was not generated")))
+	}
 	undelete(obj) // kube-apiserver clears these fields before admission for a create, and after it for an update.
 	return refusal(r, dropVersion(obj))
 }

@@ -21,7 +21,10 @@ import (
 // parallelWrites is how many objects of a collection are written at once, so that they share the store's disk syncs.
 const parallelWrites = 16
 
-func (c *call) delete(ctx context.Context) (*client.Response, error) {
+func (c *call) delete(ctx context.Context) (*client.Response, error) { return c.deleteInTurn(ctx, nil) }
+
+// deleteInTurn deletes one object. turn is nil unless the object is one of a collection.
+func (c *call) deleteInTurn(ctx context.Context, turn *deleteTurn) (*client.Response, error) {
 	if err := c.checkDelete(); err != nil {
 		return nil, err
 	}
@@ -42,12 +45,22 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 		if err := c.preconditions(old.obj); err != nil {
 			return nil, err
 		}
+		stale, err := turn.take()
+		if err != nil {
+			return nil, err
+		}
+		if stale {
+			continue
+		}
 		c.beside = nil
 		if err := c.guarded(ctx, old); err != nil {
 			return nil, err
 		}
 		if !c.admitted && !c.cleansUpCRD() && !c.underWay(old.obj) {
 			r := c.admissionRequest(client.Delete, nil, old.obj)
+			if turn != nil {
+				r.Earlier = turn.awaitEarlier
+			}
 			if c.kind.GracePeriod != nil && old.obj.GetDeletionTimestamp() == nil && !r.Collection { // Admission sees the period that applies.
 				options := c.req.Delete
 				options.GracePeriodSeconds = new(c.kind.GracePeriod(old.obj, options.GracePeriodSeconds))
@@ -61,6 +74,7 @@ func (c *call) delete(ctx context.Context) (*client.Response, error) {
 			}
 			c.warnings = r.Warnings
 		}
+		turn.release()
 		marked, gone := c.marked(old.obj, now())
 		// If a delete drops the last finalizer, kube-apiserver replaces a resourceVersion precondition with an empty one, which never holds.
 		if p := c.req.Delete.Preconditions; gone && marked == nil && len(old.obj.GetFinalizers()) > 0 && p != nil && p.ResourceVersion != nil && !c.req.DryRun && c.joint == nil {
@@ -273,19 +287,21 @@ func (c *call) deleteCollection(ctx context.Context) (*client.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	group, ctx := errgroup.WithContext(ctx)
+	var group errgroup.Group
 	group.SetLimit(parallelWrites)
 	warnings := make([][]string, len(resp.Items))
+	last := startOfCollection()
 	for i, obj := range resp.Items {
-		one := *c
+		if last.failed.Load() {
+			break
+		}
+		one, turn := *c, last.next()
 		one.req.Namespace, one.req.Name, one.listed = obj.GetNamespace(), obj.GetName(), obj.GetUID()
+		last = turn
 		group.Go(func() error {
-			_, err := one.delete(ctx)
+			turn.run(ctx, &one)
 			warnings[i] = one.warnings
-			if apierrors.IsNotFound(err) {
-				return nil
-			}
-			return err
+			return turn.err
 		})
 	}
 	err = group.Wait()

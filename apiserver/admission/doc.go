@@ -12,7 +12,10 @@
 //
 // A [Chain] runs in order and stops at the first error. All Mutate functions run first; then the server defaults, prepares and
 // validates the object; then all Validate functions run. A plugin that changed what those before it have seen calls
-// [Request.Again]: then all Mutate functions run once more, and no third time.
+// [Request.Again]: then all Mutate functions run once more, and no third time. A plugin that calls [Request.Postpone] runs after that.
+//
+// The deletes of a deletecollection pass the chain one at a time, and the first rejection stops them. Their writes overlap, unless a
+// plugin calls [Request.AwaitEarlier].
 //
 // One write may run the chain several times: after a conflict with another writer, after a generated name was taken, after a
 // claim (kind.Strategy.Claims) was taken. So a plugin must not count or allocate outside the object; what it picks becomes fact

@@ -35,6 +35,8 @@ type Request struct {
 	Patch  bool // the client sent a patch or an apply
 	// Collection says that a delete is part of a deletecollection. As in kube-apiserver, webhooks and policies are then told no name.
 	Collection bool
+	// Earlier implements AwaitEarlier. The server sets it for a delete that is part of a deletecollection.
+	Earlier func()
 	// AsSent returns a copy of Object with the fields that the server has already dropped or replaced, such as status and resourceVersion, as the
 	// client sent them. Mutating webhooks and policies see that copy. AsSent is nil if Object is what they should see.
 	AsSent func() kind.Instance
@@ -63,13 +65,34 @@ type Request struct {
 	// Trace is told what each plugin has done, after its Mutate function (mutate) or its Validate function. Nil means nobody.
 	Trace func(plugin string, mutate bool, err error)
 
-	again   bool
-	written []func(revision int64)
+	again     bool
+	postponed bool  // by the plugin that is running
+	postpone  *bool // points to postponed during the rounds of a Chain, so that Postpone also works on a copy of the Request
+	written   []func(revision int64)
 }
 
 // Again makes the Mutate functions of the whole chain run once more after the last one, because Object was changed in a way that those
 // before may want to see. The second time it does nothing.
 func (r *Request) Again() { r.again = true }
+
+// Postpone is for a Mutate function that must have the last word, or whose changes the others must not see, such as an allocator.
+// If Postpone returns true, the function must return at once. The chain calls it again when all rounds are over, and Postpone then
+// returns false, as it does outside of a chain.
+func (r *Request) Postpone() bool {
+	if r.postpone != nil {
+		*r.postpone = true
+	}
+	return r.postpone != nil
+}
+
+// AwaitEarlier is for a plugin whose decision about a delete depends on other objects. In a deletecollection, it waits until the
+// earlier objects are deleted, and keeps the later ones until this one is. For other requests it does nothing.
+// Call it from the goroutine that runs the plugin.
+func (r *Request) AwaitEarlier() {
+	if r.Earlier != nil {
+		r.Earlier()
+	}
+}
 
 // OnWritten has f called when what is asked for has been written, with the store's revision. It is not for a dry run, where nothing differs, or where the
 // write is refused after all, such as a create of what exists. f is called before the client has its answer, so it should be quick.
@@ -113,27 +136,54 @@ type Plugin struct {
 // Chain is an ordered list of plugins.
 type Chain []Plugin
 
-// Mutate runs the Mutate functions in order, up to the first error, and all of them once more if one asks for that.
+// Mutate runs the Mutate functions in order, up to the first error, and all of them once more if one asks for that. Those that
+// have called [Request.Postpone] run last, in order.
 func (c Chain) Mutate(ctx context.Context, r *Request) error {
-	if err := c.mutate(ctx, r); err != nil || !r.again {
+	outer := r.postpone // A chain may be the Mutate function of a plugin.
+	defer func() { r.postpone, r.postponed = outer, false }()
+	r.postpone = &r.postponed
+	var buffer [4]*Plugin
+	postponed, err := c.mutate(ctx, r, buffer[:0])
+	if err == nil && r.again {
+		r.Second = true
+		postponed, err = c.mutate(ctx, r, buffer[:0])
+	}
+	if err != nil {
 		return err
 	}
-	r.Second = true
-	return c.mutate(ctx, r)
+	r.postpone = nil
+	for _, p := range postponed {
+		if err := p.mutate(ctx, r); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func (c Chain) mutate(ctx context.Context, r *Request) error {
+// mutate runs one round, and appends the plugins that postpone their work.
+func (c Chain) mutate(ctx context.Context, r *Request, postponed []*Plugin) ([]*Plugin, error) {
 	for i := range c {
 		if c[i].Mutate == nil {
 			continue
 		}
-		err := c[i].Mutate(ctx, r)
-		if r.Trace != nil {
-			r.Trace(c[i].Name, true, err)
+		if err := c[i].mutate(ctx, r); err != nil {
+			return nil, err
 		}
-		if err != nil {
-			return c[i].refuse(r, err)
+		if r.postponed {
+			postponed = append(postponed, &c[i])
 		}
+	}
+	return postponed, nil
+}
+
+func (p *Plugin) mutate(ctx context.Context, r *Request) error {
+	r.postponed = false
+	err := p.Mutate(ctx, r)
+	if r.Trace != nil && (err != nil || !r.postponed) {
+		r.Trace(p.Name, true, err)
+	}
+	if err != nil {
+		return p.refuse(r, err)
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func certificateSigningRequests() behaviour[*csr] {
 func Requester() admission.Plugin {
 	return admission.Plugin{Name: "CertificateRequester", Mutate: func(_ context.Context, r *admission.Request) error {
 		req, ok := r.Object.(*csr)
-		if !ok || r.Verb != client.Create || r.Subresource != "" {
+		if !ok || r.Verb != client.Create || r.Subresource != "" || r.Postpone() { // No other plugin may change who asks.
 			return nil
 		}
 		req.Spec.Username, req.Spec.UID, req.Spec.Groups, req.Spec.Extra = r.User.Name, r.User.UID, slices.Clone(r.User.Groups), nil

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/internal/kubernetes"
+	"github.com/keelson-dev/keelson/internal/policyquirk"
 )
 
 // ClusterAdmission runs the admission plugins of a keelson.Cluster, in the same order. Services get cluster IPs and node ports.
@@ -29,9 +30,13 @@ func clusterPlugins(t testing.TB, self client.Client) []admission.Plugin {
 		return nodeproxy.ServiceAddress(ctx, self, namespace, name, port)
 	}})
 	t.Cleanup(hooks.Close)
-	return kubernetes.Admission{
+	plugins := kubernetes.Admission{
 		ServiceCIDR: kubernetes.DefaultServiceCIDR(), Hooks: hooks, ServiceAccounts: true, LimitRanges: true, Quotas: true,
 	}.Plugins(self)
+	for i, p := range plugins {
+		plugins[i] = policyquirk.Enable(p)
+	}
+	return plugins
 }
 
 func (cp *ControlPlane) createPriorityClasses(ctx context.Context) {

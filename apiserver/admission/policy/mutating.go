@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission/review"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/policyquirk"
 )
 
 // invocation is one evaluation of a mutating policy that a request calls for.
@@ -148,6 +149,9 @@ func (p *plugin) change(ctx context.Context, v *review.Review, rounds *review.Ro
 		if err == nil {
 			in.Budget = review.Budget
 			obj, err = p.mutated(ctx, v, m, in, obj)
+		}
+		if err == nil {
+			err = policyquirk.Check(ctx, v.Sent(call.kind), v.Sent(v.Kind))
 		}
 		var undecodable *decodeError
 		if errors.As(err, &undecodable) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
+	"strings"
 
 	registration "k8s.io/api/admissionregistration/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -73,7 +75,20 @@ func read(ctx context.Context, c client.Client, k *kind.Kind, namespace string, 
 	case err != nil:
 		return nil, err
 	case ref.Name == "":
-		return resp.Items, nil
+		return asCached(resp.Items...), nil
 	}
-	return []kind.Instance{resp.Object}, nil
+	return asCached(resp.Object), nil
+}
+
+// asCached returns parameters as kube-apiserver's informers hold them: those of built-in kinds have no managedFields.
+func asCached(params ...kind.Instance) []kind.Instance {
+	if len(params) == 0 || !strings.HasPrefix(reflect.TypeOf(params[0]).Elem().PkgPath(), "k8s.io/api/") {
+		return params
+	}
+	out := make([]kind.Instance, len(params))
+	for i, p := range params {
+		out[i] = kind.Shallow(p)
+		out[i].SetManagedFields(nil)
+	}
+	return out
 }

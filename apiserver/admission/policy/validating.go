@@ -163,6 +163,7 @@ func (p *plugin) inputs(ctx context.Context, v *review.Review, b *binding, param
 	if as, err := c.Match(ctx, v); as == nil || err != nil {
 		return nil, err
 	}
+	v.AwaitEarlier() // Parameters and permissions may depend on what a deletecollection has deleted so far.
 	return parameters(ctx, p.c, v, params, b.ref)
 }
 
@@ -224,6 +225,7 @@ func (p *program) check(ctx context.Context, t *trial, in review.Input) bool {
 		t.failed(0, err)
 		return false
 	}
+	var messages *review.Evaluation
 	for i, x := range p.validations {
 		holds, err := e.Value(ctx, x.holds)
 		switch {
@@ -233,7 +235,10 @@ func (p *program) check(ctx context.Context, t *trial, in review.Input) bool {
 				return false
 			}
 		case holds != types.True:
-			t.broken(i, x.reason(), x.text(ctx, e))
+			if messages == nil {
+				messages = e.WithoutAuthorizer(ctx)
+			}
+			t.broken(i, x.reason(), x.text(ctx, messages))
 		}
 	}
 	return true
@@ -249,6 +254,7 @@ func (p *program) annotate(ctx context.Context, t *trial, in review.Input) {
 		t.failed(0, err)
 		return
 	}
+	e = e.WithoutAuthorizer(ctx)
 	for _, a := range p.annotations {
 		value, err := e.Value(ctx, a.value)
 		if err != nil && !t.policy.ignore {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 
 	"github.com/google/cel-go/cel"
@@ -48,9 +49,14 @@ func Compile(s *expr.Scope, text string, results ...*cel.Type) Expression {
 
 // Evaluation is the evaluation of expressions that belong together for one request. It belongs to one goroutine.
 type Evaluation struct {
-	values map[string]any
-	left   int64 // of the budget
-	spent  int64 // by variables, since the last expression began
+	values    map[string]any
+	variables map[string]Expression
+	*costs
+}
+
+type costs struct {
+	left  int64 // of the budget
+	spent int64 // by variables, since the last expression began
 }
 
 // Input is what expressions are given beside the request.
@@ -69,7 +75,7 @@ func (v *Review) Evaluate(ctx context.Context, in Input) (*Evaluation, error) {
 		return nil, err
 	}
 	sent := v.Sent(in.Kind)
-	e := &Evaluation{left: in.Budget}
+	e := &Evaluation{variables: in.Variables, costs: &costs{left: in.Budget}}
 	later := sync.OnceValue[ref.Val]
 	e.values = map[string]any{
 		varObject: later(func() ref.Val { return value(sent, obj) }),
@@ -96,12 +102,28 @@ func (v *Review) Evaluate(ctx context.Context, in Input) (*Evaluation, error) {
 	e.values[varResource] = ask.Resource(expr.Check{
 		Group: v.Kind.Group, Resource: v.Kind.Plural, Subresource: v.Subresource, Namespace: v.InNamespace(), Name: v.name(),
 	})
-	names := make([]string, 0, len(in.Variables))
-	for name := range in.Variables {
+	e.bindVariables(ctx)
+	return e, nil
+}
+
+// WithoutAuthorizer returns an evaluation with the same inputs and the same budget in which nothing can use authorizer, not even
+// through a variable. Messages and audit annotations are evaluated in this way.
+func (e *Evaluation) WithoutAuthorizer(ctx context.Context) *Evaluation {
+	out := &Evaluation{values: maps.Clone(e.values), variables: e.variables, costs: e.costs}
+	delete(out.values, varAuthorizer)
+	delete(out.values, varResource)
+	out.bindVariables(ctx)
+	return out
+}
+
+// bindVariables makes each of the author's variables available, to be evaluated on first use.
+func (e *Evaluation) bindVariables(ctx context.Context) {
+	names := make([]string, 0, len(e.variables))
+	for name := range e.variables {
 		names = append(names, name)
 	}
 	e.values[varVariables] = expr.Lazy(names, func(name string) ref.Val {
-		x := in.Variables[name]
+		x := e.variables[name]
 		if x.Err != nil {
 			return types.NewErr("composited variable %q fails to compile: %v", name, x.Err)
 		}
@@ -111,7 +133,6 @@ func (v *Review) Evaluate(ctx context.Context, in Input) (*Evaluation, error) {
 		}
 		return out
 	})
-	return e, nil
 }
 
 // Value evaluates an expression. After ErrBudget there is nothing more to evaluate.

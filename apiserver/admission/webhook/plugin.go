@@ -11,6 +11,7 @@ import (
 	jsonpatch "github.com/evanphx/json-patch/v5"
 	admissionv1 "k8s.io/api/admission/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/admission/review"
@@ -51,6 +52,7 @@ func (w *webhook) wants(ctx context.Context, v *review.Review) (*kind.Kind, erro
 	if k == nil || err != nil {
 		return nil, err
 	}
+	v.AwaitEarlier()
 	conditions, err := w.conditions()
 	if err != nil {
 		return nil, apierrors.NewInternalError(err)
@@ -183,7 +185,9 @@ func (p *plugin) change(ctx context.Context, v *review.Review, c call, place int
 // report passes on what a webhook says beside its decision.
 func (w *webhook) report(r *admission.Request, answer *admissionv1.AdmissionResponse) {
 	for key, value := range answer.AuditAnnotations {
-		r.Note(w.name+"/"+key, value)
+		if key = w.name + "/" + key; len(content.IsLabelKey(key)) == 0 { // kube-apiserver drops other keys too.
+			r.Note(key, value)
+		}
 	}
 	r.Warnings = append(r.Warnings, answer.Warnings...)
 }

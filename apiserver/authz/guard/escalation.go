@@ -31,6 +31,9 @@ type escalation struct {
 }
 
 func (e escalation) check(ctx context.Context, r *admission.Request) error {
+	if r.Kind.Group == rbacv1.GroupName && r.Postpone() { // Only the final object counts.
+		return nil
+	}
 	if r.Kind.Group != rbacv1.GroupName || r.Verb == client.Delete || r.User.In(authn.GroupMasters) || sameButOwners(r) && !blind(r) {
 		return nil
 	}

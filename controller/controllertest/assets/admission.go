@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/assets/internal/apis"
 	"github.com/keelson-dev/keelson/controller/controllertest/assets/internal/plugins"
+	"github.com/keelson-dev/keelson/internal/policyquirk"
 )
 
 // The admission plugins of kube-apiserver 1.37.
@@ -166,7 +167,7 @@ func (f *admissionFlags) chain(library []admission.Plugin, self client.Client, a
 			if !controllers { // no built-in controller removes its finalizer
 				addNamed(plugins.PodGroupProtection())
 			}
-			add("MutatingAdmissionPolicy", mutating)
+			add("MutatingAdmissionPolicy", policyquirk.Enable(mutating))
 			add("ValidatingAdmissionPolicy", validating)
 		case "AdmissionWebhooks":
 			add("MutatingAdmissionWebhook", mutating)
