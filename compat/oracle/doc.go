@@ -8,6 +8,8 @@
 //
 // testdata/variations.txt is the same for thousands of objects that differ from a good one in one place each (TestVariations).
 //
+// testdata/admission.yaml has cases with webhooks and admission policies (TestAdmission). -record writes testdata/admission.json.
+//
 // testdata/cases holds the sequences on which compat/differential found a difference, each with kube-apiserver's answer (TestCases).
 // The package exports what that command shares with these tests: starting servers, running a [Sequence], and [Diff]. The
 // differences that are intended in sequences are in intended.go, and match.go explains their fields.
