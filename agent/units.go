@@ -18,6 +18,9 @@ type Units[U kind.Instance] struct {
 	// The API rejects a unit whose needs are invalid. Nil means the zero value for all.
 	Needs func(U) Needs
 
+	// Sets is a kind from [DefineSet] whose objects keep units of this kind running. It must be in Config.Kinds. Nil means none.
+	Sets *kind.Kind
+
 	// ExpireAfter is how long an ended unit is kept before it is deleted. 0 means that it is kept.
 	ExpireAfter time.Duration
 
@@ -31,7 +34,7 @@ type AnyUnits interface{ Untyped() Units[kind.Instance] }
 
 // Untyped implements AnyUnits.
 func (u Units[U]) Untyped() Units[kind.Instance] {
-	out := Units[kind.Instance]{Kind: kind.Untyped(u.Kind.Kind()), ExpireAfter: u.ExpireAfter}
+	out := Units[kind.Instance]{Kind: kind.Untyped(u.Kind.Kind()), Sets: u.Sets, ExpireAfter: u.ExpireAfter}
 	if u.Needs != nil {
 		out.Needs = func(unit kind.Instance) Needs { return u.Needs(unit.(U)) }
 	}
@@ -72,6 +75,13 @@ type Needs struct {
 
 	// Suspended evicts the unit and keeps it waiting. Canceled stops it and ends it.
 	Suspended, Canceled bool
+
+	// Busy protects the unit from scaling down, rollouts, evacuation and preemption. The API rejects a change that makes a unit busy
+	// once it has been asked to stop. Deleting, canceling, suspending or evicting the unit still stops it.
+	Busy bool
+
+	// DeletionCost orders units that are otherwise equal when some must stop. The lowest cost goes first.
+	DeletionCost int32
 }
 
 // Resources are amounts by name, such as {"cpu": 4, "gpu": 1}. The application chooses names and units of measure. An amount is
@@ -89,7 +99,8 @@ type Offer struct {
 	// Taints keep away the units that do not tolerate them.
 	Taints []string
 
-	// Unschedulable keeps new units away, such as from an agent that is unhealthy. Evacuate also evicts the present ones.
+	// Unschedulable keeps new units away, such as from an agent that is unhealthy. Evacuate also evicts the present ones,
+	// each when it is not busy and the budget of its set allows it.
 	Unschedulable, Evacuate bool
 }
 

@@ -42,6 +42,9 @@ type UnitStatus struct {
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
 	EndedAt   *metav1.Time `json:"endedAt,omitempty"`
 
+	// AvailableAt is when the control plane last saw the unit become available. It is nil while the unit is not.
+	AvailableAt *metav1.Time `json:"availableAt,omitempty"`
+
 	// Policy is what the application declared when the unit was bound.
 	Policy Policy `json:"policy,omitempty,omitzero"`
 

@@ -11,10 +11,10 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
 // ownTaints are tolerated by the pods of all DaemonSets: they belong to the node as much as its agent does. Source: core/v1 documentation of
@@ -264,64 +264,30 @@ func (d *decision) roll(ds *appsv1.DaemonSet, places []*place, minReady time.Dur
 		return
 	}
 	desired := int(d.status.DesiredNumberScheduled)
-	surge, unavailable := share(u.RollingUpdate.MaxSurge, desired), share(u.RollingUpdate.MaxUnavailable, desired)
-	available := func(p *corev1.Pod) bool {
-		since, ready := controller.PodReady(p)
-		return ready && now.Left(since, minReady) == 0
+	surge, unavailable := rollout.Share(u.RollingUpdate.MaxSurge, desired), rollout.Share(u.RollingUpdate.MaxUnavailable, desired)
+	slots := make([]rollout.Slot, len(places))
+	for i, pl := range places {
+		slots[i] = rollout.Slot{Old: stateOf(pl.old, minReady, now), New: stateOf(pl.new, minReady, now), Wanted: pl.run}
 	}
-	if surge == 0 {
-		unavailable = max(unavailable, 1)
-		for _, pl := range places {
-			if pl.run && !pl.available {
-				unavailable--
-			}
-		}
-		for _, pl := range places {
-			switch {
-			case pl.old == nil:
-			case pl.new != nil, !available(pl.old):
-				d.remove = append(d.remove, pl.old) // nobody misses it
-			case unavailable > 0:
-				unavailable--
-				d.remove = append(d.remove, pl.old)
-			}
-		}
-		return
-	}
-	for _, pl := range places {
-		if pl.old != nil && pl.new != nil && available(pl.old) && !available(pl.new) {
-			surge--
-		}
-	}
-	for _, pl := range places {
-		switch {
-		case pl.old == nil && pl.new == nil:
-			if pl.run && len(pl.all) > 0 && !slices.ContainsFunc(pl.all, func(p *corev1.Pod) bool { return p.DeletionTimestamp == nil }) {
-				d.create = append(d.create, pl.name) // beside the one that is going
-			}
-		case pl.old == nil:
-		case pl.new != nil:
-			if available(pl.new) || !available(pl.old) {
-				d.remove = append(d.remove, pl.old)
-			}
-		case !pl.run:
-		case !available(pl.old):
+	staying := func(p *corev1.Pod) bool { return p.DeletionTimestamp == nil }
+	for i, step := range rollout.Replace(slots, surge, unavailable) {
+		switch pl := places[i]; {
+		case step == rollout.RemoveOld:
+			d.remove = append(d.remove, pl.old)
+		case step == rollout.AddNew:
 			d.create = append(d.create, pl.name)
-		case surge > 0:
-			surge--
+		case surge > 0 && pl.run && len(pl.all) > 0 && !slices.ContainsFunc(pl.all, staying): // a surge does not wait for terminating pods
 			d.create = append(d.create, pl.name)
 		}
 	}
 }
 
-// share is a number or a percentage of all, rounded up.
-func share(v *intstr.IntOrString, all int) int {
-	if v == nil {
-		return 0
+func stateOf(p *corev1.Pod, minReady time.Duration, now elapsed.Instant) rollout.State {
+	if p == nil {
+		return rollout.Absent
 	}
-	n, err := intstr.GetScaledValueFromIntOrPercent(v, all, true)
-	if err != nil {
-		return 0 // validation refuses it
+	if since, ready := controller.PodReady(p); ready && now.Left(since, minReady) == 0 {
+		return rollout.Available
 	}
-	return n
+	return rollout.Unavailable
 }

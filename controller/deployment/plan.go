@@ -7,7 +7,8 @@ import (
 	"strconv"
 
 	appsv1 "k8s.io/api/apps/v1"
-	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
 // plan says how many replicas each set of a Deployment should have now, by the set's name. present is the set of the
@@ -78,22 +79,10 @@ func (s *scaling) recreate(oldPods int) {
 
 // rolling moves one step of a rolling update: up to the surge, down to what must stay available.
 func (s *scaling) rolling() {
-	desired := replicas(s.d.Spec.Replicas)
-	now := s.want[s.present.Name]
-	switch room := desired + maxSurge(s.d) - s.occupied(); {
-	case now > desired:
-		s.want[s.present.Name] = desired
-	case now < desired && room > 0:
-		s.want[s.present.Name] = min(desired, now+room)
-	}
-	if len(s.old) == 0 {
-		return
-	}
-	minAvailable := desired - maxUnavailable(s.d)
-	presentUnavailable := replicas(s.present.Spec.Replicas) - available(s.present)
-	// What may go: everything beyond what must be available, while new pods that are not available yet count as lost.
-	// What is left when no unavailable replica is, are available ones beyond the minimum.
-	s.takeAvailable(s.takeUnhealthy(s.specTotal() - minAvailable - presentUnavailable))
+	l := limits(s.d)
+	s.want[s.present.Name] = l.Updated(s.want[s.present.Name], s.occupied())
+	old := s.specTotal() - replicas(s.present.Spec.Replicas)
+	s.takeAvailable(s.takeUnhealthy(l.Spare(old, available(s.present))))
 }
 
 // occupied is how many pods there may be: a set that was scaled down counts with what it still has and, until its
@@ -249,26 +238,15 @@ func maxUnavailable(d *appsv1.Deployment) int32 {
 // bounds resolves both limits: surge rounds up, unavailable down, and when both come to nothing one may be unavailable,
 // or the rollout could not move.
 func bounds(d *appsv1.Deployment) (surge, unavailable int32) {
-	if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
-		return 0, 0
-	}
-	quarter := intstr.FromString("25%")
-	up, down := &quarter, &quarter
-	if ru := d.Spec.Strategy.RollingUpdate; ru != nil {
-		up, down = orDefault(ru.MaxSurge, up), orDefault(ru.MaxUnavailable, down)
-	}
-	desired := int(replicas(d.Spec.Replicas))
-	s, errS := intstr.GetScaledValueFromIntOrPercent(up, desired, true)
-	u, errU := intstr.GetScaledValueFromIntOrPercent(down, desired, false)
-	if errS != nil || errU != nil || s <= 0 && u <= 0 {
-		return 0, int32(min(1, desired))
-	}
-	return int32(max(0, s)), int32(min(max(0, u), desired))
+	l := limits(d)
+	return l.Surge, l.Unavailable
 }
 
-func orDefault(v, d *intstr.IntOrString) *intstr.IntOrString {
-	if v == nil {
-		return d
+func limits(d *appsv1.Deployment) rollout.Limits {
+	desired := replicas(d.Spec.Replicas)
+	if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
+		return rollout.Limits{Desired: desired}
 	}
-	return v
+	update := cmp.Or(d.Spec.Strategy.RollingUpdate, &appsv1.RollingUpdateDeployment{})
+	return rollout.Resolve(desired, update.MaxSurge, update.MaxUnavailable)
 }

@@ -297,18 +297,33 @@ func (a *attempt) reprieveOrder(victims []*victim) []*victim {
 		return victims
 	}
 	var protected, others, last []*victim
-	taken := tally{}
+	exceeds := a.exceedBudgets(slices.DeleteFunc(slices.Clone(victims), leaves))
 	for _, v := range victims {
 		switch {
 		case leaves(v):
 			last = append(last, v)
-		case a.budgets.violations(v.all, taken) > 0:
+		case exceeds[v]:
 			protected = append(protected, v)
 		default:
 			others = append(others, v)
 		}
 	}
 	return slices.Concat(protected, others, last)
+}
+
+// exceedBudgets reports which victims a budget protects, and reorders them. Among pods, the most important spend the budget, as in
+// kube-scheduler. Among units of custom kinds the least important do, so that those are evicted.
+func (a *attempt) exceedBudgets(victims []*victim) map[*victim]bool {
+	if len(victims) > 0 && !isPod(victims[0].here[0]) {
+		slices.Reverse(victims)
+	}
+	exceeds, taken := map[*victim]bool{}, tally{}
+	for _, v := range victims {
+		if a.budgets.violations(v.all, taken) > 0 {
+			exceeds[v] = true
+		}
+	}
+	return exceeds
 }
 
 // leave gives those who can't come back, and the target with the others. If free resources are taken to be all that matters to those who can, most filters

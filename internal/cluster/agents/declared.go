@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/unitset"
 )
 
 // declared is a kind of Config.Runs, whose whole life the control plane manages.
@@ -24,6 +25,7 @@ type declared struct {
 	*unitKind
 	declaration agent.Units[kind.Instance]
 	status      func(unit any) *agent.UnitStatus
+	sets        *unitset.Sets // nil if it has none
 }
 
 // addRuns adds the kinds of Config.Runs.
@@ -77,6 +79,9 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		}
 	}
 	kinds[at] = k.With(d.strategy(k))
+	if err := d.addSets(kinds); err != nil {
+		return fmt.Errorf("Sets: %w", err)
+	}
 	p.pools.declared = append(p.pools.declared, d)
 	return d.register(kinds, at, map[string]kind.Handler{
 		"log":                        {Get: d.serveLog},
@@ -119,6 +124,10 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 			}
 			if old != nil && !d.status(old).Ended() {
 				d.status(unit).EndedAt = nil // expiry goes by the control plane's clock
+			}
+			d.status(unit).AvailableAt = nil
+			if old != nil && d.status(old).Starts == d.status(unit).Starts {
+				d.status(unit).AvailableAt = d.status(old).AvailableAt
 			}
 			complete(d.status(unit), time.Now())
 		}
@@ -169,6 +178,11 @@ func complete(s *agent.UnitStatus, now time.Time) {
 	if s.Ended() && s.EndedAt == nil {
 		s.EndedAt, s.AgentLost = new(metav1.NewTime(now)), false
 	}
+	if s.Available() {
+		s.AvailableAt = cmp.Or(s.AvailableAt, new(metav1.NewTime(now)))
+	} else {
+		s.AvailableAt = nil
+	}
 }
 
 // gracePeriod keeps a deleted unit until it has stopped. A client can skip that, but not for an Exclusive unit that may be running.
@@ -185,6 +199,9 @@ func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
 	defer catch("Needs", &err)
 	if d.declaration.Needs != nil {
 		needs = d.declaration.Needs(unit)
+	}
+	if d.sets != nil {
+		needs.Agent = cmp.Or(unit.GetAnnotations()[agentapi.AgentAnnotation], needs.Agent)
 	}
 	return needs, nil
 }

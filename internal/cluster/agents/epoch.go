@@ -76,7 +76,8 @@ func (r *lifecycle) evictExclusive(ctx context.Context) error {
 			if s := c.status(unit); !holds(s) || s.Policy.OnLost != agent.Exclusive {
 				continue
 			}
-			if err := c.stop(ctx, r.client, unit, "Restored", "the control plane was restored from a backup"); err != nil {
+			always := func(kind.Instance) error { return nil }
+			if err := c.stop(ctx, r.client, unit, "Restored", "the control plane was restored from a backup", always); err != nil {
 				return err
 			}
 		}

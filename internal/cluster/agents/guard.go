@@ -47,7 +47,11 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 	if was.Ended() && was.EndedAt == nil {
 		was.EndedAt, was.AgentLost = now.EndedAt, now.AgentLost // see complete
 	}
+	was.AvailableAt = now.AvailableAt // see strategy
 	if equality.Semantic.DeepEqual(was, now) {
+		if d.becomesBusyTooLate(unit, old) {
+			return "the unit has been asked to stop or has ended, so it cannot become busy", nil
+		}
 		return "", d.checkNeeds(r, unit, old)
 	}
 	if id, ok := agentapi.Parse(r.User.Name, r.User.Groups); ok && r.Subresource == "status" && id.Resource == d.resource {
@@ -61,6 +65,17 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 			"to evict a unit that is Bound or Running, set status.phase to Stopping", nil
 	}
 	return "", d.checkNeeds(r, unit, old)
+}
+
+// becomesBusyTooLate reports whether a write would give work to a unit that being busy can no longer protect.
+func (d *declared) becomesBusyTooLate(unit, old kind.Instance) bool {
+	s := d.status(old)
+	if old.GetDeletionTimestamp() == nil && s.Phase != agent.Stopping && s.Phase != agent.Stopped && !s.Ended() {
+		return false
+	}
+	before, _ := d.needs(old)
+	now, _ := d.needs(unit)
+	return now.Busy && !before.Busy
 }
 
 // change returns the unit before and after a write, in the storage version. Either may be nil.

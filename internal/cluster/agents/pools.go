@@ -75,7 +75,7 @@ func New(configs []Config, kinds []*kind.Kind, workload scheduler.Workload) (*Po
 			return nil, nil, fmt.Errorf("Agents[%d]: %w", i, err)
 		}
 	}
-	return p, kinds, nil
+	return p, kinds, p.checkSets(kinds)
 }
 
 // add checks one pool and adds it.

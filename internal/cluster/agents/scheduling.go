@@ -57,7 +57,7 @@ func (p *Pools) PoolOf(unit kind.Instance) (resource string) {
 
 func (p *pool) plugins() []scheduler.Plugin {
 	return append([]scheduler.Plugin{
-		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, plugins.Resources{}, gangs{}, &plugins.Preemption{},
+		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, plugins.Resources{}, gangs{}, p.newPreemption(),
 	}, p.Stages...)
 }
 

@@ -48,6 +48,9 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 			}
 			return nil
 		}))
+	if err == nil && d.sets != nil {
+		err = d.sets.AddController(m)
+	}
 	return r, errors.Join(err, r.units.AddIndex(byGang, d.gangIndex), d.addExpiry(m, r.units, l))
 }
 
@@ -79,6 +82,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		if result, err = r.examine(ctx, key, s, &c); err != nil {
 			return result, err
 		}
+		c.evacuated = c.evacuated && !needs.Busy && !r.inSet(unit) // a set replaces its units, within its budget
 	}
 	next := transition(*s, c, time.Now())
 	if !equality.Semantic.DeepEqual(next, *s) {

@@ -73,6 +73,9 @@ func (d *declared) pod(unit kind.Instance) *corev1.Pod {
 	case s.Agent == "" && needs.Suspended:
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "suspended"}}
 	}
+	if holds(s) {
+		d.protect(pod, unit, &needs)
+	}
 	return pod
 }
 
@@ -134,16 +137,16 @@ func (d *declared) waited(unit kind.Instance) time.Duration {
 	return max(0, time.Since(cmp.Or(d.status(unit).QueuedAt, new(unit.GetCreationTimestamp())).Time))
 }
 
-func (d *declared) evict(ctx context.Context, c client.Client, victim kind.Instance, why string) error {
-	return d.stop(ctx, c, victim, "Preempted", why)
-}
-
-// stop requests the end of a unit's binding, unless it has a later one.
-func (d *declared) stop(ctx context.Context, c client.Client, victim kind.Instance, reason, message string) error {
+// stop requests the end of a unit's binding, unless it has a later one. check can object to the current unit.
+func (d *declared) stop(ctx context.Context, c client.Client, victim kind.Instance, reason, message string, check func(kind.Instance) error,
+) error {
 	fence := d.status(victim).Fence // 0 if the scheduler has not seen its own binding yet
 	ctx = context.WithValue(ctx, ownWrite{}, true)
 	_, err := client.For(c, kind.Untyped(d.Units)).MutateStatus(ctx, victim.GetNamespace(), victim.GetName(), func(unit kind.Instance) error {
 		if s := d.status(unit); unit.GetUID() == victim.GetUID() && (fence == 0 || s.Fence == fence) {
+			if err := check(unit); err != nil {
+				return err
+			}
 			requestStop(s, reason, message)
 		}
 		return nil

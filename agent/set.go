@@ -1,0 +1,120 @@
+package agent
+
+import (
+	"fmt"
+	"reflect"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// SetLabel is on each unit of a set, and holds the name of the set.
+const SetLabel = "agent.keelson.dev/set"
+
+// Set keeps units running from a template, and replaces them when the template changes. Spec is the spec of the units.
+// See docs/sets.md.
+type Set[Spec any] = kind.Object[SetSpec[Spec], SetStatus[Spec]]
+
+// DefineSet returns a kind of sets, in the API group, version and scope of a kind of units whose field Spec has the type Spec. List it
+// in Config.Kinds and in [Units].Sets. The control plane then adds validation, columns, the scale subresource and a controller.
+func DefineSet[Spec any](units *kind.Kind, name string) (kind.Type[*Set[Spec]], error) {
+	if units == nil || units.GoType() == nil {
+		return kind.Type[*Set[Spec]]{}, fmt.Errorf("kind %q: want a kind of units from kind.Define or kind.Describe", name)
+	}
+	want := reflect.TypeFor[Spec]()
+	if spec, _ := units.GoType().Elem().FieldByName("Spec"); spec.Type != want {
+		return kind.Type[*Set[Spec]]{}, fmt.Errorf("kind %q: the Spec of %s has the type %v, not %v", name, units, spec.Type, want)
+	}
+	return kind.Describe[*Set[Spec]](kind.Kind{
+		Group: units.Group, Version: units.Version, Name: name, Namespaced: units.Namespaced, Strategy: kind.Strategy{Status: true},
+	})
+}
+
+// SetSpec specifies which units a set keeps, and how it replaces them. Percentages refer to SetStatus.DesiredReplicas.
+type SetSpec[Spec any] struct {
+	// Replicas is the number of units, including busy ones. Nil means 1, and is required with PerAgent.
+	Replicas *int32 `json:"replicas,omitempty"`
+
+	// PerAgent keeps one unit on each agent that the template's Needs match. It cannot be changed.
+	PerAgent bool `json:"perAgent,omitempty"`
+
+	// Template describes the units. Changing it starts a rollout.
+	Template Template[Spec] `json:"template"`
+
+	// MaxSurge is how many extra units may exist during a rollout, and MaxUnavailable is how many may be unavailable. Nil means 25%.
+	// With PerAgent, only one of them may be above zero, and the default is one unavailable unit.
+	MaxSurge       *intstr.IntOrString `json:"maxSurge,omitempty"`
+	MaxUnavailable *intstr.IntOrString `json:"maxUnavailable,omitempty"`
+
+	// MinAvailable is the disruption budget: no rollout, evacuation or preemption leaves fewer units available. Nil means 0.
+	MinAvailable *intstr.IntOrString `json:"minAvailable,omitempty"`
+
+	// MinReadySeconds is how long a unit must have been ready to count as available.
+	MinReadySeconds int32 `json:"minReadySeconds,omitempty"`
+
+	// Paused stops the rollout. The set still keeps its number of units.
+	Paused bool `json:"paused,omitempty"`
+
+	// ProgressDeadlineSeconds stops a rollout in which no further unit becomes available for that long. 0 means 600.
+	ProgressDeadlineSeconds int32 `json:"progressDeadlineSeconds,omitempty"`
+
+	// RevisionHistoryLimit is how many earlier templates are kept. Nil means 10.
+	RevisionHistoryLimit *int32 `json:"revisionHistoryLimit,omitempty"`
+}
+
+// Template is what a set creates its units from.
+type Template[Spec any] struct {
+	Metadata TemplateMetadata `json:"metadata,omitzero"`
+	Spec     Spec             `json:"spec"`
+}
+
+// TemplateMetadata is the metadata that units get from a Template.
+type TemplateMetadata struct {
+	Labels      map[string]string `json:"labels,omitempty"`
+	Annotations map[string]string `json:"annotations,omitempty"`
+}
+
+// SetStatus is the state of a set. Its counts omit units that have ended or were deleted.
+type SetStatus[Spec any] struct {
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+
+	DesiredReplicas   int32 `json:"desiredReplicas"` // SetSpec.Replicas, or the number of matching agents
+	Replicas          int32 `json:"replicas"`
+	UpdatedReplicas   int32 `json:"updatedReplicas"` // those that have the current template and are not offline
+	ReadyReplicas     int32 `json:"readyReplicas"`
+	AvailableReplicas int32 `json:"availableReplicas"`
+	BusyReplicas      int32 `json:"busyReplicas"`
+	OfflineReplicas   int32 `json:"offlineReplicas"` // those that wait for a lost agent
+
+	// Conditions are Available, Progressing, Updated and ReplicaFailure.
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+
+	// Revision is the number of the current template. StableRevision is the latest whose rollout has succeeded, or 0.
+	Revision       int64 `json:"revision,omitempty"`
+	StableRevision int64 `json:"stableRevision,omitempty"`
+
+	// History has the templates, the current one last. To undo a rollout, copy one to the spec.
+	History []Revision[Spec] `json:"history,omitempty"`
+
+	// Progress is nil once the rollout of the current template has succeeded.
+	Progress *Progress `json:"progress,omitempty"`
+}
+
+// Revision is a template that a set has had. A template that is used again gets a new number.
+type Revision[Spec any] struct {
+	Number   int64          `json:"number"`
+	Hash     string         `json:"hash"`            // the label agent.keelson.dev/revision of its units
+	Cause    string         `json:"cause,omitempty"` // the set's annotation kubernetes.io/change-cause
+	Template Template[Spec] `json:"template"`
+}
+
+// Progress is how far a rollout has come.
+type Progress struct {
+	// AvailableReplicas is the most updated units that have been available at once.
+	AvailableReplicas int32 `json:"availableReplicas"`
+
+	// Time is when the progress deadline began. It is nil while the rollout is paused or has nothing to do.
+	Time *metav1.Time `json:"time,omitempty"`
+}

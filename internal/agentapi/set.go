@@ -1,0 +1,29 @@
+package agentapi
+
+const (
+	// RevisionLabel is on each unit of a set, and holds the hash of its template.
+	RevisionLabel = "agent.keelson.dev/revision"
+
+	// AgentAnnotation is on each unit of a set that has one unit per agent. It names that agent, and overrides the unit's Needs.Agent.
+	AgentAnnotation = "agent.keelson.dev/agent"
+
+	// FailuresAnnotation is on a unit of a set, and counts the units that have failed in a row before it.
+	FailuresAnnotation = "agent.keelson.dev/failures"
+)
+
+// The types of a set's conditions.
+const (
+	Available      = "Available"
+	Progressing    = "Progressing"
+	Updated        = "Updated"
+	ReplicaFailure = "ReplicaFailure"
+)
+
+// The reasons of the conditions Progressing and Updated.
+const (
+	RollingOut       = "RollingOut"
+	WaitingForBusy   = "WaitingForBusyUnits"
+	RolloutComplete  = "RolloutComplete"
+	Paused           = "Paused"
+	DeadlineExceeded = "ProgressDeadlineExceeded"
+)

@@ -1,0 +1,155 @@
+package agents
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/unitset"
+	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/scheduler/plugins"
+)
+
+// budgetLabel is on the pod of an available unit of a set, and holds the UID of the set.
+const budgetLabel = "agent.keelson.dev/budget"
+
+// protect expresses in the pod of a bound unit how much it is to be spared by preemption.
+func (d *declared) protect(pod *corev1.Pod, unit kind.Instance, needs *agent.Needs) {
+	if needs.Busy && pod.DeletionTimestamp == nil {
+		pod.Spec.Priority = new(int32(math.MaxInt32)) // which also spares the rest of its gang
+	}
+	if needs.DeletionCost != 0 { // among victims of one priority, the one that started last goes first
+		started := cmp.Or(pod.Status.StartTime, new(metav1.Unix(math.MaxInt32, 0)))
+		pod.Status.StartTime = new(metav1.NewTime(time.Unix(started.Unix()-int64(needs.DeletionCost)<<31, 0)))
+	}
+	if d.inSet(unit) && d.status(unit).Available() {
+		pod.Labels = labels.Merge(pod.Labels, labels.Set{budgetLabel: string(controller.OwnerOf(unit).UID)})
+	}
+}
+
+// preemption is plugins.Preemption, except that it never exceeds the disruption budget of a set.
+type preemption struct {
+	pool  *pool
+	inner plugins.Preemption
+	sets  []*controller.Informer[kind.Instance]
+}
+
+func (p *pool) newPreemption() *preemption {
+	plugin := &preemption{pool: p}
+	plugin.inner.Budgets = plugin.budgets
+	return plugin
+}
+
+// Name implements scheduler.Plugin.
+func (p *preemption) Name() string { return p.inner.Name() }
+
+// BorrowsRejected implements scheduler.Borrower.
+func (*preemption) BorrowsRejected() {}
+
+// Inform implements scheduler.Informed.
+func (p *preemption) Inform(m *controller.Manager, changed func()) {
+	for _, u := range p.pool.kinds {
+		if u.declared.sets == nil {
+			continue
+		}
+		sets := controller.InformerFor(m, kind.Untyped(u.declared.sets.Kind()))
+		sets.OnChange(func(old, now kind.Instance) {
+			if disruptions(now) > disruptions(old) {
+				changed()
+			}
+		})
+		p.sets = append(p.sets, sets)
+	}
+}
+
+// disruptions returns how many available units a set, which may be nil, lets go.
+func disruptions(set kind.Instance) int32 {
+	if set != nil {
+		if allowed, limited := unitset.Disruptions(set); limited {
+			return allowed
+		}
+	}
+	return math.MaxInt32
+}
+
+func (p *preemption) budgets() (all []*policyv1.PodDisruptionBudget) {
+	for _, sets := range p.sets {
+		for _, set := range sets.List() {
+			if allowed, limited := unitset.Disruptions(set); limited {
+				b := &policyv1.PodDisruptionBudget{}
+				b.Namespace, b.Status.DisruptionsAllowed = set.GetNamespace(), allowed
+				b.Spec.Selector = &metav1.LabelSelector{MatchLabels: labels.Set{budgetLabel: string(set.GetUID())}}
+				all = append(all, b)
+			}
+		}
+	}
+	return all
+}
+
+// Preempt implements scheduler.Preemptor. Its rejections name this plugin, so that Requeue is asked.
+func (p *preemption) Preempt(c *scheduler.Cycle, rejected map[string]*scheduler.Verdict) *scheduler.Nomination {
+	n := p.inner.Preempt(c, rejected)
+	if n.Target != "" && n.Options[n.Target].Violations == 0 {
+		return n
+	}
+	if n.Target != "" { // it is the best option, so all exceed a budget
+		for name := range n.Options {
+			n.Rejected[name] = scheduler.RejectForGood("Preemption would exceed the minAvailable of a set")
+		}
+		n.Target, n.Options = "", nil
+	}
+	for name, verdict := range n.Rejected {
+		if verdict.Plugin == "" {
+			own := *verdict
+			own.Plugin = p.Name()
+			n.Rejected[name] = &own
+		}
+	}
+	return n
+}
+
+// CountViolations implements scheduler.BudgetCounter.
+func (p *preemption) CountViolations(scheduler.Preemptor) func([]*scheduler.Unit) int {
+	return p.inner.CountViolations(&p.inner)
+}
+
+// Group implements scheduler.Grouper.
+func (*preemption) Group(*scheduler.Unit) (scheduler.Grouping, bool) {
+	return scheduler.Grouping{}, true
+}
+
+// Requeue implements scheduler.Requeuer, for a budget that has grown and for a unit that is no longer busy or available.
+func (*preemption) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
+	if e.Kind != scheduler.UnitChanged || e.Was == nil {
+		return e.Kind == scheduler.OtherChanged
+	}
+	was, now := e.Was.Pod, e.Unit.Pod
+	exposed := *now.Spec.Priority < *was.Spec.Priority || was.Labels[budgetLabel] != "" && now.Labels[budgetLabel] == ""
+	return exposed && *now.Spec.Priority < *u.Pod.Spec.Priority
+}
+
+// evict preempts a unit. The scheduler has chosen it from its caches, so busy units and budgets are checked again.
+func (d *declared) evict(ctx context.Context, c client.Client, victim kind.Instance, why string) error {
+	idle := func(unit kind.Instance) error {
+		if needs, _ := d.needs(unit); needs.Busy {
+			return errors.New("it has become busy")
+		}
+		return nil
+	}
+	stop := func() error { return d.stop(ctx, c, victim, "Preempted", why, idle) }
+	if d.inSet(victim) {
+		return d.sets.Disrupt(ctx, c, victim, stop)
+	}
+	return stop()
+}

@@ -1,0 +1,55 @@
+package agents
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/unitset"
+)
+
+// addSets gives a declared kind the set kind of its declaration, if it has one.
+func (d *declared) addSets(kinds []*kind.Kind) error {
+	if d.declaration.Sets == nil {
+		return nil
+	}
+	at, err := find(kinds, d.declaration.Sets)
+	if err != nil {
+		return err
+	}
+	k := kinds[at]
+	if d.pools.hasSets(k) {
+		return fmt.Errorf("%s belongs to another kind of units: call agent.DefineSet for each", k)
+	}
+	units, _ := find(kinds, d.Units) // declare has found it
+	d.sets, err = unitset.New(unitset.Config{
+		Kind: k, Units: kinds[units], Agents: d.Kind, Needs: d.needs, Offer: d.offer, ValidateNeeds: d.validate,
+		UnitsExpire: d.declaration.ExpireAfter > 0,
+	})
+	if err != nil {
+		return err
+	}
+	strategy := d.sets.Strategy()
+	if !hasColumns(k) {
+		strategy.Columns = append(unitset.Columns(), ageColumn())
+	}
+	kinds[at] = k.With(strategy)
+	return nil
+}
+
+func (p *Pools) hasSets(k *kind.Kind) bool {
+	return slices.ContainsFunc(p.declared, func(d *declared) bool { return d.sets != nil && d.sets.Kind().Is(k) })
+}
+
+// checkSets rejects a set kind that no controller would serve.
+func (p *Pools) checkSets(kinds []*kind.Kind) error {
+	for i, k := range kinds {
+		if k != nil && unitset.IsSet(k) && !p.hasSets(k) {
+			return fmt.Errorf("Kinds[%d]: %s is a kind of sets: name it in the field Sets of its agent.Units", i, k)
+		}
+	}
+	return nil
+}
+
+// inSet reports whether a set controls a unit.
+func (d *declared) inSet(unit kind.Instance) bool { return d.sets != nil && d.sets.Controls(unit) }

@@ -1,0 +1,52 @@
+package unitset
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+)
+
+// Disruptions returns how many available units a set's budget lets go, according to its status. limited is false if it has no budget.
+func Disruptions(obj kind.Instance) (allowed int32, limited bool) {
+	budget := *fieldOf[*intstr.IntOrString](obj, "Spec", "MinAvailable")
+	minimum := minAvailable(budget, desiredOf(obj))
+	return max(0, countOf(obj, "AvailableReplicas")-minimum), minimum > 0
+}
+
+// Disrupt calls stop if the budget of a unit's set lets the unit go, and returns an error otherwise. Nothing else spends that budget
+// meanwhile. The unit must be one that the sets control.
+func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance, stop func() error) error {
+	key := controller.Key{Namespace: unit.GetNamespace(), Name: controller.OwnerOf(unit).Name}
+	unlock, err := s.lock(ctx, key)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	obj, units, err := s.read(ctx, c, key)
+	if apierrors.IsNotFound(err) {
+		return stop()
+	} else if err != nil {
+		return err
+	}
+	set, err := decode(obj)
+	if err != nil {
+		return err
+	}
+	snap := &snapshot{set: set, now: time.Now()}
+	units = slices.DeleteFunc(units, func(other kind.Instance) bool {
+		return !snap.available(&member{status: s.unitStatus(other), deleted: other.GetDeletionTimestamp() != nil})
+	})
+	counts := slices.ContainsFunc(units, func(other kind.Instance) bool { return other.GetUID() == unit.GetUID() })
+	if minimum := minAvailable(set.Spec.MinAvailable, desiredOf(obj)); counts && len(units) <= int(minimum) {
+		return fmt.Errorf("%s %s has %d available units, and its minAvailable is %d", s.cfg.Kind.Name, key.Name, len(units), minimum)
+	}
+	return stop()
+}

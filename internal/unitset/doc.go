@@ -1,0 +1,8 @@
+// Package unitset is the control plane's side of agent.Set: the strategy of a set kind, its controller and its disruption budget.
+//
+// A set owns its units directly. A label names each unit's template, and the set's status holds the templates, so all state is in the API.
+// Deciding is pure: a plan depends only on a snapshot.
+//
+// Two things keep a decision from being outdated when it is carried out. A unit is deleted only in the version that was read, so one that
+// has become busy stays. And whatever spends a set's budget holds that set's lock, and reads from the server instead of a cache.
+package unitset

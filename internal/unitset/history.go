@@ -1,0 +1,68 @@
+package unitset
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+// The history is part of the set, so these limits keep that well below the size of the largest object.
+const (
+	maxTemplateBytes = 128 << 10
+	maxHistoryBytes  = 384 << 10
+	maxCauseBytes    = 1024
+)
+
+const causeAnnotation = "kubernetes.io/change-cause"
+
+func encode(t *template) []byte {
+	data, _ := json.Marshal(t) // it was decoded from JSON
+	return data
+}
+
+func sameTemplate(a, b *template) bool { return bytes.Equal(encode(a), encode(b)) }
+
+// recordRevision returns a set's status with its template as the latest revision. A new revision begins a rollout.
+func recordRevision(set *set) status {
+	s := set.Status
+	s.History, s.Conditions = slices.Clone(s.History), slices.Clone(s.Conditions)
+	at := slices.IndexFunc(s.History, func(r revision) bool { return sameTemplate(&r.Template, &set.Spec.Template) })
+	if at >= 0 && at == len(s.History)-1 {
+		return s
+	}
+	sum := sha256.Sum256(encode(&set.Spec.Template))
+	s.Revision++
+	next := revision{Number: s.Revision, Hash: hex.EncodeToString(sum[:5]), Template: set.Spec.Template}
+	cause := set.Annotations[causeAnnotation]
+	next.Cause = strings.ToValidUTF8(cause[:min(len(cause), maxCauseBytes)], "")
+	if at >= 0 {
+		next.Hash = s.History[at].Hash // its units may still run, and the encoding may have changed since
+		if s.StableRevision == s.History[at].Number {
+			s.StableRevision = next.Number
+		}
+		s.History = slices.Delete(s.History, at, at+1)
+	}
+	s.History = append(s.History, next)
+	s.Progress = &agent.Progress{}
+	return s
+}
+
+// pruneHistory drops the oldest revisions beyond the limits, but neither the current nor the stable one.
+func pruneHistory(s *status, limit *int32) {
+	keep, size := 10, 0
+	if limit != nil {
+		keep = int(*limit)
+	}
+	for i := len(s.History) - 2; i >= 0; i-- {
+		keep--
+		size += len(encode(&s.History[i].Template)) + len(s.History[i].Cause) + 100
+		if (keep < 0 || size > maxHistoryBytes) && s.History[i].Number != s.StableRevision {
+			s.History = slices.Delete(s.History, i, i+1)
+		}
+	}
+}

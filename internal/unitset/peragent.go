@@ -1,0 +1,105 @@
+package unitset
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/keelson-dev/keelson/internal/rollout"
+)
+
+// planPerAgent plans a set that has one unit on each matching agent. It leaves alone the agents on which no new unit would start.
+func (p *plan) planPerAgent() {
+	desired := int(p.status.DesiredReplicas)
+	surge, unavailable := rollout.Share(p.set.Spec.MaxSurge, desired), rollout.Share(p.set.Spec.MaxUnavailable, desired)
+	if surge == 0 {
+		unavailable = max(unavailable, 1)
+	}
+	p.minimum = int32(max(min(1, desired), desired-unavailable))
+
+	byAgent := map[string][]*member{}
+	for _, m := range p.members {
+		byAgent[m.agent] = append(byAgent[m.agent], m)
+	}
+	var places []place
+	var slots []rollout.Slot
+	for _, host := range p.machines {
+		members := byAgent[host.name]
+		delete(byAgent, host.name)
+		if host.open {
+			pl := p.fill(host.name, members)
+			places = append(places, pl)
+			slots = append(slots, rollout.Slot{Old: p.state(pl.old), New: p.state(pl.new), Wanted: true, Pinned: pl.old != nil && pl.old.busy})
+			p.scope = append(p.scope, members...)
+		} else if !host.matches && host.online || host.evacuated {
+			p.remove = append(p.remove, filter(members, func(m *member) bool { return m.active() && !m.busy })...)
+		}
+	}
+	for _, m := range p.members {
+		if byAgent[m.agent] != nil && m.active() && (!m.busy || m.status.Agent == "") { // its agent was deleted
+			p.remove = append(p.remove, m)
+		}
+	}
+	p.target = int32(len(places))
+	if p.halted {
+		return
+	}
+	room := surge // unlike for a DaemonSet, an old unit takes up the surge until it has stopped
+	for _, pl := range places {
+		if pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
+			room--
+		}
+	}
+	for i, step := range rollout.Replace(slots, surge, unavailable) {
+		switch pl := places[i]; {
+		case step == rollout.AddNew && slots[i].Old == rollout.Unavailable:
+			p.stop(pl.old)
+		case step == rollout.AddNew && !pl.terminating && room > 0:
+			room--
+			p.add(1, p.current, pl.name)
+		case step == rollout.RemoveOld && slots[i].New == rollout.Available: // the agent stays covered, so the budget is not spent
+			p.remove = append(p.remove, pl.old)
+		case step == rollout.RemoveOld:
+			p.stop(pl.old)
+		}
+	}
+}
+
+// place is an agent with the units that count there.
+type place struct {
+	name        string
+	old, new    *member
+	terminating bool // it has a deleted unit that may still be running
+}
+
+// fill gives an agent a unit if it has none, and removes those beyond one old and one updated unit.
+func (p *plan) fill(name string, members []*member) place {
+	pl := place{name: name, terminating: slices.ContainsFunc(members, (*member).terminating)}
+	for _, m := range slices.Backward(filter(members, (*member).active)) {
+		slot := &pl.old
+		if p.updated(m) {
+			slot = &pl.new
+		}
+		if *slot != nil && !m.busy {
+			p.remove = append(p.remove, m)
+		}
+		*slot = cmp.Or(*slot, m)
+	}
+	switch {
+	case pl.old != nil || pl.new != nil || pl.terminating:
+	case p.halted:
+		p.add(1, p.fallback(), name)
+	default:
+		p.add(1, p.current, name)
+	}
+	return pl
+}
+
+func (p *plan) state(m *member) rollout.State {
+	switch {
+	case m == nil:
+		return rollout.Absent
+	case p.available(m):
+		return rollout.Available
+	}
+	return rollout.Unavailable
+}

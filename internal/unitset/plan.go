@@ -1,0 +1,171 @@
+package unitset
+
+import (
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rollout"
+)
+
+// plan is what a reconcile does.
+type plan struct {
+	*snapshot
+
+	create []creation
+	remove []*member
+	status status
+	again  time.Duration // until something changes without an event; 0 means never
+
+	current, stable *revision // stable is current unless the rollout of that has yet to succeed
+	halted          bool      // the rollout is paused, or has exceeded its deadline
+	backingOff      []*member // ended units that are not replaced yet
+	spare           int32     // how many available units the disruption budget lets go
+
+	minimum int32     // available units for the condition Available
+	target  int32     // updated units for a complete rollout
+	scope   []*member // the units that a complete rollout must have updated
+}
+
+// creation is a unit to create.
+type creation struct {
+	revision *revision
+	agent    string // with PerAgent
+	failures int
+}
+
+// maxBatch limits the creations of one reconcile, so that a set that was scaled up by mistake can be scaled down again.
+const maxBatch = 500
+
+func decide(s *snapshot) *plan {
+	p := &plan{snapshot: s, status: recordRevision(s.set)}
+	p.current = new(p.status.History[len(p.status.History)-1])
+	p.stable = p.current
+	if at := slices.IndexFunc(p.status.History, func(r revision) bool { return r.Number == p.status.StableRevision }); at >= 0 {
+		p.stable = new(p.status.History[at])
+	}
+	p.halted = s.set.Spec.Paused || p.exceeded()
+	slices.SortFunc(s.members, s.removalOrder)
+	p.count()
+	p.spare = p.status.AvailableReplicas - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas)
+	p.collectEnded()
+	if s.set.Spec.PerAgent {
+		p.planPerAgent()
+	} else {
+		p.planReplicas()
+	}
+	p.report()
+	pruneHistory(&p.status, s.set.Spec.RevisionHistoryLimit)
+	return p
+}
+
+// exceeded reports whether an earlier reconcile has stopped the current rollout.
+func (p *plan) exceeded() bool {
+	c := meta.FindStatusCondition(p.set.Status.Conditions, agentapi.Progressing)
+	return c != nil && c.Reason == agentapi.DeadlineExceeded && p.status.Revision == p.set.Status.Revision
+}
+
+func (p *plan) updated(m *member) bool { return m.hash == p.current.Hash }
+
+// fallback returns the revision of the units that keep a set at its size while its rollout does not. The stable one is not brought back
+// once all its units are gone, unless the set is paused.
+func (p *plan) fallback() *revision {
+	if p.set.Spec.Paused || slices.ContainsFunc(p.members, func(m *member) bool { return m.hash == p.stable.Hash && !m.deleted }) {
+		return p.stable
+	}
+	return p.current
+}
+
+// collectEnded deletes the units that have ended, after their back-off.
+func (p *plan) collectEnded() {
+	for _, m := range p.members {
+		if m.deleted || !m.status.Ended() {
+			continue
+		}
+		if left := p.untilReplaced(m); left > 0 {
+			p.backingOff = append(p.backingOff, m)
+			p.wake(left)
+		} else if !p.expire {
+			p.remove = append(p.remove, m)
+		}
+	}
+}
+
+// add creates up to n units, less those that replace a unit in back-off.
+func (p *plan) add(n int32, r *revision, agentName string) {
+	if n <= 0 {
+		return
+	}
+	c := creation{revision: r, agent: agentName}
+	var latest time.Time
+	for _, m := range p.members {
+		at := m.status.EndedAt
+		if at == nil || m.deleted || m.hash != r.Hash || m.agent != agentName {
+			continue
+		}
+		if p.untilReplaced(m) > 0 {
+			n--
+		} else if at.After(latest) && remaining(at, failureMemory, p.now) > 0 {
+			latest, c.failures = at.Time, m.failures()
+		}
+	}
+	for range min(int(n), maxBatch-len(p.create)) {
+		p.create = append(p.create, c)
+	}
+}
+
+// stop deletes a unit and returns true, unless it is busy or the disruption budget needs it.
+func (p *plan) stop(m *member) bool {
+	if m.busy || p.available(m) && p.spare <= 0 {
+		return false
+	}
+	if p.available(m) {
+		p.spare--
+	}
+	p.remove = append(p.remove, m)
+	return true
+}
+
+// stopFirst stops up to n of some units, and returns the others.
+func (p *plan) stopFirst(n int32, members []*member) (kept []*member) {
+	for _, m := range members {
+		if n > 0 && p.stop(m) {
+			n--
+		} else {
+			kept = append(kept, m)
+		}
+	}
+	return kept
+}
+
+func (p *plan) wake(after time.Duration) {
+	if after > 0 && (p.again == 0 || after < p.again) {
+		p.again = after
+	}
+}
+
+// minAvailable resolves a disruption budget. It never keeps a set from being scaled down.
+func minAvailable(budget *intstr.IntOrString, desired int32) int32 {
+	return min(int32(rollout.Share(budget, int(desired))), desired)
+}
+
+func count(members []*member, match func(*member) bool) (n int32) {
+	for _, m := range members {
+		if match(m) {
+			n++
+		}
+	}
+	return n
+}
+
+func filter(members []*member, match func(*member) bool) (out []*member) {
+	for _, m := range members {
+		if match(m) {
+			out = append(out, m)
+		}
+	}
+	return out
+}

@@ -1,0 +1,192 @@
+package unitset
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+func deadlineOf(set *set) time.Duration {
+	return seconds(cmp.Or(set.Spec.ProgressDeadlineSeconds, 600))
+}
+
+// count fills in the numbers of the status.
+func (p *plan) count() {
+	s := &p.status
+	s.ObservedGeneration, s.DesiredReplicas = p.set.Generation, 0
+	if p.set.Spec.Replicas != nil {
+		s.DesiredReplicas = *p.set.Spec.Replicas
+	}
+	machines := map[string]machine{}
+	for _, host := range p.machines {
+		if host.matches {
+			machines[host.name] = host
+			s.DesiredReplicas++
+		}
+	}
+	active := filter(p.members, (*member).active)
+	online := filter(active, func(m *member) bool { return !m.status.AgentLost })
+	s.OfflineReplicas = int32(len(active) - len(online))
+	number := func(match func(*member) bool) int32 { return count(online, match) }
+	if p.set.Spec.PerAgent { // an agent counts once, even if it has two units or none
+		s.OfflineReplicas = 0
+		for _, host := range machines {
+			if !host.online {
+				s.OfflineReplicas++
+			}
+		}
+		number = func(match func(*member) bool) int32 {
+			agents := map[string]bool{}
+			for _, m := range online {
+				if machines[m.agent].online && match(m) {
+					agents[m.agent] = true
+				}
+			}
+			return int32(len(agents))
+		}
+	}
+	s.Replicas, s.BusyReplicas = int32(len(active)), count(active, func(m *member) bool { return m.busy })
+	s.UpdatedReplicas, s.ReadyReplicas, s.AvailableReplicas = number(p.updated), number((*member).ready), number(p.available)
+	for _, m := range filter(online, (*member).ready) {
+		p.wake(p.untilAvailable(m))
+	}
+}
+
+// report sets the conditions, and follows the progress of the rollout.
+func (p *plan) report() {
+	s := &p.status
+	message := fmt.Sprintf("%d of %d units are available, and the minimum is %d", s.AvailableReplicas, s.DesiredReplicas, p.minimum)
+	if s.AvailableReplicas >= p.minimum {
+		p.setCondition(agentapi.Available, metav1.ConditionTrue, "MinimumReplicasAvailable", message)
+	} else {
+		p.setCondition(agentapi.Available, metav1.ConditionFalse, "MinimumReplicasUnavailable", message)
+	}
+
+	t := p.tally()
+	reason, progressing, updated := agentapi.RollingOut, metav1.ConditionTrue, metav1.ConditionFalse
+	switch {
+	case t.complete:
+		reason, updated = agentapi.RolloutComplete, metav1.ConditionTrue
+	case t.waiting:
+		reason = agentapi.WaitingForBusy
+	}
+	switch overdue := p.trackProgress(&t); {
+	case p.set.Spec.Paused:
+		reason, progressing = agentapi.Paused, metav1.ConditionUnknown
+	case overdue:
+		reason, progressing = agentapi.DeadlineExceeded, metav1.ConditionFalse
+	}
+	message = p.describe(&t)
+	p.setCondition(agentapi.Progressing, progressing, reason, message)
+	p.setCondition(agentapi.Updated, updated, reason, message)
+}
+
+// tally is the state of a rollout on the agents that it can reach.
+type tally struct {
+	available, starting int32 // updated units
+	idle, busy          int32 // old units, of which the idle ones include those that are terminating
+
+	complete bool
+	waiting  bool // nothing is left to do until an old unit is no longer busy
+}
+
+func (p *plan) tally() (t tally) {
+	for _, m := range p.scope {
+		switch {
+		case !m.active() && (p.updated(m) || !m.terminating()):
+		case p.updated(m) && p.available(m):
+			t.available++
+		case p.updated(m):
+			t.starting++
+		case m.busy && !m.deleted:
+			t.busy++
+		default:
+			t.idle++
+		}
+	}
+	settled := t.idle == 0 && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
+	t.complete = settled && t.busy == 0 && t.available >= p.target
+	t.waiting = settled && t.busy > 0 && t.starting == 0 && !slices.ContainsFunc(p.backingOff, p.updated)
+	return t
+}
+
+// trackProgress updates Progress and StableRevision, and reports whether the rollout has exceeded its deadline.
+func (p *plan) trackProgress(t *tally) (overdue bool) {
+	s := &p.status
+	if s.Progress == nil {
+		return false
+	}
+	// A template has proven itself when it serves wherever it can. An empty set has no use for an earlier one.
+	proven := t.available > 0 && t.idle == 0 && (t.waiting || t.available+t.busy >= p.target)
+	if proven || s.DesiredReplicas == 0 && s.Replicas == 0 {
+		s.Progress, s.StableRevision = nil, s.Revision
+		return false
+	}
+	s.Progress = new(*s.Progress)
+	switch {
+	case p.set.Spec.Paused:
+		s.Progress.Time = nil
+		return false
+	case p.exceeded():
+		return true
+	case t.complete || t.waiting:
+		s.Progress.Time = nil
+		return false
+	case s.Progress.Time == nil || t.available > s.Progress.AvailableReplicas || s.Progress.Time.Sub(p.now) > maxSkew:
+		s.Progress.AvailableReplicas = max(s.Progress.AvailableReplicas, t.available)
+		s.Progress.Time = new(metav1.NewTime(p.now).Rfc3339Copy())
+	}
+	deadline := deadlineOf(p.set)
+	left := max(remaining(s.Progress.Time, deadline, p.now), deadline-p.now.Sub(p.started))
+	p.wake(left)
+	return left == 0
+}
+
+func (p *plan) describe(t *tally) string {
+	s := &p.status
+	text := fmt.Sprintf("revision %d: %d of %d units are updated and available", s.Revision, t.available, s.DesiredReplicas)
+	note := func(n int32, what string) {
+		if n > 0 {
+			text += fmt.Sprintf(", %d %s", n, what)
+		}
+	}
+	note(t.starting, "not available yet")
+	note(count(p.backingOff, func(m *member) bool { return m.failures() > 0 }), "failed")
+	note(t.idle, "old")
+	note(t.busy, "old and busy")
+	note(s.OfflineReplicas, "on offline agents")
+	if p.set.Spec.PerAgent {
+		note(s.DesiredReplicas-s.OfflineReplicas-p.target, "on agents that take no new units")
+	}
+	if p.spare <= 0 && p.set.Spec.MinAvailable != nil && t.idle > 0 {
+		text += "; minAvailable is " + p.set.Spec.MinAvailable.String()
+	}
+	return text
+}
+
+func (p *plan) setCondition(name string, value metav1.ConditionStatus, reason, message string) {
+	at := metav1.NewTime(p.now).Rfc3339Copy()
+	c := metav1.Condition{Type: name, Status: value, Reason: reason, Message: message, LastTransitionTime: at}
+	controller.SetCondition(&p.status.Conditions, p.set, c)
+}
+
+// noteFailure sets or removes the condition ReplicaFailure.
+func (p *plan) noteFailure(err error) {
+	if err == nil {
+		meta.RemoveStatusCondition(&p.status.Conditions, agentapi.ReplicaFailure)
+		return
+	}
+	// A message with the generated name of a unit would change the status, and so cause the next attempt at once.
+	message := err.Error()
+	if c := meta.FindStatusCondition(p.status.Conditions, agentapi.ReplicaFailure); c != nil && c.ObservedGeneration == p.set.Generation {
+		message = c.Message
+	}
+	p.setCondition(agentapi.ReplicaFailure, metav1.ConditionTrue, "FailedWrite", message)
+}
