@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	kjson "sigs.k8s.io/json"
-	yamlconv "sigs.k8s.io/yaml"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 // Decoded is an object decoded from a manifest, together with its kind.
@@ -45,14 +46,14 @@ func (s *Set) DecodePartial(manifest []byte) (objects []Decoded, sources [][]byt
 }
 
 func (d *decoding) read(manifest []byte) error {
-	docs, err := documents(manifest)
+	docs, err := yamlfile.Documents(manifest)
 	if err != nil {
-		return err
+		return fmt.Errorf("manifest %w", err)
 	}
 	objects := make([][]object, len(docs))
 	for i := range docs {
-		if objects[i], err = docs[i].objects(); err != nil {
-			return docs[i].wrong(err)
+		if objects[i], err = objectsOf(&docs[i]); err != nil {
+			return documentError(&docs[i], err)
 		}
 		for _, o := range objects[i] {
 			d.define(o)
@@ -61,7 +62,7 @@ func (d *decoding) read(manifest []byte) error {
 	for i := range docs {
 		for _, o := range objects[i] {
 			if err := d.add(o); err != nil {
-				return docs[i].wrong(err)
+				return documentError(&docs[i], err)
 			}
 		}
 	}
@@ -75,9 +76,9 @@ type object struct {
 	item int // its place in a list, from 0; -1: it is a document of its own
 }
 
-// objects are those of a document: one, none, or the items of a list.
-func (d *document) objects() ([]object, error) {
-	data, err := d.json()
+// objectsOf returns the objects of a document: one, none, or the items of a list.
+func objectsOf(d *yamlfile.Document) ([]object, error) {
+	data, err := d.JSON()
 	if err != nil {
 		return nil, err
 	}
@@ -194,61 +195,14 @@ func (s *Set) similar(gvk schema.GroupVersionKind) string {
 	return ""
 }
 
-// document is a part of a manifest.
-type document struct {
-	text   []byte
-	number int // from 1
-	line   int // where it begins, from 1
-}
-
-// wrong says where an error is.
-func (d *document) wrong(err error) error {
+// documentError adds the position of a document to an error.
+func documentError(d *yamlfile.Document, err error) error {
+	err = d.Explain(err)
 	if yamlLine.MatchString(err.Error()) {
-		return fmt.Errorf("manifest document %d: %w", d.number, err)
+		return fmt.Errorf("manifest document %d: %w", d.Number, err)
 	}
-	blank := bytes.Count(d.text[:len(d.text)-len(bytes.TrimLeft(d.text, " \n"))], []byte("\n"))
-	return fmt.Errorf("manifest document %d: %w (it begins at line %d)", d.number, err, d.line+blank)
+	blank := bytes.Count(d.Text[:len(d.Text)-len(bytes.TrimLeft(d.Text, " \n"))], []byte("\n"))
+	return fmt.Errorf("manifest document %d: %w (it begins at line %d)", d.Number, err, d.Line+blank)
 }
 
-// json is the document in JSON.
-func (d *document) json() ([]byte, error) {
-	if json.Valid(d.text) {
-		return d.text, nil
-	}
-	data, err := yamlconv.YAMLToJSONStrict(d.text)
-	if err == nil {
-		return data, nil
-	}
-	for i, line := range bytes.Split(d.text, []byte("\n")) {
-		if why := suspect(line, err.Error()); why != "" {
-			return nil, fmt.Errorf("line %d %s: %w", d.line+i, why, d.placed(err))
-		}
-	}
-	return nil, d.placed(err)
-}
-
-// suspect says what is often wrong with a line of a document that is no YAML, and can't be seen or guessed from the decoder's words.
-func suspect(line []byte, decoder string) string {
-	content := bytes.TrimLeft(line, " \t")
-	switch {
-	case strings.Contains(decoder, "cannot start any token") && len(content) > 0 && bytes.ContainsRune(line[:len(line)-len(content)], '\t'):
-		return "is indented by a tab, and YAML wants spaces"
-	case bytes.ContainsRune(line, '\u00a0'):
-		return "has a no-break space, as text from a web page may, and YAML wants ordinary ones"
-	case bytes.HasPrefix(content, []byte("```")):
-		return "is Markdown, not YAML: leave out the lines with ```"
-	}
-	return ""
-}
-
-var yamlLine = regexp.MustCompile(`\bline (\d+)`)
-
-// placed is an error of the YAML decoder, which counts lines from the document's start, with the manifest's lines.
-func (d *document) placed(err error) error {
-	text := yamlLine.ReplaceAllStringFunc(err.Error(), func(at string) string {
-		n := 0
-		_, _ = fmt.Sscanf(at, "line %d", &n)
-		return fmt.Sprintf("line %d", d.line+n-1)
-	})
-	return errors.New(text)
-}
+var yamlLine = regexp.MustCompile(`\bline \d+`)
