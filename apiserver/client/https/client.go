@@ -76,6 +76,8 @@ type Config struct {
 	// code is 0 if there was no response. It may be nil.
 	Observe func(method, host string, code int, took time.Duration)
 
+	DisableCompression bool // do not ask for compressed responses, which saves CPU time on a fast network
+
 	UserAgent string // empty: keelson
 	JSON      bool   // use JSON for built-in kinds too, for servers without protobuf
 }
@@ -87,6 +89,8 @@ type Client struct {
 	servers  servers
 	stream   *http.Client // HTTP/1.1, for connections that are upgraded
 	upgrades *http.Transport
+
+	tokenFile *tokenFile // takes precedence over Config.Token; may be nil
 
 	mu        sync.Mutex // guards what follows
 	http      *http.Client
@@ -110,6 +114,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	if cfg.Transport != nil && (len(cfg.Servers)+len(cfg.CAData)+len(cfg.ServerName)+len(cfg.CertData)+len(cfg.KeyData) > 0 || cfg.Certificate != nil || cfg.RootCAs != nil || cfg.Insecure || cfg.Dial != nil) {
 		return nil, errors.New("https: Config.Transport cannot be combined with Servers, Dial, Insecure, ServerName or certificates")
+	}
+	if cfg.Transport != nil && cfg.DisableCompression {
+		return nil, errors.New("https: Config.Transport cannot be combined with DisableCompression: set it on the transport")
 	}
 	if cfg.RootCAs != nil && len(cfg.CAData) > 0 {
 		return nil, errors.New("https: Config.RootCAs cannot be combined with CAData")
@@ -157,10 +164,12 @@ func New(cfg Config) (*Client, error) {
 		DialContext: dial(nil), DialTLSContext: dial(tlsConfig), ForceAttemptHTTP2: true, MaxIdleConnsPerHost: 32, IdleConnTimeout: 90 * time.Second,
 		HTTP2: &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
 	}
+	c.transport.DisableCompression = cfg.DisableCompression
 	c.http = over(c.transport)
 	upgradable := tlsConfig.Clone()
 	upgradable.NextProtos = []string{"http/1.1"}
 	c.upgrades = &http.Transport{DialContext: dialAny(nil), DialTLSContext: dialAny(upgradable), DisableKeepAlives: true}
+	c.upgrades.DisableCompression = cfg.DisableCompression
 	c.stream = &http.Client{Transport: c.upgrades}
 	if cfg.Transport != nil {
 		c.http, c.stream = over(cfg.Transport), over(cfg.Transport)
@@ -244,8 +253,12 @@ func readAnswer(req *client.Request, resp *http.Response) ([]byte, error) {
 
 func (c *Client) identify(h http.Header) {
 	h.Set("User-Agent", c.cfg.UserAgent)
-	if c.cfg.Token != "" {
-		h.Set("Authorization", "Bearer "+c.cfg.Token)
+	token := c.cfg.Token
+	if c.tokenFile != nil {
+		token = c.tokenFile.token()
+	}
+	if token != "" {
+		h.Set("Authorization", "Bearer "+token)
 	}
 	impersonate(h, &c.cfg.Impersonate)
 }

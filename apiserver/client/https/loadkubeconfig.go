@@ -1,0 +1,211 @@
+package https
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	authenticationv1 "k8s.io/api/authentication/v1"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
+)
+
+// FromKubeconfig creates a client from a kubeconfig's current context, as LoadKubeconfig reads it. The client reads a tokenFile
+// again every minute.
+func FromKubeconfig(path string) (*Client, error) {
+	cfg, tokenPath, err := loadKubeconfig(path)
+	if err != nil {
+		return nil, err
+	}
+	if cfg.Insecure && len(cfg.CAData) > 0 {
+		return nil, fmt.Errorf("kubeconfig %s: want certificate-authority or insecure-skip-tls-verify, not both", path)
+	}
+	c, err := New(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("kubeconfig %s: %w", path, err)
+	}
+	if tokenPath != "" {
+		c.tokenFile = newTokenFile(tokenPath, cfg.Token)
+	}
+	return c, nil
+}
+
+// LoadKubeconfig reads a kubeconfig's current context as a Config, for callers who change something in it. The files that it names
+// are read once, relative to it.
+//
+// It rejects unknown fields, proxy-url, exec, auth-provider, username and password, except in entries that the current context does
+// not use. The context's namespace has no effect, since each request names its own. Preferences and extensions are for other tools.
+func LoadKubeconfig(path string) (Config, error) {
+	cfg, _, err := loadKubeconfig(path)
+	return cfg, err
+}
+
+func loadKubeconfig(path string) (cfg Config, tokenPath string, err error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return Config{}, "", fmt.Errorf("kubeconfig: %w", err)
+	}
+	dir, err := filepath.Abs(filepath.Dir(path))
+	if err != nil {
+		return Config{}, "", fmt.Errorf("kubeconfig %s: %w", path, err)
+	}
+	locate := func(name string) string {
+		if name == "" || filepath.IsAbs(name) {
+			return name
+		}
+		return filepath.Join(dir, name)
+	}
+	cfg, tokenPath, err = parseKubeconfig(data, func(name string) ([]byte, error) { return os.ReadFile(locate(name)) })
+	if err != nil {
+		return Config{}, "", fmt.Errorf("kubeconfig %s: %w", path, err)
+	}
+	return cfg, locate(tokenPath), nil
+}
+
+// ParseKubeconfig reads a kubeconfig that holds all that it names, as LoadKubeconfig does that of a file.
+func ParseKubeconfig(data []byte) (Config, error) {
+	cfg, _, err := parseKubeconfig(data, func(name string) ([]byte, error) {
+		return nil, fmt.Errorf("it names the file %s, and there are only these bytes", name)
+	})
+	if err != nil {
+		return Config{}, fmt.Errorf("kubeconfig: %w", err)
+	}
+	return cfg, nil
+}
+
+// kubeconfigIndex is a kubeconfig whose entries are not decoded yet. Many tools write to one file, and an entry of another
+// context must not make the current one unusable.
+type kubeconfigIndex struct {
+	APIVersion     string           `json:"apiVersion"`
+	Kind           string           `json:"kind"`
+	Clusters       []yamlfile.Value `json:"clusters"`
+	Contexts       []yamlfile.Value `json:"contexts"`
+	CurrentContext string           `json:"current-context"`
+	Users          []yamlfile.Value `json:"users"`
+	Extensions     []extension      `json:"extensions"`
+	Preferences    struct {
+		Colors     bool        `json:"colors"`
+		Extensions []extension `json:"extensions"`
+	} `json:"preferences"`
+}
+
+func parseKubeconfig(data []byte, read func(name string) ([]byte, error)) (cfg Config, tokenPath string, err error) {
+	var f kubeconfigIndex
+	if err := yamlfile.Unmarshal(data, &f); err != nil {
+		return Config{}, "", err
+	}
+	if cmp.Or(f.APIVersion, "v1") != "v1" || cmp.Or(f.Kind, "Config") != "Config" {
+		return Config{}, "", fmt.Errorf("apiVersion %q and kind %q: want v1 and Config", f.APIVersion, f.Kind)
+	}
+	var ctx namedContext
+	if err := decodeEntry(f.Contexts, "contexts", f.CurrentContext, &ctx); err != nil {
+		return Config{}, "", fmt.Errorf("current-context %q: %w", f.CurrentContext, err)
+	}
+	var c namedCluster
+	if err = decodeEntry(f.Clusters, "clusters", ctx.Context.Cluster, &c); err == nil {
+		err = c.Cluster.into(&cfg, read)
+	}
+	if err != nil {
+		return Config{}, "", fmt.Errorf("cluster %q: %w", ctx.Context.Cluster, err)
+	}
+	var u namedUser
+	if err = decodeEntry(f.Users, "users", ctx.Context.User, &u); err == nil {
+		err = u.User.into(&cfg, read)
+	}
+	if err != nil {
+		return Config{}, "", fmt.Errorf("user %q: %w", ctx.Context.User, err)
+	}
+	return cfg, u.User.TokenFile, nil
+}
+
+// decodeEntry decodes the one entry of a list that has a name.
+func decodeEntry(entries []yamlfile.Value, list, name string, out any) error {
+	var names []string
+	found := false
+	for _, entry := range entries {
+		other, err := nameOfEntry(entry)
+		if err != nil {
+			return err
+		}
+		names = append(names, other)
+		if other != name {
+			continue
+		}
+		if found {
+			return fmt.Errorf("two %s have this name: want one", list)
+		}
+		found = true
+		if err := entry.Decode(out); err != nil {
+			return err
+		}
+	}
+	if !found {
+		return fmt.Errorf("not among the file's %s: want one of %q", list, names)
+	}
+	return nil
+}
+
+func nameOfEntry(entry yamlfile.Value) (name string, err error) {
+	var fields map[string]yamlfile.Value
+	if err := entry.Decode(&fields); err != nil {
+		return "", err
+	}
+	for key, value := range fields {
+		if strings.EqualFold(key, "name") {
+			err = value.Decode(&name)
+		}
+	}
+	return name, err
+}
+
+func (c cluster) into(cfg *Config, read func(string) ([]byte, error)) (err error) {
+	if c.ProxyURL != "" {
+		return errors.New("proxy-url is not supported: set Config.Dial, or use restconfig.Client")
+	}
+	if cfg.CAData, err = inline(c.CAData, c.CA, read); err != nil {
+		return fmt.Errorf("certificate-authority: %w", err)
+	}
+	cfg.Server, cfg.ServerName, cfg.Insecure, cfg.DisableCompression = c.Server, c.ServerName, c.Insecure, c.DisableCompression
+	return nil
+}
+
+func (u user) into(cfg *Config, read func(string) ([]byte, error)) (err error) {
+	const only = "only certificates and tokens are supported, no exec, auth-provider or password: use restconfig.Client for those"
+	switch {
+	case u.Exec != nil:
+		return errors.New("exec: " + only)
+	case u.Provider != nil:
+		return errors.New("auth-provider: " + only)
+	case u.Username != "":
+		return errors.New("username: " + only)
+	case u.Password != "":
+		return errors.New("password: " + only)
+	}
+	cfg.Impersonate = authenticationv1.UserInfo{Username: u.As, UID: u.AsUID, Groups: u.AsGroups, Extra: u.AsExtra}
+	if cfg.CertData, err = inline(u.CertData, u.Cert, read); err != nil {
+		return fmt.Errorf("client-certificate: %w", err)
+	}
+	if cfg.KeyData, err = inline(u.KeyData, u.Key, read); err != nil {
+		return fmt.Errorf("client-key: %w", err)
+	}
+	cfg.Token = strings.TrimSpace(u.Token)
+	if u.TokenFile == "" {
+		return nil
+	}
+	token, err := readTokenFile(u.TokenFile, read) // as in client-go, the file takes precedence if it can be read
+	if err != nil && cfg.Token == "" {
+		return fmt.Errorf("tokenFile: %w", err)
+	}
+	cfg.Token = cmp.Or(token, cfg.Token)
+	return nil
+}
+
+func inline(data []byte, name string, read func(string) ([]byte, error)) ([]byte, error) {
+	if len(data) > 0 || name == "" {
+		return data, nil
+	}
+	return read(name)
+}
