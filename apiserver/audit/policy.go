@@ -7,9 +7,10 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/yaml"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 // Level is how much of a request is recorded.
@@ -70,7 +71,7 @@ type GroupResource struct {
 // ReadPolicy reads a policy in YAML or JSON. Fields that do not exist are errors, as are rules that could never match.
 func ReadPolicy(data []byte) (*Policy, error) {
 	var p Policy
-	if err := yaml.UnmarshalStrict(data, &p); err != nil {
+	if err := yamlfile.Unmarshal(data, &p); err != nil {
 		return nil, fmt.Errorf("audit policy: %w", err)
 	}
 	if p.APIVersion != apiVersion || p.Kind != "Policy" {
@@ -120,6 +121,9 @@ func (r *Rule) check() error {
 		}
 	}
 	for _, gr := range r.Resources {
+		if gr.Group != "" && gr.Group != "*" && len(validation.IsDNS1123Subdomain(gr.Group)) > 0 {
+			return fmt.Errorf("resources: group %q: want an API group in lower case without a version, such as apps", gr.Group)
+		}
 		if len(gr.ResourceNames) > 0 && len(gr.Resources) == 0 {
 			return fmt.Errorf("resources: the names %q need resources that they are of", gr.ResourceNames)
 		}
