@@ -12,7 +12,8 @@ import (
 	"strings"
 
 	configv1 "k8s.io/kubelet/config/v1"
-	"sigs.k8s.io/yaml"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 const (
@@ -43,7 +44,7 @@ func Load(config, binDir string) (Providers, error) {
 			return nil, err
 		}
 		var file configv1.CredentialProviderConfig
-		if err := yaml.UnmarshalStrict(data, &file); err != nil {
+		if err := yamlfile.Unmarshal(data, &file); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		if file.APIVersion != configVersion || file.Kind != configKind {
@@ -78,6 +79,11 @@ func newProvider(c configv1.CredentialProvider, binDir string) (*provider, error
 		return nil, errors.New("defaultCacheDuration is required: want 0s or more")
 	case c.TokenAttributes != nil:
 		return nil, errors.New("tokenAttributes is not supported: use a provider that authenticates as the node")
+	}
+	for i, e := range c.Env {
+		if e.Name == "" || strings.Contains(e.Name, "=") {
+			return nil, fmt.Errorf("env[%d].name: want the name of a variable, without = and its value", i)
+		}
 	}
 	for _, pattern := range c.MatchImages {
 		u, err := url.Parse("https://" + pattern)
