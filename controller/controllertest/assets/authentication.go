@@ -1,11 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"net/http"
@@ -19,6 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn/serviceaccount"
 	"github.com/keelson-dev/keelson/apiserver/authn/webhook"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/internal/trust"
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 // authenticationFlags select the authenticators.
@@ -79,11 +81,17 @@ func readCAs(name string) (*x509.CertPool, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(data) {
+	if data, err = yamlfile.Text(data); err != nil {
+		return nil, "", fmt.Errorf("%s: %w", name, err)
+	}
+	certs := trust.ParseCertificates(data)
+	if len(certs) == 0 {
 		return nil, "", fmt.Errorf("%s: want certificates in PEM", name)
 	}
-	return roots, string(data), nil
+	if all := bytes.Count(data, []byte("-----BEGIN CERTIFICATE-----")); len(certs) < all {
+		return nil, "", fmt.Errorf("%s: only %d of its %d certificates can be read: want intact PEM", name, len(certs), all)
+	}
+	return trust.PoolOf(certs), string(data), nil
 }
 
 func (f *authenticationFlags) tokenWebhook(c *keelson.Config) error {
@@ -111,20 +119,27 @@ func webhookClient(kubeconfig string) (string, *http.Client, error) {
 	if err != nil {
 		return "", nil, err
 	}
+	if as := cfg.Impersonate; len(as.Username)+len(as.UID)+len(as.Groups)+len(as.Extra) > 0 {
+		return "", nil, fmt.Errorf("%s: a webhook's user cannot impersonate: remove as, as-uid, as-groups and as-user-extra", kubeconfig)
+	}
+	if cfg.Insecure && len(cfg.CAData) > 0 {
+		return "", nil, fmt.Errorf("%s: want certificate-authority or insecure-skip-tls-verify, not both", kubeconfig)
+	}
 	config := &tls.Config{ServerName: cfg.ServerName, InsecureSkipVerify: cfg.Insecure}
 	if len(cfg.CAData) > 0 {
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(cfg.CAData) {
 			return "", nil, fmt.Errorf("%s: want a certificate authority in PEM", kubeconfig)
 		}
 	}
-	if len(cfg.CertData) > 0 {
+	if len(cfg.CertData)+len(cfg.KeyData) > 0 {
 		pair, err := tls.X509KeyPair(cfg.CertData, cfg.KeyData)
 		if err != nil {
 			return "", nil, fmt.Errorf("%s: %w", kubeconfig, err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
-	return cfg.Server, &http.Client{Transport: bearer{cfg.Token, &http.Transport{TLSClientConfig: config}}}, nil
+	transport := &http.Transport{TLSClientConfig: config, DisableCompression: cfg.DisableCompression}
+	return cfg.Server, &http.Client{Transport: bearer{cfg.Token, transport}}, nil
 }
 
 // bearer adds a token, if it is not empty, to requests.
@@ -145,27 +160,12 @@ func (f *authenticationFlags) tokenFile(c *keelson.Config) error {
 	if f.tokens == "" {
 		return nil
 	}
-	file, err := os.Open(f.tokens)
+	data, err := os.ReadFile(f.tokens)
 	if err != nil {
 		return fmt.Errorf("--token-auth-file: %w", err)
 	}
-	defer func() { _ = file.Close() }()
-	lines := csv.NewReader(file)
-	lines.FieldsPerRecord = -1
-	all, err := lines.ReadAll()
-	if err != nil {
-		return fmt.Errorf("--token-auth-file: %w", err)
-	}
-	c.Tokens = make(map[string]authn.User, len(all))
-	for i, line := range all {
-		if len(line) < 3 {
-			return fmt.Errorf("--token-auth-file: record %d has %d fields: want a token, a user and a uid", i+1, len(line))
-		}
-		user := authn.User{Name: line[1], UID: line[2]}
-		if len(line) > 3 && line[3] != "" {
-			user.Groups = strings.Split(line[3], ",")
-		}
-		c.Tokens[line[0]] = user
+	if c.Tokens, err = parseTokens(data); err != nil {
+		return fmt.Errorf("--token-auth-file: %s: %w", f.tokens, err)
 	}
 	return nil
 }

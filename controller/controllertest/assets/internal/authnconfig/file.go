@@ -3,15 +3,16 @@ package authnconfig
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
 
-	"sigs.k8s.io/yaml"
-
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 // file is an AuthenticationConfiguration of apiserver.config.k8s.io.
@@ -41,6 +42,7 @@ type loaded struct {
 }
 
 // Open reads a file. The authenticator reads it again for each JWT, and keeps the last valid version if that fails.
+// It reports a version that it rejects on standard error, once.
 func Open(name string) (authn.Authenticator, *Anonymous, error) {
 	data, err := os.ReadFile(name)
 	if err != nil {
@@ -57,23 +59,40 @@ func Open(name string) (authn.Authenticator, *Anonymous, error) {
 			return authn.User{}, false, nil
 		}
 		if data, err := os.ReadFile(name); err == nil && !bytes.Equal(data, current.Load().data) {
-			if next, err := load(data); err == nil {
-				current.Store(next)
+			next, err := current.Load().reload(data)
+			if err != nil {
+				fmt.Fprintf(os.Stderr, "%s: keeping the previous configuration: %v\n", name, err)
 			}
+			current.Store(next)
 		}
 		identity, ok, err := current.Load().providers.Review(ctx, token)
 		return identity.User, ok, err
 	}), first.anonymous, nil
 }
 
+// reload returns what is in force once the file holds data. With an error, that is the configuration of l.
+func (l *loaded) reload(data []byte) (*loaded, error) {
+	next, err := load(data)
+	if err == nil && !reflect.DeepEqual(next.anonymous, l.anonymous) {
+		err = errors.New("anonymous: a change needs a restart")
+	}
+	if err != nil {
+		return &loaded{data: data, providers: l.providers, anonymous: l.anonymous}, err
+	}
+	return next, nil
+}
+
 func load(data []byte) (*loaded, error) {
 	var f file
-	if err := yaml.UnmarshalStrict(data, &f); err != nil {
+	if err := yamlfile.Unmarshal(data, &f); err != nil {
 		return nil, err
 	}
 	version, ours := strings.CutPrefix(f.APIVersion, "apiserver.config.k8s.io/")
 	if !ours || f.Kind != "AuthenticationConfiguration" || !slices.Contains([]string{"v1", "v1beta1", "v1alpha1"}, version) {
 		return nil, fmt.Errorf("%s %s: want an AuthenticationConfiguration of apiserver.config.k8s.io/v1", f.APIVersion, f.Kind)
+	}
+	if f.Anonymous != nil && !f.Anonymous.Enabled && len(f.Anonymous.Conditions) > 0 {
+		return nil, errors.New("anonymous.conditions need anonymous.enabled: true")
 	}
 	var all []authn.Authenticator
 	for i, jwt := range f.JWT {

@@ -27,6 +27,7 @@ type JWT struct {
 		CertificateAuthority string   `json:"certificateAuthority"`
 		Audiences            []string `json:"audiences"`
 		AudienceMatchPolicy  string   `json:"audienceMatchPolicy"`
+		EgressSelectorType   string   `json:"egressSelectorType"`
 	} `json:"issuer"`
 	ClaimValidationRules []Rule `json:"claimValidationRules"`
 	ClaimMappings        struct {
@@ -64,6 +65,9 @@ type mapper struct {
 
 // Authenticator checks the configuration and returns the provider's authenticator. No algorithms means RS256.
 func (j JWT) Authenticator(algorithms []string) (authn.Authenticator, error) {
+	if err := j.checkFields(); err != nil {
+		return nil, err
+	}
 	m := &mapper{JWT: j, programs: map[string]*expr.Program{}}
 	if err := m.compile(); err != nil {
 		return nil, err
@@ -96,9 +100,6 @@ func (m *mapper) compile() error {
 	}
 	for variable, rules := range map[string][]Rule{"claims": m.ClaimValidationRules, "user": m.UserValidationRules} {
 		for _, rule := range rules {
-			if (rule.Claim == "") == (rule.Expression == "") {
-				return errors.New("a validation rule needs a claim or an expression")
-			}
 			texts[variable] = append(texts[variable], rule.Expression)
 		}
 	}
