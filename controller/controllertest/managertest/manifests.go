@@ -5,20 +5,21 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"unicode"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
+	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 // install creates the definitions and the webhook configurations of files, and waits until the definitions are served.
@@ -142,14 +143,14 @@ func read(file string) ([]*unstructured.Unstructured, error) {
 	if err != nil {
 		return nil, err
 	}
+	documents, err := yamlfile.Documents(data)
+	if err != nil {
+		return nil, err
+	}
 	var out []*unstructured.Unstructured
-	for documents := utilyaml.NewYAMLOrJSONDecoder(bytes.NewReader(data), 4096); ; {
-		obj := &unstructured.Unstructured{}
-		err := documents.Decode(&obj.Object)
-		switch {
-		case errors.Is(err, io.EOF):
-			return out, nil
-		case err != nil:
+	for _, d := range documents {
+		obj, err := objectOf(&d)
+		if err != nil {
 			return nil, err
 		}
 		switch obj.GetKind() {
@@ -157,6 +158,27 @@ func read(file string) ([]*unstructured.Unstructured, error) {
 			out = append(out, obj)
 		}
 	}
+	return out, nil
+}
+
+func objectOf(d *yamlfile.Document) (*unstructured.Unstructured, error) {
+	data, err := d.JSON()
+	if err != nil && bytes.Contains(d.Text, []byte("<<:")) { // the strict parser takes a key that overrides a merged one for a duplicate
+		if merged, mergeErr := yaml.YAMLToJSON(d.Text); mergeErr == nil {
+			data, err = merged, nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	obj := &unstructured.Unstructured{}
+	if err := json.Unmarshal(data, &obj.Object); err != nil {
+		return nil, fmt.Errorf("line %d: want an object with apiVersion and kind", d.Line)
+	}
+	if misread := obj.GetKind(); strings.ContainsFunc(misread, func(c rune) bool { return c > unicode.MaxASCII }) {
+		return nil, d.Explain(fmt.Errorf("kind %q: want a name in ASCII", misread))
+	}
+	return obj, nil
 }
 
 // redirect has an object's webhooks be those of the test.
