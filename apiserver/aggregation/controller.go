@@ -77,7 +77,7 @@ type Controller struct {
 	servers    map[string]*server // by the name of their APIService
 }
 
-// New makes a controller over a client that may do anything with APIServices, and read Services and their endpoints.
+// New makes a controller over a client that may do anything with APIServices, and read and watch Services and their endpoints.
 func New(c client.Client, cfg Config) (*Controller, error) {
 	if c == nil || cfg.Versions == nil || cfg.Publish == nil {
 		return nil, errors.New("aggregation: New: a client, Config.Versions and Config.Publish are required")
@@ -248,6 +248,10 @@ func (c *Controller) outside(a *APIService) (*server, func(context.Context)) {
 
 // tend looks at a server again and again, and writes what it finds into the APIService, if there is one.
 func (c *Controller) tend(ctx context.Context, s *server, look func(context.Context) ([]metav1.APIResource, error), a *APIService) {
+	var changed <-chan struct{}
+	if a != nil {
+		changed = c.watchService(ctx, a.Spec.Service)
+	}
 	for ctx.Err() == nil {
 		resources, err := look(ctx)
 		if ctx.Err() != nil {
@@ -269,6 +273,7 @@ func (c *Controller) tend(ctx context.Context, s *server, look func(context.Cont
 		}
 		select {
 		case <-time.After(wait):
+		case <-changed:
 		case <-ctx.Done():
 		}
 	}

@@ -12,8 +12,9 @@
 // of the certificate in Config.Certificate. This server has authenticated and authorized the request before; the other one may do so again.
 // A redirect from a server behind a Service is answered with 502, so that it cannot send clients and their credentials elsewhere.
 //
-// Discovery and OpenAPI have what the other servers say of themselves. A server is looked at every half a minute, and every second
-// while it does not answer: the condition Available says what came of it, and its versions are then answered with 503.
+// Discovery and OpenAPI have what the other servers say of themselves. A server is looked at every half a minute, when its Service
+// or its EndpointSlices change, and every second while it does not answer: the condition Available says what came of it, and its
+// versions are then answered with 503.
 //
 // # This server
 //
