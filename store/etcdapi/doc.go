@@ -4,7 +4,7 @@
 //	api := etcdapi.New(s, etcdapi.Config{ClientURLs: []string{"https://127.0.0.1:2379"}})
 //	err := api.Serve(ctx, listener, tlsConfig) // until ctx ends
 //
-// Serve has all that etcd has on its port for clients: the gRPC services, through google.golang.org/grpc, and over HTTP
+// Serve has on one port, as etcd does, the gRPC services, through google.golang.org/grpc, and over HTTP
 // /version, the probes and metrics. Who has an HTTP server takes a Server for its handler, see ServeHTTP; who has a gRPC
 // server adds the services to it with Register; and Transport is the faster gRPC server alone. Then Close ends the
 // streams before the gRPC server stops. Config.FastHTTP2 makes Serve use that faster server.
@@ -12,6 +12,8 @@
 // All services that etcd's Go client calls are served, at every member of a cluster; its locks and elections are made of
 // them. What follows is where they differ from etcd 3.7, and why. Errors have etcd's codes and texts, by which its clients recognise them.
 //
+//   - The JSON API under /v3/ (etcd's gRPC gateway) is missing, so clients that need it, such as Patroni and APISIX, do not
+//     work. Its paths return 501 with a message that says so.
 //   - Authentication is not enabled and can't be: what would enable it is "not capable". Put authentication in front,
 //     as transport credentials or interceptors of the gRPC server.
 //   - A member is known by its name, of which its number is made. MemberAdd takes the name from the URL

@@ -102,6 +102,8 @@ func testServe(t *testing.T, fast bool) {
 			_, err = grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{Service: "other"})
 			require.Equal(t, codes.NotFound, status.Code(err))
 			defer client.CloseIdleConnections()
+			const message = `"Keelson does not serve etcd's JSON API (/v3/): use a gRPC client, such as etcdctl"`
+			const noJSONAPI = `{"error":` + message + `,"code":12,"message":` + message + `}`
 			for _, test := range []struct {
 				method, path string
 				code         int
@@ -116,6 +118,9 @@ func testServe(t *testing.T, fast bool) {
 				{"GET", "/readyz/linearizable_read", 200, "ok\n"},
 				{"GET", "/readyz/other", 404, "404 page not found\n"},
 				{"GET", "/other", 404, "404 page not found\n"},
+				{"POST", "/v3/kv/range", 501, noJSONAPI},
+				{"POST", "/v3beta/watch", 501, noJSONAPI},
+				{"GET", "/v3/", 501, noJSONAPI},
 				{"POST", "/health", 405, "Method Not Allowed\n"},
 				{"GET", "/metrics", 200, "some metrics"},
 			} {

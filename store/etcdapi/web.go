@@ -37,6 +37,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.cfg.Metrics.ServeHTTP(w, r)
 		return
 	}
+	if root, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/"); slices.Contains([]string{"v3", "v3beta", "v3alpha"}, root) {
+		rejectJSONAPI(w)
+		return
+	}
 	var serve func(http.ResponseWriter, *http.Request)
 	switch root, name, single := strings.Cut(strings.TrimPrefix(path, "/"), "/"); {
 	case path == "/version":
@@ -57,6 +61,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		serve(w, r)
 	}
+}
+
+// rejectJSONAPI responds with an error in the form of etcd's gRPC gateway, so that its clients show the message. Code 12 is Unimplemented.
+func rejectJSONAPI(w http.ResponseWriter) {
+	const message = "Keelson does not serve etcd's JSON API (/v3/): use a gRPC client, such as etcdctl"
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusNotImplemented)
+	fmt.Fprintf(w, `{"error":%q,"code":12,"message":%[1]q}`, message)
 }
 
 func (s *Server) version(w http.ResponseWriter, _ *http.Request) {
