@@ -119,14 +119,27 @@ func (f KeyFile) Key(ctx context.Context, id string) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	return keys.Key(ctx, id)
+	key, err := keys.Key(ctx, id)
+	if name, marked := strings.CutPrefix(id, byteOrderMark); err != nil && marked {
+		// Earlier releases stored the file's byte order mark as a part of the first key's name.
+		if key, err = keys.Key(ctx, name); err == nil {
+			key.ID = id
+		}
+	}
+	return key, err
 }
+
+const byteOrderMark = "\ufeff"
 
 func (f KeyFile) read() (keys StaticKeys, err error) {
 	text, err := os.ReadFile(string(f))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrKey, err)
 	}
+	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
+		return nil, fmt.Errorf("%w: %s is UTF-16: save it as UTF-8", ErrKey, f)
+	}
+	text = bytes.TrimPrefix(text, []byte(byteOrderMark))
 	lines := bufio.NewScanner(bytes.NewReader(text))
 	for n := 1; lines.Scan(); n++ {
 		line := strings.TrimSpace(lines.Text())
