@@ -185,6 +185,9 @@ func known(n *yaml.Node, t reflect.Type) error {
 			}
 		}
 	}
+	if n.Kind == yaml.ScalarNode && n.Style == 0 && strings.IndexAny(n.Value, "“„‘") == 0 {
+		return at(n.Line, `%s has typographic quotes: want " or '`, n.Value)
+	}
 	if t.Kind() == reflect.Int && n.Kind == yaml.ScalarNode && n.ShortTag() != "!!int" {
 		return at(n.Line, "%q is not a whole number", n.Value)
 	}
@@ -226,10 +229,24 @@ func read(file string) (*scenario, error) {
 
 func parse(data []byte) (*scenario, error) {
 	var root yaml.Node
-	if err := yaml.NewDecoder(bytes.NewReader(data)).Decode(&root); errors.Is(err, io.EOF) {
+	documents := yaml.NewDecoder(bytes.NewReader(data))
+	if err := documents.Decode(&root); errors.Is(err, io.EOF) {
 		return nil, at(1, "the scenario is empty: want duration, manifests, nodes and events")
 	} else if err != nil {
 		return nil, cmp.Or(pasted(data), err)
+	}
+	for {
+		var next yaml.Node
+		err := documents.Decode(&next)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return nil, cmp.Or(pasted(data), err)
+		}
+		if next.Content[0].ShortTag() != "!!null" {
+			return nil, cmp.Or(pasted(data), at(next.Line, "a second document begins here: want one scenario in a file"))
+		}
 	}
 	top := root.Content[0]
 	if err := known(top, reflect.TypeFor[scenario]()); err != nil {
