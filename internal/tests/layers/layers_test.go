@@ -55,6 +55,7 @@ var rules = []rule{
 	{"internal/linger", []string{"internal/duplex"}, "it closes connections, whatever they carry"},
 	{"internal/tunnel", []string{"internal/duplex", "internal/hostnet", "internal/rungroup"}, "agents import it, and link no store"},
 	{"internal/files", nil, "a way to write files knows nothing of what is in them"},
+	{"internal/yamlfile", nil, "a way to read files knows none of their formats"},
 	{"internal/netsysctl", nil, "a setting of the kernel knows no cluster"},
 	{"internal/cluster/backup", []string{"store", "internal/cluster/clusterpki", "internal/rungroup"}, "a backup holds a store, whatever is in it"},
 	{"internal/tests/bugcorpus", nil, "it has only tests"},
@@ -128,7 +129,7 @@ var rules = []rule{
 	{"apiserver", []string{"internal/memlimit", "apiserver/internal/heapsize", "internal/agentapi", "internal/tracing", "apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "internal/seeded", "internal/ttlcache", "apiserver/internal/jsonpatch", "apiserver/internal/twins", "apiserver/packed", "apiserver/audit", "watch", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/fieldmanager", "apiserver/flow", "apiserver/wire", "apiserver/nodeproxy", "apiserver/internal/footprint", "apiserver/internal/budget"}, "resources over the store; behaviour of kinds is passed in"},
 	{"controller", []string{"internal/rollout", "internal/tracing", "internal/seeded", "watch", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed", "internal/crontab", "internal/servicecidr"}, "all that controllers know of the cluster is a client.Client"},
 	{"controller/volumedriver", []string{"apiserver/kind", "apiserver/client", "controller", "internal/csivolume"}, "it speaks to drivers of volumes, and no other controller links them"},
-	{"controller/controllertest/assets", []string{"", "apiserver/...", "controller/...", "store", "store/etcdapi", "store/etcdapi/transport", "internal/memnet", "internal/featuregates", "internal/release"}, "programs that whole clusters and stores are made of"},
+	{"controller/controllertest/assets", []string{"", "apiserver/...", "controller/...", "store", "store/etcdapi", "store/etcdapi/transport", "internal/memnet", "internal/trust", "internal/featuregates", "internal/release"}, "programs that whole clusters and stores are made of"},
 	{"controller/controllertest/internal/explore", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "internal/seeded"}, "it sees any control plane through a client and an admission plugin"},
 	{"controller/controllertest/internal/gated", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/expr", "apiserver/expr/device", "internal/featuregates"}, "it wraps the strategies of any kinds"},
 	{"controller/controllertest/internal/runaway", []string{"apiserver/kind", "apiserver/client", "apiserver/admission"}, "an admission plugin for control planes in tests"},
@@ -221,6 +222,9 @@ func checkOurs(t *testing.T, imp imported) {
 	}
 	if target == "internal/files" && !under(imp.pkg, "examples") {
 		return // the one way to write and remove files
+	}
+	if target == "internal/yamlfile" && !under(imp.pkg, "examples") {
+		return // the one way to read what people write
 	}
 	if !r.allows(target) {
 		t.Errorf("%q must not import %q: %s", imp.pkg, target, r.because)
