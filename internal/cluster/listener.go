@@ -72,7 +72,7 @@ func (c *Core) openListener(ctx context.Context) (err error) {
 	}
 	if c.listener = c.cfg.Listener; c.listener == nil {
 		if c.listener, err = (&net.ListenConfig{Control: hostnet.LimitUnsent}).Listen(ctx, "tcp", c.cfg.Listen); err != nil {
-			return fmt.Errorf("listen on %s: %w", c.cfg.Listen, err)
+			return fmt.Errorf("listen on %s: %w", c.cfg.Listen, hostnet.ExplainListen(err))
 		}
 	}
 	if c.checkGrowth() == nil {

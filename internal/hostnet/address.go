@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"slices"
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 )
@@ -16,6 +17,9 @@ func IP() netip.Addr {
 	if out, err := utilnet.ChooseHostInterface(); err == nil {
 		ip, _ := netip.AddrFromSlice(out)
 		return ip.Unmap()
+	}
+	if ip := defaultRouteIP(); ip.IsValid() {
+		return ip
 	}
 	for _, ip := range IPs() {
 		return ip
@@ -31,7 +35,7 @@ func IPOfFamily(v6 bool) netip.Addr {
 	}
 	preferred, _ := utilnet.ResolveBindAddress(wildcard) // nil without a default route
 	first, _ := netip.AddrFromSlice(preferred)
-	for _, ip := range append([]netip.Addr{first.Unmap()}, IPs()...) {
+	for _, ip := range append([]netip.Addr{first.Unmap(), defaultRouteIP()}, IPs()...) {
 		if ip.IsValid() && ip.Is6() == v6 {
 			return ip
 		}
@@ -47,10 +51,18 @@ func IsWildcard(a net.Addr) bool {
 
 // IPs returns all global unicast addresses of this machine.
 func IPs() []netip.Addr {
-	addrs, _ := net.InterfaceAddrs() // none if they cannot be read
+	return slices.DeleteFunc(AllIPs(), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
+}
+
+// AllIPs returns all addresses of this machine, including loopback and link-local ones.
+func AllIPs() []netip.Addr {
+	addrs, err := net.InterfaceAddrs()
+	if err != nil {
+		return ipsWithoutNetlink()
+	}
 	var ips []netip.Addr
 	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
 			ips = append(ips, p.Addr())
 		}
 	}
@@ -80,10 +92,20 @@ func Dialable(a net.Addr) string {
 	if err != nil || !ap.Addr().IsUnspecified() {
 		return a.String()
 	}
-	if ap.Addr().Is4() {
+	if ap.Addr().Is4() || !hasIPv6Loopback() {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ap.Port()).String()
 	}
 	return netip.AddrPortFrom(netip.IPv6Loopback(), ap.Port()).String()
+}
+
+// hasIPv6Loopback reports whether ::1 exists. Where a sysctl disables IPv6, Go still listens on [::], and only IPv4 reaches that socket.
+func hasIPv6Loopback() bool {
+	conn, err := net.DialUDP("udp6", nil, &net.UDPAddr{IP: net.IPv6loopback, Port: 9}) // sends no packet
+	if err != nil {
+		return false
+	}
+	defer func() { _ = conn.Close() }()
+	return conn.LocalAddr().(*net.UDPAddr).IP.IsLoopback()
 }
 
 // CheckAddress reports whether an address to listen on is empty or a host and a port.
