@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // cgroupRoot is where the kernel shows cgroups: one tree (v2), or one for each controller (v1).
@@ -87,7 +89,7 @@ func (g *cgroup) set(ctx context.Context, l cgroupLimits) error {
 			}
 			continue
 		}
-		if err := os.MkdirAll(dir, 0o755); err != nil {
+		if err := files.MkdirAllUnsynced(dir, 0o755); err != nil {
 			return err
 		}
 		for above, i := g.root, 0; v2 && i < len(g.names); above, i = filepath.Join(above, g.names[i]), i+1 {

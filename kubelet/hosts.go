@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"errors"
 	"net/netip"
 	"os"
 	"path"
@@ -10,12 +11,20 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
-const hostsPath = "/etc/hosts"
+const (
+	hostsPath = "/etc/hosts"
 
-// hostsMount gives containers an /etc/hosts with the name of their pod and its hostAliases; nil means that they have the machine's, or a volume
-// there. The machine's is right for a pod in the machine's network, as those of plain processes are.
+	// annotationDomain tells the process runtime the DNS domain of a pod that has a subdomain. CRI has only the host name.
+	annotationDomain = "keelson.dev/pod-domain"
+)
+
+// hostsMount gives containers an /etc/hosts with the name of their pod and its hostAliases; nil means that they have the runtime's, or a
+// volume there. For a pod in the machine's network that is the machine's. The process runtime adds the pod's name to it where it can
+// give the pod a host name, which only the runtime knows.
 func (k *Kubelet) hostsMount(pod *corev1.Pod, spec *corev1.Container) (*runtimeapi.Mount, error) {
 	if slices.ContainsFunc(spec.VolumeMounts, func(m corev1.VolumeMount) bool { return path.Clean(m.MountPath) == hostsPath }) {
 		return nil, nil
@@ -25,20 +34,23 @@ func (k *Kubelet) hostsMount(pod *corev1.Pod, spec *corev1.Container) (*runtimea
 		return nil, nil
 	}
 	var machine []byte
-	if pod.Spec.HostNetwork {
-		if machine, err = os.ReadFile(hostsPath); err != nil {
+	if pod.Spec.HostNetwork || ip.IsLoopback() {
+		if machine, err = os.ReadFile(hostsPath); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}
 	}
 	file := path.Join(podDir(string(pod.UID)), "etc-hosts")
 	text := hostsOf(pod, k.config.ClusterDomain, string(machine))
 	if old, err := k.root.ReadFile(file); err != nil || string(old) != text { // others of the pod read it
-		if err := k.root.MkdirAll(path.Dir(file), 0o755); err != nil {
+		if err := files.MkdirAllUnsyncedIn(k.root, path.Dir(file), 0o755); err != nil {
 			return nil, err
 		}
 		if err := k.root.WriteFile(file, []byte(text), 0o644); err != nil {
 			return nil, err
 		}
+	}
+	if err := k.root.Chmod(file, 0o644); err != nil { // whatever the umask
+		return nil, err
 	}
 	return &runtimeapi.Mount{ContainerPath: hostsPath, HostPath: filepath.Join(k.config.Root, filepath.FromSlash(file))}, nil
 }
@@ -60,6 +72,9 @@ func hostsOf(pod *corev1.Pod, domain, machine string) string {
 		}
 		for _, ip := range pod.Status.PodIPs {
 			line(ip.IP, names...)
+		}
+		if machine != "" {
+			b.WriteString(strings.TrimRight(machine, "\n") + "\n")
 		}
 	}
 	for _, a := range pod.Spec.HostAliases {

@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/logs"
 )
 
@@ -40,7 +41,7 @@ func (k *Kubelet) messageMount(pod *corev1.Pod, spec *corev1.Container, attempt 
 		return nil, nil
 	}
 	file := messageFile(pod, spec.Name, attempt)
-	if err := k.root.MkdirAll(path.Dir(file), 0o755); err != nil {
+	if err := files.MkdirAllUnsyncedIn(k.root, path.Dir(file), 0o755); err != nil {
 		return nil, err
 	}
 	if err := k.root.WriteFile(file, nil, 0o666); err != nil {

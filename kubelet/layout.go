@@ -103,7 +103,7 @@ func (k *Kubelet) openRoot() (root *os.Root, release func(), err error) {
 	unlock := func() {}
 	if k.config.StandardLayout {
 		for _, logs := range []string{k.config.PodLogsDir, k.config.LogLinks} { // log collectors mount them
-			if err := os.MkdirAll(logs, 0o755); err != nil {
+			if err := files.MkdirAllUnsynced(logs, 0o755); err != nil {
 				return nil, nil, err
 			}
 		}

@@ -59,7 +59,7 @@ func (v *volumes) mountDevice(ctx context.Context, p *place) error {
 		return err
 	}
 	defer end()
-	if err := os.MkdirAll(p.outside, 0o755); err != nil {
+	if err := files.MkdirAllUnsynced(p.outside, 0o755); err != nil {
 		return err
 	}
 	return p.device.Mount(ctx, p.outside)
@@ -94,7 +94,7 @@ func (v *volumes) show(p *place) error {
 	if !errors.Is(err, fs.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
-	if err := errors.Join(volume.Remove(v.root, p.shown), v.root.MkdirAll(path.Dir(p.shown), 0o755)); err != nil {
+	if err := errors.Join(volume.Remove(v.root, p.shown), files.MkdirAllUnsyncedIn(v.root, path.Dir(p.shown), 0o755)); err != nil {
 		return err
 	}
 	return v.root.Symlink(p.host(v), p.shown)

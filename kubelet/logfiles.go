@@ -42,13 +42,16 @@ func (k *Kubelet) inLogs(f func(*os.Root) error) error {
 
 // makeLogDir creates a pod's log directory and, unless container is empty, that container's.
 func (k *Kubelet) makeLogDir(pod *corev1.Pod, container string) error {
-	if err := k.root.MkdirAll(podDir(string(pod.UID)), 0o755); err != nil { // it tells the next kubelet that the logs are this node's
+	// The directory tells the next kubelet that the logs are this node's.
+	if err := files.MkdirAllUnsyncedIn(k.root, podDir(string(pod.UID)), 0o755); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(k.config.podLogs(), 0o755); err != nil {
+	if err := files.MkdirAllUnsynced(k.config.podLogs(), 0o755); err != nil {
 		return err
 	}
-	return k.inLogs(func(root *os.Root) error { return root.MkdirAll(path.Join(podLogDir(pod), container), 0o755) })
+	return k.inLogs(func(root *os.Root) error {
+		return files.MkdirAllUnsyncedIn(root, path.Join(podLogDir(pod), container), 0o755)
+	})
 }
 
 // logRoom returns the bytes and inodes used by the logs of a container, or of the whole pod if container is empty.

@@ -9,6 +9,8 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // linkName has the form POD_NAMESPACE_CONTAINER-ID.log, which log collectors parse. It is shortened to fit a directory entry.
@@ -19,7 +21,7 @@ func linkName(pod *corev1.Pod, container, id string) string {
 
 // linkLog links the log of a container that has just started, so that collectors also find short-lived ones.
 func (k *Kubelet) linkLog(pod *corev1.Pod, container string, attempt uint32, id string) {
-	if k.config.LogLinks != "" && os.MkdirAll(k.config.LogLinks, 0o755) == nil { // linkLogs retries and reports errors
+	if k.config.LogLinks != "" && files.MkdirAllUnsynced(k.config.LogLinks, 0o755) == nil { // linkLogs retries and reports errors
 		_ = os.Symlink(k.logPath(pod, logFile(container, attempt)), filepath.Join(k.config.LogLinks, linkName(pod, container, id)))
 	}
 }
@@ -45,7 +47,7 @@ func (k *Kubelet) linkLogs() {
 
 // link creates the wanted links in dir, and removes other links that point to a missing file below target.
 func link(dir, target string, want map[string]string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := files.MkdirAllUnsynced(dir, 0o755); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)

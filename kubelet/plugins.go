@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 	"github.com/keelson-dev/keelson/kubelet/volume"
@@ -34,7 +35,7 @@ const (
 // openPlugins makes what looks after drivers, of devices and of volumes. The function ends its connections.
 func (k *Kubelet) openPlugins(root *os.Root) (func(), error) {
 	for _, dir := range []string{pluginsDir, socketsDir} { // drivers' pods mount both, and don't make them
-		if err := root.MkdirAll(dir, 0o750); err != nil {
+		if err := files.MkdirAllUnsyncedIn(root, dir, 0o750); err != nil {
 			return nil, err
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // limitsOf are a pod's own limits or, where each of its containers has one, their sum. Source: upstream's ResourceConfigForPod.
@@ -53,7 +55,8 @@ func (k *Kubelet) confine(ctx context.Context, pod *corev1.Pod, f *features, con
 	if f.driver == "" || !k.remote {
 		return nil // the runtime's form of paths is unknown, or the containers are simulated
 	}
-	if err := k.root.MkdirAll(podDir(string(pod.UID)), 0o755); err != nil { // by which StopPods and the next kubelet know of it
+	// StopPods and the next kubelet know of the cgroup by this directory.
+	if err := files.MkdirAllUnsyncedIn(k.root, podDir(string(pod.UID)), 0o755); err != nil {
 		return err
 	}
 	k.syncNodeCgroups(ctx, f.driver)

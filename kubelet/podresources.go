@@ -15,6 +15,7 @@ import (
 	podresources "k8s.io/kubelet/pkg/apis/podresources/v1"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
 	"github.com/keelson-dev/keelson/kubelet/internal/unixsocket"
 )
@@ -29,7 +30,7 @@ type podResourcesServer struct {
 }
 
 func (k *Kubelet) servePodResources(root *os.Root) (stop func(), err error) {
-	if err := root.MkdirAll(podResourcesDir, 0o750); err != nil {
+	if err := files.MkdirAllUnsyncedIn(root, podResourcesDir, 0o750); err != nil {
 		return nil, err
 	}
 	server := grpc.NewServer(grpc.WaitForHandlers(true))

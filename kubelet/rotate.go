@@ -156,6 +156,7 @@ func compress(root *os.Root, name string) error {
 	if err != nil {
 		return err
 	}
+	_ = to.Chmod(0o640) // whatever the umask; some file systems have fixed modes
 	packer := gzip.NewWriter(to)
 	_, err = io.Copy(packer, from)
 	if err = errors.Join(err, packer.Close(), to.Sync(), to.Close()); err != nil {

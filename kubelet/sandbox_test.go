@@ -92,6 +92,10 @@ func TestHosts(t *testing.T) {
 			require.NoError(t, err)
 			require.True(t, strings.HasSuffix(string(text), tc.want), "%s %s: %s", tc.ip, tc.spec, text)
 			require.Contains(t, string(text), "localhost")
+			if tc.ip == "127.0.0.5" {
+				machine, _ := os.ReadFile(hostsPath) // not every system has one
+				require.Contains(t, string(text), strings.TrimSpace(string(machine)), "a process pod keeps the machine's entries")
+			}
 		}
 	}
 }

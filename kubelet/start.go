@@ -76,6 +76,9 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32, f *features) *r
 	for name, value := range pod.Annotations {
 		config.Annotations[name] = value
 	}
+	if domain := domainOf(pod, k.config.ClusterDomain); domain != "" && !f.containers {
+		config.Annotations[annotationDomain] = domain
+	}
 	for p := range controller.HostPorts(pod) {
 		config.PortMappings = append(config.PortMappings, &runtimeapi.PortMapping{
 			Protocol:      runtimeapi.Protocol(runtimeapi.Protocol_value[string(p.Protocol)]),

@@ -19,6 +19,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 	"github.com/keelson-dev/keelson/kubelet/volume"
@@ -182,11 +183,15 @@ func hostPath(h *corev1.HostPathVolumeSource) error {
 	}
 	switch *h.Type {
 	case corev1.HostPathDirectoryOrCreate:
-		return os.MkdirAll(h.Path, 0o755)
+		return files.MkdirAll(h.Path, 0o755)
 	case corev1.HostPathFileOrCreate:
+		_, missing := os.Stat(h.Path)
 		f, err := os.OpenFile(h.Path, os.O_CREATE|os.O_RDONLY, 0o644)
 		if err != nil {
 			return err
+		}
+		if missing != nil {
+			_ = f.Chmod(0o644) // whatever the umask; some file systems have fixed modes
 		}
 		return f.Close()
 	}

@@ -132,35 +132,6 @@ func removeAbandoned(dir *os.Root, parent, prefix string, now time.Time) {
 	}
 }
 
-// MkdirAll is [os.MkdirAll], except that the directories it creates survive a power cut once it has returned.
-func MkdirAll(path string, mode fs.FileMode) error {
-	return mkdirAll(os.Stat, os.MkdirAll, os.Open, path, mode)
-}
-
-// MkdirAllIn is [MkdirAll] for the directory name in dir.
-func MkdirAllIn(dir *os.Root, name string, mode fs.FileMode) error {
-	return mkdirAll(dir.Stat, dir.MkdirAll, dir.Open, name, mode)
-}
-
-func mkdirAll(stat func(string) (fs.FileInfo, error), mkdir func(string, fs.FileMode) error, open func(string) (*os.File, error), path string, mode fs.FileMode) error {
-	var changed []string // the directories that gain an entry
-	for at := filepath.Clean(path); at != filepath.Dir(at); at = filepath.Dir(at) {
-		if _, err := stat(at); !errors.Is(err, fs.ErrNotExist) {
-			break
-		}
-		changed = append(changed, filepath.Dir(at))
-	}
-	if err := mkdir(path, mode); err != nil {
-		return err
-	}
-	for _, dir := range changed {
-		if err := syncDir(open, dir); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // SyncDir makes the mode and the entries of the directory name in dir durable, removed entries included.
 func SyncDir(dir *os.Root, name string) error { return syncDir(dir.Open, name) }
 

@@ -141,12 +141,8 @@ func (w *writer) fill(dir string) error {
 		return err
 	}
 	for name, f := range w.set {
-		for i := range len(name) { // each one, because the umask would apply to parents
-			if name[i] == '/' {
-				if err := MakeDir(w.root, path.Join(dir, name[:i]), 0o755); err != nil {
-					return err
-				}
-			}
+		if err := MakeDir(w.root, path.Join(dir, path.Dir(name)), 0o755); err != nil {
+			return err
 		}
 		if err := w.file(dir, name, f); err != nil {
 			return err
@@ -182,7 +178,7 @@ func MakeDir(root *os.Root, dir string, mode fs.FileMode) error {
 	if info, err := root.Lstat(dir); err == nil && info.IsDir() {
 		return nil
 	}
-	if err := root.MkdirAll(dir, 0o755); err != nil {
+	if err := files.MkdirAllUnsyncedIn(root, dir, 0o755); err != nil {
 		return err
 	}
 	return root.Chmod(dir, mode)

@@ -106,7 +106,10 @@ func realize(root *os.Root, dir, name string, isDir bool) error {
 		if linked && root.Link(data, full) == nil {
 			return nil
 		}
-		return root.WriteFile(full, nil, 0o644)
+		if err := root.WriteFile(full, nil, 0o644); err != nil {
+			return err
+		}
+		return root.Chmod(full, 0o644) // whatever the umask
 	}
 	if err := MakeDir(root, full, 0o755); err != nil || !linked {
 		return err

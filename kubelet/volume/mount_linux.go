@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // Mount mounts an empty file system, such as tmpfs, on dir and deletes the directory's previous contents. It does
@@ -83,8 +85,8 @@ func Bind(inside *os.Root, name string, root *os.Root, at string) error {
 		return err
 	}
 	if info.IsDir() {
-		err = root.MkdirAll(at, 0o755)
-	} else if err = root.MkdirAll(path.Dir(at), 0o755); err == nil {
+		err = files.MkdirAllUnsyncedIn(root, at, 0o755)
+	} else if err = files.MkdirAllUnsyncedIn(root, path.Dir(at), 0o755); err == nil {
 		err = root.WriteFile(at, nil, 0o600)
 	}
 	if err != nil {

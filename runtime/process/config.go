@@ -27,7 +27,8 @@ type Config struct {
 	Images Resolver
 
 	// Environ is what every container's environment starts from, as KEY=value. Nil means PATH, HOME, USER, LANG, TZ and
-	// TMPDIR of this process.
+	// TMPDIR of this process. A container that runs as another user gets no TMPDIR, and HOME and USER from the user
+	// database. HOME also comes from there if this process has none, and is / for an unknown user.
 	Environ []string
 
 	// InProcess supervises pods in this process even where the program calls Main: they die with it, and mounts at

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keelson-dev/keelson/internal/files"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -104,7 +105,8 @@ func (r *Runtime) resolve(ctx context.Context, s *sandbox, i isolation, config *
 			return nil, status.Errorf(codes.InvalidArgument, "container %q: argument %q contains a zero byte", name, arg)
 		}
 	}
-	env := append(slices.Clone(r.config.Environ), image.Env...)
+	cmd.Credential = credentialOf(i, config.GetLinux().GetSecurityContext())
+	env := slices.Concat(r.baseEnv(cmd.Credential), image.Env)
 	if hostname := s.config.Hostname; hostname != "" {
 		env = append(env, "HOSTNAME="+hostname)
 	}
@@ -135,7 +137,6 @@ func (r *Runtime) resolve(ctx context.Context, s *sandbox, i isolation, config *
 		return nil, err
 	}
 	cmd.Env = lastOfEach(env)
-	cmd.Credential = credentialOf(i, config.GetLinux().GetSecurityContext())
 	return cmd, nil
 }
 
@@ -195,7 +196,7 @@ func (r *Runtime) mounts(s *sandbox, i isolation, config *runtimeapi.ContainerCo
 			out = append(out, mount{From: from, At: at, Readonly: m.Readonly, Deep: m.RecursiveReadOnly})
 		case at == from:
 		case strings.HasPrefix(at, root+"/"):
-			if err := os.MkdirAll(filepath.Dir(at), 0o755); err != nil {
+			if err := files.MkdirAllUnsynced(filepath.Dir(at), 0o755); err != nil {
 				return nil, status.Errorf(codes.Internal, "mount at %s: %v", at, err)
 			}
 			if link, err := os.Readlink(at); err == nil && link == from {
@@ -213,6 +214,9 @@ func (r *Runtime) mounts(s *sandbox, i isolation, config *runtimeapi.ContainerCo
 	}
 	if _, err := os.Stat(filepath.Join(s.dir, resolvFile)); err == nil && i.Mount && !resolver {
 		out = append(out, mount{From: filepath.Join(s.dir, resolvFile), At: "/etc/resolv.conf", Readonly: true})
+	}
+	if i.Mount {
+		out = withHosts(out, filepath.Join(s.dir, hostsFile), config.GetLinux().GetSecurityContext().GetReadonlyRootfs())
 	}
 	return out, nil
 }

@@ -47,7 +47,8 @@
 // With a mount namespace a container sees the host's files, and on top its mounts, each at its own path. A path that
 // does not exist is made in memory: the deepest directory that does exist is replaced, for that container, by one
 // with the same entries. New files in such a directory stay in the container, and files that appear in the host's
-// directory later are not seen. With it come the pod's hostname, its resolv.conf, and readOnlyRootFilesystem. Without
+// directory later are not seen. With it come the pod's hostname, its resolv.conf, readOnlyRootFilesystem, and an
+// /etc/hosts with the pod's name followed by the entries that the machine had when the sandbox was created. Without
 // a mount namespace a mount somewhere else than where it is on the host fails CreateContainer, and says what to do,
 // unless the image's programs look for their mounts below a directory that they are told: see Image.MountRoot. Only the mount at
 // /var/run/secrets/kubernetes.io/serviceaccount is left out then, and the container starts: clusters give it to every container, and
@@ -57,6 +58,12 @@
 // With a pid namespace, killing the supervisor kills the pod. Without one, the parent-death signal ends main
 // processes, and what is left is found by mount namespace, session and a marker in the environment
 // (KEELSON_CONTAINER).
+//
+// With a pid namespace, process 1 is the supervisor. What root writes to /proc/1/fd/1 and /proc/1/fd/2 goes to the log of the pod's
+// longest-running container. Other users, and all containers of an agent that is not root, get "permission denied". Without a pid
+// namespace, process 1 is the machine's.
+//
+// Containers start with umask 022, except on darwin when the agent itself supervises them.
 //
 // # Stopping
 //

@@ -22,7 +22,8 @@ import (
 type host struct {
 	dir       string
 	isolation isolation
-	procs     *os.File // the agent's /proc when ours is the pod's own; nil means /proc
+	procs     *os.File    // the agent's /proc when ours is the pod's own; nil means /proc
+	output    *initOutput // nil unless we are process 1
 
 	// mu is held while a process is started, so that the reaper of orphans never takes one that is ours.
 	mu   sync.Mutex
@@ -91,6 +92,9 @@ func newHost(dir string, i isolation, own bool, hostname string) (*host, error) 
 		if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 			return nil, fmt.Errorf("mount /proc: %w", err)
 		}
+		if h.output, err = newInitOutput(); err != nil {
+			return nil, fmt.Errorf("keep the supervisor's output: %w", err)
+		}
 	} else if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, fmt.Errorf("become subreaper: %w", err)
 	}
@@ -123,9 +127,14 @@ func (h *host) start(l *launch) (*launched, error) {
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
+		release := func() {}
+		if h.output != nil && l.Join == nil {
+			release = h.output.add(l.Files[1], l.Files[2])
+		}
 		err := h.startOnThread(l, p)
 		started <- err
 		if err != nil {
+			release()
 			return
 		}
 		var ws unix.WaitStatus
@@ -139,6 +148,7 @@ func (h *host) start(l *launch) (*launched, error) {
 		h.mu.Lock()
 		delete(h.ours, p.pid)
 		h.mu.Unlock()
+		release()
 		switch {
 		case err != nil:
 			p.code = 255
@@ -160,11 +170,12 @@ func (h *host) start(l *launch) (*launched, error) {
 }
 
 func (h *host) startOnThread(l *launch, p *launched) error {
+	if err := unix.Unshare(unix.CLONE_FS); err != nil {
+		return fmt.Errorf("give the thread its own root, directory and umask: %w", err)
+	}
+	unix.Umask(containerUmask)
 	switch {
 	case h.isolation.Mount && l.Join != nil:
-		if err := unix.Unshare(unix.CLONE_FS); err != nil {
-			return fmt.Errorf("leave the thread's root: %w", err)
-		}
 		if err := unix.Setns(int(l.Join.nsFile.Fd()), unix.CLONE_NEWNS); err != nil {
 			return fmt.Errorf("enter the container's mounts: %w", err)
 		}
@@ -177,10 +188,6 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 		p.nsFile = ns
 		if p.mountNS, err = os.Readlink("/proc/thread-self/ns/mnt"); err != nil {
 			return err
-		}
-	default:
-		if err := unix.Unshare(unix.CLONE_FS); err != nil {
-			return fmt.Errorf("leave the thread's directory: %w", err)
 		}
 	}
 	dir := l.Dir
@@ -226,12 +233,20 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 	}
 	h.mu.Unlock()
 	runtime.KeepAlive(l.Files)
+	if errors.Is(err, unix.EACCES) && isNoexec(path) {
+		err = fmt.Errorf("%w: its file system is mounted with noexec: move the file, or for a volume the node's data directory", err)
+	}
 	if err != nil {
 		return &launchError{reason: "execute " + l.Args[0], err: err}
 	}
 	p.pid = pid
 	p.id = h.identify(pid)
 	return nil
+}
+
+func isNoexec(path string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(path, &fs) == nil && fs.Flags&unix.ST_NOEXEC != 0
 }
 
 // lookPath finds a command by the container's own PATH, in the root and directory of the calling thread.

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // checkMount refuses what no container of processes can have, with or without a mount namespace.
@@ -41,7 +43,7 @@ func linkMounts(s *sandbox, config *runtimeapi.ContainerConfig) (string, error) 
 			}
 		}
 		link := filepath.Join(below, at)
-		if err := os.MkdirAll(filepath.Dir(link), 0o755); err != nil {
+		if err := files.MkdirAllUnsynced(filepath.Dir(link), 0o755); err != nil {
 			return "", status.Errorf(codes.Internal, "mount at %s: %v", at, err)
 		}
 		if err := os.Remove(link); err != nil && !os.IsNotExist(err) {

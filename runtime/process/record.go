@@ -21,6 +21,7 @@ const (
 	rootDir    = "root"           // where a container's root is put together; the pod's root without namespaces
 	stderrFile = "supervisor.log" // standard error of the supervisor: empty unless it crashed
 	resolvFile = "resolv.conf"    // the pod's resolver configuration, where containers can be given one
+	hostsFile  = "hosts"          // the pod's /etc/hosts, likewise
 
 	recordVersion = 1
 )

@@ -37,6 +37,7 @@ const (
 // run on under their supervisors, except those supervised in this process.
 type Runtime struct {
 	config    Config
+	inherited []string // the environment that stands for a nil Config.Environ
 	log       *zap.Logger
 	addresses *addresspool.Pool
 	lock      *os.File
@@ -90,9 +91,6 @@ func New(config Config) (*Runtime, error) {
 	if config.Logger == nil {
 		config.Logger = zap.NewNop()
 	}
-	if config.Environ == nil {
-		config.Environ = inheritedEnv()
-	}
 	for _, kv := range config.Environ {
 		if name, _, ok := strings.Cut(kv, "="); !ok || name == "" {
 			return nil, fmt.Errorf("process: Config.Environ has %q: want KEY=value", kv)
@@ -120,7 +118,7 @@ func New(config Config) (*Runtime, error) {
 		return nil, fmt.Errorf("process: Config.Root: %s is in use by another runtime", root)
 	}
 	r := &Runtime{
-		config: config, log: config.Logger, addresses: pool, lock: lock, levels: isolations(),
+		config: config, log: config.Logger, addresses: pool, lock: lock, levels: isolations(), inherited: inheritedEnv(),
 		sandboxes: map[string]*sandbox{}, names: map[string]string{}, local: map[string]*supervisor{},
 		closing: make(chan struct{}),
 	}
@@ -136,16 +134,6 @@ func New(config Config) (*Runtime, error) {
 }
 
 func (r *Runtime) inProcess() bool { return r.config.InProcess || !mainCalled() }
-
-func inheritedEnv() []string {
-	var out []string
-	for _, name := range []string{"PATH", "HOME", "USER", "LANG", "TZ", "TMPDIR"} {
-		if v, ok := os.LookupEnv(name); ok {
-			out = append(out, name+"="+v)
-		}
-	}
-	return out
-}
 
 // Close lets go of all pods. Those supervised in this process are stopped first, with Config.StopGrace.
 func (r *Runtime) Close(ctx context.Context) error {

@@ -167,11 +167,11 @@ func (r *Runtime) createSandbox(ctx context.Context, id string, config *runtimea
 		}
 	}()
 	if config.LogDirectory != "" {
-		if err := os.MkdirAll(config.LogDirectory, 0o755); err != nil {
+		if err := files.MkdirAllUnsynced(config.LogDirectory, 0o755); err != nil {
 			return nil, status.Errorf(codes.Internal, "log directory: %v", err)
 		}
 	}
-	if err := os.Mkdir(filepath.Join(dir, rootDir), 0o755); err != nil {
+	if err := files.MkdirAllUnsynced(filepath.Join(dir, rootDir), 0o755); err != nil {
 		return nil, status.Errorf(codes.Internal, "sandbox directory: %v", err)
 	}
 	if conf := resolvConf(config.DnsConfig); conf != "" {
@@ -180,6 +180,11 @@ func (r *Runtime) createSandbox(ctx context.Context, id string, config *runtimea
 		}
 		if err := os.Chmod(filepath.Join(dir, resolvFile), 0o644); err != nil {
 			return nil, status.Errorf(codes.Internal, "resolver configuration: %v", err)
+		}
+	}
+	if !record.HostNetwork && config.Hostname != "" {
+		if err := writeHosts(filepath.Join(dir, hostsFile), addr, config); err != nil {
+			return nil, status.Errorf(codes.Internal, "hosts file: %v", err)
 		}
 	}
 	if s, err = newSandbox(dir, record); err != nil {

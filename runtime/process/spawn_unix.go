@@ -29,6 +29,9 @@ const (
 
 	supported = true
 
+	// containerUmask is what containers start with, as under runc, whatever the agent's umask is.
+	containerUmask = 0o022
+
 	// readyTimeout is how long a new supervisor may take, on a machine that has other things to do.
 	readyTimeout = 30 * time.Second
 )
@@ -65,6 +68,7 @@ func supervise() int {
 	term := make(chan os.Signal, 1)
 	signal.Notify(term, syscall.SIGTERM)
 	debug.SetGCPercent(50)
+	syscall.Umask(containerUmask)
 
 	var s *supervisor
 	if err == nil {
@@ -144,7 +148,7 @@ func spawn(dir, name string, i isolation, lock *os.File) error {
 	if err != nil {
 		for _, refusal := range []error{syscall.EPERM, syscall.EACCES, syscall.ENOSPC, syscall.EUSERS, syscall.EINVAL, syscall.ENOSYS} {
 			if errors.Is(err, refusal) { // what clone(2) answers where namespaces are forbidden or used up
-				return fmt.Errorf("%w: start the supervisor: %w", errDenied, err)
+				return fmt.Errorf("%w: start the supervisor: %w%s", errDenied, err, restriction(i))
 			}
 		}
 		return fmt.Errorf("start the supervisor: %w", err)
@@ -169,7 +173,7 @@ func spawn(dir, name string, i isolation, lock *os.File) error {
 		if answer.Port {
 			return fmt.Errorf("%w%s", errPort, strings.TrimPrefix(answer.Error, errPort.Error()))
 		}
-		return fmt.Errorf("%w: %s", errDenied, answer.Error)
+		return fmt.Errorf("%w: %s%s", errDenied, answer.Error, restriction(i))
 	}
 	return nil
 }

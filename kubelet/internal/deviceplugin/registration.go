@@ -20,6 +20,7 @@ import (
 	api "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
+	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/kubelet/internal/unixsocket"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
@@ -39,7 +40,7 @@ type plugin struct {
 // Serve accepts registrations at device-plugins/kubelet.sock until stop is called. It first removes the sockets in that directory, which is how
 // running plugins learn that they have to register again.
 func (m *Manager) Serve() (stop func(), err error) {
-	if err := m.root.MkdirAll(socketDir, 0o750); err != nil {
+	if err := files.MkdirAllUnsyncedIn(m.root, socketDir, 0o750); err != nil {
 		return nil, err
 	}
 	entries, err := fs.ReadDir(m.root.FS(), socketDir)

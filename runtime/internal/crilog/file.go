@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // maxLogLine is where a line is split in parts; kubectl logs joins them again.
@@ -29,7 +31,7 @@ func Open(dir, path string) (*File, error) {
 	if dir == "" || path == "" {
 		return l, nil
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := files.MkdirAllUnsynced(dir, 0o755); err != nil {
 		return nil, err
 	}
 	return l, l.Reopen()
@@ -46,16 +48,20 @@ func (l *File) Reopen() error {
 	}
 	defer root.Close()
 	if parent := filepath.Dir(l.path); parent != "." {
-		if err := root.MkdirAll(parent, 0o755); err != nil {
+		if err := files.MkdirAllUnsyncedIn(root, parent, 0o755); err != nil {
 			return err
 		}
 	}
-	if info, err := root.Lstat(l.path); err == nil && !info.Mode().IsRegular() {
+	info, missing := root.Lstat(l.path)
+	if missing == nil && !info.Mode().IsRegular() {
 		return &os.PathError{Op: "open log", Path: filepath.Join(l.dir, l.path), Err: os.ErrInvalid}
 	}
 	file, err := root.OpenFile(l.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
 	if err != nil {
 		return err
+	}
+	if missing != nil {
+		_ = file.Chmod(0o640) // whatever the umask; some file systems have fixed modes
 	}
 	l.mu.Lock()
 	old := l.file

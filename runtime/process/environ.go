@@ -1,0 +1,45 @@
+package process
+
+import (
+	"cmp"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+func inheritedEnv() []string {
+	var out []string
+	for _, name := range []string{"PATH", "HOME", "USER", "LANG", "TZ", "TMPDIR"} {
+		if v, ok := os.LookupEnv(name); ok {
+			out = append(out, name+"="+v)
+		}
+	}
+	return out
+}
+
+// baseEnv returns what the environment of a container that runs as c starts from. See Config.Environ.
+func (r *Runtime) baseEnv(c *credential) []string {
+	if r.config.Environ != nil {
+		return r.config.Environ
+	}
+	uid := os.Geteuid()
+	other := c != nil && int(c.UID) != uid
+	env := slices.Clone(r.inherited)
+	if other {
+		uid = int(c.UID)
+		env = slices.DeleteFunc(env, func(kv string) bool { // pam_tmpdir gives each user a TMPDIR that others cannot enter
+			name, _, _ := strings.Cut(kv, "=")
+			return name == "HOME" || name == "USER" || name == "TMPDIR"
+		})
+	}
+	if slices.ContainsFunc(env, func(kv string) bool { return strings.HasPrefix(kv, "HOME=") && kv != "HOME=" }) {
+		return env
+	}
+	account, err := user.LookupId(strconv.Itoa(uid))
+	if err != nil {
+		return append(env, "HOME=/")
+	}
+	return append(env, "HOME="+cmp.Or(account.HomeDir, "/"), "USER="+account.Username)
+}
