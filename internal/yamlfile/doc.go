@@ -1,4 +1,4 @@
-// Package yamlfile reads the YAML and JSON files that people write, so that all of them accept the same encodings and report the same causes.
+// Package yamlfile reads the YAML and JSON files that people write, with the same encodings and error messages for all.
 //
 // Unmarshal decodes a configuration file strictly. Documents splits a manifest. Text only converts the encoding, for line-based formats.
 //

@@ -11,7 +11,7 @@ import (
 	yaml "sigs.k8s.io/yaml/goyaml.v3"
 )
 
-// Unmarshal decodes a file of one document into the value that out points to, by the json tags of its fields. An empty file changes nothing.
+// Unmarshal decodes a file of one document into the pointer out, by the json tags of its fields. An empty file changes nothing.
 //
 // An unknown field, a duplicate field, a value of the wrong type and a second document are errors, which give the line, the path of the
 // field and what would be right. Field names match in any case, as in encoding/json. A string field gets the text as it is written,
