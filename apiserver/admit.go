@@ -53,6 +53,7 @@ func (c *call) mutate(ctx context.Context, r *admission.Request) (_ kind.Instanc
 	if err := c.server.admission.Mutate(ctx, r); err != nil {
 		return nil, refusal(r, err)
 	}
+	r.Object = c.kind.WithoutLaterFields(r.Object)
 	if !objectmeta.EntriesOf(r.Object).Same(managed) {
 		if err := managedfields.ValidateManagedFields(r.Object.GetManagedFields()); err != nil {
 			r.Object.SetManagedFields(managed.Decode())
@@ -129,7 +130,8 @@ func refusal(r *admission.Request, err error) error {
 // admitSent asks the plugins about what a subresource such as binding or eviction is sent, and answers what they made of it. The write
 // that follows from it is not theirs any more.
 func (c *call) admitSent(ctx context.Context, obj kind.Instance) (kind.Instance, error) {
-	r := c.admissionRequest(client.Create, c.kind.Sent(c.req.Subresource).Copy(obj), nil)
+	sent := c.kind.Sent(c.req.Subresource)
+	r := c.admissionRequest(client.Create, sent.WithoutLaterFields(sent.Copy(obj)), nil)
 	r.Warnings = objectmeta.DropDuplicateOwners(r.Object, beforeAdmission)
 	name := obj.GetName()
 	obj, err := c.mutate(ctx, r)

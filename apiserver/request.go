@@ -378,7 +378,7 @@ func (c *call) object() (kind.Instance, error) {
 		c.taken = true
 	}
 	c.kind.Stamp(obj)
-	return obj, nil
+	return c.kind.WithoutLaterFields(obj), nil
 }
 
 // sent is a copy of a caller's object, as it would come from the network. Maps may hold anything: of them, the kind keeps what its schema knows.

@@ -168,6 +168,7 @@ func (k *Kind) Decode(data []byte) (Instance, error) {
 func (k *Kind) DecodeStored(ctx context.Context, data []byte) (obj Instance, as *Kind, err error) {
 	obj, err = k.Decode(data)
 	if err == nil {
+		k.dropLaterFields(obj) // The data may be that of a later kube-apiserver.
 		return obj, k, nil
 	}
 	written, unknown := identify(data)
@@ -182,6 +183,7 @@ func (k *Kind) DecodeStored(ctx context.Context, data []byte) (obj Instance, as 
 	if obj, err = as.Decode(data); err != nil {
 		return nil, as, err
 	}
+	as.dropLaterFields(obj)
 	if as.Custom != nil && as.Default != nil {
 		as.Default(obj)
 	}
@@ -285,6 +287,7 @@ func (k *Kind) DecodeJSON(data []byte, strict bool) (Instance, error) {
 }
 
 // DecodeRequest is DecodeJSON for what a client or a webhook sent: a custom resource must state its kind and apiVersion.
+// The fields of a later Kubernetes release are unknown ones; see [Kind.WithoutLaterFields].
 func (k *Kind) DecodeRequest(data []byte, strict bool) (Instance, error) {
 	return k.decodeJSON(data, strict, fromRequest)
 }
@@ -323,6 +326,11 @@ func (k *Kind) decodeJSON(data []byte, strict bool, from origin) (Instance, erro
 		return nil, fmt.Errorf("%w: got %s, want %s", ErrWrongKind, gvk, k.GroupVersionKind())
 	}
 	k.Stamp(obj)
+	if from == fromRequest {
+		if unknown := k.dropLaterFields(obj); strict {
+			problems = append(problems, unknown...)
+		}
+	}
 	if len(problems) > 0 {
 		return obj, &StrictError{problems}
 	}

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/laterfields"
 	"github.com/keelson-dev/keelson/apiserver/internal/twins"
 )
 
@@ -59,6 +60,8 @@ type Kind struct {
 	protobuf bool
 	reread   func() fixer         // made when it is first used; nil until Complete
 	twins    func() []*twins.Type // the same
+
+	later func() *laterfields.Finder // the same
 
 	Strategy // how a server treats the kind; the zero Strategy accepts and stores whatever is well-formed
 }
@@ -168,6 +171,7 @@ func (k *Kind) Complete() error {
 		}
 	}
 	k.reread = sync.OnceValue(func() fixer { return fixers{}.of(reflect.TypeOf(sample)) })
+	k.later = sync.OnceValue(func() *laterfields.Finder { return laterfields.Of(reflect.TypeOf(sample)) })
 	k.twins = sync.OnceValue(func() []*twins.Type { return twinsOf(reflect.TypeOf(sample).Elem()) })
 	return errors.Join(problems...)
 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/managedfields"
 	"k8s.io/kube-openapi/pkg/validation/spec"
@@ -77,10 +76,11 @@ func TestBuiltinFacts(t *testing.T) {
 	require.Nil(t, strategy, "nothing beside what kinds are made of")
 }
 
-// Every field that Go knows is in its schema and the reverse: an update of k8s.io/api without new data is found here.
+// Every field that Go knows is in its schema and the reverse: an update of k8s.io/api in go.mod without new data is found here.
+// With the next release's modules, .ci/next-kubernetes leaves this test out.
 func TestSchemasHaveTheFieldsOfTheirTypes(t *testing.T) {
 	kinds := builtins(t)
-	data := map[string]map[string]json.RawMessage{} // and not Schemas, which would add what the data has not
+	data := map[string]map[string]json.RawMessage{}
 	schema := func(name string) *spec.Schema {
 		dot := strings.LastIndexByte(name, '.')
 		pkg := name[:dot]
@@ -277,40 +277,4 @@ func TestVerbsAndSubresources(t *testing.T) {
 	require.Contains(t, paths, one+"/proxy/{path}")
 	require.Equal(t, "deleteCoreV1CollectionNode", paths["/api/v1/nodes"].Delete.OperationId)
 	require.Equal(t, []string{"core_v1"}, paths["/api/v1/nodes"].Delete.Tags)
-}
-
-// newerReference is what core/v1's SecretReference might be in a later version.
-type newerReference struct {
-	Name    string          `json:"name,omitempty"`
-	Fresh   []freshPart     `json:"fresh,omitempty" patchStrategy:"merge" patchMergeKey:"id"`
-	Another *freshPart      `json:"another,omitempty"`
-	Pods    *corev1.PodSpec `json:"pods,omitempty"`
-}
-
-type freshPart struct {
-	ID   string          `json:"id"`
-	Self *newerReference `json:"self,omitempty"`
-}
-
-func (newerReference) OpenAPIModelName() string { return "io.k8s.api.core.v1.SecretReference" }
-
-func TestTypesThatAreNewerThanTheData(t *testing.T) {
-	newer := kind.Must(kind.Define[struct {
-		Ref    newerReference                `json:"ref"`
-		Volume corev1.PersistentVolumeSource `json:"volume"` // which is made of the older one
-	}, struct{}]("garden.example.com/v1", "Shed"))
-	s, err := kind.NewSet(newer.Kind())
-	require.NoError(t, err)
-	schemas := openapi.Schemas(s)
-	ref := schemas["io.k8s.api.core.v1.SecretReference"]
-	require.Contains(t, ref.Properties, "namespace", "what the data says stays")
-	require.Equal(t, "name is unique within a namespace to reference a secret resource.", ref.Properties["name"].Description)
-	require.Equal(t, []any{"id"}, ref.Properties["fresh"].Extensions["x-kubernetes-list-map-keys"])
-	part := schemas["com.github.keelson-dev.keelson.apiserver.openapi_test.freshPart"]
-	require.NotNil(t, part)
-	require.Equal(t, "#/components/schemas/io.k8s.api.core.v1.SecretReference", ptr(part.Properties["self"]).Ref.String())
-	require.Contains(t, schemas, "io.k8s.api.core.v1.PodSpec")
-	_, err = managedfields.NewTypeConverter(schemas, false)
-	require.NoError(t, err)
-	v3(t, openapi.New(s, "v1.37.2"), "apis/garden.example.com/v1")
 }

@@ -110,7 +110,6 @@ func basePart(typed, reviews []*kind.Kind) *part {
 func customPart(k *kind.Kind) *part {
 	return &part{build: func(l *library) (content, error) {
 		ps := newPaths(l)
-		ps.b.followed[objectMetaType], ps.b.followed[listMetaType] = true, true // by the base
 		ps.resource(k)
 		delete(ps.all, "/"+Path(k.Group, k.Version)+"/")
 		names := customNames(k)

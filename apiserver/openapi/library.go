@@ -65,6 +65,13 @@ func readPackage(name string) (map[string]json.RawMessage, error) {
 	return out, nil
 }
 
+// mustRead decodes data of this program, which is no input: a test reads all of it.
+func mustRead(name string, data []byte, into any) {
+	if err := json.Unmarshal(data, into); err != nil {
+		panic(fmt.Sprintf("openapi: the data of this program: %s: %v", name, err))
+	}
+}
+
 // references are the names that the schema s refers to, in order and with repetitions.
 func references(s json.RawMessage) []string {
 	var out []string

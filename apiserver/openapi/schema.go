@@ -28,9 +28,6 @@ type builder struct {
 	gvks    map[string][]metav1.GroupVersionKind
 	given   map[string]bool // those of kinds without a Go type
 
-	followed map[reflect.Type]bool // see follow
-	newer    map[string]bool       // built-in ones that have become made ones by that
-
 	// known are the kinds that built-in schemas describe wherever they occur, such as the claim inside of a StatefulSet; nil: none.
 	known map[string][]metav1.GroupVersionKind
 }
@@ -38,7 +35,7 @@ type builder struct {
 func newBuilder() *builder {
 	return &builder{
 		library: &library{}, names: map[reflect.Type]string{}, made: map[string]*spec.Schema{},
-		builtin: map[string]json.RawMessage{}, gvks: map[string][]metav1.GroupVersionKind{}, given: map[string]bool{}, followed: map[reflect.Type]bool{}, newer: map[string]bool{},
+		builtin: map[string]json.RawMessage{}, gvks: map[string][]metav1.GroupVersionKind{}, given: map[string]bool{},
 	}
 }
 
@@ -100,7 +97,7 @@ func (b *builder) components() (map[string]json.RawMessage, error) {
 
 // take adds a built-in schema and what it refers to. It reports whether there is one.
 func (b *builder) take(name string) bool {
-	if _, ok := b.builtin[name]; ok || b.newer[name] {
+	if _, ok := b.builtin[name]; ok {
 		return true
 	}
 	s := b.find(name)
@@ -165,7 +162,6 @@ func (b *builder) object(k *kind.Kind) string {
 		}
 	case b.take(name):
 		b.names[t] = name
-		b.follow(t, name)
 	case b.made[name] == nil:
 		if _, ok := b.names[t]; !ok { // one Go type may be behind two kinds
 			b.names[t] = name
@@ -214,7 +210,6 @@ func (b *builder) define(t reflect.Type) string {
 	name := typeName(t)
 	if b.take(name) {
 		b.names[t] = name
-		b.follow(t, name)
 		return name
 	}
 	for n := 2; b.has(name); n++ { // local types of one name

@@ -281,7 +281,7 @@ func (g *goTypes) decodeProtobuf(ctx context.Context, k *kind.Kind, data []byte)
 	if err != nil {
 		return nil, badObject(k, said, err)
 	}
-	return obj, nil
+	return k.WithoutLaterFields(obj), nil
 }
 
 // badObject is the answer to a body that says which kind it is, and is not what it has to be. The words are upstream's, which names Go
