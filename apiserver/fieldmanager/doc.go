@@ -6,8 +6,8 @@
 //	m.Update(ctx, pods, "", live, pod, "kubectl-edit")                            // after a create, an update or a patch
 //	merged, err := m.Apply(ctx, pods, "", live, configuration, "deployer", false) // server-side apply
 //
-// The rules are upstream's (KEP-555, KEP-2156) and so is most of the code: apimachinery's managedfields over
-// structured-merge-diff. What is ours is the way there: schemas come from package openapi when a kind is first written,
+// The rules are upstream's (KEP-555, KEP-2156), and structured-merge-diff does the merging, in the same version with every
+// Kubernetes release. Schemas come from package openapi when a kind is first written,
 // and the most common writes take a way of their own with the same outcome (see [Manager.Update]).
 //
 // A [Manager] belongs to one kind. It is safe for concurrent use, holds nothing but what it knows of the kind's type,

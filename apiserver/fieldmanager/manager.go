@@ -12,7 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/util/managedfields"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -24,7 +23,7 @@ type Manager struct {
 
 	mu    sync.Mutex
 	types map[*kind.Kind]func() (*types, error)
-	ready map[scope]*managedfields.FieldManager // of kinds with one version
+	ready map[scope]*general // of kinds with one version
 }
 
 // scope is what upstream has a field manager for.
@@ -36,7 +35,7 @@ type scope struct {
 // New makes a manager. It does no work yet. versions answers all versions of the kind.
 func New(versions func() []*kind.Kind) *Manager {
 	return &Manager{
-		versions: versions, types: map[*kind.Kind]func() (*types, error){}, ready: map[scope]*managedfields.FieldManager{},
+		versions: versions, types: map[*kind.Kind]func() (*types, error){}, ready: map[scope]*general{},
 	}
 }
 
@@ -80,7 +79,7 @@ func (m *Manager) update(ctx context.Context, k *kind.Kind, subresource string, 
 		sorted, _ := ordered(entries) // nil if they are unreadable, which keeps those of live
 		obj.SetManagedFields(sorted)
 	}
-	if _, err := general.Update(wrap(k, live), wrap(k, obj), manager); err != nil {
+	if err := general.update(live, obj, manager); err != nil {
 		return err
 	}
 	wholeSeconds(obj)
@@ -114,7 +113,7 @@ func (m *Manager) apply(ctx context.Context, k *kind.Kind, subresource string, l
 			merged, err = nil, apierrors.NewBadRequest(fmt.Sprintf("the configuration does not fit the object: %v", v))
 		}
 	}()
-	out, err := general.Apply(wrap(k, live), &unstructured.Unstructured{Object: configuration}, manager, force)
+	obj, err := general.apply(live, &unstructured.Unstructured{Object: configuration}, manager, force)
 	var status *apierrors.StatusError
 	switch {
 	case errors.As(err, &status):
@@ -123,10 +122,6 @@ func (m *Manager) apply(ctx context.Context, k *kind.Kind, subresource string, l
 		return nil, serverError(err.Error())
 	case err != nil:
 		return nil, apierrors.NewBadRequest(err.Error())
-	}
-	obj, err := unwrap(out)
-	if err != nil {
-		return nil, apierrors.NewInternalError(err)
 	}
 	if k.RequiredOnApply {
 		if err := m.checkRequired(k, subresource, live, obj, configuration); err != nil {
@@ -140,8 +135,8 @@ func (m *Manager) apply(ctx context.Context, k *kind.Kind, subresource string, l
 	return obj, nil
 }
 
-// general is upstream's manager for a version and a subresource.
-func (m *Manager) general(ctx context.Context, k *kind.Kind, subresource string) (*managedfields.FieldManager, error) {
+// general returns the general path for a version and a subresource.
+func (m *Manager) general(ctx context.Context, k *kind.Kind, subresource string) (*general, error) {
 	m.mu.Lock()
 	f := m.ready[scope{k, subresource}]
 	m.mu.Unlock()
@@ -161,10 +156,7 @@ func (m *Manager) general(ctx context.Context, k *kind.Kind, subresource string)
 			filters[fieldpath.APIVersion(v.APIVersion())] = filterOf(v, subresource)
 		}
 	}
-	gvk := k.GroupVersionKind()
-	if f, err = managedfields.NewDefaultCRDFieldManager(c, c, c, c, gvk, gvk.GroupVersion(), subresource, filters); err != nil {
-		return nil, fmt.Errorf("field manager of %s: %w", k, err)
-	}
+	f = newGeneral(c, subresource, filters)
 	if len(versions) == 1 { // with others it may have to convert, which takes the context
 		m.mu.Lock()
 		m.ready[scope{k, subresource}] = f

@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// TestQuickIsTheGeneral writes random objects of every built-in kind in random ways, each write once the quick way and once upstream's:
+// TestQuickIsTheGeneral writes random objects of every built-in kind in random ways, each write once the quick way and once the general way:
 // their outcomes are the same, byte for byte.
 func TestQuickIsTheGeneral(t *testing.T) {
 	quick, general := 0, 0
@@ -251,7 +251,7 @@ func roundTrip(k *kind.Kind, obj kind.Instance) kind.Instance {
 	if err != nil {
 		return obj
 	}
-	out, err := k.DecodeJSON(data, false)
+	out, err := k.DecodeRequest(data, false)
 	if err != nil {
 		return obj
 	}

@@ -13,7 +13,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/util/managedfields"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 	"sigs.k8s.io/structured-merge-diff/v6/typed"
 
@@ -132,21 +131,33 @@ func replicasPath(k *kind.Kind, t *types) fieldpath.Path {
 	return nil
 }
 
-func (s *Scale) handler(k *kind.Kind, parent []metav1.ManagedFieldsEntry) *managedfields.ScaleHandler {
-	paths := managedfields.ResourcePathMappings{}
+// versionPaths returns the path of the replica count in each version. It is nil for a version that cannot be scaled.
+func (s *Scale) versionPaths(k *kind.Kind) map[fieldpath.APIVersion]fieldpath.Path {
+	paths := map[fieldpath.APIVersion]fieldpath.Path{}
 	for _, v := range s.of.allVersions(k) {
-		paths[v.APIVersion()] = s.path(v)
+		paths[fieldpath.APIVersion(v.APIVersion())] = s.path(v)
 	}
-	return managedfields.NewScaleHandler(parent, k.GroupVersionKind().GroupVersion(), paths)
+	return paths
 }
+
+func scaleReplicas() fieldpath.Path { return fieldpath.MakePathOrDie("spec", "replicas") }
 
 // Of gives the entries of an object's Scale; k is the version that was asked for. Unreadable entries are none.
 func (s *Scale) Of(k *kind.Kind, parent []metav1.ManagedFieldsEntry) []metav1.ManagedFieldsEntry {
-	out, err := s.handler(k, parent).ToSubresource()
+	owners, err := decodeOwnership(parent)
 	if err != nil {
 		return nil
 	}
-	return out
+	paths := s.versionPaths(k)
+	for key, owned := range owners.fields {
+		if path := paths[owned.APIVersion()]; path != nil && owned.Set().Has(path) {
+			owners.fields[key] = fieldpath.NewVersionedSet(fieldpath.NewSet(scaleReplicas()), "autoscaling/v1", owned.Applied())
+		} else {
+			delete(owners.fields, key)
+		}
+	}
+	entries, _ := owners.encode()
+	return entries
 }
 
 // Parent gives an object's entries after its Scale's have become scale.
@@ -154,9 +165,36 @@ func (s *Scale) Parent(k *kind.Kind, parent, scale []metav1.ManagedFieldsEntry) 
 	if s.path(k) == nil {
 		return parent
 	}
-	out, err := s.handler(k, parent).ToParent(scale)
+	owners, err := decodeOwnership(parent)
 	if err != nil {
 		return parent
 	}
-	return out
+	scalers, err := decodeOwnership(scale)
+	if err != nil {
+		return parent
+	}
+	paths := s.versionPaths(k)
+	for key, owned := range owners.fields {
+		path, known := paths[owned.APIVersion()]
+		_, stillOwns := scalers.fields[key]
+		switch {
+		case !known:
+			delete(owners.fields, key)
+		case path == nil || !owned.Set().Has(path):
+		case stillOwns:
+			delete(scalers.fields, key)
+		default:
+			owners.release(key, fieldpath.NewSet(path))
+		}
+	}
+	for key, owned := range scalers.fields { // As in kube-apiserver, a new owner gets no time.
+		if owned.Set().Has(scaleReplicas()) {
+			owners.fields[key] = fieldpath.NewVersionedSet(fieldpath.NewSet(s.path(k)), fieldpath.APIVersion(k.APIVersion()), owned.Applied())
+		}
+	}
+	entries, err := owners.encode()
+	if err != nil {
+		return parent
+	}
+	return entries
 }

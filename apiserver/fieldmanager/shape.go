@@ -68,7 +68,6 @@ type shapes struct {
 	schema *schema.Schema
 	made   map[shapeKey]*shape
 	twins  twins.Types
-	newer  bool // a Go type has a field that its merge type has not
 }
 
 type shapeKey struct {
@@ -203,8 +202,8 @@ func (s *shapes) fieldsOf(t reflect.Type, m *schema.Map) []field {
 			ref := m.ElementType
 			if declared, ok := m.FindField(e.JsonName); ok {
 				ref = declared.Type
-			} else if len(m.Fields) > 0 {
-				s.newer = true
+			} else if len(m.Fields) > 0 && ref == (schema.TypeRef{}) {
+				continue // a field of a later k8s.io/api, which the server has cleared
 			}
 			if ref.NamedType != nil || ref.Inlined != (schema.Atom{}) {
 				f.shape = s.of(sf.typ, ref)

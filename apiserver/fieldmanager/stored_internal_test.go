@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"k8s.io/kube-openapi/pkg/schemaconv"
 	smdschema "sigs.k8s.io/structured-merge-diff/v6/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/builtin"
@@ -25,10 +24,10 @@ var write = flag.Bool("write", false, "write the merge types of the built-in kin
 func TestStoredTypes(t *testing.T) {
 	kinds, err := kind.NewSet(builtin.Kinds()...)
 	require.NoError(t, err)
-	converted, err := schemaconv.ToSchemaFromOpenAPI(openapi.Schemas(kinds), false)
+	converted, err := typesFromSchemas(kinds)
 	require.NoError(t, err)
 	want := map[string]smdschema.TypeDef{}
-	for _, def := range converted.Types {
+	for _, def := range converted {
 		sortFields(def.Atom)
 		want[def.Name] = def
 	}
@@ -42,9 +41,6 @@ func TestStoredTypes(t *testing.T) {
 		for _, def := range got {
 			require.Equal(t, inJSON(t, want[def.Name]), inJSON(t, def))
 		}
-		own, err := newTypes(k)
-		require.NoError(t, err)
-		require.True(t, own.stored, "%s has fields that the stored types do not have", k)
 	}
 }
 

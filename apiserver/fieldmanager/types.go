@@ -11,8 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/util/managedfields"
-	"k8s.io/kube-openapi/pkg/schemaconv"
 	smdschema "sigs.k8s.io/structured-merge-diff/v6/schema"
 	"sigs.k8s.io/structured-merge-diff/v6/typed"
 
@@ -24,8 +22,6 @@ import (
 type types struct {
 	kind *kind.Kind
 	typ  typed.ParseableType
-
-	stored bool // made of the stored types
 
 	shape  *shape  // for the quick way; nil for kinds without a Go type
 	layout *layout // for the fast path of custom resources; nil for other kinds
@@ -40,20 +36,19 @@ func newTypes(k *kind.Kind) (*types, error) {
 	if !k.IsDynamic() {
 		if known := newTypeReader(storedTypes).closure(openapi.Name(k)); known != nil {
 			t.typ = (&typed.Parser{Schema: smdschema.Schema{Types: known}}).Type(openapi.Name(k))
-			if t.stored = t.compare(); t.stored {
-				return t, nil
-			}
+			t.compare()
+			return t, nil
 		}
 	}
 	set, err := kind.NewSet(k)
 	if err != nil {
 		return nil, err
 	}
-	converted, err := schemaconv.ToSchemaFromOpenAPI(openapi.Schemas(set), false)
+	converted, err := typesFromSchemas(set)
 	if err != nil {
 		return nil, fmt.Errorf("merge types of %s: %w", k, err)
 	}
-	parser := typed.Parser{Schema: smdschema.Schema{Types: converted.Types}}
+	parser := typed.Parser{Schema: smdschema.Schema{Types: converted}}
 	t.typ = parser.Type(openapi.Name(k))
 	if !t.typ.IsValid() {
 		return nil, fmt.Errorf("merge types of %s: there is no %s", k, openapi.Name(k))
@@ -66,13 +61,11 @@ func newTypes(k *kind.Kind) (*types, error) {
 	return t, nil
 }
 
-// compare prepares the quick way. It reports whether the merge types have all fields of the Go types: with a k8s.io/api that is newer
-// than the stored types, they may not.
-func (t *types) compare() (whole bool) {
+// compare prepares the quick way.
+func (t *types) compare() {
 	t.sets = newSets()
 	s := shapes{schema: t.typ.Schema, made: map[shapeKey]*shape{}}
 	t.shape = s.of(reflect.TypeOf(t.kind.New()), t.typ.TypeRef)
-	return !s.newer
 }
 
 // typed gives an object its merge types.
@@ -94,21 +87,13 @@ func (t *types) typed(obj runtime.Object, opts ...typed.ValidationOptions) (*typ
 	return t.typ.FromUnstructured(m, opts...)
 }
 
-// converter is what apimachinery wants of a scheme, for the versions of one kind: it makes, defaults and converts objects,
-// and gives them their merge types.
+// converter defaults and converts the objects of one kind, and gives them their merge types.
 type converter struct {
 	types    *types // of the request's version
 	manager  *Manager
 	ctx      context.Context // of the request, for conversions by a webhook
 	versions []*kind.Kind
 }
-
-var (
-	_ managedfields.TypeConverter = converter{}
-	_ runtime.ObjectConvertor     = converter{}
-	_ runtime.ObjectDefaulter     = converter{}
-	_ runtime.ObjectCreater       = converter{}
-)
 
 // version finds the version that an object says it has, or that is asked for.
 func (c converter) version(gv schema.GroupVersion) (*kind.Kind, bool) {
@@ -120,8 +105,8 @@ func (c converter) version(gv schema.GroupVersion) (*kind.Kind, bool) {
 	return nil, false
 }
 
-// ObjectToTyped gives an object the merge types of its version.
-func (c converter) ObjectToTyped(obj runtime.Object, opts ...typed.ValidationOptions) (*typed.TypedValue, error) {
+// toTyped gives an object the merge types of its version.
+func (c converter) toTyped(obj runtime.Object, opts ...typed.ValidationOptions) (*typed.TypedValue, error) {
 	gvk := obj.GetObjectKind().GroupVersionKind()
 	if gvk == c.types.kind.GroupVersionKind() {
 		return c.types.typed(obj, opts...)
@@ -137,24 +122,13 @@ func (c converter) ObjectToTyped(obj runtime.Object, opts ...typed.ValidationOpt
 	return t.typed(obj, opts...)
 }
 
-// TypedToObject is the reverse; the object is unstructured.
-func (c converter) TypedToObject(v *typed.TypedValue) (runtime.Object, error) {
+// toObject is the reverse; the object is unstructured.
+func (c converter) toObject(v *typed.TypedValue) (runtime.Object, error) {
 	m, ok := v.AsValue().Unstructured().(map[string]any)
 	if !ok {
 		return nil, fmt.Errorf("%s: the value is no object", c.types.kind)
 	}
 	return &unstructured.Unstructured{Object: m}, nil
-}
-
-// New is an empty object.
-func (c converter) New(gvk schema.GroupVersionKind) (runtime.Object, error) {
-	k, ok := c.version(gvk.GroupVersion())
-	if !ok {
-		return nil, runtime.NewNotRegisteredErrForKind(c.types.kind.String(), gvk)
-	}
-	obj := k.New()
-	k.Stamp(obj)
-	return wrap(k, obj), nil
 }
 
 // Default fills what is left out.
@@ -169,8 +143,8 @@ func (c converter) Default(obj runtime.Object) {
 	}
 }
 
-// ConvertToVersion makes of an unstructured object one of the kind's Go type, and of one version another.
-func (c converter) ConvertToVersion(in runtime.Object, target runtime.GroupVersioner) (runtime.Object, error) {
+// toVersion makes of an unstructured object one of the kind's Go type, and of one version another.
+func (c converter) toVersion(in runtime.Object, target runtime.GroupVersioner) (runtime.Object, error) {
 	from, ok := c.version(in.GetObjectKind().GroupVersionKind().GroupVersion())
 	if !ok {
 		return nil, runtime.NewNotRegisteredErrForKind(c.types.kind.String(), in.GetObjectKind().GroupVersionKind())
@@ -288,16 +262,6 @@ func (n *numbers) in(v any) any {
 		}
 	}
 	return v
-}
-
-// Convert is never asked for.
-func (c converter) Convert(_, _, _ any) error {
-	return fmt.Errorf("%s: objects are converted to versions only", c.types.kind)
-}
-
-// ConvertFieldLabel is never asked for.
-func (c converter) ConvertFieldLabel(schema.GroupVersionKind, string, string) (string, string, error) {
-	return "", "", fmt.Errorf("%s: field selectors are not converted", c.types.kind)
 }
 
 // object lets instances whose Go type is the application's pass as a runtime.Object.
