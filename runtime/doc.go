@@ -1,6 +1,6 @@
 // Package runtime says what a container runtime is for Keelson: CRI v1, exactly as k8s.io/cri-api declares it in Go.
 //
-// A [Runtime] is the pair of interfaces RuntimeService and ImageManagerService of k8s.io/cri-api/pkg/apis. Nothing is
+// A [Runtime] is the pair of interfaces RuntimeService and ImageManagerService of k8s.io/cri-api/pkg/apis v0.37. Nothing is
 // added to them and nothing is translated, so a fake, a runtime in this process and containerd behind its socket are
 // interchangeable, and whoever knows CRI knows this package. Import it under an alias (kruntime), because Go and
 // apimachinery have a runtime of their own.

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	internalapi "k8s.io/cri-api/pkg/apis"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
 // Runtime is a container runtime: CRI's runtime service and image service in one value.
@@ -15,7 +16,16 @@ import (
 // reader that falls behind is ended with ResourceExhausted: it opens the stream again and lists.
 type Runtime interface {
 	internalapi.RuntimeService
-	internalapi.ImageManagerService
+
+	// The methods of ImageManagerService as of k8s.io/cri-api v0.37. Embedding it would break every implementation when a later
+	// release adds a method, as v0.38 does.
+
+	ListImages(ctx context.Context, filter *runtimeapi.ImageFilter) ([]*runtimeapi.Image, error)
+	ImageStatus(ctx context.Context, image *runtimeapi.ImageSpec, verbose bool) (*runtimeapi.ImageStatusResponse, error)
+	PullImage(ctx context.Context, image *runtimeapi.ImageSpec, auth *runtimeapi.AuthConfig, pod *runtimeapi.PodSandboxConfig) (string, error)
+	RemoveImage(ctx context.Context, image *runtimeapi.ImageSpec) error
+	ImageFsInfo(ctx context.Context) (*runtimeapi.ImageFsInfoResponse, error)
+	Close(ctx context.Context) error
 }
 
 // Streamer is an optional interface of a Runtime: interactive streams carried by this process. A runtime without it

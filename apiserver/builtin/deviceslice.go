@@ -170,7 +170,7 @@ func validateResourceSlice(s, old *resourcev1.ResourceSlice) field.ErrorList {
 		}, func(c *resourcev1.CounterSet) string { return c.Name }, showItem))
 }
 
-func validateCounters(counters map[string]resourcev1.Counter, at *field.Path) (errs field.ErrorList) {
+func validateCounters[C any](counters map[string]C, at *field.Path) (errs field.ErrorList) {
 	if len(counters) == 0 {
 		return field.ErrorList{field.Required(at, "")}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -42,7 +43,11 @@ func preparePodStatus(p, old *corev1.Pod) {
 		}
 	}
 	// Kubernetes 1.37 does not serve the following fields by default.
-	now.NodeAllocatableResourceClaimStatuses, now.VolumeHealth = nil, nil
+	for _, name := range []string{"NodeAllocatableResourceClaimStatuses", "VolumeHealth"} {
+		if f := reflect.ValueOf(now).Elem().FieldByName(name); f.IsValid() { // k8s.io/api v0.38 has neither.
+			f.SetZero()
+		}
+	}
 	for _, list := range [][]corev1.ContainerStatus{now.InitContainerStatuses, now.ContainerStatuses, now.EphemeralContainerStatuses} {
 		for i := range list {
 			for j := range list[i].VolumeMounts {

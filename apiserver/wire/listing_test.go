@@ -33,9 +33,9 @@ func realPod(i int) *corev1.Pod {
 	p.GenerateName = "web-7d4b9c6f5-"
 	p.Labels = map[string]string{"app": "web", "tier": "front", "pod-template-hash": "7d4b9c6f5"}
 	p.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web-7d4b9c6f5", UID: "0c0ffee0-0000-4000-8000-0123456789ab", Controller: new(true)}}
-	p.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "controller", Operation: "Update", APIVersion: "v1", FieldsType: "FieldsV1", FieldsV1: &metav1.FieldsV1{
-		Raw: []byte(`{"f:metadata":{"f:generateName":{},"f:labels":{".":{},"f:app":{},"f:pod-template-hash":{}}},"f:spec":{"f:containers":{"k:{\"name\":\"web\"}":{".":{},"f:image":{},"f:name":{}}}}}`),
-	}}}
+	p.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "controller", Operation: "Update", APIVersion: "v1", FieldsType: "FieldsV1", FieldsV1: metav1.NewFieldsV1(
+		`{"f:metadata":{"f:generateName":{},"f:labels":{".":{},"f:app":{},"f:pod-template-hash":{}}},"f:spec":{"f:containers":{"k:{\"name\":\"web\"}":{".":{},"f:image":{},"f:name":{}}}}}`,
+	)}}
 	p.Spec.Containers = []corev1.Container{{
 		Name: "web", Image: "registry.example.com/web:1.2.3", Args: []string{"--listen=<&>", "--level=info"}, ImagePullPolicy: corev1.PullIfNotPresent,
 		Env: []corev1.EnvVar{{Name: "MODE", Value: "production"}}, Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: 8080, Protocol: corev1.ProtocolTCP}},

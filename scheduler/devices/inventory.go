@@ -141,10 +141,18 @@ func consumption(d *resourcev1.Device) map[counter]resource.Quantity {
 	out := map[counter]resource.Quantity{}
 	for _, set := range d.ConsumesCounters {
 		for name, c := range set.Counters {
-			out[counter{set.CounterSet, name}] = c.Value
+			out[counter{set.CounterSet, name}] = amount(c.Value)
 		}
 	}
 	return out
+}
+
+// amount reads the value of a consumed counter, which is a pointer from k8s.io/api v0.38 on.
+func amount[Q resource.Quantity | *resource.Quantity](value Q) resource.Quantity {
+	if pointer, ok := any(value).(*resource.Quantity); ok {
+		return deref(pointer)
+	}
+	return any(value).(resource.Quantity)
 }
 
 // on are the pools with devices for a node, by name.

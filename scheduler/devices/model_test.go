@@ -1,6 +1,7 @@
 package devices_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -131,7 +132,11 @@ func (w world) objects() (*resourcev1.ResourceSlice, *resourcev1.ResourceSlice, 
 			"model": {IntValue: new(int64(t.model))}, "numa": {IntValue: new(int64(t.numa))},
 		}}
 		if t.slices > 0 {
-			d.ConsumesCounters = []resourcev1.DeviceCounterConsumption{{CounterSet: "set", Counters: map[string]resourcev1.Counter{"slices": {Value: *resource.NewQuantity(int64(t.slices), resource.DecimalSI)}}}}
+			// The Go type of a consumed counter differs between releases of k8s.io/api.
+			consumed := fmt.Appendf(nil, `[{"counterSet": "set", "counters": {"slices": {"value": "%d"}}}]`, t.slices)
+			if err := json.Unmarshal(consumed, &d.ConsumesCounters); err != nil {
+				panic(err)
+			}
 		}
 		if t.tainted {
 			d.Taints = []resourcev1.DeviceTaint{{Key: "bad", Effect: resourcev1.DeviceTaintEffectNoSchedule}}

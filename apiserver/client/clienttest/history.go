@@ -28,7 +28,7 @@ func history(t *testing.T, f *fixture) {
 	require.True(t, equality.Semantic.DeepEqual(changed, versions[1].Object), "%v", versions[1].Object) // times may be of other zones
 	require.Equal(t, changed.ResourceVersion, client.FormatRevision(versions[1].Revision))
 	require.Equal(t, "bob", versions[1].Writers[0].Manager)
-	require.JSONEq(t, `{"f:data": {"f:k": {}}}`, string(versions[1].Writers[0].FieldsV1.Raw))
+	require.JSONEq(t, `{"f:data": {"f:k": {}}}`, versions[1].Writers[0].FieldsV1.GetRawString())
 	require.Equal(t, "ann", versions[2].Writers[0].Manager)
 	_, err = f.maps.History(t.Context(), f.ns, "none")
 	require.True(t, apierrors.IsNotFound(err), "%v", err)
