@@ -45,6 +45,9 @@ type informer struct {
 	told    atomic.Int64 // handlers know everything up to here
 	unknown sync.Map     // the names of missing indexes that have been reported
 
+	emptyIfUnserved bool        // see ManagerConfig.EmptyIfUnserved
+	absent          atomic.Bool // the view is empty because the server lacks the kind
+
 	mu        sync.Mutex
 	newcomers []func(old, new kind.Instance)
 	barriers  []chan struct{} // closed when the goroutine that calls handlers comes round
@@ -164,7 +167,8 @@ func (i *informer) follow(ctx context.Context) {
 		i.mu.Lock()
 		i.failure = err
 		i.mu.Unlock()
-		anew = anew && !opened || expired(err) || errors.Is(err, errUnusable)
+		absent := i.showEmpty(opened, err)
+		anew = anew && !opened || expired(err) || errors.Is(err, errUnusable) || absent
 		if opened {
 			// An event that cannot be decoded or converted fails every stream that resumes before it. Only a list gets past it.
 			was := stuckAt
@@ -186,7 +190,7 @@ func (i *informer) follow(ctx context.Context) {
 			continue // the server ended it in order, and is there
 		}
 		switch {
-		case retry.failures == 5:
+		case retry.failures == 5 && !absent:
 			i.logger.Warn("informer cannot follow its kind, keeps trying", zap.Error(err), zap.Duration("retry", delay))
 		default:
 			i.logger.Debug("informer stream ended", zap.Error(err), zap.Duration("retry", delay))
@@ -211,6 +215,9 @@ func (i *informer) stream(ctx context.Context, anew bool) (opened bool, err erro
 	w, err := i.open(ctx, anew, timeout)
 	if err != nil {
 		return false, err
+	}
+	if i.absent.Swap(false) {
+		i.logger.Info("the server now serves this API")
 	}
 	i.setWatcher(w)
 	defer i.setWatcher(nil)
@@ -427,6 +434,9 @@ func (i *informer) catchUp(ctx context.Context) error {
 	retry := backoff{base: informerBaseDelay, max: informerMaxDelay}
 	for {
 		resp, err := i.client.Do(ctx, req)
+		if apierrors.IsNotFound(err) && i.absent.Load() {
+			return nil
+		}
 		if err != nil {
 			if refused(err) || !pause(ctx, retry.next()) {
 				return fmt.Errorf("ask how far %s is: %w", i.kind, err)

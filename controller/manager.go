@@ -26,8 +26,13 @@ type ManagerConfig struct {
 	Host           string          // what events name as their source host; empty means none
 
 	// CacheSyncTimeout makes Run fail if the informers that were requested before it have not synced in this time, except
-	// those of Optionally. The error names each kind and the cause. 0 means that Run waits and retries indefinitely.
+	// those of Optionally. The error names each kind and the cause. 0 means that Run waits and retries indefinitely, as for
+	// a CRD that is installed later. It still fails if the server lacks a built-in kind that is needed outside Independently.
 	CacheSyncTimeout time.Duration
+
+	// EmptyIfUnserved lets the informer of a built-in kind that the server lacks, such as one of a later Kubernetes version, sync as if
+	// there were no objects. It logs a warning, and fills once the server has the kind.
+	EmptyIfUnserved bool
 
 	// Metrics is told what controllers, queues and informers do while the manager runs (docs/metrics.md); nil means that nothing is counted.
 	Metrics prometheus.Registerer
@@ -75,6 +80,7 @@ type Manager struct {
 	cores       []*informer
 	optional    int                // depth of calls to Optionally
 	required    map[*informer]bool // requested outside Optionally
+	essential   []*informer        // of built-in kinds, requested outside Independently
 	controllers []*Controller
 	recorders   map[string]*Recorder
 }
@@ -146,6 +152,7 @@ func SelectedInformer[T kind.Instance](m *Manager, t kind.Type[T], cfg InformerC
 	}
 	i := NewInformer(m.client, t, cfg)
 	i.core.metrics = m.metrics
+	i.core.emptyIfUnserved = m.cfg.EmptyIfUnserved && builtIn(t.Kind())
 	m.informers[id] = i
 	m.cores = append(m.cores, i.core)
 	m.note(i.core)
@@ -161,6 +168,8 @@ func (m *Manager) note(i *informer) {
 	}
 	if m.asked != nil {
 		m.asked = append(m.asked, i)
+	} else if !m.ran && !slices.Contains(m.essential, i) && builtIn(i.kind) {
+		m.essential = append(m.essential, i)
 	}
 }
 
@@ -253,6 +262,8 @@ func (m *Manager) Run(ctx context.Context) error {
 	defer stop()
 	if timeout, awaited := m.cfg.CacheSyncTimeout, m.awaited(); timeout > 0 {
 		m.standby.add(RunnableFunc(func(ctx context.Context) error { return syncWithin(ctx, awaited, timeout) }))
+	} else if len(m.essential) > 0 {
+		m.standby.add(RunnableFunc(func(ctx context.Context) error { return requireServed(ctx, m.essential) }))
 	}
 	m.standby.start(base, fail, nil)
 	m.runLeader(work, base, fail)

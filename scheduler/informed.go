@@ -17,7 +17,7 @@ import (
 // [New] calls Inform once, before any extension point. The plugin gets its informers ([controller.InformerFor]) and its
 // client from m, which runs for as long as the scheduler does; extension points are called only after the informers
 // have synced. The plugin must call changed whenever a unit that it rejected might now fit. It must not hold a lock then
-// that its other methods take, since changed may call them.
+// that its other methods take, since changed may call them. The informer of a built-in kind that the server lacks is empty.
 //
 // An Informed plugin must not be shared between schedulers. The plugins of package plugins watch objects that only pods
 // refer to, so they are informed only if the units are pods.
@@ -35,7 +35,7 @@ func (s *Scheduler) inform(plugins []Plugin) error {
 		}
 		if s.others == nil {
 			var err error
-			if s.others, err = controller.NewManager(s.client, controller.ManagerConfig{Logger: s.log}); err != nil {
+			if s.others, err = controller.NewManager(s.client, controller.ManagerConfig{Logger: s.log, EmptyIfUnserved: true}); err != nil {
 				return err
 			}
 		}

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -70,6 +71,8 @@ type Scheduler struct {
 	permits  permits
 	ended    endedMembers
 	started  atomic.Bool
+	failed   context.Context // canceled with the error that stops Run
+	fail     context.CancelCauseFunc
 	binding  tasks
 	log      *zap.Logger
 	panics   *prometheus.CounterVec
@@ -118,6 +121,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 		recorder: controller.NewRecorder(c, cfg.Name, ""),
 		permits:  permits{waiting: make(map[unitKey]*waiting)},
 	}
+	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.reservations.units = make(map[unitKey]*Unit)
 	all, err := s.plugins()
 	if err != nil {
@@ -164,6 +168,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	}
 	unregister, err := s.register()
 	if err != nil {
+		s.fail(err)
 		return err
 	}
 	defer unregister()
@@ -179,6 +184,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 		wg.Go(func() {
 			if err := run(ctx); err != nil {
 				failures <- err
+				s.fail(err)
 				cancel()
 			}
 		})
@@ -195,8 +201,19 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	}
 }
 
-// Ready waits until the scheduler knows all targets and units.
+// Ready waits until the scheduler knows all targets and units. If Run fails first, Ready returns its error.
 func (s *Scheduler) Ready(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(s.failed, cancel)
+	defer stop()
+	if err := s.synced(ctx); err != nil {
+		return cmp.Or(context.Cause(s.failed), err)
+	}
+	return nil
+}
+
+func (s *Scheduler) synced(ctx context.Context) error {
 	if err := s.othersReady(ctx); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
 	schedulingv1beta1 "k8s.io/api/scheduling/v1beta1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -180,7 +181,9 @@ func (p *podGroups[T]) follow(m *controller.Manager, t kind.Type[T], changed fun
 		}
 		for {
 			_, err := m.Client().Do(ctx, &client.Request{Verb: client.List, Kind: t.Kind(), List: metav1.ListOptions{Limit: 1}})
-			p.missing.Store(apierrors.IsNotFound(err))
+			if missing := apierrors.IsNotFound(err); !p.missing.Swap(missing) && missing {
+				m.Logger().Warn("a pod names a PodGroup, but the server does not serve this API", zap.String("apiVersion", t.Kind().APIVersion()))
+			}
 			if !p.missing.Load() {
 				break
 			}
