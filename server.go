@@ -37,6 +37,7 @@ import (
 func (c *Cluster) newServer() error {
 	c.hooks = hook.New(hook.Config{Resolve: c.serviceAddress, Dial: c.cfg.DialWebhook})
 	c.core.Defer(func() error { c.hooks.Close(); return nil })
+	c.core.AdmitNodes(c.JoinToken)
 	cfg := c.core.ServerConfig(c.admissionPlugins)
 	if c.core.Serves(crds) {
 		c.custom = crd.New(crd.Config{Hooks: c.hooks, Own: c.core.Kinds})

@@ -20,6 +20,9 @@ const (
 	// DrainingLabel is "true" on the object of an agent that takes no new units. Only the control plane sets it.
 	DrainingLabel = "agent.keelson.dev/draining"
 
+	// EvacuateLabel is "true" on the object of an agent that an administrator drains. It has the effect of agent.Offer.Evacuate.
+	EvacuateLabel = "agent.keelson.dev/evacuate"
+
 	// EphemeralLabel is "true" on an object that is deleted when its agent leaves or is lost.
 	EphemeralLabel = "agent.keelson.dev/ephemeral"
 

@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,25 +18,63 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
-const (
-	caPath           = "/keelson/v1/ca"
-	revokePath       = "/keelson/v1/revoke"
-	memberTokensPath = "/keelson/v1/member-tokens"
+const maxCertificateBody = 1 << 20
 
-	maxCertificateBody = 1 << 20
-)
+// adminRoute is one of the routes of package adminapi.
+type adminRoute struct {
+	methods string // as in "GET or POST"
 
-// withCertificates adds to the API what concerns credentials: the trusted CAs, rotation, revocation and member tokens.
+	// serve returns the body of the response, or nil if it has written the response itself.
+	serve func(w http.ResponseWriter, r *http.Request, user authn.User) (any, error)
+
+	authorizes bool // serve does, so that the route is not only for cluster administrators
+}
+
+// adminRoute returns the zero value if there is no route at a path.
+func (c *Core) adminRoute(path string) adminRoute {
+	switch path {
+	case adminapi.StatusPath:
+		return adminRoute{methods: "GET", serve: c.serveStatus, authorizes: true}
+	case adminapi.ExplainPath:
+		return adminRoute{methods: "GET", serve: c.serveExplanation, authorizes: true}
+	case adminapi.JoinTokensPath:
+		return adminRoute{methods: "POST", serve: c.serveJoinToken, authorizes: true}
+	case adminapi.CAPath:
+		return adminRoute{methods: "GET or POST", serve: c.serveCA}
+	case adminapi.RevokePath:
+		return adminRoute{methods: "POST", serve: c.serveRevoke}
+	case adminapi.KubeconfigPath:
+		return adminRoute{methods: "POST", serve: c.serveKubeconfig}
+	case adminapi.LeaderPath:
+		return adminRoute{methods: "POST", serve: c.serveLeader}
+	case adminapi.BackupPath:
+		return adminRoute{methods: "POST", serve: c.serveBackup}
+	case adminapi.BackupsPath:
+		return adminRoute{methods: "GET or POST", serve: c.serveStoredBackups}
+	case adminapi.KeyRotationPath:
+		return adminRoute{methods: "GET or POST", serve: c.serveKeyRotation}
+	}
+	if below(path, adminapi.MemberTokensPath) {
+		return adminRoute{methods: "GET, POST or DELETE", serve: c.serveMemberTokens}
+	}
+	return adminRoute{}
+}
+
+// withCertificates adds to the API the trusted CAs, revocation and the routes of package adminapi.
 func (c *Core) withCertificates(api http.Handler) http.Handler {
 	cr := c.Credentials
 	api = cr.EndRevoked(api)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {
-		case path == caPath || path == revokePath || below(path, memberTokensPath):
+		case path == adminapi.BackupPath:
+			cr.EndRevoked(c.Server).ServeHTTP(w, wire.WithRoute(r, c.serveAdmin))
+		case c.adminRoute(path).serve != nil:
 			c.Server.ServeHTTP(w, wire.WithRoute(r, c.serveAdmin)) // api would cancel the request of a user who revokes themselves
 		case !cr.ServeTrust(w, r):
 			api.ServeHTTP(w, r)
@@ -56,26 +96,25 @@ func (c *Core) serveAdmin(w http.ResponseWriter, r *http.Request, user authn.Use
 	if err := c.Ready(ctx); err != nil {
 		return apierrors.NewServiceUnavailable(err.Error())
 	}
-	// Whoever supplies a CA or holds a member token can become any user, so a right to this path alone is not enough.
-	d, err := c.Server.Authorize(ctx, authz.Attributes{User: user, Verb: "*", Group: "*", Version: "*", Resource: "*"})
-	audit.Decided(ctx, d, err)
+	route := c.adminRoute(r.URL.Path)
+	var err error
+	if !route.authorizes {
+		err = c.requireAdministrator(r, user)
+	}
 	var response any
 	switch {
 	case err != nil:
-	case !d.Allowed:
-		message := fmt.Sprintf("user %q may not use %s: that takes the role cluster-admin", user.Name, r.URL.Path)
-		return refusal(http.StatusForbidden, metav1.StatusReasonForbidden, message)
-	case r.Header.Get("Impersonate-User") != "" || r.URL.Query().Has("dryRun"):
+	case r.URL.Query().Has("dryRun") || r.Header.Get("Impersonate-User") != "" && !route.authorizes:
 		return apierrors.NewBadRequest(r.URL.Path + " supports neither impersonation nor dry runs")
-	case r.URL.Path == caPath:
-		response, err = c.serveCA(w, r, user)
-	case r.URL.Path == revokePath:
-		response, err = c.serveRevoke(w, r, user)
+	case !slices.Contains(strings.Fields(strings.ReplaceAll(route.methods, ",", "")), r.Method):
+		return wrongMethod(r, route.methods)
 	default:
-		response, err = c.serveMemberTokens(w, r, user)
+		response, err = route.serve(w, r, user)
 	}
 	var status *apierrors.StatusError
 	switch {
+	case err == nil && response == nil:
+		return nil
 	case err == nil:
 		clusterpki.WriteJSON(w, response)
 		return nil
@@ -89,10 +128,25 @@ func (c *Core) serveAdmin(w http.ResponseWriter, r *http.Request, user authn.Use
 	return apierrors.NewServiceUnavailable(err.Error())
 }
 
+// requireAdministrator denies all but cluster administrators. Whoever supplies a CA, holds a member token or reads a backup can become
+// any user, so a right to the route's path is not enough.
+func (c *Core) requireAdministrator(r *http.Request, user authn.User) error {
+	return c.require(r, authz.Attributes{User: user, Verb: "*", Group: "*", Version: "*", Resource: "*"}, "the role cluster-admin")
+}
+
+// require authorizes a request, and audits the decision. permission describes a.
+func (c *Core) require(r *http.Request, a authz.Attributes, permission string) error {
+	d, err := c.Server.Authorize(r.Context(), a)
+	audit.Decided(r.Context(), d, err)
+	if err != nil || d.Allowed {
+		return err
+	}
+	message := fmt.Sprintf("user %q may not use %s: that takes %s", a.User.Name, r.URL.Path, permission)
+	return refusal(http.StatusForbidden, metav1.StatusReasonForbidden, message)
+}
+
 func (c *Core) serveCA(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
-	switch r.Method {
-	case http.MethodGet:
-	case http.MethodPost:
+	if r.Method == http.MethodPost {
 		var step CARotation
 		if err := decodeStrictly(w, r, &step); err != nil {
 			return nil, err
@@ -101,19 +155,12 @@ func (c *Core) serveCA(w http.ResponseWriter, r *http.Request, user authn.User) 
 			return nil, err
 		}
 		c.record(r, user, "took a step in rotating the CA", "step", step.Step)
-	default:
-		return nil, wrongMethod(r, "GET or POST")
 	}
 	return c.CAStatus(r.Context())
 }
 
 func (c *Core) serveRevoke(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
-	if r.Method != http.MethodPost {
-		return nil, wrongMethod(r, "POST")
-	}
-	var revoke struct {
-		User string `json:"user"`
-	}
+	var revoke adminapi.Revocation
 	if err := decodeStrictly(w, r, &revoke); err != nil {
 		return nil, err
 	}
@@ -124,61 +171,64 @@ func (c *Core) serveRevoke(w http.ResponseWriter, r *http.Request, user authn.Us
 	return success(), nil
 }
 
-// serveMemberTokens lists, creates and revokes the tokens at memberTokensPath, and revokes one at memberTokensPath/ID.
-func (c *Core) serveMemberTokens(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
-	ctx := r.Context()
-	id, single := strings.CutPrefix(r.URL.Path, memberTokensPath+"/")
-	switch {
-	case single && r.Method == http.MethodDelete:
-		found, err := membership.RevokeToken(ctx, c.Store, id)
-		if err != nil {
-			return nil, err
-		}
-		if !found {
-			message := fmt.Sprintf("no member token has the ID %q: GET %s lists them", id, memberTokensPath)
-			return nil, refusal(http.StatusNotFound, metav1.StatusReasonNotFound, message)
-		}
-		c.record(r, user, "revoked a member token", "token", id)
-		return success(), nil
-	case single:
-		return nil, wrongMethod(r, "DELETE")
-	case r.Method == http.MethodDelete:
-		if err := c.RevokeMemberTokens(ctx); err != nil {
-			return nil, err
-		}
-		c.record(r, user, "revoked all member tokens", "token", "*")
-		return success(), nil
-	case r.Method == http.MethodGet:
-		tokens, err := membership.Tokens(ctx, c.Store)
-		return map[string]any{"items": tokens}, err
-	case r.Method == http.MethodPost:
-		return c.createMemberToken(w, r, user)
-	}
-	return nil, wrongMethod(r, "GET, POST or DELETE")
-}
-
-func (c *Core) createMemberToken(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
-	var request struct {
-		TTL metav1.Duration `json:"ttl"`
-	}
+func (c *Core) serveKubeconfig(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	var request adminapi.KubeconfigRequest
 	if err := decodeStrictly(w, r, &request); err != nil {
 		return nil, err
 	}
-	if request.TTL.Duration < time.Second {
-		return nil, fmt.Errorf(`%w: ttl is %s: want how long the token is valid, as in {"ttl":"1h"}`, clusterpki.ErrInvalid, request.TTL.Duration)
+	valid := cmp.Or(request.TTL.Duration, c.cfg.CertificateLifetime)
+	switch {
+	case valid < time.Second:
+		return nil, fmt.Errorf("%w: ttl is %s: want how long the kubeconfig works, such as 24h", clusterpki.ErrInvalid, valid)
+	case request.User == "" || request.User == trust.APIServerUser:
+		return nil, fmt.Errorf("%w: user is %q: want a name other than %q", clusterpki.ErrInvalid, request.User, trust.APIServerUser)
 	}
-	if err := c.checkGrowth(); err != nil {
-		return nil, refusal(http.StatusConflict, metav1.StatusReasonConflict, err.Error())
-	}
-	token, err := membership.NewToken(r.Context(), c.Store, request.TTL.Duration)
+	k, err := c.KubeconfigValidFor(r.Context(), authn.User{Name: request.User, Groups: request.Groups}, valid)
 	if err != nil {
 		return nil, err
 	}
-	c.record(r, user, "created a member token", "token", token.ID)
-	return struct {
-		membership.Token
-		CAHash string `json:"caHash"`
-	}{token, c.Credentials.Hash()}, nil
+	c.record(r, user, "created a kubeconfig", "user", request.User)
+	audit.Annotate(r.Context(), "keelson.dev/groups", strings.Join(request.Groups, ","))
+	return adminapi.Credentials{CA: string(k.CAData), Certificate: string(k.CertData), Key: string(k.KeyData)}, nil
+}
+
+func (c *Core) serveLeader(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	var request adminapi.Leader
+	if err := decodeStrictly(w, r, &request); err != nil {
+		return nil, err
+	}
+	members, err := c.Members(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	next, err := chooseLeader(members, request.Name)
+	if err == nil && !next.Leader {
+		err = c.Store.TransferLeadership(r.Context(), next.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.record(r, user, "moved the leader", "member", next.Name)
+	return adminapi.Leader{Name: next.Name}, nil
+}
+
+// chooseLeader returns the member with a name if it can lead, or for "" any follower that can.
+func chooseLeader(members []membership.Member, name string) (membership.Member, error) {
+	var names []string
+	for _, m := range members {
+		names = append(names, m.Name)
+		switch able := m.Voter && m.Healthy; {
+		case able && (m.Name == name || name == "" && !m.Leader):
+			return m, nil
+		case m.Name == name:
+			return m, fmt.Errorf("%w: %s cannot lead: %s", clusterpki.ErrNotNow, name, cmp.Or(m.Problem, "it is a learner"))
+		}
+	}
+	if name == "" {
+		return membership.Member{}, fmt.Errorf("%w: there is no other healthy voter", clusterpki.ErrNotNow)
+	}
+	message := fmt.Sprintf("there is no member %q: want one of %s", name, strings.Join(names, ", "))
+	return membership.Member{}, refusal(http.StatusNotFound, metav1.StatusReasonNotFound, message)
 }
 
 // record logs what an administrator has done, and adds it to the audit event. Bodies are not audited, since they hold keys and tokens.

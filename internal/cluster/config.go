@@ -57,6 +57,8 @@ type Config struct {
 	Logger                      *zap.Logger
 	Metrics                     prometheus.Registerer
 	TracerProvider              trace.TracerProvider
+
+	nodeToken func(context.Context, time.Duration) (string, error) // see Core.AdmitNodes
 }
 
 // MemberConfig has the fields of controlplane.MemberConfig.
@@ -76,6 +78,9 @@ func (c *Config) serves() bool { return c.Listen != "" || c.Listener != nil }
 func (c *Config) complete() error {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
+	}
+	for i, a := range c.Agents {
+		c.Agents[i] = a.WithEvacuation()
 	}
 	if c.CertificateLifetime == 0 {
 		c.CertificateLifetime = clusterpki.DefaultLifetime

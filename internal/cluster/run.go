@@ -59,6 +59,7 @@ func (c *Core) BecomeReady(ctx context.Context) error {
 	}
 	if ctx.Err() == nil {
 		close(c.ready)
+		c.followKeyRotations(ctx)
 	}
 	return nil
 }

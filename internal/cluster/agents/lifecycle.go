@@ -252,7 +252,9 @@ func with(m map[string]string, key, value string) map[string]string {
 
 func ephemeral(obj kind.Instance) bool { return obj.GetLabels()[agentapi.EphemeralLabel] == "true" }
 
-func draining(obj kind.Instance) bool { return obj.GetLabels()[agentapi.DrainingLabel] == "true" }
+func draining(obj kind.Instance) bool {
+	return obj.GetLabels()[agentapi.DrainingLabel] == "true" || evacuated(obj)
+}
 
 // unfinished returns an agent's Config.Units that have not ended. The others keep their binding, as the record of where they ran.
 func (r *lifecycle) unfinished(name string) []kind.Instance {

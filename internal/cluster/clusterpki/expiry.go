@@ -55,6 +55,13 @@ func (c *Credentials) expiries() (all []expiry) {
 	return all
 }
 
+// Expiries calls visit for each certificate of the control plane. due means that it is within its notice.
+func (c *Credentials) Expiries(visit func(name string, at time.Time, due bool)) {
+	for _, e := range c.expiries() {
+		visit(e.name, e.at, e.notice > 0 && time.Until(e.at) <= e.notice)
+	}
+}
+
 // presented returns the certificates that a TLS client would send.
 func presented(cfg *tls.Config) (certs []*x509.Certificate) {
 	var chain [][]byte

@@ -163,6 +163,9 @@ func (k *Keeper) Fits(bytes int64) bool {
 	return quota == 0 || k.server.StorageUsed()+bytes <= quota
 }
 
+// Quota returns the cluster's quota in bytes, or 0 if it has none.
+func (k *Keeper) Quota() int64 { return k.quota.Load() }
+
 // Health returns an error when 80% of the quota are used.
 func (k *Keeper) Health() error {
 	used, quota := k.server.StorageUsed(), k.quota.Load()

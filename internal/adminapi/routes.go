@@ -1,0 +1,157 @@
+package adminapi
+
+import (
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// The routes, with what they take and return.
+const (
+	StatusPath       = "/keelson/v1/status"        // GET: Status
+	ExplainPath      = "/keelson/v1/explain"       // GET with the parameters resource, namespace and name: Explanation
+	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
+	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation
+	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials
+	MemberTokensPath = "/keelson/v1/member-tokens" // GET: List of Token; POST a TokenRequest: Token; DELETE, also with /ID
+	JoinTokensPath   = "/keelson/v1/join-tokens"   // POST a JoinTokenRequest: Token
+	LeaderPath       = "/keelson/v1/leader"        // POST a Leader: Leader
+	BackupPath       = "/keelson/v1/backup"        // POST a BackupRequest: the backup
+	BackupsPath      = "/keelson/v1/backups"       // GET: List of controlplane.StoredBackup; POST: controlplane.StoredBackup
+	KeyRotationPath  = "/keelson/v1/key-rotation"  // GET or POST: KeyRotation
+)
+
+// List is the response with several items.
+type List[T any] struct {
+	Items []T `json:"items"`
+}
+
+// Status is the state of a cluster, as one member sees it.
+type Status struct {
+	Member       string        `json:"member"` // the one that responds
+	Members      []Member      `json:"members"`
+	Storage      *Storage      `json:"storage,omitempty"`
+	Certificates []Certificate `json:"certificates,omitempty"`
+	CARotation   string        `json:"caRotation,omitempty"` // the last step of one that is in progress
+	Backups      *Backups      `json:"backups,omitempty"`    // nil without scheduled backups
+	Problems     []string      `json:"problems"`             // what Health reports
+}
+
+// Member has the fields of controlplane.Member.
+type Member struct {
+	Name       string `json:"name"`
+	Address    string `json:"address"`
+	Release    string `json:"release,omitempty"`
+	Voter      bool   `json:"voter"`
+	Leader     bool   `json:"leader"`
+	Healthy    bool   `json:"healthy"`
+	Problem    string `json:"problem,omitempty"`
+	Lag        int64  `json:"lag"`
+	SafeToStop bool   `json:"safeToStop"`
+}
+
+// Storage is the memory that the cluster's data takes.
+type Storage struct {
+	UsedBytes  int64 `json:"usedBytes"`
+	QuotaBytes int64 `json:"quotaBytes"` // 0 means no quota
+}
+
+// Certificate is one of the control plane's own.
+type Certificate struct {
+	Name    string    `json:"name"`
+	Expires time.Time `json:"expires"`
+	Due     bool      `json:"due,omitempty"` // it expires soon, and will not be renewed automatically
+}
+
+// Backups describes the scheduled backups.
+type Backups struct {
+	Every metav1.Duration `json:"every"`
+	Last  time.Time       `json:"last,omitzero"`   // of this cluster's newest
+	Error string          `json:"error,omitempty"` // why the storage cannot be listed
+}
+
+// Explanation is what the controllers and the scheduler report about an object, as far as the caller may see it.
+type Explanation struct {
+	Controllers []string   `json:"controllers"`
+	Placement   *Placement `json:"placement,omitempty"` // nil unless the object waits for the scheduler
+
+	// Elsewhere is set instead if another member runs the controllers, and has the URLs of the others.
+	Elsewhere []string `json:"elsewhere,omitempty"`
+}
+
+// Placement is the scheduler's view of a unit.
+type Placement struct {
+	Message     string   `json:"message"`
+	Position    int      `json:"position,omitempty"` // in the queue, from 1
+	ReservedFor []string `json:"reservedFor,omitempty"`
+	Targets     []Target `json:"targets,omitempty"`
+}
+
+// Target is the verdict on one agent or node.
+type Target struct {
+	Name    string   `json:"name"`
+	Fits    bool     `json:"fits"`
+	Reasons []string `json:"reasons,omitempty"`
+}
+
+// Revocation names the user whose certificates are revoked.
+type Revocation struct {
+	User string `json:"user"`
+}
+
+// KubeconfigRequest asks for a client certificate.
+type KubeconfigRequest struct {
+	User   string          `json:"user"`
+	Groups []string        `json:"groups,omitempty"`
+	TTL    metav1.Duration `json:"ttl"` // 0 means Config.CertificateLifetime
+}
+
+// Credentials are the parts of a kubeconfig, in PEM.
+type Credentials struct {
+	CA          string `json:"ca"`
+	Certificate string `json:"certificate"`
+	Key         string `json:"key"`
+}
+
+// TokenRequest asks for a member token.
+type TokenRequest struct {
+	TTL metav1.Duration `json:"ttl"`
+}
+
+// JoinTokenRequest asks for a token for nodes or agents.
+type JoinTokenRequest struct {
+	TokenRequest
+	Resource string `json:"resource"` // "nodes", or that of a kind of agents, such as runners.example.com
+}
+
+// Token describes a token. Only a new one has the last three fields.
+type Token struct {
+	ID      string    `json:"id"`
+	Expires time.Time `json:"expires,omitzero"`
+	Token   string    `json:"token,omitempty"`
+	CAHash  string    `json:"caHash,omitempty"`
+	Servers []string  `json:"servers,omitempty"`
+}
+
+// Leader names the store's leader.
+type Leader struct {
+	Name string `json:"name"` // in a request, empty means any other voter
+}
+
+// BackupRequest asks for a backup.
+type BackupRequest struct {
+	Passphrase string `json:"passphrase,omitempty"`
+}
+
+// KeyRotation is the state of the latest rotation of the encryption keys.
+type KeyRotation struct {
+	Members []MemberKey `json:"members"`
+}
+
+// MemberKey is one member's part in a KeyRotation.
+type MemberKey struct {
+	Name  string `json:"name"`
+	Done  bool   `json:"done"`
+	Key   string `json:"key,omitempty"`   // the name of the key that it has changed to
+	Error string `json:"error,omitempty"` // why it has failed
+}

@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"errors"
+	"net/http"
+	"strconv"
+
+	"go.uber.org/zap"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/cluster/backup"
+)
+
+// serveBackup sends a new backup.
+func (c *Core) serveBackup(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	var request adminapi.BackupRequest
+	if err := decodeStrictly(w, r, &request); err != nil {
+		return nil, err
+	}
+	c.record(r, user, "began to download a backup", "encrypted", strconv.FormatBool(request.Passphrase != ""))
+	body := &backupResponse{w: w}
+	err := c.Backup(r.Context(), body, backup.Options{Passphrase: request.Passphrase})
+	if err != nil && body.begun {
+		c.log.Warn("the download of a backup has failed", zap.Error(err))
+		panic(http.ErrAbortHandler) // the client must not take part of a backup for all of it
+	}
+	return nil, err
+}
+
+// backupResponse begins a response with its first byte, so that an earlier error is still sent as a Status.
+type backupResponse struct {
+	w     http.ResponseWriter
+	begun bool
+}
+
+func (b *backupResponse) Write(p []byte) (int, error) {
+	if !b.begun {
+		b.begun = true
+		b.w.Header().Set("Content-Type", "application/octet-stream")
+		b.w.Header().Set("Cache-Control", "no-store")
+	}
+	return b.w.Write(p)
+}
+
+// serveStoredBackups lists the storage of Config.Backups, or adds a backup to it.
+func (c *Core) serveStoredBackups(_ http.ResponseWriter, r *http.Request, user authn.User) (response any, err error) {
+	if r.Method == http.MethodGet {
+		var all []backup.Stored
+		all, _, err = c.StoredBackups(r.Context())
+		response = adminapi.List[backup.Stored]{Items: append([]backup.Stored{}, all...)}
+	} else {
+		var saved backup.Stored
+		if saved, err = c.SaveBackup(r.Context()); err == nil {
+			c.record(r, user, "saved a backup", "backup", saved.Name)
+		}
+		response = saved
+	}
+	if errors.Is(err, ErrNoBackupStorage) {
+		return nil, refusal(http.StatusConflict, metav1.StatusReasonConflict, "this control plane has no storage for backups")
+	}
+	return response, err
+}

@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/store"
+)
+
+// listPatience is how long a status waits for the storage of backups.
+const listPatience = 5 * time.Second
+
+func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	a := authz.Attributes{User: user, Verb: "get", Path: adminapi.StatusPath}
+	if err := c.require(r, a, "a ClusterRole with the verb get and this path in nonResourceURLs"); err != nil {
+		return nil, err
+	}
+	members, err := c.Members(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	status := adminapi.Status{
+		Member: c.memberName(), Storage: &adminapi.Storage{UsedBytes: c.Server.StorageUsed()},
+		Backups: c.backupStatus(r.Context()), Problems: []string{},
+	}
+	for _, m := range members {
+		status.Members = append(status.Members, adminapi.Member(m))
+	}
+	if keeper := c.quota.Load(); keeper != nil {
+		status.Storage.QuotaBytes = keeper.Quota()
+	}
+	c.Credentials.Expiries(func(name string, at time.Time, due bool) {
+		status.Certificates = append(status.Certificates, adminapi.Certificate{Name: name, Expires: at.UTC(), Due: due})
+	})
+	slices.SortFunc(status.Certificates, func(a, b adminapi.Certificate) int { return strings.Compare(a.Name, b.Name) })
+	status.CARotation, _ = c.Credentials.Rotation()
+	if err := c.Health(); err != nil {
+		status.Problems = strings.Split(err.Error(), "\n")
+	}
+	return status, nil
+}
+
+func (c *Core) memberName() string { return cmp.Or(c.Store.Name(), store.FirstMember) }
+
+// backupStatus returns nil without scheduled backups.
+func (c *Core) backupStatus(ctx context.Context) *adminapi.Backups {
+	schedule, err := c.backupSchedule(ctx)
+	if err != nil {
+		return nil
+	}
+	status := &adminapi.Backups{}
+	status.Every.Duration = schedule.Every
+	ctx, cancel := context.WithTimeout(ctx, listPatience)
+	defer cancel()
+	all, own, err := c.StoredBackups(ctx)
+	if err != nil {
+		status.Error = err.Error()
+	}
+	for _, b := range all {
+		if b.Cluster == own {
+			status.Last = b.Time
+		}
+	}
+	return status
+}
