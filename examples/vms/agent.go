@@ -3,16 +3,12 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
-
-	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -21,7 +17,7 @@ import (
 
 // host runs the VMs that are bound to one machine.
 type host struct {
-	dir     string
+	cfg     agent.Config
 	client  client.Typed[*VM]
 	mine    *controller.Informer[*VM]
 	running map[controller.Key]*process // the controller has one worker
@@ -36,33 +32,24 @@ type process struct {
 	err     error // set before exited is closed
 }
 
-func runAgent(ctx context.Context, flags *flag.FlagSet, log *zap.Logger) (err error) {
-	machine, h := machines.New(), &host{running: map[controller.Key]*process{}}
-	cfg := agent.Config{Kind: machines.Kind(), Object: machine, Logger: log}
-	flags.StringVar(&h.dir, "data-dir", "", "directory for the agent's certificates and the VMs' logs")
-	flags.StringVar(&machine.Name, "name", "", "name of this machine")
-	flags.Int64Var(&machine.Status.CPUs, "cpus", 4, "CPUs to offer")
-	flags.StringVar(&cfg.CAHash, "ca-hash", "", "hash of the control plane's CA")
-	flags.StringVar(&cfg.Token, "token", "", "token for the first start")
-	rack, servers := flags.String("rack", "default", "rack of this machine"), flags.String("join", "", "URLs of control planes, separated by commas")
-	_ = flags.Parse(os.Args[2:]) // exits on an error
+func newHost(machine *Machine) *host {
 	mux := http.NewServeMux()
+	h := &host{cfg: agent.Config{Kind: machines.Kind(), Object: machine, Handler: mux}, running: map[controller.Key]*process{}}
 	mux.HandleFunc("GET /log/{namespace}/{name}", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFile(w, r, h.logFile(controller.Key{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}))
 	})
-	machine.Labels, cfg.Servers, cfg.DataDir, cfg.Handler = map[string]string{"rack": *rack}, strings.Split(*servers, ","), h.dir, mux
-	a, err := agent.Join(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, a.Close()) }()
-	m, err := controller.NewManager(a.Client(), controller.ManagerConfig{Logger: log})
+	return h
+}
+
+// run runs the agent, and the controller that starts and stops its VMs.
+func (h *host) run(ctx context.Context, a *agent.Agent) error {
+	m, err := controller.NewManager(a.Client(), controller.ManagerConfig{Logger: h.cfg.Logger})
 	if err != nil {
 		return err
 	}
 	m.AddStandby(a)
 	h.client = client.For(a.Client(), vms)
-	h.mine = controller.SelectedInformer(m, vms, controller.InformerConfig{FieldSelector: "spec.machine=" + machine.Name})
+	h.mine = controller.SelectedInformer(m, vms, controller.InformerConfig{FieldSelector: "spec.machine=" + h.cfg.Object.GetName()})
 	c, err := controller.New(m, "vm", h, controller.Config{Workers: 1},
 		controller.From(h.mine, func(vm *VM) []controller.Key { return []controller.Key{controller.KeyOf(vm)} }))
 	if err != nil {
@@ -132,5 +119,5 @@ func run(ctx context.Context, command []string, logFile string) error {
 }
 
 func (h *host) logFile(key controller.Key) string {
-	return filepath.Join(h.dir, key.Namespace+"_"+key.Name+".log")
+	return filepath.Join(h.cfg.DataDir, key.Namespace+"_"+key.Name+".log")
 }

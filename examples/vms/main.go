@@ -1,30 +1,24 @@
 // Vms is an orchestrator without pods. Its kinds are Machine and VM, and a VM is a process.
 //
-//	go run ./examples/vms serve --data-dir ./plane --kubeconfig ./kubeconfig
+//	go run ./examples/vms server --data-dir ./plane --kubeconfig ./kubeconfig
 //	go run ./examples/vms agent --data-dir ./m1 --name m1 --join URL --ca-hash HASH --token TOKEN
 //
 // The first command prints the flags for the second. See docs/orchestrators.md.
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"flag"
-	"fmt"
-	"os"
-	"os/signal"
-	"runtime/debug"
-	"syscall"
 	"time"
 
-	"go.uber.org/zap"
+	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -66,63 +60,21 @@ var (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	log, err := zap.NewProduction(zap.IncreaseLevel(zap.WarnLevel))
-	commands := map[string]func(context.Context, *flag.FlagSet, *zap.Logger) error{"serve": serve, "agent": runAgent}
-	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		err = errors.New("usage: vms serve|agent [flags]")
-	}
-	if err == nil {
-		err = commands[os.Args[1]](ctx, flag.NewFlagSet(os.Args[1], flag.ExitOnError), log)
-	}
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "vms:", err)
-		os.Exit(1)
-	}
-}
-
-func serve(ctx context.Context, flags *flag.FlagSet, log *zap.Logger) error {
-	dataDir := flags.String("data-dir", "", "directory for the control plane's state; empty means in memory")
-	listen := flags.String("listen", "127.0.0.1:6443", "address of the HTTPS API")
-	kubeconfig := flags.String("kubeconfig", "kubeconfig", "file to write the administrator's kubeconfig to")
-	timeout := flags.Duration("timeout", 20*time.Second, "how long a machine may be silent before its VMs move")
-	_ = flags.Parse(os.Args[2:]) // exits on an error
-	debug.SetMemoryLimit(controlplane.SoftMemoryLimit())
-	cp, err := controlplane.New(controlplane.Config{
-		DataDir: *dataDir, Listen: *listen, Logger: log,
+	cfg := controlplane.Config{
 		Kinds:     []*kind.Kind{machines.Kind(), vms.Kind()},
-		Agents:    []controlplane.Agents{{Kind: machines.Kind(), Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}, Timeout: *timeout}},
+		Agents:    []controlplane.Agents{{Kind: machines.Kind(), Units: vms.Kind(), Field: "spec.machine", Subresources: []string{"log"}}},
 		Scheduler: scheduler.Config{Workload: scheduler.Place(vms, machines, asPod, asNode, bind)},
 		Stages:    []scheduler.Plugin{sameRack{}},
-	})
-	if err != nil {
-		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stopped := make(chan error, 1)
-	go func() { stopped <- cp.Run(ctx) }()
-	if err = announce(ctx, cp, *kubeconfig); err != nil {
-		cancel()
-	}
-	return cmp.Or(<-stopped, err)
-}
-
-// announce writes the kubeconfig and prints how to join.
-func announce(ctx context.Context, cp *controlplane.ControlPlane, path string) error {
-	kubeconfig, err1 := cp.Kubeconfig(ctx)
-	servers, err2 := cp.Servers(ctx)
-	hash, err3 := cp.CAHash(ctx)
-	token, err4 := cp.AgentToken(ctx, machines.Kind(), time.Hour)
-	if err := cmp.Or(err1, err2, err3, err4); err != nil {
-		return err
-	}
-	if err := kubeconfig.Write(path); err != nil {
-		return err
-	}
-	_, err := fmt.Printf("agents join with: --join %s --ca-hash %s --token %s\n", servers[0], hash, token)
-	return err
+	machine := machines.New()
+	h := newHost(machine)
+	commands := cli.New(cli.App{Name: "vms", Config: &cfg, Agent: &h.cfg, RunAgent: h.run, Kubeconfig: "kubeconfig", JSONLogs: true})
+	commands.Server.Aliases = []string{"serve"}
+	commands.Server.Flags().DurationVar(&cfg.Agents[0].Timeout, "timeout", 20*time.Second, "how long a machine may be silent before its VMs move")
+	commands.Agent.Flags().Int64Var(&machine.Status.CPUs, "cpus", 4, "CPUs to offer")
+	rack := commands.Agent.Flags().String("rack", "default", "rack of this machine")
+	commands.Agent.PreRun = func(*cobra.Command, []string) { metav1.SetMetaDataLabel(&machine.ObjectMeta, "rack", *rack) }
+	cli.Main(commands.Root)
 }
 
 // asPod and asNode present the kinds to the scheduler, whose default plugins then count CPUs.

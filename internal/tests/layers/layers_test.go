@@ -87,6 +87,9 @@ var rules = []rule{
 	{"internal/kubernetes/schedsim", []string{"controller", "controller/cloud", "scheduler"}, "it connects two packages that must not import each other"},
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
 	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
+	{"cli", []string{"cli/internal/...", "agent", "controlplane", "dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile"}, "a command line for orchestrators without pods"},
+	{"cli/clustercli", []string{"", "cli/...", "agent", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
+	{"internal/adminapi", nil, "control planes and their command line both import these types"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
 	{"store/internal/wal", []string{"store/internal/fault", "store/internal/filesystem"}, "a log store knows nothing of what is stored, and the store brings it"},
 	{"store/wal", []string{"store", "store/internal/wal"}, "the face of the log store that the store brings, in the store's terms"},
@@ -146,7 +149,7 @@ var rules = []rule{
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{"internal/duplex", "runtime/...", "internal/spdyclient"}, "container runtimes know nothing of clusters"},
 	{"", []string{"controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/..."}, "the root assembles everything"},
-	{"examples", []string{"", "agent", "controlplane", "dashboard", "logging", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
+	{"examples", []string{"", "agent", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
 }
 
 // nowhere lists modules that must not be imported at all: Keelson replaces them.
@@ -164,6 +167,7 @@ var leaves = map[string][]string{
 	"k8s.io/streaming":                       {"kubelet/streaming"},
 	"github.com/moby/spdystream":             {"internal/spdyclient"},
 	"github.com/godbus/dbus":                 {"kubelet/internal/logind"},
+	"github.com/spf13":                       {"cli"},
 	"github.com/miekg/dns":                   {"proxy/dns"},
 	"sigs.k8s.io/knftables":                  {"proxy/nftables", "proxy/networkpolicy", "kubelet/podnetwork"},
 	"github.com/coreos/go-iptables":          {"proxy/iptables", "kubelet/podnetwork"},

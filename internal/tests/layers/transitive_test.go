@@ -23,6 +23,7 @@ func TestWhatProgramsLink(t *testing.T) {
 		"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/boltdb/bolt")
 	for pkg, banned := range map[string][]string{
 		"controlplane": append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),
+		"cli":          pods,
 		"examples/ci":  pods,
 		"examples/vms": pods,
 		"agent":        slices.Concat(pods, database),

@@ -1,4 +1,4 @@
-package main
+package clustercli
 
 import (
 	"testing"
@@ -12,7 +12,7 @@ func TestResourceFlags(t *testing.T) {
 	o, err := parse(append(base, "--kube-reserved=cpu=200m,memory=1Gi", "--eviction-hard=", "--eviction-soft=memory.available<1Gi, nodefs.available<15%",
 		"--eviction-soft-grace-period=memory.available=1m30s", "--eviction-max-pod-grace-period=20"))
 	require.NoError(t, err)
-	c := o.join.Node.Kubelet
+	c := o.cfg.Node.Kubelet
 	require.Equal(t, "200m 1Gi", c.KubeReserved.Cpu().String()+" "+c.KubeReserved.Memory().String())
 	require.Equal(t, map[string]string{}, c.EvictionHard, "no thresholds, rather than the defaults")
 	require.Equal(t, map[string]string{"memory.available": "1Gi", "nodefs.available": "15%"}, c.EvictionSoft)

@@ -1,4 +1,4 @@
-package main
+package clustercli
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
@@ -22,6 +23,16 @@ import (
 func TestMain(m *testing.M) {
 	process.Main()
 	goleak.VerifyTestMain(m)
+}
+
+// parse applies the flags of the command node, and runs nothing.
+func parse(args []string) (*node, error) {
+	n := &node{cfg: &keelson.JoinConfig{}}
+	cmd := n.command(&command.Program{})
+	if err := cmd.ParseFlags(args); err != nil {
+		return nil, err
+	}
+	return n, cmd.ValidateArgs(cmd.Flags().Args())
 }
 
 // TestNode has the program join a cluster and run a process there.
@@ -39,11 +50,11 @@ func TestNode(t *testing.T) {
 	require.NoError(t, err)
 	token, err := cluster.JoinToken(ctx, time.Hour)
 	require.NoError(t, err)
-	o, err := parse([]string{"--join", cluster.URL(), "--ca-hash", hash, "--token", token, "--name", "rack-1", "--data-dir", t.TempDir()})
-	require.NoError(t, err)
+	root := New(App{Node: &keelson.JoinConfig{}}).Root
+	root.SetArgs([]string{"node", "--join", cluster.URL(), "--ca-hash", hash, "--token", token, "--name", "rack-1", "--data-dir", t.TempDir()})
 	here, leave := context.WithCancel(ctx)
 	left := make(chan error, 1)
-	go func() { left <- run(here, o) }()
+	go func() { left <- root.ExecuteContext(here) }()
 
 	pod := kind.Pod.New()
 	pod.Namespace, pod.Name = "default", "hello"
@@ -90,6 +101,6 @@ func TestStandardLayoutFlag(t *testing.T) {
 	} {
 		o, err := parse(strings.Fields("--join=https://127.0.0.1:1 --name=n " + flags))
 		require.NoError(t, err)
-		require.Equal(t, want, [2]bool{o.join.Node.Kubelet.StandardLayout, o.join.Node.PreferStandardLayout}, flags)
+		require.Equal(t, want, [2]bool{o.cfg.Node.Kubelet.StandardLayout, o.cfg.Node.PreferStandardLayout}, flags)
 	}
 }

@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/controlplane"
+)
+
+// App describes an application. The zero value is a control plane without kinds of its own.
+type App struct {
+	// Name is the binary's, for help and errors. Empty means the name under which it was started.
+	Name string
+
+	// Config is the control plane's. Its values are the defaults of the server's flags, which are written into it, so an application
+	// can bind its own flags to it too. If it has a Logger, there are no flags for logging. Nil means the zero value.
+	Config *controlplane.Config
+
+	// Started is called once the control plane is ready. ctx is canceled when it stops, and an error stops it. Nil means none.
+	Started func(ctx context.Context, cp *controlplane.ControlPlane) error
+
+	// Agent is to the command agent what Config is to server. It needs a Kind and an Object, whose name defaults to the host name.
+	// Nil means no such command.
+	Agent *agent.Config
+
+	// RunAgent runs the agent that has joined, for an application that runs more beside it. Nil means Agent.Run.
+	RunAgent func(ctx context.Context, a *agent.Agent) error
+
+	// BackupStorages open the URLs of backup storages by their scheme, such as "s3". Directories need none.
+	BackupStorages map[string]func(ctx context.Context, url string) (controlplane.BackupStorage, error)
+
+	// Kubeconfig is the file to which the server writes the administrator's kubeconfig, and in which the other commands look for it if
+	// KUBECONFIG is not set. Empty means the file kubeconfig in the data directory.
+	Kubeconfig string
+
+	// EnvPrefix begins the names of the environment variables that set flags, as in KEELSON_DATA_DIR. Empty means KEELSON.
+	EnvPrefix string
+
+	// JSONLogs makes JSON the default of --log-format.
+	JSONLogs bool
+}
+
+// Commands are the commands of an application. Root has all the others.
+//
+// The PreRunE of Server and Agent is the application's. By then the flags, the environment and the config file are applied, and the
+// configuration has its Logger.
+type Commands struct {
+	Root, Server *cobra.Command
+	Agent        *cobra.Command // nil without App.Agent
+}
+
+// New creates the commands, which can be executed once. Config.Kinds and Config.Agents must be set by now.
+func New(app App) Commands {
+	cfg := app.Config
+	if cfg == nil {
+		cfg = &controlplane.Config{}
+	}
+	p := &command.Program{
+		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
+		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages,
+		Config: command.Config{
+			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
+			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,
+			Authenticators: &cfg.Authenticators, Authorizers: &cfg.Authorizers, Audit: &cfg.Audit,
+			Kinds: &cfg.Kinds, Agents: &cfg.Agents, Scheduler: &cfg.Scheduler, Logger: &cfg.Logger,
+		},
+		NewPlane: func() (command.Plane, error) { return controlplane.New(*cfg) },
+	}
+	if app.Started != nil {
+		p.Started = func(ctx context.Context, plane command.Plane) error {
+			return app.Started(ctx, plane.(*controlplane.ControlPlane))
+		}
+	}
+	return Commands(command.New(p))
+}
+
+// Main executes a command with the process's arguments, and exits: with 2 after an error that precedes a command's RunE, such as a wrong
+// flag, with the remote command's code after exec, and with 1 after any other error. Long flags may have one dash.
+//
+// SIGINT and SIGTERM cancel the command's context. A second signal, at least a second later, ends the process.
+func Main(root *cobra.Command) {
+	ctx, stop := command.WithSignals(context.Background())
+	code := command.Execute(ctx, root, os.Args[1:])
+	stop()
+	os.Exit(code)
+}

@@ -1,0 +1,70 @@
+package clustercli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/cli"
+	"github.com/keelson-dev/keelson/cli/internal/command"
+)
+
+// App describes an application. Its fields mean what they do in [cli.App].
+type App struct {
+	Name    string
+	Config  *keelson.Config
+	Started func(ctx context.Context, cluster *keelson.Cluster) error
+
+	// Node has the defaults of the command node, whose flags are written into it. Nil means no such command.
+	Node *keelson.JoinConfig
+
+	Agent          *agent.Config
+	RunAgent       func(ctx context.Context, a *agent.Agent) error
+	BackupStorages map[string]func(ctx context.Context, url string) (keelson.BackupStorage, error)
+	Kubeconfig     string
+	EnvPrefix      string
+	JSONLogs       bool
+}
+
+// Commands are [cli.Commands] and node.
+type Commands struct {
+	cli.Commands
+	Node *cobra.Command // nil without App.Node
+}
+
+// New creates the commands. They can be executed once.
+func New(app App) Commands {
+	cfg := app.Config
+	if cfg == nil {
+		cfg = &keelson.Config{}
+	}
+	p := &command.Program{
+		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
+		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Pods: true,
+		Config: command.Config{
+			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
+			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,
+			Authenticators: &cfg.Authenticators, Authorizers: &cfg.Authorizers, Audit: &cfg.Audit,
+			Kinds: &cfg.Kinds, Agents: &cfg.Agents, Scheduler: &cfg.Scheduler, Logger: &cfg.Logger,
+		},
+		NewPlane: func() (command.Plane, error) { return keelson.New(*cfg) },
+	}
+	if app.Started != nil {
+		p.Started = func(ctx context.Context, plane command.Plane) error {
+			return app.Started(ctx, plane.(*keelson.Cluster))
+		}
+	}
+	commands := Commands{Commands: cli.Commands(command.New(p))}
+	if app.Node != nil {
+		commands.Node = (&node{cfg: app.Node}).command(p)
+		commands.Root.AddCommand(commands.Node)
+	}
+	return commands
+}
+
+// NewNode returns the command node alone, as the root of a binary for machines that run no control plane.
+func NewNode(cfg *keelson.JoinConfig) *cobra.Command {
+	return (&node{cfg: cfg}).command(&command.Program{})
+}

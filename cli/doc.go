@@ -1,0 +1,12 @@
+// Package cli gives an orchestrator its command line: one binary that runs the control plane and its agents, and operates them.
+//
+//	func main() {
+//		commands := cli.New(cli.App{Name: "ci", Config: &serverConfig, Agent: &agentConfig})
+//		cli.Main(commands.Root)
+//	}
+//
+// The commands are those of github.com/spf13/cobra. Add flags, aliases and commands of your own to them, or mount them in another tree.
+// docs/command-line.md describes them.
+//
+// This package links no kubelet. Package clustercli is its counterpart for a keelson.Config, and adds the command node.
+package cli

@@ -1,0 +1,80 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"reflect"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+func (p *Program) agentCommand() *cobra.Command {
+	cfg := p.Agent
+	cmd := &cobra.Command{
+		Use:   "agent",
+		Short: "Join this machine to a cluster, and run its share of the work",
+		Long: `Join this machine to a cluster, and run its share of the work until SIGINT or SIGTERM.
+A restart with the same --data-dir needs no token.`,
+		Example: p.example(
+			`# The server prints these flags, and so does "token create agent".`,
+			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
+		RunE: p.runAgent,
+	}
+	f := cmd.Flags()
+	JoinFlags(f, &cfg.Servers, &cfg.CAHash, &cfg.Token)
+	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "`directory` for the agent's certificates and state")
+	name := f.String("name", "", "this machine's name; empty means the host name")
+	extra := f.StringToString("labels", nil, "`labels` for the first registration, such as zone=a,disk=ssd")
+	f.BoolVar(&cfg.Ephemeral, "ephemeral", cfg.Ephemeral, "leave the cluster when stopped")
+	if len(cfg.Runners) > 0 {
+		f.DurationVar(&cfg.DrainTimeout, "drain-timeout", cfg.DrainTimeout, "how long work may take to finish after SIGTERM; 0 stops it at once")
+	}
+	p.Daemon(cmd, &cfg.Logger, func() error { return completeAgent(cfg, *name, *extra) })
+	return cmd
+}
+
+func completeAgent(cfg *agent.Config, name string, extra map[string]string) error {
+	switch {
+	case cfg.Object == nil || reflect.ValueOf(cfg.Object).IsZero():
+		return errors.New("App.Agent.Object: required")
+	case len(cfg.Servers) == 0:
+		return ErrNoServers
+	case cfg.DataDir == "":
+		return errors.New("--data-dir is required, to keep the agent's identity")
+	}
+	if name == "" && cfg.Object.GetName() == "" {
+		host, err := os.Hostname()
+		if err != nil {
+			return fmt.Errorf("--name: %w", err)
+		}
+		name = strings.ToLower(host)
+	}
+	if name != "" {
+		cfg.Object.SetName(name)
+	}
+	if len(extra) > 0 {
+		cfg.Object.SetLabels(labels.Merge(cfg.Object.GetLabels(), extra))
+	}
+	return nil
+}
+
+func (p *Program) runAgent(cmd *cobra.Command, _ []string) (err error) {
+	ctx, stop := WithSignals(cmd.Context())
+	defer stop()
+	a, err := agent.Join(ctx, *p.Agent)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, a.Close()) }()
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s has joined %s\n", p.Agent.Object.GetName(), p.Agent.Servers[0])
+	defer NotifyReady(ctx, p.Agent.Logger)()
+	if p.RunAgent != nil {
+		return p.RunAgent(ctx, a)
+	}
+	return a.Run(ctx)
+}

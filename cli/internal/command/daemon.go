@@ -1,0 +1,130 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+)
+
+// ErrNoServers is the error of an agent or node without --join.
+var ErrNoServers = errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")
+
+// Daemon gives a long-running command the flags for a config file and for logging. Before the command's PreRunE, which is the
+// application's, it applies the environment and that file, sets *log unless it is set, and calls complete.
+func (p *Program) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() error) {
+	f := cmd.Flags()
+	f.String(configFlag, "", "YAML `file` whose keys are the names of these flags")
+	logging := &logFlags{level: zap.WarnLevel, format: "text"}
+	if p.JSONLogs {
+		logging.format = "json"
+	}
+	if *log == nil {
+		logging.define(f)
+	}
+	cmd.Long += "\n\nFlags can also be set in the environment, as in " + p.variable("data-dir") + ", and in the file of --config."
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return unknownArgument(cmd, args[0])
+		}
+		if err := p.applySettings(cmd.Flags()); err != nil {
+			return err
+		}
+		if *log == nil {
+			*log = logging.logger(cmd)
+		}
+		return complete()
+	}
+}
+
+type logFlags struct {
+	level   zapcore.Level
+	format  string
+	verbose bool
+}
+
+func (l *logFlags) define(f *pflag.FlagSet) {
+	f.TextVar(&l.level, "log-level", l.level, "the lowest `level` that is logged: debug, info, warn or error")
+	f.Var(&choice{&l.format, []string{"text", "json"}}, "log-format", "format of the log")
+	f.BoolVarP(&l.verbose, "verbose", "v", false, "the same as --log-level debug")
+}
+
+func (l *logFlags) logger(cmd *cobra.Command) *zap.Logger {
+	cfg := zap.NewProductionConfig()
+	encoder := zapcore.NewJSONEncoder(cfg.EncoderConfig)
+	if l.format == "text" {
+		cfg.EncoderConfig.EncodeTime = zapcore.ISO8601TimeEncoder
+		encoder = zapcore.NewConsoleEncoder(cfg.EncoderConfig)
+	}
+	if l.verbose {
+		l.level = zap.DebugLevel
+	}
+	core := zapcore.NewCore(encoder, zapcore.Lock(zapcore.AddSync(cmd.ErrOrStderr())), l.level)
+	return zap.New(zapcore.NewSamplerWithOptions(core, time.Second, cfg.Sampling.Initial, cfg.Sampling.Thereafter), zap.AddCaller())
+}
+
+// JoinFlags defines the flags with which a member, an agent or a node joins.
+func JoinFlags(f *pflag.FlagSet, servers *[]string, caHash, token *string) {
+	f.StringSliceVar(servers, "join", *servers, "`URLs` of control planes, separated by commas")
+	f.StringVar(caHash, "ca-hash", *caHash, "`hash` of the cluster's CA")
+	secretFlags(f, token, "token", "`token` to join with, which only the first start needs")
+}
+
+// secretFlags defines --NAME, and --NAME-file, which keeps the value out of the process list.
+func secretFlags(f *pflag.FlagSet, into *string, name, usage string) {
+	f.Func(name, usage, func(value string) error {
+		*into = value
+		return nil
+	})
+	f.Var(&secretFile{into: into}, name+"-file", "file that holds the "+name)
+	alternatives(f, name, name+"-file")
+}
+
+// secretFile is a flag that reads a value from a file.
+type secretFile struct {
+	path string
+	into *string
+}
+
+func (s *secretFile) String() string { return s.path }
+func (s *secretFile) Type() string   { return "file" }
+
+func (s *secretFile) Set(path string) error {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	s.path, *s.into = path, strings.TrimRight(string(data), "\r\n")
+	if strings.TrimSpace(*s.into) == "" {
+		return fmt.Errorf("%s is empty", path)
+	}
+	return nil
+}
+
+// NotifyReady tells systemd that a service of Type=notify is ready and, when ctx is canceled, that it is stopping. See sd_notify(3).
+func NotifyReady(ctx context.Context, log *zap.Logger) (release func() bool) {
+	notify := func(state string) {
+		socket := os.Getenv("NOTIFY_SOCKET")
+		if socket == "" {
+			return
+		}
+		conn, err := net.Dial("unixgram", socket)
+		if err == nil {
+			_, err = conn.Write([]byte(state))
+			err = errors.Join(err, conn.Close())
+		}
+		if err != nil {
+			log.Warn("cannot notify systemd", zap.String("state", state), zap.Error(err))
+		}
+	}
+	notify("READY=1")
+	return context.AfterFunc(ctx, func() { notify("STOPPING=1") })
+}

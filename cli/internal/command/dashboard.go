@@ -1,0 +1,89 @@
+package command
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/dashboard"
+)
+
+const dashboardUser = "keelson:dashboard"
+
+// fromDashboard is a key in the context of the dashboard's requests.
+type fromDashboard struct{}
+
+// addDashboardUser adds a user who may read every object, and returns its token, which lasts until the program stops. Only the
+// dashboard accepts the token: the API server would show its holder the values of Secrets, among them the credentials of other users.
+func (s *server) addDashboardUser() string {
+	cfg, token := s.Config, rand.Text()
+	tokens := authn.Tokens(map[string]authn.User{token: {Name: dashboardUser}})
+	*cfg.Authenticators = append(*cfg.Authenticators, authn.Func(func(r *http.Request) (authn.User, bool, error) {
+		if r.Context().Value(fromDashboard{}) == nil {
+			return authn.User{}, false, nil
+		}
+		return tokens.Authenticate(r)
+	}))
+	*cfg.Authorizers = append(*cfg.Authorizers, authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
+		reads := slices.Contains([]string{"get", "list", "watch", "explain"}, a.Verb) && a.Resource != "" &&
+			slices.Contains([]string{"", "log", "history"}, a.Subresource) // a GET of exec or proxy is not a read
+		return authz.Decision{Allowed: a.User.Name == dashboardUser && reads}, nil
+	}))
+	return token
+}
+
+// serveDashboard serves the dashboard until stop is called, and prints its URL and how to log in.
+func (s *server) serveDashboard(plane Plane, token string) (stop func(), err error) {
+	listener, err := net.Listen("tcp", s.dashboard)
+	if err != nil {
+		return nil, err
+	}
+	file, err := os.CreateTemp("", "keelson-dashboard-token-") // not printed, since the output may go to a log
+	if err != nil {
+		return nil, errors.Join(err, listener.Close())
+	}
+	_, err = fmt.Fprintln(file, token)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return nil, errors.Join(err, listener.Close(), os.Remove(file.Name()))
+	}
+	server := &http.Server{
+		Handler: dashboard.New(plane), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
+		BaseContext: func(net.Listener) context.Context {
+			return context.WithValue(context.Background(), fromDashboard{}, true)
+		},
+	}
+	log := *s.Config.Logger
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			log.Error("the dashboard has stopped", zap.Error(err))
+		}
+	})
+	bound := listener.Addr().(*net.TCPAddr)
+	host := bound.IP.String()
+	if bound.IP.IsUnspecified() {
+		host = "localhost"
+	}
+	address := net.JoinHostPort(host, strconv.Itoa(bound.Port))
+	fmt.Fprintf(s.notes(), "the dashboard is at http://%s/\n  log in with the read-only token in %s\n", address, file.Name())
+	if !bound.IP.IsLoopback() {
+		log.Warn("--dashboard has no TLS, so tokens cross the network unencrypted: prefer 127.0.0.1 and an SSH tunnel")
+	}
+	return func() {
+		_ = server.Close()
+		serving.Wait()
+		_ = os.Remove(file.Name()) // the token is no longer valid
+	}, nil
+}

@@ -1,0 +1,144 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+)
+
+// usageError is a mistake in the arguments that a command finds while it runs.
+type usageError struct{ error }
+
+func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+
+// Execute runs the command that args select, prints its error and returns the exit code.
+func Execute(ctx context.Context, root *cobra.Command, args []string) int {
+	root.SilenceErrors, root.SilenceUsage = true, true
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd(args...)
+	started := false
+	walk(root, func(cmd *cobra.Command) {
+		if run := cmd.RunE; run != nil {
+			cmd.RunE = func(cmd *cobra.Command, args []string) error {
+				started = true
+				return run(cmd, args)
+			}
+		}
+	})
+	root.SetArgs(normalize(root, args))
+	cmd, err := root.ExecuteContextC(ctx)
+	if err == nil {
+		return 0
+	}
+	if exit, ok := errors.AsType[*client.ExitError](err); ok {
+		return exit.Code
+	}
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		err = unknownFlag(cmd, unknown.GetSpecifiedName())
+	}
+	fmt.Fprintf(root.ErrOrStderr(), "%s: %v\n", root.Name(), err)
+	if _, usage := errors.AsType[usageError](err); usage || !started {
+		return 2
+	}
+	return 1
+}
+
+func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
+	visit(cmd)
+	for _, sub := range cmd.Commands() {
+		walk(sub, visit)
+	}
+}
+
+// normalize rewrites flags in the syntax of package flag, such as -data-dir and --v, to that of pflag.
+func normalize(root *cobra.Command, args []string) []string {
+	args = append([]string{}, args...) // never nil, for which cobra reads os.Args
+	cmd := root
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		arg := args[i]
+		if !strings.HasPrefix(arg, "-") || arg == "-" {
+			at := slices.IndexFunc(cmd.Commands(), func(sub *cobra.Command) bool { return sub.Name() == arg || sub.HasAlias(arg) })
+			if at >= 0 {
+				cmd = cmd.Commands()[at]
+			} else if cmd.Annotations[takesCommand] != "" || cmd.DisableFlagParsing {
+				break
+			}
+			continue
+		}
+		cmd.InitDefaultHelpFlag()
+		rest := strings.TrimPrefix(arg[1:], "-")
+		name, _, hasValue := strings.Cut(rest, "=")
+		if name == "" {
+			continue
+		}
+		flag, short := cmd.Flag(name), shorthand(cmd, name[:1])
+		switch {
+		case flag != nil || short == nil && len(name) > 1:
+			args[i] = "--" + rest
+		case len(name) == 1:
+			args[i], flag = "-"+rest, short
+		}
+		if flag != nil && flag.NoOptDefVal == "" && !hasValue {
+			i++ // the flag's value
+		}
+	}
+	return args
+}
+
+// takesCommand annotates a command whose arguments are another program's, flags included.
+const takesCommand = "keelson.dev/takes-command"
+
+func shorthand(cmd *cobra.Command, letter string) *pflag.Flag {
+	if flag := cmd.Flags().ShorthandLookup(letter); flag != nil {
+		return flag
+	}
+	return cmd.InheritedFlags().ShorthandLookup(letter)
+}
+
+func unknownFlag(cmd *cobra.Command, name string) error {
+	advice := fmt.Sprintf("see %s --help", cmd.CommandPath())
+	if similar := similarFlag(cmd.Flags(), name); similar != "" {
+		advice = "did you mean --" + similar + "?"
+	}
+	return fmt.Errorf("flag provided but not defined: -%s; %s", name, advice)
+}
+
+// similarFlag returns a flag whose name differs only in case and separators, or "".
+func similarFlag(flags *pflag.FlagSet, name string) (similar string) {
+	bare := strings.NewReplacer("-", "", "_", "")
+	flags.VisitAll(func(f *pflag.Flag) {
+		if strings.EqualFold(bare.Replace(f.Name), bare.Replace(name)) {
+			similar = f.Name
+		}
+	})
+	return similar
+}
+
+func unknownArgument(cmd *cobra.Command, arg string) error {
+	if similar := cmd.SuggestionsFor(arg); len(similar) > 0 {
+		return usagef("unknown argument %q; did you mean %s?", arg, strings.Join(similar, " or "))
+	}
+	return usagef("unknown argument %q; see %s --help", arg, cmd.CommandPath())
+}
+
+// WithSignals returns a context that SIGINT and SIGTERM cancel, unless the caller has made its own cancelable.
+func WithSignals(ctx context.Context) (_ context.Context, stop func()) {
+	if ctx.Done() != nil {
+		return ctx, func() {}
+	}
+	ctx, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	// A later signal ends the process. Wrappers such as timeout(1) send the first one twice.
+	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })
+	return ctx, stop
+}

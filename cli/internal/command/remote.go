@@ -1,0 +1,234 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/yaml"
+
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+)
+
+const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+// remote is one run of a command that uses the API with the caller's credentials.
+type remote struct {
+	*Program
+	cmd    *cobra.Command
+	client *https.Client
+	config https.Config
+
+	namespace string // from --namespace, the kubeconfig or the ServiceAccount
+
+	timeout time.Duration
+	timer   *time.Timer // cancels the run; nil without a timeout
+}
+
+// remoteFlags say how to reach the cluster.
+type remoteFlags struct {
+	kubeconfig, server, token, caFile string
+}
+
+// remoteCommand makes cmd connect to the cluster and call run. The command may also have the flags of withNamespace, withOutput and
+// withTimeout.
+func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context, r *remote, args []string) error) *cobra.Command {
+	var flags remoteFlags
+	f := cmd.Flags()
+	f.StringVar(&flags.kubeconfig, "kubeconfig", "", "the caller's kubeconfig `file`; without it, "+p.kubeconfigHelp())
+	f.StringVar(&flags.server, "server", "", "`URL` of a control plane, instead of the kubeconfig's")
+	f.StringVar(&flags.caFile, "certificate-authority", "", "`file` with the cluster's CA, instead of the kubeconfig's")
+	secretFlags(f, &flags.token, "token", "bearer `token`, instead of the kubeconfig's credentials")
+	if cmd.Args == nil {
+		cmd.Args = arguments(0, 0)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkFlags(f); err != nil {
+			return err
+		}
+		ctx, stop := WithSignals(cmd.Context())
+		defer stop()
+		r := &remote{Program: p, cmd: cmd}
+		if err := r.connect(flags); err != nil {
+			return err
+		}
+		defer r.client.Close()
+		timeout, _ := f.GetDuration("timeout") // 0 without the flag
+		if timeout < 0 {
+			return usagef("--timeout %s: want a positive duration, or 0 for none", timeout)
+		}
+		if timeout > 0 {
+			var cancel context.CancelCauseFunc
+			ctx, cancel = context.WithCancelCause(ctx)
+			defer cancel(nil)
+			r.timeout, r.timer = timeout, time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+			defer r.timer.Stop()
+		}
+		err := run(ctx, r, args)
+		switch {
+		case err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded):
+			return fmt.Errorf("--timeout %s has passed: %w", timeout, err)
+		case apierrors.IsUnauthorized(err):
+			return fmt.Errorf("%w: %s does not accept the credentials, which may be expired or revoked", err, r.config.Server)
+		}
+		return err
+	}
+	return cmd
+}
+
+// confirm is the function confirm. --timeout begins again when the user has answered.
+func (r *remote) confirm(ctx context.Context, consequence string) error {
+	if r.timer != nil && r.timer.Stop() {
+		defer r.timer.Reset(r.timeout)
+	}
+	return confirm(ctx, r.cmd, consequence)
+}
+
+func withNamespace(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().StringP("namespace", "n", "", "`namespace` of the object; without it, the kubeconfig's or default")
+	return cmd
+}
+
+func withTimeout(cmd *cobra.Command, timeout time.Duration) *cobra.Command {
+	cmd.Flags().Duration("timeout", timeout, "how long to wait; 0 means no limit")
+	return cmd
+}
+
+// quick is remoteCommand for a command that makes a few quick requests.
+func (p *Program) quick(cmd *cobra.Command, run func(ctx context.Context, r *remote, args []string) error) *cobra.Command {
+	return p.remoteCommand(withTimeout(cmd, requestTimeout), run)
+}
+
+// flagValue returns "" if cmd lacks the flag.
+func flagValue(cmd *cobra.Command, name string) string {
+	if flag := cmd.Flags().Lookup(name); flag != nil {
+		return flag.Value.String()
+	}
+	return ""
+}
+
+// arguments accepts a number of arguments in a range.
+func arguments(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) > most {
+			return unknownArgument(cmd, args[most])
+		}
+		if len(args) < least || slices.Contains(args[:least], "") {
+			return usagef("too few arguments; want %s", cmd.UseLine())
+		}
+		return nil
+	}
+}
+
+func (p *Program) kubeconfigHelp() string {
+	return strings.Join(append([]string{"$KUBECONFIG"}, p.ownKubeconfigs()...), ", ") + ", ~/.kube/config or the pod's ServiceAccount"
+}
+
+// ownKubeconfigs returns where a server on this machine writes its kubeconfig, as far as the program and the environment tell.
+func (p *Program) ownKubeconfigs() []string {
+	if path := cmp.Or(os.Getenv(p.variable("kubeconfig")), p.Kubeconfig); path != "" {
+		return []string{path}
+	}
+	if dir := cmp.Or(os.Getenv(p.variable("data-dir")), *p.Config.DataDir); dir != "" {
+		return []string{filepath.Join(dir, "kubeconfig")}
+	}
+	return nil
+}
+
+// findKubeconfig returns "" if there is none.
+func (p *Program) findKubeconfig() (string, error) {
+	if listed := filepath.SplitList(os.Getenv("KUBECONFIG")); len(listed) > 1 {
+		return "", errors.New("KUBECONFIG lists several files, which are not merged: choose one with --kubeconfig")
+	} else if len(listed) == 1 {
+		return listed[0], nil
+	}
+	candidates := p.ownKubeconfigs()
+	if home, err := os.UserHomeDir(); err == nil {
+		candidates = append(candidates, filepath.Join(home, ".kube", "config"))
+	}
+	for _, path := range candidates {
+		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) { // one that is unreadable must not give way to another cluster's
+			return path, nil
+		}
+	}
+	return "", nil
+}
+
+func (r *remote) connect(flags remoteFlags) (err error) {
+	path := flags.kubeconfig
+	if path == "" && (flags.server == "" || flags.token == "" || flags.caFile == "") {
+		if path, err = r.findKubeconfig(); err != nil {
+			return err
+		}
+	}
+	switch {
+	case path != "":
+		err = r.loadKubeconfig(path)
+	case flags.server != "" && flags.token != "":
+	case os.Getenv("KUBERNETES_SERVICE_HOST") != "":
+		err = r.loadServiceAccount()
+	default:
+		err = usagef("no kubeconfig: pass --kubeconfig or set KUBECONFIG; the server prints where it writes the administrator's")
+	}
+	if err != nil {
+		return err
+	}
+	cfg := &r.config
+	cfg.Server, cfg.UserAgent = cmp.Or(flags.server, cfg.Server), r.Name
+	if flags.token != "" {
+		cfg.Token, cfg.CertData, cfg.KeyData = flags.token, nil, nil
+	}
+	if flags.caFile != "" {
+		if cfg.CAData, err = os.ReadFile(flags.caFile); err != nil {
+			return fmt.Errorf("--certificate-authority: %w", err)
+		}
+	}
+	r.namespace = cmp.Or(flagValue(r.cmd, "namespace"), r.namespace, "default")
+	r.client, err = https.New(*cfg)
+	return err
+}
+
+func (r *remote) loadKubeconfig(path string) (err error) {
+	if r.config, err = https.LoadKubeconfig(path); err != nil {
+		return err
+	}
+	var file struct {
+		Current  string `json:"current-context"`
+		Contexts []struct {
+			Name    string
+			Context struct{ Namespace string }
+		}
+	}
+	data, err := os.ReadFile(path)
+	if err == nil {
+		err = yaml.Unmarshal(data, &file)
+	}
+	for _, c := range file.Contexts {
+		if c.Name == file.Current {
+			r.namespace = c.Context.Namespace
+		}
+	}
+	return err
+}
+
+func (r *remote) loadServiceAccount() error {
+	token, tokenErr := os.ReadFile(filepath.Join(serviceAccountDir, "token"))
+	ca, caErr := os.ReadFile(filepath.Join(serviceAccountDir, "ca.crt"))
+	namespace, namespaceErr := os.ReadFile(filepath.Join(serviceAccountDir, "namespace"))
+	if err := cmp.Or(tokenErr, caErr, namespaceErr); err != nil {
+		return fmt.Errorf("there is no kubeconfig, and the pod has no ServiceAccount token: %w", err)
+	}
+	address := net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), cmp.Or(os.Getenv("KUBERNETES_SERVICE_PORT"), "443"))
+	r.config = https.Config{Server: "https://" + address, CAData: ca, Token: strings.TrimSpace(string(token))}
+	r.namespace = strings.TrimSpace(string(namespace))
+	return nil
+}

@@ -1,0 +1,248 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver/audit"
+	"github.com/keelson-dev/keelson/controlplane"
+)
+
+// server is the command server, with the flags that are no field of the Config.
+type server struct {
+	*Program
+	cmd *cobra.Command
+
+	kubeconfig, dashboard string
+	backupURL, restore    string
+	passphrase            string
+	auditLog, auditPolicy string
+	holdVersion           int
+}
+
+func (p *Program) serverCommand() *cobra.Command {
+	s := &server{Program: p}
+	s.cmd = &cobra.Command{
+		Use:   "server",
+		Short: "Run a control plane",
+		Long:  fmt.Sprintf("Run a control plane until SIGINT or SIGTERM. \"%s help\" lists the commands that operate it.", p.Name),
+		Example: p.example(
+			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --hosts api.example.com --backup-dir /mnt/backups",
+			"",
+			`# Add a member, with the flags from "token create member".`,
+			"$0 server --data-dir ./data --listen 0.0.0.0:6443 --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, stop := WithSignals(cmd.Context())
+			defer stop()
+			return s.run(ctx)
+		},
+	}
+	s.defineFlags()
+	p.Daemon(s.cmd, p.Config.Logger, s.complete)
+	return s.cmd
+}
+
+func (s *server) run(ctx context.Context) (err error) {
+	debug.SetMemoryLimit(controlplane.SoftMemoryLimit())
+	if s.backupURL != "" {
+		if s.Config.Backups.Storage, err = s.openStorage(ctx, s.backupURL); err != nil {
+			return fmt.Errorf("--backup-url: %w", err)
+		}
+	}
+	if s.auditLog != "" {
+		file, err := s.openAuditLog()
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+	}
+	var dashboardToken string
+	if s.dashboard != "" {
+		dashboardToken = s.addDashboardUser()
+	}
+	plane, err := s.NewPlane()
+	if err != nil {
+		return err
+	}
+	if s.restore != "" {
+		info, err := s.restoreBackup(ctx, s.cmd, s.restore, s.passphrase)
+		if err != nil {
+			return fmt.Errorf("--restore: %w", err)
+		}
+		fmt.Fprintf(s.notes(), "restored %d keys, up to revision %d; omit --restore at the next start\n", info.Keys, info.Revision)
+	}
+	if s.dashboard != "" {
+		stop, err := s.serveDashboard(plane, dashboardToken)
+		if err != nil {
+			return fmt.Errorf("--dashboard: %w", err)
+		}
+		defer stop()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var running sync.WaitGroup
+	var runErr error
+	running.Go(func() {
+		defer cancel()
+		runErr = plane.Run(ctx)
+	})
+	if err = s.accompany(ctx, plane); ctx.Err() != nil {
+		err = nil // the stop interrupted it
+	}
+	cancel()
+	running.Wait()
+	return errors.Join(runErr, err)
+}
+
+func (s *server) openAuditLog() (*os.File, error) {
+	cfg := audit.Config{Logger: *s.Config.Logger}
+	if own := *s.Config.Audit; own != nil {
+		cfg = *own
+	}
+	if s.auditPolicy != "" {
+		data, err := os.ReadFile(s.auditPolicy)
+		if err == nil {
+			cfg.Policy, err = audit.ReadPolicy(data)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("--audit-policy: %w", err)
+		}
+	}
+	file, err := os.OpenFile(s.auditLog, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("--audit-log: %w", err)
+	}
+	cfg.Writer = file
+	*s.Config.Audit = &cfg
+	return file, nil
+}
+
+// accompany announces the control plane once it is ready, and keeps the kubeconfig current until ctx is canceled.
+func (s *server) accompany(ctx context.Context, plane Plane) error {
+	if plane.Ready(ctx) != nil {
+		<-ctx.Done() // Run reports why
+		return nil
+	}
+	log := *s.Config.Logger
+	file := &kubeconfigFile{path: s.kubeconfigPath(), plane: plane}
+	// The API stays up if the file was not asked for, or if the disk is full, which the API can be used to fix.
+	if err := file.update(ctx); err != nil && s.kubeconfig != "" && !errors.Is(err, syscall.ENOSPC) {
+		return fmt.Errorf("--kubeconfig: %w", err)
+	}
+	if err := s.announce(ctx, plane, file); err != nil {
+		return err
+	}
+	defer NotifyReady(ctx, log)()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(2 * time.Second):
+		}
+		if err := file.update(ctx); err != nil && ctx.Err() == nil {
+			log.Error("cannot update the kubeconfig", zap.String("file", file.path), zap.Error(err))
+		}
+	}
+}
+
+func (s *server) kubeconfigPath() string {
+	if s.kubeconfig != "" || s.cmd.Flags().Changed("kubeconfig") || *s.Config.DataDir == "" {
+		return s.kubeconfig
+	}
+	return filepath.Join(*s.Config.DataDir, "kubeconfig")
+}
+
+// notes returns where the server says how to use it. Without pods, standard output has only the lines with join flags, which scripts
+// read by position.
+func (s *server) notes() io.Writer {
+	if s.Pods {
+		return s.cmd.OutOrStdout()
+	}
+	return s.cmd.ErrOrStderr()
+}
+
+// announce prints how to use the control plane, and starts the application.
+func (s *server) announce(ctx context.Context, plane Plane, kubeconfig *kubeconfigFile) error {
+	notes, resource := s.notes(), "namespaces"
+	if s.Pods {
+		resource = "nodes"
+	} else if agents := *s.Config.Agents; len(agents) > 0 {
+		resource = agents[0].Kind.Plural
+	}
+	fmt.Fprintf(notes, "the API is at %s\n", plane.URL())
+	if err := s.inviteAgents(ctx, plane); err != nil && ctx.Err() == nil {
+		(*s.Config.Logger).Error("cannot create a token for agents", zap.Error(err))
+	}
+	if s.Started != nil {
+		if err := s.Started(ctx, plane); err != nil {
+			return err
+		}
+	}
+	if kubeconfig.written != nil {
+		fmt.Fprintf(notes, "kubectl --kubeconfig %s get %s\n", kubeconfig.path, resource)
+	}
+	return nil
+}
+
+// inviteAgents prints the flags with which the program's agent can join for an hour.
+func (s *server) inviteAgents(ctx context.Context, plane Plane) error {
+	if s.Agent == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a webhook may not respond
+	defer cancel()
+	servers, serversErr := plane.Servers(ctx)
+	hash, hashErr := plane.CAHash(ctx)
+	token, tokenErr := plane.AgentToken(ctx, s.Agent.Kind, time.Hour)
+	if err := cmp.Or(serversErr, hashErr, tokenErr); err != nil {
+		return err
+	}
+	fmt.Fprintf(s.cmd.OutOrStdout(), "%ss join with: %s\n", s.commands.Agent.Name(), joinFlagsLine(servers, hash, token))
+	return nil
+}
+
+func joinFlagsLine(servers []string, caHash, token string) string {
+	return fmt.Sprintf("--join %s --ca-hash %s --token %s", strings.Join(servers, ","), caHash, token)
+}
+
+// kubeconfigFile is the administrator's kubeconfig on disk.
+type kubeconfigFile struct {
+	path    string // empty means none
+	plane   Plane
+	written []byte // the certificates in the file
+}
+
+// update writes the file if its certificate was renewed or revoked, or the CA was rotated.
+func (k *kubeconfigFile) update(ctx context.Context) error {
+	if k.path == "" {
+		return nil
+	}
+	kubeconfig, err := k.plane.Kubeconfig(ctx)
+	if errors.Is(err, controlplane.ErrStopped) {
+		return nil
+	}
+	current := slices.Concat(kubeconfig.CAData, kubeconfig.CertData)
+	if err != nil || bytes.Equal(current, k.written) {
+		return err
+	}
+	if err := kubeconfig.Write(k.path); err != nil {
+		return err
+	}
+	k.written = current
+	return nil
+}

@@ -1,0 +1,126 @@
+package command
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+
+	"github.com/spf13/pflag"
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/keelson-dev/keelson/store"
+)
+
+func (s *server) defineFlags() {
+	f, cfg := s.cmd.Flags(), s.Config
+	f.StringVar(cfg.DataDir, "data-dir", *cfg.DataDir, "`directory` for the cluster's state; empty means in memory")
+	if *cfg.Listener == nil {
+		f.StringVar(cfg.Listen, "listen", cmp.Or(*cfg.Listen, "127.0.0.1:6443"), "`address` of the HTTPS API, with port 0 for a free one")
+	}
+	f.StringSliceVar(cfg.Hosts, "hosts", *cfg.Hosts, "further `names` and addresses for the API's certificate, such as a load balancer's")
+	f.DurationVar(cfg.CertificateLifetime, "certificate-lifetime", *cfg.CertificateLifetime, "how long certificates last; 0 means a year")
+	f.StringVar(&s.kubeconfig, "kubeconfig", s.Kubeconfig,
+		"`file` in which to keep the administrator's kubeconfig current; without it, the file kubeconfig in --data-dir")
+	f.StringVar(&s.dashboard, "dashboard", "", "`address` of the read-only web dashboard, such as 127.0.0.1:8080")
+	f.Var((*byteSize)(cfg.StorageQuota), "storage-quota", "limit on the memory for stored data, such as 2Gi, or -1 for none; "+
+		"0 means about a quarter of the memory limit")
+	f.IntVar(&s.holdVersion, "hold-version", 0, "the newest storage format to use, so that an upgrade can be rolled back; 0 means any")
+	f.StringVar(&s.auditLog, "audit-log", "", "`file` to which audit events are appended")
+	f.StringVar(&s.auditPolicy, "audit-policy", "", "`file` with an audit policy; without it, requests are recorded without bodies")
+	Needs(f, "audit-policy", "audit-log")
+	s.defineMemberFlags(f)
+	s.defineBackupFlags(f)
+}
+
+func (s *server) defineMemberFlags(f *pflag.FlagSet) {
+	join := s.Config.Join
+	JoinFlags(f, &join.Servers, &join.CAHash, &join.Token)
+	f.StringVar(&join.Name, "name", join.Name, "this member's name, with --join; empty means the host name with a random suffix")
+	f.StringVar(&join.Address, "advertise-address", join.Address, "`host:port` at which the other members reach this one, as behind NAT")
+	for _, name := range []string{"ca-hash", "token", "token-file", "name"} {
+		Needs(f, name, "join")
+	}
+	Needs(f, "join", "data-dir")
+}
+
+func (s *server) defineBackupFlags(f *pflag.FlagSet) {
+	b := s.Config.Backups
+	f.StringVar(&b.Dir, "backup-dir", b.Dir, "`directory` for scheduled backups")
+	f.StringVar(&s.backupURL, "backup-url", "", "`URL` of a storage for scheduled backups, such as s3://BUCKET/PREFIX; "+s.knownSchemes())
+	alternatives(f, "backup-dir", "backup-url")
+	f.DurationVar(&b.Every, "backup-every", b.Every, "time between backups; 0 means 12h")
+	f.IntVar(&b.Keep, "backup-keep", b.Keep, "how many backups to keep; 0 means 5")
+	s.passphraseFlag(f, "backup-passphrase-file", &s.passphrase)
+	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", b.RestoreIfEmpty, "restore the newest backup if --data-dir holds no cluster")
+	f.BoolVar(&b.FirstStart, "first-start", b.FirstStart, "with --restore-if-empty, start a new cluster if there is no backup")
+	f.StringVar(&s.restore, "restore", "", "`file` or URL of a backup to restore into an empty --data-dir before starting")
+	if b.Storage == nil {
+		for _, name := range []string{"backup-every", "backup-keep", "restore-if-empty"} {
+			Needs(f, name, "backup-dir", "backup-url")
+		}
+		Needs(f, "backup-passphrase-file", "backup-dir", "backup-url", "restore")
+	}
+	Needs(f, "first-start", "restore-if-empty")
+	Needs(f, "restore", "data-dir")
+}
+
+// passphraseFlag defines the flag for the passphrase of backups. It takes a file, since a value would be visible to every user of
+// the machine.
+func (p *Program) passphraseFlag(f *pflag.FlagSet, name string, into *string) {
+	variable := p.variable("backup-passphrase")
+	*into = cmp.Or(os.Getenv(variable), p.Config.Backups.Passphrase)
+	f.Var(&secretFile{into: into}, name, "file with the passphrase that encrypts backups; or set "+variable)
+}
+
+// complete checks the flags, and applies those that are not bound to the Config.
+func (s *server) complete() error {
+	f, cfg := s.cmd.Flags(), s.Config
+	if f.Changed("listen") {
+		if _, _, err := net.SplitHostPort(*cfg.Listen); err != nil {
+			return fmt.Errorf("--listen %q: want host:port: %w", *cfg.Listen, err)
+		}
+	}
+	if s.restore != "" && len(cfg.Join.Servers) > 0 {
+		return errors.New("--restore starts a cluster, and --join enters one: restore one control plane, and let the others join it")
+	}
+	if s.holdVersion < 0 {
+		return fmt.Errorf("--hold-version %d: want the number of a storage format, or 0", s.holdVersion)
+	}
+	if own := *cfg.Store; s.holdVersion > 0 {
+		*cfg.Store = func(c *store.Config) {
+			if own != nil {
+				own(c)
+			}
+			c.HoldVersion = s.holdVersion
+		}
+	}
+	backups := cfg.Backups
+	if s.backupURL != "" {
+		backups.Dir = ""
+	} else if f.Changed("backup-dir") {
+		backups.Storage = nil
+	}
+	if backups.Dir != "" || backups.Storage != nil || s.backupURL != "" {
+		backups.Passphrase = s.passphrase
+	}
+	return nil
+}
+
+// byteSize is a flag for a number of bytes, written as a Kubernetes quantity.
+type byteSize int64
+
+func (b *byteSize) String() string {
+	return resource.NewQuantity(int64(*b), resource.BinarySI).String()
+}
+func (b *byteSize) Type() string { return "size" }
+
+func (b *byteSize) Set(text string) error {
+	q, err := resource.ParseQuantity(text)
+	if err != nil || q.CmpInt64(q.Value()) != 0 {
+		return errors.New("want whole bytes, such as 500Mi or 2G")
+	}
+	*b = byteSize(q.Value())
+	return nil
+}

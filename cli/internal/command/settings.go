@@ -1,0 +1,218 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+)
+
+const configFlag = "config"
+
+// Annotations of flags.
+const (
+	needsOneOf    = "keelson.dev/needs"
+	alternativeTo = "keelson.dev/alternative-to"
+)
+
+// Needs makes a flag an error unless one of some others has a value. The flag's environment variable is ignored then, since several
+// commands share the environment.
+func Needs(f *pflag.FlagSet, name string, oneOf ...string) {
+	annotate(f.Lookup(name), needsOneOf, oneOf)
+}
+
+// alternatives makes two flags one setting: only one of them can be given, and it overrides the other's lower sources.
+func alternatives(f *pflag.FlagSet, a, b string) {
+	annotate(f.Lookup(a), alternativeTo, []string{b})
+	annotate(f.Lookup(b), alternativeTo, []string{a})
+}
+
+func annotate(flag *pflag.Flag, key string, values []string) {
+	if flag.Annotations == nil {
+		flag.Annotations = map[string][]string{}
+	}
+	flag.Annotations[key] = values
+}
+
+func (p *Program) variable(flag string) string {
+	return cmp.Or(p.EnvPrefix, "KEELSON") + "_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// setting is the value of a flag that the command line lacks.
+type setting struct {
+	flag        *pflag.Flag
+	values      []string
+	source      string // for errors
+	environment bool
+}
+
+// applySettings fills the flags that the command line lacks from the environment, and then from the config file.
+func (p *Program) applySettings(f *pflag.FlagSet) error {
+	var settings []setting
+	f.VisitAll(func(flag *pflag.Flag) {
+		name := p.variable(flag.Name)
+		if value := os.Getenv(name); value != "" && flag.Name != "help" {
+			settings = append(settings, setting{flag: flag, values: []string{value}, source: name, environment: true})
+		}
+	})
+	settings = slices.DeleteFunc(settings, func(s setting) bool { return isGiven(f, s.flag) })
+	if path := cmp.Or(f.Lookup(configFlag).Value.String(), os.Getenv(p.variable(configFlag))); path != "" {
+		fromFile, err := readSettings(f, path)
+		if err != nil {
+			return fmt.Errorf("--config: %w", err)
+		}
+		fromFile = slices.DeleteFunc(fromFile, func(s setting) bool {
+			return isGiven(f, s.flag) || slices.ContainsFunc(settings, func(higher setting) bool { return sameSetting(higher.flag, s.flag) })
+		})
+		settings = append(settings, fromFile...)
+	}
+	// What a flag needs is set first. Chains are at most two long, as in --first-start, --restore-if-empty and --backup-dir.
+	for range 3 {
+		for _, s := range settings {
+			if s.flag.Changed || s.environment && checkNeeds(f, s.flag) != nil {
+				continue
+			}
+			if err := s.apply(f); err != nil {
+				return err
+			}
+		}
+	}
+	return checkFlags(f)
+}
+
+func (s setting) apply(f *pflag.FlagSet) error {
+	for _, value := range s.values {
+		if err := f.Set(s.flag.Name, value); err != nil {
+			return fmt.Errorf("%s: %w", s.source, err)
+		}
+	}
+	return nil
+}
+
+func isGiven(f *pflag.FlagSet, flag *pflag.Flag) bool {
+	return flag.Changed || slices.ContainsFunc(flag.Annotations[alternativeTo], f.Changed)
+}
+
+func sameSetting(a, b *pflag.Flag) bool {
+	return a == b || slices.Contains(a.Annotations[alternativeTo], b.Name)
+}
+
+// checkFlags enforces Needs and alternatives.
+func checkFlags(f *pflag.FlagSet) (err error) {
+	f.Visit(func(flag *pflag.Flag) {
+		err = cmp.Or(err, checkNeeds(f, flag))
+		for _, other := range flag.Annotations[alternativeTo] {
+			if f.Changed(other) {
+				err = cmp.Or(err, usagef("--%s and --%s are both set: choose one", flag.Name, other))
+			}
+		}
+	})
+	return err
+}
+
+func checkNeeds(f *pflag.FlagSet, flag *pflag.Flag) error {
+	oneOf := flag.Annotations[needsOneOf]
+	hasValue := func(name string) bool {
+		return !slices.Contains([]string{"", "[]", "false"}, f.Lookup(name).Value.String())
+	}
+	if len(oneOf) == 0 || slices.ContainsFunc(oneOf, f.Changed) || slices.ContainsFunc(oneOf, hasValue) {
+		return nil
+	}
+	return usagef("--%s needs --%s", flag.Name, strings.Join(oneOf, " or --"))
+}
+
+// readSettings reads a config file. It takes each value as it is written, so that 010 and no stay what they are.
+func readSettings(f *pflag.FlagSet, path string) ([]setting, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var document, second yaml.Node
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
+		return nil, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("%s: want one YAML document, but more follows it", path)
+	}
+	top := document.Content[0]
+	if top.Tag == "!!null" {
+		return nil, nil
+	}
+	if top.Kind != yaml.MappingNode {
+		return nil, fmt.Errorf("%s:%d: want lines such as \"data-dir: /var/lib/app\"", path, top.Line)
+	}
+	var settings []setting
+	for pair := range slices.Chunk(top.Content, 2) {
+		key := pair[0]
+		s := setting{flag: f.Lookup(key.Value), source: fmt.Sprintf("%s:%d", path, key.Line)}
+		switch similar := similarFlag(f, key.Value); {
+		case s.flag == nil && similar != "":
+			return nil, fmt.Errorf("%s: unknown key %q; did you mean %s?", s.source, key.Value, similar)
+		case s.flag == nil || key.Value == configFlag || key.Value == "help":
+			return nil, fmt.Errorf("%s: unknown key %q: want the name of one of this command's flags", s.source, key.Value)
+		case slices.ContainsFunc(settings, func(earlier setting) bool { return earlier.flag == s.flag }):
+			return nil, fmt.Errorf("%s: %s is set twice", s.source, key.Value)
+		}
+		if s.values, err = flagValues(s.flag, pair[1]); err != nil {
+			return nil, fmt.Errorf("%s: %s: %w", s.source, key.Value, err)
+		}
+		settings = append(settings, s)
+	}
+	return settings, nil
+}
+
+// flagValues returns a value in the config file as the command line would have it.
+func flagValues(flag *pflag.Flag, node *yaml.Node) ([]string, error) {
+	if node.Kind == yaml.ScalarNode && node.Tag != "!!null" {
+		return []string{node.Value}, nil
+	}
+	_, repeatable := flag.Value.(pflag.SliceValue)
+	typeName := flag.Value.Type()
+	takesList := node.Kind == yaml.SequenceNode && (repeatable || typeName == "func")
+	takesMap := node.Kind == yaml.MappingNode && strings.HasPrefix(typeName, "stringTo")
+	if !takesList && !takesMap {
+		return nil, errors.New("want one value, as on the command line")
+	}
+	var values []string
+	for i, item := range node.Content {
+		switch {
+		case item.Kind != yaml.ScalarNode:
+			return nil, fmt.Errorf("line %d: want a plain value", item.Line)
+		case takesMap && i%2 == 1:
+			values[len(values)-1] += "=" + item.Value
+		default:
+			values = append(values, item.Value)
+		}
+	}
+	if typeName == "func" {
+		return []string{strings.Join(values, ",")}, nil
+	}
+	return values, nil
+}
+
+// choice is a flag with a few possible values.
+type choice struct {
+	into    *string
+	allowed []string
+}
+
+func (c *choice) String() string { return *c.into }
+func (c *choice) Type() string   { return strings.Join(c.allowed, "|") }
+
+func (c *choice) Set(value string) error {
+	if !slices.Contains(c.allowed, value) {
+		return fmt.Errorf("want %s", strings.Join(c.allowed, " or "))
+	}
+	*c.into = value
+	return nil
+}

@@ -1,0 +1,208 @@
+package command
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+const (
+	bootstrapSecretPrefix = "bootstrap-token-"
+	bootstrapIDLength     = 6
+)
+
+func (p *Program) tokenCommand() *cobra.Command {
+	return group("token", "Create, list and revoke the tokens with which machines join", p.tokenCreate(), p.tokenList(), p.tokenRevoke())
+}
+
+// joiners returns what can join, as "token create" takes it.
+func (p *Program) joiners() (names []string) {
+	if len(*p.Config.Agents) == 1 {
+		names = append(names, "agent")
+	} else {
+		for _, k := range p.agentKinds() {
+			names = append(names, singular(k))
+		}
+	}
+	if p.Pods {
+		names = append(names, "node")
+	}
+	return append(names, "member")
+}
+
+// joinResource returns the resource of the nodes or agents that a word names.
+func (p *Program) joinResource(word string) (string, error) {
+	agents := p.agentKinds()
+	switch {
+	case word == "node" && p.Pods:
+		return "nodes", nil
+	case word == "agent" && len(agents) == 1:
+		return agents[0].String(), nil
+	case word == "agent" && p.Agent != nil && p.Agent.Kind != nil:
+		return p.Agent.Kind.String(), nil
+	}
+	k, err := findKind(agents, word)
+	if err != nil {
+		return "", usagef("%q cannot join: want %s", word, strings.Join(p.joiners(), " or "))
+	}
+	return k.String(), nil
+}
+
+func (p *Program) tokenCreate() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create " + strings.Join(p.joiners(), "|"),
+		Short: "Create a token, and print the flags to join with",
+		Long: `Create a token, and print the flags to join with. Any number of machines can use it until it expires.
+A member is a further control plane, so its token gives access to everything.`,
+		Example: p.example("$0 token create "+p.joiners()[0]+" --ttl 10m", "$0 token create member -o json"),
+		Args:    arguments(1, 1), ValidArgs: p.joiners(),
+	}
+	ttl := cmd.Flags().Duration("ttl", time.Hour, "how long the token is valid")
+	return p.quick(withOutput(cmd), func(ctx context.Context, r *remote, args []string) error {
+		if *ttl < time.Second {
+			return usagef("--ttl %s: want at least a second", *ttl)
+		}
+		validity := adminapi.TokenRequest{TTL: metav1.Duration{Duration: *ttl}}
+		path, request := adminapi.MemberTokensPath, any(validity)
+		if args[0] != "member" {
+			resource, err := p.joinResource(args[0])
+			if err != nil {
+				return err
+			}
+			path, request = adminapi.JoinTokensPath, adminapi.JoinTokenRequest{TokenRequest: validity, Resource: resource}
+		}
+		var token adminapi.Token
+		if err := r.call(ctx, http.MethodPost, path, request, &token); err != nil {
+			return err
+		}
+		return printResult(cmd, token, func(w io.Writer) { fmt.Fprintln(w, joinFlagsLine(token.Servers, token.CAHash, token.Token)) })
+	})
+}
+
+// listedToken is a row of "token list".
+type listedToken struct {
+	adminapi.Token
+	For string `json:"for"`
+}
+
+func (p *Program) tokenList() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the valid tokens, without their secrets", Example: p.example("$0 token list")}
+	return p.quick(withOutput(cmd), func(ctx context.Context, r *remote, _ []string) error {
+		tokens, err := r.bootstrapTokens(ctx)
+		if err != nil {
+			return err
+		}
+		var members adminapi.List[adminapi.Token]
+		if err := r.call(ctx, http.MethodGet, adminapi.MemberTokensPath, nil, &members); apierrors.IsForbidden(err) {
+			r.note("member tokens are left out: %v", err)
+		} else if err != nil {
+			return err
+		}
+		for _, t := range members.Items {
+			tokens = append(tokens, listedToken{t, "member"})
+		}
+		return printResult(cmd, adminapi.List[listedToken]{Items: tokens}, func(w io.Writer) {
+			fmt.Fprintln(w, "ID\tFOR\tEXPIRES")
+			for _, t := range tokens {
+				fmt.Fprintf(w, "%s\t%s\t%s\n", t.ID, t.For, relative(t.Expires))
+			}
+		})
+	})
+}
+
+// bootstrapTokens returns the valid tokens of agents and nodes.
+func (r *remote) bootstrapTokens(ctx context.Context) ([]listedToken, error) {
+	ofType := client.Fields(fields.OneTermEqualSelector("type", string(corev1.SecretTypeBootstrapToken)))
+	secrets, err := client.For(r.client, kind.Secret).List(ctx, client.InNamespace(metav1.NamespaceSystem), ofType)
+	if client.IgnoreNotFound(err) != nil { // a control plane without agents or nodes serves no Secrets
+		return nil, err
+	}
+	tokens := []listedToken{}
+	for _, s := range secrets.Items {
+		t := listedToken{For: "node"}
+		t.ID = strings.TrimPrefix(s.Name, bootstrapSecretPrefix)
+		if text := string(s.Data["expiration"]); text != "" {
+			if t.Expires, err = time.Parse(time.RFC3339, text); err != nil || t.Expires.Before(time.Now()) {
+				continue
+			}
+		}
+		if resource, ok := strings.CutPrefix(string(s.Data["auth-extra-groups"]), agentapi.TokenGroupPrefix); ok {
+			t.For = strings.ReplaceAll(resource, ":", ".")
+		}
+		tokens = append(tokens, t)
+	}
+	return tokens, nil
+}
+
+func (p *Program) tokenRevoke() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "revoke ID",
+		Short:   "Revoke a token; machines that have joined with it are not affected",
+		Example: p.example(`# The ID is from "token list".`, "$0 token revoke 7fzq2k", "", "$0 token revoke --all-members"),
+		Args:    arguments(0, 1),
+	}
+	all := cmd.Flags().Bool("all-members", false, "revoke every member token")
+	return p.quick(cmd, func(ctx context.Context, r *remote, args []string) (err error) {
+		if *all == (len(args) == 1) || slices.Contains(args, "") {
+			return usagef(`want either an ID from "token list" or --all-members`)
+		}
+		if *all {
+			if err := r.call(ctx, http.MethodDelete, adminapi.MemberTokensPath, nil, nil); err != nil {
+				return err
+			}
+			return r.done("revoked all member tokens")
+		}
+		id := tokenID(args[0])
+		if len(id) == bootstrapIDLength {
+			err = client.For(r.client, kind.Secret).Delete(ctx, metav1.NamespaceSystem, bootstrapSecretPrefix+id)
+		} else {
+			err = r.call(ctx, http.MethodDelete, adminapi.MemberTokensPath+"/"+url.PathEscape(id), nil, nil)
+		}
+		if apierrors.IsNotFound(err) {
+			return fmt.Errorf(`no token has the ID %q: see "token list"`, id)
+		}
+		if err != nil {
+			return err
+		}
+		return r.done("revoked the token %s", id)
+	})
+}
+
+// tokenID returns the ID of a whole token, so that its secret gets into no URL or log. It leaves an ID as it is.
+func tokenID(text string) string {
+	id, _, whole := strings.Cut(text, ".")
+	if whole && id == "member" && len(text) > len("abcdef.0123456789abcdef") {
+		return fmt.Sprintf("%.8x", sha256.Sum256([]byte(text)))
+	}
+	return id
+}
+
+// relative describes a time for a table.
+func relative(t time.Time) string {
+	switch until := time.Until(t); {
+	case t.IsZero():
+		return "never"
+	case until > 0:
+		return "in " + duration.HumanDuration(until)
+	default:
+		return duration.HumanDuration(-until) + " ago"
+	}
+}
