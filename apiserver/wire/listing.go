@@ -339,8 +339,8 @@ func newOutlet(w http.ResponseWriter) *outlet {
 	return o
 }
 
-// asWhole counts all that is written until end is called as one write, so that some bytes now and then are not enough. A response that takes
-// longer than writeTimeout gives its seats back.
+// asWhole counts all that is written until end is called as one write, so that some bytes now and then are not enough. A response
+// that takes longer than writeTimeout gives its seats back.
 func (o *outlet) asWhole() (end func()) {
 	o.whole = true
 	o.patience.Reset(writeTimeout)

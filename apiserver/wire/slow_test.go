@@ -133,7 +133,7 @@ func TestSlowListsGiveTheirSeatsBack(t *testing.T) {
 func TestSlowWebSocketWatchersGetEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		options := &websocket.DialOptions{HTTPClient: overSlowLink(t, nil, false)}
-		conn, _, err := websocket.Dial(t.Context(), "http://api/api/v1/pods?watch=true", options) //nolint:bodyclose // the connection owns it
+		conn, _, err := websocket.Dial(t.Context(), "http://api/api/v1/pods?watch=true", options) //nolint:bodyclose // conn owns it
 		require.NoError(t, err)
 		defer func() { _ = conn.CloseNow() }()
 		conn.SetReadLimit(-1)

@@ -28,7 +28,8 @@ func Proxy(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request)
 	upgrading.ServeHTTP(w, r)
 }
 
-// backend hides failed writes, after which a ReverseProxy would drop the output that it has yet to copy. Reading fails too, after that output.
+// backend hides failed writes, after which a ReverseProxy would drop the output that it has yet to copy. Reading fails too,
+// after that output.
 type backend struct{ io.ReadWriteCloser }
 
 func (b backend) Write(p []byte) (int, error) {

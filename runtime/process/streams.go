@@ -204,7 +204,8 @@ func (s *supervisor) attach(conn *frameConn, q request) {
 		case f, ok := <-t.frames:
 			if !ok {
 				if t.overrun {
-					end.Code, end.Message = codes.ResourceExhausted, "the container writes faster than this client reads: its log has all output"
+					end.Code = codes.ResourceExhausted
+					end.Message = "the container writes faster than this client reads: its log has all output"
 				}
 				conn.writeJSON(frameExit, end)
 				return
