@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/miekg/dns"
+
+	"github.com/keelson-dev/keelson/internal/hostnet"
 )
 
 // HostResolvConf is the file that lists this machine's name servers, for Config.ResolvConf.
@@ -34,18 +36,4 @@ func hostUpstreams(file, addr string) []string {
 }
 
 // isOwn reports whether an address is this machine's.
-func isOwn(a netip.Addr) bool { return a.IsLoopback() || slices.Contains(ownAddresses(), a) }
-
-// ownAddresses returns the addresses of this machine's interfaces.
-func ownAddresses() (out []netip.Addr) {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return nil
-	}
-	for _, own := range addrs {
-		if p, err := netip.ParsePrefix(own.String()); err == nil {
-			out = append(out, p.Addr())
-		}
-	}
-	return out
-}
+func isOwn(a netip.Addr) bool { return a.IsLoopback() || slices.Contains(hostnet.AllIPs(), a) }

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"syscall"
+
+	"github.com/keelson-dev/keelson/internal/hostnet"
 )
 
 // listen binds one port for UDP and TCP. A free port of one may be taken of the other: then another is tried.
@@ -20,7 +22,7 @@ func listen(ctx context.Context, addr string) (net.PacketConn, net.Listener, err
 	for try := 0; ; try++ {
 		ln, err := lc.Listen(ctx, "tcp", addr)
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, hostnet.ExplainListen(err)
 		}
 		pc, err := lc.ListenPacket(ctx, "udp", ln.Addr().String())
 		if err == nil {
@@ -58,7 +60,7 @@ func listenError(ctx context.Context, addr string, err error) error {
 // alternatives returns addresses that the clients of addr can probably reach too.
 func alternatives(addr netip.Addr) (out []netip.Addr) {
 	if !addr.IsLoopback() {
-		out = slices.DeleteFunc(ownAddresses(), func(a netip.Addr) bool { return !a.IsGlobalUnicast() || a.Is4() != addr.Is4() })
+		out = slices.DeleteFunc(hostnet.AllIPs(), func(a netip.Addr) bool { return !a.IsGlobalUnicast() || a.Is4() != addr.Is4() })
 	}
 	if addr.IsLoopback() || addr.IsUnspecified() {
 		for last := range byte(8) {

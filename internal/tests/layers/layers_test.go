@@ -144,7 +144,7 @@ var rules = []rule{
 	{"scheduler", []string{"internal/tracing", "controller", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/expr/device", "scheduler/..."}, "the scheduler runs on any machine, over any client"},
 	{"scheduler/devices", []string{"controller", "apiserver/expr/device"}, "a choice among objects, by their selectors; it asks nobody"},
 	{"kubelet", []string{"internal/linger", "internal/memlimit", "internal/profiling", "controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/netsysctl", "internal/certrotation", "internal/csivolume", "kubelet/internal/logind", "internal/memnet"}, "the node agent runs on any machine, over any client"},
-	{"proxy", []string{"internal/linger", "controller", "apiserver/kind", "apiserver/client", "proxy/...", "internal/netsysctl"}, "the proxy runs on any machine, over any client"},
+	{"proxy", []string{"internal/linger", "controller", "apiserver/kind", "apiserver/client", "proxy/...", "internal/hostnet", "internal/netsysctl"}, "the proxy runs on any machine, over any client"},
 	{"dashboard", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{"internal/duplex", "runtime/...", "internal/spdyclient"}, "container runtimes know nothing of clusters"},
