@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/util/diff"
+
+	"github.com/keelson-dev/keelson/apiserver/internal/laterfields"
 )
 
 // Value is a value that marshals under Go names.
@@ -81,7 +83,7 @@ func write(out *bytes.Buffer, v reflect.Value) error {
 func fields(out *bytes.Buffer, v reflect.Value, first *bool) error {
 	for i := range v.NumField() {
 		f := v.Type().Field(i)
-		if !f.IsExported() {
+		if !f.IsExported() || v.Field(i).IsZero() && laterfields.Is(v.Type(), f) {
 			continue
 		}
 		if f.Anonymous && f.Type.Kind() == reflect.Struct {

@@ -24,6 +24,14 @@ type field struct {
 // Of returns the Finder for a type, or nil if it has no later fields.
 func Of(t reflect.Type) *Finder { return table(served).finder(t) }
 
+// Is reports whether a field of the struct type t is a later one.
+func Is(t reflect.Type, f reflect.StructField) bool {
+	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+	properties, known := table(served).line(modelOf(t))
+	properties = " " + properties + " "
+	return known && name != "" && !strings.Contains(properties, " "+name+" ") && !strings.Contains(properties, " "+name+"=")
+}
+
 // Find returns the paths of the later fields that are set in obj.
 func (f *Finder) Find(obj any) []string { return f.paths(obj, false) }
 
