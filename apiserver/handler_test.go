@@ -173,7 +173,7 @@ func TestHandlers(t *testing.T) {
 					time.Sleep(time.Hour)
 				}
 				require.NoError(t, console.Close())
-				synctest.Wait()
+				time.Sleep(time.Second) // From Go 1.27 on, net/http briefly keeps reading a closed body.
 				_, err = io.WriteString(w, "late")
 				require.ErrorIs(t, err, io.ErrClosedPipe)
 

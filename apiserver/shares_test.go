@@ -269,7 +269,7 @@ func TestFewStrangersSendLargeHeadersAtOnce(t *testing.T) {
 			raw, err := b.network.Dial(t.Context())
 			require.NoError(t, err)
 			slow := tls.Client(raw, &tls.Config{InsecureSkipVerify: true})
-			_, err = io.WriteString(slow, "GET /api HTTP/1.1\r\n"+strings.Repeat("A: b\r\n", 20<<10))
+			_, err = io.WriteString(slow, "GET /api HTTP/1.1\r\n"+strings.Repeat("A: "+strings.Repeat("b", 1<<10)+"\r\n", 120))
 			require.NoError(t, err)
 			go func() {
 				_, _ = io.Copy(io.Discard, slow)

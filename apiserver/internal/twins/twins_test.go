@@ -29,6 +29,8 @@ func fill(v reflect.Value, depth int) {
 			*at = resource.MustParse("250m")
 		case *metav1.Time:
 			*at = metav1.Unix(1e9, 0)
+		case *metav1.FieldsV1:
+			at.SetRawString(`{"f:a":{}}`)
 		default:
 			for i := range v.NumField() {
 				fill(v.Field(i), depth)
@@ -90,6 +92,8 @@ func eachChange(v reflect.Value, path string, seen func(path string)) {
 			replaced(" written otherwise", reflect.ValueOf(*resource.NewMilliQuantity(250, resource.BinarySI)))
 		case metav1.Time:
 			replaced(" later", reflect.ValueOf(metav1.Unix(1e9, 1)))
+		case metav1.FieldsV1:
+			replaced(" with another field", reflect.ValueOf(*metav1.NewFieldsV1(`{"f:b":{}}`)))
 		default:
 			for i := range v.NumField() {
 				eachChange(v.Field(i), path+"."+v.Type().Field(i).Name, seen)
