@@ -40,7 +40,7 @@ func TestFlagsOverrideTheEnvironmentWhichOverridesTheFile(t *testing.T) {
 	require.Equal(t, controlplane.JoinConfig{Servers: []string{"https://x"}, Token: "from-env", Name: "no"}, cfg.Join)
 	require.Equal(t, []string{"a", "b"}, cfg.Hosts)
 	require.EqualValues(t, 3_000_000, cfg.StorageQuota)
-	require.Equal(t, "from-file", configOf(t, "--token-file", write(t, "from-file\r\n")).Join.Token)
+	require.Equal(t, "from-file", configOf(t, "--token-file", write(t, "\ufefffrom-file\r\n")).Join.Token)
 }
 
 func TestVariablesThatDoNotApplyAreIgnored(t *testing.T) {
@@ -96,6 +96,7 @@ func TestMistakes(t *testing.T) {
 		config("listen: [a, b]\n"):               ":1: listen: want one value",
 		config("listen: a:1\nlisten: b:1\n"):     "listen",
 		config("backup-keep: many\n"):            `:1: invalid argument "many"`,
+		config("hosts:\n\t- a\n"):                "tab",
 		config("token: x\n"):                     "--token needs --join",
 		config("- listen\n"):                     "want lines such as",
 	} {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"os/exec"
 	"time"
 
@@ -23,14 +22,6 @@ func runnerConfig(r *Runner, run func(context.Context, *agent.Task[*Work]) error
 		DrainTimeout: time.Hour,
 		Ephemeral:    true,
 	}
-}
-
-func runRunner(ctx context.Context, cfg agent.Config) error {
-	a, err := agent.Join(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	return errors.Join(a.Run(ctx), a.Close())
 }
 
 func runScript(ctx context.Context, t *agent.Task[*Work]) error {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"runtime/debug"
+	"os"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -36,35 +36,14 @@ func serverConfig() controlplane.Config {
 	}
 }
 
-func serve(ctx context.Context, cfg controlplane.Config, kubeconfig string) error {
-	debug.SetMemoryLimit(controlplane.SoftMemoryLimit())
-	cp, err := controlplane.New(cfg)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stopped := make(chan error, 1)
-	go func() { stopped <- cp.Run(ctx) }()
-	if err = announce(ctx, cp, kubeconfig); err != nil {
-		cancel()
-	}
-	return cmp.Or(<-stopped, err)
-}
-
-// announce writes the kubeconfig and prints how to join.
-func announce(ctx context.Context, cp *controlplane.ControlPlane, path string) error {
-	kubeconfig, configErr := cp.Kubeconfig(ctx)
+// inviteServers prints how further servers join. A server that cannot have any still serves.
+func inviteServers(ctx context.Context, cp *controlplane.ControlPlane) error {
 	hash, hashErr := cp.CAHash(ctx)
-	runnerToken, runnerErr := cp.AgentToken(ctx, runners.Kind(), time.Hour)
-	serverToken, serverErr := cp.MemberToken(ctx, time.Hour)
-	if err := cmp.Or(configErr, hashErr, runnerErr, serverErr); err != nil {
-		return err
+	token, tokenErr := cp.MemberToken(ctx, time.Hour)
+	if err := cmp.Or(hashErr, tokenErr); err != nil {
+		fmt.Fprintln(os.Stderr, "no server can join:", err)
+		return nil
 	}
-	if err := kubeconfig.Write(path); err != nil {
-		return err
-	}
-	fmt.Printf("runners join with: --join %s --ca-hash %s --token %s\n", kubeconfig.Server, hash, runnerToken)
-	fmt.Printf("servers join with: --join %s --ca-hash %s --token %s\n", kubeconfig.Server, hash, serverToken)
-	return nil
+	_, err := fmt.Printf("servers join with: --join %s --ca-hash %s --token %s\n", cp.URL(), hash, token)
+	return err
 }

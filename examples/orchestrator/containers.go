@@ -17,8 +17,9 @@ import (
 )
 
 // addContainerNode makes this machine a node that runs containers, with a pod network, Services and DNS. The caller closes the runtime.
-func addContainerNode(ctx context.Context, cfg *keelson.Config, o options) (*cri.Runtime, error) {
-	address, err := machineAddress(o.listen, o.podCIDRs[0])
+func (o *options) addContainerNode(ctx context.Context) (*cri.Runtime, error) {
+	cfg := &o.cfg
+	address, err := machineAddress(cfg.Listen, o.podCIDRs[0])
 	if err != nil {
 		return nil, err
 	}
@@ -37,10 +38,10 @@ func addContainerNode(ctx context.Context, cfg *keelson.Config, o options) (*cri
 			node.Kubelet.SecondaryAddress = other.String()
 		}
 	}
-	if o.dns != "" {
-		server, err := netip.ParseAddrPort(o.dns)
+	if cfg.DNS != "" {
+		server, err := netip.ParseAddrPort(cfg.DNS)
 		if err != nil || server.Port() != 53 || !server.Addr().IsGlobalUnicast() {
-			return nil, fmt.Errorf("--dns %s: containers need port 53 of an address that they reach, such as %s", o.dns, netip.AddrPortFrom(address, 53))
+			return nil, fmt.Errorf("--dns %s: containers need port 53 of an address that they reach, such as %s", cfg.DNS, netip.AddrPortFrom(address, 53))
 		}
 		node.Kubelet.ClusterDNS = []netip.Addr{server.Addr()}
 	}
@@ -50,7 +51,7 @@ func addContainerNode(ctx context.Context, cfg *keelson.Config, o options) (*cri
 	if node.Network, err = podnetwork.New(podnetwork.Config{CNIDir: o.cni, Logger: cfg.Logger}); err != nil {
 		return nil, err
 	}
-	if o.networkPolicy {
+	if cfg.NetworkPolicy {
 		if node.NetworkPolicy, err = networkpolicy.New(networkpolicy.Config{Logger: cfg.Logger}); err != nil {
 			return nil, err
 		}

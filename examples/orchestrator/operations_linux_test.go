@@ -72,11 +72,24 @@ func (s *server) joinTo(other *server, name string, args ...string) {
 	s.boot(s.executable, slices.Concat(strings.Fields(string(flags)), []string{"--name", name}, args)...)
 }
 
+// shell runs a command line in which orchestrator is this program. Both it and kubectl use the server's kubeconfig.
+func (s *server) shell(line string) (string, int) {
+	return s.kubectl().shell("", fmt.Sprintf(`orchestrator() { %s=1 %s "$@"; }; %s`, asProgram, s.executable, line))
+}
+
+// do runs a command line that must succeed.
+func (s *server) do(line string) string {
+	s.machine.t.Helper()
+	out, code := s.shell(line)
+	require.Zero(s.machine.t, code, "%s: %s", line, out)
+	return out
+}
+
 // until repeats a shell command with the server's kubeconfig until it succeeds.
 func (s *server) until(line string) {
 	s.machine.t.Helper()
 	require.EventuallyWithT(s.machine.t, func(c *assert.CollectT) {
-		out, code := s.kubectl().shell("", line)
+		out, code := s.shell(line)
 		require.Zero(c, code, "%s: %s", line, out)
 	}, 2*patience, time.Second)
 }
@@ -183,7 +196,7 @@ func TestOperations(t *testing.T) {
 			}
 		}
 		shell(t, "ip link add br0 up address 02:00:00:00:00:01 type bridge; ip address add 10.77.0.254/24 dev br0")
-		t.Setenv(passphraseVariable, "correct horse battery staple")
+		t.Setenv("KEELSON_BACKUP_PASSPHRASE", "correct horse battery staple")
 		one, two, three, four, five := newServer(t, 1), newServer(t, 2), newServer(t, 3), newServer(t, 4), newServer(t, 5)
 		backups := t.TempDir()
 
@@ -208,17 +221,20 @@ func TestOperations(t *testing.T) {
 		w.check(t, one, "upgrade")
 
 		two.joinTo(one, "two")
-		three.joinTo(one, "three")
+		three.boot(three.executable, append(strings.Fields(one.do("orchestrator token create member")), "--name", "three", "--hosts", "lb.test")...)
 		require.Equal(t, 3, strings.Count(one.kubectl().do("get", "members", "-o", "name"), "\n"))
+		three.do("kubectl --tls-server-name lb.test get nodes")
+		one.until("orchestrator status")
 		w.check(t, three, "grow to three")
 
-		one.until("kubectl wait member/two --for=jsonpath='{.status.safeToStop}'=true")
+		one.until("orchestrator member move-leader three")
+		one.do("orchestrator member wait two")
 		require.NoError(t, two.signal(syscall.SIGTERM))
 		two.boot(two.executable)
 		w.check(t, two, "restart a member")
 
 		for _, step := range []string{"trust", "issue", "retire"} {
-			two.until(`echo '{"step":"` + step + `"}' | kubectl create --raw /keelson/v1/ca -f -`)
+			two.until("orchestrator certificate rotate-ca --yes " + step)
 			w.check(t, one, "rotate the CA: "+step)
 		}
 		rotated, err := os.ReadFile(filepath.Join(two.dataDir, "pki", "ca.crt"))
@@ -226,25 +242,41 @@ func TestOperations(t *testing.T) {
 		require.NotEqual(t, ca, rotated)
 		two.until("! grep " + line[2] + " " + filepath.Join(two.dataDir, "join-flags"))
 		runsPods(three, "after-rotation")
+		two.do("orchestrator certificate rotate-key")
+		w.check(t, two, "rotate the encryption keys")
+
+		// A ServiceAccount operates the cluster as far as RBAC allows.
+		backup := filepath.Join(t.TempDir(), "backup")
+		save := "orchestrator backup save " + backup + " --token " + w.token
+		two.until(save + " 2>&1 | grep cluster-admin")
+		two.until("kubectl create clusterrolebinding writer --clusterrole=cluster-admin --serviceaccount=default:writer")
+		two.until(save + " && orchestrator backup verify " + backup + " | grep 'Encrypted: *true'")
+		require.Contains(t, two.do("orchestrator token create node --token "+w.token), "--ca-hash sha256:")
 
 		require.Error(t, one.signal(syscall.SIGKILL))
-		two.until("kubectl delete member member-1")
+		two.until("orchestrator member remove member-1 --yes")
 		beforeBackup := w.upTo(1 << 62)
 		four.joinTo(two, "four", "--backup-dir", backups, "--backup-every", "1h")
 		w.check(t, four, "replace the first member")
 		runsPods(four, "after-replacement")
 
-		var files []string
-		require.Eventually(t, func() bool {
-			files, _ = filepath.Glob(filepath.Join(backups, "keelson-*.backup"))
-			return len(files) > 0
-		}, patience, 100*time.Millisecond)
+		backup = filepath.Join(backups, strings.Fields(four.do("orchestrator backup save"))[1])
+		four.do("orchestrator backup list | grep " + filepath.Base(backup))
+
+		require.Error(t, two.signal(syscall.SIGKILL))
+		require.Error(t, three.signal(syscall.SIGKILL))
+		four.until("orchestrator status | grep 'member recover'")
+		require.NoError(t, four.signal(syscall.SIGTERM))
+		four.do("orchestrator member verify --data-dir " + four.dataDir + " && orchestrator member recover --yes --data-dir " + four.dataDir)
+		four.boot(four.executable)
+		w.require(t, four, beforeBackup, "recover from a survivor")
+
 		old := *two.kubectl()
+		require.Error(t, four.signal(syscall.SIGKILL))
 		for _, s := range []*server{two, three, four} {
-			require.Error(t, s.signal(syscall.SIGKILL))
 			require.NoError(t, os.RemoveAll(s.dataDir))
 		}
-		five.boot(five.executable, "--machines", "--restore", files[0])
+		five.boot(five.executable, "--machines", "--restore", backup)
 		revision, err := client.ParseRevision(regexp.MustCompile(`up to revision (\d+)`).FindStringSubmatch(five.out.String())[1])
 		require.NoError(t, err)
 		require.Subset(t, w.upTo(revision), beforeBackup)

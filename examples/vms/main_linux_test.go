@@ -107,6 +107,15 @@ func testVMsMove(t *testing.T, serverBinary, agentBinary string) {
 	await("get machines", `m1 +false`)
 	await("get events", `Unbound +vm/web +Machine m1 is lost`)
 
+	if serverBinary == agentBinary { // earlier releases cannot drain
+		out, err := program(t, serverBinary, "drain", "m2", "-kubeconfig", kubeconfig).Output()
+		require.NoError(t, err)
+		require.Equal(t, "machine/m2 is drained\n", string(out))
+		await("describe vm web", `1 machine\(s\) were draining`)
+		require.NoError(t, program(t, serverBinary, "uncordon", "m2", "--kubeconfig", kubeconfig).Run())
+		await("get vms", `web +m2 +Running`)
+	}
+
 	for _, cmd := range []*exec.Cmd{second, server} {
 		require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 		require.NoError(t, cmd.Wait())

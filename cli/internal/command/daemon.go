@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 // ErrNoServers is the error of an agent or node without --join.
@@ -102,7 +104,10 @@ func (s *secretFile) Set(path string) error {
 	if err != nil {
 		return err
 	}
-	s.path, *s.into = path, strings.TrimRight(string(data), "\r\n")
+	if data, err = yamlfile.Text(data); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	s.path, *s.into = path, strings.TrimRight(string(data), "\n")
 	if strings.TrimSpace(*s.into) == "" {
 		return fmt.Errorf("%s is empty", path)
 	}

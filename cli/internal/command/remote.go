@@ -17,6 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -209,6 +210,9 @@ func (r *remote) loadKubeconfig(path string) (err error) {
 		}
 	}
 	data, err := os.ReadFile(path)
+	if err == nil {
+		data, err = yamlfile.Text(data)
+	}
 	if err == nil {
 		err = yaml.Unmarshal(data, &file)
 	}

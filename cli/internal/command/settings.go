@@ -1,17 +1,17 @@
 package command
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 const configFlag = "config"
@@ -134,18 +134,11 @@ func readSettings(f *pflag.FlagSet, path string) ([]setting, error) {
 	if err != nil {
 		return nil, err
 	}
-	var document, second yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
-		return nil, nil
-	} else if err != nil {
+	top, err := yamlfile.Parse(data)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: want one YAML document, but more follows it", path)
-	}
-	top := document.Content[0]
-	if top.Tag == "!!null" {
+	if top == nil || top.Tag == "!!null" {
 		return nil, nil
 	}
 	if top.Kind != yaml.MappingNode {
@@ -160,8 +153,6 @@ func readSettings(f *pflag.FlagSet, path string) ([]setting, error) {
 			return nil, fmt.Errorf("%s: unknown key %q; did you mean %s?", s.source, key.Value, similar)
 		case s.flag == nil || key.Value == configFlag || key.Value == "help":
 			return nil, fmt.Errorf("%s: unknown key %q: want the name of one of this command's flags", s.source, key.Value)
-		case slices.ContainsFunc(settings, func(earlier setting) bool { return earlier.flag == s.flag }):
-			return nil, fmt.Errorf("%s: %s is set twice", s.source, key.Value)
 		}
 		if s.values, err = flagValues(s.flag, pair[1]); err != nil {
 			return nil, fmt.Errorf("%s: %s: %w", s.source, key.Value, err)

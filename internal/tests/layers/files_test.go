@@ -22,7 +22,7 @@ var directAccess = map[string][]string{
 	"logs: readers skip damaged lines":            {"agent:appendBytes", "cli/internal/command:openAuditLog", "kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
 	"empty files: locks and mount points":         {"agent:lockDataDir", "kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir"},
 	"in a container's own mount namespace":        {"runtime/process:target", "runtime/process:mirrorEntry"},
-	"written again at every start":                {"examples/orchestrator:writeJoinFlags", "examples/orchestrator:serveDashboard", "cli/internal/command:serveDashboard"},
+	"written again at every start":                {"examples/orchestrator:writeJoinFlags", "cli/internal/command:serveDashboard"},
 	"compared by content and rewritten":           {"kubelet:hostsMount", "kubelet/volume:WriteOwned", "kubelet/volume:file"},
 	"discarded at the next start if unreadable":   {"runtime/process:writeFile"},
 	"examples that run no pods and mount nothing": {"examples/kvstore", "examples/operator", "examples/simulate", "examples/vms"},
