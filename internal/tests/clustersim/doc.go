@@ -15,7 +15,9 @@
 // (units_test.go), through faults that include freezes, name takeovers and restores (fleetfaults_test.go). It checks every start
 // and stored version of a unit (unithistory_test.go), and at the end the phases and the queue (fleetchecks_test.go).
 //
-// TestOperations takes them too. It runs members that join by token, and behind their load balancer a node and remote informers
+// TestSets rolls out a set of units through the same faults, and checks its surge, its availability and its busy units at every revision.
+//
+// TestOperations takes the flags too. It runs members that join by token, and behind their load balancer a node and remote informers
 // (operations_test.go). Its incidents are closed ports, slow disks, changed addresses and concurrent changes of membership
 // (sitemembers_test.go), and restores, recoveries and copied or reverted directories (sitedata_test.go). At the end, every member must have
 // exactly the acknowledged writes, and the informers and the node must equal the store (siteclients_test.go).

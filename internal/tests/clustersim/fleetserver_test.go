@@ -46,11 +46,13 @@ func (s *server) start() {
 	needs := func(u *unit) agent.Needs { return u.Spec.Needs }
 	cfg := controlplane.Config{
 		DataDir: s.dir, Listener: proc.sockets.listen(apiPort), Hosts: []string{s.host}, Logger: f.logger(s.name),
-		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind()},
+		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind(), unitSets.Kind()},
 		Agents: []controlplane.Agents{{
 			Kind: workers.Kind(), Timeout: f.timeout, ReserveAfter: f.reserveAfter, Dial: proc.sockets.dial,
-			Offer:  agent.Offers(func(w *worker) agent.Offer { return agent.Offer{Resources: w.Status.Capacity} }),
-			Runs:   []agent.AnyUnits{agent.Units[*unit]{Kind: jobs, Needs: needs}, agent.Units[*unit]{Kind: daemons, Needs: needs}},
+			Offer: agent.Offers(func(w *worker) agent.Offer { return agent.Offer{Resources: w.Status.Capacity} }),
+			Runs: []agent.AnyUnits{
+				agent.Units[*unit]{Kind: jobs, Needs: needs}, agent.Units[*unit]{Kind: daemons, Needs: needs, Sets: unitSets.Kind()},
+			},
 			Stages: []scheduler.Plugin{plugins.Quota{limitedNamespace: {"cpu": *resource.NewQuantity(quotaCPUs, resource.DecimalSI)}}},
 		}},
 	}
@@ -103,7 +105,7 @@ func (f *fleet) observeUnits(ctx context.Context, proc *serverProcess, k kind.Ty
 		if err != nil {
 			continue
 		}
-		previous := map[types.UID]*unit{}
+		previous, bounds := map[types.UID]*unit{}, newSetBounds(f)
 		for event, err := watcher.Next(ctx); err == nil && !proc.crashed.Load(); event, err = watcher.Next(ctx) {
 			u, ok := event.Object.(*unit)
 			if !ok || event.Type == client.Bookmark {
@@ -112,6 +114,7 @@ func (f *fleet) observeUnits(ctx context.Context, proc *serverProcess, k kind.Ty
 			old := previous[u.UID]
 			previous[u.UID] = u
 			f.history.observe(old, u, event.Type == client.Deleted)
+			bounds.observe(u, event.Type == client.Deleted)
 			if old != nil && u.Status.Starts > old.Status.Starts {
 				f.startRecorded(u)
 			}

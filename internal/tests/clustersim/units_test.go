@@ -135,7 +135,7 @@ func (w *unitUser) act(ctx context.Context, c client.Client) error {
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(u *unit) bool { return u.Status.Ended() || u.Spec.Needs.Agent != "" })
+	all = slices.DeleteFunc(all, func(u *unit) bool { return u.Status.Ended() || u.Spec.Needs.Agent != "" || inSet(u) })
 	for range w.backlog - len(all) {
 		err = errors.Join(err, w.create(ctx, c))
 	}
