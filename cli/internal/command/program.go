@@ -101,6 +101,7 @@ func New(p *Program) Commands {
 	if len(*p.Config.Agents) > 0 {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
 	}
+	root.AddCommand(p.rolloutCommands()...)
 	return p.commands
 }
 

@@ -1,0 +1,221 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// anySet is a set of any kind of units.
+type anySet = agent.Set[json.RawMessage]
+
+func (p *Program) setKinds() (kinds []*kind.Kind) {
+	for _, a := range *p.Config.Agents {
+		for _, units := range a.Runs {
+			if units != nil && units.Untyped().Sets != nil {
+				kinds = append(kinds, units.Untyped().Sets)
+			}
+		}
+	}
+	return kinds
+}
+
+// rolloutCommands returns none for an application without sets.
+func (p *Program) rolloutCommands() []*cobra.Command {
+	if len(p.setKinds()) == 0 {
+		return nil
+	}
+	subcommands := []*cobra.Command{
+		p.rolloutStatusCommand(), p.rolloutHistoryCommand(), p.rolloutUndoCommand(),
+		p.rolloutPauseCommand("pause", "Stop replacing the units of a set", true),
+		p.rolloutPauseCommand("resume", "Resume a rollout that is paused", false),
+	}
+	return []*cobra.Command{group("rollout", "Follow, pause and undo the rollouts of sets", subcommands...)}
+}
+
+// namedSet is the set that a command's argument names.
+type namedSet struct {
+	*remote
+	kind *kind.Kind
+	name string
+}
+
+func (p *Program) setCommand(cmd *cobra.Command, flags string, run func(context.Context, namedSet) error) *cobra.Command {
+	kinds := p.setKinds()
+	cmd.Example = p.example(strings.TrimSpace(fmt.Sprintf("$0 rollout %s %s/web %s", cmd.Use, singular(kinds[0]), flags)))
+	cmd.Use, cmd.Args = cmd.Use+" [KIND/]NAME", arguments(1, 1)
+	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
+		k, name, err := findObject(kinds, args[0])
+		if err != nil {
+			return err
+		}
+		return run(ctx, namedSet{r, k, name})
+	})
+}
+
+func (s namedSet) String() string { return singular(s.kind) + "/" + s.name }
+
+func (s namedSet) get(ctx context.Context) (*anySet, error) {
+	obj, err := client.For(s.client, kind.Untyped(s.kind)).Get(ctx, s.namespaceOf(s.kind), s.name)
+	if err != nil {
+		return nil, err
+	}
+	data, err := json.Marshal(obj)
+	if err != nil {
+		return nil, err
+	}
+	set := &anySet{}
+	return set, json.Unmarshal(data, set)
+}
+
+// replace changes one field of the spec. It fails if the spec has changed since set was read.
+func (s namedSet) replace(ctx context.Context, set *anySet, field string, value any) error {
+	patch, err := json.Marshal([]map[string]any{
+		{"op": "test", "path": "/metadata/generation", "value": set.Generation},
+		{"op": "add", "path": "/spec/" + field, "value": value},
+	})
+	if err == nil {
+		_, err = client.For(s.client, kind.Untyped(s.kind)).Patch(ctx, set.Namespace, set.Name, types.JSONPatchType, patch)
+	}
+	return err
+}
+
+func (p *Program) rolloutStatusCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Wait until a rollout is complete",
+		Long:  "Wait until a rollout is complete, apart from the units of offline agents. It fails if the rollout exceeds its progress deadline.",
+	}
+	return p.setCommand(withTimeout(cmd, 0), "--timeout 10m", func(ctx context.Context, s namedSet) error {
+		var set *anySet
+		err := s.await(ctx, func() (_ string, err error) {
+			if set, err = s.get(ctx); err != nil {
+				return "", err
+			}
+			return rolloutAwaits(set)
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", s, err)
+		}
+		return s.done("%s is rolled out: %s", s, meta.FindStatusCondition(set.Status.Conditions, agentapi.Progressing).Message)
+	})
+}
+
+// rolloutAwaits returns what a rollout waits for, or "" if it is complete.
+func rolloutAwaits(set *anySet) (string, error) {
+	conditions := set.Status.Conditions
+	progressing := meta.FindStatusCondition(conditions, agentapi.Progressing)
+	if set.DeletionTimestamp != nil {
+		return "", errors.New("it is being deleted")
+	}
+	if progressing == nil || set.Status.ObservedGeneration != set.Generation {
+		return "the controller to read the change", nil
+	}
+	text := progressing.Message
+	if failure := meta.FindStatusCondition(conditions, agentapi.ReplicaFailure); failure != nil {
+		text += "; " + failure.Message
+	}
+	switch {
+	case meta.IsStatusConditionTrue(conditions, agentapi.Updated):
+		return "", nil
+	case progressing.Reason == agentapi.DeadlineExceeded:
+		return "", fmt.Errorf("the rollout has exceeded its progress deadline, and was stopped at %s\n"+
+			`Run "rollout undo", change the template, or run "rollout pause" and "rollout resume" to try again`, text)
+	case progressing.Reason == agentapi.Paused:
+		return `"rollout resume", at ` + text, nil
+	}
+	return text, nil
+}
+
+func (p *Program) rolloutHistoryCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "history", Short: "List the revisions of a set; --output also shows their templates"}
+	return p.setCommand(withTimeout(withOutput(cmd), requestTimeout), "-o yaml", func(ctx context.Context, s namedSet) error {
+		set, err := s.get(ctx)
+		if err != nil {
+			return err
+		}
+		return printResult(cmd, set.Status.History, func(w io.Writer) {
+			fmt.Fprintln(w, "REVISION\tHASH\tSTATE\tCHANGE-CAUSE")
+			for _, r := range set.Status.History {
+				var states []string
+				if r.Number == set.Status.Revision {
+					states = append(states, "current")
+				}
+				if r.Number == set.Status.StableRevision {
+					states = append(states, "stable")
+				}
+				cause := strings.Join(strings.Fields(r.Cause), " ")
+				fmt.Fprintf(w, "%d\t%s\t%s\t%s\n", r.Number, r.Hash, cmp.Or(strings.Join(states, ","), "-"), cmp.Or(cause, "<none>"))
+			}
+		})
+	})
+}
+
+func (p *Program) rolloutUndoCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "undo", Short: "Roll a set back to an earlier template"}
+	number := cmd.Flags().Int64("to-revision", 0, "the revision to roll back to; 0 means the previous one")
+	return p.setCommand(withTimeout(cmd, requestTimeout), "--to-revision 3", func(ctx context.Context, s namedSet) error {
+		set, err := s.get(ctx)
+		if err != nil {
+			return err
+		}
+		target, err := undoTarget(set, *number)
+		if err != nil {
+			return fmt.Errorf("%s: %w", s, err)
+		}
+		if err := s.replace(ctx, set, "template", target.Template); err != nil {
+			return err
+		}
+		if set.Spec.Paused {
+			s.note(`%s is paused: its units change after "rollout resume"`, s)
+		}
+		return s.done("%s has the template of revision %d", s, target.Number)
+	})
+}
+
+// undoTarget returns a revision by its number, or for 0 the latest that differs from the spec, which the history may not have yet.
+func undoTarget(set *anySet, number int64) (*agent.Revision[json.RawMessage], error) {
+	var kept []int64
+	for _, r := range slices.Backward(set.Status.History) {
+		if r.Number == number || number == 0 && !reflect.DeepEqual(r.Template, set.Spec.Template) {
+			return &r, nil
+		}
+		kept = slices.Insert(kept, 0, r.Number)
+	}
+	if number == 0 {
+		return nil, errors.New("it has no earlier revision")
+	}
+	return nil, fmt.Errorf("it has no revision %d, only %v", number, kept)
+}
+
+func (p *Program) rolloutPauseCommand(verb, short string, paused bool) *cobra.Command {
+	cmd := withTimeout(&cobra.Command{Use: verb, Short: short}, requestTimeout)
+	return p.setCommand(cmd, "", func(ctx context.Context, s namedSet) error {
+		set, err := s.get(ctx)
+		if err != nil {
+			return err
+		}
+		if set.Spec.Paused == paused {
+			return s.done("%s needs no change: spec.paused is %t", s, paused)
+		}
+		if err := s.replace(ctx, set, "paused", paused); err != nil {
+			return err
+		}
+		return s.done("%s is %sd", s, verb)
+	})
+}
