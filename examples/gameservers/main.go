@@ -1,0 +1,69 @@
+// Gameservers keeps fleets of UDP game servers running on hosts, allocates them to matches, and rolls out new versions without stopping
+// a match. See docs/sets.md.
+package main
+
+import (
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli"
+	"github.com/keelson-dev/keelson/controlplane"
+)
+
+type (
+	// Host is a machine that runs game servers.
+	Host       = kind.Object[struct{}, HostStatus]
+	HostStatus struct {
+		IP    string `json:"ip"`
+		Slots int64  `json:"slots"`
+	}
+
+	// Server is one process of the game. It hosts one match, and then exits.
+	Server     = kind.Object[ServerSpec, ServerStatus]
+	ServerSpec struct {
+		Version string `json:"version"`
+	}
+	ServerStatus struct {
+		agent.UnitStatus `json:",inline"`
+		Address          string `json:"address,omitempty"`
+		Match            string `json:"match,omitempty"`
+	}
+)
+
+var (
+	hosts   = kind.Must(kind.Define[struct{}, HostStatus]("games.example.com/v1", "Host")).ClusterScoped()
+	servers = kind.Must(kind.Define[ServerSpec, ServerStatus]("games.example.com/v1", "Server"))
+	fleets  = kind.Must(agent.DefineSet[ServerSpec](servers.Kind(), "Fleet"))
+)
+
+func offer(h *Host) agent.Offer {
+	return agent.Offer{Resources: agent.Resources{"slots": h.Status.Slots}}
+}
+
+func needs(s *Server) agent.Needs {
+	return agent.Needs{
+		Resources: agent.Resources{"slots": 1},
+		Policy:    agent.Policy{MaxStarts: 1, ReportsReady: true}, // a server whose host is lost fails, and its fleet replaces it
+		Busy:      s.Status.Match != "",
+	}
+}
+
+func main() {
+	host := hosts.New()
+	plane := controlplane.Config{
+		Kinds: []*kind.Kind{hosts.Kind(), servers.Kind(), fleets.Kind(), matches.Kind()},
+		Agents: []controlplane.Agents{{
+			Kind:  hosts.Kind(),
+			Offer: agent.Offers(offer),
+			Runs:  []agent.AnyUnits{agent.Units[*Server]{Kind: servers, Needs: needs, Sets: fleets.Kind()}},
+		}},
+	}
+	runner := agent.Runner[*Server]{Kind: servers, Run: serverRunner{host}.run}
+	machine := agent.Config{Kind: hosts.Kind(), Object: host, Runners: []agent.AnyRunner{runner}}
+
+	commands := cli.New(cli.App{Name: "gameservers", Config: &plane, Agent: &machine, Kubeconfig: "kubeconfig"})
+	commands.Server.Flags().DurationVar(&plane.Agents[0].Timeout, "timeout", 0, "how long a host may be silent; 0 means 40s")
+	commands.Agent.Flags().StringVar(&host.Status.IP, "ip", "127.0.0.1", "address at which players reach this host")
+	commands.Agent.Flags().Int64Var(&host.Status.Slots, "slots", 10, "how many servers this host runs")
+	commands.Root.AddCommand(allocateCommand(), gameCommand())
+	cli.Main(commands.Root)
+}
