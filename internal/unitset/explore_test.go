@@ -3,12 +3,13 @@ package unitset_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
-	"fmt"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -25,7 +26,7 @@ var allFaults = flag.Bool("all-faults", false, "explore the set controller with 
 func TestExplore(t *testing.T) {
 	e := controllertest.Explorer{Replays: 2, Quiet: 10 * time.Second}
 	if !*allFaults {
-		e.Only, e.Pairs = []string{"restart", "down"}, -1
+		e.Only, e.Pairs = []string{"restart"}, -1
 	}
 	for name, spec := range map[string]setSpec{
 		"replicas": {Replicas: new(int32(2)), MaxSurge: amount("1"), MaxUnavailable: amount("0")},
@@ -57,8 +58,12 @@ func scenario(t *controllertest.T, spec setSpec) {
 	t.Ignore("Fleet default/web", "status.history", "status.revision", "status.stableRevision")
 	t.Invariant("the surge", func() error {
 		page, err := client.For(cp.Client, servers).List(t.Context())
-		if len(page.Items) > 3 {
-			return fmt.Errorf("there are %d units", len(page.Items))
+		owned := map[types.UID]int{} // those of a deleted set wait for the garbage collector
+		for _, s := range page.Items {
+			owner := controller.OwnerOf(s).UID
+			if owned[owner]++; owned[owner] > 3 {
+				return errors.New("a set has more than 3 units")
+			}
 		}
 		return err
 	})

@@ -63,14 +63,16 @@ func TestRolloutKeepsItsBounds(t *testing.T) {
 func TestMinReadyTimePauseAndRestart(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 10)
-		f.create(setSpec{Replicas: new(int32(3)), MaxSurge: amount("1"), MaxUnavailable: amount("0"), MinReadySeconds: 30})
+		f.create(setSpec{
+			Replicas: new(int32(3)), MaxSurge: amount("1"), MaxUnavailable: amount("0"), MinReadySeconds: 30, ProgressDeadlineSeconds: 100,
+		})
 		f.roll("2")
 		f.Advance(31 * time.Second)
 		require.Equal(t, map[string]int{"1": 3, "2": 1}, f.tally(version))
 
 		f.change(func(s *setSpec) { s.Paused = true })
 		f.RestartControlPlane()
-		f.Advance(15 * time.Minute)
+		f.Advance(2 * time.Minute)
 		require.Equal(t, map[string]int{"1": 3, "2": 1}, f.tally(version))
 		f.change(func(s *setSpec) { s.Replicas = new(int32(5)) })
 		f.await("Paused")
@@ -79,7 +81,7 @@ func TestMinReadyTimePauseAndRestart(t *testing.T) {
 		f.change(func(s *setSpec) { s.Paused = false })
 		f.Advance(time.Second)
 		f.StopControlPlane()
-		f.Advance(15 * time.Minute) // an outage does not count towards the deadline
+		f.Advance(2 * time.Minute) // an outage does not count towards the deadline
 		f.RestartControlPlane()
 		f.await("RolloutComplete")
 		require.Equal(t, map[string]int{"2": 5}, f.tally(version))
