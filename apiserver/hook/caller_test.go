@@ -119,7 +119,8 @@ func TestRetryAfter(t *testing.T) {
 }
 
 func TestReviewResponsesAreCaseSensitive(t *testing.T) {
-	for body, want := range map[string]bool{`{"allowed": true}`: true, `{"Allowed": true}`: false, "allowed: true": true, "Allowed: true": false} {
+	cases := map[string]bool{`{"allowed": true}`: true, `{"Allowed": true}`: false, "allowed: true": true, "Allowed: true": false}
+	for body, want := range cases {
 		c := &http.Client{Transport: service(func() (*http.Response, error) {
 			return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(body))}, nil
 		})}
