@@ -126,13 +126,13 @@ func New(cfg Config) *Kinds {
 	return &Kinds{cfg: cfg, env: sync.OnceValues(expr.NewEnv)}
 }
 
-// Of answers the kinds that a definition stands for, one for each served version; none while it is not established.
+// Of answers the kinds that a definition stands for, one for each served version; none before its names are accepted.
 func (m *Kinds) Of(definition kind.Instance) ([]*kind.Kind, error) {
 	d, ok := definition.(*CustomResourceDefinition)
 	if !ok {
 		return nil, fmt.Errorf("crd: the definition is a %T, must be a *CustomResourceDefinition", definition)
 	}
-	if !isTrue(d, Established) || m.own(d) != nil {
+	if !served(d) || m.own(d) != nil {
 		return nil, nil
 	}
 	storage := d.Spec.storage()
@@ -188,7 +188,8 @@ func (m *Kinds) own(d *CustomResourceDefinition) *kind.Kind {
 // Same reports whether two states of a definition stand for the same kinds.
 func (m *Kinds) Same(a, b kind.Instance) bool {
 	x, y := definitionOf(a), definitionOf(b)
-	return x != nil && y != nil && isTrue(x, Established) == isTrue(y, Established) && (x.DeletionTimestamp == nil) == (y.DeletionTimestamp == nil) &&
+	return x != nil && y != nil && served(x) == served(y) && InForce(x) == InForce(y) &&
+		(x.DeletionTimestamp == nil) == (y.DeletionTimestamp == nil) &&
 		x.UID == y.UID && equality.Semantic.DeepEqual(x.Spec, y.Spec) && equality.Semantic.DeepEqual(x.Status.AcceptedNames, y.Status.AcceptedNames)
 }
 
@@ -225,7 +226,7 @@ func (m *Kinds) version(d *CustomResourceDefinition, v *DefinitionVersion, store
 		Schema: r.openAPI, Strategy: r.strategy(d),
 		Custom: &kind.Custom{
 			Convert: converter{definition: d, cfg: m.cfg}.one, Malformed: r.malformed, Ratcheted: r.ratcheted, Unscaled: r.unscaled,
-			SchemaCost: r.schemaCost,
+			SchemaCost: r.schemaCost, Unlisted: !InForce(d),
 		},
 	})
 	return t.Kind(), err

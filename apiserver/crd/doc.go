@@ -17,8 +17,9 @@
 //
 // # Order
 //
-// A definition is served from the revision on at which its Established condition became true: whoever has seen the condition finds the
-// resource. When its spec or its accepted names change, watches of the resource end and objects are read again by the new rules. When it
+// A definition is served from the revision on at which its NamesAccepted or Established condition became true: whoever has seen the
+// condition finds the resource. Discovery and OpenAPI list it only once it is established.
+// When its spec or its accepted names change, watches of the resource end and objects are read again by the new rules. When it
 // is deleted, watches see its objects go, and end when it is gone.
 //
 // # Conversion

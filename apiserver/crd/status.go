@@ -26,8 +26,12 @@ func isTrue(d *CustomResourceDefinition, name string) bool {
 	return c != nil && c.Status == metav1.ConditionTrue
 }
 
-// InForce reports whether a definition's objects are served.
+// InForce reports whether a definition is established: its objects are served, and discovery lists them.
 func InForce(d *CustomResourceDefinition) bool { return isTrue(d, Established) }
+
+// served reports whether a definition's objects are served. As in kube-apiserver, accepted names are enough, so an invalid CA bundle
+// does not keep clients from the storage version.
+func served(d *CustomResourceDefinition) bool { return InForce(d) || isTrue(d, NamesAccepted) }
 
 // setCondition puts a condition in place of the one that is there. The time of transition moves when the status changes.
 func setCondition(d *CustomResourceDefinition, c Condition, now metav1.Time) {

@@ -6,7 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Custom is the behavior that sets a version of a CRD apart from other kinds. Package crd sets it; only SchemaCost is optional.
+// Custom is the behavior that sets a version of a CRD apart from other kinds. Package crd sets it; of the functions, only SchemaCost is optional.
 //
 // Such a version inherits nothing from the storage version. An object is defaulted when it is written and when it is decoded
 // from storage, but not after it is converted. Server-side apply fails if a field manager used a version that was removed.
@@ -26,4 +26,7 @@ type Custom struct {
 	// Unscaled returns the path of the replica count if the version has a scale subresource and obj lacks that field. It
 	// returns an error if a field of the Scale has the wrong type, as it may after a write to another version.
 	Unscaled func(obj Instance) (string, error)
+
+	// Unlisted leaves the version out of discovery and OpenAPI, although it is served: the CRD has its names but is not established.
+	Unlisted bool
 }

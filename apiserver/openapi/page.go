@@ -17,6 +17,7 @@ type page struct {
 
 // pagesOf are the pages of kinds, by their path: one for each group and version, and those of discovery, which leave out CRDs.
 func pagesOf(kinds, reviews []*kind.Kind) map[string]*page {
+	kinds = slices.DeleteFunc(slices.Clone(kinds), func(k *kind.Kind) bool { return k.Custom != nil && k.Custom.Unlisted })
 	pages := map[string]*page{
 		"api": {fixed: func(p *paths) {
 			p.get("/api/", &kind.Kind{}, "APIVersions", "get available API versions", "APIVersions")

@@ -79,6 +79,9 @@ func groupsOf(kinds []*kind.Kind, more map[schema.GroupResource]review) []group 
 	}
 	custom := map[schema.GroupVersion]map[string]bool{}
 	for _, k := range kinds {
+		if k.Custom != nil && k.Custom.Unlisted {
+			continue
+		}
 		for _, r := range resourcesOf(k) {
 			add(k.Group, k.Version, r)
 		}
