@@ -40,8 +40,9 @@ func (h *Handler) impersonate(w *response, r *http.Request, segments []string, s
 		return sender, nil
 	}
 	modes := []string{unconstrained}
+	on, set := h.cfg.FeatureGates["ConstrainedImpersonation"]
 	// A transaction, a fence and an explanation need more permissions than the request's attributes show.
-	if r.URL.Path != client.TransactionPath && r.Header.Get(client.FenceHeader) == "" && !r.URL.Query().Has("explain") {
+	if (on || !set) && r.URL.Path != client.TransactionPath && r.Header.Get(client.FenceHeader) == "" && !r.URL.Query().Has("explain") {
 		modes = append(constrainedModes(sender, user), unconstrained)
 	}
 	request := requested(r, segments, sender)

@@ -116,6 +116,25 @@ func TestConstrainedImpersonationHasLimits(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, ask(h, "POST", client.TransactionPath, "{}", jane).Code)
 }
 
+func TestConstrainedImpersonationCanBeTurnedOff(t *testing.T) {
+	constrained := []string{"impersonate-on:user-info:get /configmaps/ a/x", "impersonate:user-info authentication.k8s.io/users/ /jane"}
+	for _, tt := range []struct {
+		on          bool
+		permissions []string
+		code        int
+	}{
+		{true, constrained, http.StatusOK},
+		{false, constrained, http.StatusForbidden},
+		{false, []string{"impersonate /users/ /jane"}, http.StatusOK},
+	} {
+		h := handler(t, &fake{}, func(c *wire.Config) {
+			only(agentOnN1(), tt.permissions)(c)
+			c.FeatureGates = map[string]bool{"ConstrainedImpersonation": tt.on}
+		})
+		require.Equal(t, tt.code, ask(h, "GET", impersonatedPath, "", "Impersonate-User: jane").Code, "%+v", tt)
+	}
+}
+
 func TestStreamsOverGETNeedBothVerbs(t *testing.T) {
 	const get, create = "get /pods/exec a/p", "create /pods/exec a/p"
 	for _, tt := range []struct {

@@ -40,8 +40,8 @@ const (
 		StructuredAuthenticationConfigurationJWKSMetrics`
 
 	// The binary obeys these where it selects APIs and admission plugins, and in its HTTP handler.
-	obeyedElsewhere = `APIResponseCompression ClusterTrustBundle MutatingAdmissionPolicy NativeHistograms PodTopologyLabelsAdmission
-		StorageVersionMigrator WatchList`
+	obeyedElsewhere = `APIResponseCompression ClusterTrustBundle ConstrainedImpersonation MutatingAdmissionPolicy NativeHistograms
+		PodTopologyLabelsAdmission StorageVersionMigrator WatchList`
 )
 
 // graduated lists gates that Kubernetes has removed after their features became permanent. Suites that were written for an
