@@ -61,6 +61,8 @@ func (c *call) manage(ctx context.Context, obj, old kind.Instance) {
 	case c.applied, c.req.Subresource == subScale:
 	case c.req.Subresource == subBinding:
 		obj.SetManagedFields(old.GetManagedFields())
+	case old != nil && c.mayTakeLists(obj):
+		c.cache.fields.UpdateByGoValues(ctx, c.kind, c.req.Subresource, old, obj, c.manager())
 	default:
 		c.cache.fields.Update(ctx, c.kind, c.req.Subresource, old, obj, c.manager())
 	}
@@ -68,10 +70,10 @@ func (c *call) manage(ctx context.Context, obj, old kind.Instance) {
 
 // encode gives the object in the stored version, and its stored form, which is nil when it is old's but for the times of managed
 // fields: a write that says what is there already changes nothing. An object that is too large with its managed fields goes
-// without, as upstream.
-func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.Instance, []byte, error) {
+// without, as upstream. See differsOnceRead for differs.
+func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance, differs bool) (kind.Instance, []byte, error) {
 	entries := objectmeta.ManagedFields(obj)
-	changed := old == nil || differ(obj, old.obj)
+	changed := old == nil || differs || differ(obj, old.obj)
 	if !changed {
 		if before := objectmeta.ManagedFields(old.obj); fieldmanager.SameButTime(entries, before) {
 			objectmeta.SetManagedFields(obj, before)
@@ -92,7 +94,7 @@ func (c *call) encode(ctx context.Context, old *entry, obj kind.Instance) (kind.
 	if err != nil {
 		return nil, nil, err
 	}
-	if !changed && packed.Equal(old.raw, raw) {
+	if (!changed || differs && c.kind != c.kind.Stored()) && packed.Equal(old.raw, raw) {
 		return stored, nil, nil
 	}
 	if err = c.checkStored(old, raw); err == nil || len(entries) == 0 || c.applied {

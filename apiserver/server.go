@@ -87,6 +87,11 @@ type Config struct {
 	// the time between two writes, and some controllers don't notice the deletion otherwise. 0 means that it goes at once, in one write.
 	DeletedStay time.Duration
 
+	// EmptyValuesDiffer is for tests: an HTTP update whose only change is an empty value that is not stored, such as "ingress: []" or
+	// "labels: {}", changes the generation, the resourceVersion or a field's manager wherever it does in kube-apiserver. A controller
+	// that repeats such an update then never settles, as on Kubernetes. False means that the update changes nothing.
+	EmptyValuesDiffer bool
+
 	Nodes   *nodeproxy.Config // how node agents are reached for logs and exec; nil means that they are not
 	Checks  []wire.Check      // parts of /readyz beside the server's own
 	Version string            // the Kubernetes version to claim; empty means wire.DefaultVersion
@@ -98,7 +103,8 @@ type Config struct {
 	RequestTimeout time.Duration
 
 	// FeatureGates overrides the defaults of Kubernetes in the metric kubernetes_feature_enabled, for Kinds that behave
-	// accordingly. NativeHistograms=false also turns those off, and PodLogsQuerySplitStreams=false the stream parameter of logs.
+	// accordingly. NativeHistograms=false also turns those off, PodLogsQuerySplitStreams=false the stream parameter of logs, and
+	// ConstrainedImpersonation=false every verb of impersonation but impersonate.
 	FeatureGates map[string]bool
 
 	// DetectMutation is for tests: the server remembers what each object in its caches looked like, looks again when it

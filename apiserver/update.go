@@ -205,7 +205,7 @@ func (c *call) changed(ctx context.Context, obj, old kind.Instance) (kind.Instan
 	if whole && c.kind.Prepare != nil {
 		c.kind.Prepare(obj, old)
 	}
-	if (whole || partial) && c.kind.CountsGeneration() && !c.kind.SameSpec(obj, old) {
+	if (whole || partial) && c.kind.CountsGeneration() && !c.sameGeneration(obj, old) {
 		obj.SetGeneration(old.GetGeneration() + 1)
 	}
 	c.trace.tell(client.Step{Stage: stagePrepare}, obj)

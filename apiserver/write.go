@@ -33,11 +33,12 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	key := c.cache.key(obj.GetNamespace(), obj.GetName())
 	obj.SetResourceVersion("")
 	obj.SetSelfLink("")
+	differs := old != nil && c.differsOnceRead(obj)
 	obj, err := c.kind.Reread(obj)
 	if err != nil {
 		return nil, badRequest("%v", err)
 	}
-	stored, raw, err := c.encode(ctx, old, obj)
+	stored, raw, err := c.encode(ctx, old, obj, differs)
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,12 @@ func (m *Manager) Update(ctx context.Context, k *kind.Kind, subresource string, 
 	if m.quick(k, subresource, live, obj, manager) || m.quickUpdate(k, subresource, live, obj, manager) {
 		return
 	}
+	m.UpdateByGoValues(ctx, k, subresource, live, obj, manager)
+}
+
+// UpdateByGoValues is a slower Update that compares the atomic lists of built-in kinds as kube-apiserver does: as Go values, so that
+// an empty list inside one differs from none, and the quantity 0.5 from 500m.
+func (m *Manager) UpdateByGoValues(ctx context.Context, k *kind.Kind, subresource string, live, obj kind.Instance, manager string) {
 	err := m.update(ctx, k, subresource, live, obj, manager)
 	if err == nil {
 		return
