@@ -73,6 +73,9 @@ func parseAPIServer(args []string, out io.Writer) (s *apiServer, err error) {
 	if err := o.parse(args, "Kubernetes "+kubernetesVersion()); err != nil {
 		return nil, err
 	}
+	if s.serving.writeDelay, err = parseWriteDelay(os.Getenv(writeDelayVariable)); err != nil {
+		return nil, err
+	}
 	if s.gates, err = gated.Parse(*gates); err != nil {
 		return nil, fmt.Errorf("--feature-gates: %w", err)
 	}
@@ -124,6 +127,7 @@ func (s *apiServer) config(out io.Writer) (c *keelson.Config, err error) {
 		cfg.Kinds = s.apis.Kinds(gated.Kinds(cfg.Kinds, s.gates, s.privileged))
 		cfg.Hidden = func(r schema.GroupVersionResource) bool { return !s.apis.Serves(r) }
 		cfg.FeatureGates, cfg.EventTTL, cfg.MaxObjectBytes = s.gates, s.eventTTL, gated.MaxObjectBytes
+		cfg.EmptyValuesDiffer = true
 		if s.eventTTL == 0 {
 			cfg.EventTTL = -1
 		}
@@ -133,6 +137,7 @@ func (s *apiServer) config(out io.Writer) (c *keelson.Config, err error) {
 		return nil, err
 	}
 	s.admission.apply(c)
+	adjust(c, func(cfg *apiserver.Config) { addLags(cfg, s.serving.writeDelay) })
 	return c, nil
 }
 

@@ -195,6 +195,7 @@ func TestEveryFeatureGate(t *testing.T) {
 	t.Log(len(rejected), "rejected:", rejected)
 	require.Subset(t, rejected, []string{"CBORServingAndStorage", "StrictIPCIDRValidation"})
 	require.NotContains(t, rejected, "PodLevelResources")
+	require.NotContains(t, rejected, "ConstrainedImpersonation")
 }
 
 func TestInstall(t *testing.T) {
@@ -202,7 +203,7 @@ func TestInstall(t *testing.T) {
 	t.Setenv("PATH", tools)
 	run := func(args ...string) (out, notes string) {
 		var stdout, stderr bytes.Buffer
-		require.NoError(t, installer{notes: &stderr}.run(t.Context(), args, &stdout))
+		require.NoError(t, installer{notes: &stderr, platform: host}.run(t.Context(), args, &stdout))
 		return stdout.String(), stderr.String()
 	}
 	dir, notes := run("use", "1.34", "--bin-dir", root, "-p", "path")

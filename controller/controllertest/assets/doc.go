@@ -8,13 +8,15 @@
 //
 //	export KUBEBUILDER_ASSETS=$(go run github.com/keelson-dev/keelson/controller/controllertest/assets@latest)
 //
-// It also stands in for "setup-envtest use". In a kubebuilder Makefile, replace the recipe that installs setup-envtest,
-// and delete the old bin/setup-envtest:
+// It also stands in for setup-envtest's use, list and version. In a kubebuilder Makefile, replace the rule that installs
+// setup-envtest, and delete the old bin/setup-envtest:
 //
-//	$(ENVTEST): $(LOCALBIN)
+//	$(ENVTEST): | $(LOCALBIN)
 //		go run github.com/keelson-dev/keelson/controller/controllertest/assets@latest -o $@
 //
-// A request for another Kubernetes version prints a warning. If $PATH has kubectl, it is linked into the directory.
+// Replace latest with a version or a commit, so that every checkout tests against the same server.
+//
+// A request for another Kubernetes version prints a warning. If $PATH has kubectl, it is linked into the directory, or on Windows copied.
 //
 // # Errors
 //
@@ -28,7 +30,8 @@
 // # kube-apiserver
 //
 // The server keeps objects in its own memory. When it is stopped, it leaves a snapshot in etcd for its next start, after
-// which watchers must list again. A server that is killed leaves none. An object may have 1.5 MiB, etcd's default limit.
+// which watchers must list again. A server that is killed leaves none, and on Windows envtest always kills it.
+// An object may have 1.5 MiB, etcd's default limit.
 //
 // Each upstream flag is implemented, rejected with the reason, or only tunes a part that Keelson does not have; --help shows which.
 //
@@ -41,7 +44,11 @@
 //   - Service CIDRs are IPv4 only.
 //
 // Each write waits 3 ms and the next list up to ten times that, because suites rely on their caches and controllers being faster.
-// KEELSON_WRITE_DELAY sets another duration; 0 turns it off.
+// A change of a webhook configuration takes effect after three times that, a new CRD after ten times, and a change of an admission
+// policy or its binding after 0.9 s. KEELSON_WRITE_DELAY sets another duration than 3 ms; 0 turns all of these delays off.
+//
+// An update whose only change is an empty list or map changes the object wherever it does in kube-apiserver; see
+// apiserver.Config.EmptyValuesDiffer.
 //
 // By default no controllers run, as with a standalone kube-apiserver. Many envtest suites depend on that: they remove
 // finalizers in place of the garbage collector, set owner references to objects that do not exist, and write the status

@@ -8,8 +8,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"path/filepath"
-	"strings"
 	"syscall"
 )
 
@@ -22,18 +20,18 @@ var programs = map[string]func(ctx context.Context, args []string, out io.Writer
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	name := strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe")
+	name := host.command(os.Args[0])
 	run, ok := programs[name]
 	if !ok {
-		name, run = "assets", installer{notes: os.Stderr}.run
+		name, run = "assets", installer{notes: os.Stderr, platform: host}.run
 	}
-	if name == "kube-apiserver" && discarded(os.Stdout) {
-		_ = tellParent(fmt.Sprintf("keelson: starting kube-apiserver %s (Keelson %s)\n", kubernetesVersion(), version())) // only a notice
+	if name == "kube-apiserver" && host.discards(os.Stdout) {
+		_ = host.tellParent(fmt.Sprintf("keelson: starting kube-apiserver %s (Keelson %s)\n", kubernetesVersion(), version())) // only a notice
 	}
 	switch err := run(ctx, os.Args[1:], os.Stdout); {
 	case errors.Is(err, flag.ErrHelp):
 	case err != nil:
-		report(fmt.Sprintf("keelson: %s: %v\n", name, err))
+		host.report(os.Stderr, fmt.Sprintf("keelson: %s: %v\n", name, err))
 		stop()
 		os.Exit(1)
 	}

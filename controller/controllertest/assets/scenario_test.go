@@ -44,6 +44,7 @@ type step struct {
 }
 
 func TestScenarios(t *testing.T) {
+	t.Setenv(writeDelayVariable, "0") // or a policy that should have no effect might just be late
 	names, err := filepath.Glob("testdata/*.yaml")
 	require.NoError(t, err)
 	require.NotEmpty(t, names)

@@ -34,6 +34,7 @@ type servingFlags struct {
 	noHTTP2, fairness                        bool
 	reads, writes                            int
 	timeout, shutdownDelay                   time.Duration
+	writeDelay                               time.Duration // from writeDelayVariable
 	filters                                  filterFlags
 
 	stopping atomic.Bool
@@ -122,10 +123,7 @@ func (f *servingFlags) serve(ctx context.Context, cluster *keelson.Cluster, gate
 	if err != nil {
 		return err
 	}
-	handler, err := delayWrites(f.filters.wrap(cluster, gates), os.Getenv(writeDelayVariable))
-	if err != nil {
-		return err
-	}
+	handler := delayWrites(f.filters.wrap(cluster, gates), f.writeDelay)
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, TLSConfig: config}
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort(f.address, fmt.Sprint(f.port)))
 	if err != nil {

@@ -22,21 +22,26 @@ const (
 	listDelays = 10
 )
 
-// delayWrites makes each write, and a list that follows one closely, wait before next handles it. value is that of writeDelayVariable.
+// parseWriteDelay returns the delay that a value of writeDelayVariable stands for.
+func parseWriteDelay(value string) (time.Duration, error) {
+	if value == "" {
+		return defaultWriteDelay, nil
+	}
+	delay, err := time.ParseDuration(value)
+	if err != nil || delay < 0 {
+		return 0, fmt.Errorf("%s is %q: want a duration such as 10ms, or 0 for no delay", writeDelayVariable, value)
+	}
+	return delay, nil
+}
+
+// delayWrites makes each write, and a list that follows one closely, wait before next handles it.
 //
 // Suites create an object and then one that refers to it, and count on the cache of their webhook or controller to have the first by the
 // time the second arrives. It does because kube-apiserver is slow. The delay comes before the write, not after it: that way a controller
 // gets no head start on the test's next write, which would cause conflicts.
-func delayWrites(next http.Handler, value string) (http.Handler, error) {
-	delay := defaultWriteDelay
-	if value != "" {
-		var err error
-		if delay, err = time.ParseDuration(value); err != nil || delay < 0 {
-			return nil, fmt.Errorf("%s is %q: want a duration such as 10ms, or 0 for no delay", writeDelayVariable, value)
-		}
-	}
+func delayWrites(next http.Handler, delay time.Duration) http.Handler {
 	if delay == 0 {
-		return next, nil
+		return next
 	}
 	var lastWrite atomic.Pointer[time.Time]
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -50,7 +55,7 @@ func delayWrites(next http.Handler, value string) (http.Handler, error) {
 			}
 		}
 		next.ServeHTTP(w, r)
-	}), nil
+	})
 }
 
 // consistentList reports whether a GET asks for the current state of a collection.

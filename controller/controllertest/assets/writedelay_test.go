@@ -27,8 +27,9 @@ func TestWriteDelay(t *testing.T) {
 			{"1s", http.MethodGet, "/apis/apps/v1/namespaces/a/deployments", listDelays * time.Second},
 		} {
 			var handled time.Time
-			h, err := delayWrites(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { handled = time.Now() }), tt.value)
+			delay, err := parseWriteDelay(tt.value)
 			require.NoError(t, err)
+			h := delayWrites(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { handled = time.Now() }), delay)
 			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/api/v1/nodes", nil))
 			start := time.Now()
 			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(tt.method, tt.path, nil))
@@ -36,7 +37,7 @@ func TestWriteDelay(t *testing.T) {
 		}
 	})
 	for _, value := range []string{"3", "-1s"} {
-		_, err := delayWrites(http.NotFoundHandler(), value)
+		_, err := parseWriteDelay(value)
 		require.ErrorContains(t, err, writeDelayVariable)
 	}
 }
