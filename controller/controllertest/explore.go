@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -98,7 +99,7 @@ func (e Explorer) Search(t *testing.T, scenario func(t *T)) *Report {
 	report := &Report{Runs: result.Runs, Singles: result.Singles, Pairs: result.Pairs, Inconclusive: result.Inconclusive, summary: result.Summary}
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
 	for _, f := range result.Findings {
-		text := f.Text + fmt.Sprintf("  replay: KEELSON_REPLAY=%s go test -run %s\n", quote(f.Replay), quote(pattern))
+		text := f.Text + "  replay: " + explore.ReplayCommand(runtime.GOOS, f.Replay, pattern) + "\n"
 		if f.Replays > 0 {
 			text += fmt.Sprintf("  reproduced in %d of %d replays\n", f.Replayed, f.Replays)
 		}
@@ -109,9 +110,6 @@ func (e Explorer) Search(t *testing.T, scenario func(t *T)) *Report {
 	}
 	return report
 }
-
-// quote quotes text for a POSIX shell.
-func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // Report is the result of an exploration.
 type Report struct {

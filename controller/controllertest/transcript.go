@@ -312,7 +312,8 @@ func (t *Transcript) Compare(tb testing.TB, file string, rewrite bool) {
 	if got == string(want) {
 		return
 	}
-	have, expected := strings.Split(got, "\n"), strings.Split(string(want), "\n")
+	// Git may check the file out with the line endings of Windows.
+	have, expected := strings.Split(got, "\n"), strings.Split(strings.ReplaceAll(string(want), "\r\n", "\n"), "\n")
 	for i := range max(len(have), len(expected)) {
 		a, b := at(have, i), at(expected, i)
 		if a != b {

@@ -3,6 +3,9 @@ package controllertest_test
 import (
 	"errors"
 	"flag"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,6 +97,14 @@ func TestTranscript(t *testing.T) {
 	for range *runs {
 		synctest.Test(t, func(t *testing.T) { rollout(t).Compare(t, "testdata/rollout.txt", *update) })
 	}
+}
+
+func TestTranscriptWithWindowsLineEndings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		transcript, file := rollout(t), filepath.Join(t.TempDir(), "rollout.txt")
+		require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(transcript.String(), "\n", "\r\n")), 0o644))
+		transcript.Compare(t, file, false)
+	})
 }
 
 // TestTranscriptOfRefusals leaves out what was not written.

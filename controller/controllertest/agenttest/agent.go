@@ -99,7 +99,7 @@ func (a *Agent) Crash() {
 	a.fleet.t.Helper()
 	synctest.Wait()
 	dir, saved := a.cfg.DataDir, a.cfg.DataDir+".crashed"
-	a.fleet.must("copy the DataDir of "+a.name(), os.CopyFS(saved, os.DirFS(dir)))
+	a.fleet.must("copy the DataDir of "+a.name(), copyDataDir(saved, os.DirFS(dir)))
 	a.kill()
 	a.fleet.must("restore the DataDir of "+a.name(), errors.Join(files.RemoveAll(dir), os.Rename(saved, dir)))
 }
