@@ -11,6 +11,8 @@
 // testdata/admission.yaml has cases with webhooks and admission policies (TestAdmission). -record writes testdata/admission.json.
 //
 // testdata/cases holds the sequences on which compat/differential found a difference, each with kube-apiserver's answer (TestCases).
+// They run against the envtest binary. Those in falsepasses.jsonl were written to pin what a test could otherwise pass falsely, such as
+// a repeated write of an empty list; "-kube-apiserver PATH -record-cases falsepasses.jsonl" records their answers again.
 // The package exports what that command shares with these tests: starting servers, running a [Sequence], and [Diff]. The
 // differences that are intended in sequences are in intended.go, and match.go explains their fields.
 //

@@ -256,18 +256,6 @@ var intendedFindings = []struct {
 		"kube-apiserver has three, depending on the field and on fieldValidation.", []match{
 		{resource: "widgets", signature: "message of 400: ", detail: "Keelson .*Object '(Kind|apiVersion)' is missing"},
 	}},
-	{"An empty value equals none. " +
-		"For these kinds, kube-apiserver counts it as a new generation, although it stores the same spec.", []match{
-		{method: "PUT|PATCH", resource: `networkpolicies|\w+webhookconfigurations`, signature: "value of body.metadata.generation$",
-			detail: oneMoreGeneration, sent: `^(spec|webhooks)\b.*=(""|null|removed|\[\]|\{\})$`},
-		{method: "PUT|PATCH", resource: `networkpolicies|\w+webhookconfigurations`, signature: "resourceVersion unchanged is true",
-			sent: `^(spec|webhooks)\b.*=(""|null|removed|\[\]|\{\})$`},
-	}},
-	{"An empty value equals none, and 0.5 equals 500m. " +
-		"In an atomic list of a built-in kind, kube-apiserver compares Go values, and gives the list to the writer.", []match{
-		{method: "PUT|PATCH", url: builtIn, signature: "owner (missing|extra|differs): ", sent: sameInAnotherForm, tie: sentField},
-		{method: "PUT|PATCH", url: builtIn, signature: "resourceVersion unchanged is true", sent: sameInAnotherForm},
-	}},
 	{"A list item without a key does not affect the owners of other fields. kube-apiserver stops tracking all of them.", []match{
 		{method: "PUT|PATCH", url: builtIn, signature: "owner ", sent: `\[\d+\]=\{\}$`, earlier: true, tie: writtenField},
 		{method: "PUT|PATCH", resource: "serviceaccounts", signature: "owner ", sent: `^secrets\b`, earlier: true, tie: writtenField},
@@ -275,18 +263,13 @@ var intendedFindings = []struct {
 			tie: writtenField},
 	}},
 	{"An empty value equals none. " +
-		"kube-apiserver stores null data in another form than empty data, and rewrites it with the next write.", []match{
+		"kube-apiserver stores null data in another form than empty data, and rewrites it with the next write that has none.", []match{
 		{method: "PUT|PATCH", resource: "secrets|configmaps", signature: "resourceVersion unchanged is true",
 			sent: `^(data|binaryData|stringData)\..*=null$`, earlier: true},
 	}},
 	{"A pod template keeps the obsolete init container annotations, so that a stored one stays the same. Its pods drop them.", []match{
 		{signature: "extra |owner extra: ", field: ".*template.metadata.annotations.*",
 			sent: `template\.metadata\.annotations\..*init-container`, tie: sentField},
-	}},
-	{"An empty value equals none. kube-apiserver stores the empty labels of an applied custom resource and drops them on reads, so " +
-		"every such apply is a write.", []match{
-		{method: "PATCH", resource: "widgets", signature: "resourceVersion unchanged is true|missing metadata.managedFields.time$",
-			sent: `^metadata\.(labels|annotations|finalizers|ownerReferences)=(\{\}|\[\])$`},
 	}},
 	{"A write whose only change is dropped, such as a selfLink, writes nothing. " +
 		"kube-apiserver may store the new time of its manager.", []match{
@@ -341,8 +324,6 @@ const (
 	oneMoreGeneration = "kube-apiserver (2, Keelson 1|3, Keelson 2|4, Keelson 3|5, Keelson 4)$"
 	externalName      = `^spec\.type="ExternalName"$`
 	zeroTime          = `="0001-01-01T`
-	// sameInAnotherForm is an empty list or map, a map that a patch empties, or a quantity or time that is not in its canonical form.
-	sameInAnotherForm = `=(\[\]|\{\}|"\d+\.\d+(Gi)?")$|\[\d+\]\..*\..*=null$|:\d\d\.5\+`
 )
 
 // oneMoreModified matches the event types in a signature if kube-apiserver sent one more event, and one of its events is MODIFIED.

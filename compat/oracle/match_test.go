@@ -69,8 +69,7 @@ func TestIntendedReach(t *testing.T) {
 		keyless   = `POST pods {"metadata":{"name":"a"},"spec":{"volumes":[{}]}}`
 		fieldsV1  = `PUT replicationcontrollers/a {"spec":{"template":{"metadata":{"managedFields":[{"fieldsV1":7}]}}}}`
 		zero      = `PUT pods/a {"spec":{"timeAdded":"0001-01-01T00:00:00Z"}}`
-		empty     = `PUT pods/a {"spec":{"tolerations":[{"x":[]}]}}`
-		addEmpty  = `PATCH pods/a [{"op":"add","path":"/spec/tolerations/0/x","value":{}}]`
+		addZero   = `PATCH pods/a [{"op":"add","path":"/spec/timeAdded","value":"0001-01-01T00:00:00Z"}]`
 		hostname  = `PATCH pods/a {"spec":{"hostname":"h"}}`
 		replicas  = `PATCH replicationcontrollers/a {"spec":{"replicas":1}}`
 		service   = "PUT services/a " + external
@@ -81,13 +80,8 @@ func TestIntendedReach(t *testing.T) {
 		intended outcome
 		planted  map[string]outcome
 	}{
-		"empty value": {outcome{sequenceOf(empty), owned("a", "tolerations"), owned("b", "tolerations")},
-			map[string]outcome{
-				"another field":  {want: owned("a", "hostname"), got: owned("b", "hostname")},
-				"an earlier one": {steps: sequenceOf(empty, hostname)},
-			}},
-		"empty value in a JSON patch": {
-			outcome{sequenceOf(addEmpty), owned("a", "tolerations"), owned("b", "tolerations")},
+		"zero timestamp in a JSON patch": {
+			outcome{sequenceOf(addZero), owned("a", "timeAdded"), owned("b", "timeAdded")},
 			map[string]outcome{"another field": {want: owned("a", "hostname"), got: owned("b", "hostname")}}},
 		"item without a key": {outcome{sequenceOf(keyless, hostname), owned("a", "hostname"), owned("b", "hostname")},
 			map[string]outcome{
