@@ -159,8 +159,8 @@ func (c *Controller) explain(obj kind.Instance) Attempt {
 		a.Err, a.Failures = r.text, max(1, a.Failures)
 	case r.text != "":
 		a.Message = r.text
-	case obj.GetDeletionTimestamp() != nil:
-		a.Message = fmt.Sprintf("it is being deleted, and waits for who has a finalizer on it: %s", strings.Join(obj.GetFinalizers(), ", "))
+	case obj.GetDeletionTimestamp() != nil && len(obj.GetFinalizers()) > 0:
+		a.Message = "the deletion is waiting for finalizers: " + strings.Join(obj.GetFinalizers(), ", ")
 	}
 	return a
 }

@@ -46,9 +46,9 @@ func whyUnready(p *corev1.Pod) string {
 				if last := s.LastTerminationState.Terminated; last != nil {
 					why += fmt.Sprintf("; it exited with code %d", last.ExitCode)
 				}
-				return fmt.Sprintf("on %s: container %s waits: %s", p.Spec.NodeName, s.Name, why)
+				return fmt.Sprintf("on %s: container %s is waiting: %s", p.Spec.NodeName, s.Name, why)
 			case s.State.Running != nil:
-				return fmt.Sprintf("on %s: container %s runs, and its probes don't call it ready", p.Spec.NodeName, s.Name)
+				return fmt.Sprintf("on %s: container %s is running but not ready", p.Spec.NodeName, s.Name)
 			case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
 				return fmt.Sprintf("on %s: container %s exited with code %d", p.Spec.NodeName, s.Name, s.State.Terminated.ExitCode)
 			}

@@ -29,13 +29,13 @@ func TestUnready(t *testing.T) {
 		{pod("", corev1.PodStatus{}), "1 of 2 pods not ready; p has no node yet"},
 		{pod("n", is(corev1.PodReady, corev1.ConditionFalse)), "1 of 2 pods not ready; p on n"},
 		{pod("n", container(corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}})),
-			"1 of 2 pods not ready; p on n: container c waits: ImagePullBackOff"},
+			"1 of 2 pods not ready; p on n: container c is waiting: ImagePullBackOff"},
 		{pod("n", corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
 			Name: "c", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}},
 			LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 2}},
-		}}}), "1 of 2 pods not ready; p on n: container c waits: CrashLoopBackOff; it exited with code 2"},
+		}}}), "1 of 2 pods not ready; p on n: container c is waiting: CrashLoopBackOff; it exited with code 2"},
 		{pod("n", container(corev1.ContainerState{Running: &corev1.ContainerStateRunning{}})),
-			"1 of 2 pods not ready; p on n: container c runs, and its probes don't call it ready"},
+			"1 of 2 pods not ready; p on n: container c is running but not ready"},
 		{pod("n", container(corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 3}})),
 			"1 of 2 pods not ready; p on n: container c exited with code 3"},
 	} {

@@ -85,7 +85,7 @@ spec: {nodeName: node, terminationGracePeriodSeconds: 3600, containers: [{name: 
 		cp.Idle()
 		p := controllertest.Get(cp, kind.Pod, "shop", "p")
 		require.EqualValues(t, 3600, *p.DeletionGracePeriodSeconds)
-		require.Equal(t, "still there: pods (1)", condition(cp, corev1.NamespaceContentRemaining).Message)
+		require.Equal(t, "Remaining objects: pods (1)", condition(cp, corev1.NamespaceContentRemaining).Message)
 		require.Nil(t, controllertest.Get(cp, kind.ConfigMap, "shop", "a").DeletionTimestamp, "what the pod may need")
 		require.Equal(t, corev1.ConditionFalse, condition(cp, corev1.NamespaceDeletionContentFailure).Status)
 		controllertest.Delete(cp, kind.Pod, "shop", "p", client.GracePeriod(0)) // as the node's agent does

@@ -60,11 +60,11 @@ func (o *outcome) conditions(old []corev1.NamespaceCondition, now time.Time) []c
 		out[i] = c
 	}
 	set(corev1.NamespaceDeletionContentFailure, len(o.refused) > 0, "ContentDeletionFailed", "ContentDeleted",
-		"could not delete everything: "+strings.Join(o.refused, "; "), "all that is there could be deleted, though it may wait for finalizers")
+		"Some objects could not be deleted: "+strings.Join(o.refused, "; "), "All objects were deleted, or are waiting for finalizers")
 	set(corev1.NamespaceContentRemaining, len(o.remaining) > 0, "SomeResourcesRemain", "ContentRemoved",
-		"still there: "+counts(o.remaining), "nothing is left")
+		"Remaining objects: "+counts(o.remaining), "No objects remain")
 	set(corev1.NamespaceFinalizersRemaining, len(o.finalizers) > 0, "SomeFinalizersRemain", "ContentHasNoFinalizers",
-		"what is left waits for: "+counts(o.finalizers), "nothing waits for a finalizer")
+		"Remaining finalizers: "+counts(o.finalizers), "No finalizers remain")
 	return out
 }
 

@@ -25,9 +25,9 @@ func TestConditions(t *testing.T) {
 	require.False(t, o.empty())
 	got := o.conditions(nil, now)
 	require.Equal(t, []string{
-		"NamespaceDeletionContentFailure True could not delete everything: secrets: no",
-		"NamespaceContentRemaining True still there: pods (2)",
-		"NamespaceFinalizersRemaining True what is left waits for: example.com/a (1)",
+		"NamespaceDeletionContentFailure True Some objects could not be deleted: secrets: no",
+		"NamespaceContentRemaining True Remaining objects: pods (2)",
+		"NamespaceFinalizersRemaining True Remaining finalizers: example.com/a (1)",
 	}, lines(got))
 	require.Equal(t, got, o.conditions(got, now.Add(time.Hour)), "times stay where nothing changed")
 	done := newOutcome().conditions(got, now.Add(time.Hour))
