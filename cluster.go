@@ -170,6 +170,12 @@ func (c *Cluster) Try(ctx context.Context) (*scheduler.Trial, error) {
 	return s.Try(), nil
 }
 
+// Targets returns the nodes and agents that units can be placed on, with what each offers and what its units request. Do not modify
+// them. It fails on a member that does not run the scheduler.
+func (c *Cluster) Targets(ctx context.Context) ([]*scheduler.Target, error) {
+	return c.core.Targets(ctx)
+}
+
 // ExplainObject says why a Deployment, a Job, a Service or any other object is as it is: what each controller that looks after it did last, why it
 // ran, what it waits for or how it fails, and the same of what the object owns; see controller.Manager.Explain. Only the object's kind, namespace
 // and name count.

@@ -142,6 +142,12 @@ func (c *ControlPlane) Explain(ctx context.Context, unit kind.Instance) (*schedu
 	return c.core.Explain(ctx, unit)
 }
 
+// Targets returns the nodes and agents that units can be placed on, with what each offers and what its units request. Do not modify
+// them. It fails on a member that does not run the scheduler.
+func (c *ControlPlane) Targets(ctx context.Context) ([]*scheduler.Target, error) {
+	return c.core.Targets(ctx)
+}
+
 // ExplainObject returns what each controller last did for an object, and what it waits for; see controller.Manager.Explain.
 func (c *ControlPlane) ExplainObject(ctx context.Context, obj kind.Instance) (controller.Explanation, error) {
 	return c.core.ExplainObject(ctx, obj)

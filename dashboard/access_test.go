@@ -177,7 +177,7 @@ func TestBadInput(t *testing.T) {
 		f.apply(`{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: "<img src=x>?a#b"}}`)
 		var methods []string
 		f.intercept.Store(new(func(_ http.ResponseWriter, r *http.Request) bool {
-			if r.Method != http.MethodGet && !strings.HasSuffix(r.URL.Path, "/selfsubjectreviews") {
+			if r.Method != http.MethodGet && !strings.Contains(r.URL.Path, "/selfsubject") {
 				methods = append(methods, r.Method)
 			}
 			return false

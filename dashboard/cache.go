@@ -34,11 +34,20 @@ type tableKey struct {
 	path   string
 }
 
+// objects returns the current table of a resource in a namespace, or in all.
+func (v *viewer) objects(ctx context.Context, r *resource, namespace string) (*table, error) {
+	t, err := v.table(ctx, r, tablePath(r, namespace))
+	if err == nil && r.Name() == "services" && r.check == nil {
+		t = v.withEndpoints(ctx, t, namespace)
+	}
+	return t, err
+}
+
 // table returns the current table at a path from tablePath.
-func (v *viewer) table(ctx context.Context, path string) (*table, error) {
+func (v *viewer) table(ctx context.Context, r *resource, path string) (*table, error) {
 	key := tableKey{v.identity, path}
 	if cached := v.tables.get(key); cached != nil {
-		head, err := v.readTable(ctx, path+"&limit=1") // checks that the viewer may still list it
+		head, err := v.readTable(ctx, path+"&limit=1", nil) // checks that the viewer may still list it
 		if err != nil {
 			return nil, err
 		}
@@ -47,7 +56,7 @@ func (v *viewer) table(ctx context.Context, path string) (*table, error) {
 			return t, nil
 		}
 	}
-	t, err := v.readTable(ctx, path)
+	t, err := v.readTable(ctx, path, r.check)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +77,7 @@ func (v *viewer) listAll(ctx context.Context, all resources, namespace string) [
 	group.SetLimit(8)
 	for i, r := range all {
 		group.Go(func() error {
-			t, err := v.table(ctx, tablePath(r, namespace))
+			t, err := v.objects(ctx, r, namespace)
 			listings[i] = listing{r, t, err}
 			return nil
 		})
@@ -101,7 +110,7 @@ func (v *viewer) catchUp(ctx context.Context, path string, old, head *table) *ta
 	for {
 		var change struct {
 			Type   string
-			Object struct{ Rows []wireRow }
+			Object struct{ Rows []json.RawMessage }
 		}
 		if err := decodeLeniently(d, &change); err != nil && ctx.Err() != nil {
 			return &t
@@ -109,13 +118,15 @@ func (v *viewer) catchUp(ctx context.Context, path string, old, head *table) *ta
 			return nil
 		}
 		quiet.Stop()
-		w := &change.Object.Rows[0]
-		revision := parseRevision(w.Object.Metadata.ResourceVersion)
+		r, revision, err := t.decodeRow(newDecoder(change.Object.Rows[0]))
+		if err != nil {
+			return nil
+		}
 		if revision > head.revision {
 			t.revision = head.revision
 			return &t
 		}
-		t.apply(t.newRow(w), change.Type == "DELETED")
+		t.apply(r, change.Type == "DELETED")
 		t.revision = max(t.revision, revision-1) // more writes of the same transaction may follow
 		quiet.Reset(watchQuiet)
 	}

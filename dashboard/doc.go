@@ -16,8 +16,9 @@
 // History needs the permission get on RESOURCE/history. What controllers and the scheduler report needs the verb explain on the
 // object. Reports on dependents and nodes that the viewer cannot read are left out, but the object's own may name them.
 //
-// The values and annotations of Secrets are hidden, as is the last-applied-configuration annotation of every object. A value
-// that a workload copies elsewhere, such as into its log, is shown.
+// The values and annotations of Secrets are hidden, also of those inside other objects. So are the annotations of such an object, and
+// the last-applied-configuration annotation of every object. A value that a workload copies elsewhere, such as into its log,
+// is shown.
 //
 // # Live pages
 //

@@ -51,7 +51,7 @@ func (v *viewer) events(ctx context.Context, p *page, namespace string, match fi
 	if r == nil {
 		return nil, nil
 	}
-	t, err := v.table(ctx, tablePath(r, namespace)+"&fieldSelector="+url.QueryEscape(fields.SelectorFromSet(match).String()))
+	t, err := v.table(ctx, r, tablePath(r, namespace)+"&fieldSelector="+url.QueryEscape(fields.SelectorFromSet(match).String()))
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
 )
 
@@ -26,4 +28,25 @@ func ExampleNew() {
 	fmt.Println("log in at http://127.0.0.1:8080/ui/ with", token)
 	http.Handle("/ui/", dashboard.New(cluster))
 	log.Fatal(http.ListenAndServe("127.0.0.1:8080", nil))
+}
+
+func ExampleNewWithConfig() {
+	cp, err := controlplane.New(controlplane.Config{Listen: "127.0.0.1:6443", Kinds: []*kind.Kind{tasks.Kind()}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	ui, err := dashboard.NewWithConfig(cp, dashboard.Config{
+		Title: "Render farm",
+		Links: []dashboard.Link{{Title: "Runbook", URL: "https://example.com/runbook"}},
+		Health: []dashboard.HealthCheck{dashboard.HealthOf(tasks, func(t *task) dashboard.Health {
+			if t.Status.Starts > 3 {
+				return dashboard.Health{Level: dashboard.LevelWarning, State: "Flapping", Message: t.Status.Message}
+			}
+			return dashboard.Health{Level: dashboard.LevelHealthy, State: string(t.Status.Phase)}
+		})},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	http.NewServeMux().Handle("/ui/", ui)
 }

@@ -65,7 +65,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
-	p := newPage(r.URL.Query())
+	p := newPage(r.URL.Query(), &h.cfg)
 	switch {
 	case r.Method == http.MethodPost && h.cfg.User == nil:
 		h.serveSessionForm(ctx, w, r, p)
@@ -129,20 +129,28 @@ func (v *viewer) fill(ctx context.Context, p *page) (err error) {
 	if v.resources, err = v.discover(ctx); err != nil {
 		return err
 	}
-	p.Navigation = navigation(v.resources)
 	if err := checkNames(p.Namespace); err != nil {
+		p.Navigation = navigation(v.resources)
 		return err
 	}
-	p.Namespaces = v.namespaces(ctx)
+	v.allowed = v.listable(ctx, p.Namespace)
+	p.Navigation, p.Namespaces = navigation(v.allowed), v.namespaces(ctx)
+	if p.Param("object") == "" { // an object of a deleted namespace still has a history
+		if err := v.checkNamespace(ctx, p.Namespace); err != nil {
+			return err
+		}
+	}
 	name := p.Param("kind")
 	switch {
 	case name == "" && p.Param("view") == "kinds":
-		p.Title, p.Kinds = "All kinds", byGroup(v.resources)
+		p.Title, p.Kinds = "All kinds", byGroup(v.allowed)
 		return nil
-	case name == "":
-		p.Title = "Overview"
-		p.Overview, err = v.overview(ctx, p)
+	case name == "" && p.Param("view") == "search":
+		p.Title = "Search"
+		p.Results, err = v.searchAll(ctx, p)
 		return err
+	case name == "":
+		return v.fillOverview(ctx, p)
 	}
 	if p.Resource = v.resources.byName(name); p.Resource == nil {
 		return statusError(http.StatusNotFound, fmt.Sprintf("The API server does not serve %q.", name))

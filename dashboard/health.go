@@ -29,23 +29,40 @@ type health struct {
 
 func (h health) unhealthy() bool { return h.Tone >= warning }
 
+// worse returns the worse of two judgements. Of equal ones it keeps the first, with the message of the second if it has none.
+func (h health) worse(other health) health {
+	if other.Tone > h.Tone {
+		return other
+	}
+	if other.Tone == h.Tone && h.Message == "" {
+		h.Message = other.Message
+	}
+	return h
+}
+
 type condition struct {
 	Type, Status, Reason, Message, LastTransitionTime string
+	ObservedGeneration                                int64
 }
 
 // Tone judges the condition types that Kubernetes' conventions give a meaning. Others are neutral.
 func (c condition) Tone() tone {
-	positive := slices.Contains([]string{"Ready", "Available", "Healthy", "Established", "PodScheduled", "ContainersReady"}, c.Type)
-	negative := strings.HasSuffix(c.Type, "Pressure") ||
-		slices.Contains([]string{"Failed", "Degraded", "Stalled", "ReplicaFailure", "NetworkUnavailable"}, c.Type)
+	endsIn := func(suffixes ...string) bool {
+		return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(c.Type, suffix) })
+	}
+	negative := endsIn("Pressure", "Failed", "Failure", "Error", "Degraded", "Stalled", "Unavailable", "NotReady", "Unhealthy")
+	positive := !negative && (endsIn("Ready", "Available", "Healthy", "Synced", "Reconciled") ||
+		slices.Contains([]string{"Established", "PodScheduled", "Accepted", "Programmed", "ResolvedRefs"}, c.Type))
 	switch {
 	case c.Reason == "PodCompleted":
 		return neutral
 	case positive && c.Status == "True":
 		return good
-	case positive && c.Status == "Unknown":
+	case positive && c.Status == "Unknown", c.Type == "PodScheduled":
 		return warning
 	case positive, negative && c.Status == "True", c.Reason == "ProgressDeadlineExceeded":
+		return bad
+	case !negative && c.Status == "False" && !strings.HasPrefix(c.Reason, "No") && wordTone(c.Reason) == bad: // but not NoErrors
 		return bad
 	}
 	return neutral
@@ -79,19 +96,13 @@ func wordTone(word string) tone {
 }
 
 // assess returns the worst of what an object's cells and conditions say.
-func assess(cell func(column string) string, conditions []condition, deleting bool) health {
+func assess(cell func(column string) string, conditions []condition) health {
 	state := cmp.Or(cell("Status"), cell("State"), cell("Phase"))
 	h := health{Tone: wordTone(state), State: state}
 	if state == "Completed" || state == "Succeeded" { // it is not ready, and that is right
 		return h
 	}
-	worsen := func(to health) {
-		if to.Tone > h.Tone {
-			h = to
-		} else if to.Tone == h.Tone && h.Message == "" {
-			h.Message = to.Message
-		}
-	}
+	worsen := func(to health) { h = h.worse(to) }
 	ready := cell("Ready")
 	have, want, isRatio := strings.Cut(ready, "/")
 	if !isRatio {
@@ -113,9 +124,6 @@ func assess(cell func(column string) string, conditions []condition, deleting bo
 		} else if t != neutral {
 			worsen(health{Tone: t, State: cmp.Or(c.Reason, c.Type+"="+c.Status), Message: c.Message})
 		}
-	}
-	if deleting {
-		worsen(health{Tone: warning, State: "Terminating"})
 	}
 	return h
 }

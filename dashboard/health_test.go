@@ -28,7 +28,7 @@ func TestAssess(t *testing.T) {
 		{cells{"State": "Transferring"}, nil, health{neutral, "Transferring", ""}},
 		{nil, nil, health{}},
 	} {
-		require.Equal(t, c.want, assess(func(column string) string { return c.cells[column] }, c.conditions, false), "%v", c.cells)
+		require.Equal(t, c.want, assess(func(column string) string { return c.cells[column] }, c.conditions), "%v", c.cells)
 	}
 }
 

@@ -8,15 +8,13 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
 const (
-	maxVersions   = 100
-	maxChanges    = 100
-	maxValueBytes = 8 << 10
+	maxVersions = 100
+	maxChanges  = 100
 )
 
 // version is one write to an object.
@@ -27,6 +25,7 @@ type version struct {
 	Time     time.Time
 	Changes  []change
 	Omitted  int
+	Content  []yamlLine // of a version that has no predecessor
 }
 
 // Routine reports whether only the status changed. Such versions are collapsed, since they outnumber the others.
@@ -35,8 +34,8 @@ func (v version) Routine() bool {
 }
 
 type change struct {
-	Path           string
-	Removed, Added []string
+	Path  string
+	Lines []diffLine
 }
 
 // history returns an object's recent versions, newest first. It ignores the API server's own descriptions of the changes, which
@@ -77,11 +76,47 @@ func (v *viewer) history(ctx context.Context, r *resource, path string) (version
 			if out.Changes, out.Omitted, err = compare(before, item.Object); err != nil {
 				return nil, err
 			}
+			out.describe(before, item.Object)
+		}
+		if before == nil && item.Object != nil {
+			content := &unstructured.Unstructured{Object: item.Object}
+			content.SetManagedFields(nil)
+			if out.Content, err = yamlLines(content.Object); err != nil {
+				return nil, err
+			}
 		}
 		versions, before = append(versions, out), item.Object
 	}
 	slices.Reverse(versions)
 	return versions, nil
+}
+
+// describe names a deletion request and a binding, and takes their time from the object, since neither has a field manager.
+func (v *version) describe(before, after map[string]any) {
+	type fields struct {
+		Metadata struct {
+			DeletionTimestamp          string
+			DeletionGracePeriodSeconds int64
+		}
+		Spec   struct{ NodeName string }
+		Status struct{ Conditions []condition }
+	}
+	var old, now fields
+	if convert(&unstructured.Unstructured{Object: before}, &old) != nil || convert(&unstructured.Unstructured{Object: after}, &now) != nil {
+		return
+	}
+	switch meta := now.Metadata; {
+	case old.Metadata.DeletionTimestamp == "" && meta.DeletionTimestamp != "":
+		v.Action = "Deletion requested"
+		v.Time = parseTime(meta.DeletionTimestamp).Add(-time.Duration(meta.DeletionGracePeriodSeconds) * time.Second)
+	case old.Spec.NodeName == "" && now.Spec.NodeName != "":
+		v.Action = "Bound to " + now.Spec.NodeName
+		for _, c := range now.Status.Conditions {
+			if c.Type == "PodScheduled" && v.Time.IsZero() {
+				v.Time = parseTime(c.LastTransitionTime)
+			}
+		}
+	}
 }
 
 func compare(before, after map[string]any) (shown []change, omitted int, err error) {
@@ -91,40 +126,11 @@ func compare(before, after map[string]any) (shown []change, omitted int, err err
 	}
 	omitted = max(0, len(changes)-maxChanges)
 	for _, c := range changes[:len(changes)-omitted] {
-		removed, err := valueLines(c.Before)
+		lines, err := diffValues(c.Before, c.After)
 		if err != nil {
 			return nil, 0, err
 		}
-		added, err := valueLines(c.After)
-		if err != nil {
-			return nil, 0, err
-		}
-		// Of a long text, such as a file in a ConfigMap, only the part that differs is shown.
-		for len(removed) > 0 && len(added) > 0 && removed[0] == added[0] {
-			removed, added = removed[1:], added[1:]
-		}
-		for len(removed) > 0 && len(added) > 0 && removed[len(removed)-1] == added[len(added)-1] {
-			removed, added = removed[:len(removed)-1], added[:len(added)-1]
-		}
-		shown = append(shown, change{c.Path, truncateLines(removed), truncateLines(added)})
+		shown = append(shown, change{c.Path, lines})
 	}
 	return shown, omitted, nil
-}
-
-func valueLines(value any) ([]string, error) {
-	switch value := value.(type) {
-	case nil:
-		return nil, nil
-	case string:
-		return strings.Split(value, "\n"), nil
-	}
-	data, err := yaml.Marshal(value)
-	return strings.Split(strings.TrimSuffix(string(data), "\n"), "\n"), err
-}
-
-func truncateLines(lines []string) []string {
-	if len(lines) == 0 {
-		return nil
-	}
-	return strings.Split(truncate(strings.Join(lines, "\n"), maxValueBytes), "\n")
 }

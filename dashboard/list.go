@@ -17,7 +17,6 @@ import (
 const (
 	pageSize     = 50
 	maxCellBytes = 300
-	maxTerms     = 16
 
 	// namespaceColumn is the index of the column that the dashboard adds.
 	namespaceColumn = -1
@@ -32,6 +31,7 @@ type list struct {
 	First, Last    int    // positions among the matches, from 1
 	Previous, Next string // URLs; empty at the ends
 	HasWide        bool
+	Columns        []string // that can be searched
 }
 
 type heading struct {
@@ -52,7 +52,7 @@ type listCell struct {
 }
 
 func (v *viewer) list(ctx context.Context, p *page) (*list, error) {
-	t, err := v.table(ctx, tablePath(p.Resource, p.Namespace))
+	t, err := v.objects(ctx, p.Resource, p.Namespace)
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +75,9 @@ func (v *viewer) list(ctx context.Context, p *page) (*list, error) {
 	}
 	var columns []int
 	for i, c := range t.columns {
+		if !strings.Contains(c.Name, " ") {
+			l.Columns = append(l.Columns, strings.ToLower(c.Name))
+		}
 		if l.HasWide = l.HasWide || c.Priority > 0; c.Priority == 0 || p.Param("wide") != "" || c.Name == "Node" {
 			columns = append(columns, i)
 		}
@@ -134,44 +137,13 @@ func (v *viewer) listCell(p *page, t *table, r *row, column int) listCell {
 	switch name := t.columns[column].Name; {
 	case slices.Contains([]string{"Status", "State", "Phase", "Ready", "Healthy"}, name), name == "Type" && r.event != nil:
 		c.Tone = wordTone(c.Text)
+		if r.event == nil && (c.Tone == good && r.health.unhealthy() || c.Tone > r.health.Tone) { // the cell alone would mislead
+			c.Tone = neutral
+		}
 	case name == "Object" && r.event != nil:
 		c.Link = v.eventLink(p, r.event)
 	}
 	return c
-}
-
-// search returns the rows that match all words of a query, in a new slice. A word is is:unhealthy, COLUMN:VALUE, LABEL=VALUE, or
-// text that occurs in the name, the namespace, a cell or a label.
-func (t *table) search(query string) ([]*row, error) {
-	terms := strings.Fields(query)
-	if len(terms) > maxTerms {
-		return nil, apierrors.NewBadRequest(fmt.Sprintf("the search has %d words; want at most %d", len(terms), maxTerms))
-	}
-	rows := slices.Clone(t.rows)
-	for _, term := range terms {
-		match := t.matcher(term)
-		rows = slices.DeleteFunc(rows, func(r *row) bool { return !match(r) })
-	}
-	return rows, nil
-}
-
-func (t *table) matcher(term string) func(*row) bool {
-	lower := strings.ToLower(term)
-	name, value, qualified := strings.Cut(lower, ":")
-	switch column := t.column(name); {
-	case lower == "is:unhealthy":
-		return func(r *row) bool { return r.health.unhealthy() }
-	case qualified && column >= 0:
-		return func(r *row) bool { return strings.EqualFold(r.cells[column], value) }
-	case qualified && name == "namespace":
-		return func(r *row) bool { return r.namespace == value }
-	case strings.Contains(term, "="):
-		return func(r *row) bool { return slices.Contains(r.labels, term) }
-	}
-	contains := func(text string) bool { return strings.Contains(strings.ToLower(text), lower) }
-	return func(r *row) bool {
-		return contains(r.name) || contains(r.namespace) || slices.ContainsFunc(r.cells, contains) || slices.ContainsFunc(r.labels, contains)
-	}
 }
 
 // sort orders rows by a column, or in reverse if order has a leading minus. Ties keep the order of namespace and name.

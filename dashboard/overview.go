@@ -26,6 +26,10 @@ type overview struct {
 	CPU, Memory  usage
 	NoUsage      string // why usage is unknown
 	Warnings     []event
+	Pools        []pool
+	Queue        *queue // nil if there are no agents
+	Rollouts     []rolloutRow
+	Empty        bool // the chosen namespace has none of the objects that are counted
 
 	Forbidden []string // kinds that the viewer cannot list
 	Errors    []string
@@ -91,11 +95,34 @@ func (u usage) Bytes() string {
 
 func (u usage) plus(other usage) usage { return usage{u.Used + other.Used, u.Total + other.Total} }
 
+func problemOf(p *page, r *resource, from *row) problem {
+	return problem{
+		Kind: r.Kind, Namespace: from.namespace, Name: from.name, Link: p.ObjectLink(r, from.namespace, from.name),
+		Health: from.health, Created: from.created, resource: r,
+	}
+}
+
+// fillOverview shows a ServiceAccount that can list nothing across namespaces its own namespace.
+func (v *viewer) fillOverview(ctx context.Context, p *page) (err error) {
+	p.Title = "Overview"
+	p.Overview, err = v.overview(ctx, p)
+	own := namespaceOf(p.User)
+	if err != nil || p.Namespace != "" || own == "" || len(p.Overview.Forbidden) == 0 ||
+		slices.ContainsFunc(p.Overview.Counts, func(c kindCount) bool { return c.Resource.Namespaced }) {
+		return err
+	}
+	p.Namespace, v.allowed = own, v.listable(ctx, own)
+	p.Navigation = navigation(v.allowed)
+	p.Overview, err = v.overview(ctx, p)
+	return err
+}
+
 func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 	o := &overview{}
 	kinds := slices.Concat(
-		v.resources.named(membersResource, "nodes", "pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "persistentvolumeclaims"),
-		v.resources.filter((*resource).custom), v.resources.named("namespaces"))
+		v.resources.named(membersResource, "nodes", "pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch"),
+		v.resources.named("services", "persistentvolumeclaims"), v.resources.filter((*resource).custom), v.resources.named("namespaces"))
+	var listed []listing
 	for _, l := range v.listAll(ctx, kinds, p.Namespace) {
 		if apierrors.IsUnauthorized(l.err) {
 			return nil, l.err
@@ -103,6 +130,7 @@ func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 		if !o.check(l.resource.Title(), l.err) {
 			continue
 		}
+		listed = append(listed, l)
 		o.count(p, l)
 		switch l.resource.Name() {
 		case membersResource:
@@ -114,17 +142,37 @@ func (v *viewer) overview(ctx context.Context, p *page) (*overview, error) {
 	if v.resources.byName(membersResource) == nil {
 		v.addSingleMember(ctx, o)
 	}
+	v.addFleet(ctx, p, o, listed)
+	v.addOthers(ctx, p, o, v.allowed.filter(func(r *resource) bool { return r.stored() && !slices.Contains(kinds, r) }))
+	o.Empty = p.Namespace != "" && !slices.ContainsFunc(o.Counts, func(c kindCount) bool { return c.Resource.Namespaced && c.Total > 0 })
 	o.ProblemCount = len(o.Problems)
 	slices.SortStableFunc(o.Problems, func(a, b problem) int { return cmp.Compare(b.Health.Tone, a.Health.Tone) })
 	o.Problems = o.Problems[:min(len(o.Problems), overviewRows)]
 	for i := range o.Problems {
-		v.completeProblem(ctx, p, &o.Problems[i])
+		if pr := &o.Problems[i]; pr.resource != nil {
+			pr.Link = p.ObjectLink(pr.resource, pr.Namespace, pr.Name)
+			v.completeProblem(ctx, pr)
+		}
 	}
 	warnings, err := v.events(ctx, p, p.Namespace, fields.Set{"type": corev1.EventTypeWarning})
 	if o.check("Events", err) {
 		o.Warnings = warnings[:min(len(warnings), overviewRows)]
 	}
 	return o, nil
+}
+
+// addOthers adds the objects of uncounted kinds that wait for a finalizer, or that the application judges to be unhealthy.
+func (v *viewer) addOthers(ctx context.Context, p *page, o *overview, kinds resources) {
+	for _, l := range v.listAll(ctx, kinds, p.Namespace) {
+		if apierrors.IsForbidden(l.err) || !o.check(l.resource.Title(), l.err) {
+			continue
+		}
+		for _, r := range l.table.rows {
+			if r.deleting || l.resource.check != nil && r.health.unhealthy() {
+				o.Problems = append(o.Problems, problemOf(p, l.resource, r))
+			}
+		}
+	}
 }
 
 // fillWithoutQuorum shows which members are down while the API server rejects all requests except discovery and cached reads. It
@@ -137,7 +185,7 @@ func (v *viewer) fillWithoutQuorum(ctx context.Context, p *page, outage error) e
 	if err != nil || members == nil {
 		return outage
 	}
-	t, err := v.readTable(ctx, tablePath(members, "")+"&resourceVersion=0")
+	t, err := v.readTable(ctx, tablePath(members, "")+"&resourceVersion=0", nil)
 	if err != nil {
 		return outage
 	}
@@ -174,27 +222,22 @@ func (o *overview) count(p *page, l listing) {
 			})
 		}
 	}
+	if name == "services" && c.Unhealthy() == 0 {
+		return
+	}
 	// An application's few kinds are shown even when empty; the many of installed operators are not.
 	if name != membersResource && name != "namespaces" && (c.Total > 0 || name == "pods" || name == "nodes" || l.resource.custom() && len(o.Counts) < 4) {
 		o.Counts = append(o.Counts, c)
 	}
 }
 
-// completeProblem adds the link, and for a pod the reason, which its row lacks.
-func (v *viewer) completeProblem(ctx context.Context, p *page, pr *problem) {
-	if pr.resource == nil {
-		return
-	}
-	pr.Link = p.ObjectLink(pr.resource, pr.Namespace, pr.Name)
+// completeProblem adds the reason of a pod, which its row lacks.
+func (v *viewer) completeProblem(ctx context.Context, pr *problem) {
 	var pod corev1.Pod
 	if pr.resource.Name() != "pods" || v.get(ctx, pr.resource.path(pr.Namespace, pr.Name), &pod) != nil {
 		return
 	}
-	for _, c := range containersOf(&pod) {
-		if c.Health.unhealthy() {
-			pr.Health.Message = cmp.Or(pr.Health.Message, c.Health.Message)
-		}
-	}
+	pr.Health.Message = cmp.Or(pr.Health.Message, worstOf(containersOf(&pod)).Health.Message)
 	for _, c := range pod.Status.Conditions {
 		if c.Status == corev1.ConditionFalse {
 			pr.Health.Message = cmp.Or(pr.Health.Message, c.Message)
@@ -253,13 +296,17 @@ func (v *viewer) addNodes(ctx context.Context, p *page, o *overview, l listing) 
 	for _, item := range metrics.Items {
 		used[item.Metadata.Name] = item.Usage
 	}
+	counted := map[string]bool{} // the nodes of one process all report the whole machine
 	for _, r := range l.table.rows {
 		n := node{Name: r.name, Link: p.ObjectLink(l.resource, "", r.name), Health: r.health}
 		if u := used[r.name]; u != nil {
 			n.CPU = usage{parseQuantity(u[corev1.ResourceCPU]), parseQuantity(r.allocatable[corev1.ResourceCPU])}
 			n.Memory = usage{parseQuantity(u[corev1.ResourceMemory]), parseQuantity(r.allocatable[corev1.ResourceMemory])}
 		}
-		o.CPU, o.Memory = o.CPU.plus(n.CPU), o.Memory.plus(n.Memory)
+		if n.CPU.Total > 0 && !counted[r.machine] {
+			counted[r.machine] = r.machine != ""
+			o.CPU, o.Memory = o.CPU.plus(n.CPU), o.Memory.plus(n.Memory)
+		}
 		o.Nodes = append(o.Nodes, n)
 	}
 	if o.NodeCount = len(o.Nodes); o.NodeCount > overviewRows {

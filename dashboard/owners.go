@@ -48,7 +48,7 @@ func (v *viewer) ownerTree(ctx context.Context, p *page, o *objectPage) (*ownerT
 	tree := &ownerTree{}
 	// The API has no query by owner, so every kind that can be a dependent is listed.
 	candidates := v.resources.filter(func(r *resource) bool {
-		return r.watchable && r.Plural != "events" && r.Name() != membersResource && (r.Namespaced || !p.Resource.Namespaced)
+		return r.watchable && (r.stored() || r.Plural == "leases") && (r.Namespaced || !p.Resource.Namespaced)
 	})
 	for _, l := range v.listAll(ctx, candidates, o.Namespace) {
 		if apierrors.IsUnauthorized(l.err) {

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"html/template"
 	"maps"
 	"net/url"
@@ -11,10 +12,12 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 )
 
-// page is the data of the templates. At most one of Overview, Kinds, List and Object is set.
+// page is the data of the templates. At most one of Overview, Kinds, Results, List and Object is set.
 type page struct {
 	query url.Values
 
+	Brand      string
+	Links      []Link
 	Title      string
 	User       string
 	CanLogOut  bool
@@ -27,12 +30,14 @@ type page struct {
 
 	Overview *overview
 	Kinds    []resourceGroup
+	Results  *results
 	List     *list
 	Object   *objectPage
 }
 
-func newPage(query url.Values) *page {
-	return &page{query: query, Title: "Dashboard", Namespace: strings.TrimSpace(query.Get("ns"))}
+func newPage(query url.Values, cfg *Config) *page {
+	namespace := strings.TrimSpace(query.Get("ns"))
+	return &page{query: query, Brand: cmp.Or(cfg.Title, "Keelson"), Links: cfg.Links, Title: "Dashboard", Namespace: namespace}
 }
 
 // Param returns a parameter of the page's URL.

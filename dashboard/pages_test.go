@@ -224,7 +224,7 @@ func TestLargeTable(t *testing.T) {
 		require.Equal(t, []string{"item-1009", "item-1008"}, bob.names(table + "&q=ITEM&sort=-Name")[:2])
 		require.Len(t, bob.names(table+"&q=item&page=999"), 10)
 		require.Equal(t, []string{"item-1007", "item-107"}, bob.names(table+"&q=rest%3D7+item-1"))
-		require.Equal(t, []string{"item-7"}, bob.names(table+"&q=name:item-7"))
+		require.Equal(t, []string{"item-7"}, bob.names(table+"&q=name:%22item-7%22"))
 
 		time.Sleep(time.Minute)
 		f.delete(kind.ConfigMap.Kind(), "item-107")

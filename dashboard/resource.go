@@ -3,11 +3,14 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
 	apidiscoveryv2 "k8s.io/api/apidiscovery/v2"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
@@ -20,6 +23,7 @@ type resource struct {
 
 	watchable    bool
 	subresources []string
+	check        *HealthCheck // may be nil
 }
 
 // Name returns the name that kubectl accepts, such as deployments.apps.
@@ -40,6 +44,14 @@ func (r *resource) Title() string {
 func (r *resource) custom() bool {
 	builtin := slices.Contains([]string{"", "apps", "autoscaling", "batch", "policy", "keelson.dev"}, r.Group)
 	return !builtin && (!strings.HasSuffix(r.Group, ".k8s.io") || r.Group == "gateway.networking.k8s.io" || r.Group == "snapshot.storage.k8s.io")
+}
+
+func (r *resource) builtin() bool { return !r.custom() }
+
+// stored reports whether the objects are stored and lasting. Events and Leases are too numerous and change too often for pages that
+// read every kind.
+func (r *resource) stored() bool {
+	return r.watchable && (r.custom() || r.Plural != "events" && r.Plural != "leases") && r.Name() != membersResource
 }
 
 func (r *resource) has(subresource string) bool { return slices.Contains(r.subresources, subresource) }
@@ -83,12 +95,22 @@ func (v *viewer) discover(ctx context.Context) (resources, error) {
 					for _, sub := range found.Subresources {
 						r.subresources = append(r.subresources, sub.Subresource)
 					}
+					v.addCheck(r)
 					all = append(all, r)
 				}
 			}
 		}
 	}
 	return all, nil
+}
+
+// addCheck gives a resource the application's health check, and the version that this reads.
+func (v *viewer) addCheck(r *resource) {
+	for i, c := range v.checks {
+		if c.kind.Group == r.Group && c.kind.Plural == r.Plural {
+			r.check, r.Version = &v.checks[i], c.kind.Version
+		}
+	}
 }
 
 func (all resources) find(match func(*resource) bool) *resource {
@@ -124,17 +146,36 @@ func (all resources) named(names ...string) (found resources) {
 type resourceGroup struct {
 	Title     string
 	Resources resources
+	Collapsed bool
 }
 
-// navigation returns the sidebar: the application's kinds, then the commonly used built-in ones.
+// Has reports whether a resource is in the group.
+func (g resourceGroup) Has(r *resource) bool { return slices.Contains(g.Resources, r) }
+
+// maxExpandedKinds is the most custom kinds that the sidebar shows above the built-in ones.
+const maxExpandedKinds = 12
+
+// navigation returns the sidebar: the application's kinds, then the commonly used built-in ones. The many kinds of installed operators
+// come last instead, in collapsed groups.
 func navigation(all resources) []resourceGroup {
-	groups := slices.Concat(byGroup(all.filter((*resource).custom)), []resourceGroup{
-		{"Workloads", all.named("pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch")},
-		{"Network", all.named("services", "ingresses.networking.k8s.io")},
-		{"Config and storage", all.named("configmaps", "secrets", "persistentvolumeclaims")},
-		{"Cluster", all.named("nodes", membersResource, "namespaces", "events")},
-	})
-	return slices.DeleteFunc(groups, func(g resourceGroup) bool { return len(g.Resources) == 0 })
+	group := func(title string, names ...string) resourceGroup {
+		return resourceGroup{Title: title, Resources: all.named(names...)}
+	}
+	builtin := slices.DeleteFunc([]resourceGroup{
+		group("Workloads", "pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch"),
+		group("Network", "services", "ingresses.networking.k8s.io"),
+		group("Config and storage", "configmaps", "secrets", "persistentvolumeclaims"),
+		group("Cluster", "nodes", membersResource, "namespaces", "events"),
+	}, func(g resourceGroup) bool { return len(g.Resources) == 0 })
+	custom := all.filter((*resource).custom)
+	groups := byGroup(custom)
+	if len(custom) <= maxExpandedKinds {
+		return append(groups, builtin...)
+	}
+	for i := range groups {
+		groups[i].Collapsed = true
+	}
+	return append(builtin, groups...)
 }
 
 func byGroup(all resources) (groups []resourceGroup) {
@@ -154,7 +195,7 @@ func byGroup(all resources) (groups []resourceGroup) {
 func (v *viewer) namespaces(ctx context.Context) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	t, err := v.readTable(ctx, "/api/v1/namespaces?limit=500")
+	t, err := v.readTable(ctx, "/api/v1/namespaces?limit=500", nil)
 	if err != nil {
 		return nil
 	}
@@ -162,4 +203,15 @@ func (v *viewer) namespaces(ctx context.Context) (names []string) {
 		names = append(names, r.name)
 	}
 	return names
+}
+
+// checkNamespace fails if the namespace is known not to exist. A viewer who cannot read it may still read its objects.
+func (v *viewer) checkNamespace(ctx context.Context, name string) error {
+	if name == "" || v.resources.byName("namespaces") == nil {
+		return nil
+	}
+	if err := v.get(ctx, "/api/v1/namespaces/"+url.PathEscape(name), &struct{}{}); !apierrors.IsNotFound(err) {
+		return nil
+	}
+	return statusError(http.StatusNotFound, fmt.Sprintf("The namespace %q does not exist. Choose another at the top.", name))
 }

@@ -2,6 +2,8 @@ package dashboard
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -13,6 +15,9 @@ const hidden = "(hidden)"
 type redactor struct {
 	last    map[string]string // by path
 	changes map[string]int
+
+	// embeds is set once a version has contained a Secret. Deployment tools copy the manifest into an annotation, each under its own key.
+	embeds bool
 }
 
 func newRedactor() *redactor {
@@ -20,7 +25,23 @@ func newRedactor() *redactor {
 }
 
 // redact changes obj in place. It also finds Secrets that are embedded in objects of other kinds.
-func (r *redactor) redact(obj map[string]any, isSecret bool) { r.walk("", obj, isSecret) }
+func (r *redactor) redact(obj map[string]any, isSecret bool) {
+	r.embeds = r.embeds || isSecret || containsSecret(obj)
+	r.walk("", obj, isSecret)
+}
+
+func containsSecret(value any) bool {
+	switch value := value.(type) {
+	case []any:
+		return slices.ContainsFunc(value, containsSecret)
+	case map[string]any:
+		if value["kind"] == "Secret" && (value["data"] != nil || value["stringData"] != nil) { // not only a reference
+			return true
+		}
+		return slices.ContainsFunc(slices.Collect(maps.Values(value)), containsSecret)
+	}
+	return false
+}
 
 func (r *redactor) walk(path string, value any, isSecret bool) {
 	switch value := value.(type) {
@@ -41,8 +62,8 @@ func (r *redactor) walk(path string, value any, isSecret bool) {
 		metadata, _ := value["metadata"].(map[string]any)
 		annotations, _ := metadata["annotations"].(map[string]any)
 		for key := range annotations {
-			// Other deployment tools than kubectl also copy a manifest into an annotation, each under its own key.
-			if key == corev1.LastAppliedConfigAnnotation || isSecret && key != corev1.ServiceAccountNameKey && key != corev1.ServiceAccountUIDKey {
+			harmless := key == corev1.ServiceAccountNameKey || key == corev1.ServiceAccountUIDKey
+			if key == corev1.LastAppliedConfigAnnotation || (isSecret || r.embeds) && !harmless {
 				r.hide(path+".annotations", annotations, key)
 			}
 		}

@@ -61,9 +61,8 @@ func (h *handler) serveSessionForm(ctx context.Context, w http.ResponseWriter, r
 		}
 		h.sessions.begin(w, r, user, token)
 		// A service account that cannot list namespaces probably has permissions only in its own.
-		if account, ok := strings.CutPrefix(user, "system:serviceaccount:"); ok && p.Namespace == "" {
+		if namespace := namespaceOf(user); namespace != "" && p.Namespace == "" {
 			if err := v.get(ctx, "/api/v1/namespaces?limit=1", &struct{}{}); apierrors.IsForbidden(err) {
-				namespace, _, _ := strings.Cut(account, ":")
 				next = p.With("ns", namespace)
 			}
 		}
@@ -72,11 +71,21 @@ func (h *handler) serveSessionForm(ctx context.Context, w http.ResponseWriter, r
 	w.WriteHeader(http.StatusSeeOther)
 }
 
+// namespaceOf returns the namespace of a ServiceAccount, or "" for another user.
+func namespaceOf(user string) string {
+	account, ok := strings.CutPrefix(user, "system:serviceaccount:")
+	if !ok {
+		return ""
+	}
+	namespace, _, _ := strings.Cut(account, ":")
+	return namespace
+}
+
 func (h *handler) renderLogin(w http.ResponseWriter, p *page, code int, notice string) {
 	if code == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
-	h.render(w, code, "login", &page{query: p.query, Title: "Log in", Notice: notice})
+	h.render(w, code, "login", &page{query: p.query, Brand: p.Brand, Title: "Log in", Notice: notice})
 }
 
 // token returns the request's token. If there is none, notice may say why.

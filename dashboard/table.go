@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -25,6 +26,7 @@ type table struct {
 	rows     []*row // by namespace and name
 	revision int64  // zero if the resource version is not a number
 	listed   time.Time
+	check    *HealthCheck // the application's; may be nil
 }
 
 // row has no annotations and no data, so a search cannot reveal anything about the values of a Secret.
@@ -37,47 +39,60 @@ type row struct {
 	cells           []string
 	health          health
 
+	deleting    bool
+	waiting     bool // it is a unit without an agent
+	selects     bool // it is a Service that selects pods
+	serves      bool // it is an EndpointSlice with a ready endpoint
+	rollout     *rollout
 	allocatable map[corev1.ResourceName]string // of a node
+	machine     string                         // is the same for nodes that share a machine; may be empty
 	event       *event
 }
 
 // wireRow is a row of a Table response. Its object is either whole or only metadata.
 type wireRow struct {
-	Cells  []any `json:"cells"`
-	Object struct {
-		Metadata struct {
-			Namespace, Name, ResourceVersion     string
-			UID                                  types.UID
-			CreationTimestamp, DeletionTimestamp string
-			Labels                               map[string]string
-			OwnerReferences                      []struct{ UID types.UID }
-		}
-		Status struct {
-			Conditions  []condition
-			Allocatable map[corev1.ResourceName]string
-		}
-		wireEvent
-	} `json:"object"`
+	Cells  []any
+	Object wireObject
+}
+
+type wireObject struct {
+	APIVersion, Kind string
+	Metadata         struct {
+		Namespace, Name, ResourceVersion     string
+		UID                                  types.UID
+		Generation                           int64
+		CreationTimestamp, DeletionTimestamp string
+		Labels                               map[string]string
+		Finalizers                           []string
+		OwnerReferences                      []struct{ UID types.UID }
+	}
+	Spec      wireSpec
+	Status    wireStatus
+	Endpoints []wireEndpoint
+	wireEvent
 }
 
 // tablePath returns the request for a resource's table. Whole objects are requested where the cells do not say enough, except
 // for kinds whose objects are numerous or large.
-func tablePath(r *resource, namespace string) string {
+func tablePath(r *resource, namespace string) string { return r.path(namespace, "") + tableQuery(r) }
+
+func tableQuery(r *resource) string {
 	name := r.Name()
-	if name == "events" || (r.custom() || r.has("status")) && name != "pods" && r.Group != "apiextensions.k8s.io" {
-		return r.path(namespace, "") + "?includeObject=Object"
+	hasStatus := (r.custom() || r.has("status")) && name != "pods" && r.Group != "apiextensions.k8s.io"
+	if hasStatus || name == "events" || name == slicesResource || r.check != nil {
+		return "?includeObject=Object"
 	}
-	return r.path(namespace, "") + "?includeObject=Metadata"
+	return "?includeObject=Metadata"
 }
 
-// readTable decodes one row at a time, since the response for a large cluster has tens of megabytes.
-func (v *viewer) readTable(ctx context.Context, path string) (*table, error) {
+// readTable decodes one row at a time, since the response for a large cluster has tens of megabytes. check may be nil.
+func (v *viewer) readTable(ctx context.Context, path string, check *HealthCheck) (*table, error) {
 	body, err := v.open(ctx, path, mediaTable)
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close()
-	t := &table{listed: time.Now()}
+	t := &table{listed: time.Now(), check: check}
 	if err := t.decode(json.NewDecoder(bufio.NewReaderSize(body, 64<<10))); err != nil {
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
@@ -120,14 +135,54 @@ func (t *table) decodeRows(d *json.Decoder) error {
 		return err
 	}
 	for d.More() {
-		var w wireRow
-		if err := decodeLeniently(d, &w); err != nil {
+		r, _, err := t.decodeRow(d)
+		if err != nil {
 			return err
 		}
-		t.rows = append(t.rows, t.newRow(&w))
+		t.rows = append(t.rows, r)
 	}
 	_, err := d.Token()
 	return err
+}
+
+// decodeRow reads the next row, and returns it with the revision of its object.
+func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
+	var w wireRow
+	var whole struct{ Object json.RawMessage }
+	if t.check != nil {
+		var raw json.RawMessage
+		if err := d.Decode(&raw); err != nil {
+			return nil, 0, err
+		}
+		if err := json.Unmarshal(raw, &whole); err != nil {
+			return nil, 0, err
+		}
+		d = newDecoder(raw)
+	}
+	if err := decodeLeniently(d, &w); err != nil {
+		return nil, 0, err
+	}
+	r, o := t.newRow(&w), &w.Object
+	switch {
+	case t.check != nil:
+		r.health = t.check.judge(whole.Object)
+	case o.Status.isUnit():
+		r.health = o.Status.unitHealth()
+	default:
+		r.health = assess(func(column string) string { return t.cell(r, column) }, o.Status.Conditions).worse(r.rollout.health())
+	}
+	if doubts := o.doubts(); doubts.Tone == bad {
+		r.health = doubts
+	} else {
+		r.health = r.health.worse(doubts)
+	}
+	return r, parseRevision(o.Metadata.ResourceVersion), nil
+}
+
+func newDecoder(data []byte) *json.Decoder {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.UseNumber()
+	return d
 }
 
 // decodeLeniently skips fields of an unexpected type: a custom kind may use any name for anything.
@@ -144,6 +199,9 @@ func (t *table) newRow(w *wireRow) *row {
 	r := &row{
 		namespace: meta.Namespace, name: meta.Name, uid: meta.UID, created: parseTime(meta.CreationTimestamp),
 		cells: make([]string, len(t.columns)), allocatable: w.Object.Status.Allocatable, event: w.Object.event(),
+		deleting: meta.DeletionTimestamp != "", waiting: w.Object.Status.Phase == "Waiting", rollout: rolloutOf(&w.Object),
+		selects: len(w.Object.Spec.Selector) > 0 && w.Object.Spec.Type != string(corev1.ServiceTypeExternalName),
+		serves:  slices.ContainsFunc(w.Object.Endpoints, wireEndpoint.ready),
 	}
 	for i, cell := range w.Cells[:min(len(w.Cells), len(r.cells))] {
 		if text, ok := cell.(string); ok {
@@ -152,13 +210,15 @@ func (t *table) newRow(w *wireRow) *row {
 			r.cells[i] = fmt.Sprint(cell)
 		}
 	}
+	if boot := w.Object.Status.NodeInfo.BootID; boot != "" { // for nodes with an embedded runtime, the ID of their process
+		r.machine = fmt.Sprint(boot, " ", t.cell(r, "Internal-IP"), " ", r.allocatable[corev1.ResourceMemory])
+	}
 	for key, value := range meta.Labels {
 		r.labels = append(r.labels, key+"="+value)
 	}
 	for _, owner := range meta.OwnerReferences {
 		r.owners = append(r.owners, owner.UID)
 	}
-	r.health = assess(func(column string) string { return t.cell(r, column) }, w.Object.Status.Conditions, meta.DeletionTimestamp != "")
 	return r
 }
 

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -36,11 +37,16 @@ type viewer struct {
 	trusted    bool   // api serves as the viewer
 	identity   digest // of the token or the user
 	remoteAddr string // for the audit log
-	resources  resources
+	checks     []HealthCheck
+
+	administrator bool
+	resources     resources
+	allowed       resources // those that the viewer may be able to list in the page's namespace
 }
 
 func (h *handler) viewer(r *http.Request, token string) *viewer {
 	v := &viewer{api: h.api, tables: h.tables, token: token, identity: sha256.Sum256([]byte(token)), remoteAddr: r.RemoteAddr}
+	v.checks = h.cfg.Health
 	v.explainer, _ = h.api.(explainer)
 	return v
 }
@@ -71,6 +77,7 @@ func (v *viewer) whoAmI(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("read SelfSubjectReview: %w", err)
 	}
 	if name := review.Status.UserInfo.Username; name != "" && name != authn.UserAnonymous {
+		v.administrator = slices.Contains(review.Status.UserInfo.Groups, authn.GroupMasters)
 		return name, nil
 	}
 	return "", apierrors.NewUnauthorized("anonymous")

@@ -25,12 +25,12 @@ type explainer interface {
 	Kinds() *kind.Set
 	Explain(ctx context.Context, unit kind.Instance) (*scheduler.Explanation, error)
 	ExplainObject(ctx context.Context, obj kind.Instance) (controller.Explanation, error)
+	Targets(ctx context.Context) ([]*scheduler.Target, error)
 }
 
 // why is what the controllers and the scheduler report about an object.
 type why struct {
 	Attempts  []attempt
-	Idle      []string // controllers that have nothing left to do
 	Placement *placement
 	Note      string // why there is no report
 }
@@ -53,31 +53,38 @@ type placement struct {
 
 type verdict struct {
 	scheduler.TargetVerdict
-	Link string
+	Link      string
+	Shortages []string
+}
+
+// explainable returns an object if the viewer has the verb explain on it. It returns nil if the dashboard cannot explain its kind.
+func (v *viewer) explainable(ctx context.Context, r *resource, namespace, name string) (kind.Instance, error) {
+	if v.explainer == nil || r.Name() == "secrets" { // a controller's error could quote a value
+		return nil, nil
+	}
+	k, ok := v.explainer.Kinds().ByResource(schema.GroupVersionResource{Group: r.Group, Version: r.Version, Resource: r.Plural})
+	if !ok {
+		return nil, nil
+	}
+	var explained struct{ Object json.RawMessage }
+	if err := v.get(ctx, r.path(namespace, name)+"?explain=true", &explained); err != nil {
+		return nil, err
+	}
+	return k.DecodeJSON(explained.Object, false)
 }
 
 func (v *viewer) why(ctx context.Context, p *page, o *objectPage) (w why) {
-	e := v.explainer
-	if e == nil {
-		return w
-	}
-	r := p.Resource
-	k, ok := e.Kinds().ByResource(schema.GroupVersionResource{Group: r.Group, Version: r.Version, Resource: r.Plural})
-	if !ok || r.Name() == "secrets" { // a controller's error could quote a value
-		return w
-	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	// An explain request is authorized with the verb explain, and returns the object.
-	var explained struct{ Object json.RawMessage }
-	if err := v.get(ctx, r.path(o.Namespace, o.Name)+"?explain=true", &explained); apierrors.IsForbidden(err) {
+	e, r := v.explainer, p.Resource
+	obj, err := v.explainable(ctx, r, o.Namespace, o.Name)
+	switch {
+	case apierrors.IsForbidden(err):
 		return why{Note: "To see what the controllers and the scheduler report, you need the verb explain on " + r.Name() + "."}
-	} else if err != nil {
+	case err != nil:
 		return why{Note: err.Error()}
-	}
-	obj, err := k.DecodeJSON(explained.Object, false)
-	if err != nil {
-		return why{Note: err.Error()}
+	case obj == nil:
+		return w
 	}
 	attempts, err := e.ExplainObject(ctx, obj)
 	if err != nil {
@@ -93,9 +100,7 @@ func (v *viewer) why(ctx context.Context, p *page, o *objectPage) (w why) {
 		if a.Controller == "scheduler" && w.Placement != nil {
 			continue
 		}
-		if out, ok := v.attempt(ctx, p, o, a); ok && out.Tone == good {
-			w.Idle = append(w.Idle, out.Controller)
-		} else if ok {
+		if out, ok := v.attempt(ctx, p, o, a); ok && out.Tone != good {
 			w.Attempts = append(w.Attempts, out)
 		}
 	}
@@ -135,15 +140,22 @@ func (v *viewer) placement(ctx context.Context, p *page, e *scheduler.Explanatio
 	if p.Resource.custom() { // the scheduler does not say of which kind its targets are
 		candidates = append(v.resources.filter(func(r *resource) bool { return r.custom() && !r.Namespaced && r != p.Resource }), candidates...)
 	}
+	targets := v.targets(ctx)
 	for _, l := range v.listAll(ctx, candidates, "") {
 		if l.err != nil {
 			continue
 		}
 		var verdicts []verdict
 		for _, t := range e.Targets {
-			if _, ok := slices.BinarySearchFunc(l.table.rows, &row{name: t.Target}, compareNames); ok {
-				verdicts = append(verdicts, verdict{TargetVerdict: t})
+			i, ok := slices.BinarySearchFunc(l.table.rows, &row{name: t.Target}, compareNames)
+			if !ok {
+				continue
 			}
+			found := verdict{TargetVerdict: t}
+			if target := targets[l.table.rows[i].uid]; target != nil && !t.Fits {
+				found.Shortages = shortages(e.Requests, target)
+			}
+			verdicts = append(verdicts, found)
 		}
 		if len(verdicts) > len(out.Verdicts) {
 			out.Target, out.Verdicts = l.resource, verdicts
@@ -154,7 +166,7 @@ func (v *viewer) placement(ctx context.Context, p *page, e *scheduler.Explanatio
 	})
 	out.Omitted = max(0, len(out.Verdicts)-maxVerdicts)
 	out.Verdicts = out.Verdicts[:len(out.Verdicts)-out.Omitted]
-	_, err := v.readTable(ctx, p.Resource.path("", "")+"?limit=1")
+	_, err := v.readTable(ctx, p.Resource.path("", "")+"?limit=1", nil)
 	for i := range out.Verdicts {
 		t := &out.Verdicts[i]
 		if t.Link = p.ObjectLink(out.Target, "", t.Target); err != nil {

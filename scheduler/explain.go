@@ -19,6 +19,8 @@ type Explanation struct {
 	Message   string // the sentence of the pod's condition; empty when it would be placed
 	Targets   []TargetVerdict
 
+	Requests Resources // what the unit needs on a target
+
 	Position int    // its place in the queue, from 1; 0 if it does not wait there
 	HeldBy   string // the [Holder] that keeps it waiting whether or not it fits; Message has the reason
 
@@ -48,7 +50,7 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 		return nil, fmt.Errorf("explain %s/%s: %s", obj.GetNamespace(), obj.GetName(), v.failure())
 	}
 	c := s.cycle(u)
-	e := &Explanation{Unit: strings.TrimPrefix(u.key.String(), "/"), Bound: u.target()}
+	e := &Explanation{Unit: strings.TrimPrefix(u.key.String(), "/"), Bound: u.target(), Requests: u.Requests}
 
 	e.Position = s.queue.position(u.key)
 	hold, held := s.hold(u)

@@ -63,11 +63,13 @@ function show(status, page) {
     return;
   }
   const copying = getSelection()?.isCollapsed === false && !(document.activeElement instanceof HTMLInputElement);
-  if (document.body.classList.toggle("paused", copying)) {
+  // A log has only its last lines, so an update would move the ones that are being read.
+  const log = document.getElementById("log");
+  const reading = log !== null && log.scrollHeight - log.scrollTop - log.clientHeight >= 8;
+  document.body.classList.toggle("reading", reading);
+  if (document.body.classList.toggle("paused", copying || reading)) {
     return;
   }
-  const log = document.getElementById("log");
-  const following = !log || log.scrollHeight - log.scrollTop - log.clientHeight < 8;
   document.title = page.title;
   for (const id of ["navigation", "header", "main"]) {
     const old = document.getElementById(id);
@@ -76,9 +78,7 @@ function show(status, page) {
       update(old, next);
     }
   }
-  if (following) {
-    scrollLog();
-  }
+  scrollLog();
 }
 
 /**
@@ -165,9 +165,9 @@ document.addEventListener("input", (event) => {
   }
 });
 
-// "/" focuses the search, and the arrow keys move from there through the rows.
+// "/" focuses the search of the page or else that of all kinds, and the arrow keys move from there through the rows.
 document.addEventListener("keydown", (event) => {
-  const search = document.getElementById("search");
+  const search = document.getElementById("search") ?? document.getElementById("find");
   if (!search || event.ctrlKey || event.metaKey || event.altKey) {
     return;
   }

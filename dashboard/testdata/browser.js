@@ -1,5 +1,6 @@
 // Uses the dashboard in headless Chromium. TestBrowser passes the URL of its server. With $SCREENSHOTS, pictures go to that directory.
 import assert from "node:assert/strict";
+import os from "node:os";
 import { chromium } from "playwright-core";
 
 const server = process.argv[2];
@@ -86,7 +87,7 @@ try {
   await api("PATCH", "/apis/apps/v1/namespaces/shop/deployments/storefront?fieldManager=kubectl-scale", { spec: { replicas: 6 } });
   await rows(6);
   assert.equal(await page.locator("a.name:focus").textContent(), focused);
-  assert.equal(await page.getByLabel("Search").inputValue(), "storefront");
+  assert.equal(await page.locator("#search").inputValue(), "storefront");
   await page.keyboard.press("Enter");
   await follow("Logs");
   await see("<img src=x onerror=alert(1)>");
@@ -94,6 +95,21 @@ try {
   await page.waitForFunction((old) => document.getElementById("log")?.textContent !== old, log);
   assert.equal(await page.locator("main img").count(), 0);
   await inspect("logs");
+
+  // A log stays still while its earlier lines are being read.
+  await page.setViewportSize({ width: 1280, height: 400 });
+  await page.waitForFunction(() => {
+    const pre = document.getElementById("log");
+    pre?.scrollTo(0, 0);
+    return document.body.classList.contains("reading");
+  });
+  const still = await page.locator("#log").textContent();
+  await page.waitForResponse((response) => response.url().includes("tab=Logs"));
+  await page.waitForResponse((response) => response.url().includes("tab=Logs"));
+  assert.equal(await page.locator("#log").textContent(), still);
+  await page.locator("#log").evaluate((pre) => pre.scrollTo(0, pre.scrollHeight));
+  await page.waitForFunction((old) => document.getElementById("log")?.textContent !== old, still);
+  await page.setViewportSize(wide);
   await follow("Owners");
   await follow("storefront");
   await follow("Owners");
@@ -118,15 +134,25 @@ try {
 
   await follow("Overview");
   await see("Needs attention");
-  await see(/of [\d.]+ cores/);
+  await see(`of ${os.availableParallelism()} cores`); // the three nodes share the machine
   await inspect("overview");
+  await page.keyboard.press("/");
+  await page.keyboard.type("checkout");
+  await page.keyboard.press("Enter");
+  await page.getByRole("heading", { name: "ReplicaSets" }).waitFor();
+  await inspect("search");
+  await page.locator("section[data-key=pods] a.name").click();
+  await see("Exit code 1.");
+  await see("cannot reach the database");
+  await inspect("crash");
+  await follow("Overview");
   await follow("recommender");
   await see("Why it is in this state");
   await inspect("stuck");
   await page.goto(`${ui}?kind=pods&q=recommender`);
   await page.locator(".rows a.name").click();
   await see("Why it is not scheduled");
-  await page.getByRole("row", { name: /node-2 Insufficient memory/ }).waitFor();
+  await page.getByRole("row", { name: /node-2 Insufficient memory.*memory: requests/ }).waitFor();
   await inspect("unscheduled");
 
   await follow("Events");
@@ -164,7 +190,9 @@ try {
   const account = "/api/v1/namespaces/shop/serviceaccounts/intern";
   await page.getByRole("button", { name: "Log out" }).click();
   await logIn((await api("POST", `${account}/token`, { spec: {} })).status.token);
-  await follow("Pods");
+  await page.getByRole("button", { name: "Log out" }).waitFor();
+  assert.equal(await page.getByRole("link", { name: "Pods", exact: true }).count(), 0);
+  await page.goto(`${ui}?kind=pods&ns=shop`);
   await see("You do not have permission");
   await inspect("forbidden");
   await api("DELETE", account);

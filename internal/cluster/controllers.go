@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -282,6 +283,26 @@ func (c *Core) Explain(ctx context.Context, unit kind.Instance) (*scheduler.Expl
 		return nil, err
 	}
 	return s.Explain(unit)
+}
+
+// Targets returns the targets of all schedulers.
+func (c *Core) Targets(ctx context.Context) (all []*scheduler.Target, _ error) {
+	if err := c.Ready(ctx); err != nil {
+		return nil, err
+	}
+	t := c.term.Load()
+	pools := slices.Sorted(maps.Keys(t.pools))
+	if t.Scheduler != nil {
+		pools = append(pools, "")
+	}
+	for _, pool := range pools {
+		s, err := c.schedulerOf(ctx, pool)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, s.Snapshot().Targets...)
+	}
+	return all, nil
 }
 
 func (c *Core) ExplainObject(ctx context.Context, obj kind.Instance) (controller.Explanation, error) {

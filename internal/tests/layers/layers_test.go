@@ -147,7 +147,7 @@ var rules = []rule{
 	{"scheduler/devices", []string{"controller", "apiserver/expr/device"}, "a choice among objects, by their selectors; it asks nobody"},
 	{"kubelet", []string{"internal/linger", "internal/memlimit", "internal/profiling", "controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/netsysctl", "internal/certrotation", "internal/csivolume", "kubelet/internal/logind", "internal/memnet"}, "the node agent runs on any machine, over any client"},
 	{"proxy", []string{"internal/linger", "controller", "apiserver/kind", "apiserver/client", "proxy/...", "internal/hostnet", "internal/netsysctl"}, "the proxy runs on any machine, over any client"},
-	{"dashboard", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
+	{"dashboard", []string{"internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{"internal/duplex", "runtime/...", "internal/spdyclient"}, "container runtimes know nothing of clusters"},
 	{"", []string{"controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/..."}, "the root assembles everything"},

@@ -1,0 +1,104 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// queueRows limits the waiting units that the overview explains.
+const queueRows = 5
+
+// pool is the agents of one kind, on the overview.
+type pool struct {
+	Resource     *resource
+	Ready, Total int
+	Shares       []share // of the agents that are ready
+	Agents       []agentRow
+}
+
+type agentRow struct {
+	problem
+	Shares []share
+}
+
+// queue is the units that wait for an agent, on the overview.
+type queue struct {
+	Total int
+	Units []waitingUnit // those that have waited longest, by their position
+}
+
+type waitingUnit struct {
+	problem
+	Position int // 0 if unknown
+}
+
+// rolloutRow is a workload that is being rolled out, on the overview.
+type rolloutRow struct {
+	problem
+	*rollout
+}
+
+func isAgent(r *row) bool {
+	return slices.Contains(r.labels, agentapi.ReadyLabel+"=true") || slices.Contains(r.labels, agentapi.ReadyLabel+"=false")
+}
+
+// addFleet adds the agents, the waiting units and the rollouts among the listed objects.
+func (v *viewer) addFleet(ctx context.Context, p *page, o *overview, listings []listing) {
+	var waiting []problem
+	for _, l := range listings {
+		if !l.resource.Namespaced && slices.ContainsFunc(l.table.rows, isAgent) {
+			o.Pools = append(o.Pools, v.pool(ctx, p, l))
+		}
+		for _, r := range l.table.rows {
+			if r.waiting {
+				waiting = append(waiting, problem{Namespace: r.namespace, Name: r.name, Created: r.created, resource: l.resource})
+			}
+			if r.rollout != nil && len(o.Rollouts) < overviewRows {
+				o.Rollouts = append(o.Rollouts, rolloutRow{problemOf(p, l.resource, r), r.rollout})
+			}
+		}
+	}
+	if len(o.Pools) > 0 || len(waiting) > 0 {
+		o.Queue = v.queue(ctx, p, waiting)
+	}
+}
+
+// pool sums up the agents, and keeps those that are least healthy.
+func (v *viewer) pool(ctx context.Context, p *page, l listing) pool {
+	out, targets, total := pool{Resource: l.resource, Total: len(l.table.rows)}, v.targets(ctx), newCapacity()
+	for _, r := range l.table.rows {
+		if slices.Contains(r.labels, agentapi.ReadyLabel+"=true") {
+			out.Ready++
+			if t := targets[r.uid]; t != nil {
+				total.add(t)
+			}
+		}
+	}
+	out.Shares = total.shares()
+	rows := slices.Clone(l.table.rows)
+	slices.SortStableFunc(rows, func(a, b *row) int { return cmp.Compare(b.health.Tone, a.health.Tone) })
+	for _, r := range rows[:min(len(rows), overviewRows)] {
+		out.Agents = append(out.Agents, agentRow{problemOf(p, l.resource, r), sharesOf(targets[r.uid])})
+	}
+	return out
+}
+
+func (v *viewer) queue(ctx context.Context, p *page, waiting []problem) *queue {
+	q := &queue{Total: len(waiting)}
+	slices.SortStableFunc(waiting, func(a, b problem) int { return a.Created.Compare(b.Created) })
+	for _, unit := range waiting[:min(len(waiting), queueRows)] {
+		row := waitingUnit{problem: unit}
+		row.Kind, row.Link = unit.resource.Kind, p.ObjectLink(unit.resource, unit.Namespace, unit.Name)
+		if obj, err := v.explainable(ctx, unit.resource, unit.Namespace, unit.Name); err == nil && obj != nil {
+			if e, err := v.explainer.Explain(ctx, obj); err == nil {
+				row.Position, row.Health.Message = e.Position, e.Message
+			}
+		}
+		q.Units = append(q.Units, row)
+	}
+	slices.SortStableFunc(q.Units, func(a, b waitingUnit) int { return cmp.Compare(a.Position, b.Position) })
+	return q
+}

@@ -1,0 +1,137 @@
+package dashboard_test
+
+import (
+	"context"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/dashboard"
+)
+
+type taskSpec struct {
+	GPUs int64 `json:"gpus"`
+}
+
+type (
+	task   = kind.Object[taskSpec, agent.UnitStatus]
+	worker = kind.Object[struct{}, struct{}]
+)
+
+var (
+	tasks = kind.Must(kind.Define[taskSpec, agent.UnitStatus]("example.com/v1", "Task"))
+
+	// The kind has a column of its own, so nothing in its table shows that an agent is lost.
+	workers = kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Worker")).ClusterScoped().With(kind.Strategy{
+		Columns: []kind.Column{{Name: "Rack", Cell: func(kind.Instance, time.Time) any { return "r1" }}},
+	})
+)
+
+// startFleet runs the agents a and b with four GPUs each, on which three tasks of three GPUs do not all fit.
+func startFleet(t *testing.T) (*agenttest.Fleet, map[string]*agenttest.Agent) {
+	needs := func(t *task) agent.Needs {
+		return agent.Needs{Resources: agent.Resources{"gpu": t.Spec.GPUs}, Policy: agent.Policy{OnLost: agent.Stay}}
+	}
+	fleet := agenttest.New(t, controlplane.Config{
+		Tokens: tokens(), Kinds: []*kind.Kind{workers.Kind(), tasks.Kind()},
+		Agents: []controlplane.Agents{{
+			Kind:  workers.Kind(),
+			Offer: agent.Offers(func(*worker) agent.Offer { return agent.Offer{Resources: agent.Resources{"gpu": 4}} }),
+			Runs:  []agent.AnyUnits{agent.Units[*task]{Kind: tasks, Needs: needs}},
+		}},
+	})
+	runner := agent.Runner[*task]{Kind: tasks, Run: func(ctx context.Context, _ *agent.Task[*task]) error {
+		<-ctx.Done()
+		return nil
+	}}
+	agents := map[string]*agenttest.Agent{}
+	for _, name := range []string{"a", "b"} {
+		w := workers.New()
+		w.Name = name
+		agents[name] = fleet.AddAgent(agent.Config{Kind: workers.Kind(), Object: w, Runners: []agent.AnyRunner{runner}})
+	}
+	for _, name := range []string{"one", "two", "three"} {
+		unit := tasks.New()
+		unit.Namespace, unit.Name, unit.Spec.GPUs = "default", name, 3
+		_, err := client.For(fleet.Client(), tasks).Create(t.Context(), unit)
+		require.NoError(t, err)
+		fleet.Advance(5 * time.Second)
+	}
+	return fleet, agents
+}
+
+func TestOverviewOfAgents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet, agents := startFleet(t)
+		ann := logIn(t, dashboard.New(fleet.ControlPlane()), "admin-token")
+		overview := ann.text("?")
+		require.Contains(t, overview, "gpu requested 75% 6 of 8")
+		require.Contains(t, overview, "Workers a Ready gpu 3 of 4 b Ready gpu 3 of 4 2 of 2 ready")
+		require.Regexp(t, `Queue Task three default position 1, created 5s ago .*Insufficient gpu.* 1 waiting`, overview)
+		require.Contains(t, ann.text("?kind=tasks.example.com&object=default/three"), "gpu: requests 3; 1 of 4 free")
+		require.Contains(t, ann.text("?kind=workers.example.com&object=a"), "Requested capacity gpu 3 of 4")
+		require.Equal(t, []string{"three"}, ann.names("?kind=tasks.example.com&q=is:unhealthy"))
+
+		agents["b"].Cut()
+		fleet.Advance(2 * time.Minute)
+		overview = ann.text("?")
+		require.Contains(t, overview, "gpu requested 75% 3 of 4")
+		require.Contains(t, overview, "Worker b Lost")
+		require.Regexp(t, `Task \w+ default AgentLost`, overview)
+		require.Contains(t, overview, "1 of 2 ready")
+	})
+}
+
+func TestApplicationsTitleLinksAndHealth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet, agents := startFleet(t)
+		ui, err := dashboard.NewWithConfig(fleet.ControlPlane(), dashboard.Config{
+			Title: "Render <farm>",
+			Links: []dashboard.Link{{Title: "Runbook", URL: "https://example.com/runbook"}},
+			Health: []dashboard.HealthCheck{
+				dashboard.HealthOf(tasks, func(t *task) dashboard.Health {
+					if t.Name == "three" {
+						panic("oops")
+					}
+					return dashboard.Health{Level: dashboard.LevelHealthy, State: "Rendering"}
+				}),
+				dashboard.HealthOf(workers, func(w *worker) dashboard.Health {
+					return dashboard.Health{Level: dashboard.LevelWarning, State: "Hot", Message: w.Name + " is at 90 °C."}
+				}),
+			},
+		})
+		require.NoError(t, err)
+		require.Contains(t, (&tab{t: t, ui: ui}).source("?", http.StatusUnauthorized), "Log in · Render &lt;farm&gt;")
+		ann := logIn(t, ui, "admin-token")
+		require.Contains(t, ann.source("?", http.StatusOK), `href="https://example.com/runbook"`)
+		require.Contains(t, ann.text("?"), "Worker a Hot a is at 90 °C.")
+		require.Contains(t, ann.text("?"), "health check failed: oops")
+		require.Equal(t, "good Rendering", ann.badge("?kind=tasks.example.com&object=default/one"))
+
+		agents["a"].Cut()
+		fleet.Advance(2 * time.Minute)
+		require.Equal(t, "bad Lost", ann.badge("?kind=workers.example.com&object=a"))
+	})
+}
+
+func TestInvalidConfig(t *testing.T) {
+	healthy := dashboard.HealthOf(tasks, func(*task) dashboard.Health { return dashboard.Health{} })
+	for field, configs := range map[string][]dashboard.Config{
+		"Config.Links[0]":  {{Links: []dashboard.Link{{Title: "a", URL: "javascript:alert(1)"}}}, {Links: []dashboard.Link{{URL: "/a"}}}},
+		"Config.Health[0]": {{Health: []dashboard.HealthCheck{{}}}, {Health: []dashboard.HealthCheck{dashboard.HealthOf(tasks, nil)}}},
+		"Config.Health[1]": {{Health: []dashboard.HealthCheck{healthy, healthy}}},
+	} {
+		for _, cfg := range configs {
+			_, err := dashboard.NewWithConfig(http.NotFoundHandler(), cfg)
+			require.ErrorContains(t, err, field)
+		}
+	}
+}
