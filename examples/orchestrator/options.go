@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -115,7 +116,12 @@ func (o *options) complete(f *pflag.FlagSet) error {
 	}
 	cfg.StopPods = !o.keepPods
 	if !o.machines && o.runtime == "" {
-		cfg.EmbeddedNetwork, cfg.Proxy = true, &keelson.ProxyConfig{}
+		cfg.EmbeddedNetwork = true
+		if runtime.GOOS == "linux" {
+			cfg.Proxy = &keelson.ProxyConfig{}
+		} else {
+			fmt.Fprintln(os.Stderr, "Services get no traffic, because their addresses need Linux.")
+		}
 		for i := range o.nodes {
 			cfg.Nodes = append(cfg.Nodes, keelson.NodeConfig{Name: "node-" + strconv.Itoa(i+1)})
 		}
