@@ -35,3 +35,24 @@ jobs:
           chmod o+x "$HOME"
       - name: Run .ci/run
         run: sudo env "PATH=$PATH" bash .ci/run
+
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - os: macos-15
+            packages: ./examples/quickstart ./examples/fleets ./examples/ci ./agent ./controller/controllertest/...
+          - os: windows-2025
+            packages: ./examples/ci ./agent ./controller/controllertest/...
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: go vet ./...
+      - run: go test -skip ExploreBuiltIn ${{ matrix.packages }}
