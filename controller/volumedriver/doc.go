@@ -11,7 +11,8 @@
 // # API objects
 //
 // For a claim whose StorageClass names the driver, the package creates a PersistentVolume with a node affinity for the
-// topology that the driver reports. A claim can be cloned from another claim in the same namespace.
+// topology that the driver reports. A claim can be cloned from another claim in the same namespace. If the driver's
+// Identity service reports accessibility constraints, a claim waits until a node that its class allows has the driver's topology.
 //
 // StorageClass parameters with the prefix csi.storage.k8s.io/ are not passed to the driver. They set fstype and the
 // Secrets for driver calls: provisioner-secret-name and provisioner-secret-namespace, and likewise for

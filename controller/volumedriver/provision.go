@@ -41,11 +41,12 @@ func claimOf(v *corev1.PersistentVolume) []controller.Key {
 	return nil
 }
 
-// claimsFor returns the unbound claims for which a node was selected: they may be waiting for its topology.
+// claimsFor returns the unbound claims that may be waiting for a node's topology.
 func (d *driver) claimsFor(host *storagev1.CSINode) []controller.Key {
 	var keys []controller.Key
 	for _, c := range d.claims.List() {
-		if c.Spec.VolumeName == "" && c.Annotations[controller.SelectedNode] == host.Name {
+		selected := c.Annotations[controller.SelectedNode]
+		if c.Spec.VolumeName == "" && provisionerOf(c) == d.cfg.Name && (selected == "" || selected == host.Name) {
 			keys = append(keys, controller.KeyOf(c))
 		}
 	}
@@ -78,6 +79,11 @@ func (d *driver) provision(ctx context.Context, key controller.Key) (controller.
 	if err := o.objection(d.cfg.Name); err != nil {
 		_ = d.failed(c, err) // for good: nothing of it can change
 		return controller.Result{}, d.settle(ctx, c, begun, false)
+	}
+	if !begun && o.topology == nil {
+		if err := d.checkNoTopology(ctx); err != nil {
+			return controller.Result{}, d.failed(c, err)
+		}
 	}
 	ref, err := o.secretFor("provisioner")
 	if err != nil {

@@ -336,6 +336,32 @@ func TestProvisioningWaitsForTheSelectedNodesTopology(t *testing.T) {
 	})
 }
 
+func TestProvisioningWaitsForANodeThatTheClassAllows(t *testing.T) {
+	for _, mode := range []string{"Immediate", "WaitForFirstConsumer"} {
+		synctest.Test(t, func(t *testing.T) {
+			cp, s := begin(t, csitest.Config{})
+			cp.Apply(`{apiVersion: v1, kind: Node, metadata: {name: c, labels: {example.com/zone: c}}}`)
+			cp.Apply(`{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: c}, provisioner: ` + csitest.Name + `,
+  volumeBindingMode: ` + mode + `, allowedTopologies: [{matchLabelExpressions: [{key: example.com/zone, values: [c]}]}]}`)
+			apply(cp, "data", "c", "")
+			if mode != "Immediate" {
+				controllertest.Mutate(cp, kind.PersistentVolumeClaim, "default", "data", func(c *corev1.PersistentVolumeClaim) {
+					c.Annotations = map[string]string{"volume.kubernetes.io/selected-node": "c"}
+				})
+			}
+			require.Equal(t, corev1.ClaimPending, settled(cp, "data").Status.Phase, mode)
+			require.Empty(t, s.Volumes())
+			require.Contains(t, reasons(cp, "ProvisioningFailed")[0], "no node has a topology")
+
+			s.Node("id-c", map[string]string{"example.com/zone": "c"})
+			cp.Apply(`{apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: c},
+  spec: {drivers: [{name: ` + csitest.Name + `, nodeID: id-c, topologyKeys: [example.com/zone]}]}}`)
+			v := controllertest.Get(cp, kind.PersistentVolume, "", settled(cp, "data").Spec.VolumeName)
+			require.Equal(t, []string{"c"}, v.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values)
+		})
+	}
+}
+
 func TestDetachUsesTheHandleThatWasAttached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp, s := begin(t, csitest.Config{})
