@@ -73,12 +73,12 @@ func hostsOf(pod *corev1.Pod, domain, machine string) string {
 		for _, ip := range pod.Status.PodIPs {
 			line(ip.IP, names...)
 		}
-		if machine != "" {
-			b.WriteString(strings.TrimRight(machine, "\n") + "\n")
-		}
 	}
 	for _, a := range pod.Spec.HostAliases {
 		line(a.IP, a.Hostnames...)
+	}
+	if !pod.Spec.HostNetwork && machine != "" { // last, so that the pod's own entries win
+		b.WriteString(strings.TrimRight(machine, "\n") + "\n")
 	}
 	return b.String()
 }

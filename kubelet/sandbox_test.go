@@ -90,12 +90,11 @@ func TestHosts(t *testing.T) {
 		if m != nil {
 			text, err := os.ReadFile(m.HostPath)
 			require.NoError(t, err)
+			if machine, _ := os.ReadFile(hostsPath); tc.ip == "127.0.0.5" && len(machine) > 0 { // not every system has one
+				tc.want += strings.TrimRight(string(machine), "\n") + "\n" // a process pod keeps the machine's entries, after its own
+			}
 			require.True(t, strings.HasSuffix(string(text), tc.want), "%s %s: %s", tc.ip, tc.spec, text)
 			require.Contains(t, string(text), "localhost")
-			if tc.ip == "127.0.0.5" {
-				machine, _ := os.ReadFile(hostsPath) // not every system has one
-				require.Contains(t, string(text), strings.TrimSpace(string(machine)), "a process pod keeps the machine's entries")
-			}
 		}
 	}
 }
