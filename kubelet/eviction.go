@@ -202,7 +202,14 @@ func (k *Kubelet) contentsOf(ctx context.Context, s *shortage) diskContents {
 	return diskContents{node: holds(k.config.Root), images: holds(images), layers: holds(cmp.Or(layers, images))}
 }
 
-// candidates are the pods that run, with what they use of what is short.
+// occupies reports whether a pod runs, or will run again. One whose containers keep crashing still has its volumes and logs.
+func (w *worker) occupies() bool {
+	_, seen, _ := w.snapshot()
+	live := slices.ContainsFunc(seen.containers, func(c container) bool { return c.live() })
+	return live || len(seen.containers) > 0 && !w.ending.Load() && !w.rests()
+}
+
+// candidates are the pods whose eviction may help, with what they use of what is short.
 func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, error) {
 	all, err := k.summarize(ctx)
 	if err != nil {
@@ -216,31 +223,58 @@ func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, err
 	var out []candidate
 	for _, w := range k.all() {
 		pod, seen, _ := w.snapshot()
-		if pod.ResourceVersion == "" || !slices.ContainsFunc(seen.containers, func(c container) bool { return c.live() }) {
+		if pod.ResourceVersion == "" || !w.occupies() {
 			continue
 		}
 		pod = w.allocation.Load().apply(pod)
-		c := candidate{pod: pod, containers: map[string]int64{}}
-		if s.resource == resourcePIDs { // no pod requests any, so priority decides first
-			c.known, c.used = true, max(processes[pod.UID], 1)
-			out = append(out, c)
-			continue
-		}
 		asked := requests(pod)[s.resource]
-		c.asked = asked.Value()
-		if i := slices.IndexFunc(all.Pods, func(p podStats) bool { return p.pod.UID == pod.UID }); i >= 0 {
-			c.known = true
+		c := candidate{pod: pod, known: true, asked: asked.Value(), containers: map[string]int64{}}
+		i := slices.IndexFunc(all.Pods, func(p podStats) bool { return p.pod.UID == pod.UID })
+		switch {
+		case !slices.ContainsFunc(seen.containers, func(c container) bool { return c.live() }):
+			logsOnly := podStats{pod: pod, Containers: []containerStats{{Logs: k.logUsage(pod, &container{})}}}
+			if c.used = k.usageOf(&logsOnly, s.resource, disk); c.used == 0 {
+				continue
+			}
+		case s.resource == resourcePIDs: // no pod requests any, so priority decides first
+			c.used = max(processes[pod.UID], 1)
+		case i < 0:
+			c.known = false
+		default:
+			c.used = k.usageOf(&all.Pods[i], s.resource, disk)
 			for _, one := range all.Pods[i].Containers {
 				c.containers[one.Name] = one.uses(s.resource, disk)
-				c.used += c.containers[one.Name]
-			}
-			if disk.node {
-				c.used += k.scratch(pod, s.resource)
 			}
 		}
 		out = append(out, c)
 	}
 	return out, nil
+}
+
+// usageOf returns how much a pod has of a resource that can run short.
+func (k *Kubelet) usageOf(p *podStats, name corev1.ResourceName, on diskContents) int64 {
+	var used int64
+	for i := range p.Containers {
+		used += p.Containers[i].uses(name, on)
+	}
+	if on.node {
+		used += k.scratch(p.pod, name)
+	}
+	if name != corev1.ResourceMemory {
+		return used
+	}
+	// Memory-backed volumes are charged to the container that wrote them while it runs, and then only to the pod.
+	if p.Memory != nil && p.Memory.WorkingSetBytes != nil {
+		used = max(used, int64(*p.Memory.WorkingSetBytes))
+	}
+	var volumes int64
+	for i := range p.pod.Spec.Volumes {
+		if v := &p.pod.Spec.Volumes[i]; v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory {
+			size, _ := volume.Size(k.root, k.volumes.dir(p.pod, v)) // what could be read counts
+			volumes += size
+		}
+	}
+	return max(used, volumes)
 }
 
 // processCounts returns how many processes each pod has, as far as the runtime reports it.

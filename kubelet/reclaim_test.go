@@ -81,6 +81,46 @@ func TestEvictionFreesMemoryBackedVolumes(t *testing.T) {
 	})
 }
 
+// The pod that holds a resource is evicted, although no running container accounts for it.
+func TestEvictionCountsWhatExitedContainersLeft(t *testing.T) {
+	const crashing = `containers: [{name: main, image: app, command: ["false"]}]`
+	const limited = `containers: [{name: main, image: app, command: ["false"], resources: {limits: {ephemeral-storage: 1Mi}}}]`
+	for name, tc := range map[string]struct{ containers, emptyDir, short string }{
+		"memory of a crashing pod":          {crashing, "{medium: Memory}", "memory"},
+		"memory of an earlier container":    {serving, "{medium: Memory}", "memory"},
+		"disk space of a crashing pod":      {crashing, "{}", "disk"},
+		"a crashing pod over its own limit": {limited, "{}", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newPressuredNode(t, func(n *node) {
+					free := func(what string) int64 { // in percent
+						files, _ := filepath.Glob(filepath.Join(n.root, "pods/*/volumes/data/file")) // an error would be the pattern's
+						if what == tc.short && len(files) > 0 {
+							return 1
+						}
+						return 50
+					}
+					n.k.PretendMachine(func() int64 { return free("memory") << 24 }, func() (int64, int64) { return 100, free("disk") })
+				})
+				for _, name := range []string{"a", "b"} {
+					n.run(podOf(name, serving))
+					n.wait(name, ready)
+				}
+				// Its request covers what the runtime reports for its container.
+				requests := "\nresources: {requests: {memory: 2Mi}}"
+				pod := n.run(podOf("culprit", tc.containers+requests+"\nvolumes: [{name: data, emptyDir: "+tc.emptyDir+"}]"))
+				<-time.After(3 * time.Minute)
+				synctest.Wait() // so that no measurement sees half of the file
+				require.Equal(t, tc.containers == serving, len(n.processes("culprit")) > 0)
+				require.NoError(t, os.WriteFile(filepath.Join(n.root, "pods", string(pod.UID), "volumes/data/file"), make([]byte, 4<<20), 0o600))
+				<-time.After(time.Minute)
+				require.Equal(t, []string{"culprit"}, n.failed())
+			})
+		})
+	}
+}
+
 func TestFinishedPodLosesItsVolumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{}))

@@ -16,7 +16,7 @@ import (
 func (k *Kubelet) enforceStorageLimits(ctx context.Context) {
 	for _, w := range k.all() {
 		pod, seen, _ := w.snapshot()
-		if !limitsStorage(pod) || essential(pod) || w.ending.Load() || !slices.ContainsFunc(seen.containers, func(c container) bool { return c.live() }) {
+		if !limitsStorage(pod) || essential(pod) || w.ending.Load() || !w.occupies() {
 			continue
 		}
 		stats, err := k.containerUsage(ctx, pod)
