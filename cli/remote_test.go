@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/pem"
 	"fmt"
 	"net/http"
@@ -13,7 +14,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 )
@@ -218,4 +221,26 @@ func TestMembers(t *testing.T) {
 	run(t, "member recover --yes --data-dir "+two.dir).succeeds(t)
 	two = startServer(t, two.dir, "")
 	two.until("explain kept", "It waits")
+}
+
+func TestStatusAdvises(t *testing.T) {
+	t.Parallel()
+	backups := filepath.Join(t.TempDir(), "backups")
+	s := startServer(t, t.TempDir(), "--storage-quota 4Mi --backup-dir "+backups)
+	s.do("backup save")
+	require.NotContains(t, s.do("status"), "To do")
+
+	require.NoError(t, os.Rename(backups, backups+".away"))
+	require.NoError(t, os.WriteFile(backups, nil, 0o600))
+	s.until("status", "Problem: cannot list the backups")
+	s.run("backup save").fails(t, 1, "not a directory")
+
+	configMaps := client.For(s.client(), kind.ConfigMap)
+	for i, err := 0, error(nil); err == nil; i++ {
+		m := kind.ConfigMap.New()
+		m.Namespace, m.Name, m.Data = "default", fmt.Sprint("large-", i), map[string]string{"k": strings.Repeat(rand.Text(), 4000)}
+		_, err = configMaps.Create(t.Context(), m)
+	}
+	s.until("status", "a larger --storage-quota")
+	s.run("status").fails(t, 1, "")
 }

@@ -59,8 +59,8 @@ func (n *node) machineFlags(f *pflag.FlagSet) {
 	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "directory for the node's state; empty means /var/lib/keelson")
 	f.StringVar(&cfg.Node.Name, "name", cfg.Node.Name, "the node's name; empty means the one that it joined under, or else the host name")
 	f.StringVar(&n.runtime, "runtime", "", "socket of a container runtime; without it pods are processes")
-	f.BoolVar(&n.shared, "shared", false,
-		"neither delete images nor evict pods under pressure, because other software shares the machine; with --runtime, and without --eviction-*")
+	f.BoolVar(&n.shared, "shared", false, "neither delete images nor evict pods under pressure, "+
+		"because other software shares the machine; with --runtime, and without --eviction-*")
 	f.BoolVar(&k.StandardLayout, "standard-layout", k.StandardLayout, "use port 10250, /var/lib/kubelet and /var/log/pods, as DaemonSets "+
 		"expect; an existing node keeps its layout (default: with --runtime, if available)")
 	f.StringVar(&cfg.Node.StaticPodPath, "pod-manifest-path", cfg.Node.StaticPodPath, "directory of static pod manifests")

@@ -25,7 +25,7 @@ func resourceFlags(f *pflag.FlagSet, c *kubelet.Config) {
 		pairs(&c.EvictionSoftGracePeriod, "=", time.ParseDuration))
 	f.Func("eviction-minimum-reclaim", "`amounts` to reclaim beyond a threshold, such as imagefs.available=2Gi",
 		pairs(&c.EvictionMinimumReclaim, "=", text))
-	f.Func("eviction-max-pod-grace-period", "the longest termination grace period in a soft eviction, in `seconds`", func(s string) (err error) {
+	f.Func("eviction-max-pod-grace-period", "the longest grace period in a soft eviction, in `seconds`", func(s string) (err error) {
 		if c.EvictionMaxPodGracePeriod, err = time.ParseDuration(s + "s"); err != nil || strings.Trim(s, "0123456789") != "" {
 			return fmt.Errorf("want a number of seconds, not %q", s)
 		}

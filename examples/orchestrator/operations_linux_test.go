@@ -221,7 +221,8 @@ func TestOperations(t *testing.T) {
 		w.check(t, one, "upgrade")
 
 		two.joinTo(one, "two")
-		three.boot(three.executable, append(strings.Fields(one.do("orchestrator token create member")), "--name", "three", "--hosts", "lb.test")...)
+		flags := strings.Fields(one.do("orchestrator token create member"))
+		three.boot(three.executable, append(flags, "--name", "three", "--hosts", "lb.test")...)
 		require.Equal(t, 3, strings.Count(one.kubectl().do("get", "members", "-o", "name"), "\n"))
 		three.do("kubectl --tls-server-name lb.test get nodes")
 		one.until("orchestrator status")

@@ -70,7 +70,8 @@ func main() {
 	h := newHost(machine)
 	commands := cli.New(cli.App{Name: "vms", Config: &cfg, Agent: &h.cfg, RunAgent: h.run, Kubeconfig: "kubeconfig", JSONLogs: true})
 	commands.Server.Aliases = []string{"serve"}
-	commands.Server.Flags().DurationVar(&cfg.Agents[0].Timeout, "timeout", 20*time.Second, "how long a machine may be silent before its VMs move")
+	commands.Server.Flags().DurationVar(&cfg.Agents[0].Timeout, "timeout", 20*time.Second,
+		"how long a machine may be silent before its VMs move")
 	commands.Agent.Flags().Int64Var(&machine.Status.CPUs, "cpus", 4, "CPUs to offer")
 	rack := commands.Agent.Flags().String("rack", "default", "rack of this machine")
 	commands.Agent.PreRun = func(*cobra.Command, []string) { metav1.SetMetaDataLabel(&machine.ObjectMeta, "rack", *rack) }

@@ -181,7 +181,8 @@ func (p *Program) backupVerify() *cobra.Command {
 			if !info.Time.IsZero() {
 				taken = info.Time.UTC().Format(time.RFC3339)
 			}
-			fmt.Fprintf(w, "The backup is intact.\nTaken:\t%s\nRevision:\t%d\nKeys:\t%d\nEncrypted:\t%t\n", taken, info.Revision, info.Keys, info.Encrypted)
+			fmt.Fprintln(w, "The backup is intact.")
+			fmt.Fprintf(w, "Taken:\t%s\nRevision:\t%d\nKeys:\t%d\nEncrypted:\t%t\n", taken, info.Revision, info.Keys, info.Encrypted)
 		})
 	}
 	return withOutput(cmd)

@@ -87,7 +87,8 @@ func (p *Program) completeObjects(cmd *cobra.Command, kinds []*kind.Kind) *cobra
 		defer r.client.Close()
 		ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 		defer cancel()
-		page, _ := client.For(r.client, kind.Untyped(k)).List(ctx, client.InNamespace(r.namespaceOf(k)), client.Cached()) // a shell shows no error
+		// A shell cannot show an error.
+		page, _ := client.For(r.client, kind.Untyped(k)).List(ctx, client.InNamespace(r.namespaceOf(k)), client.Cached())
 		for _, obj := range page.Items {
 			if candidate := strings.TrimSuffix(typed+"x", name) + obj.GetName(); strings.HasPrefix(candidate, typed) {
 				names = append(names, candidate)

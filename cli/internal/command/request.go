@@ -100,8 +100,9 @@ func (r *remote) transport() (*http.Transport, error) {
 		}
 		cfg.Certificates = []tls.Certificate{pair}
 	}
-	dialer := &net.Dialer{Timeout: 10 * time.Second}
-	return &http.Transport{TLSClientConfig: cfg, DialContext: dialer.DialContext, TLSHandshakeTimeout: dialer.Timeout, DisableKeepAlives: true}, nil
+	const timeout = 10 * time.Second
+	dialer := &net.Dialer{Timeout: timeout}
+	return &http.Transport{TLSClientConfig: cfg, DialContext: dialer.DialContext, TLSHandshakeTimeout: timeout, DisableKeepAlives: true}, nil
 }
 
 func responseError(req *http.Request, resp *http.Response) error {
