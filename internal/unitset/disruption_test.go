@@ -9,12 +9,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 func TestScalingDownSparesBusyAndCostlyUnits(t *testing.T) {
@@ -99,6 +101,76 @@ func TestUnitBecomesBusyAfterTheDecision(t *testing.T) {
 			}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{race} })
 		})
 	}
+}
+
+func TestStoppingUnitCannotReportBusyWithItsReadiness(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		reported := make(chan error, 1)
+		run := func(ctx context.Context, task *agent.Task[*server]) error {
+			_ = runServer(ctx, task) // the version 1 does not fail
+			reported <- task.UpdateStatus(context.WithoutCancel(ctx), func(s *server) { s.Status.Busy, s.Status.Ready = true, true })
+			return nil
+		}
+		h := hosts.New()
+		h.Name, h.Spec.Offer.Resources = "a", oneSlot
+		f.AddAgent(agent.Config{Kind: hosts.Kind(), Object: h, Runners: []agent.AnyRunner{agent.Runner[*server]{Kind: servers, Run: run}}})
+		f.create(setSpec{})
+		only := f.servers()[0]
+		f.change(func(s *setSpec) { s.Replicas = new(int32(0)) })
+		require.ErrorContains(t, <-reported, "cannot become busy")
+		agenttest.WaitGone(f.Fleet, servers, "default", only.Name)
+	})
+}
+
+func TestAnnotationDoesNotOverrideTheApplicationsAgent(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 1)
+		f.addHost("b", 1)
+		s := &server{Spec: serverSpec{Version: "1", Needs: agent.Needs{Agent: "a"}}}
+		s.Namespace, s.Name, s.Annotations = "default", "pinned", map[string]string{agentapi.AgentAnnotation: "b"}
+		_, err := client.For(f.Client(), servers).Create(t.Context(), s)
+		require.NoError(t, err)
+		s = agenttest.WaitFor(f.Fleet, servers, "default", "pinned", func(s *server) bool { return s.Status.Available() })
+		require.Equal(t, "a", s.Status.Agent)
+	})
+}
+
+func TestPausedSetKeepsUnitsThatItsNewSelectorExcludes(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 1)
+		f.addHost("b", 1)
+		f.create(setSpec{PerAgent: true})
+		all := f.servers()
+		f.change(func(s *setSpec) {
+			s.Paused, s.Template.Spec.Needs.Selector = true, map[string]string{"zone": "mistyped"}
+		})
+		f.Advance(time.Minute)
+		paused := f.await("Paused")
+		f.undisturbed(all...)
+		require.EqualValues(t, 1, paused.Status.StableRevision)
+		require.True(t, meta.IsStatusConditionFalse(paused.Status.Conditions, "Updated"))
+
+		f.change(func(s *setSpec) { s.Paused = false })
+		for _, s := range all {
+			agenttest.WaitGone(f.Fleet, servers, "default", s.Name)
+		}
+	})
+}
+
+// The surge cannot be placed until a busy unit has gone, which says nothing about the new template.
+func TestDeadlineWaitsWhileBusyUnitsFillTheAgents(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 4)
+		f.create(setSpec{Replicas: new(int32(4)), ProgressDeadlineSeconds: 20})
+		all := f.servers()
+		f.setBusy(true, all...)
+		f.roll("2")
+		f.Advance(time.Minute)
+		require.EqualValues(t, 1, f.await("WaitingForBusyUnits").Status.StableRevision)
+		f.setBusy(false, all...)
+		f.await("RolloutComplete")
+		require.Equal(t, map[string]int{"2": 4}, f.tally(version))
+	})
 }
 
 func TestEvacuationKeepsTheBudget(t *testing.T) {

@@ -31,7 +31,7 @@ func (p *plan) planPerAgent() {
 			slots = append(slots, rollout.Slot{Old: p.state(pl.old), New: p.state(pl.new), Wanted: true, Pinned: pl.old != nil && pl.old.busy})
 			p.scope = append(p.scope, members...)
 		} else if !host.matches && host.online || host.evacuated {
-			p.remove = append(p.remove, filter(members, func(m *member) bool { return m.active() && !m.busy })...)
+			p.vacate(host, members)
 		}
 	}
 	for _, m := range p.members {
@@ -60,6 +60,18 @@ func (p *plan) planPerAgent() {
 			p.remove = append(p.remove, pl.old)
 		case step == rollout.RemoveOld:
 			p.stop(pl.old)
+		}
+	}
+}
+
+// vacate removes the idle units of an agent that is to have none. A paused set keeps its old ones, whose own template may still match.
+func (p *plan) vacate(host machine, members []*member) {
+	for _, m := range filter(members, (*member).active) {
+		switch {
+		case p.set.Spec.Paused && !host.evacuated && !p.updated(m):
+			p.scope = append(p.scope, m)
+		case !m.busy:
+			p.remove = append(p.remove, m)
 		}
 	}
 }

@@ -96,7 +96,7 @@ func (p *plan) collectEnded() {
 
 // add creates up to n units, less those that replace a unit in back-off.
 func (p *plan) add(n int32, r *revision, agentName string) {
-	if n <= 0 {
+	if n <= 0 || len(p.create) == maxBatch {
 		return
 	}
 	c := creation{revision: r, agent: agentName}

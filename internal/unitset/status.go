@@ -113,7 +113,11 @@ func (p *plan) tally() (t tally) {
 	}
 	settled := t.idle == 0 && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
 	t.complete = settled && t.busy == 0 && t.available >= p.target
-	t.waiting = settled && t.busy > 0 && t.starting == 0 && !slices.ContainsFunc(p.backingOff, p.updated)
+	var unplaced int32
+	if t.busy >= p.target { // the whole set is busy, and may hold all the capacity that its surge waits for
+		unplaced = count(p.scope, func(m *member) bool { return m.active() && p.updated(m) && m.status.Agent == "" })
+	}
+	t.waiting = settled && t.busy > 0 && t.starting == unplaced && !slices.ContainsFunc(p.backingOff, p.updated)
 	return t
 }
 

@@ -200,8 +200,8 @@ func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
 	if d.declaration.Needs != nil {
 		needs = d.declaration.Needs(unit)
 	}
-	if d.sets != nil {
-		needs.Agent = cmp.Or(unit.GetAnnotations()[agentapi.AgentAnnotation], needs.Agent)
+	if d.sets != nil { // any user who can write the unit can set the annotation, so the application's choice comes first
+		needs.Agent = cmp.Or(needs.Agent, unit.GetAnnotations()[agentapi.AgentAnnotation])
 	}
 	return needs, nil
 }

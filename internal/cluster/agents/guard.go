@@ -48,10 +48,13 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		was.EndedAt, was.AgentLost = now.EndedAt, now.AgentLost // see complete
 	}
 	was.AvailableAt = now.AvailableAt // see strategy
+	// A running unit may change Ready together with its own fields. The agent's other reports must get through.
+	own := was
+	own.Ready = now.Ready
+	if equality.Semantic.DeepEqual(own, now) && d.becomesBusyTooLate(unit, old) {
+		return "the unit has been asked to stop or has ended, so it cannot become busy", nil
+	}
 	if equality.Semantic.DeepEqual(was, now) {
-		if d.becomesBusyTooLate(unit, old) {
-			return "the unit has been asked to stop or has ended, so it cannot become busy", nil
-		}
 		return "", d.checkNeeds(r, unit, old)
 	}
 	if id, ok := agentapi.Parse(r.User.Name, r.User.Groups); ok && r.Subresource == "status" && id.Resource == d.resource {
