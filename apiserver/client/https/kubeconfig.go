@@ -48,6 +48,8 @@ type cluster struct {
 
 	DisableCompression bool        `json:"disable-compression,omitempty"`
 	Extensions         []extension `json:"extensions,omitempty"`
+
+	APIVersion string `json:"api-version,omitempty"` // obsolete and without effect in kubectl too, but Rancher's RKE writes it
 }
 
 type namedContext struct {

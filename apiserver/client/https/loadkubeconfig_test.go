@@ -145,6 +145,12 @@ func TestKubeconfigEntriesOfOtherContextsDoNotMatter(t *testing.T) {
 	require.Equal(t, "t", got.Token)
 }
 
+func TestKubeconfigOfRKE(t *testing.T) {
+	got, err := https.ParseKubeconfig([]byte(strings.Replace(plainKubeconfig, "server:", "api-version: v1, server:", 1)))
+	require.NoError(t, err)
+	require.Equal(t, "https://api", got.Server)
+}
+
 func TestDisableCompression(t *testing.T) {
 	for disable, want := range map[bool]string{false: "gzip", true: ""} {
 		cfg, headers := recordHeaders(t)
