@@ -153,27 +153,33 @@ func read(file string) ([]*unstructured.Unstructured, error) {
 		if err != nil {
 			return nil, err
 		}
-		switch obj.GetKind() {
-		case "CustomResourceDefinition", "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration":
+		if installed(obj) {
 			out = append(out, obj)
 		}
 	}
 	return out, nil
 }
 
+func installed(obj *unstructured.Unstructured) bool {
+	kinds := []string{"CustomResourceDefinition", "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"}
+	return slices.Contains(kinds, obj.GetKind())
+}
+
 func objectOf(d *yamlfile.Document) (*unstructured.Unstructured, error) {
-	data, err := d.JSON()
-	if err != nil && bytes.Contains(d.Text, []byte("<<:")) { // the strict parser takes a key that overrides a merged one for a duplicate
-		if merged, mergeErr := yaml.YAMLToJSON(d.Text); mergeErr == nil {
-			data, err = merged, nil
+	data, strictErr := d.JSON()
+	if strictErr != nil {
+		var err error
+		if data, err = yaml.YAMLToJSON(d.Text); err != nil {
+			return nil, strictErr
 		}
-	}
-	if err != nil {
-		return nil, err
 	}
 	obj := &unstructured.Unstructured{}
 	if err := json.Unmarshal(data, &obj.Object); err != nil {
 		return nil, fmt.Errorf("line %d: want an object with apiVersion and kind", d.Line)
+	}
+	// A duplicate key does no harm in an object that is skipped. The strict parser also takes a key that overrides a merged one for one.
+	if strictErr != nil && installed(obj) && !bytes.Contains(d.Text, []byte("<<:")) {
+		return nil, strictErr
 	}
 	if misread := obj.GetKind(); strings.ContainsFunc(misread, func(c rune) bool { return c > unicode.MaxASCII }) {
 		return nil, d.Explain(fmt.Errorf("kind %q: want a name in ASCII", misread))

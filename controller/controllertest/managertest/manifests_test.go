@@ -14,6 +14,7 @@ func TestReadNamesTheCauseOfAnError(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
 		{"\n", "\r\n", ""},
 		{"name: a", "<<: {name: b}\n  name: a", ""},
+		{"kind: Other", "kind: Other\nlabels: {app: a, app: a}", ""},
 		{"  name", "\tname", "line 5 is indented by a tab"},
 		{"CustomResourceDefinition", "“CustomResourceDefinition”", "line 3 has typographic quotes"},
 		{"name: a", "name: b\n  name: a", `line 6: key "name" already set`},
