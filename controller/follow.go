@@ -216,9 +216,7 @@ func (i *informer) stream(ctx context.Context, anew bool) (opened bool, err erro
 	if err != nil {
 		return false, err
 	}
-	if i.absent.Swap(false) {
-		i.logger.Info("the server now serves this API")
-	}
+	i.noteServed()
 	i.setWatcher(w)
 	defer i.setWatcher(nil)
 	defer func() { _ = w.Close() }()

@@ -38,11 +38,19 @@ func (i *informer) unserved() bool {
 func (i *informer) showEmpty(opened bool, err error) bool {
 	absent := i.emptyIfUnserved && !opened && apierrors.IsNotFound(err)
 	if absent && !i.absent.Swap(true) {
-		i.logger.Warn("the server does not serve this API: continuing as if it had no such objects", zap.String("apiVersion", i.kind.APIVersion()))
+		i.logger.Warn("the server does not serve this API: continuing as if it had no such objects",
+			zap.String("apiVersion", i.kind.APIVersion()))
 		i.cache.replace(nil, 0, nil)
 		i.cache.nudge()
 	}
 	return absent
+}
+
+// noteServed undoes showEmpty, once a stream is open.
+func (i *informer) noteServed() {
+	if i.absent.Swap(false) {
+		i.logger.Info("the server now serves this API")
+	}
 }
 
 // requireServed returns an error once the server has lacked the kind of one of the informers for unservedWait.

@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// TestQuickIsTheGeneral writes random objects of every built-in kind in random ways, each write once the quick way and once the general way:
+// TestQuickIsTheGeneral writes random objects of every built-in kind in random ways, each write the quick and the general way:
 // their outcomes are the same, byte for byte.
 func TestQuickIsTheGeneral(t *testing.T) {
 	quick, general := 0, 0

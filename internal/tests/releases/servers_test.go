@@ -136,6 +136,7 @@ func (u upgraded) Watch(ctx context.Context, req *client.Request) (client.Watche
 
 func TestManagerWithoutAnAPI(t *testing.T) {
 	pods := func(m *controller.Manager) error { controller.InformerFor(m, kind.Pod); return nil }
+	independent := func(m *controller.Manager) error { return m.Independently(func() error { return pods(m) }) }
 	for name, c := range map[string]struct {
 		cfg     controller.ManagerConfig
 		add     func(*controller.Manager) error
@@ -146,7 +147,7 @@ func TestManagerWithoutAnAPI(t *testing.T) {
 		"required":         {add: pods, upgrade: time.Hour, fails: true},
 		"briefly missing":  {add: pods, upgrade: 3 * time.Second},
 		"CacheSyncTimeout": {add: pods, upgrade: time.Hour, cfg: controller.ManagerConfig{CacheSyncTimeout: 2 * time.Hour}},
-		"Independently":    {add: func(m *controller.Manager) error { return m.Independently(func() error { return pods(m) }) }, upgrade: time.Hour},
+		"Independently":    {add: independent, upgrade: time.Hour},
 		"EmptyIfUnserved":  {add: pods, upgrade: time.Hour, cfg: controller.ManagerConfig{EmptyIfUnserved: true}, leads: true},
 	} {
 		t.Run(name, func(t *testing.T) {
