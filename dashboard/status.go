@@ -69,17 +69,30 @@ func rolloutOf(o *wireObject) *rollout {
 	case s.UpdatedReplicas == 0 && s.DesiredReplicas == 0: // any kind may count replicas, and know nothing of updates
 		return nil
 	}
-	switch {
+	switch reason := s.progress(); {
 	case r.Old <= 0 || r.Updated < 0:
 		return nil
 	case spec.Paused:
 		r.Held = "Paused"
 	case spec.UpdateStrategy.Type == "OnDelete", r.Old <= spec.UpdateStrategy.RollingUpdate.Partition:
 		r.Held = "Held by its update strategy"
+	case reason == agentapi.RolloutComplete:
+		r.Held = "Waiting for agents that take no new units"
+	case reason == agentapi.RollingOut: // its new units may be failing while the old ones are busy
 	case r.Old <= s.BusyReplicas && s.AvailableReplicas >= r.Desired:
 		r.Held = "Waiting for busy units"
 	}
 	return r
+}
+
+// progress returns the reason of the condition Progressing, or "".
+func (s *wireStatus) progress() string {
+	for _, c := range s.Conditions {
+		if c.Type == agentapi.Progressing {
+			return c.Reason
+		}
+	}
+	return ""
 }
 
 func (r *rollout) health() health {
@@ -94,13 +107,26 @@ func (s *wireStatus) isUnit() bool {
 	return s.Fence > 0 || s.Phase == "Waiting" || s.Phase == "Canceled"
 }
 
-// unitHealth judges a unit by its status, whatever columns its kind has.
+// queued reports whether a unit waits for the scheduler.
+func (s *wireStatus) queued() bool { return s.Phase == "Waiting" && s.Reason != "Suspended" }
+
+// unitHealth judges a unit by its status, whatever columns its kind has. The application's conditions count while it should be running.
 func (s *wireStatus) unitHealth() health {
+	h := s.phaseHealth()
+	if s.Phase != "Running" && !s.queued() {
+		return h
+	}
+	return h.worse(assess(func(string) string { return "" }, s.Conditions))
+}
+
+func (s *wireStatus) phaseHealth() health {
 	switch h := (health{warning, s.Phase, s.Message}); {
 	case s.Phase == "Succeeded", s.Phase == "Running" && s.Ready:
 		return health{Tone: good, State: s.Phase}
 	case s.Phase == "Canceled":
 		return health{State: s.Phase}
+	case s.Phase == "Waiting" && !s.queued():
+		return health{State: s.Reason}
 	case s.Phase == "Running":
 		return health{Tone: warning, State: "Not ready"}
 	case s.Phase == "Failed":

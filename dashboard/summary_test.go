@@ -38,6 +38,8 @@ func TestHealthOfCustomResources(t *testing.T) {
 		f := start(t, keelson.Config{})
 		ann := logIn(t, f.ui, "admin-token")
 		const ready = `{type: Ready, status: "True"}`
+		const allBusy = `replicas: 4, desiredReplicas: 3, updatedReplicas: 1, availableReplicas: 3, busyReplicas: 3`
+		const cordoned = `replicas: 3, desiredReplicas: 3, updatedReplicas: 2, availableReplicas: 3`
 		for i, c := range []struct{ status, want string }{
 			{`{conditions: [{type: Ready, status: "True", observedGeneration: 2}]}`, "good Ready"},
 			{`{conditions: [{type: Ready, status: "True", observedGeneration: 1}]}`, "warning Not reconciled"},
@@ -53,13 +55,22 @@ func TestHealthOfCustomResources(t *testing.T) {
 			{`{replicas: 3, conditions: [` + ready + `]}`, "good Ready"},
 			{`{replicas: 4, desiredReplicas: 3, conditions: [` + ready + `]}`, "warning Rolling out"},
 			{`{replicas: 3, desiredReplicas: 3, updatedReplicas: 2, availableReplicas: 3, busyReplicas: 1, conditions: [` + ready + `]}`, "good Ready"},
+			{`{` + allBusy + `, conditions: [` + ready + `, {type: Progressing, status: "True", reason: RollingOut}]}`, "warning Rolling out"},
+			{`{` + allBusy + `, conditions: [` + ready + `, {type: Progressing, status: "True", reason: WaitingForBusyUnits}]}`, "good Ready"},
+			{`{` + cordoned + `, conditions: [` + ready + `, {type: Progressing, status: "True", reason: RolloutComplete}]}`, "good Ready"},
+			{`{phase: Running, fence: 7, ready: true, conditions: [` + ready + `]}`, "good Running"},
+			{`{phase: Running, fence: 7, ready: true, conditions: [{type: Degraded, status: "True", reason: DiskFull}]}`, "bad DiskFull"},
+			{`{phase: Waiting, conditions: [{type: Ready, status: "False", reason: BadImage}]}`, "bad BadImage"},
+			{`{phase: Succeeded, fence: 7, conditions: [{type: Ready, status: "False"}]}`, "good Succeeded"},
+			{`{phase: Waiting, reason: Suspended}`, "neutral Suspended"},
 		} {
 			object := fmt.Sprintf(`{apiVersion: example.com/v1, kind: Bucket, metadata: {name: b%d, namespace: default}`, i)
 			f.apply(crd("example.com", "Bucket") + object + "}")
 			f.apply(object + ", spec: {size: 7}, status: " + c.status + "}")
 			require.Equal(t, c.want, ann.badge(fmt.Sprint("?kind=buckets.example.com&object=default/b", i)), c.status)
 			unhealthy := ann.names("?kind=buckets.example.com&q=is:unhealthy")
-			require.Equal(t, !strings.HasPrefix(c.want, "good"), slices.Contains(unhealthy, fmt.Sprint("b", i)), c.status)
+			fine := strings.HasPrefix(c.want, "good") || strings.HasPrefix(c.want, "neutral")
+			require.Equal(t, !fine, slices.Contains(unhealthy, fmt.Sprint("b", i)), c.status)
 		}
 		require.Contains(t, ann.text("?kind=buckets.example.com&object=default/b2"), "Spec size : 7 Status observedGeneration : 1")
 	})

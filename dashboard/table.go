@@ -199,7 +199,7 @@ func (t *table) newRow(w *wireRow) *row {
 	r := &row{
 		namespace: meta.Namespace, name: meta.Name, uid: meta.UID, created: parseTime(meta.CreationTimestamp),
 		cells: make([]string, len(t.columns)), allocatable: w.Object.Status.Allocatable, event: w.Object.event(),
-		deleting: meta.DeletionTimestamp != "", waiting: w.Object.Status.Phase == "Waiting", rollout: rolloutOf(&w.Object),
+		deleting: meta.DeletionTimestamp != "", waiting: w.Object.Status.queued(), rollout: rolloutOf(&w.Object),
 		selects: len(w.Object.Spec.Selector) > 0 && w.Object.Spec.Type != string(corev1.ServiceTypeExternalName),
 		serves:  slices.ContainsFunc(w.Object.Endpoints, wireEndpoint.ready),
 	}
