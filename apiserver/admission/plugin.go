@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -76,8 +77,8 @@ type Request struct {
 func (r *Request) Again() { r.again = true }
 
 // Postpone is for a Mutate function that must have the last word, or whose changes the others must not see, such as an allocator.
-// If Postpone returns true, the function must return at once. The chain calls it again when all rounds are over, and Postpone then
-// returns false, as it does outside of a chain.
+// If Postpone returns true, the function leaves that work undone. The chain calls it again when all rounds are over, and Postpone then
+// returns false, as it does outside of a chain. Second is false in that call.
 func (r *Request) Postpone() bool {
 	if r.postpone != nil {
 		*r.postpone = true
@@ -142,26 +143,30 @@ func (c Chain) Mutate(ctx context.Context, r *Request) error {
 	outer := r.postpone // A chain may be the Mutate function of a plugin.
 	defer func() { r.postpone, r.postponed = outer, false }()
 	r.postpone = &r.postponed
-	var buffer [4]*Plugin
+	var buffer [4]int
 	postponed, err := c.mutate(ctx, r, buffer[:0])
 	if err == nil && r.again {
 		r.Second = true
-		postponed, err = c.mutate(ctx, r, buffer[:0])
+		postponed, err = c.mutate(ctx, r, postponed)
 	}
 	if err != nil {
 		return err
 	}
-	r.postpone = nil
-	for _, p := range postponed {
-		if err := p.mutate(ctx, r); err != nil {
+	// A plugin that sits out the second round still has to do the work that it postponed in the first.
+	second := r.Second
+	defer func() { r.Second = second }()
+	r.postpone, r.Second = nil, false
+	slices.Sort(postponed)
+	for _, i := range slices.Compact(postponed) {
+		if err := c[i].mutate(ctx, r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// mutate runs one round, and appends the plugins that postpone their work.
-func (c Chain) mutate(ctx context.Context, r *Request, postponed []*Plugin) ([]*Plugin, error) {
+// mutate runs one round, and appends the indexes of the plugins that postpone their work.
+func (c Chain) mutate(ctx context.Context, r *Request, postponed []int) ([]int, error) {
 	for i := range c {
 		if c[i].Mutate == nil {
 			continue
@@ -170,7 +175,7 @@ func (c Chain) mutate(ctx context.Context, r *Request, postponed []*Plugin) ([]*
 			return nil, err
 		}
 		if r.postponed {
-			postponed = append(postponed, &c[i])
+			postponed = append(postponed, i)
 		}
 	}
 	return postponed, nil

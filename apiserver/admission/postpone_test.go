@@ -32,3 +32,23 @@ func TestPostpone(t *testing.T) {
 	require.NoError(t, late.Mutate(t.Context(), r))
 	require.Equal(t, "ccaba", ran, "outside of a chain, nothing is postponed")
 }
+
+// An application may wrap a plugin that postpones, such as the check of RBAC escalation, and skip it in the second round.
+func TestPostponedPluginThatSkipsTheSecondRoundRuns(t *testing.T) {
+	var ran []string
+	plugin := func(name string, skip func(*admission.Request) bool) admission.Plugin {
+		return admission.Plugin{Name: name, Mutate: func(_ context.Context, r *admission.Request) error {
+			r.Again()
+			if !skip(r) && !r.Postpone() {
+				ran = append(ran, name)
+			}
+			return nil
+		}}
+	}
+	chain := admission.Chain{
+		plugin("both rounds", func(*admission.Request) bool { return false }),
+		plugin("first round", func(r *admission.Request) bool { return r.Second }),
+	}
+	require.NoError(t, chain.Mutate(t.Context(), &admission.Request{}))
+	require.Equal(t, []string{"both rounds", "first round"}, ran)
+}

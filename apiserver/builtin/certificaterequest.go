@@ -66,12 +66,20 @@ func certificateSigningRequests() behaviour[*csr] {
 }
 
 // Requester is the admission plugin that writes into a new certificate signing request who asks, and refuses those for client
-// certificates of system:masters.
+// certificates of system:masters. The plugins after it see who asks, but cannot change it. Mutating webhooks and policies see what
+// the client sent, as in kube-apiserver.
 func Requester() admission.Plugin {
-	return admission.Plugin{Name: "CertificateRequester", Mutate: func(_ context.Context, r *admission.Request) error {
+	const name = "CertificateRequester"
+	return admission.Plugin{Name: name, Mutate: func(_ context.Context, r *admission.Request) error {
 		req, ok := r.Object.(*csr)
-		if !ok || r.Verb != client.Create || r.Subresource != "" || r.Postpone() { // No other plugin may change who asks.
+		if !ok || r.Verb != client.Create || r.Subresource != "" {
 			return nil
+		}
+		if r.Postpone() { // The requester is set now for the plugins that rely on it, and again after all of them.
+			keepSentRequester(r)
+			if r.Trace != nil { // The chain does not trace a call that postpones.
+				defer r.Trace(name, true, nil)
+			}
 		}
 		req.Spec.Username, req.Spec.UID, req.Spec.Groups, req.Spec.Extra = r.User.Name, r.User.UID, slices.Clone(r.User.Groups), nil
 		for key, values := range r.User.Extra {
@@ -96,6 +104,20 @@ func Requester() admission.Plugin {
 		}
 		return nil
 	}}
+}
+
+// keepSentRequester makes r.AsSent return the requester that it returns now, whatever is written into r.Object later.
+func keepSentRequester(r *admission.Request) {
+	asSent := r.AsSent
+	if asSent == nil {
+		asSent = func() kind.Instance { return r.Kind.Copy(r.Object) }
+	}
+	sent := asSent().(*csr)
+	r.AsSent = func() kind.Instance {
+		out, spec := asSent().(*csr), sent.Spec.DeepCopy()
+		out.Spec.Username, out.Spec.UID, out.Spec.Groups, out.Spec.Extra = spec.Username, spec.UID, spec.Groups, spec.Extra
+		return out
+	}
 }
 
 func anyName(string) []string { return nil }

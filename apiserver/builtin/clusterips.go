@@ -199,11 +199,10 @@ func requestAddress(svc *corev1.Service, address string, ranges []netip.Prefix, 
 	return invalidService(svc, field.Invalid(field.NewPath("spec", "clusterIPs"), svc.Spec.ClusterIPs, "failed to allocate IP "+ip.String()+": "+why))
 }
 
-// serviceOf gives the Service that a request writes, with what it had before carried over. It postpones the calling plugin, because
-// mutating webhooks and policies must not see what is allocated.
+// serviceOf gives the Service that a request writes, with what it had before carried over.
 func serviceOf(r *admission.Request) (*corev1.Service, bool) {
 	svc, ok := r.Object.(*corev1.Service)
-	if !ok || r.Subresource != "" || r.Verb != client.Create && r.Verb != client.Update || r.Postpone() {
+	if !ok || r.Subresource != "" || r.Verb != client.Create && r.Verb != client.Update {
 		return nil, false
 	}
 	if old, ok := r.Old.(*corev1.Service); ok && old != nil {

@@ -40,6 +40,11 @@ func (a Admission) Plugins(self client.Client) []admission.Plugin {
 	plugins := append(builtin.DualStackPlugins(a.ServiceCIDR, a.SecondaryServiceCIDR, builtin.PortRange{})(self),
 		podsecurity.New(self), flow.Mandatory(), builtin.TaintNewNodes(), builtin.ProtectVolumes(), builtin.TokenVolume(self),
 		a.exemptVital(policy.New(self)), a.exemptVital(webhook.New(self, a.Hooks)), a.exemptVital(builtin.Quotas(self)))
+	for i, p := range plugins {
+		if p.Name == "ClusterIPs" || p.Name == "NodePorts" {
+			plugins[i] = AllocateLast(p)
+		}
+	}
 	off := map[string]bool{
 		"ServiceAccount":               !a.ServiceAccounts,
 		"LimitRanger":                  !a.LimitRanges,
@@ -49,6 +54,19 @@ func (a Admission) Plugins(self client.Client) []admission.Plugin {
 		"TokenVolume":                  !a.MountTokens,
 	}
 	return slices.DeleteFunc(plugins, func(p admission.Plugin) bool { return off[p.Name] })
+}
+
+// AllocateLast postpones a plugin that allocates for Services, so that reinvoked webhooks and policies do not see what it allocates.
+// The plugins of package builtin do not postpone themselves, because an application's own chain may have plugins that rely on them.
+func AllocateLast(p admission.Plugin) admission.Plugin {
+	allocate := p.Mutate
+	p.Mutate = func(ctx context.Context, r *admission.Request) error {
+		if r.Kind.Is(kind.Service.Kind()) && r.Postpone() {
+			return nil
+		}
+		return allocate(ctx, r)
+	}
+	return p
 }
 
 // exemptVital keeps a plugin away from the control plane's own writes of its leader Lease and of the API's endpoints. A

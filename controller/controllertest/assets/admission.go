@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/assets/internal/apis"
 	"github.com/keelson-dev/keelson/controller/controllertest/assets/internal/plugins"
+	"github.com/keelson-dev/keelson/internal/kubernetes"
 	"github.com/keelson-dev/keelson/internal/policyquirk"
 )
 
@@ -156,7 +157,7 @@ func (f *admissionFlags) chain(library []admission.Plugin, self client.Client, a
 			add("CertificateSubjectRestriction", validating)
 		case "NodePorts":
 			if r := f.nodePorts; r.Size > 0 {
-				p = builtin.NodePorts(builtin.PortRange{First: int32(r.Base), Last: int32(r.Base + r.Size - 1)}, self)
+				p = kubernetes.AllocateLast(builtin.NodePorts(builtin.PortRange{First: int32(r.Base), Last: int32(r.Base + r.Size - 1)}, self))
 			}
 			chain = append(chain, p)
 		case "AdmissionPolicies":
