@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/dashboard"
 )
 
 // App describes an application. The zero value is a control plane without kinds of its own.
@@ -32,6 +33,9 @@ type App struct {
 
 	// BackupStorages open the URLs of backup storages by their scheme, such as "s3". Directories need none.
 	BackupStorages map[string]func(ctx context.Context, url string) (controlplane.BackupStorage, error)
+
+	// Dashboard has the title, links and health checks for the server's --dashboard. Its User must be nil, since viewers log in with a token.
+	Dashboard dashboard.Config
 
 	// Kubeconfig is the file to which the server writes the administrator's kubeconfig, and in which the other commands look for it if
 	// KUBECONFIG is not set. Empty means the file kubeconfig in the data directory.
@@ -61,7 +65,7 @@ func New(app App) Commands {
 	}
 	p := &command.Program{
 		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
-		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages,
+		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,

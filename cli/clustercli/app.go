@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/cli/internal/command"
+	"github.com/keelson-dev/keelson/dashboard"
 )
 
 // App describes an application. Its fields mean what they do in [cli.App].
@@ -23,6 +24,7 @@ type App struct {
 	Agent          *agent.Config
 	RunAgent       func(ctx context.Context, a *agent.Agent) error
 	BackupStorages map[string]func(ctx context.Context, url string) (keelson.BackupStorage, error)
+	Dashboard      dashboard.Config
 	Kubeconfig     string
 	EnvPrefix      string
 	JSONLogs       bool
@@ -42,7 +44,7 @@ func New(app App) Commands {
 	}
 	p := &command.Program{
 		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
-		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Pods: true,
+		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,

@@ -46,6 +46,13 @@ func (s *server) addDashboardUser() string {
 
 // serveDashboard serves the dashboard until stop is called, and prints its URL and how to log in.
 func (s *server) serveDashboard(plane Plane, token string) (stop func(), err error) {
+	if s.Dashboard.User != nil {
+		return nil, errors.New("App.Dashboard.User is set, but viewers log in with a token: to use your login, mount it in your own server")
+	}
+	ui, err := dashboard.NewWithConfig(plane, s.Dashboard)
+	if err != nil {
+		return nil, err
+	}
 	listener, err := net.Listen("tcp", s.dashboard)
 	if err != nil {
 		return nil, err
@@ -59,7 +66,7 @@ func (s *server) serveDashboard(plane Plane, token string) (stop func(), err err
 		return nil, errors.Join(err, listener.Close(), os.Remove(file.Name()))
 	}
 	server := &http.Server{
-		Handler: dashboard.New(plane), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
+		Handler: ui, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
 		BaseContext: func(net.Listener) context.Context {
 			return context.WithValue(context.Background(), fromDashboard{}, true)
 		},

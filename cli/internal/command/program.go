@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/dashboard"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -38,6 +39,7 @@ type Program struct {
 	RunAgent func(context.Context, *agent.Agent) error
 
 	BackupStorages map[string]func(ctx context.Context, url string) (controlplane.BackupStorage, error)
+	Dashboard      dashboard.Config
 
 	commands Commands
 }
