@@ -211,6 +211,9 @@ func (c *Controller) replace(ctx context.Context, name string, a *APIService) {
 	}
 	c.mu.Lock()
 	old := c.servers[name]
+	if a != nil && old != nil && old.uid == a.UID { // a change of the spec, such as of a priority, is no outage
+		next.inherit(old)
+	}
 	if next == nil {
 		delete(c.servers, name)
 	} else {

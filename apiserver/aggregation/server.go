@@ -21,6 +21,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
@@ -36,7 +37,8 @@ const (
 // server is another API server, for one version of a group.
 type server struct {
 	version    schema.GroupVersion
-	priorities [2]int32 // of the group and of the version
+	uid        types.UID // of its APIService, if it is behind a Service
+	priorities [2]int32  // of the group and of the version
 	pass       func(w http.ResponseWriter, r *http.Request, user authn.User) error
 	stop       func() // ends what tends it
 	fallback   bool   // one of Config.Fallbacks
@@ -63,6 +65,7 @@ func inProcess(version schema.GroupVersion, h http.Handler) *server {
 // remote is a server behind a Service, with its connections. An error says why it can't be reached as the object wants it.
 func (c *Controller) remote(a *APIService) (*server, *http.Transport, error) {
 	s := &server{version: schema.GroupVersion{Group: a.Spec.Group, Version: a.Spec.Version}, priorities: [2]int32{a.Spec.GroupPriorityMinimum, a.Spec.VersionPriority}}
+	s.uid = a.UID
 	ref := *a.Spec.Service
 	host := ref.Name + "." + ref.Namespace + ".svc"
 	cfg := &tls.Config{
@@ -124,6 +127,13 @@ func rejectRedirect(resp *http.Response) {
 		StatusCode: http.StatusBadGateway, Header: http.Header{"Content-Type": {"text/plain; charset=utf-8"}},
 		Body: io.NopCloser(strings.NewReader(message)), ContentLength: int64(len(message)),
 	}
+}
+
+// inherit takes what is known about a server's predecessor, until it has been checked itself. s must not be in use yet.
+func (s *server) inherit(old *server) {
+	old.mu.Lock()
+	defer old.mu.Unlock()
+	s.available, s.resources = old.available && s.pass != nil, old.resources
 }
 
 // delegate is the server as the front knows it.

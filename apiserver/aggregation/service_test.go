@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -50,6 +52,7 @@ func TestAvailabilityFollowsTheService(t *testing.T) {
 		c, err := aggregation.New(faults.Wrap(admin), aggregation.Config{
 			Versions: s.Versions, Publish: s.SetDelegates,
 			Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
+				time.Sleep(100 * time.Millisecond)
 				return remote.DialContext(ctx, "mem", address)
 			},
 		})
@@ -74,6 +77,13 @@ func TestAvailabilityFollowsTheService(t *testing.T) {
 			expect("Passed")
 		}
 		restore()
+		_, err = client.Apply(ctx, admin, s.Kinds(), []byte(strings.Replace(farService, "versionPriority: 1", "versionPriority: 400", 1)))
+		require.NoError(t, err)
+		synctest.Wait()
+		w := httptest.NewRecorder()
+		s.HandlerFor(authn.System("admin")).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/apis/far.example.com/v1", nil))
+		require.Equal(t, http.StatusOK, w.Code, "a change of the priority has interrupted the API: %s", w.Body)
+
 		require.NoError(t, client.For(admin, kind.Service).Delete(ctx, "default", "far"))
 		expect("ServiceNotFound")
 
