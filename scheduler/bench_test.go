@@ -210,16 +210,6 @@ func processorTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-func roomyNode(i int) *corev1.Node {
-	n := kind.Node.New()
-	n.Name = fmt.Sprintf("node-%05d", i)
-	n.Labels = map[string]string{corev1.LabelHostname: n.Name, corev1.LabelTopologyZone: fmt.Sprintf("zone-%d", i%3)}
-	n.Status.Allocatable = corev1.ResourceList{
-		corev1.ResourceCPU: resource.MustParse("32"), corev1.ResourceMemory: resource.MustParse("128Gi"), corev1.ResourcePods: resource.MustParse("110"),
-	}
-	return n
-}
-
 // counted closes a channel when the last pod is bound.
 type counted struct {
 	left atomic.Int64

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
@@ -264,4 +265,14 @@ func TestPreemptorsHaveTheirOwnMap(t *testing.T) {
 		require.True(t, remembered)
 	}
 	require.Equal(t, []int{1, 1}, told)
+}
+
+func roomyNode(i int) *corev1.Node {
+	n := kind.Node.New()
+	n.Name = fmt.Sprintf("node-%05d", i)
+	n.Labels = map[string]string{corev1.LabelHostname: n.Name, corev1.LabelTopologyZone: fmt.Sprintf("zone-%d", i%3)}
+	n.Status.Allocatable = corev1.ResourceList{
+		corev1.ResourceCPU: resource.MustParse("32"), corev1.ResourceMemory: resource.MustParse("128Gi"), corev1.ResourcePods: resource.MustParse("110"),
+	}
+	return n
 }
