@@ -45,10 +45,18 @@ type Config struct {
 type Enforcer struct {
 	log        *zap.Logger
 	write      func(context.Context, ruleset) error
+	links      func() ([]link, error)
 	admissions chan admission
 	running    atomic.Bool
 	view       atomic.Pointer[view]
 	enforced   atomic.Pointer[map[netip.Addr]*corev1.Pod] // the pods that the kernel's rules account for
+	linkRules  atomic.Pointer[linkRules]                  // nil while the kernel's rules isolate no pod
+}
+
+// linkRules are the rules of the link chain in the kernel, and the pods that they were derived for.
+type linkRules struct {
+	isolated map[direction][]netip.Addr
+	rules    []string
 }
 
 type view struct {
@@ -59,7 +67,7 @@ type view struct {
 	policies   *controller.Informer[*networkingv1.NetworkPolicy]
 }
 
-// admission asks Run for rules that account for a pod. Without a pod, it only waits until Run has its view.
+// admission asks Run for rules that account for a pod. Without a pod, it only waits for the next update.
 type admission struct {
 	pod  *corev1.Pod
 	done chan error
@@ -82,7 +90,7 @@ func New(cfg Config) (*Enforcer, error) {
 }
 
 func newEnforcer(cfg Config, write func(context.Context, ruleset) error) *Enforcer {
-	return &Enforcer{log: cmp.Or(cfg.Logger, zap.NewNop()), write: write, admissions: make(chan admission)}
+	return &Enforcer{log: cmp.Or(cfg.Logger, zap.NewNop()), write: write, links: listLinks, admissions: make(chan admission)}
 }
 
 // Run keeps the named node's rules in sync with the cluster until ctx ends, and then returns nil and leaves them in place. It may be
@@ -132,9 +140,10 @@ func (e *Enforcer) enforce(ctx context.Context, v *view, changes <-chan struct{}
 	for {
 		state := v.snapshot(local)
 		var err error
-		if rules := render(state); time.Since(writtenAt) >= resync || !reflect.DeepEqual(rules, written) {
+		rules := render(state)
+		if time.Since(writtenAt) >= resync || !reflect.DeepEqual(rules, written) || len(waiting) > 0 && e.linksChanged() {
 			bounded, cancel := context.WithTimeout(ctx, resync)
-			err = e.write(bounded, rules)
+			err = e.apply(bounded, rules)
 			cancel()
 			written, writtenAt = rules, time.Now()
 		}
@@ -163,6 +172,36 @@ func (e *Enforcer) enforce(ctx context.Context, v *view, changes <-chan struct{}
 			}
 		}
 	}
+}
+
+// apply writes rules, with a chain for the links that the node has now.
+func (e *Enforcer) apply(ctx context.Context, rules ruleset) error {
+	var applied *linkRules
+	if len(rules.isolated) > 0 {
+		links, err := e.links()
+		if err != nil {
+			return fmt.Errorf("list the network interfaces: %w", err)
+		}
+		c := linkChain(rules.isolated, links)
+		rules.chains = append(slices.Clip(rules.chains), c)
+		applied = &linkRules{rules.isolated, c.rules}
+	}
+	if err := e.write(ctx, rules); err != nil {
+		return err
+	}
+	e.linkRules.Store(applied)
+	return nil
+}
+
+// linksChanged reports whether the link chain is outdated, or may be. After a reboot, the rules are written before the first sandbox
+// creates the bridge, and nothing else changes if that pod gets its old address.
+func (e *Enforcer) linksChanged() bool {
+	applied := e.linkRules.Load()
+	if applied == nil {
+		return false
+	}
+	links, err := e.links()
+	return err != nil || !slices.Equal(linkChain(applied.isolated, links).rules, applied.rules)
 }
 
 // wait blocks until the next update is due, and returns the admissions that wait for it.
@@ -234,10 +273,18 @@ func ownAddresses(pod *corev1.Pod) []netip.Addr {
 // Admit returns once the kernel enforces all policies that exist now for a pod of this node, with the addresses in its status.
 // It waits for Run. It needs no API server to admit a running pod again.
 func (e *Enforcer) Admit(ctx context.Context, pod *corev1.Pod) error {
-	if addresses := ownAddresses(pod); len(addresses) == 0 || (pod.Status.Phase == corev1.PodRunning || static(pod)) && e.covers(pod.UID, addresses) {
+	addresses := ownAddresses(pod)
+	if len(addresses) == 0 {
 		return nil
 	}
-	if err := e.admit(ctx, pod); err != nil {
+	var err error
+	switch covered := (pod.Status.Phase == corev1.PodRunning || static(pod)) && e.covers(pod.UID, addresses); {
+	case !covered:
+		err = e.admit(ctx, pod)
+	case e.linksChanged():
+		err = e.request(ctx, nil)
+	}
+	if err != nil {
 		return fmt.Errorf("enforce NetworkPolicies: %w", err)
 	}
 	return nil
@@ -298,5 +345,5 @@ func (e *Enforcer) request(ctx context.Context, pod *corev1.Pod) error {
 // Remove deletes the rules, which opens all pods of the node. Call it after Run has returned.
 func (e *Enforcer) Remove(ctx context.Context) error {
 	e.enforced.Store(nil)
-	return e.write(ctx, ruleset{})
+	return e.apply(ctx, ruleset{})
 }

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -179,4 +182,48 @@ func TestStaticPodStaysIsolatedWithoutAMirrorPod(t *testing.T) {
 		cp.Faults.Inject(controllertest.Fault{Err: context.DeadlineExceeded})
 		require.NoError(t, admit(t, e, pod, "10.0.0.5"), "its containers restart without the API server")
 	})
+}
+
+func (f *fakeTable) closes(link string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.rules.chains, func(c chain) bool {
+		return strings.Contains(strings.Join(c.rules, "\n"), fmt.Sprintf("oifname %q ip6 daddr fe80::/10", link))
+	})
+}
+
+// After a reboot, a pod gets the address in its status again, on a bridge that did not exist when the rules were written.
+func TestAdmitClosesANewLink(t *testing.T) {
+	for _, phase := range []corev1.PodPhase{corev1.PodPending, corev1.PodRunning} {
+		synctest.Test(t, func(t *testing.T) {
+			cp, table := controllertest.New(t), &fakeTable{}
+			var links atomic.Value
+			links.Store([]link{})
+			e := newEnforcer(Config{}, table.write)
+			e.links = func() ([]link, error) { return links.Load().([]link), nil }
+			cp.Apply(denyAll)
+			pod := addPod(cp, "default", "db", "db", "one", 80, "10.0.0.2").DeepCopy()
+			pod.Status.Phase = phase
+			run(t, e, cp.Faults.Wrap(cp.Client))
+			time.Sleep(time.Second)
+			require.True(t, table.isolates("10.0.0.2"))
+			if phase == corev1.PodRunning {
+				cp.Faults.Inject(controllertest.Fault{Err: errors.New("connection refused")})
+			}
+
+			bridge := link{name: "br0", subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.1/24")}}
+			links.Store([]link{bridge})
+			require.NoError(t, admit(t, e, pod, "10.0.0.2"))
+			require.True(t, table.closes("br0"), phase)
+
+			table.set(ruleset{}, errors.New("nft failed"))
+			links.Store([]link{bridge, {name: "veth1"}})
+			require.NoError(t, admit(t, e, pod, "10.0.0.2"), "a link without isolated pods needs no write")
+			links.Store([]link{{name: "br1", subnets: bridge.subnets}})
+			require.ErrorContains(t, admit(t, e, pod, "10.0.0.2"), "nft failed")
+			table.set(ruleset{}, nil)
+			require.NoError(t, admit(t, e, pod, "10.0.0.2"))
+			require.True(t, table.closes("br1"), phase)
+		})
+	}
 }

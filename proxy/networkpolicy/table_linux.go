@@ -3,7 +3,6 @@ package networkpolicy
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"sigs.k8s.io/knftables"
 
@@ -30,11 +29,6 @@ func newTable() (func(context.Context, ruleset) error, error) {
 			if err := netsysctl.Kernel.FilterBridges(ctx); err != nil {
 				return err
 			}
-			links, err := listLinks()
-			if err != nil {
-				return fmt.Errorf("list the network interfaces: %w", err)
-			}
-			rules.chains = append(slices.Clip(rules.chains), linkChain(rules.isolated, links))
 			fill(tx, rules)
 		}
 		return nft.Run(ctx, tx)
