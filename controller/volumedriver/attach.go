@@ -1,6 +1,7 @@
 package volumedriver
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,6 +22,9 @@ const nodeID = "csi.alpha.kubernetes.io/node-id"
 // attachedHandle is the annotation of an attachment with its volume's handle. The PersistentVolume can be replaced or deleted
 // before the volume is detached.
 const attachedHandle = "keelson.dev/volume-handle"
+
+// attachedSecret is the annotation of an attachment with its volume's controllerPublishSecretRef, as "namespace/name".
+const attachedSecret = "keelson.dev/controller-publish-secret"
 
 // attachFinalizer keeps attachments, and volumes that are attached, until the driver has detached them. It is external-attacher's.
 func (d *driver) attachFinalizer() string {
@@ -184,16 +188,30 @@ func (d *driver) hold(ctx context.Context, v *corev1.PersistentVolume, a *storag
 		}
 		metav1.SetMetaDataAnnotation(&now.ObjectMeta, nodeID, node)
 		metav1.SetMetaDataAnnotation(&now.ObjectMeta, attachedHandle, v.Spec.CSI.VolumeHandle)
+		delete(now.Annotations, attachedSecret)
+		if ref := v.Spec.CSI.ControllerPublishSecretRef; ref != nil {
+			now.Annotations[attachedSecret] = ref.Namespace + "/" + ref.Name
+		}
 		return nil
 	})
 	return err
 }
 
-func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) error {
-	source := &corev1.CSIPersistentVolumeSource{VolumeHandle: a.Annotations[attachedHandle]}
-	if v := d.volumeOf(a); v != nil {
-		source = v.Spec.CSI
+// attachedSource returns the handle and the secret reference to detach with. A volume with the same handle may name a newer Secret.
+func (d *driver) attachedSource(a *storagev1.VolumeAttachment) corev1.CSIPersistentVolumeSource {
+	source := corev1.CSIPersistentVolumeSource{VolumeHandle: a.Annotations[attachedHandle]}
+	if namespace, name, ok := strings.Cut(a.Annotations[attachedSecret], "/"); ok {
+		source.ControllerPublishSecretRef = &corev1.SecretReference{Namespace: namespace, Name: name}
 	}
+	if v := d.volumeOf(a); v != nil && (source.VolumeHandle == "" || source.VolumeHandle == v.Spec.CSI.VolumeHandle) {
+		source.VolumeHandle = v.Spec.CSI.VolumeHandle
+		source.ControllerPublishSecretRef = cmp.Or(v.Spec.CSI.ControllerPublishSecretRef, source.ControllerPublishSecretRef)
+	}
+	return source
+}
+
+func (d *driver) unpublish(ctx context.Context, a *storagev1.VolumeAttachment) error {
+	source := d.attachedSource(a)
 	if source.VolumeHandle == "" {
 		return fmt.Errorf("persistent volume %q of driver %s was not found, so its volume handle is unknown", controller.AttachedVolume(a),
 			d.cfg.Name)
