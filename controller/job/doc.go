@@ -14,7 +14,7 @@
 // that ended is counted in three steps, each of which may be repeated: its uid goes to
 // status.uncountedTerminatedPods, its finalizer goes, the uid turns into a number in the status. The status is only
 // written over the state that it was computed from. The back-off after failures is computed from the pods that still
-// exist, never from the controller's memory, so that a restart loses nothing.
+// exist and from deleted ones that the controller remembers. A restart forgets only the deleted ones.
 //
 // # Indexes that fail by themselves
 //

@@ -84,8 +84,7 @@ func conditionOf(p *corev1.Pod, patterns []batchv1.PodFailurePolicyOnPodConditio
 }
 
 // backoff is how long to wait before another pod is made: it doubles with each pod that failed since one ended well,
-// and counts from the last failure. It looks at the pods that still exist, so it needs no memory and survives a
-// restart.
+// and counts from the last failure.
 func backoff(j *batchv1.Job, pods []*corev1.Pod, now elapsed.Instant) time.Duration {
 	// Future timestamps that are first seen together have the same age. Their values break the tie.
 	later := func(a, b time.Time) bool {

@@ -32,6 +32,7 @@ type reconciler struct {
 	pods     *controller.Informer[*corev1.Pod]
 	recorder *controller.Recorder
 	burst    int
+	history  history
 }
 
 // New registers the controller with a manager.
@@ -45,6 +46,7 @@ func New(m *controller.Manager, cfg Config) error {
 	r := &reconciler{
 		client: m.Client(), burst: cfg.Burst, recorder: m.Recorder("job-controller"),
 		jobs: controller.InformerFor(m, kind.Job), pods: controller.InformerFor(m, kind.Pod),
+		history: history{pods: map[controller.Key][]*corev1.Pod{}},
 	}
 	if err := r.pods.AddIndex(byJob, func(p *corev1.Pod) []string {
 		var values []string
@@ -81,13 +83,18 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		j = nil
 	}
 	pods, err := r.claim(ctx, j, key)
-	if err != nil || j == nil {
+	if err != nil {
 		return controller.Result{}, err
+	}
+	now := elapsed.Now(ctx)
+	deleted := r.history.update(key, j, pods, now)
+	if j == nil {
+		return controller.Result{}, nil
 	}
 	if err := checkIndexes(j); err != nil {
 		return controller.Result{}, controller.Terminal(err)
 	}
-	d := plan(j, pods, elapsed.Now(ctx))
+	d := plan(j, pods, now, deleted...)
 	if d.expired {
 		err := client.For(r.client, kind.Job).Delete(ctx, j.Namespace, j.Name, client.IfUID(j.UID), client.Propagation(metav1.DeletePropagationBackground))
 		return controller.Result{}, client.IgnoreNotFound(err)

@@ -370,3 +370,34 @@ func TestFaultsDontMiscount(t *testing.T) {
 		})
 	}
 }
+
+func TestBackoffRemembersDeletedPods(t *testing.T) {
+	run(t, func(p *plane) {
+		const spec = `  completions: 2
+  backoffLimit: 0
+  podFailurePolicy: {rules: [{action: Ignore, onExitCodes: {operator: In, values: [137]}}]}`
+		// replace stops and deletes the running pod, and checks the delay before the next one.
+		replace := func(code int32, seconds float64) {
+			pod, start := p.running(1)[0], time.Now()
+			p.end(pod, code)
+			controllertest.Delete(p.ControlPlane, kind.Pod, "default", pod.Name, client.GracePeriod(0))
+			controllertest.WaitFor(p.ControlPlane, kind.Job, "default", "work", func(j *batchv1.Job) bool { return j.Status.Active == 1 })
+			require.InDelta(p.t, seconds, time.Since(start).Seconds(), 2)
+			<-time.After(2 * time.Second) // timestamps have a precision of one second
+			p.Idle()
+		}
+		p.apply(spec)
+		for _, seconds := range []float64{10, 20, 40, 80, 160, 320, 600, 600, 600} {
+			replace(137, seconds)
+		}
+		replace(0, 0)
+		replace(137, 10)
+
+		for _, suspend := range []bool{true, false} {
+			controllertest.Mutate(p.ControlPlane, kind.Job, "default", "work", func(j *batchv1.Job) { j.Spec.Suspend = &suspend })
+			<-time.After(time.Minute)
+			p.Idle()
+		}
+		replace(137, 20) // the pod that the suspension deleted is no failure
+	})
+}

@@ -36,6 +36,7 @@ type decision struct {
 type planning struct {
 	job         *batchv1.Job
 	pods        []*corev1.Pod
+	deleted     []*corev1.Pod
 	now         elapsed.Instant
 	d           decision
 	completions int // -1: one success is enough, and then no new pods
@@ -49,9 +50,9 @@ type planning struct {
 	held        int32 // pods that failed and keep their finalizer until they are replaced
 }
 
-// plan decides. pods are those that the Job controls.
-func plan(j *batchv1.Job, pods []*corev1.Pod, now elapsed.Instant) decision {
-	p := &planning{job: j, pods: pods, now: now, completions: -1}
+// plan decides. pods are those that the Job controls. deleted are its former pods, which count only for the back-off.
+func plan(j *batchv1.Job, pods []*corev1.Pod, now elapsed.Instant, deleted ...*corev1.Pod) decision {
+	p := &planning{job: j, pods: pods, deleted: deleted, now: now, completions: -1}
 	p.d.status = *j.Status.DeepCopy()
 	if j.Spec.Completions != nil {
 		p.completions = int(*j.Spec.Completions)
@@ -258,7 +259,7 @@ func (p *planning) pick() {
 	}
 	var wait time.Duration
 	if !perIndex(p.job) { // also while no pod is missing, so that each pod's end is seen when it happens
-		wait = backoff(p.job, p.pods, p.now)
+		wait = backoff(p.job, slices.Concat(p.pods, p.deleted), p.now)
 	}
 	keep := p.active
 	if indexed(p.job) {
