@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -64,4 +65,72 @@ func TestExecKeepsOutputAndLeavesNoChildrenWhenItsUnitStops(t *testing.T) {
 	n, err := io.Copy(io.Discard, stdout) // ends when the child is gone
 	require.EqualError(t, err, "signal: killed")
 	require.EqualValues(t, 40000, n)
+}
+
+// gatedWriter blocks its first write until wait returns.
+type gatedWriter struct {
+	wait    func()
+	written int
+}
+
+func (w *gatedWriter) Write(p []byte) (int, error) {
+	if w.written == 0 {
+		w.wait()
+	}
+	w.written += len(p)
+	return len(p), nil
+}
+
+func TestRunCommandWaitsForASlowWriter(t *testing.T) {
+	r, w, err := os.Pipe()
+	require.NoError(t, err)
+	require.NoError(t, r.SetReadDeadline(time.Now().Add(30*time.Second)))
+	slow := &gatedWriter{wait: func() {
+		_ = w.Close()
+		_, _ = io.ReadAll(r) // returns when the process has exited and its child has been killed
+	}}
+	var log strings.Builder
+	cmd := exec.Command("sh", "-c", "sleep 3600 & head -c 40000 /dev/zero; echo done >&2")
+	cmd.Stdout, cmd.ExtraFiles, cmd.WaitDelay = slow, []*os.File{w}, time.Nanosecond
+	require.NoError(t, commandTask(t, &log).RunCommand(t.Context(), cmd))
+	require.Equal(t, 40000, slow.written)
+	require.Equal(t, "done\n", log.String())
+	require.NoError(t, r.Close())
+}
+
+func TestRunCommandSharesAWriterAndReturnsItsError(t *testing.T) {
+	var both strings.Builder
+	cmd := exec.Command("sh", "-c", "echo 1; echo 2 >&2; echo 3")
+	cmd.Stdout, cmd.Stderr = &both, &both
+	require.NoError(t, commandTask(t, io.Discard).RunCommand(t.Context(), cmd))
+	require.Equal(t, "1\n2\n3\n", both.String())
+
+	r, w := io.Pipe()
+	require.NoError(t, r.Close())
+	cmd = exec.Command("sh", "-c", "echo 1")
+	cmd.Stdout = w
+	require.ErrorIs(t, commandTask(t, io.Discard).RunCommand(t.Context(), cmd), io.ErrClosedPipe)
+}
+
+// The test holds both pipes open, as a daemon would. The writer of one is blocked until the other has timed out.
+func TestOutputOutlastsTheTimeoutButNotForADaemon(t *testing.T) {
+	exited, exit := context.WithCancel(t.Context())
+	defer exit()
+	idle, idleInput, err := os.Pipe()
+	require.NoError(t, err)
+	busy, input, err := os.Pipe()
+	require.NoError(t, err)
+	_, err = input.WriteString("first")
+	require.NoError(t, err)
+	slow := &gatedWriter{wait: func() {
+		_, err := input.WriteString("second")
+		require.NoError(t, err)
+		exit()
+		require.NoError(t, copyOutput(exited, io.Discard, idle))
+	}}
+	require.NoError(t, copyOutput(exited, slow, busy))
+	require.Equal(t, len("firstsecond"), slow.written)
+	for _, file := range []*os.File{idle, idleInput, busy, input} {
+		require.NoError(t, file.Close())
+	}
 }
