@@ -84,7 +84,7 @@ func TestLinks(t *testing.T) {
 	t.Chdir("../../..") // the repository root
 	pages := sources(t, ".md")
 	for page, text := range pages {
-		for _, l := range link.FindAllStringSubmatch(text, -1) {
+		for _, l := range link.FindAllStringSubmatch(snippet.ReplaceAllString(text, ""), -1) { // a generic call looks like a link
 			file, place, _ := strings.Cut(l[1], "#")
 			if strings.Contains(file, "://") {
 				continue
