@@ -47,6 +47,7 @@ type informer struct {
 
 	emptyIfUnserved bool        // see ManagerConfig.EmptyIfUnserved
 	absent          atomic.Bool // the view is empty because the server lacks the kind
+	served          atomic.Bool // a stream has been open
 
 	mu        sync.Mutex
 	newcomers []func(old, new kind.Instance)

@@ -35,8 +35,9 @@ func (i *informer) unserved() bool {
 }
 
 // showEmpty makes the view complete and empty after an attempt that has found that the server lacks the kind. It reports whether it did.
+// A kind that has been served keeps its view: a proxy in front of a server that is down can also respond with 404.
 func (i *informer) showEmpty(opened bool, err error) bool {
-	absent := i.emptyIfUnserved && !opened && apierrors.IsNotFound(err)
+	absent := i.emptyIfUnserved && !opened && !i.served.Load() && apierrors.IsNotFound(err)
 	if absent && !i.absent.Swap(true) {
 		i.logger.Warn("the server does not serve this API: continuing as if it had no such objects",
 			zap.String("apiVersion", i.kind.APIVersion()))
@@ -48,6 +49,7 @@ func (i *informer) showEmpty(opened bool, err error) bool {
 
 // noteServed undoes showEmpty, once a stream is open.
 func (i *informer) noteServed() {
+	i.served.Store(true)
 	if i.absent.Swap(false) {
 		i.logger.Info("the server now serves this API")
 	}
