@@ -15,7 +15,7 @@ const queueRows = 5
 type pool struct {
 	Resource     *resource
 	Ready, Total int
-	Shares       []share // of the agents that are ready
+	Shares       []share // of the agents that take units
 	Agents       []agentRow
 }
 
@@ -70,7 +70,7 @@ func (v *viewer) addFleet(ctx context.Context, p *page, o *overview, listings []
 func (v *viewer) pool(ctx context.Context, p *page, l listing) pool {
 	out, targets, total := pool{Resource: l.resource, Total: len(l.table.rows)}, v.targets(ctx), newCapacity()
 	for _, r := range l.table.rows {
-		if slices.Contains(r.labels, agentapi.ReadyLabel+"=true") {
+		if slices.Contains(r.labels, agentapi.ReadyLabel+"=true") && !r.draining {
 			out.Ready++
 			if t := targets[r.uid]; t != nil {
 				total.add(t)

@@ -87,6 +87,13 @@ func TestOverviewOfAgents(t *testing.T) {
 		require.Contains(t, overview, "Worker b Lost")
 		require.Regexp(t, `Task \w+ default AgentLost`, overview)
 		require.Contains(t, overview, "1 of 2 ready")
+
+		_, err := client.For(fleet.Client(), workers).Mutate(t.Context(), "", "a", func(w *worker) error {
+			w.Labels["agent.keelson.dev/evacuate"] = "true"
+			return nil
+		})
+		require.NoError(t, err)
+		require.Regexp(t, `a Draining .*0 of 2 ready`, ann.text("?"))
 	})
 }
 

@@ -16,6 +16,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 const mediaTable = mediaJSON + ";as=Table;g=meta.k8s.io;v=v1"
@@ -40,6 +42,7 @@ type row struct {
 	health          health
 
 	deleting    bool
+	draining    bool // it is an agent that takes no new units
 	waiting     bool // it is a unit without an agent
 	selects     bool // it is a Service that selects pods
 	serves      bool // it is an EndpointSlice with a ready endpoint
@@ -175,6 +178,11 @@ func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
 		r.health = doubts
 	} else {
 		r.health = r.health.worse(doubts)
+	}
+	labels := o.Metadata.Labels
+	r.draining = labels[agentapi.DrainingLabel] == "true" || labels[agentapi.EvacuateLabel] == "true" || t.cell(r, "Draining") == "true"
+	if r.draining && r.health.Tone == good && isAgent(r) {
+		r.health = health{State: "Draining"}
 	}
 	return r, parseRevision(o.Metadata.ResourceVersion), nil
 }
