@@ -38,7 +38,7 @@ func (c *Cluster) CAHash(ctx context.Context) (string, error) {
 }
 
 // Servers returns the URLs of the running control planes, for JoinConfig.Servers. Those that listen on a loopback address are not
-// published, so nodes do not discover them either. If none is published, Servers returns this control plane's URL alone. It waits
+// published, so nodes do not discover them. If none is published, Servers returns this URL and those of such members. It waits
 // until the cluster is ready.
 func (c *Cluster) Servers(ctx context.Context) ([]string, error) {
 	return c.core.Servers(ctx)

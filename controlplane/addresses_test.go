@@ -73,3 +73,15 @@ func TestMembersChangeAddresses(t *testing.T) {
 		f.requireAt(now)
 	})
 }
+
+func TestServersOnLoopback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.start("127.0.0.1", controlplane.JoinConfig{})
+		require.NoError(t, f.start("127.0.0.2", f.invitation("127.0.0.1", "b")).ready())
+		time.Sleep(10 * time.Second)
+		servers, err := f.planes["127.0.0.2"].Servers(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []string{"https://127.0.0.2:6443", "https://127.0.0.1:6443"}, servers)
+	})
+}

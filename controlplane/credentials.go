@@ -33,7 +33,7 @@ func (c *ControlPlane) KubeconfigValidFor(ctx context.Context, user authn.User, 
 func (c *ControlPlane) CAHash(ctx context.Context) (string, error) { return c.core.CAHash(ctx) }
 
 // Servers returns the URLs of the running control planes, for agent.Config.Servers. Those that listen on a loopback address are not
-// published, so agents do not discover them either. If none is published, Servers returns this control plane's URL alone. It waits
+// published, so agents do not discover them. If none is published, Servers returns this URL and those of such members. It waits
 // until the control plane is ready.
 func (c *ControlPlane) Servers(ctx context.Context) ([]string, error) { return c.core.Servers(ctx) }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -86,9 +87,29 @@ func (c *Core) Servers(ctx context.Context) ([]string, error) {
 		return nil, fmt.Errorf("keelson: Servers: %w", err)
 	}
 	if len(all) == 0 { // there are no endpoints on loopback
-		all = []string{c.externalURL()}
+		all = append([]string{c.externalURL()}, c.loopbackPeers(ctx)...)
 	}
 	return all, nil
+}
+
+// loopbackPeers returns the URLs of the other members, if this one listens on loopback and members share the API's port.
+func (c *Core) loopbackPeers(ctx context.Context) (urls []string) {
+	status, _ := c.Store.Status(ctx) // without it, this member's URL has to do
+	own, shared := c.Listener.Addr().String(), false
+	for _, m := range status.Members {
+		at, err := netip.ParseAddrPort(m.Addr)
+		switch {
+		case err != nil || !at.Addr().IsLoopback():
+		case m.Addr == own:
+			shared = true
+		case m.Voter:
+			urls = append(urls, "https://"+m.Addr)
+		}
+	}
+	if !shared {
+		return nil
+	}
+	return urls
 }
 
 func (c *Core) AgentToken(ctx context.Context, k *kind.Kind, valid time.Duration) (string, error) {
