@@ -45,7 +45,7 @@ type Config struct {
 	Runners []AnyRunner
 
 	// DrainTimeout is how long the Runners' units may keep running after Run's context is canceled. The agent takes no new ones
-	// meanwhile, and does not wait for those that always restart. 0 stops them at once.
+	// meanwhile, and does not wait for those that always restart or belong to a [Set] with PerAgent. 0 stops them at once.
 	DrainTimeout time.Duration
 
 	// Ephemeral makes the agent leave when Run's context is canceled. The control plane deletes its object when it leaves or is lost.

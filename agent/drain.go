@@ -8,7 +8,7 @@ import (
 )
 
 // Drain makes the agent take no new units until it is restarted, and waits until none of its Runners' units runs or ctx is canceled.
-// It stops none. Call it while Run runs.
+// It stops none, and does not wait for those of a [Set] with PerAgent. Call it while Run runs.
 func (a *Agent) Drain(ctx context.Context) error {
 	a.draining.set()
 	select {
@@ -27,7 +27,7 @@ func (a *Agent) Drain(ctx context.Context) error {
 		case <-patience.Done():
 		}
 	}
-	if !a.awaitWorkers(ctx, func(*worker) bool { return true }) {
+	if !a.awaitWorkers(ctx, func(w *worker) bool { return !w.perAgent }) {
 		return fmt.Errorf("agent: Drain: %w", ctx.Err())
 	}
 	return nil
@@ -75,7 +75,7 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 			a.draining.set()
 			drain, cancel := context.WithTimeout(units, a.cfg.DrainTimeout)
 			defer cancel()
-			a.awaitWorkers(drain, func(w *worker) bool { return w.policy.Restart != Always && w.started.Load() })
+			a.awaitWorkers(drain, func(w *worker) bool { return w.policy.Restart != Always && !w.perAgent && w.started.Load() })
 		}
 	})
 	select {

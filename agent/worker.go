@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -31,6 +32,8 @@ type worker struct {
 	dir     string
 	output  *unitLog
 	log     *zap.Logger
+
+	perAgent bool // its set has one unit on each agent, so it neither ends nor moves during a drain
 
 	wanted   context.Context // canceled when the unit must stop, with an interruption as the cause
 	stop     context.CancelCauseFunc
@@ -52,6 +55,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 		supervisor: s, key: controller.KeyOf(unit), binding: s.bindingOf(unit), policy: s.status(unit).Policy,
 		changed: make(chan struct{}, 1), unbound: newLatch(), overdue: newLatch(), finished: newLatch(),
 	}
+	w.perAgent = unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
 	w.dir = filepath.Join(s.root, w.binding)
 	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
 	w.output = openLog(w.dir, s.maxLogBytes, w.log)
