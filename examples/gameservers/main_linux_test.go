@@ -210,8 +210,13 @@ func TestMatchesSurviveARolloutAndTheLossOfAHost(t *testing.T) {
 	}
 
 	t.Log("the drain of a host waits for its match")
-	drain := s.command("drain", "a")
+	drain := s.command("drain", "a", "--timeout", patience.String())
+	progress, err := drain.StderrPipe()
+	require.NoError(t, err)
 	require.NoError(t, drain.Start())
+	for lines := bufio.NewScanner(progress); !strings.Contains(lines.Text(), "(busy)"); {
+		require.True(t, lines.Scan(), "drain does not report the busy server")
+	}
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		page, err := client.For(s.client, servers).List(ctx, client.Fields(fields.OneTermEqualSelector("status.agent", "a")))
 		require.NoError(c, err)

@@ -107,7 +107,11 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 			if status.Ended() {
 				continue
 			}
-			left = append(left, describe(k, unit))
+			if force || status.Phase == agent.Stopping {
+				left = append(left, describe(k, unit)+" (stopping)")
+			} else {
+				left = append(left, describe(k, unit)+whyItStays(declared.Untyped(), unit))
+			}
 			if force && (status.Phase == agent.Bound || status.Phase == agent.Running) {
 				status.Phase = agent.Stopping
 				if _, err := client.For(r.client, kind.Untyped(k)).UpdateStatus(ctx, unit); ignoreStale(err) != nil {
@@ -117,6 +121,18 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 		}
 	}
 	return left, nil
+}
+
+// whyItStays returns a remark on what keeps a unit on an agent that is being drained, or "".
+func whyItStays(declared agent.Units[kind.Instance], unit kind.Instance) string {
+	defer func() { _ = recover() }() // the scheduler reports a panic of Needs
+	switch {
+	case declared.Needs != nil && declared.Needs(unit).Busy:
+		return " (busy)"
+	case declared.Sets != nil && unit.GetLabels()[agent.SetLabel] != "":
+		return fmt.Sprintf(" (until the minAvailable of %s/%s lets it go)", singular(declared.Sets), unit.GetLabels()[agent.SetLabel])
+	}
+	return ""
 }
 
 // unbindUnits clears Agents.Field of an agent's units that have not ended, as the control plane does for a lost agent, and returns them.

@@ -99,6 +99,9 @@ func (p *preemption) budgets() (all []*policyv1.PodDisruptionBudget) {
 
 // Preempt implements scheduler.Preemptor. Its rejections name this plugin, so that Requeue is asked.
 func (p *preemption) Preempt(c *scheduler.Cycle, rejected map[string]*scheduler.Verdict) *scheduler.Nomination {
+	if policy := c.Unit.Pod.Spec.PreemptionPolicy; policy != nil && *policy == corev1.PreemptNever {
+		return &scheduler.Nomination{Refused: "this unit does not preempt others."}
+	}
 	n := p.inner.Preempt(c, rejected)
 	if n.Target != "" && n.Options[n.Target].Violations == 0 {
 		return n

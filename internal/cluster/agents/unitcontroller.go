@@ -1,6 +1,7 @@
 package agents
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,9 +83,11 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		if result, err = r.examine(ctx, key, s, &c); err != nil {
 			return result, err
 		}
-		c.evacuated = c.evacuated && !needs.Busy && !r.inSet(unit) // a set replaces its units, within its budget
 	}
+	evacuated := c.evacuated
+	c.evacuated = evacuated && !needs.Busy && !r.inSet(unit) // a set replaces its units, within its budget
 	next := transition(*s, c, time.Now())
+	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, needs.Busy))
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 		if err == nil && next.Agent != s.Agent {
@@ -95,6 +98,29 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		err = units.Delete(ctx, key.Namespace, key.Name, client.GracePeriod(0), client.IfUID(unit.GetUID()))
 	}
 	return result, client.IgnoreNotFound(err)
+}
+
+// awaited returns what a unit waits for on its agent, or why it has failed. The scheduler explains those that have no agent.
+func awaited(s *agent.UnitStatus, evacuated, busy bool) string {
+	switch {
+	case s.Phase == agent.Failed:
+		return "it has failed: " + cmp.Or(s.Message, s.Reason)
+	case !holds(s):
+		return ""
+	case s.Phase == agent.Stopping:
+		return fmt.Sprintf("%s has yet to stop it: %s", s.Agent, cmp.Or(s.Message, "the unit was evicted"))
+	case evacuated && busy:
+		return s.Agent + " is being drained, and the unit stays while it is busy"
+	case evacuated:
+		return s.Agent + " is being drained, and the unit stays until the minAvailable of its set lets it go"
+	case s.Phase == agent.Bound && s.Reason != "" && s.StartedAt != nil:
+		return fmt.Sprintf("%s has yet to restart it; start %d ended with: %s", s.Agent, s.Starts, cmp.Or(s.Message, s.Reason))
+	case s.Phase == agent.Bound:
+		return s.Agent + " has yet to start it"
+	case !s.Ready:
+		return fmt.Sprintf("it is not ready yet after start %d", s.Starts)
+	}
+	return ""
 }
 
 // examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
