@@ -24,6 +24,7 @@ const (
 	RollingOut       = "RollingOut"
 	WaitingForBusy   = "WaitingForBusyUnits"
 	RolloutComplete  = "RolloutComplete"
+	Scaling          = "Scaling"
 	Paused           = "Paused"
 	DeadlineExceeded = "ProgressDeadlineExceeded"
 )

@@ -17,7 +17,7 @@ import (
 // Disruptions returns how many available units a set's budget lets go, according to its status. limited is false if it has no budget.
 func Disruptions(obj kind.Instance) (allowed int32, limited bool) {
 	budget := *fieldOf[*intstr.IntOrString](obj, "Spec", "MinAvailable")
-	minimum := minAvailable(budget, desiredOf(obj))
+	minimum := minAvailable(budget, desiredOf(obj), *fieldOf[bool](obj, "Spec", "PerAgent"))
 	return max(0, countOf(obj, "AvailableReplicas")-minimum), minimum > 0
 }
 
@@ -30,7 +30,7 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 		return err
 	}
 	defer unlock()
-	obj, units, err := s.read(ctx, c, key)
+	obj, units, err := s.read(ctx, c, key, []kind.Instance{unit})
 	if apierrors.IsNotFound(err) {
 		return stop()
 	} else if err != nil {
@@ -45,8 +45,17 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 		return !snap.available(&member{status: s.unitStatus(other), deleted: other.GetDeletionTimestamp() != nil})
 	})
 	counts := slices.ContainsFunc(units, func(other kind.Instance) bool { return other.GetUID() == unit.GetUID() })
-	if minimum := minAvailable(set.Spec.MinAvailable, desiredOf(obj)); counts && len(units) <= int(minimum) {
-		return fmt.Errorf("%s %s has %d available units, and its minAvailable is %d", s.cfg.Kind.Name, key.Name, len(units), minimum)
+	available := len(units)
+	if set.Spec.PerAgent { // an agent counts once, and still counts if it keeps another unit
+		onAgent := map[string]int{}
+		for _, other := range units {
+			onAgent[s.unitStatus(other).Agent]++
+		}
+		available = len(onAgent)
+		counts = counts && onAgent[s.unitStatus(unit).Agent] <= 1
+	}
+	if minimum := minAvailable(set.Spec.MinAvailable, desiredOf(obj), set.Spec.PerAgent); counts && available <= int(minimum) {
+		return fmt.Errorf("%s %s has %d available units, and its minAvailable is %d", s.cfg.Kind.Name, key.Name, available, minimum)
 	}
 	return stop()
 }

@@ -14,7 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -70,7 +72,8 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if !exists || obj.GetDeletionTimestamp() != nil {
 		return controller.Result{}, nil
 	}
-	p, err := r.plan(obj, r.owned.By(obj))
+	cached := r.owned.By(obj)
+	p, err := r.plan(obj, cached)
 	if err != nil {
 		return controller.Result{}, err
 	}
@@ -82,7 +85,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{}, err
 	}
 	defer unlock()
-	obj, units, err := r.read(ctx, r.client, key)
+	obj, units, err := r.read(ctx, r.client, key, cached)
 	if err != nil || obj.GetDeletionTimestamp() != nil {
 		return controller.Result{}, client.IgnoreNotFound(err)
 	}
@@ -107,9 +110,10 @@ func (r *reconciler) plan(obj kind.Instance, units []kind.Instance) (*plan, erro
 	return p, nil
 }
 
-// read returns the current state of a set and its units.
-func (s *Sets) read(ctx context.Context, c client.Client, key controller.Key) (obj kind.Instance, units []kind.Instance, err error) {
-	page, err := client.For(c, kind.Untyped(s.cfg.Units)).List(ctx, client.InNamespace(key.Namespace))
+// read returns the current state of a set and its units, of which the caller knows some from a cache.
+func (s *Sets) read(ctx context.Context, c client.Client, key controller.Key, known []kind.Instance,
+) (obj kind.Instance, units []kind.Instance, err error) {
+	units, err = s.listUnits(ctx, c, key, known)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -117,7 +121,32 @@ func (s *Sets) read(ctx context.Context, c client.Client, key controller.Key) (o
 	if obj, err = client.For(c, kind.Untyped(s.cfg.Kind)).Get(ctx, key.Namespace, key.Name); err != nil {
 		return nil, nil, err
 	}
-	return obj, slices.DeleteFunc(page.Items, func(unit kind.Instance) bool { return !controller.OwnedBy(unit, obj) }), nil
+	return obj, slices.DeleteFunc(units, func(unit kind.Instance) bool { return !controller.OwnedBy(unit, obj) }), nil
+}
+
+// listUnits returns the units that have a set's label, and the known ones from which a user has removed it.
+func (s *Sets) listUnits(ctx context.Context, c client.Client, key controller.Key, known []kind.Instance) ([]kind.Instance, error) {
+	units := client.For(c, kind.Untyped(s.cfg.Units))
+	selector := labels.SelectorFromValidatedSet(labels.Set{agent.SetLabel: key.Name})
+	page, err := units.List(ctx, client.InNamespace(key.Namespace), client.Labels(selector))
+	if err != nil {
+		return nil, err
+	}
+	listed := map[string]bool{}
+	for _, unit := range page.Items {
+		listed[unit.GetName()] = true
+	}
+	for _, unit := range known {
+		if listed[unit.GetName()] {
+			continue
+		}
+		if now, err := units.Get(ctx, key.Namespace, unit.GetName()); err == nil {
+			page.Items = append(page.Items, now)
+		} else if !apierrors.IsNotFound(err) {
+			return nil, err
+		}
+	}
+	return page.Items, nil
 }
 
 // createUnits doubles the size of its batches, so that a rejected template costs one request.
@@ -186,6 +215,8 @@ func (p *plan) result() controller.Result {
 	result := controller.Result{RequeueAfter: p.again}
 	if c := meta.FindStatusCondition(p.status.Conditions, agentapi.Progressing); c.Reason != agentapi.RolloutComplete {
 		result.Message = c.Reason + ": " + c.Message
+	} else if p.status.AvailableReplicas < p.status.DesiredReplicas {
+		result.Message = c.Message
 	}
 	return result
 }

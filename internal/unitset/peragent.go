@@ -20,6 +20,9 @@ func (p *plan) planPerAgent() {
 	for _, m := range p.members {
 		byAgent[m.agent] = append(byAgent[m.agent], m)
 	}
+	// An untried template may exclude agents by mistake. A percentage would not limit that, since it refers to the agents that match.
+	untried := p.status.Progress != nil && !slices.ContainsFunc(p.members, func(m *member) bool { return p.updated(m) && p.available(m) })
+	keepOld := p.set.Spec.Paused || untried && rollout.Share(p.set.Spec.MinAvailable, 1) > 0
 	var places []place
 	var slots []rollout.Slot
 	for _, host := range p.machines {
@@ -31,7 +34,7 @@ func (p *plan) planPerAgent() {
 			slots = append(slots, rollout.Slot{Old: p.state(pl.old), New: p.state(pl.new), Wanted: true, Pinned: pl.old != nil && pl.old.busy})
 			p.scope = append(p.scope, members...)
 		} else if !host.matches && host.online || host.evacuated {
-			p.vacate(host, members)
+			p.vacate(host, members, keepOld)
 		}
 	}
 	for _, m := range p.members {
@@ -49,6 +52,7 @@ func (p *plan) planPerAgent() {
 			room--
 		}
 	}
+	unavailable = rollout.Share(p.set.Spec.MaxUnavailable, desired-int(p.status.OfflineReplicas))
 	for i, step := range rollout.Replace(slots, surge, unavailable) {
 		switch pl := places[i]; {
 		case step == rollout.AddNew && slots[i].Old == rollout.Unavailable:
@@ -64,16 +68,23 @@ func (p *plan) planPerAgent() {
 	}
 }
 
-// vacate removes the idle units of an agent that is to have none. A paused set keeps its old ones, whose own template may still match.
-func (p *plan) vacate(host machine, members []*member) {
+// vacate removes the idle units of an agent that is to have none, as far as the budget allows. With keepOld, it keeps the old ones,
+// whose own template may still match.
+func (p *plan) vacate(host machine, members []*member, keepOld bool) {
 	for _, m := range filter(members, (*member).active) {
 		switch {
-		case p.set.Spec.Paused && !host.evacuated && !p.updated(m):
+		case host.evacuated || p.updated(m):
+			p.stop(m)
+		case keepOld || !m.busy && !p.stop(m):
 			p.scope = append(p.scope, m)
-		case !m.busy:
-			p.remove = append(p.remove, m)
 		}
 	}
+}
+
+// unmatched reports whether the template has replaced a stable one, and matches none of the agents that could run it.
+func (p *plan) unmatched() bool {
+	usable := func(host machine) bool { return host.online && !host.evacuated }
+	return p.status.DesiredReplicas == 0 && p.stable.Hash != p.current.Hash && slices.ContainsFunc(p.machines, usable)
 }
 
 // place is an agent with the units that count there.

@@ -50,7 +50,7 @@ func decide(s *snapshot) *plan {
 	p.halted = s.set.Spec.Paused || p.exceeded()
 	slices.SortFunc(s.members, s.removalOrder)
 	p.count()
-	p.spare = p.status.AvailableReplicas - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas)
+	p.spare = p.serving() - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas, s.set.Spec.PerAgent)
 	p.collectEnded()
 	if s.set.Spec.PerAgent {
 		p.planPerAgent()
@@ -147,9 +147,31 @@ func (p *plan) wake(after time.Duration) {
 	}
 }
 
-// minAvailable resolves a disruption budget. It never keeps a set from being scaled down.
-func minAvailable(budget *intstr.IntOrString, desired int32) int32 {
-	return min(int32(rollout.Share(budget, int(desired))), desired)
+// minAvailable resolves a disruption budget. It never keeps a set from being scaled down. With perAgent, a number is not limited to the
+// size of the set, which drains and mistyped selectors reduce.
+func minAvailable(budget *intstr.IntOrString, desired int32, perAgent bool) int32 {
+	minimum := int32(rollout.Share(budget, int(desired)))
+	if perAgent {
+		return minimum
+	}
+	return min(minimum, desired)
+}
+
+// serving returns what the disruption budget counts: the available units, or with PerAgent their agents, even those that no longer match.
+func (p *plan) serving() (n int32) {
+	if !p.set.Spec.PerAgent {
+		return p.status.AvailableReplicas
+	}
+	served := map[string]bool{}
+	for _, m := range filter(p.members, p.available) {
+		served[m.agent] = true
+	}
+	for _, host := range p.machines {
+		if host.online && served[host.name] {
+			n++
+		}
+	}
+	return n
 }
 
 func count(members []*member, match func(*member) bool) (n int32) {

@@ -25,8 +25,7 @@ func (p *plan) planReplicas() {
 	kept = slices.DeleteFunc(kept, outdated)
 	kept = p.stopFirst(p.surplus(kept, limits), kept)
 
-	limits.Desired = max(0, limits.Desired-count(kept, offline))
-	limits.Unavailable = min(limits.Unavailable, limits.Desired)
+	limits = p.withoutOffline(limits, count(kept, offline))
 	p.target = limits.Desired
 	kept = slices.DeleteFunc(kept, offline)
 
@@ -48,6 +47,17 @@ func (p *plan) planReplicas() {
 	}
 	p.add(refill, fallback, "")
 	p.add(limits.Updated(int32(len(kept)), existing+refill)-int32(len(kept)), p.current, "")
+}
+
+// withoutOffline returns the limits for the units that are online. If a surge is allowed, one of them stays available, unless
+// maxUnavailable covers the whole set.
+func (p *plan) withoutOffline(all rollout.Limits, offline int32) rollout.Limits {
+	online := rollout.Resolve(max(0, all.Desired-offline), p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable)
+	online.Surge = all.Surge
+	if all.Surge > 0 && all.Unavailable < all.Desired {
+		online.Unavailable = min(online.Unavailable, max(0, online.Desired-1))
+	}
+	return online
 }
 
 // surplus returns how many of the units that no rollout replaces are too many. A halted rollout keeps its surge.

@@ -76,6 +76,10 @@ func (p *plan) report() {
 		reason, updated = agentapi.RolloutComplete, metav1.ConditionTrue
 	case t.waiting:
 		reason = agentapi.WaitingForBusy
+	case s.Progress == nil && t.idle+t.busy == 0:
+		if reason = p.reasonWithoutOldUnits(); reason == agentapi.RolloutComplete {
+			updated = metav1.ConditionTrue
+		}
 	}
 	switch overdue := p.trackProgress(&t); {
 	case p.set.Spec.Paused:
@@ -86,6 +90,17 @@ func (p *plan) report() {
 	message = p.describe(&t)
 	p.setCondition(agentapi.Progressing, progressing, reason, message)
 	p.setCondition(agentapi.Updated, updated, reason, message)
+}
+
+// reasonWithoutOldUnits returns the reason for a set that has only units of its stable template, but too few or too many.
+func (p *plan) reasonWithoutOldUnits() string {
+	switch last := meta.FindStatusCondition(p.set.Status.Conditions, agentapi.Progressing); {
+	case last == nil || last.Reason == agentapi.RollingOut || last.Reason == agentapi.WaitingForBusy: // the last successors are starting
+		return agentapi.RollingOut
+	case last.Reason == agentapi.RolloutComplete && last.ObservedGeneration == p.set.Generation: // Available reports the loss of units
+		return agentapi.RolloutComplete
+	}
+	return agentapi.Scaling
 }
 
 // tally is the state of a rollout on the agents that it can reach.
@@ -112,7 +127,7 @@ func (p *plan) tally() (t tally) {
 		}
 	}
 	settled := t.idle == 0 && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
-	t.complete = settled && t.busy == 0 && t.available >= p.target
+	t.complete = settled && t.busy == 0 && t.available >= p.target && !p.unmatched()
 	var unplaced int32
 	if t.busy >= p.target { // the whole set is busy, and may hold all the capacity that its surge waits for
 		unplaced = count(p.scope, func(m *member) bool { return m.active() && p.updated(m) && m.status.Agent == "" })
@@ -127,9 +142,9 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 	if s.Progress == nil {
 		return false
 	}
-	// A template has proven itself when it serves wherever it can. An empty set has no use for an earlier one.
+	// A template has proven itself when it serves wherever it can. A set that is scaled to zero has no use for an earlier one.
 	proven := t.available > 0 && t.idle == 0 && (t.waiting || t.available+t.busy >= p.target)
-	if proven || s.DesiredReplicas == 0 && s.Replicas == 0 {
+	if proven || !p.set.Spec.PerAgent && s.DesiredReplicas == 0 && s.Replicas == 0 {
 		s.Progress, s.StableRevision = nil, s.Revision
 		return false
 	}
@@ -168,6 +183,9 @@ func (p *plan) describe(t *tally) string {
 	note(s.OfflineReplicas, "on offline agents")
 	if p.set.Spec.PerAgent {
 		note(s.DesiredReplicas-s.OfflineReplicas-p.target, "on agents that take no new units")
+	}
+	if p.unmatched() {
+		text += "; the template matches no agent"
 	}
 	if p.spare <= 0 && p.set.Spec.MinAvailable != nil && t.idle > 0 {
 		text += "; minAvailable is " + p.set.Spec.MinAvailable.String()
