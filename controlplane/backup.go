@@ -48,7 +48,7 @@ type BackupSchedule struct {
 	Storage BackupStorage
 
 	// RestoreIfEmpty restores the newest backup when Run finds no cluster in DataDir, as on a new machine. Run fails if the storage
-	// is unreachable, has no backup, is used by two clusters at once, or if the newest backup is corrupt. It is for a single control
+	// is unreachable, has no backup or has those of an unrelated cluster, or if the newest backup is corrupt. It is for a single control
 	// plane: it excludes Config.Join and Config.Member, and no member can join.
 	RestoreIfEmpty bool
 

@@ -207,7 +207,28 @@ func TestRestoreIfEmpty(t *testing.T) {
 		withFile(time.Now().Add(time.Hour), last.Cluster, "correct the clock")
 		withFile(time.Now(), original.Cluster, "ran at the same time")
 		withFile(last.Time, "0000000000000000", "ran at the same time")
-		during(t, cfg, func(cp *controlplane.ControlPlane) { requireSecrets(cp, 3) })
+		withFile(original.Time.Add(-time.Hour), "0000000000000000", "descend from: 0000000000000000 (newest: keelson-")
+
+		var stranger controlplane.StoredBackup // newer than all the others
+		during(t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage}}, func(cp *controlplane.ControlPlane) {
+			stranger = saveSecret(cp, "x")
+		})
+		requireNoStart(cfg, "of the cluster "+stranger.Cluster)
+		requireNoStart(cfg, last.Cluster+" (newest: "+last.Name+")")
+		for _, b := range storedBackups(t, storage) {
+			if b.Cluster == stranger.Cluster {
+				require.NoError(t, storage.Delete(t.Context(), b.Name))
+			}
+		}
+
+		byName := onNewMachine() // also continues the lineage
+		content, err := storage.Open(t.Context(), last.Name)
+		require.NoError(t, err)
+		defer content.Close()
+		_, err = controlplane.Restore(t.Context(), content, byName.DataDir, nil, controlplane.BackupOptions{})
+		require.NoError(t, err)
+		during(t, byName, func(cp *controlplane.ControlPlane) { saveSecret(cp, "d") })
+		during(t, cfg, func(cp *controlplane.ControlPlane) { requireSecrets(cp, 4) })
 	})
 }
 

@@ -47,6 +47,7 @@ type header struct {
 	Format  string    `json:"format"`
 	Version int       `json:"version"`
 	Time    time.Time `json:"time"`
+	Cluster string    `json:"cluster,omitempty"` // from ClusterName; earlier releases did not write it
 }
 
 // Write writes a backup of a store.
@@ -74,7 +75,7 @@ func Write(ctx context.Context, s *store.Store, w io.Writer, o Options) error {
 	// After an error nothing is closed, so that what was written cannot pass for a whole backup.
 	for _, step := range []func() error{
 		func() error {
-			return json.NewEncoder(compressed).Encode(header{formatName, formatVersion, time.Now().UTC()})
+			return json.NewEncoder(compressed).Encode(header{formatName, formatVersion, time.Now().UTC(), ClusterName(s.Position().ClusterID)})
 		},
 		func() error { return s.Snapshot(ctx, compressed) },
 		compressed.Close, buffered.Flush, finish,
@@ -91,14 +92,19 @@ func Write(ctx context.Context, s *store.Store, w io.Writer, o Options) error {
 func Verify(ctx context.Context, r io.Reader, o Options) (Info, error) {
 	return read(ctx, r, o, func(snapshot io.Reader) (*store.Store, error) {
 		return store.Open(ctx, store.Config{Restore: snapshot})
-	})
+	}, func(*store.Store, string) error { return nil })
 }
 
-// read passes a backup's snapshot to open, and closes the store that it returns.
-func read(ctx context.Context, r io.Reader, o Options, open func(snapshot io.Reader) (*store.Store, error)) (Info, error) {
+// read passes a backup's snapshot to open, and closes the store that it returns. If the backup is intact, it first calls finish with
+// the cluster that the header names.
+func read(
+	ctx context.Context, r io.Reader, o Options,
+	open func(snapshot io.Reader) (*store.Store, error), finish func(s *store.Store, cluster string) error,
+) (Info, error) {
 	counted := &progress{report: o.Progress}
 	file := &source{ctx: ctx, r: io.TeeReader(r, counted)}
-	snapshot, info, err := unwrap(bufio.NewReaderSize(file, 64<<10), o.Passphrase)
+	var h header
+	snapshot, info, err := unwrap(bufio.NewReaderSize(file, 64<<10), o.Passphrase, &h)
 	if err != nil {
 		return Info{}, file.blame(err)
 	}
@@ -119,6 +125,9 @@ func read(ctx context.Context, r io.Reader, o Options, open func(snapshot io.Rea
 	if _, rest := io.Copy(io.Discard, snapshot); rest != nil { // the checksums are at the end
 		err = file.blame(damaged(rest))
 	}
+	if err == nil {
+		err = finish(s, h.Cluster)
+	}
 	if err = errors.Join(err, s.Close()); err != nil {
 		return Info{}, err
 	}
@@ -127,8 +136,8 @@ func read(ctx context.Context, r io.Reader, o Options, open func(snapshot io.Rea
 	return info, nil
 }
 
-// unwrap decrypts and decompresses a backup. A bare snapshot, as earlier releases documented for backups, is passed through.
-func unwrap(r *bufio.Reader, passphrase string) (snapshot io.Reader, info Info, err error) {
+// unwrap decrypts and decompresses a backup, and fills h. A bare snapshot, as earlier releases documented for backups, is passed through.
+func unwrap(r *bufio.Reader, passphrase string, h *header) (snapshot io.Reader, info Info, err error) {
 	if _, err := r.Peek(1); err != nil {
 		return nil, info, errors.New("the backup is empty")
 	}
@@ -161,9 +170,8 @@ func unwrap(r *bufio.Reader, passphrase string) (snapshot io.Reader, info Info, 
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, bufio.ErrBufferFull) {
 		return nil, info, damaged(err)
 	}
-	var h header
 	switch {
-	case json.Unmarshal(line, &h) != nil || h.Format != formatName:
+	case json.Unmarshal(line, h) != nil || h.Format != formatName:
 		return nil, info, errors.New("this is not a Keelson backup, or it is damaged: it has no header")
 	case h.Version > formatVersion:
 		return nil, info, fmt.Errorf("the backup has format version %d, and this release reads up to %d: use the release that wrote it", h.Version, formatVersion)

@@ -24,7 +24,7 @@ func HoldsCluster(dir string) bool {
 }
 
 // RestoreNewest fills a data directory from the newest backup in a storage. It never falls back to an older one: only the operator can
-// accept that loss. The directory must not hold a cluster.
+// accept that loss. The directory must not hold a cluster. All other backups must be of that cluster, or of one that it was restored from.
 func RestoreNewest(ctx context.Context, storage Storage, dir string, keys store.Keyring, o Options) (Stored, Info, error) {
 	all, err := List(ctx, storage)
 	if err != nil {
@@ -44,7 +44,13 @@ func RestoreNewest(ctx context.Context, storage Storage, dir string, keys store.
 		return Stored{}, Info{}, fmt.Errorf("%s: %w", b.Name, transfer.explain(err))
 	}
 	defer content.Close()
-	info, err := Restore(transfer.ctx, &watchedReader{r: content, transfer: transfer}, dir, keys, o)
+	info, err := restore(transfer.ctx, &watchedReader{r: content, transfer: transfer}, dir, keys, o, func(s *store.Store, _ string) error {
+		lineage, err := extendLineage(ctx, s, b.Cluster)
+		if err != nil {
+			return err
+		}
+		return requireLineage(all, lineage)
+	})
 	if err != nil {
 		return Stored{}, Info{}, fmt.Errorf("%s: %w", b.Name, transfer.explain(err))
 	}

@@ -27,7 +27,17 @@ const (
 
 // Restore fills a data directory from a backup. The store is encrypted with keys or, if that is nil, with a new key file. After an error,
 // the directory is as it was.
-func Restore(ctx context.Context, r io.Reader, dir string, keys store.Keyring, o Options) (_ Info, err error) {
+func Restore(ctx context.Context, r io.Reader, dir string, keys store.Keyring, o Options) (Info, error) {
+	return restore(ctx, r, dir, keys, o, func(s *store.Store, cluster string) error {
+		_, err := extendLineage(ctx, s, cluster)
+		return err
+	})
+}
+
+// restore is Restore with the finish of read.
+func restore(
+	ctx context.Context, r io.Reader, dir string, keys store.Keyring, o Options, finish func(s *store.Store, cluster string) error,
+) (_ Info, err error) {
 	if dir == "" {
 		return Info{}, errors.New("no data directory is given: name the directory to restore into")
 	}
@@ -62,7 +72,7 @@ func Restore(ctx context.Context, r io.Reader, dir string, keys store.Keyring, o
 			return store.Open(ctx, cfg)
 		}
 		return clusterpki.OpenStore(ctx, cfg, filepath.Join(dir, KeysFile))
-	})
+	}, finish)
 	if err != nil {
 		return Info{}, err
 	}
