@@ -93,7 +93,7 @@ func (c *Core) serveAdmin(w http.ResponseWriter, r *http.Request, user authn.Use
 	if user.Name == authn.UserAnonymous {
 		return apierrors.NewUnauthorized("Unauthorized")
 	}
-	if err := c.Ready(ctx); err != nil {
+	if _, err := c.credentials(ctx); err != nil { // HandlerFor also serves a control plane without them
 		return apierrors.NewServiceUnavailable(err.Error())
 	}
 	route := c.adminRoute(r.URL.Path)

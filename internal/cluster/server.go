@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -140,6 +141,9 @@ func (c *Core) HandlerFor(user authn.User) http.Handler {
 		if err := c.Ready(r.Context()); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
+		}
+		if c.adminRoute(r.URL.Path).serve != nil {
+			r = wire.WithRoute(r, c.serveAdmin)
 		}
 		api := c.Server.HandlerFor(user)
 		if fromNetwork(r) {
