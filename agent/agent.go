@@ -144,7 +144,7 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 	serving := own
 	serving.Signer, serving.DNSName = agentapi.ServingSigner, agentapi.ServerName
 	return nodebootstrap.Joiner{
-		Name: a.id.Name, TokenSource: "AgentToken", Client: own, Serving: serving,
+		Name: a.id.Name, TokenSource: `AgentToken or "token create agent"`, Client: own, Serving: serving,
 		Check: func(context.Context, client.Client, bool) error { return nil }, // the control plane guards the name
 		Admit: func(ctx context.Context, c client.Client) error {
 			if _, err := client.For(c, kind.Untyped(a.cfg.Kind)).Create(ctx, a.cfg.Object, client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {

@@ -46,6 +46,9 @@ type App struct {
 
 	// JSONLogs makes JSON the default of --log-format.
 	JSONLogs bool
+
+	// AlwaysPrintToken makes the server print a token for agents under systemd too, where the journal keeps it.
+	AlwaysPrintToken bool
 }
 
 // Commands are the commands of an application. Root has all the others.
@@ -64,7 +67,7 @@ func New(app App) Commands {
 		cfg = &controlplane.Config{}
 	}
 	p := &command.Program{
-		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
+		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs, AlwaysPrintToken: app.AlwaysPrintToken,
 		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,6 +21,9 @@ import (
 	"github.com/keelson-dev/keelson/proxy/nftables"
 	"github.com/keelson-dev/keelson/runtime/cri"
 )
+
+// defaultDataDir is what an empty keelson.JoinConfig.DataDir means.
+const defaultDataDir = "/var/lib/keelson"
 
 // node is the command node: its configuration, and the flags that are no field of that.
 type node struct {
@@ -37,7 +41,7 @@ func (n *node) command(p *command.Program) *cobra.Command {
 		Use:   "node",
 		Short: "Join this machine to a cluster, and run its pods",
 		Long: `Join this machine to a cluster, and run its pods: as processes, or as containers with --runtime.
-A restart with the same --data-dir needs no token. Pods keep running when the command exits.`,
+A restart with the same --data-dir needs neither --join, --ca-hash nor a token. Pods keep running when the command exits.`,
 		Example: fmt.Sprintf(`  # The flags come from "token create node".
   %[1]s --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token
 
@@ -56,7 +60,7 @@ A restart with the same --data-dir needs no token. Pods keep running when the co
 
 func (n *node) machineFlags(f *pflag.FlagSet) {
 	cfg, k := n.cfg, &n.cfg.Node.Kubelet
-	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "directory for the node's state; empty means /var/lib/keelson")
+	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "directory for the node's state; empty means "+defaultDataDir)
 	f.StringVar(&cfg.Node.Name, "name", cfg.Node.Name, "the node's name; empty means the one that it joined under, or else the host name")
 	f.StringVar(&n.runtime, "runtime", "", "socket of a container runtime; without it pods are processes")
 	f.BoolVar(&n.shared, "shared", false, "neither delete images nor evict pods under pressure, "+
@@ -106,9 +110,6 @@ func (n *node) networkFlags(f *pflag.FlagSet) {
 // complete sets the defaults that depend on other flags.
 func (n *node) complete(f *pflag.FlagSet) (err error) {
 	cfg := n.cfg
-	if len(cfg.Servers) == 0 {
-		return command.ErrNoServers
-	}
 	if n.runtime != "" {
 		cfg.Node.PreferStandardLayout = !f.Changed("standard-layout")
 		cfg.Node.Kubelet.DevicePlugins = true
@@ -118,7 +119,12 @@ func (n *node) complete(f *pflag.FlagSet) (err error) {
 			return fmt.Errorf("--name: %w", err)
 		}
 	}
-	return nil
+	return command.CompleteJoin(n.pkiDir(), &cfg.Servers, &cfg.CAHash)
+}
+
+// pkiDir returns where keelson.Join keeps the certificates.
+func (n *node) pkiDir() string {
+	return filepath.Join(cmp.Or(n.cfg.DataDir, defaultDataDir), "nodes", n.cfg.Node.Name, "pki")
 }
 
 func (n *node) run(cmd *cobra.Command, _ []string) error {
@@ -140,6 +146,7 @@ func (n *node) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
+	command.SaveJoin(n.pkiDir(), cfg.Servers, cfg.Logger)
 	fmt.Fprintf(cmd.OutOrStdout(), "%s has joined %s\n", joined.Name(), cmp.Or(cfg.Servers...))
 	defer command.NotifyReady(ctx, cfg.Logger)()
 	return errors.Join(joined.Run(ctx), joined.Close())

@@ -25,6 +25,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
+var joinFlags = "--join=https://127.0.0.1:1 --ca-hash=sha256:" + strings.Repeat("0", 64) + " --name=n "
+
 // parse applies the flags of the command node, and runs nothing.
 func parse(args []string) (*node, error) {
 	n := &node{cfg: &keelson.JoinConfig{}}
@@ -50,8 +52,9 @@ func TestNode(t *testing.T) {
 	require.NoError(t, err)
 	token, err := cluster.JoinToken(ctx, time.Hour)
 	require.NoError(t, err)
+	dir := t.TempDir()
 	root := New(App{Node: &keelson.JoinConfig{}}).Root
-	root.SetArgs([]string{"node", "--join", cluster.URL(), "--ca-hash", hash, "--token", token, "--name", "rack-1", "--data-dir", t.TempDir()})
+	root.SetArgs([]string{"node", "--join", cluster.URL(), "--ca-hash", hash, "--token", token, "--name", "rack-1", "--data-dir", dir})
 	here, leave := context.WithCancel(ctx)
 	left := make(chan error, 1)
 	go func() { left <- root.ExecuteContext(here) }()
@@ -74,11 +77,16 @@ func TestNode(t *testing.T) {
 	require.Equal(t, "hello\n", string(text))
 	leave()
 	require.NoError(t, <-left)
+
+	again, err := parse([]string{"--data-dir", dir})
+	require.NoError(t, err)
+	require.Equal(t, []string{cluster.URL()}, again.cfg.Servers)
+	require.Equal(t, hash, again.cfg.CAHash)
 }
 
 func TestMistakes(t *testing.T) {
 	for want, args := range map[string][]string{
-		"--join is required":               nil,
+		"--join is required":               {"--data-dir", t.TempDir()},
 		`unknown argument "x"`:             {"x"},
 		"--pod-cidr needs --services":      {"--pod-cidr=10.244.0.0/16"},
 		"--pod-interface needs --services": {"--pod-interface=cni0"},
@@ -90,7 +98,7 @@ func TestMistakes(t *testing.T) {
 }
 
 func TestPodCIDRFlag(t *testing.T) {
-	o, err := parse(strings.Fields("--join=https://127.0.0.1:1 --name=n --services --pod-cidr=10.244.0.0/16,fd00::/48"))
+	o, err := parse(strings.Fields(joinFlags + "--services --pod-cidr=10.244.0.0/16,fd00::/48"))
 	require.NoError(t, err)
 	require.Equal(t, []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00::/48")}, o.podCIDRs)
 }
@@ -99,7 +107,7 @@ func TestStandardLayoutFlag(t *testing.T) {
 	for flags, want := range map[string][2]bool{ // required, preferred
 		"-v": {}, "--runtime=/x": {false, true}, "--runtime=/x --standard-layout": {true, false}, "--runtime=/x --standard-layout=false": {},
 	} {
-		o, err := parse(strings.Fields("--join=https://127.0.0.1:1 --name=n " + flags))
+		o, err := parse(strings.Fields(joinFlags + flags))
 		require.NoError(t, err)
 		require.Equal(t, want, [2]bool{o.cfg.Node.Kubelet.StandardLayout, o.cfg.Node.PreferStandardLayout}, flags)
 	}

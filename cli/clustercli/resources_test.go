@@ -1,6 +1,7 @@
 package clustercli
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -8,7 +9,7 @@ import (
 )
 
 func TestResourceFlags(t *testing.T) {
-	base := []string{"--join=https://127.0.0.1:6443", "--name=n"}
+	base := []string{"--join=https://127.0.0.1:6443", "--ca-hash=sha256:" + strings.Repeat("0", 64), "--name=n"}
 	o, err := parse(append(base, "--kube-reserved=cpu=200m,memory=1Gi", "--eviction-hard=", "--eviction-soft=memory.available<1Gi, nodefs.available<15%",
 		"--eviction-soft-grace-period=memory.available=1m30s", "--eviction-max-pod-grace-period=20"))
 	require.NoError(t, err)

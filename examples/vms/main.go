@@ -68,7 +68,9 @@ func main() {
 	}
 	machine := machines.New()
 	h := newHost(machine)
-	commands := cli.New(cli.App{Name: "vms", Config: &cfg, Agent: &h.cfg, RunAgent: h.run, Kubeconfig: "kubeconfig", JSONLogs: true})
+	commands := cli.New(cli.App{
+		Name: "vms", Config: &cfg, Agent: &h.cfg, RunAgent: h.run, Kubeconfig: "kubeconfig", JSONLogs: true, AlwaysPrintToken: true,
+	})
 	commands.Server.Aliases = []string{"serve"}
 	commands.Server.Flags().DurationVar(&cfg.Agents[0].Timeout, "timeout", 20*time.Second,
 		"how long a machine may be silent before its VMs move")

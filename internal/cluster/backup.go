@@ -80,7 +80,7 @@ func (c *Core) restoreIfEmpty(ctx context.Context) error {
 		c.log.Info("there is no backup: starting a new cluster")
 	case errors.Is(err, backup.ErrNoBackup):
 		return fmt.Errorf("%s is empty, and there is no backup to restore: check where Backups points, or set Backups.FirstStart "+
-			"for one start to create a new cluster", c.Dir)
+			"(--first-start) for one start to create a new cluster", c.Dir)
 	case err != nil:
 		return fmt.Errorf("restore the newest backup into %s: %w", c.Dir, err)
 	default:

@@ -54,7 +54,8 @@ func (c *Core) RotateCA(ctx context.Context, step CARotation) error {
 			if err != nil || len(waiting) == 0 || step.Force {
 				return err
 			}
-			return fmt.Errorf("%w: %d nodes or agents still depend on the old CA (%s): wait for them, start, upgrade or revoke them, or set Force to lock them out",
+			return fmt.Errorf("%w: %d nodes or agents still depend on the old CA (%s): "+
+				"wait for them, start, upgrade or revoke them, or set Force (--force) to lock them out",
 				clusterpki.ErrNotNow, len(waiting), strings.Join(waiting[:min(len(waiting), 10)], ", "))
 		})
 	default:

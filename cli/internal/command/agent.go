@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 
@@ -19,7 +20,7 @@ func (p *Program) agentCommand() *cobra.Command {
 		Use:   "agent",
 		Short: "Join this machine to a cluster, and run its share of the work",
 		Long: `Join this machine to a cluster, and run its share of the work until SIGINT or SIGTERM.
-A restart with the same --data-dir needs no token.`,
+A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`,
 		Example: p.example(
 			`# The server prints these flags, and so does "token create agent".`,
 			"$0 agent --data-dir ./agent --join https://10.0.0.1:6443 --ca-hash sha256:... --token-file ./token"),
@@ -42,10 +43,11 @@ func completeAgent(cfg *agent.Config, name string, extra map[string]string) erro
 	switch {
 	case cfg.Object == nil || reflect.ValueOf(cfg.Object).IsZero():
 		return errors.New("App.Agent.Object: required")
-	case len(cfg.Servers) == 0:
-		return ErrNoServers
 	case cfg.DataDir == "":
 		return errors.New("--data-dir is required, to keep the agent's identity")
+	}
+	if err := CompleteJoin(agentPKI(cfg), &cfg.Servers, &cfg.CAHash); err != nil {
+		return err
 	}
 	if name == "" && cfg.Object.GetName() == "" {
 		host, err := os.Hostname()
@@ -63,6 +65,9 @@ func completeAgent(cfg *agent.Config, name string, extra map[string]string) erro
 	return nil
 }
 
+// agentPKI returns where agent.Join keeps the certificates.
+func agentPKI(cfg *agent.Config) string { return filepath.Join(cfg.DataDir, "pki") }
+
 func (p *Program) runAgent(cmd *cobra.Command, _ []string) (err error) {
 	ctx, stop := WithSignals(cmd.Context())
 	defer stop()
@@ -71,6 +76,7 @@ func (p *Program) runAgent(cmd *cobra.Command, _ []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.Close()) }()
+	SaveJoin(agentPKI(p.Agent), p.Agent.Servers, p.Agent.Logger)
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s has joined %s\n", p.Agent.Object.GetName(), p.Agent.Servers[0])
 	defer NotifyReady(ctx, p.Agent.Logger)()
 	if p.RunAgent != nil {

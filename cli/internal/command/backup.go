@@ -33,7 +33,7 @@ A backup holds every Secret and the key of the CA, so this takes the role cluste
 	}
 	var passphrase string
 	p.passphraseFlag(cmd.Flags(), "passphrase-file", &passphrase)
-	return p.remoteCommand(withOutput(withTimeout(cmd, 0)), func(ctx context.Context, r *remote, args []string) error {
+	return p.remoteCommand(withOutput(withConfirmation(withTimeout(cmd, 0))), func(ctx context.Context, r *remote, args []string) error {
 		if len(args) == 1 {
 			return r.downloadBackup(ctx, args[0], passphrase)
 		}
@@ -59,6 +59,10 @@ func (r *remote) downloadBackup(ctx context.Context, path, passphrase string) er
 		return usagef(`with "-", standard output has the backup: redirect it, and omit --output`)
 	case path != "-" && err == nil && !info.Mode().IsRegular():
 		return usagef(`%s is not a regular file: want the name of one, or "-" for standard output`, path)
+	case path != "-" && err == nil && info.Size() > 0: // an empty file, as from mktemp, has nothing to lose
+		if err := r.confirm(ctx, path+" exists, and will be replaced."); err != nil {
+			return err
+		}
 	}
 	saved := struct {
 		Name  string `json:"name"`

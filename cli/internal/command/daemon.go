@@ -17,9 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
-// ErrNoServers is the error of an agent or node without --join.
-var ErrNoServers = errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")
-
 // Daemon gives a long-running command the flags for a config file and for logging. Before the command's PreRunE, which is the
 // application's, it applies the environment and that file, sets *log unless it is set, and calls complete.
 func (p *Program) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() error) {
@@ -37,6 +34,7 @@ func (p *Program) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() e
 		if len(args) > 0 {
 			return unknownArgument(cmd, args[0])
 		}
+		p.warnOfMistypedVariables(cmd)
 		if err := p.applySettings(cmd.Flags()); err != nil {
 			return err
 		}
@@ -112,6 +110,20 @@ func (s *secretFile) Set(path string) error {
 		return fmt.Errorf("%s is empty", path)
 	}
 	return nil
+}
+
+// underSystemd reports whether the command's output may reach the journal. Shells and CI jobs inherit JOURNAL_STREAM from the services
+// that start them, so it counts only if standard output is a socket, as the journal's is.
+func underSystemd(cmd *cobra.Command) bool {
+	if os.Getenv("NOTIFY_SOCKET") != "" {
+		return true
+	}
+	out, isFile := cmd.OutOrStdout().(*os.File)
+	if !isFile || os.Getenv("JOURNAL_STREAM") == "" {
+		return false
+	}
+	info, err := out.Stat()
+	return err == nil && info.Mode()&os.ModeSocket != 0
 }
 
 // NotifyReady tells systemd that a service of Type=notify is ready and, when ctx is canceled, that it is stopping. See sd_notify(3).

@@ -19,8 +19,8 @@ func (p *Program) logsCommand() *cobra.Command {
 	kinds := p.unitKinds("log")
 	cmd := &cobra.Command{
 		Use:     "logs [KIND/]NAME",
-		Short:   "Print the output of a " + kinds[0].Name,
-		Long:    "Print the output of a " + kinds[0].Name + ", or of another KIND that agents run.",
+		Short:   "Print the output of the named " + kinds[0].Name,
+		Long:    "Print the output of the named " + kinds[0].Name + ", or of another KIND that agents run.",
 		Example: p.example("$0 logs build --tail 20", "$0 logs -f -n team "+singular(kinds[0])+"/build"),
 		Args:    arguments(1, 1),
 	}

@@ -28,7 +28,7 @@ import (
 // Program is a cli.App or a clustercli.App.
 type Program struct {
 	Name, Kubeconfig, EnvPrefix string
-	JSONLogs                    bool
+	JSONLogs, AlwaysPrintToken  bool
 	Pods                        bool // the control plane is a keelson.Cluster
 
 	Config   Config

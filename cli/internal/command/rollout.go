@@ -58,9 +58,9 @@ type namedSet struct {
 func (p *Program) setCommand(cmd *cobra.Command, flags string, run func(context.Context, namedSet) error) *cobra.Command {
 	kinds := p.setKinds()
 	cmd.Example = p.example(strings.TrimSpace(fmt.Sprintf("$0 rollout %s %s/web %s", cmd.Use, singular(kinds[0]), flags)))
-	cmd.Use, cmd.Args = cmd.Use+" [KIND/]NAME", arguments(1, 1)
+	cmd.Use, cmd.Args = cmd.Use+" ([KIND/]NAME | KIND NAME)", arguments(1, 2)
 	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
-		k, name, err := findObject(kinds, args[0])
+		k, name, err := findObject(kinds, strings.Join(args, "/"))
 		if err != nil {
 			return err
 		}

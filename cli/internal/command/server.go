@@ -79,6 +79,10 @@ func (s *server) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if *s.Config.DataDir == "" {
+		fmt.Fprintf(s.cmd.ErrOrStderr(), "Warning: the cluster is IN MEMORY, and is lost when the server stops; to keep it, set --data-dir or %s\n",
+			s.variable("data-dir"))
+	}
 	if s.restore != "" {
 		info, err := s.restoreBackup(ctx, s.cmd, s.restore, s.passphrase)
 		if err != nil {
@@ -199,9 +203,13 @@ func (s *server) announce(ctx context.Context, plane Plane, kubeconfig *kubeconf
 	return nil
 }
 
-// inviteAgents prints the flags with which the program's agent can join for an hour.
+// inviteAgents prints the flags with which the program's agent can join for an hour, unless the journal would keep the token.
 func (s *server) inviteAgents(ctx context.Context, plane Plane) error {
 	if s.Agent == nil {
+		return nil
+	}
+	if underSystemd(s.cmd) && !s.AlwaysPrintToken {
+		fmt.Fprintf(s.cmd.OutOrStdout(), "%ss join with the flags from \"%s token create agent\"\n", s.commands.Agent.Name(), s.Name)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a webhook may not respond

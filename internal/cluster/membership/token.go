@@ -101,11 +101,11 @@ func AllTokens() store.DeleteRequest {
 
 func checkToken(ctx context.Context, s *store.Store, token string) error {
 	if !strings.HasPrefix(token, tokenPrefix) {
-		return Refusal("the token is not one of MemberToken; those of nodes and agents cannot add a control plane")
+		return Refusal(`the token is not one of MemberToken or "token create member"; those of nodes and agents cannot add a control plane`)
 	}
 	expires, err := TokenExpiry(ctx, s, token)
 	if err == nil && expires.IsZero() {
-		return Refusal("the token is unknown, expired or revoked: create one with MemberToken")
+		return Refusal(`the token is unknown, expired or revoked: create one with MemberToken or "token create member"`)
 	}
 	return err
 }

@@ -33,7 +33,7 @@ func (id *Identity) discover(ctx context.Context) (*x509.Certificate, error) {
 	info, err := client.For(c, kind.ConfigMap).Get(ctx, metav1.NamespacePublic, clusterinfo.Name)
 	switch {
 	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err):
-		return nil, fmt.Errorf("the cluster at %s accepts no joins yet; call %s first: %w", servers[0], id.cfg.Joiner.TokenSource, err)
+		return nil, fmt.Errorf("the cluster at %s accepts no joins yet; use %s first: %w", servers[0], id.cfg.Joiner.TokenSource, err)
 	case isUnavailable(err):
 		return nil, fmt.Errorf("get the cluster's CA: %w", err)
 	case err != nil:
@@ -49,7 +49,8 @@ func (id *Identity) discover(ctx context.Context) (*x509.Certificate, error) {
 		ca, err = caIn(found.CAData, pki.KeyHash(saved.anchors[0]))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("CAHash: it does not match this cluster's CA: check Servers, and compare it with Cluster.CAHash: %w", err)
+		return nil, fmt.Errorf("CAHash: it does not match this cluster's CA: check Servers, and compare it with Cluster.CAHash "+
+			`or the --ca-hash that "token create" prints: %w`, err)
 	}
 	return ca, nil
 }

@@ -21,7 +21,7 @@ import (
 // Joiner is a node or an agent.
 type Joiner struct {
 	Name            string
-	TokenSource     string // the method that creates its tokens, for errors
+	TokenSource     string // the method and the command that create its tokens, for errors
 	Client, Serving certrotation.Profile
 
 	// Check runs with the token's client before the first certificate is requested. joined reports whether the directory
@@ -35,7 +35,7 @@ type Joiner struct {
 
 // Node returns the Joiner of a node that will register with the given name, labels and taints.
 func Node(node *corev1.Node) Joiner {
-	j := Joiner{Name: node.Name, TokenSource: "Cluster.JoinToken"}
+	j := Joiner{Name: node.Name, TokenSource: `Cluster.JoinToken or "token create node"`}
 	j.Client, j.Serving = certrotation.Node(node.Name)
 	j.Check = func(ctx context.Context, c client.Client, joined bool) error {
 		other, err := client.For(c, kind.Node).Get(ctx, "", node.Name)

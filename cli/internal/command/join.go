@@ -1,0 +1,39 @@
+package command
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+)
+
+var caHashForm = regexp.MustCompile(`^sha256:[0-9a-fA-F]{64}$`)
+
+// CompleteJoin fills --join and --ca-hash, if they are empty, from the certificate directory of an agent or node that has joined before.
+func CompleteJoin(pkiDir string, servers *[]string, caHash *string) error {
+	savedServers, savedHash := nodebootstrap.Saved(pkiDir)
+	if len(*servers) == 0 {
+		*servers = savedServers
+	}
+	*caHash = cmp.Or(*caHash, savedHash)
+	switch {
+	case len(*servers) == 0:
+		return errors.New("--join is required: the URL of a control plane, such as https://10.0.0.1:6443")
+	case *caHash == "":
+		return errors.New(`--ca-hash is required, since --data-dir has not joined a cluster: "token create" prints the flags to join with`)
+	case !caHashForm.MatchString(*caHash):
+		return fmt.Errorf(`--ca-hash %q: want sha256: and 64 hexadecimal digits, as "token create" prints`, *caHash)
+	}
+	return nil
+}
+
+// SaveJoin records --join after a successful join, for CompleteJoin. A full disk does not keep the machine from running.
+func SaveJoin(pkiDir string, servers []string, log *zap.Logger) {
+	if err := nodebootstrap.SaveServers(pkiDir, servers); err != nil {
+		log.Warn("cannot save --join, so the next start may need it again", zap.Error(err))
+	}
+}
