@@ -80,7 +80,8 @@ func (s *server) run(ctx context.Context) (err error) {
 		return err
 	}
 	if *s.Config.DataDir == "" {
-		fmt.Fprintf(s.cmd.ErrOrStderr(), "Warning: the cluster is IN MEMORY, and is lost when the server stops; to keep it, set --data-dir or %s\n",
+		fmt.Fprintf(s.cmd.ErrOrStderr(),
+			"Warning: the cluster is IN MEMORY, and is lost when the server stops; to keep it, set --data-dir or %s\n",
 			s.variable("data-dir"))
 	}
 	if s.restore != "" {

@@ -75,7 +75,8 @@ func Write(ctx context.Context, s *store.Store, w io.Writer, o Options) error {
 	// After an error nothing is closed, so that what was written cannot pass for a whole backup.
 	for _, step := range []func() error{
 		func() error {
-			return json.NewEncoder(compressed).Encode(header{formatName, formatVersion, time.Now().UTC(), ClusterName(s.Position().ClusterID)})
+			h := header{formatName, formatVersion, time.Now().UTC(), ClusterName(s.Position().ClusterID)}
+			return json.NewEncoder(compressed).Encode(h)
 		},
 		func() error { return s.Snapshot(ctx, compressed) },
 		compressed.Close, buffered.Flush, finish,
