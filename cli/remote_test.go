@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -151,7 +152,9 @@ func TestBackups(t *testing.T) {
 	app := farm()
 	app.BackupStorages = map[string]func(context.Context, string) (controlplane.BackupStorage, error){
 		"vault": func(_ context.Context, url string) (controlplane.BackupStorage, error) {
-			require.Equal(t, "vault://bucket/prefix?region=x", url)
+			if url != "vault://bucket/prefix?region=x" {
+				return nil, errors.New("unknown URL " + url)
+			}
 			return controlplane.BackupDir(stored), nil
 		},
 	}

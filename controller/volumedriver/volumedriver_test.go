@@ -78,10 +78,10 @@ func once(method string, done bool, err error) csitest.Fault {
 	}
 }
 
-func reasons(cp *controllertest.ControlPlane, reason string) []string {
+func provisioningFailures(cp *controllertest.ControlPlane) []string {
 	var out []string
 	for _, e := range controllertest.List(cp, kind.Event, "default") {
-		if e.Reason == reason {
+		if e.Reason == "ProvisioningFailed" {
 			out = append(out, e.Message)
 		}
 	}
@@ -139,7 +139,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 				return nil
 			})
 			require.Equal(t, corev1.ClaimPending, apply(cp, "data", "fast", "").Status.Phase)
-			require.Contains(t, reasons(cp, "ProvisioningFailed")[0], "the line is cut")
+			require.Contains(t, provisioningFailures(cp)[0], "the line is cut")
 			controllertest.Delete(cp, kind.PersistentVolumeClaim, "default", "data")
 			<-time.After(time.Minute)
 			require.True(t, controllertest.Exists(cp, kind.PersistentVolumeClaim, "default", "data"), "nobody knows whether there is a volume")
@@ -189,7 +189,7 @@ func TestClones(t *testing.T) {
 		require.Equal(t, handle, calls[len(calls)-1].Request.(*csi.CreateVolumeRequest).VolumeContentSource.GetVolume().VolumeId)
 
 		require.Equal(t, corev1.ClaimPending, apply(cp, "other", "fast", ", dataSource: {kind: PersistentVolumeClaim, name: absent}").Status.Phase)
-		require.Contains(t, reasons(cp, "ProvisioningFailed"), `failed to provision volume with StorageClass "fast": error getting PVC absent (namespace "default") from api server`)
+		require.Contains(t, provisioningFailures(cp), `failed to provision volume with StorageClass "fast": error getting PVC absent (namespace "default") from api server`)
 	})
 }
 
@@ -325,7 +325,7 @@ func TestProvisioningWaitsForTheSelectedNodesTopology(t *testing.T) {
 		})
 		require.Equal(t, corev1.ClaimPending, settled(cp, "data").Status.Phase)
 		require.Empty(t, s.Volumes())
-		require.Contains(t, reasons(cp, "ProvisioningFailed")[0], "the selected node c has no topology")
+		require.Contains(t, provisioningFailures(cp)[0], "the selected node c has no topology")
 
 		s.Node("id-c", map[string]string{"example.com/zone": "c"})
 		cp.Apply(`{apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: c},
@@ -351,7 +351,7 @@ func TestProvisioningWaitsForANodeThatTheClassAllows(t *testing.T) {
 			}
 			require.Equal(t, corev1.ClaimPending, settled(cp, "data").Status.Phase, mode)
 			require.Empty(t, s.Volumes())
-			require.Contains(t, reasons(cp, "ProvisioningFailed")[0], "no node has a topology")
+			require.Contains(t, provisioningFailures(cp)[0], "no node has a topology")
 
 			s.Node("id-c", map[string]string{"example.com/zone": "c"})
 			cp.Apply(`{apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: c},

@@ -41,10 +41,10 @@ func testFiles(t *testing.T, s controlplane.BackupStorage) {
 	require.NoError(t, s.Put(ctx, name, iotest.OneByteReader(strings.NewReader("first"))))
 	require.NoError(t, s.Put(ctx, otherName, strings.NewReader("")))
 	require.Equal(t, map[string]int64{name: 5, otherName: 0}, list(t, s))
-	require.Equal(t, "first", string(read(t, s, name)))
+	require.Equal(t, "first", string(read(t, s)))
 
 	require.NoError(t, s.Put(ctx, name, strings.NewReader("new")))
-	require.Equal(t, "new", string(read(t, s, name)))
+	require.Equal(t, "new", string(read(t, s)))
 
 	require.NoError(t, s.Delete(ctx, name))
 	require.NoError(t, s.Delete(ctx, name), "deleting a missing file")
@@ -65,7 +65,7 @@ func testLargeFile(t *testing.T, s controlplane.BackupStorage) {
 	require.NoError(t, listErr)
 	require.Empty(t, during, "listed before the end of the content")
 	require.Equal(t, map[string]int64{name: largeSize}, list(t, s))
-	got := sha256.Sum256(read(t, s, name))
+	got := sha256.Sum256(read(t, s))
 	require.True(t, bytes.Equal(want.Sum(nil), got[:]), "the content differs")
 }
 
@@ -86,7 +86,7 @@ func testFailedUpload(t *testing.T, s controlplane.BackupStorage) {
 		require.Error(t, err, "canceled after %d bytes", size)
 	}
 	require.Equal(t, map[string]int64{name: 4}, list(t, s))
-	require.Equal(t, "kept", string(read(t, s, name)))
+	require.Equal(t, "kept", string(read(t, s)))
 }
 
 func list(t *testing.T, s controlplane.BackupStorage) map[string]int64 {
@@ -96,7 +96,7 @@ func list(t *testing.T, s controlplane.BackupStorage) map[string]int64 {
 	return sizes
 }
 
-func read(t *testing.T, s controlplane.BackupStorage, name string) []byte {
+func read(t *testing.T, s controlplane.BackupStorage) []byte {
 	t.Helper()
 	r, err := s.Open(t.Context(), name)
 	require.NoError(t, err)

@@ -70,10 +70,10 @@ func (f *fakeTable) write(_ context.Context, rules ruleset) error {
 	return f.err
 }
 
-func (f *fakeTable) set(rules ruleset, err error) {
+func (f *fakeTable) reset(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.rules, f.err = rules, err
+	f.rules, f.err = ruleset{}, err
 }
 
 func (f *fakeTable) isolates(address string) bool {
@@ -134,10 +134,10 @@ func TestFailuresKeepPodsFromStarting(t *testing.T) {
 		require.ErrorContains(t, admit(t, e, second, "10.0.0.2"), "connection refused")
 		outage.Stop()
 
-		table.set(ruleset{}, errors.New("nft failed"))
+		table.reset(errors.New("nft failed"))
 		require.ErrorContains(t, admit(t, e, second, "10.0.0.2"), "nft failed")
 		require.ErrorContains(t, admit(t, e, second, "10.0.0.2"), "nft failed")
-		table.set(ruleset{}, nil)
+		table.reset(nil)
 		require.NoError(t, admit(t, e, second, "10.0.0.2"))
 		require.True(t, table.isolates("10.0.0.2"))
 	})
@@ -157,7 +157,7 @@ func TestRulesSurviveRestartAndDeletion(t *testing.T) {
 
 		run(t, newEnforcer(Config{}, table.write), cp.Client)
 		synctest.Wait()
-		table.set(ruleset{}, nil)
+		table.reset(nil)
 		time.Sleep(resync + time.Second)
 		require.True(t, table.isolates("10.0.0.1"))
 
@@ -216,12 +216,12 @@ func TestAdmitClosesANewLink(t *testing.T) {
 			require.NoError(t, admit(t, e, pod, "10.0.0.2"))
 			require.True(t, table.closes("br0"), phase)
 
-			table.set(ruleset{}, errors.New("nft failed"))
+			table.reset(errors.New("nft failed"))
 			links.Store([]link{bridge, {name: "veth1"}})
 			require.NoError(t, admit(t, e, pod, "10.0.0.2"), "a link without isolated pods needs no write")
 			links.Store([]link{{name: "br1", subnets: bridge.subnets}})
 			require.ErrorContains(t, admit(t, e, pod, "10.0.0.2"), "nft failed")
-			table.set(ruleset{}, nil)
+			table.reset(nil)
 			require.NoError(t, admit(t, e, pod, "10.0.0.2"))
 			require.True(t, table.closes("br1"), phase)
 		})

@@ -11,12 +11,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keelson-dev/keelson/internal/files"
-	kruntime "github.com/keelson-dev/keelson/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/files"
+	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
 func cloneProto[M proto.Message](m M) M { return proto.Clone(m).(M) }

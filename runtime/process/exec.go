@@ -8,11 +8,12 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/duplex"
-	kruntime "github.com/keelson-dev/keelson/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/duplex"
+	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
 // maxExecOutput is how much of each output stream ExecSync keeps; the rest is dropped.

@@ -134,9 +134,13 @@ func (u upgraded) Watch(ctx context.Context, req *client.Request) (client.Watche
 	return u.Client.Watch(ctx, req)
 }
 
+func watchPods(m *controller.Manager) error {
+	controller.InformerFor(m, kind.Pod)
+	return nil
+}
+
 func TestManagerWithoutAnAPI(t *testing.T) {
-	pods := func(m *controller.Manager) error { controller.InformerFor(m, kind.Pod); return nil }
-	independent := func(m *controller.Manager) error { return m.Independently(func() error { return pods(m) }) }
+	independent := func(m *controller.Manager) error { return m.Independently(func() error { return watchPods(m) }) }
 	for name, c := range map[string]struct {
 		cfg     controller.ManagerConfig
 		add     func(*controller.Manager) error
@@ -144,11 +148,11 @@ func TestManagerWithoutAnAPI(t *testing.T) {
 		leads   bool // before the upgrade
 		fails   bool
 	}{
-		"required":         {add: pods, upgrade: time.Hour, fails: true},
-		"briefly missing":  {add: pods, upgrade: 3 * time.Second},
-		"CacheSyncTimeout": {add: pods, upgrade: time.Hour, cfg: controller.ManagerConfig{CacheSyncTimeout: 2 * time.Hour}},
+		"required":         {add: watchPods, upgrade: time.Hour, fails: true},
+		"briefly missing":  {add: watchPods, upgrade: 3 * time.Second},
+		"CacheSyncTimeout": {add: watchPods, upgrade: time.Hour, cfg: controller.ManagerConfig{CacheSyncTimeout: 2 * time.Hour}},
 		"Independently":    {add: independent, upgrade: time.Hour},
-		"EmptyIfUnserved":  {add: pods, upgrade: time.Hour, cfg: controller.ManagerConfig{EmptyIfUnserved: true}, leads: true},
+		"EmptyIfUnserved":  {add: watchPods, upgrade: time.Hour, cfg: controller.ManagerConfig{EmptyIfUnserved: true}, leads: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
