@@ -80,7 +80,7 @@ func checkTTL(request adminapi.TokenRequest) error {
 
 // AdmitNodes lets administrators get tokens for nodes, from newToken. Call it before ServeAPI.
 func (c *Core) AdmitNodes(newToken func(ctx context.Context, valid time.Duration) (string, error)) {
-	c.cfg.nodeToken = newToken
+	c.nodeToken = newToken
 }
 
 // serveJoinToken creates a bootstrap token, for a user who could create its Secret.
@@ -120,14 +120,14 @@ func (c *Core) joinToken(r *http.Request, user authn.User, request adminapi.Join
 		}
 		known = append(known, a.Kind.String())
 	}
-	if c.cfg.nodeToken != nil {
+	if c.nodeToken != nil {
 		known = append(known, "nodes")
 	}
-	if c.cfg.nodeToken == nil || request.Resource != "nodes" {
+	if c.nodeToken == nil || request.Resource != "nodes" {
 		return "", fmt.Errorf("%w: resource is %q, but this cluster's machines are %q", clusterpki.ErrInvalid, request.Resource, known)
 	}
 	if err := c.requireAdministrator(r, user); err != nil { // the first such token also creates RBAC roles
 		return "", err
 	}
-	return c.cfg.nodeToken(r.Context(), request.TTL.Duration)
+	return c.nodeToken(r.Context(), request.TTL.Duration)
 }

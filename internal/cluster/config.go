@@ -57,8 +57,6 @@ type Config struct {
 	Logger                      *zap.Logger
 	Metrics                     prometheus.Registerer
 	TracerProvider              trace.TracerProvider
-
-	nodeToken func(context.Context, time.Duration) (string, error) // see Core.AdmitNodes
 }
 
 // MemberConfig has the fields of controlplane.MemberConfig.
