@@ -80,16 +80,16 @@ type Core struct {
 
 	quota atomic.Pointer[storagequota.Keeper] // set once the caches are filled
 
-	listener net.Listener   // of the HTTPS API
-	budget   *shares.Budget // of its clients
+	listener   net.Listener         // of the HTTPS API
+	budget     *shares.Budget       // of its clients
+	splitter   *membership.Splitter // shares it with the store; nil if no control plane can join by token
+	member     *membership.State    // nil unless membership is by token; guarded by changing once ready is closed
+	changing   chan struct{}        // has a value while the members are being changed
+	promotable atomic.Bool          // the start can no longer fail
+	replicated chan struct{}        // closed when the store has a name, and so can have other members
+	electing   chan struct{}        // closed when controllers run only with the leader Lease
 
-	nodeToken  func(context.Context, time.Duration) (string, error) // see AdmitNodes
-	splitter   *membership.Splitter                                 // shares it with the store; nil if no control plane can join by token
-	member     *membership.State                                    // nil unless membership is by token; guarded by changing once ready is closed
-	changing   chan struct{}                                        // has a value while the members are being changed
-	promotable atomic.Bool                                          // the start can no longer fail
-	replicated chan struct{}                                        // closed when the store has a name, and so can have other members
-	electing   chan struct{}                                        // closed when controllers run only with the leader Lease
+	nodeToken func(context.Context, time.Duration) (string, error) // see AdmitNodes
 }
 
 // Builtins describes what a public package offers.
