@@ -3,6 +3,7 @@ package controllertest_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -71,7 +72,11 @@ func TestExploreReplay(t *testing.T) {
 	require.Len(t, found, 1)
 	require.Equal(t, 30, found[0].Replayed)
 	require.Equal(t, "seed=7;crash-after@3:update Site default/a#1", found[0].Replay)
-	require.Contains(t, found[0].String(), "KEELSON_REPLAY='"+found[0].Replay+"' go test -run '^TestExploreReplay$'")
+	separator := " "
+	if runtime.GOOS == "windows" { // the command is for PowerShell
+		separator = "; "
+	}
+	require.Contains(t, found[0].String(), "KEELSON_REPLAY='"+found[0].Replay+"'"+separator+"go test -run '^TestExploreReplay$'")
 
 	t.Setenv("KEELSON_REPLAY", found[0].Replay)
 	again := controllertest.Explorer{}.Search(t, scenario)

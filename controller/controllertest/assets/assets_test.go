@@ -199,6 +199,9 @@ func TestEveryFeatureGate(t *testing.T) {
 }
 
 func TestInstall(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("it expects the file names and modes of Unix")
+	}
 	tools, root := t.TempDir(), t.TempDir()
 	t.Setenv("PATH", tools)
 	run := func(args ...string) (out, notes string) {
