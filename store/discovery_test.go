@@ -204,11 +204,11 @@ func TestHintNeedsTheMembersCertificate(t *testing.T) {
 			f.open(t, name, secure)
 		}
 		f.put(t, "a", "k", "v")
-		f.hasData(t, "b") // a and c are a quorum, and a member that has never received anything cannot vote
+		f.hasData(t, "b") // a member that is still empty would found its own cluster when it is opened without peers
+		f.hasData(t, "c")
 		f.close(t, "c")
 		f.close(t, "b")
 		f.openAt(t, "b", "b", secure, "C")
-		f.hasData(t, "b") // without a leader, c could win an election over connections that it opens itself
 		f.openAt(t, "c", "C", func(cfg *store.Config) { cfg.TLS = ca.issue(t, "x") })
 		time.Sleep(20 * time.Second)
 		require.False(t, f.members["c"].HasLeader())
