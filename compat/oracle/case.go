@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/files"
 )
@@ -30,7 +31,7 @@ func (c Case) Check(ctx context.Context, server Server, id uint32) (unintended, 
 	}
 	found, _ := Diff(c.Steps[:c.Step+1], c.Want, got[c.Step])
 	for _, f := range found {
-		f.inconclusive = f.field == ".unchanged" && spansSeconds(got[c.Step].json)
+		f.inconclusive = f.field == ".unchanged" && spansSeconds(got[c.Step].json, time.Now())
 		if f.Reason == "" {
 			unintended = append(unintended, f)
 		} else {
@@ -43,9 +44,10 @@ func (c Case) Check(ctx context.Context, server Server, id uint32) (unintended, 
 var timestamp = regexp.MustCompile(`"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"`)
 
 // spansSeconds reports whether an object was written in more than one second. Whether a further write changes it then depends on
-// when the seconds began, because managedFields are sorted by time.
-func spansSeconds(object []byte) bool {
-	return len(slices.Compact(timestamp.FindAllString(string(object), -1))) > 1
+// when the seconds began, because managedFields are sorted by time. A write that changes nothing leaves no time, so end stands for it.
+func spansSeconds(object []byte, end time.Time) bool {
+	times := append(timestamp.FindAllString(string(object), -1), end.UTC().Format(`"2006-01-02T15:04:05Z"`))
+	return len(slices.Compact(times)) > 1
 }
 
 // ReadCases reads a file with one Case per line.
