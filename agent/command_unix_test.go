@@ -9,7 +9,9 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -82,20 +84,17 @@ func (w *gatedWriter) Write(p []byte) (int, error) {
 }
 
 func TestRunCommandWaitsForASlowWriter(t *testing.T) {
-	r, w, err := os.Pipe()
-	require.NoError(t, err)
-	require.NoError(t, r.SetReadDeadline(time.Now().Add(30*time.Second)))
+	fifo := filepath.Join(t.TempDir(), "fifo")
+	require.NoError(t, syscall.Mkfifo(fifo, 0o600))
 	slow := &gatedWriter{wait: func() {
-		_ = w.Close()
-		_, _ = io.ReadAll(r) // returns when the process has exited and its child has been killed
+		_, _ = os.ReadFile(fifo) // returns when the process has exited and its child has been killed
 	}}
 	var log strings.Builder
-	cmd := exec.Command("sh", "-c", "sleep 3600 & head -c 40000 /dev/zero; echo done >&2")
-	cmd.Stdout, cmd.ExtraFiles, cmd.WaitDelay = slow, []*os.File{w}, time.Nanosecond
+	cmd := exec.Command("sh", "-c", `echo; exec 3>"$0"; sleep 3600 & head -c 39999 /dev/zero; echo done >&2`, fifo)
+	cmd.Stdout, cmd.WaitDelay = slow, time.Nanosecond
 	require.NoError(t, commandTask(t, &log).RunCommand(t.Context(), cmd))
 	require.Equal(t, 40000, slow.written)
 	require.Equal(t, "done\n", log.String())
-	require.NoError(t, r.Close())
 }
 
 func TestRunCommandSharesAWriterAndReturnsItsError(t *testing.T) {
