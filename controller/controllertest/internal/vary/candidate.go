@@ -151,7 +151,7 @@ func (g *generator) longerLists(f field, old []any) (out []candidate) {
 		model = old[len(old)-1]
 	}
 	items := g.candidates(each, model)
-	if object, ok := model.(Object); ok && f.known == nil {
+	if object, ok := model.(Object); ok && f.known == nil && g.rule(f) == nil {
 		twin := candidate{object, Derived}
 		for _, name := range keys(object) {
 			if slices.Contains(identity, name) && name != "protocol" {

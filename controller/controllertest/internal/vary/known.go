@@ -7,6 +7,7 @@ import (
 	"maps"
 	"reflect"
 	"regexp"
+	goruntime "runtime"
 	"slices"
 	"strings"
 
@@ -64,7 +65,7 @@ type hint struct {
 func loadTable() (*table, error) {
 	var tree any
 	t := &table{}
-	err := yaml.UnmarshalStrict([]byte(knownYAML), &tree)
+	err := yaml.UnmarshalStrict([]byte(strings.ReplaceAll(knownYAML, "$GOOS", goruntime.GOOS)), &tree)
 	if err == nil {
 		err = convert(tree, t)
 	}

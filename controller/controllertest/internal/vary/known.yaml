@@ -148,12 +148,12 @@ rules:
 - {name: 'load_balancer_source_ranges$', values: [198.51.100.0/24, 203.0.113.0/24], needs: [LoadBalancer]}
 - {name: 'session_affinity$', values: [ClientIP, None], unless: [sessionAffinityConfig]}
 - {name: 'ip_family_policy$', values: [PreferDualStack, SingleStack], never: [RequireDualStack]}
-- {name: 'ip_families$', values: [IPv4], never: [IPv6]}
+- {name: 'ip_families$', values: [IPv4], never: [IPv6, ""]}
 - {name: '[._](cluster_ips?|load_balancer_class|health_check_node_port|external_name|ephemeral_containers|resource_claims)$'}
 - {name: 'dns_policy$', values: [Default, ClusterFirstWithHostNet, ClusterFirst], never: [None]}
 - {name: 'priority_class(_name)?$', keep: true, values: [system-cluster-critical, system-node-critical]}
 - {name: 'scheduler_name$', keep: true, values: [default-scheduler]}
-- {name: 'node_selector$', values: [{kubernetes.io/os: linux}]}
+- {name: 'node_selector$', values: [{kubernetes.io/os: $GOOS}]} # what simulated nodes report
 - {name: 'pod_management_policy$', values: [Parallel, OrderedReady]}
 - {name: 'concurrency_policy$', enum: true, values: [Forbid, Replace, Allow]}
 - {name: '\.when_(deleted|scaled)$', values: [Delete, Retain]}

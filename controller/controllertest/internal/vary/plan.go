@@ -114,7 +114,7 @@ func (g *generator) planChanges(f field) {
 			g.planObject(f)
 		case f.Additional.values != nil:
 			g.planMap(f, old)
-		default:
+		case g.inSample(f) || g.rule(f) == nil: // a rule's value is not descended into
 			g.planObject(f)
 		}
 	default:

@@ -16,6 +16,8 @@ import (
 
 var (
 	portName = regexp.MustCompile(`[._]ports?(_number)?$`)
+	// pauseName matches the bools that stop reconciliation, after which history matters by design.
+	pauseName = regexp.MustCompile(`[._](paused?|suspend(ed)?|unmanaged|dry_run)(_[^.]*)?$`)
 	// freeText matches the strings in which any text makes sense.
 	freeText = regexp.MustCompile(`[._](password|token|username|message|description|greeting|title|comment|text|vary_?[a-d])$|` +
 		`[._](labels|annotations|tags)\.[^.]+$|[._]env\.value$`)
@@ -32,7 +34,7 @@ func (g *generator) scalars(f field, old any) []candidate {
 	case len(f.Enum) > 0:
 		return offer(Derived, f.Enum...)
 	case isBool || f.Type == "boolean":
-		return offer(Derived, true, false)
+		return offer(derivedIf(!pauseName.MatchString(f.words)), true, false)
 	case f.Format == "byte":
 		return g.encodedTexts(f, text)
 	case refers:

@@ -155,6 +155,9 @@ func (s *Schema) resolve(n *node) *node {
 	case strings.HasSuffix(ref, ".RawExtension"):
 		out.PreserveUnknown = true
 	}
+	if out.Properties != nil {
+		out.Type = "object"
+	}
 	out.IntOrString = out.IntOrString || out.Format == "int-or-string" || out.Format == "quantity" && out.Type == ""
 	return &out
 }
