@@ -105,10 +105,12 @@ func TestEdits(t *testing.T) {
 			want: "z=7 given; z=8 given after 0; a=true; a=false after 2"},
 		{name: "given below a gate", schema: "a: {OBJECT {enabled: BOOL, b: INT}}", cfg: Config{Values: values{"spec.a.b": {7}}},
 			want: "a={}; a.enabled=true after 0; a.b=7 given after 1; a.enabled=false after 1"},
-		{name: "given and required", schema: "a: {required: [s], OBJECT {s: STRING, b: BOOL}}", cfg: Config{Values: values{"spec.a.s": {"v"}}},
+		{name: "given and required", schema: "a: {required: [s], OBJECT {s: STRING, b: BOOL}}",
+			cfg:  Config{Values: values{"spec.a.s": {"v"}}},
 			want: "a.s=v given; a.b=true after 0; a.b=false after 1"},
 		{name: "given key", schema: "a: MAP", cfg: Config{PresentOnly: true, Values: values{"spec.a.b.c": {"v"}}}, want: "a.b.c=v given"},
-		{name: "left alone", schema: "a: {OBJECT {b: INT}}", spec: "a: {b: 1}", cfg: Config{Values: values{"spec.a.b": {}}}, skipped: "spec.a"},
+		{name: "left alone", schema: "a: {OBJECT {b: INT}}", spec: "a: {b: 1}",
+			cfg: Config{Values: values{"spec.a.b": {}}}, skipped: "spec.a"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			sample := parse(t, "spec: {"+c.spec+"}")
@@ -132,7 +134,8 @@ func TestSecret(t *testing.T) {
   data: {password: YQ==, binary: /w==}, stringData: {log.level: info}}`)
 	edits, skipped, err := Edits(sample, schemaOf(t, kind.Secret.Kind()), Config{PresentOnly: true})
 	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"data.password=YXg=", "metadata.labels.a=bx", "stringData.log.level=debug"}, describe(t, sample, edits))
+	require.ElementsMatch(t, []string{"data.password=YXg=", "metadata.labels.a=bx", "stringData.log.level=debug"},
+		describe(t, sample, edits))
 	require.Equal(t, []string{"data.binary"}, skipped)
 }
 

@@ -135,7 +135,9 @@ func (g *generator) knownValues(f field) []candidate {
 			}
 		}
 	}
-	return out
+	return slices.DeleteFunc(out, func(c candidate) bool {
+		return slices.ContainsFunc(required, func(name string) bool { return get(c.value, name) == nil })
+	})
 }
 
 // rule returns the rule for f, or nil. A field that allows none of a rule's values only shares its name.
