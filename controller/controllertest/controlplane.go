@@ -29,6 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
 	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
 	"github.com/keelson-dev/keelson/store"
@@ -54,6 +55,7 @@ type ControlPlane struct {
 	run      *explore.Run // nil outside Explore
 	deployed []*controller.Manager
 	failures failures
+	applied  manifests.Applied
 	writes   atomic.Int64
 }
 
@@ -279,7 +281,7 @@ func (cp *ControlPlane) within() (context.Context, context.CancelFunc) {
 
 // Apply creates or updates the objects of a manifest (YAML or JSON, documents separated by ---) and returns them as
 // stored. Objects without a namespace go to default. It waits for CustomResourceDefinitions to be in force, so that the next manifest can
-// have their objects.
+// have their objects. A field that the manifest leaves out stays as it is; set it to null to remove it.
 func (cp *ControlPlane) Apply(manifest string) []kind.Instance {
 	cp.t.Helper()
 	ctx, cancel := cp.within()
@@ -288,6 +290,7 @@ func (cp *ControlPlane) Apply(manifest string) []kind.Instance {
 	if err != nil {
 		cp.t.Fatalf("controllertest: %v", err)
 	}
+	explore.Remark(cp.t, cp.applied.Record(cp.Server.Kinds(), []byte(manifest), out)...)
 	for _, obj := range out {
 		if _, is := obj.(*crd.CustomResourceDefinition); is {
 			WaitFor(cp, crd.Type(), "", obj.GetName(), crd.InForce)

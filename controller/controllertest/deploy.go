@@ -31,7 +31,21 @@ func (cp *ControlPlane) Deploy(setup func(m *controller.Manager) error) {
 		cp.start("the deployed manager", m)
 		return
 	}
-	cp.run.Deploy(func(ctx context.Context, p *explore.Process) error {
+	cp.run.Deploy(cp.main(setup))
+}
+
+// DeployPrevious adds the previous version of the deployed controllers to a scenario of [Explore]. The runs of the fault class upgrade
+// start with it, and switch to the version of Deploy after one of the steps.
+func (cp *ControlPlane) DeployPrevious(setup func(m *controller.Manager) error) {
+	cp.t.Helper()
+	if cp.run == nil {
+		cp.t.Fatal("controllertest: DeployPrevious works only in a scenario of Explore")
+	}
+	cp.run.DeployPrevious(cp.main(setup))
+}
+
+func (cp *ControlPlane) main(setup func(m *controller.Manager) error) func(context.Context, *explore.Process) error {
+	return func(ctx context.Context, p *explore.Process) error {
 		m, err := controller.NewManager(p.Wrap(cp.faulty(explore.User())), controller.ManagerConfig{
 			Logger: cp.observed(p), LeaderElection: cp.cfg.election,
 		})
@@ -42,7 +56,7 @@ func (cp *ControlPlane) Deploy(setup func(m *controller.Manager) error) {
 			return err
 		}
 		return m.Run(ctx)
-	})
+	}
 }
 
 // attach makes the control plane that of a run, with a garbage collector for the kinds that the scenario uses.

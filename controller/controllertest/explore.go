@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -55,6 +53,16 @@ func Explore(t *testing.T, scenario func(t *T)) {
 //	delete-owned  an object that the controller has created with an owner is deleted
 //	change-owned  the controller's last update of a field of such an object is reverted
 //
+// These classes change the controller's surroundings, and are not paired with other faults:
+//
+//	pod-slow           the pods that start in a step take three minutes to become ready
+//	pod-unready        all pods of the controller's objects are unready for three minutes
+//	pod-replaced       a pod of a workload is deleted, and its successor has another IP
+//	foreign-label      another client labels an object
+//	foreign-finalizer  another client adds a finalizer, and removes it 20 seconds after the deletion
+//	failover           a second replica runs, and the leader crashes; this needs leader election
+//	upgrade            the version of DeployPrevious runs until the end of a step
+//
 // Requests for Leases and Events meet no faults, and those objects are not compared.
 type Explorer struct {
 	// Seed determines generated names, UIDs, the order of concurrent requests and the choice of pairs.
@@ -64,6 +72,7 @@ type Explorer struct {
 	Pairs int
 
 	// Replays is how often each finding is repeated to measure how reliably it replays. 0 means 10; negative means never.
+	// Replays stop when they have taken a hundredth of the remaining time.
 	Replays int
 
 	// Quiet is how long, in virtual time, nothing must change for a step to be over. 0 means a minute. A wrong state has 20
@@ -76,90 +85,59 @@ type Explorer struct {
 	// Replay is the Replay of a Finding. If it is set, only that run is made after the fault-free ones, and its logs go to
 	// the test's log. Empty means the environment variable KEELSON_REPLAY.
 	Replay string
+
+	// Budget limits the real time of the search, apart from its first three runs. 0 or less means no limit. A search also ends shortly
+	// before the deadline of go test -timeout. Classes take turns, so a partial search has tried some faults of each.
+	Budget time.Duration
+
+	// Shards splits the faults and inputs into parts for separate processes, and Shard, from 0 to Shards-1, selects one. 0 means one part.
+	Shard, Shards int
 }
 
-// Explore explores a scenario and fails the test if there are findings. Progress and coverage go to the test's log.
+// Explore explores a scenario and fails the test if there are findings. It prints each as soon as it is found. Progress and coverage go
+// to the test's log.
 func (e Explorer) Explore(t *testing.T, scenario func(t *T)) {
 	t.Helper()
-	if report := e.Search(t, scenario); len(report.Findings) > 0 {
-		t.Error(report)
-	} else {
-		t.Log(report)
-	}
+	report := e.search(t, scenario, func(text string) {
+		t.Fail()
+		if testing.Verbose() {
+			fmt.Fprint(t.Output(), text)
+		} else { // the test's log is printed only if the test ends
+			fmt.Printf("%s: %s", t.Name(), text)
+		}
+	})
+	t.Log(report.format(func(f Finding) string {
+		headline, _, _ := strings.Cut(f.text, "\n")
+		return headline + strings.TrimSuffix("\n"+f.similar, "\n")
+	}))
 }
 
 // Search is like Explore, but returns the findings. It fails the test only if the Explorer or the scenario is not valid.
 func (e Explorer) Search(t *testing.T, scenario func(t *T)) *Report {
 	t.Helper()
+	return e.search(t, scenario, func(text string) { fmt.Fprint(t.Output(), text) })
+}
+
+func (e Explorer) search(t *testing.T, scenario func(t *T), announce func(text string)) *Report {
+	t.Helper()
 	e.Replay = cmp.Or(e.Replay, os.Getenv("KEELSON_REPLAY"))
-	result, err := explore.Search(t, explore.Config(e), func(t testing.TB) { scenario(&T{t, explore.From(t)}) })
+	count := 0
+	result, err := explore.Search(t, explore.Config(e), func(t testing.TB) { scenario(&T{t, explore.From(t)}) }, func(f *explore.Finding) {
+		count++
+		announce(fmt.Sprintf("finding %d: %s", count, newFinding(t, f)))
+	})
 	if err != nil {
 		t.Fatalf("controllertest: Explore: %v", err)
 	}
-	report := &Report{Runs: result.Runs, Singles: result.Singles, Pairs: result.Pairs, Inconclusive: result.Inconclusive, summary: result.Summary}
-	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
+	report := &Report{
+		Runs: result.Runs, Inputs: result.Inputs, Singles: result.Singles, Pairs: result.Pairs, Inconclusive: result.Inconclusive,
+		Incomplete: result.Incomplete, summary: result.Summary,
+	}
 	for _, f := range result.Findings {
-		text := f.Text + "  replay: " + explore.ReplayCommand(runtime.GOOS, f.Replay, pattern) + "\n"
-		if f.Replays > 0 {
-			text += fmt.Sprintf("  reproduced in %d of %d replays\n", f.Replayed, f.Replays)
-		}
-		if f.Similar > 0 {
-			text += fmt.Sprintf("  other faults with a similar result: %d\n", f.Similar)
-		}
-		report.Findings = append(report.Findings, Finding{f.Check, f.Faults, f.Replay, f.Replayed, f.Replays, text})
+		report.Findings = append(report.Findings, newFinding(t, f))
 	}
 	return report
 }
-
-// Report is the result of an exploration.
-type Report struct {
-	Findings     []Finding // one for each kind of problem, with the simplest faults that cause it
-	Runs         int       // in all, including fault-free runs and replays
-	Singles      int       // runs with one fault
-	Pairs        int       // runs with two faults
-	Inconclusive int       // of those, the runs in which a fault or a step was not possible
-
-	summary string
-}
-
-// String returns the findings and what was covered.
-func (r *Report) String() string {
-	var out strings.Builder
-	for i, f := range r.Findings {
-		fmt.Fprintf(&out, "finding %d of %d: %s\n", i+1, len(r.Findings), f)
-	}
-	if len(r.Findings) == 0 {
-		out.WriteString("no findings in ")
-	}
-	fmt.Fprintf(&out, "%d runs: %s", r.Runs, r.summary)
-	return out.String()
-}
-
-// Finding is a problem and the faults that cause it.
-type Finding struct {
-	// Check says what is wrong:
-	//
-	//	state        an object is missing, or differs from the fault-free run after the same step
-	//	orphaned     an object is left that the fault-free run does not have, or that was created for a deleted one
-	//	deleted      an object that existed at rest was deleted more often than in the fault-free run
-	//	finalizer    an object stays terminating
-	//	overwritten  a write has discarded another client's change to an object of the test
-	//	writes       the controller never comes to rest
-	//	errors       a reconcile keeps failing
-	//	invariant    an invariant is violated
-	//	panic        a reconciler has panicked
-	//	scenario     the scenario has failed the test, or the controller has exited
-	Check string
-
-	Faults            []string // such as "crash-after@2:create Pod default/web#1"; empty if the problem needs none
-	Replay            string   // for Explorer.Replay
-	Replayed, Replays int      // the problem occurred again in Replayed of Replays runs
-
-	text string
-}
-
-// String returns the timeline, the difference in state and the command that replays the finding.
-func (f Finding) String() string { return f.text }
 
 // T is the test of one run of a scenario. Pass it to [New] and to assertions: its failures become findings.
 type T struct {
@@ -189,6 +167,13 @@ func (t *T) External(name string, state func() any) { t.run.External(name, state
 // controller repairs an owned object that a fault has deleted or changed.
 func (t *T) Invariant(name string, check func() error) { t.run.Invariant(name, check) }
 
+// RBAC checks the controller's requests against the Roles and ClusterRoles in files and directories. If those have bindings, only the
+// bound roles count. A Role without a namespace applies in each namespace. Leases are not checked.
+//
+// A request that the roles do not allow is a finding, and so is granting a permission that they lack. It is served all the same. The
+// report also lists the permissions that no run has used.
+func (t *T) RBAC(paths ...string) { t.run.RBAC(paths) }
+
 // Ignore marks differences as intended. object is a kind, or a name as reports print it, with asterisks as wildcards. Each
 // aspect is the path of a field, which includes the fields below it, or the Check of a [Finding] about an object. Without
 // aspects, the objects are not judged at all.
@@ -196,6 +181,6 @@ func (t *T) Invariant(name string, check func() error) { t.run.Invariant(name, c
 //	t.Ignore("Widget", "status.retries")
 //	t.Ignore("PersistentVolumeClaim default/data-*", "orphaned")
 //
-// Generated names, UIDs, timestamps, the order of lists, the reasons and messages of conditions, and values that differ
-// between fault-free runs are always ignored.
+// Generated names, UIDs, allocated IPs and node ports, timestamps, the order of lists, the reasons and messages of conditions,
+// and values that differ between fault-free runs are always ignored.
 func (t *T) Ignore(object string, aspects ...string) { t.run.Ignore(object, aspects...) }

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
+
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/reconciles"
 )
 
 // Failing returns an error for each key whose last reconcile has failed and will be retried, or nil if there is none. Idle
@@ -29,16 +29,9 @@ func (cp *ControlPlane) Failing() error {
 	return errors.Join(all...)
 }
 
-// observer hears of the reconciles of a manager. A key begins with the name of its controller.
-type observer interface {
-	Reconciling(key string)
-	Failed(key string, err error)
-	Panicked(text string)
-}
-
 // observed returns the logger for a manager that reports to an observer.
-func (cp *ControlPlane) observed(to observer) *zap.Logger {
-	return zap.New(zapcore.NewTee(cp.cfg.logger.Core(), &reconcileLog{to: to}))
+func (cp *ControlPlane) observed(to reconciles.Observer) *zap.Logger {
+	return reconciles.Logger(cp.cfg.logger, to)
 }
 
 // failures is the observer behind Failing.
@@ -73,53 +66,3 @@ func (f *failures) Failed(key string, err error) {
 
 // Panicked does nothing: the manager counts panics.
 func (f *failures) Panicked(string) {}
-
-// reconcileLog is a log destination that tells an observer about the reconciles, errors and panics of a manager.
-type reconcileLog struct {
-	to              observer
-	controller, key string
-}
-
-func (l *reconcileLog) Enabled(zapcore.Level) bool { return true }
-
-func (l *reconcileLog) Sync() error { return nil }
-
-func (l *reconcileLog) With(fields []zapcore.Field) zapcore.Core {
-	next := *l
-	for _, f := range fields {
-		switch f.Key {
-		case "controller":
-			next.controller = f.String
-		case "key":
-			next.key = f.String
-		}
-	}
-	return &next
-}
-
-func (l *reconcileLog) Check(e zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
-	return checked.AddCore(e, l)
-}
-
-func (l *reconcileLog) Write(e zapcore.Entry, fields []zapcore.Field) error {
-	key := l.controller + " " + l.key
-	switch {
-	case e.Message == "reconcile":
-		l.to.Reconciling(key)
-	case e.Message == "reconcile failed":
-		for _, f := range fields {
-			if err, ok := f.Interface.(error); ok && strings.HasPrefix(err.Error(), "reconcile of "+l.key+" panicked") {
-				l.to.Panicked(err.Error())
-			} else if ok {
-				l.to.Failed(key, err)
-			}
-		}
-	case e.Level == zapcore.ErrorLevel && strings.HasSuffix(e.Message, " panicked"):
-		values := zapcore.NewMapObjectEncoder()
-		for _, f := range fields {
-			f.AddTo(values)
-		}
-		l.to.Panicked(fmt.Sprintf("%s: %v\n%v", e.Message, values.Fields["panic"], values.Fields["stack"]))
-	}
-	return nil
-}

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
@@ -135,7 +136,7 @@ func (n *Nodes) reconcilePod(ctx context.Context, key controller.Key) (controlle
 	}
 	ready := n.agent.Ready == nil || n.agent.Ready(p)
 	now := time.Now()
-	pl := n.player(p)
+	pl := n.player(ctx, p)
 	if ready && pl.ready && pl.written == p.ResourceVersion && (pl.again.IsZero() || pl.again.After(now)) {
 		return later(pl.again, now), nil
 	}
@@ -197,13 +198,13 @@ func (n *Nodes) forget(uid types.UID) {
 	delete(n.playing, uid)
 }
 
-func (n *Nodes) player(p *corev1.Pod) *player {
+func (n *Nodes) player(ctx context.Context, p *corev1.Pod) *player {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if pl, ok := n.playing[p.UID]; ok {
 		return pl
 	}
-	n.ips++
+	n.ips += 1 + uint32(explore.Variant(ctx))
 	pl := &player{ip: fmt.Sprintf("10.%d.%d.%d", 64+n.ips>>16&63, n.ips>>8&255, n.ips&255), logs: map[string][]string{}}
 	pl.pod = kubelet.NewHollowPod(kubelet.HollowConfig{HostIP: n.addressOf(p.Spec.NodeName), PodIP: pl.ip, Process: func(p *corev1.Pod, c *corev1.Container, attempt int) kubelet.HollowProcess {
 		return n.process(pl, p, c, attempt)

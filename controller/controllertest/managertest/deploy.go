@@ -1,6 +1,7 @@
 package managertest
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/go-logr/logr"
 	"github.com/go-logr/logr/testr"
+	authenticationv1 "k8s.io/api/authentication/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -21,20 +23,13 @@ type Process struct {
 	REST     *rest.Config   // for ctrl.NewManager
 	Webhooks *http.ServeMux // for the WebhookMux of its webhook server
 	Logger   logr.Logger    // for its Logger; without it, Explore does not see reconcile errors and panics
+
+	cp       *ControlPlane
+	explored *explore.Process // nil outside controllertest.Explore
 }
 
-// Deploy runs main in a new goroutine until the test ends. main creates a manager and returns the result of its Start:
-//
-//	cp.Deploy(func(ctx context.Context, p managertest.Process) error {
-//		manager, err := ctrl.NewManager(p.REST, ctrl.Options{
-//			Logger:        p.Logger,
-//			Controller:    config.Controller{SkipNameValidation: new(true)},
-//			Metrics:       server.Options{BindAddress: "0"},
-//			WebhookServer: webhook.NewServer(webhook.Options{Port: -1, WebhookMux: p.Webhooks}),
-//		})
-//		// Handle err, and add controllers and webhooks.
-//		return manager.Start(ctx)
-//	})
+// Deploy runs main in a new goroutine until the test ends. [Manager] and [Controllers] return such a function. Any other one must make its
+// requests with Process.REST, with or without impersonation, and run until its context ends.
 //
 // In a scenario of [controllertest.Explore], main is the code under test and is called again after each crash. Its webhooks
 // keep answering in between. Leave RecoverPanic on, so that a panic in a reconciler becomes a finding; a panic in any other
@@ -42,48 +37,76 @@ type Process struct {
 func (cp *ControlPlane) Deploy(main func(ctx context.Context, p Process) error) {
 	if cp.exploration == nil {
 		cp.Run(func(ctx context.Context) error {
-			return main(ctx, Process{cp.REST, cp.Webhooks, testr.NewWithInterface(cp.t, testr.Options{})})
+			return main(ctx, Process{cp.REST, cp.Webhooks, testr.NewWithInterface(cp.t, testr.Options{}), cp, nil})
 		})
 		return
 	}
-	slot := new(int)
-	cp.exploration.Deploy(func(ctx context.Context, process *explore.Process) error {
+	cp.exploration.Deploy(cp.explored(main))
+}
+
+// DeployPrevious adds the previous version of the deployed manager to a scenario of [controllertest.Explore]. The runs of the fault
+// class upgrade start with it, and switch to the version of Deploy after one of the steps. Both versions have the same CRDs.
+func (cp *ControlPlane) DeployPrevious(main func(ctx context.Context, p Process) error) {
+	cp.t.Helper()
+	if cp.exploration == nil {
+		cp.t.Fatal("managertest: DeployPrevious works only in a scenario of controllertest.Explore")
+	}
+	cp.exploration.DeployPrevious(cp.explored(main))
+}
+
+func (cp *ControlPlane) explored(main func(context.Context, Process) error) func(context.Context, *explore.Process) error {
+	return func(ctx context.Context, process *explore.Process) error {
 		log := &reconcileLog{process: process}
 		if cp.exploration.Replaying() {
 			log.next = testr.NewWithInterface(cp.t, testr.Options{})
 		}
-		p := Process{rest.AnonymousClientConfig(cp.REST), http.NewServeMux(), logr.New(log)}
+		p := Process{rest.AnonymousClientConfig(cp.REST), http.NewServeMux(), logr.New(log), cp, process}
 		p.REST.BearerToken = rand.Text()
 		cp.processes.byToken.Store(p.REST.BearerToken, process)
-		cp.processes.webhooks.Store(slot, p.Webhooks)
+		cp.processes.mu.Lock()
+		cp.processes.webhooks = append(cp.processes.webhooks, p.Webhooks)
+		cp.processes.mu.Unlock()
 		return main(ctx, p)
-	})
+	}
 }
 
 // processes routes requests to and from the deployed managers.
 type processes struct {
-	byToken  sync.Map // *explore.Process
-	webhooks sync.Map // the latest *http.ServeMux of each call to Deploy
+	byToken sync.Map // *explore.Process
+
+	mu       sync.Mutex
+	webhooks []*http.ServeMux // of each start; the latest one that has a path serves it
 }
 
-// Authenticate implements authn.Authenticator. The user's UID is the token.
+// Authenticate implements authn.Authenticator. The user's UID is the token. A user whom a process impersonates gets it as an extra value.
 func (p *processes) Authenticate(r *http.Request) (authn.User, bool, error) {
 	user := explore.User()
 	user.UID = strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	_, ok := p.byToken.Load(user.UID)
+	if ok && r.Header.Get(authenticationv1.ImpersonateUserHeader) != "" {
+		r.Header.Set(authenticationv1.ImpersonateUserExtraHeaderPrefix+explore.ExtraKey, user.UID)
+	}
 	return user, ok, nil
+}
+
+// of returns the process that makes a user's request, or nil.
+func (p *processes) of(user authn.User) *explore.Process {
+	process, _ := p.byToken.Load(cmp.Or(strings.Join(user.Extra[explore.ExtraKey], ""), user.UID))
+	found, _ := process.(*explore.Process)
+	return found
 }
 
 // route serves the webhooks of the deployed managers, and others from fallback.
 func (p *processes) route(fallback http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		handler := fallback
-		p.webhooks.Range(func(_, mux any) bool {
-			if _, pattern := mux.(*http.ServeMux).Handler(r); pattern != "" {
-				handler = mux.(*http.ServeMux)
+		p.mu.Lock()
+		for _, mux := range p.webhooks {
+			if _, pattern := mux.Handler(r); pattern != "" {
+				handler = mux
 			}
-			return true
-		})
+		}
+		p.mu.Unlock()
 		handler.ServeHTTP(w, r)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"sync/atomic"
@@ -25,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
 	"github.com/keelson-dev/keelson/internal/memnet"
 )
@@ -43,6 +45,11 @@ type Config struct {
 	// DefaultFeatureGates turns off what Keelson serves beyond the default feature gates of Kubernetes, as
 	// [controllertest.DefaultFeatureGates] does. If it is false, the first use of each such feature is noted in the test's log.
 	DefaultFeatureGates bool
+
+	// SimulatePods makes every pod run and become ready on one simulated node, whatever it requires. Init containers and Jobs succeed,
+	// claims are bound without a PersistentVolume, and load balancers get an address. The scheduler does not run, and neither do the
+	// controllers of CronJobs, autoscalers and volumes, unless Cluster.BuiltinControllers selects them.
+	SimulatePods bool
 }
 
 // ControlPlane is a cluster that runs for the duration of a test. Create one with [New].
@@ -71,6 +78,7 @@ type ControlPlane struct {
 
 	exploration *explore.Run // nil outside controllertest.Explore
 	processes   *processes
+	applied     manifests.Applied
 }
 
 // New starts a control plane and stops it when the test ends. It fails the test if the control plane cannot start.
@@ -123,14 +131,19 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 		if user.Name == test.Name {
 			return c
 		}
-		if process, ok := cp.processes.byToken.Load(user.UID); ok {
-			return process.(*explore.Process).Wrap(cp.Faults.Wrap(c))
+		if process := cp.processes.of(user); process != nil {
+			return process.Wrap(cp.Faults.Wrap(c))
 		}
 		return cp.Faults.Wrap(c)
 	}
 	cfg.Cluster.DeletedPodsStay = cmp.Or(cfg.Cluster.DeletedPodsStay, 10*time.Millisecond)
+	if cfg.SimulatePods {
+		if err := simulate(&cfg.Cluster); err != nil {
+			cp.invalid(err)
+		}
+	}
 	if cp.Cluster, err = keelson.New(cfg.Cluster); err != nil {
-		t.Fatalf("managertest: %v", err)
+		cp.invalid(err)
 	}
 	cp.run("the webhooks' server", hooks.serve)
 	cp.run("the cluster", cp.Cluster.Run)
@@ -147,8 +160,13 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 	cp.REST.Wrap(func(next http.RoundTripper) http.RoundTripper { return &following{next, &cp.open} })
 	cp.Test = rest.AnonymousClientConfig(cp.REST)
 	cp.Test.BearerToken = token
+	if cfg.SimulatePods {
+		if _, err := client.Apply(ctx, cp.Cluster.Client(), cp.Cluster.Kinds(), []byte(simulatedObjects)); err != nil {
+			cp.invalid(fmt.Errorf("simulate pods: %w", err))
+		}
+	}
 	if err := cp.install(ctx, cfg.Manifests, hooks.authority); err != nil {
-		t.Fatalf("managertest: %v", err)
+		cp.invalid(err)
 	}
 	if cp.exploration != nil {
 		if err := cp.exploration.Attach(cp.Cluster.ClientFor); err != nil {
@@ -156,6 +174,15 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 		}
 	}
 	return cp
+}
+
+// invalid fails the test because of its Config. In an exploration that is an error, not a finding.
+func (cp *ControlPlane) invalid(err error) {
+	cp.t.Helper()
+	if cp.exploration != nil {
+		cp.exploration.Misuse(err)
+	}
+	cp.t.Fatalf("managertest: %v", err)
 }
 
 // withDefaultGates returns an adjustment of the API server that applies Kubernetes' default gates after the test's own, which may be nil.

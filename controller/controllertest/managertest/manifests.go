@@ -1,32 +1,48 @@
 package managertest
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
-	"unicode"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/yaml"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/crd"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/yamlfile"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
 )
+
+// Apply creates or updates the objects of a manifest as the test's user, like [controllertest.ControlPlane.Apply]. A field that the
+// manifest leaves out stays as it is; set it to null to remove it.
+func (cp *ControlPlane) Apply(manifest string) []kind.Instance {
+	cp.t.Helper()
+	ctx, cancel := context.WithTimeout(cp.t.Context(), startTime)
+	defer cancel()
+	out, err := client.Apply(ctx, cp.Cluster.ClientFor(authn.System("test")), cp.Cluster.Kinds(), []byte(manifest))
+	for _, obj := range out {
+		if _, ok := obj.(*crd.CustomResourceDefinition); ok && err == nil {
+			err = cp.served(ctx, []string{obj.GetName()})
+		}
+	}
+	if err != nil {
+		cp.t.Fatalf("managertest: %v", err)
+	}
+	explore.Remark(cp.t, cp.applied.Record(cp.Cluster.Kinds(), []byte(manifest), out)...)
+	return out
+}
 
 // install creates the definitions and the webhook configurations of files, and waits until the definitions are served.
 func (cp *ControlPlane) install(ctx context.Context, paths []string, authority []byte) error {
 	var names []string
 	for _, path := range paths {
-		files, err := filesOf(path)
+		files, err := manifests.Files(path)
 		if err != nil {
 			return err
 		}
@@ -76,28 +92,6 @@ func (cp *ControlPlane) served(ctx context.Context, names []string) error {
 	return nil
 }
 
-// filesOf is a file, or those of a folder that can be manifests.
-func filesOf(path string) ([]string, error) {
-	info, err := os.Stat(path)
-	if err != nil || !info.IsDir() {
-		return []string{path}, err
-	}
-	entries, err := os.ReadDir(path)
-	if err != nil {
-		return nil, err
-	}
-	var files []string
-	for _, e := range entries {
-		if !e.IsDir() && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
-			files = append(files, filepath.Join(path, e.Name()))
-		}
-	}
-	if len(files) == 0 {
-		return nil, fmt.Errorf("%s: no files, want .yaml, .yml or .json", path)
-	}
-	return files, nil
-}
-
 // read is like the function read. An exploration reads a file once, and drops the descriptions, which are most of a CRD.
 func (cp *ControlPlane) read(file string) ([]*unstructured.Unstructured, error) {
 	if cp.exploration == nil {
@@ -139,52 +133,7 @@ func dropDescriptions(tree any) {
 
 // read has those objects of a file that install creates.
 func read(file string) ([]*unstructured.Unstructured, error) {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	documents, err := yamlfile.Documents(data)
-	if err != nil {
-		return nil, err
-	}
-	var out []*unstructured.Unstructured
-	for _, d := range documents {
-		obj, err := objectOf(&d)
-		if err != nil {
-			return nil, err
-		}
-		if installed(obj) {
-			out = append(out, obj)
-		}
-	}
-	return out, nil
-}
-
-func installed(obj *unstructured.Unstructured) bool {
-	kinds := []string{"CustomResourceDefinition", "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"}
-	return slices.Contains(kinds, obj.GetKind())
-}
-
-func objectOf(d *yamlfile.Document) (*unstructured.Unstructured, error) {
-	data, strictErr := d.JSON()
-	if strictErr != nil {
-		var err error
-		if data, err = yaml.YAMLToJSON(d.Text); err != nil {
-			return nil, strictErr
-		}
-	}
-	obj := &unstructured.Unstructured{}
-	if err := json.Unmarshal(data, &obj.Object); err != nil {
-		return nil, fmt.Errorf("line %d: want an object with apiVersion and kind", d.Line)
-	}
-	// A duplicate key does no harm in an object that is skipped. The strict parser also takes a key that overrides a merged one for one.
-	if strictErr != nil && installed(obj) && !bytes.Contains(d.Text, []byte("<<:")) {
-		return nil, strictErr
-	}
-	if misread := obj.GetKind(); strings.ContainsFunc(misread, func(c rune) bool { return c > unicode.MaxASCII }) {
-		return nil, d.Explain(fmt.Errorf("kind %q: want a name in ASCII", misread))
-	}
-	return obj, nil
+	return manifests.Read(file, []string{"CustomResourceDefinition", "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"})
 }
 
 // redirect has an object's webhooks be those of the test.

@@ -15,7 +15,7 @@ const (
 	maxRepeats = 2 // occurrences, in one step, of a request that changes nothing, at which faults are placed
 )
 
-// candidates lists the faults that can be placed in a finished run, in the order in which they are tried.
+// candidates lists the faults that can be placed in a finished run, by class.
 func (r *Run) candidates() []fault {
 	var out []fault
 	for i, s := range r.steps {
@@ -24,7 +24,7 @@ func (r *Run) candidates() []fault {
 		if s.rest != nil {
 			out = append(out, fault{restart, i, i, ""})
 			out = append(out, r.staleViews(i)...)
-			out = append(out, r.tamperings(i)...)
+			out = slices.Concat(out, r.tamperings(i), r.podFaults(i), r.foreignChanges(i), r.handovers(i))
 		}
 	}
 	order := classes()
@@ -119,6 +119,9 @@ func (r *Run) staleViews(i int) []fault {
 // holdTime is how long a fault holds something back in a step. Missing the events of a kind lasts until the cluster has
 // finished with it, for example until a pod that the controller deleted is gone.
 func (r *Run) holdTime(f fault, step int) time.Duration {
+	if f.class == podSlow {
+		return unreadyLimit * r.cfg.Quiet
+	}
 	d := holdTime
 	if f.class != missed || f.target == "" || step >= len(r.ref.base.steps) {
 		return d

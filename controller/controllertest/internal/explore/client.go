@@ -5,6 +5,9 @@ import (
 	"errors"
 	"strings"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	eventsv1 "k8s.io/api/events/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -34,6 +37,29 @@ func background(k *kind.Kind) bool {
 	return k.Name == "Event" && (k.Group == "" || k.Group == "events.k8s.io") || k.Is(kind.Lease.Kind())
 }
 
+// wroteBackground notes what the process has said in an Event or a Lease.
+func (p *Process) wroteBackground(obj kind.Instance) {
+	p.locked(func(r *Run) {
+		s, _ := r.now()
+		if _, isLease := obj.(*coordinationv1.Lease); isLease {
+			r.renewed(p)
+		} else if event := eventOf(obj); event.Type == corev1.EventTypeWarning {
+			s.warnings = append(s.warnings, event.Message)
+		}
+	})
+}
+
+// eventOf returns the type, message and subject of an Event of either API group. They are empty for other objects.
+func eventOf(obj kind.Instance) *corev1.Event {
+	switch e := obj.(type) {
+	case *corev1.Event:
+		return e
+	case *eventsv1.Event:
+		return &corev1.Event{Type: e.Type, Message: e.Note, InvolvedObject: e.Regarding}
+	}
+	return &corev1.Event{}
+}
+
 func nameIn(req *client.Request) string {
 	if req.Name == "" && req.Object != nil {
 		return req.Object.GetName()
@@ -58,13 +84,17 @@ func (c *gated) name(req *client.Request) string {
 }
 
 func (c *gated) Do(ctx context.Context, req *client.Request) (resp *client.Response, err error) {
+	c.process.need(req, req.Verb)
 	switch {
 	case background(req.Kind):
 		// A crashed process cannot release its Lease. Its Events do no harm, and client-go would print each failure.
 		if err := c.process.alive(); err != nil && req.Kind.Name != "Event" {
 			return nil, err
 		}
-		return c.inner.Do(ctx, req)
+		if resp, err = c.inner.Do(ctx, req); err == nil && req.Verb != client.Get && resp.Object != nil {
+			c.process.wroteBackground(resp.Object)
+		}
+		return resp, err
 	case req.Verb == client.List && req.List.ResourceVersion != "": // of an informer
 		if resp, err := c.staleList(ctx, req); resp != nil || err != nil {
 			return resp, err
@@ -85,6 +115,9 @@ func (c *gated) Do(ctx context.Context, req *client.Request) (resp *client.Respo
 func (c *gated) Transact(ctx context.Context, reqs ...*client.Request) (resp []*client.Response, err error) {
 	if len(reqs) == 0 {
 		return client.Transact(ctx, c.inner)
+	}
+	for _, req := range reqs {
+		c.process.need(req, req.Verb)
 	}
 	err = c.process.serve(ctx, c.name(reqs[0]), reqs[0], func() (err error) {
 		resp, err = client.Transact(ctx, c.inner, reqs...)
@@ -117,6 +150,7 @@ func (c *gated) staleList(ctx context.Context, req *client.Request) (*client.Res
 	var revision int64
 	if r.hold != nil && !background(req.Kind) {
 		revision = r.hold.revision
+		r.fresh = r.fresh || revision != 0 && req.List.ResourceVersion == ""
 	}
 	r.mu.Unlock()
 	if err := c.process.await(ctx, req.Kind.Name+req.Namespace+req.List.LabelSelector+req.List.FieldSelector, w); err != nil || revision == 0 {
@@ -145,6 +179,7 @@ func (c *gated) watchFrom(ctx context.Context, req *client.Request, revision int
 
 // View implements client.Viewer, which tells the lists of Keelson's informers from those of reconcilers.
 func (c *gated) View(ctx context.Context, req *client.Request) (*client.View, error) {
+	c.process.need(req, client.List, client.Watch)
 	old, err := c.staleList(ctx, req)
 	if err != nil {
 		return nil, err
@@ -164,9 +199,11 @@ func (c *gated) View(ctx context.Context, req *client.Request) (*client.View, er
 
 func (c *gated) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
 	listing := req.List.SendInitialEvents != nil && *req.List.SendInitialEvents
+	c.process.need(req, client.Watch)
 	var old *client.Response
 	err := c.process.alive()
 	if listing {
+		c.process.need(req, client.List) // which an informer falls back to
 		old, err = c.staleList(ctx, req)
 	}
 	if err != nil {

@@ -54,9 +54,19 @@ func (r *Run) drive() {
 		}
 		for more := true; more && !closed(r.ended); more = r.advance() {
 			time.Sleep(tick + time.Duration(r.variant)*time.Microsecond)
-			r.progress.Add(1)
+			r.proceed()
 			r.checkInvariants()
 		}
+	}
+}
+
+// proceed tells the watchdog that the run makes progress, and abandons it after its deadline.
+func (r *Run) proceed() {
+	r.progress.Add(1)
+	if r.overdue.Load() && !closed(r.ended) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.abandon()
 	}
 }
 
@@ -104,7 +114,7 @@ func (p *Process) await(ctx context.Context, name string, w waiter) error {
 	if r.ungated {
 		return p.alive()
 	}
-	w.since, w.order, w.open = time.Now(), seeded.Number(r.plan.seed, name), make(chan struct{})
+	w.since, w.order, w.open = time.Now(), seeded.Number(r.Seed(), name), make(chan struct{})
 	if w.notBefore.After(w.since) {
 		w.since = w.notBefore
 	}
@@ -130,6 +140,11 @@ func (r *Run) fire(f fault) {
 	r.note(entry{text: "FAULT: " + f.describe(), fault: true})
 }
 
+// hasFired reports whether a fault of one of the classes has happened.
+func (r *Run) hasFired(classes ...string) bool {
+	return slices.ContainsFunc(r.fired, func(f fault) bool { return slices.Contains(classes, f.class) })
+}
+
 // impose begins a hold.
 func (r *Run) impose(f fault) {
 	r.lift()
@@ -137,8 +152,13 @@ func (r *Run) impose(f fault) {
 	if f.class != stale && f.class != late {
 		r.behind, r.skipped = true, true
 	}
-	if f.class == down {
+	switch f.class {
+	case down:
 		r.kill()
+	case podSlow:
+		r.unready = newPods
+	case podUnready:
+		r.unready = allPods
 	}
 }
 
@@ -191,6 +211,9 @@ func (r *Run) lift() {
 		r.relistAt = time.Now().Add(relistTime)
 		time.AfterFunc(relistTime, func() { signal(r.wake) })
 		r.note(entry{text: "the watches expire"})
+	case podSlow, podUnready:
+		r.note(entry{text: "the pods become ready"})
+		r.releasePods()
 	case slowCluster:
 		r.note(entry{text: "the other controllers catch up"})
 	default:

@@ -53,7 +53,12 @@ func TestMutex(t *testing.T) {
 }
 
 func TestMisuse(t *testing.T) {
-	deploy := func(t testing.TB) { controllertest.New(t).Deploy(func(*controller.Manager) error { return nil }) }
+	deploy := func(t testing.TB) {
+		controllertest.New(t).Deploy(func(m *controller.Manager) error {
+			controller.InformerFor(m, kind.Secret)
+			return nil
+		})
+	}
 	valid := func(t testing.TB) {
 		deploy(t)
 		explore.From(t).Step("nothing", func() {})
@@ -71,7 +76,7 @@ func TestMisuse(t *testing.T) {
 		"has no controllers":         {explore.Config{}, func(t testing.TB) { controllertest.New(t) }},
 		"Step was called before New": {explore.Config{}, func(t testing.TB) { explore.From(t).Step("", func() {}) }},
 	} {
-		_, err := explore.Search(t, c.cfg, c.scenario)
+		_, err := explore.Search(t, c.cfg, c.scenario, func(f *explore.Finding) { t.Error(f.Text) })
 		require.ErrorContains(t, err, want)
 	}
 }

@@ -106,7 +106,7 @@ func (r *Run) readExternals() string {
 		o, old := now[key], r.outside[key]
 		if old == nil {
 			o.uid = fmt.Sprint("external ", len(r.births))
-			r.births[o.uid] = &birth{key, who, i, time.Now()}
+			r.births[o.uid] = &birth{key, who, i, time.Now(), ""}
 			change(client.Create, o)
 		} else if o.uid = old.uid; !reflect.DeepEqual(o.value, old.value) && !maps.Equal(r.plainFields(o), r.plainFields(old)) {
 			change(client.Update, o)
@@ -168,4 +168,13 @@ func decode(data []byte) (value any) {
 		return err.Error()
 	}
 	return value
+}
+
+// encode returns the JSON of a value that is known to have one.
+func encode(value any) string {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return err.Error()
+	}
+	return string(data)
 }

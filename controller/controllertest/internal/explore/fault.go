@@ -28,6 +28,14 @@ const (
 	slowCluster = "slow-cluster"
 	deleteOwned = "delete-owned"
 	changeOwned = "change-owned"
+
+	podSlow          = "pod-slow"
+	podUnready       = "pod-unready"
+	podReplaced      = "pod-replaced"
+	foreignLabel     = "foreign-label"
+	foreignFinalizer = "foreign-finalizer"
+	failover         = "failover"
+	upgrade          = "upgrade"
 )
 
 // classes lists the fault classes in the order in which they are tried: those that are easiest to understand come first.
@@ -35,6 +43,7 @@ func classes() []string {
 	return []string{
 		failure, lostReply, conflict, restart, crashAfter, crashBefore, deleteOwned, changeOwned, late, lag,
 		delay, down, missed, overtake, crashLong, slowCluster, outage, stale,
+		podSlow, podUnready, podReplaced, foreignLabel, foreignFinalizer, failover, upgrade,
 	}
 }
 
@@ -52,9 +61,19 @@ func (f fault) atRequest() bool {
 }
 
 // atRest reports whether the fault happens after its step has come to rest.
-func (f fault) atRest() bool { return f.class == restart || f.class == stale || f.tampers() }
+func (f fault) atRest() bool {
+	return slices.Contains([]string{restart, stale, failover, upgrade}, f.class) || f.tampers()
+}
 
-func (f fault) tampers() bool { return f.class == deleteOwned || f.class == changeOwned }
+// tampers reports whether the fault changes objects.
+func (f fault) tampers() bool {
+	return slices.Contains([]string{deleteOwned, changeOwned, podUnready, podReplaced, foreignLabel, foreignFinalizer}, f.class)
+}
+
+// surrounds reports whether the fault changes the controller's surroundings. Such a fault is judged by its own rules, so it is never paired.
+func (f fault) surrounds() bool {
+	return slices.Contains([]string{podSlow, podUnready, podReplaced, foreignLabel, foreignFinalizer, failover, upgrade}, f.class)
+}
 
 // reorders reports whether the fault changes what the controllers see, or when steps run. A run has at most one of those.
 func (f fault) reorders() bool {
@@ -114,20 +133,42 @@ func (f fault) describe() string {
 		return fmt.Sprintf("the controller misses the %s of %s and lists again", strings.TrimSpace(target+" events"), steps)
 	case slowCluster:
 		return "the garbage collector and other controllers are slow during " + steps
+	case podSlow:
+		return "pods are slow to become ready in " + steps
+	case podUnready:
+		return "the pods are unready for a while after " + steps
+	case podReplaced:
+		return fmt.Sprintf("%s is replaced and gets another IP after %s", target, steps)
+	case foreignLabel:
+		return fmt.Sprintf("another client adds a label to %s after %s", target, steps)
+	case foreignFinalizer:
+		return fmt.Sprintf("another client adds a finalizer to %s after %s", target, steps)
+	case failover:
+		return "a second replica runs, and takes over after " + steps
+	case upgrade:
+		return "the controller is upgraded after " + steps
 	case deleteOwned:
 		return fmt.Sprintf("someone deletes %s after %s", target, steps)
 	}
 	return fmt.Sprintf("someone changes %s after %s", target, steps)
 }
 
-// plan says how to make a run.
+// plan is what a replay line says.
 type plan struct {
-	seed   uint64
-	faults []fault
+	seed       uint64
+	experiment string   // the ID of a variation of the input, or empty
+	edits      []string // the IDs of the edits that are steps of a derived scenario
+	faults     []fault
 }
 
 func (p plan) String() string {
 	text := fmt.Sprintf("seed=%d", p.seed)
+	if p.experiment != "" {
+		text += ";input=" + p.experiment
+	}
+	for _, id := range p.edits {
+		text += ";step=" + id
+	}
 	for _, f := range p.faults {
 		text += ";" + f.String()
 	}
@@ -145,6 +186,14 @@ func parsePlan(text string) (plan, error) {
 	}
 	p := plan{seed: seed}
 	for _, part := range parts[1:] {
+		switch key, id, _ := strings.Cut(part, "="); key {
+		case "input":
+			p.experiment = id
+			continue
+		case "step":
+			p.edits = append(p.edits, id)
+			continue
+		}
 		m := faultSyntax.FindStringSubmatch(part)
 		if m == nil || !slices.Contains(classes(), m[1]) {
 			return plan{}, fmt.Errorf("replay %q: %q is not a fault: want class@step:target, with one of the classes %s", text, part, strings.Join(classes(), ", "))

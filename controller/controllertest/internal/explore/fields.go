@@ -89,11 +89,13 @@ func (f fields) add(path string, value any, rename func(string) string) {
 		switch {
 		case strings.HasPrefix(path, "status.") && (text == "" || text == "0" || text == "false"):
 			return // the same as a field that was never set
+		case text == touchedKey:
+			return
 		case isTime(text):
 			text = anyTime
 		case !number && strings.Contains(text, ":"):
 			text = timestamp.ReplaceAllString(rename(text), anyTime)
-		case !number:
+		case !number || strings.Contains(strings.ToLower(path), "port"):
 			text = rename(text)
 		}
 		f[path] = append(f[path], text)

@@ -6,44 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
-
-// The checks.
-const (
-	checkState       = "state"
-	checkDeleted     = "deleted"
-	checkOrphaned    = "orphaned"
-	checkFinalizer   = "finalizer"
-	checkWrites      = "writes"
-	checkErrors      = "errors"
-	checkOverwritten = "overwritten"
-	checkInvariant   = "invariant"
-	checkPanic       = "panic"
-	checkScenario    = "scenario"
-	checkMisuse      = "misuse" // not a finding: the search cannot go on
-)
-
-// problem is one thing that is wrong.
-type problem struct {
-	check  string
-	object string
-	aspect string // what to pass to Ignore; empty if it cannot be ignored, or only with the whole object
-	text   string
-}
-
-func misuse(text string) problem { return problem{check: checkMisuse, text: text} }
-
-// sorted puts the problems that are most likely the cause first.
-func sorted(problems []problem) []problem {
-	order := []string{checkDeleted, checkFinalizer, checkOrphaned, checkState, checkErrors}
-	slices.SortFunc(problems, func(a, b problem) int {
-		return cmp.Or(slices.Index(order, a.check)-slices.Index(order, b.check), cmp.Compare(min(len(a.aspect), 1), min(len(b.aspect), 1)),
-			strings.Compare(a.object, b.object), strings.Compare(a.aspect, b.aspect))
-	})
-	return slices.Compact(problems)
-}
 
 // judge takes the snapshot of the current step and compares it with the fault-free runs. A state that heals within
 // graceLimit, by a periodic resync or after a long backoff, is accepted.
@@ -57,7 +20,7 @@ func (r *Run) judge() {
 		previous := s.rest
 		s.rest, s.revision = snap, r.revision
 		var problems []problem
-		if r.ref.ready && len(r.fired) > 0 && i < len(r.ref.base.steps) {
+		if (len(r.fired) > 0 || r.standby != nil || r.mode == control) && i < len(r.ref.base.steps) {
 			problems = r.compare(r.ref.base, i)
 			if long := r.ref.long; len(problems) > 0 && i < len(long.steps) && long.steps[i].rest != nil && len(r.compare(long, i)) == 0 {
 				problems = nil
@@ -66,6 +29,11 @@ func (r *Run) judge() {
 				first = problems
 				if deleted := r.extraDeletions(i, previous); len(deleted) > 0 {
 					r.fail(sorted(append(deleted, problems...))...)
+				}
+			}
+			if len(problems) == 0 {
+				if harm := r.harm(i); len(harm) > 0 {
+					r.fail(harm...)
 				}
 			}
 		}
@@ -94,6 +62,7 @@ func (r *Run) compare(other *Run, i int) []problem {
 		_, terminating := g.fields["metadata.deletionTimestamp"]
 		_, expected := w.fields["metadata.deletionTimestamp"]
 		switch {
+		case r.skipped && r.ref.orphans[name]: // it stays as the controller last saw its cause, if at all
 		case terminating && !expected:
 			out = append(out, problem{checkFinalizer, name, checkFinalizer, "is stuck terminating, with the finalizers [" + g.fields["metadata.finalizers[]"] + "]"})
 		case g.count > 0 && w.count == 0:
@@ -115,7 +84,32 @@ func (r *Run) compare(other *Run, i int) []problem {
 			out = append(out, problem{checkErrors, name, checkErrors, "keeps failing: " + err.Error()})
 		}
 	}
-	return slices.DeleteFunc(out, func(p problem) bool { return r.ignored(p.object, p.aspect) })
+	return slices.DeleteFunc(out, func(p problem) bool { return r.ignored(p.object, p.aspect) || r.follows(p, got, want) })
+}
+
+// follows reports whether a difference may be a correct response to a change of the surroundings.
+func (r *Run) follows(p problem, got, want state) bool {
+	if p.check == checkErrors || p.check == checkFinalizer || len(r.fired) == 0 {
+		return false
+	}
+	kind, isField := kindIn(p.object), p.check == checkState && p.aspect != ""
+	switch f := r.fired[0]; f.class {
+	case foreignLabel: // a label of the test's object may be copied anywhere, and be part of any hash
+		return r.labeledInput
+	case upgrade: // the new version may keep the names and settings of existing objects
+		if isField {
+			return !isHealth(p.aspect) || got[p.object].fields[p.aspect] == "" || want[p.object].fields[p.aspect] == ""
+		}
+		return got.count(kind) == want.count(kind) || slices.Contains(retainedKinds(), kind)
+	case podSlow, podUnready, podReplaced: // the controller may count failures, or choose another primary
+		if isField {
+			mine, theirs := got[p.object].fields[p.aspect], want[p.object].fields[p.aspect]
+			unfinished := mine == "" && got.values(kind, p.aspect) < want.values(kind, p.aspect)
+			return !unfinished && !isAllocated(mine+theirs) && (!isHealth(p.aspect) || theirs == "") && !within(p.aspect, "spec.replicas")
+		}
+		return got.count(kind) == want.count(kind) || kind == "Job" && got.count(kind) > want.count(kind)
+	}
+	return false
 }
 
 // expected returns the state of a fault-free run after step i, which is computed once for the usual objects.
@@ -159,7 +153,7 @@ func show(fields map[string]string, path string) string {
 // extraDeletions finds objects that existed at a point of rest and were deleted more often than in the fault-free run.
 // previous is an earlier snapshot of step i, or nil. The caller holds mu.
 func (r *Run) extraDeletions(i int, previous *snapshot) []problem {
-	if slices.ContainsFunc(r.fired, fault.tampers) {
+	if slices.ContainsFunc(r.fired, fault.tampers) || r.hasFired(podSlow) {
 		return nil // replacing an object is one way to repair it
 	}
 	rested := map[string]id{}
@@ -171,6 +165,15 @@ func (r *Run) extraDeletions(i int, previous *snapshot) []problem {
 		for _, o := range cmp.Or(s, &snapshot{}).objects {
 			rested[o.uid] = o.id
 		}
+	}
+	for _, w := range r.writes() {
+		// Applying a child with its former owner lets the garbage collector delete it. No controller guards against that.
+		if r.hasFired(stale) && w.actor == byProcess && w.old != nil && w.new != nil && ownerOf(w.old) != ownerOf(w.new) {
+			delete(rested, w.uid)
+		}
+	}
+	if r.hasFired(upgrade) { // a migration may replace objects, but not data
+		maps.DeleteFunc(rested, func(_ string, o id) bool { return o.kind != claimKind })
 	}
 	got := r.deletions(rested, i)
 	var out []problem
@@ -228,94 +231,4 @@ func times(n int) string {
 		return "once"
 	}
 	return fmt.Sprintf("%d times", n)
-}
-
-// leftovers judges a finished fault-free run by itself: what is stuck, orphaned or failing at its end. Before the end a
-// reconcile may fail while it waits for the next step, but not because the API server rejects its writes.
-func (r *Run) leftovers() []problem {
-	var out []problem
-	for i, s := range r.steps {
-		for key, err := range s.rest.failing {
-			if i == len(r.steps)-1 || apierrors.IsAlreadyExists(err) || apierrors.IsConflict(err) || apierrors.IsInvalid(err) {
-				out = append(out, problem{checkErrors, r.keyName(key), checkErrors, fmt.Sprintf("keeps failing after step %d: %v", i, err)})
-			}
-		}
-	}
-	out = append(out, r.createdTooLate()...)
-	last, _ := r.now()
-	disowned := map[string]bool{} // objects that the test has asked to orphan, by UID
-	added := map[string]bool{}    // finalizers that the process has set
-	for _, w := range r.writes() {
-		if w.actor == byProcess && w.new != nil {
-			for _, f := range w.new.GetFinalizers() {
-				added[f] = added[f] || w.old == nil || !slices.Contains(w.old.GetFinalizers(), f)
-			}
-		}
-	}
-	for _, w := range r.writes() {
-		if w.actor != byProcess && w.old != nil && w.new != nil && len(w.old.GetOwnerReferences()) > len(w.new.GetOwnerReferences()) {
-			disowned[w.uid] = true
-		}
-	}
-	for _, o := range last.rest.objects {
-		if o.terminating() && slices.ContainsFunc(o.api.GetFinalizers(), func(f string) bool { return added[f] }) {
-			out = append(out, problem{checkFinalizer, r.nameOf(o.id), checkFinalizer, fmt.Sprintf("is stuck terminating, with the finalizers %v", o.api.GetFinalizers())})
-		} else if cause := r.orphanedBy(o, last.rest); cause != "" && !disowned[o.uid] {
-			out = append(out, problem{checkOrphaned, r.nameOf(o.id), checkOrphaned, "was created for " + cause + ", which is gone, and has no owner"})
-		}
-	}
-	return sorted(slices.DeleteFunc(out, func(p problem) bool { return r.ignored(p.object, p.aspect) }))
-}
-
-// createdTooLate finds objects that the process has created for an owner whose last finalizer it had removed before. The
-// garbage collector hides this, at the price of starting and stopping whatever the objects stand for.
-func (r *Run) createdTooLate() []problem {
-	var out []problem
-	released := map[string]id{}
-	for _, w := range r.writes() {
-		switch {
-		case w.actor != byProcess || w.new == nil:
-		case w.old != nil && w.old.GetDeletionTimestamp() != nil && len(w.old.GetFinalizers()) > 0 && len(w.new.GetFinalizers()) == 0:
-			released[w.uid] = w.id
-		case w.old == nil:
-			for _, ref := range w.new.GetOwnerReferences() {
-				if owner, ok := released[string(ref.UID)]; ok {
-					out = append(out, problem{checkOrphaned, r.nameOf(w.id), checkOrphaned, "was created for " + r.nameOf(owner) + " after the controller had finished deleting that"})
-				}
-			}
-		}
-	}
-	return out
-}
-
-// orphanedBy returns the deleted object of the test for which the process has created o, if o has no owner. That is an
-// object which the test wrote in the step of the creation: one that o is named after, or any if none of their kinds is left.
-func (r *Run) orphanedBy(o *object, end *snapshot) string {
-	b := r.births[o.uid]
-	if b == nil || b.actor != byProcess || b.step == 0 || o.terminating() || o.api != nil && len(o.api.GetOwnerReferences()) > 0 {
-		return ""
-	}
-	cause, left := "", false
-	for _, w := range r.steps[b.step].writes {
-		if w.actor != byTest || w.kind == nil {
-			continue
-		}
-		namesake, sameKind := false, false
-		for _, other := range end.objects {
-			if born := r.births[other.uid]; born != nil && born.actor == byTest && other.kind == w.id.kind {
-				sameKind, namesake = true, namesake || other.id == w.id
-			}
-		}
-		if born := r.births[w.uid]; born == nil || born.actor != byTest {
-			return ""
-		}
-		if !namesake && (mentions(o.name, w.name) || strings.Contains(o.name, w.uid)) {
-			return r.nameOf(w.id)
-		}
-		cause, left = r.nameOf(w.id), left || sameKind
-	}
-	if left {
-		return ""
-	}
-	return cause
 }

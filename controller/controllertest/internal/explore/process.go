@@ -7,6 +7,7 @@ import (
 	"path"
 	"regexp"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -37,38 +38,57 @@ type Process struct {
 // User returns the user as whom a process must make its requests.
 func User() authn.User { return authn.System("deployed") }
 
+// ExtraKey is the key of an extra value that marks a user whom a process impersonates.
+const ExtraKey = "keelson-explore-process"
+
 // Deploy calls main now and after each crash. It must block until its context ends.
 func (r *Run) Deploy(main func(context.Context, *Process) error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mains = append(r.mains, main)
+	if !r.runsPrevious() {
+		r.launch(main)
+	}
+}
+
+// launch adds main to the process. The caller holds mu, as for start, kill and crash.
+func (r *Run) launch(main func(context.Context, *Process) error) {
 	r.changedAt = time.Now()
 	switch {
 	case closed(r.ended):
 	case r.process == nil:
-		r.start()
+		r.process = r.start()
 	case !closed(r.process.dead):
 		r.process.launch(main)
+		if r.standby != nil {
+			r.standby.launch(main)
+		}
 	}
 }
 
-// start starts a process. The caller holds mu, as for kill and crash.
-func (r *Run) start() {
+func (r *Run) start() *Process {
 	p := &Process{run: r, dead: make(chan struct{})}
 	p.ctx, p.cancel = context.WithCancel(r.ctx)
-	r.process = p
-	for _, main := range r.mains {
+	mains := r.mains
+	if r.runsPrevious() {
+		mains = r.previous
+	}
+	for _, main := range mains {
 		p.launch(main)
 	}
+	return p
 }
 
-func (r *Run) kill() {
-	if p := r.process; p != nil && !closed(p.dead) {
-		close(p.dead)
-		p.cancel()
-		r.streams = nil
-		clear(r.failing)
+func (r *Run) kill() { r.process.kill() }
+
+func (p *Process) kill() {
+	if p == nil || closed(p.dead) {
+		return
 	}
+	close(p.dead)
+	p.cancel()
+	p.run.streams = slices.DeleteFunc(p.run.streams, func(s *stream) bool { return s.process == p })
+	clear(p.run.failing)
 }
 
 // crash kills the process and starts another when it has ended.
@@ -89,7 +109,7 @@ func (r *Run) crash() {
 		r.starting, r.changedAt = false, time.Now()
 		if !closed(r.ended) && (r.hold == nil || r.hold.class != down) {
 			r.note(entry{text: "the controller starts again"})
-			r.start()
+			r.process = r.start()
 			if r.hold != nil && r.hold.class == stale {
 				r.liftAfter(leaderTime) // from now: the old process may have taken longer than that to end
 			}
@@ -118,10 +138,14 @@ func (p *Process) exited(err error) {
 	}
 	text := fmt.Sprintf("the controller exits: %v", err)
 	switch r.exits++; {
+	case r.runsPrevious():
+		r.fail(misuse(fmt.Sprintf("the previous version exits: %v", err)))
 	case len(r.fired) == 0 && err == nil:
 		r.fail(misuse("the function given to Deploy has returned: it must run until its context ends"))
 	case err != nil && strings.Contains(err.Error(), "Controller names must be unique"):
 		r.fail(misuse(text + "\nThe manager is created at each start: set Controller.SkipNameValidation in its options"))
+	case err != nil && strings.Contains(err.Error(), "serving-certs"):
+		r.fail(misuse(text + "\nIts webhook server must not listen: create the manager with managertest.Manager"))
 	case len(r.fired) == 0 || r.exits > maxExits:
 		r.fail(problem{check: checkScenario, text: text})
 	default:
@@ -170,7 +194,11 @@ func (p *Process) Failed(key string, err error) {
 
 // Panicked tells the run that the process has panicked.
 func (p *Process) Panicked(text string) {
-	p.locked(func(r *Run) { r.fail(problem{check: checkPanic, text: trimStack(text)}) })
+	failure := problem{check: checkPanic, text: trimStack(text)}
+	if strings.Contains(text, "duplicate metrics collector registration") {
+		failure = misuse(failure.text + "\nThe controller starts many times in one process: register its metrics once, before Explore")
+	}
+	p.locked(func(r *Run) { r.fail(failure) })
 }
 
 // trimStack keeps, of a stack trace in text, the frames between the panic and the framework, without their addresses.

@@ -4,17 +4,17 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
 // reference is what the fault-free runs have shown.
 type reference struct {
-	ready bool
-	base  *Run // with the user's seed
-	long  *Run // that has waited long after each step
+	base  *Run   // with the user's seed
+	usual []*Run // the base run and those with other seeds
+	long  *Run   // that has waited long after each step
 
-	written      map[schema.GroupResource]bool // by anyone, in any run; nil before the first has ended
+	script *script // of those runs; nil if the user has written the steps
+
+	orphans      map[string]bool // objects that outlive what they were created for
 	subjects     map[string]bool
 	subjectKinds map[string]bool
 
@@ -30,7 +30,7 @@ type field struct{ kind, path string }
 func newReference() *reference {
 	return &reference{
 		subjects: map[string]bool{}, subjectKinds: map[string]bool{}, prefixes: map[string][]string{}, stable: map[id]bool{},
-		unstable: map[string]bool{}, varies: map[field]bool{}, dropped: map[field]bool{},
+		unstable: map[string]bool{}, varies: map[field]bool{}, dropped: map[field]bool{}, orphans: map[string]bool{},
 	}
 }
 
@@ -86,10 +86,8 @@ func sharedPrefix(text string, others []string) string {
 	return ""
 }
 
-// learnSubjects notes what the base run has written, and drops the fields that only the rest of the cluster writes.
-func (ref *reference) learnSubjects() {
-	r := ref.base
-	ref.subjects = r.subjects()
+// learnWriters drops the fields that only the rest of the cluster has written in a run.
+func (ref *reference) learnWriters(r *Run) {
 	own := map[field]bool{}
 	for _, w := range r.writes() {
 		if w.actor != byCluster {
@@ -123,15 +121,18 @@ func (ref *reference) learnSubjects() {
 	}
 }
 
-// learnValues finds what differs between the states of the base run and other fault-free runs. What still differs once
+// learnValues finds what differs between the states of fault-free runs with the same steps. What still differs once
 // its value is masked is dropped.
-func (ref *reference) learnValues(others ...*Run) {
+func (ref *reference) learnValues(base *Run, others ...*Run) {
 	for _, masked := range []bool{false, true} {
 		varies := map[field]bool{}
 		for _, other := range others {
 			subjects := other.subjects()
-			for i, s := range ref.base.steps[:min(len(ref.base.steps), len(other.steps))] {
-				a, b := ref.base.state(s.rest, subjects), other.state(other.steps[i].rest, subjects)
+			for i, s := range base.steps[:min(len(base.steps), len(other.steps))] {
+				if s.rest == nil || other.steps[i].rest == nil {
+					break
+				}
+				a, b := base.state(s.rest, subjects), other.state(other.steps[i].rest, subjects)
 				for name := range subjects {
 					if a[name] == nil && b[name] == nil {
 						continue
@@ -145,6 +146,9 @@ func (ref *reference) learnValues(others ...*Run) {
 			}
 		}
 		maps.Copy(ref.varies, varies)
+	}
+	for _, s := range base.steps {
+		s.expected = nil
 	}
 }
 

@@ -84,6 +84,8 @@ func (p *Process) serve(ctx context.Context, name string, req *client.Request, d
 		r.note(entry{text: fmt.Sprintf("%s: %v", name, err)})
 	case req == nil:
 		r.timeline = slices.Insert(r.timeline, line, entry{at: time.Now(), text: name, call: q})
+	case !q.changed:
+		r.noteUnchanged(name, req)
 	}
 	r.unchecked = r.unchecked || req == nil
 	r.after(f)

@@ -16,19 +16,42 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/role"
+)
+
+// trial says how to make a run.
+type trial struct {
+	plan     plan
+	ref      *reference
+	script   *script // the steps of a derived scenario
+	variant  int     // of a fault-free run: above 0, it has another seed, another clock and other revisions
+	mode     mode
+	logging  bool
+	deadline time.Time // in real time; zero means that of the test
+}
+
+// mode is what a run does after each step, apart from its faults.
+type mode int
+
+const (
+	ordinary mode = iota
+	linger        // it waits long, for slow loops to show
+	patient       // it waits as long as a wrong state may take to heal
+	recheck       // it restarts the controller if that has made an update without a change
+	control       // it is compared with the reference, although it has no faults
 )
 
 // Run is one execution of a scenario. Its methods are safe for concurrent use, except Step and Idle, which belong to the
 // scenario's goroutine.
 type Run struct {
+	trial
 	cfg     Config
-	plan    plan
-	ref     *reference
-	variant int       // of a fault-free run: above 0, it has another clock and other revisions
-	linger  bool      // it waits long after each step
-	shared  *sync.Map // by all runs of a search
-	ungated bool      // requests and events do not wait for the driver
+	shared  *sync.Map                     // by all runs of a search
+	ungated bool                          // requests and events do not wait for the driver
+	written map[schema.GroupResource]bool // by anyone, in earlier runs; nil in the first
 
+	asked    atomic.Bool  // Uses has been called
+	overdue  atomic.Bool  // the deadline has passed
 	progress atomic.Int64 // for the watchdog, like bubble
 	bubble   atomic.Value
 
@@ -49,13 +72,19 @@ type Run struct {
 
 	// What the scenario has declared.
 	mains      []func(context.Context, *Process) error
+	previous   []func(context.Context, *Process) error // the version before an upgrade
+	role       *role.Role
+	samples    *samples
+	served     *kind.Set // with samples
+	remarks    []string
 	invariants []invariant
 	externals  []external
 	ignores    []ignore
 
 	// The gate and the faults.
 	process   *Process
-	starting  bool // a restart is under way
+	standby   *Process // the replica that waits for a failover
+	starting  bool     // a restart is under way
 	exits     int
 	waiters   []*waiter
 	streams   []*stream
@@ -70,7 +99,18 @@ type Run struct {
 	unchecked bool          // something was written since the invariants were checked
 	acting    bool          // the function of a step runs
 
+	// The surroundings.
+	electing     bool // the standby has yet to acquire the Lease
+	unready      podSet
+	held         map[string]heldPod // by UID
+	labeledInput bool               // the fault foreignLabel has changed an object of the test
+
 	// What has happened.
+	needed    map[role.Permission]bool // by the requests of the process
+	chosen    map[string]bool          // addresses and ports that the test has specified
+	renewals  int                      // writes of Leases by the process
+	rejected  error                    // why the API server has not accepted a step of the script
+	fresh     bool                     // the fault stale has affected a read that asked for current data
 	revision  int64
 	changes   int // writes of the process that changed something
 	kinds     map[schema.GroupResource]*kind.Kind
@@ -91,16 +131,50 @@ func From(t testing.TB) *Run {
 	return r
 }
 
+// Variant returns a small number that differs between the fault-free runs, or 0 if ctx does not belong to a run. Simulated parts of the
+// cluster add it to what they allocate, so that values derived from that are seen to vary.
+func Variant(ctx context.Context) int {
+	if r, ok := ctx.Value(runKey{}).(*Run); ok {
+		return r.variant
+	}
+	return 0
+}
+
 // Seed returns the seed of the run.
-func (r *Run) Seed() uint64 { return r.plan.seed }
+func (r *Run) Seed() uint64 { return r.plan.seed + uint64(r.variant) }
 
 // Replaying reports whether the user has asked for this run alone, and wants its logs.
-func (r *Run) Replaying() bool { return r.cfg.Replay != "" && r.ref.ready }
+func (r *Run) Replaying() bool { return r.logging }
 
 // Uses reports whether the scenario may write objects of a kind. A run that proves this wrong is repeated.
 func (r *Run) Uses(k *kind.Kind) bool {
-	return r.ref.written == nil || r.ref.written[k.GroupResource()]
+	r.asked.Store(true)
+	return r.written == nil || r.written[k.GroupResource()]
 }
+
+// Remark adds lines to the log of a test, or to the summary of the search that it belongs to.
+func Remark(t testing.TB, lines ...string) {
+	t.Helper()
+	for _, line := range lines {
+		t.Log(line)
+	}
+	if r := From(t); r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.remarks = append(r.remarks, lines...)
+	}
+}
+
+// Misuse ends the search with an error, because the scenario is not valid. It does not return.
+func (r *Run) Misuse(err error) {
+	defer r.exitIfEnded()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.fail(misuse(err.Error()))
+}
+
+// finished reports whether a run that has ended has completed all its steps.
+func (r *Run) finished() bool { return len(r.problems) == 0 && !r.inconclusive }
 
 // Shared returns a map that all runs of the search share, for what is costly to prepare.
 func (r *Run) Shared() *sync.Map { return r.shared }
@@ -137,6 +211,7 @@ func (r *Run) execute(t *testing.T, scenario func(testing.TB)) {
 	r.steps = []*step{newStep("start")}
 	r.own, r.outages, r.failing = map[string]bool{}, map[string]time.Time{}, map[string]error{}
 	r.kinds, r.births, r.generated = map[schema.GroupResource]*kind.Kind{}, map[string]*birth{}, map[string]string{}
+	r.needed, r.held, r.chosen = map[role.Permission]bool{}, map[string]heldPod{}, map[string]bool{}
 	r.trees = map[kind.Instance]map[string]any{}
 
 	var driver sync.WaitGroup
@@ -147,11 +222,13 @@ func (r *Run) execute(t *testing.T, scenario func(testing.TB)) {
 	})
 	r.mu.Lock()
 	r.end()
-	p := r.process
+	processes := []*Process{r.process, r.standby}
 	r.mu.Unlock()
 	driver.Wait()
-	if p != nil {
-		p.wait()
+	for _, p := range processes {
+		if p != nil {
+			p.wait()
+		}
 	}
 	cancel()
 	for {
@@ -188,11 +265,11 @@ func (r *Run) asTest(f func()) {
 }
 
 // testFailed records a failure of the test's own code. A step that needs what the controller has not had the time to do
-// proves nothing.
+// proves nothing, and neither does one that did not expect another client.
 func (r *Run) testFailed(text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.behind {
+	if r.behind || r.hasFired(foreignLabel, foreignFinalizer) {
 		r.abandon()
 		return
 	}
@@ -201,7 +278,10 @@ func (r *Run) testFailed(text string) {
 
 // fail ends the run with problems, unless it has an outcome. The caller holds mu.
 func (r *Run) fail(problems ...problem) {
-	if len(r.problems) == 0 && !r.inconclusive {
+	if r.runsPrevious() && problems[0].check != checkMisuse { // the bugs of that version are of no interest
+		r.inconclusive = true
+	}
+	if r.finished() {
 		r.problems = problems
 	}
 	r.end()
@@ -218,6 +298,7 @@ func (r *Run) end() {
 	if !closed(r.ended) {
 		close(r.ended)
 		r.kill()
+		r.standby.kill()
 		r.lift()
 	}
 }

@@ -18,29 +18,38 @@ import (
 
 // Config has the fields of controllertest.Explorer.
 type Config struct {
-	Seed       uint64
-	Pairs      int
-	Replays    int
-	Quiet      time.Duration
-	Only, Skip []string
-	Replay     string
+	Seed          uint64
+	Pairs         int
+	Replays       int
+	Quiet         time.Duration
+	Only, Skip    []string
+	Replay        string
+	Budget        time.Duration
+	Shard, Shards int
+}
+
+func (cfg Config) validate() error {
+	known := slices.Concat(classes(), inputClasses())
+	for _, class := range slices.Concat(cfg.Only, cfg.Skip) {
+		if !slices.Contains(known, class) {
+			return fmt.Errorf("there is no fault class %q: want one of %s", class, strings.Join(known, ", "))
+		}
+	}
+	if cfg.Quiet != 0 && cfg.Quiet < time.Second {
+		return fmt.Errorf("Explorer.Quiet is %v: want a second or more, or 0 for a minute", cfg.Quiet)
+	}
+	if cfg.Shards < 0 || cfg.Shard < 0 || cfg.Shard >= max(cfg.Shards, 1) {
+		return fmt.Errorf("Explorer.Shard is %d, and Shards is %d: want a Shard from 0 to Shards-1", cfg.Shard, cfg.Shards)
+	}
+	return nil
 }
 
 // Result is the outcome of a search.
 type Result struct {
-	Findings                           []*Finding
-	Runs, Singles, Pairs, Inconclusive int
-	Summary                            string
-}
-
-// Finding is the simplest of the runs that show one problem.
-type Finding struct {
-	Check             string
-	Faults            []string
-	Replay            string
-	Replayed, Replays int
-	Similar           int // other runs with the same problem
-	Text              string
+	Findings                                   []*Finding
+	Runs, Inputs, Singles, Pairs, Inconclusive int
+	Incomplete                                 bool
+	Summary                                    string
 }
 
 const progressTime = 10 * time.Second
@@ -50,248 +59,176 @@ type search struct {
 	t        *testing.T
 	cfg      Config
 	scenario func(testing.TB)
-	ref      *reference
-	ungated  bool
+	announce func(*Finding)
+	budget   budget
+
 	shared   sync.Map
+	written  map[schema.GroupResource]bool // by anyone, in any run; nil before the first has ended
+	ungated  bool
+	spinning bool                // a run was left behind that may be using a CPU forever
+	err      error               // the scenario is not valid
 	found    map[string]*Finding // by signature
-	tried    map[string]int      // single faults by class
-	pairs    []pair              // the most promising so far
-	possible int                 // pairs
+	denied   map[string]bool     // the missing permissions that have been reported
+	rechecks map[string]int      // by kind
 	reported time.Time
 }
 
-type pair struct {
-	rank   uint64
-	faults [2]fault
-}
-
-// Search explores a scenario. An error means that the configuration or the scenario is not valid.
-func Search(t *testing.T, cfg Config, scenario func(testing.TB)) (*Result, error) {
+// Search explores a scenario, and calls announce with each finding as soon as it is known. An error means that the configuration or
+// the scenario is not valid.
+func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*Finding)) (*Result, error) {
 	t.Helper()
 	if bubbleID() != "" {
 		return nil, errors.New("called inside synctest.Test: call it outside, because each run has its own bubble")
 	}
-	for _, class := range slices.Concat(cfg.Only, cfg.Skip) {
-		if !slices.Contains(classes(), class) {
-			return nil, fmt.Errorf("there is no fault class %q: want one of %s", class, strings.Join(classes(), ", "))
-		}
-	}
-	if cfg.Quiet != 0 && cfg.Quiet < time.Second {
-		return nil, fmt.Errorf("Explorer.Quiet is %v: want a second or more, or 0 for a minute", cfg.Quiet)
+	if err := cfg.validate(); err != nil {
+		return nil, err
 	}
 	cfg.Pairs, cfg.Replays, cfg.Quiet = cmp.Or(cfg.Pairs, 100), cmp.Or(cfg.Replays, 10), cmp.Or(cfg.Quiet, time.Minute)
-	var replay plan
-	if cfg.Replay != "" {
-		var err error
-		if replay, err = parsePlan(cfg.Replay); err != nil {
-			return nil, err
-		}
-		cfg.Seed = replay.seed
-	}
-	s := &search{t: t, cfg: cfg, scenario: scenario, ref: newReference(), found: map[string]*Finding{}, tried: map[string]int{}, reported: time.Now()}
-	if r := s.prepare(); r != nil {
-		if r.problems[0].check == checkMisuse {
-			return nil, errors.New(r.problems[0].text)
-		}
-		s.report(r, s.prepare)
-		s.Summary = "no faults were tried, because the scenario fails without them"
-		return &s.Result, nil
+	s := &search{
+		t: t, cfg: cfg, scenario: scenario, announce: announce, budget: newBudget(t, cfg.Budget),
+		found: map[string]*Finding{}, denied: map[string]bool{}, rechecks: map[string]int{}, reported: time.Now(),
 	}
 	if cfg.Replay == "" {
 		s.explore()
-		return &s.Result, nil
+	} else {
+		s.replay()
 	}
-	r := s.try(replay.faults...)
-	if len(r.problems) == 0 && (r.inconclusive || len(r.fired) < len(replay.faults)) {
-		return nil, fmt.Errorf("replay %q: these faults do not occur in this scenario: has it, or the controller, changed?", cfg.Replay)
-	}
-	s.judge(r)
-	s.Summary = "replayed " + cfg.Replay
-	return &s.Result, nil
+	return &s.Result, s.err
 }
 
-// run executes a run, again if it has changed what later runs must know.
-func (s *search) run(p plan, variant int, linger bool) *Run {
+// explore varies the input, if the scenario is derived from samples, and tries faults.
+func (s *search) explore() {
+	s.t.Helper()
+	ref := s.prepare(plan{seed: s.cfg.Seed}, nil)
+	if ref == nil {
+		s.Summary = "no faults were tried, because the scenario fails without them"
+		return
+	}
+	faults := &faultSearch{search: s, ref: ref}
+	var inputs *inputSearch
+	if ref.script != nil {
+		inputs = newInputSearch(s, ref)
+		inputs.explore(s.budget.share(inputShare))
+		faults.ref = inputs.faultReference()
+	}
+	faults.trySingles()
+	if inputs != nil {
+		inputs.explore(s.budget.end)
+	}
+	faults.tryPairs()
+	s.summarize(faults, inputs)
+	switch {
+	case s.err != nil || len(s.Findings) > 0 || s.Singles+s.Inputs > 0:
+	case s.Incomplete:
+		s.err = fmt.Errorf("the time ran out before the first fault was tried: raise %s", s.budget)
+	case s.cfg.Shards < 2:
+		s.err = errors.New("no fault of the selected classes can be placed in this scenario: check Explorer.Only and Explorer.Skip")
+	}
+}
+
+// replay makes the fault-free runs, and then only those that Config.Replay names.
+func (s *search) replay() {
+	s.t.Helper()
+	var p plan
+	if p, s.err = parsePlan(s.cfg.Replay); s.err != nil {
+		return
+	}
+	s.cfg.Seed, s.cfg.Replays = p.seed, -1
+	s.budget.end = s.budget.limit
+	s.Summary = "replayed " + s.cfg.Replay
+	ref := s.prepare(plan{seed: p.seed}, nil)
+	occurs := true
+	switch {
+	case ref == nil || p.experiment == "" && len(p.edits) == 0:
+	case ref.script == nil:
+		ref, occurs = nil, false
+	case p.experiment != "":
+		ref, occurs = nil, newInputSearch(s, ref).replay(p.experiment)
+	default:
+		ref, occurs = newInputSearch(s, ref).referenceWith(p.edits)
+	}
+	if ref != nil && len(p.faults) > 0 {
+		faults := &faultSearch{search: s, ref: ref}
+		r := faults.try(p.faults...)
+		occurs = faults.judge(r) || len(r.problems) > 0
+	}
+	if !occurs && s.err == nil {
+		s.err = fmt.Errorf("replay %q: these faults do not occur in this scenario: has it, or the controller, changed?", s.cfg.Replay)
+	}
+}
+
+// run executes a run, and reports the permissions that it lacks.
+func (s *search) run(t trial) *Run {
+	s.t.Helper()
+	r := s.execute(t)
+	var missing []problem
+	for _, p := range r.missingPermissions() {
+		if !s.denied[p.signature()] {
+			s.denied[p.signature()] = true
+			missing = append(missing, p)
+		}
+	}
+	s.report(evidence{run: r, problems: missing, input: r.clause(), check: (*Run).missingPermissions})
+	return r
+}
+
+// execute executes a run, again if it has changed what later runs must know.
+func (s *search) execute(t trial) *Run {
+	t.deadline = cmp.Or(t.deadline, s.budget.limit)
 	for {
 		s.Runs++
-		r := &Run{cfg: s.cfg, plan: p, ref: s.ref, variant: variant, linger: linger, shared: &s.shared, ungated: s.ungated}
-		if stalled := r.supervise(s.t, s.scenario); stalled != nil {
+		r := &Run{trial: t, cfg: s.cfg, shared: &s.shared, ungated: s.ungated, written: maps.Clone(s.written)}
+		if stalled := r.supervise(s.t, s.scenario, s.budget.limit); stalled != nil {
 			if stalled.mutex && !s.ungated { // the holder of the mutex waits at the gate
 				s.ungated = true
 				continue
 			}
-			// The goroutines of r may still be using it.
-			r = &Run{cfg: s.cfg, plan: p, ref: s.ref, fired: p.faults, inconclusive: stalled.mutex && len(p.faults) > 0}
-			if !r.inconclusive {
-				r.problems = []problem{{check: checkWrites, text: "virtual time has stopped, because this goroutine neither finishes nor waits on a channel or timer:\n" + stalled.stack}}
-				s.cfg.Replays, s.cfg.Only = -1, []string{"none"} // it may be using a CPU forever
-			}
-			return r
+			return s.stalledRun(t, stalled)
 		}
-		known := s.ref.written
-		if known == nil {
-			s.ref.written = map[schema.GroupResource]bool{}
+		if len(r.problems) > 0 && r.problems[0].check == checkMisuse {
+			s.err = cmp.Or(s.err, errors.New(r.problems[0].text))
 		}
-		before := len(known)
+		if s.written == nil {
+			s.written = map[schema.GroupResource]bool{}
+		}
 		for resource := range r.kinds {
-			s.ref.written[resource] = true
+			s.written[resource] = true
 		}
-		if known == nil || len(known) == before {
+		if r.written == nil || len(r.written) == len(s.written) || !r.asked.Load() {
 			return r
 		}
 	}
 }
 
-// prepare makes the fault-free runs and learns the reference from them. It returns one that has problems, if any.
-func (s *search) prepare() *Run {
-	written := s.ref.written
-	s.ref = newReference()
-	s.ref.written = written
-	ref := s.ref
-	var others []*Run
-	for variant := range 3 {
-		r := s.run(plan{seed: s.cfg.Seed + uint64(2-variant)}, 2-variant, false)
-		if len(r.problems) > 0 {
-			return r
-		}
-		// The base run comes last, so that the addresses of its requests have the names that were learned.
-		switch ref.base = r; variant {
-		case 1:
-			ref.learnNames(others[0], r)
-			fallthrough
-		case 0:
-			others = append(others, r)
-		}
+// stalledRun returns a stand-in for a run whose clock has stopped, and whose goroutines may still be using it.
+func (s *search) stalledRun(t trial, stalled *stall) *Run {
+	r := &Run{trial: t, cfg: s.cfg, fired: t.plan.faults}
+	usual := len(t.plan.faults) == 0 && t.plan.experiment == ""
+	switch {
+	case stalled.socket && usual:
+		r.inconclusive = true
+		s.err = fmt.Errorf("a real connection is open, which stops virtual time: "+
+			"give the controller an in-memory fake, or disable keep-alives and start the server before Explore\n%s", stalled.stack)
+	case stalled.socket || stalled.mutex && !usual:
+		r.inconclusive = true
+	default:
+		const text = "virtual time has stopped, because this goroutine neither finishes nor waits on a channel or timer:\n"
+		r.problems = []problem{{check: checkWrites, text: text + stalled.stack}}
+		s.spinning = true
 	}
-	ref.learnSubjects()
-	ref.learnValues(others...)
-	// This run may fail in other ways, since objects may expire while it waits.
-	if ref.long = s.run(plan{seed: s.cfg.Seed}, 0, true); len(ref.long.problems) > 0 && slices.Contains([]string{checkWrites, checkPanic}, ref.long.problems[0].check) {
-		return ref.long
-	}
-	problems := ref.base.leftovers()
-	if len(ref.long.problems) == 0 {
-		later := ref.long.leftovers()
-		problems = slices.DeleteFunc(problems, func(p problem) bool {
-			return !slices.ContainsFunc(later, func(q problem) bool { return p.check == q.check && p.object == q.object })
-		})
-	}
-	if ref.base.problems = problems; len(problems) > 0 {
-		return ref.base
-	}
-	ref.ready = true
-	return nil
+	return r
 }
 
-func (s *search) try(faults ...fault) *Run { return s.run(plan{s.cfg.Seed, faults}, 0, false) }
+// stopped reports whether no further run should start.
+func (s *search) stopped() bool { return s.err != nil || s.spinning || passed(s.budget.end) }
 
-func (s *search) unwanted(f fault) bool {
-	return slices.Contains(s.cfg.Skip, f.class) || len(s.cfg.Only) > 0 && !slices.Contains(s.cfg.Only, f.class)
+func (s *search) wants(class string) bool {
+	return !slices.Contains(s.cfg.Skip, class) && (len(s.cfg.Only) == 0 || slices.Contains(s.cfg.Only, class))
 }
 
-// explore tries all single faults and, if they find nothing, pairs.
-func (s *search) explore() {
-	s.t.Helper()
-	singles := slices.DeleteFunc(s.ref.base.candidates(), s.unwanted)
-	usual := map[fault]bool{}
-	for _, f := range singles {
-		usual[f] = true
-	}
-	for _, f := range singles {
-		if s.unwanted(f) {
-			continue
-		}
-		r := s.try(f)
-		s.Singles++
-		s.tried[f.class]++
-		if s.judge(r) && s.cfg.Pairs > 0 && len(s.Findings) == 0 {
-			s.collectPairs(r, usual)
-		}
-		s.progress("single faults", s.Singles, len(singles))
-	}
-	s.trimPairs()
-	for _, p := range s.pairs {
-		if len(s.Findings) > 0 {
-			break
-		}
-		s.Pairs++
-		s.judge(s.try(p.faults[:]...))
-		s.progress("pairs of faults", s.Pairs, len(s.pairs))
-	}
-	s.summarize(len(singles))
-}
-
-// collectPairs adds the faults that can follow the one of a finished run. Those at requests that only the recovery makes
-// rank first, then those in the same step.
-func (s *search) collectPairs(r *Run, usual map[fault]bool) {
-	first := r.fired[0]
-	earlier := map[string]bool{}
-	if requests := r.steps[first.step].requests; first.atRequest() {
-		for _, q := range requests[:slices.IndexFunc(requests, func(q *request) bool { return q.address == first.target })+1] {
-			earlier[q.address] = true
-		}
-	}
-	for _, f := range r.candidates() {
-		same := f.step == first.step
-		if s.unwanted(f) || f.step < first.step || f.reorders() && first.reorders() ||
-			same && (earlier[f.target] || first.atRest() && (usual[f] || !f.atRequest())) {
-			continue
-		}
-		p := pair{seeded.Number(s.cfg.Seed, first.String()+f.String()) >> 8, [2]fault{first, f}}
-		if usual[f] {
-			p.rank <<= 2
-		}
-		if f.step > first.last {
-			p.rank <<= 3
-		}
-		s.possible++
-		s.pairs = append(s.pairs, p)
-	}
-	if len(s.pairs)/4 > s.cfg.Pairs {
-		s.trimPairs()
-	}
-}
-
-func (s *search) trimPairs() {
-	slices.SortFunc(s.pairs, func(a, b pair) int { return cmp.Compare(a.rank, b.rank) })
-	s.pairs = s.pairs[:min(len(s.pairs), max(s.cfg.Pairs, 0))]
-}
-
-// judge counts a run, and shrinks and reports it if it has problems. It returns whether the run met its faults and passed.
-func (s *search) judge(r *Run) bool {
-	if len(r.problems) == 0 {
-		if r.inconclusive || len(r.fired) < len(r.plan.faults) {
-			s.Inconclusive++
-			return false
-		}
-		return true
-	}
-	if known := s.found[r.signature()]; known != nil {
-		known.Similar++
-		return false
-	}
-	for i := 0; len(r.plan.faults) > 1 && i < len(r.plan.faults) && s.cfg.Replay == ""; i++ {
-		if fewer := s.try(slices.Delete(slices.Clone(r.plan.faults), i, i+1)...); len(fewer.problems) > 0 {
-			r, i = fewer, -1
-		}
-	}
-	s.report(r, func() *Run { return s.try(r.plan.faults...) })
-	return false
-}
-
-// report adds a finding, and measures how often again reproduces it.
-func (s *search) report(r *Run, again func() *Run) {
-	f := &Finding{Check: r.problems[0].check, Replay: plan{s.cfg.Seed, r.plan.faults}.String(), Text: r.explain()}
-	for _, fault := range r.fired {
-		f.Faults = append(f.Faults, fault.String())
-	}
-	for ; f.Replays < s.cfg.Replays && s.cfg.Replay == ""; f.Replays++ {
-		if other := again(); other != nil && len(other.problems) > 0 && other.signature() == r.signature() {
-			f.Replayed++
-		}
-	}
-	s.found[r.signature()] = f
-	s.Findings = append(s.Findings, f)
+// inShard reports whether the fault or input with an ID belongs to this shard.
+func (s *search) inShard(id string) bool {
+	return s.cfg.Shards < 2 || seeded.Number(0, id)%uint64(s.cfg.Shards) == uint64(s.cfg.Shard)
 }
 
 func (s *search) progress(what string, done, all int) {
@@ -302,28 +239,41 @@ func (s *search) progress(what string, done, all int) {
 	}
 }
 
-func (s *search) summarize(singles int) {
-	var counts, masked []string
-	for _, class := range classes() {
-		if s.tried[class] > 0 {
-			counts = append(counts, fmt.Sprint(s.tried[class], " ", class))
-		}
+// summarize says what was covered. inputs may be nil.
+func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
+	lines := []string{faults.summary()}
+	s.Incomplete = s.Singles < len(faults.singles)
+	if inputs != nil {
+		lines = append(lines, inputs.summary()...)
+		s.Incomplete = s.Incomplete || !inputs.complete()
 	}
-	s.Summary = fmt.Sprintf("%d of %d single faults (%s)", s.Singles, singles, strings.Join(counts, ", "))
-	if s.Pairs > 0 {
-		s.Summary += fmt.Sprintf(" and %d of %d pairs", s.Pairs, s.possible)
+	if s.Incomplete && passed(s.budget.end) {
+		lines = append(lines, fmt.Sprintf("the time ran out: raise %s, or split the search with Explorer.Shards", s.budget))
 	}
-	if s.Inconclusive > 0 {
-		s.Summary += fmt.Sprintf("; %d inconclusive, because a step or fault was not possible", s.Inconclusive)
-	}
-	for f := range s.ref.varies {
+	ref := faults.ref
+	masked := slices.Collect(maps.Keys(ref.unstable))
+	for f := range ref.varies {
 		masked = append(masked, strings.TrimSpace(f.kind+" "+f.path))
 	}
-	if masked = slices.AppendSeq(masked, maps.Keys(s.ref.unstable)); len(masked) > 0 {
-		slices.Sort(masked)
-		s.Summary += "\nnot compared, because they differ between fault-free runs: " + shorten(strings.Join(masked, ", "), 400)
+	slices.Sort(masked)
+	lines = appendList(lines, "not compared, because they differ between fault-free runs", masked)
+	if ref.base.role != nil {
+		lines = appendList(lines, "permissions that no run used", ref.base.role.Unused())
 	}
 	if s.ungated {
-		s.Summary += "\nrequests were not put in order, so runs may not repeat: the controller holds a mutex during a request"
+		lines = append(lines, "requests were not put in order, so runs may not repeat: the controller holds a mutex during a request")
 	}
+	s.Summary = strings.Join(append(lines, ref.base.remarks...), "\n")
+}
+
+// appendList adds a line that lists items, if there are any.
+func appendList(lines []string, title string, items []string) []string {
+	const most = 40
+	if len(items) == 0 {
+		return lines
+	}
+	if len(items) > most {
+		items = append(items[:most:most], fmt.Sprintf("and %d more", len(items)-most))
+	}
+	return append(lines, title+": "+strings.Join(items, ", "))
 }

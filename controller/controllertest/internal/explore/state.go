@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/runtime/schema"
-
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -31,7 +29,7 @@ type snapshot struct {
 	failing map[string]error
 }
 
-// snapshot lists the kinds that the test or the process has written, in this run or without faults.
+// snapshot lists all kinds that have been written: the process may first write one in a later step, or in another run.
 func (r *Run) snapshot() *snapshot {
 	r.readExternals()
 	r.mu.Lock()
@@ -39,12 +37,7 @@ func (r *Run) snapshot() *snapshot {
 	for _, e := range r.externals {
 		s.kinds[e.name] = true
 	}
-	kinds := map[schema.GroupResource]*kind.Kind{}
-	for _, w := range r.writes() {
-		if w.kind != nil && (w.actor != byCluster || r.ref.subjectKinds[w.kind.Name]) {
-			kinds[w.kind.GroupResource()] = r.kinds[w.kind.GroupResource()]
-		}
-	}
+	kinds := maps.Clone(r.kinds)
 	r.mu.Unlock()
 	c := r.clientFor(authn.System(intruder))
 	for _, k := range kinds {
@@ -90,22 +83,44 @@ type state map[string]*group
 
 // group is the objects that have one name, or one prefix of generated names.
 type group struct {
-	kind   string
-	count  int
-	fields map[string]string
+	kind    string
+	creator actor
+	count   int
+	fields  map[string]string
+}
+
+// count returns the number of objects of a kind.
+func (s state) count(kind string) (n int) {
+	for _, g := range s {
+		if g.kind == kind {
+			n += g.count
+		}
+	}
+	return n
+}
+
+// values returns the number of groups of a kind that have a field.
+func (s state) values(kind, path string) (n int) {
+	for _, g := range s {
+		if g.kind == kind && g.fields[path] != "" {
+			n++
+		}
+	}
+	return n
 }
 
 // state returns the state of the given objects of a snapshot.
 func (r *Run) state(s *snapshot, subjects map[string]bool) state {
 	out, all := state{}, map[string]fields{}
-	rename := r.replacer(s).Replace
+	names, allocated := r.replacer(s), r.allocations(s)
+	rename := func(text string) string { return allocated.replace(names.Replace(text)) }
 	for _, o := range s.objects {
 		name := r.nameOf(o.id)
 		if !subjects[name] {
 			continue
 		}
 		if out[name] == nil {
-			out[name], all[name] = &group{kind: o.kind}, fields{}
+			out[name], all[name] = &group{kind: o.kind, creator: r.creator(o.uid)}, fields{}
 		}
 		out[name].count++
 		all[name].add("", r.valueOf(o), rename)

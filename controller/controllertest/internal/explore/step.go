@@ -21,6 +21,7 @@ type step struct {
 	name       string
 	began      time.Time
 	took       time.Duration // until rest
+	rested     time.Time
 	idled      time.Duration // in Idle
 	deployed   bool          // the controllers existed at its beginning
 	plain      bool          // it only writes to the API, and does not wait
@@ -29,6 +30,8 @@ type step struct {
 	requests   []*request
 	counts     map[string]int // of requests, by address without the occurrence
 	writes     []*write
+	noOps      []noOp
+	warnings   []string        // the messages of the process's Warning events
 	events     map[string]bool // kinds of which the process got watch events
 	rest       *snapshot       // nil if the next step began before
 	revision   int64           // at rest
@@ -126,17 +129,26 @@ func (r *Run) settle() {
 	s, i := r.now()
 	r.mu.Unlock()
 	var least time.Duration // keeps the clocks of runs together, for controllers that act on time
-	if r.ref.ready && i < len(r.ref.base.steps) {
+	if len(r.plan.faults) > 0 && i < len(r.ref.base.steps) {
 		least = r.ref.base.steps[i].took
 	}
 	if !r.rest(least) {
 		return
 	}
 	s.took = time.Since(s.began)
-	if r.linger {
+	r.mu.Lock()
+	s.rested = time.Now()
+	r.mu.Unlock()
+	switch {
+	case r.mode == linger:
 		r.sleep(lingerLimit * r.cfg.Quiet)
 		r.drain()
 		r.failIfWriting(lingerLimit*r.cfg.Quiet/2, 3)
+	case r.mode == patient && i > 0:
+		r.sleep(graceLimit * r.cfg.Quiet)
+		r.drain()
+	case r.mode == recheck:
+		r.provokeUpdates()
 	}
 	r.judge()
 	for _, f := range r.plan.faults {
@@ -156,8 +168,12 @@ func (r *Run) disturb(f fault, s *snapshot) {
 	r.fire(f)
 	r.tampered = f.tampers()
 	switch f.class {
-	case restart:
+	case restart, upgrade:
 		r.crash()
+	case failover:
+		r.failOver()
+	case podUnready:
+		r.impose(f)
 	case stale:
 		if revision := r.revisionAt(f.target); revision == 0 {
 			r.abandon()
@@ -214,7 +230,7 @@ func (r *Run) rest(least time.Duration) bool {
 		r.drain()
 		r.readExternals()
 		r.mu.Lock()
-		quiet := !r.starting && (r.hold == nil || r.hold.class == late) && time.Since(r.changedAt) >= r.cfg.Quiet &&
+		quiet := !r.starting && !r.electing && (r.hold == nil || r.hold.class == late) && time.Since(r.changedAt) >= r.cfg.Quiet &&
 			len(r.changesSince(time.Now().Add(-r.cfg.Quiet), 1)) == 0 && time.Since(s.began)+r.cfg.Quiet/looks/2 >= least
 		if quiet {
 			r.lift()
@@ -236,7 +252,7 @@ func (r *Run) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	defer r.exitIfEnded()
-	r.progress.Add(1)
+	r.proceed()
 	select {
 	case <-timer.C:
 		return true
@@ -275,6 +291,9 @@ func (r *Run) finish() {
 		r.fail(misuse("the scenario has no controllers to test: call Deploy on a control plane that was created with the scenario's T"))
 	case i == 0:
 		r.fail(misuse("the scenario has no steps: put each action of the test in a Step"))
+	case len(r.needed) == 0 && len(r.plan.faults) == 0 && !slices.ContainsFunc(r.steps, func(s *step) bool { return len(s.requests) > 0 }):
+		r.fail(misuse("the deployed controller has made no request that Explore can see: " +
+			"it must use the Process.REST or the manager that its function is given, not a client of the control plane"))
 	case r.behind:
 		r.abandon()
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
-// touchedKey is the annotation with which another client causes a conflict.
+// touchedKey is the annotation, label or finalizer of another client. It is never compared.
 const touchedKey = "explore.keelson.dev/touched"
 
 // maxEdits bounds the fields of one object that are changed, each in a run of its own.
@@ -96,8 +96,16 @@ func replaced(pointer string, before, after any, out map[string]any) {
 	}
 }
 
-// tamper deletes or changes an owned object. It reports whether that was possible.
+// tamper deletes or changes objects. It reports whether that was possible.
 func (r *Run) tamper(f fault, s *snapshot) bool {
+	switch f.class {
+	case podUnready:
+		return r.failPods(s)
+	case podReplaced:
+		return r.replacePod(f.target, s)
+	case foreignLabel, foreignFinalizer:
+		return r.addForeign(f, s)
+	}
 	name, pointer, _ := strings.Cut(f.target, " /")
 	r.mu.Lock()
 	o, value := r.owned(s)[name], r.edits(name, f.step)["/"+pointer]

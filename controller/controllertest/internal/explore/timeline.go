@@ -1,7 +1,6 @@
 package explore
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,29 +39,21 @@ func (r *Run) describe(w *write) string {
 	return strings.TrimSuffix(text+": "+strings.ReplaceAll(strings.Join(paths, ", "), "[]", ""), ": ")
 }
 
-// history returns the timeline of a finished run. Of the steps before the first fault, or before the last step, it has only
-// the names. Repeated lines are counted, and long stretches are cut in the middle.
-func (r *Run) history() []string {
+// history returns the timeline of a finished run. Of the steps before the first fault it has only the names. Repeated lines are counted.
+// Long stretches keep the lines about the objects that have problems.
+func (r *Run) history(problems []problem) []string {
 	from := slices.IndexFunc(r.timeline, func(e entry) bool { return e.fault })
-	if from < 0 {
-		from = len(r.timeline) - 1
-	}
 	for from > 0 && !r.timeline[from].heading {
 		from--
 	}
 	var out, stretch []string
 	counts := map[string]int{}
 	flush := func() {
-		const edge = 6
-		for i, line := range stretch {
+		for _, line := range excerpt(stretch, problems) {
 			if counts[line] > 1 {
 				line += fmt.Sprintf(" (%d times)", counts[line])
 			}
-			if cut := len(stretch) - 2*edge; cut < 2 || i < edge || i >= edge+cut {
-				out = append(out, "    "+line)
-			} else if i == edge {
-				out = append(out, fmt.Sprintf("    ... %d more", cut))
-			}
+			out = append(out, "    "+line)
 		}
 		stretch, counts = nil, map[string]int{}
 	}
@@ -82,6 +73,32 @@ func (r *Run) history() []string {
 	}
 	flush()
 	return out
+}
+
+// excerpt shortens a stretch of the timeline. It prefers lines about the problems, then lines other than status updates, and then those
+// near either end.
+func excerpt(lines []string, problems []problem) []string {
+	const most = 8
+	if len(lines) <= most+1 {
+		return lines
+	}
+	rank := map[string]int{}
+	for i, line := range lines {
+		_, message, _ := strings.Cut(line, ": ")
+		relevant := slices.ContainsFunc(problems, func(p problem) bool {
+			return p.object != "" && strings.Contains(line, p.object) || message != "" && strings.Contains(p.text, strings.TrimRight(message, "."))
+		})
+		rank[line] = min(i, len(lines)-1-i)
+		if !relevant {
+			rank[line] += 2 * len(lines)
+		}
+		if strings.Contains(line, " status") {
+			rank[line] += len(lines)
+		}
+	}
+	kept := slices.SortedStableFunc(slices.Values(lines), func(a, b string) int { return rank[a] - rank[b] })[:most]
+	out := slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !slices.Contains(kept, line) })
+	return append(out, fmt.Sprintf("(%d other lines)", len(lines)-most))
 }
 
 func (e entry) by(a actor) bool { return e.write != nil && e.write.actor == a }
@@ -114,7 +131,7 @@ func (r *Run) line(e entry) string {
 	case e.call != nil && !e.call.changed && len(r.externals) > 0 && !slices.ContainsFunc(r.fired, func(f fault) bool { return f.target == e.call.address }):
 		return ""
 	case w == nil:
-		return shorten(e.text, 160)
+		return shorten(r.script.abbreviate(e.text), 160)
 	case w.actor == byProcess:
 		return r.describe(w)
 	case w.actor == byCluster && w.verb == client.Delete && r.ref.subjects[r.nameOf(w.id)]:
@@ -128,51 +145,4 @@ func shorten(text string, limit int) string {
 		return string(runes[:limit]) + "..."
 	}
 	return text
-}
-
-// explain returns the report of a finished run that has problems.
-func (r *Run) explain() string {
-	var out strings.Builder
-	var faults []string
-	for _, f := range r.fired {
-		faults = append(faults, f.describe())
-	}
-	headline := map[string]string{
-		checkState: "the state is wrong", checkDeleted: "an object is deleted by mistake", checkOrphaned: "an object is left behind",
-		checkFinalizer: "a deletion never finishes", checkWrites: "the controller never comes to rest", checkErrors: "a reconcile fails forever",
-		checkOverwritten: "another client's change is overwritten", checkInvariant: "an invariant is violated", checkPanic: "the controller panics",
-		checkScenario: "the scenario fails",
-	}[r.problems[0].check]
-	if len(faults) == 0 {
-		fmt.Fprintf(&out, "%s, even without faults\n", headline)
-	} else {
-		fmt.Fprintf(&out, "%s if %s\n", headline, strings.Join(faults, ", and then "))
-	}
-	for _, line := range r.history() {
-		fmt.Fprintf(&out, "  %s\n", line)
-	}
-	out.WriteString("  result:\n")
-	const most = 8
-	for i, p := range r.problems {
-		if i == most {
-			fmt.Fprintf(&out, "      ... %d more\n", len(r.problems)-most)
-			break
-		}
-		text := strings.TrimPrefix(p.object+": "+strings.TrimSpace(p.text), ": ")
-		fmt.Fprintf(&out, "      %s\n", strings.ReplaceAll(shorten(text, 4000), "\n", "\n      "))
-	}
-	if p := r.problems[0]; p.object != "" && p.check != checkInvariant {
-		fmt.Fprintf(&out, "  if this is intended: t.Ignore(%s)\n", strings.TrimSuffix(fmt.Sprintf("%q, %q", p.object, p.aspect), `, ""`))
-	}
-	return out.String()
-}
-
-// signature is equal for runs that probably show the same bug.
-func (r *Run) signature() string {
-	p := r.problems[0]
-	kind, _, _ := strings.Cut(p.object, " ")
-	if p.check == checkInvariant {
-		kind = p.object
-	}
-	return fmt.Sprint(p.check, " ", kind, " ", cmp.Or(p.aspect, "-"))
 }

@@ -11,19 +11,21 @@ import (
 )
 
 const (
-	patrolTime = 200 * time.Millisecond
-	spinLimit  = 600 // patrols without progress, after which a run is taken to spin
+	patrolTime  = 200 * time.Millisecond
+	socketLimit = 20  // patrols without progress, after which a wait for a socket is taken to last
+	spinLimit   = 600 // patrols without progress, after which a run is taken to spin
 )
 
 // stall says why a bubble has stopped making progress.
 type stall struct {
-	mutex bool   // a goroutine waits for a mutex whose holder waits for virtual time
-	stack string // of the goroutine that keeps the clock from advancing
+	mutex  bool   // a goroutine waits for a mutex whose holder waits for virtual time
+	socket bool   // a goroutine waits for a real connection
+	stack  string // of the goroutine that keeps the clock from advancing
 }
 
 // supervise executes a run in a bubble and watches it in real time. Nothing outside a bubble can wake the goroutines in it,
-// so those of a stalled run are left behind.
-func (r *Run) supervise(t *testing.T, scenario func(testing.TB)) *stall {
+// so those of a stalled run are left behind. After limit, it waits only briefly for a run that makes no progress.
+func (r *Run) supervise(t *testing.T, scenario func(testing.TB), limit time.Time) *stall {
 	done := make(chan any, 1)
 	go func() {
 		defer func() { done <- recover() }()
@@ -42,6 +44,7 @@ func (r *Run) supervise(t *testing.T, scenario func(testing.TB)) *stall {
 			return nil
 		case <-patrol.C:
 		}
+		r.overdue.Store(passed(r.deadline))
 		if now := r.progress.Load(); now != progress {
 			progress, idle, blocked = now, 0, 0
 			continue
@@ -54,7 +57,7 @@ func (r *Run) supervise(t *testing.T, scenario func(testing.TB)) *stall {
 		if blocked++; !s.mutex {
 			blocked = 0
 		}
-		if blocked == 2 || idle >= spinLimit {
+		if blocked == 2 || idle >= spinLimit || idle >= socketLimit && (s.socket || passed(limit)) {
 			return &s
 		}
 	}
@@ -69,10 +72,13 @@ func inspect(bubble string) (s stall) {
 		header, _, _ := strings.Cut(stack, "\n")
 		switch {
 		case bubble == "" || bubbleSyntax.FindString(header) != bubble || strings.Contains(header, "(durable)"):
+		case strings.Contains(header, "IO wait"):
+			s = stall{socket: true, stack: stack}
+		case s.socket && !strings.Contains(header, "[runn"):
 		case strings.Contains(header, "Mutex."):
-			s = stall{true, stack}
+			s = stall{mutex: true, stack: stack}
 		default:
-			return stall{false, stack}
+			return stall{stack: stack}
 		}
 	}
 	return s

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -27,6 +29,9 @@ const (
 const intruder = "someone"
 
 func actorOf(user authn.User) actor {
+	if len(user.Extra[ExtraKey]) > 0 {
+		return byProcess
+	}
 	switch user.Name {
 	case authn.System("test").Name:
 		return byTest
@@ -51,6 +56,7 @@ type write struct {
 	subresource string
 	old, new    kind.Instance // nil where there is none, and for subresources other than status
 	uid         string
+	previous    bool // it was made before an upgrade
 }
 
 // birth is the creation of an object.
@@ -59,11 +65,31 @@ type birth struct {
 	actor actor
 	step  int
 	at    time.Time
+	owner string // a UID, or empty
+}
+
+// ownerOf returns the UID of an object's controller, or else of its first owner, or an empty string.
+func ownerOf(obj kind.Instance) string {
+	if ref := metav1.GetControllerOfNoCopy(obj); ref != nil {
+		return string(ref.UID)
+	}
+	if refs := obj.GetOwnerReferences(); len(refs) > 0 {
+		return string(refs[0].UID)
+	}
+	return ""
+}
+
+// creator returns who has created an object. The caller holds mu, or the run has ended.
+func (r *Run) creator(uid string) actor {
+	if b := r.births[uid]; b != nil {
+		return b.actor
+	}
+	return byCluster
 }
 
 // Plugin returns the admission plugin with which the run sees all writes.
 func (r *Run) Plugin() admission.Plugin {
-	return admission.Plugin{Name: "Explore", Validate: r.admit}
+	return admission.Plugin{Name: "Explore", Mutate: r.holdPod, Validate: r.admit}
 }
 
 func (r *Run) admit(ctx context.Context, req *admission.Request) error {
@@ -109,7 +135,7 @@ func (r *Run) record(w *write, revision int64) {
 		return
 	}
 	s, i := r.now()
-	w.at = time.Now()
+	w.at, w.previous = time.Now(), r.runsPrevious()
 	s.writes = append(s.writes, w)
 	r.revision, r.unchecked = max(r.revision, revision), true
 	if len(r.invariants) > 0 {
@@ -117,14 +143,16 @@ func (r *Run) record(w *write, revision int64) {
 	}
 	r.kinds[w.kind.GroupResource()] = w.kind.Stored()
 	if w.verb == client.Create && w.new != nil {
-		r.births[w.uid] = &birth{w.id, w.actor, i, w.at}
+		r.births[w.uid] = &birth{w.id, w.actor, i, w.at, ownerOf(w.new)}
 		if prefix := w.new.GetGenerateName(); prefix != "" && len(w.name) == min(len(prefix), maxPrefix)+suffixLength {
 			r.generated[w.name] = w.name[:len(w.name)-suffixLength] + "*"
 		}
 	}
 	r.note(entry{write: w})
+	r.guardForeign(w)
 	switch w.actor {
 	case byTest:
+		r.noteChosen(w)
 		if r.acting {
 			s.actions = append(s.actions, r.action(w))
 		}
@@ -133,10 +161,6 @@ func (r *Run) record(w *write, revision int64) {
 		}
 	case byProcess:
 		r.changes++
-		if b := r.births[w.uid]; b != nil && b.actor == byTest && w.old != nil && w.new != nil &&
-			w.old.GetAnnotations()[touchedKey] != "" && w.new.GetAnnotations()[touchedKey] == "" && !r.ignored(r.nameOf(w.id), checkOverwritten) {
-			r.fail(problem{checkOverwritten, r.nameOf(w.id), checkOverwritten, "the controller's write has removed an annotation that another client had just added"})
-		}
 	}
 }
 

@@ -1,0 +1,101 @@
+package explore
+
+import (
+	"fmt"
+	"slices"
+)
+
+// prepare makes the fault-free runs, reports what is wrong with them, and learns a reference. It returns nil if the scenario is too
+// broken for comparisons. script is nil for the user's own steps and for the first script of a derived scenario.
+func (s *search) prepare(p plan, script *script) *reference {
+	s.t.Helper()
+	ref := newReference()
+	var runs []*Run
+	for variant := 2; variant >= 0; variant-- {
+		t := trial{plan: p, ref: ref, script: script, variant: variant, logging: variant == 0 && s.cfg.Replay == p.String()}
+		if script != nil {
+			t.deadline = s.budget.end
+		}
+		r := s.run(t)
+		if !r.finished() {
+			s.explainUnfinished(r)
+			return nil
+		}
+		ref.base, ref.script = r, r.script
+		// The base run comes last, so that the addresses of its requests have the names that were learned.
+		if runs = append(runs, r); len(runs) == 2 {
+			ref.learnNames(runs[0], r)
+		}
+	}
+	base := ref.base
+	ref.subjects = base.subjects()
+	ref.learnWriters(base)
+	ref.learnValues(base, runs[:2]...)
+	ref.learnOrphans()
+	ref.usual = runs
+
+	// This run may fail in other ways, since objects may expire while it waits.
+	long := s.run(trial{plan: p, ref: ref, script: script, mode: linger, deadline: s.budget.share(lingerShare)})
+	ref.long = long
+	if len(long.problems) > 0 && slices.Contains([]string{checkWrites, checkPanic}, long.problems[0].check) {
+		s.report(evidence{run: long, problems: long.problems})
+		return nil
+	}
+	check := func(r *Run) []problem { return sorted(append(r.failures(), r.defects()...)) }
+	problems := check(base)
+	if long.finished() {
+		problems = lasting(problems, check(long))
+	}
+	s.reportEach(evidence{run: base, problems: problems, check: check})
+	s.report(evidence{run: long, problems: long.repeatedNoOps(), check: (*Run).repeatedNoOps})
+	s.recheck(base)
+	broken := slices.ContainsFunc(problems, func(p problem) bool { return p.check == checkErrors || p.check == checkFinalizer })
+	if broken || s.err != nil {
+		return nil
+	}
+	return ref
+}
+
+// explainUnfinished reports why a fault-free run has not completed its steps.
+func (s *search) explainUnfinished(r *Run) {
+	s.t.Helper()
+	switch {
+	case s.err != nil:
+	case len(r.problems) > 0:
+		s.report(evidence{run: r, problems: r.problems})
+	case len(r.plan.edits) > 0: // the search can do without these edits
+	case r.rejected != nil:
+		s.err = fmt.Errorf("a sample is rejected: %w", r.rejected)
+	default:
+		s.err = fmt.Errorf("the time ran out after %d runs without faults: raise go test -timeout", s.Runs)
+	}
+}
+
+// calibrate compares runs without faults with the reference. What differs in them is not caused by a fault, so it is not compared from then on.
+func (s *search) calibrate(ref *reference) {
+	s.t.Helper()
+	const attempts = 4
+	for n := 1; !s.stopped(); n++ {
+		r := s.run(trial{plan: ref.base.plan, ref: ref, script: ref.script, mode: control, deadline: s.budget.end})
+		if len(r.problems) == 0 || s.err != nil {
+			return
+		}
+		if n == attempts {
+			s.err = fmt.Errorf("runs without faults keep differing from each other, so no fault can be judged: "+
+				"do the runs share state, such as a global variable?\n%s", evidence{run: r, problems: r.problems}.explain())
+		}
+		ref.learnValues(ref.base, r)
+	}
+}
+
+// learnOrphans notes the objects that outlive what they were created for, whether or not that is intended.
+func (ref *reference) learnOrphans() {
+	r := ref.base
+	for _, s := range r.steps {
+		for _, o := range s.rest.objects {
+			if r.orphanedBy(o, s.rest) != "" {
+				ref.orphans[r.nameOf(o.id)] = true
+			}
+		}
+	}
+}

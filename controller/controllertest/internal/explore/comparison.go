@@ -1,0 +1,163 @@
+package explore
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/resource"
+)
+
+const claimKind = "PersistentVolumeClaim"
+
+// retainedKinds lists the kinds whose objects hold data or history, and which correct controllers therefore keep.
+func retainedKinds() []string {
+	return []string{claimKind, "PersistentVolume", "VolumeSnapshot", "Namespace", "ControllerRevision", "ReplicaSet", "Job"}
+}
+
+var historyWords = regexp.MustCompile(`(?i)\.(last|prev|old|initial|original|first)|history|revision|restart|attempt`)
+
+// comparison checks that history does not matter: changing the input must end like creating the result.
+type comparison struct {
+	before, after stage // the change
+	fresh         stage // of creating its result
+	usual         stage // of creating the samples as they are
+	path          string
+	guessed       bool // the result has a value that may make no sense
+}
+
+// refusal reports whether the change cannot be judged, and why if the controller has said so.
+func (c comparison) refusal() (reason string, refused bool) {
+	if reason = cmp.Or(c.fresh.failure(), c.after.complaint(true, c.before, c.fresh)); reason != "" {
+		return reason, true
+	}
+	// A controller that cannot work with the new input leaves the existing children alone.
+	fewer := c.fresh.children() < c.before.children()
+	if c.fresh.complaint(false, c.usual) != "" && (fewer || c.fresh.complaint(false, c.usual, c.after) == "") {
+		return "", true
+	}
+	if fewer && (c.guessed || c.fresh.children() == 0 && c.before.children() > 1) {
+		return "", true
+	}
+	// A refusal of the earlier input may be final.
+	persists := c.after.complaint(false, c.fresh) != "" && c.after.complaint(false, c.before) == ""
+	if persists && c.path != "" && c.after.children() < c.fresh.children() {
+		return "", true
+	}
+	subjects := subjectsOf(c.after, c.fresh)
+	old, got, want := c.before.state(subjects), c.after.state(subjects), c.fresh.state(subjects)
+	for name, w := range want {
+		// Defaults that a webhook or the controller derives from other fields stay, so the inputs are not the same.
+		if g := got[name]; w.creator == byTest && (g == nil || slices.ContainsFunc(differing(g.fields, w.fields), isSpec)) {
+			return "", true
+		}
+		if o := old[name]; o != nil && shrinks(o, w) {
+			return "", true
+		}
+	}
+	if reason = c.after.warning(c.usual); reason != "" && c.after.failure() == "" && len(c.problems()) > 0 {
+		return reason, true
+	}
+	return "", false
+}
+
+func isSpec(path string) bool { return within(path, "spec") }
+
+func isStorage(path string) bool { return strings.HasSuffix(path, "resources.requests.storage") }
+
+// shrinks reports whether a volume would have to become smaller, which Kubernetes does not allow.
+func shrinks(from, to *group) bool {
+	return from.creator == byProcess && slices.ContainsFunc(differing(from.fields, to.fields), func(path string) bool {
+		a, errA := resource.ParseQuantity(from.fields[path])
+		b, errB := resource.ParseQuantity(to.fields[path])
+		return isStorage(path) && (errA == nil && errB == nil && b.Cmp(a) < 0 || strings.Contains(from.fields[path], ","))
+	})
+}
+
+// problems returns the differences that history does not explain.
+func (c comparison) problems() []problem {
+	if failures := c.after.failures(anyError); len(failures) > 0 {
+		return failures
+	}
+	subjects := subjectsOf(c.after, c.fresh)
+	old, got, want := c.before.state(subjects), c.after.state(subjects), c.fresh.state(subjects)
+	var out []problem
+	for name := range subjects {
+		o, g, w := cmp.Or(old[name], &group{}), cmp.Or(got[name], &group{}), cmp.Or(want[name], &group{})
+		kind := kindIn(name)
+		retained := slices.Contains(retainedKinds(), kind)
+		renamed := got.count(kind) == want.count(kind) && old.count(kind) > 0 && c.created(kind)
+		switch {
+		case retained && kind != claimKind && want.count(kind) <= got.count(kind): // what they record has happened
+		case kind == "Pod" && cmp.Or(g.creator, w.creator) == byCluster: // they follow from their workload
+		case g.count != w.count && renamed: // by a counter, or by a hash that includes one
+		case g.count > w.count && (retained || o.count == 0): // it holds data, or the change itself has needed it
+		case g.count > 0 && w.count == 0:
+			out = append(out, found(checkHistory, name, "still exists; if created that way, it does not"))
+		case g.count == 0 && w.count > 0:
+			out = append(out, found(checkHistory, name, "is missing; if created that way, it exists"))
+		case g.count != w.count:
+			out = append(out, found(checkHistory, name, "there are %d; if created that way, %d", g.count, w.count))
+		default:
+			for _, path := range differing(g.fields, w.fields) {
+				if !c.explains(g, path, o.fields[path], w.fields[path], want) {
+					text := fmt.Sprintf("%s is %s; if created that way, %s", path, show(g.fields, path), show(w.fields, path))
+					out = append(out, problem{checkHistory, name, path, strings.TrimSpace(text)})
+				}
+			}
+		}
+	}
+	// Ignoring an object's difference also ignores what the status says about it.
+	isCause := func(p problem) bool { return !within(p.aspect, "status") }
+	hadCause := slices.ContainsFunc(out, isCause)
+	if out = c.after.run.reportable(out); hadCause && !slices.ContainsFunc(out, isCause) {
+		return nil
+	}
+	return out
+}
+
+// wrote reports whether the process has responded to the change with a certain write of a kind.
+func (c comparison) wrote(kind string, matches func(*write) bool) bool {
+	return slices.ContainsFunc(c.after.run.steps[c.after.step].writes, func(w *write) bool {
+		return w.actor == byProcess && w.id.kind == kind && matches(w)
+	})
+}
+
+func (c comparison) created(kind string) bool {
+	return c.wrote(kind, func(w *write) bool { return w.verb == "create" })
+}
+
+// explains reports whether a field of g may differ from its value in a fresh object. old is its value before the change.
+func (c comparison) explains(g *group, path, old, want string, fresh state) bool {
+	got := g.fields[path]
+	unchanged := got == old
+	_, notNumber := strconv.Atoi(got)
+	switch {
+	case c.after.run.harmless(path, got, want) || got == outdated || want == anyTime:
+		return true
+	case within(path, "status") && strings.Contains(path, "onditions["):
+		return want == "" && !unchanged // the change itself has added it
+	case within(path, "status"):
+		return !unchanged || historyWords.MatchString(path)
+	case g.creator == byTest && within(path, "metadata.finalizers"):
+		return len(got) > len(want) // there may still be something to clean up
+	case isMetadata(path) && !unchanged && got != "": // a record of the change, such as a revision
+		return true
+	case isMetadata(path) && historyWords.MatchString(path):
+		return true
+	case notNumber == nil && old == want && strings.Contains(strings.ToLower(path), "generation"):
+		return true
+	case g.kind == claimKind && isSpec(path): // all else is immutable
+		return !isStorage(path)
+	case strings.Contains(path, "volumeClaimTemplates"): // these are immutable, so controllers resize the claims
+		return !isStorage(path) || c.wrote(claimKind, func(*write) bool { return true })
+	case strings.HasSuffix(path, ".imagePullPolicy"): // the API server derives it from the first image
+		return !strings.Contains(strings.ToLower(c.path), "pullpolicy")
+	case path == "spec.replicas":
+		return fresh.count("HorizontalPodAutoscaler") > 0
+	}
+	return want == "<node port>" && got != "" // any port will do
+}

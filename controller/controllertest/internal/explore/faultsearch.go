@@ -1,0 +1,179 @@
+package explore
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/keelson-dev/keelson/internal/seeded"
+)
+
+// faultSearch places faults in the steps of one reference.
+type faultSearch struct {
+	*search
+	ref      *reference
+	singles  []fault
+	pairs    []pair // the most promising so far
+	possible int    // pairs
+	failed   bool   // a run with faults has had problems
+}
+
+type pair struct {
+	rank   uint64
+	faults [2]fault
+}
+
+func (s *faultSearch) try(faults ...fault) *Run {
+	s.t.Helper()
+	p := s.ref.base.plan
+	p.faults = faults
+	return s.run(trial{plan: p, ref: s.ref, script: s.ref.script, logging: s.cfg.Replay != "", deadline: s.budget.end})
+}
+
+func (s *faultSearch) trySingles() {
+	s.t.Helper()
+	usual := map[fault]bool{}
+	for _, f := range s.ref.base.candidates() {
+		usual[f] = true
+		if s.wants(f.class) && s.inShard(f.String()) {
+			s.singles = append(s.singles, f)
+		}
+	}
+	if interleave(s.singles); len(s.singles) > 0 {
+		s.calibrate(s.ref)
+	}
+	for _, f := range s.singles {
+		if s.stopped() {
+			return
+		}
+		r := s.try(f)
+		if r.inconclusive && r.overdue.Load() {
+			return
+		}
+		s.Singles++
+		if s.judge(r) && s.cfg.Pairs > 0 && !s.failed && !f.surrounds() {
+			s.collectPairs(r, usual)
+		}
+		s.progress("single faults", s.Singles, len(s.singles))
+	}
+}
+
+// interleave reorders faults so that a search that runs out of time has tried every class, and within a class different targets first.
+func interleave(faults []fault) {
+	rank := func(group func(fault) string) {
+		counts, ranks := map[string]int{}, map[fault]int{}
+		for _, f := range faults {
+			ranks[f] = counts[group(f)]
+			counts[group(f)]++
+		}
+		order := classes()
+		slices.SortStableFunc(faults, func(a, b fault) int {
+			return cmp.Or(ranks[a]-ranks[b], slices.Index(order, a.class)-slices.Index(order, b.class))
+		})
+	}
+	rank(func(f fault) string {
+		target, _, _ := strings.Cut(f.target, "#")
+		return f.class + " " + target
+	})
+	rank(func(f fault) string { return f.class })
+}
+
+// tryPairs tries pairs of faults until one has problems, unless a single fault had.
+func (s *faultSearch) tryPairs() {
+	s.t.Helper()
+	s.trimPairs()
+	for _, p := range s.pairs {
+		if s.failed || s.stopped() {
+			return
+		}
+		s.Pairs++
+		s.judge(s.try(p.faults[:]...))
+		s.progress("pairs of faults", s.Pairs, len(s.pairs))
+	}
+}
+
+// collectPairs adds the faults that can follow the one of a finished run. Those at requests that only the recovery makes
+// rank first, then those in the same step.
+func (s *faultSearch) collectPairs(r *Run, usual map[fault]bool) {
+	first := r.fired[0]
+	earlier := map[string]bool{}
+	if requests := r.steps[first.step].requests; first.atRequest() {
+		for _, q := range requests[:slices.IndexFunc(requests, func(q *request) bool { return q.address == first.target })+1] {
+			earlier[q.address] = true
+		}
+	}
+	for _, f := range r.candidates() {
+		same := f.step == first.step
+		if !s.wants(f.class) || f.surrounds() || f.step < first.step || f.reorders() && first.reorders() ||
+			same && (earlier[f.target] || first.atRest() && (usual[f] || !f.atRequest())) {
+			continue
+		}
+		p := pair{seeded.Number(s.cfg.Seed, first.String()+f.String()) >> 8, [2]fault{first, f}}
+		if usual[f] {
+			p.rank <<= 2
+		}
+		if f.step > first.last {
+			p.rank <<= 3
+		}
+		s.possible++
+		s.pairs = append(s.pairs, p)
+	}
+	if len(s.pairs)/4 > s.cfg.Pairs {
+		s.trimPairs()
+	}
+}
+
+func (s *faultSearch) trimPairs() {
+	slices.SortFunc(s.pairs, func(a, b pair) int { return cmp.Compare(a.rank, b.rank) })
+	s.pairs = s.pairs[:min(len(s.pairs), max(s.cfg.Pairs, 0))]
+}
+
+// judge counts a run, and shrinks and reports it if it has problems. It returns whether the run met its faults and passed.
+func (s *faultSearch) judge(r *Run) bool {
+	s.t.Helper()
+	if len(r.problems) == 0 {
+		if r.inconclusive || len(r.fired) < len(r.plan.faults) {
+			s.Inconclusive++
+			return false
+		}
+		return true
+	}
+	s.failed = true
+	for i := 0; len(r.plan.faults) > 1 && i < len(r.plan.faults) && s.cfg.Replay == ""; i++ {
+		if fewer := s.try(slices.Delete(slices.Clone(r.plan.faults), i, i+1)...); len(fewer.problems) > 0 {
+			r, i = fewer, -1
+		}
+	}
+	s.report(evidence{run: r, problems: r.problems})
+	return false
+}
+
+func (s *faultSearch) summary() string {
+	tried := map[string]int{}
+	for _, f := range s.singles[:s.Singles] {
+		tried[f.class]++
+	}
+	text := fmt.Sprintf("%d of %d single faults%s", s.Singles, len(s.singles), countsByClass(classes(), tried))
+	if s.Pairs > 0 {
+		text += fmt.Sprintf(" and %d of %d pairs", s.Pairs, s.possible)
+	}
+	if s.Inconclusive > 0 {
+		text += fmt.Sprintf("; %d inconclusive, because a step or fault was not possible", s.Inconclusive)
+	}
+	return text
+}
+
+// countsByClass returns a text such as " (3 error, 1 restart)", or an empty one.
+func countsByClass(classes []string, counts map[string]int) string {
+	var parts []string
+	for _, class := range classes {
+		if counts[class] > 0 {
+			parts = append(parts, fmt.Sprint(counts[class], " ", class))
+		}
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(parts, ", ") + ")"
+}

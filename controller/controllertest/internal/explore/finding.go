@@ -1,0 +1,130 @@
+package explore
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Finding is the simplest of the runs that show one problem.
+type Finding struct {
+	Check             string
+	Faults            []string
+	Replay            string
+	Replayed, Replays int
+	Similar           int      // other faults with the same problem
+	Inputs            []string // other inputs with the same problem
+	Text              string   // its first line is the headline
+}
+
+// evidence is a run that has problems.
+type evidence struct {
+	run      *Run
+	problems []problem
+	input    string               // what is unusual about the run's input, as a clause; empty if nothing is
+	topic    string               // tells findings apart whose problems have the same signature
+	check    func(*Run) []problem // finds the problems in a repetition; nil means that they end the run
+}
+
+func (e evidence) signature() string { return e.problems[0].signature() + " " + e.topic }
+
+// known reports whether the problem has been reported already, and counts it if so.
+func (s *search) known(e evidence) bool {
+	f := s.found[e.signature()]
+	switch {
+	case f == nil:
+		return false
+	case len(e.run.plan.faults) > 0:
+		f.Similar++
+	case e.input != "" && strings.Contains(f.Replay, ";input=") && !strings.Contains(f.Text, e.input) && !slices.Contains(f.Inputs, e.input):
+		f.Inputs = append(f.Inputs, e.input)
+	}
+	return true
+}
+
+// report adds a finding, unless it is known, and measures how often a repetition reproduces it.
+func (s *search) report(e evidence) {
+	s.t.Helper()
+	if len(e.problems) == 0 || s.err != nil || s.known(e) {
+		return
+	}
+	f := &Finding{Check: e.problems[0].check, Replay: e.run.plan.String(), Text: e.explain()}
+	for _, fault := range e.faults() {
+		f.Faults = append(f.Faults, fault.String())
+	}
+	s.found[e.signature()] = f
+	for end := s.budget.share(replayShare); f.Replays < s.cfg.Replays && !passed(end) && !s.stopped(); f.Replays++ {
+		again := e.run.trial
+		again.deadline = s.budget.end
+		r := s.execute(again)
+		if r.overdue.Load() {
+			break
+		}
+		problems := r.problems
+		if e.check != nil && (r.finished() || f.Check == checkRBAC) {
+			problems = e.check(r)
+		}
+		if slices.ContainsFunc(problems, func(p problem) bool { return p.signature() == e.problems[0].signature() }) {
+			f.Replayed++
+		}
+	}
+	s.Findings = append(s.Findings, f)
+	s.announce(f)
+}
+
+// reportEach reports the problems of each check as a finding of their own.
+func (s *search) reportEach(e evidence) {
+	s.t.Helper()
+	for _, e.problems = range byCheck(e.problems) {
+		s.report(e)
+	}
+}
+
+// faults returns the faults that have affected the run. A failover does so before it happens, through the second replica.
+func (e evidence) faults() []fault {
+	if e.run.standby != nil {
+		return e.run.plan.faults
+	}
+	return e.run.fired
+}
+
+// explain returns the text of the finding.
+func (e evidence) explain() string {
+	var out strings.Builder
+	var faults []string
+	for _, f := range e.faults() {
+		faults = append(faults, f.describe())
+	}
+	first := e.problems[0]
+	if cause := cmp.Or(e.input, strings.Join(faults, ", and then ")); cause == "" {
+		fmt.Fprintf(&out, "%s, even without faults\n", headline(first.check))
+	} else {
+		fmt.Fprintf(&out, "%s if %s\n", headline(first.check), cause)
+	}
+	for _, line := range e.run.history(e.problems) {
+		fmt.Fprintf(&out, "  %s\n", line)
+	}
+	out.WriteString("  result:\n")
+	const most = 8
+	for i, p := range e.problems {
+		if i == most {
+			fmt.Fprintf(&out, "      ... %d more\n", len(e.problems)-most)
+			break
+		}
+		text := strings.TrimPrefix(p.object+": "+strings.TrimSpace(p.text), ": ")
+		fmt.Fprintf(&out, "      %s\n", strings.ReplaceAll(shorten(text, 4000), "\n", "\n      "))
+	}
+	if e.run.fresh {
+		out.WriteString("  the informers asked for current data, so this needs a client-go informer that falls back from watch-list to a list,\n" +
+			"  and a cluster with several API servers; or a replica whose cache lags when it becomes the leader\n")
+	}
+	condition := "if this is intended"
+	if len(faults) > 0 && (first.check == checkState || first.check == checkOrphaned) {
+		condition = "either run may be the wrong one; if both are right"
+	}
+	if first.object != "" && first.check != checkInvariant {
+		fmt.Fprintf(&out, "  %s: t.Ignore(%s)\n", condition, strings.TrimSuffix(fmt.Sprintf("%q, %q", first.object, first.aspect), `, ""`))
+	}
+	return e.run.script.abbreviate(out.String())
+}

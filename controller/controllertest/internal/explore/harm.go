@@ -1,0 +1,118 @@
+package explore
+
+import (
+	"slices"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+)
+
+// harm finds what has gone wrong during step i, although the state after it is right. The caller holds mu, as for the other functions
+// of this file.
+func (r *Run) harm(i int) []problem {
+	var out []problem
+	switch {
+	case r.mode == control || slices.ContainsFunc(r.fired, fault.tampers): // a repair may take anything
+	case r.hasFired(podSlow):
+		if w := r.lastPodDeletion(i); w != nil && r.ref.base.lastPodDeletion(i) == nil {
+			out = append(out, found(checkUnavailable, r.nameOf(w.id), "was the last ready pod, and was deleted before another became ready"))
+		}
+	default:
+		out = slices.Concat(r.surplus(i), r.extraRollouts(i), r.prematureGeneration(i), r.harmOfStart(i))
+	}
+	return r.reportable(out)
+}
+
+// most returns the largest count among the fault-free runs that have completed step i.
+func (ref *reference) most(i int, count func(*Run) int) (n int) {
+	for _, r := range append([]*Run{ref.long}, ref.usual...) {
+		if i < len(r.steps) && r.steps[i].rest != nil {
+			n = max(n, count(r))
+		}
+	}
+	return n
+}
+
+// surplus finds the kinds of which the process has created more objects for an owner, and had more at one time, than without faults.
+func (r *Run) surplus(i int) []problem {
+	// After these faults a controller cannot know what exists, or may be working towards a state that it would not have seen.
+	if r.hasFired(lostReply, stale, upgrade, slowCluster) || slices.ContainsFunc(r.steps[:i], func(s *step) bool { return s.rest == nil }) {
+		return nil
+	}
+	var out []problem
+	seen := map[string]bool{}
+	for _, w := range slices.Backward(r.steps[i].writes) {
+		kind := w.id.kind
+		if w.actor != byProcess || w.verb != client.Create || w.new == nil || seen[kind] {
+			continue
+		}
+		seen[kind] = true
+		got := r.census(kind, i)
+		created := r.ref.most(i, func(usual *Run) int { return usual.census(kind, i).created })
+		peak := r.ref.most(i, func(usual *Run) int { return usual.census(kind, i).peak })
+		if peak > 0 && got.created > created && got.peak > peak {
+			const text = "%d objects of this kind existed at one time; without faults at most %d"
+			out = append(out, found(checkSurplus, r.nameOf(w.id), text, got.peak, peak))
+		}
+	}
+	return out
+}
+
+// census has the numbers of the process's objects of one kind during one step. Terminating objects do not count.
+type census struct{ created, peak int }
+
+func (r *Run) census(kind string, i int) (c census) {
+	existing := map[string]bool{}
+	for _, s := range r.steps[:i+1] {
+		c = census{peak: len(existing)}
+		for _, w := range s.writes {
+			switch {
+			case w.id.kind != kind:
+			case w.verb == client.Delete:
+				delete(existing, w.uid)
+			case w.verb == client.Create && w.actor == byProcess && w.new != nil:
+				existing[w.uid] = true
+				c = census{c.created + 1, max(c.peak, len(existing))}
+			}
+		}
+	}
+	return c
+}
+
+// harmOfStart judges the writes of a process that has started while everything was at rest after step i.
+func (r *Run) harmOfStart(i int) []problem {
+	if len(r.fired) != 1 || !r.hasFired(restart, failover, upgrade) || r.fired[0].step != i {
+		return nil
+	}
+	s := r.steps[i]
+	out := r.falseTransitions(s)
+	for _, w := range s.writesAtRest() {
+		if w.old == nil || w.new == nil {
+			continue
+		}
+		name := r.nameOf(w.id)
+		periodic := r.ref.most(i, func(usual *Run) int {
+			return len(slices.DeleteFunc(usual.steps[i].writesAtRest(), func(w *write) bool { return usual.nameOf(w.id) != name }))
+		})
+		before, after := r.statusOf(w.kind, w.old).ready(), r.statusOf(w.kind, w.new).ready()
+		if before.status == "True" && after.status == "False" && !r.hasFired(upgrade) {
+			out = append(out, found(checkReadiness, name, "status.conditions[%s] is False for a while, although nothing has changed", after.typ))
+		}
+		if w.id.kind != "Secret" || ownerOf(w.new) == "" || periodic > 0 {
+			continue
+		}
+		old := r.plainFields(&object{id: w.id, apiKind: w.kind, api: w.old})
+		for _, path := range r.changedFields(w) {
+			if within(path, "data") && old[path] != "" && r.ref.varies[field{w.id.kind, path}] {
+				out = append(out, problem{checkState, name, path, path + " is generated again; without faults it stays"})
+			}
+		}
+	}
+	return out
+}
+
+// writesAtRest returns what the process has written after the step first came to rest.
+func (s *step) writesAtRest() []*write {
+	return slices.DeleteFunc(slices.Clone(s.writes), func(w *write) bool {
+		return w.actor != byProcess || s.rested.IsZero() || w.at.Before(s.rested)
+	})
+}

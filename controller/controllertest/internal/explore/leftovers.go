@@ -1,0 +1,129 @@
+package explore
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+)
+
+// defects judges a finished fault-free run by itself, apart from its failing reconciles.
+func (r *Run) defects() []problem {
+	return r.reportable(slices.Concat(r.leftovers(), r.createdTooLate(), r.needlessRollouts(), r.outdatedGenerations()))
+}
+
+// failures finds the reconciles that keep failing in a finished fault-free run. Before its end a reconcile may fail while it waits for
+// the next step, but not because the API server rejects its writes.
+func (r *Run) failures() []problem {
+	var out []problem
+	for i, s := range r.steps {
+		for key, err := range s.rest.failing {
+			if i == len(r.steps)-1 || isRejection(err) || r.script != nil && i == r.script.created {
+				out = append(out, found(checkErrors, r.keyName(key), "keeps failing after step %d: %v", i, err))
+			}
+		}
+	}
+	return r.reportable(out)
+}
+
+// isRejection reports whether an error says that the API server has rejected a write. Controllers often wrap only the text of an error.
+func isRejection(err error) bool {
+	return apierrors.IsAlreadyExists(err) || apierrors.IsConflict(err) || apierrors.IsInvalid(err) ||
+		strings.Contains(err.Error(), `" is invalid: `)
+}
+
+// leftovers finds what is stuck or orphaned at the end of a run.
+func (r *Run) leftovers() []problem {
+	var out []problem
+	last, _ := r.now()
+	disowned := map[string]bool{} // objects that the test has asked to orphan, by UID
+	added := map[string]bool{}    // finalizers that the process has set
+	for _, w := range r.writes() {
+		if w.actor == byProcess && w.new != nil {
+			for _, f := range w.new.GetFinalizers() {
+				added[f] = added[f] || w.old == nil || !slices.Contains(w.old.GetFinalizers(), f)
+			}
+		}
+	}
+	for _, w := range r.writes() {
+		if w.actor != byProcess && w.old != nil && w.new != nil && len(w.old.GetOwnerReferences()) > len(w.new.GetOwnerReferences()) {
+			disowned[w.uid] = true
+		}
+	}
+	for _, o := range last.rest.objects {
+		retained := r.script != nil && slices.Contains(retainedKinds(), o.kind)
+		if o.terminating() && slices.ContainsFunc(o.api.GetFinalizers(), func(f string) bool { return added[f] }) {
+			out = append(out, problem{checkFinalizer, r.nameOf(o.id), checkFinalizer, fmt.Sprintf("is stuck terminating, with the finalizers %v", o.api.GetFinalizers())})
+		} else if cause := r.orphanedBy(o, last.rest); cause != "" && !disowned[o.uid] && !retained {
+			out = append(out, problem{checkOrphaned, r.nameOf(o.id), checkOrphaned, "was created for " + cause + ", which is gone, and has no owner"})
+		}
+	}
+	return out
+}
+
+// createdTooLate finds objects that the process has created for an owner whose last finalizer it had removed before, or has
+// recreated while the garbage collector was deleting the owner's children. The garbage collector hides this, at the price of starting and
+// stopping whatever the objects stand for. A new kind of child, such as a cleanup Job, is fine while the owner is terminating.
+func (r *Run) createdTooLate() []problem {
+	var out []problem
+	released, deleted := map[string]id{}, map[string]id{} // by UID
+	collected := map[string]bool{}                        // by the child's name and the owner's UID
+	for _, w := range r.writes() {
+		switch {
+		case w.actor == byTest && w.verb == client.Delete:
+			deleted[w.uid] = w.id
+		case w.actor == byCluster && w.verb == client.Delete && w.old != nil:
+			collected[r.nameOf(w.id)+ownerOf(w.old)] = true
+		case w.actor != byProcess || w.new == nil:
+		case w.old != nil && w.old.GetDeletionTimestamp() != nil && len(w.old.GetFinalizers()) > 0 && len(w.new.GetFinalizers()) == 0:
+			released[w.uid] = w.id
+		case w.old == nil:
+			name := r.nameOf(w.id)
+			for _, ref := range w.new.GetOwnerReferences() {
+				uid := string(ref.UID)
+				if owner, ok := released[uid]; ok {
+					const text = "was created for %s after the controller had finished deleting that"
+					out = append(out, found(checkOrphaned, name, text, r.nameOf(owner)))
+				} else if owner, ok := deleted[uid]; ok && collected[name+uid] {
+					out = append(out, found(checkRecreated, name, "was created again while %s was being deleted", r.nameOf(owner)))
+				}
+			}
+		}
+	}
+	return out
+}
+
+// orphanedBy returns the deleted object of the test for which the process has created o, if o has no owner. That is an
+// object which the test wrote in the step of the creation: one that o is named after, or any if none of their kinds is left.
+func (r *Run) orphanedBy(o *object, end *snapshot) string {
+	b := r.births[o.uid]
+	if b == nil || b.actor != byProcess || b.step == 0 || o.terminating() || o.api != nil && len(o.api.GetOwnerReferences()) > 0 {
+		return ""
+	}
+	cause, left := "", false
+	for _, w := range r.steps[b.step].writes {
+		if w.actor != byTest || w.kind == nil {
+			continue
+		}
+		namesake, sameKind := false, false
+		for _, other := range end.objects {
+			if born := r.births[other.uid]; born != nil && born.actor == byTest && other.kind == w.id.kind {
+				sameKind, namesake = true, namesake || other.id == w.id
+			}
+		}
+		if born := r.births[w.uid]; born == nil || born.actor != byTest {
+			return ""
+		}
+		if !namesake && (mentions(o.name, w.name) || strings.Contains(o.name, w.uid)) {
+			return r.nameOf(w.id)
+		}
+		cause, left = r.nameOf(w.id), left || sameKind
+	}
+	if left {
+		return ""
+	}
+	return cause
+}

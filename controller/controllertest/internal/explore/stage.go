@@ -1,0 +1,151 @@
+package explore
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+// stage is the end of a step of a run that has ended. Its methods require that the step was reached.
+type stage struct {
+	run  *Run
+	step int
+}
+
+// stage returns the end of the nth step after the one that creates the samples.
+func (r *Run) stage(n int) stage { return stage{r, r.script.created + n} }
+
+func (s stage) reached() bool { return s.step < len(s.run.steps) && s.rest() != nil }
+
+func (s stage) rest() *snapshot { return s.run.steps[s.step].rest }
+
+func (s stage) state(subjects map[string]bool) state { return s.run.state(s.rest(), subjects) }
+
+// subjectsOf returns the names of the objects that are judged in any of the stages.
+func subjectsOf(stages ...stage) map[string]bool {
+	out := map[string]bool{}
+	for _, s := range stages {
+		maps.Copy(out, s.run.subjects())
+	}
+	return out
+}
+
+// children returns the number of objects that the process has created.
+func (s stage) children() (n int) {
+	for _, o := range s.rest().objects {
+		if s.run.creator(o.uid) == byProcess {
+			n++
+		}
+	}
+	return n
+}
+
+// differsFrom reports whether the controller's results differ. A hash of the input does not count.
+func (s stage) differsFrom(other stage) bool {
+	subjects := subjectsOf(s, other)
+	return !maps.EqualFunc(s.state(subjects), other.state(subjects), func(a, b *group) bool {
+		return a.count == b.count && !slices.ContainsFunc(differing(a.fields, b.fields), func(path string) bool {
+			isDigest := strings.Contains(strings.ToLower(path), "hash")
+			return (a.creator != byTest || within(path, "status")) && !isDigest
+		})
+	})
+}
+
+func (s stage) complaints(lenient bool) map[string]string {
+	out := map[string]string{}
+	for _, o := range s.rest().objects {
+		if s.run.creator(o.uid) == byTest {
+			maps.Copy(out, s.run.statusOf(o.apiKind, o.api).complaints(lenient))
+		}
+	}
+	return out
+}
+
+// complaint returns something that the samples' statuses say is wrong and do not say in the other stages, or an empty string.
+func (s stage) complaint(lenient bool, others ...stage) string {
+	own := s.complaints(lenient)
+	for _, other := range others {
+		for key := range other.complaints(lenient) {
+			delete(own, key)
+		}
+	}
+	if len(own) == 0 {
+		return ""
+	}
+	key := slices.Min(slices.Collect(maps.Keys(own)))
+	return strings.TrimSuffix(key+": "+own[key], ": ")
+}
+
+// warning returns a Warning event of the step that another stage lacks, and that is not about a race, or an empty string.
+func (s stage) warning(other stage) string {
+	for _, message := range s.run.steps[s.step].warnings {
+		race := strings.Contains(message, "has been modified") || strings.Contains(message, "already exists")
+		if !race && !slices.Contains(other.run.steps[other.step].warnings, message) {
+			return "Warning event: " + message
+		}
+	}
+	return ""
+}
+
+// failures returns the reconciles that keep failing with an error that counts.
+func (s stage) failures(counts func(error) bool) []problem {
+	var out []problem
+	for key, err := range s.rest().failing {
+		if counts(err) {
+			out = append(out, found(checkErrors, s.run.keyName(key), "keeps failing, and no condition says so: %v", err))
+		}
+	}
+	return s.run.reportable(out)
+}
+
+func anyError(error) bool { return true }
+
+// failure returns the error of a reconcile that keeps failing, or an empty string.
+func (s stage) failure() string {
+	if problems := s.failures(anyError); len(problems) > 0 {
+		return problems[0].text
+	}
+	return ""
+}
+
+// requestKinds returns the verbs and kinds of the writes and calls of the process in the step, such as "delete Service".
+func (s stage) requestKinds() map[string]bool {
+	out := map[string]bool{}
+	for _, q := range s.run.steps[s.step].requests {
+		if words := strings.Fields(q.address); q.changed {
+			out[words[0]+" "+words[1]] = true
+		}
+	}
+	if len(rollouts(s.run.steps[s.step].writes)) > 0 {
+		out["rollout"] = true
+	}
+	return out
+}
+
+// emptyServices finds the Services that select no pod, although they do in another stage.
+func (s stage) emptyServices(other stage) []problem {
+	var out []problem
+	usual := other.selections()
+	for name, selects := range s.selections() {
+		if !selects && usual[name] {
+			out = append(out, found(checkUnavailable, name, "selects no ready pod, and no condition says so"))
+		}
+	}
+	return s.run.reportable(out)
+}
+
+// selections reports for each Service whether it selects a ready pod.
+func (s stage) selections() map[string]bool {
+	out := map[string]bool{}
+	for _, o := range s.rest().objects {
+		if service, ok := o.api.(*corev1.Service); ok {
+			out[s.run.nameOf(o.id)] = slices.ContainsFunc(s.run.readyPods(s.rest()), func(pod *object) bool {
+				return pod.namespace == o.namespace && labels.SelectorFromSet(service.Spec.Selector).Matches(labels.Set(pod.api.GetLabels()))
+			})
+		}
+	}
+	return out
+}

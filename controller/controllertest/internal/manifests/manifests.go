@@ -1,0 +1,131 @@
+// Package manifests reads the objects in a project's manifest files, before there is an API server that knows their kinds.
+package manifests
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/json"
+	"sigs.k8s.io/yaml"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
+)
+
+// Files returns path if it is a file, and otherwise the YAML and JSON files in that directory.
+func Files(path string) ([]string, error) {
+	info, err := os.Stat(path)
+	if err != nil || !info.IsDir() {
+		return []string{path}, err
+	}
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return nil, err
+	}
+	var files []string
+	for _, e := range entries {
+		if !e.IsDir() && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
+			files = append(files, filepath.Join(path, e.Name()))
+		}
+	}
+	if len(files) == 0 {
+		return nil, fmt.Errorf("%s: no files, want .yaml, .yml or .json", path)
+	}
+	return files, nil
+}
+
+// Each calls f for the objects of the given kinds, or of all kinds, in files and directories. It skips kustomization files. A path
+// without such an object is an error. Errors name the file.
+func Each(paths, kinds []string, f func(*unstructured.Unstructured) error) error {
+	for _, path := range paths {
+		files, err := Files(path)
+		if err != nil {
+			return err
+		}
+		found := 0
+		for _, file := range files {
+			if strings.HasPrefix(filepath.Base(file), "kustomiz") {
+				continue
+			}
+			objects, err := Read(file, kinds)
+			if err != nil {
+				return fmt.Errorf("%s: %w", file, err)
+			}
+			found += len(objects)
+			for _, obj := range objects {
+				if err := f(obj); err != nil {
+					return fmt.Errorf("%s: %w", file, err)
+				}
+			}
+		}
+		switch {
+		case found > 0:
+		case len(kinds) > 0:
+			return fmt.Errorf("%s has no object of the kinds %s", path, strings.Join(kinds, ", "))
+		default:
+			return fmt.Errorf("%s has no objects", path)
+		}
+	}
+	return nil
+}
+
+// Read returns a file's objects of the given kinds, or of all kinds if none is given. The items of a List count as objects.
+func Read(file string, kinds []string) ([]*unstructured.Unstructured, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	documents, err := yamlfile.Documents(data)
+	if err != nil {
+		return nil, err
+	}
+	unwanted := func(obj *unstructured.Unstructured) bool {
+		return len(obj.Object) == 0 || len(kinds) > 0 && !slices.Contains(kinds, obj.GetKind())
+	}
+	var out []*unstructured.Unstructured
+	for _, d := range documents {
+		obj, err := objectOf(&d, unwanted)
+		if err != nil {
+			return nil, err
+		}
+		if obj.GetKind() != "List" {
+			out = append(out, obj)
+			continue
+		}
+		list, err := obj.ToList()
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", d.Line, err)
+		}
+		for i := range list.Items {
+			out = append(out, &list.Items[i])
+		}
+	}
+	return slices.DeleteFunc(out, unwanted), nil
+}
+
+func objectOf(d *yamlfile.Document, unwanted func(*unstructured.Unstructured) bool) (*unstructured.Unstructured, error) {
+	data, strictErr := d.JSON()
+	if strictErr != nil {
+		var err error
+		if data, err = yaml.YAMLToJSON(d.Text); err != nil {
+			return nil, strictErr
+		}
+	}
+	obj := &unstructured.Unstructured{}
+	if err := json.Unmarshal(data, &obj.Object); err != nil {
+		return nil, fmt.Errorf("line %d: want an object with apiVersion and kind", d.Line)
+	}
+	// A duplicate key does no harm in an object that is skipped. The strict parser also takes a key that overrides a merged one for one.
+	if strictErr != nil && !unwanted(obj) && !bytes.Contains(d.Text, []byte("<<:")) {
+		return nil, strictErr
+	}
+	if misread := obj.GetKind(); strings.ContainsFunc(misread, func(c rune) bool { return c > unicode.MaxASCII }) {
+		return nil, d.Explain(fmt.Errorf("kind %q: want a name in ASCII", misread))
+	}
+	return obj, nil
+}

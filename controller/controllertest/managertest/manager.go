@@ -1,0 +1,147 @@
+package managertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"reflect"
+	"strings"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest"
+	"k8s.io/client-go/rest"
+
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/reconciles"
+)
+
+// manager is the part of controller-runtime's Manager from which the type of its health checks is inferred. Keelson does not import
+// controller-runtime, so that each project keeps its own version.
+type manager[Checker any] interface {
+	AddHealthzCheck(name string, check Checker) error
+	Start(ctx context.Context) error
+}
+
+// Manager returns a function for [Operator.Main] or [ControlPlane.Deploy] that runs a controller-runtime manager, of version 0.24 or later:
+//
+//	managertest.Manager(ctrl.NewManager, ctrl.Options{Scheme: scheme}, func(ctx context.Context, m ctrl.Manager) error {
+//		return (&CacheReconciler{Client: m.GetClient()}).SetupWithManager(m)
+//	})
+//
+// At each start it creates a manager, calls setup to add controllers and webhooks, and starts it. It overrides the options that
+// would open a socket, the Logger, the WebhookServer and SkipNameValidation. If the options have LeaderElection, an exploration
+// tries failovers, and turns the election off in its other runs.
+func Manager[Options any, M manager[Checker], Checker ~func(*http.Request) error](
+	newManager func(*rest.Config, Options) (M, error), options Options, setup func(ctx context.Context, m M) error,
+) func(context.Context, Process) error {
+	return func(ctx context.Context, p Process) error {
+		options := options
+		if err := p.configure(reflect.ValueOf(&options).Elem(), webhookServer[Checker]{p.Webhooks}); err != nil {
+			return err
+		}
+		m, err := newManager(p.REST, options)
+		if err != nil {
+			return err
+		}
+		if err := setup(ctx, m); err != nil {
+			return err
+		}
+		return m.Start(ctx)
+	}
+}
+
+// configure adapts a ctrl.Options to the process.
+func (p Process) configure(options reflect.Value, webhooks any) error {
+	field := func(path string) reflect.Value {
+		v := options
+		for name := range strings.SplitSeq(path, ".") {
+			if v.Kind() != reflect.Struct {
+				return reflect.Value{}
+			}
+			v = v.FieldByName(name)
+		}
+		return v
+	}
+	isSet := func(path string) bool { return field(path).IsValid() && !field(path).IsZero() }
+	values := map[string]any{
+		"Logger":                        p.Logger,
+		"Controller.Logger":             p.Logger,
+		"Controller.SkipNameValidation": new(true),
+		"Metrics.BindAddress":           "0",
+		"HealthProbeBindAddress":        "0",
+		"PprofBindAddress":              "0",
+		"WebhookServer":                 webhooks,
+		"LeaderElection":                isSet("LeaderElection") && p.elects(),
+	}
+	if p.explored != nil {
+		values["Controller.RecoverPanic"] = new(true)
+	}
+	for path, fallback := range map[string]string{"LeaderElectionID": "managertest", "LeaderElectionNamespace": "kube-system"} {
+		if !isSet(path) || p.explored != nil { // the operator's own namespace may not exist
+			values[path] = fallback
+		}
+	}
+	for path, value := range values {
+		if !field(path).CanSet() || !reflect.TypeOf(value).AssignableTo(field(path).Type()) {
+			return fmt.Errorf("managertest.Manager: cannot set %s of %s: want the Options of controller-runtime 0.24 or later", path, options.Type())
+		}
+		field(path).Set(reflect.ValueOf(value))
+	}
+	return nil
+}
+
+// elects reports whether a process that supports leader election should use it.
+func (p Process) elects() bool { return p.explored == nil || p.explored.Elect() }
+
+// webhookServer implements controller-runtime's webhook.Server without a socket. The control plane serves its mux.
+type webhookServer[Checker ~func(*http.Request) error] struct{ mux *http.ServeMux }
+
+func (s webhookServer[Checker]) Register(path string, hook http.Handler) { s.mux.Handle(path, hook) }
+
+func (s webhookServer[Checker]) WebhookMux() *http.ServeMux { return s.mux }
+
+func (webhookServer[Checker]) NeedLeaderElection() bool { return false }
+
+func (webhookServer[Checker]) StartedChecker() Checker {
+	return func(*http.Request) error { return nil }
+}
+
+func (webhookServer[Checker]) Start(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
+}
+
+// Controllers is like [Manager] for Keelson's own controller framework. At each start it creates a manager, and calls setup to add
+// controllers.
+func Controllers(cfg controller.ManagerConfig, setup func(m *controller.Manager) error) func(context.Context, Process) error {
+	return func(ctx context.Context, p Process) error {
+		if p.cp == nil {
+			return errors.New("managertest.Controllers: want the Process that Deploy passes")
+		}
+		cfg := cfg
+		if cfg.LeaderElection != nil && !p.elects() {
+			cfg.LeaderElection = nil
+		}
+		switch {
+		case cfg.Logger != nil:
+		case p.explored == nil || p.cp.exploration.Replaying():
+			cfg.Logger = zaptest.NewLogger(p.cp.t, zaptest.Level(zap.InfoLevel))
+		default:
+			cfg.Logger = zap.NewNop()
+		}
+		c := p.cp.Faults.Wrap(p.cp.Cluster.ClientFor(explore.User()))
+		if p.explored != nil {
+			c, cfg.Logger = p.explored.Wrap(c), reconciles.Logger(cfg.Logger, p.explored)
+		}
+		m, err := controller.NewManager(c, cfg)
+		if err != nil {
+			return err
+		}
+		if err := setup(m); err != nil {
+			return err
+		}
+		return m.Run(ctx)
+	}
+}

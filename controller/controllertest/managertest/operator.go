@@ -1,0 +1,102 @@
+package managertest
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
+)
+
+// Operator describes a controller for an exploration that needs no scenario and no assertions. Samples and Main are required.
+//
+// [Operator.Explore] creates the samples in a cluster with [Config.SimulatePods], varies them, and then tries the faults of
+// [controllertest.Explorer] while it creates, edits, deletes and recreates them. These classes of variations can be named in
+// Explorer.Only and Explorer.Skip:
+//
+//	edit         set, change and remove each field, and change the other samples that the controller reads
+//	name         use the longest valid names, one with a dot, and one that starts with a digit
+//	order        create an object that the controller reads after those that refer to it
+//	foreground   delete the samples in the foreground
+//	never-ready  change the image and delete the samples while their pods never become ready
+//
+// Creating an object and then changing it must end like creating the changed object. A value or a change that the API server
+// rejects, or that the controller refuses in the object's status, is not a finding.
+type Operator struct {
+	// Manifests lists the files and directories with CRDs and webhook configurations, as in [Config].
+	Manifests []string
+
+	// Samples lists files and directories with objects for the controller, and with what those need, such as Secrets. All are
+	// created together, as are their namespaces. Kustomization files are skipped.
+	Samples []string
+
+	// RBAC lists files and directories with the controller's roles; see [controllertest.T.RBAC]. Empty means no check.
+	RBAC []string
+
+	// Main runs the controller until its context ends, and is called at every start. See [Manager] and [Controllers].
+	Main func(ctx context.Context, p Process) error
+
+	// Previous is like Main for the version from which an upgrade is tried. Nil means none.
+	Previous func(ctx context.Context, p Process) error
+
+	// Values replaces the generated values of fields, by paths such as "spec.config" or "spec.ports[].port". An empty list leaves
+	// the field, and those below it, as the sample has it.
+	Values map[string][]any
+
+	// OneWay lists fields that are never changed back or removed, such as a version. Shrinking a volume is never judged.
+	OneWay []string
+
+	// Setup is called at the start of each run, before Main. Use it for t.Ignore, t.Invariant, fakes of external systems, and
+	// objects that the controller needs in order to start. It must not call t.Step. Nil does nothing.
+	Setup func(t *controllertest.T, cp *ControlPlane)
+
+	// Cluster configures the cluster, as in [Config]. Add Go kinds to its Kinds.
+	Cluster keelson.Config
+
+	// Explorer configures the search. Here, a Budget of 0 means two minutes, and the class stale is tried only if Only names it.
+	Explorer controllertest.Explorer
+}
+
+// Explore looks for bugs in the operator, and fails the test if there are findings. Call it outside a testing/synctest bubble.
+func (o Operator) Explore(t *testing.T) {
+	t.Helper()
+	o.explorer(t).Explore(t, o.scenario)
+}
+
+// Search is like Explore, but returns the findings. It fails the test only if the Operator is not valid.
+func (o Operator) Search(t *testing.T) *controllertest.Report {
+	t.Helper()
+	return o.explorer(t).Search(t, o.scenario)
+}
+
+func (o Operator) explorer(t *testing.T) controllertest.Explorer {
+	t.Helper()
+	if o.Main == nil {
+		t.Fatal("managertest: Operator.Main is nil: want a function that runs the controller, such as the result of Manager")
+	}
+	e := o.Explorer
+	e.Budget = cmp.Or(e.Budget, 2*time.Minute)
+	if !slices.Contains(e.Only, "stale") { // current informers start with a consistent read
+		e.Skip = append(slices.Clone(e.Skip), "stale")
+	}
+	return e
+}
+
+func (o Operator) scenario(t *controllertest.T) {
+	cp := New(t, Config{Manifests: o.Manifests, Cluster: o.Cluster, SimulatePods: true})
+	if len(o.RBAC) > 0 {
+		t.RBAC(o.RBAC...)
+	}
+	if o.Setup != nil {
+		o.Setup(t, cp)
+	}
+	if o.Previous != nil {
+		cp.DeployPrevious(o.Previous)
+	}
+	cp.Deploy(o.Main)
+	cp.exploration.Derive(cp.Cluster.Kinds(), explore.Input{Samples: o.Samples, Values: o.Values, OneWay: o.OneWay})
+}
