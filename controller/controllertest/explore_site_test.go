@@ -122,7 +122,7 @@ func (c *siteController) Reconcile(ctx context.Context, key controller.Key) (con
 
 func (c *siteController) finalize(ctx context.Context, s *site) error {
 	release := func() error {
-		s.Finalizers = nil
+		s.Finalizers = slices.DeleteFunc(s.Finalizers, func(f string) bool { return f == siteFinalizer })
 		_, err := client.For(c.m.Client(), sites).Update(ctx, s)
 		return err
 	}

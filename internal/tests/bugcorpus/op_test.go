@@ -182,7 +182,9 @@ func (o *op) addFinalizer() {
 }
 
 func (o *op) removeFinalizer() {
-	update(o, databases, o.db, func(db *Database) { db.Finalizers = nil })
+	update(o, databases, o.db, func(db *Database) {
+		db.Finalizers = slices.DeleteFunc(db.Finalizers, func(f string) bool { return f == finalizer })
+	})
 	if apierrors.IsNotFound(o.err) {
 		o.err = nil
 	}
