@@ -48,7 +48,7 @@ type Config struct {
 
 	// SimulatePods makes every pod run and become ready on one simulated node, whatever it requires. Init containers and Jobs succeed,
 	// claims are bound without a PersistentVolume, and load balancers get an address. The scheduler does not run, and neither do the
-	// controllers of CronJobs, autoscalers and volumes, unless Cluster.BuiltinControllers selects them.
+	// controllers of CronJobs, autoscalers, volumes, devices and lost nodes, unless Cluster.BuiltinControllers selects them.
 	SimulatePods bool
 }
 

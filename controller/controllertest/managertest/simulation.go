@@ -62,8 +62,9 @@ func simulate(cfg *keelson.Config) error {
 	cfg.NodeLifecycle.Signs, cfg.DialNode = nodes, nodes.Dial
 	cfg.Without |= keelson.Scheduler | keelson.ServiceAccounts
 	if cfg.BuiltinControllers == nil && cfg.Without&keelson.Controllers == 0 {
-		// A cluster with CronJobs or autoscalers would never come to rest.
-		cfg.BuiltinControllers = strings.Fields("* -cronjob -podautoscaler -volumebinding -volumeattachment -localvolume")
+		// A cluster with CronJobs or autoscalers would never come to rest. The others would only slow down its start.
+		cfg.BuiltinControllers = strings.Fields("* -cronjob -podautoscaler -volumebinding -volumeattachment -localvolume " +
+			"-nodelifecycle -podgc -resourceclaim -devicetaint")
 	}
 	return nil
 }

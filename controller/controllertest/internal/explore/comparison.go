@@ -18,7 +18,10 @@ func retainedKinds() []string {
 	return []string{claimKind, "PersistentVolume", "VolumeSnapshot", "Namespace", "ControllerRevision", "ReplicaSet", "Job"}
 }
 
-var historyWords = regexp.MustCompile(`(?i)\.(last|prev|old|initial|original|first)|history|revision|restart|attempt`)
+var (
+	historyWords = regexp.MustCompile(`(?i)\.(last|prev|old|initial|original|first)|history|revision|restart|attempt`)
+	digestWords  = regexp.MustCompile(`(?i)hash|checksum|digest`)
+)
 
 // comparison checks that history does not matter: changing the input must end like creating the result.
 type comparison struct {
@@ -91,7 +94,7 @@ func (c comparison) problems() []problem {
 		retained := slices.Contains(retainedKinds(), kind)
 		renamed := got.count(kind) == want.count(kind) && old.count(kind) > 0 && c.created(kind)
 		switch {
-		case retained && kind != claimKind && want.count(kind) <= got.count(kind): // what they record has happened
+		case retained && kind != claimKind && (kind != "Job" || g.count != 1 || w.count != 1) && want.count(kind) <= got.count(kind): // what they record has happened
 		case kind == "Pod" && cmp.Or(g.creator, w.creator) == byCluster: // they follow from their workload
 		case g.count != w.count && renamed: // by a counter, or by a hash that includes one
 		case g.count > w.count && (retained || o.count == 0): // it holds data, or the change itself has needed it
@@ -150,6 +153,8 @@ func (c comparison) explains(g *group, path, old, want string, fresh state) bool
 		return true
 	case notNumber == nil && old == want && strings.Contains(strings.ToLower(path), "generation"):
 		return true
+	case g.kind == "Job": // it runs once, unless the controller keeps a checksum in order to run it again
+		return !isMetadata(path) || !digestWords.MatchString(path)
 	case g.kind == claimKind && isSpec(path): // all else is immutable
 		return !isStorage(path)
 	case strings.Contains(path, "volumeClaimTemplates"): // these are immutable, so controllers resize the claims

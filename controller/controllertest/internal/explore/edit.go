@@ -280,6 +280,9 @@ func (s *inputSearch) verify(c comparison, changed, fresh *script, result *creat
 		return false
 	}
 	problems := check(r)
+	if len(problems) > 0 && topic != classOrder && problems[0].aspect == problems[0].check {
+		topic = "change" // only for a field is a removal a case of its own
+	}
 	s.report(evidence{run: r, problems: problems, input: changed.clause, topic: topic, check: check})
 	return false
 }

@@ -13,7 +13,7 @@ import (
 func (s *inputSearch) tryForeground() {
 	s.t.Helper()
 	script := s.samples.create(nil, nil, "").deleteInForeground()
-	script.clause = "it is deleted in the foreground"
+	script.clause = "the deletion is in the foreground"
 	if r := s.try(script, ordinary); s.completes(r) {
 		s.confirm(r, "", (*Run).defects)
 	}

@@ -20,7 +20,7 @@ func (r *Run) foreignChanges(i int) []fault {
 	objects := r.sharedObjects(r.steps[i].rest)
 	for _, name := range slices.Sorted(maps.Keys(objects)) {
 		uid := objects[name].uid
-		if r.births[uid].step == i {
+		if i == r.firstActiveStep(r.births[uid].step) {
 			out = append(out, fault{foreignLabel, i, i, name})
 		}
 		if i+1 < len(r.steps) && slices.ContainsFunc(r.steps[i+1].writes, func(w *write) bool {
@@ -30,6 +30,16 @@ func (r *Run) foreignChanges(i int) []fault {
 		}
 	}
 	return out
+}
+
+// firstActiveStep returns the first step from i on in which the process has written, or -1.
+func (r *Run) firstActiveStep(i int) int {
+	for ; i < len(r.steps); i++ {
+		if slices.ContainsFunc(r.steps[i].writes, func(w *write) bool { return w.actor == byProcess }) {
+			return i
+		}
+	}
+	return -1
 }
 
 // sharedObjects returns the controller's children and the objects that the steps have created, by name.

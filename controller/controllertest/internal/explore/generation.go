@@ -8,19 +8,25 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/vary"
 )
 
-// observedGeneration returns the field in which an object's status has the observed generation, and its value. Both are empty if it has none.
-func (r *Run) observedGeneration(k *kind.Kind, obj kind.Instance) (path, value string) {
+// rawStatus is like Run.statusOf, but keeps observedGeneration as it is.
+func rawStatus(k *kind.Kind, obj kind.Instance) status {
 	tree, _ := k.EncodeMap(obj) // it has been stored, so it can be encoded
 	s, _ := tree["status"].(map[string]any)
+	return s
+}
+
+// observedGeneration returns the field in which an object's status has the observed generation, and its value. Both are empty if it has none.
+func (r *Run) observedGeneration(k *kind.Kind, obj kind.Instance) (path, value string) {
+	s := rawStatus(k, obj)
 	current := strconv.FormatInt(obj.GetGeneration(), 10)
 	isSet := func(text string) bool {
 		n, _ := strconv.Atoi(text) // some controllers keep a hash there
 		return n > 0
 	}
-	if text := status(s).text("observedGeneration"); isSet(text) {
+	if text := s.text("observedGeneration"); isSet(text) {
 		path, value = "status.observedGeneration", text
 	}
-	if c := status(s).ready(); isSet(c.generation) && (value == "" || value == current) {
+	if c := s.ready(); isSet(c.generation) && (value == "" || value == current) {
 		path, value = "status.conditions["+c.typ+"].observedGeneration", c.generation
 	}
 	return path, value
@@ -40,7 +46,8 @@ func (r *Run) outdatedGenerations() []problem {
 				continue
 			}
 			path, value := r.observedGeneration(o.apiKind, o.api)
-			if path == "" && r.schemaHas(o.apiKind, "status.observedGeneration") {
+			own := rawStatus(o.apiKind, o.api).text("observedGeneration")
+			if (own == "" || own == "0") && r.schemaHas(o.apiKind, "status.observedGeneration") {
 				path, value = "status.observedGeneration", "unset"
 			}
 			if generation := o.api.GetGeneration(); path != "" && value != strconv.FormatInt(generation, 10) && !r.ignored(r.nameOf(o.id), path) {

@@ -11,6 +11,8 @@ import (
 func (r *Run) harm(i int) []problem {
 	var out []problem
 	switch {
+	case r.labeledInput:
+		out = r.rolloutsForLabel(i)
 	case r.mode == control || slices.ContainsFunc(r.fired, fault.tampers): // a repair may take anything
 	case r.hasFired(podSlow):
 		if w := r.lastPodDeletion(i); w != nil && r.ref.base.lastPodDeletion(i) == nil {

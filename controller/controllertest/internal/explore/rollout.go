@@ -126,6 +126,21 @@ func (r *Run) extraRollouts(i int) []problem {
 	return out
 }
 
+// rolloutsForLabel finds the rollouts that another client has caused by labeling a Secret or ConfigMap after step i. The caller holds mu.
+func (r *Run) rolloutsForLabel(i int) []problem {
+	f := r.fired[0]
+	if kind := kindIn(f.target); f.step != i || kind != "Secret" && kind != "ConfigMap" {
+		return nil
+	}
+	var out []problem
+	for _, w := range rollouts(r.steps[i].writesAtRest()) {
+		if templateOf(w.new).Labels[touchedKey] == "" {
+			out = append(out, found(checkRollout, r.nameOf(w.id), "%s changes, although the data is the same", r.describeRollout(w)))
+		}
+	}
+	return out
+}
+
 var (
 	restartWords = regexp.MustCompile(`(?i)restart|roll|redeploy|trigger|revision|nonce|annotation|label|version`)
 	digestSyntax = regexp.MustCompile(`^(sha256[:-])?([0-9a-f]{6,}|[0-9bcdfghjklmnpqrstvwxz]{6,}|[0-9A-Za-z+/_=-]{22,}|\d+|` + anyTime + `)$`)

@@ -43,12 +43,12 @@ func (s stage) children() (n int) {
 	return n
 }
 
-// differsFrom reports whether the controller's results differ. A hash of the input does not count.
+// differsFrom reports whether the controller's results differ. A mere record of the input's hash does not count.
 func (s stage) differsFrom(other stage) bool {
 	subjects := subjectsOf(s, other)
 	return !maps.EqualFunc(s.state(subjects), other.state(subjects), func(a, b *group) bool {
 		return a.count == b.count && !slices.ContainsFunc(differing(a.fields, b.fields), func(path string) bool {
-			isDigest := strings.Contains(strings.ToLower(path), "hash")
+			isDigest := digestWords.MatchString(path) && !within(path, "spec")
 			return (a.creator != byTest || within(path, "status")) && !isDigest
 		})
 	})

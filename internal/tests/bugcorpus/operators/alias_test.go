@@ -33,9 +33,9 @@ const (
 func aliasOperator() operator {
 	election := &controller.LeaderElection{Name: "alias-operator"}
 	return operator{name: "alias", kind: aliases.Kind(), add: addAliases, previous: true, election: election, bugs: []bug{
-		{loadsBeforeElection, "record", ""},
-		{clearsFinalizers, "finalizer", "https://github.com/ROCm/spur/pull/75"},
-		{oldFinalizerStays, oldFinalizer, "https://github.com/rancher/elemental-operator/issues/391"},
+		{loadsBeforeElection, "failover", "state", "record", ""},
+		{clearsFinalizers, "foreign-finalizer", "overwritten", "finalizer", "ROCm/spur/pull/75"},
+		{oldFinalizerStays, "upgrade", "finalizer", oldFinalizer, "rancher/elemental-operator/issues/391"},
 	}}
 }
 

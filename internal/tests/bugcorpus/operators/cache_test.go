@@ -40,13 +40,13 @@ const (
 
 func cacheOperator() operator {
 	return operator{name: "cache", kind: caches.Kind(), add: addCaches, role: true, bugs: []bug{
-		{oldPodIP, "sessions-members", "https://github.com/chef-boneyard/habitat-operator/issues/22"},
-		{longName, "no more than", "https://github.com/redpanda-data/redpanda/issues/1011"},
-		{emptyBudget, "nil pointer", "https://github.com/noobaa/noobaa-operator/issues/222"},
-		{"role-lacks-watch", "poddisruptionbudgets", "https://github.com/humio/humio-operator/pull/916"},
-		{"role-lacks-rare-update", "poddisruptionbudgets", "https://github.com/open-feature/open-feature-operator/issues/717"},
-		{"role-lacks-events", "events", "https://github.com/improbable-eng/etcd-cluster-operator/issues/62"},
-		{"role-escalates", "endpointslices", "https://github.com/IBM/ibm-common-service-operator/pull/2857"},
+		{oldPodIP, "pod-replaced", "state", "sessions-members", "chef-boneyard/habitat-operator/issues/22"},
+		{longName, "name", "errors", "no more than", "redpanda-data/redpanda/issues/1011"},
+		{emptyBudget, "edit", "panic", "nil pointer", "noobaa/noobaa-operator/issues/222"},
+		{"role-lacks-watch", "foreground", "rbac", "poddisruptionbudgets", "humio/humio-operator/pull/916"},
+		{"role-lacks-rare-update", "edit", "rbac", "poddisruptionbudgets", "open-feature/open-feature-operator/issues/717"},
+		{"role-lacks-events", "foreground", "rbac", "events", "improbable-eng/etcd-cluster-operator/issues/62"},
+		{"role-escalates", "edit", "rbac", "endpointslices", "IBM/ibm-common-service-operator/pull/2857"},
 	}}
 }
 

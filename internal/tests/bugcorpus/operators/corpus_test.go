@@ -18,7 +18,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-var all = flag.Bool("all", false, "explore every bug and every twin")
+var (
+	all    = flag.Bool("all", false, "explore every bug, and every twin with all inputs and single faults")
+	budget = flag.Duration("budget", 0, "look for each bug in all classes for this long, instead of only in its own")
+)
 
 // operator is a correct operator and the bugs that can be switched on in it.
 type operator struct {
@@ -33,8 +36,10 @@ type operator struct {
 
 type bug struct {
 	name    string
+	class   string // a search of only this class finds it
+	check   string // of a correct finding
 	mention string // an object, field or error that a correct finding contains
-	report  string // the public report, or empty for a classic mistake
+	report  string // the path of the public report on GitHub, or empty for a classic mistake
 }
 
 func corpus() []operator {
@@ -55,7 +60,7 @@ func (o operator) with(t *testing.T, bug string) managertest.Operator {
 		Samples:  []string{filepath.Join("testdata", o.name+".yaml")},
 		Main:     managertest.Controllers(config, version(false)),
 		Setup:    func(t *controllertest.T, _ *managertest.ControlPlane) { dns = newZone(t) },
-		Explorer: controllertest.Explorer{Pairs: -1, Replays: -1},
+		Explorer: controllertest.Explorer{Pairs: -1, Replays: -1, Budget: -1},
 	}
 	if o.previous {
 		subject.Previous = managertest.Controllers(config, version(true))
@@ -89,12 +94,15 @@ func TestEveryBugIsFound(t *testing.T) {
 				continue
 			}
 			t.Run(o.name+"/"+b.name, func(t *testing.T) {
-				report := o.with(t, b.name).Search(t)
+				subject := o.with(t, b.name)
+				if subject.Explorer.Budget = *budget; *budget == 0 {
+					subject.Explorer.Budget, subject.Explorer.Only = -1, []string{b.class}
+				}
+				report := subject.Search(t)
 				found := slices.ContainsFunc(report.Findings, func(f controllertest.Finding) bool {
-					return strings.Contains(f.String(), b.mention)
+					return f.Check == b.check && strings.Contains(f.String(), b.mention)
 				})
-				require.True(t, found, "no finding mentions %q %s\n%s", b.mention, b.report, report)
-				t.Log(report)
+				require.True(t, found, "no finding of the check %s mentions %q: %s\n%s", b.check, b.mention, b.report, report)
 			})
 		}
 	}

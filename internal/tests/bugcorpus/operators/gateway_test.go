@@ -45,18 +45,18 @@ const (
 
 func gatewayOperator() operator {
 	return operator{name: "gateway", kind: gateways.Kind(), add: addGateways, role: true, previous: true, bugs: []bug{
-		{annotationsStay, "metadata.annotations", "https://github.com/istio/istio/issues/35213"},
-		{portOnlyAtCreation, "spec.ports", "https://github.com/rook/rook/issues/2296"},
-		{ingressStays, "Ingress", "https://github.com/3scale/3scale-operator/pull/308"},
-		{staleURL, "status.url", "https://github.com/opendatahub-io/kserve/pull/1404"},
-		{generationOnTransition, "observedGeneration", "https://github.com/k8ssandra/cass-operator/issues/657"},
-		{generationNeverSet, "observedGeneration", "https://github.com/wandb/operator/pull/242"},
-		{unconditionalUpdate, "Service", "https://github.com/melancholictheory/wellcake/pull/32"},
-		{dottedName, "metadata.name", "https://github.com/kaito-project/kaito/issues/725"},
-		{labelsReplaced, "label", "https://github.com/pingcap/tidb-operator/issues/2946"},
-		{finalizersReplaced, "finalizer", "https://github.com/tigera/operator/issues/3480"},
-		{oldServiceStays, "front-svc", "https://github.com/infinispan/infinispan-operator/pull/1297"},
-		{"role-lacks-delete", "ingresses", "https://github.com/dominodatalab/distributed-compute-operator/pull/72"},
+		{annotationsStay, "edit", "history", "metadata.annotations", "istio/istio/issues/35213"},
+		{portOnlyAtCreation, "edit", "history", "spec.ports", "rook/rook/issues/2296"},
+		{ingressStays, "edit", "history", "Ingress", "3scale/3scale-operator/pull/308"},
+		{staleURL, "edit", "history", "status.url", "opendatahub-io/kserve/pull/1404"},
+		{generationOnTransition, "edit", "generation", "observedGeneration", "k8ssandra/cass-operator/issues/657"},
+		{generationNeverSet, "foreground", "generation", "observedGeneration", "wandb/operator/pull/242"},
+		{unconditionalUpdate, "foreground", "no-op", "Service", "melancholictheory/wellcake/pull/32"},
+		{dottedName, "name", "errors", "metadata.name", "kaito-project/kaito/issues/725"},
+		{labelsReplaced, "foreign-label", "overwritten", "label", "pingcap/tidb-operator/issues/2946"},
+		{finalizersReplaced, "foreign-finalizer", "overwritten", "finalizer", "tigera/operator/issues/3480"},
+		{oldServiceStays, "upgrade", "orphaned", "front-svc", "infinispan/infinispan-operator/pull/1297"},
+		{"role-lacks-delete", "edit", "rbac", "ingresses", "dominodatalab/distributed-compute-operator/pull/72"},
 	}}
 }
 

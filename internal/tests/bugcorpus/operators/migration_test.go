@@ -28,8 +28,8 @@ const (
 
 func migrationOperator() operator {
 	return operator{name: "migration", kind: migrations.Kind(), add: addMigrations, bugs: []bug{
-		{updatesJob, "immutable", "https://github.com/backube/volsync/issues/291"},
-		{generationPredicate, "ConfigMap", "https://github.com/redhat-developer/service-binding-operator/issues/210"},
+		{updatesJob, "edit", "errors", "immutable", "backube/volsync/issues/291"},
+		{generationPredicate, "edit", "history", "ConfigMap", "redhat-developer/service-binding-operator/issues/210"},
 	}}
 }
 

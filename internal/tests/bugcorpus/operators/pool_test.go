@@ -26,7 +26,7 @@ const countsCachedPods = "surplus-pods-under-cache-lag"
 
 func poolOperator() operator {
 	return operator{name: "pool", kind: pools.Kind(), add: addPools, bugs: []bug{
-		{countsCachedPods, "workers-", "https://github.com/ray-project/kuberay/issues/715"},
+		{countsCachedPods, "lag", "surplus", "workers-", "ray-project/kuberay/issues/715"},
 	}}
 }
 

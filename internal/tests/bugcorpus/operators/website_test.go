@@ -49,21 +49,21 @@ const (
 
 func websiteOperator() operator {
 	return operator{name: "website", kind: websites.Kind(), add: addWebsites, previous: true, bugs: []bug{
-		{swallowedError, "template", ""},
-		{mapOrder, "Deployment", "https://github.com/stacklok/toolhive/pull/5064"},
-		{replicasInHash, "template", "https://github.com/timoha/hbase-k8s-operator/pull/10"},
-		{secretVersion, "template", "https://github.com/elastic/cloud-on-k8s/issues/7842"},
-		{templateDefaults, "Deployment", "https://github.com/kubeflow/kubeflow/pull/6474"},
-		{deletedOwner, "Deployment", "https://github.com/ClickHouse/clickhouse-operator/pull/309"},
-		{labelsInSelector, "selector", "https://github.com/datainfrahq/druid-operator/issues/244"},
-		{collidingLabels, "selector", "https://github.com/datastax/kaap/issues/153"},
-		{nilReplicas, "nil pointer", "https://github.com/kubevirt/vm-import-operator/issues/67"},
-		{zeroReplicas, "spec.replicas", "https://github.com/SeldonIO/seldon-core/pull/6557"},
-		{secretNotWatched, "Secret", "https://github.com/grafana/agent/issues/655"},
-		{readyWithoutPods, "Ready", "https://github.com/minio/operator/issues/262"},
-		{waitsForPods, "Deployment", "https://github.com/humio/humio-operator/issues/210"},
-		{selectorChanged, "selector", "https://github.com/kubevirt/hostpath-provisioner-operator/pull/115"},
-		{versionInTemplate, "template", "https://github.com/vertica/vertica-kubernetes/pull/234"},
+		{swallowedError, "error", "rollout", "template", ""},
+		{mapOrder, "edit", "rollout", "Deployment", "stacklok/toolhive/pull/5064"},
+		{replicasInHash, "edit", "rollout", "template", "timoha/hbase-k8s-operator/pull/10"},
+		{secretVersion, "foreign-label", "rollout", "template", "elastic/cloud-on-k8s/issues/7842"},
+		{templateDefaults, "foreground", "no-op", "Deployment", "kubeflow/kubeflow/pull/6474"},
+		{deletedOwner, "foreground", "recreated", "Deployment", "ClickHouse/clickhouse-operator/pull/309"},
+		{labelsInSelector, "edit", "errors", "selector", "datainfrahq/druid-operator/issues/244"},
+		{collidingLabels, "edit", "errors", "selector", "datastax/kaap/issues/153"},
+		{nilReplicas, "edit", "panic", "nil pointer", "kubevirt/vm-import-operator/issues/67"},
+		{zeroReplicas, "edit", "history", "spec.replicas", "SeldonIO/seldon-core/pull/6557"},
+		{secretNotWatched, "order", "history", "Secret", "grafana/agent/issues/655"},
+		{readyWithoutPods, "pod-unready", "readiness", "Ready", "minio/operator/issues/262"},
+		{waitsForPods, "never-ready", "history", "wrong image", "humio/humio-operator/issues/210"},
+		{selectorChanged, "upgrade", "errors", "selector", "kubevirt/hostpath-provisioner-operator/pull/115"},
+		{versionInTemplate, "upgrade", "rollout", "template", "vertica/vertica-kubernetes/pull/234"},
 	}}
 }
 
