@@ -62,7 +62,8 @@ func (cp *ControlPlane) main(setup func(m *controller.Manager) error) func(conte
 // attach makes the control plane that of a run, with a garbage collector for the kinds that the scenario uses.
 func (cp *ControlPlane) attach() error {
 	used := func(all *kind.Set) (*kind.Set, error) {
-		return kind.NewSet(slices.DeleteFunc(slices.Clone(all.All()), func(k *kind.Kind) bool { return !cp.run.Uses(k) && !k.Is(crd.Type().Kind()) })...)
+		unused := func(k *kind.Kind) bool { return !cp.run.Uses(k.GroupResource()) && !k.Is(crd.Type().Kind()) }
+		return kind.NewSet(slices.DeleteFunc(slices.Clone(all.All()), unused)...)
 	}
 	kinds, err := used(cp.Kinds)
 	if err != nil {

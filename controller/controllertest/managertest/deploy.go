@@ -12,6 +12,7 @@ import (
 	"github.com/go-logr/logr"
 	"github.com/go-logr/logr/testr"
 	authenticationv1 "k8s.io/api/authentication/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -133,6 +134,9 @@ func (l *reconcileLog) WithValues(values ...any) logr.LogSink {
 	next.next = l.next.WithValues(values...)
 	for i := 0; i+1 < len(values); i += 2 {
 		text, _ := values[i+1].(string)
+		if key, ok := values[i+1].(types.NamespacedName); ok && next.name == "" { // of a custom LogConstructor
+			next.namespace, next.name = key.Namespace, key.Name
+		}
 		switch values[i] {
 		case "controller":
 			next.controller = text

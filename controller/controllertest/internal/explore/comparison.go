@@ -19,8 +19,9 @@ func retainedKinds() []string {
 }
 
 var (
-	historyWords = regexp.MustCompile(`(?i)\.(last|prev|old|initial|original|first)|history|revision|restart|attempt`)
-	digestWords  = regexp.MustCompile(`(?i)hash|checksum|digest`)
+	historyWords    = regexp.MustCompile(`(?i)\.(last|prev|old|initial|original|first)|history|revision|restart|attempt`)
+	specDigestWords = regexp.MustCompile(`(?i)checksum|[./]hash$|(spec|template|config|revision|pod)-?hash`)
+	digestWords     = regexp.MustCompile(`(?i)hash|checksum|digest`)
 )
 
 // comparison checks that history does not matter: changing the input must end like creating the result.
@@ -61,10 +62,29 @@ func (c comparison) refusal() (reason string, refused bool) {
 			return "", true
 		}
 	}
+	for name, w := range want {
+		if g := got[name]; g != nil && c.keepsPod(g, w) {
+			return "existing pods keep their spec, as those of a ReplicaSet do", true
+		}
+	}
 	if reason = c.after.warning(c.usual); reason != "" && c.after.failure() == "" && len(c.problems()) > 0 {
 		return reason, true
 	}
 	return "", false
+}
+
+// keepsPod reports whether pods that the controller manages itself differ from fresh ones, and it shows no intention of replacing them:
+// it has not done so, and keeps no checksum of their spec.
+func (c comparison) keepsPod(got, want *group) bool {
+	if got.kind != "Pod" || got.creator != byProcess || got.count != want.count || c.created("Pod") || c.after.failure() != "" {
+		return false
+	}
+	for path := range want.fields {
+		if isMetadata(path) && specDigestWords.MatchString(path) {
+			return false
+		}
+	}
+	return len(differing(got.fields, want.fields)) > 0 && !c.wrote("Pod", func(*write) bool { return true })
 }
 
 func isSpec(path string) bool { return within(path, "spec") }

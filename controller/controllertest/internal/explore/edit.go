@@ -67,6 +67,8 @@ func (t transition) clause() string {
 		return t.field + " is removed"
 	case source.value == nil:
 		return t.field + " is added"
+	case !isScalar(target.value) && t.removes():
+		return t.field + " loses an entry"
 	case len(encode(source.value)+encode(target.value)) > 60:
 		return t.field + " changes"
 	default:
@@ -228,9 +230,9 @@ func (s *inputSearch) judgeTransition(t transition, before, after stage) bool {
 		}
 		return false
 	}
-	topic := "change"
-	if source, _ := t.sides(); len(encode(target.tree)) < len(encode(source.tree)) && !isScalar(target.value) {
-		topic = "removal"
+	topic := topicChange
+	if t.removes() {
+		topic = topicRemoval
 	}
 	if len(c.problems()) > 0 {
 		return s.verify(c, s.scriptOf(t), s.start(t.edit, target), target.result, topic)
@@ -241,6 +243,17 @@ func (s *inputSearch) judgeTransition(t transition, before, after stage) bool {
 		}
 	}
 	return true
+}
+
+// removes reports whether the transition removes a field, or an entry of a list or map.
+func (t transition) removes() bool {
+	size := func(value any) int {
+		list, _ := value.([]any)
+		entries, _ := value.(map[string]any)
+		return len(list) + len(entries)
+	}
+	source, target := t.sides()
+	return target.value == nil || size(target.value) < size(source.value)
 }
 
 func isScalar(value any) bool {
@@ -255,6 +268,9 @@ func isScalar(value any) bool {
 // in the latter case. The script changed ends with the change, and fresh creates its result.
 func (s *inputSearch) verify(c comparison, changed, fresh *script, result *creation, topic string) bool {
 	s.t.Helper()
+	if s.known(s.historyEvidence(c.after.run, c.problems(), changed.clause, topic)) {
+		return false
+	}
 	if result.settled.run == nil {
 		result.settled = s.try(fresh, patient).stage(0)
 		other := result.settled.run.trial
@@ -279,10 +295,26 @@ func (s *inputSearch) verify(c comparison, changed, fresh *script, result *creat
 	if !s.completes(r) {
 		return false
 	}
-	problems := check(r)
-	if len(problems) > 0 && topic != classOrder && problems[0].aspect == problems[0].check {
-		topic = "change" // only for a field is a removal a case of its own
+	if problems := check(r); len(problems) > 0 {
+		e := s.historyEvidence(r, problems, changed.clause, topic)
+		e.check = check
+		s.report(e)
 	}
-	s.report(evidence{run: r, problems: problems, input: changed.clause, topic: topic, check: check})
 	return false
+}
+
+// The topics of findings about edits.
+const topicChange, topicRemoval = "change", "removal"
+
+// historyEvidence files the problems of a comparison. That a field cannot be removed is a finding of its own, unless the same experiment
+// shows that it cannot be changed at all.
+func (s *inputSearch) historyEvidence(r *Run, problems []problem, clause, topic string) evidence {
+	e := evidence{run: r, problems: problems, input: clause, topic: topic}
+	for _, other := range []string{topicChange, topicRemoval} {
+		f := s.found[evidence{problems: problems, topic: other}.signature()]
+		if f != nil && s.found[e.signature()] == nil && (f.Replay == r.plan.String() || problems[0].aspect == problems[0].check) {
+			s.found[e.signature()] = f
+		}
+	}
+	return e
 }

@@ -242,8 +242,13 @@ func (s *inputSearch) summary() []string {
 	if len(s.refusals) > 0 {
 		lines = append(lines, "values and changes that were refused, and therefore not judged:")
 	}
+	byReason := map[string][]string{}
 	for _, field := range slices.Sorted(maps.Keys(s.refusals)) {
-		lines = append(lines, "  "+field+": "+shorten(strings.Join(strings.Fields(s.refusals[field]), " "), 160))
+		reason := shorten(strings.Join(strings.Fields(s.refusals[field]), " "), 200)
+		byReason[reason] = append(byReason[reason], field)
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		lines = append(lines, "  "+strings.Join(byReason[reason], ", ")+": "+reason)
 	}
 	return lines
 }

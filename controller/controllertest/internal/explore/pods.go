@@ -1,7 +1,6 @@
 package explore
 
 import (
-	"context"
 	"maps"
 	"slices"
 
@@ -100,22 +99,19 @@ func (r *Run) podFaults(i int) []fault {
 	return out
 }
 
-// holdPod is an admission function that keeps a kubelet from reporting a pod as ready.
-func (r *Run) holdPod(_ context.Context, req *admission.Request) error {
-	if req.Subresource != "status" || !isReady(req.Object) || actorOf(req.User) != byCluster {
-		return nil
+// holdPod keeps a kubelet from reporting a pod as ready. The caller holds mu.
+func (r *Run) holdPod(req *admission.Request) {
+	if r.unready == noPods || req.Subresource != "status" || !isReady(req.Object) || actorOf(req.User) != byCluster {
+		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	uid := string(req.Old.GetUID())
-	if r.unready == noPods || r.unready == newPods && isReady(req.Old) || !r.isServer(uid) {
-		return nil
+	if r.unready == newPods && isReady(req.Old) || !r.isServer(uid) {
+		return
 	}
 	if _, ok := r.held[uid]; !ok {
 		r.held[uid] = heldPod{r.births[uid].id, metav1.Now().Rfc3339Copy()}
 	}
 	setReady(req.Object.(*corev1.Pod), false, r.held[uid].since)
-	return nil
 }
 
 // releasePods lets the held pods become ready. The caller holds mu.

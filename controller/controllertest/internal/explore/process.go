@@ -182,6 +182,7 @@ func (p *Process) Reconciling(key string) {
 	p.throttle("reconcile "+key, 100)
 	p.locked(func(r *Run) {
 		delete(r.failing, "controller "+key)
+		r.reconciles++
 		r.working()
 		r.count("reconcile "+key, maxReconciles)
 	})

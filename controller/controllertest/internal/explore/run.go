@@ -50,7 +50,7 @@ type Run struct {
 	ungated bool                          // requests and events do not wait for the driver
 	written map[schema.GroupResource]bool // by anyone, in earlier runs; nil in the first
 
-	asked    atomic.Bool  // Uses has been called
+	omitted  sync.Map     // the resources for which Uses has returned false
 	overdue  atomic.Bool  // the deadline has passed
 	progress atomic.Int64 // for the watchdog, like bubble
 	bubble   atomic.Value
@@ -106,21 +106,23 @@ type Run struct {
 	labeledInput bool               // the fault foreignLabel has changed an object of the test
 
 	// What has happened.
-	needed    map[role.Permission]bool // by the requests of the process
-	chosen    map[string]bool          // addresses and ports that the test has specified
-	renewals  int                      // writes of Leases by the process
-	rejected  error                    // why the API server has not accepted a step of the script
-	fresh     bool                     // the fault stale has affected a read that asked for current data
-	revision  int64
-	changes   int // writes of the process that changed something
-	kinds     map[schema.GroupResource]*kind.Kind
-	births    map[string]*birth // by UID
-	generated map[string]string // generated names, with their prefixes
-	outside   map[id]*object    // the external state
-	changedAt time.Time         // of the external state, or of the process
-	failing   map[string]error  // by reconciler and key
-	rate      rate
-	trees     map[kind.Instance]map[string]any
+	needed     map[role.Permission]bool // by the requests of the process
+	chosen     map[string]bool          // addresses and ports that the test has specified
+	renewals   int                      // writes of Leases by the process
+	reconciles int                      // that the process has logged
+	rejected   error                    // why the API server has not accepted a step of the script
+	fresh      bool                     // the fault stale has affected a read that asked for current data
+	revision   int64
+	changes    int // writes of the process that changed something
+	kinds      map[schema.GroupResource]*kind.Kind
+	touched    map[schema.GroupResource]bool // by writes, including rejected ones and dry runs
+	births     map[string]*birth             // by UID
+	generated  map[string]string             // generated names, with their prefixes
+	outside    map[id]*object                // the external state
+	changedAt  time.Time                     // of the external state, or of the process
+	failing    map[string]error              // by reconciler and key
+	rate       rate
+	trees      map[kind.Instance]map[string]any
 }
 
 type runKey struct{}
@@ -146,10 +148,13 @@ func (r *Run) Seed() uint64 { return r.plan.seed + uint64(r.variant) }
 // Replaying reports whether the user has asked for this run alone, and wants its logs.
 func (r *Run) Replaying() bool { return r.logging }
 
-// Uses reports whether the scenario may write objects of a kind. A run that proves this wrong is repeated.
-func (r *Run) Uses(k *kind.Kind) bool {
-	r.asked.Store(true)
-	return r.written == nil || r.written[k.GroupResource()]
+// Uses reports whether the scenario may write objects of a resource. A run that proves this wrong is repeated.
+func (r *Run) Uses(resource schema.GroupResource) bool {
+	if r.written == nil || r.written[resource] {
+		return true
+	}
+	r.omitted.Store(resource, true)
+	return false
 }
 
 // Remark adds lines to the log of a test, or to the summary of the search that it belongs to.
@@ -212,7 +217,7 @@ func (r *Run) execute(t *testing.T, scenario func(testing.TB)) {
 	r.own, r.outages, r.failing = map[string]bool{}, map[string]time.Time{}, map[string]error{}
 	r.kinds, r.births, r.generated = map[schema.GroupResource]*kind.Kind{}, map[string]*birth{}, map[string]string{}
 	r.needed, r.held, r.chosen = map[role.Permission]bool{}, map[string]heldPod{}, map[string]bool{}
-	r.trees = map[kind.Instance]map[string]any{}
+	r.trees, r.touched = map[kind.Instance]map[string]any{}, map[schema.GroupResource]bool{}
 
 	var driver sync.WaitGroup
 	driver.Go(r.drive)
@@ -230,6 +235,7 @@ func (r *Run) execute(t *testing.T, scenario func(testing.TB)) {
 			p.wait()
 		}
 	}
+	time.Sleep(time.Second) // client-go prints each of its last Events that it cannot send
 	cancel()
 	for {
 		r.mu.Lock()

@@ -170,7 +170,7 @@ func (r *Run) createNamespaces() error {
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		ns := kind.Namespace.New()
 		ns.Name = name
-		_, err := client.For(r.clientFor(authn.System("installer")), kind.Namespace).Create(r.ctx, ns)
+		_, err := client.For(r.clientFor(authn.System(intruder)), kind.Namespace).Create(r.ctx, ns)
 		if err != nil && !apierrors.IsAlreadyExists(err) {
 			return err
 		}

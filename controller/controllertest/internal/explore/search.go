@@ -70,6 +70,7 @@ type search struct {
 	found    map[string]*Finding // by signature
 	denied   map[string]bool     // the missing permissions that have been reported
 	rechecks map[string]int      // by kind
+	stalls   []string            // for the summary
 	reported time.Time
 }
 
@@ -178,7 +179,7 @@ func (s *search) execute(t trial) *Run {
 	for {
 		s.Runs++
 		r := &Run{trial: t, cfg: s.cfg, shared: &s.shared, ungated: s.ungated, written: maps.Clone(s.written)}
-		if stalled := r.supervise(s.t, s.scenario, s.budget.limit); stalled != nil {
+		if stalled := r.supervise(s.t, s.scenario); stalled != nil {
 			if stalled.mutex && !s.ungated { // the holder of the mutex waits at the gate
 				s.ungated = true
 				continue
@@ -191,10 +192,12 @@ func (s *search) execute(t trial) *Run {
 		if s.written == nil {
 			s.written = map[schema.GroupResource]bool{}
 		}
-		for resource := range r.kinds {
-			s.written[resource] = true
+		valid := true
+		for resource := range r.touched {
+			_, omitted := r.omitted.Load(resource)
+			s.written[resource], valid = true, valid && !omitted
 		}
-		if r.written == nil || len(r.written) == len(s.written) || !r.asked.Load() {
+		if valid {
 			return r
 		}
 	}
@@ -209,6 +212,10 @@ func (s *search) stalledRun(t trial, stalled *stall) *Run {
 		r.inconclusive = true
 		s.err = fmt.Errorf("a real connection is open, which stops virtual time: "+
 			"give the controller an in-memory fake, or disable keep-alives and start the server before Explore\n%s", stalled.stack)
+	case stalled.overdue:
+		r.inconclusive = true
+		r.overdue.Store(true)
+		s.stalls = append(s.stalls, fmt.Sprintf("the run %s made no progress when the time ran out: replay it to see whether it hangs", t.plan))
 	case stalled.socket || stalled.mutex && !usual:
 		r.inconclusive = true
 	default:
@@ -260,10 +267,13 @@ func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 	if ref.base.role != nil {
 		lines = appendList(lines, "permissions that no run used", ref.base.role.Unused())
 	}
+	if ref.base.reconciles == 0 {
+		lines = append(lines, "no reconcile was logged, so errors and recovered panics were not seen: let the controllers use the manager's logger")
+	}
 	if s.ungated {
 		lines = append(lines, "requests were not put in order, so runs may not repeat: the controller holds a mutex during a request")
 	}
-	s.Summary = strings.Join(append(lines, ref.base.remarks...), "\n")
+	s.Summary = strings.Join(slices.Concat(lines, s.stalls, ref.base.remarks), "\n")
 }
 
 // appendList adds a line that lists items, if there are any.

@@ -11,21 +11,22 @@ import (
 )
 
 const (
-	patrolTime  = 200 * time.Millisecond
-	socketLimit = 20  // patrols without progress, after which a wait for a socket is taken to last
-	spinLimit   = 600 // patrols without progress, after which a run is taken to spin
+	patrolTime = 200 * time.Millisecond
+	briefLimit = 20  // patrols without progress, after which a run that waits for a socket or is overdue is given up
+	spinLimit  = 600 // patrols without progress, after which a run is taken to spin
 )
 
 // stall says why a bubble has stopped making progress.
 type stall struct {
-	mutex  bool   // a goroutine waits for a mutex whose holder waits for virtual time
-	socket bool   // a goroutine waits for a real connection
-	stack  string // of the goroutine that keeps the clock from advancing
+	mutex   bool   // a goroutine waits for a mutex whose holder waits for virtual time
+	socket  bool   // a goroutine waits for a real connection
+	overdue bool   // the deadline has passed, so there is no time to tell a spinning run from a slow one
+	stack   string // of the goroutine that keeps the clock from advancing
 }
 
 // supervise executes a run in a bubble and watches it in real time. Nothing outside a bubble can wake the goroutines in it,
-// so those of a stalled run are left behind. After limit, it waits only briefly for a run that makes no progress.
-func (r *Run) supervise(t *testing.T, scenario func(testing.TB), limit time.Time) *stall {
+// so those of a stalled run are left behind.
+func (r *Run) supervise(t *testing.T, scenario func(testing.TB)) *stall {
 	done := make(chan any, 1)
 	go func() {
 		defer func() { done <- recover() }()
@@ -57,7 +58,8 @@ func (r *Run) supervise(t *testing.T, scenario func(testing.TB), limit time.Time
 		if blocked++; !s.mutex {
 			blocked = 0
 		}
-		if blocked == 2 || idle >= spinLimit || idle >= socketLimit && (s.socket || passed(limit)) {
+		s.overdue = idle >= briefLimit && r.overdue.Load()
+		if blocked == 2 || idle >= spinLimit || idle >= briefLimit && s.socket || s.overdue {
 			return &s
 		}
 	}

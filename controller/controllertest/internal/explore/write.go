@@ -89,7 +89,17 @@ func (r *Run) creator(uid string) actor {
 
 // Plugin returns the admission plugin with which the run sees all writes.
 func (r *Run) Plugin() admission.Plugin {
-	return admission.Plugin{Name: "Explore", Mutate: r.holdPod, Validate: r.admit}
+	return admission.Plugin{Name: "Explore", Mutate: r.mutate, Validate: r.admit}
+}
+
+func (r *Run) mutate(_ context.Context, req *admission.Request) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.clientFor != nil && !background(req.Kind) && !closed(r.ended) {
+		r.touched[req.Kind.GroupResource()] = true
+		r.holdPod(req)
+	}
+	return nil
 }
 
 func (r *Run) admit(ctx context.Context, req *admission.Request) error {

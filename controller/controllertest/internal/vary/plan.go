@@ -169,6 +169,9 @@ func (g *generator) planMap(f field, old Object) {
 		names = first(names, 1)
 	case !f.presentOnly:
 		g.later(f, secondRound, func() { g.try(f, g.candidates(f, old)...) })
+		if freeMap.MatchString(f.words) { // one key stands for all
+			names = first(names, 1)
+		}
 	}
 	for i, name := range names {
 		c := g.child(f, name)
