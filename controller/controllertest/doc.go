@@ -15,7 +15,7 @@
 // # Finding bugs
 //
 // [Explore] repeats a scenario with every crash, error, stale cache and missed event that can be placed in it, and reports
-// the runs that end differently.
+// the runs that end differently. managertest.Operator derives the scenario from sample objects, and varies their fields.
 //
 // # Virtual time
 //

@@ -4,20 +4,16 @@
 //
 //	synctest.Test(t, func(t *testing.T) {
 //		cp := managertest.New(t, managertest.Config{Manifests: []string{"config/crd/bases", "config/webhook"}})
-//		manager, err := ctrl.NewManager(cp.REST, ctrl.Options{
-//			Logger:        testr.New(t),
-//			Controller:    config.Controller{RecoverPanic: new(false), SkipNameValidation: new(true)},
-//			Metrics:       server.Options{BindAddress: "0"}, // no socket
-//			WebhookServer: webhook.NewServer(webhook.Options{Port: -1, WebhookMux: cp.Webhooks}),
-//		})
-//		// Add controllers and webhooks to the manager.
-//		cp.Run(manager.Start)
-//		// Create an object with a client built from cp.Test.
+//		cp.Deploy(managertest.Manager(ctrl.NewManager, ctrl.Options{Scheme: scheme}, func(ctx context.Context, m ctrl.Manager) error {
+//			return (&CacheReconciler{Client: m.GetClient()}).SetupWithManager(m)
+//		}))
 //		cp.Idle()
-//		// Check the result.
+//		cp.Apply(manifest)
+//		cp.Idle()
+//		// Check the result with a client built from cp.Test.
 //	})
 //
-// SkipNameValidation allows several tests in one package to register the same controller.
+// [Operator] looks for bugs in such a manager, without steps or assertions.
 //
 // With Ginkgo, save the *testing.T of the function that calls RunSpecs. Inside an It, pass it to synctest.Test, and
 // start the function that runs in the bubble with defer GinkgoRecover().
@@ -26,8 +22,8 @@
 //
 // Config.Cluster configures the cluster. By default it runs the built-in controllers and the scheduler, so dependents
 // are garbage collected with their owners, namespace deletion completes, and Deployments create pods. Use
-// Config.Cluster.Without to disable these components. To run the pods, add nodes to Config.Cluster.Nodes with
-// runtimetest.New as their container runtime.
+// Config.Cluster.Without to disable these components. To run the pods, set Config.SimulatePods, or add nodes to
+// Config.Cluster.Nodes with runtimetest.New as their container runtime.
 //
 // # Startup and shutdown
 //
@@ -58,8 +54,8 @@
 // with a RequeueAfter of one nanosecond, effectively stops the clock; the stack dump from the go test timeout shows
 // where.
 //
-// The package cannot observe the results of reconciles. A reconcile error appears only in the manager's log (with the
-// Logger above, go test prints it with -v or when the test fails). The same is true of a panic, unless the manager sets
+// Outside an exploration, a reconcile error appears only in the manager's log (with Process.Logger,
+// go test prints it with -v or when the test fails). The same is true of a panic, unless the manager sets
 // RecoverPanic to false, in which case the panic crashes the test binary.
 //
 // A conversion webhook is not added to CRDs that do not declare one. CRDs that declare one are converted by a handler

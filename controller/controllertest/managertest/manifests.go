@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
+	"github.com/keelson-dev/keelson/controller/controllertest/internal/vary"
 )
 
 // Apply creates or updates the objects of a manifest as the test's user, like [controllertest.ControlPlane.Apply]. A field that the
@@ -135,7 +136,7 @@ func withoutSchemas(obj *unstructured.Unstructured) *unstructured.Unstructured {
 	return out
 }
 
-// dropDescriptions removes the descriptions from the schemas in a JSON tree.
+// dropDescriptions removes the descriptions from the schemas in a JSON tree, except those that an exploration obeys.
 func dropDescriptions(tree any) {
 	switch v := tree.(type) {
 	case []any:
@@ -143,7 +144,7 @@ func dropDescriptions(tree any) {
 			dropDescriptions(item)
 		}
 	case map[string]any:
-		if _, ok := v["description"].(string); ok {
+		if text, ok := v["description"].(string); ok && !vary.IsSticky(text) {
 			delete(v, "description")
 		}
 		_, schema := v["type"].(string)

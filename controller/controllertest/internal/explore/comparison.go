@@ -38,6 +38,9 @@ func (c comparison) refusal() (reason string, refused bool) {
 	if reason = cmp.Or(c.fresh.failure(), c.after.complaint(true, c.before, c.fresh)); reason != "" {
 		return reason, true
 	}
+	if c.before.hasFinished() && c.after.failure() == "" && c.path != "" && !c.created("Job") {
+		return "the object has finished its work", true
+	}
 	// A controller that cannot work with the new input leaves the existing children alone.
 	fewer := c.fresh.children() < c.before.children()
 	if c.fresh.complaint(false, c.usual) != "" && (fewer || c.fresh.complaint(false, c.usual, c.after) == "") {
@@ -169,8 +172,10 @@ func (c comparison) explains(g *group, path, old, want string, fresh state) bool
 		return len(got) > len(want) // there may still be something to clean up
 	case isMetadata(path) && !unchanged && got != "": // a record of the change, such as a revision
 		return true
-	case isMetadata(path) && historyWords.MatchString(path):
+	case isMetadata(path) && (historyWords.MatchString(path) || got == want): // an empty value is as good as none
 		return true
+	case isMetadata(path) && g.kind == "Pod" && digestWords.MatchString(path): // it records how the pod was created
+		return !specDigestWords.MatchString(path)
 	case notNumber == nil && old == want && strings.Contains(strings.ToLower(path), "generation"):
 		return true
 	case g.kind == "Job": // it runs once, unless the controller keeps a checksum in order to run it again

@@ -8,6 +8,12 @@
 // step, the values that vary by themselves, and the requests at which faults are placed. A request is addressed by its
 // step, verb, object and occurrence, not by its position, so that an address stays valid when unrelated requests move.
 //
+// A scenario that calls [Run.Derive] has no steps of its own: the search gives each run a script. It first conducts experiments with the
+// input, whose main check is a comparison of changing an object with creating the result. One run screens an edit in both directions;
+// only a suspicious one gets the further runs that rule out random values and slow healing. Faults are then placed in one longer script.
+//
+// A false alarm costs more than a missed bug. The rules that excuse a difference are in comparison.go for edits, and in judge.go for faults.
+//
 // The fault patterns follow those described for Sieve (Sun et al., OSDI 2022): intermediate, stale and unobserved states,
 // judged by comparison with a fault-free run.
 package explore

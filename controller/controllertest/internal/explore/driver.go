@@ -63,7 +63,7 @@ func (r *Run) drive() {
 // proceed tells the watchdog that the run makes progress, and abandons it after its deadline.
 func (r *Run) proceed() {
 	r.progress.Add(1)
-	if r.overdue.Load() && !closed(r.ended) {
+	if r.overdue.Load() && !closed(r.ended) && r.untilSynced() <= 0 {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.abandon()

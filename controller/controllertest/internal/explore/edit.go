@@ -128,6 +128,10 @@ func (e *edit) mentions(words *regexp.Regexp) bool {
 	return words.MatchString(e.Path + " " + old + " " + now)
 }
 
+func (e *edit) dependsOnHistory() bool {
+	return e.Sticky || e.mentions(pauseWords) || e.mentions(bootstrapWords)
+}
+
 // tryEdit checks that the edited sample works, and that making and undoing the edit ends like creating the result.
 func (s *inputSearch) tryEdit(e *edit) {
 	s.t.Helper()
@@ -145,7 +149,7 @@ func (s *inputSearch) tryEdit(e *edit) {
 			*e.to = creation{} // a run takes megabytes
 		}
 	}()
-	if !s.judgeCreation(e, r) || e.mentions(pauseWords) || e.mentions(bootstrapWords) {
+	if !s.judgeCreation(e, r) || e.dependsOnHistory() {
 		return
 	}
 	oneWay := s.isOneWay(e)
@@ -178,8 +182,9 @@ func (s *inputSearch) judgeCreation(e *edit, r *Run) bool {
 	s.t.Helper()
 	created := r.stage(0)
 	if !created.reached() {
-		// A value that was guessed may be nonsense, on which a controller may give up in any way but a runtime error.
-		if len(r.problems) > 0 && e.Origin == vary.Guessed && !strings.Contains(r.problems[0].text, "runtime error") {
+		// A value that was guessed may be nonsense, on which a controller may panic on purpose.
+		panicked := len(r.problems) > 0 && r.problems[0].check == checkPanic
+		if panicked && e.Origin == vary.Guessed && !strings.Contains(r.problems[0].text, "runtime error") {
 			s.refusals[e.field] = r.problems[0].text
 		} else {
 			s.completes(r)

@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	maxFaultEdits  = 3 // that are steps of the scenario in which faults are placed
-	sharedEditPool = 8 // the first edits, from which those are chosen if this search does not try them all
+	maxFaultEdits  = 3   // that are steps of the scenario in which faults are placed
+	fewRuns        = 100 // if no more have fit in the time for inputs, a long scenario would leave no time for faults
+	sharedEditPool = 8   // the first edits, from which those are chosen if this search does not try them all
 )
 
 // faultReference prepares the scenario for faults. It has the few edits that cause the most new kinds of requests.
@@ -41,8 +42,12 @@ func (s *inputSearch) faultReference() *reference {
 		return n
 	}
 	pool = slices.DeleteFunc(pool, func(e *edit) bool { return e.making == nil })
+	limit := maxFaultEdits
+	if s.cfg.Shards < 2 && !s.complete() && s.Runs < fewRuns {
+		limit = 1
+	}
 	var ids, final []string
-	for len(pool) > 0 && len(ids)+len(final) < maxFaultEdits {
+	for len(pool) > 0 && len(ids)+len(final) < limit {
 		best := slices.MaxFunc(pool, func(a, b *edit) int { return gain(a) - gain(b) })
 		if gain(best) == 0 {
 			break
@@ -72,7 +77,7 @@ const (
 func (s *inputSearch) observe(e *edit) {
 	s.t.Helper()
 	e.making, e.undoing = nil, nil
-	if s.isOneWay(e) || e.mentions(pauseWords) || e.mentions(bootstrapWords) || s.stopped() {
+	if s.isOneWay(e) || e.dependsOnHistory() || s.stopped() {
 		return
 	}
 	s.current = classEdit + " " + e.id

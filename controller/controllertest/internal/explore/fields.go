@@ -34,6 +34,8 @@ func treeOf(k *kind.Kind, obj kind.Instance) map[string]any {
 		for _, field := range []string{"name", "generateName", "namespace", "uid", "resourceVersion", "generation", "creationTimestamp", "managedFields", "deletionGracePeriodSeconds"} {
 			delete(meta, field)
 		}
+		annotations, _ := meta["annotations"].(map[string]any)
+		delete(annotations, "deprecated.daemonset.template.generation") // a counter of the API server
 	}
 	delete(tree, "apiVersion")
 	delete(tree, "kind")

@@ -53,24 +53,38 @@ func (s *search) report(e evidence) {
 	for _, fault := range e.faults() {
 		f.Faults = append(f.Faults, fault.String())
 	}
-	s.found[e.signature()] = f
-	for end := s.budget.share(replayShare); f.Replays < s.cfg.Replays && !passed(end) && !s.stopped(); f.Replays++ {
-		again := e.run.trial
-		again.deadline = s.budget.end
-		r := s.execute(again)
-		if r.overdue.Load() {
-			break
-		}
-		problems := r.problems
-		if e.check != nil && (r.finished() || f.Check == checkRBAC) {
-			problems = e.check(r)
-		}
-		if slices.ContainsFunc(problems, func(p problem) bool { return p.signature() == e.problems[0].signature() }) {
-			f.Replayed++
-		}
+	// A controller may choose at random, for example which pod to delete. A difference that a fault causes occurs again.
+	mayBeChance := len(f.Faults) > 0 && f.Check == checkState && e.problems[0].aspect != ""
+	end := s.budget.share(replayShare)
+	for f.Replays < s.cfg.Replays && !s.stopped() && (!passed(end) || mayBeChance && f.Replayed == 0 && f.Replays < 2) {
+		s.repeat(e, f)
 	}
+	if mayBeChance && f.Replayed == 0 && f.Replays > 0 {
+		p := e.problems[0]
+		s.doubts = append(s.doubts, fmt.Sprintf("seen once with %s, but in no replay: %s: %s", f.Replay, p.object, p.text))
+		return
+	}
+	s.found[e.signature()] = f
 	s.Findings = append(s.Findings, f)
 	s.announce(f)
+}
+
+// repeat replays a finding once.
+func (s *search) repeat(e evidence, f *Finding) {
+	again := e.run.trial
+	again.deadline = s.budget.end
+	r := s.execute(again)
+	if r.overdue.Load() {
+		return
+	}
+	problems := r.problems
+	if e.check != nil && (r.finished() || f.Check == checkRBAC) {
+		problems = e.check(r)
+	}
+	f.Replays++
+	if slices.ContainsFunc(problems, func(p problem) bool { return p.signature() == e.problems[0].signature() }) {
+		f.Replayed++
+	}
 }
 
 // reportEach reports the problems of each check as a finding of their own.

@@ -73,7 +73,9 @@ func (r *Run) compare(other *Run, i int) []problem {
 			out = append(out, problem{checkState, name, "", fmt.Sprintf("there are %d; without faults %d", g.count, w.count)})
 		default:
 			for _, path := range differing(g.fields, w.fields) {
-				if !r.harmless(path, g.fields[path], w.fields[path]) {
+				// The status of a finished task keeps what the controller happened to see last.
+				frozen := r.script != nil && g.final && w.final && within(path, "status") && !messageFields.MatchString(path)
+				if !frozen && !r.harmless(path, g.fields[path], w.fields[path]) {
 					out = append(out, problem{checkState, name, path, strings.TrimSpace(fmt.Sprintf("%s is %s; without faults %s", path, show(g.fields, path), show(w.fields, path)))})
 				}
 			}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -73,7 +74,7 @@ func (r *Run) createdTooLate() []problem {
 	collected := map[string]bool{}                        // by the child's name and the owner's UID
 	for _, w := range r.writes() {
 		switch {
-		case w.actor == byTest && w.verb == client.Delete:
+		case w.actor == byTest && w.verb == client.Delete && w.old != nil && r.isSolitary(w):
 			deleted[w.uid] = w.id
 		case w.actor == byCluster && w.verb == client.Delete && w.old != nil:
 			collected[r.nameOf(w.id)+ownerOf(w.old)] = true
@@ -94,6 +95,14 @@ func (r *Run) createdTooLate() []problem {
 		}
 	}
 	return out
+}
+
+// isSolitary reports whether no other write of the test came just before w, and may have started a reconcile that cannot know of w.
+func (r *Run) isSolitary(w *write) bool {
+	writes := r.writes()
+	return !slices.ContainsFunc(writes[:slices.Index(writes, w)], func(other *write) bool {
+		return other.actor == byTest && w.at.Sub(other.at) < time.Second
+	})
 }
 
 // orphanedBy returns the deleted object of the test for which the process has created o, if o has no owner. That is an

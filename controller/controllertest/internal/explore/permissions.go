@@ -84,6 +84,10 @@ func (r *Run) missingPermissions() []problem {
 	}
 	for p := range r.needed {
 		require(p, "")
+		if p.Verb == "list" { // which implies it
+			p.Verb = "get"
+			r.role.Use(p)
+		}
 	}
 	for _, w := range r.writes() {
 		if w.actor != byProcess || w.new == nil || w.previous {

@@ -3,6 +3,7 @@ package explore
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -76,6 +77,9 @@ func kindIn(name string) string {
 	return kind
 }
 
+// invalidField matches the field of a spec that the API server has rejected.
+var invalidField = regexp.MustCompile(`is invalid: spec(\.\w+)?`)
+
 // signature is equal for problems that probably have the same cause.
 func (p problem) signature() string {
 	subject := kindIn(p.object)
@@ -86,6 +90,8 @@ func (p problem) signature() string {
 		subject = ""
 	case checkPanic: // by its place
 		_, subject, _ = strings.Cut(p.text, "\n")
+	case checkErrors:
+		subject = invalidField.FindString(p.text)
 	case checkHistory:
 		top, _, _ := strings.Cut(p.aspect, ".")
 		return fmt.Sprint(p.check, " ", subject, " ", top)

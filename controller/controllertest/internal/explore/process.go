@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	restartTime = time.Second // from the end of a process to the start of the next
-	stopTime    = time.Minute // for a process to end after its context
+	restartTime = time.Second     // from the end of a process to the start of the next
+	syncTime    = 5 * time.Second // for its caches; a controller-runtime manager that is stopped earlier may spin forever
+	stopTime    = time.Minute     // for a process to end after its context
 	maxExits    = 10
 )
 
@@ -68,6 +69,7 @@ func (r *Run) launch(main func(context.Context, *Process) error) {
 
 func (r *Run) start() *Process {
 	p := &Process{run: r, dead: make(chan struct{})}
+	r.startedAt = time.Now()
 	p.ctx, p.cancel = context.WithCancel(r.ctx)
 	mains := r.mains
 	if r.runsPrevious() {
@@ -77,6 +79,13 @@ func (r *Run) start() *Process {
 		p.launch(main)
 	}
 	return p
+}
+
+// untilSynced returns how long the latest process still needs before it can be stopped.
+func (r *Run) untilSynced() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Until(r.startedAt.Add(syncTime))
 }
 
 func (r *Run) kill() { r.process.kill() }

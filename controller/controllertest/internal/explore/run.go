@@ -83,8 +83,9 @@ type Run struct {
 
 	// The gate and the faults.
 	process   *Process
-	standby   *Process // the replica that waits for a failover
-	starting  bool     // a restart is under way
+	standby   *Process  // the replica that waits for a failover
+	starting  bool      // a restart is under way
+	startedAt time.Time // of the latest process
 	exits     int
 	waiters   []*waiter
 	streams   []*stream
@@ -173,6 +174,7 @@ func Remark(t testing.TB, lines ...string) {
 // Misuse ends the search with an error, because the scenario is not valid. It does not return.
 func (r *Run) Misuse(err error) {
 	defer r.exitIfEnded()
+	time.Sleep(r.untilSynced())
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fail(misuse(err.Error()))
@@ -273,6 +275,9 @@ func (r *Run) asTest(f func()) {
 // testFailed records a failure of the test's own code. A step that needs what the controller has not had the time to do
 // proves nothing, and neither does one that did not expect another client.
 func (r *Run) testFailed(text string) {
+	if wait := r.untilSynced(); wait == syncTime { // right after Deploy
+		time.Sleep(wait)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.behind || r.hasFired(foreignLabel, foreignFinalizer) {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	jsonpatch "github.com/evanphx/json-patch/v5"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -126,6 +127,7 @@ func (s *script) deleteInForeground() *script {
 		if err := r.intrude(r.kindOf(o), o.id, "", addFinalizer); err != nil {
 			return err
 		}
+		r.sleep(time.Second) // a reconcile that is under way cannot know of the deletion
 		options := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationForeground)}
 		return r.send(o, client.Request{Verb: client.Delete, Name: o.name, Delete: options})
 	})

@@ -70,7 +70,7 @@ type search struct {
 	found    map[string]*Finding // by signature
 	denied   map[string]bool     // the missing permissions that have been reported
 	rechecks map[string]int      // by kind
-	stalls   []string            // for the summary
+	doubts   []string            // for the summary
 	reported time.Time
 }
 
@@ -215,7 +215,7 @@ func (s *search) stalledRun(t trial, stalled *stall) *Run {
 	case stalled.overdue:
 		r.inconclusive = true
 		r.overdue.Store(true)
-		s.stalls = append(s.stalls, fmt.Sprintf("the run %s made no progress when the time ran out: replay it to see whether it hangs", t.plan))
+		s.doubts = append(s.doubts, fmt.Sprintf("the run %s made no progress when the time ran out: replay it to see whether it hangs", t.plan))
 	case stalled.socket || stalled.mutex && !usual:
 		r.inconclusive = true
 	default:
@@ -273,12 +273,12 @@ func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 	if s.ungated {
 		lines = append(lines, "requests were not put in order, so runs may not repeat: the controller holds a mutex during a request")
 	}
-	s.Summary = strings.Join(slices.Concat(lines, s.stalls, ref.base.remarks), "\n")
+	s.Summary = strings.Join(slices.Concat(lines, s.doubts, ref.base.remarks), "\n")
 }
 
 // appendList adds a line that lists items, if there are any.
 func appendList(lines []string, title string, items []string) []string {
-	const most = 40
+	const most = 25
 	if len(items) == 0 {
 		return lines
 	}

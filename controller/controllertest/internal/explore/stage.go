@@ -54,6 +54,16 @@ func (s stage) differsFrom(other stage) bool {
 	})
 }
 
+// hasFinished reports whether a sample has run to completion.
+func (s stage) hasFinished() bool {
+	for uid := range s.run.finishedTasks(s.rest()) {
+		if s.run.creator(uid) == byTest {
+			return true
+		}
+	}
+	return false
+}
+
 func (s stage) complaints(lenient bool) map[string]string {
 	out := map[string]string{}
 	for _, o := range s.rest().objects {
@@ -71,6 +81,11 @@ func (s stage) complaint(lenient bool, others ...stage) string {
 		for key := range other.complaints(lenient) {
 			delete(own, key)
 		}
+	}
+	if len(s.rest().failing) > 0 { // "still reconciling" does not report an error
+		maps.DeleteFunc(own, func(key, message string) bool {
+			return progressWords.MatchString(key) && !troubleWords.MatchString(key+message)
+		})
 	}
 	if len(own) == 0 {
 		return ""

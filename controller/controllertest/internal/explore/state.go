@@ -85,6 +85,7 @@ type state map[string]*group
 type group struct {
 	kind    string
 	creator actor
+	final   bool // it is a task that has ended
 	count   int
 	fields  map[string]string
 }
@@ -113,6 +114,7 @@ func (s state) values(kind, path string) (n int) {
 func (r *Run) state(s *snapshot, subjects map[string]bool) state {
 	out, all := state{}, map[string]fields{}
 	names, allocated := r.replacer(s), r.allocations(s)
+	finished := r.finishedTasks(s)
 	rename := func(text string) string { return allocated.replace(names.Replace(text)) }
 	for _, o := range s.objects {
 		name := r.nameOf(o.id)
@@ -120,7 +122,7 @@ func (r *Run) state(s *snapshot, subjects map[string]bool) state {
 			continue
 		}
 		if out[name] == nil {
-			out[name], all[name] = &group{kind: o.kind, creator: r.creator(o.uid)}, fields{}
+			out[name], all[name] = &group{kind: o.kind, creator: r.creator(o.uid), final: finished[o.uid]}, fields{}
 		}
 		out[name].count++
 		all[name].add("", r.valueOf(o), rename)

@@ -57,6 +57,7 @@ var (
 		`missing|cannot|unable|ignor|too ?long|not ?(found|supported|allowed)`)
 	progressWords = regexp.MustCompile(`(?i)ing$|progress|paused|suspend`)
 	successWords  = regexp.MustCompile(`(?i)ready|available|reconcil|sync|progress|success|healthy|valid|accepted|updated`)
+	finalWords    = regexp.MustCompile(`(?i)^(succeeded|completed?|finished)$`)
 	offWords      = regexp.MustCompile(`(?i)disabled|not ?(configured|enabled|required|requested|needed)`)
 	appliedWords  = regexp.MustCompile(`(?i)reconcil|sync|applied|created|provisioned|deployed|installed|succe`)
 	healthFields  = regexp.MustCompile(`(?i)^status\..*(conditions\[|ready|available|replicas|phase$|state$|observedGeneration$)`)
@@ -94,6 +95,28 @@ func (s status) complaints(lenient bool) map[string]string {
 		}
 		if troubleWords.MatchString(key) || messageFields.MatchString(key) && troubleWords.MatchString(text) {
 			out["status."+key] = text
+		}
+	}
+	return out
+}
+
+// isFinal reports whether a status says that a task has ended.
+func (s status) isFinal() bool {
+	return s.text("completionTime") != "" || finalWords.MatchString(s.text("phase")) || finalWords.MatchString(s.text("state")) ||
+		slices.ContainsFunc(s.conditions(), func(c condition) bool { return c.status == "True" && finalWords.MatchString(c.typ) })
+}
+
+// finishedTasks returns the UIDs of the objects that have run to completion, and that a controller may therefore leave as they are.
+func (r *Run) finishedTasks(s *snapshot) map[string]bool {
+	out := map[string]bool{}
+	for _, o := range s.objects {
+		if r.creator(o.uid) != byCluster && r.statusOf(o.apiKind, o.api).isFinal() {
+			out[o.uid] = true
+		}
+	}
+	for _, pod := range r.readyPods(s) { // some controllers call a running installation complete
+		for _, owner := range r.lineage(pod.uid) {
+			delete(out, owner)
 		}
 	}
 	return out

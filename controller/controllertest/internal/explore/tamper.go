@@ -38,15 +38,15 @@ func (r *Run) tamperings(i int) []fault {
 }
 
 // owned returns the objects that the controller has created with an owner, one for each name. Those that are being
-// deleted, or whose owner is, are left out.
+// deleted or have finished, or whose owner is or has, are left out.
 func (r *Run) owned(s *snapshot) map[string]*object {
-	ending := map[string]bool{}
+	ending := r.finishedTasks(s)
 	for _, o := range s.objects {
-		ending[o.uid] = o.terminating()
+		ending[o.uid] = ending[o.uid] || o.terminating()
 	}
 	out := map[string]*object{}
 	for _, o := range s.objects {
-		if b := r.births[o.uid]; o.api == nil || b == nil || b.actor != byProcess || o.terminating() {
+		if b := r.births[o.uid]; o.api == nil || b == nil || b.actor != byProcess || ending[o.uid] {
 			continue
 		}
 		if owners := o.api.GetOwnerReferences(); len(owners) > 0 && !ending[string(owners[0].UID)] && !r.ignored(r.nameOf(o.id), "") {
@@ -115,6 +115,9 @@ func (r *Run) tamper(f fault, s *snapshot) bool {
 	}
 	req := &client.Request{Verb: client.Delete, Kind: o.apiKind, Namespace: o.namespace, Name: o.name}
 	if f.class == changeOwned {
+		if text, ok := value.(string); ok && o.kind == "Secret" && strings.HasPrefix(pointer, "data/") {
+			value = []byte(text) // which is encoded in base64
+		}
 		patch, err := json.Marshal([]map[string]any{{"op": "replace", "path": "/" + pointer, "value": value}})
 		if err != nil || value == nil {
 			return false

@@ -24,6 +24,7 @@ type Edit struct {
 	Old, New any    // the field's value in From and To; nil means absent
 	After    *Edit  // the earlier edit whose To is this From; nil if From is the sample
 	Origin   Origin
+	Sticky   bool // see IsSticky
 }
 
 // Origin is where an edit's value comes from, and so how far it can be trusted.
@@ -144,6 +145,7 @@ func (g *generator) add(f field, c candidate) (*Edit, error) {
 			c.origin = Guessed
 		}
 		g.seen[key] = &Edit{Path: f.path, From: g.from(f), To: to, Old: g.value(f), New: c.value, After: f.after, Origin: c.origin}
+		g.seen[key].Sticky = IsSticky(f.Description)
 		g.edits = append(g.edits, g.seen[key])
 	}
 	g.edited[f.path] = true

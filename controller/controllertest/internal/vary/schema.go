@@ -26,6 +26,7 @@ type node struct {
 	Ref              string           `json:"$ref"`
 	AllOf            []*node          `json:"allOf"`
 	Type             string           `json:"type"`
+	Description      string           `json:"description"`
 	Format           string           `json:"format"`
 	Pattern          string           `json:"pattern"`
 	Enum             []any            `json:"enum"`
@@ -48,6 +49,15 @@ type node struct {
 	ListKeys         []string         `json:"x-kubernetes-list-map-keys"`
 	IntOrString      bool             `json:"x-kubernetes-int-or-string"`
 	PreserveUnknown  bool             `json:"x-kubernetes-preserve-unknown-fields"`
+}
+
+// "Cannot be updated" is left out: CRDs inherit it from the fields of a Container.
+var stickyText = regexp.MustCompile(`(?i)is immutable|can(not|'t) be (changed|modified)|preserves? existing|` +
+	`only [\w ]{0,30}(creation|first (created|start|run))|(no effect on|not (affect|apply to)) existing`)
+
+// IsSticky reports whether the description of a field says that changes are not, or not always, applied.
+func IsSticky(description string) bool {
+	return stickyText.MatchString(strings.ReplaceAll(description, "\n", " "))
 }
 
 // additional is the schema of a map's values, which JSON may also give as a bool.
