@@ -1,6 +1,7 @@
 package controllertest_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -48,10 +49,7 @@ func TestExploreFinds(t *testing.T) {
 		{"slow loop", "", "writes", "Site default/a: keeps changing"},
 	} {
 		t.Run(c.bug+" "+c.class, func(t *testing.T) {
-			e := controllertest.Explorer{Pairs: -1, Replays: 2}
-			if c.class != "" {
-				e.Only = []string{c.class}
-			}
+			e := controllertest.Explorer{Pairs: -1, Replays: 2, Only: []string{cmp.Or(c.class, "restart")}}
 			report := e.Search(t, siteScenario(c.bug))
 			for _, f := range report.Findings {
 				if f.Check == c.check {

@@ -78,11 +78,14 @@ func (p Process) configure(options reflect.Value, webhooks any) error {
 	if p.explored != nil {
 		values["Controller.RecoverPanic"] = new(true)
 	}
-	for path, fallback := range map[string]string{"LeaderElectionID": "managertest", "LeaderElectionNamespace": "kube-system"} {
-		if !isSet(path) || p.explored != nil { // the operator's own namespace may not exist
-			values[path] = fallback
-		}
+	if !isSet("LeaderElectionID") {
+		values["LeaderElectionID"] = "managertest"
 	}
+	if !isSet("LeaderElectionNamespace") || p.explored != nil { // the operator's own namespace may not exist
+		values["LeaderElectionNamespace"] = "kube-system"
+	}
+	detach(field("Cache"))
+	detach(field("Client"))
 	for path, value := range values {
 		if !field(path).CanSet() || !reflect.TypeOf(value).AssignableTo(field(path).Type()) {
 			return fmt.Errorf("managertest.Manager: cannot set %s of %s: want the Options of controller-runtime 0.24 or later", path, options.Type())
@@ -90,6 +93,31 @@ func (p Process) configure(options reflect.Value, webhooks any) error {
 		field(path).Set(reflect.ValueOf(value))
 	}
 	return nil
+}
+
+// detach replaces the maps and nested options below v with copies. A manager writes its defaults, and its own cache, into them.
+func detach(v reflect.Value) {
+	copyOf := func(original reflect.Value) reflect.Value {
+		out := reflect.New(original.Type()).Elem()
+		out.Set(original)
+		detach(out)
+		return out
+	}
+	switch {
+	case !v.CanSet() || v.IsZero():
+	case v.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			detach(v.Field(i))
+		}
+	case v.Kind() == reflect.Pointer && strings.HasSuffix(v.Type().Elem().Name(), "Options"):
+		v.Set(copyOf(v.Elem()).Addr())
+	case v.Kind() == reflect.Map:
+		out := reflect.MakeMap(v.Type())
+		for key, value := range v.Seq2() {
+			out.SetMapIndex(key, copyOf(value))
+		}
+		v.Set(out)
+	}
 }
 
 // elects reports whether a process that supports leader election should use it.

@@ -87,12 +87,21 @@ func (o Operator) explorer(t *testing.T) controllertest.Explorer {
 }
 
 func (o Operator) scenario(t *controllertest.T) {
-	cp := New(t, Config{Manifests: o.Manifests, Cluster: o.Cluster, SimulatePods: true})
-	if len(o.RBAC) > 0 {
-		t.RBAC(o.RBAC...)
-	}
+	cp := o.newControlPlane(t)
 	if o.Setup != nil {
 		o.Setup(t, cp)
+	}
+	o.deploy(cp)
+}
+
+func (o Operator) newControlPlane(t testing.TB) *ControlPlane {
+	return New(t, Config{Manifests: o.Manifests, Cluster: o.Cluster, SimulatePods: true})
+}
+
+// deploy starts the operator, and takes the steps that the search has chosen for this run.
+func (o Operator) deploy(cp *ControlPlane) {
+	if len(o.RBAC) > 0 {
+		cp.exploration.RBAC(o.RBAC)
 	}
 	if o.Previous != nil {
 		cp.DeployPrevious(o.Previous)

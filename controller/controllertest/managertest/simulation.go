@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -92,7 +93,10 @@ func reconcileEach[T kind.Instance](m *controller.Manager, t kind.Type[T], f fun
 	return err
 }
 
-// behave lets init containers and the containers of Jobs succeed. All others run until they are stopped.
+// taskWords tell the bare pods that are meant to end from the servers that their operator restarts itself.
+var taskWords = regexp.MustCompile(`\b(cleanup|backup|restore|migrate|migration|init|setup|job|task)\b`)
+
+// behave lets init containers and the containers of Jobs and other tasks succeed. All others run until they are stopped.
 func (s *simulation) behave(p runtimetest.Process) runtimetest.Behavior {
 	namespace, name, _ := strings.Cut(p.Pod, "/")
 	pod, ok := s.pods.Get(namespace, name)
@@ -105,7 +109,9 @@ func (s *simulation) behave(p runtimetest.Process) runtimetest.Behavior {
 		}
 	}
 	owner := metav1.GetControllerOfNoCopy(pod)
-	return runtimetest.Behavior{Exits: owner != nil && owner.Kind == "Job" && owner.APIVersion == "batch/v1", After: jobTime}
+	ofJob := owner != nil && owner.Kind == "Job" && owner.APIVersion == "batch/v1"
+	isTask := pod.Spec.RestartPolicy != corev1.RestartPolicyAlways && taskWords.MatchString(pod.Name)
+	return runtimetest.Behavior{Exits: ofJob || isTask, After: jobTime}
 }
 
 func (s *simulation) bindPod(ctx context.Context, pod *corev1.Pod) error {

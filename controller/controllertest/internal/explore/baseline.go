@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -43,13 +44,29 @@ func (s *search) prepare(p plan, script *script) *reference {
 	}
 	check := func(r *Run) []problem { return sorted(append(r.failures(), r.defects()...)) }
 	problems := check(base)
-	if long.finished() {
-		problems = lasting(problems, check(long))
+	later := long
+	if long.inconclusive {
+		s.doubts = append(s.doubts, "the run that waits for slow loops was cut short, to save time")
+		if len(problems) > 0 {
+			later = s.run(trial{plan: p, ref: ref, script: script, mode: patient, deadline: s.budget.end})
+		}
+	}
+	switch {
+	case later.finished():
+		problems = lasting(problems, check(later))
+	case later.inconclusive:
+		problems = nil
 	}
 	s.reportEach(evidence{run: base, problems: problems, check: check})
 	s.report(evidence{run: long, problems: long.repeatedNoOps(), check: (*Run).repeatedNoOps})
 	s.recheck(base)
 	broken := slices.ContainsFunc(problems, func(p problem) bool { return p.check == checkErrors || p.check == checkFinalizer })
+	active := slices.ContainsFunc(base.steps[1:], func(s *step) bool {
+		return slices.ContainsFunc(s.requests, func(q *request) bool { return q.changed || q.verb == "" })
+	})
+	if base.script != nil && !active && !broken && base.firstActiveStep(1) < 0 {
+		s.err = errors.New("the controller has written nothing for the samples: does it watch their kinds and their namespace?")
+	}
 	if broken || s.err != nil {
 		return nil
 	}
@@ -80,11 +97,18 @@ func (s *search) calibrate(ref *reference) {
 		if len(r.problems) == 0 || s.err != nil {
 			return
 		}
+		if !slices.Contains([]string{checkState, checkOrphaned, checkDeleted}, r.problems[0].check) {
+			s.report(evidence{run: r, problems: r.problems})
+			return
+		}
 		if n == attempts {
 			s.err = fmt.Errorf("runs without faults keep differing from each other, so no fault can be judged: "+
 				"do the runs share state, such as a global variable?\n%s", evidence{run: r, problems: r.problems}.explain())
 		}
 		ref.learnValues(ref.base, r)
+		for _, step := range slices.Concat(ref.base.steps, ref.long.steps) {
+			step.expected = nil
+		}
 	}
 }
 

@@ -41,7 +41,7 @@ func background(k *kind.Kind) bool {
 func (p *Process) wroteBackground(obj kind.Instance) {
 	p.locked(func(r *Run) {
 		s, _ := r.now()
-		if _, isLease := obj.(*coordinationv1.Lease); isLease {
+		if lease, ok := obj.(*coordinationv1.Lease); ok && lease.Spec.HolderIdentity != nil && len(lease.OwnerReferences) == 0 {
 			r.renewed(p)
 		} else if event := eventOf(obj); event.Type == corev1.EventTypeWarning {
 			s.warnings = append(s.warnings, event.Message)

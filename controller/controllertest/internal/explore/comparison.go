@@ -46,7 +46,7 @@ func (c comparison) refusal() (reason string, refused bool) {
 	if c.fresh.complaint(false, c.usual) != "" && (fewer || c.fresh.complaint(false, c.usual, c.after) == "") {
 		return "", true
 	}
-	if fewer && (c.guessed || c.fresh.children() == 0 && c.before.children() > 1) {
+	if fewer && (c.guessed || c.fresh.children() == 0 && c.before.children() > 1 && !strings.HasSuffix(c.path, ".enabled")) {
 		return "", true
 	}
 	// A refusal of the earlier input may be final.
@@ -167,7 +167,8 @@ func (c comparison) explains(g *group, path, old, want string, fresh state) bool
 	case within(path, "status") && strings.Contains(path, "onditions["):
 		return want == "" && !unchanged // the change itself has added it
 	case within(path, "status"):
-		return !unchanged || historyWords.MatchString(path)
+		accumulates := old != "" && strings.Contains(path, "[]") && strings.Contains(got, old) && strings.Contains(got, want)
+		return !unchanged && !accumulates || historyWords.MatchString(path)
 	case g.creator == byTest && within(path, "metadata.finalizers"):
 		return len(got) > len(want) // there may still be something to clean up
 	case isMetadata(path) && !unchanged && got != "": // a record of the change, such as a revision

@@ -86,11 +86,10 @@ func (s *inputSearch) tryName(o *sample, name string) {
 		return
 	}
 	usual := s.usual.quick
-	// A condition that only says that pods are not ready yet does not explain why there are none.
 	refusal := func(r *Run) string {
 		text := r.stage(0).complaint(true, usual)
 		if r.stage(0).children() == usual.children() && !troubleWords.MatchString(text) {
-			return ""
+			return "" // that pods are unavailable does not explain why there are none
 		}
 		return text
 	}

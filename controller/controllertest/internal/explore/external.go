@@ -38,11 +38,11 @@ func (r *Run) Invariant(name string, check func() error) {
 }
 
 // checkInvariants reads the external state and checks the invariants, if anything has been written. They are suspended
-// while the controller repairs what a fault has tampered with.
+// while the controller repairs what a fault has tampered with, and once another client takes part.
 func (r *Run) checkInvariants() {
 	r.mu.Lock()
 	due, invariants := r.unchecked && !closed(r.ended), r.invariants
-	if r.unchecked = false; r.tampered {
+	if r.unchecked = false; r.tampered || r.hasFired(foreignLabel, foreignFinalizer) || r.runsPrevious() {
 		invariants = nil
 	}
 	r.mu.Unlock()

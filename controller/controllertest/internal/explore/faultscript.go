@@ -64,6 +64,7 @@ func (s *inputSearch) faultReference() *reference {
 	if ref, _ := s.referenceWith(slices.Concat(ids, final, []string{recreation})); ref != nil {
 		return ref
 	}
+	s.doubts = append(s.doubts, "faults were placed only in creating and deleting the samples, because a longer scenario did not complete")
 	return s.ref
 }
 

@@ -14,9 +14,10 @@ type faultSearch struct {
 	*search
 	ref      *reference
 	singles  []fault
-	pairs    []pair // the most promising so far
-	possible int    // pairs
-	failed   bool   // a run with faults has had problems
+	pairs    []pair   // the most promising so far
+	possible int      // pairs
+	judged   []string // the classes of the single faults that were conclusive
+	failed   bool     // a run with faults has had problems
 }
 
 type pair struct {
@@ -52,6 +53,9 @@ func (s *faultSearch) trySingles() {
 			return
 		}
 		s.Singles++
+		if !r.inconclusive && len(r.fired) > 0 || len(r.problems) > 0 {
+			s.judged = append(s.judged, f.class)
+		}
 		if s.judge(r) && s.cfg.Pairs > 0 && !s.failed && !f.surrounds() {
 			s.collectPairs(r, usual)
 		}
@@ -162,6 +166,13 @@ func (s *faultSearch) summary() string {
 		text += fmt.Sprintf("; %d inconclusive, because a step or fault was not possible", s.Inconclusive)
 	}
 	return text
+}
+
+// futileClasses returns the classes that were tried, but only in inconclusive runs.
+func (s *faultSearch) futileClasses() []string {
+	return slices.DeleteFunc(classes(), func(class string) bool {
+		return slices.Contains(s.judged, class) || !slices.ContainsFunc(s.singles[:s.Singles], func(f fault) bool { return f.class == class })
+	})
 }
 
 // countsByClass returns a text such as " (3 error, 1 restart)", or an empty one.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Finding is the simplest of the runs that show one problem.
@@ -55,7 +56,10 @@ func (s *search) report(e evidence) {
 	}
 	// A controller may choose at random, for example which pod to delete. A difference that a fault causes occurs again.
 	mayBeChance := len(f.Faults) > 0 && f.Check == checkState && e.problems[0].aspect != ""
-	end := s.budget.share(replayShare)
+	var end time.Time
+	if s.cfg.Budget > 0 {
+		end = s.budget.share(replayShare)
+	}
 	for f.Replays < s.cfg.Replays && !s.stopped() && (!passed(end) || mayBeChance && f.Replayed == 0 && f.Replays < 2) {
 		s.repeat(e, f)
 	}

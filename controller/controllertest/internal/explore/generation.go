@@ -42,7 +42,7 @@ func (r *Run) outdatedGenerations() []problem {
 			reported[w.uid] = reported[w.uid] || w.actor == byProcess && w.subresource == "status" && !w.kind.Protobuf()
 		}
 		for _, o := range s.rest.objects {
-			if !reported[o.uid] || o.terminating() || len(s.rest.failing) > 0 || len(r.statusOf(o.apiKind, o.api).complaints(false)) > 0 {
+			if !reported[o.uid] || o.terminating() || len(s.rest.failing) > 0 || r.statusOf(o.apiKind, o.api).isTroubled() || r.isPaused(o) {
 				continue
 			}
 			path, value := r.observedGeneration(o.apiKind, o.api)
@@ -57,6 +57,16 @@ func (r *Run) outdatedGenerations() []problem {
 		}
 	}
 	return out
+}
+
+// isPaused reports whether an object asks its controller to leave it alone, or has finished its work.
+func (r *Run) isPaused(o *object) bool {
+	for path, value := range r.plainFields(o) {
+		if !within(path, "status") && value != "false" && pauseWords.MatchString(words(path)) || value == "Unmanaged" {
+			return true
+		}
+	}
+	return r.statusOf(o.apiKind, o.api).isFinal()
 }
 
 // schemaOf returns the schema of a kind, which is parsed once for all runs.
@@ -104,7 +114,7 @@ func (r *Run) earlyClaim(i int) (claim, child *write) {
 			s := r.statusOf(w.kind, w.new)
 			_, observed := r.observedGeneration(w.kind, w.new)
 			busy := slices.ContainsFunc(s.conditions(), func(c condition) bool { return c.status == "True" && progressWords.MatchString(c.typ) })
-			done := s.ready().typ == "Ready" && s.ready().status == "True" && !busy && len(s.complaints(false)) == 0
+			done := s.ready().typ == "Ready" && s.ready().status == "True" && !busy && !s.isTroubled()
 			if !done || observed != strconv.FormatInt(w.new.GetGeneration(), 10) {
 				claim = nil
 			} else if claim == nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// electionRenewals is how many writes of Leases show that a process takes part in a leader election.
+// electionRenewals is how many writes of Leases before the first step show that a process takes part in a leader election.
 const electionRenewals = 3
 
 // handovers lists the ways in which another process can take over after step i.
@@ -47,7 +47,9 @@ func (p *Process) Elect() bool {
 
 // renewed notes that a process has written a Lease. The standby of a failover starts once the first process leads.
 func (r *Run) renewed(p *Process) {
-	r.renewals++
+	if len(r.steps) == 1 {
+		r.renewals++
+	}
 	switch {
 	case p == r.standby: // the replicas have the same identity, or the Lease is not that of an election
 		r.abandon()

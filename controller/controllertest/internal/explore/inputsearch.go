@@ -102,13 +102,16 @@ func (s *inputSearch) derive(r *Run, o *sample) []string {
 	accept := func(tree vary.Object) error {
 		r.proceed()
 		r.exitIfEnded()
-		if err := r.createSample(o, tree, true); !apierrors.IsAlreadyExists(err) { // validation comes first
-			return err
+		err := r.createSample(o, tree, true)
+		if apierrors.IsAlreadyExists(err) || isWebhookPanic(err) { // validation comes first; a panic is for the experiment to report
+			return nil
 		}
-		return nil
+		return err
 	}
 	cfg := vary.Config{Values: s.samples.Values, Accept: accept, SelectorKeys: s.selectorKeys(), PresentOnly: !o.isCustom()}
 	edits, skipped, err := vary.Edits(o.tree, schema, cfg)
+	r.proceed()
+	r.exitIfEnded() // the search may have given up this run
 	if err != nil {
 		r.Misuse(fmt.Errorf("Operator.Values for %s: %w", o, err))
 	}
@@ -240,7 +243,7 @@ func (s *inputSearch) summary() []string {
 	lines = appendList(lines, "fields without a visible effect", idle)
 	lines = appendList(lines, "fields that were not varied, for lack of a valid value (see Operator.Values)", s.skipped)
 	if len(s.refusals) > 0 {
-		lines = append(lines, "values and changes that were refused, and therefore not judged:")
+		lines = append(lines, "values and changes that were not judged:")
 	}
 	byReason := map[string][]string{}
 	for _, field := range slices.Sorted(maps.Keys(s.refusals)) {

@@ -2,6 +2,7 @@ package explore
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -55,14 +56,24 @@ func (r *Run) leftovers() []problem {
 		}
 	}
 	for _, o := range last.rest.objects {
-		retained := r.script != nil && slices.Contains(retainedKinds(), o.kind)
 		if o.terminating() && slices.ContainsFunc(o.api.GetFinalizers(), func(f string) bool { return added[f] }) {
 			out = append(out, problem{checkFinalizer, r.nameOf(o.id), checkFinalizer, fmt.Sprintf("is stuck terminating, with the finalizers %v", o.api.GetFinalizers())})
-		} else if cause := r.orphanedBy(o, last.rest); cause != "" && !disowned[o.uid] && !retained {
+		} else if cause := r.orphanedBy(o, last.rest); cause != "" && !disowned[o.uid] && !r.mayStay(o, last.rest) {
 			out = append(out, problem{checkOrphaned, r.nameOf(o.id), checkOrphaned, "was created for " + cause + ", which is gone, and has no owner"})
 		}
 	}
 	return out
+}
+
+// mayStay reports whether an object of a derived scenario may outlive the samples: it holds data or the password for that, or is
+// shared by all objects of the controller.
+func (r *Run) mayStay(o *object, end *snapshot) bool {
+	if r.script == nil || o.api == nil {
+		return false
+	}
+	hasData := slices.ContainsFunc(end.objects, func(other *object) bool { return other.kind == claimKind })
+	isShared := !r.derived(o.name) && !r.derived(strings.Join(slices.Collect(maps.Values(o.api.GetLabels())), " "))
+	return slices.Contains(retainedKinds(), o.kind) || o.kind == "Secret" && hasData || isShared && o.namespace == ""
 }
 
 // createdTooLate finds objects that the process has created for an owner whose last finalizer it had removed before, or has

@@ -147,9 +147,6 @@ func (ref *reference) learnValues(base *Run, others ...*Run) {
 		}
 		maps.Copy(ref.varies, varies)
 	}
-	for _, s := range base.steps {
-		s.expected = nil
-	}
 }
 
 func (ref *reference) learnFields(a, b *group, masked bool, varies map[field]bool) {

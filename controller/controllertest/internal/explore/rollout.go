@@ -142,7 +142,7 @@ func (r *Run) rolloutsForLabel(i int) []problem {
 }
 
 var (
-	restartWords = regexp.MustCompile(`(?i)restart|roll|redeploy|trigger|revision|nonce|annotation|label|version`)
+	restartWords = regexp.MustCompile(`\b(restart|rollout|redeploy|trigger|nonce|version|pod (annotation|label))|revision$|metadata\.`)
 	digestSyntax = regexp.MustCompile(`^(sha256[:-])?([0-9a-f]{6,}|[0-9bcdfghjklmnpqrstvwxz]{6,}|[0-9A-Za-z+/_=-]{22,}|\d+|` + anyTime + `)$`)
 )
 
@@ -162,14 +162,14 @@ func (r *Run) digestRollouts(i int, path string) []problem {
 			hasEffect = hasEffect || slices.ContainsFunc(r.changedFields(w), func(p string) bool { return within(p, "spec") && !isMetadata(p) })
 		}
 	}
-	if !hasEffect || restartWords.MatchString(path) {
+	if !hasEffect || restartWords.MatchString(words(path)) {
 		return nil
 	}
 	var out []problem
 	for _, w := range rollouts(r.steps[i].writes) {
 		paths, values := r.templateChanges(w), r.plainFields(&object{id: w.id, apiKind: w.kind, api: w.new})
 		if len(paths) > 0 && !slices.ContainsFunc(paths, func(p string) bool {
-			return !isMetadata(p) || !digestSyntax.MatchString(values[p]) || strings.Contains(p, "port")
+			return !isMetadata(p) || !digestSyntax.MatchString(values[p]) || strings.HasSuffix(strings.ToLower(p), "port")
 		}) {
 			const text = "its pod template changes only in %s, and no ConfigMap or Secret has changed"
 			out = append(out, found(checkRollout, r.nameOf(w.id), text, r.describeRollout(w)))

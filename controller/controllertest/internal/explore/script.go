@@ -140,6 +140,10 @@ func (r *Run) play() {
 		if err := do(r); err != nil {
 			r.mu.Lock()
 			defer r.mu.Unlock()
+			if isWebhookPanic(err) {
+				r.fail(problem{check: checkPanic, text: err.Error()})
+				return
+			}
 			r.rejected = err
 			r.abandon()
 		}
@@ -157,6 +161,11 @@ func (r *Run) play() {
 			attempt(s.do)
 		})
 	}
+}
+
+// isWebhookPanic reports whether a rejection is a panic that controller-runtime has recovered in a webhook.
+func isWebhookPanic(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "panic: ") && strings.Contains(err.Error(), "[recovered]")
 }
 
 // createNamespaces creates the namespaces that samples are in, unless they are samples themselves.

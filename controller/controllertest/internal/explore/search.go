@@ -119,9 +119,11 @@ func (s *search) explore() {
 	faults.tryPairs()
 	s.summarize(faults, inputs)
 	switch {
-	case s.err != nil || len(s.Findings) > 0 || s.Singles+s.Inputs > 0:
+	case s.err != nil || len(s.Findings) > 0 || s.Inputs+s.Singles+s.Pairs > s.Inconclusive:
 	case s.Incomplete:
 		s.err = fmt.Errorf("the time ran out before the first fault was tried: raise %s", s.budget)
+	case s.Singles > 0 && s.cfg.Shards < 2:
+		s.err = fmt.Errorf("no run could be judged: %s", s.Summary)
 	case s.cfg.Shards < 2:
 		s.err = errors.New("no fault of the selected classes can be placed in this scenario: check Explorer.Only and Explorer.Skip")
 	}
@@ -179,7 +181,7 @@ func (s *search) execute(t trial) *Run {
 	for {
 		s.Runs++
 		r := &Run{trial: t, cfg: s.cfg, shared: &s.shared, ungated: s.ungated, written: maps.Clone(s.written)}
-		if stalled := r.supervise(s.t, s.scenario); stalled != nil {
+		if stalled := r.supervise(s.t, s.scenario, s.budget.end); stalled != nil {
 			if stalled.mutex && !s.ungated { // the holder of the mutex waits at the gate
 				s.ungated = true
 				continue
@@ -218,6 +220,7 @@ func (s *search) stalledRun(t trial, stalled *stall) *Run {
 		s.doubts = append(s.doubts, fmt.Sprintf("the run %s made no progress when the time ran out: replay it to see whether it hangs", t.plan))
 	case stalled.socket || stalled.mutex && !usual:
 		r.inconclusive = true
+		s.doubts = append(s.doubts, fmt.Sprintf("the run %s was given up, because it waits for a mutex or a real connection", t.plan))
 	default:
 		const text = "virtual time has stopped, because this goroutine neither finishes nor waits on a channel or timer:\n"
 		r.problems = []problem{{check: checkWrites, text: text + stalled.stack}}
@@ -250,6 +253,7 @@ func (s *search) progress(what string, done, all int) {
 func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 	lines := []string{faults.summary()}
 	s.Incomplete = s.Singles < len(faults.singles)
+	lines = appendList(lines, "classes of which no run could be judged", faults.futileClasses())
 	if inputs != nil {
 		lines = append(lines, inputs.summary()...)
 		s.Incomplete = s.Incomplete || !inputs.complete()
@@ -273,7 +277,7 @@ func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 	if s.ungated {
 		lines = append(lines, "requests were not put in order, so runs may not repeat: the controller holds a mutex during a request")
 	}
-	s.Summary = strings.Join(slices.Concat(lines, s.doubts, ref.base.remarks), "\n")
+	s.Summary = strings.Join(slices.Concat(lines, slices.Compact(s.doubts), ref.base.remarks), "\n")
 }
 
 // appendList adds a line that lists items, if there are any.

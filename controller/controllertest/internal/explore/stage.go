@@ -82,9 +82,9 @@ func (s stage) complaint(lenient bool, others ...stage) string {
 			delete(own, key)
 		}
 	}
-	if len(s.rest().failing) > 0 { // "still reconciling" does not report an error
+	if lenient || len(s.rest().failing) > 0 { // "still reconciling" reports neither an error nor a refusal
 		maps.DeleteFunc(own, func(key, message string) bool {
-			return progressWords.MatchString(key) && !troubleWords.MatchString(key+message)
+			return waitingWords.MatchString(key) && !troubleWords.MatchString(key+message)
 		})
 	}
 	if len(own) == 0 {
@@ -130,8 +130,8 @@ func (s stage) failure() string {
 func (s stage) requestKinds() map[string]bool {
 	out := map[string]bool{}
 	for _, q := range s.run.steps[s.step].requests {
-		if words := strings.Fields(q.address); q.changed {
-			out[words[0]+" "+words[1]] = true
+		if parts := strings.Fields(q.address); q.changed {
+			out[parts[0]+" "+parts[1]] = true
 		}
 	}
 	if len(rollouts(s.run.steps[s.step].writes)) > 0 {

@@ -53,11 +53,12 @@ func (s status) ready() (out condition) {
 }
 
 var (
-	troubleWords = regexp.MustCompile(`(?i)error|fail(ed|ure|ing)|degrad|invalid|\bstall|reject|refus|block|denied|forbid|immutable|unsupported|conflict|` +
+	troubleWords = regexp.MustCompile(`(?i)error|fail(ed|ure|ing)|degrad|invalid|\bstall|reject|refus|blocked|denied|forbid|immutable|unsupported|conflict|` +
 		`missing|cannot|unable|ignor|too ?long|not ?(found|supported|allowed)`)
 	progressWords = regexp.MustCompile(`(?i)ing$|progress|paused|suspend`)
 	successWords  = regexp.MustCompile(`(?i)ready|available|reconcil|sync|progress|success|healthy|valid|accepted|updated`)
 	finalWords    = regexp.MustCompile(`(?i)^(succeeded|completed?|finished)$`)
+	waitingWords  = regexp.MustCompile(`(?i)(reconciling|progressing|creating|updating|provisioning|in ?progress|not ?ready)$`)
 	offWords      = regexp.MustCompile(`(?i)disabled|not ?(configured|enabled|required|requested|needed)`)
 	appliedWords  = regexp.MustCompile(`(?i)reconcil|sync|applied|created|provisioned|deployed|installed|succe`)
 	healthFields  = regexp.MustCompile(`(?i)^status\..*(conditions\[|ready|available|replicas|phase$|state$|observedGeneration$)`)
@@ -74,7 +75,7 @@ func (c condition) reportsTrouble() bool {
 	switch {
 	case troubleWords.MatchString(c.typ):
 		return c.status == "True"
-	case troubleWords.MatchString(c.reason):
+	case troubleWords.MatchString(c.reason) && !strings.HasPrefix(words(c.reason), "no "):
 		return true
 	}
 	return c.status != "True" && !progressWords.MatchString(c.typ) && !offWords.MatchString(c.reason)
@@ -98,6 +99,16 @@ func (s status) complaints(lenient bool) map[string]string {
 		}
 	}
 	return out
+}
+
+// isTroubled reports whether a status says that the object is not ready or has an error, as opposed to lacking some feature.
+func (s status) isTroubled() bool {
+	for key := range s.complaints(false) {
+		if troubleWords.MatchString(key) || successWords.MatchString(key) || within(key, "status") {
+			return true
+		}
+	}
+	return false
 }
 
 // isFinal reports whether a status says that a task has ended.
@@ -131,7 +142,7 @@ func (s status) readinessClaim() string {
 		}
 	}
 	switch c := s.ready(); {
-	case len(s.complaints(false)) > 0:
+	case s.isTroubled():
 	case c.status == "True" && !appliedWords.MatchString(c.reason):
 		return fmt.Sprintf("status.conditions[%s] is True", c.typ)
 	case c.typ != "":

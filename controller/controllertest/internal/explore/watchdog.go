@@ -25,8 +25,8 @@ type stall struct {
 }
 
 // supervise executes a run in a bubble and watches it in real time. Nothing outside a bubble can wake the goroutines in it,
-// so those of a stalled run are left behind.
-func (r *Run) supervise(t *testing.T, scenario func(testing.TB)) *stall {
+// so those of a stalled run are left behind. end is when the search is over.
+func (r *Run) supervise(t *testing.T, scenario func(testing.TB), end time.Time) *stall {
 	done := make(chan any, 1)
 	go func() {
 		defer func() { done <- recover() }()
@@ -34,6 +34,10 @@ func (r *Run) supervise(t *testing.T, scenario func(testing.TB)) *stall {
 	}()
 	patrol := time.NewTicker(patrolTime)
 	defer patrol.Stop()
+	limit := spinLimit
+	if r.cfg.Budget > 0 {
+		limit = min(spinLimit, max(spinLimit/4, int(r.cfg.Budget/patrolTime/4)))
+	}
 	var progress int64
 	for idle, blocked := 0, 0; ; {
 		select {
@@ -58,8 +62,8 @@ func (r *Run) supervise(t *testing.T, scenario func(testing.TB)) *stall {
 		if blocked++; !s.mutex {
 			blocked = 0
 		}
-		s.overdue = idle >= briefLimit && r.overdue.Load()
-		if blocked == 2 || idle >= spinLimit || idle >= briefLimit && s.socket || s.overdue {
+		s.overdue = idle >= briefLimit && idle < limit && r.overdue.Load() && passed(end)
+		if blocked == 2 || idle >= limit || idle >= briefLimit && s.socket || s.overdue {
 			return &s
 		}
 	}

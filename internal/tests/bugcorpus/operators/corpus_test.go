@@ -88,9 +88,13 @@ func (o operator) roleFile(t *testing.T, bug string) string {
 
 func TestEveryBugIsFound(t *testing.T) {
 	testenv.Long(t)
+	sample := []string{
+		templateDefaults, deletedOwner, secretNotWatched, generationOnTransition, oldPodIP, longName, "role-escalates", countsCachedPods,
+		loadsBeforeElection, clearsFinalizers, oldFinalizerStays,
+	}
 	for _, o := range corpus() {
-		for i, b := range o.bugs {
-			if !*all && i != 0 {
+		for _, b := range o.bugs {
+			if !*all && !slices.Contains(sample, b.name) {
 				continue
 			}
 			t.Run(o.name+"/"+b.name, func(t *testing.T) {
@@ -110,10 +114,13 @@ func TestEveryBugIsFound(t *testing.T) {
 
 func TestNoTwinRaisesAnAlarm(t *testing.T) {
 	testenv.Long(t)
-	for i, o := range corpus() {
-		if !*all && i%3 != 0 {
-			continue
+	for _, o := range corpus() {
+		twin := o.with(t, "")
+		if !*all {
+			twin.Explorer.Shards = 12
 		}
-		t.Run(o.name, func(t *testing.T) { o.with(t, "").Explore(t) })
+		if *all || o.name == "website" {
+			t.Run(o.name, twin.Explore)
+		}
 	}
 }

@@ -5,5 +5,5 @@
 //	KEELSON_LONG_TESTS=1 go test ./internal/tests/bugcorpus/operators -all   # all of them; add -v for the reports
 //
 // Each bug models the mechanism of its public report, not the reported operator. All bugs of an operator are explored with the same
-// sample and settings, without assertions.
+// sample, without assertions. To save time, a bug is looked for only in the class that finds it; -budget 2m searches all classes instead.
 package operators
