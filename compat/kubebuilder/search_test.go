@@ -37,7 +37,7 @@ func TestManual(t *testing.T) {
 	operator := cacheOperator("edit")
 	report := operator.Search(t)
 	require.Len(t, report.Findings, 1)
-	require.Contains(t, report.String(), "permissions that no run used: deployments.apps (delete)")
+	require.Contains(t, report.String(), "permissions that no run used in this partial search: deployments.apps (delete)")
 	page, err := os.ReadFile("../../docs/explore.md")
 	require.NoError(t, err)
 	for line := range strings.Lines(report.Findings[0].String()) {

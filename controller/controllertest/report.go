@@ -50,6 +50,7 @@ type Finding struct {
 	//	history      changing an object ends differently from creating it that way
 	//	surplus      more objects existed for a while than in the fault-free run
 	//	rollout      a pod template was changed without need
+	//	regenerated  a generated password was replaced because of a restart or an unrelated edit
 	//	no-op        an update that changes nothing is repeated at rest
 	//	generation   observedGeneration stays behind, or is reported as ready before it is applied
 	//	recreated    a child was created again while its owner was being deleted

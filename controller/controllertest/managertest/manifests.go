@@ -47,7 +47,7 @@ func (cp *ControlPlane) install(ctx context.Context, paths []string, authority [
 	for _, path := range paths {
 		files, err := manifests.Files(path)
 		if err != nil {
-			return err
+			return fmt.Errorf("reading Manifests: %w", err)
 		}
 		found := 0
 		for _, file := range files {

@@ -21,6 +21,7 @@ import (
 //	edit         set, change and remove each field, and change the other samples that the controller reads
 //	name         use the longest valid names, one with a dot, and one that starts with a digit
 //	order        create an object that the controller reads after those that refer to it
+//	neighbor     create and delete a second object next to a sample
 //	foreground   delete the samples in the foreground
 //	never-ready  change the image and delete the samples while their pods never become ready
 //
@@ -31,7 +32,7 @@ type Operator struct {
 	Manifests []string
 
 	// Samples lists files and directories with objects for the controller, and with what those need, such as Secrets. All are
-	// created together, as are their namespaces. Kustomization files are skipped.
+	// created in each run, as are their namespaces. Kustomization files are skipped.
 	Samples []string
 
 	// RBAC lists files and directories with the controller's roles; see [controllertest.T.RBAC]. Empty means no check.

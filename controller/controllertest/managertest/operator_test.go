@@ -3,12 +3,14 @@ package managertest_test
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson"
@@ -140,4 +142,46 @@ func TestOperatorRejectsBadInput(t *testing.T) {
 		change(&o)
 		require.ErrorContains(t, managertest.SearchError(t, o), want)
 	}
+}
+
+// TestOperatorFindsHarmToOthers has a controller that prunes all Secrets but its current one, draws a password for each generation, and
+// expects the garbage collector to delete a ClusterRole.
+func TestOperatorFindsHarmToOthers(t *testing.T) {
+	testenv.Long(t)
+	sync := func(ctx context.Context, c client.Client, g *greeting) error {
+		secrets := client.For(c, kind.Secret)
+		all, err := secrets.List(ctx, client.InNamespace(g.Namespace))
+		for _, s := range all.Items {
+			if s.Name != g.Name {
+				err = errors.Join(err, secrets.Delete(ctx, s.Namespace, s.Name))
+			}
+		}
+		_, secretErr := secrets.CreateOrUpdate(ctx, g.Namespace, g.Name, func(s *corev1.Secret) error {
+			s.Data = map[string][]byte{"password": []byte(rand.Text())}
+			return controller.Own(g, s, greetings.Kind())
+		})
+		_, roleErr := client.For(c, kind.ClusterRole).CreateOrUpdate(ctx, "", g.Name, func(r *rbacv1.ClusterRole) error {
+			r.OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(g, greetings.Kind().GroupVersionKind())}
+			return nil
+		})
+		return errors.Join(err, secretErr, roleErr)
+	}
+	operator := greetingOperator()
+	operator.Explorer.Only = []string{"edit", "neighbor"}
+	operator.Values = map[string][]any{"spec.title": {}, "spec.signed": {}, "spec.comment": {}}
+	operator.Main = managertest.Controllers(controller.ManagerConfig{}, func(m *controller.Manager) error {
+		cache := controller.InformerFor(m, greetings)
+		_, err := controller.New(m, "greetings", controller.ReconcilerFunc(func(ctx context.Context, key controller.Key) (controller.Result, error) {
+			if g, ok := cache.Get(key.Namespace, key.Name); ok {
+				return controller.Result{}, sync(ctx, m.Client(), g)
+			}
+			return controller.Result{}, nil
+		}), controller.Config{}, controller.For(greetings))
+		return err
+	})
+	var checks []string
+	for _, f := range operator.Search(t).Findings {
+		checks = append(checks, f.Check)
+	}
+	require.Equal(t, []string{"orphaned", "deleted", "regenerated"}, checks)
 }

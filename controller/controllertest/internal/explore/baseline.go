@@ -117,7 +117,7 @@ func (ref *reference) learnOrphans() {
 	r := ref.base
 	for _, s := range r.steps {
 		for _, o := range s.rest.objects {
-			if r.orphanedBy(o, s.rest) != "" {
+			if r.orphanedBy(o, s.rest) != "" || r.unresolvableOwner(o, s.rest) != nil {
 				ref.orphans[r.nameOf(o.id)] = true
 			}
 		}

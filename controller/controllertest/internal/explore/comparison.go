@@ -46,6 +46,9 @@ func (c comparison) refusal() (reason string, refused bool) {
 	if c.fresh.complaint(false, c.usual) != "" && (fewer || c.fresh.complaint(false, c.usual, c.after) == "") {
 		return "", true
 	}
+	if fewer && troubleWords.MatchString(c.fresh.complaint(false, c.before)) {
+		return "", true
+	}
 	if fewer && (c.guessed || c.fresh.children() == 0 && c.before.children() > 1 && !strings.HasSuffix(c.path, ".enabled")) {
 		return "", true
 	}

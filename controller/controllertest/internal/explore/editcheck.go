@@ -126,9 +126,9 @@ func (s *inputSearch) judgeTransition(t transition, before, after stage) bool {
 	if len(c.problems()) > 0 {
 		return s.verify(c, s.scriptOf(t), s.start(t.edit, target), target.result, topic)
 	}
-	if t.sample.tier == primary && len(after.run.digestRollouts(after.step, t.Path)) > 0 && !t.undo {
+	if t.sample.tier == primary && len(after.sideEffects(t.Path)) > 0 && !t.undo {
 		if short := s.try(s.scriptOf(t), ordinary); short.finished() {
-			s.confirm(short, "", func(r *Run) []problem { return r.digestRollouts(r.stage(1).step, t.Path) })
+			s.confirm(short, "", func(r *Run) []problem { return r.stage(1).sideEffects(t.Path) })
 		}
 	}
 	return true

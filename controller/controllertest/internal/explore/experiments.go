@@ -3,10 +3,11 @@ package explore
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
 // tryForeground deletes the samples so that their children go first.
@@ -19,6 +20,8 @@ func (s *inputSearch) tryForeground() {
 	}
 }
 
+var imageField = regexp.MustCompile(`\.image(Name|Tag|\.tag|\.repository)?$|^spec\.version$`)
+
 // tryNeverReady checks that a sample whose pods never become ready can be given another image, and can be deleted.
 func (s *inputSearch) tryNeverReady() {
 	s.t.Helper()
@@ -30,7 +33,7 @@ func (s *inputSearch) tryNeverReady() {
 	}
 	s.confirm(r, "", func(r *Run) []problem { return r.reportable(r.leftovers()) })
 
-	i := slices.IndexFunc(s.edits, func(e *edit) bool { return e.After == nil && strings.HasSuffix(e.Path, ".image") && isScalar(e.New) })
+	i := slices.IndexFunc(s.edits, func(e *edit) bool { return e.After == nil && imageField.MatchString(e.Path) && isScalar(e.New) })
 	if i < 0 {
 		return
 	}
@@ -75,9 +78,7 @@ func (s *inputSearch) tryCreatingLast(o *sample) {
 // tryName checks that a sample works under an unusual name, unless its status says why not.
 func (s *inputSearch) tryName(o *sample, name string) {
 	s.t.Helper()
-	renamed := (&unstructured.Unstructured{Object: o.tree}).DeepCopy()
-	renamed.SetName(name)
-	script := s.samples.create(o, renamed.Object, "").delete()
+	script := s.samples.create(o, o.renamed(name), "").delete()
 	if script.clause = fmt.Sprintf("the name of the %s is %q", o.kind, name); len(name) > longName {
 		script.clause, script.longName = fmt.Sprintf("the name of the %s has %d characters", o.kind, len(name)), name
 	}
@@ -112,6 +113,33 @@ func (s *inputSearch) tryName(o *sample, name string) {
 		}
 		return r.reportable(stuck)
 	})
+}
+
+// tryNeighbor checks that a second object, whose name begins with that of a sample, does not cost the sample its children.
+func (s *inputSearch) tryNeighbor(o *sample) {
+	s.t.Helper()
+	neighbor := *o
+	neighbor.tree = o.renamed(o.name + "-b")
+	script := s.samples.create(nil, nil, "")
+	script.trees[&neighbor] = neighbor.tree
+	script.create([]*sample{&neighbor}, "").each("delete %s", []*sample{&neighbor}, (*Run).deleteSample)
+	script.clause = "there is a second " + o.kind
+	// A copy may claim what only one object can have, such as a port, so nothing else is judged.
+	check := func(r *Run) []problem {
+		var out []problem
+		for _, step := range r.steps[min(script.created+1, len(r.steps)):] {
+			for _, w := range step.writes {
+				b := r.births[w.uid]
+				if w.actor == byProcess && w.verb == client.Delete && b != nil && b.step == script.created && mentions(w.name, o.name) &&
+					s.ref.long.finished() && s.ref.long.allDeletions(script.created)[r.nameOf(w.id)] == 0 {
+					out = append(out, found(checkDeleted, r.nameOf(w.id), "was deleted, although %s has not changed", o))
+				}
+			}
+		}
+		return r.reportable(out)
+	}
+	r := s.try(script, ordinary)
+	s.report(evidence{run: r, problems: check(r), input: script.clause, check: check})
 }
 
 // longName is the length above which reports abbreviate a generated name.

@@ -3,6 +3,7 @@ package explore
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -82,7 +83,7 @@ func (s *search) repeat(e evidence, f *Finding) {
 		return
 	}
 	problems := r.problems
-	if e.check != nil && (r.finished() || f.Check == checkRBAC) {
+	if e.check != nil && (r.finished() || f.Check == checkRBAC || f.Check == checkDeleted) {
 		problems = e.check(r)
 	}
 	f.Replays++
@@ -106,6 +107,9 @@ func (e evidence) faults() []fault {
 	}
 	return e.run.fired
 }
+
+// generatedKey matches the end of a path that only a generated value has.
+var generatedKey = regexp.MustCompile(`(?i)[.[]vary[_-]?[a-d]\b.*`)
 
 // explain returns the text of the finding.
 func (e evidence) explain() string {
@@ -142,6 +146,10 @@ func (e evidence) explain() string {
 		condition = "either run may be the wrong one; if both are right"
 	}
 	if first.object != "" && first.check != checkInvariant {
+		first.aspect = generatedKey.ReplaceAllString(first.aspect, "")
+		if first.check == checkNoOp && len(e.problems) > 1 {
+			first.object = "*"
+		}
 		fmt.Fprintf(&out, "  %s: t.Ignore(%s)\n", condition, strings.TrimSuffix(fmt.Sprintf("%q, %q", first.object, first.aspect), `, ""`))
 	}
 	return e.run.script.abbreviate(out.String())

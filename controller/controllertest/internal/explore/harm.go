@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"regexp"
 	"slices"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -99,17 +100,42 @@ func (r *Run) harmOfStart(i int) []problem {
 		if before.status == "True" && after.status == "False" && !r.hasFired(upgrade) {
 			out = append(out, found(checkReadiness, name, "status.conditions[%s] is False for a while, although nothing has changed", after.typ))
 		}
-		if w.id.kind != "Secret" || ownerOf(w.new) == "" || periodic > 0 {
-			continue
-		}
-		old := r.plainFields(&object{id: w.id, apiKind: w.kind, api: w.old})
-		for _, path := range r.changedFields(w) {
-			if within(path, "data") && old[path] != "" && r.ref.varies[field{w.id.kind, path}] {
-				out = append(out, problem{checkState, name, path, path + " is generated again; without faults it stays"})
-			}
+		if periodic == 0 {
+			out = append(out, r.regenerated(w)...)
 		}
 	}
 	return out
+}
+
+var secretWords = regexp.MustCompile(`(?i)(password|secret|cookie|[^.]key)$`)
+
+// regenerated finds the random passwords of a child that a write has replaced.
+func (r *Run) regenerated(w *write) []problem {
+	if w.actor != byProcess || w.id.kind != "Secret" || w.old == nil || w.new == nil || ownerOf(w.new) == "" {
+		return nil
+	}
+	var out []problem
+	old, now := r.plainFields(&object{id: w.id, apiKind: w.kind, api: w.old}), r.plainFields(&object{id: w.id, apiKind: w.kind, api: w.new})
+	for _, path := range differing(old, now) {
+		if secretWords.MatchString(path) && old[path] != "" && now[path] != "" && r.ref.varies[field{w.id.kind, path}] {
+			out = append(out, found(checkRegenerated, r.nameOf(w.id), "%s is generated again", path))
+		}
+	}
+	return out
+}
+
+// credentialWords match the fields whose change may call for a new password.
+var credentialWords = regexp.MustCompile(`(?i)password|secret|auth|user|credential|rotat|key|token|tls|length`)
+
+// sideEffects finds the harm that an edit of a field has done in a step.
+func (s stage) sideEffects(path string) []problem {
+	out := s.run.digestRollouts(s.step, path)
+	for _, w := range s.run.steps[s.step].writes {
+		if !credentialWords.MatchString(path) {
+			out = append(out, s.run.regenerated(w)...)
+		}
+	}
+	return s.run.reportable(out)
 }
 
 // writesAtRest returns what the process has written after the step first came to rest.

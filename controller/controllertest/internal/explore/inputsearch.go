@@ -17,12 +17,13 @@ const (
 	classForeground = "foreground"
 	classNeverReady = "never-ready"
 	classOrder      = "order"
+	classNeighbor   = "neighbor"
 	className       = "name"
 	classEdit       = "edit"
 )
 
 func inputClasses() []string {
-	return []string{classForeground, classNeverReady, classOrder, className, classEdit}
+	return []string{classForeground, classNeverReady, classOrder, classNeighbor, className, classEdit}
 }
 
 // experiment is a variation of the input, with its runs and checks.
@@ -75,6 +76,9 @@ func newInputSearch(s *search, ref *reference) *inputSearch {
 	for _, o := range in.samples.objects {
 		if o.tier != primary && o.kind != "Namespace" && ref.base.reads(o.apiKind) {
 			in.add(classOrder, o.String(), func() { in.tryCreatingLast(o) })
+		}
+		if o.tier == primary {
+			in.add(classNeighbor, o.String(), func() { in.tryNeighbor(o) })
 		}
 		for i, name := range names[o] {
 			in.add(className, fmt.Sprintf("%s#%d", o, i+1), func() { in.tryName(o, name) })
@@ -206,7 +210,7 @@ func (s *inputSearch) confirm(r *Run, topic string, check func(*Run) []problem) 
 			continue
 		}
 		// Waiting cannot undo what has happened.
-		if !slices.Contains([]string{checkRollout, checkRecreated}, problems[0].check) {
+		if !slices.Contains([]string{checkRollout, checkRecreated, checkRegenerated}, problems[0].check) {
 			if later == nil {
 				later = s.try(r.script, patient)
 			}
@@ -232,6 +236,9 @@ func (s *inputSearch) summary() []string {
 		tried[e.class]++
 	}
 	lines := []string{fmt.Sprintf("%d of %d inputs%s", s.Inputs, len(s.experiments), countsByClass(inputClasses(), tried))}
+	if complaint := s.usual.quick.complaint(false); troubleWords.MatchString(complaint) || strings.HasPrefix(complaint, "Ready=") {
+		lines = append(lines, "the samples may not work as they are: "+shorten(complaint, 200))
+	}
 	idle := slices.DeleteFunc(slices.Sorted(maps.Keys(s.effects)), func(field string) bool {
 		for other, effect := range s.effects {
 			if effect && within(other, field) {

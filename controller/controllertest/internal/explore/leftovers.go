@@ -58,11 +58,26 @@ func (r *Run) leftovers() []problem {
 	for _, o := range last.rest.objects {
 		if o.terminating() && slices.ContainsFunc(o.api.GetFinalizers(), func(f string) bool { return added[f] }) {
 			out = append(out, problem{checkFinalizer, r.nameOf(o.id), checkFinalizer, fmt.Sprintf("is stuck terminating, with the finalizers %v", o.api.GetFinalizers())})
+		} else if owner := r.unresolvableOwner(o, last.rest); owner != nil {
+			const text = "stays after the deletion of its owner %s: a cluster-scoped object cannot have a namespaced owner"
+			out = append(out, found(checkOrphaned, r.nameOf(o.id), text, r.nameOf(owner.id)))
 		} else if cause := r.orphanedBy(o, last.rest); cause != "" && !disowned[o.uid] && !r.mayStay(o, last.rest) {
 			out = append(out, problem{checkOrphaned, r.nameOf(o.id), checkOrphaned, "was created for " + cause + ", which is gone, and has no owner"})
 		}
 	}
 	return out
+}
+
+// unresolvableOwner returns the deleted, namespaced owner of a cluster-scoped child, or nil. The garbage collector ignores such a child.
+func (r *Run) unresolvableOwner(o *object, end *snapshot) *birth {
+	if o.api == nil || o.namespace != "" || r.creator(o.uid) != byProcess {
+		return nil
+	}
+	owner := r.births[ownerOf(o.api)]
+	if owner == nil || owner.namespace == "" || slices.ContainsFunc(end.objects, func(other *object) bool { return other.id == owner.id }) {
+		return nil
+	}
+	return owner
 }
 
 // mayStay reports whether an object of a derived scenario may outlive the samples: it holds data or the password for that, or is

@@ -23,6 +23,7 @@ const (
 	checkHistory     = "history"
 	checkSurplus     = "surplus"
 	checkRollout     = "rollout"
+	checkRegenerated = "regenerated"
 	checkNoOp        = "no-op"
 	checkGeneration  = "generation"
 	checkRecreated   = "recreated"
@@ -47,6 +48,7 @@ func headline(check string) string {
 		checkHistory:     "a change is not fully applied",
 		checkSurplus:     "too many objects are created",
 		checkRollout:     "pods are restarted needlessly",
+		checkRegenerated: "a generated secret is lost",
 		checkNoOp:        "the controller repeats an update that changes nothing",
 		checkGeneration:  "observedGeneration is wrong",
 		checkRecreated:   "the children of a deleted owner are created again",
@@ -94,7 +96,7 @@ func (p problem) signature() string {
 		subject = invalidField.FindString(p.text)
 	case checkHistory:
 		top, _, _ := strings.Cut(p.aspect, ".")
-		return fmt.Sprint(p.check, " ", subject, " ", top)
+		return fmt.Sprint(p.check, " ", subject, " ", top, " ", isMetadata(p.aspect))
 	}
 	return fmt.Sprint(p.check, " ", subject, " ", p.aspect)
 }

@@ -150,7 +150,7 @@ func (p *Process) exited(err error) {
 	case r.runsPrevious():
 		r.fail(misuse(fmt.Sprintf("the previous version exits: %v", err)))
 	case len(r.fired) == 0 && err == nil:
-		r.fail(misuse("the function given to Deploy has returned: it must run until its context ends"))
+		r.fail(misuse("the controller's function has returned: it must run until its context ends"))
 	case err != nil && strings.Contains(err.Error(), "Controller names must be unique"):
 		r.fail(misuse(text + "\nThe manager is created at each start: set Controller.SkipNameValidation in its options"))
 	case err != nil && strings.Contains(err.Error(), "serving-certs"):

@@ -175,7 +175,7 @@ func (r *Run) digestRollouts(i int, path string) []problem {
 			out = append(out, found(checkRollout, r.nameOf(w.id), text, r.describeRollout(w)))
 		}
 	}
-	return r.reportable(out)
+	return out
 }
 
 // isMetadata reports whether a field is a label or an annotation.

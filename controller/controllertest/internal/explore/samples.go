@@ -50,6 +50,12 @@ func (o *sample) String() string {
 
 func (o *sample) isCustom() bool { return !o.apiKind.Protobuf() }
 
+func (o *sample) renamed(name string) vary.Object {
+	out := (&unstructured.Unstructured{Object: o.tree}).DeepCopy()
+	out.SetName(name)
+	return out.Object
+}
+
 type samplesKey struct{}
 
 // Derive makes the steps of a scenario from sample objects. The search decides which steps each run has.

@@ -115,10 +115,10 @@ func (s *script) change(o *sample, to vary.Object, name string) *script {
 }
 
 func (s *script) delete() *script {
-	remove := func(r *Run, o *sample) error {
-		return client.IgnoreNotFound(r.send(o, client.Request{Verb: client.Delete, Name: o.name}))
+	for _, tier := range []tier{primary, referenced} {
+		s.each("delete %s", s.samples.of(tier), (*Run).deleteSample)
 	}
-	return s.each("delete %s", s.samples.of(primary), remove).each("delete %s", s.samples.of(referenced), remove)
+	return s
 }
 
 // deleteInForeground adds another client's finalizer first, which stands for the time that children take to terminate in a real cluster.
@@ -213,4 +213,8 @@ func (r *Run) createSample(o *sample, tree vary.Object, dryRun bool) error {
 		return err
 	}
 	return r.send(o, client.Request{Verb: client.Create, Object: obj, DryRun: dryRun})
+}
+
+func (r *Run) deleteSample(o *sample) error {
+	return client.IgnoreNotFound(r.send(o, client.Request{Verb: client.Delete, Name: o.name}))
 }

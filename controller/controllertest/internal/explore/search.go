@@ -64,6 +64,7 @@ type search struct {
 
 	shared   sync.Map
 	written  map[schema.GroupResource]bool // by anyone, in any run; nil before the first has ended
+	kinds    map[string]bool               // the names of those, and of the external state
 	ungated  bool
 	spinning bool                // a run was left behind that may be using a CPU forever
 	err      error               // the scenario is not valid
@@ -87,7 +88,8 @@ func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*
 	cfg.Pairs, cfg.Replays, cfg.Quiet = cmp.Or(cfg.Pairs, 100), cmp.Or(cfg.Replays, 10), cmp.Or(cfg.Quiet, time.Minute)
 	s := &search{
 		t: t, cfg: cfg, scenario: scenario, announce: announce, budget: newBudget(t, cfg.Budget),
-		found: map[string]*Finding{}, denied: map[string]bool{}, rechecks: map[string]int{}, reported: time.Now(),
+		found: map[string]*Finding{}, denied: map[string]bool{}, kinds: map[string]bool{},
+		rechecks: map[string]int{}, reported: time.Now(),
 	}
 	if cfg.Replay == "" {
 		s.explore()
@@ -120,12 +122,13 @@ func (s *search) explore() {
 	s.summarize(faults, inputs)
 	switch {
 	case s.err != nil || len(s.Findings) > 0 || s.Inputs+s.Singles+s.Pairs > s.Inconclusive:
-	case s.Incomplete:
+	case passed(s.budget.end):
 		s.err = fmt.Errorf("the time ran out before the first fault was tried: raise %s", s.budget)
 	case s.Singles > 0 && s.cfg.Shards < 2:
 		s.err = fmt.Errorf("no run could be judged: %s", s.Summary)
 	case s.cfg.Shards < 2:
-		s.err = errors.New("no fault of the selected classes can be placed in this scenario: check Explorer.Only and Explorer.Skip")
+		s.err = errors.New("no fault of the selected classes can be placed in this scenario: check Explorer.Only and Explorer.Skip; " +
+			"failover needs leader election, upgrade needs a previous version, and inputs are varied only by managertest.Operator")
 	}
 }
 
@@ -194,6 +197,9 @@ func (s *search) execute(t trial) *Run {
 		if s.written == nil {
 			s.written = map[schema.GroupResource]bool{}
 		}
+		for _, w := range r.writes() {
+			s.kinds[w.id.kind] = true
+		}
 		valid := true
 		for resource := range r.touched {
 			_, omitted := r.omitted.Load(resource)
@@ -247,47 +253,4 @@ func (s *search) progress(what string, done, all int) {
 		s.reported = time.Now()
 		s.t.Logf("explored %d of %d %s; %d findings so far", done, all, what, len(s.Findings))
 	}
-}
-
-// summarize says what was covered. inputs may be nil.
-func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
-	lines := []string{faults.summary()}
-	s.Incomplete = s.Singles < len(faults.singles)
-	lines = appendList(lines, "classes of which no run could be judged", faults.futileClasses())
-	if inputs != nil {
-		lines = append(lines, inputs.summary()...)
-		s.Incomplete = s.Incomplete || !inputs.complete()
-	}
-	if s.Incomplete && passed(s.budget.end) {
-		lines = append(lines, fmt.Sprintf("the time ran out: raise %s, or split the search with Explorer.Shards", s.budget))
-	}
-	ref := faults.ref
-	masked := slices.Collect(maps.Keys(ref.unstable))
-	for f := range ref.varies {
-		masked = append(masked, strings.TrimSpace(f.kind+" "+f.path))
-	}
-	slices.Sort(masked)
-	lines = appendList(lines, "not compared, because they differ between fault-free runs", masked)
-	if ref.base.role != nil {
-		lines = appendList(lines, "permissions that no run used", ref.base.role.Unused())
-	}
-	if ref.base.reconciles == 0 {
-		lines = append(lines, "no reconcile was logged, so errors and recovered panics were not seen: let the controllers use the manager's logger")
-	}
-	if s.ungated {
-		lines = append(lines, "requests were not put in order, so runs may not repeat: the controller holds a mutex during a request")
-	}
-	s.Summary = strings.Join(slices.Concat(lines, slices.Compact(s.doubts), ref.base.remarks), "\n")
-}
-
-// appendList adds a line that lists items, if there are any.
-func appendList(lines []string, title string, items []string) []string {
-	const most = 25
-	if len(items) == 0 {
-		return lines
-	}
-	if len(items) > most {
-		items = append(items[:most:most], fmt.Sprintf("and %d more", len(items)-most))
-	}
-	return append(lines, title+": "+strings.Join(items, ", "))
 }

@@ -293,7 +293,7 @@ func (r *Run) finish() {
 		r.fail(misuse("the scenario has no steps: put each action of the test in a Step"))
 	case len(r.needed) == 0 && len(r.plan.faults) == 0 && !slices.ContainsFunc(r.steps, func(s *step) bool { return len(s.requests) > 0 }):
 		r.fail(misuse("the deployed controller has made no request that Explore can see: " +
-			"it must use the Process.REST or the manager that its function is given, not a client of the control plane"))
+			"it must watch something, with the Process.REST or the manager that its function is given, not a client of the control plane"))
 	case r.behind:
 		r.abandon()
 	}

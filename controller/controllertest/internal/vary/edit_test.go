@@ -71,7 +71,7 @@ func TestEdits(t *testing.T) {
 		name, schema, spec, want, skipped string
 		cfg                               Config
 	}{
-		{name: "replicas", schema: "replicas: INT", spec: "replicas: 3", want: "replicas=4; replicas=0; replicas=null"},
+		{name: "replicas", schema: "replicas: INT", spec: "replicas: 3", want: "replicas=4; replicas=0; replicas=1; replicas=null"},
 		{name: "bounds", schema: "a: {type: integer, minimum: 10, maximum: 20, multipleOf: 5}", want: "a=10; a=15 after 0"},
 		{name: "default", schema: "a: {type: boolean, default: true}", want: "a=false; a=true after 0"},
 		{name: "enum", schema: "a: {type: string, enum: [p, q, r]}", spec: "a: q", want: "a=p; a=r; a=null"},

@@ -125,6 +125,7 @@ func (g *generator) planChanges(f field) {
 			}
 		} else if _, whole := old.(int64); whole && replicaName.MatchString(f.words) {
 			g.later(f, secondRound, func() { g.try(f, candidate{int64(0), Derived}) })
+			g.later(f, secondRound, func() { g.try(f, candidate{int64(1), Derived}) }) // a single replica often has fewer children
 		}
 	}
 }

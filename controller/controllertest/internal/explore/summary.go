@@ -1,0 +1,71 @@
+package explore
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// summarize says what was covered. inputs may be nil.
+func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
+	lines := []string{faults.summary()}
+	s.Incomplete = s.Singles < len(faults.singles)
+	lines = appendList(lines, "classes of which no run could be judged", faults.futileClasses())
+	if inputs != nil {
+		lines = append(lines, inputs.summary()...)
+		s.Incomplete = s.Incomplete || !inputs.complete()
+	}
+	if s.Incomplete && passed(s.budget.end) {
+		lines = append(lines, fmt.Sprintf("the time ran out: raise %s, or split the search with Explorer.Shards", s.budget))
+	}
+	ref := faults.ref
+	masked := slices.Collect(maps.Keys(ref.unstable))
+	for f := range ref.varies {
+		masked = append(masked, strings.TrimSpace(f.kind+" "+f.path))
+	}
+	slices.Sort(masked)
+	lines = appendList(lines, "not compared, because they differ between fault-free runs", masked)
+	if ref.base.role != nil {
+		title := "permissions that no run used"
+		if s.Incomplete || s.cfg.Shards > 1 || len(s.cfg.Only) > 0 {
+			title += " in this partial search"
+		}
+		lines = appendList(lines, title, ref.base.role.Unused())
+	}
+	lines = appendList(lines, "Ignore names a kind that no run has written", s.unmatchedIgnores(ref.base))
+	if s.cfg.Shards > 1 {
+		lines = append(lines, fmt.Sprintf("this is shard %d of the shards 0 to %d", s.cfg.Shard, s.cfg.Shards-1))
+	}
+	if ref.base.reconciles == 0 {
+		lines = append(lines, "no reconcile was logged, so errors and recovered panics were not seen: let the controllers use the manager's logger")
+	}
+	if s.ungated {
+		lines = append(lines, "requests were not put in order, so runs may not repeat: the controller holds a mutex during a request")
+	}
+	s.Summary = strings.Join(slices.Concat(lines, slices.Compact(s.doubts), ref.base.remarks), "\n")
+}
+
+// unmatchedIgnores returns the patterns of a run's calls to Ignore that are probably misspelled.
+func (s *search) unmatchedIgnores(r *Run) []string {
+	var out []string
+	for _, i := range r.ignores {
+		// Patterns for reconciles, permissions and external state are in lower case.
+		if kind := kindIn(i.object); kind != strings.ToLower(kind) && !strings.Contains(kind, "*") && !s.kinds[kind] {
+			out = append(out, i.object)
+		}
+	}
+	return out
+}
+
+// appendList adds a line that lists items, if there are any.
+func appendList(lines []string, title string, items []string) []string {
+	const most = 25
+	if len(items) == 0 {
+		return lines
+	}
+	if len(items) > most {
+		items = append(items[:most:most], fmt.Sprintf("and %d more", len(items)-most))
+	}
+	return append(lines, title+": "+strings.Join(items, ", "))
+}
