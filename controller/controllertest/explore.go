@@ -72,7 +72,7 @@ type Explorer struct {
 	Pairs int
 
 	// Replays is how often each finding is repeated to measure how reliably it replays. 0 means 10; negative means never.
-	// With a Budget, replays stop when they have taken a hundredth of the remaining time.
+	// With a Budget, the replays of a finding get about a fiftieth of the remaining time.
 	Replays int
 
 	// Quiet is how long, in virtual time, nothing must change for a step to be over. 0 means a minute. A wrong state has 20

@@ -78,8 +78,12 @@ func newFinding(t *testing.T, f *explore.Finding) Finding {
 	if f.Replays > 0 {
 		out.text += fmt.Sprintf("  reproduced in %d of %d replays\n", f.Replayed, f.Replays)
 	}
-	for _, input := range f.Inputs {
+	const most = 8
+	for _, input := range f.Inputs[:min(len(f.Inputs), most)] {
 		out.similar += "  also if " + input + "\n"
+	}
+	if len(f.Inputs) > most {
+		out.similar += fmt.Sprintf("  other inputs with a similar result: %d\n", len(f.Inputs)-most)
 	}
 	if f.Similar > 0 {
 		out.similar += fmt.Sprintf("  other faults with a similar result: %d\n", f.Similar)

@@ -14,6 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/apiserver"
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -61,6 +63,7 @@ func simulate(cfg *keelson.Config) error {
 	nodes := controllertest.NewNodes(controllertest.NodeAgent{NoLeases: true, Brief: true, Behave: s.behave})
 	cfg.Controllers = append(slices.Clone(cfg.Controllers), s.add, nodes.Add)
 	cfg.NodeLifecycle.Signs, cfg.DialNode = nodes, nodes.Dial
+	cfg.APIServer = withoutClassChecks(cfg.APIServer)
 	cfg.Without |= keelson.Scheduler | keelson.ServiceAccounts
 	if cfg.BuiltinControllers == nil && cfg.Without&keelson.Controllers == 0 {
 		// A cluster with CronJobs or autoscalers would never come to rest. The others would only slow down its start.
@@ -68,6 +71,17 @@ func simulate(cfg *keelson.Config) error {
 			"-nodelifecycle -podgc -resourceclaim -devicetaint")
 	}
 	return nil
+}
+
+// withoutClassChecks extends an adjustment of the API server, so that pods may name PriorityClasses and RuntimeClasses that do not exist.
+func withoutClassChecks(adjust func(*apiserver.Config)) func(*apiserver.Config) {
+	return func(cfg *apiserver.Config) {
+		plugins := cfg.AdmissionFrom
+		cfg.AdmissionFrom = func(self client.Client) []admission.Plugin {
+			return slices.DeleteFunc(plugins(self), func(p admission.Plugin) bool { return p.Name == "Priority" || p.Name == "RuntimeClass" })
+		}
+		adjust(cfg)
+	}
 }
 
 func (s *simulation) add(m *controller.Manager) error {
@@ -94,7 +108,7 @@ func reconcileEach[T kind.Instance](m *controller.Manager, t kind.Type[T], f fun
 }
 
 // taskWords tell the bare pods that are meant to end from the servers that their operator restarts itself.
-var taskWords = regexp.MustCompile(`\b(cleanup|backup|restore|migrate|migration|init|setup|job|task)\b`)
+var taskWords = regexp.MustCompile(`\b(\w*check|cleanup|backup|restore|migrate|migration|init|setup|job|task)\b`)
 
 // behave lets init containers and the containers of Jobs and other tasks succeed. All others run until they are stopped.
 func (s *simulation) behave(p runtimetest.Process) runtimetest.Behavior {

@@ -9,7 +9,7 @@ import (
 const (
 	inputShare  = 0.55 // for varying the input, before faults get their turn
 	lingerShare = 0.1  // for one run that waits long
-	replayShare = 0.01 // after which a finding is not replayed again
+	replayShare = 0.02 // for the replays of one finding
 )
 
 // budget is the real time that a search may take. A zero time means no limit.

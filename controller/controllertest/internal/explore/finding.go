@@ -57,11 +57,9 @@ func (s *search) report(e evidence) {
 	}
 	// A controller may choose at random, for example which pod to delete. A difference that a fault causes occurs again.
 	mayBeChance := len(f.Faults) > 0 && f.Check == checkState && e.problems[0].aspect != ""
-	var end time.Time
-	if s.cfg.Budget > 0 {
-		end = s.budget.share(replayShare)
-	}
-	for f.Replays < s.cfg.Replays && !s.stopped() && (!passed(end) || mayBeChance && f.Replayed == 0 && f.Replays < 2) {
+	end := s.budget.share(replayShare)
+	affordable := func() bool { return s.cfg.Budget <= 0 || time.Now().Add(e.run.took).Before(end) }
+	for f.Replays < s.cfg.Replays && !s.stopped() && (affordable() || mayBeChance && f.Replayed == 0 && f.Replays < 2) {
 		s.repeat(e, f)
 	}
 	if mayBeChance && f.Replayed == 0 && f.Replays > 0 {

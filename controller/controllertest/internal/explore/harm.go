@@ -35,7 +35,7 @@ func (ref *reference) most(i int, count func(*Run) int) (n int) {
 	return n
 }
 
-// surplus finds the kinds of which the process has created more objects for an owner, and had more at one time, than without faults.
+// surplus finds the kinds of which the process has created more objects, and had more at one time, than without faults.
 func (r *Run) surplus(i int) []problem {
 	// After these faults a controller cannot know what exists, or may be working towards a state that it would not have seen.
 	if r.hasFired(lostReply, stale, upgrade, slowCluster) || slices.ContainsFunc(r.steps[:i], func(s *step) bool { return s.rest == nil }) {
@@ -64,15 +64,17 @@ func (r *Run) surplus(i int) []problem {
 type census struct{ created, peak int }
 
 func (r *Run) census(kind string, i int) (c census) {
-	existing := map[string]bool{}
+	existing, deleted := map[string]bool{}, map[string]bool{}
 	for _, s := range r.steps[:i+1] {
 		c = census{peak: len(existing)}
 		for _, w := range s.writes {
 			switch {
-			case w.id.kind != kind:
 			case w.verb == client.Delete:
 				delete(existing, w.uid)
-			case w.verb == client.Create && w.actor == byProcess && w.new != nil:
+				deleted[w.uid] = true
+			case w.id.kind != kind || w.verb != client.Create || w.actor != byProcess || w.new == nil:
+			case deleted[w.uid] || deleted[ownerOf(w.new)]: // the garbage collector deletes it at once, and that may be recorded first
+			default:
 				existing[w.uid] = true
 				c = census{c.created + 1, max(c.peak, len(existing))}
 			}

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
 )
 
 // nameOf returns the name by which an object is known in all runs, such as "Pod default/web-*". The caller holds mu, or
@@ -68,6 +70,9 @@ func (r *Run) replacer(s *snapshot) *strings.Replacer {
 		exists[o.uid], exists[o.name] = true, true
 	}
 	table := map[string]string{}
+	for _, user := range []authn.User{User(), authn.System("test"), authn.System(intruder)} {
+		table[user.Name] = "<user>" // a webhook may record who wrote last
+	}
 	for uid, b := range r.births {
 		gone := func(key string) string {
 			if s.kinds[b.kind] && !exists[key] {

@@ -55,6 +55,8 @@ type Run struct {
 	progress atomic.Int64 // for the watchdog, like bubble
 	bubble   atomic.Value
 
+	took time.Duration // in real time; set when it has ended
+
 	ctx       context.Context
 	clientFor func(authn.User) client.Client // set by Attach
 	wake      chan struct{}                  // of the driver

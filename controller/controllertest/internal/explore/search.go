@@ -184,6 +184,7 @@ func (s *search) execute(t trial) *Run {
 	for {
 		s.Runs++
 		r := &Run{trial: t, cfg: s.cfg, shared: &s.shared, ungated: s.ungated, written: maps.Clone(s.written)}
+		began := time.Now()
 		if stalled := r.supervise(s.t, s.scenario, s.budget.end); stalled != nil {
 			if stalled.mutex && !s.ungated { // the holder of the mutex waits at the gate
 				s.ungated = true
@@ -191,6 +192,7 @@ func (s *search) execute(t trial) *Run {
 			}
 			return s.stalledRun(t, stalled)
 		}
+		r.took = time.Since(began)
 		if len(r.problems) > 0 && r.problems[0].check == checkMisuse {
 			s.err = cmp.Or(s.err, errors.New(r.problems[0].text))
 		}

@@ -27,8 +27,11 @@ func (r *Run) tamperings(i int) []fault {
 		return nil
 	}
 	var out []fault
-	for _, name := range slices.Sorted(maps.Keys(r.owned(s.rest))) {
-		out = append(out, fault{deleteOwned, i, i, name})
+	owned := r.owned(s.rest)
+	for _, name := range slices.Sorted(maps.Keys(owned)) {
+		if !slices.Contains(owned[name].api.GetFinalizers(), "kubernetes.io/pvc-protection") { // which holds it while a pod uses it
+			out = append(out, fault{deleteOwned, i, i, name})
+		}
 		edits := slices.Sorted(maps.Keys(r.edits(name, i)))
 		for _, pointer := range edits[:min(len(edits), maxEdits)] {
 			out = append(out, fault{changeOwned, i, i, name + " " + pointer})
