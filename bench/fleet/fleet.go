@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/bench/internal/measure"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/hostnet"
+)
+
+const freePort = "127.0.0.1:0"
+
+// fleet is a control plane and its load generators.
+type fleet struct {
+	meter
+	configs     []MemberConfig // of meter.processes
+	generators  []*measure.Process
+	credentials Credentials
+
+	empty  footprint // before the first join
+	census Census    // after the place step
+	atRest cost
+}
+
+func measureFleet(ctx context.Context, p *plan, size int, t *table) error {
+	dir, dirErr := os.MkdirTemp(p.dir, "fleet-")
+	defer os.RemoveAll(dir)
+	agentDir, agentDirErr := os.MkdirTemp(p.agentDir, "fleet-agents-")
+	defer os.RemoveAll(agentDir)
+	if err := errors.Join(dirErr, agentDirErr); err != nil {
+		return err
+	}
+	f := &fleet{meter: meter{plan: p, size: size, table: t}}
+	defer f.close()
+	if err := f.startMembers(ctx, dir); err != nil {
+		return err
+	}
+	if err := f.startGenerators(ctx, agentDir); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{f.join, f.place, f.rest, f.runJobs, f.killLeader, f.verify} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *fleet) startMembers(ctx context.Context, dir string) (err error) {
+	cfg := MemberConfig{Dir: filepath.Join(dir, "member-0"), API: freePort, Agents: f.size, Timeout: f.timeout}
+	transport := "TCP"
+	if f.shared || connectionsPerAgent*f.size+spareConnections+spareFiles > hostnet.MaxFiles() {
+		cfg.Trunks, transport = freePort, "own TLS over shared sockets"
+	}
+	f.report("members", "%d", f.members)
+	f.report("agents' connections", "%s", transport)
+	if err := f.startMember(ctx, cfg); err != nil {
+		return err
+	}
+	if f.credentials, err = call[Credentials](ctx, f.processes[0], "Credentials", none{}); err != nil {
+		return err
+	}
+	for i := 1; i < f.members; i++ {
+		name := fmt.Sprintf("member-%d", i)
+		cfg.Dir = filepath.Join(dir, name)
+		cfg.Join = controlplane.JoinConfig{Name: name, Servers: []string{f.credentials.Admin.Server}, CAHash: f.credentials.CAHash}
+		if cfg.Join.Token, err = call[string](ctx, f.processes[0], "MemberToken", none{}); err != nil {
+			return err
+		}
+		if err := f.startMember(ctx, cfg); err != nil {
+			return err
+		}
+	}
+	f.empty, err = f.footprint(ctx)
+	return err
+}
+
+func (f *fleet) startMember(ctx context.Context, cfg MemberConfig) error {
+	p, err := measure.Start()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.patience)
+	defer cancel()
+	cfg, err = call[MemberConfig](ctx, p, "Open", cfg)
+	f.processes = append(f.processes, p)
+	f.configs = append(f.configs, cfg)
+	return err
+}
+
+func (f *fleet) startGenerators(ctx context.Context, dir string) error {
+	for range 1 + f.size*filesPerAgent/hostnet.MaxFiles() {
+		p, err := measure.Start()
+		if err != nil {
+			return err
+		}
+		f.generators = append(f.generators, p)
+		if _, err := call[none](ctx, p, "Configure", GeneratorConfig{Dir: dir, Members: f.configs, Credentials: f.credentials}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *fleet) close() {
+	for _, p := range slices.Concat(f.processes, f.generators) {
+		kill(p)
+	}
+}
+
+func (f *fleet) status(ctx context.Context) (Status, error) {
+	return call[Status](ctx, f.processes[0], "Status", none{})
+}
+
+// connected counts the agents that have all their connections.
+func (f *fleet) connected(ctx context.Context) (total int, err error) {
+	for _, p := range f.generators {
+		n, err := call[int](ctx, p, "Connected", none{})
+		if err != nil {
+			return 0, err
+		}
+		total += n
+	}
+	return total, nil
+}
+
+func connect(k https.Kubeconfig) (*https.Client, error) {
+	return https.New(https.Config{Server: k.Server, ServerName: k.ServerName, CAData: k.CAData, CertData: k.CertData, KeyData: k.KeyData})
+}

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+const (
+	connectionsPerAgent = 2    // one for the API, and the tunnel
+	spareConnections    = 1000 // for joins, members and the administrator
+	filesPerAgent       = 8    // in its generator: connections, the lock and logs
+	spareFiles          = 200  // of a member, besides connections
+)
+
+// Generator is the role of a load generator, which runs agents.
+type Generator struct {
+	cfg       GeneratorConfig
+	trunks    map[string]*trunkDialer // by the address of the API
+	connected atomic.Int64
+}
+
+// GeneratorConfig describes a Generator.
+type GeneratorConfig struct {
+	Dir         string
+	Members     []MemberConfig
+	Credentials Credentials
+}
+
+// Configure must be called before Join.
+func (g *Generator) Configure(cfg GeneratorConfig, _ *none) error {
+	debug.SetGCPercent(50) // the agents need more memory than their control plane
+	g.cfg, g.trunks = cfg, map[string]*trunkDialer{}
+	for _, m := range cfg.Members {
+		if m.Trunks != "" {
+			g.trunks[m.API] = &trunkDialer{address: m.Trunks}
+		}
+	}
+	return nil
+}
+
+// Join joins and starts the agent with a number.
+func (g *Generator) Join(number int, _ *none) error {
+	var servers []string
+	for _, m := range g.cfg.Members {
+		servers = append(servers, "https://"+m.API)
+	}
+	first := number % len(servers)
+	m := machines.New()
+	m.Name, m.Status.CPUs = fmt.Sprintf("machine-%d", number), 64
+	a, err := agent.Join(context.Background(), agent.Config{
+		Servers: slices.Concat(servers[first:], servers[:first]), CAHash: g.cfg.Credentials.CAHash, Token: g.cfg.Credentials.AgentToken,
+		DataDir: filepath.Join(g.cfg.Dir, m.Name), Kind: machines.Kind(), Object: m, Dial: (&agentDialer{generator: g}).dial,
+		Runners: []agent.AnyRunner{agent.Runner[*job]{Kind: jobs, Run: runJob}},
+	})
+	if err == nil {
+		background(m.Name, a.Run)
+	}
+	return err
+}
+
+func runJob(ctx context.Context, t *agent.Task[*job]) error {
+	if t.Unit.Spec.Resident {
+		<-ctx.Done()
+	}
+	return nil
+}
+
+// Connected counts the agents that have all their connections.
+func (g *Generator) Connected(_ none, n *int) error {
+	*n = int(g.connected.Load())
+	return nil
+}
+
+// agentDialer opens and counts the connections of one agent.
+type agentDialer struct {
+	generator *Generator
+	open      atomic.Int64
+}
+
+func (d *agentDialer) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	if trunk := d.generator.trunks[address]; trunk != nil {
+		conn, err = trunk.dial(ctx)
+	} else {
+		conn, err = new(net.Dialer).DialContext(ctx, network, address)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &countedConn{Conn: conn, dialer: d}, nil
+}
+
+// countedConn counts from the server's first byte until it is closed, so not while it waits to be accepted.
+type countedConn struct {
+	net.Conn
+	dialer *agentDialer
+
+	mu              sync.Mutex
+	counted, closed bool
+}
+
+func (c *countedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n > 0 && !c.counted && !c.closed {
+		c.counted = true
+		if c.dialer.open.Add(1) == connectionsPerAgent {
+			c.dialer.generator.connected.Add(1)
+		}
+	}
+	return n, err
+}
+
+func (c *countedConn) Close() error {
+	c.mu.Lock()
+	if c.counted && !c.closed && c.dialer.open.Add(-1) == connectionsPerAgent-1 {
+		c.dialer.generator.connected.Add(-1)
+	}
+	c.closed = true
+	c.mu.Unlock()
+	return c.Conn.Close()
+}

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
+)
+
+type (
+	machine = kind.Object[machineSpec, machineStatus]
+	job     = kind.Object[jobSpec, agent.UnitStatus]
+)
+
+type machineSpec struct{}
+
+type machineStatus struct {
+	CPUs int64 `json:"cpus"`
+}
+
+type jobSpec struct {
+	Resident bool `json:"resident,omitempty"` // it keeps running, and an agent has capacity for one
+}
+
+var (
+	machines = kind.Must(kind.Define[machineSpec, machineStatus]("bench.keelson.dev/v1", "Machine")).ClusterScoped()
+	jobs     = kind.Must(kind.Define[jobSpec, agent.UnitStatus]("bench.keelson.dev/v1", "Job"))
+)
+
+func pool(timeout time.Duration) controlplane.Agents {
+	return controlplane.Agents{
+		Kind: machines.Kind(), Timeout: timeout, Offer: agent.Offers(offer),
+		Runs: []agent.AnyUnits{agent.Units[*job]{Kind: jobs, Needs: needs}},
+	}
+}
+
+func offer(m *machine) agent.Offer {
+	return agent.Offer{Resources: agent.Resources{"cpu": m.Status.CPUs, "slot": 1}}
+}
+
+func needs(j *job) agent.Needs {
+	if j.Spec.Resident {
+		return agent.Needs{Resources: agent.Resources{"cpu": 1, "slot": 1}}
+	}
+	return agent.Needs{Resources: agent.Resources{"cpu": 1}}
+}

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keelson-dev/keelson/bench/internal/measure"
+)
+
+func main() {
+	measure.Main(
+		func(ctx context.Context, args []string) error { return command(ctx, args, os.Stdout, os.Stderr) },
+		func() error { return measure.Serve(new(Child), os.Stdin, os.Stdout) },
+	)
+}
+
+// plan holds the command's flags.
+type plan struct {
+	sizes                   []int
+	members, jobs, objects  int
+	hold, timeout, patience time.Duration
+	restart, shared         bool
+	dir, agentDir, profiles string
+	progress                *log.Logger
+}
+
+func command(ctx context.Context, args []string, out, progress io.Writer) error {
+	p, err := parse(args, progress)
+	if err != nil {
+		return err
+	}
+	if p.profiles != "" {
+		if err := os.MkdirAll(p.profiles, 0o755); err != nil {
+			return err
+		}
+	}
+	var fleets, objects table
+	defer func() { fmt.Fprint(out, fleets.String(), objects.String()) }() // also what was measured before a failure
+	for _, size := range p.sizes {
+		fleets.addColumn(fmt.Sprintf("%d agents", size))
+		if err := measureFleet(ctx, p, size, &fleets); err != nil {
+			return fmt.Errorf("fleet: %d agents: %w", size, err)
+		}
+	}
+	if p.objects > 0 {
+		objects.addColumn(fmt.Sprintf("%d custom objects", p.objects))
+		if err := measureObjects(ctx, p, &objects); err != nil {
+			return fmt.Errorf("fleet: custom objects: %w", err)
+		}
+	}
+	return nil
+}
+
+func parse(args []string, progress io.Writer) (*plan, error) {
+	p := &plan{progress: log.New(progress, "", log.Ltime)}
+	flags := flag.NewFlagSet("fleet", flag.ContinueOnError)
+	flags.SetOutput(progress)
+	sizes := flags.String("agents", "150,1500", "fleet sizes, separated by commas; empty for none")
+	flags.IntVar(&p.members, "members", 1, "members of the control plane: 1 or 3")
+	flags.IntVar(&p.jobs, "jobs", 3000, "jobs to run in each fleet; 0 skips the step")
+	flags.IntVar(&p.objects, "objects", 50_000, "custom objects to store; 0 skips the step")
+	flags.DurationVar(&p.hold, "hold", 2*time.Minute, "how long each fleet is held at rest; Go collects garbage at least every 2m")
+	flags.DurationVar(&p.timeout, "timeout", 40*time.Second, "how long an agent may be silent, which is four heartbeats")
+	flags.DurationVar(&p.patience, "patience", 5*time.Minute, "how long a step may make no progress")
+	flags.BoolVar(&p.restart, "restart", true, "kill the leader and measure the reconnection")
+	flags.BoolVar(&p.shared, "shared", false, "use shared sockets even if the limit on open files allows TCP")
+	flags.StringVar(&p.dir, "dir", os.TempDir(), "directory for the control plane's data, on the disk to measure")
+	flags.StringVar(&p.agentDir, "agent-dir", "/dev/shm", "directory for the agents' data, preferably not on that disk")
+	flags.StringVar(&p.profiles, "profile", "", "write CPU and heap profiles into this directory")
+	if err := flags.Parse(args); err != nil {
+		return nil, err
+	}
+	for text := range strings.FieldsFuncSeq(*sizes, func(r rune) bool { return r == ',' }) {
+		size, err := strconv.Atoi(text)
+		if err != nil || size < 1 {
+			return nil, fmt.Errorf("fleet: -agents %s: want positive numbers", *sizes)
+		}
+		p.sizes = append(p.sizes, size)
+	}
+	switch {
+	case p.members != 1 && p.members != 3:
+		return nil, fmt.Errorf("fleet: -members %d: want 1 or 3", p.members)
+	case p.hold <= 0 || p.timeout <= 0 || p.patience <= 0:
+		return nil, errors.New("fleet: -hold, -timeout and -patience: want positive durations")
+	}
+	return p, nil
+}
