@@ -144,6 +144,11 @@ func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 	if len(g.askers) == 0 || !g.ask(u, c, calls) {
 		return nil, nil
 	}
+	if t := g.pinned(c); t != nil {
+		out := NewCycle(u, NewSnapshot([]*Target{t}))
+		out.calls, g.asked = calls, true
+		return out, nil
+	}
 	d := &g.demand
 	sh := g.shapes[string(d.key)]
 	if sh == nil {

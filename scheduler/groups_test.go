@@ -100,6 +100,9 @@ func TestGroupsDecideAsAllNodes(t *testing.T) {
 			}
 			p := w.pod(step)
 			p.Spec.Priority = pickOne(r, nil, nil, new(int32(1)), new(int32(2)))
+			if onAll, onOne, grouped := s.Decide(pinTo(p, fmt.Sprintf("n%d", step%6))); grouped {
+				require.Equal(t, onAll, onOne, "seed %d, step %d, pinned: %v", seed, step, p)
+			}
 			onAll, onGroups, grouped := s.Decide(p)
 			if !grouped {
 				require.NotNil(t, p.Spec.Volumes, "seed %d, step %d: not grouped", seed, step)
