@@ -10,18 +10,20 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/memlimit"
 	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
-// maxVerified is how many certificates Certificates remembers. Only those of its own authority get there.
-const maxVerified = 4096
+// maxVerified returns how many certificates Certificates remembers under a memory limit. Each takes less than 1 KiB. It is more than
+// the nodes or agents that fit in that memory, since a fleet that exceeds it has a signature verified for most requests.
+func maxVerified(memory int64) int { return int(max(4096, memory/(256<<10))) }
 
 // Certificates knows users by their TLS client certificate, which must chain to roots: the common name is the user,
 // the organizations are the groups. The TLS server must ask for certificates (tls.RequestClientCert or
 // tls.VerifyClientCertIfGiven); the chain is verified here in either case. What was verified is remembered until a certificate of
 // its chain expires: to verify a signature takes longer than most requests do.
 func Certificates(roots *x509.CertPool) Authenticator {
-	c := &certificates{roots: roots, known: ttlcache.New[verified](maxVerified)}
+	c := &certificates{roots: roots, known: ttlcache.New[verified](maxVerified(memlimit.Bytes()))}
 	return Func(func(r *http.Request) (User, bool, error) {
 		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
 			return User{}, false, nil

@@ -110,3 +110,26 @@ func BenchmarkCertificates(b *testing.B) {
 		})
 	}
 }
+
+func TestRememberedCertificatesFollowTheMemoryLimit(t *testing.T) {
+	require.Equal(t, 4096, maxVerified(128<<20))
+	require.Greater(t, maxVerified(16<<30), 50_000)
+}
+
+// BenchmarkCertificatesOfAFleet authenticates 10,000 clients in turn.
+func BenchmarkCertificatesOfAFleet(b *testing.B) {
+	ca, err := pki.NewCA("ours", time.Hour)
+	require.NoError(b, err)
+	a, requests := Certificates(ca.Pool()), make([]*http.Request, 10_000)
+	for i := range requests {
+		requests[i] = requestWith(b, ca, fmt.Sprint("agent-", i), time.Hour)
+		_, _, err := a.Authenticate(requests[i])
+		require.NoError(b, err)
+	}
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i++ {
+		if _, _, err := a.Authenticate(requests[i%len(requests)]); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

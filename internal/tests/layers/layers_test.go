@@ -105,7 +105,7 @@ var rules = []rule{
 	{"apiserver/client/stream", []string{"apiserver/client", "internal/spdyclient"}, "the client's half of logs and exec"},
 	{"apiserver/client/https", []string{"internal/duplex", "internal/tracing", "apiserver/kind", "apiserver/client", "apiserver/client/stream"}, "a remote client links no server"},
 	{"apiserver/client/restconfig", []string{"apiserver/authn", "apiserver/client/https", "internal/memnet"}, "the adapter for client-go links no server"},
-	{"apiserver/authn", []string{"internal/ttlcache"}, "who somebody is does not depend on what they ask for"},
+	{"apiserver/authn", []string{"internal/memlimit", "internal/ttlcache"}, "who somebody is does not depend on what they ask for"},
 	{"apiserver/authn/pki", nil, "certificates know no cluster"},
 	{"apiserver/authn/serviceaccount", []string{"internal/ttlcache", "apiserver/kind", "apiserver/client", "apiserver/authn"}, "tokens refer to objects, which any client can read"},
 	{"apiserver/authn/bootstrap", []string{"apiserver/kind", "apiserver/client", "apiserver/authn"}, "tokens are Secrets, which any client can read"},
