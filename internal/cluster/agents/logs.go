@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -86,23 +87,30 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 	case err != nil || len(call.Body) > agentapi.MaxSavedLogBytes:
 		return nil, apierrors.NewBadRequest(fmt.Sprintf("want the parameter omitted, and at most %d bytes", agentapi.MaxSavedLogBytes))
 	}
-	var value bytes.Buffer
-	w := d.pools.compressors.Get().(*gzip.Writer)
-	defer d.pools.compressors.Put(w)
-	w.Reset(&value)
-	w.Name, w.Comment = d.bindingOf(unit), strconv.FormatUint(omitted, 10)
-	_, err = w.Write(call.Body)
-	if err := errors.Join(err, w.Close()); err != nil {
+	value, err := compressLog(&d.pools.compressors, d.bindingOf(unit), omitted, call.Body)
+	if err != nil {
 		return nil, err
 	}
-	if !d.pools.fits(int64(value.Len())) {
+	if !d.pools.fits(int64(len(value))) {
 		return nil, fmt.Errorf("cannot save the log: storage %w", store.ErrQuota)
 	}
-	_, err = d.pools.store.Put(ctx, store.PutRequest{Key: d.logKey(controller.KeyOf(unit)), Value: value.Bytes()})
+	_, err = d.pools.store.Put(ctx, store.PutRequest{Key: d.logKey(controller.KeyOf(unit)), Value: value})
 	if err != nil && !errors.Is(err, store.ErrQuota) && !errors.Is(err, store.ErrTooLarge) {
 		err = apierrors.NewServiceUnavailable(err.Error())
 	}
 	return nil, err
+}
+
+// compressLog returns the value for logKey. A compressor takes 800 kB, so it goes back to the pool before the caller waits for the store.
+func compressLog(compressors *sync.Pool, binding string, omitted uint64, text []byte) ([]byte, error) {
+	var value bytes.Buffer
+	w := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(w)
+	w.Reset(&value)
+	w.Name, w.Comment = binding, strconv.FormatUint(omitted, 10)
+	_, err := w.Write(text)
+	err = errors.Join(err, w.Close())
+	return value.Bytes(), err
 }
 
 // savedLog returns the saved log of a unit's last binding, or nil. A negative tailBytes means all of it.

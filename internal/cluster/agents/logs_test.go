@@ -1,0 +1,26 @@
+package agents
+
+import (
+	"bytes"
+	"compress/gzip"
+	"io"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestCompressedLogOutlivesItsCompressor(t *testing.T) {
+	only := gzip.NewWriter(nil)
+	compressors := &sync.Pool{New: func() any { return only }}
+	first, err := compressLog(compressors, "a.1", 7, []byte("first"))
+	require.NoError(t, err)
+	_, err = compressLog(compressors, "b.2", 0, []byte("second"))
+	require.NoError(t, err)
+
+	r, err := gzip.NewReader(bytes.NewReader(first))
+	require.NoError(t, err)
+	text, err := io.ReadAll(r)
+	require.NoError(t, err)
+	require.Equal(t, []string{"a.1", "7", "first"}, []string{r.Name, r.Comment, string(text)})
+}
