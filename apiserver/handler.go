@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/membody"
 )
 
 // handle serves a request to a kind.Handler.
@@ -96,6 +97,10 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 	if err != nil {
 		cancel(nil)
 		return nil, err
+	}
+	if _, ok := body.(*membody.Body); ok {
+		cancel(nil)
+		return &client.Response{Body: body}, nil
 	}
 	out := &handlerBody{ctx: own, cancel: cancel, reader: body, close: sync.OnceValue(body.Close)}
 	context.AfterFunc(own, func() { _ = out.close() }) // ends a Read that is waiting

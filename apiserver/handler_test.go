@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"sync"
@@ -28,6 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/membody"
 	"github.com/keelson-dev/keelson/internal/memnet"
 )
 
@@ -75,6 +77,8 @@ func newHandlerFixture(t *testing.T) *handlerFixture {
 				return nil, apierrors.NewConflict(f.machines.Kind().GroupResource(), "m", errors.New("busy"))
 			case "fail":
 				return nil, errors.New("agent is down")
+			case "complete":
+				return membody.New([]byte("done")), nil
 			case "panic":
 				panic("oops")
 			}
@@ -192,6 +196,18 @@ func TestHandlers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCompleteResponseIsNotStreamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := newHandlerFixture(t).server.HandlerFor(authn.User{Name: "ann"})
+		for body, want := range map[string]string{"complete": "done", "stream": "ann stream"} {
+			w := httptest.NewRecorder()
+			api.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/apis/vms.example.com/v1/machines/m/restart", strings.NewReader(body)))
+			require.Equal(t, want, w.Body.String())
+			require.Equal(t, body == "stream", w.Flushed, body)
+		}
+	})
 }
 
 func TestHandlersAreInDiscovery(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/duplex"
+	"github.com/keelson-dev/keelson/internal/membody"
 )
 
 // handle serves a subresource that has a kind.Handler. The response is flushed as the handler produces it.
@@ -51,6 +52,10 @@ func (c *call) handle(h kind.Handler) error {
 	c.w.Header().Set("Content-Type", cmp.Or(h.ContentType, "text/plain; charset=utf-8"))
 	c.w.Header().Set("X-Content-Type-Options", "nosniff")
 	c.w.WriteHeader(http.StatusOK)
+	if body, ok := resp.Body.(*membody.Body); ok {
+		_, err := body.WriteTo(c.w)
+		return err
+	}
 	control, buf := http.NewResponseController(c.w), make([]byte, 16<<10)
 	for {
 		if err := control.Flush(); err != nil && !errors.Is(err, http.ErrNotSupported) {

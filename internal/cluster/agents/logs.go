@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/membody"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -98,7 +99,7 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 	if err != nil && !errors.Is(err, store.ErrQuota) && !errors.Is(err, store.ErrTooLarge) {
 		err = apierrors.NewServiceUnavailable(err.Error())
 	}
-	return nil, err
+	return membody.New(nil), err
 }
 
 // compressLog returns the value for logKey. A compressor takes 800 kB, so it goes back to the pool before the caller waits for the store.

@@ -1,7 +1,6 @@
 package agents
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/membody"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -91,7 +91,7 @@ func (p *pool) serveHeartbeat(ctx context.Context, call kind.Call) (io.ReadClose
 	ack := agentapi.Acknowledgment{Session: p.sessionID(lease.ID), TimeoutSeconds: int64(lease.TTL / time.Second)}
 	ack.RenewLease = ack.Session != beat.Session || !p.sessionSuffices(ctx, id, &beat)
 	body, err := json.Marshal(ack)
-	return io.NopCloser(bytes.NewReader(body)), err
+	return membody.New(body), err
 }
 
 func (p *pool) renewSession(ctx context.Context, id agentapi.ID, beat *agentapi.Heartbeat) (store.Lease, error) {
