@@ -22,6 +22,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -259,6 +261,32 @@ func TestConnectionsAreShared(t *testing.T) {
 		b.served("carol", sharedMaps)
 		require.LessOrEqual(t, time.Since(begun), 3*time.Second)
 		require.Positive(t, b.metric("hits_total", "idle_connections"))
+	})
+}
+
+func TestConnectionKeepsNoResponseHeaders(t *testing.T) {
+	eachProtocol(t, "HTTP2", shares.Config{Memory: 256 << 20, Connections: 10}, func(t *testing.T, b *budgeted) {
+		plain, err := b.network.Dial(t.Context())
+		require.NoError(t, err)
+		conn := tls.Client(plain, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
+		_, err = io.WriteString(conn, http2.ClientPreface)
+		require.NoError(t, err)
+		frames := http2.NewFramer(conn, conn)
+		require.NoError(t, frames.WriteSettings())
+		getRoot := []byte{0x82, 0x87, 0x84} // RFC 7541, appendix A
+		for _, id := range []uint32{1, 3} {
+			request := http2.HeadersFrameParam{StreamID: id, BlockFragment: getRoot, EndStream: true, EndHeaders: true}
+			require.NoError(t, frames.WriteHeaders(request))
+		}
+		for responses := 0; responses < 2; {
+			frame, err := frames.ReadFrame()
+			require.NoError(t, err)
+			if headers, ok := frame.(*http2.HeadersFrame); ok {
+				responses++
+				_, err := hpack.NewDecoder(4096, nil).DecodeFull(headers.HeaderBlockFragment())
+				require.NoError(t, err, "a response refers to an earlier one")
+			}
+		}
 	})
 }
 

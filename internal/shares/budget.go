@@ -101,6 +101,8 @@ func (b *Budget) Serve(server *http.Server, inner net.Listener) net.Listener {
 		// Requests that wait for their turn must not use up the window of those that are served.
 		MaxReceiveBufferPerConnection: 4<<20 - 1,
 		WriteByteTimeout:              time.Minute,
+		// No table, since 0 means the default. Each response has a new Audit-Id, and these would fill 10 kB on every connection.
+		MaxEncoderHeaderTableSize: 1,
 	}
 	return l
 }
