@@ -38,7 +38,11 @@ func Accept(w http.ResponseWriter) (net.Conn, error) {
 	_ = header.Write(response) // a buffer never fails
 	response.WriteString("\r\n")
 	_, _ = response.WriteTo(conn) // if it fails, so does the first use of conn
-	return Resume(conn, buffered.Reader), nil
+	resumed := Resume(conn, buffered.Reader)
+	// The buffers are ours now, but the server refers to them until the handler returns, which for a tunnel is when it closes.
+	*buffered.Reader = *bufio.NewReaderSize(conn, 1)
+	*buffered.Writer = *bufio.NewWriterSize(conn, 1)
+	return resumed, nil
 }
 
 // Resume returns conn with the bytes put back that r has read ahead from it.
