@@ -98,7 +98,10 @@ func (w *worker) reportOutcome(stopping context.Context, result *outcome) bool {
 		}
 	})
 	w.saveLog(ctx)
-	written, err := w.write(ctx, always, result.apply)
+	written, err := w.writeUnread(ctx, result)
+	if err != nil {
+		written, err = w.write(ctx, always, result.apply)
+	}
 	return err == nil && !active(w.status(written)) || w.superseded()
 }
 
@@ -135,15 +138,35 @@ func (w *worker) write(ctx context.Context, again func(error) bool, change func(
 	var written kind.Instance
 	err := w.retry(ctx, again, func(ctx context.Context) (err error) {
 		written, err = units.MutateStatus(ctx, w.key.Namespace, w.key.Name, func(unit kind.Instance) error {
-			s := w.status(unit)
-			if _, own := w.sessions.Load(s.Session); w.bindingOf(unit) != w.binding || !active(s) || s.Session != "" && !own {
+			if !w.owns(unit) {
 				return ErrUnbound
 			}
-			return change(unit, s)
+			return change(unit, w.status(unit))
 		})
 		return err
 	})
 	return written, err
+}
+
+// writeUnread tries once to write an outcome without reading the unit first. It fails with a conflict if the watch is behind.
+func (w *worker) writeUnread(ctx context.Context, result *outcome) (kind.Instance, error) {
+	unit := w.kind.Copy(w.unit())
+	if !w.owns(unit) || unit.GetResourceVersion() == "" {
+		return nil, ErrUnbound
+	}
+	if err := result.apply(unit, w.status(unit)); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	return client.For(w.agent.Client(), kind.Untyped(w.kind)).UpdateStatus(ctx, unit)
+}
+
+// owns reports whether this worker may change the status of a version of its unit.
+func (w *worker) owns(unit kind.Instance) bool {
+	s := w.status(unit)
+	_, own := w.sessions.Load(s.Session)
+	return w.bindingOf(unit) == w.binding && active(s) && (s.Session == "" || own)
 }
 
 // retry repeats a request while again accepts its error.
