@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
@@ -54,8 +55,9 @@ func warnings() (*zap.Logger, error) {
 	cfg := zap.NewDevelopmentConfig()
 	cfg.Level.SetLevel(zap.WarnLevel)
 	cfg.Development, cfg.DisableStacktrace = false, true
-	cfg.Sampling = &zap.SamplingConfig{Initial: 1}
-	return cfg.Build()
+	return cfg.Build(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
+		return zapcore.NewSamplerWithOptions(core, progressInterval, 1, 0)
+	}))
 }
 
 // call calls a method of Child. Only net/rpc may use the result after ctx is canceled, so it is returned by value.

@@ -6,7 +6,6 @@ import (
 	"net"
 	"path/filepath"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -52,11 +51,10 @@ func (g *Generator) Join(number int, _ *none) error {
 	for _, m := range g.cfg.Members {
 		servers = append(servers, "https://"+m.API)
 	}
-	first := number % len(servers)
 	m := machines.New()
 	m.Name, m.Status.CPUs = fmt.Sprintf("machine-%d", number), 64
 	a, err := agent.Join(context.Background(), agent.Config{
-		Servers: slices.Concat(servers[first:], servers[:first]), CAHash: g.cfg.Credentials.CAHash, Token: g.cfg.Credentials.AgentToken,
+		Servers: servers, CAHash: g.cfg.Credentials.CAHash, Token: g.cfg.Credentials.AgentToken,
 		DataDir: filepath.Join(g.cfg.Dir, m.Name), Kind: machines.Kind(), Object: m, Dial: (&agentDialer{generator: g}).dial,
 		Runners: []agent.AnyRunner{agent.Runner[*job]{Kind: jobs, Run: runJob}},
 	})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,8 @@ import (
 )
 
 const (
-	clients          = 32 // concurrent joins or requests
+	clients          = 32  // concurrent joins or requests
+	window           = 500 // how many may be started and not finished, so that no backlog is measured
 	pollInterval     = 100 * time.Millisecond
 	progressInterval = 10 * time.Second
 )
@@ -47,7 +49,7 @@ func (m *meter) step(ctx context.Context, name string, work func() error) (cost,
 	workErr := work()
 	after, err := m.used(ctx)
 	c := cost{time.Since(start), after.cpu - before.cpu, after.allocated - before.allocated}
-	if err := errors.Join(workErr, err, m.profile(ctx, "Profile", "", ""), m.profile(ctx, "Heap", name, ".heap")); err != nil {
+	if err := cmp.Or(workErr, err, m.profile(ctx, "Profile", "", ""), m.profile(ctx, "Heap", name, ".heap")); err != nil {
 		return cost{}, fmt.Errorf("%s: %w", name, err)
 	}
 	return c, nil
@@ -123,17 +125,26 @@ func (m *meter) drive(ctx context.Context, n int, start func(context.Context, in
 	defer workers.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var next atomic.Int64
+	var next, done atomic.Int64
 	for range clients {
 		workers.Go(func() {
 			for i := int(next.Add(1)); i <= n && ctx.Err() == nil; i = int(next.Add(1)) {
+				for int64(i) > done.Load()+window {
+					if !rungroup.Sleep(ctx, pollInterval) {
+						return
+					}
+				}
 				if err := start(ctx, i-1); err != nil {
 					cancel(err)
 				}
 			}
 		})
 	}
-	return m.await(ctx, n, pollInterval, finished)
+	return m.await(ctx, n, pollInterval, func() (int, error) {
+		count, err := finished()
+		done.Store(int64(count))
+		return count, err
+	})
 }
 
 // await polls a count until it reaches want, and shows the progress.
