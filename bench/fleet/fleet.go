@@ -53,7 +53,7 @@ func measureFleet(ctx context.Context, p *plan, size int, t *table) error {
 }
 
 func (f *fleet) startMembers(ctx context.Context, dir string) (err error) {
-	cfg := MemberConfig{Dir: filepath.Join(dir, "member-0"), API: freePort, Agents: f.size, Timeout: f.timeout}
+	cfg := MemberConfig{Dir: filepath.Join(dir, "member-1"), API: freePort, Agents: f.size, Timeout: f.timeout}
 	transport := "TCP"
 	if f.shared || connectionsPerAgent*f.size+spareConnections+spareFiles > hostnet.MaxFiles() {
 		cfg.Trunks, transport = freePort, "own TLS over shared sockets"
@@ -66,7 +66,7 @@ func (f *fleet) startMembers(ctx context.Context, dir string) (err error) {
 	if f.credentials, err = call[Credentials](ctx, f.processes[0], "Credentials", none{}); err != nil {
 		return err
 	}
-	for i := 1; i < f.members; i++ {
+	for i := 2; i <= f.members; i++ {
 		name := fmt.Sprintf("member-%d", i)
 		cfg.Dir = filepath.Join(dir, name)
 		cfg.Join = controlplane.JoinConfig{Name: name, Servers: []string{f.credentials.Admin.Server}, CAHash: f.credentials.CAHash}
