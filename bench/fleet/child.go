@@ -29,7 +29,7 @@ type Memory struct {
 }
 
 // Memory reports the process's memory, after a garbage collection if collect is set.
-func (*Child) Memory(collect bool, out *Memory) error {
+func (*Child) Memory(collect bool, out *Memory) error { //nolint:unparam // net/rpc requires the error
 	if collect {
 		runtime.GC()
 		runtime.GC() // a sync.Pool survives one

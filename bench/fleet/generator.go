@@ -34,7 +34,7 @@ type GeneratorConfig struct {
 }
 
 // Configure must be called before Join.
-func (g *Generator) Configure(cfg GeneratorConfig, _ *none) error {
+func (g *Generator) Configure(cfg GeneratorConfig, _ *none) error { //nolint:unparam // net/rpc requires the error
 	debug.SetGCPercent(50) // the agents need more memory than their control plane
 	g.cfg, g.trunks = cfg, map[string]*trunkDialer{}
 	for _, m := range cfg.Members {
@@ -72,7 +72,7 @@ func runJob(ctx context.Context, t *agent.Task[*job]) error {
 }
 
 // Connected counts the agents that have all their connections.
-func (g *Generator) Connected(_ none, n *int) error {
+func (g *Generator) Connected(_ none, n *int) error { //nolint:unparam // net/rpc requires the error
 	*n = int(g.connected.Load())
 	return nil
 }

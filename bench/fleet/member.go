@@ -143,7 +143,7 @@ func (m *Member) noteWatcher(_ context.Context, a authz.Attributes) (authz.Decis
 }
 
 // Watchers lists the agents that have asked this process for a watch of their units.
-func (m *Member) Watchers(_ none, names *[]string) error {
+func (m *Member) Watchers(_ none, names *[]string) error { //nolint:unparam // net/rpc requires the error
 	for name := range m.watchers.Range {
 		*names = append(*names, name.(string))
 	}
