@@ -101,7 +101,8 @@ func (f *fleet) startGenerators(ctx context.Context, dir string) error {
 			return err
 		}
 		f.generators = append(f.generators, p)
-		if _, err := call[none](ctx, p, "Configure", GeneratorConfig{Dir: dir, Members: f.configs, Credentials: f.credentials}); err != nil {
+		cfg := GeneratorConfig{Dir: dir, Members: f.configs, Credentials: f.credentials}
+		if _, err := call[none](ctx, p, "Configure", cfg); err != nil {
 			return err
 		}
 	}

@@ -58,7 +58,7 @@ func Explore(t *testing.T, scenario func(t *T)) {
 //	pod-slow           the pods that start in a step take three minutes to become ready
 //	pod-unready        all pods of the controller's objects are unready for three minutes
 //	pod-replaced       a pod of a workload is deleted, and its successor has another IP
-//	foreign-label      another client labels an object
+//	foreign-label      another client labels an object of the test; a child only if Only names this class, or for an Operator
 //	foreign-finalizer  another client adds a finalizer, and removes it 20 seconds after the deletion
 //	failover           a second replica runs, and the leader crashes; this needs leader election
 //	upgrade            the version of DeployPrevious runs until the end of a step

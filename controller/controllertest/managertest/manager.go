@@ -88,7 +88,8 @@ func (p Process) configure(options reflect.Value, webhooks any) error {
 	detach(field("Client"))
 	for path, value := range values {
 		if !field(path).CanSet() || !reflect.TypeOf(value).AssignableTo(field(path).Type()) {
-			return fmt.Errorf("managertest.Manager: cannot set %s of %s: want the Options of controller-runtime 0.24 or later", path, options.Type())
+			const text = "managertest.Manager: cannot set %s of %s: want the Options of controller-runtime 0.24 or later"
+			return fmt.Errorf(text, path, options.Type())
 		}
 		field(path).Set(reflect.ValueOf(value))
 	}

@@ -129,7 +129,8 @@ func withoutSchemas(obj *unstructured.Unstructured) *unstructured.Unstructured {
 			return obj
 		}
 		version = maps.Clone(version)
-		version["schema"] = map[string]any{"openAPIV3Schema": map[string]any{"type": "object", "x-kubernetes-preserve-unknown-fields": true}}
+		anything := map[string]any{"type": "object", "x-kubernetes-preserve-unknown-fields": true}
+		version["schema"] = map[string]any{"openAPIV3Schema": anything}
 		versions[i] = version
 	}
 	spec["versions"], out.Object["spec"] = versions, spec

@@ -171,12 +171,13 @@ func TestOperatorFindsHarmToOthers(t *testing.T) {
 	operator.Values = map[string][]any{"spec.title": {}, "spec.signed": {}, "spec.comment": {}}
 	operator.Main = managertest.Controllers(controller.ManagerConfig{}, func(m *controller.Manager) error {
 		cache := controller.InformerFor(m, greetings)
-		_, err := controller.New(m, "greetings", controller.ReconcilerFunc(func(ctx context.Context, key controller.Key) (controller.Result, error) {
+		reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
 			if g, ok := cache.Get(key.Namespace, key.Name); ok {
 				return controller.Result{}, sync(ctx, m.Client(), g)
 			}
 			return controller.Result{}, nil
-		}), controller.Config{}, controller.For(greetings))
+		}
+		_, err := controller.New(m, "greetings", controller.ReconcilerFunc(reconcile), controller.Config{}, controller.For(greetings))
 		return err
 	})
 	var checks []string

@@ -78,7 +78,9 @@ func withoutClassChecks(adjust func(*apiserver.Config)) func(*apiserver.Config) 
 	return func(cfg *apiserver.Config) {
 		plugins := cfg.AdmissionFrom
 		cfg.AdmissionFrom = func(self client.Client) []admission.Plugin {
-			return slices.DeleteFunc(plugins(self), func(p admission.Plugin) bool { return p.Name == "Priority" || p.Name == "RuntimeClass" })
+			return slices.DeleteFunc(plugins(self), func(p admission.Plugin) bool {
+				return p.Name == "Priority" || p.Name == "RuntimeClass"
+			})
 		}
 		adjust(cfg)
 	}

@@ -107,8 +107,7 @@
 
 - name: endpointslice
   replays: ["seed=0;stale@4:0", "seed=0;stale@4:2:update EndpointSlice default/web-*#2"]
-  # Of two slices with the same endpoints, either may go. Their labels mirror those of the Service.
-  ignore: [[EndpointSlice, deleted, overwritten]]
+  ignore: [[EndpointSlice, deleted]] # of two slices with the same endpoints, either may go
   cluster: [nodes]
   given:
   - &pod {apiVersion: v1, kind: Pod, metadata: {name: web, labels: {app: web}}, spec: *podspec}

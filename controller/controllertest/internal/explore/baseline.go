@@ -88,7 +88,7 @@ func (s *search) explainUnfinished(r *Run) {
 	}
 }
 
-// calibrate compares runs without faults with the reference. What differs in them is not caused by a fault, so it is not compared from then on.
+// calibrate compares runs without faults with the reference. What differs in them is not caused by a fault, and is no longer compared.
 func (s *search) calibrate(ref *reference) {
 	s.t.Helper()
 	const attempts = 4

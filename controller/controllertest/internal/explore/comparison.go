@@ -118,9 +118,10 @@ func (c comparison) problems() []problem {
 		o, g, w := cmp.Or(old[name], &group{}), cmp.Or(got[name], &group{}), cmp.Or(want[name], &group{})
 		kind := kindIn(name)
 		retained := slices.Contains(retainedKinds(), kind)
+		isRecord := retained && kind != claimKind && (kind != "Job" || g.count != 1 || w.count != 1)
 		renamed := got.count(kind) == want.count(kind) && old.count(kind) > 0 && c.created(kind)
 		switch {
-		case retained && kind != claimKind && (kind != "Job" || g.count != 1 || w.count != 1) && want.count(kind) <= got.count(kind): // what they record has happened
+		case isRecord && want.count(kind) <= got.count(kind): // what they record has happened
 		case kind == "Pod" && cmp.Or(g.creator, w.creator) == byCluster: // they follow from their workload
 		case g.count != w.count && renamed: // by a counter, or by a hash that includes one
 		case g.count > w.count && (retained || o.count == 0): // it holds data, or the change itself has needed it

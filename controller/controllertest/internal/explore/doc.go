@@ -12,7 +12,8 @@
 // input, whose main check is a comparison of changing an object with creating the result. One run screens an edit in both directions;
 // only a suspicious one gets the further runs that rule out random values and slow healing. Faults are then placed in one longer script.
 //
-// A false alarm costs more than a missed bug. The rules that excuse a difference are in comparison.go for edits, and in judge.go for faults.
+// A false alarm costs more than a missed bug. The rules that excuse a difference are in comparison.go for edits, and in
+// judge.go for faults.
 //
 // The fault patterns follow those described for Sieve (Sun et al., OSDI 2022): intermediate, stale and unobserved states,
 // judged by comparison with a fault-free run.

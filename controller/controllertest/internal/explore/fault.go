@@ -70,7 +70,7 @@ func (f fault) tampers() bool {
 	return slices.Contains([]string{deleteOwned, changeOwned, podUnready, podReplaced, foreignLabel, foreignFinalizer}, f.class)
 }
 
-// surrounds reports whether the fault changes the controller's surroundings. Such a fault is judged by its own rules, so it is never paired.
+// surrounds reports whether the fault changes the controller's surroundings. It is judged by its own rules, so it is never paired.
 func (f fault) surrounds() bool {
 	return slices.Contains([]string{podSlow, podUnready, podReplaced, foreignLabel, foreignFinalizer, failover, upgrade}, f.class)
 }

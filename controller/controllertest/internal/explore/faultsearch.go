@@ -171,7 +171,8 @@ func (s *faultSearch) summary() string {
 // futileClasses returns the classes that were tried, but only in inconclusive runs.
 func (s *faultSearch) futileClasses() []string {
 	return slices.DeleteFunc(classes(), func(class string) bool {
-		return slices.Contains(s.judged, class) || !slices.ContainsFunc(s.singles[:s.Singles], func(f fault) bool { return f.class == class })
+		tried := slices.ContainsFunc(s.singles[:s.Singles], func(f fault) bool { return f.class == class })
+		return !tried || slices.Contains(s.judged, class)
 	})
 }
 

@@ -39,7 +39,8 @@ func (s *search) known(e evidence) bool {
 		return false
 	case len(e.run.plan.faults) > 0:
 		f.Similar++
-	case e.input != "" && strings.Contains(f.Replay, ";input=") && !strings.Contains(f.Text, e.input) && !slices.Contains(f.Inputs, e.input):
+	case e.input == "" || !strings.Contains(f.Replay, ";input="): // it happens with any input
+	case !strings.Contains(f.Text, e.input) && !slices.Contains(f.Inputs, e.input):
 		f.Inputs = append(f.Inputs, e.input)
 	}
 	return true
@@ -136,7 +137,7 @@ func (e evidence) explain() string {
 		fmt.Fprintf(&out, "      %s\n", strings.ReplaceAll(shorten(text, 4000), "\n", "\n      "))
 	}
 	if e.run.fresh {
-		out.WriteString("  the informers asked for current data, so this needs a client-go informer that falls back from watch-list to a list,\n" +
+		out.WriteString("  the informers asked for current data, so this needs a client-go informer that falls back from watch-list,\n" +
 			"  and a cluster with several API servers; or a replica whose cache lags when it becomes the leader\n")
 	}
 	condition := "if this is intended"

@@ -17,10 +17,12 @@ import (
 // each one that the next step deletes or has the controller update.
 func (r *Run) foreignChanges(i int) []fault {
 	var out []fault
+	// Some controllers own all labels of their children, as that of EndpointSlices does. Their existing scenarios must keep passing.
+	labelChildren := r.script != nil || slices.Contains(r.cfg.Only, foreignLabel)
 	objects := r.sharedObjects(r.steps[i].rest)
 	for _, name := range slices.Sorted(maps.Keys(objects)) {
 		uid := objects[name].uid
-		if i == r.firstActiveStep(r.births[uid].step) {
+		if i == r.firstActiveStep(r.births[uid].step) && (labelChildren || r.creator(uid) == byTest) {
 			out = append(out, fault{foreignLabel, i, i, name})
 		}
 		if i+1 < len(r.steps) && slices.ContainsFunc(r.steps[i+1].writes, func(w *write) bool {

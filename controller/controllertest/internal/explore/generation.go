@@ -15,7 +15,7 @@ func rawStatus(k *kind.Kind, obj kind.Instance) status {
 	return s
 }
 
-// observedGeneration returns the field in which an object's status has the observed generation, and its value. Both are empty if it has none.
+// observedGeneration returns the field in which an object's status has the observed generation, and its value. Both may be empty.
 func (r *Run) observedGeneration(k *kind.Kind, obj kind.Instance) (path, value string) {
 	s := rawStatus(k, obj)
 	current := strconv.FormatInt(obj.GetGeneration(), 10)
@@ -42,7 +42,8 @@ func (r *Run) outdatedGenerations() []problem {
 			reported[w.uid] = reported[w.uid] || w.actor == byProcess && w.subresource == "status" && !w.kind.Protobuf()
 		}
 		for _, o := range s.rest.objects {
-			if !reported[o.uid] || o.terminating() || len(s.rest.failing) > 0 || r.statusOf(o.apiKind, o.api).isTroubled() || r.isPaused(o) {
+			if !reported[o.uid] || o.terminating() || len(s.rest.failing) > 0 ||
+				r.statusOf(o.apiKind, o.api).isTroubled() || r.isPaused(o) {
 				continue
 			}
 			path, value := r.observedGeneration(o.apiKind, o.api)
@@ -50,7 +51,8 @@ func (r *Run) outdatedGenerations() []problem {
 			if (own == "" || own == "0") && r.schemaHas(o.apiKind, "status.observedGeneration") {
 				path, value = "status.observedGeneration", "unset"
 			}
-			if generation := o.api.GetGeneration(); path != "" && value != strconv.FormatInt(generation, 10) && !r.ignored(r.nameOf(o.id), path) {
+			generation := o.api.GetGeneration()
+			if path != "" && value != strconv.FormatInt(generation, 10) && !r.ignored(r.nameOf(o.id), path) {
 				const text = "after step %d, %s is %s, but metadata.generation is %d"
 				out = append(out, found(checkGeneration, r.nameOf(o.id), text, i, path, value, generation))
 			}
@@ -106,14 +108,18 @@ func (r *Run) prematureGeneration(i int) []problem {
 
 // earlyClaim returns the first write of a child in step i, if it follows a status that calls its owner's new generation ready.
 func (r *Run) earlyClaim(i int) (claim, child *write) {
-	writes := r.steps[i].writes
-	for _, w := range writes {
+	edited := map[string]bool{}
+	for _, w := range r.steps[i].writes {
 		switch {
+		case w.actor == byTest:
+			edited[w.uid] = true
 		case w.actor != byProcess || w.new == nil:
-		case w.subresource == "status" && slices.ContainsFunc(writes, func(edit *write) bool { return edit.actor == byTest && edit.uid == w.uid }):
+		case w.subresource == "status" && edited[w.uid]:
 			s := r.statusOf(w.kind, w.new)
 			_, observed := r.observedGeneration(w.kind, w.new)
-			busy := slices.ContainsFunc(s.conditions(), func(c condition) bool { return c.status == "True" && progressWords.MatchString(c.typ) })
+			busy := slices.ContainsFunc(s.conditions(), func(c condition) bool {
+				return c.status == "True" && progressWords.MatchString(c.typ)
+			})
 			done := s.ready().typ == "Ready" && s.ready().status == "True" && !busy && !s.isTroubled()
 			if !done || observed != strconv.FormatInt(w.new.GetGeneration(), 10) {
 				claim = nil

@@ -17,7 +17,8 @@ func (r *Run) harm(i int) []problem {
 	case r.mode == control || slices.ContainsFunc(r.fired, fault.tampers): // a repair may take anything
 	case r.hasFired(podSlow):
 		if w := r.lastPodDeletion(i); w != nil && r.ref.base.lastPodDeletion(i) == nil {
-			out = append(out, found(checkUnavailable, r.nameOf(w.id), "was the last ready pod, and was deleted before another became ready"))
+			const text = "was the last ready pod, and was deleted before another became ready"
+			out = append(out, found(checkUnavailable, r.nameOf(w.id), text))
 		}
 	default:
 		out = slices.Concat(r.surplus(i), r.extraRollouts(i), r.prematureGeneration(i), r.harmOfStart(i))
@@ -100,7 +101,8 @@ func (r *Run) harmOfStart(i int) []problem {
 		})
 		before, after := r.statusOf(w.kind, w.old).ready(), r.statusOf(w.kind, w.new).ready()
 		if before.status == "True" && after.status == "False" && !r.hasFired(upgrade) {
-			out = append(out, found(checkReadiness, name, "status.conditions[%s] is False for a while, although nothing has changed", after.typ))
+			const text = "status.conditions[%s] is False for a while, although nothing has changed"
+			out = append(out, found(checkReadiness, name, text, after.typ))
 		}
 		if periodic == 0 {
 			out = append(out, r.regenerated(w)...)

@@ -1,7 +1,6 @@
 package explore
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -57,12 +56,12 @@ func (r *Run) leftovers() []problem {
 	}
 	for _, o := range last.rest.objects {
 		if o.terminating() && slices.ContainsFunc(o.api.GetFinalizers(), func(f string) bool { return added[f] }) {
-			out = append(out, problem{checkFinalizer, r.nameOf(o.id), checkFinalizer, fmt.Sprintf("is stuck terminating, with the finalizers %v", o.api.GetFinalizers())})
+			out = append(out, found(checkFinalizer, r.nameOf(o.id), "is stuck terminating, with the finalizers %v", o.api.GetFinalizers()))
 		} else if owner := r.unresolvableOwner(o, last.rest); owner != nil {
 			const text = "stays after the deletion of its owner %s: a cluster-scoped object cannot have a namespaced owner"
 			out = append(out, found(checkOrphaned, r.nameOf(o.id), text, r.nameOf(owner.id)))
 		} else if cause := r.orphanedBy(o, last.rest); cause != "" && !disowned[o.uid] && !r.mayStay(o, last.rest) {
-			out = append(out, problem{checkOrphaned, r.nameOf(o.id), checkOrphaned, "was created for " + cause + ", which is gone, and has no owner"})
+			out = append(out, found(checkOrphaned, r.nameOf(o.id), "was created for %s, which is gone, and has no owner", cause))
 		}
 	}
 	return out

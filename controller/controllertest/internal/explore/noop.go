@@ -88,7 +88,7 @@ func (r *Run) repeatedNoOps() []problem {
 		seen := map[string]bool{}
 		for _, n := range s.noOps {
 			if seen[n.object] && !s.rested.IsZero() && n.at.After(s.rested) {
-				const text = "is still updated at rest after step %d: does the controller compare it with an object that lacks the server's defaults?"
+				const text = "is still updated at rest after step %d: is it not compared first, or without the server's defaults?"
 				out = append(out, found(checkNoOp, n.object, text, i))
 			}
 			seen[n.object] = true
@@ -113,7 +113,8 @@ func (r *Run) falseTransitions(s *step) []problem {
 				old.since = c.since
 				return moved && old == c
 			}) {
-				out = append(out, found(checkNoOp, r.nameOf(w.id), "status.conditions[%s] gets a new lastTransitionTime without a transition", c.typ))
+				const text = "status.conditions[%s] gets a new lastTransitionTime without a transition"
+				out = append(out, found(checkNoOp, r.nameOf(w.id), text, c.typ))
 			}
 		}
 	}

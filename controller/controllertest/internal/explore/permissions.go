@@ -112,7 +112,9 @@ func (r *Run) useFinalizers(w *write) {
 	for _, ref := range w.new.GetOwnerReferences() {
 		for _, k := range r.kinds {
 			if k.Name == ref.Kind && ref.BlockOwnerDeletion != nil && *ref.BlockOwnerDeletion {
-				r.role.Use(role.Permission{Verb: "update", Group: k.Group, Resource: k.Plural, Subresource: "finalizers", Namespace: w.namespace})
+				r.role.Use(role.Permission{
+					Verb: "update", Group: k.Group, Resource: k.Plural, Subresource: "finalizers", Namespace: w.namespace,
+				})
 			}
 		}
 	}
@@ -137,7 +139,7 @@ func (r *Run) granted(w *write) (rules []rbacv1.PolicyRule, exemption role.Permi
 	exemption.Verb, exemption.Resource, exemption.Name = "bind", strings.ToLower(ref.Kind)+"s", ref.Name
 	rules = r.role.Standard(ref.Name)
 	for _, other := range r.writes() {
-		if other.id.kind == ref.Kind && other.name == ref.Name && other.new != nil && (other.namespace == "" || other.namespace == w.namespace) {
+		if other.new != nil && (other.id == id{ref.Kind, "", ref.Name} || other.id == id{ref.Kind, w.namespace, ref.Name}) {
 			rules, _ = r.granted(other)
 		}
 	}

@@ -132,7 +132,8 @@ func (r *Run) writeReadiness(pods map[string]heldPod, ready bool) {
 	}
 }
 
-// failPods makes all servers unready for a while, and ends the run if their owner's status never shows it. It reports whether there were any.
+// failPods makes all servers unready for a while, and ends the run if their owner's status never shows it. It reports whether
+// there were any.
 func (r *Run) failPods(s *snapshot) bool {
 	r.mu.Lock()
 	for _, o := range r.readyPods(s) {

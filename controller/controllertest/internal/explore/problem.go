@@ -143,5 +143,6 @@ func byCheck(problems []problem) [][]problem {
 
 // reportable sorts problems, and drops those that the scenario ignores.
 func (r *Run) reportable(problems []problem) []problem {
-	return sorted(slices.DeleteFunc(problems, func(p problem) bool { return r.ignored(p.object, p.aspect) || r.ignored(p.object, p.check) }))
+	ignored := func(p problem) bool { return r.ignored(p.object, p.aspect) || r.ignored(p.object, p.check) }
+	return sorted(slices.DeleteFunc(problems, ignored))
 }

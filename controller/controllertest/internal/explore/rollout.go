@@ -68,7 +68,8 @@ func (r *Run) needlessRollouts() []problem {
 				const text = "in step %d, its pod template changes only in the order of a list: is that built from a Go map?"
 				out = append(out, found(checkRollout, r.nameOf(w.id), text, i))
 			case slices.ContainsFunc(earlier, func(e *write) bool { return sameTemplate(e.old, w.new) }):
-				out = append(out, found(checkRollout, r.nameOf(w.id), "in step %d, %s is changed and changed back", i, r.describeRollout(w)))
+				const text = "in step %d, %s is changed and changed back"
+				out = append(out, found(checkRollout, r.nameOf(w.id), text, i, r.describeRollout(w)))
 			}
 		}
 	}
@@ -143,7 +144,7 @@ func (r *Run) rolloutsForLabel(i int) []problem {
 
 var (
 	restartWords = regexp.MustCompile(`\b(restart|rollout|redeploy|trigger|nonce|version|pod (annotation|label))|revision$|metadata\.`)
-	digestSyntax = regexp.MustCompile(`^(sha256[:-])?([0-9a-f]{6,}|[0-9bcdfghjklmnpqrstvwxz]{6,}|[0-9A-Za-z+/_=-]{22,}|\d+|` + anyTime + `)$`)
+	digestSyntax = regexp.MustCompile(`^(sha256[:-])?([0-9a-f]{6,}|[0-9bcdfghjklmnpqrstvwxz]{6,}|[\w+/=-]{22,}|\d+|` + anyTime + `)$`)
 )
 
 // digestRollouts finds the rollouts of step i that change only a hash or a counter in the pods' metadata, after an edit of a field whose
@@ -159,7 +160,7 @@ func (r *Run) digestRollouts(i int, path string) []problem {
 		case w.old == nil || w.new == nil:
 			hasEffect = true
 		default:
-			hasEffect = hasEffect || slices.ContainsFunc(r.changedFields(w), func(p string) bool { return within(p, "spec") && !isMetadata(p) })
+			hasEffect = hasEffect || slices.ContainsFunc(r.changedFields(w), func(p string) bool { return isSpec(p) && !isMetadata(p) })
 		}
 	}
 	if !hasEffect || restartWords.MatchString(words(path)) {

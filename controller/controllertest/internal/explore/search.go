@@ -225,7 +225,8 @@ func (s *search) stalledRun(t trial, stalled *stall) *Run {
 	case stalled.overdue:
 		r.inconclusive = true
 		r.overdue.Store(true)
-		s.doubts = append(s.doubts, fmt.Sprintf("the run %s made no progress when the time ran out: replay it to see whether it hangs", t.plan))
+		const text = "the run %s made no progress when the time ran out: replay it to see whether it hangs"
+		s.doubts = append(s.doubts, fmt.Sprintf(text, t.plan))
 	case stalled.socket || stalled.mutex && !usual:
 		r.inconclusive = true
 		s.doubts = append(s.doubts, fmt.Sprintf("the run %s was given up, because it waits for a mutex or a real connection", t.plan))

@@ -25,13 +25,14 @@ import (
 func onEach[T kind.Instance](t kind.Type[T], f func(context.Context, client.Client, T) error) func(*controller.Manager) error {
 	return func(m *controller.Manager) error {
 		cache := controller.InformerFor(m, t)
-		_, err := controller.New(m, "test", controller.ReconcilerFunc(func(ctx context.Context, key controller.Key) (controller.Result, error) {
+		reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
 			obj, ok := cache.Get(key.Namespace, key.Name)
 			if !ok {
 				return controller.Result{}, nil
 			}
 			return controller.Result{}, f(ctx, m.Client(), obj)
-		}), controller.Config{Resync: 10 * time.Minute}, controller.For(t))
+		}
+		_, err := controller.New(m, "test", controller.ReconcilerFunc(reconcile), controller.Config{Resync: 10 * time.Minute}, controller.For(t))
 		return err
 	}
 }
@@ -51,8 +52,9 @@ func copying(handle func(error) error) func(testing.TB) {
 		cp.Deploy(onEach(kind.ConfigMap, func(ctx context.Context, c client.Client, cm *corev1.ConfigMap) error {
 			return handle(annotate(ctx, c, kind.Secret, cm.Data["value"]))
 		}))
-		explore.From(t).Step("create", func() { cp.Apply(`{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {value: a, old: b}}`) })
-		explore.From(t).Step("change", func() { cp.Apply(`{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {value: b}}`) })
+		run := explore.From(t)
+		run.Step("create", func() { cp.Apply(`{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {value: a, old: b}}`) })
+		run.Step("change", func() { cp.Apply(`{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {value: b}}`) })
 	}
 }
 

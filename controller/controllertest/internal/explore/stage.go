@@ -157,8 +157,9 @@ func (s stage) selections() map[string]bool {
 	out := map[string]bool{}
 	for _, o := range s.rest().objects {
 		if service, ok := o.api.(*corev1.Service); ok {
+			selector := labels.SelectorFromSet(service.Spec.Selector)
 			out[s.run.nameOf(o.id)] = slices.ContainsFunc(s.run.readyPods(s.rest()), func(pod *object) bool {
-				return pod.namespace == o.namespace && labels.SelectorFromSet(service.Spec.Selector).Matches(labels.Set(pod.api.GetLabels()))
+				return pod.namespace == o.namespace && selector.Matches(labels.Set(pod.api.GetLabels()))
 			})
 		}
 	}

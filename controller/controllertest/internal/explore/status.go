@@ -30,7 +30,9 @@ func (s status) conditions() []condition {
 	for _, item := range items {
 		c, _ := item.(map[string]any)
 		get := status(c).text
-		out = append(out, condition{get("type"), get("status"), get("reason"), get("message"), get("observedGeneration"), get("lastTransitionTime")})
+		out = append(out, condition{
+			get("type"), get("status"), get("reason"), get("message"), get("observedGeneration"), get("lastTransitionTime"),
+		})
 	}
 	return out
 }
@@ -53,8 +55,8 @@ func (s status) ready() (out condition) {
 }
 
 var (
-	troubleWords = regexp.MustCompile(`(?i)error|fail(ed|ure|ing)|degrad|invalid|\bstall|reject|refus|blocked|denied|forbid|immutable|unsupported|conflict|` +
-		`missing|cannot|unable|ignor|too ?long|not ?(found|supported|allowed)`)
+	troubleWords = regexp.MustCompile(`(?i)error|fail(ed|ure|ing)|degrad|invalid|\bstall|reject|refus|blocked|denied|forbid|` +
+		`immutable|unsupported|conflict|missing|cannot|unable|ignor|too ?long|not ?(found|supported|allowed)`)
 	progressWords = regexp.MustCompile(`(?i)ing$|progress|paused|suspend`)
 	successWords  = regexp.MustCompile(`(?i)ready|available|reconcil|sync|progress|success|healthy|valid|accepted|updated`)
 	finalWords    = regexp.MustCompile(`(?i)^(succeeded|completed?|finished)$`)

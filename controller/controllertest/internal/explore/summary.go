@@ -38,7 +38,8 @@ func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 		lines = append(lines, fmt.Sprintf("this is shard %d of the shards 0 to %d", s.cfg.Shard, s.cfg.Shards-1))
 	}
 	if ref.base.reconciles == 0 {
-		lines = append(lines, "no reconcile was logged, so errors and recovered panics were not seen: let the controllers use the manager's logger")
+		const text = "no reconcile was logged, so errors and recovered panics were not seen: let the controllers use the manager's logger"
+		lines = append(lines, text)
 	}
 	if s.ungated {
 		lines = append(lines, "requests were not put in order, so runs may not repeat: the controller holds a mutex during a request")

@@ -1,4 +1,3 @@
-// Package reconciles observes the reconciles of a controller.Manager through its log.
 package reconciles
 
 import (

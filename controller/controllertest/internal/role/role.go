@@ -1,4 +1,3 @@
-// Package role compares the requests of a controller with the RBAC manifests that it is deployed with.
 package role
 
 import (
@@ -120,7 +119,8 @@ func Load(paths []string) (*Role, error) {
 			})
 		}
 		if i < 0 {
-			return nil, fmt.Errorf("%s %s refers to the %s %q, which is in none of the files", m.Kind, m.Name, m.RoleRef.Kind, m.RoleRef.Name)
+			const text = "%s %s refers to the %s %q, which is in none of the files"
+			return nil, fmt.Errorf(text, m.Kind, m.Name, m.RoleRef.Kind, m.RoleRef.Name)
 		}
 		r.grant(rulesOf(all[i], all), m.scope(), i >= len(own))
 	}

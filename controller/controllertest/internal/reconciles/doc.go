@@ -1,0 +1,2 @@
+// Package reconciles observes the reconciles of a controller.Manager through its log.
+package reconciles

@@ -1,0 +1,2 @@
+// Package role compares the requests of a controller with the RBAC manifests that it is deployed with.
+package role
