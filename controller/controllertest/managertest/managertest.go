@@ -78,13 +78,14 @@ type ControlPlane struct {
 
 	exploration *explore.Run // nil outside controllertest.Explore
 	processes   *processes
-	applied     manifests.Applied
+	applied     *manifests.Applied // a pointer, so that a ControlPlane stays comparable
 }
 
 // New starts a control plane and stops it when the test ends. It fails the test if the control plane cannot start.
 func New(t testing.TB, cfg Config) *ControlPlane {
 	t.Helper()
 	cp := &ControlPlane{t: t, processes: &processes{}, Webhooks: http.NewServeMux(), Faults: &controllertest.Faults{}, broken: runaway.NewBreakdown(context.WithoutCancel(t.Context()))}
+	cp.applied = &manifests.Applied{}
 	t.Cleanup(func() {
 		if err := errors.Join(cp.broken.End(), cp.Faults.Err()); err != nil {
 			t.Errorf("managertest: %v", err)
