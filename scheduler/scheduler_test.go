@@ -29,7 +29,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// addNode returns once a running scheduler knows the node. Nodes and pods have separate watches, so the next pod could otherwise arrive
+// first, and preempt another.
 func addNode(cp *controllertest.ControlPlane, name, cpu string) *corev1.Node {
+	defer synctest.Wait()
 	n := kind.Node.New()
 	n.Name, n.Labels = name, map[string]string{corev1.LabelHostname: name}
 	n.Status.Allocatable = corev1.ResourceList{
@@ -71,7 +74,6 @@ func TestPodsAreBoundAndExplained(t *testing.T) {
 		cp := controllertest.New(t)
 		s := run(t, cp, cp.Client, scheduler.Config{})
 		addNode(cp, "small", "1")
-		synctest.Wait() // or the scheduler may hear of the pod first, and say that there is no node
 		controllertest.Create(cp, kind.Pod, newPod("fits", "500m"))
 		controllertest.WaitFor(cp, kind.Pod, "default", "fits", bound)
 
