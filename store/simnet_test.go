@@ -88,13 +88,10 @@ func (n *simnet) dial(from string) func(context.Context, string) (net.Conn, erro
 				return nil, errors.New("connection refused")
 			}
 			if free {
-				conn, err := l.Dial(ctx)
+				conn, err := n.connect(ctx, from, l)
 				if err != nil {
 					return nil, err
 				}
-				n.mu.Lock()
-				n.dialled[conn.LocalAddr().String()] = from
-				n.mu.Unlock()
 				return n.wrap(conn, direction{from, to}), nil
 			}
 			select {
@@ -104,6 +101,17 @@ func (n *simnet) dial(from string) func(context.Context, string) (net.Conn, erro
 			}
 		}
 	}
+}
+
+// connect holds the mutex until the dialer is recorded. Accept could otherwise miss it, and the replies would pass every partition.
+func (n *simnet) connect(ctx context.Context, from string, l *memnet.Listener) (net.Conn, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	conn, err := l.Dial(ctx) // which does not wait for Accept
+	if err == nil {
+		n.dialled[conn.LocalAddr().String()] = from
+	}
+	return conn, err
 }
 
 func (n *simnet) block(ds ...direction) {
