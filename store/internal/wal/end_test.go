@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"testing"
@@ -67,6 +68,9 @@ func TestEnd(t *testing.T) {
 		} else {
 			require.ErrorIs(t, err, fault.ErrCorrupt, "byte %d", i)
 		}
+	}
+	// The checksum is random and may end with zeros. Cutting only those loses nothing, because readAll pads with zeros.
+	for i := range bytes.TrimRight(second, "\x00") {
 		require.NoError(t, os.WriteFile(path, second[:i], 0o600))
 		_, err = Open(dir, 0)
 		require.ErrorIs(t, err, fault.ErrCorrupt, "%d bytes", i)
