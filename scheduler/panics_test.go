@@ -149,7 +149,6 @@ func TestPanicConcernsOneUnit(t *testing.T) {
 				cp.Run(s)
 				addNode(cp, "a", "4")
 				addNode(cp, "b", "4")
-				synctest.Wait()
 				require.Zero(t, panics(t, counts, "Mine"), "counted from the start")
 				controllertest.Create(cp, kind.Pod, newPod("poison", "1"))
 				synctest.Wait()

@@ -421,7 +421,6 @@ func TestProfiles(t *testing.T) {
 		}}))
 		addNode(cp, "a", "4")
 		addNode(cp, "b", "4")
-		synctest.Wait()
 		place := func(name, scheduler string) string {
 			p := newPod(name, "1")
 			p.Spec.SchedulerName = scheduler
