@@ -256,7 +256,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	if n.identity != nil {
 		g.Go("node identity", n.identity.Run)
-		g.Go("tunnel", func(ctx context.Context) error { return n.identity.ServeTunnel(ctx, server.Handler) })
+		g.Go("tunnel", func(ctx context.Context) error { return n.identity.ServeTunnel(ctx, server.Handler, nil) })
 	}
 	return g.Wait()
 }

@@ -55,6 +55,7 @@ type Agent struct {
 	unwritable   atomic.Bool             // a unit's directory could not be created
 	removed      atomic.Bool             // Run is about to return ErrRemoved
 	stateChanged chan struct{}           // asks for a heartbeat
+	tunnelWanted chan struct{}           // the control plane has a request for handler
 
 	draining, drainReported, leaving, stopped *latch
 	stopErr                                   error // why the stop was not reported; set before stopped
@@ -65,7 +66,7 @@ type Agent struct {
 // new token.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{
-		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1),
+		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1), tunnelWanted: make(chan struct{}, 1),
 		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(),
 	}
 	if err := a.join(ctx); err != nil {
@@ -144,7 +145,7 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 	serving := own
 	serving.Signer, serving.DNSName = agentapi.ServingSigner, agentapi.ServerName
 	return nodebootstrap.Joiner{
-		Name: a.id.Name, TokenSource: `AgentToken or "token create agent"`, Client: own, Serving: serving,
+		Name: a.id.Name, TokenSource: `AgentToken or "token create agent"`, Client: own, Serving: serving, DisableCompression: true,
 		Check: func(context.Context, client.Client, bool) error { return nil }, // the control plane guards the name
 		Admit: func(ctx context.Context, c client.Client) error {
 			if _, err := client.For(c, kind.Untyped(a.cfg.Kind)).Create(ctx, a.cfg.Object, client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {
@@ -201,7 +202,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	defer a.stopped.set()
 	defer a.unlock()
-	h := &heartbeat{Agent: a, interval: retryDelay}
+	h := a.newHeartbeat()
 	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop
 	g.Go("identity", a.identity.Run)
 	heartbeats := rungroup.New(g.Context())

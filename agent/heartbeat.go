@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -14,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/dialog"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -27,6 +29,7 @@ const (
 // control plane asks for it, or the control plane offers no session.
 type heartbeat struct {
 	*Agent
+	dialog     dialog.Client
 	registered bool
 	drains     bool          // as last reported
 	written    time.Time     // when the Lease was last written
@@ -34,7 +37,23 @@ type heartbeat struct {
 	interval   time.Duration // a quarter of the timeout
 }
 
+func (a *Agent) newHeartbeat() *heartbeat {
+	h := &heartbeat{Agent: a, interval: retryDelay}
+	h.dialog.OnSignal = func() { notify(a.tunnelWanted) }
+	h.dialog.Post = func(ctx context.Context, input *dialog.Input) (io.ReadCloser, error) {
+		response, err := a.Client().Do(ctx, &client.Request{
+			Verb: client.Create, Kind: a.cfg.Kind, Name: a.id.Name, Subresource: agentapi.HeartbeatSubresource, Call: &kind.Call{Input: input},
+		})
+		if err != nil {
+			return nil, err
+		}
+		return response.Body, nil
+	}
+	return h
+}
+
 func (h *heartbeat) run(ctx context.Context) error {
+	defer h.dialog.Close()
 	failures := rungroup.NewFailures(h.cfg.Logger)
 	draining := h.draining.done
 	for {
@@ -62,6 +81,8 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case <-h.stateChanged:
 		case <-draining:
 			draining = nil
+		case <-h.dialog.Ended(): // until the next heartbeat, the control plane cannot ask for a tunnel
+			rungroup.Sleep(ctx, min(time.Until(next), h.identity.Stagger(retryDelay)))
 		case <-time.After(time.Until(next)):
 		}
 	}
@@ -82,9 +103,13 @@ func (h *heartbeat) send(ctx context.Context) error {
 	ack, err := h.renewSession(ctx)
 	var leaseErr error
 	changed := h.state().Draining != h.drains || h.draining.isSet() != h.drainReported.isSet()
-	fallBack := err != nil && (!unreachable(err) || time.Since(h.written) >= h.interval) // retries must not add to an overload
+	// Retries must not add to an overload.
+	fallBack := err != nil && (!unreachable(err) || apierrors.IsInternalError(err) && time.Since(h.written) >= h.interval)
 	if !first && (changed || fallBack || ack.RenewLease) {
 		leaseErr = h.renewLease(ctx)
+	}
+	if err == nil || !unreachable(err) {
+		h.identity.Announce(ack.CAs, ack.Servers, h.interval)
 	}
 	switch {
 	case err == nil:
@@ -98,7 +123,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgment, err error) {
 	request := agentapi.Heartbeat{InUse: h.exclusive.Load() > 0, Renewed: h.renewed}
 	if s := h.session.Load(); s != nil {
-		request.Session = s.id
+		request.Session, request.Late = s.id, time.Since(s.sent) >= s.timeout/2
 	}
 	body, err := json.Marshal(request)
 	if err != nil {
@@ -106,7 +131,7 @@ func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgme
 	}
 	next := &session{sent: time.Now()}
 	next.suspended = suspended(next.sent)
-	if body, err = client.For(h.Client(), kind.Untyped(h.cfg.Kind)).Post(ctx, "", h.id.Name, agentapi.HeartbeatSubresource, body); err != nil {
+	if body, err = h.dialog.Send(ctx, body); err != nil {
 		return ack, err
 	}
 	if err := json.Unmarshal(body, &ack); err != nil || ack.TimeoutSeconds <= 0 {

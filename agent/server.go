@@ -29,7 +29,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	s := &server{handler: a.handler}
 	defer s.awaitHandlers()
 	g := rungroup.New(ctx)
-	g.Go("tunnel", func(ctx context.Context) error { return a.identity.ServeTunnel(ctx, s) })
+	g.Go("tunnel", func(ctx context.Context) error { return a.identity.ServeTunnel(ctx, s, a.tunnelWanted) })
 	if a.listener != nil {
 		g.Go("listener", func(ctx context.Context) error { return a.identity.Serve(ctx, a.listener, s) })
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/dialog"
 	"github.com/keelson-dev/keelson/internal/membody"
 )
 
@@ -98,7 +99,8 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 		cancel(nil)
 		return nil, err
 	}
-	if _, ok := body.(*membody.Body); ok {
+	switch body.(type) {
+	case *membody.Body, *dialog.Server: // neither uses the handler's context
 		cancel(nil)
 		return &client.Response{Body: body}, nil
 	}

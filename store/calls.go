@@ -21,7 +21,7 @@ const (
 	callMember      byte = 5 // a change of membership: what became of it
 	callTell        byte = 6 // a table: a report
 	// 7 is callVouch.
-	callLeaseRenew     byte = 8 // a lease: its time to live
+	callLeaseRenew     byte = 8 // leases: the time to live of each, or 0
 	callLeaseRemaining byte = 9 // a lease: the time that it has left
 
 	callVitals   byte = 10 // the caller's vitals: this member's

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"encoding/binary"
+	"slices"
 	"time"
 )
 
@@ -13,37 +14,63 @@ func (s *Store) leaseRemaining(ctx context.Context, id int64, renew bool) (time.
 		return 0, false
 	}
 	m, replicated := s.engine.(*member)
-	if !replicated || m.term() != 0 {
-		return s.leaseRemainingHere(ctx, id, renew)
+	var remaining time.Duration
+	switch leads := !replicated || m.term() != 0; {
+	case renew && leads:
+		remaining = s.renewHere(ctx, id)[0]
+	case renew:
+		remaining = m.renewAtLeader(ctx, id)
+	case leads:
+		return s.leaseRemainingHere(id)
+	default:
+		if response, ok := m.askLeader(callLeaseRemaining, binary.BigEndian.AppendUint64(nil, uint64(id)), ctx.Done()); ok {
+			return time.Duration(binary.BigEndian.Uint64(response)), true
+		}
 	}
-	_, leader := m.raft.LeaderWithID()
-	if leader == "" || leader == m.self || m.failure() != nil {
-		return 0, false
-	}
-	call := callLeaseRemaining
-	if renew {
-		call = callLeaseRenew
-	}
-	response, err := m.callLeader(leader, call, binary.BigEndian.AppendUint64(nil, uint64(id)), ctx.Done())
-	if err != nil || len(response) != 8 {
-		return 0, false
-	}
-	return time.Duration(binary.BigEndian.Uint64(response)), true
+	return remaining, remaining > 0
 }
 
-// leaseRemainingHere is the leader's part. A renewal counts only if a quorum confirms the leadership afterwards: any later leader is
-// then elected after the renewal, and gives the lease its full time.
-func (s *Store) leaseRemainingHere(ctx context.Context, id int64, renew bool) (time.Duration, bool) {
-	term := s.engine.term()
-	if term == 0 || renew && (s.hasEarlierMember() || !s.leaseKeeper.renew(id) || s.engine.readable(ctx) != nil) {
-		return 0, false
+// askLeader sends the IDs of leases to the leader, and returns a duration for each.
+func (m *member) askLeader(call byte, ids []byte, canceled <-chan struct{}) (durations []byte, ok bool) {
+	_, leader := m.raft.LeaderWithID()
+	if leader == "" || leader == m.self || m.failure() != nil {
+		return nil, false
 	}
+	durations, err := m.callLeader(leader, call, ids, canceled)
+	return durations, err == nil && len(durations) == len(ids)
+}
+
+// renewHere is the leader's part. It returns the time to live of each lease, or 0 if it has not renewed it. A renewal counts only if a
+// quorum confirms the leadership afterwards: any later leader is then elected after the renewal, and gives the lease its full time.
+func (s *Store) renewHere(ctx context.Context, ids ...int64) []time.Duration {
+	ttls, term := make([]time.Duration, len(ids)), s.engine.term()
+	if term == 0 || s.hasEarlierMember() {
+		return ttls
+	}
+	renewed := make([]bool, len(ids))
+	for i, id := range ids {
+		renewed[i] = s.leaseKeeper.renew(id)
+	}
+	if !slices.Contains(renewed, true) || s.engine.readable(ctx) != nil {
+		return ttls
+	}
+	leases := s.current.Load().leases
+	if s.engine.term() != term {
+		return ttls
+	}
+	for i, id := range ids {
+		if rec, found := leases.Get(leaseRecord{id: id}); found && renewed[i] {
+			ttls[i] = rec.ttl
+		}
+	}
+	return ttls
+}
+
+func (s *Store) leaseRemainingHere(id int64) (time.Duration, bool) {
+	term := s.engine.term()
 	rec, found := s.current.Load().leases.Get(leaseRecord{id: id})
-	switch {
-	case !found || s.engine.term() != term:
+	if term == 0 || !found || s.engine.term() != term {
 		return 0, false
-	case renew:
-		return rec.ttl, true
 	}
 	return s.leaseKeeper.remaining(rec, time.Now()), true
 }
@@ -64,11 +91,21 @@ func (s *Store) hasEarlierMember() bool {
 
 // serveLease handles another member's leaseRemaining.
 func (m *member) serveLease(ctx context.Context, request []byte, renew bool) (response []byte, ok bool) {
-	if len(request) != 8 {
+	if len(request) == 0 || len(request)%8 != 0 {
 		return nil, false
+	}
+	var ids []int64
+	for id := range slices.Chunk(request, 8) {
+		ids = append(ids, int64(binary.BigEndian.Uint64(id)))
+	}
+	if !renew {
+		remaining, ok := m.store.leaseRemainingHere(ids[0])
+		return binary.BigEndian.AppendUint64(nil, uint64(remaining)), ok
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	remaining, ok := m.store.leaseRemainingHere(ctx, int64(binary.BigEndian.Uint64(request)), renew)
-	return binary.BigEndian.AppendUint64(nil, uint64(remaining)), ok
+	for _, ttl := range m.store.renewHere(ctx, ids...) {
+		response = binary.BigEndian.AppendUint64(response, uint64(ttl))
+	}
+	return response, true
 }

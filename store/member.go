@@ -51,6 +51,7 @@ type member struct {
 	roster     atomic.Pointer[roster]
 	notices    commitNotices
 	rounds     rounds
+	renewals   renewals
 	soleVoter  soleVoter
 	changeLock chan struct{} // full while a change of membership is checked and committed
 	monitor    *memberMonitor

@@ -19,6 +19,8 @@ func (c *call) handle(h kind.Handler) error {
 	switch {
 	case c.path.watch:
 		return notFound()
+	case isDialog(c.r, h):
+		return c.dialog()
 	case duplex.Requested(c.r):
 		return c.upgrade()
 	case c.r.Method == http.MethodGet && h.Get != nil:

@@ -44,12 +44,15 @@ func (h *Handler) kindOfRequest(r *http.Request, segments []string) shares.Kind 
 	if streams(p.subresource) {
 		return shares.Relay
 	}
-	if p.subresource != "" && (r.Method == http.MethodGet || r.Header.Get("Upgrade") != "") {
-		k, ok := h.served.Load().kinds.ByResource(schema.GroupVersionResource{Group: p.group, Version: p.version, Resource: p.resource})
-		if ok {
-			if _, handled := k.Handlers[p.subresource]; handled {
-				return shares.Relay
-			}
+	if p.subresource == "" {
+		return shares.Request
+	}
+	if k, ok := h.served.Load().kinds.ByResource(schema.GroupVersionResource{Group: p.group, Version: p.version, Resource: p.resource}); ok {
+		switch handler, handled := k.Handlers[p.subresource]; {
+		case isDialog(r, handler):
+			return shares.Dialog
+		case handled && (r.Method == http.MethodGet || r.Header.Get("Upgrade") != ""):
+			return shares.Relay
 		}
 	}
 	return shares.Request

@@ -20,8 +20,8 @@ const freePort = "127.0.0.1:0"
 type fleet struct {
 	meter
 	configs     []MemberConfig // of meter.processes
-	generators  []*measure.Process
 	credentials Credentials
+	simulated   int // how many of the agents
 
 	empty  footprint // before the first join
 	census Census    // after the place step
@@ -36,7 +36,7 @@ func measureFleet(ctx context.Context, p *plan, size int, t *table) error {
 	if err := errors.Join(dirErr, agentDirErr); err != nil {
 		return err
 	}
-	f := &fleet{meter: meter{plan: p, size: size, table: t}}
+	f := &fleet{meter: meter{plan: p, size: size, table: t}, simulated: max(0, size-p.real)}
 	defer f.close()
 	if err := f.startMembers(ctx, dir); err != nil {
 		return err
@@ -44,7 +44,7 @@ func measureFleet(ctx context.Context, p *plan, size int, t *table) error {
 	if err := f.startGenerators(ctx, agentDir); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{f.join, f.place, f.rest, f.runJobs, f.killLeader, f.verify} {
+	for _, step := range []func(context.Context) error{f.simulate, f.join, f.place, f.rest, f.runJobs, f.killLeader, f.verify} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func measureFleet(ctx context.Context, p *plan, size int, t *table) error {
 func (f *fleet) startMembers(ctx context.Context, dir string) (err error) {
 	cfg := MemberConfig{Dir: filepath.Join(dir, "member-1"), API: freePort, Agents: f.size, Timeout: f.timeout}
 	transport := "TCP"
-	if f.shared || connectionsPerAgent*f.size+spareConnections+spareFiles > hostnet.MaxFiles() {
+	if f.shared || f.size+spareConnections+spareFiles > hostnet.MaxFiles() {
 		cfg.Trunks, transport = freePort, "own TLS over shared sockets"
 	}
 	f.report("members", "%d", f.members)
@@ -95,13 +95,17 @@ func (f *fleet) startMember(ctx context.Context, cfg MemberConfig) error {
 }
 
 func (f *fleet) startGenerators(ctx context.Context, dir string) error {
-	for range 1 + f.size*filesPerAgent/hostnet.MaxFiles() {
+	files := (f.size - f.simulated) * filesPerAgent
+	if f.configs[0].Trunks == "" {
+		files += f.simulated
+	}
+	for range 1 + files/hostnet.MaxFiles() {
 		p, err := measure.Start()
 		if err != nil {
 			return err
 		}
 		f.generators = append(f.generators, p)
-		cfg := GeneratorConfig{Dir: dir, Members: f.configs, Credentials: f.credentials}
+		cfg := GeneratorConfig{Dir: dir, Members: f.configs, Credentials: f.credentials, Timeout: f.timeout}
 		if _, err := call[none](ctx, p, "Configure", cfg); err != nil {
 			return err
 		}
@@ -119,7 +123,7 @@ func (f *fleet) status(ctx context.Context) (Status, error) {
 	return call[Status](ctx, f.processes[0], "Status", none{})
 }
 
-// connected counts the agents that have all their connections.
+// connected counts the agents that have a connection.
 func (f *fleet) connected(ctx context.Context) (total int, err error) {
 	for _, p := range f.generators {
 		n, err := call[int](ctx, p, "Connected", none{})

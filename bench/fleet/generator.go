@@ -2,27 +2,30 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"path/filepath"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 const (
-	connectionsPerAgent = 2    // one for the API, and the tunnel
-	spareConnections    = 1000 // for joins, members and the administrator
-	filesPerAgent       = 8    // in its generator: connections, the lock and logs
-	spareFiles          = 200  // of a member, besides connections
+	spareConnections = 1000 // for joins, members and the administrator
+	filesPerAgent    = 6    // in its generator: connections, the lock and logs
+	spareFiles       = 200  // of a member, besides connections
 )
 
 // Generator is the role of a load generator, which runs agents.
 type Generator struct {
 	cfg       GeneratorConfig
 	trunks    map[string]*trunkDialer // by the address of the API
+	roots     *x509.CertPool
 	connected atomic.Int64
 }
 
@@ -31,12 +34,14 @@ type GeneratorConfig struct {
 	Dir         string
 	Members     []MemberConfig
 	Credentials Credentials
+	Timeout     time.Duration
 }
 
 // Configure must be called before Join.
 func (g *Generator) Configure(cfg GeneratorConfig, _ *none) error { //nolint:unparam // net/rpc requires the error
 	debug.SetGCPercent(50) // the agents need more memory than their control plane
 	g.cfg, g.trunks = cfg, map[string]*trunkDialer{}
+	g.roots = trust.PoolOf(trust.ParseCertificates(cfg.Credentials.Admin.CAData))
 	for _, m := range cfg.Members {
 		if m.Trunks != "" {
 			g.trunks[m.API] = &trunkDialer{address: m.Trunks}
@@ -51,8 +56,7 @@ func (g *Generator) Join(number int, _ *none) error {
 	for _, m := range g.cfg.Members {
 		servers = append(servers, "https://"+m.API)
 	}
-	m := machines.New()
-	m.Name, m.Status.CPUs = fmt.Sprintf("machine-%d", number), 64
+	m := newMachine(machineName(number))
 	a, err := agent.Join(context.Background(), agent.Config{
 		Servers: servers, CAHash: g.cfg.Credentials.CAHash, Token: g.cfg.Credentials.AgentToken,
 		DataDir: filepath.Join(g.cfg.Dir, m.Name), Kind: machines.Kind(), Object: m, Dial: (&agentDialer{generator: g}).dial,
@@ -64,6 +68,25 @@ func (g *Generator) Join(number int, _ *none) error {
 	return err
 }
 
+// Simulate registers and starts a simulated agent.
+func (g *Generator) Simulate(issued Issued, _ *none) error {
+	cert, err := tls.X509KeyPair(issued.Certificate, issued.Key)
+	if err != nil {
+		return err
+	}
+	s := &simulated{
+		id: issued.ID, at: issued.Number, dialer: agentDialer{generator: g}, timeout: g.cfg.Timeout,
+		tls: &tls.Config{ServerName: trust.ServerName, RootCAs: g.roots, Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2"}},
+	}
+	for _, m := range g.cfg.Members {
+		s.servers = append(s.servers, m.API)
+	}
+	if err = s.register(context.Background()); err == nil {
+		background(s.id.Name, s.run)
+	}
+	return err
+}
+
 func runJob(ctx context.Context, t *agent.Task[*job]) error {
 	if t.Unit.Spec.Resident {
 		<-ctx.Done()
@@ -71,7 +94,7 @@ func runJob(ctx context.Context, t *agent.Task[*job]) error {
 	return nil
 }
 
-// Connected counts the agents that have all their connections.
+// Connected counts the agents that have a connection.
 func (g *Generator) Connected(_ none, n *int) error { //nolint:unparam // net/rpc requires the error
 	*n = int(g.connected.Load())
 	return nil
@@ -110,7 +133,7 @@ func (c *countedConn) Read(p []byte) (int, error) {
 	defer c.mu.Unlock()
 	if n > 0 && !c.counted && !c.closed {
 		c.counted = true
-		if c.dialer.open.Add(1) == connectionsPerAgent {
+		if c.dialer.open.Add(1) == 1 {
 			c.dialer.generator.connected.Add(1)
 		}
 	}
@@ -119,7 +142,7 @@ func (c *countedConn) Read(p []byte) (int, error) {
 
 func (c *countedConn) Close() error {
 	c.mu.Lock()
-	if c.counted && !c.closed && c.dialer.open.Add(-1) == connectionsPerAgent-1 {
+	if c.counted && !c.closed && c.dialer.open.Add(-1) == 0 {
 		c.dialer.generator.connected.Add(-1)
 	}
 	c.closed = true

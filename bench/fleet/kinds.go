@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -27,6 +28,15 @@ var (
 	machines = kind.Must(kind.Define[machineSpec, machineStatus]("bench.keelson.dev/v1", "Machine")).ClusterScoped()
 	jobs     = kind.Must(kind.Define[jobSpec, agent.UnitStatus]("bench.keelson.dev/v1", "Job"))
 )
+
+func machineName(number int) string { return fmt.Sprintf("machine-%d", number) }
+
+func newMachine(name string) *machine {
+	m := machines.New()
+	machines.Kind().Stamp(m)
+	m.Name, m.Status.CPUs = name, 64
+	return m
+}
 
 func pool(timeout time.Duration) controlplane.Agents {
 	return controlplane.Agents{

@@ -24,12 +24,12 @@ func main() {
 
 // plan holds the command's flags.
 type plan struct {
-	sizes                   []int
-	members, jobs, objects  int
-	hold, timeout, patience time.Duration
-	restart, shared         bool
-	dir, agentDir, profiles string
-	progress                *log.Logger
+	sizes                        []int
+	real, members, jobs, objects int
+	hold, timeout, patience      time.Duration
+	restart, shared              bool
+	dir, agentDir, profiles      string
+	progress                     *log.Logger
 }
 
 func command(ctx context.Context, args []string, out, progress io.Writer) error {
@@ -64,6 +64,7 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	flags := flag.NewFlagSet("fleet", flag.ContinueOnError)
 	flags.SetOutput(progress)
 	sizes := flags.String("agents", "150,1500", "fleet sizes, separated by commas; empty for none")
+	flags.IntVar(&p.real, "real", 15_000, "how many agents of a fleet are real; the others are simulated")
 	flags.IntVar(&p.members, "members", 1, "members of the control plane: 1 or 3")
 	flags.IntVar(&p.jobs, "jobs", 3000, "jobs to run in each fleet; 0 skips the step")
 	flags.IntVar(&p.objects, "objects", 50_000, "custom objects to store; 0 skips the step")
@@ -88,6 +89,8 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	switch {
 	case p.members != 1 && p.members != 3:
 		return nil, fmt.Errorf("fleet: -members %d: want 1 or 3", p.members)
+	case p.real < 1:
+		return nil, fmt.Errorf("fleet: -real %d: want at least 1", p.real)
 	case p.hold <= 0 || p.timeout <= 0 || p.patience <= 0:
 		return nil, errors.New("fleet: -hold, -timeout and -patience: want positive durations")
 	}

@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // Member is the role of a control plane.
@@ -44,7 +46,7 @@ func (m *Member) Open(cfg MemberConfig, actual *MemberConfig) error {
 	plane := controlplane.Config{
 		DataDir: cfg.Dir, Listen: cfg.API, Join: cfg.Join, Logger: logger,
 		Authorizers:    []authz.Authorizer{authz.Func(m.noteWatcher)},
-		MaxConnections: connectionsPerAgent*cfg.Agents + spareConnections,
+		MaxConnections: cfg.Agents + spareConnections,
 		Kinds:          []*kind.Kind{machines.Kind(), jobs.Kind()},
 		Agents:         []controlplane.Agents{pool(cfg.Timeout)},
 	}
@@ -105,6 +107,21 @@ func (m *Member) Credentials(_ none, out *Credentials) error {
 	out.AgentToken, errs[1] = m.plane.AgentToken(ctx, machines.Kind(), 24*time.Hour)
 	out.Admin, errs[2] = m.plane.Kubeconfig(ctx)
 	return errors.Join(errs[:]...)
+}
+
+// Issued is the identity of a simulated agent.
+type Issued struct {
+	Number           int
+	ID               agentapi.ID
+	Certificate, Key []byte
+}
+
+// Issue creates the identity of the simulated agent with a number.
+func (m *Member) Issue(number int, out *Issued) error {
+	id := agentapi.ID{Resource: machines.Kind().String(), Name: machineName(number), Instance: fmt.Sprintf("%032x", number)}
+	k, err := m.plane.KubeconfigFor(context.Background(), authn.User{Name: id.User(), Groups: id.Groups()})
+	*out = Issued{Number: number, ID: id, Certificate: k.CertData, Key: k.KeyData}
+	return err
 }
 
 // MemberToken creates a token for another member.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,9 +25,10 @@ const (
 // meter measures the processes of one control plane.
 type meter struct {
 	*plan
-	size      int
-	table     *table
-	processes []*measure.Process
+	size       int
+	table      *table
+	processes  []*measure.Process
+	generators []*measure.Process // their costs are not counted
 }
 
 // cost is what all members have used.
@@ -55,15 +57,22 @@ func (m *meter) step(ctx context.Context, name string, work func() error) (cost,
 	return c, nil
 }
 
-// profile calls a method of measure.Profiles on each member, with the file of a step, or with none if step is empty.
+// profile calls a method of measure.Profiles on each member and one generator, with the file of a step, or with none if step is empty.
 func (m *meter) profile(ctx context.Context, method, step, extension string) error {
 	if m.profiles == "" {
 		return nil
 	}
+	named := map[string]*measure.Process{}
 	for i, p := range m.processes {
+		named[strconv.Itoa(i)] = p
+	}
+	if len(m.generators) > 0 {
+		named["generator"] = m.generators[0]
+	}
+	for name, p := range named {
 		var file string
 		if step != "" {
-			file = filepath.Join(m.profiles, fmt.Sprintf("%d-%s-%d%s", m.size, step, i, extension))
+			file = filepath.Join(m.profiles, fmt.Sprintf("%d-%s-%s%s", m.size, step, name, extension))
 		}
 		if _, err := call[none](ctx, p, method, file); err != nil {
 			return err

@@ -27,23 +27,44 @@ func (f *fleet) stepWithWrites(ctx context.Context, name string, work func() err
 	return c, float64(after.Revision - before.Revision), err
 }
 
-func (f *fleet) join(ctx context.Context) error {
+func (f *fleet) simulate(ctx context.Context) error {
+	f.report("simulated agents", "%d", f.simulated)
+	if f.simulated == 0 {
+		return nil
+	}
 	start := func(ctx context.Context, i int) error {
-		_, err := call[none](ctx, f.generators[i%len(f.generators)], "Join", i)
+		issued, err := call[Issued](ctx, f.processes[0], "Issue", i)
+		if err == nil {
+			_, err = call[none](ctx, f.generators[i%len(f.generators)], "Simulate", issued)
+		}
 		return err
 	}
-	joined := func() (int, error) {
-		s, statusErr := f.status(ctx)
-		connected, err := f.connected(ctx)
-		return min(s.Ready, connected), errors.Join(statusErr, err)
+	_, err := f.step(ctx, "simulate", func() error { return f.drive(ctx, f.simulated, start, f.readyBeyond(ctx, 0)) })
+	return err
+}
+
+func (f *fleet) join(ctx context.Context) error {
+	n := f.size - f.simulated
+	start := func(ctx context.Context, i int) error {
+		_, err := call[none](ctx, f.generators[i%len(f.generators)], "Join", f.simulated+i)
+		return err
 	}
-	c, writes, err := f.stepWithWrites(ctx, "join", func() error { return f.drive(ctx, f.size, start, joined) })
+	c, writes, err := f.stepWithWrites(ctx, "join", func() error { return f.drive(ctx, n, start, f.readyBeyond(ctx, f.simulated)) })
 	if err != nil {
 		return err
 	}
-	f.reportCost("one join", c, f.size)
-	f.report("writes for one join", "%.1f", writes/float64(f.size))
+	f.reportCost("one join", c, n)
+	f.report("writes for one join", "%.1f", writes/float64(n))
 	return nil
+}
+
+// readyBeyond counts the agents that are ready and connected, less those of earlier steps.
+func (f *fleet) readyBeyond(ctx context.Context, earlier int) func() (int, error) {
+	return func() (int, error) {
+		s, statusErr := f.status(ctx)
+		connected, err := f.connected(ctx)
+		return min(s.Ready, connected) - earlier, errors.Join(statusErr, err)
+	}
 }
 
 func (f *fleet) place(ctx context.Context) error {
@@ -97,6 +118,15 @@ func (f *fleet) rest(ctx context.Context) error {
 	f.report("live heap for an agent", "%s", bytesEach(full.Heap-f.empty.Heap, f.size))
 	f.report("stacks for an agent", "%s", bytesEach(full.Stacks-f.empty.Stacks, f.size))
 	f.report("goroutines for an agent", "%.1f", float64(full.Goroutines-f.empty.Goroutines)/float64(f.size))
+	var generators int64
+	for _, p := range f.generators {
+		usage, err := measure.Of(p.PID())
+		if err != nil {
+			return err
+		}
+		generators += usage.Anonymous
+	}
+	f.report("load generators' memory", "%s", measure.Bytes(float64(generators)))
 	return f.profile(ctx, "Heap", "rest", ".heap") // again, since a profile is as old as the last collection
 }
 

@@ -1,6 +1,6 @@
 package agentapi
 
-// HeartbeatSubresource of an agent's object takes a Heartbeat and returns an Acknowledgment, as JSON.
+// HeartbeatSubresource of an agent's object is a dialog of Heartbeats and Acknowledgments, in JSON. Its signal asks for a tunnel.
 const HeartbeatSubresource = "keelson-heartbeat"
 
 // Heartbeat renews an agent's session, or opens one.
@@ -8,6 +8,7 @@ type Heartbeat struct {
 	Session string `json:"session,omitempty"` // from the last acknowledgment
 	InUse   bool   `json:"inUse,omitempty"`   // units depend on the session, so a changed timeout must not replace it
 	Renewed int64  `json:"renewed,omitempty"` // the renewTime that the agent last wrote to its Lease, in Unix microseconds
+	Late    bool   `json:"late,omitempty"`    // it has had no acknowledgment for half of the timeout
 }
 
 // Acknowledgment promises that a session lasts for TimeoutSeconds after the heartbeat was sent.
@@ -15,4 +16,8 @@ type Acknowledgment struct {
 	Session        string `json:"session"`
 	TimeoutSeconds int64  `json:"timeoutSeconds"`
 	RenewLease     bool   `json:"renewLease,omitempty"` // the agent must also write its Lease
+
+	// These spare the agent from polling. They are empty if the member does not know them.
+	CAs     string `json:"cas,omitempty"`     // see trust.Digest
+	Servers string `json:"servers,omitempty"` // the resourceVersion of the Endpoints of the kubernetes Service, or 0 without them
 }

@@ -62,7 +62,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 		return err
 	}
 	if len(c.cfg.Agents) > 0 {
-		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials.KubeletClientTLS(), c.quotaFits)
+		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.quotaFits)
 	}
 	if c.Store.Name() != "" {
 		return c.serveMembers()
@@ -84,6 +84,9 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 	if c.Credentials != nil {
 		api.Go("certificates", c.Credentials.Run)
 		api.Go("tunnels", c.Tunnels.Run)
+	}
+	if len(c.cfg.Agents) > 0 {
+		api.Go("sessions of agents", func(ctx context.Context) error { return c.agents.Run(ctx, c.log) })
 	}
 	api.Go("expiry of learners", c.expireLearners)
 	for name, run := range components {

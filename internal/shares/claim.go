@@ -17,6 +17,8 @@ const (
 	Watch
 	// Relay is a stream that is passed on over a second connection: logs, exec or a proxied request.
 	Relay
+	// Dialog is a stream that reads its body as it arrives. A machine has one, so it is not charged for a buffer of the body.
+	Dialog
 )
 
 // flushTimeout is how long a client may take to read the last bytes of a response.
@@ -27,6 +29,7 @@ type Claim struct {
 	budget *Budget
 	conn   *conn // nil on a listener of the application's
 	cost   int64
+	window int64 // the part of cost that buffers the body
 	http2  bool
 
 	// The request's own.
@@ -51,7 +54,7 @@ type claimKey struct{}
 func (b *Budget) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithCancel(r.Context())
-		c := &Claim{budget: b, cost: costOf(r), http2: r.ProtoMajor == 2, writer: w, cancel: cancel}
+		c := &Claim{budget: b, cost: costOf(r) + windowOf(r), window: windowOf(r), http2: r.ProtoMajor == 2, writer: w, cancel: cancel}
 		c.conn, _ = ctx.Value(connKey{}).(*conn)
 		alone := c.conn.begin()
 		defer c.close()
@@ -71,14 +74,18 @@ func costOf(r *http.Request) int64 {
 			cost += 96 + len(name) + len(v)
 		}
 	}
+	return int64(cost)
+}
+
+// windowOf returns how much of a request's body the server may buffer.
+func windowOf(r *http.Request) int64 {
 	switch {
 	case r.ProtoMajor != 2:
-	case r.ContentLength < 0 || r.ContentLength > streamWindow:
-		cost += streamWindow
-	default:
-		cost += int(r.ContentLength)
+		return 0
+	case r.ContentLength < 0:
+		return streamWindow
 	}
-	return int64(cost)
+	return min(r.ContentLength, streamWindow)
 }
 
 // Take returns the Claim of a request from the network, to the first caller. A handler that is called within that request gets nil.
@@ -132,6 +139,8 @@ func (c *Claim) charge(kind Kind, evicted *[]eviction) *pool {
 	switch {
 	case kind == Request: // a user whose watches have all that they may can still write
 		memory, connections = b.requests, connections+b.connections.limit/8
+	case a.Class == Machine && kind == Dialog:
+		memory, cost = b.machineStreams, cost-c.window
 	case a.Class == Machine:
 		memory = b.machineStreams
 	}

@@ -16,7 +16,7 @@ import (
 
 const (
 	leaderInterval = 5 * time.Second  // a member that has no leader twice in a row closes its tunnels
-	ownerInterval  = 15 * time.Second // between checks for tunnels whose owners were replaced
+	ownerInterval  = 15 * time.Second // between checks for tunnels that are idle, or whose owners were replaced
 )
 
 // Members is a Hub's view of its cluster.
@@ -31,6 +31,7 @@ type Members struct {
 type Owner struct {
 	Key      string                     // from its certificate
 	Replaced func(context.Context) bool // reports whether another machine has taken its name
+	OnDemand bool                       // it opens a tunnel when its Standby is signaled
 }
 
 // Hub holds one member's tunnels. It is safe for concurrent use.
@@ -41,19 +42,24 @@ type Hub struct {
 	running context.Context // canceled when Run returns
 	stop    context.CancelFunc
 
-	mu      sync.Mutex
-	tunnels map[string]*tunnel // by key
+	mu       sync.Mutex
+	tunnels  map[string]*tunnel  // by key
+	standbys map[string]*standby // by key
 }
 
 type tunnel struct {
 	Owner
 	client *http.ClientConn
 	close  context.CancelFunc
+
+	// Guarded by Hub.mu.
+	streams int
+	used    time.Time // when it was opened, or a stream last ended
 }
 
 // NewHub returns a Hub for about limit tunnels.
 func NewHub(members Members, limit int) *Hub {
-	h := &Hub{members: members, limit: limit, tunnels: map[string]*tunnel{}}
+	h := &Hub{members: members, limit: limit, tunnels: map[string]*tunnel{}, standbys: map[string]*standby{}}
 	h.running, h.stop = context.WithCancel(context.Background())
 	h.relays = newTransport(h.dialMember)
 	return h
@@ -63,10 +69,11 @@ func NewHub(members Members, limit int) *Hub {
 func (h *Hub) Run(ctx context.Context) error {
 	defer h.relays.CloseIdleConnections()
 	defer h.stop()
+	defer h.endStandbys()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.closeWhenIsolated(ctx) })
-	wg.Go(func() { h.closeReplaced(ctx) })
+	wg.Go(func() { h.closeUnused(ctx) })
 	for {
 		conn, err := h.members.Accept(ctx)
 		if err != nil { // the tunnels work without other members
@@ -81,6 +88,7 @@ func (h *Hub) closeWhenIsolated(ctx context.Context) {
 	for hadLeader := true; rungroup.Sleep(ctx, leaderInterval); {
 		hasLeader := h.members.HasLeader()
 		if !hasLeader && !hadLeader {
+			h.endStandbys()
 			for _, t := range h.all() {
 				t.close()
 			}
@@ -89,10 +97,10 @@ func (h *Hub) closeWhenIsolated(ctx context.Context) {
 	}
 }
 
-func (h *Hub) closeReplaced(ctx context.Context) {
+func (h *Hub) closeUnused(ctx context.Context) {
 	for rungroup.Sleep(ctx, ownerInterval) {
 		for _, t := range h.all() {
-			if t.Replaced(ctx) {
+			if h.removeIfIdle(t) || t.Replaced(ctx) {
 				t.close()
 			}
 		}
@@ -131,7 +139,7 @@ func (h *Hub) hold(ctx context.Context, conn net.Conn, owner Owner) {
 	if err != nil { // the machine connects again
 		return
 	}
-	t := &tunnel{Owner: owner, client: client, close: cancel}
+	t := &tunnel{Owner: owner, client: client, close: cancel, used: time.Now()}
 	if older := h.add(t); older != nil {
 		older.close()
 	}
@@ -150,6 +158,10 @@ func (h *Hub) add(t *tunnel) (older *tunnel) {
 	defer h.mu.Unlock()
 	older = h.tunnels[t.Key]
 	h.tunnels[t.Key] = t
+	if s := h.standbys[t.Key]; s != nil && s.opened != nil {
+		close(s.opened)
+		s.opened = nil
+	}
 	return older
 }
 
@@ -159,12 +171,6 @@ func (h *Hub) remove(t *tunnel) {
 	if h.tunnels[t.Key] == t {
 		delete(h.tunnels, t.Key)
 	}
-}
-
-func (h *Hub) get(key string) *tunnel {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.tunnels[key]
 }
 
 func (h *Hub) all() []*tunnel {

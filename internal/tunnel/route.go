@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/hostnet"
@@ -86,11 +87,17 @@ func (h *Hub) search(key string) hostnet.Attempt {
 }
 
 func (h *Hub) dialLocal(ctx context.Context, key string) (net.Conn, error) {
-	t := h.get(key)
+	h.demand(ctx, key)
+	t := h.acquire(key)
 	if t == nil {
 		return nil, errNoTunnel
 	}
-	return openStream(ctx, t.client, "tunnel", "")
+	conn, err := openStream(ctx, t.client, "tunnel", "")
+	if err != nil {
+		h.release(t)
+		return nil, err
+	}
+	return &cancelConn{conn, sync.OnceFunc(func() { h.release(t) })}, nil
 }
 
 func (h *Hub) dialMember(_ context.Context, _, address string) (net.Conn, error) {

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/dialog"
 	"github.com/keelson-dev/keelson/internal/duplex"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
@@ -31,7 +32,9 @@ func (c *Client) call(ctx context.Context, req *client.Request) (*client.Respons
 		q.Set("dryRun", metav1.DryRunAll)
 		m.url.RawQuery = q.Encode()
 	}
-	if req.Call.Input != nil {
+	if input, ok := req.Call.Input.(*dialog.Input); ok {
+		m.dialog, m.detached = input, false
+	} else if req.Call.Input != nil {
 		return c.upgrade(ctx, m.url, req.Call.Input)
 	}
 	resp, err := c.send(ctx, m) //nolint:bodyclose // the caller closes it

@@ -33,9 +33,11 @@ const (
 	maxAnswer     = 256 << 20 // bytes of one answer
 	maxRetryAfter = time.Minute
 	maxRetries    = 10
-	pingAfter     = 30 * time.Second // of silence on an HTTP/2 connection
-	pingTimeout   = 15 * time.Second
 	defaultAgent  = "keelson"
+
+	// Together these are less than the 40 s after which a node or agent is lost, so that it replaces a dropped connection in time.
+	pingAfter   = 15 * time.Second // of silence on an HTTP/2 connection
+	pingTimeout = 15 * time.Second
 )
 
 // Config says where the server is and how to be somebody there. Server is required.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/dialog"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -23,9 +24,13 @@ type message struct {
 	url    *url.URL
 	header http.Header
 	body   []byte
+	dialog *dialog.Input // replaces body; may be nil
 	// detached means that the response outlives a move to another server, as a container's log does.
 	detached bool
 }
+
+// repeatable reports whether the request may be sent again although a server may have received it.
+func (m *message) repeatable() bool { return m.method == http.MethodGet || m.dialog != nil }
 
 // send sends a request and returns a response that is no error. A server that fails is left for the next one. The request goes there too if
 // it is a read or was never sent. Reads are also sent again after 429.
@@ -50,7 +55,7 @@ func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
 			drain(resp.Body)
 		}
 		if silent || resp.StatusCode == http.StatusServiceUnavailable {
-			if !errors.Is(ctx.Err(), context.Canceled) {
+			if !abandoned(ctx) {
 				c.servers.leave(at, err)
 			}
 			unsent := errors.As(err, new(*dialError))
@@ -59,7 +64,7 @@ func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
 			}
 			failures = append(failures, err)
 			switch {
-			case ctx.Err() == nil && len(failures) < of && (unsent || m.method == http.MethodGet):
+			case ctx.Err() == nil && len(failures) < of && (unsent || m.repeatable()):
 				continue
 			case len(failures) == 1 || !silent:
 				return nil, err
@@ -90,13 +95,16 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 		return nil, fmt.Errorf("https: %w", err)
 	}
 	req.Header = m.header.Clone()
+	if m.dialog != nil {
+		setDialog(req, m.dialog)
+	}
 	c.identify(req.Header)
 	tracing.Inject(ctx, req.Header)
 	if f, ok := client.FenceOf(ctx); ok {
 		req.Header.Set(client.FenceHeader, f.String())
 	}
 	detach := context.AfterFunc(at.ctx, func() {
-		if m.method != http.MethodGet {
+		if !m.repeatable() {
 			select {
 			case <-time.After(writeGrace):
 			case <-ctx.Done():
@@ -154,7 +162,7 @@ func (b *responseBody) Read(p []byte) (int, error) {
 	if moved := b.moved(); moved != nil {
 		return n, moved
 	}
-	if b.ctx.Err() == nil {
+	if b.ctx.Err() == nil || dialogTimedOut(b.ctx) {
 		b.leave(err)
 	}
 	return n, fmt.Errorf("%s: %w", b.at.url.Host, err)

@@ -33,7 +33,7 @@ func (p *Pools) TunnelOwner(user authn.User) (tunnel.Owner, bool) {
 		current, err := p.holdsName(ctx, id)
 		return err == nil && !current
 	}
-	return tunnel.Owner{Key: tunnelKey(id), Replaced: replaced}, ok && p.of(id.Resource) != nil
+	return tunnel.Owner{Key: tunnelKey(id), Replaced: replaced, OnDemand: true}, ok && p.of(id.Resource) != nil
 }
 
 // tunnelKey includes the instance, so that a replaced agent can neither receive nor displace its successor's requests.

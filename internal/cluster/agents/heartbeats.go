@@ -76,6 +76,13 @@ func (h *heartbeats) hearLocked(at time.Time) {
 	}
 }
 
+// distrust gives the agents that are silent another whole timeout.
+func (h *heartbeats) distrust(now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.since = now
+}
+
 func (h *heartbeats) forget(name string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

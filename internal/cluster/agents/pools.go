@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/dialog"
 	"github.com/keelson-dev/keelson/internal/tunnel"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
@@ -53,6 +54,15 @@ type Pools struct {
 	tls      *tls.Config
 	fits     func(bytes int64) bool // reports whether the storage quota has room
 	tunnels  *tunnel.Hub
+
+	credentials Credentials
+	versions    atomic.Pointer[versions]
+}
+
+// Credentials are the control plane's certificates.
+type Credentials interface {
+	KubeletClientTLS() *tls.Config // for calling agents, too
+	TrustDigest() string
 }
 
 // pool is the agents of one kind.
@@ -61,6 +71,8 @@ type pool struct {
 	pools    *Pools
 	resource string
 	kinds    []*unitKind
+	surge    *surge
+	dialogs  atomic.Int64              // that are open on this member
 	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
 }
 
@@ -91,14 +103,14 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	case cfg.Timeout < time.Second || cfg.Timeout%time.Second != 0:
 		return fmt.Errorf("Timeout: %s, want a whole number of seconds, or 0 for 40 s", cfg.Timeout)
 	}
-	added := &pool{Config: cfg, pools: p, resource: cfg.Kind.String()}
+	added := &pool{Config: cfg, pools: p, resource: cfg.Kind.String(), surge: newSurge(cfg.Timeout)}
 	for _, other := range p.all {
 		if a, b := "."+added.resource, "."+other.resource; strings.HasSuffix(a, b) || strings.HasSuffix(b, a) {
 			return fmt.Errorf("Kind: the Leases of %s could have the same names as those of %s: list each kind once, with its units in Runs",
 				added.resource, other.resource)
 		}
 	}
-	heartbeat := kind.Handler{Post: added.serveHeartbeat, ContentType: "application/json"}
+	heartbeat := kind.Handler{Post: added.serveHeartbeats, ContentType: dialog.MediaType}
 	if err := addHandlers(kinds, at, map[string]kind.Handler{agentapi.HeartbeatSubresource: heartbeat}); err != nil {
 		return fmt.Errorf("Kind: %w", err)
 	}
@@ -129,10 +141,10 @@ func find(kinds []*kind.Kind, k *kind.Kind) (int, error) {
 	return i, nil
 }
 
-// Connect gives the pools a client that may do anything, and the TLS configuration with which the API server calls
-// kubelets. Call it before the API server runs.
-func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, tls *tls.Config, fits func(bytes int64) bool) {
-	p.store, p.client, p.tunnels, p.tls, p.fits = s, self, tunnels, tls, fits
+// Connect gives the pools a client that may do anything. Call it before the API server runs.
+func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, credentials Credentials, fits func(bytes int64) bool) {
+	p.store, p.client, p.tunnels, p.fits = s, self, tunnels, fits
+	p.credentials, p.tls = credentials, credentials.KubeletClientTLS()
 }
 
 // Has reports whether k is a kind of agents.

@@ -2,18 +2,11 @@ package agents
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
-	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/membody"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -74,39 +67,8 @@ func (p *pool) leaseOf(ctx context.Context, id agentapi.ID, session string) (int
 	return kv.Lease, nil
 }
 
-// serveHeartbeat renews or opens the caller's session.
-func (p *pool) serveHeartbeat(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
-	id, _ := agentapi.Parse(call.User.Username, call.User.Groups)
-	if name := call.Object.GetName(); id.Resource != p.resource || id.Name != name {
-		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may send its heartbeats"))
-	}
-	var beat agentapi.Heartbeat
-	if err := json.Unmarshal(call.Body, &beat); err != nil {
-		return nil, apierrors.NewBadRequest("want a heartbeat in JSON: " + err.Error())
-	}
-	lease, err := p.renewSession(ctx, id, &beat)
-	if err != nil {
-		return nil, err
-	}
-	ack := agentapi.Acknowledgment{Session: p.sessionID(lease.ID), TimeoutSeconds: int64(lease.TTL / time.Second)}
-	ack.RenewLease = ack.Session != beat.Session || !p.sessionSuffices(ctx, id, &beat)
-	body, err := json.Marshal(ack)
-	return membody.New(body), err
-}
-
-func (p *pool) renewSession(ctx context.Context, id agentapi.ID, beat *agentapi.Heartbeat) (store.Lease, error) {
+func (p *pool) openSession(ctx context.Context, id agentapi.ID) (store.Lease, error) {
 	s := p.pools.store
-	current, err := p.leaseOf(ctx, id, beat.Session)
-	if err != nil {
-		return store.Lease{}, err
-	}
-	if current != 0 {
-		lease, err := s.KeepAlive(ctx, current)
-		outdated := err == nil && lease.TTL != p.Timeout && !beat.InUse
-		if !outdated && !errors.Is(err, store.ErrLeaseNotFound) {
-			return lease, err
-		}
-	}
 	prefix := p.sessionKey(id.Name, "")
 	open, err := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), CountOnly: true, Serializable: true})
 	if err != nil {
@@ -126,14 +88,4 @@ func (p *pool) renewSession(ctx context.Context, id agentapi.ID, beat *agentapi.
 func (p *pool) put(ctx context.Context, req store.PutRequest) error {
 	_, err := p.pools.store.Txn(ctx, store.Txn{UseReserve: true, Then: []store.Op{{Put: &req}}})
 	return err
-}
-
-// sessionSuffices reports whether the agent's Lease is as it last wrote it, and the controllers need no renewals of it.
-func (p *pool) sessionSuffices(ctx context.Context, id agentapi.ID, beat *agentapi.Heartbeat) bool {
-	lease, err := p.pools.leases().Get(ctx, agentapi.LeaseNamespace, id.Lease(), client.Cached())
-	if err != nil || !live(lease) || lease.Spec.RenewTime.UnixMicro() != beat.Renewed || agentapi.Stopped(lease) {
-		return false
-	}
-	monitor, err := p.pools.store.Range(ctx, store.RangeRequest{Key: p.monitorKey(), Serializable: true})
-	return err == nil && len(monitor.KVs) > 0
 }

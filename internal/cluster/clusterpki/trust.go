@@ -51,6 +51,12 @@ func (c *Credentials) ServeTrust(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
+// TrustDigest returns the trust.Digest of what ServeTrust serves.
+func (c *Credentials) TrustDigest() string {
+	s := c.state.Load()
+	return trust.Digest(string(s.anchorsPEM()), strings.Join(s.rotation.Former, "\n"))
+}
+
 // WriteJSON responds with a value, or with the Status of a StatusError.
 func WriteJSON(w http.ResponseWriter, value any) {
 	w.Header().Set("Content-Type", "application/json")

@@ -60,6 +60,11 @@ func (id *Identity) ordered(discovered []string) (all []string) {
 	return all
 }
 
+// Stagger returns between half and all of a delay, so that machines that have failed together do not retry together.
+func (id *Identity) Stagger(delay time.Duration) time.Duration {
+	return delay - delay*time.Duration(id.spread(500))/1000
+}
+
 // spread returns a number below n that depends on the machine's name.
 func (id *Identity) spread(n int) int {
 	hash := fnv.New32a()

@@ -53,6 +53,7 @@ type Identity struct {
 	cfg          Config
 	dir          *os.Root
 	trust        atomic.Pointer[trustedCAs]
+	announced    atomic.Pointer[announcement] // nil unless one is current
 	own, serving *certrotation.Certificate
 }
 
@@ -88,10 +89,10 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 			return nil, err
 		}
 	}
-	if err := id.throughOutage(ctx, func() error { return id.authenticate(ctx) }); err != nil {
+	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate, Observe: id.registerMetrics(cfg.Metrics)}); err != nil {
 		return nil, err
 	}
-	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate, Observe: id.registerMetrics(cfg.Metrics)}); err != nil {
+	if err := id.throughOutage(ctx, func() error { return id.authenticate(ctx) }); err != nil {
 		return nil, err
 	}
 	if !id.serving.Valid() || !slices.Equal(id.serving.Groups(), id.own.Groups()) {
@@ -108,10 +109,12 @@ func (id *Identity) authenticate(ctx context.Context) (err error) {
 	case id.own.Valid():
 		if err = id.loadCA(ctx); err == nil && id.cfg.Token != "" && id.Rejected(ctx) {
 			id.own.Forget()
-			err = id.bootstrap(ctx, id.completeTrust)
+			err = id.bootstrap(ctx)
 		}
 	case id.cfg.Token != "":
-		err = id.bootstrap(ctx, id.discoverTrust)
+		if err = id.discoverCA(ctx); err == nil {
+			err = id.bootstrap(ctx)
+		}
 	default:
 		err = fmt.Errorf("this machine has no valid certificate, and Token is empty: create one with %s", id.cfg.Joiner.TokenSource)
 	}
@@ -180,19 +183,20 @@ func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 	all := id.ordered(id.savedServers())
 	cfg.Server, cfg.Servers = all[0], all[1:]
 	cfg.RootCAs, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.Roots, trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.Dial
+	cfg.DisableCompression = id.cfg.Joiner.DisableCompression
 	return https.New(cfg)
 }
 
-// bootstrap trades the token for the node's first certificate, once learnCAs has verified the cluster.
-func (id *Identity) bootstrap(ctx context.Context, learnCAs func(context.Context) error) error {
-	if err := learnCAs(ctx); err != nil {
-		return err
-	}
+// bootstrap trades the token for the node's first certificate, at a cluster that the trusted CAs verify.
+func (id *Identity) bootstrap(ctx context.Context) error {
 	c, err := id.connect(https.Config{Token: id.cfg.Token})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = c.Close() }()
+	if err := id.completeTrust(ctx, c); err != nil {
+		return err
+	}
 	err = id.cfg.Joiner.Check(ctx, c, Joined(id.cfg.Dir))
 	if err == nil {
 		err = id.own.Obtain(ctx, c)
@@ -210,12 +214,7 @@ func (id *Identity) bootstrap(ctx context.Context, learnCAs func(context.Context
 
 // admit marks the directory as joined if the cluster would accept the joiner's object.
 func (id *Identity) admit(ctx context.Context) error {
-	c, err := id.connect(https.Config{Certificate: id.own.Certificate})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = c.Close() }()
-	if err := id.cfg.Joiner.Admit(ctx, c); err != nil {
+	if err := id.cfg.Joiner.Admit(ctx, id.Client); err != nil {
 		return err
 	}
 	return id.saveTrust(id.trust.Load())

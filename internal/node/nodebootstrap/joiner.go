@@ -24,6 +24,9 @@ type Joiner struct {
 	TokenSource     string // the method and the command that create its tokens, for errors
 	Client, Serving certrotation.Profile
 
+	// DisableCompression is for a joiner that reads few objects. A compressed watch costs both ends more than it saves then.
+	DisableCompression bool
+
 	// Check runs with the token's client before the first certificate is requested. joined reports whether the directory
 	// has joined before.
 	Check func(ctx context.Context, c client.Client, joined bool) error

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/files"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // serversInterval is how often a node looks for control planes. It may get the Endpoints object, but not watch it.
@@ -23,11 +22,17 @@ const serversInterval = 30 * time.Second
 
 // Servers returns the URLs of the control planes in the Endpoints of the kubernetes Service, except those on loopback.
 func Servers(ctx context.Context, c client.Client) ([]string, error) {
+	urls, _, err := fetchServers(ctx, c)
+	return urls, err
+}
+
+// fetchServers also returns the version, as in agentapi.Acknowledgment.
+func fetchServers(ctx context.Context, c client.Client) (urls []string, version string, err error) {
 	e, err := client.For(c, kind.Endpoints).Get(ctx, metav1.NamespaceDefault, "kubernetes")
 	if err != nil {
-		return nil, client.IgnoreNotFound(err)
+		return nil, "0", client.IgnoreNotFound(err)
 	}
-	return serversOf(e), nil
+	return serversOf(e), e.ResourceVersion, nil
 }
 
 func serversOf(e *corev1.Endpoints) []string {
@@ -52,7 +57,7 @@ const maxServers = 16
 func (id *Identity) followServers(ctx context.Context) error {
 	known, applied := id.savedServers(), false
 	for {
-		live, err := Servers(ctx, id.Client)
+		live, version, err := fetchServers(ctx, id.Client)
 		if len(live) > 0 {
 			all := append(live, slices.DeleteFunc(slices.Clone(known), func(s string) bool { return slices.Contains(live, s) })...)
 			all = all[:min(len(all), max(maxServers, len(live)))]
@@ -65,7 +70,7 @@ func (id *Identity) followServers(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			id.cfg.Logger.Info("cannot update the list of control planes", zap.Error(err))
 		}
-		if !rungroup.Sleep(ctx, serversInterval) {
+		if !id.awaitPoll(ctx, serversInterval, func(a *announcement) bool { return err == nil && a.servers == version }) {
 			return nil
 		}
 	}

@@ -100,23 +100,30 @@ func (id *Identity) fetchTrust(ctx context.Context, c client.Client, serving str
 	return t, nil
 }
 
-// discoverTrust verifies the cluster by one CA, and then trusts all that it names.
-func (id *Identity) discoverTrust(ctx context.Context) error {
+// discoverCA trusts the one CA that has the configured hash.
+func (id *Identity) discoverCA(ctx context.Context) error {
 	ca, err := id.discover(ctx)
-	if err != nil {
-		return err
+	if err == nil {
+		id.trust.Store(newTrust(string(encodeCA(ca)), ""))
 	}
-	id.trust.Store(newTrust(string(encodeCA(ca)), ""))
-	return id.completeTrust(ctx)
+	return err
 }
 
-// completeTrust verifies the cluster by the CAs that are trusted now, and then trusts those that it names.
-func (id *Identity) completeTrust(ctx context.Context) error {
+// discoverTrust verifies the cluster by one CA, and then trusts all that it names.
+func (id *Identity) discoverTrust(ctx context.Context) error {
+	if err := id.discoverCA(ctx); err != nil {
+		return err
+	}
 	c, err := id.connect(https.Config{})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = c.Close() }()
+	return id.completeTrust(ctx, c)
+}
+
+// completeTrust verifies the cluster by the CAs that are trusted now, and then trusts those that it names.
+func (id *Identity) completeTrust(ctx context.Context, c client.Client) error {
 	t, err := id.fetchTrust(ctx, c, "")
 	switch {
 	case apierrors.IsUnauthorized(err): // an earlier release
@@ -166,7 +173,9 @@ func (id *Identity) followTrust(ctx context.Context) error {
 		if cert, err := id.own.Certificate(); err == nil {
 			interval = min(interval, max(certrotation.Lifetime(cert.Leaf)/10, time.Second))
 		}
-		if !rungroup.Sleep(ctx, interval) {
+		t := id.trust.Load()
+		digest := trust.Digest(t.bundle, t.former)
+		if !id.awaitPoll(ctx, interval, func(a *announcement) bool { return err == nil && a.cas == digest }) {
 			return nil
 		}
 	}

@@ -33,15 +33,19 @@ func (id *Identity) Serve(ctx context.Context, l net.Listener, handler http.Hand
 	return rungroup.Serve(ctx, server, tls.NewListener(l, id.ServerTLS()), time.Second)
 }
 
-// ServeTunnel is like Serve, through a tunnel to a control plane that it keeps open. When ctx is canceled, it first lets slow
-// clients catch up, since a log may be gone with its machine.
-func (id *Identity) ServeTunnel(ctx context.Context, handler http.Handler) error {
+// ServeTunnel is like Serve, through a tunnel to a control plane. It opens one when it receives from wanted, or keeps one open if that is
+// nil. When ctx is canceled, it first lets slow clients catch up, since a log may be gone with its machine.
+func (id *Identity) ServeTunnel(ctx context.Context, handler http.Handler, wanted <-chan struct{}) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx)) // requests in flight need the tunnel to finish
 	defer cancel()
 	listener := tunnel.NewListener()
-	wg.Go(func() { id.keepTunnel(serving, listener) })
+	if wanted == nil {
+		wg.Go(func() { id.keepTunnel(serving, listener) })
+	} else {
+		wg.Go(func() { id.tunnelOnDemand(serving, listener, wanted) })
+	}
 	accepting, stop := context.WithCancel(serving)
 	defer stop()
 	defer context.AfterFunc(ctx, func() {
@@ -77,8 +81,31 @@ func (id *Identity) keepTunnel(ctx context.Context, listener *tunnel.Listener) {
 			id.cfg.Logger.Info("cannot open a tunnel; meanwhile, logs and exec need a route to this machine", zap.Error(err))
 			logged = time.Now()
 		}
-		if !rungroup.Sleep(ctx, delay-delay*time.Duration(id.spread(500))/1000) {
+		if !rungroup.Sleep(ctx, id.Stagger(delay)) {
 			return
+		}
+	}
+}
+
+// tunnelOnDemand does not retry, because a member keeps asking for as long as a request waits.
+func (id *Identity) tunnelOnDemand(ctx context.Context, listener *tunnel.Listener, wanted <-chan struct{}) {
+	failures := rungroup.NewFailures(id.cfg.Logger)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-wanted:
+		}
+		conn, err := id.openTunnel(ctx)
+		if ctx.Err() == nil {
+			failures.Report("tunnel", err)
+		}
+		if err == nil {
+			listener.Serve(ctx, conn)
+		}
+		select {
+		case <-wanted: // it asked for the tunnel that has just ended
+		default:
 		}
 	}
 }

@@ -1,0 +1,160 @@
+package agents
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/dialog"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/store"
+)
+
+const (
+	minSilence  = 10 * time.Second // a dialog may be silent for this long, or for one timeout
+	versionsTTL = time.Second
+
+	// A member with so many agents holds heartbeats until the next multiple of the interval, so that they share a round trip to the others.
+	batchAgents   = 200
+	batchInterval = 50 * time.Millisecond
+)
+
+// responder acknowledges the heartbeats in one agent's dialog.
+type responder struct {
+	*pool
+	id agentapi.ID
+
+	// The session that it last acknowledged, which is therefore the agent's own.
+	session string
+	lease   int64
+
+	// The last exchange, encoded and decoded.
+	message  string
+	beat     agentapi.Heartbeat
+	response []byte
+	ack      agentapi.Acknowledgment
+}
+
+// serveHeartbeats begins the caller's dialog.
+func (p *pool) serveHeartbeats(_ context.Context, call kind.Call) (io.ReadCloser, error) {
+	id, _ := agentapi.Parse(call.User.Username, call.User.Groups)
+	if name := call.Object.GetName(); id.Resource != p.resource || id.Name != name {
+		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may send its heartbeats"))
+	}
+	r := &responder{pool: p, id: id}
+	server := &dialog.Server{Respond: r.respond, Timeout: max(p.Timeout, minSilence)}
+	server.Opened = func() func() {
+		p.dialogs.Add(1)
+		remove := p.pools.tunnels.AddStandby(tunnelKey(id), server)
+		return func() {
+			remove()
+			p.dialogs.Add(-1)
+		}
+	}
+	return server, nil
+}
+
+// respond is acknowledge in JSON. Most messages and responses are the same as the last.
+func (r *responder) respond(ctx context.Context, message []byte) ([]byte, error) {
+	if r.message == "" || r.message != string(message) {
+		r.message, r.beat = string(message), agentapi.Heartbeat{}
+		if err := json.Unmarshal(message, &r.beat); err != nil {
+			return nil, apierrors.NewBadRequest("want a heartbeat in JSON: " + err.Error())
+		}
+	}
+	ack, err := r.acknowledge(ctx, &r.beat)
+	if err == nil && ack != r.ack {
+		r.ack = ack
+		r.response, err = json.Marshal(&r.ack)
+	}
+	return r.response, err
+}
+
+// acknowledge renews or opens the agent's session.
+func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (agentapi.Acknowledgment, error) {
+	if beat.Late {
+		r.surge.noteLate(r.id.Name, time.Now())
+	}
+	first := r.session == ""
+	if !first && r.pools.store.Name() != "" && r.dialogs.Load() >= batchAgents {
+		rungroup.Sleep(ctx, batchInterval-time.Duration(time.Now().Nanosecond())%batchInterval)
+	}
+	unchanged := r.leaseIsUnchanged(ctx, beat)
+	if !first && (!unchanged || !r.pools.store.HasLeader()) {
+		// The agent may have been deleted or replaced. It repeats the heartbeat in a new dialog, for which the API server checks all that.
+		return agentapi.Acknowledgment{}, errors.New("the dialog must be authorized again")
+	}
+	lease, err := r.renewSession(ctx, beat)
+	if err != nil {
+		return agentapi.Acknowledgment{}, err
+	}
+	if lease.ID != r.lease {
+		r.session, r.lease = r.sessionID(lease.ID), lease.ID
+	}
+	v := r.pools.currentVersions(ctx)
+	return agentapi.Acknowledgment{
+		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers,
+		RenewLease: r.session != beat.Session || !unchanged || !r.isMonitored(ctx),
+	}, nil
+}
+
+func (r *responder) renewSession(ctx context.Context, beat *agentapi.Heartbeat) (_ store.Lease, err error) {
+	current := r.lease
+	if beat.Session != r.session {
+		if current, err = r.leaseOf(ctx, r.id, beat.Session); err != nil {
+			return store.Lease{}, err
+		}
+	}
+	if current != 0 {
+		lease, err := r.pools.store.KeepAlive(ctx, current)
+		outdated := err == nil && lease.TTL != r.Timeout && !beat.InUse
+		if !outdated && !errors.Is(err, store.ErrLeaseNotFound) {
+			return lease, err
+		}
+	}
+	return r.openSession(ctx, r.id)
+}
+
+// leaseIsUnchanged reports whether the agent's Lease is as it last wrote it.
+func (r *responder) leaseIsUnchanged(ctx context.Context, beat *agentapi.Heartbeat) bool {
+	lease, err := r.pools.leases().Get(ctx, agentapi.LeaseNamespace, r.id.Lease(), client.Cached())
+	if err != nil || !live(lease) || holder(lease) != r.id.Instance {
+		return false
+	}
+	return lease.Spec.RenewTime.UnixMicro() == beat.Renewed && !agentapi.Stopped(lease)
+}
+
+// isMonitored reports whether the controllers follow sessions, and so need no renewals of Leases.
+func (p *pool) isMonitored(ctx context.Context) bool {
+	monitor, err := p.pools.store.Range(ctx, store.RangeRequest{Key: p.monitorKey(), Serializable: true})
+	return err == nil && len(monitor.KVs) > 0
+}
+
+// versions are those in every agentapi.Acknowledgment.
+type versions struct {
+	cas, servers string
+	read         time.Time
+}
+
+func (p *Pools) currentVersions(ctx context.Context) *versions {
+	if v := p.versions.Load(); v != nil && time.Since(v.read) < versionsTTL {
+		return v
+	}
+	v := &versions{cas: p.credentials.TrustDigest(), read: time.Now()}
+	switch e, err := client.For(p.client, kind.Endpoints).Get(ctx, metav1.NamespaceDefault, "kubernetes", client.Cached()); {
+	case err == nil:
+		v.servers = e.ResourceVersion
+	case apierrors.IsNotFound(err):
+		v.servers = "0"
+	}
+	p.versions.Store(v)
+	return v
+}

@@ -1,0 +1,104 @@
+package agents
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/store"
+)
+
+const (
+	surgeAgents    = 100 // that return late to one member within a quarter of the timeout
+	surgeTimeouts  = 8   // how long a surge may postpone losses; for as long again, none does
+	renewalWorkers = 4096
+)
+
+// surge detects that many agents are returning after an outage. A large fleet takes longer than one timeout to connect again, so those
+// that are still silent are then probably waiting for their turn.
+type surge struct {
+	timeout  time.Duration
+	detected chan struct{}
+
+	mu    sync.Mutex
+	names map[string]bool // of the agents that have returned late
+	since time.Time       // when names was last emptied
+	began time.Time       // of the last surge
+}
+
+func newSurge(timeout time.Duration) *surge {
+	return &surge{timeout: timeout, detected: make(chan struct{}, 1), names: map[string]bool{}}
+}
+
+// noteLate records an agent that has missed a heartbeat.
+func (s *surge) noteLate(name string, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.since) > s.timeout/4 || len(s.names) == surgeAgents {
+		clear(s.names)
+		s.since = now
+	}
+	if s.names[name] = true; len(s.names) < surgeAgents {
+		return
+	}
+	limit := surgeTimeouts * s.timeout
+	if now.Sub(s.began) > 2*limit {
+		s.began = now
+	}
+	if now.Sub(s.began) <= limit {
+		select {
+		case s.detected <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Run postpones the loss of agents during surges, until ctx is canceled. Every member runs it, since each sees only its own connections.
+func (p *Pools) Run(ctx context.Context, log *zap.Logger) error {
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	for _, pool := range p.all {
+		loops.Go(func() { pool.followSurges(ctx, log) })
+	}
+	<-ctx.Done()
+	return nil
+}
+
+func (p *pool) followSurges(ctx context.Context, log *zap.Logger) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.surge.detected:
+		}
+		log.Info("many agents are reconnecting; the others get another timeout", zap.String("resource", p.resource))
+		if r := p.running.Load(); r != nil {
+			r.heartbeats.distrust(time.Now())
+		}
+		p.extendSessions(ctx)
+		rungroup.Sleep(ctx, p.Timeout/4)
+	}
+}
+
+// extendSessions renews all sessions that have not expired. That is safe for Exclusive units, whose agents count from their own heartbeats.
+func (p *pool) extendSessions(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
+	defer cancel()
+	s, prefix := p.pools.store, []byte(p.sessionPrefix())
+	sessions, _ := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true}) // none expires without a store
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	for part := range slices.Chunk(sessions.KVs, 1+len(sessions.KVs)/renewalWorkers) { // the store batches concurrent renewals
+		workers.Go(func() {
+			for _, kv := range part {
+				if ctx.Err() == nil {
+					_, _ = s.KeepAlive(ctx, kv.Lease) // it may have expired just now
+				}
+			}
+		})
+	}
+}

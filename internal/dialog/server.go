@@ -1,0 +1,126 @@
+package dialog
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync/atomic"
+	"time"
+)
+
+// MediaType is the ContentType of a kind.Handler whose Post returns a *Server.
+const MediaType = "application/vnd.keelson.dialog"
+
+const (
+	maxLine      = 4 << 10
+	closeTimeout = time.Second // for the client to take the rest of a dialog that has ended
+)
+
+// ErrNoMessage means that a request did not begin with a message.
+var ErrNoMessage = errors.New("want a line of at most 4 KiB in the request's body")
+
+// Server is the server's side of one dialog.
+type Server struct {
+	// Respond returns the response to a message. It must not be empty, or contain a newline.
+	Respond func(ctx context.Context, message []byte) ([]byte, error)
+
+	// Opened is called after the first response, and its result when the dialog has ended.
+	Opened func() (ended func())
+
+	// Timeout ends the dialog when no message has arrived for so long.
+	Timeout time.Duration
+
+	writer    http.ResponseWriter
+	writing   chan struct{} // has a token during a write, and permanently after Serve
+	signaling atomic.Bool
+	done      <-chan struct{}
+	cancel    context.CancelFunc
+}
+
+// Read fails. It exists so that a kind.Handler can return a Server as its response.
+func (*Server) Read([]byte) (int, error) { return 0, errors.New("a dialog needs an HTTP connection") }
+
+// Close does nothing, since only Serve holds resources.
+func (*Server) Close() error { return nil }
+
+// Serve responds to messages until the client leaves, a message fails, or ctx is canceled. If it returns an error, it has written nothing.
+func (s *Server) Serve(ctx context.Context, w http.ResponseWriter, body io.Reader) error {
+	ctx, s.cancel = context.WithCancel(ctx)
+	s.writer, s.writing, s.done = w, make(chan struct{}, 1), ctx.Done()
+	interrupted := interruptOnCancel(ctx, w)
+	silence := time.AfterFunc(s.Timeout, s.cancel)
+	defer func() {
+		silence.Stop()
+		s.cancel()
+		<-interrupted
+		s.writing <- struct{}{}
+	}()
+
+	lines := newScanner(body)
+	if !lines.Scan() {
+		return errors.Join(ErrNoMessage, ctx.Err())
+	}
+	response, err := s.Respond(ctx, lines.Bytes())
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", MediaType)
+	s.write(response)
+	defer s.Opened()()
+	for lines.Scan() && ctx.Err() == nil {
+		silence.Reset(s.Timeout)
+		if response, err = s.Respond(ctx, lines.Bytes()); err != nil {
+			break
+		}
+		s.write(response)
+	}
+	return nil
+}
+
+// interruptOnCancel replaces a request's deadlines with ctx. The handler must not return until the result is closed.
+func interruptOnCancel(ctx context.Context, w http.ResponseWriter) <-chan struct{} {
+	control, interrupted := http.NewResponseController(w), make(chan struct{})
+	_ = control.EnableFullDuplex()           // only HTTP/1 needs it
+	_ = control.SetReadDeadline(time.Time{}) // without deadlines, the next message ends the dialog
+	_ = control.SetWriteDeadline(time.Time{})
+	context.AfterFunc(ctx, func() {
+		defer close(interrupted)
+		_ = control.SetReadDeadline(time.Now().Add(-time.Second))
+		_ = control.SetWriteDeadline(time.Now().Add(closeTimeout))
+	})
+	return interrupted
+}
+
+// Signal sends a signal in the background, unless one is being sent. It may be called once Opened has been.
+func (s *Server) Signal() {
+	if !s.signaling.Swap(true) {
+		go func() {
+			defer s.signaling.Store(false)
+			s.write(nil)
+		}()
+	}
+}
+
+// End makes Serve return. It may be called once Opened has been.
+func (s *Server) End() { s.cancel() }
+
+// write sends a line, and ends the dialog if that fails.
+func (s *Server) write(line []byte) {
+	select {
+	case s.writing <- struct{}{}:
+	case <-s.done:
+		return
+	}
+	defer func() { <-s.writing }()
+	if _, err := s.writer.Write(append(line, '\n')); err != nil || http.NewResponseController(s.writer).Flush() != nil {
+		s.cancel()
+	}
+}
+
+func newScanner(r io.Reader) *bufio.Scanner {
+	lines := bufio.NewScanner(r)
+	lines.Buffer(make([]byte, 256), maxLine)
+	return lines
+}

@@ -1,0 +1,37 @@
+package nodebootstrap
+
+import (
+	"context"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// maxSkippedPolls bounds how long announcements replace a poll. Polls also report the machine's CA, and a member may lose that report.
+const maxSkippedPolls = 20
+
+// announcement has the current versions of what an Identity polls.
+type announcement struct{ cas, servers string }
+
+// Announce passes on the versions in an agentapi.Acknowledgment, and when the next one is due. While they match what the Identity has, it
+// skips most polls.
+func (id *Identity) Announce(cas, servers string, next time.Duration) {
+	if next > trustInterval { // polling notices a change sooner
+		id.announced.Store(nil)
+		return
+	}
+	id.announced.Store(&announcement{cas, servers})
+}
+
+// awaitPoll waits for one interval, and for more while unchanged holds. It reports whether ctx is still live.
+func (id *Identity) awaitPoll(ctx context.Context, interval time.Duration, unchanged func(*announcement) bool) bool {
+	for range maxSkippedPolls {
+		if !rungroup.Sleep(ctx, interval) {
+			return false
+		}
+		if a := id.announced.Load(); a == nil || !unchanged(a) {
+			break
+		}
+	}
+	return true
+}
