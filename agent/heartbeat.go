@@ -70,7 +70,7 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case !h.registered && (apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)):
 			return fmt.Errorf("register Config.Object: %w", err)
 		case err != nil:
-			next = time.Now().Add(min(h.interval, retryDelay))
+			next = time.Now().Add(h.identity.Stagger(min(h.interval, retryDelay)))
 		default:
 			next = next.Add(h.interval)
 		}

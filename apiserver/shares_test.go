@@ -65,7 +65,7 @@ func eachProtocol(t *testing.T, protocols string, cfg shares.Config, test func(*
 func startBudgeted(t *testing.T, protocol string, cfg shares.Config) *budgeted {
 	b := &budgeted{t: t, network: memnet.Listen("api"), registry: prometheus.NewRegistry(), http2: protocol != "HTTP1"}
 	b.server, b.local = start(t, func(cfg *apiserver.Config) {
-		cfg.Kinds = append(cfg.Kinds, consoles().Kind())
+		cfg.Kinds = append(cfg.Kinds, consoles().Kind(), echoes().Kind())
 		cfg.Authenticator = authn.Func(func(r *http.Request) (authn.User, bool, error) {
 			name, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 			groups := map[string][]string{"admin": {authn.GroupMasters}, "system:node:a": {authn.GroupNodes}}

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/heapsize"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -73,6 +74,10 @@ func newSharing() *sharing {
 // share gives obj, which nobody else has yet, the parts of others. raw is its stored form. decoded says that obj was made from raw and may
 // have more than raw says, since defaults were filled in: then a part is compared, too.
 func (s *sharing) share(obj kind.Instance, raw []byte, decoded bool) {
+	if u, ok := obj.(*unstructured.Unstructured); ok && len(raw) <= maxSharedPart {
+		s.shareJSON(u)
+		return
+	}
 	data, ok := kind.Message(raw)
 	if !ok {
 		return // stored as JSON
@@ -166,12 +171,7 @@ func (w *walk) field(p *place, data []byte, v reflect.Value) {
 		return
 	}
 	key := partKey{p, [2]uint64{maphash.Bytes(w.seeds[0], data), maphash.Bytes(w.seeds[1], data)}}
-	part, known := w.parts[key]
-	if !known {
-		if part, known = w.older[key]; known {
-			w.remember(key, part, len(data))
-		}
-	}
+	part, known := w.recall(key, len(data))
 	if known {
 		if !w.decoded || reflect.DeepEqual(part.Interface(), v.Interface()) {
 			v.Set(part)
@@ -192,6 +192,16 @@ func (w *walk) field(p *place, data []byte, v reflect.Value) {
 		}
 		w.remember(key, part, len(data))
 	}
+}
+
+// recall returns a part that is remembered, and keeps it for another generation.
+func (s *sharing) recall(key partKey, size int) (part reflect.Value, known bool) {
+	if part, known = s.parts[key]; !known {
+		if part, known = s.older[key]; known {
+			s.remember(key, part, size)
+		}
+	}
+	return part, known
 }
 
 // again notes a part, and reports whether it was met before.

@@ -306,7 +306,7 @@ func (h *Handler) fail(w *response, r *http.Request, err error) {
 	if s.Code < 400 || s.Code > 599 {
 		s.Code = http.StatusInternalServerError
 	}
-	if s.Code >= 500 {
+	if s.Code >= 500 && r.Context().Err() == nil { // a client that has left is no failure of the server
 		h.log.Warn("request failed", zapPath(r), zapError(err))
 	}
 	header := w.Header()

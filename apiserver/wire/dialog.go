@@ -34,6 +34,7 @@ func (c *call) dialog() error {
 		return notFound()
 	}
 	w, r := c.w, c.r
+	server.Once = w.brief
 	w.follow = func() error {
 		ctx, cancel := context.WithDeadline(r.Context(), dialogDeadline(r))
 		defer cancel()

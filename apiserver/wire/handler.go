@@ -243,6 +243,7 @@ type response struct {
 	deprecated *kind.Kind // the kind of the request, if its version is deprecated
 
 	claim *shares.Claim // nil: the request is not limited
+	brief bool          // it is a dialog that was admitted for one message only
 
 	ticket *flow.Ticket                 // nil: without a gate
 	enter  func() (*flow.Ticket, error) // has given it

@@ -124,6 +124,9 @@ func (h *Handler) labelsOf(r *http.Request, segments []string) apimetrics.Reques
 			if i := slices.Index(names, p.subresource); i >= 0 {
 				labels.Subresource = names[i]
 			}
+			if isDialog(r, k.Handlers[p.subresource]) {
+				labels.Verb = "CONNECT"
+			}
 		}
 	} else if h.isReview(p.group, p.version, p.resource) {
 		labels.Group, labels.Version, labels.Resource = strings.Clone(p.group), "v1", strings.Clone(p.resource)

@@ -29,7 +29,12 @@ func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) e
 	if sender.In(authn.GroupMasters) {
 		sender = user
 	}
-	return w.overLimit(w.claim.Admit(shares.AccountOf(sender), h.kindOfRequest(r, w.segments)))
+	account, as := shares.AccountOf(sender), h.kindOfRequest(r, w.segments)
+	err := w.claim.Admit(account, as)
+	if w.brief = err != nil && as == shares.Dialog; w.brief { // an agent must not be lost because watches have used up the budget
+		err = w.claim.Admit(account, shares.Request)
+	}
+	return w.overLimit(err)
 }
 
 // kindOfRequest tells streams from other requests.

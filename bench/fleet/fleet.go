@@ -99,13 +99,14 @@ func (f *fleet) startGenerators(ctx context.Context, dir string) error {
 	if f.configs[0].Trunks == "" {
 		files += f.simulated
 	}
-	for range 1 + files/hostnet.MaxFiles() {
+	count := 1 + files/hostnet.MaxFiles()
+	for range count {
 		p, err := measure.Start()
 		if err != nil {
 			return err
 		}
 		f.generators = append(f.generators, p)
-		cfg := GeneratorConfig{Dir: dir, Members: f.configs, Credentials: f.credentials, Timeout: f.timeout}
+		cfg := GeneratorConfig{Dir: dir, Members: f.configs, Credentials: f.credentials, Timeout: f.timeout, Generators: count}
 		if _, err := call[none](ctx, p, "Configure", cfg); err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"net"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,7 @@ type GeneratorConfig struct {
 	Members     []MemberConfig
 	Credentials Credentials
 	Timeout     time.Duration
+	Generators  int // how many there are
 }
 
 // Configure must be called before Join.
@@ -44,9 +46,16 @@ func (g *Generator) Configure(cfg GeneratorConfig, _ *none) error { //nolint:unp
 	g.roots = trust.PoolOf(trust.ParseCertificates(cfg.Credentials.Admin.CAData))
 	for _, m := range cfg.Members {
 		if m.Trunks != "" {
-			g.trunks[m.API] = &trunkDialer{address: m.Trunks}
+			g.trunks[m.API] = &trunkDialer{address: m.Trunks, backlog: backlog / cfg.Generators}
 		}
 	}
+	return nil
+}
+
+// SpareCPU makes the process collect less garbage, since it shares its CPUs with the control plane. That takes the memory of a member.
+func (g *Generator) SpareCPU(none, *none) error { //nolint:unparam // net/rpc requires the error
+	debug.SetGCPercent(200)
+	runtime.GC()
 	return nil
 }
 

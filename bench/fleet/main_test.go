@@ -23,7 +23,7 @@ func TestTinyRun(t *testing.T) {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
 			dir, profiles := t.TempDir(), t.TempDir()
-			args := append(strings.Fields("-agents 4 -jobs 8 -hold 100ms "+flags), "-dir", dir, "-agent-dir", dir, "-profile", profiles)
+			args := append(strings.Fields("-agents 4 -real 2 -jobs 8 -hold 100ms "+flags), "-dir", dir, "-agent-dir", dir, "-profile", profiles)
 			var out strings.Builder
 			require.NoError(t, command(t.Context(), args, &out, t.Output()))
 			for _, row := range append(rows, "CPU for one job", "| agents declared lost | 0 of 4 |", "| units moved | 0 of 4 |") {

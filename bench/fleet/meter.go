@@ -37,6 +37,14 @@ type cost struct {
 	allocated    int64
 }
 
+// less subtracts what a steady load would have cost in the same time.
+func (c cost) less(steady cost) cost {
+	share := float64(c.elapsed) / float64(steady.elapsed)
+	c.cpu -= time.Duration(share * float64(steady.cpu))
+	c.allocated -= int64(share * float64(steady.allocated))
+	return c
+}
+
 // step measures and profiles work.
 func (m *meter) step(ctx context.Context, name string, work func() error) (cost, error) {
 	m.progress.Printf("%d: %s", m.size, name)

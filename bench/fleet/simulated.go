@@ -64,7 +64,6 @@ func (s *simulated) register(ctx context.Context) error {
 		m.Status = status
 		err := s.call("PUT", benchAPI+"/machines/"+m.Name+"/status", m)
 		if failed, ok := errors.AsType[statusError](err); !ok || failed.code != "409" {
-			s.poll = time.Now().Add(rand.N(trustInterval))
 			return cmp.Or(err, s.writeLease("POST", leasesAPI, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: s.id.Lease()}}))
 		}
 		if err := s.call("GET", benchAPI+"/machines/"+m.Name, m); err != nil {
@@ -136,7 +135,7 @@ func (s *simulated) step() error {
 	case time.Now().After(s.poll):
 		s.poll = time.Now().Add(trustInterval)
 		_ = s.call("GET", "/api/v1/namespaces/default/endpoints/kubernetes", nil) // they need not exist
-		return s.call("GET", "/api/v1/namespaces/kube-public/configmaps/"+trust.MapName, nil)
+		return s.call("GET", "/api/v1/namespaces/kube-public/configmaps/"+trust.MapName+s.dialer.generator.cfg.Credentials.CAHash, nil)
 	}
 	_ = s.conn.await(next, func() bool { return s.watch.hasLine() || s.watch.ended || s.heartbeats.ended })
 	return s.conn.err

@@ -155,10 +155,7 @@ func (f *fleet) runJobs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	share := float64(c.elapsed) / float64(f.atRest.elapsed)
-	c.cpu -= time.Duration(share * float64(f.atRest.cpu))
-	c.allocated -= int64(share * float64(f.atRest.allocated))
-	f.reportCost("one job", c, f.jobs)
+	f.reportCost("one job", c.less(f.atRest), f.jobs)
 	f.report("writes for one job", "%.1f", writes/float64(f.jobs))
 	return nil
 }
@@ -173,6 +170,11 @@ func (f *fleet) killLeader(ctx context.Context) error {
 	})
 	if leader < 0 {
 		return errors.New("restart: no member leads")
+	}
+	for _, p := range f.generators {
+		if _, err := call[none](ctx, p, "SpareCPU", none{}); err != nil {
+			return err
+		}
 	}
 	event, cfg, killed := "failover", f.configs[leader], time.Now()
 	kill(f.processes[leader])

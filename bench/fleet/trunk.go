@@ -9,8 +9,11 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // A frame is a type, a 32-bit stream ID, a 16-bit length and that many bytes.
@@ -18,6 +21,7 @@ const (
 	frameOpen byte = iota
 	frameData
 	frameClose
+	frameAccepted
 
 	headerBytes = 7
 )
@@ -25,14 +29,16 @@ const (
 // trunk carries many connections over one socket. An idle one has no goroutine and no buffer, so that the trunk adds little to the memory
 // that is measured. Flow control is left to HTTP/2.
 type trunk struct {
-	socket net.Conn
+	socket     net.Conn
+	unaccepted chan struct{} // has a token for each stream that this side has opened, until the peer accepts it
+	failed     chan struct{}
 
 	mu      sync.Mutex
 	inboxes map[uint32]*memnet.Conn // by stream; nil once the socket has failed
 }
 
-func newTrunk(socket net.Conn) *trunk {
-	return &trunk{socket: socket, inboxes: map[uint32]*memnet.Conn{}}
+func newTrunk(socket net.Conn, backlog int) *trunk {
+	return &trunk{socket: socket, unaccepted: make(chan struct{}, backlog), failed: make(chan struct{}), inboxes: map[uint32]*memnet.Conn{}}
 }
 
 // receive delivers frames until the socket fails, and then closes all streams. accept gets those that the peer opens.
@@ -54,6 +60,8 @@ func (t *trunk) receive(accept func(net.Conn)) {
 		switch {
 		case header[0] == frameOpen:
 			accept(t.add(id))
+		case header[0] == frameAccepted:
+			<-t.unaccepted
 		case inbox == nil: // this side has closed it
 		case header[0] == frameData:
 			_, _ = inbox.Write(data) // fails only if this side has just closed it
@@ -71,6 +79,23 @@ func (t *trunk) close() {
 		_ = inbox.Close()
 	}
 	t.inboxes = nil
+	close(t.failed)
+}
+
+// enterBacklog retries while the peer's backlog is full, at the intervals at which TCP retransmits a SYN.
+func (t *trunk) enterBacklog(ctx context.Context) error {
+	for delay := time.Second; ; delay *= 2 {
+		select {
+		case t.unaccepted <- struct{}{}:
+			return nil
+		case <-t.failed:
+			return net.ErrClosed
+		default:
+		}
+		if !rungroup.Sleep(ctx, delay) {
+			return ctx.Err()
+		}
+	}
 }
 
 // add returns a new stream. If the socket has failed, so do its writes.
@@ -127,33 +152,53 @@ func (s *stream) RemoteAddr() net.Addr { return s.trunk.socket.RemoteAddr() }
 // trunkDialer opens streams to one member, and a new trunk after a failure.
 type trunkDialer struct {
 	address string
+	backlog int // its share of the member's
+	lastID  atomic.Uint32
 
-	mu     sync.Mutex
-	trunk  *trunk
-	lastID uint32
+	mu      sync.Mutex
+	trunk   *trunk
+	refusal error // of the last attempt to connect
+	tried   time.Time
 }
 
 func (d *trunkDialer) dial(ctx context.Context) (net.Conn, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.trunk == nil {
-		socket, err := new(net.Dialer).DialContext(ctx, "tcp", d.address)
-		if err != nil {
-			return nil, err
-		}
-		d.trunk = newTrunk(socket)
-		go d.trunk.receive(func(c net.Conn) { _ = c.Close() })
+	t, err := d.connect(ctx)
+	if err != nil {
+		return nil, err
 	}
-	d.lastID++
-	s := d.trunk.add(d.lastID)
-	if err := d.trunk.send(frameOpen, s.id, nil); err != nil {
-		d.trunk = nil
+	if err := t.enterBacklog(ctx); err != nil {
+		return nil, err
+	}
+	s := t.add(d.lastID.Add(1))
+	if err := t.send(frameOpen, s.id, nil); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// backlog is how many connections may wait to be accepted, as with Linux's default somaxconn. Further ones are closed.
+func (d *trunkDialer) connect(ctx context.Context) (*trunk, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.trunk != nil {
+		select {
+		case <-d.trunk.failed:
+		default:
+			return d.trunk, nil
+		}
+	}
+	if d.refusal != nil && time.Since(d.tried) < pollInterval {
+		return nil, d.refusal
+	}
+	socket, err := new(net.Dialer).DialContext(ctx, "tcp", d.address)
+	if d.refusal, d.tried = err, time.Now(); err != nil {
+		return nil, err
+	}
+	d.trunk = newTrunk(socket, d.backlog)
+	go d.trunk.receive(func(c net.Conn) { _ = c.Close() })
+	return d.trunk, nil
+}
+
+// backlog is how many connections may wait to be accepted, as with Linux's default somaxconn. Further dials wait.
 const backlog = 4096
 
 // trunkListener accepts plain connections and the streams of trunks.
@@ -164,13 +209,13 @@ type trunkListener struct {
 }
 
 func newTrunkListener(direct, trunks net.Listener) *trunkListener {
-	l := &trunkListener{Listener: direct, waiting: make(chan net.Conn, backlog), closed: make(chan struct{})}
+	l := &trunkListener{Listener: direct, waiting: make(chan net.Conn, backlog+spareConnections), closed: make(chan struct{})}
 	go func() {
 		acceptAll(direct, l.enqueue)
 		_ = trunks.Close()
 		close(l.closed)
 	}()
-	go acceptAll(trunks, func(socket net.Conn) { go newTrunk(socket).receive(l.enqueue) })
+	go acceptAll(trunks, func(socket net.Conn) { go newTrunk(socket, 0).receive(l.enqueue) })
 	return l
 }
 
@@ -187,7 +232,7 @@ func acceptAll(l net.Listener, handle func(net.Conn)) {
 func (l *trunkListener) enqueue(conn net.Conn) {
 	select {
 	case l.waiting <- conn:
-	default:
+	case <-l.closed:
 		_ = conn.Close()
 	}
 }
@@ -195,6 +240,9 @@ func (l *trunkListener) enqueue(conn net.Conn) {
 func (l *trunkListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.waiting:
+		if s, ok := conn.(*stream); ok {
+			_ = s.trunk.send(frameAccepted, s.id, nil) // a failed socket fails the stream, too
+		}
 		return conn, nil
 	case <-l.closed:
 		return nil, net.ErrClosed

@@ -23,13 +23,16 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("growth", flag.ContinueOnError)
 	quick := flags.Bool("quick", false, "measure 100 and 1,000 objects, within half a minute")
 	tiny := flags.Bool("tiny", false, "measure so little that the figures say nothing, within seconds")
+	objects := flags.Int("objects", 10_000, "compare this many objects with a tenth of them")
 	only := flags.String("only", "", "measure only these, with commas between: "+strings.Join(names(), ", "))
 	profile := flags.String("profile", "", "write processor profiles into this directory")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	order := Order{Few: 1000, Many: 10_000}
+	order := Order{Few: *objects / 10, Many: *objects}
 	switch {
+	case *objects < 100:
+		return fmt.Errorf("growth: -objects %d: want at least 100", *objects)
 	case *tiny:
 		order.Few, order.Many = 10, 40
 	case *quick:

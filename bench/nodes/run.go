@@ -16,8 +16,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/bench/internal/controlplane"
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
@@ -101,14 +99,8 @@ func (r *run) cluster(ctx context.Context, kind string) (f figures, err error) {
 
 // components starts what makes a cluster of kube-apiserver.
 func (r *run) components(p *controlplane.Plane) error {
-	admin, err := p.Kubeconfig(pki.Request{CommonName: "admin", Organizations: []string{authn.GroupMasters}})
+	admin, err := p.Controllers(r.controllers, r.scheduler)
 	if err != nil {
-		return err
-	}
-	if _, err := p.Component(r.controllers, admin, "--kubeconfig="+admin, "--leader-elect=false", "--kube-api-qps=100000", "--kube-api-burst=100000"); err != nil {
-		return err
-	}
-	if _, err := p.Scheduler(r.scheduler, admin); err != nil {
 		return err
 	}
 	addr, err := controlplane.FreeAddr()

@@ -87,6 +87,7 @@ func (c *Client) receive(ctx context.Context, d *conversation) error {
 	}
 	defer func() { _ = body.Close() }()
 	defer d.cancel(nil)
+	defer context.AfterFunc(ctx, func() { _ = body.Close() })() // HTTP/2 does not notice a cancellation while a write is blocked
 	lines := newScanner(body)
 	for lines.Scan() {
 		if len(lines.Bytes()) == 0 {
@@ -99,7 +100,7 @@ func (c *Client) receive(ctx context.Context, d *conversation) error {
 			return context.Cause(ctx)
 		}
 	}
-	return cmp.Or(lines.Err(), errEnded)
+	return cmp.Or(context.Cause(ctx), lines.Err(), errEnded)
 }
 
 // await returns the next response. Without one it ends the dialog, so that a late response is never taken for that to a later message.

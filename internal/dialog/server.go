@@ -2,6 +2,7 @@ package dialog
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -31,6 +32,9 @@ type Server struct {
 
 	// Timeout ends the dialog when no message has arrived for so long.
 	Timeout time.Duration
+
+	// Once ends the dialog after its first response, without calling Opened.
+	Once bool
 
 	writer    http.ResponseWriter
 	writing   chan struct{} // has a token during a write, and permanently after Serve
@@ -63,11 +67,13 @@ func (s *Server) Serve(ctx context.Context, w http.ResponseWriter, body io.Reade
 		return errors.Join(ErrNoMessage, ctx.Err())
 	}
 	response, err := s.Respond(ctx, lines.Bytes())
-	if err != nil {
+	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
 	w.Header().Set("Content-Type", MediaType)
-	s.write(response)
+	if s.send(response); s.Once {
+		return nil
+	}
 	defer s.Opened()()
 	for lines.Scan() && ctx.Err() == nil {
 		silence.Reset(s.Timeout)
@@ -106,7 +112,7 @@ func (s *Server) Signal() {
 // End makes Serve return. It may be called once Opened has been.
 func (s *Server) End() { s.cancel() }
 
-// write sends a line, and ends the dialog if that fails.
+// write is send for concurrent callers.
 func (s *Server) write(line []byte) {
 	select {
 	case s.writing <- struct{}{}:
@@ -114,6 +120,11 @@ func (s *Server) write(line []byte) {
 		return
 	}
 	defer func() { <-s.writing }()
+	s.send(line)
+}
+
+// send sends a line, and ends the dialog if that fails.
+func (s *Server) send(line []byte) {
 	if _, err := s.writer.Write(append(line, '\n')); err != nil || http.NewResponseController(s.writer).Flush() != nil {
 		s.cancel()
 	}

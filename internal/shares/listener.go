@@ -36,6 +36,7 @@ type Listener struct {
 	changed chan struct{} // has a token when there may be capacity
 	done    chan struct{} // closed by Close
 	once    sync.Once
+	pacer   pacer
 
 	mu   sync.Mutex
 	open int
@@ -52,6 +53,7 @@ func NewListener(inner net.Listener, most int) *Listener {
 
 // Accept waits for a connection, and for capacity for it.
 func (l *Listener) Accept() (net.Conn, error) {
+	l.pacer.wait()
 	inner, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -158,6 +160,7 @@ type conn struct {
 	wake     chan struct{} // has a token when Read may no longer need to wait
 	holds    atomic.Int32  // admitted requests; changed under listener.mu
 	received atomic.Int64  // bytes, since it last had no request
+	heard    atomic.Bool   // it has received anything
 
 	// Guarded by listener.mu.
 	owner    string // the account of its last request, or else its IP address
@@ -250,6 +253,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.holds.Load() == 0 {
 		c.received.Add(int64(n))
+		if n > 0 && !c.heard.Swap(true) {
+			c.listener.pacer.handshakes.Add(1)
+		}
 	}
 	return n, err
 }

@@ -35,8 +35,8 @@ const (
 	maxRetries    = 10
 	defaultAgent  = "keelson"
 
-	// Together these are less than the 40 s after which a node or agent is lost, so that it replaces a dropped connection in time.
-	pingAfter   = 15 * time.Second // of silence on an HTTP/2 connection
+	// A node or agent is lost 30 s after a heartbeat was due. With these, it has replaced a dropped connection by then.
+	pingAfter   = 12 * time.Second // of silence on an HTTP/2 connection
 	pingTimeout = 15 * time.Second
 )
 
@@ -91,6 +91,8 @@ type Client struct {
 	servers  servers
 	stream   *http.Client // HTTP/1.1, for connections that are upgraded
 	upgrades *http.Transport
+
+	handshakes sync.Map // *handshakes by address
 
 	tokenFile *tokenFile // takes precedence over Config.Token; may be nil
 

@@ -49,6 +49,9 @@ func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
 		if err == nil && resp.StatusCode < 300 {
 			return resp, nil
 		}
+		if errors.Is(err, errConnected) {
+			continue
+		}
 		silent := err != nil
 		if !silent {
 			err = failure(resp)
@@ -115,7 +118,7 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 	body := &responseBody{ctx: ctx, servers: &c.servers, at: at, release: func() { detach(); cancel(nil) }}
 	start := time.Now()
 	resp, err := sender.Do(req)
-	if c.cfg.Observe != nil {
+	if c.cfg.Observe != nil && !errors.Is(err, errConnected) {
 		code := 0
 		if err == nil {
 			code = resp.StatusCode
@@ -126,6 +129,9 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 		defer body.release()
 		if moved := body.moved(); moved != nil {
 			return nil, moved
+		}
+		if dialogTimedOut(ctx) {
+			return nil, fmt.Errorf("%s: %w", target.Host, dialog.ErrTimeout)
 		}
 		return nil, fmt.Errorf("https: %w", err)
 	}

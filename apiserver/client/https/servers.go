@@ -141,6 +141,11 @@ func (c *Client) dial(ctx context.Context, address string, secured *tls.Config) 
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
+	turns := new(handshakes) // an upgrade needs a connection of its own
+	if secured != nil && slices.Contains(secured.NextProtos, "h2") {
+		turns = c.handshakesWith(address)
+	}
+	opened := turns.opened.Load()
 	plain, err := dial(ctx, "tcp", address)
 	if err != nil || secured == nil {
 		return plain, err
@@ -153,7 +158,11 @@ func (c *Client) dial(ctx context.Context, address string, secured *tls.Config) 
 		secured.RootCAs = c.cfg.RootCAs()
 	}
 	conn := tls.Client(plain, secured)
-	if err := conn.HandshakeContext(ctx); err != nil {
+	err = turns.run(ctx, opened, func() (bool, error) {
+		err := conn.HandshakeContext(ctx)
+		return conn.ConnectionState().NegotiatedProtocol == "h2", err
+	})
+	if err != nil {
 		return nil, errors.Join(err, ignoreClosed(plain.Close()))
 	}
 	return conn, nil

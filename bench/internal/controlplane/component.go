@@ -9,6 +9,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 )
 
@@ -47,6 +48,19 @@ func (p *Plane) Component(binary, kubeconfig string, args ...string) (*Program, 
 	}
 	p.Programs = append(p.Programs, program)
 	return program, nil
+}
+
+// Controllers starts kube-controller-manager and kube-scheduler, and returns the kubeconfig that they use.
+func (p *Plane) Controllers(manager, scheduler string) (kubeconfig string, err error) {
+	if kubeconfig, err = p.Kubeconfig(pki.Request{CommonName: "admin", Organizations: []string{authn.GroupMasters}}); err != nil {
+		return "", err
+	}
+	args := []string{"--kubeconfig=" + kubeconfig, "--leader-elect=false", "--kube-api-qps=100000", "--kube-api-burst=100000"}
+	if _, err := p.Component(manager, kubeconfig, args...); err != nil {
+		return "", err
+	}
+	_, err = p.Scheduler(scheduler, kubeconfig)
+	return kubeconfig, err
 }
 
 // Scheduler is Component for kube-scheduler. It may make as many requests as it likes, and looks for no leader.

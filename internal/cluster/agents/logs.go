@@ -102,7 +102,7 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 	return membody.New(nil), err
 }
 
-// compressLog returns the value for logKey. A compressor takes 800 kB, so it goes back to the pool before the caller waits for the store.
+// compressLog returns the value for logKey. A compressor takes 1 MB, so it goes back to the pool before the caller waits for the store.
 func compressLog(compressors *sync.Pool, binding string, omitted uint64, text []byte) ([]byte, error) {
 	var value bytes.Buffer
 	w := compressors.Get().(*gzip.Writer)

@@ -24,11 +24,12 @@ func (r *lifecycle) Run(ctx context.Context) error {
 	if len(r.unitControllers) > 0 {
 		loops.Go(func() { r.openEpoch(ctx) })
 	}
-	var lease int64
+	var lease, surge int64
 	var witness []byte
 	for {
 		lease = r.announce(ctx, lease)
 		witness = r.listen(ctx, witness)
+		surge = r.noticeSurge(ctx, surge)
 		if !rungroup.Sleep(ctx, r.Timeout/8) {
 			return nil
 		}

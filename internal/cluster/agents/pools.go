@@ -81,7 +81,10 @@ type pool struct {
 func New(configs []Config, kinds []*kind.Kind, workload scheduler.Workload) (*Pools, []*kind.Kind, error) {
 	p, kinds := &Pools{workload: workload}, slices.Clone(kinds)
 	p.metrics = newMetrics(p)
-	p.compressors.New = func() any { return gzip.NewWriter(nil) }
+	p.compressors.New = func() any {
+		w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the other levels clear 600 kB for each log, and most logs are short
+		return w
+	}
 	for i, cfg := range configs {
 		if err := p.add(cfg, kinds); err != nil {
 			return nil, nil, fmt.Errorf("Agents[%d]: %w", i, err)

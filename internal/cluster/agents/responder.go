@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -30,7 +31,12 @@ const (
 // responder acknowledges the heartbeats in one agent's dialog.
 type responder struct {
 	*pool
-	id agentapi.ID
+	id       agentapi.ID
+	ownLease string // its name
+
+	// The Lease as it was last read, and its renewTime if it belonged to this agent and was live; otherwise 0.
+	read    *coordinationv1.Lease
+	renewed int64
 
 	// The session that it last acknowledged, which is therefore the agent's own.
 	session string
@@ -49,7 +55,7 @@ func (p *pool) serveHeartbeats(_ context.Context, call kind.Call) (io.ReadCloser
 	if name := call.Object.GetName(); id.Resource != p.resource || id.Name != name {
 		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may send its heartbeats"))
 	}
-	r := &responder{pool: p, id: id}
+	r := &responder{pool: p, id: id, ownLease: id.Lease()}
 	server := &dialog.Server{Respond: r.respond, Timeout: max(p.Timeout, minSilence)}
 	server.Opened = func() func() {
 		p.dialogs.Add(1)
@@ -125,11 +131,17 @@ func (r *responder) renewSession(ctx context.Context, beat *agentapi.Heartbeat) 
 
 // leaseIsUnchanged reports whether the agent's Lease is as it last wrote it.
 func (r *responder) leaseIsUnchanged(ctx context.Context, beat *agentapi.Heartbeat) bool {
-	lease, err := r.pools.leases().Get(ctx, agentapi.LeaseNamespace, r.id.Lease(), client.Cached())
-	if err != nil || !live(lease) || holder(lease) != r.id.Instance {
+	lease, err := r.pools.leases().Get(ctx, agentapi.LeaseNamespace, r.ownLease, client.Cached())
+	if err != nil {
 		return false
 	}
-	return lease.Spec.RenewTime.UnixMicro() == beat.Renewed && !agentapi.Stopped(lease)
+	if lease != r.read { // cached objects are immutable
+		r.read, r.renewed = lease, 0
+		if live(lease) && holder(lease) == r.id.Instance && !agentapi.Stopped(lease) {
+			r.renewed = lease.Spec.RenewTime.UnixMicro()
+		}
+	}
+	return r.renewed != 0 && r.renewed == beat.Renewed
 }
 
 // isMonitored reports whether the controllers follow sessions, and so need no renewals of Leases.

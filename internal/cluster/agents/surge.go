@@ -14,7 +14,7 @@ import (
 
 const (
 	surgeAgents    = 100 // that return late to one member within a quarter of the timeout
-	surgeTimeouts  = 8   // how long a surge may postpone losses; for as long again, none does
+	maxExtensions  = 24  // in a row, so that an endless surge does not hide losses
 	renewalWorkers = 4096
 )
 
@@ -27,7 +27,6 @@ type surge struct {
 	mu    sync.Mutex
 	names map[string]bool // of the agents that have returned late
 	since time.Time       // when names was last emptied
-	began time.Time       // of the last surge
 }
 
 func newSurge(timeout time.Duration) *surge {
@@ -45,15 +44,9 @@ func (s *surge) noteLate(name string, now time.Time) {
 	if s.names[name] = true; len(s.names) < surgeAgents {
 		return
 	}
-	limit := surgeTimeouts * s.timeout
-	if now.Sub(s.began) > 2*limit {
-		s.began = now
-	}
-	if now.Sub(s.began) <= limit {
-		select {
-		case s.detected <- struct{}{}:
-		default:
-		}
+	select {
+	case s.detected <- struct{}{}:
+	default:
 	}
 }
 
@@ -75,13 +68,44 @@ func (p *pool) followSurges(ctx context.Context, log *zap.Logger) {
 			return
 		case <-p.surge.detected:
 		}
-		log.Info("many agents are reconnecting; the others get another timeout", zap.String("resource", p.resource))
-		if r := p.running.Load(); r != nil {
-			r.heartbeats.distrust(time.Now())
+		if p.recordSurge(ctx) {
+			log.Info("many agents are reconnecting; the others get another timeout", zap.String("resource", p.resource))
+			p.extendSessions(ctx)
 		}
-		p.extendSessions(ctx)
-		rungroup.Sleep(ctx, p.Timeout/4)
+		rungroup.Sleep(ctx, p.Timeout/8)
 	}
+}
+
+// surgeKey exists until no member has seen a surge for two timeouts. Its version counts the extensions.
+func (p *pool) surgeKey() []byte { return []byte(keyPrefix + "surges/" + p.resource) }
+
+// recordSurge reports whether this member is to extend the sessions. All members together do so about four times in a timeout.
+func (p *pool) recordSurge(ctx context.Context) bool {
+	s := p.pools.store
+	kv, found, err := s.Get(ctx, p.surgeKey())
+	if err != nil {
+		return false
+	}
+	var lease store.Lease
+	if found {
+		if last, err := s.TimeToLive(ctx, kv.Lease); err != nil || last.TTL-last.Remaining < p.Timeout/4 {
+			return false
+		}
+		lease, err = s.KeepAlive(ctx, kv.Lease)
+	} else {
+		lease, err = s.GrantFromReserve(ctx, 2*p.Timeout)
+	}
+	return err == nil && kv.Version < maxExtensions && p.put(ctx, store.PutRequest{Key: p.surgeKey(), Lease: lease.ID}) == nil
+}
+
+// noticeSurge also postpones the loss of agents whose sessions had expired before a surge. It takes and returns surgeKey's revision.
+func (r *lifecycle) noticeSurge(ctx context.Context, known int64) int64 {
+	found, _ := r.pools.store.Range(ctx, store.RangeRequest{Key: r.surgeKey(), Serializable: true}) // without a store, nothing is moved
+	if len(found.KVs) == 0 || found.KVs[0].ModRevision == known {
+		return known
+	}
+	r.heartbeats.distrust(time.Now())
+	return found.KVs[0].ModRevision
 }
 
 // extendSessions renews all sessions that have not expired. That is safe for Exclusive units, whose agents count from their own heartbeats.

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -84,6 +83,9 @@ func (c *Credentials) saveHolders(ctx context.Context) error {
 		if hs.unsaved[user] == seen {
 			delete(hs.unsaved, user)
 		}
+		if len(hs.unsaved) == 0 {
+			hs.unsaved = map[string]holder{} // a map does not shrink, and cloning it costs its capacity
+		}
 		hs.mu.Unlock()
 	}
 	return nil
@@ -131,8 +133,10 @@ func (c *Credentials) Waiting(ctx context.Context, suspects []string) (users []s
 		return nil, err
 	}
 	kvs, err := c.storedHolders(ctx)
+	seen := make(map[string]bool, len(kvs))
 	for _, kv := range kvs {
 		user, h := strings.TrimPrefix(string(kv.Key), holdersPrefix), parseHolder(kv)
+		seen[user] = true
 		valid := h.Until > time.Now().Unix() && h.Generation == s.revoked[user].generation && (h.CA == s.ca.hash || h.CA == s.other.hash)
 		verifies := h.Trusts == s.ca.hash || h.Trusts == "" && len(s.bridges) > 0
 		if valid && (h.CA != s.ca.hash || !verifies) {
@@ -140,7 +144,7 @@ func (c *Credentials) Waiting(ctx context.Context, suspects []string) (users []s
 		}
 	}
 	for _, user := range suspects {
-		if s.revoked[user].generation == 0 && !slices.ContainsFunc(kvs, func(kv store.KV) bool { return string(kv.Key) == holdersPrefix+user }) {
+		if s.revoked[user].generation == 0 && !seen[user] {
 			users = append(users, user)
 		}
 	}

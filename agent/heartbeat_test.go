@@ -1,0 +1,153 @@
+package agent_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authz"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
+)
+
+type countedConn struct {
+	net.Conn
+	closed func()
+}
+
+func (c countedConn) Close() error {
+	c.closed()
+	return c.Conn.Close()
+}
+
+// countConnections keeps the number of an agent's connections in open.
+func countConnections(open *atomic.Int32) func(*agent.Config) {
+	return func(cfg *agent.Config) {
+		dial := cfg.Dial
+		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			open.Add(1)
+			return countedConn{conn, sync.OnceFunc(func() { open.Add(-1) })}, nil
+		}
+	}
+}
+
+func TestAnIdleAgentHasOneConnectionAndSendsNoRequests(t *testing.T) {
+	var requests, open atomic.Int32
+	count := authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
+		if strings.HasPrefix(a.User.Name, "system:agent:") && a.Verb != "watch" {
+			requests.Add(1)
+		}
+		return authz.Decision{}, nil
+	})
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a", countConnections(&open))
+		f.submit("j", exclusive())
+		require.NotZero(t, requests.Swap(0))
+		pass(5 * time.Minute)
+		require.Zero(t, requests.Load())
+		require.EqualValues(t, 1, open.Load())
+
+		for range 2 {
+			start := time.Now()
+			require.Equal(t, "begin\n", f.output(nil))
+			require.Zero(t, time.Since(start), "the request does not wait for a heartbeat")
+			require.EqualValues(t, 2, open.Load())
+			pass(76 * time.Second)
+			require.EqualValues(t, 1, open.Load())
+		}
+		pass(time.Hour) // by which the dialog has been replaced
+		f.expect("+j@a")
+	}, func(cfg *controlplane.Config) { cfg.Authorizers = []authz.Authorizer{count} })
+}
+
+func TestAQuietStreamKeepsItsTunnel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, 3, (*site).byMemberConfig)
+		s.joinFromNAT("a", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_ = http.NewResponseController(w).Flush()
+			<-time.After(3 * time.Minute)
+			_, _ = io.WriteString(w, "at last")
+		}))
+		s.backend.Store(1) // so the request, the heartbeats and the tunnel are on three members
+		text, err := s.log("a")
+		require.NoError(t, err)
+		require.Equal(t, "at last", text)
+	})
+}
+
+func TestAnAgentOutlastsADroppedConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, 1, nil)
+		s.joinFromNAT("a", nil)
+		before := s.machine("a").ResourceVersion
+		for i := range 10 {
+			s.epoch.Add(1)
+			pass(time.Minute + time.Duration(i)*time.Second)
+			s.requireLog("a", 0)
+			require.Equal(t, before, s.machine("a").ResourceVersion, i)
+		}
+	})
+}
+
+func TestASlowlyReturningFleetLosesOnlyItsAbsentAgents(t *testing.T) {
+	testenv.Long(t)
+	const size, short = 700, 8 * time.Second
+	inFarm(t, func(t *testing.T, f *farm) {
+		var names []string
+		for i := range size {
+			m := machines.New()
+			m.Name = fmt.Sprint("m", i)
+			names = append(names, m.Name)
+			cfg := agent.Config{
+				Servers: []string{"https://" + apiAddress}, CAHash: f.hash, Token: f.token, DataDir: t.TempDir(), Dial: f.dialer(m.Name),
+				Kind: machines.Kind(), Object: m,
+			}
+			background(t, func(ctx context.Context) error {
+				a, err := agent.Join(ctx, cfg)
+				if err != nil {
+					return err
+				}
+				defer func() { _ = a.Close() }()
+				return a.Run(ctx)
+			})
+			pass(3 * time.Millisecond)
+		}
+		pass(2 * time.Second)
+		ready := func() (n int) {
+			page, err := client.For(f.cp.Client(), machines).List(t.Context())
+			require.NoError(t, err)
+			for _, m := range page.Items {
+				if agent.Ready(m) {
+					n++
+				}
+			}
+			return n
+		}
+		require.Equal(t, size, ready())
+
+		f.setCut(true, names...)
+		for _, name := range names[1:] { // which takes longer than the timeout
+			f.setCut(false, name)
+			pass(14 * time.Millisecond)
+		}
+		require.Equal(t, size, ready())
+		pass(2 * short)
+		require.Equal(t, size-1, ready())
+	}, func(cfg *controlplane.Config) { cfg.DataDir, cfg.Agents[0].Timeout = "", short })
+}
