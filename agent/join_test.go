@@ -16,8 +16,8 @@ import (
 
 func TestJoinOutlastsANetworkOutage(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
-		// Each step of a join has its own connection. The outage begins at each of them in turn.
-		for i, name := range []string{"discovery", "trust", "client", "admission", "serving"} {
+		// A join opens one connection for each of its credentials. The outage begins at each of them in turn.
+		for i, name := range []string{"anonymous", "token", "certificate"} {
 			cfg := f.agentConfig(name, t.TempDir(), f.token)
 			var dials atomic.Int32
 			dial, repaired := cfg.Dial, time.Now().Add(20*time.Second)

@@ -68,7 +68,7 @@ func (g *Generator) Join(number int, _ *none) error {
 	m := newMachine(machineName(number))
 	a, err := agent.Join(context.Background(), agent.Config{
 		Servers: servers, CAHash: g.cfg.Credentials.CAHash, Token: g.cfg.Credentials.AgentToken,
-		DataDir: filepath.Join(g.cfg.Dir, m.Name), Kind: machines.Kind(), Object: m, Dial: (&agentDialer{generator: g}).dial,
+		DataDir: filepath.Join(g.cfg.Dir, m.Name), Kind: machines.Kind(), Object: m, Dial: (&agentDialer{generator: g, number: number}).dial,
 		Runners: []agent.AnyRunner{agent.Runner[*job]{Kind: jobs, Run: runJob}},
 	})
 	if err == nil {
@@ -84,7 +84,7 @@ func (g *Generator) Simulate(issued Issued, _ *none) error {
 		return err
 	}
 	s := &simulated{
-		id: issued.ID, at: issued.Number, dialer: agentDialer{generator: g}, timeout: g.cfg.Timeout,
+		id: issued.ID, at: issued.Number, dialer: agentDialer{generator: g, number: issued.Number}, timeout: g.cfg.Timeout,
 		tls: &tls.Config{ServerName: trust.ServerName, RootCAs: g.roots, Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2"}},
 	}
 	for _, m := range g.cfg.Members {
@@ -112,6 +112,7 @@ func (g *Generator) Connected(_ none, n *int) error { //nolint:unparam // net/rp
 // agentDialer opens and counts the connections of one agent.
 type agentDialer struct {
 	generator *Generator
+	number    int
 	open      atomic.Int64
 }
 
@@ -119,7 +120,9 @@ func (d *agentDialer) dial(ctx context.Context, network, address string) (conn n
 	if trunk := d.generator.trunks[address]; trunk != nil {
 		conn, err = trunk.dial(ctx)
 	} else {
-		conn, err = new(net.Dialer).DialContext(ctx, network, address)
+		// With one source address for all agents, the kernel runs out of ports when they reconnect.
+		source := &net.TCPAddr{IP: net.IPv4(127, 255, byte(d.number>>7), 1+byte(d.number%128))}
+		conn, err = (&net.Dialer{LocalAddr: source}).DialContext(ctx, network, address)
 	}
 	if err != nil {
 		return nil, err

@@ -24,12 +24,12 @@ func main() {
 
 // plan holds the command's flags.
 type plan struct {
-	sizes                        []int
-	real, members, jobs, objects int
-	hold, timeout, patience      time.Duration
-	restart, shared              bool
-	dir, agentDir, profiles      string
-	progress                     *log.Logger
+	sizes                                []int
+	real, members, jobs, objects, rounds int
+	hold, timeout, patience              time.Duration
+	restart, shared                      bool
+	dir, agentDir, profiles              string
+	progress                             *log.Logger
 }
 
 func command(ctx context.Context, args []string, out, progress io.Writer) error {
@@ -46,14 +46,18 @@ func command(ctx context.Context, args []string, out, progress io.Writer) error 
 	defer func() { fmt.Fprint(out, fleets.String(), objects.String()) }() // also what was measured before a failure
 	for _, size := range p.sizes {
 		fleets.addColumn(fmt.Sprintf("%d agents", size))
-		if err := measureFleet(ctx, p, size, &fleets); err != nil {
-			return fmt.Errorf("fleet: %d agents: %w", size, err)
+		for range p.rounds {
+			if err := measureFleet(ctx, p, size, &fleets); err != nil {
+				return fmt.Errorf("fleet: %d agents: %w", size, err)
+			}
 		}
 	}
 	if p.objects > 0 {
 		objects.addColumn(fmt.Sprintf("%d custom objects", p.objects))
-		if err := measureObjects(ctx, p, &objects); err != nil {
-			return fmt.Errorf("fleet: custom objects: %w", err)
+		for range p.rounds {
+			if err := measureObjects(ctx, p, &objects); err != nil {
+				return fmt.Errorf("fleet: custom objects: %w", err)
+			}
 		}
 	}
 	return nil
@@ -64,10 +68,11 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	flags := flag.NewFlagSet("fleet", flag.ContinueOnError)
 	flags.SetOutput(progress)
 	sizes := flags.String("agents", "150,1500", "fleet sizes, separated by commas; empty for none")
-	flags.IntVar(&p.real, "real", 15_000, "how many agents of a fleet are real; the others are simulated")
+	flags.IntVar(&p.real, "real", 5000, "how many agents of a fleet are real; the others are simulated")
 	flags.IntVar(&p.members, "members", 1, "members of the control plane: 1 or 3")
 	flags.IntVar(&p.jobs, "jobs", 3000, "jobs to run in each fleet; 0 skips the step")
 	flags.IntVar(&p.objects, "objects", 50_000, "custom objects to store; 0 skips the step")
+	flags.IntVar(&p.rounds, "rounds", 1, "how often everything is measured; the table has the medians")
 	flags.DurationVar(&p.hold, "hold", 2*time.Minute, "how long each fleet is held at rest; Go collects garbage at least every 2m")
 	flags.DurationVar(&p.timeout, "timeout", 40*time.Second, "how long an agent may be silent, which is four heartbeats")
 	flags.DurationVar(&p.patience, "patience", 5*time.Minute, "how long a step may make no progress")
@@ -89,8 +94,8 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	switch {
 	case p.members != 1 && p.members != 3:
 		return nil, fmt.Errorf("fleet: -members %d: want 1 or 3", p.members)
-	case p.real < 1:
-		return nil, fmt.Errorf("fleet: -real %d: want at least 1", p.real)
+	case p.real < 1 || p.rounds < 1:
+		return nil, fmt.Errorf("fleet: -real %d -rounds %d: want at least 1 of each", p.real, p.rounds)
 	case p.hold <= 0 || p.timeout <= 0 || p.patience <= 0:
 		return nil, errors.New("fleet: -hold, -timeout and -patience: want positive durations")
 	}

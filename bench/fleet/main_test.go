@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"log"
 	"os"
 	"path/filepath"
 	"strings"
@@ -45,4 +46,13 @@ func TestInvalidFlags(t *testing.T) {
 
 func TestChanged(t *testing.T) {
 	require.Equal(t, 2, changed(map[string]string{"same": "1", "other": "1", "gone": "1"}, map[string]string{"same": "1", "other": "2"}))
+}
+
+func TestTableShowsMedians(t *testing.T) {
+	m := meter{plan: &plan{progress: log.New(io.Discard, "", 0)}, table: new(table)}
+	m.table.addColumn("fleet")
+	for _, bytes := range []byteCount{2e6, 900e3, 10e6} {
+		m.report("memory", "%s", bytes)
+	}
+	require.Contains(t, m.table.String(), "| memory | 2.0 MB |")
 }

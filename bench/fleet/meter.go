@@ -123,10 +123,19 @@ func (m *meter) footprint(ctx context.Context) (largest footprint, err error) {
 	return largest, nil
 }
 
+// report adds a figure to the table. Rounds are ordered by its first value.
 func (m *meter) report(row, format string, values ...any) {
-	value := fmt.Sprintf(format, values...)
-	m.progress.Printf("%d: %s: %s", m.size, row, value)
-	m.table.set(row, value)
+	f := figure{text: fmt.Sprintf(format, values...)}
+	switch first := values[0].(type) {
+	case float64:
+		f.value = first
+	case int:
+		f.value = float64(first)
+	case byteCount:
+		f.value = float64(first)
+	}
+	m.progress.Printf("%d: %s: %s", m.size, row, f.text)
+	m.table.add(row, f)
 }
 
 func (m *meter) reportCost(of string, c cost, n int) {
@@ -134,7 +143,7 @@ func (m *meter) reportCost(of string, c cost, n int) {
 	m.report("allocated for "+of, "%s", bytesEach(c.allocated, n))
 }
 
-func bytesEach(total int64, n int) string { return measure.Bytes(float64(total) / float64(n)) }
+func bytesEach(total int64, n int) byteCount { return byteCount(total) / byteCount(n) }
 
 // drive calls start for 0 to n-1 concurrently, and waits until finished returns n.
 func (m *meter) drive(ctx context.Context, n int, start func(context.Context, int) error, finished func() (int, error)) error {

@@ -130,9 +130,9 @@ func storeObjects(ctx context.Context, m *meter, admin client.Client) error {
 	}
 	size := float64(len(sample) * m.size)
 	resident, live := float64(full.Anonymous-empty.Anonymous), float64(full.Heap-empty.Heap)
-	m.report("JSON of an object", "%s", measure.Bytes(float64(len(sample))))
+	m.report("JSON of an object", "%s", byteCount(len(sample)))
 	m.reportCost("one create", c, m.size)
-	m.report("resident memory for the objects", "%s, %.1f times their size", measure.Bytes(resident), resident/size)
-	m.report("live heap for the objects", "%s, %.1f times their size", measure.Bytes(live), live/size)
+	m.report("resident memory for the objects", "%s, %.1f times their size", byteCount(resident), resident/size)
+	m.report("live heap for the objects", "%s, %.1f times their size", byteCount(live), live/size)
 	return m.profile(ctx, "Heap", "objects", ".heap")
 }

@@ -106,14 +106,14 @@ func (f *fleet) rest(ctx context.Context) error {
 	f.atRest = c
 	seconds := c.elapsed.Seconds()
 	f.report("CPU at rest", "%.3f cores", c.cpu.Seconds()/seconds)
-	f.report("CPU at rest for an agent", "%s/s", measure.Span(float64(c.cpu)/seconds/float64(f.size)))
+	f.report("CPU at rest for an agent", "%.1f µs/s", float64(c.cpu.Microseconds())/seconds/float64(f.size))
 	f.report("allocated at rest for an agent", "%s/s", bytesEach(int64(float64(c.allocated)/seconds), f.size))
 	f.report("writes at rest", "%.1f/s", writes/seconds)
 	full, err := f.footprint(ctx)
 	if err != nil {
 		return err
 	}
-	f.report("resident memory", "%s", measure.Bytes(float64(full.Resident)))
+	f.report("resident memory", "%s", byteCount(full.Resident))
 	f.report("resident memory for an agent", "%s", bytesEach(full.Anonymous-f.empty.Anonymous, f.size))
 	f.report("live heap for an agent", "%s", bytesEach(full.Heap-f.empty.Heap, f.size))
 	f.report("stacks for an agent", "%s", bytesEach(full.Stacks-f.empty.Stacks, f.size))
@@ -126,7 +126,7 @@ func (f *fleet) rest(ctx context.Context) error {
 		}
 		generators += usage.Anonymous
 	}
-	f.report("load generators' memory", "%s", measure.Bytes(float64(generators)))
+	f.report("load generators' memory", "%s", byteCount(generators))
 	return f.profile(ctx, "Heap", "rest", ".heap") // again, since a profile is as old as the last collection
 }
 
@@ -201,7 +201,7 @@ func (f *fleet) killLeader(ctx context.Context) error {
 	f.report("writes for an agent after a "+event, "%.1f", writes/float64(f.size))
 	after, err := f.footprint(ctx)
 	if err == nil {
-		f.report("peak memory after a "+event, "%s", measure.Bytes(float64(after.Peak)))
+		f.report("peak memory after a "+event, "%s", byteCount(after.Peak))
 	}
 	return err
 }

@@ -1,28 +1,50 @@
 package main
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
 )
 
-// table is a Markdown table that is filled column by column.
+// table is a Markdown table that is filled column by column. A cell shows the median of its rounds.
 type table struct {
 	titles, rows []string
-	columns      []map[string]string // by row
+	columns      []map[string][]figure // by row
 }
+
+// figure is the result of one round.
+type figure struct {
+	text  string
+	value float64
+}
+
+// byteCount is a number of bytes.
+type byteCount float64
+
+func (s byteCount) String() string { return measure.Bytes(float64(s)) }
 
 func (t *table) addColumn(title string) {
 	t.titles = append(t.titles, title)
-	t.columns = append(t.columns, map[string]string{})
+	t.columns = append(t.columns, map[string][]figure{})
 }
 
-// set fills a cell of the last column. The first column determines the rows.
-func (t *table) set(row, value string) {
-	if len(t.columns) == 1 {
+// add adds a round to a cell of the last column.
+func (t *table) add(row string, f figure) {
+	if !slices.Contains(t.rows, row) {
 		t.rows = append(t.rows, row)
 	}
-	t.columns[len(t.columns)-1][row] = value
+	column := t.columns[len(t.columns)-1]
+	column[row] = append(column[row], f)
+}
+
+func median(rounds []figure) string {
+	if len(rounds) == 0 {
+		return ""
+	}
+	slices.SortFunc(rounds, func(a, b figure) int { return cmp.Compare(a.value, b.value) })
+	return rounds[len(rounds)/2].text
 }
 
 func (t *table) String() string {
@@ -34,7 +56,7 @@ func (t *table) String() string {
 	for _, row := range t.rows {
 		cells := []string{row}
 		for _, column := range t.columns {
-			cells = append(cells, column[row])
+			cells = append(cells, median(column[row]))
 		}
 		measure.Line(&b, cells...)
 	}

@@ -141,6 +141,7 @@ func (r *lifecycle) expire(ctx context.Context, obj kind.Instance, lease *coordi
 	_, err := client.For(r.client, kind.Lease).Update(ctx, lease)
 	if err == nil && !hasLeft {
 		r.recorder.Event(obj, corev1.EventTypeWarning, reasonLost, "No heartbeat for %s", r.Timeout)
+		r.log.Info("an agent is lost", zap.String("resource", r.resource), zap.String("name", obj.GetName()), zap.Duration("timeout", r.Timeout))
 	}
 	return err == nil, err
 }
@@ -236,6 +237,7 @@ func (r *lifecycle) publish(ctx context.Context, obj kind.Instance, lease *coord
 	})
 	if err == nil && ready && !agent.Ready(obj) {
 		r.recorder.Event(obj, corev1.EventTypeNormal, "AgentReady", "The agent sends heartbeats")
+		r.log.Info("an agent is ready", zap.String("resource", r.resource), zap.String("name", obj.GetName()))
 	}
 	return err
 }
