@@ -110,6 +110,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 	}
 	if err == nil || !unreachable(err) {
 		h.identity.Announce(ack.CAs, ack.Servers, h.interval)
+		h.identity.Backoff.Succeeded(time.Duration(ack.BackoffSeconds) * time.Second)
 	}
 	switch {
 	case err == nil:

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"time"
 
 	"golang.org/x/net/http2/hpack"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
 
@@ -37,6 +39,7 @@ type simulated struct {
 	id      agentapi.ID
 	tls     *tls.Config
 	dialer  agentDialer
+	backoff hostnet.Backoff
 	servers []string
 	at      int // the index of the current server, modulo their number
 	timeout time.Duration
@@ -106,7 +109,7 @@ func (s *simulated) dial(ctx context.Context, address string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	plain, err := s.dialer.dial(ctx, "tcp", address)
+	plain, err := s.backoff.Dial(ctx, func(ctx context.Context) (net.Conn, error) { return s.dialer.dial(ctx, "tcp", address) })
 	if err != nil {
 		return err
 	}
@@ -169,6 +172,7 @@ func (s *simulated) sendHeartbeat() error {
 		return err
 	}
 	s.beat.Session, s.acknowledged = ack.Session, sent
+	s.backoff.Succeeded(time.Duration(ack.BackoffSeconds) * time.Second)
 	if first || !ack.RenewLease {
 		return nil
 	}

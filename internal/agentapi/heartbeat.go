@@ -17,6 +17,9 @@ type Acknowledgment struct {
 	TimeoutSeconds int64  `json:"timeoutSeconds"`
 	RenewLease     bool   `json:"renewLease,omitempty"` // the agent must also write its Lease
 
+	// BackoffSeconds is the longest pause between connections that fail. It grows with the fleet.
+	BackoffSeconds int64 `json:"backoffSeconds,omitempty"`
+
 	// These spare the agent from polling. They are empty if the member does not know them.
 	CAs     string `json:"cas,omitempty"`     // see trust.Digest
 	Servers string `json:"servers,omitempty"` // the resourceVersion of the Endpoints of the kubernetes Service, or 0 without them

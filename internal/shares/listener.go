@@ -36,7 +36,7 @@ type Listener struct {
 	changed chan struct{} // has a token when there may be capacity
 	done    chan struct{} // closed by Close
 	once    sync.Once
-	pacer   pacer
+	pacer   *pacer
 
 	mu   sync.Mutex
 	open int
@@ -46,14 +46,14 @@ type Listener struct {
 // NewListener bounds inner, which it takes over, to most connections; at least one.
 func NewListener(inner net.Listener, most int) *Listener {
 	return &Listener{
-		Listener: inner, most: max(1, most), idle: newPool("idle", math.MaxInt64),
+		Listener: inner, most: max(1, most), idle: newPool("idle", math.MaxInt64), pacer: newPacer(),
 		closing: make(chan struct{}, min(max(0, most/8), 256)), changed: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 }
 
 // Accept waits for a connection, and for capacity for it.
 func (l *Listener) Accept() (net.Conn, error) {
-	l.pacer.wait()
+	l.pacer.beforeAccept()
 	inner, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ type conn struct {
 	wake     chan struct{} // has a token when Read may no longer need to wait
 	holds    atomic.Int32  // admitted requests; changed under listener.mu
 	received atomic.Int64  // bytes, since it last had no request
-	heard    atomic.Bool   // it has received anything
+	reads    atomic.Int32  // counts up to pacedReads
 
 	// Guarded by listener.mu.
 	owner    string // the account of its last request, or else its IP address
@@ -253,8 +253,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.holds.Load() == 0 {
 		c.received.Add(int64(n))
-		if n > 0 && !c.heard.Swap(true) {
-			c.listener.pacer.handshakes.Add(1)
+		if n > 1 && c.reads.Load() < pacedReads { // a listener below may return the first byte by itself
+			c.reads.Add(1)
+			c.listener.pacer.yield()
 		}
 	}
 	return n, err

@@ -5,25 +5,30 @@ import (
 	"sync/atomic"
 )
 
-// How many connections a Listener accepts before other goroutines get their turn.
 const (
-	handshakesPerTurn = 8
-	acceptsPerTurn    = 128 // with the silent ones, which cost little
+	pacedReads     = 4  // of a new connection: its TLS handshake, and its first request
+	readsPerTurn   = 8  // before all other goroutines have had their turn
+	acceptsPerRead = 64 // Accept waits like one read for so many connections
 )
 
-// pacer slows Accept down while the process is short of CPU, and costs nothing otherwise. If thousands of handshakes ran at once, all would
-// time out together and begin again. New clients wait in the kernel instead.
+// pacer holds new connections back while the process is short of CPU, and costs next to nothing otherwise. If thousands of handshakes ran at
+// once, they would delay heartbeats and Raft by seconds, time out together, and begin again. A slow client holds nothing of it.
 type pacer struct {
-	handshakes atomic.Int64 // connections that have sent their first bytes, and for which Accept has yet to yield
-	accepts    atomic.Int64
+	yielding chan struct{}
+	accepts  atomic.Int64
 }
 
-func (p *pacer) wait() {
-	if p.accepts.Add(1)%acceptsPerTurn == 0 {
-		runtime.Gosched()
-	}
-	for p.handshakes.Load() >= handshakesPerTurn {
-		p.handshakes.Add(-handshakesPerTurn)
-		runtime.Gosched()
+func newPacer() *pacer { return &pacer{yielding: make(chan struct{}, readsPerTurn)} }
+
+// yield waits for earlier callers, and then for the goroutines that are ready to run.
+func (p *pacer) yield() {
+	p.yielding <- struct{}{}
+	runtime.Gosched()
+	<-p.yielding
+}
+
+func (p *pacer) beforeAccept() {
+	if p.accepts.Add(1)%acceptsPerRead == 0 {
+		p.yield()
 	}
 }

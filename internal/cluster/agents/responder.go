@@ -23,6 +23,9 @@ const (
 	minSilence  = 10 * time.Second // a dialog may be silent for this long, or for one timeout
 	versionsTTL = time.Second
 
+	// retriesPerSecond is about how many connections of its agents a member wants at most while it cannot serve them.
+	retriesPerSecond = 250
+
 	// A member with so many agents holds heartbeats until the next multiple of the interval, so that they share a round trip to the others.
 	batchAgents   = 200
 	batchInterval = 50 * time.Millisecond
@@ -94,7 +97,7 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 		rungroup.Sleep(ctx, batchInterval-time.Duration(time.Now().Nanosecond())%batchInterval)
 	}
 	unchanged := r.leaseIsUnchanged(ctx, beat)
-	if !first && (!unchanged || !r.pools.store.HasLeader()) {
+	if !first && !unchanged {
 		// The agent may have been deleted or replaced. It repeats the heartbeat in a new dialog, for which the API server checks all that.
 		return agentapi.Acknowledgment{}, errors.New("the dialog must be authorized again")
 	}
@@ -108,7 +111,8 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 	v := r.pools.currentVersions(ctx)
 	return agentapi.Acknowledgment{
 		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers,
-		RenewLease: r.session != beat.Session || !unchanged || !r.isMonitored(ctx),
+		BackoffSeconds: min(r.dialogs.Load()/retriesPerSecond, int64(r.Timeout/time.Second/2)),
+		RenewLease:     r.session != beat.Session || !unchanged || !r.isMonitored(ctx),
 	}, nil
 }
 

@@ -51,6 +51,10 @@ func (id *Identity) Dial(ctx context.Context, network, address string) (net.Conn
 	return hostnet.Race(0, attempts...)(ctx)
 }
 
+func (id *Identity) dialAPI(ctx context.Context, network, address string) (net.Conn, error) {
+	return id.Backoff.Dial(ctx, func(ctx context.Context) (net.Conn, error) { return id.Dial(ctx, network, address) })
+}
+
 // ordered returns the configured servers and then the discovered ones. Machines start at different ones of each, to spread the load.
 func (id *Identity) ordered(discovered []string) (all []string) {
 	for _, servers := range [][]string{id.cfg.Servers, discovered} {

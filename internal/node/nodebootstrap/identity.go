@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/internal/certrotation"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
@@ -48,7 +49,8 @@ type Config struct {
 
 // Identity is a joined node's certificates and its connection to the control planes.
 type Identity struct {
-	Client *https.Client // authenticates as the node
+	Client  *https.Client   // authenticates as the node
+	Backoff hostnet.Backoff // of the connections to the API
 
 	cfg          Config
 	dir          *os.Root
@@ -182,7 +184,7 @@ func (id *Identity) loadCA(ctx context.Context) error {
 func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 	all := id.ordered(id.savedServers())
 	cfg.Server, cfg.Servers = all[0], all[1:]
-	cfg.RootCAs, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.Roots, trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.Dial
+	cfg.RootCAs, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.Roots, trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.dialAPI
 	cfg.DisableCompression = id.cfg.Joiner.DisableCompression
 	return https.New(cfg)
 }
