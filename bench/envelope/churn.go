@@ -66,8 +66,12 @@ func (c *cluster) runChurn(ctx context.Context) error {
 		c.latencies.Store(l)
 		defer c.latencies.Store(nil)
 		var loops sync.WaitGroup
-		loops.Go(func() { c.repeat(ctx, time.Second/time.Duration(c.churn), func(i int) { c.churnPod(ctx, i, &starting) }) })
-		loops.Go(func() { c.repeat(ctx, 5*time.Second, func(i int) { c.list(ctx, listNamespace, namespaceOf(i*podsPerNamespace%c.pods)) }) })
+		loops.Go(func() {
+			c.repeat(ctx, time.Second/time.Duration(c.churn), func(i int) { c.churnPod(ctx, i, &starting) })
+		})
+		loops.Go(func() {
+			c.repeat(ctx, 5*time.Second, func(i int) { c.list(ctx, listNamespace, namespaceOf(i*podsPerNamespace%c.pods)) })
+		})
 		loops.Go(func() { c.repeat(ctx, time.Minute, func(int) { c.list(ctx, listAll, metav1.NamespaceAll) }) })
 		loops.Wait()
 		return ctx.Err()

@@ -58,7 +58,9 @@ func (c *cluster) startNode(ctx context.Context, number int) error {
 		var watches sync.WaitGroup
 		defer watches.Wait()
 		watches.Go(func() { follow(ctx, own, kind.Node, "metadata.name="+n.name, func(*corev1.Node) {}) })
-		watches.Go(func() { follow(ctx, own, kind.Pod, "spec.nodeName="+n.name, func(pod *corev1.Pod) { n.syncPod(ctx, pod) }) })
+		watches.Go(func() {
+			follow(ctx, own, kind.Pod, "spec.nodeName="+n.name, func(pod *corev1.Pod) { n.syncPod(ctx, pod) })
+		})
 		n.sendHeartbeats(ctx, lease)
 	})
 	return nil
