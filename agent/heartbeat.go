@@ -109,8 +109,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 		leaseErr = h.renewLease(ctx)
 	}
 	if err == nil || !unreachable(err) {
-		h.identity.Announce(ack.CAs, ack.Servers, h.interval)
-		h.identity.Backoff.Succeeded(time.Duration(ack.BackoffSeconds) * time.Second)
+		h.updateIdentity(&ack)
 	}
 	switch {
 	case err == nil:
@@ -119,6 +118,17 @@ func (h *heartbeat) send(ctx context.Context) error {
 		return err
 	}
 	return leaseErr
+}
+
+// updateIdentity passes on what an acknowledgment says about polling and reconnecting. It is empty if the control plane offers no session.
+func (h *heartbeat) updateIdentity(ack *agentapi.Acknowledgment) {
+	timeout := time.Duration(ack.TimeoutSeconds) * time.Second
+	h.identity.Announce(ack.CAs, ack.Servers, timeout/4)
+	var urgent time.Duration
+	if h.exclusive.Load() > 0 {
+		urgent = timeout
+	}
+	h.identity.Backoff.Succeeded(time.Duration(ack.BackoffSeconds)*time.Second, urgent)
 }
 
 func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgment, err error) {

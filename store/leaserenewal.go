@@ -106,6 +106,7 @@ func (m *member) serveLease(ctx context.Context, request []byte, renew bool) (re
 	defer cancel()
 	for _, ttl := range m.store.renewHere(ctx, ids...) {
 		response = binary.BigEndian.AppendUint64(response, uint64(ttl))
+		ok = ok || ttl > 0
 	}
-	return response, true
+	return response, ok
 }

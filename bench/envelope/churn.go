@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -30,6 +31,8 @@ const pageSize = 10_000
 
 // latencies collects how long operations took, by their name.
 type latencies struct {
+	running atomic.Int64
+
 	mu    sync.Mutex
 	times map[string][]time.Duration
 	err   error // the first
@@ -38,10 +41,12 @@ type latencies struct {
 // timed records an operation that begins during the churn step.
 func (c *cluster) timed(name string, operation func() error) error {
 	l, start := c.latencies.Load(), time.Now()
-	err := operation()
 	if l == nil {
-		return err
+		return operation()
 	}
+	l.running.Add(1)
+	defer l.running.Add(-1)
+	err := operation()
 	took := time.Since(start)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,7 +60,7 @@ func (c *cluster) timed(name string, operation func() error) error {
 func (c *cluster) runChurn(ctx context.Context) error {
 	var starting sync.Map // by name, a channel to close when the pod is ready
 	c.background.Go(func() {
-		follow(ctx, c.admin, kind.Pod, "metadata.namespace=default,status.phase=Running", func(pod *corev1.Pod) {
+		follow(ctx, c, c.admin, kind.Pod, "metadata.namespace=default,status.phase=Running", func(pod *corev1.Pod) {
 			if ready, ok := starting.LoadAndDelete(pod.Name); ok {
 				close(ready.(chan struct{}))
 			}
@@ -78,6 +83,11 @@ func (c *cluster) runChurn(ctx context.Context) error {
 	})
 	if err != nil {
 		return err
+	}
+	for l.running.Load() > 0 { // the server times requests out
+		if !rungroup.Sleep(ctx, 10*time.Millisecond) {
+			return ctx.Err()
+		}
 	}
 	c.reportCores("CPU with churn", s)
 	return c.reportLatencies(l)

@@ -3,7 +3,7 @@
 //	go -C bench run ./envelope
 //	go -C bench run ./envelope -nodes 500 -pods 5000 -rounds 3 -kubernetes DIR
 //
-// It requires Linux. Keelson is one process with the default configuration, on disk with fsync. With -kubernetes, the same work also runs on
+// It requires Linux. Keelson is one process with its defaults, on disk with fsync. With -kubernetes, the same work also runs on
 // etcd, kube-apiserver, kube-controller-manager and kube-scheduler, without client rate limits or leader election. To build those:
 //
 //	compat/conformance/build DIR kube-apiserver kube-controller-manager kube-scheduler
@@ -23,5 +23,7 @@
 //     The pods of a namespace are listed every 5 s, and all pods every minute.
 //
 // Latencies are those of the churn step, as the clients see them, and include the nodes' writes. Each figure is the median over the rounds,
-// and each ratio the median of the rounds' ratios. The command fails if a request of the churn step fails, and not if an objective is missed.
+// and each ratio the median of the rounds' ratios.
+// Of fewer than 100 lists, the 99th percentile is the slowest. The command fails if a request or watch of the churn step fails, and not
+// if an objective is missed.
 package main

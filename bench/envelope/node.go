@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -57,9 +59,9 @@ func (c *cluster) startNode(ctx context.Context, number int) error {
 		defer own.Close()
 		var watches sync.WaitGroup
 		defer watches.Wait()
-		watches.Go(func() { follow(ctx, own, kind.Node, "metadata.name="+n.name, func(*corev1.Node) {}) })
+		watches.Go(func() { follow(ctx, c, own, kind.Node, "metadata.name="+n.name, func(*corev1.Node) {}) })
 		watches.Go(func() {
-			follow(ctx, own, kind.Pod, "spec.nodeName="+n.name, func(pod *corev1.Pod) { n.syncPod(ctx, pod) })
+			follow(ctx, c, own, kind.Pod, "spec.nodeName="+n.name, func(pod *corev1.Pod) { n.syncPod(ctx, pod) })
 		})
 		n.sendHeartbeats(ctx, lease)
 	})
@@ -67,18 +69,27 @@ func (c *cluster) startNode(ctx context.Context, number int) error {
 }
 
 // follow passes on the objects that match a field selector, and their changes, until ctx is canceled. Unlike an informer, it keeps none.
-func follow[T kind.Instance](ctx context.Context, c client.Client, t kind.Type[T], selector string, handle func(T)) {
-	rungroup.Retry(ctx, func() bool {
+func follow[T kind.Instance](ctx context.Context, c *cluster, api client.Client, t kind.Type[T], selector string, handle func(T)) {
+	watch := func() error {
 		options := metav1.ListOptions{FieldSelector: selector, AllowWatchBookmarks: true}
-		w, err := c.Watch(ctx, &client.Request{Verb: client.Watch, Kind: t.Kind(), List: options})
+		w, err := api.Watch(ctx, &client.Request{Verb: client.Watch, Kind: t.Kind(), List: options})
 		if err != nil {
-			return false
+			return err
 		}
 		defer w.Close()
-		for event, err := w.Next(ctx); err == nil; event, err = w.Next(ctx) {
+		for {
+			event, err := w.Next(ctx)
+			if err != nil {
+				return err
+			}
 			if event.Type == client.Added || event.Type == client.Modified {
 				handle(event.Object.(T))
 			}
+		}
+	}
+	rungroup.Retry(ctx, func() bool {
+		if err := watch(); !errors.Is(err, io.EOF) {
+			_ = c.timed("watch "+selector, func() error { return err }) // which keeps the error
 		}
 		return false
 	})

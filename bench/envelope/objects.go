@@ -33,7 +33,8 @@ func newNode(number int) *corev1.Node {
 
 func newTemplate(app string) corev1.PodTemplateSpec {
 	requests := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("100m"), corev1.ResourceMemory: resource.MustParse("128Mi")}
-	container := corev1.Container{Name: "main", Image: "example.com/" + app + ":v1", Resources: corev1.ResourceRequirements{Requests: requests}}
+	container := corev1.Container{Name: "main", Image: "example.com/" + app + ":v1"}
+	container.Resources.Requests = requests
 	return corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": app}},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{container}},

@@ -22,13 +22,16 @@
 // The figures for a job exclude what the fleet would have cost at rest in that time. The others include it. The command fails if an
 // agent was declared lost or a unit was moved or restarted at any time after the place step.
 //
+// Units have the default policy. Exclusive ones would stop on each agent that takes more than 90% of the timeout to reconnect.
+//
 // A last measurement stores custom resources of 2 kB in a control plane without agents. Command growth measures Services and namespaces.
 //
 // # Simulated agents
 //
 // A real agent takes more memory and CPU in its load generator than in the control plane, so only -real of a fleet are real. The others
-// also have their own certificate and TLS connection, and send the same heartbeats, watches and reports of units, with the same timeouts.
-// They get their certificates without a join, and retry their watch together with their heartbeat.
+// also have their own certificate and TLS connection, and send the same heartbeats, watches and reports of units.
+// They get their certificates without a join, retry their watch together with their heartbeat, send no HTTP/2 pings, and close their
+// connection when they leave a member.
 //
 // # Shared sockets
 //

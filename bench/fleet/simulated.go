@@ -109,7 +109,7 @@ func (s *simulated) dial(ctx context.Context, address string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	plain, err := s.backoff.Dial(ctx, func(ctx context.Context) (net.Conn, error) { return s.dialer.dial(ctx, "tcp", address) })
+	plain, err := s.backoff.Dial(ctx, address, func(ctx context.Context) (net.Conn, error) { return s.dialer.dial(ctx, "tcp", address) })
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (s *simulated) sendHeartbeat() error {
 		return err
 	}
 	s.beat.Session, s.acknowledged = ack.Session, sent
-	s.backoff.Succeeded(time.Duration(ack.BackoffSeconds) * time.Second)
+	s.backoff.Succeeded(time.Duration(ack.BackoffSeconds)*time.Second, 0)
 	if first || !ack.RenewLease {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,53 +20,73 @@ var errBackoff = errors.New("pausing after failed connections, since the server 
 type Backoff struct {
 	mu        sync.Mutex
 	limit     time.Duration
+	urgent    time.Time // until then, pauses do not grow
 	successes uint64
-	failures  int // since the last success
+	pauses    map[string]pause // by address, since the last success
+}
+
+type pause struct {
+	doublings int
 	until     time.Time
 }
 
-// Succeeded records that a server has responded, and sets the longest pause.
-func (b *Backoff) Succeeded(limit time.Duration) {
+// Succeeded records that a server has responded, and sets the longest pause. Pauses stay at an eighth of that for the time urgent.
+func (b *Backoff) Succeeded(limit, urgent time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.limit, b.failures, b.until = limit, 0, time.Time{}
+	b.limit, b.urgent, b.pauses = limit, time.Now().Add(urgent), nil
 	b.successes++
 }
 
-// Dial makes an attempt. During a pause it waits and then fails, so that the caller's next attempt has its whole timeout.
-func (b *Backoff) Dial(ctx context.Context, attempt Attempt) (net.Conn, error) {
+// Dial makes an attempt to connect to an address. During its pause it fails at once, so that the caller can try another.
+func (b *Backoff) Dial(ctx context.Context, address string, attempt Attempt) (net.Conn, error) {
 	b.mu.Lock()
-	pause, successes := time.Until(b.until), b.successes
+	paused, successes := time.Now().Before(b.pauses[address].until), b.successes
 	b.mu.Unlock()
-	if pause > 0 {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+	if paused {
 		return nil, errBackoff
 	}
 	conn, err := attempt(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &backoffConn{Conn: conn, backoff: b, successes: successes}, nil
+	return &usedConn{Conn: conn, closed: func() { b.closed(address, successes) }}, nil
 }
 
-type backoffConn struct {
-	net.Conn
-	backoff   *Backoff
-	successes uint64 // before it was opened
-}
-
-// Close begins a pause, unless there was a success since the connection was opened.
-func (c *backoffConn) Close() error {
-	b := c.backoff
+// closed begins a pause, unless there was a success since the connection was opened.
+func (b *Backoff) closed(address string, successes uint64) {
 	b.mu.Lock()
-	if b.successes == c.successes && time.Until(b.until) <= 0 {
-		pause := b.limit >> max(0, backoffDoublings-b.failures)
-		b.until = time.Now().Add(pause - rand.N(pause/2+1))
-		b.failures++
+	defer b.mu.Unlock()
+	p, now := b.pauses[address], time.Now()
+	if b.successes != successes || now.Before(p.until) {
+		return
 	}
-	b.mu.Unlock()
+	longest := b.limit >> (backoffDoublings - p.doublings)
+	p.until = now.Add(longest - rand.N(longest/2+1))
+	if !now.Before(b.urgent) {
+		p.doublings = min(p.doublings+1, backoffDoublings)
+	}
+	if b.pauses == nil {
+		b.pauses = map[string]pause{}
+	}
+	b.pauses[address] = p
+}
+
+// usedConn reports that it is closed, if anything was written to it.
+type usedConn struct {
+	net.Conn
+	used   atomic.Bool
+	closed func()
+}
+
+func (c *usedConn) Write(p []byte) (int, error) {
+	c.used.Store(true)
+	return c.Conn.Write(p)
+}
+
+func (c *usedConn) Close() error {
+	if c.used.Swap(false) {
+		c.closed()
+	}
 	return c.Conn.Close()
 }

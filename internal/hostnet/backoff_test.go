@@ -13,34 +13,41 @@ import (
 func TestBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Backoff
-		connect := func() (net.Conn, float64) {
-			for start := time.Now(); ; {
-				conn, err := b.Dial(t.Context(), func(context.Context) (net.Conn, error) {
-					near, _ := net.Pipe()
-					return near, nil
-				})
-				if err == nil {
+		closedByServer := func(context.Context) (net.Conn, error) {
+			near, far := net.Pipe()
+			return near, far.Close()
+		}
+		connect := func(address string) (conn net.Conn, seconds float64) {
+			for start := time.Now(); ; <-time.After(10 * time.Millisecond) {
+				if conn, err := b.Dial(t.Context(), address, closedByServer); err == nil {
+					_, _ = conn.Write([]byte("hello"))
 					return conn, time.Since(start).Seconds()
 				}
 			}
 		}
-		requirePauses := func(longest ...float64) {
+		requirePauses := func(address string, longest ...float64) {
+			t.Helper()
 			for _, seconds := range longest {
-				conn, pause := connect()
+				conn, pause := connect(address)
 				require.InDelta(t, seconds*3/4, pause, seconds/4)
-				require.NoError(t, conn.Close())
 				require.NoError(t, conn.Close())
 			}
 		}
-		requirePauses(0, 0, 0)
-		b.Succeeded(16 * time.Second)
-		requirePauses(0, 2, 4, 8, 16, 16)
+		requirePauses("a", 0, 0, 0)
+		b.Succeeded(16*time.Second, 0)
+		requirePauses("a", 0, 2, 4, 8, 16, 16)
+		requirePauses("b", 0, 2)
 
-		served, _ := connect()
-		b.Succeeded(16 * time.Second)
+		served, _ := connect("a")
+		b.Succeeded(16*time.Second, time.Minute)
 		require.NoError(t, served.Close())
-		_, err := b.Dial(t.Context(), func(context.Context) (net.Conn, error) { return nil, net.ErrClosed })
+		unused, err := b.Dial(t.Context(), "a", closedByServer)
+		require.NoError(t, err)
+		require.NoError(t, unused.Close())
+		_, err = b.Dial(t.Context(), "a", func(context.Context) (net.Conn, error) { return nil, net.ErrClosed })
 		require.ErrorIs(t, err, net.ErrClosed)
-		requirePauses(0, 2)
+		requirePauses("a", 0, 2, 2, 2)
+		<-time.After(time.Minute)
+		requirePauses("a", 0, 2, 4)
 	})
 }

@@ -11,7 +11,7 @@ const (
 	acceptsPerRead = 64 // Accept waits like one read for so many connections
 )
 
-// pacer holds new connections back while the process is short of CPU, and costs next to nothing otherwise. If thousands of handshakes ran at
+// pacer holds new connections back while the process is short of CPU, and costs little otherwise. If thousands of handshakes ran at
 // once, they would delay heartbeats and Raft by seconds, time out together, and begin again. A slow client holds nothing of it.
 type pacer struct {
 	yielding chan struct{}

@@ -23,7 +23,7 @@ const (
 	minSilence  = 10 * time.Second // a dialog may be silent for this long, or for one timeout
 	versionsTTL = time.Second
 
-	// retriesPerSecond is about how many connections of its agents a member wants at most while it cannot serve them.
+	// retriesPerSecond is about how often all of a member's agents together are to retry a member that cannot serve them.
 	retriesPerSecond = 250
 
 	// A member with so many agents holds heartbeats until the next multiple of the interval, so that they share a round trip to the others.

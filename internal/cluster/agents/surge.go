@@ -113,7 +113,8 @@ func (p *pool) extendSessions(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
 	s, prefix := p.pools.store, []byte(p.sessionPrefix())
-	sessions, _ := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true}) // none expires without a store
+	// If the store fails, no session expires either.
+	sessions, _ := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true})
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	for part := range slices.Chunk(sessions.KVs, 1+len(sessions.KVs)/renewalWorkers) { // the store batches concurrent renewals

@@ -52,7 +52,7 @@ func (id *Identity) Dial(ctx context.Context, network, address string) (net.Conn
 }
 
 func (id *Identity) dialAPI(ctx context.Context, network, address string) (net.Conn, error) {
-	return id.Backoff.Dial(ctx, func(ctx context.Context) (net.Conn, error) { return id.Dial(ctx, network, address) })
+	return id.Backoff.Dial(ctx, address, func(ctx context.Context) (net.Conn, error) { return id.Dial(ctx, network, address) })
 }
 
 // ordered returns the configured servers and then the discovered ones. Machines start at different ones of each, to spread the load.
