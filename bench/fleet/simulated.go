@@ -25,6 +25,8 @@ const (
 	benchAPI  = "/apis/bench.keelson.dev/v1"
 	leasesAPI = "/apis/coordination.k8s.io/v1/namespaces/" + agentapi.LeaseNamespace + "/leases"
 
+	registerAttempts = 10
+
 	// These are the times of package agent and its client.
 	retryDelay      = 2 * time.Second
 	minPatience     = 5 * time.Second
@@ -53,26 +55,49 @@ type simulated struct {
 	bound              []string // the units that it has yet to run
 }
 
-// register creates the agent's object and Lease.
-func (s *simulated) register(ctx context.Context) error {
+// register creates the agent's object and Lease. Like a real agent, it retries if the control plane is too busy to respond in time.
+func (s *simulated) register(ctx context.Context) (err error) {
+	for range registerAttempts {
+		if err = s.tryRegister(ctx); err == nil {
+			return nil
+		}
+		s.prepareRetry(err)
+	}
+	return fmt.Errorf("register %s: %w", s.id.Name, err)
+}
+
+func (s *simulated) tryRegister(ctx context.Context) error {
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
 	m := newMachine(s.id.Name)
-	status := m.Status
-	if err := s.call("POST", benchAPI+"/machines", m); err != nil {
+	status, path := m.Status, benchAPI+"/machines/"+m.Name
+	putStatus := func() error {
+		m.Status = status
+		return s.call("PUT", path+"/status", m)
+	}
+	err := s.call("POST", benchAPI+"/machines", m)
+	if err == nil {
+		err = putStatus()
+	}
+	for isConflict(err) {
+		if err = s.call("GET", path, m); err == nil {
+			err = putStatus()
+		}
+	}
+	if err != nil {
 		return err
 	}
-	for {
-		m.Status = status
-		err := s.call("PUT", benchAPI+"/machines/"+m.Name+"/status", m)
-		if failed, ok := errors.AsType[statusError](err); !ok || failed.code != "409" {
-			return cmp.Or(err, s.writeLease("POST", leasesAPI, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: s.id.Lease()}}))
-		}
-		if err := s.call("GET", benchAPI+"/machines/"+m.Name, m); err != nil {
-			return err
-		}
+	err = s.writeLease("POST", leasesAPI, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: s.id.Lease()}})
+	if isConflict(err) {
+		return s.renewLease()
 	}
+	return err
+}
+
+func isConflict(err error) bool {
+	failed, _ := errors.AsType[statusError](err)
+	return failed.code == "409"
 }
 
 func (s *simulated) run(ctx context.Context) error {
@@ -81,15 +106,20 @@ func (s *simulated) run(ctx context.Context) error {
 		for err == nil {
 			err = s.step()
 		}
-		failed, _ := errors.AsType[statusError](err)
-		moves := len(s.servers) > 1 && (errors.Is(err, errLate) || failed.code == "503")
-		if s.conn != nil && (s.conn.err != nil || moves) {
-			_ = s.conn.Close()
-			s.conn = nil
-			s.at++
-		}
-		time.Sleep(retryDelay - rand.N(retryDelay/2))
+		s.prepareRetry(err)
 	}
+}
+
+// prepareRetry leaves a server that has failed, and pauses.
+func (s *simulated) prepareRetry(err error) {
+	failed, _ := errors.AsType[statusError](err)
+	moves := len(s.servers) > 1 && (errors.Is(err, errLate) || failed.code == "503")
+	if s.conn != nil && (s.conn.err != nil || moves) {
+		_ = s.conn.Close()
+		s.conn = nil
+		s.at++
+	}
+	time.Sleep(retryDelay - rand.N(retryDelay/2))
 }
 
 // connect tries each server once, unless the agent is connected.
@@ -176,6 +206,10 @@ func (s *simulated) sendHeartbeat() error {
 	if first || !ack.RenewLease {
 		return nil
 	}
+	return s.renewLease()
+}
+
+func (s *simulated) renewLease() error {
 	lease, path := new(coordinationv1.Lease), leasesAPI+"/"+s.id.Lease()
 	if err := errors.Join(s.call("GET", path, lease), s.call("GET", benchAPI+"/machines/"+s.id.Name, nil)); err != nil {
 		return err
