@@ -21,7 +21,7 @@ import (
 
 const (
 	retryDelay  = 2 * time.Second // the longest pause after a request that failed
-	minPatience = 5 * time.Second // a heartbeat may take this long, or one interval
+	minPatience = 5 * time.Second // a heartbeat may take this long, or one interval, and longer in a large fleet
 	stopTimeout = 2 * time.Second // how long an agent that stops tries to report that
 )
 
@@ -35,6 +35,7 @@ type heartbeat struct {
 	written    time.Time     // when the Lease was last written
 	renewed    int64         // see agentapi.Heartbeat
 	interval   time.Duration // a quarter of the timeout
+	took       time.Duration // the last heartbeat, even if it failed
 }
 
 func (a *Agent) newHeartbeat() *heartbeat {
@@ -59,6 +60,7 @@ func (h *heartbeat) run(ctx context.Context) error {
 	for {
 		next := time.Now()
 		err := h.send(ctx)
+		h.took = time.Since(next)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -89,7 +91,11 @@ func (h *heartbeat) run(ctx context.Context) error {
 }
 
 func (h *heartbeat) send(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, max(h.interval, minPatience))
+	timeout := max(h.interval, minPatience)
+	if h.exclusive.Load() == 0 { // Exclusive units need the time to try another member
+		timeout = h.identity.Backoff.Timeout(timeout, h.took)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if h.unwritable.Load() && h.canCreateDirs() {
 		h.unwritable.Store(false)

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
@@ -105,30 +106,90 @@ func TestAnAgentOutlastsADroppedConnection(t *testing.T) {
 	})
 }
 
+// joinFleet starts agents that run no units, and returns their names.
+func joinFleet(t *testing.T, f *farm, size int) []string {
+	t.Helper()
+	var names []string
+	for i := range size {
+		m := machines.New()
+		m.Name = fmt.Sprint("m", i)
+		names = append(names, m.Name)
+		cfg := agent.Config{
+			Servers: []string{"https://" + apiAddress}, CAHash: f.hash, Token: f.token, DataDir: t.TempDir(), Dial: f.dialer(m.Name),
+			Kind: machines.Kind(), Object: m,
+		}
+		background(t, func(ctx context.Context) error {
+			a, err := agent.Join(ctx, cfg)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = a.Close() }()
+			return a.Run(ctx)
+		})
+		pass(3 * time.Millisecond)
+	}
+	pass(2 * time.Second)
+	return names
+}
+
+// slowConn delays what it has received.
+type slowConn struct {
+	net.Conn
+	delay *atomic.Int64 // of the next read
+}
+
+func (c slowConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	<-time.After(time.Duration(c.delay.Swap(0)))
+	return n, err
+}
+
+func TestALargeFleetWaitsLongerForSlowHeartbeats(t *testing.T) {
+	testenv.Long(t)
+	var dialogs, delay atomic.Int64
+	count := authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
+		if a.Name == "slow" && a.Subresource == agentapi.HeartbeatSubresource {
+			dialogs.Add(1)
+		}
+		return authz.Decision{}, nil
+	})
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("slow", func(cfg *agent.Config) {
+			dial := cfg.Dial
+			cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := dial(ctx, network, address)
+				if err != nil {
+					return nil, err
+				}
+				return slowConn{conn, &delay}, nil
+			}
+		})
+		repetitions := func() int64 {
+			pass(6 * time.Second)
+			dialogs.Store(0)
+			delay.Store(int64(5250 * time.Millisecond))
+			pass(14 * time.Second)
+			require.Zero(t, delay.Load())
+			return dialogs.Load()
+		}
+		require.NotZero(t, repetitions())
+		joinFleet(t, f, 250) // whose agents wait for 5.5 s instead of 5 s
+		require.Zero(t, repetitions())
+		f.submit("j", exclusive())
+		require.NotZero(t, repetitions())
+		f.expect("+j@slow")
+	}, func(cfg *controlplane.Config) {
+		cfg.DataDir = ""
+		cfg.Agents[0].Timeout = 20 * time.Second
+		cfg.Authorizers = []authz.Authorizer{count}
+	})
+}
+
 func TestASlowlyReturningFleetLosesOnlyItsAbsentAgents(t *testing.T) {
 	testenv.Long(t)
 	const size, short = 700, 8 * time.Second
 	inFarm(t, func(t *testing.T, f *farm) {
-		var names []string
-		for i := range size {
-			m := machines.New()
-			m.Name = fmt.Sprint("m", i)
-			names = append(names, m.Name)
-			cfg := agent.Config{
-				Servers: []string{"https://" + apiAddress}, CAHash: f.hash, Token: f.token, DataDir: t.TempDir(), Dial: f.dialer(m.Name),
-				Kind: machines.Kind(), Object: m,
-			}
-			background(t, func(ctx context.Context) error {
-				a, err := agent.Join(ctx, cfg)
-				if err != nil {
-					return err
-				}
-				defer func() { _ = a.Close() }()
-				return a.Run(ctx)
-			})
-			pass(3 * time.Millisecond)
-		}
-		pass(2 * time.Second)
+		names := joinFleet(t, f, size)
 		ready := func() (n int) {
 			page, err := client.For(f.cp.Client(), machines).List(t.Context())
 			require.NoError(t, err)

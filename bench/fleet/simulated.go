@@ -51,8 +51,9 @@ type simulated struct {
 
 	beat               agentapi.Heartbeat
 	acknowledged, poll time.Time
-	revision           string   // of the watch
-	bound              []string // the units that it has yet to run
+	took               time.Duration // the last heartbeat
+	revision           string        // of the watch
+	bound              []string      // the units that it has yet to run
 }
 
 // register creates the agent's object and Lease. Like a real agent, it retries if the control plane is too busy to respond in time.
@@ -174,7 +175,9 @@ func (s *simulated) step() error {
 	return s.conn.err
 }
 
-func (s *simulated) deadline() time.Time { return time.Now().Add(max(s.timeout/4, minPatience)) }
+func (s *simulated) deadline() time.Time {
+	return time.Now().Add(s.backoff.Timeout(max(s.timeout/4, minPatience), s.took))
+}
 
 func (s *simulated) call(method, path string, object any) error {
 	return s.conn.call(method, path, object, s.deadline())
@@ -182,6 +185,7 @@ func (s *simulated) call(method, path string, object any) error {
 
 func (s *simulated) sendHeartbeat() error {
 	sent, first := time.Now(), s.beat.Session == ""
+	defer func() { s.took = time.Since(sent) }()
 	s.beat.Late = !first && sent.Sub(s.acknowledged) >= s.timeout/2
 	message, err := json.Marshal(s.beat)
 	if err != nil {

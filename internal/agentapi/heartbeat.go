@@ -17,7 +17,7 @@ type Acknowledgment struct {
 	TimeoutSeconds int64  `json:"timeoutSeconds"`
 	RenewLease     bool   `json:"renewLease,omitempty"` // the agent must also write its Lease
 
-	// BackoffSeconds is the longest pause between connections that fail. It grows with the fleet.
+	// BackoffSeconds is the longest pause between connections that fail, and the longest extra wait for a response. It grows with the fleet.
 	BackoffSeconds int64 `json:"backoffSeconds,omitempty"`
 
 	// These spare the agent from polling. They are empty if the member does not know them.

@@ -38,6 +38,14 @@ func (b *Backoff) Succeeded(limit, urgent time.Duration) {
 	b.successes++
 }
 
+// Timeout returns how long to wait for a response if the previous request took last. That is base plus half to all of the longest pause,
+// because repeating a request adds to an overload.
+func (b *Backoff) Timeout(base, last time.Duration) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return min(max(base+b.limit/2, 2*last), base+b.limit)
+}
+
 // Dial makes an attempt to connect to an address. During its pause it fails at once, so that the caller can try another.
 func (b *Backoff) Dial(ctx context.Context, address string, attempt Attempt) (net.Conn, error) {
 	b.mu.Lock()

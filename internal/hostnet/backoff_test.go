@@ -51,3 +51,14 @@ func TestBackoff(t *testing.T) {
 		requirePauses("a", 0, 2, 4)
 	})
 }
+
+func TestBackoffTimeout(t *testing.T) {
+	const base = 10 * time.Second
+	var b Backoff
+	require.Equal(t, base, b.Timeout(base, time.Minute))
+
+	b.Succeeded(20*time.Second, 0)
+	require.Equal(t, 20*time.Second, b.Timeout(base, 0))
+	require.Equal(t, 24*time.Second, b.Timeout(base, 12*time.Second))
+	require.Equal(t, 30*time.Second, b.Timeout(base, time.Minute))
+}
