@@ -7,7 +7,6 @@ import (
 
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/etcdapi"
-	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
 // boltLog is the name of the log store in a bolt file.
@@ -16,9 +15,9 @@ const boltLog = "bolt"
 // keelson is a member of a Keelson store.
 type keelson struct {
 	keelsonTarget
-	api      *etcdapi.Server
-	server   *transport.Server
 	listener net.Listener
+	stop     context.CancelFunc
+	served   chan error
 }
 
 func openKeelson(ctx context.Context, o Order) (server, error) {
@@ -36,14 +35,12 @@ func openKeelson(ctx context.Context, o Order) (server, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &keelson{keelsonTarget: keelsonTarget{s}, api: etcdapi.New(s, etcdapi.Config{Name: o.Name})}
-	if k.server, err = k.api.Transport(transport.Config{}); err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
+	k := &keelson{keelsonTarget: keelsonTarget{s}, served: make(chan error, 1)}
 	if k.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	go func() { _ = k.server.Serve(k.listener) }() // ends with Close
+	ctx, k.stop = context.WithCancel(context.WithoutCancel(ctx))
+	go func() { k.served <- etcdapi.New(s, etcdapi.Config{Name: o.Name}).Serve(ctx, k.listener, nil) }()
 	return k, nil
 }
 
@@ -52,8 +49,8 @@ func (k *keelson) addrs() []string { return []string{k.listener.Addr().String()}
 func (k *keelson) local() target { return k.keelsonTarget }
 
 func (k *keelson) Close() error {
-	err := k.api.Close()
-	return errors.Join(err, k.server.Close(), k.store.Close())
+	k.stop()
+	return errors.Join(<-k.served, k.store.Close())
 }
 
 // keelsonTarget calls the store's methods.
