@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -92,26 +93,36 @@ func nextPage(head []byte) string {
 func (c *contender) capture(ctx context.Context, transport http.RoundTripper) (map[string]Answer, error) {
 	all := map[string]Answer{}
 	for _, form := range listForms() {
-		var plain []string // the tokens, from pages that are not compressed
 		for _, encoding := range []string{"", "gzip"} {
-			for page, next := 0, ""; ; page++ {
+			for next := ""; ; {
 				query := form.query(next)
 				a, err := c.fetch(ctx, transport, form.accept, encoding, "/api/v1/namespaces/"+namespace+"/pods?"+query.Encode())
 				if err != nil {
 					return nil, err
 				}
 				all[listKey(form.accept, encoding, query)] = a
-				if encoding == "" && form.limit != "" {
-					plain = append(plain, nextPage(a.Body[:min(len(a.Body), 4<<10)]))
+				if next, err = a.continueToken(); err != nil {
+					return nil, err
 				}
-				if page >= len(plain) || plain[page] == "" {
+				if next == "" {
 					break
 				}
-				next = plain[page]
 			}
 		}
 	}
 	return all, nil
+}
+
+// continueToken returns the token of the next page, if any. It contains the store's revision, so it can differ between two equal lists.
+func (a Answer) continueToken() (token string, err error) {
+	var body io.Reader = bytes.NewReader(a.Body)
+	if a.Encoding == "gzip" {
+		if body, err = gzip.NewReader(body); err != nil {
+			return "", err
+		}
+	}
+	_, token, err = drain(body)
+	return token, err
 }
 
 // transport takes answers as they are sent.
