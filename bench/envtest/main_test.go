@@ -37,7 +37,7 @@ func TestTinyRun(t *testing.T) {
 func TestWrongPrograms(t *testing.T) {
 	t.Setenv(assetsVariable, "")
 	t.Setenv("PATH", t.TempDir())
-	require.ErrorContains(t, command(t.Context(), nil, nil), "micromamba create")
+	require.ErrorContains(t, command(t.Context(), nil, nil), "compat/conformance/build DIR kube-")
 	dir := t.TempDir()
 	require.ErrorIs(t, command(t.Context(), []string{"-kube", dir}, nil), os.ErrNotExist)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, kubeName), []byte("#!/bin/sh\necho kube-apiserver of Keelson\n"), 0o700))

@@ -1,8 +1,8 @@
 // Command kubelet compares Keelson's node with the upstream kubelet, on the same containerd and in one run. Its script
 // prepares the namespaces and the containerd that it needs. As root, on Debian or Ubuntu:
 //
-//	micromamba create -y -p DIR -c conda-forge kubernetes-node
-//	bench/kubelet/run -kubernetes DIR/bin
+//	compat/conformance/build DIR kubelet
+//	bench/kubelet/run -kubernetes DIR
 //
 // Keelson's node is examples/node, without a Service proxy. The upstream kubelet has its defaults, except for what a
 // namespace withholds. Neither evicts pods for a full disk. Both are processes of their own, and talk over HTTPS to

@@ -1,7 +1,8 @@
 // Command network compares Keelson's Service proxy with kube-proxy, and its DNS server with CoreDNS, in one run:
 //
-//	micromamba create -y -p DIR -c conda-forge kubernetes-node coredns
-//	sudo go -C bench run ./network -kube-proxy DIR/bin/kube-proxy -coredns DIR/bin/coredns
+//	compat/conformance/build DIR kube-proxy
+//	GOBIN=DIR go install github.com/coredns/coredns@v1.15.0
+//	sudo go -C bench run ./network -kube-proxy DIR/kube-proxy -coredns DIR/coredns
 //
 // It requires Linux, root, and the commands unshare, ip and nft. It runs in a network namespace of its own. A comparison
 // whose flag is missing is left out.

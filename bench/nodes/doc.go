@@ -4,10 +4,10 @@
 //	go -C bench run ./nodes
 //
 // It requires Linux and takes several minutes. The Kubernetes binaries are looked up in the directory given by
-// -kubernetes, or in PATH, and kwok is compiled for the run. "-kubernetes none" skips both. To install the Kubernetes
+// -kubernetes, or in PATH, and kwok is compiled for the run. "-kubernetes none" skips both. To build the Kubernetes
 // binaries:
 //
-//	micromamba create -y -p DIR -c conda-forge kubernetes-server
+//	compat/conformance/build DIR kube-apiserver kube-controller-manager kube-scheduler
 //
 // # Clusters
 //

@@ -29,5 +29,5 @@ func TestTinyRun(t *testing.T) {
 func TestBadArguments(t *testing.T) {
 	run := func(args ...string) error { return command(t.Context(), args, io.Discard, io.Discard) }
 	require.ErrorContains(t, run("-nodes", "1", "-pods", "111"), "at most 110 pods a node")
-	require.ErrorContains(t, run("-kubernetes", t.TempDir()), "micromamba create")
+	require.ErrorContains(t, run("-kubernetes", t.TempDir()), "compat/conformance/build DIR kube-")
 }

@@ -5,9 +5,9 @@
 //
 // It requires Linux and takes half an hour on an otherwise idle machine. With -quick it takes a few minutes, and skips
 // the memory measurement and the largest cluster. The kube-apiserver and kube-scheduler binaries are looked up in the
-// directory given by -kubernetes, or in PATH; "-kubernetes none" skips them. To install them:
+// directory given by -kubernetes, or in PATH; "-kubernetes none" skips them. To build them:
 //
-//	micromamba create -y -p DIR -c conda-forge kubernetes-server
+//	compat/conformance/build DIR kube-apiserver kube-scheduler
 //
 // # Clusters
 //

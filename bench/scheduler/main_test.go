@@ -35,7 +35,7 @@ func TestTinyRun(t *testing.T) {
 func TestBadArguments(t *testing.T) {
 	run := func(args ...string) error { return command(t.Context(), args, io.Discard, io.Discard) }
 	require.ErrorContains(t, run("-only", "moon"), "there are few, plain, zones")
-	require.ErrorContains(t, run("-kubernetes", t.TempDir()), "micromamba create")
+	require.ErrorContains(t, run("-kubernetes", t.TempDir()), "compat/conformance/build DIR kube-")
 	p := fullPlan()
 	require.NoError(t, p.restrict("zones,memory"))
 	require.Equal(t, []string{"zones", "many", "memory"}, p.names(), "memory is measured with the most nodes")

@@ -16,7 +16,7 @@ func Find(folder, name string) (string, error) {
 	}
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", fmt.Errorf("bench: %w; to get it: micromamba create -y -p DIR -c conda-forge kubernetes-server, and name DIR/bin", err)
+		return "", fmt.Errorf("bench: %w; to build it: compat/conformance/build DIR %s", err, filepath.Base(name))
 	}
 	return filepath.Abs(path)
 }
