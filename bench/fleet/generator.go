@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"log"
 	"net"
 	"path/filepath"
 	"runtime"
@@ -20,6 +21,7 @@ const (
 	spareConnections = 1000 // for joins, members and the administrator
 	filesPerAgent    = 6    // in its generator: connections, the lock and logs
 	spareFiles       = 200  // of a member, besides connections
+	joinAttempts     = 10
 )
 
 // Generator is the role of a load generator, which runs agents.
@@ -61,6 +63,22 @@ func (g *Generator) SpareCPU(none, *none) error { //nolint:unparam // net/rpc re
 
 // Join joins and starts the agent with a number.
 func (g *Generator) Join(number int, _ *none) error {
+	return retryJoin(machineName(number), func() error { return g.join(number) })
+}
+
+// retryJoin does what a service manager would. A join fails if the control plane is too busy to respond to its first request.
+func retryJoin(name string, join func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := join()
+		if err == nil || attempt == joinAttempts {
+			return err
+		}
+		log.Printf("%s joins again: %v", name, err)
+		time.Sleep(retryDelay)
+	}
+}
+
+func (g *Generator) join(number int) error {
 	var servers []string
 	for _, m := range g.cfg.Members {
 		servers = append(servers, "https://"+m.API)
@@ -90,7 +108,12 @@ func (g *Generator) Simulate(issued Issued, _ *none) error {
 	for _, m := range g.cfg.Members {
 		s.servers = append(s.servers, m.API)
 	}
-	if err = s.register(context.Background()); err == nil {
+	err = retryJoin(s.id.Name, func() error {
+		err := s.register(context.Background())
+		s.leaveIfFailed(err)
+		return err
+	})
+	if err == nil {
 		background(s.id.Name, s.run)
 	}
 	return err

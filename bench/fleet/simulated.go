@@ -25,8 +25,6 @@ const (
 	benchAPI  = "/apis/bench.keelson.dev/v1"
 	leasesAPI = "/apis/coordination.k8s.io/v1/namespaces/" + agentapi.LeaseNamespace + "/leases"
 
-	registerAttempts = 10
-
 	// These are the times of package agent and its client.
 	retryDelay      = 2 * time.Second
 	minPatience     = 5 * time.Second
@@ -56,18 +54,8 @@ type simulated struct {
 	bound              []string      // the units that it has yet to run
 }
 
-// register creates the agent's object and Lease. Like a real agent, it retries if the control plane is too busy to respond in time.
-func (s *simulated) register(ctx context.Context) (err error) {
-	for range registerAttempts {
-		if err = s.tryRegister(ctx); err == nil {
-			return nil
-		}
-		s.prepareRetry(err)
-	}
-	return fmt.Errorf("register %s: %w", s.id.Name, err)
-}
-
-func (s *simulated) tryRegister(ctx context.Context) error {
+// register creates the agent's object and Lease, or completes an earlier attempt.
+func (s *simulated) register(ctx context.Context) error {
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
@@ -107,12 +95,13 @@ func (s *simulated) run(ctx context.Context) error {
 		for err == nil {
 			err = s.step()
 		}
-		s.prepareRetry(err)
+		s.leaveIfFailed(err)
+		time.Sleep(retryDelay - rand.N(retryDelay/2))
 	}
 }
 
-// prepareRetry leaves a server that has failed, and pauses.
-func (s *simulated) prepareRetry(err error) {
+// leaveIfFailed closes the connection if it is broken, or if another server may do better.
+func (s *simulated) leaveIfFailed(err error) {
 	failed, _ := errors.AsType[statusError](err)
 	moves := len(s.servers) > 1 && (errors.Is(err, errLate) || failed.code == "503")
 	if s.conn != nil && (s.conn.err != nil || moves) {
@@ -120,7 +109,6 @@ func (s *simulated) prepareRetry(err error) {
 		s.conn = nil
 		s.at++
 	}
-	time.Sleep(retryDelay - rand.N(retryDelay/2))
 }
 
 // connect tries each server once, unless the agent is connected.
