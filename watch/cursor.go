@@ -279,10 +279,16 @@ func (c *Cursor[E]) share(first int64, raw [][]Event[E]) ([]Event[E], int64, err
 // readHistory takes some transactions from the log itself. The caller holds the lock.
 func (c *Cursor[E]) readHistory() (raw [][]Event[E]) {
 	l := c.log
+	var wanted []termSet
+	for _, term := range c.topic.sel.Terms {
+		wanted = append(wanted, newTermSet(l.seed, term))
+	}
 	events, i := 0, l.history.search(c.next)
-	for ; i < l.history.len() && events < batchEvents && len(raw) < batchTransactions; i++ {
+	for end := min(i+batchTransactions, l.history.len()); i < end && events < batchEvents; i++ {
 		s := l.history.at(i)
-		raw = append(raw, s.value.events)
+		if len(wanted) == 0 || s.value.terms.mayContainAny(wanted) {
+			raw = append(raw, s.value.events)
+		}
 		events += len(s.value.events)
 		c.next = s.revision + 1
 	}

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"fmt"
+	"hash/maphash"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -60,6 +61,7 @@ type transaction[E any] struct {
 	events []Event[E]
 	topics *[]*topic[E]  // that have a posting of it; nil means none
 	at     time.Duration // since the log was made
+	terms  termSet       // of all its events
 }
 
 func (t *transaction[E]) size() (size int64) {
@@ -73,6 +75,7 @@ func (t *transaction[E]) size() (size int64) {
 type Log[E any] struct {
 	cfg   Config[E]
 	start time.Time
+	seed  maphash.Seed // of its termSets
 
 	mu        sync.Mutex
 	history   deque[transaction[E]]
@@ -104,6 +107,7 @@ func New[E any](cfg Config[E]) (*Log[E], error) {
 	l := &Log[E]{
 		cfg:      cfg,
 		start:    time.Now(),
+		seed:     maphash.MakeSeed(),
 		index:    newIndex[E](),
 		gone:     &node[E]{},
 		revision: cfg.Start,
@@ -153,6 +157,9 @@ func (l *Log[E]) AppendAll(transactions []Transaction[E]) error {
 			of, terms = terms[:len(txn.Events)], terms[len(txn.Events):]
 		}
 		kept := transaction[E]{events: txn.Events, at: now}
+		for _, eventTerms := range of {
+			kept.terms |= newTermSet(l.seed, eventTerms...)
+		}
 		if len(l.index.byID) > 0 {
 			var topics []*topic[E]
 			if topics, posted = l.post(txn, of, posted); len(topics) > 0 {
