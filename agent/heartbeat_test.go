@@ -33,8 +33,8 @@ func (c countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// countConnections keeps the number of an agent's connections in open.
-func countConnections(open *atomic.Int32) func(*agent.Config) {
+// wrapConnections passes each of an agent's connections through wrap.
+func wrapConnections(wrap func(net.Conn) net.Conn) func(*agent.Config) {
 	return func(cfg *agent.Config) {
 		dial := cfg.Dial
 		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -42,10 +42,17 @@ func countConnections(open *atomic.Int32) func(*agent.Config) {
 			if err != nil {
 				return nil, err
 			}
-			open.Add(1)
-			return countedConn{conn, sync.OnceFunc(func() { open.Add(-1) })}, nil
+			return wrap(conn), nil
 		}
 	}
+}
+
+// countConnections keeps the number of an agent's connections in open.
+func countConnections(open *atomic.Int32) func(*agent.Config) {
+	return wrapConnections(func(conn net.Conn) net.Conn {
+		open.Add(1)
+		return countedConn{conn, sync.OnceFunc(func() { open.Add(-1) })}
+	})
 }
 
 func TestAnIdleAgentHasOneConnectionAndSendsNoRequests(t *testing.T) {
@@ -154,16 +161,7 @@ func TestALargeFleetWaitsLongerForSlowHeartbeats(t *testing.T) {
 		return authz.Decision{}, nil
 	})
 	inFarm(t, func(t *testing.T, f *farm) {
-		f.host("slow", func(cfg *agent.Config) {
-			dial := cfg.Dial
-			cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-				conn, err := dial(ctx, network, address)
-				if err != nil {
-					return nil, err
-				}
-				return slowConn{conn, &delay}, nil
-			}
-		})
+		f.host("slow", wrapConnections(func(conn net.Conn) net.Conn { return slowConn{conn, &delay} }))
 		repetitions := func() int64 {
 			pass(6 * time.Second)
 			dialogs.Store(0)
