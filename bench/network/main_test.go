@@ -27,6 +27,6 @@ func TestTinyRun(t *testing.T) {
 }
 
 func TestBadArguments(t *testing.T) {
-	require.ErrorContains(t, command(t.Context(), nil, io.Discard), "want -kube-proxy or -coredns")
+	require.ErrorContains(t, command(t.Context(), nil, io.Discard), "want -kube-proxy or -coredns; go -C bench doc ./network")
 	require.ErrorContains(t, command(t.Context(), []string{"-coredns", "none", "-services", "0"}, io.Discard), "at least 1")
 }
