@@ -90,12 +90,21 @@ func (h *heartbeat) run(ctx context.Context) error {
 	}
 }
 
-func (h *heartbeat) send(ctx context.Context) error {
-	timeout := max(h.interval, minPatience)
-	if h.exclusive.Load() == 0 { // Exclusive units need the time to try another member
-		timeout = h.identity.Backoff.Timeout(timeout, h.took)
+// timeout returns how long the next heartbeat may take.
+func (h *heartbeat) timeout() time.Duration {
+	base := max(h.interval, minPatience)
+	if h.exclusive.Load() > 0 { // Exclusive units need the time to try another member
+		return base
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	wait := h.identity.Backoff.Timeout(base, h.took)
+	if s := h.session.Load(); s != nil && h.identity.CanFailOver() {
+		wait = agentapi.WaitBeforeFailover(wait, time.Since(s.sent), s.timeout)
+	}
+	return max(base, wait)
+}
+
+func (h *heartbeat) send(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, h.timeout())
 	defer cancel()
 	if h.unwritable.Load() && h.canCreateDirs() {
 		h.unwritable.Store(false)

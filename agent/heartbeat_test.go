@@ -114,7 +114,7 @@ func TestAnAgentOutlastsADroppedConnection(t *testing.T) {
 }
 
 // joinFleet starts agents that run no units, and returns their names.
-func joinFleet(t *testing.T, f *farm, size int) []string {
+func joinFleet(t *testing.T, f *fleet, size int) []string {
 	t.Helper()
 	var names []string
 	for i := range size {
@@ -171,7 +171,7 @@ func TestALargeFleetWaitsLongerForSlowHeartbeats(t *testing.T) {
 			return dialogs.Load()
 		}
 		require.NotZero(t, repetitions())
-		joinFleet(t, f, 250) // whose agents wait for 5.5 s instead of 5 s
+		joinFleet(t, f.fleet, 250) // whose agents wait for 5.5 s instead of 5 s
 		require.Zero(t, repetitions())
 		f.submit("j", exclusive())
 		require.NotZero(t, repetitions())
@@ -183,11 +183,37 @@ func TestALargeFleetWaitsLongerForSlowHeartbeats(t *testing.T) {
 	})
 }
 
+func TestALargeFleetKeepsTimeToTryAnotherMember(t *testing.T) {
+	testenv.Long(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, 3, func(s *site, i int, cfg *controlplane.Config) {
+			s.byMemberConfig(i, cfg)
+			cfg.Agents[0].Timeout = 10 * time.Second
+		})
+		var connections, delay atomic.Int64
+		cfg := s.agentConfig("slow", t.TempDir(), s.token)
+		wrapConnections(func(conn net.Conn) net.Conn {
+			connections.Add(1)
+			return slowConn{conn, &delay}
+		})(&cfg)
+		s.run(cfg)
+		joinFleet(t, s.fleet, 250) // whose agents would wait for 5.5 s if there were only one member
+		pass(3 * time.Second)
+		before := s.machine("slow").ResourceVersion
+
+		connections.Store(0)
+		delay.Store(int64(5250 * time.Millisecond))
+		pass(14 * time.Second)
+		require.NotZero(t, connections.Load(), "the agent has moved to another member")
+		require.Equal(t, before, s.machine("slow").ResourceVersion, "it was never lost")
+	})
+}
+
 func TestASlowlyReturningFleetLosesOnlyItsAbsentAgents(t *testing.T) {
 	testenv.Long(t)
 	const size, short = 700, 8 * time.Second
 	inFarm(t, func(t *testing.T, f *farm) {
-		names := joinFleet(t, f, size)
+		names := joinFleet(t, f.fleet, size)
 		ready := func() (n int) {
 			page, err := client.For(f.cp.Client(), machines).List(t.Context())
 			require.NoError(t, err)

@@ -11,7 +11,7 @@
 // memory is that of the largest member.
 //
 //   - simulate: the simulated agents, if there are any, register.
-//   - join: the real agents join and become ready. Writes are revisions of the store.
+//   - join: the real agents join and become ready. Writes are revisions of the store. An agent of either sort tries up to ten times.
 //   - place: each agent gets one unit that keeps running.
 //   - rest: nothing but heartbeats happens for the time of -hold. Memory per agent is the growth since the control plane was
 //     empty, and includes the agent's unit. Resident memory is read first, and live memory after a garbage collection.

@@ -124,10 +124,10 @@ func (f *fleet) status(ctx context.Context) (Status, error) {
 	return call[Status](ctx, f.processes[0], "Status", none{})
 }
 
-// connected counts the agents that have a connection.
-func (f *fleet) connected(ctx context.Context) (total int, err error) {
+// sum adds up what a method of the load generators counts.
+func (f *fleet) sum(ctx context.Context, method string) (total int, err error) {
 	for _, p := range f.generators {
-		n, err := call[int](ctx, p, "Connected", none{})
+		n, err := call[int](ctx, p, method, none{})
 		if err != nil {
 			return 0, err
 		}

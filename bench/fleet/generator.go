@@ -30,6 +30,7 @@ type Generator struct {
 	trunks    map[string]*trunkDialer // by the address of the API
 	roots     *x509.CertPool
 	connected atomic.Int64
+	retried   atomic.Int64 // joins
 }
 
 // GeneratorConfig describes a Generator.
@@ -63,16 +64,17 @@ func (g *Generator) SpareCPU(none, *none) error { //nolint:unparam // net/rpc re
 
 // Join joins and starts the agent with a number.
 func (g *Generator) Join(number int, _ *none) error {
-	return retryJoin(machineName(number), func() error { return g.join(number) })
+	return g.retryJoin(machineName(number), func() error { return g.join(number) })
 }
 
 // retryJoin does what a service manager would. A join fails if the control plane is too busy to respond to its first request.
-func retryJoin(name string, join func() error) error {
+func (g *Generator) retryJoin(name string, join func() error) error {
 	for attempt := 1; ; attempt++ {
 		err := join()
 		if err == nil || attempt == joinAttempts {
 			return err
 		}
+		g.retried.Add(1)
 		log.Printf("%s joins again: %v", name, err)
 		time.Sleep(retryDelay)
 	}
@@ -108,7 +110,7 @@ func (g *Generator) Simulate(issued Issued, _ *none) error {
 	for _, m := range g.cfg.Members {
 		s.servers = append(s.servers, m.API)
 	}
-	err = retryJoin(s.id.Name, func() error {
+	err = g.retryJoin(s.id.Name, func() error {
 		err := s.register(context.Background())
 		s.leaveIfFailed(err)
 		return err
@@ -129,6 +131,12 @@ func runJob(ctx context.Context, t *agent.Task[*job]) error {
 // Connected counts the agents that have a connection.
 func (g *Generator) Connected(_ none, n *int) error { //nolint:unparam // net/rpc requires the error
 	*n = int(g.connected.Load())
+	return nil
+}
+
+// Retried counts the joins that failed and were repeated.
+func (g *Generator) Retried(_ none, n *int) error { //nolint:unparam // net/rpc requires the error
+	*n = int(g.retried.Load())
 	return nil
 }
 

@@ -164,7 +164,12 @@ func (s *simulated) step() error {
 }
 
 func (s *simulated) deadline() time.Time {
-	return time.Now().Add(s.backoff.Timeout(max(s.timeout/4, minPatience), s.took))
+	base := max(s.timeout/4, minPatience)
+	wait := s.backoff.Timeout(base, s.took)
+	if len(s.servers) > 1 {
+		wait = agentapi.WaitBeforeFailover(wait, time.Since(s.acknowledged), s.timeout)
+	}
+	return time.Now().Add(max(base, wait))
 }
 
 func (s *simulated) call(method, path string, object any) error {

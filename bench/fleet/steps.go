@@ -55,6 +55,11 @@ func (f *fleet) join(ctx context.Context) error {
 	}
 	f.reportCost("one join", c, n)
 	f.report("writes for one join", "%.1f", writes/float64(n))
+	retried, err := f.sum(ctx, "Retried")
+	if err != nil {
+		return err
+	}
+	f.report("joins that failed and were repeated", "%d", retried)
 	return nil
 }
 
@@ -62,7 +67,7 @@ func (f *fleet) join(ctx context.Context) error {
 func (f *fleet) readyBeyond(ctx context.Context, earlier int) func() (int, error) {
 	return func() (int, error) {
 		s, statusErr := f.status(ctx)
-		connected, err := f.connected(ctx)
+		connected, err := f.sum(ctx, "Connected")
 		return min(s.Ready, connected) - earlier, errors.Join(statusErr, err)
 	}
 }
@@ -207,7 +212,7 @@ func (f *fleet) killLeader(ctx context.Context) error {
 }
 
 func (f *fleet) reconnected(ctx context.Context) (int, error) {
-	if n, err := f.connected(ctx); err != nil || n < f.size {
+	if n, err := f.sum(ctx, "Connected"); err != nil || n < f.size {
 		return n, err
 	}
 	watching := map[string]bool{}

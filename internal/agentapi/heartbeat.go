@@ -1,5 +1,7 @@
 package agentapi
 
+import "time"
+
 // HeartbeatSubresource of an agent's object is a dialog of Heartbeats and Acknowledgments, in JSON. Its signal asks for a tunnel.
 const HeartbeatSubresource = "keelson-heartbeat"
 
@@ -23,4 +25,13 @@ type Acknowledgment struct {
 	// These spare the agent from polling. They are empty if the member does not know them.
 	CAs     string `json:"cas,omitempty"`     // see trust.Digest
 	Servers string `json:"servers,omitempty"` // the resourceVersion of the Endpoints of the kubernetes Service, or 0 without them
+}
+
+// WaitBeforeFailover shortens the wait for an acknowledgment, so that 30% of the session's timeout remains for trying another member.
+// age is the time since the last acknowledged heartbeat was sent. An expired session leaves nothing to hurry for.
+func WaitBeforeFailover(wait, age, timeout time.Duration) time.Duration {
+	if age >= timeout {
+		return wait
+	}
+	return min(wait, max(0, timeout*7/10-age))
 }

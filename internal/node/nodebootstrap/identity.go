@@ -56,6 +56,7 @@ type Identity struct {
 	dir          *os.Root
 	trust        atomic.Pointer[trustedCAs]
 	announced    atomic.Pointer[announcement] // nil unless one is current
+	members      atomic.Int64                 // how many control planes were last discovered
 	own, serving *certrotation.Certificate
 }
 

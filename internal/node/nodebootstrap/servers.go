@@ -59,6 +59,7 @@ func (id *Identity) followServers(ctx context.Context) error {
 	for {
 		live, version, err := fetchServers(ctx, id.Client)
 		if len(live) > 0 {
+			id.members.Store(int64(len(live)))
 			all := append(live, slices.DeleteFunc(slices.Clone(known), func(s string) bool { return slices.Contains(live, s) })...)
 			all = all[:min(len(all), max(maxServers, len(live)))]
 			if !applied || !slices.Equal(all, known) {
@@ -74,6 +75,11 @@ func (id *Identity) followServers(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// CanFailOver reports whether several control planes are configured or have been discovered.
+func (id *Identity) CanFailOver() bool {
+	return len(id.cfg.Servers) > 1 || id.members.Load() > 1
 }
 
 // savedServers returns the control planes that an earlier run saw. The list is only a cache: what cannot be read is
