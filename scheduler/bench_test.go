@@ -86,35 +86,45 @@ func BenchmarkDecide(b *testing.B) {
 	for _, w := range workloads {
 		for _, nodes := range nodeCounts {
 			b.Run(fmt.Sprintf("%s/nodes=%d", w.name, nodes), func(b *testing.B) {
-				cluster, err := keelson.New(keelson.Config{})
-				require.NoError(b, err)
-				s, err := scheduler.New(cluster.Client(), plugins.Default(), scheduler.Config{})
-				require.NoError(b, err)
-				for i := range nodes {
-					s.ReportNode(roomyNode(i))
-				}
+				s := schedulerWithNodes(b, nodes)
 				if w.name == "beside" {
 					for i := range 100 {
 						s.KeepRoom(withPriority(newPod(fmt.Sprint("urgent", i), "32"), 100), roomyNode(i).Name)
 					}
 				}
-				pods := waitingPods(b.N, w.group, w.shape)
-				b.ReportAllocs()
-				before := processorTime(b)
-				b.ResetTimer()
-				for _, p := range pods {
-					node := s.DecideAndAssume(p)
-					if node == "" {
-						b.Fatalf("%s fits nowhere", p.Name)
-					}
-					bound := *p
-					bound.Spec.NodeName = node
-					s.ReportPod(&bound)
-				}
-				b.ReportMetric(float64((processorTime(b)-before).Microseconds())/float64(b.N), "cpu-µs/pod")
+				measureDecisions(b, s, waitingPods(b.N, w.group, w.shape))
 			})
 		}
 	}
+}
+
+func schedulerWithNodes(b *testing.B, nodes int, extra ...scheduler.Plugin) *scheduler.Scheduler {
+	b.Helper()
+	cluster, err := keelson.New(keelson.Config{})
+	require.NoError(b, err)
+	s, err := scheduler.New(cluster.Client(), append(plugins.Default(), extra...), scheduler.Config{})
+	require.NoError(b, err)
+	for i := range nodes {
+		s.ReportNode(roomyNode(i))
+	}
+	return s
+}
+
+func measureDecisions(b *testing.B, s *scheduler.Scheduler, pods []*corev1.Pod) {
+	b.Helper()
+	b.ReportAllocs()
+	before := processorTime(b)
+	b.ResetTimer()
+	for _, p := range pods {
+		node := s.DecideAndAssume(p)
+		if node == "" {
+			b.Fatalf("%s fits nowhere", p.Name)
+		}
+		bound := *p
+		bound.Spec.NodeName = node
+		s.ReportPod(&bound)
+	}
+	b.ReportMetric(float64((processorTime(b)-before).Microseconds())/float64(b.N), "cpu-µs/pod")
 }
 
 // BenchmarkPreempt is the same for pods that fit only where others leave for them, which these do at once: 5,000 nodes have 20 pods each. Alike ones share what
@@ -223,5 +233,22 @@ func (*counted) Group(*scheduler.Unit) (scheduler.Grouping, bool) { return sched
 func (c *counted) PostBind(context.Context, *scheduler.Cycle, *scheduler.Target) {
 	if c.left.Add(-1) == 0 {
 		close(c.all)
+	}
+}
+
+// acceptAll is a filter whose results the scheduler cannot cache, because it has no Group method.
+type acceptAll struct{}
+
+func (acceptAll) Name() string { return "AcceptAll" }
+
+func (acceptAll) Filter(*scheduler.Cycle, *scheduler.Target) *scheduler.Verdict { return nil }
+
+// BenchmarkUngrouped decides on pods without constraints while one plugin lacks Group, so that every node is evaluated for every pod.
+func BenchmarkUngrouped(b *testing.B) {
+	for _, nodes := range nodeCounts {
+		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
+			s := schedulerWithNodes(b, nodes, acceptAll{})
+			measureDecisions(b, s, waitingPods(b.N, 0, func(*corev1.Pod) {}))
+		})
 	}
 }
