@@ -99,7 +99,7 @@ func (r *Run) readExternals() string {
 		who = byTest
 	}
 	change := func(verb client.Verb, o *object) {
-		s.writes = append(s.writes, &write{id: o.id, at: time.Now(), actor: who, verb: verb, uid: o.uid})
+		s.add(&write{id: o.id, at: time.Now(), revision: r.revision, actor: who, verb: verb, uid: o.uid})
 		r.changes++
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(now), func(a, b id) int { return strings.Compare(a.kind+a.name, b.kind+b.name) }) {

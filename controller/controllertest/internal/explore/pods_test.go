@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -18,7 +19,7 @@ import (
 )
 
 // replacing is a scenario whose controller deletes the pod "old" once it takes the pod "new" to be available.
-func replacing(available func(*corev1.Pod) bool) func(testing.TB) {
+func replacing(available func(*corev1.Pod) bool, opts ...controllertest.Option) func(testing.TB) {
 	replace := func(ctx context.Context, c client.Client, cm *corev1.ConfigMap) error {
 		pods, name := client.For(c, kind.Pod), cm.Data["pod"]
 		if _, err := pods.Get(ctx, cm.Namespace, name); err == nil {
@@ -37,7 +38,7 @@ func replacing(available func(*corev1.Pod) bool) func(testing.TB) {
 		return pods.Delete(ctx, cm.Namespace, "old")
 	}
 	return func(t testing.TB) {
-		cp := controllertest.New(t)
+		cp := controllertest.New(t, opts...)
 		controllertest.AddNodeAgent(cp, controllertest.NodeAgent{})
 		cp.Start()
 		cp.Deploy(onEach(kind.ConfigMap, replace))
@@ -48,11 +49,30 @@ func replacing(available func(*corev1.Pod) bool) func(testing.TB) {
 }
 
 func TestDeletionOfTheLastReadyPod(t *testing.T) {
-	search := func(available func(*corev1.Pod) bool) []*explore.Finding {
+	checkLastReadyPod(t)
+}
+
+// On a busy machine, a kubelet can report a pod before the request that created it has returned.
+func TestAStatusThatOvertakesTheCreation(t *testing.T) {
+	delay := func(ctx context.Context, req *admission.Request) error {
+		if req.Verb == client.Create && req.Kind.Name == "Pod" {
+			req.OnWritten(func(int64) { rungroup.Sleep(ctx, time.Millisecond) })
+		}
+		return nil
+	}
+	checkLastReadyPod(t, controllertest.Admission(admission.Plugin{Name: "Delay", Validate: delay}))
+}
+
+func checkLastReadyPod(t *testing.T, opts ...controllertest.Option) {
+	t.Helper()
+	search := func(available func(*corev1.Pod) bool) (findings []string) {
 		cfg := explore.Config{Only: []string{"pod-slow"}, Pairs: -1, Replays: -1}
-		result, err := explore.Search(t, cfg, replacing(available), func(*explore.Finding) {})
+		result, err := explore.Search(t, cfg, replacing(available, opts...), func(*explore.Finding) {})
 		require.NoError(t, err)
-		return result.Findings
+		for _, f := range result.Findings {
+			findings = append(findings, f.Text)
+		}
+		return findings
 	}
 	require.Empty(t, search(func(p *corev1.Pod) bool {
 		_, ready := controller.PodReady(p)
@@ -60,5 +80,5 @@ func TestDeletionOfTheLastReadyPod(t *testing.T) {
 	}))
 	findings := search(func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodRunning })
 	require.Len(t, findings, 1)
-	require.Contains(t, findings[0].Text, "was the last ready pod")
+	require.Contains(t, findings[0], "was the last ready pod")
 }

@@ -119,6 +119,7 @@ type Run struct {
 	changes    int // writes of the process that changed something
 	kinds      map[schema.GroupResource]*kind.Kind
 	touched    map[schema.GroupResource]bool // by writes, including rejected ones and dry runs
+	creating   map[string]*write             // by UID: admitted, and not yet among the births
 	births     map[string]*birth             // by UID
 	generated  map[string]string             // generated names, with their prefixes
 	outside    map[id]*object                // the external state
@@ -219,6 +220,7 @@ func (r *Run) execute(t *testing.T, scenario func(testing.TB)) {
 	r.began = time.Now()
 	r.steps = []*step{newStep("start")}
 	r.own, r.outages, r.failing = map[string]bool{}, map[string]time.Time{}, map[string]error{}
+	r.creating = map[string]*write{}
 	r.kinds, r.births, r.generated = map[schema.GroupResource]*kind.Kind{}, map[string]*birth{}, map[string]string{}
 	r.needed, r.held, r.chosen = map[role.Permission]bool{}, map[string]heldPod{}, map[string]bool{}
 	r.trees, r.touched = map[kind.Instance]map[string]any{}, map[schema.GroupResource]bool{}

@@ -50,6 +50,7 @@ type id struct{ kind, namespace, name string }
 type write struct {
 	id
 	at          time.Time
+	revision    int64 // of the store; for the external state, the latest one
 	actor       actor
 	verb        client.Verb
 	kind        *kind.Kind // nil for the external state
@@ -97,6 +98,9 @@ func (r *Run) mutate(_ context.Context, req *admission.Request) error {
 	defer r.mu.Unlock()
 	if r.clientFor != nil && !background(req.Kind) && !closed(r.ended) {
 		r.touched[req.Kind.GroupResource()] = true
+		if req.Old != nil {
+			r.recordBirth(string(req.Old.GetUID()))
+		}
 		r.holdPod(req)
 	}
 	return nil
@@ -134,8 +138,38 @@ func (r *Run) admit(ctx context.Context, req *admission.Request) error {
 		obj := cmp.Or(w.old, w.new)
 		w.namespace, w.name, w.uid = obj.GetNamespace(), obj.GetName(), string(obj.GetUID())
 	}
+	if w.verb == client.Create && w.new != nil {
+		r.mu.Lock()
+		r.creating[w.uid] = w
+		r.mu.Unlock()
+	}
 	req.OnWritten(func(revision int64) { r.record(w, revision) })
 	return nil
+}
+
+// recordBirth records the creation of a stored object and of its owners, unless that is done. Others can write to the object before its
+// creator gets to record. The caller holds mu.
+func (r *Run) recordBirth(uid string) {
+	w := r.creating[uid]
+	if w == nil {
+		return
+	}
+	delete(r.creating, uid)
+	_, i := r.now()
+	r.births[uid] = &birth{w.id, w.actor, i, time.Now(), ownerOf(w.new)}
+	if prefix := w.new.GetGenerateName(); prefix != "" && len(w.name) == min(len(prefix), maxPrefix)+suffixLength {
+		r.generated[w.name] = w.name[:len(w.name)-suffixLength] + "*"
+	}
+	r.recordBirth(ownerOf(w.new))
+}
+
+// add inserts a write in the order of the store, which is not always the order in which the writers return.
+func (s *step) add(w *write) {
+	i := len(s.writes)
+	for i > 0 && s.writes[i-1].revision > w.revision {
+		i--
+	}
+	s.writes = slices.Insert(s.writes, i, w)
 }
 
 func (r *Run) record(w *write, revision int64) {
@@ -144,20 +178,15 @@ func (r *Run) record(w *write, revision int64) {
 	if closed(r.ended) {
 		return
 	}
-	s, i := r.now()
-	w.at, w.previous = time.Now(), r.runsPrevious()
-	s.writes = append(s.writes, w)
+	s, _ := r.now()
+	w.at, w.revision, w.previous = time.Now(), revision, r.runsPrevious()
+	s.add(w)
 	r.revision, r.unchecked = max(r.revision, revision), true
 	if len(r.invariants) > 0 {
 		signal(r.wake)
 	}
 	r.kinds[w.kind.GroupResource()] = w.kind.Stored()
-	if w.verb == client.Create && w.new != nil {
-		r.births[w.uid] = &birth{w.id, w.actor, i, w.at, ownerOf(w.new)}
-		if prefix := w.new.GetGenerateName(); prefix != "" && len(w.name) == min(len(prefix), maxPrefix)+suffixLength {
-			r.generated[w.name] = w.name[:len(w.name)-suffixLength] + "*"
-		}
-	}
+	r.recordBirth(w.uid)
 	r.note(entry{write: w})
 	r.guardForeign(w)
 	switch w.actor {
