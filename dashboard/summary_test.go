@@ -108,7 +108,9 @@ func TestBlockedRolloutAndItsService(t *testing.T) {
 		service := func(name, spec string) string {
 			return "\n---\n{apiVersion: v1, kind: Service, metadata: {name: " + name + ", namespace: default}, spec: {ports: [{port: 80}], " + spec + "}}"
 		}
-		f.apply(smallNode + "---\n" + strings.Replace(largeDeployment, `"8"`, `"1500m"`, 1) +
+		f.apply(smallNode)
+		time.Sleep(5 * time.Second) // until its not-ready taint is gone, so that the pod is bound at the first attempt
+		f.apply(strings.Replace(largeDeployment, `"8"`, `"1500m"`, 1) +
 			service("web", "selector: {app: web}") + service("typo", "selector: {app: wbe}") + service("manual", ""))
 		f.setPodStatus(running)
 		ann := logIn(t, f.ui, "admin-token")
