@@ -27,9 +27,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/usage/metrics"
 	"github.com/keelson-dev/keelson/internal/cluster"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
+	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/kubernetes"
-	"github.com/keelson-dev/keelson/internal/tunnel"
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 

@@ -21,8 +21,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/internal/trust"
-	"github.com/keelson-dev/keelson/internal/tunnel"
 )
 
 func TestTunnelsOutlastABalancerRestartAndAMember(t *testing.T) {

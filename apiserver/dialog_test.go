@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/dialog"
-	"github.com/keelson-dev/keelson/internal/shares"
+	"github.com/keelson-dev/keelson/internal/conn/dialog"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 )
 
 // echoes have a dialog that responds with all of its messages so far.

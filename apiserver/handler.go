@@ -18,8 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/dialog"
-	"github.com/keelson-dev/keelson/internal/membody"
+	"github.com/keelson-dev/keelson/internal/conn/dialog"
+	"github.com/keelson-dev/keelson/internal/conn/membody"
 )
 
 // handle serves a request to a kind.Handler.

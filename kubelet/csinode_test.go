@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 )
 

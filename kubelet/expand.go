@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
 // awaitsNode tells whether a claim's volume has grown and its file system has not yet.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 )
 

@@ -3,7 +3,7 @@ package store_test
 import (
 	"testing"
 
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/stretchr/testify/require"
 )

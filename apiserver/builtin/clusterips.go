@@ -23,7 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/servicecidr"
+	"github.com/keelson-dev/keelson/internal/kubernetes/servicecidr"
 )
 
 // maxRange bounds how much of a range is used: of a larger one, as IPv6 ranges are, only the beginning.

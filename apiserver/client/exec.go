@@ -10,7 +10,7 @@ import (
 	"net/url"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
 // TerminalSize is the size of a terminal, in characters.

@@ -4,7 +4,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/keelson-dev/keelson/internal/shares"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 )
 
 // Listener accepts a bounded number of connections for an http.Server, so that no client takes the file descriptors that the rest of the program

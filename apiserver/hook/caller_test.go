@@ -18,7 +18,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/hook"
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 // post calls a webhook behind a Service that h serves in memory. It fails the test if any other address is dialed.

@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
-	"github.com/keelson-dev/keelson/internal/linger"
+	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
 // The WebSocket subprotocols of logs. Without one, messages are binary.

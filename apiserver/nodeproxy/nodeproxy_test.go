@@ -29,7 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/linger"
+	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
 // DefaultPort is where a node agent listens when its node does not say.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
-	"github.com/keelson-dev/keelson/internal/spdyclient"
+	"github.com/keelson-dev/keelson/internal/conn/spdyclient"
 	"github.com/keelson-dev/keelson/kubelet/streaming"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )

@@ -11,8 +11,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
-	"github.com/keelson-dev/keelson/internal/linger"
-	"github.com/keelson-dev/keelson/internal/spdyclient"
+	"github.com/keelson-dev/keelson/internal/conn/linger"
+	"github.com/keelson-dev/keelson/internal/conn/spdyclient"
 )
 
 // featureWebSockets is in the declared features of a node whose kubelet serves stream.Protocol itself.

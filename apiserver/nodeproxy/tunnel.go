@@ -6,8 +6,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/keelson-dev/keelson/internal/duplex"
-	"github.com/keelson-dev/keelson/internal/linger"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
 // A client that forwards ports speaks SPDY, inside a WebSocket where it can. Not all agents know the latter, Kubernetes' own among them.

@@ -9,8 +9,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/duplex"
-	"github.com/keelson-dev/keelson/internal/membody"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/membody"
 )
 
 // handle serves a subresource that has a kind.Handler. The response is flushed as the handler produces it.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/dialog"
+	"github.com/keelson-dev/keelson/internal/conn/dialog"
 )
 
 func isDialog(r *http.Request, h kind.Handler) bool {

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/table"
-	"github.com/keelson-dev/keelson/internal/shares"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 )
 
 const (

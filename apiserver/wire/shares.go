@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/shares"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/linger"
+	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
 // protobufLength is the size of the length that precedes a protobuf event in a stream. A WebSocket message has none.

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/internal/kubernetes"
-	"github.com/keelson-dev/keelson/internal/policyquirk"
+	"github.com/keelson-dev/keelson/internal/kubernetes/policyquirk"
 )
 
 // ClusterAdmission runs the admission plugins of a keelson.Cluster, in the same order. Services get cluster IPs and node ports.

@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
-	"github.com/keelson-dev/keelson/internal/servicecidr"
+	"github.com/keelson-dev/keelson/internal/kubernetes/servicecidr"
 )
 
 // finalizer keeps a range while Services have addresses of it.

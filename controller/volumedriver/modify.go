@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
 // attributesChanged lets through claims that ask for another VolumeAttributesClass. That a try has failed is no reason for the next.

@@ -16,7 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
 // Parts of a StorageClass's parameters that are for who calls the driver. Source: external-provisioner.

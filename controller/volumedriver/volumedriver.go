@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
 // Config configures the controllers for one CSI driver. Name and exactly one of Controller and Conn are required.

@@ -12,8 +12,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/hostnet"
-	"github.com/keelson-dev/keelson/internal/shares"
 )
 
 // minSharedMemory is the least memory limit that the shares of clients follow from. With less, one operator could not start its informers.

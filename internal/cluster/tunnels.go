@@ -8,8 +8,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
-	"github.com/keelson-dev/keelson/internal/shares"
-	"github.com/keelson-dev/keelson/internal/tunnel"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 )
 
 // newHub leaves half of the connections to the API, so that tunnels cannot lock its clients out.

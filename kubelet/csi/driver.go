@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 // Driver is an in-process CSI driver. It consists of the two CSI services that a node needs, Identity and Node.

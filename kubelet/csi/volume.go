@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/internal/csivolume"
+	"github.com/keelson-dev/keelson/internal/kubernetes/csivolume"
 )
 
 // Volume describes a CSI volume that a pod uses.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/keelson-dev/keelson/internal/linger"
+	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
 // Each port takes two channels. A channel is one byte, which in the base64 protocol is an ASCII character from '0' on.

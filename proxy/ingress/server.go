@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/linger"
+	"github.com/keelson-dev/keelson/internal/conn/linger"
 )
 
 // ErrAlreadyRun is the sentinel for a second call of Run.

@@ -15,7 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/keelson-dev/keelson/internal/spdyclient"
+	"github.com/keelson-dev/keelson/internal/conn/spdyclient"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 

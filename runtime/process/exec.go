@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/keelson-dev/keelson/internal/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 

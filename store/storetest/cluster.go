@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/stretchr/testify/require"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission/review"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/policyquirk"
+	"github.com/keelson-dev/keelson/internal/kubernetes/policyquirk"
 )
 
 // invocation is one evaluation of a mutating policy that a request calls for.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/keelson-dev/keelson/internal/dialog"
+	"github.com/keelson-dev/keelson/internal/conn/dialog"
 )
 
 // setDialog makes a request the beginning of a dialog.

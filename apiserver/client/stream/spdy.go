@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/internal/spdyclient"
+	"github.com/keelson-dev/keelson/internal/conn/spdyclient"
 )
 
 // execSPDY is Exec over SPDY. The method is that of a WebSocket, so that whoever may have one may have the other.

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/version"
 
-	"github.com/keelson-dev/keelson/internal/featuregates"
+	"github.com/keelson-dev/keelson/internal/kubernetes/featuregates"
 )
 
 // Config describes a server.

@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/files"
-	"github.com/keelson-dev/keelson/internal/memnet"
 )
 
 // Agent is the machine of one agent. It keeps its DataDir across restarts.

@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/assets/internal/apis"
 	"github.com/keelson-dev/keelson/controller/controllertest/assets/internal/plugins"
 	"github.com/keelson-dev/keelson/internal/kubernetes"
-	"github.com/keelson-dev/keelson/internal/policyquirk"
+	"github.com/keelson-dev/keelson/internal/kubernetes/policyquirk"
 )
 
 // The admission plugins of kube-apiserver 1.37.

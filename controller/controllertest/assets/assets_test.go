@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson"
-	"github.com/keelson-dev/keelson/internal/featuregates"
+	"github.com/keelson-dev/keelson/internal/kubernetes/featuregates"
 )
 
 // TestHelp holds the help to the form in which envtest looks for flags.

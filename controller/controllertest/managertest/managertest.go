@@ -28,7 +28,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 // Config configures a [ControlPlane]. The zero value is valid.

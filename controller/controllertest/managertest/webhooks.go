@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 // webhookHost is the name under which the API server finds the test's webhooks.

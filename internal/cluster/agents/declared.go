@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 )
 
 // declared is a kind of Config.Runs, whose whole life the control plane manages.

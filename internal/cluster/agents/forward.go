@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/duplex"
-	"github.com/keelson-dev/keelson/internal/tunnel"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 )
 
 const handshakeTimeout = 10 * time.Second

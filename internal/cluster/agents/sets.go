@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 )
 
 // addSets gives a declared kind the set kind of its declaration, if it has one.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 // network connects machines in memory. It behaves like TCP: data that is sent into a partition arrives when the partition

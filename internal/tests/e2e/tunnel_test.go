@@ -16,8 +16,8 @@ import (
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/internal/memnet"
-	"github.com/keelson-dev/keelson/internal/spdyclient"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/spdyclient"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/featuregates"
+	"github.com/keelson-dev/keelson/internal/kubernetes/featuregates"
 )
 
 // workloadGate guards PodGroups, Workloads and the pod field schedulingGroup.

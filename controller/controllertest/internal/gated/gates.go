@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/featuregates"
+	"github.com/keelson-dev/keelson/internal/kubernetes/featuregates"
 )
 
 // The gates that may differ from their default although they have no rules. All others are rejected.

@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 )
 
 var allFaults = flag.Bool("all-faults", false, "explore the set controller with all single faults, and with pairs")

@@ -12,7 +12,7 @@ import (
 	"net/url"
 	"sync"
 
-	"github.com/keelson-dev/keelson/internal/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
 // Path is where a control plane accepts tunnels.

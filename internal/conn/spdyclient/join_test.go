@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/keelson-dev/keelson/internal/spdyclient"
+	"github.com/keelson-dev/keelson/internal/conn/spdyclient"
 	"github.com/keelson-dev/keelson/kubelet/streaming"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/duplex"
-	"github.com/keelson-dev/keelson/internal/linger"
-	"github.com/keelson-dev/keelson/internal/memnet"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/linger"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 // upgrade requests a stream from a handler. The channel is closed when the handler has returned.

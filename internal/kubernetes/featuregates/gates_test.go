@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/internal/featuregates"
+	"github.com/keelson-dev/keelson/internal/kubernetes/featuregates"
 )
 
 func TestParse(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
-	"github.com/keelson-dev/keelson/internal/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 )
 
 func (f *farm) set() *set {

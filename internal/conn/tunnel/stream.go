@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
 const (
