@@ -9,6 +9,20 @@
 // APIs, BuiltinControllers and Without leave parts out. Package controlplane is the same control plane without pods, for a smaller
 // binary. For another shape, import the packages that these two assemble.
 //
+// # Where to start
+//
+// Each of these packages opens with an example:
+//
+//   - To run your own kinds on machines, without pods: [github.com/keelson-dev/keelson/agent], with
+//     [github.com/keelson-dev/keelson/controlplane].
+//   - To give your program a command line: [github.com/keelson-dev/keelson/cli], or [github.com/keelson-dev/keelson/cli/clustercli] for
+//     this package's [Config].
+//   - To test in virtual time: [github.com/keelson-dev/keelson/controller/controllertest] for Keelson's controllers,
+//     [github.com/keelson-dev/keelson/controller/controllertest/managertest] for controller-runtime and client-go, and
+//     [github.com/keelson-dev/keelson/controller/controllertest/agenttest] for agents.
+//
+// The manual is in the directory docs, and begins with docs/getting-started.md.
+//
 // # Lifetime
 //
 // New checks the configuration and starts nothing. [Cluster.Run] opens the store, starts everything in order, and

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// TestRun follows docs/getting-started.md: a Fleet created with the kubeconfig gets its processes.
+// TestRun follows docs/pods.md: a Website created with the kubeconfig gets its processes.
 func TestRun(t *testing.T) {
 	t.Chdir(t.TempDir())
 	ctx, stop := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -32,18 +32,18 @@ func TestRun(t *testing.T) {
 		return err == nil
 	}, time.Minute, 10*time.Millisecond)
 	defer func() { require.NoError(t, c.Close()) }()
-	kinds, err := kind.NewSet(fleets.Kind())
+	kinds, err := kind.NewSet(websites.Kind())
 	require.NoError(t, err)
-	_, err = client.Apply(ctx, c, kinds, []byte(duel))
+	_, err = client.Apply(ctx, c, kinds, []byte(shop))
 	require.NoError(t, err)
 
-	w, err := client.For(c, fleets).Watch(ctx, client.InNamespace("default"), client.FromRevision(0))
+	w, err := client.For(c, websites).Watch(ctx, client.InNamespace("default"), client.FromRevision(0))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, w.Close()) }()
 	for {
 		e, err := w.Next(ctx)
 		require.NoError(t, err)
-		if f, ok := e.Object.(*Fleet); ok && f.Status.Ready == 3 {
+		if f, ok := e.Object.(*Website); ok && f.Status.Ready == 3 {
 			return
 		}
 	}

@@ -1,4 +1,4 @@
-// Fleets is a small orchestrator: a control plane, one node, a custom kind and its controller.
+// Websites is a small orchestrator: a control plane, one node, a custom kind and its controller.
 package main
 
 import (
@@ -34,8 +34,8 @@ func run(ctx context.Context, listen string) error {
 		return err
 	}
 	cluster, err := keelson.New(keelson.Config{
-		Kinds:       []*kind.Kind{fleets.Kind()},
-		Controllers: []func(*controller.Manager) error{addFleets},
+		Kinds:       []*kind.Kind{websites.Kind()},
+		Controllers: []func(*controller.Manager) error{addWebsites},
 		Nodes:       []keelson.NodeConfig{{Name: "node-1"}}, // runs pods as local processes
 		DataDir:     "data",
 		Listen:      listen,

@@ -12,22 +12,22 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 )
 
-const duel = `{apiVersion: games.example.com/v1, kind: Fleet, metadata: {name: duel, namespace: default}, spec: {servers: 3}}`
+const shop = `{apiVersion: web.example.com/v1, kind: Website, metadata: {name: shop, namespace: default}, spec: {servers: 3}}`
 
-func TestFleetSurvivesOutage(t *testing.T) {
+func TestWebsiteSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := controllertest.New(t, controllertest.Kinds(fleets.Kind()))
-		require.NoError(t, addFleets(cp.Manager))
+		cp := controllertest.New(t, controllertest.Kinds(websites.Kind()))
+		require.NoError(t, addWebsites(cp.Manager))
 		cp.Start()
 
 		outage := cp.Faults.Inject(controllertest.Fault{Kind: kind.Deployment.Kind(), Err: errors.New("outage")})
-		cp.Apply(duel)
+		cp.Apply(shop)
 		time.Sleep(time.Hour) // virtual time: returns at once
-		require.False(t, controllertest.Exists(cp, kind.Deployment, "default", "duel"))
+		require.False(t, controllertest.Exists(cp, kind.Deployment, "default", "shop"))
 
 		outage.Stop()
 		time.Sleep(10 * time.Minute) // longer than the longest backoff
 		cp.Idle()                    // waits until no controller has work left
-		require.EqualValues(t, 3, *controllertest.Get(cp, kind.Deployment, "default", "duel").Spec.Replicas)
+		require.EqualValues(t, 3, *controllertest.Get(cp, kind.Deployment, "default", "shop").Spec.Replicas)
 	})
 }

@@ -1,0 +1,9 @@
+package managertest_test
+
+import (
+	"testing"
+	"testing/synctest"
+)
+
+// TestExample runs the package's Example, which cannot get a *testing.T itself.
+func TestExample(t *testing.T) { synctest.Test(t, testCleaner) }

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+)
+
+func TestPipelineSurvivesACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet := agenttest.New(t, server)
+		first := fleet.AddAgent(fakeWorker("a"))
+		pipeline := &Pipeline{Spec: PipelineSpec{Steps: []JobSpec{{Script: "make"}, {Script: "make test"}}}}
+		pipeline.Namespace, pipeline.Name = "default", "release"
+		_, err := client.For(fleet.Client(), pipelines).Create(t.Context(), pipeline)
+		require.NoError(t, err)
+
+		fleet.Advance(15 * time.Minute) // the second step is half done
+		fleet.AddAgent(fakeWorker("b"))
+		first.Crash()
+
+		agenttest.WaitFor(fleet, pipelines, "default", "release", func(p *Pipeline) bool { return p.Status.Phase == agent.Succeeded })
+		second, err := client.For(fleet.Client(), jobs).Get(t.Context(), "default", "release-2")
+		require.NoError(t, err)
+		require.Equal(t, "b", second.Status.Agent)
+		require.EqualValues(t, 2, second.Status.Starts)
+	})
+}
+
+// fakeWorker configures an agent on which every script takes ten minutes.
+func fakeWorker(name string) agent.Config {
+	runner := agent.Runner[*Job]{Kind: jobs, Run: func(ctx context.Context, _ *agent.Task[*Job]) error {
+		select {
+		case <-time.After(10 * time.Minute):
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}}
+	worker := workers.New()
+	worker.Name = name
+	return agent.Config{Kind: workers.Kind(), Object: worker, Runners: []agent.AnyRunner{runner}}
+}
