@@ -38,6 +38,8 @@
 //   - room is kept for the unit itself, or for one of a gang,
 //   - two targets have the same label kubernetes.io/hostname.
 //
+// The key of a [Grouping] need not cover Unit.Kind.
+//
 // Why a unit does not fit a target is kept too until the target changes, with who could make room there, for units of the same priority that are alike to all
 // filters. It can't be where more than the target matters to these: for pods with required affinity or spread constraints that must hold, and for those that
 // the anti-affinity of others is about.
@@ -48,7 +50,8 @@
 // plugins that rejected it, and is tried again as soon as something changes that they say could help (see [Requeuer]). A plugin that
 // looks at other objects says itself when they have changed (see [Informed]). Before a unit takes a target, every earlier one that a
 // change could have helped gets an attempt. A later unit does go first if the earlier one does not fit: capacity is kept free for a large
-// unit only after Config.ReserveAfter.
+// unit only after Config.ReserveAfter. Creation times have whole seconds, so after a restart of the scheduler, units that were created
+// in the same second go by name.
 //
 // Parked units have the same shape if their [Grouping] is equal for all filters. After a change only the first of each shape is tried,
 // and the next only if that one was placed, so the cost of freed capacity grows with the number of shapes, not with the backlog. Priority

@@ -63,7 +63,8 @@ func Explore(t *testing.T, scenario func(t *T)) {
 //	failover           a second replica runs, and the leader crashes; this needs leader election
 //	upgrade            the version of DeployPrevious runs until the end of a step
 //
-// Requests for Leases and Events meet no faults, and those objects are not compared.
+// Requests for Leases and Events meet no faults, and those objects are not compared. In a cluster, the fault stale takes several API
+// servers and an informer that lists with resourceVersion=0, as client-go does without watch-list.
 type Explorer struct {
 	// Seed determines generated names, UIDs, the order of concurrent requests and the choice of pairs.
 	Seed uint64

@@ -41,11 +41,12 @@ type Operator struct {
 	// Main runs the controller until its context ends, and is called at every start. See [Manager] and [Controllers].
 	Main func(ctx context.Context, p Process) error
 
-	// Previous is like Main for the version from which an upgrade is tried. Nil means none.
+	// Previous is like Main for the version from which an upgrade is tried. Both versions have the same CRDs. Nil means none.
 	Previous func(ctx context.Context, p Process) error
 
 	// Values replaces the generated values of fields, by paths such as "spec.config" or "spec.ports[].port". An empty list leaves
-	// the field, and those below it, as the sample has it.
+	// the field, and those below it, as the sample has it. Generated values keep the form of the sample's values, and must pass the
+	// CRD's validation and the webhooks. Numbers change by small steps, and embedded Kubernetes types get a few known values.
 	Values map[string][]any
 
 	// OneWay lists fields that are never changed back or removed, such as a version. Shrinking a volume is never judged.

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	maxEdits      = 1000
+	maxEdits      = 1000         // per sample
 	maxAccepts    = 5 * maxEdits // bounds the time if most candidates are rejected
 	maxDepth      = 10           // steps to an absent field
 	maxCandidates = 6            // per edit
