@@ -37,7 +37,7 @@ type Config struct {
 
 	// Object is the agent's own object, whose name is the agent's. Run creates it unless it exists; from then on its labels
 	// and spec are the administrator's. Its status is applied at every start: fields and map entries that an earlier start
-	// reported and this one does not are removed, and those that others have written stay. So do those that only release e733163 reported.
+	// reported and this one does not are removed, and those that others have written stay.
 	Object kind.Instance
 
 	// Runners run the units that are bound to the agent: one [Runner] for each kind that the control plane lists in Agents.Runs.

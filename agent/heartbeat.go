@@ -90,7 +90,9 @@ func (h *heartbeat) run(ctx context.Context) error {
 	}
 }
 
-// timeout returns how long the next heartbeat may take.
+// timeout returns how long the next heartbeat may take before it is repeated, at the next member if there is one. The base is one interval,
+// and at least minPatience. Since repetitions add to an overload, the agent waits longer by half of its longest pause between connections,
+// and by all of it if responses are already slow. With several members, that extra wait ends in time to try another.
 func (h *heartbeat) timeout() time.Duration {
 	base := max(h.interval, minPatience)
 	if h.exclusive.Load() > 0 { // Exclusive units need the time to try another member

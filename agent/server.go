@@ -21,7 +21,7 @@ type Call struct {
 	UID      types.UID                 // of the unit
 }
 
-// CallOf describes a request to Config.Handler. It returns the zero Call if the control plane is of release e733163.
+// CallOf describes a request to Config.Handler.
 func CallOf(r *http.Request) Call { return Call(agentapi.CallOf(r.Header)) }
 
 // serve serves a.handler through a tunnel, and on a.listener if there is one, until ctx is canceled.

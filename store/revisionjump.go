@@ -9,7 +9,8 @@ import (
 
 // A restore or recovery knows nothing of earlier ones, yet must not hand out their revisions again: a client that has seen one would
 // resume its watch in another history. So it takes its revision from the clock, which counts a million revisions a second, more than a
-// store can write. A random part separates restores whose clocks agree.
+// store can write. A random part separates restores whose clocks agree: the chance that a client of one is affected by the other is at
+// most 1 in clockSpread for each write that is made before it reconnects.
 const (
 	clockEpoch = 1_735_689_600_000_000 // 2025-01-01 in Unix microseconds; an earlier clock is wrong
 	// clockLimit is 250 years later. It keeps revisions below 2^53, up to which a float64, and so any reader of JSON, is exact.

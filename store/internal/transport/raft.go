@@ -12,6 +12,7 @@ import (
 )
 
 // raftTimeout bounds the reading and writing of one of Raft's messages; snapshots take as much longer as they are large.
+// With Raft's default scale of 256 KiB for each timeout, a snapshot must average about 50 KiB/s.
 const raftTimeout = 5 * time.Second
 
 // Raft is Raft's own transport over the connections of peers. It can also give Raft messages that came
