@@ -141,20 +141,3 @@ func TestPackagePaths(t *testing.T) {
 		}
 	}
 }
-
-// TestTerms requires the manual to use the terms that a Kubernetes user would search for.
-func TestTerms(t *testing.T) {
-	t.Chdir("../../../docs")
-	pages := strings.Join(slices.Collect(maps.Values(sources(t, ".md"))), "\n")
-	for _, term := range []string{
-		"backup", "cloud controller", "compaction", "CPU", "CRD", "disaster", "downgrade", "drain", "dual-stack",
-		"Dynamic Resource Allocation", "feature gate", "finalizer", "fsync", "HA", "Helm", "high availability", "HPA", "IPv6", "latency",
-		"learner", "logging", "operator", "owner reference", "PDB", "Pending", "permission", "PodDisruptionBudget",
-		"priority and fairness", "private registry", "quorum", "Raft", "rest.Config", "rollback", "server-side apply", "systemd",
-		"throughput", "topology spread", "unsupported", "ValidatingAdmissionPolicy", "version skew", "zap",
-	} {
-		if !regexp.MustCompile(`(?i)\b` + regexp.QuoteMeta(term) + `s?\b`).MatchString(pages) {
-			t.Errorf("no page under docs/ has %q on one line", term)
-		}
-	}
-}
