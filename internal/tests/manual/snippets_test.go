@@ -34,64 +34,64 @@ import (
 
 // This file holds the Go snippets of the manual that no Example or example program has.
 
-type FleetSpec struct {
+type WebsiteSpec struct {
 	Servers int32 `json:"servers"`
 }
 
-type FleetStatus struct {
+type WebsiteStatus struct {
 	Ready int32 `json:"ready"`
 }
 
-type Fleet = kind.Object[FleetSpec, FleetStatus]
+type Website = kind.Object[WebsiteSpec, WebsiteStatus]
 
-var fleets = kind.Must(kind.Define[FleetSpec, FleetStatus]("games.example.com/v1", "Fleet")).With(kind.Strategy{
+var websites = kind.Must(kind.Define[WebsiteSpec, WebsiteStatus]("web.example.com/v1", "Website")).With(kind.Strategy{
 	Default: func(obj kind.Instance) {
-		if f := obj.(*Fleet); f.Spec.Servers == 0 {
-			f.Spec.Servers = 1
+		if w := obj.(*Website); w.Spec.Servers == 0 {
+			w.Spec.Servers = 1
 		}
 	},
 	Validate: func(obj, _ kind.Instance) field.ErrorList {
-		if n := obj.(*Fleet).Spec.Servers; n > 100 {
+		if n := obj.(*Website).Spec.Servers; n > 100 {
 			return field.ErrorList{field.Invalid(field.NewPath("spec", "servers"), n, "must be at most 100")}
 		}
 		return nil
 	},
 	Scale: &kind.Scale{ // for kubectl scale and HorizontalPodAutoscalers
 		Get: func(obj kind.Instance) autoscalingv1.Scale {
-			return autoscalingv1.Scale{Spec: autoscalingv1.ScaleSpec{Replicas: obj.(*Fleet).Spec.Servers}}
+			return autoscalingv1.Scale{Spec: autoscalingv1.ScaleSpec{Replicas: obj.(*Website).Spec.Servers}}
 		},
-		Set: func(obj kind.Instance, replicas int32) { obj.(*Fleet).Spec.Servers = replicas },
+		Set: func(obj kind.Instance, replicas int32) { obj.(*Website).Spec.Servers = replicas },
 	},
 	Columns: []kind.Column{ // all columns of kubectl get; table is the package apiserver/table
 		table.Name(),
-		{Name: "Ready", Type: "integer", Cell: func(obj kind.Instance, _ time.Time) any { return obj.(*Fleet).Status.Ready }},
+		{Name: "Ready", Type: "integer", Cell: func(obj kind.Instance, _ time.Time) any { return obj.(*Website).Status.Ready }},
 	},
 })
 
 func TestStrategy(t *testing.T) {
-	ctx, typed := t.Context(), client.For(start(t, keelson.Config{Kinds: []*kind.Kind{fleets.Kind()}}).Client(), fleets)
-	f := fleets.New()
-	f.Namespace, f.Name = "default", "duel"
-	f, err := typed.Create(ctx, f)
+	ctx, typed := t.Context(), client.For(start(t, keelson.Config{Kinds: []*kind.Kind{websites.Kind()}}).Client(), websites)
+	w := websites.New()
+	w.Namespace, w.Name = "default", "shop"
+	w, err := typed.Create(ctx, w)
 	require.NoError(t, err)
-	require.EqualValues(t, 1, f.Spec.Servers)
-	require.ErrorContains(t, typed.Scale(ctx, "default", "duel", 101), "must be at most 100")
+	require.EqualValues(t, 1, w.Spec.Servers)
+	require.ErrorContains(t, typed.Scale(ctx, "default", "shop", 101), "must be at most 100")
 }
 
 func TestAdmission(t *testing.T) {
 	owned := admission.Plugin{Name: "team-label", Validate: func(_ context.Context, r *admission.Request) error {
-		if r.Verb == client.Create && r.Kind.Is(fleets.Kind()) && r.Object.GetLabels()["team"] == "" {
-			return admission.Forbidden(r, "a Fleet needs the label team")
+		if r.Verb == client.Create && r.Kind.Is(websites.Kind()) && r.Object.GetLabels()["team"] == "" {
+			return admission.Forbidden(r, "a Website needs the label team")
 		}
 		return nil
 	}}
-	cluster := start(t, keelson.Config{Kinds: []*kind.Kind{fleets.Kind()}, Admission: []admission.Plugin{owned}})
-	f := fleets.New()
-	f.Namespace, f.Name = "default", "duel"
-	_, err := client.For(cluster.Client(), fleets).Create(t.Context(), f)
+	cluster := start(t, keelson.Config{Kinds: []*kind.Kind{websites.Kind()}, Admission: []admission.Plugin{owned}})
+	w := websites.New()
+	w.Namespace, w.Name = "default", "shop"
+	_, err := client.For(cluster.Client(), websites).Create(t.Context(), w)
 	require.True(t, apierrors.IsForbidden(err), "%v", err)
-	f.Labels = map[string]string{"team": "red"}
-	_, err = client.For(cluster.Client(), fleets).Create(t.Context(), f)
+	w.Labels = map[string]string{"team": "red"}
+	_, err = client.For(cluster.Client(), websites).Create(t.Context(), w)
 	require.NoError(t, err)
 }
 
