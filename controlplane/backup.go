@@ -39,17 +39,22 @@ type BackupSchedule struct {
 	Every time.Duration
 
 	// Keep is how many backups are kept. Zero means 5. Those from before a restore, or of another cluster, are never deleted.
+	// Older ones are deleted only once the new one is complete.
 	Keep int
 
 	// Passphrase encrypts the backups; see BackupOptions.
 	Passphrase string
 
 	// Storage receives the backups instead of Dir. All members must use the same one, because only the leader takes scheduled backups.
+	// A transfer fails after 10 minutes without progress.
 	Storage BackupStorage
 
 	// RestoreIfEmpty restores the newest backup when Run finds no cluster in DataDir, as on a new machine. Run fails if the storage
 	// is unreachable, has no backup or has those of an unrelated cluster, or if the newest backup is corrupt. It is for a single control
-	// plane: it excludes Config.Join and Config.Member, and no member can join.
+	// plane: it excludes Config.Join and Config.Member, and no member can join. A member that lost its disk would start a second cluster.
+	//
+	// A backup that is dated over a minute in the future is an error too. A restore that a crash has interrupted is repeated. If DataDir
+	// holds a cluster, it starts even if the storage is unreachable.
 	RestoreIfEmpty bool
 
 	// FirstStart lets RestoreIfEmpty start a new cluster if the storage has no backup. Unset it afterwards, so that a mistyped bucket

@@ -20,6 +20,17 @@
 // the last-applied-configuration annotation of every object. A value that a workload copies elsewhere, such as into its log,
 // is shown.
 //
+// # Health
+//
+// An object is unhealthy if one of these applies:
+//
+//   - A condition reports it, such as Ready=False, Synced=False, Degraded=True, or False with an error as its reason.
+//   - A column named Status, State, Phase, Ready or Healthy reports it. A unit is judged by its status, whatever its columns.
+//   - The observedGeneration of its status or of a healthy condition is older than its spec.
+//   - It is being rolled out, unless it is paused, is held by its update strategy, or waits only for busy units.
+//   - It is a lost agent or a unit on one, or a Service whose selector matches no ready pod.
+//   - It is being deleted.
+//
 // # Live pages
 //
 // Pages are rendered on the server, and work without JavaScript. A script reloads the visible page every two seconds and applies

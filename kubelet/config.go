@@ -160,6 +160,7 @@ type Config struct {
 
 	// ShutdownGracePeriod is how long systemd-logind delays a shutdown or reboot of the machine while the kubelet terminates its pods; zero turns graceful
 	// node shutdown off. The last ShutdownGracePeriodCriticalPods of it are for pods with a system priority class, which are terminated after the others.
+	// The kubelet raises logind's InhibitDelayMaxSec with a file in /run/systemd/logind.conf.d; check it with systemd-inhibit --list.
 	ShutdownGracePeriod, ShutdownGracePeriodCriticalPods time.Duration
 
 	// Dial opens the connections of probes and lifecycle hooks to pods; nil means the network.

@@ -31,7 +31,8 @@ type claimReference struct {
 // volumeStatsTimeout bounds what a driver that hangs costs those who want the rest.
 const volumeStatsTimeout = 3 * time.Second
 
-// addVolumes asks drivers how full the volumes of pods are. Those that don't say are left out.
+// addVolumes asks drivers how full the volumes of pods are. Those that don't say are left out. So kubelet_volume_stats_used_bytes
+// exists only if the driver provides it, or if the size of a local volume is enforced.
 func (k *Kubelet) addVolumes(ctx context.Context, pods []podStats) {
 	if !k.active() {
 		return

@@ -96,6 +96,11 @@
 // As with kube-scheduler, the best are those that violate the fewest PodDisruptionBudgets; then those whose highest priority is the lowest; then the
 // lowest sum of priorities; then the fewest; then those of which the most important ones have started last.
 //
+// A gang compares its topology domains in the same order. A gang that is evicted whole is one victim, with the priority of its most
+// important unit. If a domain has at most 16 possible victims, a bounded search of their combinations finds the best for a gang, and
+// for a unit that would violate a budget. Otherwise, and with extenders, victims are chosen for one unit at a time, which may miss the
+// best combination. Among units of custom kinds, the least important spend a budget.
+//
 // PodDisruptionBudgets are respected as far as others can leave instead. What is needed for it: the rights to delete pods, to write
 // their status and to watch PodDisruptionBudgets, as system:kube-scheduler has them.
 //

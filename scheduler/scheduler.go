@@ -43,6 +43,11 @@ type Config struct {
 	// units cannot starve it. Only more important units are placed in that capacity, which is otherwise idle: use it for units that
 	// end. One unit or gang of each priority can reserve at a time. Likewise, the first unit or gang of a namespace that a [Holder]
 	// holds reserves quota as it is freed. 0 means never.
+	//
+	// Capacity is reserved on the suitable target with the fewest units. If that target gets no emptier for ReserveAfter, the reservation
+	// moves to one that has freed capacity meanwhile, and that wait doubles with each move. A gang with a topology moves only within its
+	// domain. A unit reserves no quota if it exceeds the whole quota or would fit no empty target. A target that an extender rejects is
+	// not suitable for either reservation, even if the extender only finds it full.
 	ReserveAfter time.Duration
 
 	// Logger is where decisions are reported at debug level and failures above; nil means nowhere.

@@ -46,6 +46,7 @@ type Workload struct {
 
 	// More are further kinds of unit, each with its own Units, Pod, Bind and Evict. All kinds share the targets and their resources,
 	// the queue, quotas and gangs, and preempt each other. An entry's Targets must be nil or the same kind, and its Node is not used.
+	// A kind without Evict is never a victim. Units of different kinds can have the same name; plugins tell them apart by Unit.Kind.
 	More []Workload
 }
 

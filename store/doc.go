@@ -59,6 +59,8 @@
 // measures the writes to its log. A leader hands over within ten seconds if at least two voters cannot connect to it, or if most of its
 // writes take over 250 ms and a quorum's are four times as fast. It stays if no voter is both better and able to win an election;
 // voters of earlier releases count as neither. An idle cluster writes nothing, so a slow disk shows from its first write on.
+// If only one follower cannot connect to the leader, there is no election. That follower cannot write or read linearizably, and
+// installs no snapshot until it can connect.
 //
 // A store that has run without a name becomes the first member of a cluster when it is opened with a Name, and Peers that
 // has only this, or while it runs by [Store.Found]; its files are the cluster's from then on. A member's files know its name, and are refused under another.
@@ -69,7 +71,8 @@
 //
 // Never return a member to an earlier copy of its directory. It catches up if the others are running, and does not vote for a candidate
 // that lacks what a responding peer has committed. But with members that are behind, it can form a quorum that lacks acknowledged
-// writes. A member that has those then stops with [ErrDiverged] and keeps them for [Recover].
+// writes. A member that has those then stops with [ErrDiverged] and keeps them for [Recover]. It can miss the loss after a crash, or
+// if the leader has since caught up from a snapshot; see docs/failures.md.
 //
 // A member without data takes no part until its peers confirm its Config: a majority of them for a founder, one for a member that joins.
 // It stops with [ErrConfig] if a peer already belongs to another cluster, if the founders' Peers differ, or if the cluster has seen it
@@ -99,6 +102,7 @@
 // A corrupt or truncated data file makes Open fail with [ErrCorrupt]. A failed disk sync is final: the store stops
 // taking writes and reads with [ErrFailed], because what the disk holds is no longer known; open it again. So is a write
 // to the disk that takes longer than Config.DiskTimeout. Before the disk is full, puts are refused with [ErrDiskFull].
+// If the newest snapshot is corrupt, Open uses the previous one, provided that the log reaches back to it.
 //
 // # Files
 //

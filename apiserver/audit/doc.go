@@ -8,6 +8,7 @@
 //
 // The policy says for each request how much is recorded: nothing, who and what (Metadata), what was sent (Request), what came back as well
 // (RequestResponse). Bodies are recorded at the last two levels alone, so keep Secrets, ConfigMaps and tokens at Metadata.
+// A requestObject is the object as it was sent, before defaulting.
 //
 // # Cost and loss
 //

@@ -26,11 +26,17 @@
 //
 // The structs may have every field that encoding/json writes and reads back, such as time.Time, netip.Addr, *big.Int and types that encode
 // themselves. An object is what its JSON says: fields that are not in it are not stored. [Kind.Complete] refuses fields that have no JSON.
-// Server-side apply refuses whole numbers beyond int64, which it can't carry; other writes take them.
+// Server-side apply refuses whole numbers beyond int64, which it can't carry; other writes take them. A []metav1.Condition is merged
+// by type in any kind.
 //
 // # Encodings
 //
 // [Kind.Encode] gives the form that is stored: for the built-in kinds the protobuf envelope that kube-apiserver
 // writes to etcd, for the others JSON. The server packs it (package packed). [Kind.Decode] reads all of that. JSON is the encoding of k8s.io/apimachinery:
 // field names are case-sensitive, and strict decoding reports unknown and duplicate fields.
+//
+// # Binary size
+//
+// The package exports the built-in kinds, so it links k8s.io/api, which is about a third of an agent's binary. The linker keeps the
+// generated methods of unused kinds too, because each of those packages lists its types when it is initialized.
 package kind

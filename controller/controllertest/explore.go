@@ -70,6 +70,7 @@ type Explorer struct {
 	Seed uint64
 
 	// Pairs is how many runs with two faults are made if no single fault finds anything. 0 means 100; negative means none.
+	// The search begins with pairs whose second fault hits the recovery from the first.
 	Pairs int
 
 	// Replays is how often each finding is repeated to measure how reliably it replays. 0 means 10; negative means never.
@@ -183,5 +184,9 @@ func (t *T) RBAC(paths ...string) { t.run.RBAC(paths) }
 //	t.Ignore("PersistentVolumeClaim default/data-*", "orphaned")
 //
 // Generated names, UIDs, allocated IPs and node ports, timestamps, the order of lists, the reasons and messages of conditions,
-// and values that differ between fault-free runs are always ignored.
+// and values that differ between fault-free runs are always ignored. Copies of such a value, like a password in a Secret and in a
+// database, must still agree.
+//
+// The check no-op accepts server-side applies and unchanged statuses. A controller that replaces all labels of its children on purpose
+// needs Ignore.
 func (t *T) Ignore(object string, aspects ...string) { t.run.Ignore(object, aspects...) }

@@ -8,5 +8,6 @@
 // ensures progress when all holders wait for more. So the bound is the budget plus the largest request.
 //
 // Requests wait in rounds, one for each user, and privileged users go first. A user gets at most a quarter of either half. The last
-// quarter is reserved for small requests, such as heartbeats, and for privileged users.
+// quarter is reserved for small requests, such as heartbeats, and for privileged users. Privileged users are system:masters, the
+// scheduler, the controller manager and the ServiceAccounts of kube-system. Clients in the process are not charged.
 package budget

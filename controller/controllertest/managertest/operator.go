@@ -26,7 +26,16 @@ import (
 //	never-ready  change the image and delete the samples while their pods never become ready
 //
 // Creating an object and then changing it must end like creating the changed object. A value or a change that the API server
-// rejects, or that the controller refuses in the object's status, is not a finding.
+// rejects, or that the controller refuses in the object's status, is not a finding. A Warning event also counts as a rejection, but a
+// reason such as Progressing does not. These are not judged either:
+//
+//   - claims, Jobs and revisions that stay, and objects whose status reports that they have finished;
+//   - existing Jobs and bare pods that keep their spec, unless they have a checksum of it;
+//   - fields whose names suggest that they pause or bootstrap something, and those that the CRD describes as immutable or as used only
+//     at creation.
+//
+// One field is varied at a time, with about 1,000 edits for a sample at most, and up to 10 levels deep. The sample's own fields come
+// first, and replicas also go to 0 and 1. Faults are placed in a scenario with up to three edits that cause new kinds of requests.
 type Operator struct {
 	// Manifests lists the files and directories with CRDs and webhook configurations, as in [Config].
 	Manifests []string

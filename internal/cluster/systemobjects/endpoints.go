@@ -40,7 +40,8 @@ func sliceName(member string) string {
 
 // ensureEndpoints maintains the endpoints of the kubernetes Service. Each control plane writes its own EndpointSlice,
 // and the store's leader deletes those of members that are gone or silent. That needs no heartbeat writes, and a member
-// that returns writes its slice again.
+// that returns writes its slice again. A control plane that listens on loopback is not an endpoint, unless it uses the embedded
+// network.
 func (r *Reconciler) ensureEndpoints(ctx context.Context) error {
 	return errors.Join(r.ensureOwnSlice(ctx), r.pruneSlices(ctx), r.mirrorSlices(ctx))
 }

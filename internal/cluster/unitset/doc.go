@@ -5,4 +5,7 @@
 //
 // Two things keep a decision from being outdated when it is carried out. A unit is deleted only in the version that was read, so one that
 // has become busy stays. And whatever spends a set's budget holds that set's lock, and reads from the server instead of a cache.
+//
+// A revision becomes stable when its units are available and only busy old ones are left. A set that is paused or past its deadline
+// keeps its size with the stable template. The loss of units or agents starts no rollout, and changes only the condition Available.
 package unitset

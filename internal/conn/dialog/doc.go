@@ -1,5 +1,5 @@
 // Package dialog exchanges many small messages within one HTTP request. Agents send their heartbeats this way, because a request for each
-// costs several times the CPU.
+// costs several times the CPU. The request is authorized and audited only when it begins.
 //
 // The client sends a POST and keeps its body open. Each line of the body is a message, and the server responds to each with one line, in
 // order. An empty line from the server is a signal, which it may send at any time after its first response.

@@ -14,7 +14,8 @@
 // # What is estimated
 //
 // Costs are estimates. They leave out the objects that a slow response keeps in memory after they were replaced or deleted, because those
-// are shared. Such responses are ended when the live heap approaches the memory limit.
+// are shared. Such responses are ended when the live heap approaches the memory limit. A response counts as 1 MiB until it is encoded,
+// so larger ones that begin together can exceed their pool.
 //
 // # Concurrency
 //
