@@ -14,7 +14,7 @@ import (
 
 const (
 	surgeAgents    = 100 // that return late to one member within a quarter of the timeout
-	maxExtensions  = 24  // in a row, so that an endless surge does not hide losses
+	maxExtensions  = 24  // in a row, so that an endless surge does not hide losses; they last for 7 to 10 timeouts
 	renewalWorkers = 4096
 )
 

@@ -15,6 +15,7 @@ import (
 
 var (
 	snippet = regexp.MustCompile("(?ms)^```go\n(.*?)^```$")
+	fenced  = regexp.MustCompile("(?ms)^```.*?^```$")
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	mention = regexp.MustCompile(`\bdocs/[\w/-]+\.md\b`)
@@ -84,7 +85,7 @@ func TestLinks(t *testing.T) {
 	t.Chdir("../../..") // the repository root
 	pages := sources(t, ".md")
 	for page, text := range pages {
-		for _, l := range link.FindAllStringSubmatch(snippet.ReplaceAllString(text, ""), -1) { // a generic call looks like a link
+		for _, l := range link.FindAllStringSubmatch(fenced.ReplaceAllString(text, ""), -1) { // a generic call looks like a link
 			file, place, _ := strings.Cut(l[1], "#")
 			if strings.Contains(file, "://") {
 				continue
