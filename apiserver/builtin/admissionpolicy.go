@@ -15,8 +15,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/expr"
 	"github.com/keelson-dev/keelson/apiserver/internal/gonames"
-	"github.com/keelson-dev/keelson/apiserver/internal/jsonpath"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/jsonpath"
 )
 
 func paramKind(k *admissionv1.ParamKind) string {

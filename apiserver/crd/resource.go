@@ -18,8 +18,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
-	"github.com/keelson-dev/keelson/apiserver/internal/jsonpath"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/kubernetes/jsonpath"
 )
 
 // resource is one version of a custom resource: how its objects are treated.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/keelson-dev/keelson/apiserver/internal/jsonpath"
+	"github.com/keelson-dev/keelson/internal/kubernetes/jsonpath"
 )
 
 func TestPaths(t *testing.T) {
