@@ -7,6 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/builtin"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
@@ -69,6 +71,7 @@ func New(app App) Commands {
 	p := &command.Program{
 		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs, AlwaysPrintToken: app.AlwaysPrintToken,
 		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard,
+		Builtins: builtin.Essential,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,
@@ -85,8 +88,24 @@ func New(app App) Commands {
 	return Commands(command.New(p))
 }
 
-// Main executes a command with the process's arguments, and exits: with 2 after an error that precedes a command's RunE, such as a wrong
-// flag, with the remote command's code after exec, and with 1 after any other error. Long flags may have one dash.
+// WithClient sets the RunE of an application's own command, and returns the command. It finds the cluster and the credentials as the
+// built-in commands do, and gets their flags: --kubeconfig, --server, --certificate-authority, --token, --token-file and --namespace.
+//
+// The client is closed when run returns. The namespace is never empty. If cmd.Args is nil, the command takes no arguments.
+func (c Commands) WithClient(
+	cmd *cobra.Command, run func(ctx context.Context, c client.Client, namespace string, args []string) error,
+) *cobra.Command {
+	return command.WithClient(c.Root, cmd, run)
+}
+
+// Finalize adds the commands and flags that give way to the application's own: apply, get, delete and wait, and all that later releases
+// bring. Each is added only if its name is still free, and a flag loses its shorthand if that is taken.
+//
+// Main calls it. An application that calls cobra's Execute itself calls Finalize first, with the root of its complete tree.
+func Finalize(root *cobra.Command) { command.Finalize(root) }
+
+// Main calls [Finalize], executes a command with the process's arguments, and exits: with 2 after an error that precedes a command's RunE,
+// such as a wrong flag, with the remote command's code after exec, and with 1 after any other error. Long flags may have one dash.
 //
 // SIGINT and SIGTERM cancel the command's context. A second signal, at least a second later, ends the process.
 func Main(root *cobra.Command) {

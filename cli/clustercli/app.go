@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/dashboard"
@@ -21,13 +22,14 @@ type App struct {
 	// Node has the defaults of the command node, whose flags are written into it. Nil means no such command.
 	Node *keelson.JoinConfig
 
-	Agent          *agent.Config
-	RunAgent       func(ctx context.Context, a *agent.Agent) error
-	BackupStorages map[string]func(ctx context.Context, url string) (keelson.BackupStorage, error)
-	Dashboard      dashboard.Config
-	Kubeconfig     string
-	EnvPrefix      string
-	JSONLogs       bool
+	Agent            *agent.Config
+	RunAgent         func(ctx context.Context, a *agent.Agent) error
+	BackupStorages   map[string]func(ctx context.Context, url string) (keelson.BackupStorage, error)
+	Dashboard        dashboard.Config
+	Kubeconfig       string
+	EnvPrefix        string
+	JSONLogs         bool
+	AlwaysPrintToken bool
 }
 
 // Commands are [cli.Commands] and node.
@@ -38,13 +40,24 @@ type Commands struct {
 
 // New creates the commands. They can be executed once.
 func New(app App) Commands {
+	p := app.program()
+	commands := Commands{Commands: cli.Commands(command.New(p))}
+	if app.Node != nil {
+		commands.Node = (&node{cfg: app.Node}).command(p)
+		commands.Root.AddCommand(commands.Node)
+	}
+	return commands
+}
+
+func (app App) program() *command.Program {
 	cfg := app.Config
 	if cfg == nil {
 		cfg = &keelson.Config{}
 	}
 	p := &command.Program{
-		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
+		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs, AlwaysPrintToken: app.AlwaysPrintToken,
 		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
+		Builtins: builtin.Kinds,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,
@@ -58,12 +71,7 @@ func New(app App) Commands {
 			return app.Started(ctx, plane.(*keelson.Cluster))
 		}
 	}
-	commands := Commands{Commands: cli.Commands(command.New(p))}
-	if app.Node != nil {
-		commands.Node = (&node{cfg: app.Node}).command(p)
-		commands.Root.AddCommand(commands.Node)
-	}
-	return commands
+	return p
 }
 
 // NewNode returns the command node alone, as the root of a binary for machines that run no control plane.

@@ -25,6 +25,7 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 // Execute runs the command that args select, prints its error and returns the exit code.
 func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	root.SilenceErrors, root.SilenceUsage = true, true
+	Finalize(root)
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd(args...)
 	started := false

@@ -31,6 +31,8 @@ type Program struct {
 	JSONLogs, AlwaysPrintToken  bool
 	Pods                        bool // the control plane is a keelson.Cluster
 
+	Builtins func() []*kind.Kind // the control plane's built-in kinds
+
 	Config   Config
 	NewPlane func() (Plane, error)
 	Started  func(context.Context, Plane) error // may be nil
@@ -82,7 +84,7 @@ type Commands struct {
 	Root, Server, Agent *cobra.Command
 }
 
-// New creates a program's commands.
+// New creates a program's commands. A new command goes into the call of LaterCommands: applications may own its name.
 func New(p *Program) Commands {
 	p.Name = cmp.Or(p.Name, strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe"))
 	root := group(p.Name, "Run and operate a cluster")
@@ -104,6 +106,8 @@ func New(p *Program) Commands {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
 	}
 	root.AddCommand(p.rolloutCommands()...)
+	additionsOf(root).program = p
+	LaterCommands(root, p.applyCommand(), p.getCommand(), p.deleteCommand(), p.waitCommand())
 	return p.commands
 }
 

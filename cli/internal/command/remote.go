@@ -16,6 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/yaml"
 
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
@@ -40,9 +41,8 @@ type remoteFlags struct {
 	kubeconfig, server, token, caFile string
 }
 
-// remoteCommand makes cmd connect to the cluster and call run. The command may also have the flags of withNamespace, withOutput and
-// withTimeout.
-func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context, r *remote, args []string) error) *cobra.Command {
+// connected makes cmd connect to the cluster and call run. The command may also have the flag of withNamespace.
+func (p *Program) connected(cmd *cobra.Command, run func(ctx context.Context, r *remote, args []string) error) *cobra.Command {
 	var flags remoteFlags
 	f := cmd.Flags()
 	f.StringVar(&flags.kubeconfig, "kubeconfig", "", "the caller's kubeconfig `file`; without it, "+p.kubeconfigHelp())
@@ -53,7 +53,7 @@ func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context
 		cmd.Args = arguments(0, 0)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkFlags(f); err != nil {
+		if err := checkFlags(cmd.Flags()); err != nil {
 			return err
 		}
 		ctx, stop := WithSignals(cmd.Context())
@@ -63,7 +63,19 @@ func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context
 			return err
 		}
 		defer r.client.Close()
-		timeout, _ := f.GetDuration("timeout") // 0 without the flag
+		err := run(ctx, r, args)
+		if apierrors.IsUnauthorized(err) {
+			return fmt.Errorf("%w: %s does not accept the credentials, which may be expired or revoked", err, r.config.Server)
+		}
+		return err
+	}
+	return cmd
+}
+
+// remoteCommand is connected for a command that may also have the flag of withTimeout.
+func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context, r *remote, args []string) error) *cobra.Command {
+	return p.connected(cmd, func(ctx context.Context, r *remote, args []string) error {
+		timeout, _ := cmd.Flags().GetDuration("timeout") // 0 without the flag
 		if timeout < 0 {
 			return usagef("--timeout %s: want a positive duration, or 0 for none", timeout)
 		}
@@ -75,15 +87,21 @@ func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context
 			defer r.timer.Stop()
 		}
 		err := run(ctx, r, args)
-		switch {
-		case err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded):
+		if err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 			return fmt.Errorf("--timeout %s has passed: %w", timeout, err)
-		case apierrors.IsUnauthorized(err):
-			return fmt.Errorf("%w: %s does not accept the credentials, which may be expired or revoked", err, r.config.Server)
 		}
 		return err
-	}
-	return cmd
+	})
+}
+
+// ClientFunc is the body of an application's command.
+type ClientFunc = func(ctx context.Context, c client.Client, namespace string, args []string) error
+
+// WithClient implements cli.Commands.WithClient.
+func WithClient(root, cmd *cobra.Command, run ClientFunc) *cobra.Command {
+	return additionsOf(root).program.connected(withNamespace(cmd), func(ctx context.Context, r *remote, args []string) error {
+		return run(ctx, r.client, r.namespace, args)
+	})
 }
 
 // confirm is the function confirm. --timeout begins again when the user has answered.

@@ -16,6 +16,9 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	kjson "sigs.k8s.io/json"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
 )
 
 // requestTimeout is the default --timeout of commands that make a few quick requests.
@@ -39,6 +42,11 @@ func (r *remote) call(ctx context.Context, method, path string, request, respons
 
 // open is call for a response that is a stream.
 func (r *remote) open(ctx context.Context, method, path string, request any) (io.ReadCloser, error) {
+	return r.openAs(ctx, "application/json, */*", method, path, request)
+}
+
+// openAs is open with an Accept header. It serves the forms of the Kubernetes API that a client.Client lacks, such as tables.
+func (r *remote) openAs(ctx context.Context, accept, method, path string, request any) (io.ReadCloser, error) {
 	var body bytes.Buffer
 	if request != nil {
 		if err := json.NewEncoder(&body).Encode(request); err != nil {
@@ -50,6 +58,7 @@ func (r *remote) open(ctx context.Context, method, path string, request any) (io
 		return nil, err
 	}
 	r.setHeaders(req.Header)
+	req.Header.Set("Accept", accept)
 	transport, err := r.transport()
 	if err != nil {
 		return nil, err
@@ -65,9 +74,38 @@ func (r *remote) open(ctx context.Context, method, path string, request any) (io
 	return nil, responseError(req, resp)
 }
 
+// read decodes the response to a GET. Whole numbers in fields of type any become int64, as in unstructured objects.
+func (r *remote) read(ctx context.Context, accept, path string, response any) error {
+	body, err := r.openAs(ctx, accept, http.MethodGet, path, nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	data, err := io.ReadAll(body)
+	if err == nil {
+		err = kjson.UnmarshalCaseSensitivePreserveInts(data, response)
+	}
+	if err != nil {
+		return fmt.Errorf("GET %s: read the response: %w", path, err)
+	}
+	return nil
+}
+
+// do sends a request of the Kubernetes API, and prints the server's warnings. The object is nil if the response has none.
+func (r *remote) do(ctx context.Context, req *client.Request) (*object, error) {
+	resp, err := r.client.Do(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, warning := range resp.Warnings {
+		r.note("Warning: %s", printable(warning))
+	}
+	obj, _ := resp.Object.(*object)
+	return obj, nil
+}
+
 func (r *remote) setHeaders(h http.Header) {
 	h.Set("Content-Type", "application/json")
-	h.Set("Accept", "application/json, */*")
 	h.Set("User-Agent", r.config.UserAgent)
 	if r.config.Token != "" {
 		h.Set("Authorization", "Bearer "+r.config.Token)
@@ -125,11 +163,19 @@ func poll(ctx context.Context, done func() (bool, error)) error {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !pause(ctx, 500*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(500 * time.Millisecond):
 		}
+	}
+}
+
+// pause reports false if ctx is canceled first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
 	}
 }
 

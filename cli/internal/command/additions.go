@@ -1,0 +1,107 @@
+package command
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// additions are the subcommands and flags that a command gets once the application has added its own. Applications written against an
+// earlier release may own any name that it left free. pflag panics on a second flag, and cobra picks either of two commands.
+//
+// Finalize is given only a cobra tree, so the additions travel in it, as the value of a hidden flag.
+type additions struct {
+	commands []*cobra.Command
+	flags    []func(*pflag.FlagSet)
+	program  *Program // set on the program's root only
+}
+
+const additionsFlag = "keelson-additions"
+
+func (*additions) String() string   { return "" }
+func (*additions) Type() string     { return "" }
+func (*additions) Set(string) error { return errors.New("it cannot be set") }
+
+func additionsOf(cmd *cobra.Command) *additions {
+	f := cmd.Flags()
+	if f.Lookup(additionsFlag) == nil {
+		f.VarPF(&additions{}, additionsFlag, "", "").Hidden = true
+	}
+	return f.Lookup(additionsFlag).Value.(*additions)
+}
+
+// LaterCommands makes Finalize add each subcommand, unless the application uses its name as a command or an alias.
+func LaterCommands(parent *cobra.Command, subcommands ...*cobra.Command) {
+	a := additionsOf(parent)
+	a.commands = append(a.commands, subcommands...)
+}
+
+// LaterFlags makes Finalize add each flag that define creates, unless the application uses its name. Bind such a flag to a variable:
+// a lookup by name may find the application's.
+func LaterFlags(cmd *cobra.Command, define func(*pflag.FlagSet)) {
+	a := additionsOf(cmd)
+	a.flags = append(a.flags, define)
+}
+
+// Finalize makes the additions to a tree of commands. A second call does nothing.
+func Finalize(root *cobra.Command) {
+	walk(root, func(cmd *cobra.Command) {
+		if cmd.Flags().Lookup(additionsFlag) == nil {
+			return
+		}
+		a := additionsOf(cmd)
+		for _, define := range a.flags {
+			addFreeFlags(cmd, define)
+		}
+		for _, sub := range a.commands {
+			addFreeCommand(cmd, sub)
+		}
+		a.commands, a.flags = nil, nil
+	})
+}
+
+func addFreeFlags(cmd *cobra.Command, define func(*pflag.FlagSet)) {
+	defined := pflag.NewFlagSet("", pflag.ContinueOnError)
+	define(defined)
+	owned := append(persistentFlags(cmd), cmd.Flags())
+	defined.VisitAll(func(flag *pflag.Flag) {
+		if !slices.ContainsFunc(owned, func(f *pflag.FlagSet) bool { return f.Lookup(flag.Name) != nil }) {
+			addFlag(cmd, flag, owned)
+		}
+	})
+}
+
+// addFreeCommand keeps the names of the subcommand's flags, which hide inherited ones. No existing invocation runs that subcommand.
+func addFreeCommand(parent, sub *cobra.Command) {
+	if slices.ContainsFunc(parent.Commands(), func(c *cobra.Command) bool { return c.Name() == sub.Name() || c.HasAlias(sub.Name()) }) {
+		return
+	}
+	inherited := persistentFlags(parent)
+	walk(sub, func(cmd *cobra.Command) {
+		own := cmd.Flags()
+		cmd.ResetFlags() // a flag set cannot forget a shorthand
+		own.VisitAll(func(flag *pflag.Flag) { addFlag(cmd, flag, inherited) })
+	})
+	parent.AddCommand(sub)
+}
+
+// addFlag adds a flag, without its shorthand if that stands for another flag.
+func addFlag(cmd *cobra.Command, flag *pflag.Flag, others []*pflag.FlagSet) {
+	for _, f := range others {
+		if other := f.ShorthandLookup(flag.Shorthand); other != nil && other.Name != flag.Name {
+			flag.Shorthand = ""
+		}
+	}
+	cmd.Flags().AddFlag(flag)
+}
+
+// persistentFlags returns the flags that cobra merges into those of a command and its subcommands.
+func persistentFlags(cmd *cobra.Command) []*pflag.FlagSet {
+	sets := []*pflag.FlagSet{pflag.CommandLine}
+	for ; cmd != nil; cmd = cmd.Parent() {
+		sets = append(sets, cmd.PersistentFlags())
+	}
+	return sets
+}

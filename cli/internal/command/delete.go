@@ -1,0 +1,124 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+)
+
+// deleter is the command delete.
+type deleter struct {
+	*remote
+	selection
+	dryRun               dryRun
+	ignoreNotFound, wait bool
+	cascade              string
+	gracePeriod          int64
+	force                bool
+
+	terminating []target
+}
+
+func (p *Program) deleteCommand() *cobra.Command {
+	typ := p.exampleType()
+	cmd := &cobra.Command{
+		Use:     "delete (TYPE NAME... | TYPE/NAME... | TYPE -l SELECTOR | TYPE --all | -f FILE)",
+		Short:   "Delete objects",
+		Long:    "Delete objects, and wait until they are gone. It does not ask for confirmation.",
+		Example: p.example("$0 delete "+typ+" web", "$0 delete "+typ+" -l app=web --wait=false", "$0 delete -f web.yaml --ignore-not-found"),
+	}
+	d := &deleter{cascade: "background"}
+	d.define(cmd)
+	d.defineAll(cmd)
+	d.dryRun.define(cmd)
+	f := cmd.Flags()
+	f.BoolVar(&d.ignoreNotFound, "ignore-not-found", false, "succeed if a named object does not exist")
+	f.BoolVar(&d.wait, "wait", true, "wait until the objects are gone")
+	f.Var(&choice{&d.cascade, []string{"background", "foreground", "orphan"}}, "cascade", "how to delete the objects' dependents")
+	f.Int64Var(&d.gracePeriod, "grace-period", -1, "`seconds` for an object to stop, if its kind has a grace period; -1 means its own")
+	f.BoolVar(&d.force, "force", false, "delete with a grace period of 0, although the work may still be running")
+	return p.remoteCommand(withTimeout(cmd, 0), d.run)
+}
+
+func (d *deleter) run(ctx context.Context, r *remote, args []string) error {
+	d.remote = r
+	if d.force && d.gracePeriod > 0 {
+		return usagef("--force cannot be combined with --grace-period %d", d.gracePeriod)
+	}
+	queries, invalid := d.queries(ctx, r, args)
+	selected := 0
+	failed := forEach(ctx, queries, func(q query) error {
+		if q.name != "" {
+			selected++
+			return d.delete(ctx, q, d.ignoreNotFound)
+		}
+		found, err := r.list(ctx, q)
+		if err != nil {
+			return err
+		}
+		selected += len(found.Rows)
+		return forEach(ctx, found.Rows, func(item row) error { return d.delete(ctx, q.only(item.Object), true) })
+	})
+	if failed = errors.Join(invalid, failed); failed == nil && selected == 0 {
+		return r.done("No resources found")
+	}
+	return errors.Join(failed, forEach(ctx, d.terminating, func(t target) error { return d.awaitDeletion(ctx, t) }))
+}
+
+func (d *deleter) delete(ctx context.Context, q query, ignoreNotFound bool) error {
+	req := q.request(client.Delete)
+	req.Delete, req.DryRun = d.options(), d.dryRun.enabled()
+	remaining, err := d.do(ctx, req)
+	if apierrors.IsNotFound(err) && ignoreNotFound {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if remaining != nil && d.wait && !req.DryRun {
+		d.terminating = append(d.terminating, target{query: q, uid: remaining.GetUID(), last: remaining})
+	}
+	outcome := "deleted"
+	if d.force {
+		outcome = "force deleted"
+	}
+	if q.namespace != "" {
+		outcome += " from " + q.namespace + " namespace"
+	}
+	return d.done("%s %q %s%s", q.resource.typeName(), q.name, outcome, d.dryRun.suffix())
+}
+
+func (d *deleter) options() metav1.DeleteOptions {
+	policy := map[string]metav1.DeletionPropagation{
+		"background": metav1.DeletePropagationBackground,
+		"foreground": metav1.DeletePropagationForeground,
+		"orphan":     metav1.DeletePropagationOrphan,
+	}[d.cascade]
+	options := metav1.DeleteOptions{PropagationPolicy: &policy}
+	switch {
+	case d.force:
+		options.GracePeriodSeconds = new(int64(0))
+	case d.gracePeriod >= 0:
+		options.GracePeriodSeconds = new(max(d.gracePeriod, 1)) // as in kubectl, 0 takes --force
+	}
+	return options
+}
+
+func (d *deleter) awaitDeletion(ctx context.Context, t target) error {
+	err := d.awaitGoal(ctx, &t, goal{deleted: true})
+	switch {
+	case apierrors.IsForbidden(err) || apierrors.IsMethodNotSupported(err):
+		d.note("Warning: cannot wait until %s is gone: %v", t, err)
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("%s: %s", t, stillExists(t.last))
+	case err != nil:
+		return fmt.Errorf("%s: %w", t, err)
+	}
+	return nil
+}

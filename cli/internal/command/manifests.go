@@ -1,0 +1,214 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	kjson "sigs.k8s.io/json"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
+)
+
+// fileFlags name manifests.
+type fileFlags struct {
+	paths     []string
+	recursive bool
+}
+
+func (fs *fileFlags) define(f *pflag.FlagSet) {
+	f.StringArrayVarP(&fs.paths, "filename", "f", nil, "`file` or directory of YAML or JSON manifests, or - for standard input; repeatable")
+	f.BoolVarP(&fs.recursive, "recursive", "R", false, "also read the subdirectories of --filename")
+	Needs(f, "recursive", "filename")
+}
+
+// manifest is an object in a file.
+type manifest struct {
+	*object
+	file     string
+	document *yamlfile.Document
+}
+
+// locate adds the object's place to an error, which may be nil.
+func (m manifest) locate(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: document %d (line %d): %w", m.file, m.document.Number, m.document.Line, m.document.Explain(err))
+}
+
+// query returns the query for the object.
+func (m manifest) query(r *remote, served resources) (query, error) {
+	res, err := served.withKind(m.GroupVersionKind())
+	if err != nil {
+		return query{}, err
+	}
+	q := query{resource: res, name: m.GetName()}
+	if res.Namespaced {
+		q.namespace = cmp.Or(m.GetNamespace(), r.namespace)
+		if flag := flagValue(r.cmd, "namespace"); flag != "" && flag != q.namespace {
+			return query{}, fmt.Errorf("%s is in the namespace %q, but --namespace is %q", q, q.namespace, flag)
+		}
+	}
+	return q, nil
+}
+
+// queries returns a query for each valid object, and an error about the others.
+func (fs *fileFlags) queries(ctx context.Context, r *remote) (queries []query, _ error) {
+	manifests, failed := fs.read(ctx, r.cmd.InOrStdin())
+	if len(manifests) == 0 {
+		return nil, failed
+	}
+	served, err := r.discover(ctx)
+	if err != nil {
+		return nil, errors.Join(failed, err)
+	}
+	for _, m := range manifests {
+		q, err := m.query(r, served)
+		if err == nil {
+			queries = append(queries, q)
+		}
+		failed = errors.Join(failed, m.locate(err))
+	}
+	return queries, failed
+}
+
+// read returns the valid objects, and an error about the others. A path without any object is an error.
+func (fs *fileFlags) read(ctx context.Context, stdin io.Reader) (all []manifest, failed error) {
+	for _, path := range fs.paths {
+		var manifests []manifest
+		var err error
+		switch {
+		case path == "-":
+			path = "standard input"
+			manifests, err = readStream(ctx, path, stdin)
+		case strings.Contains(path, "://"):
+			err = fmt.Errorf("%s: URLs are not supported: download the file first", path)
+		default:
+			manifests, err = fs.readPath(ctx, path)
+		}
+		if err == nil && len(manifests) == 0 {
+			err = fmt.Errorf("%s has no objects", path)
+		}
+		all, failed = append(all, manifests...), errors.Join(failed, err)
+	}
+	return all, failed
+}
+
+func (fs *fileFlags) readPath(ctx context.Context, path string) (all []manifest, failed error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err != nil || !info.IsDir() {
+		return readStream(ctx, path, file)
+	}
+	entries, failed := os.ReadDir(path)
+	for _, entry := range entries {
+		isManifest := slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(entry.Name())))
+		if entry.IsDir() && fs.recursive || !entry.IsDir() && isManifest {
+			manifests, err := fs.readPath(ctx, filepath.Join(path, entry.Name()))
+			all, failed = append(all, manifests...), errors.Join(failed, err)
+		}
+	}
+	return all, failed
+}
+
+func readStream(ctx context.Context, file string, in io.Reader) (all []manifest, failed error) {
+	var data bytes.Buffer
+	read := make(chan error, 1)
+	go func() { // a read from a terminal cannot be canceled
+		_, err := data.ReadFrom(in)
+		read <- err
+	}()
+	select {
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%s: %w", file, ctx.Err())
+	case err := <-read:
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+	}
+	documents, err := yamlfile.Documents(data.Bytes())
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	for _, document := range documents {
+		m := manifest{file: file, document: &document}
+		objects, err := decodeDocument(&document)
+		for _, m.object = range objects {
+			all = append(all, m)
+		}
+		failed = errors.Join(failed, m.locate(err))
+	}
+	return all, failed
+}
+
+// decodeDocument returns no object, one, or the valid items of a list.
+func decodeDocument(document *yamlfile.Document) (objects []*object, failed error) {
+	data, err := document.JSON()
+	if err != nil {
+		return nil, err
+	}
+	var value any
+	duplicates, err := kjson.UnmarshalStrict(data, &value)
+	if err := errors.Join(append(duplicates, err)...); err != nil || value == nil {
+		return nil, err
+	}
+	top := &object{}
+	top.Object, _ = value.(map[string]any)
+	itemKind, isList := strings.CutSuffix(top.GetKind(), "List")
+	if !isList || !top.IsList() {
+		if err := checkObject(top); err != nil {
+			return nil, err
+		}
+		return []*object{top}, nil
+	}
+	for i, value := range top.Object["items"].([]any) {
+		item := &object{}
+		item.Object, _ = value.(map[string]any)
+		if item.GetKind() == "" && itemKind != "" { // as in the server's own lists
+			item.SetGroupVersionKind(top.GroupVersionKind().GroupVersion().WithKind(itemKind))
+		}
+		if err := checkObject(item); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("items[%d]: %w", i, err))
+			continue
+		}
+		objects = append(objects, item)
+	}
+	return objects, failed
+}
+
+// checkObject checks the fields that the commands read themselves. The accessors of an object take a wrong type for an absent field.
+func checkObject(obj *object) error {
+	if obj.GetAPIVersion() == "" || obj.GetKind() == "" {
+		return errors.New("want an object with apiVersion and kind")
+	}
+	if obj.GroupVersionKind().Empty() {
+		return fmt.Errorf("apiVersion %q: want GROUP/VERSION, or v1", obj.GetAPIVersion())
+	}
+	var typed struct {
+		Metadata metav1.ObjectMeta `json:"metadata"`
+	}
+	data, err := obj.MarshalJSON()
+	if err != nil {
+		return err
+	}
+	if err := kjson.UnmarshalCaseSensitivePreserveInts(data, &typed); err != nil {
+		return fmt.Errorf("%w; put quotes around text that looks like a number or a boolean", err)
+	}
+	if err := checkName(obj.GetName()); err != nil {
+		return fmt.Errorf("metadata.name: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,134 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/api/validate/content"
+)
+
+// selection is the flags with which get, delete and wait select objects.
+type selection struct {
+	labels, fields     string
+	all, allNamespaces bool
+	impliesAll         bool // a type alone selects all of its objects
+	files              fileFlags
+}
+
+// define adds the flags that all three commands have.
+func (s *selection) define(cmd *cobra.Command) {
+	cmd.Args = cobra.ArbitraryArgs
+	f := withNamespace(cmd).Flags()
+	f.StringVarP(&s.labels, "selector", "l", "", "label `selector`, such as app=web,tier!=db")
+	f.StringVar(&s.fields, "field-selector", "", "field `selector`, such as metadata.name!=web")
+	f.BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "select objects in all namespaces")
+	s.files.define(f)
+}
+
+func (s *selection) defineAll(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.all, "all", false, "select all objects of the type in the namespace")
+}
+
+// queries returns what the flags and arguments select. With files, there may be both queries and an error about other objects.
+func (s *selection) queries(ctx context.Context, r *remote, args []string) ([]query, error) {
+	hasSelector := s.labels != "" || s.fields != ""
+	if len(s.files.paths) > 0 {
+		if len(args) > 0 || hasSelector || s.allNamespaces || s.all {
+			return nil, usagef("--filename cannot be combined with arguments, selectors, --all or --all-namespaces")
+		}
+		return s.files.queries(ctx, r)
+	}
+	references, err := parseReferences(args)
+	if err != nil {
+		return nil, err
+	}
+	switch hasNames := references[0].name != ""; {
+	case hasNames && (hasSelector || s.all):
+		return nil, usagef("names cannot be combined with selectors or --all")
+	case hasSelector && s.all:
+		return nil, usagef("--all cannot be combined with selectors")
+	case !hasNames && !hasSelector && !s.all && !s.impliesAll:
+		return nil, usagef("want a name after %q, a --selector or --all", args[0])
+	}
+	served, err := r.discover(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var queries []query
+	for _, ref := range references {
+		named, err := served.named(ref.typ)
+		if err != nil {
+			return nil, err
+		}
+		for _, res := range named {
+			q := query{resource: res, name: ref.name, labels: s.labels, fields: s.fields}
+			switch {
+			case !s.allNamespaces:
+				q.namespace = r.namespaceOf(res.Kind)
+			case res.Namespaced && ref.name != "":
+				return nil, usagef("%s: a name needs --namespace, not --all-namespaces", q)
+			}
+			if !slices.Contains(queries, q) {
+				queries = append(queries, q)
+			}
+		}
+	}
+	return queries, nil
+}
+
+// reference is a type, and the name of an object or "".
+type reference struct{ typ, name string }
+
+// parseReferences reads TYPE[,TYPE...] [NAME...] or TYPE/NAME..., and returns at least one reference.
+func parseReferences(args []string) (references []reference, _ error) {
+	if len(args) == 0 {
+		return nil, usagef("too few arguments; want TYPE [NAME...], TYPE/NAME... or --filename")
+	}
+	if strings.Contains(args[0], "/") {
+		for _, arg := range args {
+			typ, name, _ := strings.Cut(arg, "/")
+			if typ == "" || checkName(name) != nil {
+				return nil, usagef("%q: want TYPE/NAME", arg)
+			}
+			references = append(references, reference{typ, name})
+		}
+		return references, nil
+	}
+	for typ := range strings.SplitSeq(args[0], ",") {
+		if len(args) == 1 {
+			references = append(references, reference{typ: typ})
+		}
+		for _, name := range args[1:] {
+			if err := checkName(name); err != nil {
+				return nil, usagef("%w; want TYPE NAME... or TYPE/NAME...", err)
+			}
+			references = append(references, reference{typ, name})
+		}
+	}
+	return references, nil
+}
+
+// checkName rejects the names that would address something other than one object.
+func checkName(name string) error {
+	if name == "" {
+		return errors.New("the name is empty")
+	}
+	if problems := content.IsPathSegmentName(name); len(problems) > 0 {
+		return fmt.Errorf("the name %q %s", name, problems[0])
+	}
+	return nil
+}
+
+// exampleType returns a type for the examples in a command's help.
+func (p *Program) exampleType() string {
+	for _, k := range slices.Concat(p.unitKinds("log"), *p.Config.Kinds) {
+		if k != nil {
+			return singular(k)
+		}
+	}
+	return "configmap"
+}
