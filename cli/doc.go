@@ -5,8 +5,10 @@
 //		cli.Main(commands.Root)
 //	}
 //
-// The commands are those of github.com/spf13/cobra. Add flags, aliases and commands of your own to them, or mount them in another tree.
-// docs/command-line.md describes them.
+// The binary has apply, get, delete and wait, so its users need no kubectl. docs/command-line.md describes all commands.
+//
+// The commands are those of github.com/spf13/cobra. Add flags, aliases and commands of your own to them, or mount them in another tree
+// and call [Finalize]. [Commands.WithClient] connects a command of your own to the cluster.
 //
 // This package links no kubelet. Package clustercli is its counterpart for a keelson.Config, and adds the command node.
 package cli

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -105,9 +106,12 @@ type process struct {
 }
 
 func start(t *testing.T, app cli.App, stdin string, args ...string) *process {
+	return startTree(t, cli.New(app).Root, stdin, args...)
+}
+
+func startTree(t *testing.T, root *cobra.Command, stdin string, args ...string) *process {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	p := &process{cancel: cancel, exited: make(chan struct{})}
-	root := cli.New(app).Root
 	root.SetIn(strings.NewReader(stdin))
 	root.SetOut(&p.stdout)
 	root.SetErr(&p.stderr)

@@ -55,9 +55,9 @@ func (app App) program() *command.Program {
 		cfg = &keelson.Config{}
 	}
 	p := &command.Program{
-		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs, AlwaysPrintToken: app.AlwaysPrintToken,
+		Name: app.Name, Kubeconfig: app.Kubeconfig, EnvPrefix: app.EnvPrefix, JSONLogs: app.JSONLogs,
 		Agent: app.Agent, RunAgent: app.RunAgent, BackupStorages: app.BackupStorages, Dashboard: app.Dashboard, Pods: true,
-		Builtins: builtin.Kinds,
+		AlwaysPrintToken: app.AlwaysPrintToken, Builtins: builtin.Kinds,
 		Config: command.Config{
 			DataDir: &cfg.DataDir, Keys: &cfg.Keys, Backups: &cfg.Backups, Join: &cfg.Join, Store: &cfg.Store, StorageQuota: &cfg.StorageQuota,
 			Listen: &cfg.Listen, Listener: &cfg.Listener, Hosts: &cfg.Hosts, CertificateLifetime: &cfg.CertificateLifetime,

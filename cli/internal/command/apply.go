@@ -2,10 +2,12 @@ package command
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,7 +16,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/jsonmergepatch"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -42,8 +43,8 @@ func (p *Program) applyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE",
 		Short: "Create or update the objects in manifests",
-		Long: `Create or update the objects in manifests, as kubectl apply does. A field that was removed from a manifest is removed from the
-object, and a field that no manifest has had is left alone.`,
+		Long: `Create or update the objects in manifests, as kubectl apply does. A field that was removed from a manifest is removed
+from the object, and a field that no manifest has had is left alone.`,
 		Example: p.example("$0 apply -f web.yaml", "$0 apply -R -f manifests --dry-run=server", "$0 apply -f - < web.json"),
 	}
 	var input fileFlags
@@ -96,6 +97,9 @@ func (a *applier) apply(ctx context.Context, m manifest) error {
 		outcome, err = a.write(ctx, q, m.object)
 	}
 	if err != nil {
+		if _, fields, ok := strings.Cut(err.Error(), "strict decoding error: "); ok { // what precedes it quotes a patch
+			err = errors.New(fields)
+		}
 		return fmt.Errorf("%s: %w", q, err)
 	}
 	if q.resource.typeName() == "customresourcedefinition.apiextensions.k8s.io" && !a.dryRun.enabled() {
@@ -169,28 +173,51 @@ func (a *applier) patch(desired, live *object) (types.PatchType, []byte, error) 
 		}
 		removeServerFields(last) // kubectl records them
 	}
-	original, lastErr := last.MarshalJSON()
-	modified, desiredErr := desired.MarshalJSON()
-	current, liveErr := live.MarshalJSON()
-	if err := errors.Join(lastErr, desiredErr, liveErr); err != nil {
-		return "", nil, err
+	if len(last.GetLabels()) > 0 && len(desired.GetLabels()) == 0 {
+		desired.SetLabels(map[string]string{}) // without the field, the patch would remove the labels of others too
 	}
 	i := slices.IndexFunc(a.builtins, func(k *kind.Kind) bool { return k.Protobuf() && k.GroupVersionKind() == live.GroupVersionKind() })
 	if i < 0 {
-		patch, err := jsonmergepatch.CreateThreeWayJSONMergePatch(original, modified, current)
+		patch, err := json.Marshal(mergePatch(last.Object, desired.Object, live.Object))
 		return types.MergePatchType, patch, err
 	}
-	schema, err := strategicpatch.NewPatchMetaFromStruct(a.builtins[i].New())
-	if err != nil {
+	original, lastErr := last.MarshalJSON()
+	modified, desiredErr := desired.MarshalJSON()
+	current, liveErr := live.MarshalJSON()
+	schema, schemaErr := strategicpatch.NewPatchMetaFromStruct(a.builtins[i].New())
+	if err := errors.Join(lastErr, desiredErr, liveErr, schemaErr); err != nil {
 		return "", nil, err
 	}
 	patch, err := strategicpatch.CreateThreeWayMergePatch(original, modified, current, schema, true)
 	return types.StrategicMergePatchType, patch, err
 }
 
+// mergePatch returns a JSON merge patch (RFC 7386) that gives live the fields of desired, and removes those that only last has.
+// Package jsonmergepatch of apimachinery is not used, because it rounds integers above 2^53.
+func mergePatch(last, desired, live map[string]any) map[string]any {
+	patch := map[string]any{}
+	for name := range last {
+		if _, kept := desired[name]; !kept {
+			patch[name] = nil
+		}
+	}
+	for name, value := range desired {
+		lastFields, _ := last[name].(map[string]any)
+		desiredFields, isObject := value.(map[string]any)
+		liveFields, wasObject := live[name].(map[string]any)
+		if isObject && wasObject {
+			if inner := mergePatch(lastFields, desiredFields, liveFields); len(inner) > 0 {
+				patch[name] = inner
+			}
+		} else if !reflect.DeepEqual(value, live[name]) {
+			patch[name] = value
+		}
+	}
+	return patch
+}
+
 // annotateLastApplied makes a manifest record itself, in kubectl's format.
 func annotateLastApplied(obj *object) error {
-	removeServerFields(obj)
 	annotations := map[string]string{}
 	for key, value := range obj.GetAnnotations() {
 		if key != corev1.LastAppliedConfigAnnotation {
@@ -202,15 +229,6 @@ func annotateLastApplied(obj *object) error {
 	annotations[corev1.LastAppliedConfigAnnotation] = string(record)
 	obj.SetAnnotations(annotations)
 	return err
-}
-
-// removeServerFields lets a manifest that was saved from get be applied after the object has changed, and to another cluster.
-func removeServerFields(obj *object) {
-	for _, field := range []string{
-		"uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "managedFields",
-	} {
-		unstructured.RemoveNestedField(obj.Object, "metadata", field)
-	}
 }
 
 // dryRun is the flag --dry-run.

@@ -31,7 +31,7 @@ func (p *Program) deleteCommand() *cobra.Command {
 		Use:     "delete (TYPE NAME... | TYPE/NAME... | TYPE -l SELECTOR | TYPE --all | -f FILE)",
 		Short:   "Delete objects",
 		Long:    "Delete objects, and wait until they are gone. It does not ask for confirmation.",
-		Example: p.example("$0 delete "+typ+" web", "$0 delete "+typ+" -l app=web --wait=false", "$0 delete -f web.yaml --ignore-not-found"),
+		Example: p.example("$0 delete "+typ+" web", "$0 delete "+typ+" -l app=web", "$0 delete -f web.yaml --ignore-not-found"),
 	}
 	d := &deleter{cascade: "background"}
 	d.define(cmd)
@@ -54,6 +54,9 @@ func (d *deleter) run(ctx context.Context, r *remote, args []string) error {
 	queries, invalid := d.queries(ctx, r, args)
 	selected := 0
 	failed := forEach(ctx, queries, func(q query) error {
+		if !q.resource.Namespaced && flagValue(r.cmd, "namespace") != "" {
+			r.note("Warning: %s are cluster-scoped, so --namespace does not limit the deletion", q.resource.Plural)
+		}
 		if q.name != "" {
 			selected++
 			return d.delete(ctx, q, d.ignoreNotFound)

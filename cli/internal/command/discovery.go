@@ -104,7 +104,7 @@ func (all resources) withKind(gvk schema.GroupVersionKind) (apiResource, error) 
 func (all resources) suggest(word string, describe func(apiResource) string) string {
 	var similar []string
 	for _, r := range all {
-		names := &cobra.Command{SuggestionsMinimumDistance: min(2, len(word)/3)} // cobra exports no other way to compare words
+		names := &cobra.Command{SuggestionsMinimumDistance: min(2, len(word)/2)} // cobra exports no other way to compare words
 		for _, name := range []string{r.Plural, r.Singular} {
 			names.AddCommand(&cobra.Command{Use: name, Run: func(*cobra.Command, []string) {}})
 		}

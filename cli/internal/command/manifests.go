@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/pflag"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/internal/yamlfile"
@@ -169,7 +170,7 @@ func decodeDocument(document *yamlfile.Document) (objects []*object, failed erro
 	top.Object, _ = value.(map[string]any)
 	itemKind, isList := strings.CutSuffix(top.GetKind(), "List")
 	if !isList || !top.IsList() {
-		if err := checkObject(top); err != nil {
+		if err := prepareObject(top); err != nil {
 			return nil, err
 		}
 		return []*object{top}, nil
@@ -180,7 +181,7 @@ func decodeDocument(document *yamlfile.Document) (objects []*object, failed erro
 		if item.GetKind() == "" && itemKind != "" { // as in the server's own lists
 			item.SetGroupVersionKind(top.GroupVersionKind().GroupVersion().WithKind(itemKind))
 		}
-		if err := checkObject(item); err != nil {
+		if err := prepareObject(item); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("items[%d]: %w", i, err))
 			continue
 		}
@@ -189,8 +190,9 @@ func decodeDocument(document *yamlfile.Document) (objects []*object, failed erro
 	return objects, failed
 }
 
-// checkObject checks the fields that the commands read themselves. The accessors of an object take a wrong type for an absent field.
-func checkObject(obj *object) error {
+// prepareObject removes the fields that the server sets, and checks those that the commands read: the accessors of an object take a
+// wrong type for an absent field.
+func prepareObject(obj *object) error {
 	if obj.GetAPIVersion() == "" || obj.GetKind() == "" {
 		return errors.New("want an object with apiVersion and kind")
 	}
@@ -200,6 +202,7 @@ func checkObject(obj *object) error {
 	var typed struct {
 		Metadata metav1.ObjectMeta `json:"metadata"`
 	}
+	removeServerFields(obj)
 	data, err := obj.MarshalJSON()
 	if err != nil {
 		return err
@@ -211,4 +214,13 @@ func checkObject(obj *object) error {
 		return fmt.Errorf("metadata.name: %w", err)
 	}
 	return nil
+}
+
+// removeServerFields lets a manifest that was saved from get be applied after the object has changed, and to another cluster.
+func removeServerFields(obj *object) {
+	for _, field := range []string{
+		"uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "managedFields",
+	} {
+		unstructured.RemoveNestedField(obj.Object, "metadata", field)
+	}
 }

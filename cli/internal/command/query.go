@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -155,7 +156,7 @@ func (r *remote) follow(ctx context.Context, q query, handle func(result) (done 
 			return err
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case !interrupted:
+		case !interrupted && !errors.Is(err, io.EOF): // the server ends every watch after a while
 			interrupted = true
 			r.note("the watch was interrupted, and will be resumed: %v", err)
 		}

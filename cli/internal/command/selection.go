@@ -26,6 +26,7 @@ func (s *selection) define(cmd *cobra.Command) {
 	f.StringVarP(&s.labels, "selector", "l", "", "label `selector`, such as app=web,tier!=db")
 	f.StringVar(&s.fields, "field-selector", "", "field `selector`, such as metadata.name!=web")
 	f.BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "select objects in all namespaces")
+	alternatives(f, "all-namespaces", "namespace")
 	s.files.define(f)
 }
 
@@ -35,7 +36,7 @@ func (s *selection) defineAll(cmd *cobra.Command) {
 
 // queries returns what the flags and arguments select. With files, there may be both queries and an error about other objects.
 func (s *selection) queries(ctx context.Context, r *remote, args []string) ([]query, error) {
-	hasSelector := s.labels != "" || s.fields != ""
+	hasSelector := strings.Trim(s.labels+s.fields, ", \t\r\n") != "" // a blank one, as from an unset variable, would select everything
 	if len(s.files.paths) > 0 {
 		if len(args) > 0 || hasSelector || s.allNamespaces || s.all {
 			return nil, usagef("--filename cannot be combined with arguments, selectors, --all or --all-namespaces")

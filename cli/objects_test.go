@@ -1,0 +1,277 @@
+package cli_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf16"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+func configMap(metadata, data string) string {
+	return fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {%s}, data: {%s}}\n", metadata, data)
+}
+
+// pipe runs a command on standard input.
+func (u user) pipe(input, line string) *process {
+	return start(u.t, farm(), input, strings.Fields(line+" -f - --kubeconfig "+u.kubeconfig)...)
+}
+
+// patch changes an object as a controller would.
+func (u user) patch(k *kind.Kind, name, patch string) {
+	u.t.Helper()
+	_, err := client.For(u.client(), kind.Untyped(k)).Patch(u.t.Context(), "default", name, types.MergePatchType, []byte(patch))
+	require.NoError(u.t, err)
+}
+
+func TestApplyMerges(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	// One kind gets a JSON merge patch, and the other a strategic one.
+	for name, k := range map[string]*kind.Kind{"task.farm.example.com/a": tasks.Kind(), "configmap/a": kind.ConfigMap.Kind()} {
+		apply := func(labels, flags string) string {
+			manifest := fmt.Sprintf("{apiVersion: %s, kind: %s, metadata: {name: a, labels: {%s}}}", k.APIVersion(), k.Name, labels)
+			return strings.TrimPrefix(s.pipe(manifest, "apply "+flags).succeeds(t), name)
+		}
+		labels := func() string { return s.do("get %s -o jsonpath={.metadata.labels}", name) }
+		require.Equal(t, " created (server dry run)\n", apply("a: v, b: v", "--dry-run=server"))
+		require.Equal(t, " created\n", apply("a: v, b: v", ""))
+		require.Equal(t, " unchanged\n", apply("a: v, b: v", ""))
+		saved := s.do("get %s -o yaml", name)
+		require.NotContains(t, saved, "managedFields")
+
+		s.patch(k, "a", `{"metadata":{"labels":{"a":"theirs","b":"theirs","c":"theirs"}}}`)
+		require.Equal(t, " configured (server dry run)\n", apply("a: v", "--dry-run=server"))
+		require.JSONEq(t, `{"a":"theirs","b":"theirs","c":"theirs"}`, labels())
+		require.Equal(t, " configured\n", apply("a: v", ""))
+		require.JSONEq(t, `{"a":"v","c":"theirs"}`, labels())
+
+		require.Equal(t, name+" configured\n", s.pipe(saved, "apply").succeeds(t), "its resourceVersion is stale")
+		require.Equal(t, name+" unchanged\n", s.pipe(saved, "apply").succeeds(t))
+		require.JSONEq(t, `{"a":"v","b":"v","c":"theirs"}`, labels())
+		s.pipe(fmt.Sprintf("{apiVersion: %s, kind: %s, metadata: {name: a}}", k.APIVersion(), k.Name), "apply").succeeds(t)
+		require.JSONEq(t, `{"c":"theirs"}`, labels())
+		s.pipe(saved, "delete").succeeds(t)
+		require.Equal(t, name+" created\n", s.pipe(saved, "apply").succeeds(t))
+	}
+
+	secret := "{apiVersion: v1, kind: Secret, metadata: {name: s, finalizers: [example.com/mine]}, stringData: {k: v}}"
+	s.pipe(secret, "apply").succeeds(t)
+	s.patch(kind.Secret.Kind(), "s", `{"metadata":{"finalizers":["example.com/mine","example.com/theirs"]}}`)
+	require.Equal(t, "secret/s unchanged\n", s.pipe(secret, "apply").succeeds(t), "the patch has stringData, and changes nothing")
+	require.Equal(t, "example.com/mine example.com/theirs", s.do("get secret/s -o jsonpath={.metadata.finalizers[*]}"))
+
+	// The record is that of kubectl 1.34, to the byte.
+	const record = `{"apiVersion":"v1","data":{"k":"v"},"kind":"ConfigMap","metadata":{"annotations":{},"name":"k","namespace":"default"}}`
+	s.pipe(configMap("name: k", "k: v"), "apply").succeeds(t)
+	require.Equal(t, record+"\n", s.do("get cm/k -o jsonpath={.metadata.annotations.*}"))
+}
+
+func TestApplyReadsManifests(t *testing.T) {
+	t.Parallel()
+	s, dir := startServer(t, t.TempDir(), ""), t.TempDir()
+	windows, err := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff# note\r\n"+configMap("name: b", "city: Zürich"))))
+	require.NoError(t, err)
+	list := "{apiVersion: v1, kind: List, items: [" + configMap("name: d", "") + "]}"
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "sub"), 0o700))
+	for name, content := range map[string]string{
+		"a.json":    `{"apiVersion":"v1","kind":"ConfigMapList","items":[{"metadata":{"name":"a"}}]}`,
+		"b.YAML":    string(windows),
+		"notes.txt": "not a manifest",
+		"sub/c.yml": "---\n" + configMap("name: c", "") + "---\n" + list + "\n---\n",
+	} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+	}
+	require.Equal(t, "configmap/a created\nconfigmap/b created\n", s.do("apply -f %s", dir))
+	require.Equal(t, "Zürich", s.do("get cm b -o jsonpath={.data.city}"))
+	require.Equal(t, "configmap/a unchanged\nconfigmap/b unchanged\nconfigmap/c created\nconfigmap/d created\nconfigmap/e created\n",
+		s.do("apply -R -f %s -f %s", dir, write(t, configMap("name: e", ""))))
+
+	for manifest, want := range map[string]string{
+		"{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, dta: {}}":   `configmap/a: unknown field "dta"`,
+		"{apiVersion: v1, kind: ConfigMap, metadata: {name: new}, dta: {}}": `configmap/new: unknown field "dta"`,
+		"{apiVersion: v1, kind: Task, metadata: {name: a}}":                 "did you mean Task in farm.example.com/v1?",
+		"{apiVersion: v1, kind: List, items: [3]}":                          "items[0]: want an object with apiVersion and kind",
+		`{"apiVersion": "v1", "kind": "Secret", "kind": "ConfigMap"}`:       `duplicate field "kind"`,
+		"a:\n\tb: c":                                   "line 3 is indented by a tab",
+		configMap("generateName: a", ""):               "metadata.name: the name is empty",
+		configMap("name: a, namespace: 7", ""):         "put quotes around",
+		configMap("name: a, annotations: {n: 7}", ""):  "put quotes around",
+		configMap("name: a, namespace: elsewhere", ""): `is in the namespace "elsewhere", but --namespace is "default"`,
+	} {
+		p := s.pipe("---\n"+manifest+"\n---\n"+configMap("name: e", ""), "apply -n default")
+		p.fails(t, 1, want)
+		require.Regexp(t, `standard input: document 1 \(line [12]\): `, p.stderr.String())
+		require.Equal(t, "configmap/e unchanged\n", p.stdout.String(), "the next object is applied")
+	}
+	s.pipe("# nothing\n---\n", "apply").fails(t, 1, "standard input has no objects")
+	s.run("apply -f %s", t.TempDir()).fails(t, 1, "has no objects")
+	s.run("apply -f %s/absent", dir).fails(t, 1, "no such file")
+}
+
+func TestGet(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	empty := s.run("get tasks")
+	require.Empty(t, empty.succeeds(t))
+	require.Equal(t, "No resources found in default namespace.\n", empty.stderr.String())
+	require.Contains(t, s.do("get tasks -o json"), `"items": []`)
+
+	const event = "{apiVersion: v1, kind: Event, metadata: {name: %s}, involvedObject: {kind: Box, name: box}, message: %s}\n---\n"
+	s.pipe(fmt.Sprintf(event, "z", "cause")+fmt.Sprintf(event, "a", `"effect\n\e[2J\u202e"`)+fmt.Sprintf(aTask, "t", 1)+"\n---\n"+
+		configMap("name: a, labels: {app: x}", "k: v")+"---\n"+configMap("name: b, namespace: kube-system, labels: {app: x}", ""),
+		"apply").succeeds(t)
+	for line, want := range map[string]string{
+		"cm a":                           `NAME   DATA   AGE\na      1      \w+\n`,
+		"cm -A -l app=x":                 `NAMESPACE     NAME   DATA   AGE\ndefault       a .*\nkube-system   b .*\n`,
+		"cm/b -n kube-system -o name":    `configmap/b\n`,
+		"cm,tasks -l app!=y":             `NAME +DATA +AGE\nconfigmap/a .*\n\nNAME +PHASE .*\ntask.farm.example.com/t .*\n`,
+		"cm/a Task/t -o name":            `configmap/a\ntask.farm.example.com/t\n`,
+		"tasks.v1.farm.example.com":      `NAME .*\nt .*\n`,
+		"task.farm t --no-headers":       `t .*\n`,
+		"task absent --ignore-not-found": ``,
+		"cm a -o yaml":                   `apiVersion: v1\ndata:\n  k: v\nkind: ConfigMap\n(?s:.*)`,
+		"cm -l app=x -o yaml":            `apiVersion: v1\nitems:\n- apiVersion: v1\n(?s:.*)  kind: ConfigMap\n(?s:.*)`,
+
+		"events --field-selector involvedObject.name=box":         `LAST SEEN .*MESSAGE\n.* cause\n.* effect\\n\\x1b\[2J\\u202e\n`,
+		"events --field-selector involvedObject.name=box -o wide": `LAST SEEN .*MESSAGE .*NAME\n.* z\n.* a\n`,
+	} {
+		assert.Regexp(t, "^"+want+"$", s.do("get %s", line), line)
+	}
+	template := `jsonpath={range .items[*]}{.metadata.name}={.data}{"}\n"}{end}{.kind}`
+	listed := start(t, farm(), "", "get", "cm", "-A", "-lapp=x", "-o", template, "--kubeconfig", s.kubeconfig)
+	require.Equal(t, "a={\"k\":\"v\"}}\nb=}\nList", listed.succeeds(t))
+
+	partial := s.run("get cm absent a -o name")
+	partial.fails(t, 1, `configmaps "absent" not found`)
+	require.Equal(t, "configmap/a\n", partial.stdout.String())
+	s.run("get tsaks").fails(t, 1, `the server doesn't have a resource type "tsaks"; did you mean tasks.farm.example.com?`)
+	s.run("get task absent -w").fails(t, 1, "not found")
+	s.newUser("guest").run("get tasks -w").fails(t, 1, "forbidden")
+
+	for line, want := range map[string]string{
+		"get":                                      "want TYPE",
+		"get cm/a b":                               `"b": want TYPE/NAME`,
+		"get cm a -A":                              "a name needs --namespace",
+		"get cm a -l app=x":                        "names cannot be combined",
+		"get cm,tasks -w":                          "--watch takes one type",
+		"get cm -o csv":                            "want wide, json, yaml, name or jsonpath=TEMPLATE",
+		"get cm -o jsonpath={items}":               "want a path that begins with a dot",
+		"get cm -o jsonpath={.items":               "no closing brace",
+		"apply":                                    "want --filename",
+		"apply -f a.yaml b.yaml":                   `unknown argument "b.yaml"`,
+		"apply -f a.yaml --dry-run=client":         "want none or server",
+		"delete cm":                                "a --selector or --all",
+		"delete cm --field-selector ,":             "a --selector or --all",
+		"delete cm a --all":                        "names cannot be combined",
+		"delete cm --all -l app=x":                 "--all cannot be combined",
+		"delete cm --all -A -n default":            "choose one",
+		"delete cm ..":                             "may not be '..'",
+		"delete -f a.yaml -l app=x":                "--filename cannot be combined",
+		"wait cm/a":                                "want --for",
+		"wait cm/a --for=ready":                    "want create, delete, condition=",
+		"wait cm/a --for=jsonpath={.data.k}=":      "want {.data.k}=VALUE",
+		"wait cm/a --for=jsonpath={}":              "want one path",
+		"wait cm/a --for=delete --for=condition=A": "cannot be combined",
+	} {
+		s.run("%s", line).fails(t, 2, want)
+	}
+}
+
+func (p *process) awaitOutput(t *testing.T, pattern string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		require.Regexp(c, pattern, p.stdout.String(), "%s", &p.stderr)
+	}, patience, 5*time.Millisecond)
+}
+
+func TestWatchSurvivesARestart(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	s.pipe(configMap("name: long-name", ""), "apply").succeeds(t)
+	all, one := s.run("get cm -w"), s.run("get cm long-name -w -o jsonpath={.data.k};")
+	all.awaitOutput(t, "long-name")
+	one.awaitOutput(t, ";")
+	s.stop().succeeds(t)
+	all.await(t, "the watch was interrupted")
+
+	s = startServer(t, s.dir, "--listen "+s.address)
+	s.pipe(configMap("name: b", "k: other"), "apply").succeeds(t)
+	all.awaitOutput(t, "\nb ")
+	s.pipe(configMap("name: long-name", "k: v"), "apply").succeeds(t)
+	all.awaitOutput(t, `^NAME        DATA   AGE\nlong-name   0 .*\nb           1 .*\nlong-name   1 .*\n$`)
+	one.awaitOutput(t, "^;v;$")
+	all.stop().succeeds(t)
+}
+
+func TestDelete(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	for _, metadata := range []string{"name: a", "name: b, labels: {app: x}", "name: c", "name: held, finalizers: [example.com/hold]"} {
+		s.pipe(configMap(metadata, ""), "apply").succeeds(t)
+	}
+	require.Equal(t, `configmap "a" deleted from default namespace (server dry run)`+"\n", s.do("delete cm a --dry-run=server"))
+	partial := s.run("delete cm absent a")
+	partial.fails(t, 1, `configmaps "absent" not found`)
+	require.Equal(t, `configmap "a" deleted from default namespace`+"\n", partial.stdout.String())
+	require.Empty(t, s.do("delete cm a --ignore-not-found"))
+	require.Equal(t, `configmap "b" deleted from default namespace`+"\n", s.do("delete cm -l app=x"))
+	require.Equal(t, "No resources found\n", s.do("delete cm -l app=x"))
+
+	s.do("delete cm held --wait=false")
+	s.run("wait cm/held --for=delete --timeout 0").fails(t, 1, `it still exists, with the finalizers ["example.com/hold"]`)
+	deletion := s.run("delete cm --all")
+	deletion.awaitOutput(t, `"c" deleted.*\n.*"held" deleted`)
+	deletion.stop().fails(t, 1, "configmap/held: it still exists")
+	deletion = s.run("delete cm --all")
+	deletion.awaitOutput(t, `"held" deleted`)
+	s.patch(kind.ConfigMap.Kind(), "held", `{"metadata":{"finalizers":null}}`)
+	deletion.succeeds(t)
+	require.Empty(t, s.do("get cm"))
+}
+
+func TestWait(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	running := s.run("wait task/a --for=create --for=jsonpath={.status.phase}=Running --timeout=-1s")
+	labeled := s.run("wait cm -l app=x --for=create --timeout=-1s")
+	s.pipe(fmt.Sprintf(aTask, "a", 1)+"\n---\n"+configMap("name: a, labels: {app: x}", "k: a=b"), "apply").succeeds(t)
+	run(t, "agent --name box --data-dir "+t.TempDir()+" "+s.do("token create agent"))
+	require.Equal(t, "task.farm.example.com/a condition met\n", running.succeeds(t))
+	require.Equal(t, "configmap/a condition met\n", labeled.succeeds(t))
+
+	for _, line := range []string{
+		"task --all --for=jsonpath={.spec.cpus}=1", "task a --for=jsonpath=status.agent", "cm a --for=jsonpath={.data.k}=a=b",
+		"task absent --for=delete", "task -l app=absent --for=delete",
+	} {
+		s.do("wait %s --timeout 0", line)
+	}
+	for line, want := range map[string]string{
+		"task a --for=jsonpath={.status.phase}=Succeeded":        `timed out after 1ms: .status.phase is "Running", not "Succeeded"`,
+		"task a --for=jsonpath={.absent} --for=jsonpath={.kind}": ".absent is not set",
+		"task a --for=jsonpath={.status.*}=box":                  "values, not one",
+		"task a --for=condition=Done":                            "it has no condition",
+		"task a --for=delete":                                    "it still exists",
+		"task absent --for=create":                               "it does not exist",
+		"task absent --for=condition=Done":                       `"absent" not found`,
+		"task -l app=absent --for=condition=Done":                "no matching resources found",
+		"task -l app=absent --for=create":                        "no matching resources found",
+		"tusk a --for=delete":                                    "doesn't have a resource type",
+	} {
+		s.run("wait %s --timeout 1ms", line).fails(t, 1, want)
+	}
+	partial := s.run("wait cm/absent cm/a --for=create --timeout 1ms")
+	partial.fails(t, 1, "configmap/absent: timed out")
+	require.Equal(t, "configmap/a condition met\n", partial.stdout.String())
+	s.run("wait task/a --for=delete --timeout=-1s").stop().fails(t, 1, "canceled")
+}
