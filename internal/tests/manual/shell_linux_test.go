@@ -30,6 +30,9 @@ const useCheckout = `go() {
 // varying matches what differs between two runs: ages and other durations, and the generated names of a set's units.
 var varying = regexp.MustCompile(`\b(\d+(\.\d+)?[hms])+\b|\bweb-[\w-]+`)
 
+// background matches a command that starts a background job, and may keep its process ID.
+var background = regexp.MustCompile(` &( \w+=\$!)?$`)
+
 // shell is a reader's terminal.
 type shell struct {
 	t        *testing.T
@@ -74,41 +77,43 @@ func freeAddress(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// replay types the commands of a transcript, each of which begins with "$ " and is followed by its output. The output must be complete,
-// except that of the go command and of background jobs.
+// replay enters the commands of a transcript, each of which begins with "$ " and is followed by its output. Of the go command and of
+// background jobs, the transcript may show only a part. A reader is slower than this test, so get is repeated until its table matches.
 func (sh *shell) replay(transcript string) {
 	for _, step := range strings.Split("\n"+transcript, "\n$ ")[1:] {
 		command, shown, _ := strings.Cut(step, "\n")
 		sh.t.Log("$", command)
 		want := sh.normalize(shown)
-		foreground, inBackground := strings.CutSuffix(command, " &")
+		output := sh.run(command)
 		switch {
-		case inBackground:
-			output := sh.run("%s >%s 2>&1 &", foreground)
-			require.EventuallyWithT(sh.t, func(t *assert.CollectT) {
-				text, err := os.ReadFile(output)
-				require.NoError(t, err)
-				require.Subset(t, sh.normalize(string(text)), want)
-			}, 3*time.Minute, 20*time.Millisecond)
-		case strings.HasPrefix(command, "./"):
-			output := readFile(sh.t, sh.run("{ %s; } >%s 2>&1", command))
-			require.Equal(sh.t, want, sh.normalize(output), "the output was:\n%s", output)
+		case background.MatchString(command):
+			sh.await(func(t *assert.CollectT) { require.Subset(t, sh.read(t, output), want) })
+		case strings.HasPrefix(command, "./jobs get "):
+			sh.await(func(t *assert.CollectT) { require.Equal(t, want, sh.read(t, sh.run(command))) })
+		case strings.HasPrefix(command, "./jobs "):
+			require.Equal(sh.t, want, sh.read(sh.t, output))
 		default:
-			output := readFile(sh.t, sh.run("{ %s; } >%s 2>&1", command))
-			require.Subset(sh.t, sh.normalize(output), want)
+			require.Subset(sh.t, sh.read(sh.t, output), want)
 		}
 	}
 }
 
-// run formats a line with a command and a file for its output, and requires it to succeed. It returns that file.
-func (sh *shell) run(format, command string) string {
+// run requires a command to succeed, and returns the file to which it and its background jobs write.
+func (sh *shell) run(command string) string {
 	sh.commands++
 	output := filepath.Join(sh.outputs, fmt.Sprint(sh.commands))
-	require.NoError(sh.t, os.WriteFile(output, nil, 0o600))
-	fmt.Fprintf(sh.input, format+"\necho $?\n", command, output)
+	fmt.Fprintf(sh.input, "{ %s\n} >'%s' 2>&1 </dev/null\necho $?\n", command, output)
 	require.True(sh.t, sh.statuses.Scan(), "the shell has exited")
 	require.Equal(sh.t, "0", sh.statuses.Text(), "the exit status of %s, which printed:\n%s", command, readFile(sh.t, output))
 	return output
+}
+
+func (sh *shell) await(check func(*assert.CollectT)) {
+	require.EventuallyWithT(sh.t, check, 3*time.Minute, 100*time.Millisecond)
+}
+
+func (sh *shell) read(t require.TestingT, output string) []string {
+	return sh.normalize(readFile(t, output))
 }
 
 // normalize returns the lines of an output without their varying parts. It sorts them, since tables are ordered by generated names.

@@ -91,7 +91,7 @@ func requireSameFiles(t *testing.T, example, dir string) {
 	require.Empty(t, extra)
 }
 
-func readFile(t *testing.T, path string) string {
+func readFile(t require.TestingT, path string) string {
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	return string(text)
