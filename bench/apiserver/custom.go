@@ -55,7 +55,7 @@ func (r *run) customResources(ctx context.Context) (err error) {
 		}
 		clients = append(clients, &customClient{contender: c, conn: conn})
 	}
-	if r.wants("httproute") {
+	if r.wants("httproute") && r.routeCRD != "" {
 		if err := r.routes(ctx, all, clients); err != nil {
 			return err
 		}
@@ -71,18 +71,12 @@ func (r *run) customResources(ctx context.Context) (err error) {
 }
 
 // routes measures writes of an HTTPRoute.
-func (r *run) routes(ctx context.Context, all []*contender, clients []*customClient) (err error) {
-	crd := r.routeCRD
-	if crd == "" {
-		if crd, err = downloadRouteCRD(ctx, r.dir); err != nil {
-			return err
-		}
-	}
+func (r *run) routes(ctx context.Context, all []*contender, clients []*customClient) error {
 	apply := func(c *customClient, name string, revision int) error {
 		return c.write(ctx, http.MethodPatch, routesPath+"/"+name+"?fieldManager=bench", applyType, newRoute(name, revision))
 	}
 	for _, c := range clients {
-		if err := c.write(ctx, http.MethodPost, definitionsPath, "application/yaml", crd); err != nil {
+		if err := c.write(ctx, http.MethodPost, definitionsPath, "application/yaml", r.routeCRD); err != nil {
 			return err
 		}
 		// kube-apiserver delays the creates in the first seconds of a CRD, but not later ones.

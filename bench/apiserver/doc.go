@@ -2,8 +2,8 @@
 //
 //	go -C bench run ./apiserver
 //
-// It runs on Linux, whose files in /proc it reads. kube-apiserver is a binary given by -kube-apiserver, or the one in PATH; without either, it is
-// built from its module into the user's cache directory, once, which takes ten minutes and needs the module proxy.
+// It runs on Linux, whose files in /proc it reads. kube-apiserver is a binary given by -kube-apiserver, or the one in PATH;
+// "compat/conformance/build DIR kube-apiserver" builds one.
 // "-kube-apiserver none" leaves it out. -quick takes a few minutes.
 //
 // # Servers
@@ -26,7 +26,8 @@
 //
 // # Custom resources
 //
-// "-only httproute,openapi" measures these alone. The CRD of the Gateway API's HTTPRoute comes from the module proxy. One client sends
+// "-only httproute,openapi" measures these alone. The rows about HTTPRoutes need -route-crd with the absolute path of
+// config/crd/standard/gateway.networking.k8s.io_httproutes.yaml from github.com/kubernetes-sigs/gateway-api v1.4.1. One client sends
 // JSON, and every route differs from the others. The /openapi/v2 rows count everything from the creation of a CRD to the first
 // document in protobuf that describes it; their CRDs are generated, with about 25 kB of schema each.
 //

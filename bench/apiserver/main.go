@@ -26,7 +26,8 @@ func main() {
 
 func command(ctx context.Context, args []string) (err error) {
 	flags := flag.NewFlagSet("apiserver", flag.ContinueOnError)
-	kube := flags.String("kube-apiserver", "", "binary to compare with; empty means the one in PATH, or else to build one from its module, none to leave it out")
+	kube := flags.String("kube-apiserver", "", "binary to compare with; empty means the one in PATH, none to leave it out")
+	routeCRD := flags.String("route-crd", "", "file for the rows about HTTPRoutes: "+routeCRDSource)
 	quick := flags.Bool("quick", false, "measure less, within a few minutes")
 	tiny := flags.Bool("tiny", false, "measure so little that the figures say nothing, within seconds")
 	only := flags.String("only", "", "measure only these, with commas between: "+strings.Join(subjects(), ", "))
@@ -52,6 +53,9 @@ func command(ctx context.Context, args []string) (err error) {
 	if err := r.restrict(*only); err != nil {
 		return err
 	}
+	if err := r.loadRouteCRD(*routeCRD, r.progress); err != nil {
+		return err
+	}
 	if r.profile = *profile; r.profile != "" {
 		if r.profile, err = filepath.Abs(r.profile); err != nil {
 			return err
@@ -64,9 +68,6 @@ func command(ctx context.Context, args []string) (err error) {
 	case "none":
 	case "":
 		if r.kube, err = programs.Find("", kubeKind); err != nil {
-			r.kube, err = buildKube(ctx, os.Stderr)
-		}
-		if err != nil {
 			return err
 		}
 	default:

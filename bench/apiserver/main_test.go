@@ -3,6 +3,7 @@ package main
 import (
 	"io"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -80,6 +81,22 @@ func TestOnlyUnknown(t *testing.T) {
 	require.True(t, p.serves())
 	require.NoError(t, p.restrict("start"))
 	require.False(t, p.serves())
+}
+
+func TestRouteCRD(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "crd.yaml")
+	p := fullPlan()
+	var progress strings.Builder
+	require.NoError(t, p.loadRouteCRD("", &progress))
+	require.Contains(t, progress.String(), "leaving out the rows about HTTPRoutes")
+	require.NoError(t, p.restrict("httproute"))
+	require.ErrorContains(t, p.loadRouteCRD("", io.Discard), "needs -route-crd FILE; want "+routeCRDSource)
+	require.ErrorIs(t, p.loadRouteCRD(file, io.Discard), os.ErrNotExist)
+	require.NoError(t, os.WriteFile(file, []byte(newWideCRD(1)), 0o600))
+	require.ErrorContains(t, p.loadRouteCRD(file, io.Discard), "has no CRD of HTTPRoute")
+	require.NoError(t, os.WriteFile(file, []byte(schemalessRouteCRD), 0o600))
+	require.NoError(t, p.loadRouteCRD(file, io.Discard))
+	require.JSONEq(t, schemalessRouteCRD, p.routeCRD)
 }
 
 func TestStampIsFound(t *testing.T) {

@@ -2,9 +2,13 @@ package main
 
 import (
 	"fmt"
+	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
 // plan is what a run measures.
@@ -21,7 +25,7 @@ type plan struct {
 	writes, pace   int // per round, and per second
 	crds           int
 	routeWrites    int    // per round
-	routeCRD       string // empty means the real one, which is downloaded
+	routeCRD       string // in YAML or JSON; empty leaves out the rows about HTTPRoutes
 	installed      []int  // CRDs, for each row about /openapi/v2
 	only           []string
 	fastHTTP2      bool
@@ -79,6 +83,30 @@ func (p *plan) restrict(only string) error {
 		if !slices.Contains(subjects(), name) {
 			return fmt.Errorf("bench: -only %s: there are %s", name, strings.Join(subjects(), ", "))
 		}
+	}
+	return nil
+}
+
+// loadRouteCRD reads the file of -route-crd. Without a CRD, it is an error if -only names the rows about HTTPRoutes.
+func (p *plan) loadRouteCRD(file string, progress io.Writer) error {
+	switch {
+	case file != "":
+		manifest, err := os.ReadFile(file)
+		if err == nil {
+			manifest, err = yamlfile.Text(manifest)
+		}
+		if err != nil {
+			return fmt.Errorf("bench: -route-crd: %w; want %s", err, routeCRDSource)
+		}
+		p.routeCRD = string(manifest)
+		if !strings.Contains(p.routeCRD, "httproutes.gateway.networking.k8s.io") {
+			return fmt.Errorf("bench: -route-crd %s has no CRD of HTTPRoute; want %s", file, routeCRDSource)
+		}
+	case p.routeCRD != "": // the tiny plan has its own
+	case slices.Contains(p.only, "httproute"):
+		return fmt.Errorf("bench: -only httproute needs -route-crd FILE; want %s", routeCRDSource)
+	case p.wants("httproute"):
+		fmt.Fprintln(progress, "no -route-crd: leaving out the rows about HTTPRoutes")
 	}
 	return nil
 }

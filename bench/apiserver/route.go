@@ -1,24 +1,19 @@
 package main
 
 import (
-	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 )
 
 const (
-	gatewayModule = "sigs.k8s.io/gateway-api@v1.4.1"
-	routeCRDFile  = "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml"
-	routesPath    = "/apis/gateway.networking.k8s.io/v1/namespaces/default/httproutes"
+	// routeCRDSource says where the file for -route-crd is published.
+	routeCRDSource = "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml of github.com/kubernetes-sigs/gateway-api v1.4.1"
+
+	routesPath = "/apis/gateway.networking.k8s.io/v1/namespaces/default/httproutes"
 
 	wideGroups = 30
 
-	// schemalessRouteCRD stands in for the real CRD in the tiny plan, which downloads nothing.
+	// schemalessRouteCRD stands in for the real CRD in the tiny plan.
 	schemalessRouteCRD = `{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition",
 "metadata":{"name":"httproutes.gateway.networking.k8s.io","annotations":{"api-approved.kubernetes.io":"unapproved"}},
 "spec":{"group":"gateway.networking.k8s.io","scope":"Namespaced","names":{"plural":"httproutes","kind":"HTTPRoute"},"versions":[{"name":"v1","served":true,
@@ -27,19 +22,6 @@ const (
 	routeStatusForm = `{"status":{"parents":[{"parentRef":{"name":"gateway"},"controllerName":"example.com/gateway",
 "conditions":[{"type":"Accepted","status":"True","reason":"Accepted","message":"pass %d","lastTransitionTime":"2026-01-01T00:00:00Z"}]}]}}`
 )
-
-// downloadRouteCRD returns the HTTPRoute CRD of the Gateway API's standard channel, in YAML.
-func downloadRouteCRD(ctx context.Context, dir string) (string, error) {
-	download := exec.CommandContext(ctx, "go", "mod", "download", "-json", gatewayModule)
-	download.Dir, download.Env = dir, append(os.Environ(), "GOWORK=off")
-	out, err := download.Output()
-	var module struct{ Dir string }
-	if err = errors.Join(err, json.Unmarshal(out, &module)); err != nil {
-		return "", fmt.Errorf("bench: download %s: %w: %s", gatewayModule, err, out)
-	}
-	manifest, err := os.ReadFile(filepath.Join(module.Dir, routeCRDFile))
-	return string(manifest), err
-}
 
 // newRoute returns an HTTPRoute with four rules, in JSON. Each revision has other backends.
 func newRoute(name string, revision int) string {

@@ -3,5 +3,5 @@
 //	go -C bench test ./explore -v -rounds 5
 //
 // The controller is Keelson's ReplicaSet controller, and the scenario creates, scales and deletes a ReplicaSet. Each run
-// starts an API server of its own. compat/operators/run prints the same figure for public operators.
+// starts an API server of its own.
 package explore

@@ -1,7 +1,9 @@
 // Command nodes compares the cost of a Keelson cluster of simulated nodes with that of kwok, on one machine and in one
 // run:
 //
-//	go -C bench run ./nodes
+//	go -C bench run ./nodes -stages KWOK/kustomize/stage
+//
+// KWOK is the absolute path of a checkout of github.com/kubernetes-sigs/kwok at v0.8.0.
 //
 // It requires Linux and takes several minutes. The Kubernetes binaries are looked up in the directory given by
 // -kubernetes, or in PATH, and kwok is compiled for the run. "-kubernetes none" skips both. To build the Kubernetes

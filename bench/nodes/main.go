@@ -33,6 +33,7 @@ func command(ctx context.Context, args []string, out, progress io.Writer) (err e
 	r := run{progress: progress, began: time.Now()}
 	flags := flag.NewFlagSet("nodes", flag.ContinueOnError)
 	kubernetes := flags.String("kubernetes", "", "folder of kube-apiserver, kube-controller-manager and kube-scheduler; empty means those in PATH, none leaves them and kwok out")
+	stages := flags.String("stages", "", "for kwok: "+stagesSource)
 	flags.IntVar(&r.nodes, "nodes", 500, "how many nodes")
 	flags.IntVar(&r.pods, "pods", 5000, "how many pods, in Deployments of 100")
 	rounds := flags.Int("rounds", 3, "how often each cluster is made")
@@ -50,6 +51,9 @@ func command(ctx context.Context, args []string, out, progress io.Writer) (err e
 				return err
 			}
 		}
+		if r.stages, err = findStages(*stages); err != nil {
+			return err
+		}
 		if version, err = programs.Version(ctx, r.server); err != nil {
 			return err
 		}
@@ -62,7 +66,7 @@ func command(ctx context.Context, args []string, out, progress io.Writer) (err e
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(r.dir)) }()
 	if r.server != "" {
-		if r.kwok, r.stages, err = installKwok(ctx, r.dir); err != nil {
+		if r.kwok, err = installKwok(ctx, r.dir); err != nil {
 			return err
 		}
 	}
