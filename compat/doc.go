@@ -25,15 +25,17 @@
 //
 // # Whole systems
 //
-// These install or build other software, and most need root. All but soak start with their script run:
+// These install or build other software, and most need root. All but csi and soak start with their script run:
 //
 //   - conformance: Kubernetes' end-to-end tests. Its script kubeadm joins an upstream kubelet, and its script crio uses CRI-O.
-//   - systems: Argo CD, Cilium, Istio and others, as pods.
-//   - operators: the envtest suites of public operators.
+//   - systems: Argo CD, KEDA, Velero and others, as pods.
 //   - csi: the CSI conformance tests, sidecars and snapshot controller.
 //   - prometheus: discovery and scraping by Prometheus, and the rules of kubernetes-mixin.
 //   - reboot: a node in a virtual machine, through a reboot and a power cut.
 //   - soak: a command that runs kube-apiserver on store members while it kills them.
+//
+// A check gets another project in one of three ways: as Go packages that a module requires at a released version, as a package
+// of Debian, conda-forge or npm, or as programs and manifests that its caller supplies. It reads no files from the module cache.
 //
 // # Fixtures and generators
 //

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"strings"
@@ -27,6 +28,10 @@ import (
 )
 
 const driver = "disks.example.com"
+
+const wanted = "want a directory with the programs and manifests of github.com/kubernetes-csi that compat/csi/doc.go lists"
+
+var controllerSidecars = []string{"csi-provisioner", "csi-attacher", "csi-resizer", "csi-snapshotter"}
 
 const classes = `
 {apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: ` + driver + `}, spec: {attachRequired: true}}
@@ -73,7 +78,7 @@ spec: {serviceAccountName: %[2]s, containers: [{name: c, image: "registry.k8s.io
 `
 
 // TestSidecars goes from a claim to a snapshot of it, a larger copy, and back to nothing. All that is done for the driver is done by the CSI project's programs
-// as pods, with the project's own manifests. The script run makes them.
+// as pods, with the project's own manifests. The package comment says how to run it.
 func TestSidecars(t *testing.T) {
 	snapshot, err := os.ReadFile("testdata/snapshot.yaml")
 	require.NoError(t, err)
@@ -82,8 +87,15 @@ func TestSidecars(t *testing.T) {
 	require.Contains(t, string(page), string(snapshot))
 	made := os.Getenv("CSI_SIDECARS")
 	if made == "" {
-		t.Skip("no CSI_SIDECARS: compat/csi/run builds them and runs this test")
+		t.Skip("no CSI_SIDECARS: " + wanted)
 	}
+	require.True(t, filepath.IsAbs(made), "CSI_SIDECARS=%s: want an absolute path", made)
+	for _, program := range append([]string{"csi-node-driver-registrar", "snapshot-controller"}, controllerSidecars...) {
+		_, err := exec.LookPath(filepath.Join(made, program))
+		require.NoError(t, err, "CSI_SIDECARS: "+wanted)
+	}
+	manifests, err := os.ReadFile(filepath.Join(made, "manifests.yaml"))
+	require.NoError(t, err, "CSI_SIDECARS: "+wanted)
 	dir, err := os.MkdirTemp("", "csi") // a socket's path is short
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
@@ -99,14 +111,12 @@ func TestSidecars(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(csitest.Serve(l, storage, storage.Node("n1", map[string]string{"topology." + driver + "/node": "n1"})))
 
-	manifests, err := os.ReadFile(filepath.Join(made, "manifests.yaml"))
-	require.NoError(t, err)
 	c.apply(string(manifests))
 	c.apply(classes)
 	address := "--csi-address=" + socket
 	c.apply(fmt.Sprintf(sidecar, "csi-node-driver-registrar", "default",
 		address+", --kubelet-registration-path="+socket+", --plugin-registration-path="+filepath.Join(dir, "nodes/n1/kubelet/plugins_registry")))
-	for _, program := range []string{"csi-provisioner", "csi-attacher", "csi-resizer", "csi-snapshotter"} {
+	for _, program := range controllerSidecars {
 		c.apply(fmt.Sprintf(sidecar, program, program, address))
 	}
 

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -21,39 +20,11 @@ import (
 	v1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"sigs.k8s.io/yaml"
+
+	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
-var published = flag.Bool("published", false, "compare the definitions and sample objects of public projects, which come from the Go module proxy")
-
-// projects are modules with definitions in them.
-var projects = []string{
-	"github.com/argoproj/argo-cd/v3@v3.5.12",
-	"github.com/argoproj/argo-rollouts@v1.8.5",
-	"github.com/aws/karpenter-provider-aws@v1.13.1",
-	"github.com/cert-manager/cert-manager@v1.21.3",
-	"github.com/cilium/cilium@v1.20.5",
-	"github.com/cloudnative-pg/cloudnative-pg@v1.30.2",
-	"github.com/crossplane/crossplane/v2@v2.0.2",
-	"github.com/external-secrets/external-secrets@v1.3.2",
-	"github.com/fluxcd/kustomize-controller@v1.9.6",
-	"github.com/fluxcd/source-controller@v1.9.6",
-	"github.com/kedacore/keda/v2@v2.20.2",
-	"github.com/kyverno/kyverno@v1.19.1",
-	"github.com/longhorn/longhorn-manager@v1.13.1",
-	"github.com/prometheus-operator/prometheus-operator@v0.93.0",
-	"github.com/rook/rook@v1.5.6",
-	"github.com/tektoncd/pipeline@v1.16.0",
-	"github.com/vmware-tanzu/velero@v1.18.3",
-	"go.universe.tf/metallb@v0.16.2",
-	"istio.io/api@v1.32.1",
-	"knative.dev/serving@v0.51.0",
-	"sigs.k8s.io/cluster-api@v1.14.2",
-	"sigs.k8s.io/gateway-api@v1.6.3",
-	"sigs.k8s.io/jobset@v0.12.0",
-	"sigs.k8s.io/karpenter@v1.13.0",
-	"sigs.k8s.io/kueue@v0.17.8",
-	"sigs.k8s.io/lws@v0.10.0",
-}
+var published = flag.String("published", "", "the absolute path of a directory with a project's CRDs and sample objects, in YAML")
 
 // manifest is one object of a project, and the file that it is from.
 type manifest struct {
@@ -69,22 +40,19 @@ var (
 
 // manifests reads the objects in a project's files, with an x or nothing where Helm fills something in. What is no object then is left out, and so is what was
 // there before.
-func manifests(t *testing.T, module string) []manifest {
-	cmd := exec.CommandContext(t.Context(), "go", "mod", "download", "-json", module)
-	cmd.Dir = t.TempDir() // outside of this module
-	out, err := cmd.Output()
-	require.NoError(t, err, "%s", out)
-	var at struct{ Dir string }
-	require.NoError(t, json.Unmarshal(out, &at))
+func manifests(t *testing.T, dir string) []manifest {
 	var found []manifest
 	seen := map[string]bool{}
-	require.NoError(t, filepath.WalkDir(at.Dir, func(path string, e fs.DirEntry, err error) error {
+	require.NoError(t, fs.WalkDir(os.DirFS(dir), ".", func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() || !slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path)) {
 			return err
 		}
-		text, err := os.ReadFile(path)
+		text, err := os.ReadFile(filepath.Join(dir, path))
 		if err != nil {
 			return err
+		}
+		if text, err = yamlfile.Text(text); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
 		}
 		for _, part := range bytes.Split(append([]byte("\n"), text...), []byte("\n---")) {
 			data, err := yaml.YAMLToJSON(templated.ReplaceAll(part, []byte("x")))
@@ -96,56 +64,53 @@ func manifests(t *testing.T, module string) []manifest {
 				continue
 			}
 			seen[string(data)] = true
-			found = append(found, manifest{strings.TrimPrefix(path, at.Dir), object.APIVersion, object.Kind, data})
+			found = append(found, manifest{path, object.APIVersion, object.Kind, data})
 		}
 		return nil
-	}))
+	}), "-published %s", dir)
 	return found
 }
 
 // TestPublished compares what upstream and Keelson say of the definitions that projects publish, and of the objects beside them.
 func TestPublished(t *testing.T) {
-	if !*published {
-		t.Skip("only with -published: it downloads modules")
+	if *published == "" {
+		t.Skip("no -published DIR, such as a checkout of a project that has CRDs")
 	}
-	for _, module := range projects {
-		t.Run(module, func(t *testing.T) {
-			s := start(t)
-			all := manifests(t, module)
-			defined, definitions, samples := map[string]*v1.CustomResourceDefinition{}, 0, 0
-			for _, m := range all {
-				var d v1.CustomResourceDefinition
-				if m.kind != "CustomResourceDefinition" || m.apiVersion != "apiextensions.k8s.io/v1" || json.Unmarshal(m.data, &d) != nil || defined[d.Name] != nil {
-					continue
-				}
-				definitions++
-				want := upstream(t, m.data)
-				if got := s.create(t, path+"?dryRun=All", m.data); !slices.Equal(want, got) {
-					t.Errorf("%s: %s\nupstream: %s\nKeelson:  %s", m.file, d.Name, strings.Join(want, "\n"), strings.Join(got, "\n"))
-				} else if want == nil {
-					d.Spec.Conversion = nil // a webhook would be asked for the samples
-					data, err := json.Marshal(d)
-					require.NoError(t, err)
-					require.Empty(t, s.create(t, path, data), d.Name)
-					s.established(t, d.Name)
-					defined[d.Name] = &d
-				}
-			}
-			for _, m := range all {
-				for _, d := range defined {
-					i := slices.IndexFunc(d.Spec.Versions, func(v v1.CustomResourceDefinitionVersion) bool {
-						return v.Served && d.Spec.Group+"/"+v.Name == m.apiVersion
-					})
-					if i < 0 || m.kind != d.Spec.Names.Kind {
-						continue
-					}
-					samples++
-					s.compare(t, m, d, d.Spec.Versions[i])
-				}
-			}
-			t.Logf("%d definitions, %d sample objects", definitions, samples)
-		})
+	all := manifests(t, *published)
+	s := start(t)
+	defined, definitions, samples := map[string]*v1.CustomResourceDefinition{}, 0, 0
+	for _, m := range all {
+		var d v1.CustomResourceDefinition
+		if m.kind != "CustomResourceDefinition" || m.apiVersion != "apiextensions.k8s.io/v1" || json.Unmarshal(m.data, &d) != nil || defined[d.Name] != nil {
+			continue
+		}
+		definitions++
+		want := upstream(t, m.data)
+		if got := s.create(t, path+"?dryRun=All", m.data); !slices.Equal(want, got) {
+			t.Errorf("%s: %s\nupstream: %s\nKeelson:  %s", m.file, d.Name, strings.Join(want, "\n"), strings.Join(got, "\n"))
+		} else if want == nil {
+			d.Spec.Conversion = nil // a webhook would be asked for the samples
+			data, err := json.Marshal(d)
+			require.NoError(t, err)
+			require.Empty(t, s.create(t, path, data), d.Name)
+			s.established(t, d.Name)
+			defined[d.Name] = &d
+		}
 	}
+	for _, m := range all {
+		for _, d := range defined {
+			i := slices.IndexFunc(d.Spec.Versions, func(v v1.CustomResourceDefinitionVersion) bool {
+				return v.Served && d.Spec.Group+"/"+v.Name == m.apiVersion
+			})
+			if i < 0 || m.kind != d.Spec.Names.Kind {
+				continue
+			}
+			samples++
+			s.compare(t, m, d, d.Spec.Versions[i])
+		}
+	}
+	require.Positive(t, definitions, "-published %s: no .yaml or .yml file there has a CRD of apiextensions.k8s.io/v1", *published)
+	t.Logf("%d definitions, %d sample objects", definitions, samples)
 }
 
 // compare creates an object for a try, and compares what comes of it.

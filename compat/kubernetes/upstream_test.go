@@ -23,26 +23,20 @@ const threeTests = "^(TestCreate|TestGet|TestList|TestListPaging|TestListContinu
 // event is a line of go test -json.
 type event struct{ Package, Test, Action, Output string }
 
-// upstream is a package's compiled tests, and where they run.
-type upstream struct{ binary, dir string }
-
 // compile compiles a package's tests. Running them with go test, side by side, would compile what they share twice.
-func compile(t *testing.T, pkg string) upstream {
+func compile(t *testing.T, pkg string) (binary string) {
 	path := "k8s.io/apiserver/pkg/storage/" + pkg
-	u := upstream{binary: filepath.Join(t.TempDir(), pkg+".test")}
-	out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", u.binary, path).CombinedOutput()
+	binary = filepath.Join(t.TempDir(), pkg+".test")
+	out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", binary, path).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	dir, err := exec.CommandContext(t.Context(), "go", "list", "-f", "{{.Dir}}", path).Output()
-	require.NoError(t, err)
-	u.dir = strings.TrimSpace(string(dir))
-	return u
+	return binary
 }
 
 // TestUpstream runs the packages' tests, and fails for each of them that fails, or if there are fewer than there were.
 func TestUpstream(t *testing.T) {
-	packages := map[string]func() upstream{}
+	packages := map[string]func() string{}
 	for _, pkg := range []string{"etcd3", "cacher"} {
-		packages[pkg] = sync.OnceValue(func() upstream { return compile(t, pkg) })
+		packages[pkg] = sync.OnceValue(func() string { return compile(t, pkg) })
 	}
 	for _, test := range []struct {
 		name, members, pkg, run string
@@ -61,9 +55,9 @@ func TestUpstream(t *testing.T) {
 			case run == "":
 				t.Skip("only with -all: the watch cache's tests take minutes")
 			}
-			u := packages[test.pkg]()
-			cmd := exec.CommandContext(t.Context(), "go", "tool", "test2json", "-p", test.pkg, u.binary, "-test.v=test2json", "-test.run="+run)
-			cmd.Dir = u.dir
+			binary := packages[test.pkg]()
+			cmd := exec.CommandContext(t.Context(), "go", "tool", "test2json", "-p", test.pkg, binary, "-test.v=test2json", "-test.run="+run)
+			cmd.Dir = t.TempDir()
 			cmd.Env = append(os.Environ(), "KEELSON_MEMBERS="+test.members)
 			var stderr bytes.Buffer
 			cmd.Stderr = &stderr

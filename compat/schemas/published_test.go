@@ -14,10 +14,9 @@ import (
 var published = flag.String("published", "", "the directory api/openapi-spec/v3 of k8s.io/kubernetes, whose schemas ours are compared with")
 
 // TestDataIsWhatIsPublished compares the data files with the documents that Kubernetes publishes. Those leave out enums, which a
-// server sends.
+// server sends. DIR is a checkout of github.com/kubernetes/kubernetes at v1.37.0:
 //
-//	dir=$(go mod download -json k8s.io/kubernetes@v1.37.0 | jq -r .Dir)
-//	go -C compat/schemas test . -args -published $dir/api/openapi-spec/v3
+//	go -C compat/schemas test . -args -published DIR/api/openapi-spec/v3
 func TestDataIsWhatIsPublished(t *testing.T) {
 	if *published == "" {
 		t.Skip("no -published")

@@ -4,25 +4,24 @@
 # The manifest is core-install.yaml, unchanged. The image lacks Helm, Kustomize and the web UI, and Redis is Debian's 7.0 in place of 8.2.
 # shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
+version=v3.2.11
+inputs=(argocd core-install.yaml gpg-wrapper.sh)
+published="github.com/argoproj/argo-cd $version has the program in its release, and the other files in manifests/ and hack/."
 packages=(git gpg gpg-agent tini libatomic1 libjemalloc2 liblzf1)
 control_plane_flags+=(--network-policy)
 node_flags+=(--network-policy)
 
-build() {
-	module github.com/argoproj/argo-cd/v3@v3.2.11 # v3.2.12 does not compile
-	compile argocd ./cmd -ldflags "-s -w -X github.com/argoproj/argo-cd/v3/common.version=$(cat source/VERSION)"
-	unpack redis-tools # has the server's program
-}
+download() { unpack redis-tools; } # has the server's program
 
 images() {
 	local program bin=$work/argocd/usr/local/bin
 	busybox_root argocd
 	copy argocd redis
 	add_programs argocd git gpg gpg-agent tini
-	install argocd source/hack/gpg-wrapper.sh "$bin"
+	install argocd gpg-wrapper.sh "$bin"
 	for program in application-controller applicationset-controller repo-server; do ln -s argocd "$bin/argocd-$program"; done
 	echo argocd:x:999:999::/home/argocd:/bin/sh >>"$work/argocd/etc/passwd"
-	image argocd '{"Entrypoint": ["tini", "--"], "User": "999", "WorkingDir": "/home/argocd"}' "argoproj/argocd:v$(cat source/VERSION)"
+	image argocd '{"Entrypoint": ["tini", "--"], "User": "999", "WorkingDir": "/home/argocd"}' "argoproj/argocd:$version"
 	cp debian/usr/bin/redis-check-rdb "$work/redis/usr/bin/redis-server"
 	add_libraries redis debian/usr/bin/redis-check-rdb
 	image redis '{"Entrypoint": ["redis-server"]}' docker/library/redis:8.2.2-alpine
@@ -112,7 +111,7 @@ check() {
 	commit 1
 	on k1 git daemon --listen=10.99.0.1 --export-all --base-path="$state/git" &
 	k create namespace argocd >/dev/null
-	k -n argocd apply -f source/manifests/core-install.yaml >/dev/null
+	k -n argocd apply -f core-install.yaml >/dev/null
 	holds "Argo CD is available" k -n argocd rollout status deployments,statefulsets --timeout 5s
 	holds "it accepts an ApplicationSet" create_applications
 	holds "both Applications are synced and healthy, and their hooks have run" synced 1
@@ -137,5 +136,5 @@ check() {
 	k -n argocd delete applicationset web >/dev/null
 	holds "the Applications go with their ApplicationSet" says '^No resources found' k -n argocd get applications
 	holds "and their finalizer has deleted their objects" in_both '^No resources found' get all,configmaps --field-selector metadata.name!=kube-root-ca.crt
-	holds "Argo CD is uninstalled" k -n argocd delete -f source/manifests/core-install.yaml --ignore-not-found --timeout 60s
+	holds "Argo CD is uninstalled" k -n argocd delete -f core-install.yaml --ignore-not-found --timeout 60s
 }

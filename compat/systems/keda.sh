@@ -1,12 +1,8 @@
 # KEDA, from its own manifests, scales a Deployment from and to zero, and through a HorizontalPodAutoscaler with an external metric in between.
-# shellcheck shell=bash disable=SC2154 # shares variables with ./run
+# shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
-build() {
-	module github.com/kedacore/keda/v2@v2.20.2
-	compile keda ./cmd/operator
-	compile keda-adapter ./cmd/adapter
-	compile keda-admission-webhooks ./cmd/webhooks
-}
+inputs=(keda keda-adapter keda-admission-webhooks config)
+published="github.com/kedacore/keda v2.20.2 has the directory config, and its three images at ghcr.io/kedacore have the programs."
 
 images() {
 	local program name
@@ -40,7 +36,7 @@ workers() { [ "$(k get deployment worker -o json | jq -r '"\(.spec.replicas) \(.
 rejected() { ! scaled_object second; }
 
 check() {
-	k apply --server-side -k source/config/default >/dev/null
+	k apply --server-side -k config/default >/dev/null
 	PATIENCE=300 holds "KEDA's three Deployments are ready" k -n keda wait deployment --all --for condition=Available --timeout 1s
 	holds "it serves external.metrics.k8s.io" k wait apiservice/v1beta1.external.metrics.k8s.io --for condition=Available --timeout 1s
 	k run queue --image busybox --expose --port 80 --command -- httpd -f -h /tmp >/dev/null
@@ -59,5 +55,5 @@ check() {
 	holds "an empty queue gets none" workers 0
 	holds "the ScaledObject's finalizer is removed" k delete scaledobject worker --ignore-not-found --timeout 30s
 	holds "its autoscaler is deleted" k wait hpa/keda-hpa-worker --for delete --timeout 1s
-	holds "KEDA is uninstalled" k delete -k source/config/default --ignore-not-found --timeout 100s
+	holds "KEDA is uninstalled" k delete -k config/default --ignore-not-found --timeout 100s
 }

@@ -1,10 +1,8 @@
 # local-path-provisioner, from its own manifest, binds a claim on the node that the scheduler selects, and removes the data with the claim.
-# shellcheck shell=bash disable=SC2154 # shares variables with ./run
+# shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
-build() {
-	module github.com/rancher/local-path-provisioner@v0.0.37
-	compile local-path-provisioner .
-}
+inputs=(local-path-provisioner local-path-storage.yaml)
+published="github.com/rancher/local-path-provisioner v0.0.37 has the manifest in deploy/, and the image that it names has the program."
 
 images() {
 	busybox_root provisioner
@@ -40,7 +38,7 @@ removed() { ! stored "$@" && [ -z "$(k get pv -o name)" ]; }
 
 check() {
 	local secret=$RANDOM$RANDOM
-	k apply -f source/deploy/local-path-storage.yaml >/dev/null
+	k apply -f local-path-storage.yaml >/dev/null
 	holds "the provisioner is ready" k -n local-path-storage rollout status deployment/local-path-provisioner --timeout 1s
 	claim first >/dev/null
 	holds "a claim waits for its first pod" says WaitForFirstConsumer k events --for pvc/first

@@ -1,11 +1,9 @@
 # metrics-server, from its own manifests, takes over metrics.k8s.io, scrapes both kubelets, and drives a HorizontalPodAutoscaler. As on a cluster of
 # kubeadm, it needs --kubelet-insecure-tls, because a kubelet's serving certificate has no IP address.
-# shellcheck shell=bash disable=SC2154 # shares variables with ./run
+# shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
-build() {
-	module sigs.k8s.io/metrics-server@v0.8.1
-	compile metrics-server ./cmd/metrics-server
-}
+inputs=(metrics-server components.yaml)
+published="Release v0.8.1 of github.com/kubernetes-sigs/metrics-server has both."
 
 images() {
 	mkdir "$work/server"
@@ -21,7 +19,7 @@ replicas() { k wait deployment/load --for "jsonpath={.status.readyReplicas}=$1" 
 
 check() {
 	local manifests=$state/metrics-server.yaml
-	k kustomize source/manifests/overlays/release 2>/dev/null | sed '/- --cert-dir=/{p;s/--cert-dir=.*/--kubelet-insecure-tls/}' >"$manifests"
+	sed '/- --cert-dir=/{p;s/--cert-dir=.*/--kubelet-insecure-tls/}' components.yaml >"$manifests"
 	k apply -f "$manifests" >/dev/null
 	holds "metrics-server is ready" k -n kube-system rollout status deployment/metrics-server --timeout 1s
 	holds "it serves metrics.k8s.io in place of the built-in source" aggregated

@@ -4,7 +4,7 @@
 
 packages=(libcurl4 libestr0 libfastjson4 liblognorm5)
 
-build() { unpack rsyslog rsyslog-kubernetes; }
+download() { unpack rsyslog rsyslog-kubernetes; }
 
 images() {
 	busybox_root rsyslog

@@ -1,20 +1,14 @@
 # Velero, installed by "velero install" with its node agent, backs up a namespace to MinIO, with the files of a claim of the default StorageClass and of
 # an emptyDir. The namespace is deleted, Keelson restarts, and a restore brings back the objects and the files.
 #
-# Deviations: k8s.io/cli-runtime is v0.33.4, because the module proxy did not serve v0.33.12. The images are made here, without restic (Kopia is the
-# default), and set AWS_EC2_METADATA_DISABLED. MinIO runs on the first machine, outside the cluster. The server's CPU request is lower.
-# shellcheck shell=bash disable=SC2154 # shares variables with ./run
+# Deviations: the images are made here, without restic (Kopia is the default), and set AWS_EC2_METADATA_DISABLED. MinIO runs on the first
+# machine, outside the cluster. The server's CPU request is lower.
+# shellcheck shell=bash disable=SC2034,SC2154 # shares variables with ./run
 
-build() {
-	micromamba create -qy -p "$PWD/minio" -c conda-forge minio-server=2025.01.20.14.49.07
-	module github.com/vmware-tanzu/velero-plugin-for-aws@v1.14.3
-	compile velero-plugin-for-aws ./velero-plugin-for-aws
-	compile cp-plugin ./hack/cp-plugin
-	module github.com/vmware-tanzu/velero@v1.18.3
-	go -C source mod edit -replace k8s.io/cli-runtime=k8s.io/cli-runtime@v0.33.4
-	compile velero ./cmd/velero -mod=mod -ldflags "-s -w -X github.com/vmware-tanzu/velero/pkg/buildinfo.Version=v1.18.3"
-	compile velero-restore-helper ./cmd/velero-restore-helper
-}
+inputs=(velero velero-restore-helper velero-plugin-for-aws cp-plugin)
+published="The image velero/velero:v1.18.3 has the first two programs, and velero/velero-plugin-for-aws:v1.14.3 the others."
+
+download() { micromamba create -qy -p "$PWD/minio" -c conda-forge minio-server=2025.01.20.14.49.07; }
 
 images() {
 	busybox_root velero

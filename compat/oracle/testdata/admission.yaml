@@ -1,4 +1,21 @@
 # The cases of TestAdmission. admissionCase in admission_test.go describes their fields.
+#
+# Every case must match kube-apiserver, so none covers a known difference. docs/compatibility.md has those that users meet. The others:
+#
+#   - If conversion fails, a GET or LIST returns 500 with the reason InternalError. kube-apiserver gives no reason.
+#   - A PUT of a custom resource without a resourceVersion returns 422 before a webhook can add one. kube-apiserver accepts it then.
+#   - If a webhook renames a Binding that is posted to bindings, the original pod is bound. kube-apiserver binds the renamed one.
+#   - If several validating webhooks deny a request, the first in order is reported. kube-apiserver reports the fastest.
+#   - A patch that changes nothing in a built-in object reinvokes no webhook. kube-apiserver may reinvoke.
+#   - If a patch does not apply or decode, the error names the webhook. kube-apiserver's does not.
+#   - A patch that changes apiVersion, or gives a custom resource another kind or a number as a label, returns 500.
+#     kube-apiserver accepts it, or returns 422 for the kind.
+#   - Beyond about 4 KiB of warnings, the last ones are dropped and counted. kube-apiserver cuts each to 256 characters.
+#   - A denial with a code such as 700 returns 500. kube-apiserver returns that code.
+#   - In an AdmissionReview, a Scale has managedFields for validating webhooks. A Binding, an Eviction and a TokenRequest have none.
+#   - The review of a delete of a Namespace or a CRD lacks options.preconditions.uid.
+#   - The review of a Namespace with generateName has request.namespace.
+#   - A mutating webhook sees the times of a CSR's approval condition, and the defaults under spec in a status apply of a custom resource.
 
 - name: delete-collection
   webhook: {resource: /v1/configmaps, operation: DELETE, keepLast: true}
