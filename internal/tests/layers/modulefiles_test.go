@@ -27,7 +27,6 @@ var moduleFileUsers = map[string][]string{
 	"chooses where the cache is":            {".ci/run", ".ci/clone-as-nobody"},
 	"removes Keelson itself from the cache": {".ci/getting-started", ".ci/setup-envtest"},
 	"has the patterns":                      {"internal/tests/layers/modulefiles_test.go"},
-	"still downloads a CRD":                 {"apiserver/crd/bench_test.go"},
 }
 
 // TestModulesAreOnlyImported keeps Go files and scripts from using the module proxy to get another project's files.
