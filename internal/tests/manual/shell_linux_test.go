@@ -33,6 +33,9 @@ var varying = regexp.MustCompile(`\b(\d+(\.\d+)?[hms])+\b|\bweb-[\w-]+`)
 // background matches a command that starts a background job, and may keep its process ID.
 var background = regexp.MustCompile(` &( \w+=\$!)?$`)
 
+// jobNotice matches what bash prints, during a later command, about a background job that was killed.
+var jobNotice = regexp.MustCompile(`^bash: .*: +\d+ `)
+
 // shell is a reader's terminal.
 type shell struct {
 	t        *testing.T
@@ -120,7 +123,9 @@ func (sh *shell) read(t require.TestingT, output string) []string {
 func (sh *shell) normalize(output string) []string {
 	lines := []string{}
 	for line := range strings.Lines(strings.ReplaceAll(output, sh.address, "127.0.0.1:6443")) {
-		lines = append(lines, strings.Join(strings.Fields(varying.ReplaceAllString(line, "*")), " "))
+		if !jobNotice.MatchString(line) {
+			lines = append(lines, strings.Join(strings.Fields(varying.ReplaceAllString(line, "*")), " "))
+		}
 	}
 	slices.Sort(lines)
 	return lines
