@@ -1,0 +1,21 @@
+// Package proctree starts the commands of a unit, and stops all processes that descend from them.
+//
+// An agent has one [Host], and one [Tree] for each run of a unit. A tree does no I/O until its first command. Before that starts, the tree
+// writes a record, from which [Host.Recover] finds the processes after a crash.
+//
+// # Membership
+//
+// A process belongs to a tree if it is in the tree's cgroup (v2, where one can be created below the agent's own), has the tree's mark in
+// its environment, or is in the session of a running command. So do its children and the rest of its session. Once seen, it is remembered
+// by its PID and start time, which are compared again before each signal.
+//
+// Linux and macOS can list processes. On other Unix systems a command is its process group, and on Windows its first process.
+//
+// # Stopping
+//
+// A process gets SIGTERM once, and SIGKILL when the grace period is over. What it starts in between is its cleanup, and gets SIGTERM
+// only if it is orphaned. A zombie counts as gone. Orphans that the kernel gives to this process, as it does to PID 1, are reaped unless
+// they could be the application's own children.
+//
+// All methods are safe for concurrent use.
+package proctree
