@@ -20,10 +20,12 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certrotation"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/proctree"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -57,6 +59,12 @@ type Agent struct {
 	stateChanged chan struct{}           // asks for a heartbeat
 	tunnelWanted chan struct{}           // the control plane has a request for handler
 
+	processes *proctree.Host
+	leftovers []*leftover // not changed once units run
+	stopping  *latch      // the units were told to stop
+	abandoned atomic.Bool // the agent has stopped waiting for processes that survive SIGKILL
+	events    *controller.Recorder
+
 	draining, drainReported, leaving, stopped *latch
 	stopErr                                   error // why the stop was not reported; set before stopped
 }
@@ -67,7 +75,7 @@ type Agent struct {
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{
 		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1), tunnelWanted: make(chan struct{}, 1),
-		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(),
+		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(), stopping: newLatch(),
 	}
 	if err := a.join(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())
@@ -94,6 +102,11 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	if err := a.lockDataDir(); err != nil {
 		return fmt.Errorf("DataDir: %w", err)
 	}
+	dir, err := filepath.Abs(filepath.Join(cfg.DataDir, "processes"))
+	if err != nil {
+		return fmt.Errorf("DataDir: %w", err)
+	}
+	a.processes = proctree.NewHost(dir)
 	a.handler = cfg.Handler
 	if len(a.supervisors) > 0 {
 		a.handler = http.HandlerFunc(a.serveUnits)
@@ -107,6 +120,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 		return err
 	}
 	a.id, _ = agentapi.Parse(a.id.User(), a.identity.Groups())
+	a.events = controller.NewRecorder(a.Client(), "agent", a.id.Name)
 	for _, s := range a.supervisors {
 		if err := s.connect(); err != nil {
 			return err
@@ -196,6 +210,9 @@ func (a *Agent) Client() client.Client { return a.identity.Client }
 // It outlasts any outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], or the reason why
 // Config.Object is invalid. It first stops its units and waits for them. Before it returns nil, it tries for a few seconds to
 // report that. An Agent runs once.
+//
+// Run begins by stopping the processes that the units of a crashed agent have left. It returns an error, and reports no stop, if a unit's
+// process still survives SIGKILL at the end.
 func (a *Agent) Run(ctx context.Context) error {
 	if a.ran.Swap(true) {
 		return errors.New("agent: Run was called before; call Join again")
@@ -205,13 +222,19 @@ func (a *Agent) Run(ctx context.Context) error {
 	h := a.newHeartbeat()
 	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop
 	g.Go("identity", a.identity.Run)
+	g.Go("events", a.events.Run)
+	awaitLeftovers := a.stopLeftovers()
 	heartbeats := rungroup.New(g.Context())
 	heartbeats.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)
 	if a.handler != nil {
 		g.Go("server", a.serve)
 	}
 	a.runUnits(ctx, heartbeats.Context())
-	if a.stopErr = heartbeats.Stop(); a.stopErr != nil || !h.registered && !a.leaves() {
+	awaitLeftovers()
+	if a.stopErr = heartbeats.Stop(); a.stopErr == nil && a.abandoned.Load() { // a report could give their units to others at once
+		a.stopErr = fmt.Errorf("agent: %w: see the events with the reason %s", proctree.ErrAbandoned, survivedReason)
+	}
+	if a.stopErr != nil || !h.registered && !a.leaves() {
 		return errors.Join(a.stopErr, g.Stop())
 	}
 	if a.stopErr = h.reportStop(ctx); a.stopErr != nil {

@@ -13,8 +13,12 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/proctree"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
+
+// slowStop is how long a unit may take to stop before it is reported as not ready.
+const slowStop = 100 * time.Millisecond
 
 // attempt is one call of Runner.Run.
 type attempt struct {
@@ -25,6 +29,8 @@ type attempt struct {
 	reported chan struct{}   // closed when the control plane knows that it has started, or never will
 	ready    atomic.Bool     // what the unit has last reported
 	ctx      context.Context // of Runner.Run
+
+	processes *proctree.Tree
 }
 
 // runAttempt calls the application's function, and cancels it when it has to stop.
@@ -88,6 +94,7 @@ func (w *worker) call(a *attempt) outcome {
 	if a.ctx.Err() != nil {
 		return interrupted(context.Cause(a.ctx))
 	}
+	defer w.trackProcesses(a)()
 	w.running.Store(a)
 	defer w.running.Store(nil)
 	running, finish := context.WithCancel(context.WithoutCancel(a.ctx))
@@ -114,14 +121,18 @@ func (w *worker) call(a *attempt) outcome {
 		w.overdue.set()
 	})
 	defer late.Stop()
-	if rungroup.Sleep(running, 100*time.Millisecond) {
-		_, _ = w.write(running, unreachable, func(_ kind.Instance, s *UnitStatus) error { // the outcome replaces it
-			s.Ready = false
-			return nil
-		})
+	if rungroup.Sleep(running, slowStop) {
+		w.reportNotReady(running)
 	}
 	<-running.Done()
 	return interrupted(context.Cause(a.ctx))
+}
+
+func (w *worker) reportNotReady(ctx context.Context) {
+	_, _ = w.write(ctx, unreachable, func(_ kind.Instance, s *UnitStatus) error { // the outcome replaces it
+		s.Ready = false
+		return nil
+	})
 }
 
 // awaitExpiry waits until units may no longer run under a session, or ctx is canceled.

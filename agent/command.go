@@ -3,20 +3,28 @@ package agent
 import (
 	"cmp"
 	"context"
-	"errors"
 	"os/exec"
-	"runtime"
-	"time"
+
+	"github.com/keelson-dev/keelson/internal/proctree"
 )
 
 // RunCommand runs a process, by default in Dir and with its output in Log. Create cmd with exec.Command, without a context.
 //
-// When ctx is canceled, the process group gets SIGTERM, and SIGKILL after the grace period. What is left of the group when the process
-// exits is killed. On Linux the process, but not its children, is also killed when the agent's process dies.
-// On Windows it is killed at once.
+// The process and all its descendants belong to the unit. They are stopped with SIGTERM, and SIGKILL after the grace period:
+//
+//   - When the process exits, the rest of its process group is stopped. When ctx is canceled, its session and its descendants are.
+//     RunCommand waits for them.
+//   - All others, such as daemons, are stopped when Runner.Run returns or its context is canceled. The unit has stopped when they have gone.
+//   - A command whose ctx outlives that of Runner.Run gets no SIGTERM meanwhile, but is killed at the end of the unit's grace period.
+//   - If the agent's process dies, Linux kills the process, and the rest lose their output. The next Agent.Run with the same DataDir
+//     stops them, without a grace period if the unit is Exclusive.
+//
+// The process gets a session of its own, unless cmd.SysProcAttr asks for a process group, and an environment variable whose name begins
+// with _KEELSON_UNIT_. Where the agent cannot create a cgroup, a daemon that drops both can escape. On Windows, only the process
+// itself is stopped, and at once.
 //
 // RunCommand returns after all of the process's output has been written, however slow cmd.Stdout and cmd.Stderr are. It does not wait for
-// a daemon that has inherited them.
+// a daemon that has inherited them. Such a daemon can keep writing to Log, but not to other writers.
 func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -24,35 +32,23 @@ func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {
 	if cmd.Dir == "" {
 		cmd.Dir = t.Dir
 	}
+	if cmd.Stdout == nil || cmd.Stderr == nil {
+		log, flush, err := pipeTo(t.Log, t.Log, t.attempt.processes)
+		if err != nil {
+			return err
+		}
+		defer flush()
+		if cmd.Stdout == nil {
+			cmd.Stdout = log
+		}
+		if cmd.Stderr == nil {
+			cmd.Stderr = log
+		}
+	}
 	outputs := newOutputs()
 	err := outputs.redirect(cmd, t.Log)
 	if err == nil {
-		err = runProcess(ctx, cmd, t.attempt.worker.policy.GracePeriod())
+		err = t.attempt.processes.Run(ctx, cmd, proctree.Options{})
 	}
 	return cmp.Or(err, outputs.finish())
-}
-
-func runProcess(ctx context.Context, cmd *exec.Cmd, grace time.Duration) error {
-	runtime.LockOSThread() // Linux sends the parent-death signal when the starting thread exits
-	defer runtime.UnlockOSThread()
-	isolate(cmd)
-	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, grace) // a child may hold the pipe from cmd.Stdin
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	defer signalGroup(cmd.Process, true)
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
-	select {
-	case err := <-exited:
-		if errors.Is(err, exec.ErrWaitDelay) {
-			return nil
-		}
-		return err
-	case <-ctx.Done():
-		signalGroup(cmd.Process, false)
-	}
-	kill := time.AfterFunc(grace, func() { signalGroup(cmd.Process, true) })
-	defer kill.Stop()
-	return <-exited
 }

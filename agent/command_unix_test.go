@@ -18,10 +18,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/proctree"
 )
 
 func commandTask(t *testing.T, log io.Writer) *Task[kind.Instance] {
-	return &Task[kind.Instance]{Log: log, Dir: t.TempDir(), attempt: &attempt{worker: &worker{policy: Policy{GraceSeconds: 1}}}}
+	return &Task[kind.Instance]{Log: log, Dir: t.TempDir(), attempt: &attempt{processes: newTree(t, time.Hour)}}
+}
+
+func newTree(t testing.TB, grace time.Duration) *proctree.Tree {
+	tree := proctree.NewHost(t.TempDir()).NewTree(proctree.Config{Grace: grace})
+	t.Cleanup(func() { require.NoError(t, tree.Close()) })
+	return tree
 }
 
 func TestRunCommandKeepsOutputAndLeavesNoChildren(t *testing.T) {
@@ -48,7 +55,11 @@ func TestRunCommandTerminatesAndThenKills(t *testing.T) {
 			_ = r.Close()
 		}()
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", "trap "+trap+" TERM; echo ready; exec sleep 3600")
-		require.EqualError(t, commandTask(t, w).RunCommand(ctx, cmd), want)
+		task := commandTask(t, w)
+		if trap == "''" {
+			task.attempt.processes = newTree(t, time.Millisecond)
+		}
+		require.EqualError(t, task.RunCommand(ctx, cmd), want)
 	}
 }
 
@@ -58,6 +69,7 @@ func TestExecKeepsOutputAndLeavesNoChildrenWhenItsUnitStops(t *testing.T) {
 	unit, stop := context.WithCancel(t.Context())
 	defer stop()
 	e := &Exec{Stdin: strings.NewReader(""), Stdout: slow, Stderr: progress, Request: &http.Request{}, lifetime: unit}
+	e.processes = newTree(t, time.Hour)
 	go func() {
 		slow.CloseWithError(e.Run(exec.Command("sh", "-c", "sleep 3600 & head -c 40000 /dev/zero; echo >&2; wait")))
 	}()
@@ -65,7 +77,7 @@ func TestExecKeepsOutputAndLeavesNoChildrenWhenItsUnitStops(t *testing.T) {
 	require.NoError(t, err)
 	stop()
 	n, err := io.Copy(io.Discard, stdout) // ends when the child is gone
-	require.EqualError(t, err, "signal: killed")
+	require.EqualError(t, err, "signal: terminated")
 	require.EqualValues(t, 40000, n)
 }
 

@@ -89,6 +89,7 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 	} else {
 		stop(errAgentStopped)
 	}
+	a.stopping.set()
 	running.Wait()
 }
 

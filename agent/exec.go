@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os/exec"
-	"runtime"
 	"sync"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/proctree"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -40,6 +40,8 @@ type Exec struct {
 
 	sizes    chan client.TerminalSize // holds the latest that was not read
 	lifetime context.Context          // of a process; it also ends with the unit, when the client may still be reading
+
+	processes *proctree.Tree
 }
 
 // ExecHandler returns a handler for /exec/NAMESPACE/NAME that serves the Exec and ExecTTY methods of client.Typed. It rejects plain
@@ -48,6 +50,7 @@ type Exec struct {
 // The context of run is canceled when the client disconnects or the agent stops. If run returns nil, the exit code is 0. An error with
 // a method ExitCode() int, such as an *exec.ExitError, gives the exit code if that is positive. Of any other, the client gets the text.
 func ExecHandler(run func(ctx context.Context, e *Exec) error) http.Handler {
+	host := proctree.NewHost("")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		query := r.URL.Query()
 		if !isExec(r) || !query.Has("command") {
@@ -61,7 +64,7 @@ func ExecHandler(run func(ctx context.Context, e *Exec) error) http.Handler {
 		}
 		e := &Exec{
 			Command: query["command"], TTY: query.Get("tty") == "true", Caller: CallOf(r).User, Request: r,
-			sizes: make(chan client.TerminalSize, 1),
+			sizes: make(chan client.TerminalSize, 1), processes: host.NewTree(proctree.Config{}),
 		}
 		e.serve(conn, run)
 	})
@@ -80,39 +83,47 @@ func (e *Exec) NextSize(ctx context.Context) (client.TerminalSize, error) {
 	}
 }
 
-// Run connects cmd to the client's streams, and returns when it has exited and its output is sent. Unlike cmd.Run, it does not
-// wait for the client to close stdin. It kills the process group when the client disconnects, or the unit or the agent stops.
-// The Stdin, Stdout and Stderr of cmd must be nil.
+// Run connects cmd to the client's streams, and returns when it has exited and its output is sent. Unlike cmd.Run, it waits neither for
+// the client to close stdin, nor for background processes. The Stdin, Stdout and Stderr of cmd must be nil.
+//
+// Under Runner.Exec, the processes belong to the unit, like those of [Task.RunCommand]. They get SIGTERM and the grace period when the
+// client disconnects or the unit stops, and those in the background keep running until the latter. Under [ExecHandler], the command's
+// session and descendants are killed at once when the client disconnects or the agent stops.
 func (e *Exec) Run(cmd *exec.Cmd) error {
-	runtime.LockOSThread() // see runProcess
-	defer runtime.UnlockOSThread()
 	if e.TTY {
 		return e.runOnTerminal(cmd)
 	}
-	stdin, inErr := cmd.StdinPipe()
-	stdout, outErr := cmd.StdoutPipe()
-	stderr, errErr := cmd.StderrPipe()
-	if err := errors.Join(inErr, outErr, errErr); err != nil {
+	if cmd.Stdin != nil || cmd.Stdout != nil || cmd.Stderr != nil {
+		return errors.New("agent: Exec.Run: the Stdin, Stdout and Stderr of the command must be nil")
+	}
+	stdout, flushStdout, err := pipeTo(e.Stdout, io.Discard, e.processes) // a writer fails only if the client has left
+	if err != nil {
 		return err
 	}
-	isolate(cmd)
+	defer flushStdout()
+	stderr, flushStderr, err := pipeTo(e.Stderr, io.Discard, e.processes)
+	if err != nil {
+		return err
+	}
+	defer flushStderr()
+	cmd.Stdout, cmd.Stderr = stdout, stderr
+	return e.processes.Run(e.lifetime, cmd, proctree.Options{Start: e.startWithInput, KeepGroup: true})
+}
+
+func (e *Exec) startWithInput(cmd *exec.Cmd) error {
+	stdin, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	defer context.AfterFunc(e.lifetime, func() { signalGroup(cmd.Process, true) })()
-	defer context.AfterFunc(e.Request.Context(), func() {
-		_ = errors.Join(stdout.Close(), stderr.Close()) // a daemon may hold the pipes open
-	})()
 	go func() {
 		if _, err := io.Copy(stdin, e.Stdin); err == nil { // input that was cut off must not look complete
 			_ = stdin.Close()
 		}
 	}()
-	var output sync.WaitGroup // a copy fails only if the client has left
-	output.Go(func() { _, _ = io.Copy(e.Stdout, stdout) })
-	output.Go(func() { _, _ = io.Copy(e.Stderr, stderr) })
-	output.Wait()
-	return cmd.Wait()
+	return nil
 }
 
 func (e *Exec) serve(conn net.Conn, run func(context.Context, *Exec) error) {

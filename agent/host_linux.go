@@ -1,13 +1,10 @@
 package agent
 
 import (
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
-
-func dieWithAgent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
 // suspended returns a duration that grows by the time that the machine spends in suspend, which Go's monotonic clock omits.
 func suspended(time.Time) time.Duration {

@@ -2,12 +2,7 @@
 
 package agent
 
-import (
-	"syscall"
-	"time"
-)
-
-func dieWithAgent(*syscall.SysProcAttr) {}
+import "time"
 
 // suspended returns how far the wall clock has run ahead of the monotonic clock since origin. That includes time in suspend.
 func suspended(origin time.Time) time.Duration {

@@ -85,7 +85,7 @@ func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(a.ctx, cancel)()
-		e.lifetime = ctx
+		e.lifetime, e.processes = ctx, a.processes
 		return w.exec(ctx, a, e)
 	}).ServeHTTP(out, r)
 }

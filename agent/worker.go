@@ -33,7 +33,8 @@ type worker struct {
 	output  *unitLog
 	log     *zap.Logger
 
-	perAgent bool // its set has one unit on each agent, so it neither ends nor moves during a drain
+	perAgent  bool // its set has one unit on each agent, so it neither ends nor moves during a drain
+	abandoned bool // the agent stops, and processes of the unit have survived SIGKILL
 
 	wanted   context.Context // canceled when the unit must stop, with an interruption as the cause
 	stop     context.CancelCauseFunc
@@ -92,6 +93,9 @@ func (w *worker) work(ctx context.Context) {
 	defer w.finished.set()
 	defer w.output.close()
 	defer w.stop(ErrUnbound)
+	if !w.awaitLeftovers() {
+		return
+	}
 	if w.superseded() {
 		w.remove(w.workDir())
 		return
@@ -110,7 +114,7 @@ func (w *worker) work(ctx context.Context) {
 	for _, id := range result.Sessions {
 		w.sessions.Store(id, true)
 	}
-	if w.reportOutcome(ctx, &result) {
+	if !w.abandoned && w.reportOutcome(ctx, &result) {
 		w.forgetUnit()
 		w.remove(w.workDir())
 	}
