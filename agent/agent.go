@@ -61,6 +61,7 @@ type Agent struct {
 
 	processes *proctree.Host
 	leftovers []*leftover // not changed once units run
+	hurried   *latch      // the drain is to be skipped
 	stopping  *latch      // the units were told to stop
 	abandoned atomic.Bool // the agent has stopped waiting for processes that survive SIGKILL
 	events    *controller.Recorder
@@ -75,7 +76,8 @@ type Agent struct {
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{
 		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1), tunnelWanted: make(chan struct{}, 1),
-		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(), stopping: newLatch(),
+		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(),
+		hurried: newLatch(), stopping: newLatch(),
 	}
 	if err := a.join(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())
@@ -219,6 +221,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	defer a.stopped.set()
 	defer a.unlock()
+	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.hurried.set, Kill: a.processes.Kill})()
 	h := a.newHeartbeat()
 	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop
 	g.Go("identity", a.identity.Run)

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 )
 
 // Drain makes the agent take no new units until it is restarted, and waits until none of its Runners' units runs or ctx is canceled.
@@ -75,12 +77,14 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 			a.draining.set()
 			drain, cancel := context.WithTimeout(units, a.cfg.DrainTimeout)
 			defer cancel()
-			a.awaitWorkers(drain, func(w *worker) bool { return w.policy.Restart != Always && !w.perAgent && w.started.Load() })
+			a.awaitWorkers(drain, (*worker).delaysStop)
 		}
 	})
 	select {
 	case <-drained:
 	case <-a.leaving.done:
+		a.draining.set()
+	case <-a.hurried.done:
 		a.draining.set()
 	case <-alive.Done():
 	}
@@ -91,6 +95,31 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 	}
 	a.stopping.set()
 	running.Wait()
+}
+
+// delaysStop reports whether the unit gets the DrainTimeout to finish.
+func (w *worker) delaysStop() bool {
+	return w.policy.Restart != Always && !w.perAgent && w.started.Load()
+}
+
+// runningUnits implements agentapi.Controls.Units.
+func (a *Agent) runningUnits() (awaited, others []string, grace time.Duration) {
+	for _, s := range a.supervisors {
+		for _, w := range *s.workers.Load() {
+			switch {
+			case w.finished.isSet() || !w.started.Load():
+				continue
+			case w.delaysStop():
+				awaited = append(awaited, w.name())
+			default:
+				others = append(others, w.name())
+			}
+			grace = max(grace, w.policy.GracePeriod())
+		}
+	}
+	slices.Sort(awaited)
+	slices.Sort(others)
+	return awaited, others, grace
 }
 
 // awaitWorkers waits until no worker that matches is busy. It reports false if ctx is canceled first.

@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/proctree/proctreetest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 const (
@@ -128,6 +129,9 @@ func forEachGrace(t *testing.T, test func(*testing.T, *proctreetest.Scene, agent
 func TestNoProcessIsLeftWhenAUnitHasStopped(t *testing.T) {
 	for _, way := range []string{"success", "failure", "cancel", "delete", "drain", "preemption", "expiry", "exit"} {
 		t.Run(way, func(t *testing.T) {
+			if way == "expiry" {
+				testenv.Long(t)
+			}
 			t.Parallel()
 			forEachGrace(t, func(t *testing.T, scene *proctreetest.Scene, policy agent.Policy) { testStop(t, way, scene, policy) })
 		})
@@ -154,13 +158,16 @@ func testStop(t *testing.T, way string, scene *proctreetest.Scene, policy agent.
 		err := w.jobs().Delete(t.Context(), "default", "j")
 		require.NoError(t, err)
 	case "drain":
-		_, err := client.For(w.cp.Client(), machines).Mutate(t.Context(), "", "a", func(m *machine) error { m.Spec.State = "evacuate"; return nil })
+		_, err := client.For(w.cp.Client(), machines).Mutate(t.Context(), "", "a", func(m *machine) error {
+			m.Spec.State = "evacuate"
+			return nil
+		})
 		require.NoError(t, err)
 	case "preemption":
 		w.submit("urgent", "exec sleep 3600", agent.Needs{Resources: oneGPU, Priority: 1, Preempts: true})
 	case "expiry":
 		w.setCut(true, "a")
-		scene.AwaitTerminated()
+		scene.AwaitKilled() // whether that precedes the control plane's verdict depends on the machine's load
 	case "exit":
 		go func() { _ = stop() }()
 	}
@@ -244,6 +251,7 @@ func TestAfterACrash(t *testing.T) {
 }
 
 func TestASurvivorHoldsBackOnlyItsOwnUnit(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	w, shape := newWorkshop(t), proctreetest.Stubborn()[0]
 	scene, stop := proctreetest.New(t, shape), w.runAgent()

@@ -128,20 +128,21 @@ func underSystemd(cmd *cobra.Command) bool {
 
 // NotifyReady tells systemd that a service of Type=notify is ready and, when ctx is canceled, that it is stopping. See sd_notify(3).
 func NotifyReady(ctx context.Context, log *zap.Logger) (release func() bool) {
-	notify := func(state string) {
-		socket := os.Getenv("NOTIFY_SOCKET")
-		if socket == "" {
-			return
-		}
-		conn, err := net.Dial("unixgram", socket)
-		if err == nil {
-			_, err = conn.Write([]byte(state))
-			err = errors.Join(err, conn.Close())
-		}
-		if err != nil {
-			log.Warn("cannot notify systemd", zap.String("state", state), zap.Error(err))
-		}
+	notifySystemd("READY=1", log)
+	return context.AfterFunc(ctx, func() { notifySystemd("STOPPING=1", log) })
+}
+
+func notifySystemd(state string, log *zap.Logger) {
+	socket := os.Getenv("NOTIFY_SOCKET")
+	if socket == "" {
+		return
 	}
-	notify("READY=1")
-	return context.AfterFunc(ctx, func() { notify("STOPPING=1") })
+	conn, err := net.Dial("unixgram", socket)
+	if err == nil {
+		_, err = conn.Write([]byte(state))
+		err = errors.Join(err, conn.Close())
+	}
+	if err != nil {
+		log.Warn("cannot notify systemd", zap.String("state", state), zap.Error(err))
+	}
 }

@@ -138,7 +138,10 @@ func WithSignals(ctx context.Context) (_ context.Context, stop func()) {
 		return ctx, func() {}
 	}
 	ctx, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	// A later signal ends the process. Wrappers such as timeout(1) send the first one twice.
-	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })
-	return ctx, stop
+	// A later signal ends the process, unless withShutdown handles it.
+	context.AfterFunc(ctx, func() { time.AfterFunc(repeatWindow, stop) })
+	return context.WithValue(ctx, firstSignalKey{}, ctx.Done()), stop
 }
+
+// firstSignalKey is the key of a channel that the first signal closes.
+type firstSignalKey struct{}

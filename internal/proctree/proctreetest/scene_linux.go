@@ -182,6 +182,14 @@ func (s *Scene) Runs(shape Shape) bool {
 	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil
 }
 
+// AwaitKilled waits until all stubborn processes have gone.
+func (s *Scene) AwaitKilled() {
+	s.t.Helper()
+	for _, shape := range s.shapes {
+		Await(s.t, shape.Name+" is killed", func() bool { return !shape.Stubborn || !s.Runs(shape) })
+	}
+}
+
 // RequireUntouched checks that all processes are alive, and have not got SIGTERM.
 func (s *Scene) RequireUntouched() {
 	s.t.Helper()

@@ -1,0 +1,154 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+const (
+	// repeatWindow is how long a signal counts as a copy of the previous one. Wrappers such as timeout(1) send each twice.
+	repeatWindow = time.Second
+
+	// reportTime is what an agent may need after the last grace period, to give up on processes and to report its units.
+	reportTime = 30 * time.Second
+
+	maxListedUnits = 5
+)
+
+// shutdown takes an agent through the stages of its stop: drain, stop the units, exit.
+type shutdown struct {
+	cfg      *agent.Config
+	out      io.Writer
+	controls atomic.Pointer[agentapi.Controls] // nil unless Agent.Run runs
+	cancel   func()
+	exit     func(code int)
+	hurried  atomic.Bool // the drain is skipped
+}
+
+// withShutdown returns the context for an agent's Run. It handles signals only if WithSignals does so for ctx.
+func withShutdown(ctx context.Context, cfg *agent.Config, out io.Writer) (_ context.Context, stop func()) {
+	s := &shutdown{cfg: cfg, out: out, exit: os.Exit}
+	ctx, s.cancel = context.WithCancel(agentapi.WithControls(ctx, &s.controls))
+	done := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() {
+		select {
+		case <-done:
+		case <-ctx.Done():
+			s.announce()
+		}
+	})
+	signals, brokenPipes := make(chan os.Signal, 4), make(chan os.Signal, 1)
+	if first, ok := ctx.Value(firstSignalKey{}).(<-chan struct{}); ok {
+		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+		if !signal.Ignored(syscall.SIGHUP) { // by nohup
+			signal.Notify(signals, syscall.SIGHUP)
+		}
+		signal.Notify(brokenPipes, syscall.SIGPIPE) // Ctrl-C also ends a tee, and the next line of output would end the agent
+		running.Go(func() { s.handle(first, signals, done) })
+	}
+	return ctx, func() {
+		close(done)
+		running.Wait()
+		signal.Stop(signals)
+		signal.Stop(brokenPipes)
+		s.cancel()
+	}
+}
+
+// handle acts on signals until done is closed. first is closed by the first SIGINT or SIGTERM, which may be in signals too.
+func (s *shutdown) handle(first <-chan struct{}, signals <-chan os.Signal, done <-chan struct{}) {
+	var last time.Time
+	for {
+		select {
+		case <-done:
+			return
+		case <-first:
+			first, last = nil, time.Now()
+		case sig := <-signals:
+			switch {
+			case sig == syscall.SIGHUP: // the terminal has gone, and with it whoever could cut a drain short
+				s.hurry()
+				s.cancel()
+			case first != nil || time.Since(last) < repeatWindow:
+			case s.hurried.Load() || s.controls.Load() == nil || len(s.cfg.Runners) == 0:
+				s.kill()
+				s.exit(128 + int(sig.(syscall.Signal)))
+			default:
+				last = time.Now()
+				s.hurry()
+				go s.announce() // which a terminal can block
+			}
+		}
+	}
+}
+
+func (s *shutdown) hurry() {
+	s.hurried.Store(true)
+	if c := s.controls.Load(); c != nil {
+		c.Stop()
+	}
+}
+
+// kill gives up on an agent that is stuck. Its next start stops what is left.
+func (s *shutdown) kill() {
+	c := s.controls.Load()
+	if c == nil {
+		return
+	}
+	killed := make(chan struct{})
+	go func() {
+		defer close(killed)
+		c.Kill()
+	}()
+	select {
+	case <-killed:
+	case <-time.After(5 * time.Second):
+	}
+}
+
+// announce tells the user and systemd what the agent waits for.
+func (s *shutdown) announce() {
+	c := s.controls.Load()
+	if c == nil {
+		return
+	}
+	awaited, others, grace := c.Units()
+	switch limit := s.cfg.DrainTimeout; {
+	case len(awaited)+len(others) == 0:
+		fmt.Fprintln(s.out, "stopping: nothing is running")
+	case len(awaited) > 0 && limit > 0 && !s.hurried.Load():
+		s.extendTimeout(limit + grace)
+		fmt.Fprintf(s.out, "stopping: waiting up to %s for %s to finish; signal again to stop all work\n", limit, listUnits(awaited))
+	default:
+		s.extendTimeout(grace)
+		advice := ""
+		if s.hurried.Load() {
+			advice = "; signal again to kill all work and exit"
+		}
+		fmt.Fprintf(s.out, "stopping: waiting up to %s for %s to stop%s\n", grace, listUnits(append(awaited, others...)), advice)
+	}
+}
+
+// extendTimeout keeps systemd from killing the service after TimeoutStopSec.
+func (s *shutdown) extendTimeout(d time.Duration) {
+	notifySystemd(fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", d.Microseconds()+reportTime.Microseconds()), s.cfg.Logger)
+}
+
+func listUnits(names []string) string {
+	if len(names) <= maxListedUnits {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedUnits], ", "), len(names)-maxListedUnits)
+}
