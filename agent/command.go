@@ -14,7 +14,8 @@ import (
 //
 //   - When the process exits, the rest of its process group is stopped. When ctx is canceled, its session and its descendants are.
 //     RunCommand waits for them.
-//   - All others, such as daemons, are stopped when Runner.Run returns or its context is canceled. The unit has stopped when they have gone.
+//   - All others, such as daemons, are stopped when Runner.Run returns or its context is canceled. The unit has stopped when
+//     they have gone.
 //   - A command whose ctx outlives that of Runner.Run gets no SIGTERM meanwhile, but is killed at the end of the unit's grace period.
 //   - If the agent's process dies, Linux kills the process, and the rest lose their output. The next Agent.Run with the same DataDir
 //     stops them, without a grace period if the unit is Exclusive.

@@ -278,7 +278,7 @@ func TestNoCommandStartsWithoutARecord(t *testing.T) {
 
 func TestTheApplicationKeepsItsChildrenAndAttributes(t *testing.T) {
 	tree := NewHost(t.TempDir()).NewTree(Config{Grace: time.Hour})
-	scene := proctreetest.New(t, proctreetest.Graceful()...)
+	scene := proctreetest.New(t, proctreetest.Graceful()[:4]...) // without a session of its own, the mark is needed
 	attr := &syscall.SysProcAttr{Setpgid: true}
 	cmd := shell(scene.Script())
 	cmd.SysProcAttr = attr
