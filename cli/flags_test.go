@@ -49,6 +49,7 @@ func TestVariablesThatDoNotApplyAreIgnored(t *testing.T) {
 	cfg := configOf(t)
 	require.Zero(t, cfg.Join.Token)
 	require.Zero(t, cfg.Backups)
+	t.Setenv("KEELSON_BACKUP_PASSPHRASE", "secret")
 	require.Equal(t, "secret", configOf(t, "--backup-dir", "b").Backups.Passphrase)
 }
 

@@ -113,17 +113,13 @@ func balance(t *testing.T, servers []string) {
 	}()
 }
 
-// startServer returns the flags that a server prints for runners and for further servers.
-func startServer(t *testing.T, cmd *exec.Cmd) (forRunners, forServers []string) {
+// startServer returns the flags that a server prints for runners.
+func startServer(t *testing.T, cmd *exec.Cmd) []string {
 	stdout, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
-	lines := bufio.NewReader(stdout)
-	next := func() []string {
-		line, err := lines.ReadString('\n')
-		require.NoError(t, err)
-		_, flags, _ := strings.Cut(line, "join with:")
-		return strings.Fields(flags)
-	}
-	return next(), next()
+	line, err := bufio.NewReader(stdout).ReadString('\n')
+	require.NoError(t, err)
+	_, flags, _ := strings.Cut(line, "join with:")
+	return strings.Fields(flags)
 }

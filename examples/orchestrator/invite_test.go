@@ -15,6 +15,32 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
+func TestInvitationKeepsTokensOutOfTheJournal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, err := keelson.New(keelson.Config{Listener: memnet.Listen("a:6443")})
+		require.NoError(t, err)
+		stopped := make(chan error, 1)
+		go func() { stopped <- cluster.Run(t.Context()) }()
+		t.Cleanup(func() { require.NoError(t, <-stopped) })
+		printed := func(notifySocket string) string {
+			t.Setenv("NOTIFY_SOCKET", notifySocket)
+			file, err := os.Create(filepath.Join(t.TempDir(), "output"))
+			require.NoError(t, err)
+			defer file.Close()
+			stdout := os.Stdout
+			os.Stdout = file
+			err = printInvitation(t.Context(), cluster, "", "sha256:00")
+			os.Stdout = stdout
+			require.NoError(t, err)
+			text, err := os.ReadFile(file.Name())
+			require.NoError(t, err)
+			return string(text)
+		}
+		require.Contains(t, printed(""), "--token")
+		require.NotContains(t, printed("/run/systemd/notify"), "--token")
+	})
+}
+
 func TestJoinFlagsAreRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()

@@ -38,6 +38,7 @@ func (p *Program) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() e
 		if err := p.applySettings(cmd.Flags()); err != nil {
 			return err
 		}
+		p.unsetSecrets(cmd)
 		if *log == nil {
 			*log = logging.logger(cmd)
 		}
