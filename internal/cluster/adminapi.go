@@ -72,10 +72,12 @@ func (c *Core) withCertificates(api http.Handler) http.Handler {
 	api = cr.EndRevoked(api)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {
-		case path == adminapi.BackupPath:
-			cr.EndRevoked(c.Server).ServeHTTP(w, wire.WithRoute(r, c.serveAdmin))
+		case path == adminapi.RevokePath || path == adminapi.CAPath: // users who revoke themselves or retire their own CA need the response
+			routed := wire.WithRoute(r, c.serveAdmin)
+			routed.Body = cr.GuardBody(r)
+			c.Server.ServeHTTP(w, routed)
 		case c.adminRoute(path).serve != nil:
-			c.Server.ServeHTTP(w, wire.WithRoute(r, c.serveAdmin)) // api would cancel the request of a user who revokes themselves
+			cr.EndRevoked(c.Server).ServeHTTP(w, wire.WithRoute(r, c.serveAdmin))
 		case !cr.ServeTrust(w, r):
 			api.ServeHTTP(w, r)
 		}

@@ -5,11 +5,14 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
@@ -67,51 +70,95 @@ func (c *Credentials) Revoked(user authn.User) bool {
 		!slices.Contains(user.Extra[trust.GenerationExtra], fmt.Sprint(r.generation))
 }
 
-// requests are the requests in flight that were made with a certificate and may last.
+// requests are the requests in flight that were made with a certificate.
 type requests struct {
 	mu   sync.Mutex
 	open map[*request]struct{}
 }
 
 type request struct {
-	sent   []*x509.Certificate
-	cancel context.CancelFunc
+	sent    []*x509.Certificate
+	cancel  context.CancelFunc
+	writer  http.ResponseWriter
+	hasBody bool
+	ending  sync.WaitGroup // the writer must not be used after the handler has returned
 }
 
-// EndRevoked returns a handler that cancels watches and streams when their certificate is revoked or its CA is retired.
-// next must authenticate with Authenticator.
+// farewellTimeout is how long the client of a canceled request has to take the rest of the response.
+const farewellTimeout = time.Second
+
+// EndRevoked returns a handler that cancels requests when their certificate is revoked or its CA is retired. It exempts none, since the
+// client decides how long a request takes, whatever its method and length. next must authenticate with Authenticator.
 func (c *Credentials) EndRevoked(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Requests with a body time out by themselves.
-		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || r.Method != http.MethodGet && r.ContentLength > 0 && r.Header["Upgrade"] == nil {
+		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
 			next.ServeHTTP(w, r)
 			return
 		}
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
-		req := &request{r.TLS.PeerCertificates, cancel}
+		req := &request{sent: r.TLS.PeerCertificates, cancel: cancel, writer: w, hasBody: r.ContentLength != 0}
 		c.requests.mu.Lock()
 		c.requests.open[req] = struct{}{}
 		c.requests.mu.Unlock()
 		defer func() {
 			c.requests.mu.Lock()
-			defer c.requests.mu.Unlock()
 			delete(c.requests.open, req)
+			c.requests.mu.Unlock()
+			req.ending.Wait()
 		}()
 		next.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 
-func (rs *requests) cancelRejected(s *state) {
+// cancelRejected ends the requests whose certificate old accepts and s does not. Any other that s rejects was ended before, or is
+// another authenticator's.
+func (rs *requests) cancelRejected(old, s *state) {
 	var rejected []*request
 	rs.mu.Lock()
 	for req := range rs.open {
-		if s.rejects(req.sent) {
+		if s.rejects(req.sent) && !old.rejects(req.sent) {
+			req.ending.Add(1)
 			rejected = append(rejected, req)
 		}
 	}
 	rs.mu.Unlock()
 	for _, req := range rejected {
 		req.cancel()
+		go req.interrupt() // one connection that is stuck must not hold up the others
 	}
+}
+
+// interrupt unblocks a handler that waits for the client to send the body or to read the response.
+func (req *request) interrupt() {
+	defer req.ending.Done()
+	control := http.NewResponseController(req.writer)
+	if req.hasBody {
+		_ = control.SetReadDeadline(time.Now().Add(-time.Second)) // not every connection has deadlines
+	}
+	_ = control.SetWriteDeadline(time.Now().Add(farewellTimeout))
+}
+
+// GuardBody replaces EndRevoked for a short request that may itself revoke its certificate. It returns a body that fails if the
+// certificate is revoked while the client holds the body back.
+func (c *Credentials) GuardBody(r *http.Request) io.ReadCloser {
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+		return r.Body
+	}
+	return &guardedBody{ReadCloser: r.Body, credentials: c, before: c.state.Load(), sent: r.TLS.PeerCertificates}
+}
+
+type guardedBody struct {
+	io.ReadCloser
+	credentials *Credentials
+	before      *state
+	sent        []*x509.Certificate
+}
+
+func (b *guardedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.credentials.state.Load().rejects(b.sent) && !b.before.rejects(b.sent) {
+		return 0, errors.New("the client certificate is revoked, or its CA is retired")
+	}
+	return n, err
 }

@@ -121,8 +121,8 @@ func (c *Credentials) refresh(ctx context.Context, serializable bool) error {
 		if c.state.CompareAndSwap(old, s) {
 			if old != nil {
 				close(old.superseded)
+				c.requests.cancelRejected(old, s)
 			}
-			c.requests.cancelRejected(s)
 			return nil
 		}
 	}
