@@ -245,7 +245,9 @@ func (h *heartbeat) checkObject(ctx context.Context) error {
 	if err == nil {
 		err = h.reportStatus(ctx, stored)
 	}
-	h.registered = err == nil
+	if h.registered = err == nil; h.registered {
+		h.warnOfIgnoredLabels(stored)
+	}
 	return err
 }
 

@@ -55,19 +55,20 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token. 
 	n.networkFlags(f)
 	resourceFlags(f, &cfg.Node.Kubelet)
 	p.Daemon(cmd, &cfg.Logger, func() error { return n.complete(f) })
+	command.AcceptCommonForms(cmd)
 	return cmd
 }
 
 func (n *node) machineFlags(f *pflag.FlagSet) {
 	cfg, k := n.cfg, &n.cfg.Node.Kubelet
-	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "directory for the node's state; empty means "+defaultDataDir)
+	f.StringVar(&cfg.DataDir, "data-dir", cfg.DataDir, "`directory` for the node's state; empty means "+defaultDataDir)
 	f.StringVar(&cfg.Node.Name, "name", cfg.Node.Name, "the node's name; empty means the one that it joined under, or else the host name")
-	f.StringVar(&n.runtime, "runtime", "", "socket of a container runtime; without it pods are processes")
+	f.StringVar(&n.runtime, "runtime", "", "`socket` of a container runtime; without it pods are processes")
 	f.BoolVar(&n.shared, "shared", false, "neither delete images nor evict pods under pressure, "+
 		"because other software shares the machine; with --runtime, and without --eviction-*")
 	f.BoolVar(&k.StandardLayout, "standard-layout", k.StandardLayout, "use port 10250, /var/lib/kubelet and /var/log/pods, as DaemonSets "+
 		"expect; an existing node keeps its layout (default: with --runtime, if available)")
-	f.StringVar(&cfg.Node.StaticPodPath, "pod-manifest-path", cfg.Node.StaticPodPath, "directory of static pod manifests")
+	f.StringVar(&cfg.Node.StaticPodPath, "pod-manifest-path", cfg.Node.StaticPodPath, "`directory` of static pod manifests")
 	f.DurationVar(&k.ShutdownGracePeriod, "shutdown-grace-period", k.ShutdownGracePeriod,
 		"how long systemd-logind delays a shutdown while pods terminate, such as 30s")
 	f.DurationVar(&k.ShutdownGracePeriodCriticalPods, "shutdown-grace-period-critical-pods", k.ShutdownGracePeriodCriticalPods,
@@ -81,11 +82,14 @@ func (n *node) networkFlags(f *pflag.FlagSet) {
 			k.Address, k.SecondaryAddress, _ = strings.Cut(text, ",")
 			return nil
 		})
-	f.StringVar(&n.cni, "cni", "", "directory of the runtime's CNI configurations, to connect pods with those of other machines")
+	f.StringVar(&n.cni, "cni", "", "`directory` of the runtime's CNI configurations, to connect pods with those of other machines")
 	f.Func("dns", "`IP` address of the cluster's DNS server, for pods", func(text string) error {
 		ip, err := netip.ParseAddr(text)
+		if err != nil {
+			return errors.New("want one IP address, such as 10.96.0.10")
+		}
 		k.ClusterDNS = []netip.Addr{ip}
-		return err
+		return nil
 	})
 	f.BoolVar(&n.services, "services", false, "make Services reachable from here, with nftables")
 	f.TextVar(&n.healthz, "healthz", cmp.Or(n.cfg.ProxyHealthzAddress, netip.AddrPortFrom(netip.IPv4Unspecified(), 10256)),
@@ -96,7 +100,7 @@ func (n *node) networkFlags(f *pflag.FlagSet) {
 			for text := range strings.SplitSeq(list, ",") {
 				cidr, err := netip.ParsePrefix(text)
 				if err != nil {
-					return err
+					return fmt.Errorf("%q: want CIDRs separated by commas, such as 10.244.0.0/16", text)
 				}
 				n.podCIDRs = append(n.podCIDRs, cidr)
 			}

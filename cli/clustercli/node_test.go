@@ -90,7 +90,7 @@ func TestMistakes(t *testing.T) {
 		`unknown argument "x"`:             {"x"},
 		"--pod-cidr needs --services":      {"--pod-cidr=10.244.0.0/16"},
 		"--pod-interface needs --services": {"--pod-interface=cni0"},
-		`ParsePrefix("fd00::")`:            {"--services", "--pod-cidr=10.244.0.0/16,fd00::"},
+		`"fd00::": want CIDRs`:             {"--services", "--pod-cidr=10.244.0.0/16,fd00::"},
 	} {
 		_, err := parse(args)
 		require.ErrorContains(t, err, want)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/kubelet"
 )
 
@@ -22,7 +23,7 @@ func resourceFlags(f *pflag.FlagSet, c *kubelet.Config) {
 		pairs(&c.EvictionHard, "<", text))
 	f.Func("eviction-soft", "`thresholds` with a grace period, as in --eviction-hard", pairs(&c.EvictionSoft, "<", text))
 	f.Func("eviction-soft-grace-period", "`durations` for which each soft threshold may be crossed, such as memory.available=1m30s",
-		pairs(&c.EvictionSoftGracePeriod, "=", time.ParseDuration))
+		pairs(&c.EvictionSoftGracePeriod, "=", command.ParseDuration))
 	f.Func("eviction-minimum-reclaim", "`amounts` to reclaim beyond a threshold, such as imagefs.available=2Gi",
 		pairs(&c.EvictionMinimumReclaim, "=", text))
 	f.Func("eviction-max-pod-grace-period", "the longest grace period in a soft eviction, in `seconds`", func(s string) (err error) {
@@ -33,9 +34,9 @@ func resourceFlags(f *pflag.FlagSet, c *kubelet.Config) {
 	})
 	f.IntVar(&c.MaxParallelImagePulls, "max-parallel-image-pulls", c.MaxParallelImagePulls, "how many images are pulled at once; 0 means 5")
 	f.StringVar(&c.ImageCredentialProviderConfig, "image-credential-provider-config", c.ImageCredentialProviderConfig,
-		"a CredentialProviderConfig file, or a directory of them")
+		"a CredentialProviderConfig `file`, or a directory of them")
 	f.StringVar(&c.ImageCredentialProviderBinDir, "image-credential-provider-bin-dir", c.ImageCredentialProviderBinDir,
-		"directory of the credential providers' executables")
+		"`directory` of the credential providers' executables")
 }
 
 // pairs returns a parser that adds a comma-separated list of keys and values to a map.

@@ -1,12 +1,32 @@
 package clustercli
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
+
+func TestNodeFlagsAsPeopleTypeThem(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	t.Setenv("KEELSON_SERVICES", "yes\r")
+	t.Setenv("KEELSON_TOKEN", "abcdef.0123456789abcdef\r")
+	n, err := parse(append(strings.Fields(joinFlags), "--data-dir=~/a", "--runtime=~/b", "--cni=$HOME/c", "--pod-manifest-path=~/d",
+		"--image-credential-provider-config=~/e", "--image-credential-provider-bin-dir=~/f",
+		"--address=10.0.0.1, fd00::1", "--pod-cidr=10.1.0.0/16, fd01::/64", "--eviction-soft-grace-period=nodefs.available=1d"))
+	require.NoError(t, err)
+	k := n.cfg.Node.Kubelet
+	require.Equal(t, []string{home + "/a", home + "/b", home + "/c", home + "/d", home + "/e", home + "/f"},
+		[]string{n.cfg.DataDir, n.runtime, n.cni, n.cfg.Node.StaticPodPath, k.ImageCredentialProviderConfig, k.ImageCredentialProviderBinDir})
+	require.Equal(t, []string{"10.0.0.1", "fd00::1"}, []string{k.Address, k.SecondaryAddress})
+	require.Len(t, n.podCIDRs, 2)
+	require.Equal(t, 24*time.Hour, k.EvictionSoftGracePeriod["nodefs.available"])
+	require.Equal(t, "abcdef.0123456789abcdef", n.cfg.Token)
+	require.Empty(t, os.Getenv("KEELSON_TOKEN"), "a child would inherit it")
+}
 
 func TestResourceFlags(t *testing.T) {
 	base := []string{"--join=https://127.0.0.1:6443", "--ca-hash=sha256:" + strings.Repeat("0", 64), "--name=n"}

@@ -35,7 +35,7 @@ func (p *Program) Daemon(cmd *cobra.Command, log **zap.Logger, complete func() e
 			return unknownArgument(cmd, args[0])
 		}
 		p.warnOfMistypedVariables(cmd)
-		if err := p.applySettings(cmd.Flags()); err != nil {
+		if err := p.applySettings(cmd); err != nil {
 			return err
 		}
 		p.unsetSecrets(cmd)
@@ -77,16 +77,6 @@ func JoinFlags(f *pflag.FlagSet, servers *[]string, caHash, token *string) {
 	f.StringSliceVar(servers, "join", *servers, "`URLs` of control planes, separated by commas")
 	f.StringVar(caHash, "ca-hash", *caHash, "`hash` of the cluster's CA")
 	secretFlags(f, token, "token", "`token` to join with, which only the first start needs")
-}
-
-// secretFlags defines --NAME, and --NAME-file, which keeps the value out of the process list.
-func secretFlags(f *pflag.FlagSet, into *string, name, usage string) {
-	f.Func(name, usage, func(value string) error {
-		*into = value
-		return nil
-	})
-	f.Var(&secretFile{into: into}, name+"-file", "file that holds the "+name)
-	alternatives(f, name, name+"-file")
 }
 
 // secretFile is a flag that reads a value from a file.

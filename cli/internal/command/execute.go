@@ -29,6 +29,7 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	root.InitDefaultCompletionCmd(args...)
 	started := false
 	walk(root, func(cmd *cobra.Command) {
+		wrapFlags(cmd, false)
 		if run := cmd.RunE; run != nil {
 			cmd.RunE = func(cmd *cobra.Command, args []string) error {
 				started = true
@@ -126,6 +127,9 @@ func similarFlag(flags *pflag.FlagSet, name string) (similar string) {
 }
 
 func unknownArgument(cmd *cobra.Command, arg string) error {
+	if value, _ := rewriteBool(arg); value == "true" || value == "false" {
+		return usagef("unknown argument %q; a flag that is true or false takes its value as in --NAME=%s", arg, arg)
+	}
 	if similar := cmd.SuggestionsFor(arg); len(similar) > 0 {
 		return usagef("unknown argument %q; did you mean %s?", arg, strings.Join(similar, " or "))
 	}

@@ -26,7 +26,7 @@ func CompleteJoin(pkiDir string, servers *[]string, caHash *string) error {
 	case *caHash == "":
 		return errors.New(`--ca-hash is required, since --data-dir has not joined a cluster: "token create" prints the flags to join with`)
 	case !caHashForm.MatchString(*caHash):
-		return fmt.Errorf(`--ca-hash %q: want sha256: and 64 hexadecimal digits, as "token create" prints`, *caHash)
+		return redactTokens(fmt.Errorf(`--ca-hash %q: want sha256: and 64 hexadecimal digits, as "token create" prints`, *caHash))
 	}
 	return nil
 }

@@ -172,8 +172,10 @@ func (p *Program) localCommand(cmd *cobra.Command, run func(ctx context.Context,
 		cmd.Args = arguments(0, 0)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !cmd.Flags().Changed("data-dir") {
-			*dir = cmp.Or(os.Getenv(p.variable("data-dir")), *dir)
+		if flag, value := cmd.Flag("data-dir"), os.Getenv(p.variable("data-dir")); !flag.Changed && !isUnset(flag, value) {
+			if err := flag.Value.Set(value); err != nil {
+				return usagef("%s: %w", p.variable("data-dir"), err)
+			}
 		}
 		if *dir == "" {
 			return usagef("--data-dir is required")

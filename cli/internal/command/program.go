@@ -104,6 +104,7 @@ func New(p *Program) Commands {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
 	}
 	root.AddCommand(p.rolloutCommands()...)
+	AcceptCommonForms(root)
 	return p.commands
 }
 

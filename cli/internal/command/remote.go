@@ -136,10 +136,10 @@ func (p *Program) kubeconfigHelp() string {
 
 // ownKubeconfigs returns where a server on this machine writes its kubeconfig, as far as the program and the environment tell.
 func (p *Program) ownKubeconfigs() []string {
-	if path := cmp.Or(os.Getenv(p.variable("kubeconfig")), p.Kubeconfig); path != "" {
+	if path := cmp.Or(pathVariable(p.variable("kubeconfig")), p.Kubeconfig); path != "" {
 		return []string{path}
 	}
-	if dir := cmp.Or(os.Getenv(p.variable("data-dir")), *p.Config.DataDir); dir != "" {
+	if dir := cmp.Or(pathVariable(p.variable("data-dir")), *p.Config.DataDir); dir != "" {
 		return []string{filepath.Join(dir, "kubeconfig")}
 	}
 	return nil
@@ -147,7 +147,7 @@ func (p *Program) ownKubeconfigs() []string {
 
 // findKubeconfig returns "" if there is none.
 func (p *Program) findKubeconfig() (string, error) {
-	if listed := filepath.SplitList(os.Getenv("KUBECONFIG")); len(listed) > 1 {
+	if listed := filepath.SplitList(pathVariable("KUBECONFIG")); len(listed) > 1 {
 		return "", errors.New("KUBECONFIG lists several files, which are not merged: choose one with --kubeconfig")
 	} else if len(listed) == 1 {
 		return listed[0], nil

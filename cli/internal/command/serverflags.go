@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"strings"
 
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -78,8 +79,13 @@ func (p *Program) passphraseFlag(f *pflag.FlagSet, name string, into *string) {
 func (s *server) complete() error {
 	f, cfg := s.cmd.Flags(), s.Config
 	if f.Changed("listen") {
-		if _, _, err := net.SplitHostPort(*cfg.Listen); err != nil {
-			return fmt.Errorf("--listen %q: want host:port: %w", *cfg.Listen, err)
+		if err := checkAddress("listen", *cfg.Listen); err != nil {
+			return err
+		}
+	}
+	if s.dashboard != "" {
+		if err := checkAddress("dashboard", s.dashboard); err != nil {
+			return err
 		}
 	}
 	if s.restore != "" && len(cfg.Join.Servers) > 0 {
@@ -104,6 +110,16 @@ func (s *server) complete() error {
 	}
 	if backups.Dir != "" || backups.Storage != nil || s.backupURL != "" {
 		backups.Passphrase = s.passphrase
+	}
+	if backups.Passphrase != strings.TrimSpace(backups.Passphrase) { // trimming it would lock out the existing backups
+		fmt.Fprintln(s.cmd.ErrOrStderr(), "Warning: the passphrase of backups begins or ends with white space, which a restore needs too")
+	}
+	return nil
+}
+
+func checkAddress(flag, address string) error {
+	if _, _, err := net.SplitHostPort(address); err != nil || strings.Contains(address, "/") {
+		return fmt.Errorf("--%s %q: want host:port, such as 127.0.0.1:8443 or [::1]:8443", flag, address)
 	}
 	return nil
 }

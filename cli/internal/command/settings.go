@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
@@ -20,6 +21,7 @@ const configFlag = "config"
 const (
 	needsOneOf    = "keelson.dev/needs"
 	alternativeTo = "keelson.dev/alternative-to"
+	implies       = "keelson.dev/implies" // names and values of other flags, which came with this flag's value
 )
 
 // Needs makes a flag an error unless one of some others has a value. The flag's environment variable is ignored then, since several
@@ -54,16 +56,18 @@ type setting struct {
 }
 
 // applySettings fills the flags that the command line lacks from the environment, and then from the config file.
-func (p *Program) applySettings(f *pflag.FlagSet) error {
+func (p *Program) applySettings(cmd *cobra.Command) error {
+	wrapFlags(cmd, false)
+	f := cmd.Flags()
 	var settings []setting
 	f.VisitAll(func(flag *pflag.Flag) {
 		name := p.variable(flag.Name)
-		if value := os.Getenv(name); value != "" && flag.Name != "help" {
+		if value := os.Getenv(name); !isUnset(flag, value) && flag.Name != "help" {
 			settings = append(settings, setting{flag: flag, values: []string{value}, source: name, environment: true})
 		}
 	})
 	settings = slices.DeleteFunc(settings, func(s setting) bool { return isGiven(f, s.flag) })
-	if path := cmp.Or(f.Lookup(configFlag).Value.String(), os.Getenv(p.variable(configFlag))); path != "" {
+	if path := cmp.Or(f.Lookup(configFlag).Value.String(), pathVariable(p.variable(configFlag))); path != "" {
 		fromFile, err := readSettings(f, path)
 		if err != nil {
 			return fmt.Errorf("--config: %w", err)
@@ -73,10 +77,18 @@ func (p *Program) applySettings(f *pflag.FlagSet) error {
 		})
 		settings = append(settings, fromFile...)
 	}
-	// What a flag needs is set first. Chains are at most two long, as in --first-start, --restore-if-empty and --backup-dir.
-	for range 3 {
+	// What a flag needs is set first. Chains are at most three long, as in --ca-hash, --join, --token-file and --data-dir.
+	for range 4 {
 		for _, s := range settings {
 			if s.flag.Changed || s.environment && checkNeeds(f, s.flag) != nil {
+				continue
+			}
+			if err := s.apply(f); err != nil {
+				return err
+			}
+		}
+		for _, s := range impliedSettings(f) {
+			if slices.ContainsFunc(settings, func(explicit setting) bool { return explicit.flag == s.flag }) {
 				continue
 			}
 			if err := s.apply(f); err != nil {
@@ -87,10 +99,28 @@ func (p *Program) applySettings(f *pflag.FlagSet) error {
 	return checkFlags(f)
 }
 
+// isUnset reports whether a variable has no value, as after NAME= in a file with CRLF.
+func isUnset(flag *pflag.Flag, value string) bool {
+	_, isExistingPath, _ := resolvePath(value)
+	return value == "" || isLenient(flag) && trim(value) == "" && !isExistingPath
+}
+
+// impliedSettings returns the values that came with another flag's, for the flags that are not set.
+func impliedSettings(f *pflag.FlagSet) (settings []setting) {
+	f.VisitAll(func(flag *pflag.Flag) {
+		for pair := range slices.Chunk(flag.Annotations[implies], 2) {
+			if other := f.Lookup(pair[0]); other != nil && !other.Changed {
+				settings = append(settings, setting{flag: other, values: pair[1:], source: "the flags given with the " + flag.Name})
+			}
+		}
+	})
+	return settings
+}
+
 func (s setting) apply(f *pflag.FlagSet) error {
 	for _, value := range s.values {
 		if err := f.Set(s.flag.Name, value); err != nil {
-			return fmt.Errorf("%s: %w", s.source, err)
+			return fmt.Errorf("%s: %w", s.source, redactTokens(err))
 		}
 	}
 	return nil

@@ -1,0 +1,73 @@
+package command
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+// secretFlags defines --NAME for a token, and --NAME-file, which keeps it out of the process list. Both also take the whole line that
+// "token create" prints.
+func secretFlags(f *pflag.FlagSet, into *string, name, usage string) {
+	token := &tokenValue{into: into, flags: f, name: name}
+	f.Var(token, name, usage)
+	f.Var(&tokenFile{secretFile{into: new(string)}, token}, name+"-file", "file that holds the "+name)
+	alternatives(f, name, name+"-file")
+}
+
+// tokenValue is a flag that never shows its value.
+type tokenValue struct {
+	into  *string
+	flags *pflag.FlagSet
+	name  string
+}
+
+// printedFlags matches the flags of joinFlagsLine, also after they were spread over the lines of a script.
+var printedFlags = regexp.MustCompile(`(?:^|\s)--?(join|ca-hash|token)[\s=]+(\S+)`)
+
+func (*tokenValue) String() string { return "" }
+func (*tokenValue) Type() string   { return "string" }
+
+// Set never fails, because pflag's error would quote the token.
+func (t *tokenValue) Set(text string) error {
+	*t.into = trim(text)
+	var others []string
+	for _, match := range printedFlags.FindAllStringSubmatch(*t.into, -1) {
+		if name, value := match[1], trim(match[2]); name == "token" {
+			*t.into = value
+		} else {
+			others = append(others, name, value)
+		}
+	}
+	annotate(t.flags.Lookup(t.name), implies, others)
+	return nil
+}
+
+type tokenFile struct {
+	secretFile
+	token *tokenValue
+}
+
+func (t *tokenFile) Set(path string) error {
+	if err := t.secretFile.Set(path); err != nil {
+		return err
+	}
+	err := t.token.Set(*t.into)
+	if strings.Contains(*t.token.into, "\n") || strings.Count(*t.into, "--token") > 1 {
+		return errors.New(`want a file with only one token, or with the line that "token create" prints`)
+	}
+	return err
+}
+
+// tokens matches join tokens and member tokens. The first group is no secret.
+var tokens = regexp.MustCompile(`\b([a-z0-9]{6}\.)(?:[a-z0-9]{16}|[a-z0-9]{26})\b`)
+
+// redactTokens is for an error that quotes a value which a token may have got into by mistake.
+func redactTokens(err error) error {
+	if text := tokens.ReplaceAllString(err.Error(), "${1}***"); text != err.Error() {
+		return errors.New(text)
+	}
+	return err
+}
