@@ -62,7 +62,7 @@ func (w *worker) follow(a *attempt) (err error) {
 		if seen := w.unit(); seen != a.before && (outdated(seen) || w.status(seen).Phase == Bound) {
 			_, err = w.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error {
 				if outdated(unit) {
-					return errSpecChanged
+					return w.specChanged(a, unit)
 				}
 				if s.Phase != Bound {
 					return nil

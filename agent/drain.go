@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // Drain makes the agent take no new units until it is restarted, and waits until none of its Runners' units runs or ctx is canceled.
@@ -84,7 +86,9 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 		a.draining.set()
 	case <-alive.Done():
 	}
-	if a.leaves() || a.removed.Load() {
+	if crash := agentapi.Crashed(ctx); crash != nil {
+		stop(crash)
+	} else if a.leaves() || a.removed.Load() {
 		stop(errAgentLeft)
 	} else {
 		stop(errAgentStopped)

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"errors"
 	"strings"
 
@@ -18,23 +17,12 @@ func (i *interruption) Error() string { return i.reason + ": " + i.message }
 
 var (
 	errAgentStopped   = &interruption{"AgentStopped", "the agent was stopped"}
-	errAgentLeft      = &interruption{"AgentLeft", "the agent has left"}
+	errAgentLeft      = classified{&interruption{"AgentLeft", "the agent has left"}, ErrEvicted}
 	errDraining       = &interruption{"AgentDraining", "the agent takes no new units"}
 	errSessionExpired = &interruption{"SessionExpired", "the agent's heartbeats were not acknowledged in time"}
 	errSpecChanged    = &interruption{"SpecChanged", "the unit restarts with its new spec"}
 	errExhausted      = &interruption{"Interrupted", "the unit was interrupted"}
 )
-
-// stopRequest returns why the control plane does not want a unit to run, or nil.
-func stopRequest(unit kind.Instance, s *UnitStatus) error {
-	switch {
-	case unit.GetDeletionTimestamp() != nil:
-		return &interruption{"Deleted", "the unit was deleted"}
-	case s.Phase != Bound && s.Phase != Running:
-		return &interruption{cmp.Or(s.Reason, "Evicted"), cmp.Or(s.Message, "the unit was asked to stop")}
-	}
-	return nil
-}
 
 func exhausted(s *UnitStatus) bool { return s.Policy.MaxStarts > 0 && s.Starts >= s.Policy.MaxStarts }
 

@@ -17,7 +17,7 @@ type Runner[U kind.Instance] struct {
 	Kind kind.Type[U]
 
 	// Run runs one unit, which succeeds if Run returns nil and fails otherwise. When ctx is canceled, Run must return within the
-	// unit's grace period; the unit then counts as interrupted, whatever Run returns. context.Cause has the reason.
+	// unit's grace period; the unit then counts as interrupted, whatever Run returns. context.Cause has the reason: see [ErrCanceled].
 	Run func(ctx context.Context, t *Task[U]) error
 
 	// Exec runs a command for a caller of a running unit's exec subresource. ctx is also canceled when the unit stops.

@@ -18,6 +18,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
+// ErrCrashed is the cause with which [Agent.Crash] and the end of a test cancel the contexts of units. A real crash would leave a unit no
+// time to clean up, so a test's Run should not either.
+var ErrCrashed = errors.New("AgentCrashed: the test has killed the agent")
+
 // Agent is the machine of one agent. It keeps its DataDir across restarts.
 type Agent struct {
 	fleet       *Fleet
@@ -32,6 +36,7 @@ type Agent struct {
 type process struct {
 	agent            *agent.Agent
 	stop, disconnect context.CancelFunc
+	crash            context.CancelCauseFunc
 	done             chan struct{}
 	err              error // set before done is closed
 	checked          bool  // the test has seen err, or has crashed the process
@@ -149,7 +154,8 @@ func (a *Agent) change(apply func()) {
 
 func (a *Agent) start() {
 	a.fleet.t.Helper()
-	alive, disconnect := context.WithCancel(context.Background())
+	intact, crash := context.WithCancelCause(context.Background())
+	alive, disconnect := context.WithCancel(intact)
 	l, cfg := link{alive: alive, cut: &a.cut, frozen: &a.frozen}, a.cfg
 	cfg.Dial = l.wrap(a.fleet.dial)
 	if cfg.Handler != nil {
@@ -164,8 +170,9 @@ func (a *Agent) start() {
 		disconnect()
 	}
 	a.fleet.must("start an agent", err)
-	ctx, stop := context.WithCancel(agentapi.WithFreeze(alive, a.frozen.wait))
-	a.current = &process{agent: joined, stop: stop, disconnect: disconnect, done: make(chan struct{})}
+	ctx := agentapi.WithCrash(alive, func() error { return context.Cause(intact) })
+	ctx, stop := context.WithCancel(agentapi.WithFreeze(ctx, a.frozen.wait))
+	a.current = &process{agent: joined, stop: stop, disconnect: disconnect, crash: crash, done: make(chan struct{})}
 	go a.current.run(ctx, a.loops)
 	synctest.Wait()
 }
@@ -175,7 +182,7 @@ func (a *Agent) kill() {
 	a.fleet.t.Helper()
 	if p := a.current; a.Running() {
 		p.checked = true
-		p.disconnect()
+		p.crash(ErrCrashed)
 		canceled, cancel := context.WithCancel(context.Background())
 		cancel()
 		_ = p.agent.Leave(canceled) // it cannot be reported

@@ -1,0 +1,83 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// The causes with which the context of Runner.Run is canceled, in addition to [ErrUnbound]. Test context.Cause with errors.Is.
+// Its text begins with the reason in the unit's status, such as "Preempted:".
+var (
+	// ErrCanceled means that Needs.Canceled is set. The unit ends.
+	ErrCanceled = errors.New("the unit was canceled")
+
+	// ErrDeleted means that the unit was deleted.
+	ErrDeleted = errors.New("the unit was deleted")
+
+	// ErrSuspended means that Needs.Suspended is set. The unit may be resumed on any agent.
+	ErrSuspended = errors.New("the unit was suspended")
+
+	// ErrEvicted means that the unit loses its agent for any other reason, such as preemption, evacuation or an agent that leaves.
+	ErrEvicted = errors.New("the unit was evicted")
+
+	// ErrSpecChanged means that the unit restarts on this agent with its new spec.
+	ErrSpecChanged error = errSpecChanged
+
+	// ErrAgentStopped means that the agent stops, and keeps the unit for its next start.
+	ErrAgentStopped error = errAgentStopped
+
+	// ErrSessionExpired means that the agent of an Exclusive unit is cut off. The unit may start elsewhere after its grace period.
+	ErrSessionExpired error = errSessionExpired
+)
+
+// classified is an interruption that matches one of the exported causes, whatever its text.
+type classified struct {
+	*interruption
+	class error
+}
+
+func (c classified) Unwrap() []error { return []error{c.interruption, c.class} }
+
+// stopRequest returns why the control plane does not want a unit to run, or nil.
+func stopRequest(unit kind.Instance, s *UnitStatus) error {
+	if unit.GetDeletionTimestamp() != nil {
+		return classified{&interruption{"Deleted", "the unit was deleted"}, ErrDeleted}
+	}
+	if s.Phase == Bound || s.Phase == Running {
+		return nil
+	}
+	why := &interruption{cmp.Or(s.Reason, "Evicted"), cmp.Or(s.Message, "the unit was asked to stop")}
+	switch {
+	case s.Reason == "Canceled" || s.Phase == Canceled:
+		return classified{why, ErrCanceled}
+	case s.Reason == "Suspended":
+		return classified{why, ErrSuspended}
+	}
+	return classified{why, ErrEvicted}
+}
+
+// specChanged returns why an attempt must stop whose unit has a new spec, or an error that is not final if that is not known yet.
+//
+// The spec may also suspend, cancel or reassign the unit. Only the control plane knows a unit's Needs, and its request to stop follows in
+// a later write. Meanwhile it denies every start, so a dry run of one tells the cases apart.
+func (w *worker) specChanged(a *attempt, unit kind.Instance) error {
+	if cause := stopRequest(unit, w.status(unit)); cause != nil {
+		return cause
+	}
+	unit = w.kind.Copy(unit)
+	s := w.status(unit)
+	s.Phase, s.Starts, s.Session = Running, s.Starts+1, w.status(a.unit).Session
+	ctx, cancel := context.WithTimeout(a.ctx, writeTimeout)
+	defer cancel()
+	_, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).UpdateStatus(ctx, unit, client.DryRun())
+	if err != nil && !apierrors.IsInvalid(err) && !apierrors.IsBadRequest(err) { // those come from the application's own validation
+		return err
+	}
+	return errSpecChanged
+}
