@@ -62,6 +62,7 @@ func (w *worker) claim(started kind.Instance) func(kind.Instance, *UnitStatus) e
 				return errExhausted
 			}
 			number = s.Starts + 1
+			w.noteUnreportedStop(s)
 		}
 		if w.policy.OnLost == Exclusive {
 			current := w.agent.session.Load()

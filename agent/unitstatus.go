@@ -24,7 +24,8 @@ type UnitStatus struct {
 	// AgentLost means that the unit stays with an agent that is lost, so the other fields may be out of date.
 	AgentLost bool `json:"agentLost,omitempty"`
 
-	// Reason and Message explain the latest stop, such as Error, Preempted or AgentLost.
+	// Reason and Message explain the latest stop, such as Error, Preempted or AgentLost, until the unit is placed or started again.
+	// See LastStop.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
 
@@ -50,6 +51,9 @@ type UnitStatus struct {
 
 	// Session is the agent's session under which an Exclusive unit may be running.
 	Session string `json:"session,omitempty"`
+
+	// Keelson has further fields, and may be nil. A write that omits it keeps the stored value.
+	Keelson *ExtendedStatus `json:"keelson,omitempty"`
 }
 
 // Ended reports whether the unit has succeeded, failed or was canceled. It then holds no resources and never runs again.

@@ -33,6 +33,8 @@ type worker struct {
 	output  *unitLog
 	log     *zap.Logger
 
+	previous *outcome // of this worker's last attempt; it changes only between attempts
+
 	perAgent bool // its set has one unit on each agent, so it neither ends nor moves during a drain
 
 	wanted   context.Context // canceled when the unit must stop, with an interruption as the cause
@@ -134,6 +136,7 @@ func (w *worker) execute() outcome {
 		}
 		began := time.Now()
 		result := w.runAttempt(a)
+		w.previous = &result
 		if result.Reason == errSpecChanged.reason {
 			continue
 		}

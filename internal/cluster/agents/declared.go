@@ -73,10 +73,14 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 	}
 	d.unitKind = &unitKind{pool: p, Units: units.Kind.Kind(), Field: agentapi.UnitField, declared: d}
 	d.binding = func(unit kind.Instance) *string { return &d.status(unit).Agent }
-	for _, version := range kinds {
-		if version != nil && version.Is(k) && version.Hub != nil && d.losesStatus(version) {
+	for i, version := range kinds {
+		if version == nil || !version.Is(k) || version.Hub == nil {
+			continue
+		}
+		if d.losesStatus(version) {
 			return fmt.Errorf("Kind: the conversions of %s %s lose fields of agent.UnitStatus: keep it whole in every version", k, version.Version)
 		}
+		kinds[i] = extendInVersion(version)
 	}
 	kinds[at] = k.With(d.strategy(k))
 	if err := d.addSets(kinds); err != nil {
@@ -130,6 +134,9 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 				d.status(unit).AvailableAt = d.status(old).AvailableAt
 			}
 			complete(d.status(unit), time.Now())
+			if old != nil {
+				extend(d.status(old), d.status(unit), time.Now())
+			}
 		}
 	}
 	s := kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}

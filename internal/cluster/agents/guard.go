@@ -48,6 +48,9 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		was.EndedAt, was.AgentLost = now.EndedAt, now.AgentLost // see complete
 	}
 	was.AvailableAt = now.AvailableAt // see strategy
+	if now.Keelson == nil {           // a conversion that was written before the field existed drops it
+		was.Keelson = nil
+	}
 	// A running unit may change Ready together with its own fields. The agent's other reports must get through.
 	own := was
 	own.Ready = now.Ready

@@ -40,6 +40,13 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 	if r.units, err = d.informer(m); err != nil {
 		return nil, err
 	}
+	r.units.OnChange(func(old, unit kind.Instance) {
+		select {
+		case <-m.Leading(): // the informer runs on every member
+			r.recordStop(old, unit)
+		default:
+		}
+	})
 	r.queue, err = controller.New(m, "unitlifecycle-"+d.Units.String(), r, controller.Config{Workers: 8, MaxDelay: d.Timeout / 4},
 		controller.For(kind.Untyped(d.Units)),
 		controller.From(l.agents, func(obj kind.Instance) []controller.Key { return r.keysOf(obj.GetName()) }),

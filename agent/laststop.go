@@ -1,0 +1,52 @@
+package agent
+
+import (
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// ExtendedStatus has further fields of a [UnitStatus], under one JSON name so that none collides with the application's.
+type ExtendedStatus struct {
+	// LastStop is why the unit last stopped. Unlike UnitStatus.Reason, it stays when the unit starts again, on any agent.
+	// A unit that ends as Succeeded keeps the stop before that, if it had one.
+	LastStop *Stop `json:"lastStop,omitempty"`
+}
+
+// Stop describes the end of one run of a unit.
+type Stop struct {
+	// Reason, Message and ExitCode are as in UnitStatus. Further reasons are Completed for a function that has returned nil,
+	// SpecChanged, AgentRestarted for an agent that exited without a report, and Unknown for one that does not report why it restarts units.
+	Reason   string `json:"reason,omitempty"`
+	Message  string `json:"message,omitempty"`
+	ExitCode int32  `json:"exitCode,omitempty"`
+
+	// Agent ran the unit, and Start is what UnitStatus.Starts was meanwhile.
+	Agent string `json:"agent,omitempty"`
+	Start int32  `json:"start,omitempty"`
+
+	// At is when the control plane learned of the stop.
+	At metav1.Time `json:"at,omitempty,omitzero"`
+}
+
+// LastStop returns Keelson.LastStop, or nil.
+func (s UnitStatus) LastStop() *Stop {
+	if s.Keelson == nil {
+		return nil
+	}
+	return s.Keelson.LastStop
+}
+
+// noteUnreportedStop adds to the claim of a start why the previous run ended, unless the status has that already. The control plane
+// derives every other stop from the phases.
+func (w *worker) noteUnreportedStop(s *UnitStatus) {
+	o := w.previous
+	switch {
+	case o == nil && s.Phase == Running:
+		o = &outcome{Reason: "AgentRestarted", Message: "the agent exited without reporting how the run ended"}
+	case o == nil, s.Phase != Running && s.Reason == o.Reason && s.Message == o.Message:
+		return
+	}
+	if s.Keelson == nil {
+		s.Keelson = &ExtendedStatus{}
+	}
+	s.Keelson.LastStop = &Stop{Reason: o.Reason, Message: o.Message, ExitCode: o.ExitCode}
+}

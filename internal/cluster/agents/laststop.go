@@ -1,0 +1,102 @@
+package agents
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+const (
+	reasonCompleted = "Completed"
+
+	// repeatInterval is how often a unit that keeps stopping in the same way gets an event. The recorder limits the others.
+	repeatInterval = 10 * time.Minute
+)
+
+// extend completes UnitStatus.Keelson in a write that changes was into now. It costs no write of its own, and needs nothing from agents
+// and clients of earlier releases, which omit the field. It never changes what was points to.
+func extend(was, now *agent.UnitStatus, at time.Time) {
+	stop := newStop(was, now)
+	now.Keelson = cmp.Or(now.Keelson, was.Keelson)
+	if stop == nil {
+		stop = was.LastStop()
+	} else {
+		stop.Agent, stop.Start, stop.At = was.Agent, was.Starts, metav1.NewTime(at)
+		if stop.Reason == "" {
+			stop.Reason, stop.Message = reasonCompleted, "the unit exited without an error"
+		}
+	}
+	if stop != now.LastStop() {
+		extended := *cmp.Or(now.Keelson, &agent.ExtendedStatus{})
+		extended.LastStop = stop
+		now.Keelson = &extended
+	}
+}
+
+// newStop returns the reason, message and exit code of the stop that a write reveals, or nil.
+func newStop(was, now *agent.UnitStatus) *agent.Stop {
+	mayRun := func(s *agent.UnitStatus) bool { return s.Phase == agent.Running || s.Phase == agent.Stopping }
+	last, given := was.LastStop(), now.LastStop()
+	switch {
+	case given != nil && !equality.Semantic.DeepEqual(given, last): // guard denies this to all but the unit's agent
+		return new(*given)
+	case !mayRun(was), last != nil && last.Start == was.Starts: // a unit can be asked to stop while it waits for its restart
+		return nil
+	case now.Starts != was.Starts:
+		return &agent.Stop{Reason: "Unknown", Message: "the agent restarted the unit without reporting why"}
+	case mayRun(now), now.Phase == agent.Succeeded:
+		return nil
+	case now.Phase == agent.Stopped:
+		return &agent.Stop{Reason: cmp.Or(now.Reason, "Evicted"), Message: cmp.Or(now.Message, "the unit was evicted")}
+	}
+	return &agent.Stop{Reason: now.Reason, Message: now.Message, ExitCode: now.ExitCode}
+}
+
+// extendInVersion adds extend to another version of the kind whose PrepareStatus replaces that of the storage version.
+func extendInVersion(version *kind.Kind) *kind.Kind {
+	status, err := agentapi.LocateStatus[agent.UnitStatus](version.GoType())
+	if err != nil || version.PrepareStatus == nil {
+		return version
+	}
+	return version.With(kind.Strategy{PrepareStatus: func(unit, old kind.Instance) {
+		version.PrepareStatus(unit, old)
+		extend(status(old), status(unit), time.Now())
+	}})
+}
+
+// recordStop records an event if a change of a unit calls for one.
+func (r *unitController) recordStop(old, unit kind.Instance) {
+	if old == nil || unit == nil || unit.GetDeletionTimestamp() != nil || !stopNeedsEvent(r.status(old), r.status(unit)) {
+		return
+	}
+	stop := r.status(unit).LastStop()
+	eventType, message := corev1.EventTypeWarning, fmt.Sprintf("On %s: %s: %s", stop.Agent, stop.Reason, stop.Message)
+	switch stop.Reason {
+	case reasonCompleted, "SpecChanged", "AgentStopped", "Canceled":
+		eventType = corev1.EventTypeNormal
+	}
+	r.lifecycle.recorder.Event(unit, eventType, "Stopped", "%s", message)
+}
+
+// stopNeedsEvent reports whether a change shows a stop that has no event yet. A unit that returns to the queue gets the event Unbound.
+func stopNeedsEvent(was, now *agent.UnitStatus) bool {
+	before, stop := was.LastStop(), now.LastStop()
+	switch {
+	case stop == nil, now.Phase == agent.Stopped, now.Agent == "", now.Fence != was.Fence:
+		return false
+	case before == nil:
+		return true
+	case equality.Semantic.DeepEqual(before, stop):
+		return was.Phase == agent.Stopped && was.StartedAt != nil && now.Ended() // only now is it known that it stays with its agent
+	}
+	repeats := before.Reason == stop.Reason && before.Message == stop.Message && before.Agent == stop.Agent
+	return !repeats || !before.At.Truncate(repeatInterval).Equal(stop.At.Truncate(repeatInterval))
+}
