@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -33,6 +34,8 @@ type unitLog struct {
 	grown      chan struct{} // closed by the next write; nil if no reader waits
 	closed     bool
 	failing    bool
+	masker     masker
+	release    *time.Timer // flushes masker; nil unless that holds output back
 }
 
 func openLog(dir string, limit int64, log *zap.Logger) *unitLog {
@@ -64,13 +67,20 @@ func (l *unitLog) Write(p []byte) (int, error) {
 	if l.closed {
 		return len(p), nil
 	}
+	l.store(l.mask(p))
+	return len(p), nil
+}
+
+func (l *unitLog) store(p []byte) {
+	if len(p) == 0 {
+		return
+	}
 	err := l.appendBytes(p)
 	if err != nil && !l.failing {
 		l.log.Warn("cannot write the unit's log; its output is lost", zap.Error(err))
 	}
 	l.failing = err != nil
 	l.wakeReaders()
-	return len(p), nil
 }
 
 func (l *unitLog) appendBytes(p []byte) (err error) {
@@ -113,6 +123,7 @@ func (l *unitLog) wakeReaders() {
 func (l *unitLog) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.flushMasker()
 	l.closed = true
 	l.closeFile()
 	l.wakeReaders()
@@ -175,6 +186,9 @@ func (l *unitLog) copySegment(w io.Writer, from, to int64) (int64, error) {
 
 // tail returns up to n bytes from the end of the log, and the number of bytes before them.
 func (l *unitLog) tail(ctx context.Context, n int64) (data []byte, omitted int64, err error) {
+	l.mu.Lock()
+	l.flushMasker()
+	l.mu.Unlock()
 	var b bytes.Buffer
 	_, end, _ := l.extent()
 	err = l.copyTo(ctx, &b, agentapi.LogOptions{TailBytes: n}, nil)

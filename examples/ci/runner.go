@@ -32,6 +32,7 @@ func runScript(ctx context.Context, t *agent.Task[*Work]) error {
 			return err
 		}
 		for key, value := range secret.Data {
+			t.Mask(string(value))
 			cmd.Env = append(cmd.Environ(), key+"="+string(value))
 		}
 	}
