@@ -106,6 +106,7 @@ func New(p *Program) Commands {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
 	}
 	root.AddCommand(p.rolloutCommands()...)
+	AcceptCommonForms(root)
 	additionsOf(root).program = p
 	LaterCommands(root, p.applyCommand(), p.getCommand(), p.deleteCommand(), p.waitCommand())
 	return p.commands
