@@ -155,7 +155,7 @@ func TestReleased(t *testing.T) {
 			})
 		}
 		if commit := strings.TrimSuffix(filepath.Base(release), ".zip"); !slices.Contains(withoutFleet, commit) {
-			t.Run(filepath.Base(release)+"/fleet", func(t *testing.T) { openReleasedFleet(t, dir) })
+			t.Run(filepath.Base(release)+"/fleet", func(t *testing.T) { openReleasedFleet(t, commit, dir) })
 		}
 	}
 }

@@ -27,7 +27,7 @@ import (
 )
 
 // releasedFleet writes and opens the parts of a fixture that store addresses and need valid certificates: members that
-// joined by token, their backups, and an agent. It runs in a synctest bubble, whose clock always starts on the same day,
+// joined by token, their backups, an agent, and releasedUnits. It runs in a synctest bubble, whose clock always starts on the same day,
 // so the certificates never expire. Its addresses exist only in memory.
 type releasedFleet struct {
 	t         *testing.T
@@ -51,11 +51,16 @@ func withReleasedFleet(t *testing.T, dir string, part func(*releasedFleet)) {
 	})
 }
 
-// openReleasedFleet checks every part, at a later time than it was written.
-func openReleasedFleet(t *testing.T, dir string) {
-	for name, open := range map[string]func(*releasedFleet){
+// openReleasedFleet checks every part of a commit's fixture, at a later time than it was written.
+func openReleasedFleet(t *testing.T, commit, dir string) {
+	parts := map[string]func(*releasedFleet){
 		"joined": (*releasedFleet).openJoined, "backups": (*releasedFleet).openBackups, "agent": (*releasedFleet).openAgent,
-	} {
+		"units": (*releasedFleet).openUnits,
+	}
+	if commit == "e733163" { // its fixture predates releasedUnits
+		delete(parts, "units")
+	}
+	for name, open := range parts {
 		t.Run(name, func(t *testing.T) {
 			require.DirExists(t, filepath.Join(dir, name))
 			withReleasedFleet(t, dir, func(f *releasedFleet) {
@@ -69,6 +74,7 @@ func openReleasedFleet(t *testing.T, dir string) {
 func writeReleasedFleet(t *testing.T, dir string) {
 	withReleasedFleet(t, dir, (*releasedFleet).writeJoined)
 	withReleasedFleet(t, dir, (*releasedFleet).writeAgent)
+	withReleasedFleet(t, dir, (*releasedFleet).writeUnits)
 }
 
 func (f *releasedFleet) writeJoined() {
