@@ -1,2 +1,3 @@
-// Package releases tests Keelson with other Kubernetes releases: as a client of their servers, and built with their modules.
+// Package releases tests Keelson with other releases. With those of Kubernetes, it is a client of their servers and is built with their
+// modules. With an earlier one of its own, it forms a cluster.
 package releases
