@@ -15,11 +15,11 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the API check and lint compare with released commits
+          fetch-depth: 0 # the API check, lint and TestMixedVersions compare with released commits
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
@@ -35,6 +35,26 @@ jobs:
           chmod o+x "$HOME"
       - name: Run .ci/run
         run: sudo env "PATH=$PATH" bash .ci/run
+
+  vulnerabilities:
+    strategy:
+      fail-fast: false
+      matrix:
+        module: [., s3backup]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          # The latest patch release. The version in go.mod is a minimum, whose standard library has vulnerabilities that are fixed.
+          go-version: "1.26"
+          check-latest: true
+      - run: go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
+      - run: govulncheck ./...
+        working-directory: ${{ matrix.module }}
 
   platforms:
     strategy:
