@@ -63,6 +63,7 @@ var rules = []rule{
 	{"internal/cluster/backup", []string{"store", "internal/cluster/clusterpki", "internal/rungroup"}, "a backup holds a store, whatever is in it"},
 	{"internal/tests/releases", nil, "it has only tests"},
 	{"internal/tests/bugcorpus", nil, "it has only tests"},
+	{"internal/tests/controllers", nil, "it has only tests"},
 	{"internal/release", nil, "it reads only the build information"},
 	{"internal/cluster/membership", []string{"internal/conn/shares", "internal/hostnet", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/cluster/clusterpki", "internal/rungroup", "internal/trust"}, "a control plane joins before its API server exists"},
 	{"internal/rungroup", nil, "it runs components without knowing what they are"},

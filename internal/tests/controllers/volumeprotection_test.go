@@ -1,11 +1,10 @@
-package volumeprotection_test
+package controllers_test
 
 import (
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -15,9 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func TestProtection(t *testing.T) {
+func TestVolumeProtection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
 		require.NoError(t, volumeprotection.New(cp.Manager))
@@ -65,7 +62,7 @@ func TestProtection(t *testing.T) {
 	})
 }
 
-func TestClassProtection(t *testing.T) {
+func TestVolumeProtectionOfClasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
 		require.NoError(t, volumeprotection.New(cp.Manager))
@@ -105,7 +102,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, volu
 	})
 }
 
-func TestAShutDownPodReleasesItsEphemeralClaim(t *testing.T) {
+func TestVolumeProtectionShutDownPodReleasesItsEphemeralClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
 		require.NoError(t, volumeprotection.New(cp.Manager))

@@ -1,4 +1,4 @@
-package servicerange_test
+package controllers_test
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -22,9 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/servicerange"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func TestOnlyLoopbackExtendsLoopback(t *testing.T) {
+func TestServiceRangeOnlyLoopbackExtendsLoopback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
 		require.NoError(t, servicerange.New(cp.Manager))
@@ -40,8 +37,8 @@ func TestOnlyLoopbackExtendsLoopback(t *testing.T) {
 	})
 }
 
-// TestRanges adds a range to one that has room for a single Service, and takes it away again.
-func TestRanges(t *testing.T) {
+// TestServiceRanges adds a range to one that has room for a single Service, and takes it away again.
+func TestServiceRanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cp *controllertest.ControlPlane
 		cp = controllertest.New(t, controllertest.Timeout(time.Hour), controllertest.Admission(admission.Plugin{

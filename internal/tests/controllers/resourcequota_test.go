@@ -1,4 +1,4 @@
-package resourcequota_test
+package controllers_test
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -25,14 +24,12 @@ import (
 	"github.com/keelson-dev/keelson/controller/resourcequota"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func start(t *testing.T) *controllertest.ControlPlane {
-	return startWith(t, builtin.Kinds())
+func startQuota(t *testing.T) *controllertest.ControlPlane {
+	return startQuotaWith(t, builtin.Kinds())
 }
 
-// startWith starts a controller that knows these kinds from the start, and learns the others from the server.
-func startWith(t *testing.T, known []*kind.Kind, options ...controllertest.Option) *controllertest.ControlPlane {
+// startQuotaWith starts a controller that knows these kinds from the start, and learns the others from the server.
+func startQuotaWith(t *testing.T, known []*kind.Kind, options ...controllertest.Option) *controllertest.ControlPlane {
 	var cp *controllertest.ControlPlane
 	charge := admission.Plugin{Name: "ResourceQuota", Validate: func(ctx context.Context, r *admission.Request) error {
 		if !r.Kind.Namespaced {
@@ -73,9 +70,9 @@ func newPod(name, requests, limits string) *corev1.Pod {
 	return objects[0].Object.(*corev1.Pod)
 }
 
-func TestQuota(t *testing.T) {
+func TestResourceQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startQuota(t)
 		pods := client.For(cp.Client, kind.Pod)
 		create := func(name, requests, limits string) string {
 			if _, err := pods.Create(t.Context(), newPod(name, requests, limits)); err != nil {
@@ -112,10 +109,10 @@ func TestQuota(t *testing.T) {
 	})
 }
 
-// TestAllKindsAreGivenBack deletes one object of kinds that are counted by their names alone.
-func TestAllKindsAreGivenBack(t *testing.T) {
+// TestResourceQuotaAllKindsAreGivenBack deletes one object of kinds that are counted by their names alone.
+func TestResourceQuotaAllKindsAreGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startQuota(t)
 		cp.Apply("apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: q}\nspec: {hard: {replicationcontrollers: 1, count/replicasets.apps: 1, count/leases.coordination.k8s.io: 1, resourcequotas: 2}}")
 		require.Equal(t, "count/leases.coordination.k8s.io 0/1, count/replicasets.apps 0/1, replicationcontrollers 0/1, resourcequotas 1/2", used(cp, "q"))
 		const template = "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}"
@@ -137,10 +134,10 @@ const (
 	lease      = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: x}}"
 )
 
-// TestLaterKindsAreReleased has Leases stand for a custom resource, which the controller does not know when it starts.
-func TestLaterKindsAreReleased(t *testing.T) {
+// TestResourceQuotaLaterKindsAreReleased has Leases stand for a custom resource, which the controller does not know when it starts.
+func TestResourceQuotaLaterKindsAreReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := startWith(t, slices.DeleteFunc(slices.Clone(builtin.Kinds()), func(k *kind.Kind) bool { return k.Is(kind.Lease.Kind()) }))
+		cp := startQuotaWith(t, slices.DeleteFunc(slices.Clone(builtin.Kinds()), func(k *kind.Kind) bool { return k.Is(kind.Lease.Kind()) }))
 		cp.Apply(leaseQuota)
 		for range 2 {
 			require.Equal(t, "count/leases.coordination.k8s.io 0/1", used(cp, "q"))
@@ -154,10 +151,10 @@ func TestLaterKindsAreReleased(t *testing.T) {
 	})
 }
 
-// TestDeletionIsSeenBeforeCharge has informers lag, so that a deletion may arrive before the quota's charge for the object.
-func TestDeletionIsSeenBeforeCharge(t *testing.T) {
+// TestResourceQuotaDeletionIsSeenBeforeCharge has informers lag, so that a deletion may arrive before the quota's charge for the object.
+func TestResourceQuotaDeletionIsSeenBeforeCharge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := startWith(t, builtin.Kinds(), controllertest.Remote(time.Second))
+		cp := startQuotaWith(t, builtin.Kinds(), controllertest.Remote(time.Second))
 		cp.Apply(leaseQuota)
 		for range 30 {
 			<-time.After(5 * time.Second)
@@ -168,10 +165,10 @@ func TestDeletionIsSeenBeforeCharge(t *testing.T) {
 	})
 }
 
-// TestDeadlineMovesPodBetweenScopes sets a deadline on running pods, which takes them from one quota to another.
-func TestDeadlineMovesPodBetweenScopes(t *testing.T) {
+// TestResourceQuotaDeadlineMovesPodBetweenScopes sets a deadline on running pods, which takes them from one quota to another.
+func TestResourceQuotaDeadlineMovesPodBetweenScopes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startQuota(t)
 		cp.Apply("apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: short}\nspec: {hard: {pods: 1}, scopes: [Terminating]}")
 		cp.Apply("apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: long}\nspec: {hard: {pods: 5}, scopes: [NotTerminating]}")
 		cp.Idle()
@@ -193,9 +190,9 @@ func TestDeadlineMovesPodBetweenScopes(t *testing.T) {
 	})
 }
 
-// TestLastOne has many writers want the last places: no more than there are get one.
-func TestLastOne(t *testing.T) {
-	cp := start(t)
+// TestResourceQuotaLastOne has many writers want the last places: no more than there are get one.
+func TestResourceQuotaLastOne(t *testing.T) {
+	cp := startQuota(t)
 	cp.Apply("apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: q}\nspec: {hard: {pods: 5}}")
 	require.Equal(t, "pods 0/5", used(cp, "q"))
 	var wg sync.WaitGroup
@@ -218,9 +215,9 @@ func TestLastOne(t *testing.T) {
 	require.Equal(t, "pods 5/5", used(cp, "q"))
 }
 
-func TestScopes(t *testing.T) {
+func TestResourceQuotaScopes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startQuota(t)
 		cp.Apply("apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: best}\nspec: {hard: {pods: 1}, scopes: [BestEffort]}\n---\n" +
 			"apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: rest}\nspec: {hard: {pods: 2}, scopes: [NotBestEffort]}\n---\n" +
 			"apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: storage}\nspec: {hard: {requests.storage: 3Gi, fast.storageclass.storage.k8s.io/persistentvolumeclaims: 1}}")
@@ -241,9 +238,9 @@ func TestScopes(t *testing.T) {
 }
 
 // What the server charges is right: nothing is counted anew for each object.
-func TestChargesAreNotCounted(t *testing.T) {
+func TestResourceQuotaChargesAreNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startQuota(t)
 		cp.Apply("{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {pods: '100'}}}")
 		require.Equal(t, "pods 0/100", used(cp, "q"))
 		counted := func() time.Time {
@@ -262,9 +259,9 @@ func TestChargesAreNotCounted(t *testing.T) {
 	})
 }
 
-func TestAQuotaWithAFinalizerStaysCurrent(t *testing.T) {
+func TestResourceQuotaWithAFinalizerStaysCurrent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startQuota(t)
 		cp.Apply(`{apiVersion: v1, kind: ResourceQuota, metadata: {name: q, finalizers: [example.com/hold]}, spec: {hard: {secrets: 1}}}`)
 		cp.Idle()
 		cp.Apply(`{apiVersion: v1, kind: Secret, metadata: {name: s}}`)

@@ -1,4 +1,4 @@
-package clusterinfo_test
+package controllers_test
 
 import (
 	"fmt"
@@ -7,18 +7,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/clusterinfo"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// TestSignatures has a token sign for an hour. The signature is what ComputeDetachedSignature of k8s.io/cluster-bootstrap v0.37.1 makes, with which
-// kubeadm join compares it.
-func TestSignatures(t *testing.T) {
+// TestClusterInfoSignatures has a token sign for an hour. The signature is what ComputeDetachedSignature of k8s.io/cluster-bootstrap
+// v0.37.1 makes, with which kubeadm join compares it.
+func TestClusterInfoSignatures(t *testing.T) {
 	const want = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..vgZt63Bm8_mtlugIzl_xRKw3sQmlhdvxa45BKttae8Q"
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)

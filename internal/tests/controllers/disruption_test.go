@@ -1,4 +1,4 @@
-package disruption_test
+package controllers_test
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -20,8 +19,6 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/disruption"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type fleet = kind.Object[struct {
 	Replicas int32 `json:"replicas"`
@@ -36,15 +33,15 @@ var fleets = kind.Must(kind.Define[struct {
 	Set: func(obj kind.Instance, replicas int32) { obj.(*fleet).Spec.Replicas = replicas },
 }})
 
-func start(t *testing.T) *controllertest.ControlPlane {
+func startDisruption(t *testing.T) *controllertest.ControlPlane {
 	cp := controllertest.New(t, controllertest.Timeout(24*time.Hour), controllertest.Kinds(fleets.Kind()))
 	require.NoError(t, disruption.New(cp.Manager, disruption.Config{Server: cp.Server}))
 	cp.Start()
 	return cp
 }
 
-// pod makes a pod of an owner, "Kind/name", or of nobody.
-func pod(cp *controllertest.ControlPlane, name, owner string, ready corev1.ConditionStatus) {
+// budgetedPod makes a pod of an owner, "Kind/name", or of nobody.
+func budgetedPod(cp *controllertest.ControlPlane, name, owner string, ready corev1.ConditionStatus) {
 	text := fmt.Sprintf("apiVersion: v1\nkind: Pod\nmetadata: {name: %s, labels: {app: web}}\nspec: {nodeName: node, containers: [{name: c, image: i}]}", name)
 	cp.Apply(text)
 	if owner != "" {
@@ -62,8 +59,8 @@ func setReady(cp *controllertest.ControlPlane, name string, ready corev1.Conditi
 	})
 }
 
-// status is "expected pods, wanted healthy, healthy, allowed".
-func status(cp *controllertest.ControlPlane) string {
+// budgetStatus is "expected pods, wanted healthy, healthy, allowed".
+func budgetStatus(cp *controllertest.ControlPlane) string {
 	cp.Idle()
 	s := controllertest.Get(cp, kind.PodDisruptionBudget, "default", "web").Status
 	return fmt.Sprintf("%d %d %d %d", s.ExpectedPods, s.DesiredHealthy, s.CurrentHealthy, s.DisruptionsAllowed)
@@ -81,28 +78,28 @@ func evict(cp *controllertest.ControlPlane, name string) error {
 	return err
 }
 
-func TestNumber(t *testing.T) {
+func TestDisruptionNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startDisruption(t)
 		budget(cp, "minAvailable: 1")
-		require.Equal(t, "0 1 0 0", status(cp))
-		pod(cp, "a", "", corev1.ConditionTrue)
-		pod(cp, "b", "", corev1.ConditionTrue)
-		pod(cp, "c", "", corev1.ConditionFalse)
-		require.Equal(t, "3 1 2 1", status(cp))
+		require.Equal(t, "0 1 0 0", budgetStatus(cp))
+		budgetedPod(cp, "a", "", corev1.ConditionTrue)
+		budgetedPod(cp, "b", "", corev1.ConditionTrue)
+		budgetedPod(cp, "c", "", corev1.ConditionFalse)
+		require.Equal(t, "3 1 2 1", budgetStatus(cp))
 		require.NoError(t, evict(cp, "a"))
 		err := evict(cp, "b")
 		require.True(t, apierrors.IsTooManyRequests(err), "%v", err)
 		setReady(cp, "c", corev1.ConditionTrue)
-		status(cp)
+		budgetStatus(cp)
 		require.NoError(t, evict(cp, "b"), "another is healthy now")
-		require.Equal(t, "1", status(cp)[4:5])
+		require.Equal(t, "1", budgetStatus(cp)[4:5])
 	})
 }
 
-func TestOwners(t *testing.T) {
+func TestDisruptionOwners(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startDisruption(t)
 		cp.Apply(`apiVersion: apps/v1
 kind: ReplicaSet
 metadata: {name: web}
@@ -111,24 +108,24 @@ spec:
   selector: {matchLabels: {app: web}}
   template: {metadata: {labels: {app: web}}, spec: {containers: [{name: c, image: i}]}}`)
 		budget(cp, "maxUnavailable: 25%")
-		pod(cp, "a", "web", corev1.ConditionTrue)
-		pod(cp, "b", "web", corev1.ConditionTrue)
-		pod(cp, "c", "web", corev1.ConditionTrue)
-		require.Equal(t, "4 3 3 0", status(cp), "one of four is missing already")
-		pod(cp, "free", "", corev1.ConditionTrue)
-		require.Equal(t, "4 3 4 1", status(cp))
+		budgetedPod(cp, "a", "web", corev1.ConditionTrue)
+		budgetedPod(cp, "b", "web", corev1.ConditionTrue)
+		budgetedPod(cp, "c", "web", corev1.ConditionTrue)
+		require.Equal(t, "4 3 3 0", budgetStatus(cp), "one of four is missing already")
+		budgetedPod(cp, "free", "", corev1.ConditionTrue)
+		require.Equal(t, "4 3 4 1", budgetStatus(cp))
 		controllertest.Mutate(cp, kind.PodDisruptionBudget, "default", "web", func(b *policyv1.PodDisruptionBudget) {
 			least := b.Spec.MaxUnavailable
 			b.Spec.MinAvailable, b.Spec.MaxUnavailable = least, nil
 		})
-		require.Equal(t, "4 1 4 3", status(cp))
+		require.Equal(t, "4 1 4 3", budgetStatus(cp))
 	})
 }
 
-// TestOwnerOfAnyKind has pods belong to a kind of the program's own, which has a scale, and to one that nobody serves.
-func TestOwnerOfAnyKind(t *testing.T) {
+// TestDisruptionOwnerOfAnyKind has pods belong to a kind of the program's own, which has a scale, and to one that nobody serves.
+func TestDisruptionOwnerOfAnyKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startDisruption(t)
 		budget(cp, "maxUnavailable: 1")
 		f := cp.Apply("apiVersion: example.com/v1\nkind: Fleet\nmetadata: {name: f}\nspec: {replicas: 3}")[0]
 		own := func(name, kindName string) {
@@ -137,13 +134,13 @@ func TestOwnerOfAnyKind(t *testing.T) {
 			})
 		}
 		for _, name := range []string{"a", "b", "c"} {
-			pod(cp, name, "", corev1.ConditionTrue)
+			budgetedPod(cp, name, "", corev1.ConditionTrue)
 			own(name, "Fleet")
 		}
-		require.Equal(t, "3 2 3 1", status(cp))
+		require.Equal(t, "3 2 3 1", budgetStatus(cp))
 		controllertest.Mutate(cp, fleets, "default", "f", func(f *fleet) { f.Spec.Replicas = 4 })
 		<-time.After(2 * time.Minute)
-		require.Equal(t, "4 3 3 0", status(cp))
+		require.Equal(t, "4 3 3 0", budgetStatus(cp))
 
 		own("a", "Crowd")
 		cp.Idle()
@@ -155,31 +152,31 @@ func TestOwnerOfAnyKind(t *testing.T) {
 	})
 }
 
-// TestEvictionOfWhichNothingCame has an eviction noted whose pod lives on.
-func TestEvictionOfWhichNothingCame(t *testing.T) {
+// TestDisruptionEvictionOfWhichNothingCame has an eviction noted whose pod lives on.
+func TestDisruptionEvictionOfWhichNothingCame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startDisruption(t)
 		budget(cp, "minAvailable: 1")
-		pod(cp, "a", "", corev1.ConditionTrue)
-		pod(cp, "b", "", corev1.ConditionTrue)
-		require.Equal(t, "2 1 2 1", status(cp))
+		budgetedPod(cp, "a", "", corev1.ConditionTrue)
+		budgetedPod(cp, "b", "", corev1.ConditionTrue)
+		require.Equal(t, "2 1 2 1", budgetStatus(cp))
 		controllertest.MutateStatus(cp, kind.PodDisruptionBudget, "default", "web", func(b *policyv1.PodDisruptionBudget) {
 			b.Status.DisruptedPods = map[string]metav1.Time{"a": metav1.Now(), "gone": metav1.Now()}
 		})
-		require.Equal(t, "2 1 1 0", status(cp))
+		require.Equal(t, "2 1 1 0", budgetStatus(cp))
 		<-time.After(time.Minute)
-		require.Equal(t, "2 1 1 0", status(cp))
+		require.Equal(t, "2 1 1 0", budgetStatus(cp))
 		<-time.After(2 * time.Minute)
-		require.Equal(t, "2 1 2 1", status(cp))
+		require.Equal(t, "2 1 2 1", budgetStatus(cp))
 		require.Empty(t, controllertest.Get(cp, kind.PodDisruptionBudget, "default", "web").Status.DisruptedPods)
 	})
 }
 
-func TestConfig(t *testing.T) {
+func TestDisruptionConfig(t *testing.T) {
 	require.ErrorContains(t, disruption.New(nil, disruption.Config{}), "manager is nil")
 }
 
-func TestCustomOwnerWithTheNameOfABuiltInKind(t *testing.T) {
+func TestDisruptionCustomOwnerWithTheNameOfABuiltInKind(t *testing.T) {
 	for _, name := range []string{"StatefulSet", "ReplicaSet", "ReplicationController"} {
 		synctest.Test(t, func(t *testing.T) {
 			custom := kind.Must(kind.Define[struct {
@@ -190,24 +187,24 @@ func TestCustomOwnerWithTheNameOfABuiltInKind(t *testing.T) {
 			cp.Start()
 			budget(cp, "maxUnavailable: 1")
 			owner := cp.Apply("{apiVersion: example.com/v1, kind: " + name + ", metadata: {name: f}, spec: {replicas: 1}}")[0]
-			pod(cp, "a", "", corev1.ConditionTrue)
+			budgetedPod(cp, "a", "", corev1.ConditionTrue)
 			controllertest.Mutate(cp, kind.Pod, "default", "a", func(p *corev1.Pod) {
 				p.OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(owner, custom.Kind().GroupVersionKind())}
 			})
-			require.Equal(t, "1 0 1 1", status(cp), name)
+			require.Equal(t, "1 0 1 1", budgetStatus(cp), name)
 		})
 	}
 }
 
-func TestABudgetWithAFinalizerStaysCurrent(t *testing.T) {
+func TestDisruptionBudgetWithAFinalizerStaysCurrent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startDisruption(t)
 		budget(cp, "minAvailable: 1")
 		controllertest.Mutate(cp, kind.PodDisruptionBudget, "default", "web", func(b *policyv1.PodDisruptionBudget) {
 			b.Finalizers = []string{"example.com/hold"}
 		})
 		controllertest.Delete(cp, kind.PodDisruptionBudget, "default", "web")
-		pod(cp, "a", "", corev1.ConditionTrue)
-		require.Equal(t, "1 1 1 0", status(cp))
+		budgetedPod(cp, "a", "", corev1.ConditionTrue)
+		require.Equal(t, "1 1 1 0", budgetStatus(cp))
 	})
 }

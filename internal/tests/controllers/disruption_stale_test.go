@@ -1,4 +1,4 @@
-package disruption_test
+package controllers_test
 
 import (
 	"testing"
@@ -13,14 +13,14 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 )
 
-func TestStaleDisruptionTargetIsReset(t *testing.T) {
+func TestDisruptionStaleTargetIsReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startDisruption(t)
 		for name, reason := range map[string]string{
 			"spared": "EvictionByEvictionAPI", "future": "PreemptionByScheduler", "deleted": "EvictionByEvictionAPI", "failed": "DeletionByPodGC",
 			"kubelet": corev1.PodReasonTerminationByKubelet,
 		} {
-			pod(cp, name, "", corev1.ConditionTrue)
+			budgetedPod(cp, name, "", corev1.ConditionTrue)
 			controllertest.MutateStatus(cp, kind.Pod, "default", name, func(p *corev1.Pod) {
 				at := time.Now()
 				switch name {

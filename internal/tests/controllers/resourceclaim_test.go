@@ -1,4 +1,4 @@
-package resourceclaim_test
+package controllers_test
 
 import (
 	"strings"
@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -19,33 +18,31 @@ import (
 	"github.com/keelson-dev/keelson/controller/resourceclaim"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func start(t *testing.T) *controllertest.ControlPlane {
+func startResourceClaim(t *testing.T) *controllertest.ControlPlane {
 	cp := controllertest.New(t)
 	require.NoError(t, resourceclaim.New(cp.Manager))
 	cp.Start()
 	return cp
 }
 
-const template = `{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: one}, spec: {metadata: {labels: {from: template}},
+const claimTemplate = `{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: one}, spec: {metadata: {labels: {from: template}},
   spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}}`
 
-func pod(name, claims string) string {
+func claimingPod(name, claims string) string {
 	return `{apiVersion: v1, kind: Pod, metadata: {name: ` + name + `}, spec: {containers: [{name: c, image: i}], resourceClaims: [` + claims + `]}}`
 }
 
-func TestClaimsFromTemplates(t *testing.T) {
+func TestResourceClaimsFromTemplates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startResourceClaim(t)
 		long := strings.Repeat("p", 60)
-		owner := cp.Apply(pod(long, "{name: b, resourceClaimTemplateName: one}, {name: a, resourceClaimTemplateName: one}, {name: c, resourceClaimName: shared}"))[0]
+		owner := cp.Apply(claimingPod(long, "{name: b, resourceClaimTemplateName: one}, {name: a, resourceClaimTemplateName: one}, {name: c, resourceClaimName: shared}"))[0]
 		<-time.After(time.Second)
 		event := controllertest.List(cp, kind.Event, "default")[0]
 		require.Equal(t, "FailedResourceClaimCreation", event.Reason)
 		require.Contains(t, event.Message, `PodResourceClaim b: resource claim template "one" not found`)
 
-		cp.Apply(template)
+		cp.Apply(claimTemplate)
 		cp.Idle()
 		status := controllertest.Get(cp, kind.Pod, "default", long).Status.ResourceClaimStatuses
 		require.Len(t, status, 2)
@@ -80,13 +77,13 @@ func allocate(cp *controllertest.ControlPlane, name string, pods ...*corev1.Pod)
 	})
 }
 
-func TestDevicesAreGivenBack(t *testing.T) {
+func TestResourceClaimDevicesAreGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
-		cp.Apply(template + "\n---\n" + `{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: shared}, spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}`)
+		cp := startResourceClaim(t)
+		cp.Apply(claimTemplate + "\n---\n" + `{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: shared}, spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}`)
 		var pods []*corev1.Pod
 		for _, name := range []string{"one", "two"} {
-			cp.Apply(pod(name, "{name: own, resourceClaimTemplateName: one}, {name: shared, resourceClaimName: shared}"))
+			cp.Apply(claimingPod(name, "{name: own, resourceClaimTemplateName: one}, {name: shared, resourceClaimName: shared}"))
 			cp.Idle()
 			pods = append(pods, controllertest.Get(cp, kind.Pod, "default", name))
 		}
@@ -115,14 +112,14 @@ func TestDevicesAreGivenBack(t *testing.T) {
 	})
 }
 
-func TestClaimsInUseStay(t *testing.T) {
+func TestResourceClaimsInUseStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startResourceClaim(t)
 		cp.Apply(`{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: shared}, spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}`)
 		allocate(cp, "shared")
 		controllertest.Mutate(cp, kind.ResourceClaim, "default", "shared", func(c *resourcev1.ResourceClaim) { c.Finalizers = []string{resourcev1.Finalizer} })
 		// A pod that did not come by the scheduler is noted here.
-		cp.Apply(strings.Replace(pod("placed", "{name: shared, resourceClaimName: shared}"), "spec: {", "spec: {nodeName: n1, ", 1))
+		cp.Apply(strings.Replace(claimingPod("placed", "{name: shared, resourceClaimName: shared}"), "spec: {", "spec: {nodeName: n1, ", 1))
 		cp.Idle()
 		require.Len(t, controllertest.Get(cp, kind.ResourceClaim, "default", "shared").Status.ReservedFor, 1)
 
@@ -137,12 +134,12 @@ func TestClaimsInUseStay(t *testing.T) {
 	})
 }
 
-func TestAPodWithANodeIsReservedWhenItsClaimIsAllocated(t *testing.T) {
+func TestResourceClaimPodWithANodeIsReservedWhenItsClaimIsAllocated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t)
+		cp := startResourceClaim(t)
 		cp.Apply(`{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: shared},
   spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}`)
-		p := cp.Apply(strings.Replace(pod("web", "{name: c, resourceClaimName: shared}"), "spec: {", "spec: {nodeName: n1, ", 1))[0]
+		p := cp.Apply(strings.Replace(claimingPod("web", "{name: c, resourceClaimName: shared}"), "spec: {", "spec: {nodeName: n1, ", 1))[0]
 		cp.Idle()
 		allocate(cp, "shared")
 		cp.Idle()

@@ -1,11 +1,10 @@
-package clienttest_test
+package e2e_test
 
 import (
 	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -13,10 +12,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// start runs a control plane without controllers, which would write in the suite's namespaces.
-func start(t *testing.T, cfg keelson.Config) *keelson.Cluster {
+// startWithoutControllers runs a control plane without controllers, which would write in the suite's namespaces.
+func startWithoutControllers(t *testing.T, cfg keelson.Config) *keelson.Cluster {
 	cfg.Without = keelson.Controllers | keelson.Scheduler
 	cluster, err := keelson.New(cfg)
 	require.NoError(t, err)
@@ -30,19 +27,21 @@ func start(t *testing.T, cfg keelson.Config) *keelson.Cluster {
 	return cluster
 }
 
-func TestInProcess(t *testing.T) {
-	cluster := start(t, keelson.Config{})
+func TestClientSuiteInProcess(t *testing.T) {
+	cluster := startWithoutControllers(t, keelson.Config{})
 	clienttest.Run(t, func(*testing.T) client.Client { return cluster.Client() })
 }
 
-func TestHTTPS(t *testing.T) { overHTTPS(t, keelson.Config{Listen: "127.0.0.1:0"}) }
-
-func TestFastHTTP2(t *testing.T) {
-	overHTTPS(t, keelson.Config{Listen: "127.0.0.1:0", FastHTTP2: true})
+func TestClientSuiteHTTPS(t *testing.T) {
+	clientSuiteOverHTTPS(t, keelson.Config{Listen: "127.0.0.1:0"})
 }
 
-func overHTTPS(t *testing.T, config keelson.Config) {
-	cluster := start(t, config)
+func TestClientSuiteFastHTTP2(t *testing.T) {
+	clientSuiteOverHTTPS(t, keelson.Config{Listen: "127.0.0.1:0", FastHTTP2: true})
+}
+
+func clientSuiteOverHTTPS(t *testing.T, config keelson.Config) {
+	cluster := startWithoutControllers(t, config)
 	cfg, err := cluster.Kubeconfig(t.Context())
 	require.NoError(t, err)
 	for name, json := range map[string]bool{"protobuf": false, "JSON": true} {

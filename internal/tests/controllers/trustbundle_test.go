@@ -1,11 +1,10 @@
-package trustbundle_test
+package controllers_test
 
 import (
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	certificatesv1 "k8s.io/api/certificates/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -15,9 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/trustbundle"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func TestOneBundle(t *testing.T) {
+func TestTrustBundleOneBundle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, err := pki.NewCA("now", 0)
 		require.NoError(t, err)

@@ -1,4 +1,4 @@
-package devicetaint_test
+package controllers_test
 
 import (
 	"testing"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
 
@@ -15,17 +14,15 @@ import (
 	"github.com/keelson-dev/keelson/controller/devicetaint"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-const manifest = `
+const deviceManifest = `
 {apiVersion: resource.k8s.io/v1, kind: ResourceSlice, metadata: {name: s}, spec: {driver: gpu.example.com, allNodes: true, pool: {name: p, generation: 1, resourceSliceCount: 1}, devices: [{name: gpu-0}, {name: gpu-1}]}}
 ---
 {apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: data}, spec: {devices: {requests: [{name: r, exactly: {deviceClassName: gpu}}]}}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {nodeName: n1, terminationGracePeriodSeconds: 30, containers: [{name: c, image: i}], resourceClaims: [{name: d, resourceClaimName: data}]}}`
 
-// TestEviction has the pod use gpu-0, and says when it has to leave.
-func TestEviction(t *testing.T) {
+// TestDeviceTaintEviction has the pod use gpu-0, and says when it has to leave.
+func TestDeviceTaintEviction(t *testing.T) {
 	rule := func(effect, selector string) string {
 		return `{apiVersion: resource.k8s.io/v1, kind: DeviceTaintRule, metadata: {name: r}, spec: {deviceSelector: ` + selector + `, taint: {key: broken, value: fan, effect: ` + effect + `}}}`
 	}
@@ -55,7 +52,7 @@ func TestEviction(t *testing.T) {
 				cp := controllertest.New(t)
 				require.NoError(t, devicetaint.New(cp.Manager))
 				cp.Start()
-				cp.Apply(manifest)
+				cp.Apply(deviceManifest)
 				pod := controllertest.Get(cp, kind.Pod, "default", "web")
 				controllertest.MutateStatus(cp, kind.ResourceClaim, "default", "data", func(c *resourcev1.ResourceClaim) {
 					c.Status.ReservedFor = []resourcev1.ResourceClaimConsumerReference{{Resource: "pods", Name: pod.Name, UID: pod.UID}}

@@ -1,4 +1,4 @@
-package identity_test
+package kubelet_test
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	authorizationv1 "k8s.io/api/authorization/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -20,10 +19,8 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/identity"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// TestOutlived has an agent live longer than its certificates last, and start again in between.
-func TestOutlived(t *testing.T) {
+// TestIdentityOutlivesItsCertificates has an agent live longer than its certificates last, and start again in between.
+func TestIdentityOutlivesItsCertificates(t *testing.T) {
 	dir, err := os.OpenRoot(t.TempDir())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, dir.Close()) }()

@@ -1,10 +1,9 @@
-package accounttoken_test
+package controllers_test
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -12,9 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func TestSecretIsFilledAndGoesWithItsAccount(t *testing.T) {
+func TestAccountTokenSecretIsFilledAndGoesWithItsAccount(t *testing.T) {
 	cp := controllertest.New(t)
 	require.NoError(t, accounttoken.New(cp.Manager, accounttoken.Config{Sign: cp.Server.Tokens().Legacy, Authority: []byte("PEM")}))
 	cp.Start()

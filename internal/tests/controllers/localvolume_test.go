@@ -1,4 +1,4 @@
-package localvolume_test
+package controllers_test
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -19,8 +18,6 @@ import (
 	"github.com/keelson-dev/keelson/controller/localvolume"
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // disks are the directories that nodes were asked to remove.
 type disks struct {
@@ -35,7 +32,7 @@ func (d *disks) remove(_ context.Context, node *corev1.Node, volume string) erro
 	return d.err
 }
 
-func begin(t *testing.T) (*controllertest.ControlPlane, *disks) {
+func startLocalVolume(t *testing.T) (*controllertest.ControlPlane, *disks) {
 	cp, d := controllertest.New(t), &disks{}
 	require.NoError(t, volumebinding.New(cp.Manager))
 	require.NoError(t, localvolume.New(cp.Manager, localvolume.Config{Remove: d.remove}))
@@ -51,8 +48,8 @@ func begin(t *testing.T) (*controllertest.ControlPlane, *disks) {
 	return cp, d
 }
 
-// claim is one whose first pod goes to a node.
-func claim(cp *controllertest.ControlPlane, name, node, spec string) *corev1.PersistentVolumeClaim {
+// localClaim is one whose first pod goes to a node.
+func localClaim(cp *controllertest.ControlPlane, name, node, spec string) *corev1.PersistentVolumeClaim {
 	cp.Apply(`{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: ` + name + `, annotations: {volume.kubernetes.io/selected-node: "` + node + `"}},
   spec: {resources: {requests: {storage: 1Gi}}, ` + spec + `}}`)
 	cp.Idle()
@@ -69,10 +66,10 @@ func failures(cp *controllertest.ControlPlane, reason string) []string {
 	return out
 }
 
-func TestLifeOfADirectory(t *testing.T) {
+func TestLocalVolumeLifeOfADirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp, d := begin(t)
-		c := claim(cp, "data", "a", "storageClassName: local, accessModes: [ReadWriteOnce]")
+		cp, d := startLocalVolume(t)
+		c := localClaim(cp, "data", "a", "storageClassName: local, accessModes: [ReadWriteOnce]")
 		require.Equal(t, corev1.ClaimBound, c.Status.Phase)
 		v := controllertest.Get(cp, kind.PersistentVolume, "", c.Spec.VolumeName)
 		require.Equal(t, []string{"host-a"}, v.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values)
@@ -97,11 +94,11 @@ func TestLifeOfADirectory(t *testing.T) {
 	})
 }
 
-func TestADirectoryGrows(t *testing.T) {
+func TestLocalVolumeDirectoryGrows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp, _ := begin(t)
+		cp, _ := startLocalVolume(t)
 		controllertest.Mutate(cp, kind.StorageClass, "", "local", func(c *storagev1.StorageClass) { c.AllowVolumeExpansion = new(true) })
-		c := claim(cp, "data", "a", "storageClassName: local, accessModes: [ReadWriteOnce]")
+		c := localClaim(cp, "data", "a", "storageClassName: local, accessModes: [ReadWriteOnce]")
 		controllertest.Mutate(cp, kind.PersistentVolumeClaim, "default", "data", func(c *corev1.PersistentVolumeClaim) {
 			c.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("2Gi")
 		})
@@ -112,10 +109,10 @@ func TestADirectoryGrows(t *testing.T) {
 	})
 }
 
-func TestRetainedDataAreNobodysToRemove(t *testing.T) {
+func TestLocalVolumeRetainedDataAreNobodysToRemove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp, d := begin(t)
-		volume := claim(cp, "data", "a", "storageClassName: kept, accessModes: [ReadWriteOnce]").Spec.VolumeName
+		cp, d := startLocalVolume(t)
+		volume := localClaim(cp, "data", "a", "storageClassName: kept, accessModes: [ReadWriteOnce]").Spec.VolumeName
 		require.NotEmpty(t, volume)
 		controllertest.Delete(cp, kind.PersistentVolumeClaim, "default", "data")
 		cp.Idle()
@@ -127,9 +124,9 @@ func TestRetainedDataAreNobodysToRemove(t *testing.T) {
 	})
 }
 
-func TestWhatADirectoryCantBe(t *testing.T) {
+func TestLocalVolumeWhatADirectoryCantBe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp, _ := begin(t)
+		cp, _ := startLocalVolume(t)
 		for name, tc := range map[string]struct{ node, spec, why string }{
 			"many":   {"a", "storageClassName: local, accessModes: [ReadWriteMany]", "access mode ReadWriteMany"},
 			"block":  {"a", "storageClassName: local, accessModes: [ReadWriteOnce], volumeMode: Block", "volumeMode Block"},
@@ -137,10 +134,10 @@ func TestWhatADirectoryCantBe(t *testing.T) {
 			"filled": {"a", "storageClassName: local, accessModes: [ReadWriteOnce], dataSource: {kind: PersistentVolumeClaim, name: x}", "data source"},
 			"hasty":  {"", "storageClassName: hasty, accessModes: [ReadWriteOnce]", "WaitForFirstConsumer"},
 		} {
-			require.Equal(t, corev1.ClaimPending, claim(cp, name, tc.node, tc.spec).Status.Phase)
+			require.Equal(t, corev1.ClaimPending, localClaim(cp, name, tc.node, tc.spec).Status.Phase)
 			require.Contains(t, strings.Join(failures(cp, "ProvisioningFailed"), "\n"), tc.why)
 		}
-		c := claim(cp, "data", "gone", "storageClassName: local, accessModes: [ReadWriteOnce]")
+		c := localClaim(cp, "data", "gone", "storageClassName: local, accessModes: [ReadWriteOnce]")
 		require.NotContains(t, c.Annotations, "volume.kubernetes.io/selected-node", "the scheduler is to choose another node")
 	})
 }

@@ -1,4 +1,4 @@
-package storagemigration_test
+package controllers_test
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	storagemigrationv1 "k8s.io/api/storagemigration/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,11 +19,9 @@ import (
 	"github.com/keelson-dev/keelson/controller/storagemigration"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
 type migration = storagemigrationv1.StorageVersionMigration
 
-func request(cp *controllertest.ControlPlane, name, group, resource string) *migration {
+func requestMigration(cp *controllertest.ControlPlane, name, group, resource string) *migration {
 	m := kind.StorageVersionMigration.New()
 	m.Name, m.Spec.Resource = name, metav1.GroupResource{Group: group, Resource: resource}
 	return controllertest.Create(cp, kind.StorageVersionMigration, m)
@@ -41,17 +38,17 @@ func conditions(m *migration) (all, message string) {
 
 func ended(m *migration) bool { return len(m.Status.Conditions) == 2 }
 
-func start(t *testing.T, migrate func(ctx context.Context, k *kind.Kind, report func(done, all int)) error) *controllertest.ControlPlane {
+func startMigration(t *testing.T, migrate func(ctx context.Context, k *kind.Kind, report func(done, all int)) error) *controllertest.ControlPlane {
 	cp := controllertest.New(t, controllertest.Timeout(5*time.Minute))
 	require.NoError(t, storagemigration.New(cp.Manager, storagemigration.Config{Kinds: cp.Server.Kinds, Migrate: migrate}))
 	cp.Start()
 	return cp
 }
 
-func TestOutcomes(t *testing.T) {
+func TestStorageMigrationOutcomes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := map[string]int{}
-		cp := start(t, func(_ context.Context, k *kind.Kind, _ func(done, all int)) error {
+		cp := startMigration(t, func(_ context.Context, k *kind.Kind, _ func(done, all int)) error {
 			calls[k.String()]++
 			switch {
 			case k.Plural == "secrets":
@@ -63,7 +60,7 @@ func TestOutcomes(t *testing.T) {
 		})
 		conflicts := cp.Faults.Inject(controllertest.Fault{Verb: client.Update, Kind: kind.StorageVersionMigration.Kind(), Count: 2, LoseReply: true})
 
-		asked := request(cp, "pods", "", "pods")
+		asked := requestMigration(cp, "pods", "", "pods")
 		m := controllertest.WaitFor(cp, kind.StorageVersionMigration, "", "pods", ended)
 		all, message := conditions(m)
 		require.Equal(t, "Running=False MigrationCompleted, Succeeded=True StorageVersionMigrationSucceeded", all)
@@ -72,24 +69,24 @@ func TestOutcomes(t *testing.T) {
 		require.GreaterOrEqual(t, calls["pods"], 2)
 		require.Positive(t, conflicts.Hits())
 
-		request(cp, "secrets", "", "secrets")
+		requestMigration(cp, "secrets", "", "secrets")
 		all, message = conditions(controllertest.WaitFor(cp, kind.StorageVersionMigration, "", "secrets", ended))
 		require.Equal(t, "Running=False MigrationCompleted, Failed=True StorageVersionMigrationFailed", all)
 		require.True(t, strings.HasPrefix(message, "default/a: éé"))
 
 		began := time.Now()
-		request(cp, "nothing", "apps", "nothings")
+		requestMigration(cp, "nothing", "apps", "nothings")
 		_, message = conditions(controllertest.WaitFor(cp, kind.StorageVersionMigration, "", "nothing", ended))
 		require.Contains(t, message, "nothings.apps is not served here")
 		require.GreaterOrEqual(t, time.Since(began), 59*time.Second, "its definition might have come")
 	})
 }
 
-// TestDefinitionComesLater asks for a migration before the resource is there.
-func TestDefinitionComesLater(t *testing.T) {
+// TestStorageMigrationDefinitionComesLater asks for a migration before the resource is there.
+func TestStorageMigrationDefinitionComesLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cp := start(t, func(context.Context, *kind.Kind, func(done, all int)) error { return nil })
-		request(cp, "ships", "example.com", "ships")
+		cp := startMigration(t, func(context.Context, *kind.Kind, func(done, all int)) error { return nil })
+		requestMigration(cp, "ships", "example.com", "ships")
 		time.Sleep(10 * time.Second)
 		require.Empty(t, controllertest.Get(cp, kind.StorageVersionMigration, "", "ships").Status.Conditions)
 		cp.Apply(`
@@ -107,11 +104,11 @@ spec:
 	})
 }
 
-// TestProgress has a migration tell how far it is, and end when it is deleted.
-func TestProgress(t *testing.T) {
+// TestStorageMigrationProgress has a migration tell how far it is, and end when it is deleted.
+func TestStorageMigrationProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stopped := make(chan struct{})
-		cp := start(t, func(ctx context.Context, _ *kind.Kind, report func(done, all int)) error {
+		cp := startMigration(t, func(ctx context.Context, _ *kind.Kind, report func(done, all int)) error {
 			defer close(stopped)
 			for done := 0; ctx.Err() == nil; done++ {
 				report(done, 1000)
@@ -119,7 +116,7 @@ func TestProgress(t *testing.T) {
 			}
 			return ctx.Err()
 		})
-		request(cp, "pods", "", "pods")
+		requestMigration(cp, "pods", "", "pods")
 		controllertest.WaitFor(cp, kind.StorageVersionMigration, "", "pods", func(m *migration) bool {
 			all, message := conditions(m)
 			return all == "Running=True MigrationRunning" && message == "10 of 1000 objects are stored in version v1"

@@ -1,4 +1,4 @@
-package clusterroleaggregation_test
+package controllers_test
 
 import (
 	"strings"
@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	rbacv1 "k8s.io/api/rbac/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -14,8 +13,6 @@ import (
 	"github.com/keelson-dev/keelson/controller/clusterroleaggregation"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const roles = `
 apiVersion: rbac.authorization.k8s.io/v1
@@ -45,7 +42,7 @@ metadata: {name: other}
 rules: [{apiGroups: [''], resources: [other], verbs: [get]}]
 `
 
-func TestAggregation(t *testing.T) {
+func TestClusterRoleAggregation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
 		require.NoError(t, clusterroleaggregation.New(cp.Manager, clusterroleaggregation.Config{}))

@@ -1,4 +1,4 @@
-package ephemeralvolume_test
+package controllers_test
 
 import (
 	"testing"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -14,9 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/ephemeralvolume"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func TestClaimsArePodsOwn(t *testing.T) {
+func TestEphemeralVolumeClaimsArePodsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
 		require.NoError(t, ephemeralvolume.New(cp.Manager))

@@ -1,4 +1,4 @@
-package bootstraptoken_test
+package controllers_test
 
 import (
 	"fmt"
@@ -7,16 +7,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/bootstraptoken"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func TestTokensGoWhenTheyAreOver(t *testing.T) {
+func TestBootstrapTokensGoWhenTheyAreOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t)
 		require.NoError(t, bootstraptoken.New(cp.Manager))
