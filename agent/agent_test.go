@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -250,6 +251,7 @@ func TestSubresourcesAreForwarded(t *testing.T) {
 }
 
 func TestAgentsSurviveTheLossOfAMember(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
 		addresses := map[string]string{"x": apiAddress, "y": "192.0.2.2:6443", "z": "192.0.2.3:6443"}

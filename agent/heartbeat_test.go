@@ -56,6 +56,7 @@ func countConnections(open *atomic.Int32) func(*agent.Config) {
 }
 
 func TestAnIdleAgentHasOneConnectionAndSendsNoRequests(t *testing.T) {
+	testenv.Long(t)
 	var requests, open atomic.Int32
 	count := authz.Func(func(_ context.Context, a authz.Attributes) (authz.Decision, error) {
 		if strings.HasPrefix(a.User.Name, "system:agent:") && a.Verb != "watch" {

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestHeartbeatsWriteNothing(t *testing.T) {
@@ -42,6 +43,7 @@ func exclusive() jobSpec {
 }
 
 func TestAgentIsCutOff(t *testing.T) {
+	testenv.Long(t)
 	for name, c := range map[string]struct {
 		spec          jobSpec
 		during, after []string
@@ -75,6 +77,7 @@ func TestAgentIsCutOff(t *testing.T) {
 }
 
 func TestNothingHastensAnExclusiveUnit(t *testing.T) {
+	testenv.Long(t)
 	for name, act := range map[string]func(*testing.T, *farm){
 		"agent deleted": func(t *testing.T, f *farm) {
 			require.NoError(t, client.For(f.cp.Client(), machines).Delete(t.Context(), "", "a"))

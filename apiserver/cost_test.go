@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -149,6 +150,7 @@ func TestCostlyBodiesAreRejectedCheaply(t *testing.T) {
 }
 
 func TestLargeManifestsAreAccepted(t *testing.T) {
+	testenv.Long(t)
 	s, _ := start(t, withBlobs)
 	dashboard := strings.Repeat(`{"a": [1], "b": {}},`, 50_000)
 	quoted, err := json.Marshal(dashboard)

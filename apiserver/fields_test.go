@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // gaugeSpec and gaugeStatus have one field of the type that is tried.
@@ -83,6 +84,7 @@ type embeds struct {
 
 // TestFieldTypes takes own kinds with fields of all sorts through everything that writes and reads objects.
 func TestFieldTypes(t *testing.T) {
+	testenv.Long(t)
 	tryField[bool](t, "bool", `true`, `false`)
 	tryField[int8](t, "int8", `-5`, `6`)
 	tryField[uint8](t, "uint8", `5`, `6`)

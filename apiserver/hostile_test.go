@@ -22,11 +22,13 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz/guard"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // TestPatchesThatLibrariesMistake sends patches that the patch libraries panic on, or that cost them the square of
 // their size.
 func TestPatchesThatLibrariesMistake(t *testing.T) {
+	testenv.Long(t)
 	_, c := start(t)
 	ctx, typed := t.Context(), client.For(c, pods)
 	p := newPod("a")

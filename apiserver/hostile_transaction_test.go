@@ -15,10 +15,12 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // TestHostileTransactions has an ordinary user who may write config maps and nothing else.
 func TestHostileTransactions(t *testing.T) {
+	testenv.Long(t)
 	s, c := start(t, func(cfg *apiserver.Config) {
 		cfg.AllowAnonymous = true
 		cfg.Kinds = append(cfg.Kinds, kind.Lease.Kind())

@@ -10,11 +10,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // TestHostileManagedFields sends managed fields that no server would write: those that cannot be read are as good as none, as upstream,
 // and no number or order of elements takes long.
 func TestHostileManagedFields(t *testing.T) {
+	testenv.Long(t)
 	_, c := start(t)
 	ctx, typed := t.Context(), client.For(c, fleets)
 	first, err := typed.Create(ctx, newFleet("lobby", 1), client.ManagedBy("maker"))

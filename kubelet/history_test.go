@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
@@ -64,6 +65,7 @@ func requireProgress(n *node, name string) {
 }
 
 func TestRestartPoliciesHoldAcrossOutages(t *testing.T) {
+	testenv.Long(t)
 	removeSandboxes := func(n *node) {
 		list, err := n.k.Sandboxes(n.t.Context())
 		require.NoError(n.t, err)
@@ -265,6 +267,7 @@ func TestFilesOfAPodDeletedDuringARebootAreRemoved(t *testing.T) {
 
 // TestRandomOutages mixes restarts, reboots and failing calls while pods start and finish.
 func TestRandomOutages(t *testing.T) {
+	testenv.Long(t)
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -15,11 +15,13 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
 // TestHollowPods lets pods live on an agent with a fake runtime and on a node that is not there: the API's objects look the same all the time.
 func TestHollowPods(t *testing.T) {
+	testenv.Long(t)
 	for name, spec := range map[string]string{
 		"serves":           `containers: [{name: main, image: app, command: [serve]}]`,
 		"two containers":   `containers: [{name: main, image: app, command: [serve]}, {name: other, image: app, command: [sh, -c, "sleep 5; exit 1"]}]`,

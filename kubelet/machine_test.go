@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -397,6 +399,7 @@ func (w *world) disturb() {
 // TestRandomWalk drives next through random lives: at no time are there two live containers of a name or two sandboxes,
 // and a deleted pod is gone at its grace and 2 s.
 func TestRandomWalk(t *testing.T) {
+	testenv.Long(t)
 	stops, starts := 0, 0
 	for seed := range uint64(3000) {
 		w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: testMachine(), o: emptyObserved(), now: epoch}

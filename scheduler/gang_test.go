@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -239,6 +240,7 @@ func TestGangPriority(t *testing.T) {
 
 // TestGangsNeverHoldHalf has gangs of random sizes come in random order to nodes that have no room for all, while some of them end.
 func TestGangsNeverHoldHalf(t *testing.T) {
+	testenv.Long(t)
 	for seed := range uint64(3) {
 		synctest.Test(t, func(t *testing.T) {
 			cp := controllertest.New(t)

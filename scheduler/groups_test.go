@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -48,6 +49,7 @@ func (e even) Score(c *scheduler.Cycle, t *scheduler.Target) int64 { return min(
 // TestGroupsDecideAsAllNodes lets small clusters live, and compares each decision on groups of nodes with the one for which every stage is asked about
 // every node.
 func TestGroupsDecideAsAllNodes(t *testing.T) {
+	testenv.Long(t)
 	cp := controllertest.New(t)
 	var placed, nowhere, ungrouped, beside int
 	for seed := range uint64(150) {

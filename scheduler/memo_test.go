@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -93,6 +94,7 @@ type unsearched struct{ *plugins.Preemption }
 // TestRememberedRoomIsAsAskedAnew lets small clusters be full, and compares what the scheduler says of pods that fit nowhere, with what it remembers of
 // others, to the answers of all stages about all nodes.
 func TestRememberedRoomIsAsAskedAnew(t *testing.T) {
+	testenv.Long(t)
 	cp := controllertest.New(t)
 	var preempted, nowhere, remembered, again int
 	for seed := range uint64(150) {

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
@@ -52,6 +53,7 @@ func TestCompactionModes(t *testing.T) {
 // TestLeaderCompacts finds that only who leads proposes compactions, that another leader carries on where the last one
 // was instead of beginning to count the time, and that all members forget the same.
 func TestLeaderCompacts(t *testing.T) {
+	testenv.Long(t)
 	for _, c := range []struct {
 		name      string
 		retention time.Duration

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store/internal/snapshots"
 )
 
@@ -65,6 +66,7 @@ func last(size int) int   { return size - 1 }
 
 // TestDamagedSnapshot has the newest snapshot damaged, or both: the store has everything or says what is wrong.
 func TestDamagedSnapshot(t *testing.T) {
+	testenv.Long(t)
 	for _, keys := range []Keyring{nil, StaticKeys{testKey("k")}} {
 		for name, at := range map[string]func(int) int{"magic": first, "content": middle, "end": last} {
 			t.Run(fmt.Sprint(name, keys != nil), func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -60,6 +61,7 @@ func (f *fleet) settles(t *testing.T, want map[string]string) {
 }
 
 func TestMembersFindEachOther(t *testing.T) {
+	testenv.Long(t)
 	// Each member is written as its new address, followed by its hints. The members a, b, ... begin at the addresses a, b, ...
 	for name, moves := range map[string]string{
 		"one":                         "A, b, c",
@@ -149,6 +151,7 @@ func TestWrongOwnAddressIsNotListed(t *testing.T) {
 }
 
 func TestOthersAtOldAddresses(t *testing.T) {
+	testenv.Long(t)
 	for name, secure := range map[string]func(own, foreign *authority, cfg *store.Config, ours bool){
 		"no TLS": func(*authority, *authority, *store.Config, bool) {},
 		"one CA": func(own, _ *authority, cfg *store.Config, _ bool) { cfg.TLS = own.issue(t, cfg.Name) },

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -140,6 +141,7 @@ func TestUnreachableLeaderHandsOver(t *testing.T) {
 }
 
 func TestSlowLeaderHandsOver(t *testing.T) {
+	testenv.Long(t)
 	for _, delay := range []time.Duration{500 * time.Millisecond, 2 * time.Second, 10 * time.Second} {
 		for _, idle := range []bool{false, true} {
 			t.Run(fmt.Sprint(delay, ", idle: ", idle), func(t *testing.T) {
@@ -181,6 +183,7 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 }
 
 func TestLeaderStaysWithoutABetterCandidate(t *testing.T) {
+	testenv.Long(t)
 	slow := func(delay time.Duration, names ...string) func(*faultyFleet) {
 		return func(f *faultyFleet) {
 			for _, name := range names {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -28,6 +29,7 @@ func taken(t *testing.T, dir string) (size int64) {
 
 // TestLogBound writes large values over and over: few entries, that would take up much.
 func TestLogBound(t *testing.T) {
+	testenv.Long(t)
 	for name, open := range map[string]func(string) (store.LogStore, error){"default": nil, "bolt": store.OpenBoltLog} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -52,6 +54,7 @@ func TestLogBound(t *testing.T) {
 
 // TestShortRunsShortenTheLog has a program that ends long before Raft looks at its log.
 func TestShortRunsShortenTheLog(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		dir, size := t.TempDir(), int64(0)
 		for range 12 {
@@ -89,6 +92,7 @@ func TestEveryStartTakesAnOverdueSnapshot(t *testing.T) {
 
 // TestLogGivesRoom fills a small disk up to the reserve. What was deleted makes room, though the log had most of it.
 func TestLogGivesRoom(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
 		const disk = 96 << 20

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -215,6 +216,7 @@ func TestMetricsAreThere(t *testing.T) {
 
 // TestQuietWhenWell has three members start, serve and hand over, and looks at what they log.
 func TestQuietWhenWell(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet("a", "b", "c")
 		core, logs := observer.New(zap.InfoLevel)

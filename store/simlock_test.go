@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/concurrency"
 )
@@ -164,6 +165,7 @@ func (l *simLocks) judge(ctx context.Context, t *testing.T, s *store.Store) {
 
 // TestLocks has contenders lock at all members while these are cut off, restarted and crash.
 func TestLocks(t *testing.T) {
+	testenv.Long(t)
 	var late atomic.Int64
 	t.Run("schedule", func(t *testing.T) {
 		for seed := *firstSeed; seed < *firstSeed+uint64(*schedules); seed++ {

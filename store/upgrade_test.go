@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -114,6 +115,7 @@ func (u *upgrading) versions(t *testing.T) (all []int) {
 // TestRollingUpgrade replaces members of this release under load by those of the next one, which tests make: it has a
 // command, a form of snapshots and a definition of the hash that this one does not know.
 func TestRollingUpgrade(t *testing.T) {
+	testenv.Long(t)
 	for _, kind := range []string{"memory", "directories"} {
 		t.Run(kind, func(t *testing.T) {
 			u := &upgrading{}

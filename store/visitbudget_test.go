@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 )
 
@@ -32,6 +33,7 @@ func times[T any](n int, one T) []T {
 
 // TestVisits has transactions on both sides of what one may visit.
 func TestVisits(t *testing.T) {
+	testenv.Long(t)
 	const keys = 10_000 // 1,000 passes are allowed
 	zero := []byte{0}
 	compares := func(n int, c Compare) []Compare {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // filler fills objects with random values, so that functions meet every combination of present and absent fields.
@@ -107,6 +108,7 @@ func TestDefaultTwiceIsDefaultOnce(t *testing.T) {
 
 // Whatever an object holds, no function panics, none but Default and Prepare changes it, and old stays as it is.
 func TestAnyObjectIsSurvived(t *testing.T) {
+	testenv.Long(t)
 	for _, k := range builtin.Kinds() {
 		t.Run(k.Name, func(t *testing.T) {
 			for seed := range uint64(30) {

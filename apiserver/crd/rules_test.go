@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/apiserver/crd"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 const rules = `
@@ -132,6 +133,7 @@ func TestRulesThatAreRefused(t *testing.T) {
 }
 
 func TestRulesCannotCostTooMuch(t *testing.T) {
+	testenv.Long(t)
 	p := start(t, crd.Config{})
 	open := games("words: {type: array, items: {type: string}, x-kubernetes-validations: [{rule: 'self.all(a, self.all(b, a == b))'}]}")
 	require.Contains(t, p.bad(422, "POST", definitions, open), "exceeds budget by factor of more than 100x")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 const customPart = `{"type":"object","properties":{
@@ -77,6 +78,7 @@ func randomCustom(shape, r *rand.Rand) *unstructured.Unstructured {
 
 // TestFastPathOfCustomResources compares random writes with structured-merge-diff's results.
 func TestFastPathOfCustomResources(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		kinds := []*kind.Kind{customKind(t, "granular", "set"), customKind(t, "atomic", "atomic")}
 		managers := []*Manager{New(func() []*kind.Kind { return kinds[:1] }), New(func() []*kind.Kind { return kinds[1:] })}

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // realPod is a pod as large as those of a Deployment are.
@@ -199,6 +200,7 @@ func TestListsForPeople(t *testing.T) {
 
 // TestListsForPeopleArePieces holds that they say what a whole list would, without ever being one in memory.
 func TestListsForPeopleArePieces(t *testing.T) {
+	testenv.Long(t)
 	for _, n := range []int{0, 1, 300} {
 		f, _ := holding(t, n)
 		h := handler(t, f)

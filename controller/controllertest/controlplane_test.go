@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -101,6 +102,7 @@ func TestGreeter(t *testing.T) {
 }
 
 func TestGreeterInVirtualTime(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		cp := controllertest.New(t, controllertest.Kinds(greetings.Kind()), controllertest.Timeout(24*time.Hour),
 			controllertest.Elected(controller.LeaderElection{Name: "greeter"}))

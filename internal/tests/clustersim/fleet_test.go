@@ -17,10 +17,11 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestAgents(t *testing.T) {
-	totals, done := runSeeds(t, cmp.Or(*seeds, 3), func(s *simulation) {
+	totals, done := runSeeds(t, cmp.Or(*seeds, testenv.Size[uint64](t, 1, 3)), func(s *simulation) {
 		f := newFleet(s)
 		f.run(f.pinUnits, f.injectFaults, f.checkSettles, f.checkQueueMoves, f.checkEmpties, f.history.checkBindings)
 	})

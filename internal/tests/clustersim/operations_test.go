@@ -20,12 +20,13 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/wal"
 )
 
 func TestOperations(t *testing.T) {
-	totals, done := runSeeds(t, cmp.Or(*seeds, 2), func(s *simulation) { newSite(s).run() })
+	totals, done := runSeeds(t, cmp.Or(*seeds, testenv.Size[uint64](t, 1, 2)), func(s *simulation) { newSite(s).run() })
 	if done < effectSeeds {
 		return
 	}

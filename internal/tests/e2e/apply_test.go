@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 type cargoSpec struct {
@@ -123,6 +124,7 @@ func requireModel(t *testing.T, shape, want, got map[string]any, exact bool, con
 }
 
 func TestApplyAgreesWithAModel(t *testing.T) {
+	testenv.Long(t)
 	type object = map[string]any
 	var (
 		flag  = oneOf{true, false, nil}

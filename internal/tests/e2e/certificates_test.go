@@ -337,6 +337,7 @@ func TestExpiryOfOwnCAIsReported(t *testing.T) {
 }
 
 func TestNodeNamesThatMayBeOtherServers(t *testing.T) {
+	testenv.Long(t)
 	inSite(t, 0, func(t *testing.T, s *site) {
 		applyManifest(t, s.Cluster, `
 {apiVersion: v1, kind: Service, metadata: {name: db, namespace: default}, spec: {ports: [{port: 443}]}}

@@ -74,6 +74,7 @@ func configMap(name string) *corev1.ConfigMap {
 }
 
 func TestFiftyClustersInOneProcess(t *testing.T) {
+	testenv.Long(t)
 	for i := range 50 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()

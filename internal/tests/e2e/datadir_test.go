@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -65,6 +66,7 @@ var damages = map[string]func(path string) error{
 }
 
 func TestCertificateFilesAreRestored(t *testing.T) {
+	testenv.Long(t)
 	cfg := keelson.Config{DataDir: t.TempDir()}
 	synctest.Test(t, func(t *testing.T) {
 		first := kubeconfigAfterStart(t, cfg)
@@ -152,6 +154,7 @@ func TestLostEncryptionKeyIsNeverReplaced(t *testing.T) {
 
 // TestStartUnderAWrongClock relies on each bubble's clock starting at the same moment of the year 2000.
 func TestStartUnderAWrongClock(t *testing.T) {
+	testenv.Long(t)
 	const year = 365 * 24 * time.Hour
 	at := func(offset time.Duration, f func(t *testing.T)) {
 		synctest.Test(t, func(t *testing.T) {
@@ -229,6 +232,7 @@ func becomesReady(t *testing.T, cluster *keelson.Cluster, join keelson.JoinConfi
 }
 
 func TestJoinedNodeRebuildsItsFiles(t *testing.T) {
+	testenv.Long(t)
 	clusterDir, nodeDir := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		cluster, join := joinInMemory(t, clusterDir, nodeDir)
@@ -253,6 +257,7 @@ func TestJoinedNodeRebuildsItsFiles(t *testing.T) {
 
 // TestJoinedNodeOutlivesWrongClocks restarts a control plane and its node with the same wrong clock, and then with the right one.
 func TestJoinedNodeOutlivesWrongClocks(t *testing.T) {
+	testenv.Long(t)
 	const right = 27 * 365 * 24 * time.Hour
 	for _, clocks := range [][]time.Duration{{right + 200*24*time.Hour, right}, {right, 0, right}} {
 		clusterDir, nodeDir := t.TempDir(), t.TempDir()

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
@@ -49,6 +50,7 @@ func oneMatch(t *testing.T, pattern string) string {
 }
 
 func TestNodeKeepsItsLayout(t *testing.T) {
+	testenv.Long(t)
 	for name, standard := range map[string]bool{"standard": true, "private": false} {
 		t.Run(name, func(t *testing.T) {
 			machine, nodeDir := t.TempDir(), t.TempDir()
@@ -108,6 +110,7 @@ func TestNodeKeepsItsLayout(t *testing.T) {
 }
 
 func TestOneStandardLayoutPerMachine(t *testing.T) {
+	testenv.Long(t)
 	machine := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		cluster, first := joinInMemory(t, "", t.TempDir())

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -59,6 +60,7 @@ func leading(t *testing.T, via *keelson.Cluster) string {
 // TestThreeControlPlanes runs three control planes over one store, each with a node. One of them at a time leads
 // controllers and scheduler; when it goes, its node too, another one carries on.
 func TestThreeControlPlanes(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		clusters, stops := startMembers(t, func(name string) keelson.Config {

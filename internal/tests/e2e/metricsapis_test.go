@@ -29,6 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/podautoscaler"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 const metricsService = "v1beta1.metrics.k8s.io"
@@ -96,6 +97,7 @@ func waitResponse(t *testing.T, cluster *keelson.Cluster, path, want string) {
 }
 
 func TestMetricsServerReplacesTheBuiltInSource(t *testing.T) {
+	testenv.Long(t)
 	const nodes, builtIn, installed = "/apis/metrics.k8s.io/v1beta1/nodes", "NodeMetricsList", "from metrics-server"
 	a := startAdapter(t, map[string]string{nodes: installed})
 	cfg := keelson.Config{Listen: "127.0.0.1:0", DataDir: t.TempDir(), Without: keelson.Scheduler}

@@ -325,6 +325,7 @@ func (s seafaring) finish() {
 
 // TestMigrateOutlivesItsLeader has the control plane go that leads, in the middle of a migration that a call and a StorageVersionMigration have asked for.
 func TestMigrateOutlivesItsLeader(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		const objects = 1600
 		kinds := ownKinds("Ship", releases[2])
@@ -406,6 +407,7 @@ func TestMigrateRetiresKeys(t *testing.T) {
 
 // TestMigrationRetiresKeysOfMembers is the same for three control planes, with kubectl's means.
 func TestMigrationRetiresKeysOfMembers(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		run := func(keys store.StaticKeys) (clusters []*keelson.Cluster, stop func()) {

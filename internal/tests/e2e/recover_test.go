@@ -17,9 +17,11 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestMachinesFollowARecoveryToALowerRevision(t *testing.T) {
+	testenv.Long(t)
 	inSite(t, 0, func(t *testing.T, s *site) {
 		s.machines(s.tokens())
 		s.works(20 * time.Second)

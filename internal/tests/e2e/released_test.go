@@ -28,6 +28,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -132,7 +133,10 @@ func TestReleased(t *testing.T) {
 	}
 	// These fixtures predate releasedFleet. Every later one must have all of its parts.
 	withoutFleet := []string{"20140cc", "35b1a8a", "87f42ab", "8f42fe8", "9844a5a", "9ca826b", "9dd66a0", "c22a3b8"}
-	for _, release := range releases {
+	// The short form opens only the data of the last release.
+	released := strings.Fields(string(commits))
+	last := filepath.Join("testdata/released", released[len(released)-1]+".zip")
+	for _, release := range testenv.Size(t, []string{last}, releases) {
 		archive, err := zip.OpenReader(release)
 		require.NoError(t, err)
 		dir := t.TempDir()

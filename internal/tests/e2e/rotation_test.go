@@ -22,11 +22,13 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 const agentUser = "system:agent:hosts.example.com:a"
 
 func TestCARotation(t *testing.T) {
+	testenv.Long(t)
 	inSite(t, 0, func(t *testing.T, s *site) {
 		applyManifest(t, s.Cluster, `
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: ci, namespace: default}}
@@ -82,6 +84,7 @@ func TestCARotation(t *testing.T) {
 }
 
 func TestRetiringWaitsForMachinesThatAreOff(t *testing.T) {
+	testenv.Long(t)
 	inSite(t, 0, func(t *testing.T, s *site) {
 		stop := s.machines(s.tokens())
 		s.works(20 * time.Second)

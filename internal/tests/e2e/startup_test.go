@@ -62,6 +62,7 @@ webhooks:
 // TestStoredObjectsDoNotPreventAStart damages the built-in objects, stores something that rejects their repair, and
 // restarts at another address. The API must come up, and the cluster must heal once the obstacle is deleted.
 func TestStoredObjectsDoNotPreventAStart(t *testing.T) {
+	testenv.Long(t)
 	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("connection refused") }
 	hang := func(ctx context.Context, _, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 	for name, tt := range map[string]struct {
@@ -304,6 +305,7 @@ func TestKubeletConfigNamesTheDNSServer(t *testing.T) {
 
 // TestDeadMembersLeaveTheAPIService cuts a member off so that it cannot withdraw, reconnects it, and removes it.
 func TestDeadMembersLeaveTheAPIService(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		members := []string{"a", "b", "CP_3"} // the last is not a valid object name
@@ -380,6 +382,7 @@ func TestDeadMembersLeaveTheAPIService(t *testing.T) {
 }
 
 func TestDeadWebhookDoesNotStopLeaderElection(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		clusters, _ := startMembers(t, func(string) keelson.Config {
 			return keelson.Config{DialWebhook: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("connection refused") }}
@@ -397,6 +400,7 @@ func TestDeadWebhookDoesNotStopLeaderElection(t *testing.T) {
 
 // The quota controller, which could make room, runs only with the leader Lease.
 func TestQuotaDoesNotStopLeaderElection(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		clusters, _ := startMembers(t, func(string) keelson.Config { return keelson.Config{} })
 		leases := client.For(clusters["a"].Client(), kind.Lease)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store/internal/fault"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -146,6 +147,7 @@ func TestRead(t *testing.T) {
 
 // TestShrinkLog makes a log small while it is written to and read.
 func TestShrinkLog(t *testing.T) {
+	testenv.Long(t)
 	dir := t.TempDir()
 	l := open(t, dir, 1<<20)
 	storeMany(t, l, 1, 3000)
