@@ -32,6 +32,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	kcsi "github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/csi/csitest"
@@ -65,6 +66,7 @@ type model struct {
 }
 
 func TestModel(t *testing.T) {
+	testenv.Long(t)
 	if *seed > 0 {
 		play(t, *seed)
 		return
