@@ -95,11 +95,12 @@ func New(app App) Commands {
 func (c Commands) WithClient(
 	cmd *cobra.Command, run func(ctx context.Context, c client.Client, namespace string, args []string) error,
 ) *cobra.Command {
-	return command.WithClient(c.Root, cmd, run)
+	return command.Commands(c).WithClient(cmd, run)
 }
 
 // Finalize adds the commands and flags that give way to the application's own: apply, get, delete and wait, and all that later releases
-// bring. Each is added only if its name is still free, and a flag loses its shorthand if that is taken.
+// bring. Each is added only if its name is still free, and a flag loses its shorthand if that is taken. A Root whose Args the
+// application has replaced, other than by cobra.NoArgs, gets no commands: their names may be its arguments.
 //
 // Main calls it. An application that calls cobra's Execute itself calls Finalize first, with the root of its complete tree.
 func Finalize(root *cobra.Command) { command.Finalize(root) }

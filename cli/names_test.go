@@ -63,6 +63,46 @@ func TestApplicationOwnsCommands(t *testing.T) {
 	}
 }
 
+func TestApplicationOwnsArguments(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		args             cobra.PositionalArgs
+		mounted, ownsAll bool
+	}{
+		"any arguments":       {args: cobra.ArbitraryArgs, ownsAll: true},
+		"two arguments":       {args: cobra.ExactArgs(2), ownsAll: true},
+		"no check, mounted":   {mounted: true, ownsAll: true},
+		"no check, as a root": {},
+		"no arguments":        {args: cobra.NoArgs},
+	} {
+		root, line := cli.New(farm()).Root, []string{"delete", "cache"}
+		root.Args, root.Run = c.args, func(cmd *cobra.Command, args []string) { cmd.Print(args) }
+		if c.mounted {
+			shop := &cobra.Command{Use: "shop"}
+			shop.AddCommand(root)
+			root, line = shop, append([]string{"farm"}, line...)
+		}
+		if c.ownsAll {
+			require.Equal(t, "[delete cache]", startTree(t, root, "", line...).succeeds(t), name)
+		} else {
+			require.Contains(t, startTree(t, root, "", "delete", "--help").succeeds(t), "Delete objects", name)
+		}
+	}
+}
+
+func TestWithClientAfterRootWasReplaced(t *testing.T) {
+	t.Parallel()
+	app := farm()
+	app.Kubeconfig = "the-applications-kubeconfig"
+	commands, nothing := cli.New(app), func(context.Context, client.Client, string, []string) error { return nil }
+	shop := &cobra.Command{Use: "shop"}
+	shop.AddCommand(commands.Root)
+	for _, c := range []cli.Commands{{Root: shop}, {Root: &cobra.Command{}, Server: commands.Server}} {
+		require.Contains(t, c.WithClient(&cobra.Command{}, nothing).Flag("kubeconfig").Usage, app.Kubeconfig)
+	}
+	startTree(t, cli.Commands{}.WithClient(&cobra.Command{Use: "own"}, nothing), "").fails(t, 1, "Commands that cli.New returned")
+}
+
 func TestApplicationOwnsFlags(t *testing.T) {
 	t.Parallel()
 	for _, owned := range ownedFlags {

@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -32,7 +33,28 @@ func additionsOf(cmd *cobra.Command) *additions {
 	return f.Lookup(additionsFlag).Value.(*additions)
 }
 
-// LaterCommands makes Finalize add each subcommand, unless the application uses its name as a command or an alias.
+// program returns nil if the commands are not from New. The application may have replaced Root by a tree of its own.
+func (c Commands) program() *Program {
+	var p *Program
+	if c.Server != nil && c.Server.HasParent() {
+		p = programIn(c.Server.Parent())
+	}
+	if p == nil && c.Root != nil {
+		p = programIn(c.Root)
+	}
+	return p
+}
+
+func programIn(tree *cobra.Command) (p *Program) {
+	walk(tree, func(cmd *cobra.Command) {
+		if p == nil && cmd.Flags().Lookup(additionsFlag) != nil {
+			p = additionsOf(cmd).program
+		}
+	})
+	return p
+}
+
+// LaterCommands makes Finalize add each subcommand, unless the application uses its name as a command or an alias, or may get it as an argument.
 func LaterCommands(parent *cobra.Command, subcommands ...*cobra.Command) {
 	a := additionsOf(parent)
 	a.commands = append(a.commands, subcommands...)
@@ -55,11 +77,25 @@ func Finalize(root *cobra.Command) {
 		for _, define := range a.flags {
 			addFreeFlags(cmd, define)
 		}
-		for _, sub := range a.commands {
-			addFreeCommand(cmd, sub)
+		if !takesArguments(cmd) {
+			for _, sub := range a.commands {
+				addFreeCommand(cmd, sub)
+			}
 		}
 		a.commands, a.flags = nil, nil
 	})
+}
+
+// takesArguments reports whether the application has given a command arguments, which a new subcommand would take away from it.
+// It does not call the application's validator, which may depend on flags or on the number of arguments.
+func takesArguments(cmd *cobra.Command) bool {
+	if cmd.Args == nil {
+		return cmd.HasParent() // cobra then rejects arguments only for a root
+	}
+	is := func(f cobra.PositionalArgs) bool {
+		return reflect.ValueOf(f).Pointer() == reflect.ValueOf(cmd.Args).Pointer()
+	}
+	return !is(wantCommand) && !is(cobra.NoArgs)
 }
 
 func addFreeFlags(cmd *cobra.Command, define func(*pflag.FlagSet)) {

@@ -114,15 +114,17 @@ func New(p *Program) Commands {
 // group returns a command that only has subcommands.
 func group(use, short string, subcommands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, SuggestionsMinimumDistance: 2}
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return unknownArgument(cmd, args[0])
-		}
-		return usagef("want a command\n\n%s", strings.TrimSpace(cmd.UsageString()))
-	}
+	cmd.Args = wantCommand
 	cmd.Run = func(*cobra.Command, []string) {} // without it, cobra succeeds whatever the arguments are
 	cmd.AddCommand(subcommands...)
 	return cmd
+}
+
+func wantCommand(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return unknownArgument(cmd, args[0])
+	}
+	return usagef("want a command\n\n%s", strings.TrimSpace(cmd.UsageString()))
 }
 
 // example formats a command's examples, in which $0 stands for the program.

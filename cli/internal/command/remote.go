@@ -98,8 +98,15 @@ func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context
 type ClientFunc = func(ctx context.Context, c client.Client, namespace string, args []string) error
 
 // WithClient implements cli.Commands.WithClient.
-func WithClient(root, cmd *cobra.Command, run ClientFunc) *cobra.Command {
-	return additionsOf(root).program.connected(withNamespace(cmd), func(ctx context.Context, r *remote, args []string) error {
+func (c Commands) WithClient(cmd *cobra.Command, run ClientFunc) *cobra.Command {
+	p := c.program()
+	if p == nil { // a default could find another cluster's kubeconfig
+		cmd.RunE = func(*cobra.Command, []string) error {
+			return errors.New("WithClient needs the Commands that cli.New returned")
+		}
+		return cmd
+	}
+	return p.connected(withNamespace(cmd), func(ctx context.Context, r *remote, args []string) error {
 		return run(ctx, r.client, r.namespace, args)
 	})
 }
