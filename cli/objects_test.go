@@ -3,6 +3,7 @@ package cli_test
 import (
 	"encoding/binary"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/cli"
 )
 
 func configMap(metadata, data string) string {
@@ -75,6 +77,45 @@ func TestApplyMerges(t *testing.T) {
 	const record = `{"apiVersion":"v1","data":{"k":"v"},"kind":"ConfigMap","metadata":{"annotations":{},"name":"k","namespace":"default"}}`
 	s.pipe(configMap("name: k", "k: v"), "apply").succeeds(t)
 	require.Equal(t, record+"\n", s.do("get cm/k -o jsonpath={.metadata.annotations.*}"))
+}
+
+func TestApplySecrets(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	apply := func(fields string) *process {
+		return s.pipe("{apiVersion: v1, kind: Secret, metadata: {name: s}, "+fields+"}", "apply")
+	}
+	data := func() string { return s.do("get secret/s -o jsonpath={.data}") }
+	apply("stringData: {kept: a, revoked: a, moved: a}").succeeds(t)
+	s.patch(kind.Secret.Kind(), "s", `{"stringData":{"theirs":"a"}}`)
+	apply("stringData: {kept: b}, data: {kept: YQ==, moved: YQ==}").succeeds(t)
+	require.JSONEq(t, `{"kept":"Yg==","moved":"YQ==","theirs":"YQ=="}`, data())
+
+	for fields, want := range map[string]string{"data: {k: '!'}": "illegal base64", "stringData: {k: 7}": "cannot unmarshal number"} {
+		p := apply(fields)
+		p.fails(t, 1, want)
+		require.NotContains(t, p.stderr.String(), "apiVersion", "the error quotes the Secret")
+	}
+	apply("").succeeds(t)
+	require.JSONEq(t, `{"theirs":"YQ=="}`, data())
+}
+
+func TestApplyReportsTheOutcome(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	withNulls := configMap("name: a, labels: {l: null}", "k: v, unset: null")
+	s.pipe(withNulls, "apply").succeeds(t)
+	require.Equal(t, `{"k":"v"}`, s.do("get cm/a -o jsonpath={.data}{.metadata.labels}"))
+	require.Equal(t, "configmap/a unchanged\n", s.pipe(withNulls, "apply").succeeds(t))
+
+	s.pipe(configMap("name: large", "k: "+strings.Repeat("x", 256<<10)), "apply").fails(t, 1, "the manifest is too large")
+
+	held := configMap("name: held, finalizers: [example.com/hold]", "")
+	s.pipe(held, "apply").succeeds(t)
+	s.do("delete cm/held --wait=false")
+	s.pipe(held, "apply").fails(t, 1, "configmap/held: it is being deleted")
+	s.pipe(configMap("name: held", ""), "apply").fails(t, 1, "it is being deleted")
+	require.Equal(t, "configmap/held created\n", s.pipe(held, "apply").succeeds(t), "the last apply has removed the finalizer")
 }
 
 func TestApplyReadsManifests(t *testing.T) {
@@ -238,6 +279,62 @@ func TestDelete(t *testing.T) {
 	s.patch(kind.ConfigMap.Kind(), "held", `{"metadata":{"finalizers":null}}`)
 	deletion.succeeds(t)
 	require.Empty(t, s.do("get cm"))
+}
+
+func TestDeleteOnlyWhatWasMeant(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	s.pipe(configMap("name: a, labels: {app: x}", "")+"---\n"+configMap("name: b, labels: {app: x}", ""), "apply").succeeds(t)
+	for line, want := range map[string]string{ // as with shell variables that are not set
+		"cm --all --namespace=":                            "--namespace is empty",
+		"cm --selector= --field-selector=metadata.name!=z": "--selector is empty",
+		"cm --field-selector= -l app=x":                    "--field-selector is empty",
+		"cm --field-selector =":                            "want FIELD=VALUE",
+		"cm --field-selector metadata.name!=z,!=":          "want FIELD=VALUE",
+	} {
+		s.run("delete %s", line).fails(t, 2, want)
+	}
+	s.pipe(configMap("name: a, namespce: test", ""), "delete").fails(t, 1, `unknown field "metadata.namespce"`)
+
+	root := cli.New(farm()).Root
+	cli.Finalize(root)
+	deletion, _, err := root.Find([]string{"delete"})
+	require.NoError(t, err)
+	output, progress := io.Pipe()
+	deletion.SetOut(progress)
+	p := startTree(t, root, "", "delete", "cm", "-lapp=x", "--kubeconfig", s.kubeconfig)
+	defer output.Close()
+	_, err = output.Read(make([]byte, 1)) // the command has deleted a, and is blocked until the rest of that line is read
+	require.NoError(t, err)
+	s.do("delete cm/b")
+	s.pipe(configMap("name: b", ""), "apply").succeeds(t)
+	go func() { _, _ = io.Copy(io.Discard, output) }()
+	p.fails(t, 1, "UID")
+	require.Equal(t, "configmap/b\n", s.do("get cm -o name"), "the new b does not match the selector")
+}
+
+func TestWaitingWithoutListOrWatch(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	s.apply(`{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: narrow},
+  rules: [{apiGroups: [""], resources: [configmaps], verbs: [get, delete]}]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: narrow},
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: narrow}, subjects: [{kind: User, name: narrow}]}`)
+	s.pipe(configMap("name: held, finalizers: [example.com/hold]", ""), "apply").succeeds(t)
+	narrow := s.newUser("narrow")
+	narrow.until("get cm/held -o name", "configmap/held")
+
+	deletion := narrow.run("delete cm/held")
+	deletion.await(t, "polling instead")
+	deletion.stop().fails(t, 1, "configmap/held: it still exists")
+	changed, gone := narrow.run("wait cm/held --for=jsonpath={.data.k}=v --timeout=-1s"), narrow.run("delete cm/held")
+	changed.await(t, "polling instead")
+	gone.await(t, "polling instead")
+	s.patch(kind.ConfigMap.Kind(), "held", `{"data":{"k":"v"}}`)
+	changed.succeeds(t)
+	s.patch(kind.ConfigMap.Kind(), "held", `{"metadata":{"finalizers":null}}`)
+	gone.succeeds(t)
 }
 
 func TestWait(t *testing.T) {

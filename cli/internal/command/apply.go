@@ -2,11 +2,11 @@ package command
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,8 +15,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/strategicpatch"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -97,16 +95,25 @@ func (a *applier) apply(ctx context.Context, m manifest) error {
 		outcome, err = a.write(ctx, q, m.object)
 	}
 	if err != nil {
-		if _, fields, ok := strings.Cut(err.Error(), "strict decoding error: "); ok { // what precedes it quotes a patch
-			err = errors.New(fields)
-		}
-		return fmt.Errorf("%s: %w", q, err)
+		return fmt.Errorf("%s: %w", q, withoutDocument(err))
 	}
 	if q.resource.typeName() == "customresourcedefinition.apiextensions.k8s.io" && !a.dryRun.enabled() {
 		group, _, _ := unstructured.NestedString(m.Object, "spec", "group")
 		a.defined = append(a.defined, group)
 	}
 	return a.done("%s %s%s", q, outcome, a.dryRun.suffix())
+}
+
+// withoutDocument reduces an error about decoding to its reason. What precedes that quotes the object, which may be a Secret.
+func withoutDocument(err error) error {
+	if _, fields, ok := strings.Cut(err.Error(), "strict decoding error: "); ok {
+		return errors.New(fields)
+	}
+	_, rest, _ := strings.Cut(err.Error(), "patch: Invalid value: ")
+	if document, notQuoted := strconv.QuotedPrefix(rest); notQuoted == nil {
+		return errors.New(strings.TrimPrefix(rest, document+": "))
+	}
+	return err
 }
 
 // awaitKind repeats discovery until it has the object's kind. If it fails, the kind is reported as unknown.
@@ -131,21 +138,29 @@ func (a *applier) write(ctx context.Context, q query, desired *object) (string, 
 	req.DryRun, req.FieldManager, req.FieldValidation = a.dryRun.enabled(), applyManager, metav1.FieldValidationStrict
 	live, err := a.do(ctx, q.request(client.Get))
 	if apierrors.IsNotFound(err) {
-		req.Object = desired
+		created := desired.DeepCopy()
+		removeNulls(created.Object)
+		req.Object = created
 		_, err = a.do(ctx, req)
 		return "created", err
 	}
 	if err != nil {
 		return "", err
 	}
-	if live.GetDeletionTimestamp() != nil {
-		a.note("Warning: %s is being deleted", q)
+	terminating := live.GetDeletionTimestamp() != nil
+	outcome, err := a.update(ctx, q, req, desired, live)
+	if err == nil && terminating { // the update may still have been needed, to remove a finalizer
+		err = errors.New("it is being deleted: apply it again once it is gone")
 	}
+	return outcome, err
+}
+
+func (a *applier) update(ctx context.Context, q query, req *client.Request, desired, live *object) (_ string, err error) {
 	if live.GetAnnotations()[corev1.LastAppliedConfigAnnotation] == "" {
 		a.note("Warning: %s has no record of an earlier apply, so this one removes no fields", q)
 	}
 	req.Verb = client.Patch
-	if req.PatchType, req.PatchData, err = a.patch(desired, live); err != nil || string(req.PatchData) == "{}" {
+	if req.PatchType, req.PatchData, err = a.patch(desired.DeepCopy(), live); err != nil || string(req.PatchData) == "{}" {
 		return "unchanged", err
 	}
 	patched, err := a.do(ctx, req)
@@ -162,73 +177,6 @@ func (a *applier) write(ctx context.Context, q query, desired *object) (string, 
 		return "unchanged", nil
 	}
 	return "configured", nil
-}
-
-// patch merges the lists of built-in kinds by their keys, and replaces those of other kinds.
-func (a *applier) patch(desired, live *object) (types.PatchType, []byte, error) {
-	last := &object{Object: map[string]any{}}
-	if text := live.GetAnnotations()[corev1.LastAppliedConfigAnnotation]; text != "" {
-		if err := last.UnmarshalJSON([]byte(text)); err != nil {
-			return "", nil, fmt.Errorf("the annotation %s is invalid: %w", corev1.LastAppliedConfigAnnotation, err)
-		}
-		removeServerFields(last) // kubectl records them
-	}
-	if len(last.GetLabels()) > 0 && len(desired.GetLabels()) == 0 {
-		desired.SetLabels(map[string]string{}) // without the field, the patch would remove the labels of others too
-	}
-	i := slices.IndexFunc(a.builtins, func(k *kind.Kind) bool { return k.Protobuf() && k.GroupVersionKind() == live.GroupVersionKind() })
-	if i < 0 {
-		patch, err := json.Marshal(mergePatch(last.Object, desired.Object, live.Object))
-		return types.MergePatchType, patch, err
-	}
-	original, lastErr := last.MarshalJSON()
-	modified, desiredErr := desired.MarshalJSON()
-	current, liveErr := live.MarshalJSON()
-	schema, schemaErr := strategicpatch.NewPatchMetaFromStruct(a.builtins[i].New())
-	if err := errors.Join(lastErr, desiredErr, liveErr, schemaErr); err != nil {
-		return "", nil, err
-	}
-	patch, err := strategicpatch.CreateThreeWayMergePatch(original, modified, current, schema, true)
-	return types.StrategicMergePatchType, patch, err
-}
-
-// mergePatch returns a JSON merge patch (RFC 7386) that gives live the fields of desired, and removes those that only last has.
-// Package jsonmergepatch of apimachinery is not used, because it rounds integers above 2^53.
-func mergePatch(last, desired, live map[string]any) map[string]any {
-	patch := map[string]any{}
-	for name := range last {
-		if _, kept := desired[name]; !kept {
-			patch[name] = nil
-		}
-	}
-	for name, value := range desired {
-		lastFields, _ := last[name].(map[string]any)
-		desiredFields, isObject := value.(map[string]any)
-		liveFields, wasObject := live[name].(map[string]any)
-		if isObject && wasObject {
-			if inner := mergePatch(lastFields, desiredFields, liveFields); len(inner) > 0 {
-				patch[name] = inner
-			}
-		} else if !reflect.DeepEqual(value, live[name]) {
-			patch[name] = value
-		}
-	}
-	return patch
-}
-
-// annotateLastApplied makes a manifest record itself, in kubectl's format.
-func annotateLastApplied(obj *object) error {
-	annotations := map[string]string{}
-	for key, value := range obj.GetAnnotations() {
-		if key != corev1.LastAppliedConfigAnnotation {
-			annotations[key] = value
-		}
-	}
-	obj.SetAnnotations(annotations) // even if empty, or else removing the last one from a manifest would remove those of others
-	record, err := obj.MarshalJSON()
-	annotations[corev1.LastAppliedConfigAnnotation] = string(record)
-	obj.SetAnnotations(annotations)
-	return err
 }
 
 // dryRun is the flag --dry-run.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -51,6 +52,11 @@ func (d *deleter) run(ctx context.Context, r *remote, args []string) error {
 	if d.force && d.gracePeriod > 0 {
 		return usagef("--force cannot be combined with --grace-period %d", d.gracePeriod)
 	}
+	for _, name := range []string{"namespace", "selector", "field-selector"} {
+		if r.cmd.Flags().Changed(name) && strings.TrimSpace(flagValue(r.cmd, name)) == "" { // as from a variable that is not set
+			return usagef("--%s is empty: give it a value, or omit it", name)
+		}
+	}
 	queries, invalid := d.queries(ctx, r, args)
 	selected := 0
 	failed := forEach(ctx, queries, func(q query) error {
@@ -59,14 +65,16 @@ func (d *deleter) run(ctx context.Context, r *remote, args []string) error {
 		}
 		if q.name != "" {
 			selected++
-			return d.delete(ctx, q, d.ignoreNotFound)
+			return d.delete(ctx, q, nil)
 		}
 		found, err := r.list(ctx, q)
 		if err != nil {
 			return err
 		}
 		selected += len(found.Rows)
-		return forEach(ctx, found.Rows, func(item row) error { return d.delete(ctx, q.only(item.Object), true) })
+		return forEach(ctx, found.Rows, func(item row) error {
+			return d.delete(ctx, q.only(item.Object), metav1.NewUIDPreconditions(string(item.Object.GetUID())))
+		})
 	})
 	if failed = errors.Join(invalid, failed); failed == nil && selected == 0 {
 		return r.done("No resources found")
@@ -74,11 +82,13 @@ func (d *deleter) run(ctx context.Context, r *remote, args []string) error {
 	return errors.Join(failed, forEach(ctx, d.terminating, func(t target) error { return d.awaitDeletion(ctx, t) }))
 }
 
-func (d *deleter) delete(ctx context.Context, q query, ignoreNotFound bool) error {
+// delete takes a precondition for an object from a list: another one, which the selectors do not match, may have its name by now.
+func (d *deleter) delete(ctx context.Context, q query, listed *metav1.Preconditions) error {
 	req := q.request(client.Delete)
 	req.Delete, req.DryRun = d.options(), d.dryRun.enabled()
+	req.Delete.Preconditions = listed
 	remaining, err := d.do(ctx, req)
-	if apierrors.IsNotFound(err) && ignoreNotFound {
+	if apierrors.IsNotFound(err) && (d.ignoreNotFound || listed != nil) {
 		return nil
 	}
 	if err != nil {
@@ -116,7 +126,7 @@ func (d *deleter) options() metav1.DeleteOptions {
 func (d *deleter) awaitDeletion(ctx context.Context, t target) error {
 	err := d.awaitGoal(ctx, &t, goal{deleted: true})
 	switch {
-	case apierrors.IsForbidden(err) || apierrors.IsMethodNotSupported(err):
+	case isDenied(err):
 		d.note("Warning: cannot wait until %s is gone: %v", t, err)
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("%s: %s", t, stillExists(t.last))

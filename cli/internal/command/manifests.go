@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -203,12 +204,16 @@ func prepareObject(obj *object) error {
 		Metadata metav1.ObjectMeta `json:"metadata"`
 	}
 	removeServerFields(obj)
-	data, err := obj.MarshalJSON()
+	data, err := json.Marshal(map[string]any{"metadata": obj.Object["metadata"]})
 	if err != nil {
 		return err
 	}
-	if err := kjson.UnmarshalCaseSensitivePreserveInts(data, &typed); err != nil {
+	unknown, err := kjson.UnmarshalStrict(data, &typed)
+	if err != nil {
 		return fmt.Errorf("%w; put quotes around text that looks like a number or a boolean", err)
+	}
+	if len(unknown) > 0 { // a misspelled namespace would select the object in the default one
+		return errors.Join(unknown...)
 	}
 	if err := checkName(obj.GetName()); err != nil {
 		return fmt.Errorf("metadata.name: %w", err)

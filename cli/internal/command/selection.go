@@ -43,6 +43,9 @@ func (s *selection) queries(ctx context.Context, r *remote, args []string) ([]qu
 		}
 		return s.files.queries(ctx, r)
 	}
+	if err := checkFieldSelector(s.fields); err != nil {
+		return nil, err
+	}
 	references, err := parseReferences(args)
 	if err != nil {
 		return nil, err
@@ -79,6 +82,16 @@ func (s *selection) queries(ctx context.Context, r *remote, args []string) ([]qu
 		}
 	}
 	return queries, nil
+}
+
+// checkFieldSelector rejects a term that is only an operator, as from variables that are not set. The server would ignore it.
+func checkFieldSelector(text string) error {
+	for term := range strings.SplitSeq(text, ",") {
+		if term = strings.TrimSpace(term); term != "" && strings.Trim(term, "!=") == "" {
+			return usagef("--field-selector %q: want FIELD=VALUE or FIELD!=VALUE", text)
+		}
+	}
+	return nil
 }
 
 // reference is a type, and the name of an object or "".

@@ -124,6 +124,10 @@ func (r *remote) awaitGoal(ctx context.Context, t *target, g goal) error {
 		return nil
 	}
 	var state *object
+	isDecided := func() bool {
+		t.observe(state)
+		return g.unmet(t) == "" || state == nil && !g.created
+	}
 	err := r.follow(ctx, t.query, func(changes result) bool {
 		for _, change := range changes.Rows {
 			state = change.Object
@@ -135,11 +139,28 @@ func (r *remote) awaitGoal(ctx context.Context, t *target, g goal) error {
 				state = nil
 			}
 		}
-		t.observe(state)
-		return g.unmet(t) == "" || state == nil && !g.created
+		return isDecided()
 	})
+	if isDenied(err) {
+		r.note("cannot watch %s, so polling instead: %v", t, err)
+		err = poll(ctx, func() (_ bool, err error) {
+			state, err = r.do(ctx, t.request(client.Get))
+			switch {
+			case err == nil || apierrors.IsNotFound(err):
+				return isDecided(), nil
+			case isTransient(err):
+				return false, nil
+			}
+			return false, err
+		})
+	}
 	if err == nil && g.unmet(t) != "" {
 		return errors.New("it was deleted before it met the condition")
 	}
 	return err
+}
+
+// isDenied reports whether the user or the resource lacks a request's verb.
+func isDenied(err error) bool {
+	return apierrors.IsForbidden(err) || apierrors.IsMethodNotSupported(err)
 }
