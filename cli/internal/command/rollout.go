@@ -7,12 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
+	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -84,11 +87,11 @@ func (s namedSet) get(ctx context.Context) (*anySet, error) {
 }
 
 // replace changes one field of the spec. It fails if the spec has changed since set was read.
-func (s namedSet) replace(ctx context.Context, set *anySet, field string, value any) error {
-	patch, err := json.Marshal([]map[string]any{
+func (s namedSet) replace(ctx context.Context, set *anySet, field string, value any, more ...map[string]any) error {
+	patch, err := json.Marshal(append([]map[string]any{
 		{"op": "test", "path": "/metadata/generation", "value": set.Generation},
 		{"op": "add", "path": "/spec/" + field, "value": value},
-	})
+	}, more...))
 	if err == nil {
 		_, err = client.For(s.client, kind.Untyped(s.kind)).Patch(ctx, set.Namespace, set.Name, types.JSONPatchType, patch)
 	}
@@ -178,7 +181,7 @@ func (p *Program) rolloutUndoCommand() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("%s: %w", s, err)
 		}
-		if err := s.replace(ctx, set, "template", target.Template); err != nil {
+		if err := s.replace(ctx, set, "template", target.Template, recordTemplate(set, target.Template)...); err != nil {
 			return err
 		}
 		if set.Spec.Paused {
@@ -186,6 +189,29 @@ func (p *Program) rolloutUndoCommand() *cobra.Command {
 		}
 		return s.done("%s has the template of revision %d", s, target.Number)
 	})
+}
+
+// recordTemplate returns the operations of a JSON patch that put a template into the record of the last apply. Otherwise the next apply
+// would keep the fields that only this template has, and roll out a mixture of two revisions. It returns none without a usable record.
+func recordTemplate(set *anySet, template any) []map[string]any {
+	before := set.Annotations[corev1.LastAppliedConfigAnnotation]
+	record := &object{}
+	if record.UnmarshalJSON([]byte(before)) != nil {
+		return nil
+	}
+	spec, ok := record.Object["spec"].(map[string]any)
+	if !ok {
+		return nil
+	}
+	spec["template"] = template
+	after, err := record.MarshalJSON()
+	annotations := maps.Clone(set.Annotations)
+	annotations[corev1.LastAppliedConfigAnnotation] = string(after)
+	if err != nil || apivalidation.ValidateAnnotationsSize(annotations) != nil {
+		return nil
+	}
+	path := "/metadata/annotations/" + strings.ReplaceAll(corev1.LastAppliedConfigAnnotation, "/", "~1")
+	return []map[string]any{{"op": "test", "path": path, "value": before}, {"op": "replace", "path": path, "value": string(after)}}
 }
 
 // undoTarget returns a revision by its number, or for 0 the latest that differs from the spec, which the history may not have yet.
