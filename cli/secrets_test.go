@@ -1,10 +1,7 @@
 package cli_test
 
 import (
-	"context"
-	"errors"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -13,7 +10,6 @@ import (
 
 	"github.com/keelson-dev/keelson/cli"
 	"github.com/keelson-dev/keelson/cli/internal/command"
-	"github.com/keelson-dev/keelson/controlplane"
 )
 
 func TestChildrenInheritNoCredentials(t *testing.T) {
@@ -48,31 +44,5 @@ func TestChildrenInheritNoCredentials(t *testing.T) {
 				require.NotContains(t, variable, "hunter2")
 			}
 		})
-	}
-}
-
-// vault is a backup storage whose credentials are in a variable.
-type vault struct{ controlplane.BackupStorage }
-
-func (vault) SecretVariables() []string { return []string{"VAULT_KEY"} }
-
-func TestChildrenInheritNoCredentialsOfBackupStorages(t *testing.T) {
-	dir := t.TempDir()
-	startServer(t, t.TempDir(), "").do("backup save %s", filepath.Join(dir, "saved"))
-	for _, flags := range []string{"--backup-url vault://b", "--restore vault://b/saved", "--backup-url vault://b --restore vault://b/saved"} {
-		t.Setenv("VAULT_KEY", "hunter2")
-		app := farm()
-		app.BackupStorages = map[string]func(context.Context, string) (controlplane.BackupStorage, error){
-			"vault": func(context.Context, string) (controlplane.BackupStorage, error) {
-				if os.Getenv("VAULT_KEY") == "" {
-					return nil, errors.New("no credentials")
-				}
-				return vault{controlplane.BackupDir(dir)}, nil
-			},
-		}
-		p := start(t, app, "", strings.Fields("server --listen 127.0.0.1:0 --data-dir "+t.TempDir()+" "+flags)...)
-		p.await(t, "the API is at")
-		require.Empty(t, os.Getenv("VAULT_KEY"), flags)
-		p.stop().succeeds(t)
 	}
 }

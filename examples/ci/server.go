@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -34,8 +36,18 @@ func serverConfig() controlplane.Config {
 	}
 }
 
-// inviteServers prints how further servers join. Their token gives access to everything, so it must not get into a log.
-func inviteServers(context.Context, *controlplane.ControlPlane) error {
-	_, err := fmt.Println(`servers join with the flags from "ci token create member"`)
+// inviteServers prints how further servers join. A server that cannot have any still serves.
+func inviteServers(ctx context.Context, cp *controlplane.ControlPlane) error {
+	if os.Getenv("NOTIFY_SOCKET") != "" || os.Getenv("JOURNAL_STREAM") != "" { // the journal would keep a token that gives full access
+		_, err := fmt.Println(`servers join with the flags from "ci token create member"`)
+		return err
+	}
+	hash, hashErr := cp.CAHash(ctx)
+	token, tokenErr := cp.MemberToken(ctx, time.Hour)
+	if err := cmp.Or(hashErr, tokenErr); err != nil {
+		fmt.Fprintln(os.Stderr, "no server can join:", err)
+		return nil
+	}
+	_, err := fmt.Printf("servers join with: --join %s --ca-hash %s --token %s\n", cp.URL(), hash, token)
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-func TestInvitationHasNoToken(t *testing.T) {
+func TestTheJournalGetsNoToken(t *testing.T) {
 	cfg := serverConfig()
 	cfg.DataDir, cfg.Listen = t.TempDir(), "127.0.0.1:0"
 	cp, err := controlplane.New(cfg)
@@ -20,16 +20,29 @@ func TestInvitationHasNoToken(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, <-stopped) })
 	require.NoError(t, cp.Ready(t.Context()))
 
-	journal, input, err := os.Pipe()
+	const withoutToken = `servers join with the flags from "ci token create member"` + "\n"
+	t.Setenv("NOTIFY_SOCKET", "")
+	t.Setenv("JOURNAL_STREAM", "")
+	require.Regexp(t, `^servers join with: --join \S+ --ca-hash \S+ --token \S+\n$`, invitation(t, cp))
+	for _, variable := range []string{"NOTIFY_SOCKET", "JOURNAL_STREAM"} {
+		t.Setenv(variable, "set by systemd")
+		require.Equal(t, withoutToken, invitation(t, cp))
+		t.Setenv(variable, "")
+	}
+}
+
+// invitation returns what inviteServers prints.
+func invitation(t *testing.T, cp *controlplane.ControlPlane) string {
+	output, input, err := os.Pipe()
 	require.NoError(t, err)
-	defer journal.Close()
+	defer output.Close()
 	stdout := os.Stdout
 	os.Stdout = input
 	err = inviteServers(t.Context(), cp)
 	os.Stdout = stdout
 	require.NoError(t, err)
 	require.NoError(t, input.Close())
-	printed, err := io.ReadAll(journal)
+	printed, err := io.ReadAll(output)
 	require.NoError(t, err)
-	require.Equal(t, `servers join with the flags from "ci token create member"`+"\n", string(printed))
+	return string(printed)
 }

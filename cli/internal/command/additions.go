@@ -54,10 +54,14 @@ func programIn(tree *cobra.Command) (p *Program) {
 	return p
 }
 
-// LaterCommands makes Finalize add each subcommand, unless the application uses its name as a command or an alias, or may get it as an argument.
+// LaterCommands makes Finalize add each subcommand, unless the application uses its name as a command or an alias, or may get it as an
+// argument.
 func LaterCommands(parent *cobra.Command, subcommands ...*cobra.Command) {
 	a := additionsOf(parent)
-	a.commands = append(a.commands, subcommands...)
+	for _, sub := range subcommands {
+		AcceptCommonForms(sub)
+		a.commands = append(a.commands, sub)
+	}
 }
 
 // LaterFlags makes Finalize add each flag that define creates, unless the application uses its name. Bind such a flag to a variable:
@@ -104,6 +108,7 @@ func addFreeFlags(cmd *cobra.Command, define func(*pflag.FlagSet)) {
 	owned := append(persistentFlags(cmd), cmd.Flags())
 	defined.VisitAll(func(flag *pflag.Flag) {
 		if !slices.ContainsFunc(owned, func(f *pflag.FlagSet) bool { return f.Lookup(flag.Name) != nil }) {
+			wrapFlag(cmd, flag, true)
 			addFlag(cmd, flag, owned)
 		}
 	})

@@ -157,7 +157,8 @@ func (a *applier) write(ctx context.Context, q query, desired *object) (string, 
 
 func (a *applier) update(ctx context.Context, q query, req *client.Request, desired, live *object) (_ string, err error) {
 	if live.GetAnnotations()[corev1.LastAppliedConfigAnnotation] == "" {
-		a.note("Warning: %s has no record of an earlier apply, so this one removes no fields", q)
+		const remedy = "to remove a field, apply the manifest with it and then without it"
+		a.note("Warning: %s has no record of an earlier apply, so this one removes no fields; %s", q, remedy)
 	}
 	req.Verb = client.Patch
 	if req.PatchType, req.PatchData, err = a.patch(desired.DeepCopy(), live); err != nil || string(req.PatchData) == "{}" {

@@ -27,28 +27,30 @@ func AcceptCommonForms(root *cobra.Command) {
 // wrapFlags wraps the values that are not wrapped yet. In an application's flags, any text may have a meaning already, so only
 // pflag's Booleans, numbers and durations are wrapped, whose parsers reject the further forms.
 func wrapFlags(cmd *cobra.Command, own bool) {
-	wrap := func(flag *pflag.Flag) {
-		if isLenient(flag) || !own && !strings.HasPrefix(fmt.Sprintf("%T", flag.Value), "*pflag.") {
-			return
-		}
-		value := &lenientValue{Value: flag.Value, form: formOf(cmd, flag, own)}
-		if value.rewrite == nil {
-			return
-		}
-		if list, ok := flag.Value.(pflag.SliceValue); ok {
-			flag.Value = lenientList{value, list}
-		} else {
-			flag.Value = value
-		}
-		switch { // the help omits these defaults only for pflag's own types
-		case flag.DefValue == "[]" && value.Type() != "string":
-			flag.DefValue = ""
-		case flag.DefValue == "0s" && value.Type() == "duration":
-			flag.DefValue = "0"
-		}
-	}
+	wrap := func(flag *pflag.Flag) { wrapFlag(cmd, flag, own) }
 	cmd.Flags().VisitAll(wrap)
 	cmd.PersistentFlags().VisitAll(wrap)
+}
+
+func wrapFlag(cmd *cobra.Command, flag *pflag.Flag, own bool) {
+	if flag.Name == additionsFlag || isLenient(flag) || !own && !strings.HasPrefix(fmt.Sprintf("%T", flag.Value), "*pflag.") {
+		return
+	}
+	value := &lenientValue{Value: flag.Value, form: formOf(cmd, flag, own)}
+	if value.rewrite == nil {
+		return
+	}
+	if list, ok := flag.Value.(pflag.SliceValue); ok {
+		flag.Value = lenientList{value, list}
+	} else {
+		flag.Value = value
+	}
+	switch { // the help omits these defaults only for pflag's own types
+	case flag.DefValue == "[]" && value.Type() != "string":
+		flag.DefValue = ""
+	case flag.DefValue == "0s" && value.Type() == "duration":
+		flag.DefValue = "0"
+	}
 }
 
 // form is how a flag's value may be typed.
@@ -67,7 +69,7 @@ func formOf(cmd *cobra.Command, flag *pflag.Flag, own bool) form {
 		return form{rewrite: rewriteDuration}
 	case slices.Contains([]string{"int", "int32", "int64"}, typeName):
 		return form{rewriteText, "a whole number"}
-	case !own, typeName == "stringArray":
+	case !own, typeName == "stringArray", typeName == "format": // white space in a template is output
 		return form{}
 	case slices.Contains([]string{"file", "directory", "socket"}, placeholder), flag.Name == "backup-url":
 		return form{rewrite: func(text string) (string, error) { return rewritePath(cmd, flag.Name, text) }}

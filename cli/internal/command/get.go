@@ -57,6 +57,8 @@ func (g *getter) run(ctx context.Context, r *remote, args []string) error {
 		return invalid
 	case len(queries) > 1:
 		return usagef("--watch takes one type, and at most one name")
+	case g.printer.format.readsItems:
+		return usagef("--watch applies the template to each object: omit .items, as in {.metadata.name}")
 	}
 	return g.printChanges(ctx, queries[0])
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,9 +19,12 @@ const outputFormats = "wide, json, yaml, name or jsonpath=TEMPLATE"
 
 // outputFormat is the --output of get. The zero value is a table.
 type outputFormat struct {
-	name     string
-	template template
+	name       string
+	template   template
+	readsItems bool // the template is for a list
 }
+
+var itemsAction = regexp.MustCompile(`\{\s*(range\s*)?\$?\.items\b`)
 
 func (f *outputFormat) String() string { return f.name }
 func (f *outputFormat) Type() string   { return "format" }
@@ -31,7 +35,7 @@ func (f *outputFormat) Set(value string) (err error) {
 	case slices.Contains([]string{"", "wide", "json", "yaml", "name"}, value):
 		f.name = value
 	case name == "jsonpath" && text != "":
-		f.name = name
+		f.name, f.readsItems = name, itemsAction.MatchString(text)
 		f.template, _, err = parseTemplate(text, false)
 	default:
 		err = errors.New("want " + outputFormats)

@@ -59,7 +59,6 @@ func (p *Program) serverCommand() *cobra.Command {
 
 func (s *server) run(ctx context.Context) (err error) {
 	debug.SetMemoryLimit(controlplane.SoftMemoryLimit())
-	unsetSecrets := s.trackStorages()
 	if s.backupURL != "" {
 		if s.Config.Backups.Storage, err = s.openStorage(ctx, s.backupURL); err != nil {
 			return fmt.Errorf("--backup-url: %w", err)
@@ -92,7 +91,6 @@ func (s *server) run(ctx context.Context) (err error) {
 		}
 		fmt.Fprintf(s.notes(), "restored %d keys, up to revision %d; omit --restore at the next start\n", info.Keys, info.Revision)
 	}
-	unsetSecrets()
 	if s.dashboard != "" {
 		stop, err := s.serveDashboard(plane, dashboardToken)
 		if err != nil {

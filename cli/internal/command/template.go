@@ -39,7 +39,7 @@ func parseTemplate(text string, inRange bool) (t template, rest string, err erro
 			return t, after, nil
 		}
 		var part templatePart
-		action, part.isRange = strings.CutPrefix(action, "range ")
+		action, part.isRange = strings.CutPrefix(action, "range")
 		part.path, err = parsePath(strings.TrimSpace(action))
 		if err == nil && part.isRange {
 			part.body, after, err = parseTemplate(after, true)
