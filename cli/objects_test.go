@@ -229,6 +229,14 @@ func TestGet(t *testing.T) {
 	}
 }
 
+func TestTypesAreCompleted(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"get", "delete", "wait"} {
+		require.Equal(t, "tasks\n:4\n", run(t, "__complete "+name+" t").succeeds(t), "4 means no files")
+		require.Equal(t, ":4\n", run(t, "__complete "+name+" tasks t").succeeds(t))
+	}
+}
+
 func (p *process) awaitOutput(t *testing.T, pattern string) {
 	t.Helper()
 	require.EventuallyWithT(t, func(c *assert.CollectT) {

@@ -54,7 +54,7 @@ func programIn(tree *cobra.Command) (p *Program) {
 	return p
 }
 
-// LaterCommands makes Finalize add each subcommand, unless the application uses its name as a command or an alias, or may get it as an argument.
+// LaterCommands makes Finalize add each subcommand, unless the application uses its name as a command or an alias, or takes arguments.
 func LaterCommands(parent *cobra.Command, subcommands ...*cobra.Command) {
 	a := additionsOf(parent)
 	a.commands = append(a.commands, subcommands...)

@@ -35,7 +35,7 @@ func (p *Program) deleteCommand() *cobra.Command {
 		Example: p.example("$0 delete "+typ+" web", "$0 delete "+typ+" -l app=web", "$0 delete -f web.yaml --ignore-not-found"),
 	}
 	d := &deleter{cascade: "background"}
-	d.define(cmd)
+	d.define(p.completeTypes(cmd))
 	d.defineAll(cmd)
 	d.dryRun.define(cmd)
 	f := cmd.Flags()

@@ -30,7 +30,7 @@ func (p *Program) getCommand() *cobra.Command {
 			"$0 get events --field-selector involvedObject.name=web"),
 	}
 	g := &getter{selection: selection{impliesAll: true}}
-	g.define(cmd)
+	g.define(p.completeTypes(cmd))
 	f := cmd.Flags()
 	f.VarP(&g.printer.format, "output", "o", "`format`: "+outputFormats)
 	f.BoolVar(&g.printer.noHeaders, "no-headers", false, "omit the header of a table")

@@ -137,6 +137,19 @@ func checkName(name string) error {
 	return nil
 }
 
+// completeTypes lets shells complete a command's first argument with the application's kinds, instead of with files.
+func (p *Program) completeTypes(cmd *cobra.Command) *cobra.Command {
+	cmd.ValidArgsFunction = func(_ *cobra.Command, args []string, typed string) (types []string, _ cobra.ShellCompDirective) {
+		for _, k := range *p.Config.Kinds {
+			if len(args) == 0 && k != nil && strings.HasPrefix(k.Plural, typed) {
+				types = append(types, k.Plural)
+			}
+		}
+		return types, cobra.ShellCompDirectiveNoFileComp
+	}
+	return cmd
+}
+
 // exampleType returns a type for the examples in a command's help.
 func (p *Program) exampleType() string {
 	for _, k := range slices.Concat(p.unitKinds("log"), *p.Config.Kinds) {

@@ -39,7 +39,7 @@ func (p *Program) waitCommand() *cobra.Command {
 			"$0 wait "+typ+"/web --for=delete"),
 	}
 	w := &waiter{}
-	w.define(cmd)
+	w.define(p.completeTypes(cmd))
 	w.defineAll(cmd)
 	cmd.Flags().StringArrayVar(&w.conditions, "for", nil, "the `condition`: "+goalForms+"; if repeated, all must hold")
 	cmd.Flags().DurationVar(&w.patience, "timeout", 30*time.Second, "how long to wait; 0 means to check once, and a negative one a week")
