@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -15,9 +16,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli"
+	"github.com/keelson-dev/keelson/controlplane"
 )
 
 func configMap(metadata, data string) string {
@@ -381,4 +384,57 @@ func TestWait(t *testing.T) {
 	partial.fails(t, 1, "configmap/absent: timed out")
 	require.Equal(t, "configmap/a condition met\n", partial.stdout.String())
 	s.run("wait task/a --for=delete --timeout=-1s").stop().fails(t, 1, "canceled")
+}
+
+func TestWaitFailsAtOnceForAnEndedUnit(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, t.TempDir(), "")
+	const wait = "wait task/a --for=create --for=jsonpath={.status.phase}=Succeeded --timeout=-1s"
+	early := s.run(wait)
+	s.pipe(fmt.Sprintf(aTask, "a", 1), "apply").succeeds(t)
+	app := farm()
+	app.Agent.Runners = []agent.AnyRunner{agent.Runner[*task]{Kind: tasks, Run: func(context.Context, *agent.Task[*task]) error {
+		return exitCode(3)
+	}}}
+	start(t, app, "", strings.Fields("agent --name box --data-dir "+t.TempDir()+" "+s.do("token create agent"))...)
+	early.fails(t, 1, "it has ended as Failed: exit code 3")
+	s.run(wait).fails(t, 1, "it has ended as Failed: exit code 3")
+	s.do("wait task/a --for=jsonpath={.status.phase}=Failed")
+}
+
+// A kubeconfig that the user has not named may be that of a cluster in which the same words mean other objects.
+func TestAnotherClusterIsNotUsedByDefault(t *testing.T) {
+	s := startServer(t, t.TempDir(), "")
+	s.pipe(configMap("name: a", "k: v"), "apply").succeeds(t)
+	other := func(line string) *process {
+		shops := kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Shop"))
+		app := cli.App{Config: &controlplane.Config{Kinds: []*kind.Kind{shops.Kind()}}}
+		return start(t, app, "{apiVersion: example.com/v1, kind: Shop, metadata: {name: a}}", strings.Fields(line)...)
+	}
+	t.Setenv("KUBECONFIG", s.kubeconfig)
+	other("delete cm --all").fails(t, 1, "does not serve shops.example.com, so it is probably another cluster")
+	require.Equal(t, "configmap/a\n", run(t, "get cm/a -o name").succeeds(t))
+	require.Equal(t, "configmap/a\n", other("get cm/a -o name --kubeconfig "+s.kubeconfig).succeeds(t))
+	other("apply -f - --kubeconfig "+s.kubeconfig).fails(t, 1, "but this binary does: restart the server")
+}
+
+func TestDeleteAnUnreadableObject(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	before := startServer(t, dir, "")
+	before.pipe(fmt.Sprintf(aTask, "a", 1), "apply").succeeds(t)
+	before.run("delete task/a --unreadable").fails(t, 1, "the object can be read")
+	before.stop().succeeds(t)
+
+	type changedSpec struct {
+		CPUs []string `json:"cpus"`
+	}
+	changed := kind.Must(kind.Define[changedSpec, agent.UnitStatus]("farm.example.com/v1", "Task"))
+	app := cli.App{Config: &controlplane.Config{Kinds: []*kind.Kind{changed.Kind()}}}
+	after := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", dir)
+	admin := user{t, after.await(t, `kubectl --kubeconfig (\S+) get`)}
+	admin.run("delete task/a").fails(t, 1, "--unreadable sets that option")
+	admin.run("delete task/a --unreadable --force").fails(t, 2, "--force")
+	admin.do("delete task/a --unreadable")
+	require.Empty(t, admin.do("get tasks"))
 }

@@ -45,6 +45,6 @@ func fakeWorker(name string) agent.Config {
 		}
 	}}
 	worker := workers.New()
-	worker.Name = name
+	worker.Name, worker.Status.CPUs = name, 4
 	return agent.Config{Kind: workers.Kind(), Object: worker, Runners: []agent.AnyRunner{runner}}
 }

@@ -21,7 +21,7 @@ type deleter struct {
 	ignoreNotFound, wait bool
 	cascade              string
 	gracePeriod          int64
-	force                bool
+	force, unreadable    bool
 
 	terminating []target
 }
@@ -44,6 +44,10 @@ func (p *Program) deleteCommand() *cobra.Command {
 	f.Var(&choice{&d.cascade, []string{"background", "foreground", "orphan"}}, "cascade", "how to delete the objects' dependents")
 	f.Int64Var(&d.gracePeriod, "grace-period", -1, "`seconds` for an object to stop, if its kind has a grace period; -1 means its own")
 	f.BoolVar(&d.force, "force", false, "delete with a grace period of 0, although the work may still be running")
+	f.BoolVar(&d.unreadable, "unreadable", false, "delete a named object that the server cannot decode, ignoring its finalizers")
+	for _, name := range []string{"cascade", "grace-period", "force"} {
+		alternatives(f, "unreadable", name)
+	}
 	return p.remoteCommand(withTimeout(cmd, 0), d.run)
 }
 
@@ -91,6 +95,9 @@ func (d *deleter) delete(ctx context.Context, q query, listed *metav1.Preconditi
 	if apierrors.IsNotFound(err) && (d.ignoreNotFound || listed != nil) {
 		return nil
 	}
+	if apierrors.IsInternalError(err) && strings.Contains(err.Error(), "ignoreStoreReadError") { // this error has no reason of its own
+		return fmt.Errorf("%w; --unreadable sets that option", err)
+	}
 	if err != nil {
 		return err
 	}
@@ -108,6 +115,9 @@ func (d *deleter) delete(ctx context.Context, q query, listed *metav1.Preconditi
 }
 
 func (d *deleter) options() metav1.DeleteOptions {
+	if d.unreadable { // the server takes no other option with it
+		return metav1.DeleteOptions{IgnoreStoreReadErrorWithClusterBreakingPotential: new(true)}
+	}
 	policy := map[string]metav1.DeletionPropagation{
 		"background": metav1.DeletePropagationBackground,
 		"foreground": metav1.DeletePropagationForeground,

@@ -2,17 +2,23 @@ package command
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/keelson-dev/keelson/agent"
 )
 
 const goalForms = "create, delete, condition=TYPE[=STATUS] or jsonpath='{PATH}'[=VALUE]"
+
+var phasePath = regexp.MustCompile(`^\W*status\.phase\W*=`)
 
 // goal is what wait's --for asks of an object.
 type goal struct {
 	created, deleted bool
 	checks           []check
+	phase            check // the one of them that is about .status.phase, or nil
 }
 
 // check returns how an object differs from what is wanted, or "" if it does not.
@@ -37,6 +43,9 @@ func parseGoal(conditions []string) (g goal, _ error) {
 				return g, usagef("--for=%s: %w", condition, err)
 			}
 			g.checks = append(g.checks, c)
+			if phasePath.MatchString(rest) {
+				g.phase = c
+			}
 		default:
 			return g, usagef("--for=%s: want %s", condition, goalForms)
 		}
@@ -63,6 +72,21 @@ func (g goal) unmet(t *target) string {
 		}
 	}
 	return ""
+}
+
+// missedBy returns an error if a unit has ended in another phase than the wanted one, which it never leaves.
+func (g goal) missedBy(unit *object) error {
+	if g.phase == nil || unit == nil || g.phase(unit) == "" {
+		return nil
+	}
+	phase, _, _ := unstructured.NestedString(unit.Object, "status", "phase")
+	if !(agent.UnitStatus{Phase: agent.Phase(phase)}).Ended() {
+		return nil
+	}
+	if message, _, _ := unstructured.NestedString(unit.Object, "status", "message"); message != "" {
+		phase += ": " + message
+	}
+	return fmt.Errorf("it has ended as %s", printable(phase))
 }
 
 func stillExists(obj *object) string {

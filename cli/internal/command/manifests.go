@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	kjson "sigs.k8s.io/json"
 
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
@@ -51,6 +52,10 @@ func (m manifest) locate(err error) error {
 // query returns the query for the object.
 func (m manifest) query(r *remote, served resources) (query, error) {
 	res, err := served.withKind(m.GroupVersionKind())
+	isOwn := func(k *kind.Kind) bool { return k != nil && k.GroupVersionKind() == m.GroupVersionKind() }
+	if err != nil && slices.ContainsFunc(*r.Config.Kinds, isOwn) {
+		return query{}, fmt.Errorf("the server doesn't have a kind %q, but this binary does: restart the server with it", m.GetKind())
+	}
 	if err != nil {
 		return query{}, err
 	}

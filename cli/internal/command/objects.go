@@ -37,6 +37,11 @@ func (p *Program) unitKinds(subresource string) (kinds []*kind.Kind) {
 	return kinds
 }
 
+// runsUnitsOf reports whether a kind is in the Runs of some agents, so that its objects have an agent.UnitStatus.
+func (p *Program) runsUnitsOf(k *kind.Kind) bool {
+	return slices.ContainsFunc(p.unitKinds(""), k.Is)
+}
+
 func singular(k *kind.Kind) string { return cmp.Or(k.Singular, strings.ToLower(k.Name)) }
 
 // findKind returns the first kind that a word names, as it would for kubectl.

@@ -203,7 +203,7 @@ func (r *remote) connect(flags remoteFlags) (err error) {
 	case os.Getenv("KUBERNETES_SERVICE_HOST") != "":
 		err = r.loadServiceAccount()
 	default:
-		err = usagef("no kubeconfig: pass --kubeconfig or set KUBECONFIG; the server prints where it writes the administrator's")
+		err = usagef("no kubeconfig in %s: pass --kubeconfig; the server prints where it writes one, once it is ready", r.kubeconfigHelp())
 	}
 	if err != nil {
 		return err

@@ -32,8 +32,8 @@ func Needs(f *pflag.FlagSet, name string, oneOf ...string) {
 
 // alternatives makes two flags one setting: only one of them can be given, and it overrides the other's lower sources.
 func alternatives(f *pflag.FlagSet, a, b string) {
-	annotate(f.Lookup(a), alternativeTo, []string{b})
-	annotate(f.Lookup(b), alternativeTo, []string{a})
+	annotate(f.Lookup(a), alternativeTo, append(f.Lookup(a).Annotations[alternativeTo], b))
+	annotate(f.Lookup(b), alternativeTo, append(f.Lookup(b).Annotations[alternativeTo], a))
 }
 
 func annotate(flag *pflag.Flag, key string, values []string) {

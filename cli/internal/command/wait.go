@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -120,13 +121,16 @@ func (t *target) observe(obj *object) {
 
 // awaitGoal returns nil once the target has met the goal.
 func (r *remote) awaitGoal(ctx context.Context, t *target, g goal) error {
-	if g.unmet(t) == "" {
-		return nil
+	if !r.runsUnitsOf(t.resource.Kind) {
+		g.phase = nil
+	}
+	if err := g.missedBy(t.last); err != nil || g.unmet(t) == "" {
+		return err
 	}
 	var state *object
 	isDecided := func() bool {
 		t.observe(state)
-		return g.unmet(t) == "" || state == nil && !g.created
+		return g.unmet(t) == "" || state == nil && !g.created || g.missedBy(state) != nil
 	}
 	err := r.follow(ctx, t.query, func(changes result) bool {
 		for _, change := range changes.Rows {
@@ -155,7 +159,7 @@ func (r *remote) awaitGoal(ctx context.Context, t *target, g goal) error {
 		})
 	}
 	if err == nil && g.unmet(t) != "" {
-		return errors.New("it was deleted before it met the condition")
+		return cmp.Or(g.missedBy(state), errors.New("it was deleted before it met the condition"))
 	}
 	return err
 }
