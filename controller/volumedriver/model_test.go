@@ -32,6 +32,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/volumebinding"
 	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/controller/volumeprotection"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/kubelet"
 	kcsi "github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/csi/csitest"
@@ -69,6 +70,7 @@ func TestModel(t *testing.T) {
 		play(t, *seed)
 		return
 	}
+	testenv.Long(t)
 	for i := range *seeds {
 		t.Run(fmt.Sprint(i+1), func(t *testing.T) { play(t, uint64(i+1)) })
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -175,6 +176,7 @@ func start(t *testing.T) *cluster {
 
 // TestKubectl walks through what people do. Each step says what must be in kubectl's output.
 func TestKubectl(t *testing.T) {
+	testenv.Long(t)
 	c := start(t)
 	for _, step := range []struct{ stdin, line, want string }{
 		{line: "version", want: "keelson"},
