@@ -71,6 +71,7 @@ func TestModel(t *testing.T) {
 		play(t, *seed)
 		return
 	}
+	testenv.Long(t)
 	for i := range *seeds {
 		t.Run(fmt.Sprint(i+1), func(t *testing.T) { play(t, uint64(i+1)) })
 	}
