@@ -3,6 +3,7 @@ package agent_test
 import (
 	"context"
 	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 func TestMaskedLog(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		writes := make(chan string)
+		finish := sync.OnceFunc(func() { close(writes) })
+		defer finish()
 		h := f.host("a", withRunner(agent.Runner[*job]{Run: func(_ context.Context, t *task) error {
 			for _, secret := range []string{"password\n", "seven77", "", "first line\r\nend\r\n  second line\r\n", "ab\ncd\nef"} {
 				t.Mask(secret)
@@ -44,7 +47,7 @@ func TestMaskedLog(t *testing.T) {
 		expect("word.", 0, "***.")
 
 		expect("at last: pass", 0, "at last: ")
-		close(writes)
+		finish()
 		pass(time.Second)
 		require.Equal(t, log+"pass", f.output(nil))
 		require.NoError(t, h.stop())
