@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -61,6 +62,18 @@ func TestRunCommandTerminatesAndThenKills(t *testing.T) {
 		}
 		require.EqualError(t, task.RunCommand(ctx, cmd), want)
 	}
+}
+
+// The clock of a bubble, as in agenttest, stands still while a process runs or its output is read.
+func TestRunCommandStopsProcessesInVirtualTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, script := range []string{"sleep 3600 &", "trap '' TERM; sleep 3600 &", "trap '' TERM; setsid sleep 3600 & sleep 0.1"} {
+			task := commandTask(t, io.Discard)
+			task.attempt.processes = newTree(t, 100*time.Millisecond)
+			require.NoError(t, task.RunCommand(t.Context(), exec.Command("sh", "-c", script)))
+			require.NoError(t, task.attempt.processes.Close())
+		}
+	})
 }
 
 func TestExecKeepsOutputAndLeavesNoChildrenWhenItsUnitStops(t *testing.T) {

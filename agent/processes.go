@@ -78,6 +78,9 @@ func (w *worker) trackProcesses(a *attempt) (stop func()) {
 	cfg := proctree.Config{
 		Unit:  proctree.Unit{UID: string(a.unit.GetUID()), Name: w.name()},
 		Grace: w.policy.GracePeriod(), Survived: w.survived, Abandon: w.agent.stopping.done,
+		Unrecorded: func(err error) {
+			w.log.Warn("cannot record the unit's processes; if the agent crashes, its next start will not stop them", zap.Error(err))
+		},
 	}
 	if w.policy.OnLost != Exclusive { // whose time may have run out while the agent was down
 		cfg.GraceAfterCrash = cfg.Grace

@@ -60,15 +60,19 @@ func (t *Tree) Run(ctx context.Context, cmd *exec.Cmd, options Options) error {
 	case <-c.exited:
 	case <-ctx.Done():
 	}
-	scope := c.group
+	scope, canceled := c.group, ctx.Err() != nil
 	switch {
-	case ctx.Err() != nil:
+	case canceled:
 		scope = c.descendants(t.Owner.Session)
+		defer time.AfterFunc(t.cfg.Grace+listingTimeout, func() { c.signalUnlisted(syscall.SIGKILL) }).Stop()
 	case options.KeepGroup:
 		scope = func(*snapshot, map[int]process) map[int]process { return nil }
 	}
-	if err := t.stop(stopping{scope: scope, command: c, kept: options.KeepGroup && ctx.Err() == nil}); err != nil {
+	if err := t.stop(stopping{scope: scope, command: c, kept: options.KeepGroup && !canceled}); err != nil {
 		return err
+	}
+	if canceled {
+		c.signalUnlisted(syscall.SIGTERM)
 	}
 	<-c.exited
 	if errors.Is(result, exec.ErrWaitDelay) {
@@ -87,9 +91,7 @@ func (t *Tree) start(ctx context.Context, cmd *exec.Cmd, options Options) (*comm
 	}
 	first := t.gone == nil
 	if first {
-		if err := t.prepare(); err != nil {
-			return nil, err
-		}
+		t.prepare()
 	}
 	// The application may use both again for a process of its own.
 	env, given := cmd.Env, cmd.SysProcAttr
@@ -146,6 +148,14 @@ func (t *Tree) forget(c *command) {
 }
 
 func (c *command) hasExited() bool { return isClosed(c.exited) }
+
+// signalUnlisted signals the process group without a snapshot, which can block, fail or be denied a process. It does nothing once the
+// command's process was waited for, because the number may then be another's.
+func (c *command) signalUnlisted(signal syscall.Signal) {
+	if !errors.Is(c.process.Signal(syscall.Signal(0)), os.ErrProcessDone) && !c.hasExited() {
+		c.signalGroup(signal)
+	}
+}
 
 // roots returns the command's process and its session.
 func (c *command) roots(s *snapshot, shared int) []process {

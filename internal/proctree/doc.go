@@ -1,7 +1,7 @@
 // Package proctree starts the commands of a unit, and stops all processes that descend from them.
 //
 // An agent has one [Host], and one [Tree] for each run of a unit. A tree does no I/O until its first command. Before that starts, the tree
-// writes a record, from which [Host.Recover] finds the processes after a crash.
+// writes a record, from which [Host.Recover] finds the processes after a crash. If it cannot, the command starts anyway.
 //
 // # Membership
 //

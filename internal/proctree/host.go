@@ -16,8 +16,9 @@ type Host struct {
 	usable atomic.Bool   // a process was started in a cgroup below it
 	trees  sync.Map      // its keys are the trees that may have processes
 
-	listing chan struct{} // locks last
+	listing chan struct{} // locks what follows
 	last    *snapshot
+	shared  []int // the sessions of the owners of recovered trees
 }
 
 // owner is the process that has started a tree's commands.
@@ -49,6 +50,9 @@ func (h *Host) Recover(configure func(Unit) Config) (trees []*Tree) {
 			_ = os.Remove(path)
 			continue
 		}
+		h.listing <- struct{}{}
+		h.last, h.shared = nil, append(h.shared, r.Owner.Session)
+		<-h.listing
 		t := h.NewTree(configure(r.Unit))
 		t.record, t.path, t.cfg.Grace = r, path, r.Grace
 		for _, id := range r.Known {
@@ -85,7 +89,7 @@ func (h *Host) snapshot(after time.Time, since uint64) *snapshot {
 		since = 0
 	}
 	if h.last == nil || !h.last.taken.After(after) || h.last.since > since {
-		h.last = takeSnapshot(since)
+		h.last = takeSnapshot(since, h.shared...)
 	}
 	return h.last
 }

@@ -91,7 +91,7 @@ func environ(pid int) ([]byte, bool) {
 		if err != nil || s.number(code) != 0 && s.number(first) == s.number(last) {
 			break
 		}
-		time.Sleep(time.Millisecond) // the environment is empty during execve
+		sleep(time.Millisecond) // the environment is empty during execve
 	}
 	return nil, true
 }

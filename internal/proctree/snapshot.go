@@ -25,17 +25,22 @@ type snapshot struct {
 	byPID               map[int]process
 	byParent, bySession map[int][]process
 	byMark              map[string][]process
+	began               map[int]uint64 // by session, the earliest start of its processes, including those before since
 }
 
-func takeSnapshot(since uint64) *snapshot {
+// takeSnapshot lists the processes. shared has the sessions of earlier agents.
+func takeSnapshot(since uint64, shared ...int) *snapshot {
 	s := &snapshot{
-		taken: time.Now(), since: since, incomplete: true,
+		taken: time.Now(), since: since, incomplete: true, began: map[int]uint64{},
 		byPID: map[int]process{}, byParent: map[int][]process{}, bySession: map[int][]process{}, byMark: map[string][]process{},
 	}
 	seen := map[int]bool{}
-	// A descendant is in this process's session or in a new one. So most processes are ruled out by one cheap system call.
+	// A descendant is in its agent's session or in a new one. So most processes are ruled out by one cheap system call.
 	old := map[int]bool{0: since > 0} // the kernel's threads
 	old[sessionOf(0)] = false
+	for _, session := range shared {
+		old[session] = false
+	}
 	for i := 0; i < maxListings && s.incomplete; i++ {
 		pids, err := listPIDs()
 		s.incomplete, s.failed = false, err != nil
@@ -60,6 +65,9 @@ func takeSnapshot(since uint64) *snapshot {
 // add reports false if the process has exited, and so may have left a child that was not listed.
 func (s *snapshot) add(pid int) bool {
 	p, ok := inspect(pid)
+	if began, known := s.began[p.session]; ok && (!known || p.Start < began) {
+		s.began[p.session] = p.Start
+	}
 	if !ok || p.Start < s.since {
 		return ok
 	}

@@ -15,6 +15,7 @@ import (
 
 const (
 	killTimeout     = 5 * time.Second // after which a process counts as having survived SIGKILL; freeing much memory takes seconds
+	listingTimeout  = time.Second     // after the grace period, after which a canceled command is killed without a snapshot
 	maxPollInterval = 50 * time.Millisecond
 )
 
@@ -74,9 +75,9 @@ func (t *Tree) Close() error {
 	t.background.Wait()
 	t.host.trees.Delete(t)
 	defer t.lock()()
-	if err == nil && t.path != "" {
+	if err == nil {
 		t.Cgroup.remove()
-		_ = os.Remove(t.path) // a stale record finds nothing
+		_ = os.Remove(t.path) // there may be none, and a stale record finds nothing
 	}
 	return err
 }
@@ -122,10 +123,25 @@ func (t *Tree) stop(st stopping) error {
 		}
 		// Looking at the known processes is much cheaper than a snapshot.
 		for changed := false; !changed; interval = min(2*interval, maxPollInterval) {
-			time.Sleep(min(interval, time.Until(r.next)))
+			missed := pause(min(interval, time.Until(r.next)))
+			st.deadline, r.next = st.deadline.Add(-missed), r.next.Add(-missed)
 			changed = len(r.pending) == 0 || !time.Now().Before(r.next) || slices.ContainsFunc(r.pending, process.gone)
 		}
 	}
+}
+
+// pause sleeps in real time, and returns how much of it the clock has missed. The clock of a synctest bubble stands still while a
+// command is waited for or its output is read.
+func pause(d time.Duration) (missed time.Duration) {
+	if d <= 0 {
+		return 0
+	}
+	before := time.Now()
+	sleep(d)
+	if time.Since(before) > 0 {
+		return 0
+	}
+	return d
 }
 
 func (p process) gone() bool { return !p.alive() }

@@ -5,6 +5,7 @@ package proctree
 import (
 	"io/fs"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -45,6 +46,12 @@ func (p process) reap() {
 	if _, ok := p.exists(); ok {
 		_, _ = syscall.Wait4(p.PID, nil, syscall.WNOHANG, nil)
 	}
+}
+
+// sleep does not use the runtime's clock. A signal can end it early.
+func sleep(d time.Duration) {
+	timeout := unix.NsecToTimeval(d.Nanoseconds())
+	_, _ = unix.Select(0, nil, nil, nil, &timeout)
 }
 
 func inode(info fs.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }

@@ -3,7 +3,6 @@ package proctree
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,6 +54,9 @@ type Config struct {
 	// Survived is told of each process that outlives SIGKILL, once. It must not block. Nil means none.
 	Survived func(processes string)
 
+	// Unrecorded is told why the record cannot be written. The tree works without one, but cannot be recovered. Nil means none.
+	Unrecorded func(error)
+
 	// Abandon is closed when the tree is no longer to wait for such processes. Nil means never.
 	Abandon <-chan struct{}
 }
@@ -78,22 +80,24 @@ func (t *Tree) lock() (unlock func()) {
 	return func() { <-t.locked }
 }
 
-// prepare writes the record and creates the cgroup, before the first command starts.
-func (t *Tree) prepare() error {
+// prepare writes the record and creates the cgroup, before the first command starts. A full or read-only disk stops no command: a unit
+// must still restart, and exec may be the way to repair the machine.
+func (t *Tree) prepare() {
 	self := t.host.self()
 	t.record = record{ID: rand.Text(), Unit: t.cfg.Unit, Grace: t.cfg.GraceAfterCrash, Owner: self, Since: self.Start}
 	if t.host.dir != "" && self.Space != "" {
 		path := filepath.Join(t.host.dir, t.ID)
 		t.Cgroup = t.host.cgroup().child(cgroupPrefix + t.ID)
-		if err := t.create(path); err != nil {
-			return fmt.Errorf("record the unit's processes: %w", err)
+		if err := t.create(path); err == nil {
+			t.path = path
+		} else if t.cfg.Unrecorded != nil {
+			t.cfg.Unrecorded(err)
 		}
-		if t.path = path; !t.host.createCgroup(t.Cgroup) {
+		if !t.host.createCgroup(t.Cgroup) {
 			t.Cgroup = ""
 		}
 	}
 	t.open()
-	return nil
 }
 
 func (t *Tree) open() {
@@ -101,7 +105,7 @@ func (t *Tree) open() {
 	if t.host.dir != "" {
 		t.host.trees.Store(t, nil)
 	}
-	if t.path != "" {
+	if t.host.dir != "" && t.Owner.Space != "" {
 		t.background.Go(t.watch)
 	}
 	if !t.deadline.IsZero() {
@@ -175,7 +179,10 @@ func (t *Tree) refresh(s *snapshot) map[int]process {
 
 // roots returns the processes that belong to the tree for a reason of their own.
 func (t *Tree) roots(s *snapshot) []process {
-	roots := slices.Clone(s.byMark[t.ID])
+	// A session that is older than the tree was only handed the mark, as a job server is handed its client's environment.
+	roots := slices.DeleteFunc(slices.Clone(s.byMark[t.ID]), func(p process) bool {
+		return monotonicStarts && p.session != t.Owner.Session && s.began[p.session] < t.Since
+	})
 	for _, pid := range t.Cgroup.pids() {
 		if p, ok := inspect(pid); ok {
 			roots = append(roots, p)

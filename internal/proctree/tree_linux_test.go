@@ -270,10 +270,20 @@ func TestATreeWithoutCommandsWritesNothing(t *testing.T) {
 	require.NoDirExists(t, dir)
 }
 
-func TestNoCommandStartsWithoutARecord(t *testing.T) {
-	cmd := shell("true")
-	require.ErrorContains(t, NewHost("/dev/null/records").NewTree(Config{}).Run(t.Context(), cmd, Options{}), "record the unit's processes")
-	require.Nil(t, cmd.Process)
+func TestCommandsRunAndStopWithoutARecord(t *testing.T) {
+	var unrecorded error
+	tree := NewHost("/dev/null/records").NewTree(Config{Grace: time.Hour, Unrecorded: func(err error) { unrecorded = err }})
+	scene := proctreetest.New(t, proctreetest.Graceful()[2])
+	done := background(func() error {
+		return errors.Join(tree.Run(t.Context(), shell(scene.Script()), Options{}), tree.Close())
+	})
+	scene.AwaitReady()
+	scene.Exit(0)
+	scene.Release(func() {})
+	require.NoError(t, <-done)
+	scene.RequireGone()
+	require.ErrorIs(t, unrecorded, syscall.ENOTDIR)
+	require.NoDirExists(t, string(tree.Cgroup))
 }
 
 func TestTheApplicationKeepsItsChildrenAndAttributes(t *testing.T) {
