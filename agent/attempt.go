@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,9 +67,11 @@ func (w *worker) follow(a *attempt) (err error) {
 	outdated := func(unit kind.Instance) bool { return w.policy.Restart == Always && !w.kind.SameSpec(unit, a.unit) }
 	for err == nil {
 		if seen := w.unit(); seen != a.before && (outdated(seen) || w.status(seen).Phase == Bound) {
+			var since time.Time
 			_, err = w.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error {
 				if outdated(unit) {
-					return w.specChanged(a, unit)
+					since = cmp.Or(since, time.Now())
+					return w.specChanged(a, unit, since)
 				}
 				if s.Phase != Bound {
 					return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -65,10 +66,14 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 // specChanged returns why an attempt must stop whose unit has a new spec, or an error that is not final if that is not known yet.
 //
 // The spec may also suspend, cancel or reassign the unit. Only the control plane knows a unit's Needs, and its request to stop follows in
-// a later write. Meanwhile it denies every start, so a dry run of one tells the cases apart.
-func (w *worker) specChanged(a *attempt, unit kind.Instance) error {
+// a later write. Meanwhile it denies every start, so a dry run of one tells the cases apart. An admission plugin may deny that too,
+// so the request is awaited only for a while after the first call, which was at since.
+func (w *worker) specChanged(a *attempt, unit kind.Instance, since time.Time) error {
 	if cause := stopRequest(unit, w.status(unit)); cause != nil {
 		return cause
+	}
+	if time.Since(since) > writeTimeout {
+		return errSpecChanged
 	}
 	unit = w.kind.Copy(unit)
 	s := w.status(unit)

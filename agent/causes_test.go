@@ -82,6 +82,26 @@ func TestCausesOfCancellation(t *testing.T) {
 	}
 }
 
+func TestANewSpecRestartsAUnitIfDryRunsAreDenied(t *testing.T) {
+	denyDryRuns := func(cfg *controlplane.Config) {
+		cfg.Admission = []admission.Plugin{{Name: "SideEffects", Validate: func(_ context.Context, r *admission.Request) error {
+			if _, ok := r.Object.(*job); ok && r.DryRun {
+				return errors.New("dry runs are not supported")
+			}
+			return nil
+		}}}
+	}
+	inFarm(t, func(t *testing.T, f *farm) {
+		runner, expect := recordCauses(t)
+		f.host("a", withRunner(runner))
+		f.submit("j", withPolicy(agent.Policy{Restart: agent.Always}))
+		require.NoError(t, f.edit(func(s *jobSpec) { s.Lingers = 1 }))
+		pass(time.Minute)
+		expect(agent.ErrSpecChanged, "SpecChanged: ")
+		require.EqualValues(t, 2, f.job("j").Status.Starts)
+	}, denyDryRuns)
+}
+
 func TestCausesInTheKit(t *testing.T) {
 	inKit(t, func(t *testing.T, k kit) {
 		runner, expect := recordCauses(t)
