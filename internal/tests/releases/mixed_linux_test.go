@@ -27,6 +27,7 @@ var mixedCases = []struct {
 	{"units", unitsRunOnEachAgent},
 	{"rollout", setsRollOut},
 	{"old_client", oldClientLosesNothing},
+	{"last_stop", lastStopSurvivesOldWriters},
 	{"agent_upgrade", agentIsUpgradedAndRolledBack},
 }
 
@@ -125,6 +126,31 @@ func oldClientLosesNothing(c *mixedCluster) {
 	c.requireTaskSurvivesRewrite(c.awaitTask("task", agent.Running, newBuild))
 	set, _ := c.awaitSet("set", 1, "v1")
 	c.requireSetSurvivesRewrite(set)
+}
+
+// lastStopSurvivesOldWriters has the old agent restart a task and report that it runs, and an old client rewrite it.
+func lastStopSurvivesOldWriters(c *mixedCluster) {
+	if c.member(oldBuild) != nil { // which drops the field
+		return
+	}
+	needs := agent.Needs{Agent: string(oldBuild), Policy: agent.Policy{Restart: agent.OnFailure}}
+	c.createTask("task", api.Fail, needs)
+	await(c, api.Tasks, "task", func(t require.TestingT, task *api.Task) { require.NotNil(t, task.Status.LastStop()) })
+	repaired := c.spec("", needs)
+	eventually(c.t, func(t *assert.CollectT) {
+		_, err := client.For(c.client(), api.Tasks).Mutate(c.t.Context(), c.namespace, "task", func(task *api.Task) error {
+			task.Spec = repaired
+			return nil
+		})
+		require.NoError(t, err)
+	})
+	await(c, api.Tasks, "task", func(t require.TestingT, task *api.Task) {
+		require.Equal(t, task.Generation, task.Status.StartedGeneration)
+	})
+	task := c.awaitTask("task", agent.Running, oldBuild)
+	require.NotNil(c.t, task.Status.LastStop())
+	require.Equal(c.t, task.Status.Starts-1, task.Status.LastStop().Start)
+	c.requireTaskSurvivesRewrite(task)
 }
 
 // requireTaskSurvivesRewrite has an old client read and write a task and its status, through each member. The task must be at rest.
