@@ -89,7 +89,7 @@ func TestNestedAgents(t *testing.T) {
 		outer, sibling := m.host(dir).NewTree(Config{Grace: time.Hour}), proctreetest.New(t, proctreetest.Graceful()...)
 		siblingDone := background(func() error { return outer.Run(t.Context(), shell(sibling.Script()), Options{}) })
 		sibling.AwaitReady()
-		_, r := awaitLeader(t, dir)
+		r := awaitLeader(t, dir)
 
 		// An agent in a job stops only its own units.
 		require.NoError(t, outer.Run(t.Context(), play(t, "reap", t.TempDir(), string(m)), Options{}))
@@ -120,7 +120,7 @@ func TestAnAgentThatAUnitHasStartedDoesNotStopItself(t *testing.T) {
 	agent := play(t, "run", dir, string(byCgroup), "setsid sh -c '"+script+"' - "+successor.String()+" &\n"+scene.Script())
 	require.NoError(t, agent.Start())
 	scene.AwaitReady()
-	_, r := awaitLeader(t, dir)
+	r := awaitLeader(t, dir)
 	require.NoError(t, agent.Process.Kill())
 	require.Error(t, agent.Wait())
 	require.NoError(t, os.WriteFile(start, nil, 0o600))

@@ -110,15 +110,14 @@ func crash(t *testing.T, m mode, dir string, scene *proctreetest.Scene) {
 	require.EqualError(t, agent.Wait(), "signal: killed")
 }
 
-func awaitLeader(t *testing.T, dir string) (path string, r record) {
+func awaitLeader(t *testing.T, dir string) (r record) {
 	proctreetest.Await(t, "the record has the command", func() bool {
 		paths, _ := filepath.Glob(filepath.Join(dir, "*"))
 		require.Len(t, paths, 1, "the record is written before the command starts")
-		path = paths[0]
-		r, _ = loadRecord(path, NewHost("").self())
+		r, _ = loadRecord(paths[0], NewHost("").self())
 		return len(r.Leaders) > 0
 	})
-	return path, r
+	return r
 }
 
 func TestShapes(t *testing.T) {
@@ -147,7 +146,7 @@ func testShapes(t *testing.T, m mode, shapes []proctreetest.Shape) {
 				var r record
 				if way == "crash" {
 					crash(t, m, dir, scene)
-					_, r = awaitLeader(t, dir)
+					r = awaitLeader(t, dir)
 					done = background(func() error { return closeRecovered(NewHost(dir)) })
 				} else {
 					ctx, cancel := context.WithCancel(t.Context())
@@ -159,7 +158,7 @@ func testShapes(t *testing.T, m mode, shapes []proctreetest.Shape) {
 					})
 					scene.AwaitReady()
 					if m != byGroup {
-						_, r = awaitLeader(t, dir)
+						r = awaitLeader(t, dir)
 					}
 					scene.RequireUntouched()
 					switch way {
