@@ -108,7 +108,8 @@ func Finalize(root *cobra.Command) { command.Finalize(root) }
 // Main calls [Finalize], executes a command with the process's arguments, and exits: with 2 after an error that precedes a command's RunE,
 // such as a wrong flag, with the remote command's code after exec, and with 1 after any other error. Long flags may have one dash.
 //
-// SIGINT and SIGTERM cancel the command's context. A second signal, at least a second later, ends the process.
+// SIGINT and SIGTERM cancel the command's context. A second signal, at least a second later, ends the process. The command agent first
+// stops its units then, and exits at the third.
 func Main(root *cobra.Command) {
 	ctx, stop := command.WithSignals(context.Background())
 	code := command.Execute(ctx, root, os.Args[1:])

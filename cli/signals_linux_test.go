@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/creack/pty"
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -128,14 +129,33 @@ func TestSignals(t *testing.T) {
 		require.True(t, s.printed("for task default/t to stop; signal again to kill"), s.stderr.String())
 	})
 
+	t.Run("SIGHUP without a terminal is left to the application", func(t *testing.T) {
+		scene := proctreetest.New(t, proctreetest.Graceful()[0])
+		s := startSignaled(t, scene, func(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} })
+		require.NoError(t, s.Process.Signal(syscall.SIGHUP))
+		proctreetest.Await(t, "the agent says that it keeps running", func() bool { return s.printed("it keeps running") })
+		scene.RequireUntouched()
+		require.NoError(t, s.Process.Signal(syscall.SIGTERM))
+		proctreetest.Await(t, "the agent drains", func() bool { return s.printed(draining) })
+		scene.Exit(0)
+		scene.Release(func() {})
+		require.NoError(t, s.Wait())
+	})
+
 	t.Run("a hangup stops, although the output has gone", func(t *testing.T) {
 		scene := proctreetest.New(t, proctreetest.Graceful()...)
-		terminal, output, err := os.Pipe()
+		tee, output, err := os.Pipe()
 		require.NoError(t, err)
 		defer output.Close()
-		s := startSignaled(t, scene, func(cmd *exec.Cmd) { cmd.Stderr = output })
-		require.NoError(t, terminal.Close())
-		require.NoError(t, s.Process.Signal(syscall.SIGHUP))
+		window, terminal, err := pty.Open()
+		require.NoError(t, err)
+		defer terminal.Close()
+		s := startSignaled(t, scene, func(cmd *exec.Cmd) {
+			cmd.Stdin, cmd.Stderr = terminal, output
+			cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+		})
+		require.NoError(t, tee.Close())
+		require.NoError(t, window.Close())
 		scene.Release(func() { require.Equal(t, agent.Running, s.phase()) })
 		require.NoError(t, s.Wait())
 		scene.RequireGone()

@@ -20,7 +20,7 @@ func (p *Program) agentCommand() *cobra.Command {
 		Use:   "agent",
 		Short: "Join this machine to a cluster, and run its share of the work",
 		Long: `Join this machine to a cluster, and run its share of the work until SIGINT or SIGTERM.
-A second signal, or SIGHUP, stops the work within its grace period. A third kills it and exits.
+A second signal, or closing the terminal, stops the work within its grace period. A third kills it and exits.
 A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`,
 		Example: p.example(
 			`# The server prints these flags, and so does "token create agent".`,

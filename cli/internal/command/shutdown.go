@@ -34,11 +34,13 @@ type shutdown struct {
 	cancel   func()
 	exit     func(code int)
 	hurried  atomic.Bool // the drain is skipped
+
+	inTerminal bool // the process had a controlling terminal at its start
 }
 
 // withShutdown returns the context for an agent's Run. It handles signals only if WithSignals does so for ctx.
 func withShutdown(ctx context.Context, cfg *agent.Config, out io.Writer) (_ context.Context, stop func()) {
-	s := &shutdown{cfg: cfg, out: out, exit: os.Exit}
+	s := &shutdown{cfg: cfg, out: out, exit: os.Exit, inTerminal: hasTerminal()}
 	ctx, s.cancel = context.WithCancel(agentapi.WithControls(ctx, &s.controls))
 	done := make(chan struct{})
 	var running sync.WaitGroup
@@ -67,6 +69,14 @@ func withShutdown(ctx context.Context, cfg *agent.Config, out io.Writer) (_ cont
 	}
 }
 
+func hasTerminal() bool {
+	terminal, err := os.Open("/dev/tty")
+	if err == nil {
+		_ = terminal.Close()
+	}
+	return err == nil
+}
+
 // handle acts on signals until done is closed. first is closed by the first SIGINT or SIGTERM, which may be in signals too.
 func (s *shutdown) handle(first <-chan struct{}, signals <-chan os.Signal, done <-chan struct{}) {
 	var last time.Time
@@ -78,7 +88,9 @@ func (s *shutdown) handle(first <-chan struct{}, signals <-chan os.Signal, done 
 			first, last = nil, time.Now()
 		case sig := <-signals:
 			switch {
-			case sig == syscall.SIGHUP: // the terminal has gone, and with it whoever could cut a drain short
+			case sig == syscall.SIGHUP && !s.inTerminal: // the application may use it to reload its configuration
+				go fmt.Fprintln(s.out, "SIGHUP: the agent has no terminal, so it keeps running; SIGTERM stops it")
+			case sig == syscall.SIGHUP: // the terminal has gone, and with it the user who could cut a drain short
 				s.hurry()
 				s.cancel()
 			case first != nil || time.Since(last) < repeatWindow:
