@@ -13,8 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 func ExampleListener() {
