@@ -11,7 +11,7 @@
 //
 // # Where to start
 //
-// Each of these packages opens with an example:
+// Each of these packages has examples:
 //
 //   - To run your own kinds on machines, without pods: [github.com/keelson-dev/keelson/agent], with
 //     [github.com/keelson-dev/keelson/controlplane].

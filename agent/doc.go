@@ -10,8 +10,8 @@
 //	err = a.Run(ctx)
 //
 // The control plane declares the kinds that agents run with [Units], [Needs] and [Offer]. The agent runs each with a [Runner], and
-// [UnitStatus] is the state that they share. docs/agents.md describes a unit's life, and docs/orchestrators.md how an application
-// places and runs units itself instead.
+// [UnitStatus] is the state that they share. docs/getting-started.md builds a whole program, docs/agents.md describes a unit's life, and
+// [github.com/keelson-dev/keelson/controller/controllertest/agenttest] tests agents in virtual time.
 //
 // # Identity
 //

@@ -25,7 +25,8 @@ func pidSpace() string {
 	}
 	namespace, _ := os.Readlink("/proc/self/ns/pid")
 	first, _ := inspect(1) // the numbers of namespaces are reused
-	return strings.TrimSpace(string(readProc("/proc/sys/kernel/random/boot_id"))) + " " + namespace + " " + strconv.FormatUint(first.Start, 10)
+	boot := strings.TrimSpace(string(readProc("/proc/sys/kernel/random/boot_id")))
+	return boot + " " + namespace + " " + strconv.FormatUint(first.Start, 10)
 }
 
 func listPIDs() ([]int, error) {

@@ -110,7 +110,8 @@ func release(s *agent.UnitStatus, c circumstances, now time.Time) {
 		s.Message = fmt.Sprintf("%s, and no start is left (the limit is %d)", s.Message, s.Policy.MaxStarts)
 	default:
 		*s = agent.UnitStatus{
-			Phase: agent.Waiting, Reason: s.Reason, Message: s.Message, Starts: s.Starts, QueuedAt: new(metav1.NewTime(now)), Keelson: s.Keelson,
+			Phase: agent.Waiting, Reason: s.Reason, Message: s.Message, Starts: s.Starts,
+			QueuedAt: new(metav1.NewTime(now)), Keelson: s.Keelson,
 		}
 	}
 }
