@@ -34,6 +34,7 @@ func TestSignalsToAnAgent(t *testing.T) {
 			note := func(what string) func() { return func() { did = append(did, what) } }
 			var out strings.Builder
 			s := &shutdown{cfg: &agent.Config{Runners: make([]agent.AnyRunner, c.runners)}, out: &out, cancel: note("cancel")}
+			s.inTerminal = true
 			s.exit = func(code int) { did = append(did, fmt.Sprint(code)) }
 			s.controls.Store(&agentapi.Controls{Stop: note("stop"), Kill: note("kill"), Units: func() (_, _ []string, _ time.Duration) {
 				return strings.Fields("a b c d"), strings.Fields("e f g"), time.Minute
