@@ -19,6 +19,7 @@ import (
 
 	"github.com/coder/websocket"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
@@ -31,8 +32,10 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store/etcdapi/transport"
 )
 
@@ -51,6 +54,8 @@ type budgeted struct {
 	logs     *observer.ObservedLogs
 	heap     atomic.Int64
 	http2    bool
+
+	checkDelay atomic.Int64 // how long a health check takes
 }
 
 // eachProtocol runs a test in a bubble for each of the protocols HTTP1, HTTP2 and FastHTTP2 that it names.
@@ -66,6 +71,10 @@ func startBudgeted(t *testing.T, protocol string, cfg shares.Config) *budgeted {
 	b := &budgeted{t: t, network: memnet.Listen("api"), registry: prometheus.NewRegistry(), http2: protocol != "HTTP1"}
 	b.server, b.local = start(t, func(cfg *apiserver.Config) {
 		cfg.Kinds = append(cfg.Kinds, consoles().Kind(), echoes().Kind())
+		cfg.Checks = []wire.Check{{Name: "slow", Run: func(ctx context.Context) error {
+			rungroup.Sleep(ctx, time.Duration(b.checkDelay.Load()))
+			return ctx.Err()
+		}}}
 		cfg.Authenticator = authn.Func(func(r *http.Request) (authn.User, bool, error) {
 			name, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 			groups := map[string][]string{"admin": {authn.GroupMasters}, "system:node:a": {authn.GroupNodes}}
@@ -261,6 +270,48 @@ func TestConnectionsAreShared(t *testing.T) {
 		b.served("carol", sharedMaps)
 		require.LessOrEqual(t, time.Since(begun), 3*time.Second)
 		require.Positive(t, b.metric("hits_total", "idle_connections"))
+	})
+}
+
+// A busy server can take longer for a probe than a new connection is safe from eviction.
+func TestSlowHealthCheckSurvivesAFlood(t *testing.T) {
+	eachProtocol(t, "HTTP1 HTTP2 FastHTTP2", shares.Config{Memory: 512 << 20, Connections: 16}, func(t *testing.T, b *budgeted) {
+		b.checkDelay.Store(int64(10 * time.Second))
+		probe := func() (int, error) {
+			resp, err := b.send(b.client(0), "", "/readyz")
+			if err != nil {
+				return 0, err
+			}
+			return resp.StatusCode, resp.Body.Close()
+		}
+		var running sync.WaitGroup
+		running.Go(func() {
+			code, err := probe()
+			assert.NoError(t, err)
+			assert.Equal(t, http.StatusOK, code)
+		})
+		synctest.Wait()
+		for range 100 {
+			_, err := b.network.Dial(t.Context())
+			require.NoError(t, err)
+			time.Sleep(50 * time.Millisecond)
+		}
+		running.Wait()
+		require.Positive(t, b.metric("hits_total", "idle_connections"))
+
+		// Probes cannot take all connections.
+		var succeeded atomic.Int32
+		for range 20 {
+			running.Go(func() {
+				if _, err := probe(); err == nil {
+					succeeded.Add(1)
+				}
+			})
+		}
+		synctest.Wait()
+		b.served("admin", sharedMaps)
+		require.Zero(t, succeeded.Load(), "the administrator has waited for a probe")
+		running.Wait()
 	})
 }
 

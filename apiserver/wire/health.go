@@ -40,6 +40,7 @@ func (h *Handler) checks(path string) []Check {
 // health answers /healthz, /livez and /readyz, whole or one check. A failed check makes it 500. Why it failed is for the log:
 // anybody may read the answer. The texts are kube-apiserver's.
 func (h *Handler) health(w http.ResponseWriter, r *http.Request, segments []string) error {
+	claimOf(w).HoldForProbe()
 	path := segments[0]
 	checks := h.checks(path)
 	w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -34,6 +34,7 @@ type Claim struct {
 
 	// The request's own.
 	taken, admitted bool
+	probing         bool // it has a token in its listener's probes
 	account         Account
 	exempt          bool // it is an administrator's request, and no stream
 
@@ -124,6 +125,20 @@ func (c *Claim) Admit(a Account, kind Kind) error {
 	c.admitted = true
 	c.conn.hold(a.Name)
 	return nil
+}
+
+// HoldForProbe protects the connection of a health check from eviction, although no account pays for it. Anyone can send one, so it does
+// nothing while maxProbes others are protected.
+func (c *Claim) HoldForProbe() {
+	if c == nil || c.conn == nil || c.admitted {
+		return
+	}
+	select {
+	case c.conn.listener.probes <- struct{}{}:
+		c.probing = true
+		c.conn.holdForOwner()
+	default:
+	}
 }
 
 // charge returns the pool that has no capacity for the request, or nil. The caller holds mu.
@@ -255,5 +270,8 @@ func (c *Claim) close() {
 		}
 	}
 	b.mu.Unlock()
-	c.conn.end(c.admitted)
+	c.conn.end(c.admitted || c.probing)
+	if c.probing {
+		<-c.conn.listener.probes
+	}
 }

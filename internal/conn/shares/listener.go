@@ -20,6 +20,9 @@ const (
 	// take many times their size in memory before anything is known about their sender.
 	largeRequest = 16 << 10
 	largeWait    = 10 * time.Second
+
+	// maxProbes is how many health checks at once are safe from eviction, if that is at most a quarter of the connections.
+	maxProbes = 4
 )
 
 // Listener accepts a bounded number of connections. A connection is idle unless it is held for a request. At a limit, a new connection
@@ -32,6 +35,7 @@ type Listener struct {
 	large      chan struct{}      // has a token for each idle connection that reads a large request; nil: no limit
 	evicted    func(owner string) // may be nil
 
+	probes  chan struct{} // has a token for each health check that holds its connection
 	closing chan struct{} // has a token for each displaced connection that is not closed yet
 	changed chan struct{} // has a token when there may be capacity
 	done    chan struct{} // closed by Close
@@ -47,6 +51,7 @@ type Listener struct {
 func NewListener(inner net.Listener, most int) *Listener {
 	return &Listener{
 		Listener: inner, most: max(1, most), idle: newPool("idle", math.MaxInt64), pacer: newPacer(),
+		probes:  make(chan struct{}, min(max(0, most/4), maxProbes)),
 		closing: make(chan struct{}, min(max(0, most/8), 256)), changed: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 }
@@ -209,6 +214,14 @@ func (c *conn) hold(owner string) {
 	if c.holds.Add(1) == 1 {
 		c.leaveIdle()
 	}
+}
+
+// holdForOwner is hold without a change of the owner.
+func (c *conn) holdForOwner() {
+	c.listener.mu.Lock()
+	owner := c.owner
+	c.listener.mu.Unlock()
+	c.hold(owner)
 }
 
 // end counts the end of a request.
