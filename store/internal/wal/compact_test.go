@@ -8,10 +8,11 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	"github.com/keelson-dev/keelson/internal/tests/testenv"
-	"github.com/keelson-dev/keelson/store/internal/fault"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/store/internal/fault"
 )
 
 // contents returns the files of a log, by name.
