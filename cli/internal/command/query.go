@@ -23,6 +23,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 type object = unstructured.Unstructured
@@ -160,7 +161,7 @@ func (r *remote) follow(ctx context.Context, q query, handle func(result) (done 
 			interrupted = true
 			r.note("the watch was interrupted, and will be resumed: %v", err)
 		}
-		if !pause(ctx, time.Second) {
+		if !rungroup.Sleep(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // requestTimeout is the default --timeout of commands that make a few quick requests.
@@ -163,19 +164,9 @@ func poll(ctx context.Context, done func() (bool, error)) error {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
-		if !pause(ctx, 500*time.Millisecond) {
+		if !rungroup.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
 		}
-	}
-}
-
-// pause reports false if ctx is canceled first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

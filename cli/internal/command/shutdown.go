@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -22,8 +21,6 @@ const (
 
 	// reportTime is what an agent may need after the last grace period, to give up on processes and to report its units.
 	reportTime = 30 * time.Second
-
-	maxListedUnits = 5
 )
 
 // shutdown takes an agent through the stages of its stop: drain, stop the units, exit.
@@ -142,25 +139,18 @@ func (s *shutdown) announce() {
 		fmt.Fprintln(s.out, "stopping: nothing is running")
 	case len(awaited) > 0 && limit > 0 && !s.hurried.Load():
 		s.extendTimeout(limit + grace)
-		fmt.Fprintf(s.out, "stopping: waiting up to %s for %s to finish; signal again to stop all work\n", limit, listUnits(awaited))
+		fmt.Fprintf(s.out, "stopping: waiting up to %s for %s to finish; signal again to stop all work\n", limit, abbreviate(awaited))
 	default:
 		s.extendTimeout(grace)
 		advice := ""
 		if s.hurried.Load() {
 			advice = "; signal again to kill all work and exit"
 		}
-		fmt.Fprintf(s.out, "stopping: waiting up to %s for %s to stop%s\n", grace, listUnits(append(awaited, others...)), advice)
+		fmt.Fprintf(s.out, "stopping: waiting up to %s for %s to stop%s\n", grace, abbreviate(append(awaited, others...)), advice)
 	}
 }
 
 // extendTimeout keeps systemd from killing the service after TimeoutStopSec.
 func (s *shutdown) extendTimeout(d time.Duration) {
 	notifySystemd(fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", d.Microseconds()+reportTime.Microseconds()), s.cfg.Logger)
-}
-
-func listUnits(names []string) string {
-	if len(names) <= maxListedUnits {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedUnits], ", "), len(names)-maxListedUnits)
 }

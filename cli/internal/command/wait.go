@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // waiter is the command wait.
@@ -64,7 +65,7 @@ func (w *waiter) run(ctx context.Context, r *remote, args []string) error {
 
 	queries, invalid := w.queries(ctx, r, args)
 	targets, failed := w.targets(ctx, queries, g)
-	for g.created && len(targets) == 0 && invalid == nil && failed == nil && pause(waiting, time.Second) {
+	for g.created && len(targets) == 0 && invalid == nil && failed == nil && rungroup.Sleep(waiting, time.Second) {
 		targets, failed = w.targets(ctx, queries, g)
 	}
 	if failed = errors.Join(invalid, failed); failed == nil && len(targets) == 0 && !g.deleted {

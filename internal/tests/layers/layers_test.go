@@ -93,7 +93,7 @@ var rules = []rule{
 	{"internal/kubernetes/schedsim", []string{"controller", "controller/cloud", "scheduler"}, "it connects two packages that must not import each other"},
 	{"watch", nil, "the event log is the floor: the standard library is all it needs"},
 	{"store", []string{"watch", "store/internal/...", "internal/release"}, "people import the store alone"},
-	{"cli", []string{"internal/node/nodebootstrap", "cli/internal/...", "agent", "controlplane", "dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile", "internal/kubernetes/jsonpath"}, "a command line for orchestrators without pods"},
+	{"cli", []string{"internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane", "dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile", "internal/kubernetes/jsonpath"}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", nil, "control planes and their command line both import these types"},
 	{"store/internal/fault", nil, "kinds of errors stand below all that have them"},
