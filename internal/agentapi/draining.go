@@ -1,0 +1,15 @@
+package agentapi
+
+// DrainingReasonAnnotation is on an object that has DrainingLabel, and holds a DrainingReason. Only the control plane sets it. It is
+// absent for an agent of release 81e41234, which reports no reason.
+const DrainingReasonAnnotation = "agent.keelson.dev/draining-reason"
+
+// DrainingReason is why an agent takes no new units.
+type DrainingReason string
+
+// Only an agent that is Leaving gives its units away.
+const (
+	Leaving    DrainingReason = "Leaving"
+	Restarting DrainingReason = "Restarting"
+	Unhealthy  DrainingReason = "Unhealthy"
+)
