@@ -55,6 +55,7 @@ type Agent struct {
 	session      atomic.Pointer[session] // nil until a heartbeat is acknowledged
 	exclusive    atomic.Int64            // how many Exclusive units are running
 	unwritable   atomic.Bool             // a unit's directory could not be created
+	vacating     atomic.Bool             // it waits for units to end, which those of sets do only if they are given away
 	removed      atomic.Bool             // Run is about to return ErrRemoved
 	stateChanged chan struct{}           // asks for a heartbeat
 	tunnelWanted chan struct{}           // the control plane has a request for handler

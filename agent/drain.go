@@ -14,7 +14,9 @@ import (
 // Drain makes the agent take no new units until it is restarted, and waits until none of its Runners' units runs or ctx is canceled.
 // It stops none, and does not wait for those of a [Set] with PerAgent. Call it while Run runs.
 func (a *Agent) Drain(ctx context.Context) error {
+	a.vacating.Store(true)
 	a.draining.set()
+	notify(a.stateChanged) // it may have been draining for another reason
 	select {
 	case <-a.drainReported.done:
 	case <-a.stopped.done:
@@ -59,6 +61,23 @@ func (a *Agent) Leave(ctx context.Context) error {
 // leaves reports whether the agent gives up its units when it stops.
 func (a *Agent) leaves() bool { return a.cfg.Ephemeral || a.leaving.isSet() }
 
+// drainingState returns whether the agent takes new units, and why not.
+func (a *Agent) drainingState() (s agentapi.State) {
+	if a.unwritable.Load() {
+		s.Problem = "it cannot create directories"
+	}
+	switch draining := a.draining.isSet(); {
+	case draining && (a.leaves() || a.vacating.Load()):
+		s.Reason = agentapi.Leaving
+	case draining:
+		s.Reason = agentapi.Restarting
+	case s.Problem != "":
+		s.Reason = agentapi.Unhealthy
+	}
+	s.Draining = s.Reason != ""
+	return s
+}
+
 // runUnits runs the units until ctx is canceled and the drain is over, the agent leaves, or it fails, which cancels alive. It waits
 // until they have stopped.
 func (a *Agent) runUnits(ctx, alive context.Context) {
@@ -76,6 +95,9 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 		case <-ctx.Done():
 		}
 		if len(a.supervisors) > 0 {
+			if awaited, _, _ := a.runningUnits(); a.cfg.DrainTimeout > 0 && len(awaited) > 0 {
+				a.vacating.Store(true)
+			}
 			a.draining.set()
 			drain, cancel := context.WithTimeout(units, a.cfg.DrainTimeout)
 			defer cancel()

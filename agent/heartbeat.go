@@ -31,11 +31,11 @@ type heartbeat struct {
 	*Agent
 	dialog     dialog.Client
 	registered bool
-	drains     bool          // as last reported
-	written    time.Time     // when the Lease was last written
-	renewed    int64         // see agentapi.Heartbeat
-	interval   time.Duration // a quarter of the timeout
-	took       time.Duration // the last heartbeat, even if it failed
+	reported   agentapi.State // in the Lease
+	written    time.Time      // when the Lease was last written
+	renewed    int64          // see agentapi.Heartbeat
+	interval   time.Duration  // a quarter of the timeout
+	took       time.Duration  // the last heartbeat, even if it failed
 }
 
 func (a *Agent) newHeartbeat() *heartbeat {
@@ -119,7 +119,8 @@ func (h *heartbeat) send(ctx context.Context) error {
 	}
 	ack, err := h.renewSession(ctx)
 	var leaseErr error
-	changed := h.state().Draining != h.drains || h.draining.isSet() != h.drainReported.isSet()
+	state := h.state()
+	changed := state.Reason != h.reported.Reason || state.Problem != h.reported.Problem
 	// Retries must not add to an overload.
 	fallBack := err != nil && (!unreachable(err) || apierrors.IsInternalError(err) && time.Since(h.written) >= h.interval)
 	if !first && (changed || fallBack || ack.RenewLease) {
@@ -195,8 +196,8 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 	if lease, err = write(ctx, lease); err != nil {
 		return err
 	}
-	h.renewed, h.written, h.drains = now.UnixMicro(), now.Time, state.Draining
-	if state.Draining && h.draining.isSet() {
+	h.renewed, h.written, h.reported = now.UnixMicro(), now.Time, state
+	if state.Reason == agentapi.Leaving {
 		h.drainReported.set()
 	}
 	if seconds := lease.Spec.LeaseDurationSeconds; seconds != nil {
@@ -206,7 +207,7 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 }
 
 func (h *heartbeat) state() agentapi.State {
-	state := agentapi.State{Draining: h.draining.isSet() || h.unwritable.Load()}
+	state := h.drainingState()
 	for _, s := range h.supervisors {
 		state.Runs = append(state.Runs, s.kind.String())
 	}

@@ -15,6 +15,10 @@ type State struct {
 	Draining bool     `json:"draining,omitempty"` // it takes no new units
 	Stopped  bool     `json:"stopped,omitempty"`  // it sends no further heartbeats
 	Left     bool     `json:"left,omitempty"`     // it has stopped, and its units need not wait for it
+
+	// These explain Draining. Release 81e41234 neither sets nor reads them.
+	Reason  DrainingReason `json:"reason,omitempty"`
+	Problem string         `json:"problem,omitempty"` // what is wrong with its machine, whatever Reason is
 }
 
 // storedState names the renewal that it belongs to. A later one therefore cancels it, even if it comes from an earlier release that

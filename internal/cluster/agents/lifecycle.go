@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -220,21 +219,24 @@ func (r *lifecycle) reconcileMissing(ctx context.Context, name string, lease *co
 func (r *lifecycle) publish(ctx context.Context, obj kind.Instance, lease *coordinationv1.Lease) error {
 	state := agentapi.StateOf(lease)
 	ready := live(lease) && !state.Stopped && obj.GetDeletionTimestamp() == nil
-	drains, runs := "", strings.Join(state.Runs, ",")
+	drains := ""
 	if ready && state.Draining {
 		drains = "true"
 	}
 	relabel := func(obj kind.Instance) map[string]string {
 		return with(with(obj.GetLabels(), agentapi.ReadyLabel, strconv.FormatBool(ready)), agentapi.DrainingLabel, drains)
 	}
-	if maps.Equal(relabel(obj), obj.GetLabels()) && obj.GetAnnotations()[agentapi.RunsAnnotation] == runs {
+	if maps.Equal(relabel(obj), obj.GetLabels()) && maps.Equal(annotationsFor(obj, state, ready, time.Now()), obj.GetAnnotations()) {
 		return nil
 	}
-	_, err := client.For(r.client, kind.Untyped(r.Kind)).Mutate(ctx, "", obj.GetName(), func(now kind.Instance) error {
+	written, err := client.For(r.client, kind.Untyped(r.Kind)).Mutate(ctx, "", obj.GetName(), func(now kind.Instance) error {
+		now.SetAnnotations(annotationsFor(now, state, ready, time.Now()))
 		now.SetLabels(relabel(now))
-		now.SetAnnotations(with(now.GetAnnotations(), agentapi.RunsAnnotation, runs))
 		return nil
 	})
+	if err == nil {
+		r.recordHealth(obj, written)
+	}
 	if err == nil && ready && !agent.Ready(obj) {
 		r.recorder.Event(obj, corev1.EventTypeNormal, "AgentReady", "The agent sends heartbeats")
 		r.log.Info("an agent is ready", zap.String("resource", r.resource), zap.String("name", obj.GetName()))
