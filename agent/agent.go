@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"crypto"
+	"crypto/rand"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -30,7 +31,8 @@ import (
 )
 
 // ErrRemoved is returned by [Agent.Run] when the agent's object was deleted, or another agent has taken its name. Its units
-// are no longer its own. After a deletion, a new Join with the same DataDir registers it again.
+// are no longer its own. After a deletion, a new Join with the same DataDir registers it again. An ephemeral agent that
+// was only lost does that by itself.
 var ErrRemoved = errors.New("the agent was removed from the control plane")
 
 // ErrRevoked is returned by [Agent.Run] when the control plane responds that it will never accept the agent's certificate again,
@@ -50,6 +52,11 @@ type Agent struct {
 	address  string       // of listener, as control planes reach it
 	unlock   func()       // releases DataDir; it may be called repeatedly
 	ran      atomic.Bool
+
+	machine     string                // see machineFile
+	process     string                // see ExtendedStatus.Process
+	cloned      atomic.Bool           // Run is about to return ErrCloned, so nothing is reported
+	leaseWanted atomic.Pointer[latch] // see confirmLease
 
 	supervisors  []*supervisor
 	session      atomic.Pointer[session] // nil until a heartbeat is acknowledged
@@ -109,6 +116,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("DataDir: %w", err)
 	}
+	a.machine, a.process = a.loadMachineID(), rand.Text()[:12]
 	a.processes = proctree.NewHost(dir)
 	a.handler = cfg.Handler
 	if len(a.supervisors) > 0 {
@@ -210,7 +218,7 @@ func (a *Agent) sourceAddress(ctx context.Context, port uint16) (string, error) 
 func (a *Agent) Client() client.Client { return a.identity.Client }
 
 // Run registers the agent's object, sends heartbeats, renews the certificates, runs its units and serves Config.Handler.
-// It outlasts any outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], or the reason why
+// It outlasts any outage of the control plane. It returns nil when ctx is canceled, [ErrRemoved], [ErrRevoked], [ErrCloned], or why
 // Config.Object is invalid. It first stops its units and waits for them. Before it returns nil, it tries for a few seconds to
 // report that. An Agent runs once.
 //
@@ -228,6 +236,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	g.Go("identity", a.identity.Run)
 	g.Go("events", a.events.Run)
 	awaitLeftovers := a.stopLeftovers()
+	if a.stopErr = a.checkKnownClone(ctx); a.stopErr != nil {
+		a.stopping.set()
+		awaitLeftovers()
+		return errors.Join(a.stopErr, g.Stop())
+	}
 	heartbeats := rungroup.New(g.Context())
 	heartbeats.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)
 	if a.handler != nil {

@@ -81,6 +81,9 @@ func (w *worker) follow(a *attempt) (err error) {
 				return err
 			})
 		}
+		if s := w.status(w.unit()); err == nil && w.startedByOther(s) && s.Starts >= w.status(a.unit).Starts {
+			err = w.contest(a.ctx, func() bool { return !w.policy.ReportsReady || a.ready.Load() })
+		}
 		if err == nil {
 			select {
 			case <-w.changed:

@@ -114,6 +114,8 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 	}
 	if crash := agentapi.Crashed(ctx); crash != nil {
 		stop(crash)
+	} else if a.cloned.Load() {
+		stop(classified{errAgentStopped, ErrCloned})
 	} else if a.leaves() || a.removed.Load() {
 		stop(errAgentLeft)
 	} else {

@@ -36,6 +36,11 @@ type heartbeat struct {
 	renewed    int64          // see agentapi.Heartbeat
 	interval   time.Duration  // a quarter of the timeout
 	took       time.Duration  // the last heartbeat, even if it failed
+	confirmed  *session       // as of the last heartbeat that fully succeeded
+
+	writer      int64  // this process's agentapi.Writer.Number; 0 until it has written the Lease
+	overwritten bool   // a later process has written the Lease, and so the object's status
+	awaited     *latch // was Agent.leaseWanted, and is set by the next write of the Lease
 }
 
 func (a *Agent) newHeartbeat() *heartbeat {
@@ -67,6 +72,8 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case errors.Is(err, ErrRemoved):
 			h.removed.Store(true)
 			return err
+		case errors.Is(err, ErrCloned):
+			return err
 		case apierrors.IsUnauthorized(err) && h.identity.Rejected(ctx):
 			return ErrRevoked
 		case !h.registered && (apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)):
@@ -74,7 +81,7 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case err != nil:
 			next = time.Now().Add(h.identity.Stagger(min(h.interval, retryDelay)))
 		default:
-			next = next.Add(h.interval)
+			next, h.confirmed = next.Add(h.interval), h.session.Load()
 		}
 		failures.Report("heartbeat", err)
 		select {
@@ -111,6 +118,9 @@ func (h *heartbeat) send(ctx context.Context) error {
 	if h.unwritable.Load() && h.canCreateDirs() {
 		h.unwritable.Store(false)
 	}
+	if h.awaited == nil {
+		h.awaited = h.leaseWanted.Swap(nil)
+	}
 	first := h.renewed == 0
 	if first {
 		if err := h.renewLease(ctx); err != nil {
@@ -123,7 +133,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 	changed := state.Reason != h.reported.Reason || state.Problem != h.reported.Problem
 	// Retries must not add to an overload.
 	fallBack := err != nil && (!unreachable(err) || apierrors.IsInternalError(err) && time.Since(h.written) >= h.interval)
-	if !first && (changed || fallBack || ack.RenewLease) {
+	if !first && (changed || fallBack || ack.RenewLease || err == nil && h.awaited != nil) {
 		leaseErr = h.renewLease(ctx)
 	}
 	if err == nil || !unreachable(err) {
@@ -172,18 +182,21 @@ func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgme
 }
 
 func (h *heartbeat) renewLease(ctx context.Context) error {
-	leases := client.For(h.Client(), kind.Lease)
-	write := leases.Update
-	lease, err := leases.Get(ctx, agentapi.LeaseNamespace, h.id.Lease())
+	lease, err := client.For(h.Client(), kind.Lease).Get(ctx, agentapi.LeaseNamespace, h.id.Lease())
 	switch {
 	case apierrors.IsNotFound(err):
-		write, lease = leases.Create, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: agentapi.LeaseNamespace, Name: h.id.Lease()}}
+		lease = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: agentapi.LeaseNamespace, Name: h.id.Lease()}}
 	case err != nil:
 		return err
 	case lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity != h.id.Instance:
-		return fmt.Errorf("%w: another agent has joined under its name; to join again, use a token and an empty DataDir", ErrRemoved)
+		return fmt.Errorf("%w: another agent has joined under its name; to join again, remove only the subdirectory pki of its data directory, "+
+			"and use a token and a free name", ErrRemoved)
 	}
-	if err := h.checkObject(ctx); err != nil {
+	if err := h.checkWriter(lease); err != nil {
+		return err
+	}
+	stored, err := h.checkObject(ctx)
+	if err != nil {
 		return err
 	}
 	now, state := metav1.NowMicro(), h.state()
@@ -193,9 +206,23 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 	if h.address != "" {
 		metav1.SetMetaDataAnnotation(&lease.ObjectMeta, agentapi.AddressAnnotation, h.address)
 	}
-	if lease, err = write(ctx, lease); err != nil {
+	if h.machine != "" {
+		metav1.SetMetaDataAnnotation(&lease.ObjectMeta, agentapi.MachineAnnotation, h.machine)
+	}
+	writer := agentapi.SetWriter(lease, h.writer)
+	if lease, err = h.writeLease(ctx, lease, stored); err != nil {
 		return err
 	}
+	if !h.registered {
+		h.warnOfIgnoredLabels(stored)
+	}
+	if h.overwritten {
+		h.reportClone(stored)
+	}
+	if h.awaited != nil {
+		h.awaited.set()
+	}
+	h.registered, h.writer, h.awaited = true, writer, nil
 	h.renewed, h.written, h.reported = now.UnixMicro(), now.Time, state
 	if state.Reason == agentapi.Leaving {
 		h.drainReported.set()
@@ -220,6 +247,9 @@ func (h *heartbeat) reportStop(ctx context.Context) error {
 	defer cancel()
 	state := agentapi.State{Runs: h.state().Runs, Stopped: true, Left: h.leaves()}
 	_, err := client.For(h.Client(), kind.Lease).Mutate(ctx, agentapi.LeaseNamespace, h.id.Lease(), func(l *coordinationv1.Lease) error {
+		if h.writer != 0 && inUse(l) && agentapi.WriterOf(l).Outranks(h.writer) {
+			return ErrCloned // the other copy has not stopped
+		}
 		if state.Left && l.Spec.RenewTime == nil {
 			l.Spec.RenewTime = new(metav1.NowMicro())
 		}
@@ -227,31 +257,6 @@ func (h *heartbeat) reportStop(ctx context.Context) error {
 		return nil
 	})
 	return client.IgnoreNotFound(err)
-}
-
-// checkObject registers the agent's object the first time, and afterwards notices its deletion.
-func (h *heartbeat) checkObject(ctx context.Context) error {
-	objects := client.For(h.Client(), kind.Untyped(h.cfg.Kind))
-	stored, err := objects.Get(ctx, "", h.id.Name)
-	switch missing := apierrors.IsNotFound(err); {
-	case h.registered && missing:
-		return fmt.Errorf("%w: its object was deleted", ErrRemoved)
-	case h.registered:
-		return err
-	case missing:
-		stored, err = objects.Create(ctx, h.cfg.Object)
-	}
-	if err == nil && h.cfg.Ephemeral != (stored.GetLabels()[agentapi.EphemeralLabel] == "true") {
-		return apierrors.NewBadRequest(fmt.Sprintf("Ephemeral is %t, unlike the label %s of the existing object: change one of them, "+
-			"or delete the object", h.cfg.Ephemeral, agentapi.EphemeralLabel))
-	}
-	if err == nil {
-		err = h.reportStatus(ctx, stored)
-	}
-	if h.registered = err == nil; h.registered {
-		h.warnOfIgnoredLabels(stored)
-	}
-	return err
 }
 
 // unreachable reports whether a request failed without a decision of the control plane.

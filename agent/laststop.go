@@ -9,6 +9,9 @@ type ExtendedStatus struct {
 	// LastStop is why the unit last stopped. Unlike UnitStatus.Reason, it stays when the unit starts again, on any agent.
 	// A unit that ends as Succeeded keeps the stop before that, if it had one.
 	LastStop *Stop `json:"lastStop,omitempty"`
+
+	// Process identifies the agent's process that runs the unit. It is random, and empty while the unit does not run.
+	Process string `json:"process,omitempty"`
 }
 
 // Stop describes the end of one run of a unit.
@@ -35,6 +38,14 @@ func (s UnitStatus) LastStop() *Stop {
 	return s.Keelson.LastStop
 }
 
+// extended returns Keelson for a change, and creates it if it is nil.
+func (s *UnitStatus) extended() *ExtendedStatus {
+	if s.Keelson == nil {
+		s.Keelson = &ExtendedStatus{}
+	}
+	return s.Keelson
+}
+
 // noteUnreportedStop adds to the claim of a start why the previous run ended, unless the status has that already. The control plane
 // derives every other stop from the phases.
 func (w *worker) noteUnreportedStop(s *UnitStatus) {
@@ -45,8 +56,5 @@ func (w *worker) noteUnreportedStop(s *UnitStatus) {
 	case o == nil, s.Phase != Running && s.Reason == o.Reason && s.Message == o.Message:
 		return
 	}
-	if s.Keelson == nil {
-		s.Keelson = &ExtendedStatus{}
-	}
-	s.Keelson.LastStop = &Stop{Reason: o.Reason, Message: o.Message, ExitCode: o.ExitCode}
+	s.extended().LastStop = &Stop{Reason: o.Reason, Message: o.Message, ExitCode: o.ExitCode}
 }

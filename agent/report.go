@@ -57,7 +57,13 @@ func (w *worker) claim(started kind.Instance) func(kind.Instance, *UnitStatus) e
 		if cause := stopRequest(unit, s); cause != nil {
 			return cause
 		}
-		if number == 0 || s.Starts != number { // otherwise an earlier write succeeded, and its response was lost
+		// A run from before this process most likely ended with a crash, so it is contested only if the unit would otherwise fail.
+		other := w.startedByOther(s)
+		if other && started == nil && (!w.inherited || exhausted(s)) {
+			return errContested
+		}
+		// Otherwise an earlier write succeeded, and its response was lost.
+		if number == 0 || s.Starts != number || s.Phase != Running || other {
 			if exhausted(s) {
 				return errExhausted
 			}
@@ -75,6 +81,7 @@ func (w *worker) claim(started kind.Instance) func(kind.Instance, *UnitStatus) e
 		s.Phase, s.Ready = Running, !w.policy.ReportsReady
 		s.Reason, s.Message, s.ExitCode = "", "", 0
 		s.Starts, s.StartedAt, s.StartedGeneration = number, new(metav1.Now()), unit.GetGeneration()
+		s.extended().Process = w.agent.process
 		if started != nil {
 			s.StartedGeneration = started.GetGeneration()
 		}
@@ -108,7 +115,7 @@ func (w *worker) reportOutcome(stopping context.Context, result *outcome) bool {
 
 // saveLog copies the end of the log to the control plane.
 func (w *worker) saveLog(ctx context.Context) {
-	if w.savedLogBytes < 0 || w.unbound.isSet() || w.unit().GetDeletionTimestamp() != nil {
+	if w.savedLogBytes < 0 || w.agent.cloned.Load() || w.unbound.isSet() || w.unit().GetDeletionTimestamp() != nil {
 		return
 	}
 	tail, omitted, err := w.output.tail(ctx, w.savedLogBytes)
@@ -167,7 +174,7 @@ func (w *worker) writeUnread(ctx context.Context, result *outcome) (kind.Instanc
 func (w *worker) owns(unit kind.Instance) bool {
 	s := w.status(unit)
 	_, own := w.sessions.Load(s.Session)
-	return w.bindingOf(unit) == w.binding && active(s) && (s.Session == "" || own)
+	return w.bindingOf(unit) == w.binding && active(s) && (s.Session == "" || own) && !w.agent.cloned.Load()
 }
 
 // retry repeats a request while again accepts its error.
@@ -205,5 +212,7 @@ func (w *worker) isUnbound(ctx context.Context) bool {
 
 func always(error) bool { return true }
 
-// final reports whether an error means that the unit must not run.
-func final(err error) bool { return errors.Is(err, ErrUnbound) || errors.As(err, new(*interruption)) }
+// final reports whether an error means that the unit must not run, or not yet.
+func final(err error) bool {
+	return errors.Is(err, ErrUnbound) || errors.Is(err, errContested) || errors.As(err, new(*interruption))
+}

@@ -17,22 +17,20 @@ import (
 // statusManager owns the fields of Config.Object's status. The agent's other writes have the manager keelson-agent.
 const statusManager = "keelson-agent-registration"
 
-// reportStatus applies the status of Config.Object. What an earlier start reported and this one does not is removed.
-func (a *Agent) reportStatus(ctx context.Context, stored kind.Instance) error {
-	if !a.cfg.Kind.Status {
-		return nil
-	}
+// prepareStatus returns the request that applies the status of Config.Object. What an earlier start reported and this one does not is
+// removed, by a separate write if the request cannot do that.
+func (a *Agent) prepareStatus(ctx context.Context, stored kind.Instance) (*client.Request, error) {
 	var object struct {
 		Status map[string]any `json:"status"`
 	}
 	data, err := json.Marshal(a.cfg.Object)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber() // a float64 would round large integers
 	if err := decoder.Decode(&object); err != nil {
-		return err
+		return nil, err
 	}
 	applied := map[string]any{"apiVersion": a.cfg.Kind.APIVersion(), "kind": a.cfg.Kind.Name, "metadata": map[string]any{"name": a.id.Name}}
 	if len(object.Status) > 0 {
@@ -40,26 +38,26 @@ func (a *Agent) reportStatus(ctx context.Context, stored kind.Instance) error {
 	}
 	withdrawn, err := sharedFieldsToWithdraw(stored, applied)
 	if err != nil {
-		return fmt.Errorf("read the managedFields of the agent's object: %w", err)
+		return nil, fmt.Errorf("read the managedFields of the agent's object: %w", err)
 	}
 	if len(withdrawn) > 0 {
-		if err := a.patchStatus(ctx, types.MergePatchType, withdrawn); err != nil {
-			return err
+		request, err := a.statusPatch(types.MergePatchType, withdrawn)
+		if err == nil {
+			_, err = a.Client().Do(ctx, request)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
-	return a.patchStatus(ctx, types.ApplyPatchType, applied)
+	return a.statusPatch(types.ApplyPatchType, applied)
 }
 
-func (a *Agent) patchStatus(ctx context.Context, patchType types.PatchType, patch map[string]any) error {
+func (a *Agent) statusPatch(patchType types.PatchType, patch map[string]any) (*client.Request, error) {
 	data, err := json.Marshal(patch)
-	if err != nil {
-		return err
-	}
-	_, err = a.Client().Do(ctx, &client.Request{
+	return &client.Request{
 		Verb: client.Patch, Kind: a.cfg.Kind, Subresource: "status", Name: a.id.Name, PatchType: patchType, PatchData: data,
 		FieldManager: statusManager, Force: patchType == types.ApplyPatchType,
-	})
-	return err
+	}, err
 }
 
 // sharedFieldsToWithdraw returns a merge patch that removes the fields that were applied before, are not applied now, and are

@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ type worker struct {
 	previous *outcome // of this worker's last attempt; it changes only between attempts
 
 	perAgent  bool // its set has one unit on each agent, so it neither ends nor moves during a drain
+	inherited bool // it was running before this process started
 	abandoned bool // the agent stops, and processes of the unit have survived SIGKILL
 
 	wanted   context.Context // canceled when the unit must stop, with an interruption as the cause
@@ -59,6 +61,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 		changed: make(chan struct{}, 1), unbound: newLatch(), overdue: newLatch(), finished: newLatch(),
 	}
 	w.perAgent = unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
+	w.inherited = !s.synced.isSet() && s.status(unit).Phase == Running
 	w.dir = filepath.Join(s.root, w.binding)
 	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
 	w.output = openLog(w.dir, s.maxLogBytes, w.log)
@@ -135,6 +138,11 @@ func (w *worker) execute() outcome {
 	delay := minRestartDelay
 	for restart := false; ; restart = true {
 		a, err := w.begin(restart)
+		for errors.Is(err, errContested) {
+			if err = w.contest(w.wanted, func() bool { return false }); err == nil {
+				a, err = w.begin(restart)
+			}
+		}
 		if err != nil {
 			return interrupted(cmp.Or(context.Cause(w.wanted), err))
 		}

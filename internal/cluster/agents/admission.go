@@ -22,7 +22,7 @@ import (
 // Admission returns the plugin that keeps agents to their own objects. Like NodeRestriction, it also limits what RBAC
 // grants them on these kinds.
 func (p *Pools) Admission() admission.Plugin {
-	return admission.Plugin{Name: "AgentRestriction", Mutate: p.completeLease, Validate: func(ctx context.Context, r *admission.Request) error {
+	return admission.Plugin{Name: "AgentRestriction", Mutate: p.mutate, Validate: func(ctx context.Context, r *admission.Request) error {
 		denial, err := p.restrict(ctx, r)
 		if denial == "" && err == nil {
 			denial, err = p.guardDeclared(ctx, r)
@@ -47,17 +47,26 @@ func (p *Pools) guardDeclared(ctx context.Context, r *admission.Request) (denial
 	return "", nil
 }
 
-// completeLease makes an agent the holder of the Lease that it writes, and tells it the timeout.
-func (p *Pools) completeLease(_ context.Context, r *admission.Request) error {
-	lease, ok := r.Object.(*coordinationv1.Lease)
-	if !ok {
-		return nil
+// mutate completes what is written to agents' objects and Leases.
+func (p *Pools) mutate(ctx context.Context, r *admission.Request) error {
+	if lease, ok := r.Object.(*coordinationv1.Lease); ok && r.Namespace == agentapi.LeaseNamespace {
+		p.completeLease(r, lease)
 	}
+	return p.inheritDrain(ctx, r)
+}
+
+// completeLease makes an agent the holder of the Lease that it writes, and tells it the timeout.
+func (p *Pools) completeLease(r *admission.Request, lease *coordinationv1.Lease) {
 	id, ok := agentapi.Parse(r.User.Name, r.User.Groups)
-	if pool := p.of(id.Resource); ok && pool != nil && r.Namespace == agentapi.LeaseNamespace {
+	if pool := p.of(id.Resource); ok && pool != nil {
 		lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds = &id.Instance, new(int32(pool.Timeout/time.Second))
 	}
-	return nil
+	for _, pool := range p.all {
+		if _, ok := agentapi.NameOfLease(lease.Name, pool.resource); ok {
+			old, _ := r.Old.(*coordinationv1.Lease)
+			notePredecessor(lease, old, p.store.Position().Revision)
+		}
+	}
 }
 
 // restrict returns why a write is denied, or "".

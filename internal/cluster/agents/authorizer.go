@@ -53,7 +53,7 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 		r.is(pool.Kind, agentapi.HeartbeatSubresource, "create"):
 		return decide(a.Name == id.Name, "an agent may access only its own object, %s", id.Name), nil
 	case r.is(kind.Secret.Kind(), "", "get"):
-		return pool.authorizeSecret(ctx, a.Namespace, a.Name, id.Name)
+		return pool.authorizeSecret(ctx, a.Namespace, a.Name, id)
 	}
 	if units := pool.kindOf(func(k *kind.Kind) bool { return a.Resource == k.Plural && a.Group == k.Group }); units != nil {
 		return units.authorize(ctx, &r, id.Name)
@@ -76,7 +76,7 @@ func (u *unitKind) authorize(ctx context.Context, r *request, agent string) (aut
 }
 
 // authorizeSecret allows an agent the Secrets that its units need.
-func (p *pool) authorizeSecret(ctx context.Context, namespace, name, agent string) (authz.Decision, error) {
+func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id agentapi.ID) (authz.Decision, error) {
 	if len(p.Runs) == 0 || namespace == "" {
 		return authz.Decision{}, nil
 	}
@@ -84,14 +84,18 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name, agent strin
 		if !u.Units.Namespaced {
 			continue
 		}
-		own := client.Fields(fields.OneTermEqualSelector(u.Field, agent))
+		own := client.Fields(fields.OneTermEqualSelector(u.Field, id.Name))
 		page, err := client.For(p.pools.client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(namespace), own)
 		if err != nil {
 			return authz.Decision{}, err
 		}
 		for _, unit := range page.Items {
-			if needs, _ := u.declared.needs(unit); holds(u.declared.status(unit)) && slices.Contains(needs.Secrets, name) {
-				return authz.Decision{Allowed: true}, nil
+			s := u.declared.status(unit)
+			if needs, _ := u.declared.needs(unit); !holds(s) || !slices.Contains(needs.Secrets, name) {
+				continue
+			}
+			if own, err := p.ownsBinding(ctx, id, s.Fence); own || err != nil {
+				return authz.Decision{Allowed: err == nil}, err
 			}
 		}
 	}

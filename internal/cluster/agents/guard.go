@@ -109,11 +109,15 @@ func (d *declared) change(ctx context.Context, r *admission.Request) (old, unit 
 
 // guardReport checks the status that a unit's agent writes.
 func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.Instance, was, now *agent.UnitStatus) (string, error) {
+	if own, err := d.ownsBinding(ctx, id, was.Fence); err != nil {
+		return "", err
+	} else if !own {
+		return "the unit was bound to an earlier machine with the name " + id.Name, nil
+	}
 	allowed := []agent.Phase{was.Phase, agent.Stopped, agent.Succeeded, agent.Failed}
 	if was.Phase != agent.Stopping {
 		allowed = append(allowed, agent.Bound, agent.Running)
 	}
-	mayRun := now.Phase == agent.Running || now.Phase == agent.Stopping
 	starts := now.Phase == agent.Running && (was.Phase != agent.Running || now.Starts != was.Starts || now.Session != was.Session)
 	switch {
 	case now.Fence != was.Fence:
@@ -122,7 +126,7 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		return fmt.Sprintf("an agent may not report the phase %q of a unit that is %s", now.Phase, was.Phase), nil
 	case now.Policy != was.Policy || now.Starts < was.Starts:
 		return "an agent may not change status.policy or lower status.starts", nil
-	case !mayRun && now.Session != "" || mayRun && !starts && now.Session != was.Session:
+	case !mayRun(now) && now.Session != "" || mayRun(now) && !starts && now.Session != was.Session:
 		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
 	case !starts:
 		return "", nil

@@ -25,6 +25,7 @@ const (
 // and clients of earlier releases, which omit the field. It never changes what was points to.
 func extend(was, now *agent.UnitStatus, at time.Time) {
 	stop := newStop(was, now)
+	process := processOf(was, now)
 	now.Keelson = cmp.Or(now.Keelson, was.Keelson)
 	if stop == nil {
 		stop = was.LastStop()
@@ -34,16 +35,29 @@ func extend(was, now *agent.UnitStatus, at time.Time) {
 			stop.Reason, stop.Message = reasonCompleted, "the unit exited without an error"
 		}
 	}
-	if stop != now.LastStop() {
-		extended := *cmp.Or(now.Keelson, &agent.ExtendedStatus{})
-		extended.LastStop = stop
-		now.Keelson = &extended
+	extended := *cmp.Or(now.Keelson, &agent.ExtendedStatus{})
+	extended.LastStop, extended.Process = stop, process
+	if now.Keelson = &extended; extended == (agent.ExtendedStatus{}) {
+		now.Keelson = nil
 	}
+}
+
+func mayRun(s *agent.UnitStatus) bool { return s.Phase == agent.Running || s.Phase == agent.Stopping }
+
+// processOf returns ExtendedStatus.Process after a write. An agent of an earlier release starts a unit without one.
+func processOf(was, now *agent.UnitStatus) string {
+	switch {
+	case !mayRun(now):
+	case now.Keelson != nil:
+		return now.Keelson.Process
+	case was.Keelson != nil && now.Starts == was.Starts:
+		return was.Keelson.Process
+	}
+	return ""
 }
 
 // newStop returns the reason, message and exit code of the stop that a write reveals, or nil.
 func newStop(was, now *agent.UnitStatus) *agent.Stop {
-	mayRun := func(s *agent.UnitStatus) bool { return s.Phase == agent.Running || s.Phase == agent.Stopping }
 	last, given := was.LastStop(), now.LastStop()
 	switch {
 	case given != nil && !equality.Semantic.DeepEqual(given, last): // guard denies this to all but the unit's agent

@@ -89,7 +89,7 @@ func (p *pool) addLifecycle(m *controller.Manager) (err error) {
 	}
 	r.queue, err = controller.New(m, "agentlifecycle-"+p.resource, r, controller.Config{Workers: 4, MaxDelay: p.Timeout / 4}, sources...)
 	m.Add(r)
-	return err
+	return errors.Join(err, r.addDrains(m))
 }
 
 // Reconcile implements controller.Reconciler.
@@ -148,7 +148,11 @@ func (r *lifecycle) expire(ctx context.Context, obj kind.Instance, lease *coordi
 // collect deletes an ephemeral agent's object together with its Lease, which fails if the agent has returned. A later agent of
 // the same name therefore never finds a Lease that says it has left.
 func (r *lifecycle) collect(ctx context.Context, obj kind.Instance, lease *coordinationv1.Lease) error {
-	requests := []*client.Request{client.For(r.client, kind.Untyped(r.Kind)).DeleteRequest("", obj.GetName(), client.IfUID(obj.GetUID()))}
+	if err := r.recordDrain(ctx, obj); err != nil {
+		return err
+	}
+	objects := client.For(r.client, kind.Untyped(r.Kind))
+	requests := []*client.Request{objects.DeleteRequest("", obj.GetName(), client.IfVersion(obj.GetResourceVersion()))}
 	if lease != nil {
 		leases := client.For(r.client, kind.Lease)
 		requests = append(requests, leases.DeleteRequest(lease.Namespace, lease.Name, client.IfVersion(lease.ResourceVersion)))
@@ -217,6 +221,9 @@ func (r *lifecycle) reconcileMissing(ctx context.Context, name string, lease *co
 
 // publish copies an agent's state from its Lease to its object, where users and the scheduler read it.
 func (r *lifecycle) publish(ctx context.Context, obj kind.Instance, lease *coordinationv1.Lease) error {
+	if _, published := obj.GetLabels()[agentapi.ReadyLabel]; !published && held(lease) && !live(lease) {
+		return nil // it is registering, and about to be ready
+	}
 	state := agentapi.StateOf(lease)
 	ready := live(lease) && !state.Stopped && obj.GetDeletionTimestamp() == nil
 	drains := ""

@@ -92,9 +92,10 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		}
 	}
 	evacuated := c.evacuated
-	c.evacuated = evacuated && !needs.Busy && !r.inSet(unit) // a set replaces its units, within its budget
+	// A set replaces its units, within its budget. A unit that needs this agent could run nowhere else.
+	c.evacuated = evacuated && !needs.Busy && !r.inSet(unit) && needs.Agent == ""
 	next := transition(*s, c, time.Now())
-	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, needs.Busy))
+	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, &needs))
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 		if err == nil && next.Agent != s.Agent {
@@ -108,7 +109,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 }
 
 // awaited returns what a unit waits for on its agent, or why it has failed. The scheduler explains those that have no agent.
-func awaited(s *agent.UnitStatus, evacuated, busy bool) string {
+func awaited(s *agent.UnitStatus, evacuated bool, needs *agent.Needs) string {
 	switch {
 	case s.Phase == agent.Failed:
 		return "it has failed: " + cmp.Or(s.Message, s.Reason)
@@ -116,10 +117,12 @@ func awaited(s *agent.UnitStatus, evacuated, busy bool) string {
 		return ""
 	case s.Phase == agent.Stopping:
 		return fmt.Sprintf("%s has yet to stop it: %s", s.Agent, cmp.Or(s.Message, "the unit was evicted"))
-	case evacuated && busy:
+	case evacuated && needs.Busy:
 		return s.Agent + " is being drained, and the unit stays while it is busy"
+	case evacuated && needs.Agent != "":
+		return s.Agent + " is being drained, but the unit can run nowhere else"
 	case evacuated:
-		return s.Agent + " is being drained, and the unit stays until the minAvailable of its set lets it go"
+		return s.Agent + " is being drained, and the unit stays until its set can spare it"
 	case s.Phase == agent.Bound && s.Reason != "" && s.StartedAt != nil:
 		return fmt.Sprintf("%s has yet to restart it; start %d ended with: %s", s.Agent, s.Starts, cmp.Or(s.Message, s.Reason))
 	case s.Phase == agent.Bound:
@@ -140,6 +143,9 @@ func (r *unitController) examine(ctx context.Context, key controller.Key, s *age
 	lease, _ := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(s.Agent))
 	if live(lease) && !slices.Contains(agentapi.StateOf(lease).Runs, r.Units.String()) {
 		verdict.presence, verdict.why = gone, "has no runner for "+r.Units.Plural
+	}
+	if live(lease) && boundToPredecessor(lease, s.Fence) {
+		verdict.presence, verdict.why = gone, "was replaced by another machine"
 	}
 	if c.agent = verdict.presence; c.agent != present {
 		c.why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.why)

@@ -1,0 +1,128 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"go.uber.org/zap"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// Copies of one DataDir find each other in their Lease. The control plane asks an agent to write its Lease again when that has changed, so
+// the earlier process overwrites the later one within a heartbeat interval, and the later one sees that within another. A process that
+// finds another's start in a unit's status checks the Lease at once.
+
+// ErrCloned is returned by [Agent.Run] when a process that started earlier runs with a copy of its DataDir, as on a cloned machine. The
+// units stay with that process.
+var ErrCloned = errors.New("another machine runs this agent with a copy of its data directory: " +
+	"stop one of them, or join this one with a token, a name and a new data directory of its own")
+
+// errContested means that the process that has started a unit may still be running it.
+var errContested = errors.New("another process has started the unit")
+
+const (
+	// clonedFile in DataDir means that the last run returned ErrCloned.
+	clonedFile = "cloned"
+
+	// contestDelay is how long an earlier process has to show that it still runs a unit.
+	contestDelay = time.Second
+)
+
+// checkWriter returns ErrCloned if this process must yield to the last writer of its Lease.
+func (h *heartbeat) checkWriter(lease *coordinationv1.Lease) error {
+	switch last := agentapi.WriterOf(lease); {
+	case h.writer == 0:
+	case last.Outranks(h.writer) && inUse(lease):
+		h.cloned.Store(true)
+		if err := files.ReplacePath(filepath.Join(h.cfg.DataDir, clonedFile), nil, 0o600); err != nil {
+			h.cfg.Logger.Warn("cannot record that the agent is a clone; a restart may briefly run units twice", zap.Error(err))
+		}
+		return ErrCloned
+	case last.Number > h.writer:
+		h.overwritten = true
+	}
+	return nil
+}
+
+// reportClone warns of a later process, once this one has taken back its Lease and the status of its object.
+func (h *heartbeat) reportClone(stored kind.Instance) {
+	h.overwritten = false
+	h.cfg.Logger.Warn("another machine has started this agent with a copy of its data directory; that copy exits")
+	h.cfg.Kind.Stamp(stored)
+	h.events.Event(stored, corev1.EventTypeWarning, "AgentCloned",
+		"Another machine has started this agent with a copy of its data directory, and exits. Join each machine with its own name and directory")
+}
+
+func inUse(lease *coordinationv1.Lease) bool {
+	return lease.Spec.RenewTime != nil && !agentapi.Stopped(lease)
+}
+
+// checkKnownClone returns ErrCloned if the last run did, and the other copy still runs. So a service manager that restarts a clone does
+// not start units a second time. A known clone waits for the control plane, or until ctx is canceled.
+func (a *Agent) checkKnownClone(ctx context.Context) error {
+	path := filepath.Join(a.cfg.DataDir, clonedFile)
+	if _, err := os.Stat(path); err != nil {
+		return nil //nolint:nilerr // it is not known as a clone
+	}
+	failures := rungroup.NewFailures(a.cfg.Logger)
+	for {
+		one, cancel := context.WithTimeout(ctx, writeTimeout)
+		lease, err := client.For(a.Client(), kind.Lease).Get(one, agentapi.LeaseNamespace, a.id.Lease())
+		cancel()
+		switch {
+		case err == nil && inUse(lease):
+			return ErrCloned
+		case client.IgnoreNotFound(err) == nil:
+			return os.Remove(path)
+		}
+		failures.Report("check whether the agent is still a clone", err)
+		if !rungroup.Sleep(ctx, retryDelay) {
+			return ErrCloned
+		}
+	}
+}
+
+// confirmLease waits for a renewal of the Lease that begins after the call. In a clone that fails, which cancels the units' contexts.
+func (a *Agent) confirmLease(ctx context.Context) {
+	var renewed *latch
+	for renewed == nil {
+		a.leaseWanted.CompareAndSwap(nil, newLatch())
+		renewed = a.leaseWanted.Load()
+	}
+	notify(a.stateChanged)
+	select {
+	case <-renewed.done:
+	case <-ctx.Done():
+	}
+}
+
+// startedByOther reports whether a unit's status shows a run of another process, which has crashed or is a copy.
+func (w *worker) startedByOther(s *UnitStatus) bool {
+	return s.Keelson != nil && s.Keelson.Process != "" && s.Keelson.Process != w.agent.process
+}
+
+// contest puts this process into the status of a unit that another has started. If that one is still running, it does the same, and the
+// later of the two finds that it is a clone. ready is whether this process serves the unit.
+func (w *worker) contest(ctx context.Context, ready func() bool) error {
+	w.agent.confirmLease(ctx)
+	_, err := w.write(ctx, always, func(_ kind.Instance, s *UnitStatus) error {
+		if w.startedByOther(s) && s.Phase == Running {
+			s.Keelson.Process, s.Ready = w.agent.process, ready()
+		}
+		return nil
+	})
+	if err == nil && rungroup.Sleep(ctx, contestDelay) {
+		w.agent.confirmLease(ctx)
+	}
+	return err
+}

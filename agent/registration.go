@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// checkObject returns the agent's object. It creates that the first time, and afterwards notices its deletion.
+func (h *heartbeat) checkObject(ctx context.Context) (kind.Instance, error) {
+	objects := client.For(h.Client(), kind.Untyped(h.cfg.Kind))
+	stored, err := objects.Get(ctx, "", h.id.Name)
+	missing := apierrors.IsNotFound(err)
+	if missing && h.registered && h.cfg.Ephemeral && h.mayHaveBeenLost() {
+		h.cfg.Logger.Warn("the ephemeral agent was lost and its object deleted; registering again")
+		h.registered = false
+	}
+	switch {
+	case h.registered && missing:
+		return nil, fmt.Errorf("%w: its object was deleted", ErrRemoved)
+	case h.registered:
+		return stored, err
+	case missing:
+		stored, err = objects.Create(ctx, h.cfg.Object)
+	}
+	if err == nil && h.cfg.Ephemeral != (stored.GetLabels()[agentapi.EphemeralLabel] == "true") {
+		return nil, apierrors.NewBadRequest(fmt.Sprintf("Ephemeral is %t, unlike the label %s of the existing object: change one of them, "+
+			"or delete the object", h.cfg.Ephemeral, agentapi.EphemeralLabel))
+	}
+	return stored, err
+}
+
+// mayHaveBeenLost reports whether nearly a timeout has passed since the last heartbeat that left the agent registered.
+func (h *heartbeat) mayHaveBeenLost() bool {
+	if s := h.confirmed; s != nil {
+		return s.remaining(s.id) <= 0
+	}
+	return time.Since(h.written) > 3*h.interval
+}
+
+// writeLease creates or updates the Lease. To register, it applies the status of Config.Object in the same transaction.
+func (h *heartbeat) writeLease(ctx context.Context, lease *coordinationv1.Lease, stored kind.Instance) (*coordinationv1.Lease, error) {
+	leases := client.For(h.Client(), kind.Lease)
+	write, request := leases.Update, leases.UpdateRequest(lease)
+	if lease.ResourceVersion == "" {
+		write, request = leases.Create, leases.CreateRequest(lease)
+	}
+	if h.registered && !h.overwritten || !h.cfg.Kind.Status {
+		return write(ctx, lease)
+	}
+	status, err := h.prepareStatus(ctx, stored)
+	if err != nil {
+		return nil, err
+	}
+	responses, err := client.Transact(ctx, h.Client(), request, status)
+	if err != nil {
+		return nil, err
+	}
+	return responses[0].Object.(*coordinationv1.Lease), nil
+}
