@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -25,9 +26,12 @@ type Profile struct {
 	Signer     string
 	DNSName    string // of a serving certificate; empty for a client certificate
 
-	// Groups returns the subject's organizations for a new key. own is the holder's client certificate, or nil if it has no
-	// valid one.
+	// Groups returns the subject's organizations for a new key. own is the holder's client certificate, or nil if it
+	// enrolls.
 	Groups func(key crypto.PublicKey, own *x509.Certificate) []string
+
+	// Now returns the signer's time. Nil means time.Now.
+	Now func() time.Time
 }
 
 // Node returns the profiles of a kubelet's certificates. Source: Using Node Authorization, in the Kubernetes documentation.
@@ -68,6 +72,9 @@ func Open(dir *os.Root, p Profile, own *Certificate, log *zap.Logger) (*Certific
 	if log == nil {
 		log = zap.NewNop()
 	}
+	if p.Now == nil {
+		p.Now = time.Now
+	}
 	c := &Certificate{dir: dir, profile: p, log: log, obtaining: make(chan struct{}, 1)}
 	c.own = cmp.Or(own, c)
 	data, err := dir.ReadFile(p.file())
@@ -83,7 +90,10 @@ func Open(dir *os.Root, p Profile, own *Certificate, log *zap.Logger) (*Certific
 		return c, nil
 	}
 	if got := cert.Leaf.Subject.CommonName; got != p.CommonName {
-		return nil, fmt.Errorf("identity: %s is the certificate of %q, want %q: another %s has this directory", p.file(), got, p.CommonName, p.Holder)
+		name := got[strings.LastIndex(got, ":")+1:]
+		return nil, fmt.Errorf("identity: %s is the certificate of %q, want %q: another %s has this directory: "+
+			"start it with the name %q, or remove only the subdirectory %s and join with a token under the new name",
+			p.file(), got, p.CommonName, p.Holder, name, dir.Name())
 	}
 	c.current.Store(&cert)
 	return c, nil
@@ -103,7 +113,7 @@ func (c *Certificate) RenewErrors() int64 { return c.renewErrors.Load() }
 // Valid reports whether a certificate is present and has not expired.
 func (c *Certificate) Valid() bool {
 	cert := c.current.Load()
-	return cert != nil && time.Now().Before(cert.Leaf.NotAfter)
+	return cert != nil && c.profile.Now().Before(cert.Leaf.NotAfter)
 }
 
 // Certificate returns the current certificate, or an error if there is none yet.

@@ -42,14 +42,14 @@ func (c *Certificate) Run(ctx context.Context, cl client.Client) error {
 	for {
 		var due time.Duration // at once, if there is none
 		if cert := c.current.Load(); cert != nil {
-			early := c.profile.serves() && time.Now().Before(cert.Leaf.NotBefore)
+			early := c.profile.serves() && c.profile.Now().Before(cert.Leaf.NotBefore)
 			if behind = behind && early; behind || !early {
-				due = time.Until(renewAt(cert))
+				due = renewAt(cert).Sub(c.profile.Now())
 			}
 		}
 		if due <= 0 {
 			if err := c.Obtain(ctx, cl); err == nil {
-				behind = time.Now().Before(c.current.Load().Leaf.NotBefore)
+				behind = c.profile.Now().Before(c.current.Load().Leaf.NotBefore)
 			} else if ctx.Err() == nil {
 				c.renewErrors.Add(1)
 				c.log.Warn("the "+c.profile.Holder+"'s certificate could not be renewed", zap.String("file", c.profile.file()), zap.Error(err))
@@ -81,6 +81,19 @@ func pause(ctx context.Context, d time.Duration) bool {
 // until the certificate is issued, ctx is done, or the request is denied, fails or is deleted. The returned error wraps
 // any API error.
 func (c *Certificate) Obtain(ctx context.Context, cl client.Client) error {
+	var own *x509.Certificate
+	if cert := c.own.current.Load(); cert != nil {
+		own = cert.Leaf
+	}
+	return c.obtain(ctx, cl, own)
+}
+
+// Enroll is like Obtain for a client with a token. The new certificate inherits nothing from the current one.
+func (c *Certificate) Enroll(ctx context.Context, cl client.Client) error {
+	return c.obtain(ctx, cl, nil)
+}
+
+func (c *Certificate) obtain(ctx context.Context, cl client.Client, own *x509.Certificate) error {
 	select {
 	case c.obtaining <- struct{}{}:
 		defer func() { <-c.obtaining }()
@@ -94,10 +107,6 @@ func (c *Certificate) Obtain(ctx context.Context, cl client.Client) error {
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return fmt.Errorf("identity: encode key: %w", err)
-	}
-	var own *x509.Certificate
-	if c.own.Valid() {
-		own = c.own.current.Load().Leaf
 	}
 	template := &x509.CertificateRequest{Subject: pkix.Name{CommonName: c.profile.CommonName, Organization: c.profile.Groups(key.Public(), own)}}
 	usage := certificatesv1.UsageClientAuth

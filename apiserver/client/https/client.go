@@ -67,6 +67,9 @@ type Config struct {
 
 	Insecure bool // do not check the server's certificate: for tests, and for who checks what it says by other means
 
+	// VerifyConnection is as in tls.Config. With Insecure, it replaces the verification of the server's certificate. It may be nil.
+	VerifyConnection func(tls.ConnectionState) error
+
 	// Dial opens connections; nil means the net package's dialer. In one process give it a memory listener's.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
@@ -77,6 +80,9 @@ type Config struct {
 	// Observe is called concurrently for each attempt at a request, with the time until the response began, for metrics. The
 	// code is 0 if there was no response. It may be nil.
 	Observe func(method, host string, code int, took time.Duration)
+
+	// ObserveDate is called concurrently with the server's time, from the Date header of responses. It may be nil.
+	ObserveDate func(time.Time)
 
 	DisableCompression bool // do not ask for compressed responses, which saves CPU time on a fast network
 
@@ -122,6 +128,9 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Transport != nil && cfg.DisableCompression {
 		return nil, errors.New("https: Config.Transport cannot be combined with DisableCompression: set it on the transport")
 	}
+	if cfg.Transport != nil && cfg.VerifyConnection != nil {
+		return nil, errors.New("https: Config.Transport cannot be combined with VerifyConnection: set it on the transport")
+	}
 	if cfg.RootCAs != nil && len(cfg.CAData) > 0 {
 		return nil, errors.New("https: Config.RootCAs cannot be combined with CAData")
 	}
@@ -137,6 +146,7 @@ func New(cfg Config) (*Client, error) {
 		all = append(all, u)
 	}
 	tlsConfig := &tls.Config{ServerName: cfg.ServerName, InsecureSkipVerify: cfg.Insecure, NextProtos: []string{"h2", "http/1.1"}}
+	tlsConfig.VerifyConnection = cfg.VerifyConnection
 	if len(cfg.CAData) > 0 {
 		tlsConfig.RootCAs = x509.NewCertPool()
 		if !tlsConfig.RootCAs.AppendCertsFromPEM(cfg.CAData) {

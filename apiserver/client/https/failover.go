@@ -135,6 +135,11 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 		}
 		return nil, fmt.Errorf("https: %w", err)
 	}
+	if c.cfg.ObserveDate != nil {
+		if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
+			c.cfg.ObserveDate(date)
+		}
+	}
 	if m.detached {
 		detach()
 		body.servers = nil

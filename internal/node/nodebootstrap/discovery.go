@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -31,6 +30,9 @@ func (id *Identity) discover(ctx context.Context) (*x509.Certificate, error) {
 	}
 	defer func() { _ = c.Close() }()
 	info, err := client.For(c, kind.ConfigMap).Get(ctx, metav1.NamespacePublic, clusterinfo.Name)
+	if err != nil && id.bypassesProxy() {
+		info, err = client.For(c, kind.ConfigMap).Get(ctx, metav1.NamespacePublic, clusterinfo.Name)
+	}
 	switch {
 	case apierrors.IsNotFound(err) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err):
 		return nil, fmt.Errorf("the cluster at %s accepts no joins yet; use %s first: %w", servers[0], id.cfg.Joiner.TokenSource, err)
@@ -79,9 +81,4 @@ func caIn(bundle []byte, hash string) (*x509.Certificate, error) {
 
 func encodeCA(cert *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
-}
-
-func validNow(cert *x509.Certificate) bool {
-	now := time.Now()
-	return !now.Before(cert.NotBefore) && now.Before(cert.NotAfter)
 }

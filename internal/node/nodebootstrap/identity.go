@@ -3,14 +3,13 @@ package nodebootstrap
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
 	"os"
-	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,10 +18,10 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/certrotation"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/hostnet"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
 
@@ -52,12 +51,19 @@ type Identity struct {
 	Client  *https.Client   // authenticates as the node
 	Backoff hostnet.Backoff // of the connections to the API
 
-	cfg          Config
-	dir          *os.Root
-	trust        atomic.Pointer[trustedCAs]
-	announced    atomic.Pointer[announcement] // nil unless one is current
-	members      atomic.Int64                 // how many control planes were last discovered
-	own, serving *certrotation.Certificate
+	cfg              Config
+	dir              *os.Root
+	trust            atomic.Pointer[trustedCAs]
+	announced        atomic.Pointer[announcement] // nil unless one is current
+	members          atomic.Int64                 // how many control planes were last discovered
+	own, serving     *certrotation.Certificate
+	clock            clusterClock
+	announcedServers atomic.Pointer[string] // the version that was last announced
+	bypassed         sync.Map               // its keys are the addresses that are dialed directly before HTTPS_PROXY is tried
+
+	joined                 chan<- string // from WithRetries; nil without
+	accepted               bool          // a control plane has accepted the client certificate; only Open and then Run use it
+	pollTrust, pollServers chan struct{} // each ends the wait for the next poll
 }
 
 // Joined reports whether dir holds the files of a node that has joined a cluster.
@@ -66,9 +72,13 @@ func Joined(dir string) bool {
 	return err == nil
 }
 
-// Open loads the node's certificates, and asks the cluster for what is missing.
+// Open loads the node's certificates, and asks the cluster for what is missing. If the directory has joined before and no
+// control plane responds, it leaves that to Run.
 func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
-	id := &Identity{cfg: cfg}
+	id := &Identity{cfg: cfg, pollTrust: make(chan struct{}, 1), pollServers: make(chan struct{}, 1)}
+	id.clock.local, id.clock.log = agentapi.WallClock(ctx), cfg.Logger
+	id.joined, _ = ctx.Value(retriesKey{}).(chan string)
+	cfg.Joiner.Client.Now, cfg.Joiner.Serving.Now = id.clock.now, id.clock.now
 	if err := files.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("DataDir: %w", err)
 	}
@@ -86,32 +96,41 @@ func Open(ctx context.Context, cfg Config) (_ *Identity, err error) {
 	if id.serving, err = certrotation.Open(id.dir, cfg.Joiner.Serving, id.own, cfg.Logger); err != nil {
 		return nil, err
 	}
-	_, none := id.own.Certificate()
-	if none == nil {
-		if err := id.awaitClock(ctx); err != nil {
-			return nil, err
-		}
-	}
 	if id.Client, err = id.connect(https.Config{Certificate: id.own.Certificate, Observe: id.registerMetrics(cfg.Metrics)}); err != nil {
 		return nil, err
 	}
-	if err := id.throughOutage(ctx, func() error { return id.authenticate(ctx) }); err != nil {
-		return nil, err
+	id.trust.Store(newTrust("", ""))
+	if saved := id.savedTrust(); saved.knows(cfg.CAHash) {
+		id.trust.Store(saved)
 	}
-	if !id.serving.Valid() || !slices.Equal(id.serving.Groups(), id.own.Groups()) {
-		if err := id.throughOutage(ctx, func() error { return id.serving.Obtain(ctx, id.Client) }); err != nil {
-			return nil, err
-		}
+	if _, missing := id.own.Certificate(); id.trusts() || missing == nil && Joined(cfg.Dir) {
+		err = id.resume(ctx)
+	} else {
+		err = id.join(ctx, id.authenticate)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return id, nil
 }
 
-// authenticate loads or obtains the CAs and the client certificate.
+// join waits for the client certificate, which authenticate provides, and for the serving certificate.
+func (id *Identity) join(ctx context.Context, authenticate func(context.Context) error) error {
+	if err := id.throughOutage(ctx, authenticate); err != nil {
+		return err
+	}
+	if err := id.throughOutage(ctx, id.obtainServing); err != nil {
+		return err
+	}
+	id.accept()
+	return nil
+}
+
+// authenticate obtains the CAs, and the client certificate unless an earlier attempt has left one.
 func (id *Identity) authenticate(ctx context.Context) (err error) {
 	switch {
 	case id.own.Valid():
 		if err = id.loadCA(ctx); err == nil && id.cfg.Token != "" && id.Rejected(ctx) {
-			id.own.Forget()
 			err = id.bootstrap(ctx)
 		}
 	case id.cfg.Token != "":
@@ -119,50 +138,26 @@ func (id *Identity) authenticate(ctx context.Context) (err error) {
 			err = id.bootstrap(ctx)
 		}
 	default:
-		err = fmt.Errorf("this machine has no valid certificate, and Token is empty: create one with %s", id.cfg.Joiner.TokenSource)
+		err = id.missingToken()
 	}
 	return err
 }
 
-// awaitClock waits while both the node's certificate and the control plane's look expired. A control plane renews its
-// own, so this machine's clock is ahead, and the node's certificate will do once the clock is corrected.
-func (id *Identity) awaitClock(ctx context.Context) error {
-	rungroup.Retry(ctx, func() bool {
-		if id.own.Valid() {
-			return true
-		}
-		id.trust.Store(id.savedTrust()) // if it is empty, the request fails
-		c, err := id.connect(https.Config{})
-		if err != nil {
-			return true
-		}
-		defer func() { _ = c.Close() }()
-		_, err = Servers(ctx, c)
-		var invalid x509.CertificateInvalidError
-		if !errors.As(err, &invalid) || invalid.Reason != x509.Expired || invalid.Cert.IsCA {
-			return true
-		}
-		id.cfg.Logger.Warn("this machine's clock differs from the control plane's; waiting for it to be corrected", zap.Error(err))
-		return false
-	})
-	return ctx.Err()
+func (id *Identity) missingToken() error {
+	return fmt.Errorf("this machine has no valid certificate, and Token is empty: create one with %s, and restart with it",
+		id.cfg.Joiner.TokenSource)
 }
 
-// loadCA reads the cluster's CAs. It fetches them again if the file is missing or corrupt, if it does not know
-// Config.CAHash, or if the control plane may have had to issue the CA's certificate again.
+// loadCA reads the cluster's CAs. It fetches them again if the file is missing or corrupt, or does not know Config.CAHash.
 func (id *Identity) loadCA(ctx context.Context) error {
 	saved := id.savedTrust()
-	known := saved.knows(id.cfg.CAHash)
-	if id.trust.Store(saved); known && validNow(saved.anchors[0]) {
+	if saved.knows(id.cfg.CAHash) {
+		id.trust.Store(saved)
 		return nil
 	}
 	err := id.discoverTrust(ctx)
 	fetched := id.trust.Load()
 	switch {
-	case err != nil && known:
-		id.trust.Store(saved)
-		id.cfg.Logger.Warn("the cluster's CA is not valid at the current time, and cannot be fetched again: check the clock", zap.Error(err))
-		return nil
 	case err != nil && len(saved.anchors) == 0:
 		return fmt.Errorf("%s is missing or corrupt in %s: %w", caFile, id.cfg.Dir, err)
 	case err != nil:
@@ -185,7 +180,8 @@ func (id *Identity) loadCA(ctx context.Context) error {
 func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 	all := id.ordered(id.savedServers())
 	cfg.Server, cfg.Servers = all[0], all[1:]
-	cfg.RootCAs, cfg.ServerName, cfg.UserAgent, cfg.Dial = id.Roots, trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.dialAPI
+	cfg.Insecure, cfg.VerifyConnection, cfg.ObserveDate = true, id.verifyServer, id.clock.observe
+	cfg.ServerName, cfg.UserAgent, cfg.Dial = trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.dialAPI
 	cfg.DisableCompression = id.cfg.Joiner.DisableCompression
 	return https.New(cfg)
 }
@@ -202,7 +198,7 @@ func (id *Identity) bootstrap(ctx context.Context) error {
 	}
 	err = id.cfg.Joiner.Check(ctx, c, Joined(id.cfg.Dir))
 	if err == nil {
-		err = id.own.Obtain(ctx, c)
+		err = id.own.Enroll(ctx, c)
 	}
 	if apierrors.IsUnauthorized(err) {
 		tokenID, _, _ := strings.Cut(id.cfg.Token, ".")
@@ -223,22 +219,18 @@ func (id *Identity) admit(ctx context.Context) error {
 	return id.saveTrust(id.trust.Load())
 }
 
-// Groups returns the groups in the client certificate.
+// Groups returns the groups in the client certificate. They change when an agent enrolls again.
 func (id *Identity) Groups() []string { return id.own.Groups() }
 
 // ServerTLS returns the TLS configuration of the node's kubelet server.
 func (id *Identity) ServerTLS() *tls.Config {
-	return trust.KubeletTLS(id.serving.ForServer, id.Roots)
-}
-
-// Run renews the certificates and follows the CAs and the control planes until ctx is canceled.
-func (id *Identity) Run(ctx context.Context) error {
-	g := rungroup.New(ctx)
-	g.Go("client certificate", func(ctx context.Context) error { return id.own.Run(ctx, id.Client) })
-	g.Go("serving certificate", func(ctx context.Context) error { return id.serving.Run(ctx, id.Client) })
-	g.Go("CAs", id.followTrust)
-	g.Go("control planes", id.followServers)
-	return g.Wait()
+	current := func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return &tls.Config{
+			MinVersion: tls.VersionTLS13, GetCertificate: id.serving.ForServer,
+			ClientCAs: id.Roots(), ClientAuth: tls.RequestClientCert, VerifyConnection: id.verifyCaller,
+		}, nil
+	}
+	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: current}
 }
 
 // Close closes the connections and the directory.

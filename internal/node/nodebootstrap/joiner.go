@@ -27,6 +27,12 @@ type Joiner struct {
 	// DisableCompression is for a joiner that reads few objects. A compressed watch costs both ends more than it saves then.
 	DisableCompression bool
 
+	// WorksOffline is for a joiner that has work on its disk. It restarts even if a control plane denies it a new certificate.
+	WorksOffline bool
+
+	// WatchesServers is for a joiner that may watch the Endpoints of the control planes. Others call Identity.Announce.
+	WatchesServers bool
+
 	// Check runs with the token's client before the first certificate is requested. joined reports whether the directory
 	// has joined before.
 	Check func(ctx context.Context, c client.Client, joined bool) error
@@ -38,13 +44,13 @@ type Joiner struct {
 
 // Node returns the Joiner of a node that will register with the given name, labels and taints.
 func Node(node *corev1.Node) Joiner {
-	j := Joiner{Name: node.Name, TokenSource: `Cluster.JoinToken or "token create node"`}
+	j := Joiner{Name: node.Name, TokenSource: `Cluster.JoinToken or "token create node"`, WatchesServers: true}
 	j.Client, j.Serving = certrotation.Node(node.Name)
 	j.Check = func(ctx context.Context, c client.Client, joined bool) error {
 		other, err := client.For(c, kind.Node).Get(ctx, "", node.Name)
 		switch {
 		case err == nil && controller.NodeReady(other) && !joined:
-			return fmt.Errorf("Node.Name: the cluster has a node %s, which is ready: choose another name, or give this machine the DataDir that it had", node.Name)
+			return fmt.Errorf("Node.Name: the cluster has a node %s, which is ready: %w", node.Name, errNodeReady)
 		case apierrors.IsForbidden(err): // a token created by other means may not read nodes
 			return nil
 		}

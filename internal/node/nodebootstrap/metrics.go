@@ -23,7 +23,7 @@ func (id *Identity) registerMetrics(r prometheus.Registerer) func(method, host s
 			if err != nil {
 				return 0
 			}
-			return time.Until(cert.Leaf.NotAfter).Seconds()
+			return cert.Leaf.NotAfter.Sub(id.clock.now()).Seconds()
 		})
 		to.NewCounterFunc(prometheus.CounterOpts{Name: renewErrors, Help: "Number of failed renewals of the certificate."}, func() float64 {
 			return float64(c.RenewErrors())

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"strings"
+	"time"
 
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -14,22 +16,62 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// throughOutage repeats a step of the join while the control plane is unavailable. It fails if no server responds to the very first
-// request: that is how a mistyped address looks.
-func (id *Identity) throughOutage(ctx context.Context, step func() error) error {
-	err := step()
-	if !isOutage(err) || errors.As(err, new(unreachableError)) {
+// The limits of the delay between attempts to join. Each denied attempt leaves a CertificateSigningRequest behind.
+const (
+	minJoinDelay   = 250 * time.Millisecond
+	maxOutageDelay = 10 * time.Second
+	maxDenialDelay = time.Minute
+)
+
+// nameInUse is in the denial of an agent's certificate while its name is taken. Released control planes give no other sign of that.
+const nameInUse = "belongs to a live agent"
+
+var errNodeReady = errors.New("choose another name, or give this machine the DataDir that it had")
+
+type retriesKey struct{}
+
+// WithRetries returns a context with which Open also waits for a server that has never responded, and for a name that is in use.
+// joined receives the URL of a control plane once that has accepted the machine's certificate, during Open or Run.
+func WithRetries(ctx context.Context) (_ context.Context, joined <-chan string) {
+	c := make(chan string, 1)
+	return context.WithValue(ctx, retriesKey{}, c), c
+}
+
+// Retries reports whether a context is from WithRetries.
+func Retries(ctx context.Context) bool { return ctx.Value(retriesKey{}) != nil }
+
+// throughOutage repeats a step of the join while the control plane is unavailable. Without WithRetries, it fails if no server responds
+// to the very first request: that is how a mistyped address looks.
+func (id *Identity) throughOutage(ctx context.Context, step func(context.Context) error) error {
+	began := time.Now()
+	err := step(ctx)
+	if errors.As(err, new(unreachableError)) && id.joined == nil {
 		return err
 	}
-	rungroup.Retry(ctx, func() bool {
-		id.cfg.Logger.Warn("the control plane is unavailable; retrying the join", zap.Error(err))
-		err = step()
-		return !isOutage(err)
-	})
-	if isOutage(err) && !errors.Is(err, ctx.Err()) {
-		return errors.Join(err, ctx.Err())
+	for isOutage(err) || id.waitsOut(err) {
+		if ctx.Err() == nil {
+			id.cfg.Logger.Warn("cannot join yet; retrying", zap.Error(err))
+		}
+		if !rungroup.Sleep(ctx, id.retryDelay(began, err)) {
+			return errors.Join(err, ctx.Err())
+		}
+		err = step(ctx)
 	}
 	return err
+}
+
+// waitsOut reports whether err means that the name is in use, and the caller of Open wants to wait until it is free.
+func (id *Identity) waitsOut(err error) bool {
+	return id.joined != nil && err != nil && (errors.Is(err, errNodeReady) || strings.Contains(err.Error(), nameInUse))
+}
+
+// retryDelay returns the delay after a failed attempt, which grows with the time since the first.
+func (id *Identity) retryDelay(began time.Time, err error) time.Duration {
+	limit := maxDenialDelay
+	if isOutage(err) {
+		limit = maxOutageDelay
+	}
+	return id.Stagger(min(minJoinDelay+time.Since(began)/2, limit))
 }
 
 // unreachableError means that no server responded to the request for the cluster's CA.

@@ -55,8 +55,19 @@ func (id *Identity) dialWithProxy(ctx context.Context, network, address string) 
 	if via == nil {
 		return direct(ctx)
 	}
-	proxied := func(ctx context.Context) (net.Conn, error) { return dialThrough(ctx, via, address) }
-	conn, err := hostnet.Race(proxyHeadStart, proxied, direct)(ctx)
+	through := func(ctx context.Context) (net.Conn, error) { return dialThrough(ctx, via, address) }
+	proxied := checkRoute(through, func() { id.bypassed.Store(address, true) })
+	routes := []hostnet.Attempt{proxied, direct}
+	if _, ok := id.bypassed.Load(address); ok {
+		routes = []hostnet.Attempt{
+			checkRoute(direct, func() { id.bypassed.Delete(address) }),
+			func(ctx context.Context) (net.Conn, error) {
+				id.bypassed.Delete(address) // the direct route is no better
+				return proxied(ctx)
+			},
+		}
+	}
+	conn, err := hostnet.Race(proxyHeadStart, routes...)(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("no direct connection, and none through HTTPS_PROXY %s: %w", via.Host, err)
 	}

@@ -14,10 +14,11 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// serversInterval is how often a node looks for control planes. It may get the Endpoints object, but not watch it.
+// serversInterval is how often a machine looks for control planes without having been told of a change.
 const serversInterval = 30 * time.Second
 
 // Servers returns the URLs of the control planes in the Endpoints of the kubernetes Service, except those on loopback.
@@ -71,10 +72,19 @@ func (id *Identity) followServers(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			id.cfg.Logger.Info("cannot update the list of control planes", zap.Error(err))
 		}
-		if !id.awaitPoll(ctx, serversInterval, func(a *announcement) bool { return err == nil && a.servers == version }) {
+		if !id.awaitPoll(ctx, serversInterval, id.pollServers, func(a *announcement) bool { return err == nil && a.servers == version }) {
 			return nil
 		}
 	}
+}
+
+// watchServers tells followServers of each change. If an administrator has withdrawn the permission to watch, its polls remain.
+func (id *Identity) watchServers(ctx context.Context) error {
+	endpoints := controller.NewInformer(id.Client, kind.Endpoints, controller.InformerConfig{
+		Namespace: metav1.NamespaceDefault, FieldSelector: "metadata.name=kubernetes",
+	})
+	endpoints.OnChange(func(_, _ *corev1.Endpoints) { notify(id.pollServers) })
+	return endpoints.Run(ctx)
 }
 
 // CanFailOver reports whether several control planes are configured or have been discovered.

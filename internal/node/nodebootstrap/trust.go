@@ -26,14 +26,14 @@ const (
 	trustInterval    = 30 * time.Second // between requests for the cluster's CAs
 	rotationInterval = 5 * time.Second  // the same during a rotation
 	syncTimeout      = time.Minute
-	probeTimeout     = 3 * time.Second // a start with a token waits this long to hear whether its certificate still works
+	probeTimeout     = 3 * time.Second // a start waits this long to hear whether its certificate still works
 )
 
 // trustedCAs is the CAs that a node trusts. It is immutable.
 type trustedCAs struct {
 	bundle, former string              // as in the files
 	anchors        []*x509.Certificate // the issuing CA first
-	pool           *x509.CertPool
+	pool, undated  *x509.CertPool
 }
 
 func newTrust(bundle, former string) *trustedCAs {
@@ -41,6 +41,7 @@ func newTrust(bundle, former string) *trustedCAs {
 	for _, cert := range t.anchors {
 		t.pool.AddCert(cert)
 	}
+	t.undated = undatedPool(t.anchors)
 	return t
 }
 
@@ -67,6 +68,9 @@ func (t *trustedCAs) issuerOf(c *certrotation.Certificate) *x509.Certificate {
 
 // Roots returns the CAs that are trusted now. The pool must not be changed.
 func (id *Identity) Roots() *x509.CertPool { return id.trust.Load().pool }
+
+// trusts reports whether the cluster's CAs are known.
+func (id *Identity) trusts() bool { return len(id.trust.Load().anchors) > 0 }
 
 // savedTrust returns what the files hold, which has no anchors if they are missing or corrupt.
 func (id *Identity) savedTrust() *trustedCAs {
@@ -137,11 +141,16 @@ func (id *Identity) completeTrust(ctx context.Context, c client.Client) error {
 
 // Rejected reports whether a control plane says that the client certificate is revoked or from a retired CA.
 func (id *Identity) Rejected(ctx context.Context) bool {
-	c, err := id.connect(https.Config{Certificate: id.own.Certificate})
-	if err != nil {
-		return false
+	var err error
+	c := id.Client
+	if id.Expired() { // which can last, so it must not cost a connection each time
+		notify(id.pollTrust)
+	} else {
+		if c, err = id.connect(https.Config{Certificate: id.own.Certificate}); err != nil {
+			return false
+		}
+		defer func() { _ = c.Close() }()
 	}
-	defer func() { _ = c.Close() }()
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	_, err = id.fetchTrust(ctx, c, id.servingCA())
@@ -155,13 +164,13 @@ func (id *Identity) servingCA() string {
 	return ""
 }
 
-// followTrust follows renewals and rotations of the cluster's CA.
-func (id *Identity) followTrust(ctx context.Context) error {
+// followTrust follows renewals and rotations of the cluster's CA, until ctx is canceled or the client certificate has expired.
+func (id *Identity) followTrust(ctx context.Context) {
 	failures := rungroup.NewFailures(id.cfg.Logger)
 	for {
-		err := id.syncTrust(ctx)
-		if apierrors.IsUnauthorized(err) {
-			err = fmt.Errorf("%w: restart with a new token from %s", err, id.cfg.Joiner.TokenSource)
+		err := id.explain(id.syncTrust(ctx))
+		if id.Expired() {
+			return
 		}
 		if ctx.Err() == nil {
 			failures.Report("following the cluster's CA", err)
@@ -175,8 +184,8 @@ func (id *Identity) followTrust(ctx context.Context) error {
 		}
 		t := id.trust.Load()
 		digest := trust.Digest(t.bundle, t.former)
-		if !id.awaitPoll(ctx, interval, func(a *announcement) bool { return err == nil && a.cas == digest }) {
-			return nil
+		if !id.awaitPoll(ctx, interval, id.pollTrust, func(a *announcement) bool { return err == nil && a.cas == digest }) {
+			return
 		}
 	}
 }
@@ -190,12 +199,12 @@ func (id *Identity) syncTrust(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if old := id.trust.Load(); t.bundle != old.bundle || t.former != old.former {
+	if old := id.savedTrust(); t.bundle != old.bundle || t.former != old.former {
 		if err := id.saveTrust(t); err != nil {
 			return err
 		}
-		id.trust.Store(t)
 	}
+	id.trust.Store(t)
 	renewed := false
 	for _, c := range []*certrotation.Certificate{id.serving, id.own} {
 		if t.issuerOf(c) != t.anchors[0] {

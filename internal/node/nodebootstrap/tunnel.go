@@ -124,7 +124,7 @@ func (id *Identity) openTunnel(ctx context.Context) (net.Conn, error) {
 		return nil, err
 	}
 	cfg := &tls.Config{
-		ServerName: trust.ServerName, RootCAs: id.Roots(), NextProtos: []string{"http/1.1"},
+		ServerName: trust.ServerName, InsecureSkipVerify: true, VerifyConnection: id.verifyServer, NextProtos: []string{"http/1.1"},
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.own.Certificate() },
 	}
 	return tunnel.Open(ctx, tls.Client(conn, cfg), server)
