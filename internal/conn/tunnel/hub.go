@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -41,6 +42,7 @@ type Hub struct {
 	relays  *http.Transport // to other members
 	running context.Context // canceled when Run returns
 	stop    context.CancelFunc
+	streams streamlimit.Table
 
 	mu       sync.Mutex
 	tunnels  map[string]*tunnel  // by key

@@ -2,6 +2,7 @@ package tunnel
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -11,6 +12,9 @@ import (
 	"sync"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 )
 
@@ -35,7 +39,28 @@ type Route struct {
 }
 
 // Dial opens a connection to a machine, through its tunnel on any member or directly. The caller must authenticate the other end.
+// The connection counts against the streamlimit.Claim of ctx until it is closed. Beyond a limit, the error is a 429.
 func (h *Hub) Dial(ctx context.Context, route Route) (net.Conn, error) {
+	t := ticket{ID: rand.Text(), Claim: streamlimit.ClaimOf(ctx)}
+	release, err := h.streams.Take(route.Key, t.ID, t.Claim)
+	if err != nil {
+		return nil, err
+	}
+	ctx, reject := context.WithCancelCause(ctx)
+	defer reject(nil)
+	conn, err := h.race(ctx, route, h.search(route.Key, t, reject))
+	if err == nil {
+		return &cancelConn{conn, release}, nil
+	}
+	release()
+	if cause := context.Cause(ctx); apierrors.IsTooManyRequests(cause) {
+		return nil, cause
+	}
+	return nil, err
+}
+
+// race returns the first connection that the search for a tunnel, or the direct route, opens.
+func (h *Hub) race(ctx context.Context, route Route, search hostnet.Attempt) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	defer context.AfterFunc(h.running, cancel)()
@@ -44,7 +69,6 @@ func (h *Hub) Dial(ctx context.Context, route Route) (net.Conn, error) {
 		conn, directErr = route.Direct(ctx)
 		return conn, directErr
 	}
-	search := h.search(route.Key)
 	first := search
 	switch {
 	case route.Direct == nil:
@@ -72,13 +96,19 @@ func (h *Hub) Dial(ctx context.Context, route Route) (net.Conn, error) {
 	return nil, errNoTunnel
 }
 
-// search tries this member's tunnel, and then all other members at once.
-func (h *Hub) search(key string) hostnet.Attempt {
-	local := func(ctx context.Context) (net.Conn, error) { return h.dialLocal(ctx, key) }
+// search tries this member's tunnel, and then all other members at once. It calls reject if one of them reports a limit.
+func (h *Hub) search(key string, t ticket, reject func(error)) hostnet.Attempt {
+	local := func(ctx context.Context) (net.Conn, error) { return h.dialLocal(ctx, key, t) }
 	var others []hostnet.Attempt
 	for _, name := range h.members.Others() {
 		host := hex.EncodeToString([]byte(name)) // a member's name need not be a host name
-		others = append(others, func(ctx context.Context) (net.Conn, error) { return openStream(ctx, h.relays, host, key) })
+		others = append(others, func(ctx context.Context) (net.Conn, error) {
+			conn, err := openStream(ctx, h.relays, host, key, t.header())
+			if apierrors.IsTooManyRequests(err) {
+				reject(err)
+			}
+			return conn, err
+		})
 	}
 	if len(others) == 0 {
 		return local
@@ -86,18 +116,27 @@ func (h *Hub) search(key string) hostnet.Attempt {
 	return hostnet.Race(localHeadStart, local, hostnet.Race(0, others...))
 }
 
-func (h *Hub) dialLocal(ctx context.Context, key string) (net.Conn, error) {
+func (h *Hub) dialLocal(ctx context.Context, key string, stream ticket) (net.Conn, error) {
 	h.demand(ctx, key)
 	t := h.acquire(key)
 	if t == nil {
 		return nil, errNoTunnel
 	}
-	conn, err := openStream(ctx, t.client, "tunnel", "")
+	releaseShare, err := h.streams.Take(key, stream.ID, stream.Claim)
 	if err != nil {
 		h.release(t)
 		return nil, err
 	}
-	return &cancelConn{conn, sync.OnceFunc(func() { h.release(t) })}, nil
+	release := sync.OnceFunc(func() {
+		releaseShare()
+		h.release(t)
+	})
+	conn, err := openStream(ctx, t.client, "tunnel", "", http.Header{})
+	if err != nil {
+		release()
+		return nil, errNoTunnel
+	}
+	return &cancelConn{conn, release}, nil
 }
 
 func (h *Hub) dialMember(_ context.Context, _, address string) (net.Conn, error) {
@@ -111,7 +150,11 @@ func (h *Hub) dialMember(_ context.Context, _, address string) (net.Conn, error)
 
 // relay connects another member's stream with a tunnel of this one. It never asks a third member.
 func (h *Hub) relay(w http.ResponseWriter, r *http.Request) {
-	conn, err := h.dialLocal(r.Context(), strings.TrimPrefix(r.URL.Path, "/"))
+	conn, err := h.dialLocal(r.Context(), strings.TrimPrefix(r.URL.Path, "/"), ticketOf(r.Header))
+	if apierrors.IsTooManyRequests(err) {
+		http.Error(w, err.Error(), http.StatusTooManyRequests)
+		return
+	}
 	if err != nil {
 		w.WriteHeader(http.StatusNotFound)
 		return

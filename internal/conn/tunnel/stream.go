@@ -7,13 +7,15 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 )
 
 const (
-	maxStreams   = 1000
+	maxStreams   = streamlimit.Total
 	streamWindow = 512 << 10
 
 	// The client pings first, so that an idle connection has one ping in each interval and not two.
@@ -52,14 +54,19 @@ func serveStreams(ctx context.Context, conn net.Conn, handler http.HandlerFunc) 
 }
 
 // openStream opens a stream and returns it as a connection. ctx bounds only the opening. Closing the connection resets the stream.
-func openStream(ctx context.Context, over http.RoundTripper, host, key string) (net.Conn, error) {
+func openStream(ctx context.Context, over http.RoundTripper, host, key string, header http.Header) (net.Conn, error) {
 	lifetime, cancel := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, cancel)
 	body, input := io.Pipe()
 	context.AfterFunc(lifetime, func() { _ = body.Close() }) // the transport does not see a cancellation while it reads
 	target := &url.URL{Scheme: "http", Host: host, Path: "/" + key}
-	req := &http.Request{Method: http.MethodPost, URL: target, Header: http.Header{}, Body: body}
+	req := &http.Request{Method: http.MethodPost, URL: target, Header: header, Body: body}
 	resp, err := over.RoundTrip(req.WithContext(lifetime))
+	if err == nil && resp.StatusCode == http.StatusTooManyRequests {
+		message, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // the status is enough
+		_ = resp.Body.Close()
+		err = streamlimit.Exceeded(strings.TrimSpace(string(message)))
+	}
 	if canceled := !detach(); err == nil && (canceled || resp.StatusCode != http.StatusOK) {
 		_ = resp.Body.Close()
 		err = errNoTunnel

@@ -1,0 +1,117 @@
+package streamlimit
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+)
+
+// Limits on the streams to one machine.
+const (
+	Total            = 1000
+	AllUsers         = 950 // the rest is for the control plane's own requests
+	PerAdministrator = 750
+	PerUnit          = 500
+	PerUser          = 250
+)
+
+// Claim specifies whose shares a stream counts against. The zero value is for the control plane itself, and for streams that come from
+// members of earlier releases. Members send it to each other as JSON.
+type Claim struct {
+	User  string `json:"user,omitempty"`  // as messages show it, like Unit
+	Share int    `json:"share,omitempty"` // the user's limit
+	Unit  string `json:"unit,omitempty"`
+}
+
+type claimKey struct{}
+
+// WithClaim returns a context for dialing a machine.
+func WithClaim(ctx context.Context, c Claim) context.Context {
+	return context.WithValue(ctx, claimKey{}, c)
+}
+
+// ClaimOf returns a context's Claim, or the zero value.
+func ClaimOf(ctx context.Context) Claim {
+	c, _ := ctx.Value(claimKey{}).(Claim)
+	return c
+}
+
+// Table counts open streams. The zero value is ready for concurrent use.
+type Table struct {
+	mu       sync.Mutex
+	machines map[string]map[string]*stream // by machine and ID; without empty maps
+}
+
+type stream struct {
+	Claim
+	attempts int
+}
+
+// Take counts a stream until release is called, or returns a 429 that names the limit. Concurrent attempts to open one stream have the
+// same id, and count once. release may be called more than once.
+func (t *Table) Take(machine, id string, c Claim) (release func(), err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.machines[machine][id] == nil {
+		if err := check(t.machines[machine], c); err != nil {
+			return nil, err
+		}
+		if t.machines == nil {
+			t.machines = map[string]map[string]*stream{}
+		}
+		if t.machines[machine] == nil {
+			t.machines[machine] = map[string]*stream{}
+		}
+		t.machines[machine][id] = &stream{Claim: c}
+	}
+	t.machines[machine][id].attempts++
+	return sync.OnceFunc(func() { t.release(machine, id) }), nil
+}
+
+func (t *Table) release(machine, id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	open := t.machines[machine]
+	open[id].attempts--
+	if open[id].attempts == 0 {
+		delete(open, id)
+	}
+	if len(open) == 0 {
+		delete(t.machines, machine)
+	}
+}
+
+func check(open map[string]*stream, c Claim) error {
+	if c.User == "" {
+		return within(len(open), Total, "all users and the control plane")
+	}
+	var ofUser, ofUnit int
+	for _, s := range open {
+		if s.User == c.User {
+			ofUser++
+		}
+		if s.Unit == c.Unit {
+			ofUnit++
+		}
+	}
+	if err := within(ofUser, c.Share, c.User); err != nil {
+		return err
+	}
+	if err := within(ofUnit, PerUnit, c.Unit); err != nil {
+		return err
+	}
+	return within(len(open), AllUsers, "all users together")
+}
+
+func within(open, limit int, whose string) error {
+	if open < limit {
+		return nil
+	}
+	return Exceeded(fmt.Sprintf("too many streams to one machine for %s: the limit is %d; close some logs, exec sessions or other streams",
+		whose, limit))
+}
+
+// Exceeded returns the error of Take with a message. It has no Retry-After, because streams last long and clients would hide it meanwhile.
+func Exceeded(message string) error { return apierrors.NewTooManyRequests(message, 0) }
