@@ -26,6 +26,17 @@ func Unmarshal(data []byte, out any) error {
 
 // Parse returns the syntax tree of a file of one document, or nil if the file is empty. Its keys are unique and its aliases are bounded.
 func Parse(data []byte) (*yaml.Node, error) {
+	root, err := parseSyntax(data)
+	if err != nil || root == nil {
+		return nil, err
+	}
+	if err := check(root); err != nil {
+		return nil, err
+	}
+	return root, nil
+}
+
+func parseSyntax(data []byte) (*yaml.Node, error) {
 	docs, err := Documents(data)
 	if err != nil || len(docs) == 0 {
 		return nil, err
@@ -42,13 +53,18 @@ func Parse(data []byte) (*yaml.Node, error) {
 	if len(root.Content) == 0 {
 		return nil, nil
 	}
-	if err := checkPasted(&root); err != nil {
-		return nil, err
-	}
-	if err := root.Decode(new(any)); err != nil {
-		return nil, fmt.Errorf("yaml: %s", strings.Join(strings.Fields(strings.TrimPrefix(err.Error(), "yaml: ")), " "))
-	}
 	return root.Content[0], nil
+}
+
+// check rejects pasted characters, duplicate keys and unbounded aliases.
+func check(n *yaml.Node) error {
+	if err := checkPasted(n); err != nil {
+		return err
+	}
+	if err := n.Decode(new(any)); err != nil {
+		return fmt.Errorf("yaml: %s", strings.Join(strings.Fields(strings.TrimPrefix(err.Error(), "yaml: ")), " "))
+	}
+	return nil
 }
 
 // checkPasted finds the characters that YAML takes for a part of an unquoted value, although they were meant as its syntax.
@@ -77,10 +93,18 @@ func checkPasted(n *yaml.Node) error {
 type Value struct {
 	node *yaml.Node
 	path string
+	item bool // it is an item of a list, which UnmarshalWithLists has not checked
 }
 
 // Decode decodes the value as Unmarshal does.
-func (v Value) Decode(out any) error { return v.into(reflect.ValueOf(out).Elem()) }
+func (v Value) Decode(out any) error {
+	if v.item {
+		if err := check(v.node); err != nil {
+			return err
+		}
+	}
+	return v.into(reflect.ValueOf(out).Elem())
+}
 
 func (v Value) errorf(format string, args ...any) error {
 	if v.path == "" {
@@ -154,7 +178,7 @@ func (v Value) intoSlice(out reflect.Value) error {
 	}
 	out.Set(reflect.MakeSlice(out.Type(), len(v.node.Content), len(v.node.Content)))
 	for i, item := range v.node.Content {
-		if err := (Value{item, fmt.Sprintf("%s[%d]", v.path, i)}).into(out.Index(i)); err != nil {
+		if err := (Value{node: item, path: fmt.Sprintf("%s[%d]", v.path, i), item: true}).into(out.Index(i)); err != nil {
 			return err
 		}
 	}
@@ -186,9 +210,9 @@ func (v Value) intoStruct(out reflect.Value) error {
 		i := slices.IndexFunc(names, func(name string) bool { return strings.EqualFold(name, e.key.Value) })
 		switch {
 		case i < 0:
-			return Value{e.key, v.path}.errorf("unknown field %q: want one of %s", e.key.Value, strings.Join(names, ", "))
+			return Value{node: e.key, path: v.path}.errorf("unknown field %q: want one of %s", e.key.Value, strings.Join(names, ", "))
 		case given[i]:
-			return Value{e.key, v.path}.errorf("duplicate field %q: want %s only once", e.key.Value, names[i])
+			return Value{node: e.key, path: v.path}.errorf("duplicate field %q: want %s only once", e.key.Value, names[i])
 		}
 		given[i] = true
 		if err := v.child(names[i], e.value).into(fields[i]); err != nil {
@@ -199,7 +223,7 @@ func (v Value) intoStruct(out reflect.Value) error {
 }
 
 func (v Value) child(name string, node *yaml.Node) Value {
-	return Value{node, strings.TrimPrefix(v.path+"."+name, ".")}
+	return Value{node: node, path: strings.TrimPrefix(v.path+"."+name, ".")}
 }
 
 // fieldsOf returns the fields of a struct, including those of embedded structs, with their names in JSON.

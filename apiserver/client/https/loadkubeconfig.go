@@ -94,7 +94,7 @@ type kubeconfigIndex struct {
 
 func parseKubeconfig(data []byte, read func(name string) ([]byte, error)) (cfg Config, tokenPath string, err error) {
 	var f kubeconfigIndex
-	if err := yamlfile.Unmarshal(data, &f); err != nil {
+	if err := yamlfile.UnmarshalWithLists(data, &f, "clusters", "contexts", "users"); err != nil {
 		return Config{}, "", err
 	}
 	if cmp.Or(f.APIVersion, "v1") != "v1" || cmp.Or(f.Kind, "Config") != "Config" {
@@ -126,9 +126,9 @@ func decodeEntry(entries []yamlfile.Value, list, name string, out any) error {
 	var names []string
 	found := false
 	for _, entry := range entries {
-		other, err := nameOfEntry(entry)
-		if err != nil {
-			return err
+		var other string
+		if entry.Field("name").Decode(&other) != nil {
+			continue
 		}
 		names = append(names, other)
 		if other != name {
@@ -142,23 +142,16 @@ func decodeEntry(entries []yamlfile.Value, list, name string, out any) error {
 			return err
 		}
 	}
-	if !found {
-		return fmt.Errorf("not among the file's %s: want one of %q", list, names)
+	if found {
+		return nil
 	}
-	return nil
-}
-
-func nameOfEntry(entry yamlfile.Value) (name string, err error) {
-	var fields map[string]yamlfile.Value
-	if err := entry.Decode(&fields); err != nil {
-		return "", err
-	}
-	for key, value := range fields {
-		if strings.EqualFold(key, "name") {
-			err = value.Decode(&name)
+	missing := fmt.Errorf("not among the file's %s: want one of %q", list, names)
+	for _, entry := range entries { // A mistake may hide the name.
+		if err := entry.Decode(new(map[string]yamlfile.Value)); err != nil {
+			return fmt.Errorf("%w; %w", missing, err)
 		}
 	}
-	return name, err
+	return missing
 }
 
 func (c cluster) into(cfg *Config, read func(string) ([]byte, error)) (err error) {

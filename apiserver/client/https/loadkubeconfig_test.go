@@ -125,6 +125,8 @@ func TestKubeconfigMistakes(t *testing.T) {
 		{"current", "```yaml\ncurrent", "line 1 is Markdown"},
 		{"token: t", "token-file: t", `line 8: users[0].user: unknown field "token-file": want one of client-certificate`},
 		{"token: t", "token: t, token: u", `line 8: mapping key "token" already defined`},
+		{"name: u", "name: “u”", "line 7 has typographic quotes"},
+		{"{token: t}", "&a {<<: *a}", "contains itself"},
 		{"users:", "user:", `line 6: unknown field "user"`},
 		{"users:", "users:\n- name: u", "two users have this name"},
 		{"token: t", "client-key-data: key!", "line 8: users[0].user.client-key-data: want base64"},
@@ -143,6 +145,13 @@ func TestKubeconfigEntriesOfOtherContextsDoNotMatter(t *testing.T) {
 	got, err := https.ParseKubeconfig([]byte(plainKubeconfig + "- {name: cloud, user: {exec: {command: login}, newer: true}}\n"))
 	require.NoError(t, err)
 	require.Equal(t, "t", got.Token)
+	for _, entry := range []string{"{name: b, a: “t”}", "{name: b, a: {k: 1, k: 2}}", "{name: [b]}", "text", "null", "&a {<<: *a}"} {
+		for _, list := range []string{"contexts:", "clusters:", "users:"} {
+			got, err := https.ParseKubeconfig([]byte(strings.Replace(plainKubeconfig, list, list+"\n- "+entry, 1)))
+			require.NoError(t, err, "%s %s", list, entry)
+			require.Equal(t, "t", got.Token)
+		}
+	}
 }
 
 func TestKubeconfigOfRKE(t *testing.T) {
