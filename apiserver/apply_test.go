@@ -129,7 +129,7 @@ func TestApplyRefuses(t *testing.T) {
 		"no kind":        {`{"metadata":{"name":"lobby"}}`, nil, metav1.StatusReasonBadRequest, "invalid object type"},
 		"version":        {`{"apiVersion":"games.example.com/v2","kind":"Fleet"}`, nil, metav1.StatusReasonBadRequest, "v2"},
 		"unknown field":  {head + `},"spec":{"sise":1}}`, nil, metav1.StatusReasonBadRequest, ".spec.sise: field not declared in schema"},
-		"wrong type":     {head + `},"spec":{"size":"x"}}`, nil, metav1.StatusReasonBadRequest, `.spec.size: expected numeric (int or float), got string`},
+		"wrong type":     {head + `},"spec":{"size":"x"}}`, nil, metav1.StatusReasonInvalid, `spec.size: Invalid value: "x": must be an integer`},
 		"duplicate":      {"spec: {}\n" + fleetHead + "spec: {}", nil, metav1.StatusReasonBadRequest, "error strict decoding patch"},
 		"stale":          {head + `,"resourceVersion":"1"},"spec":{"size":3}}`, nil, metav1.StatusReasonConflict, "the object has been modified; please apply your changes to the latest version and try again"},
 		"another uid":    {head + `,"uid":"x"}}`, nil, metav1.StatusReasonInvalid, "metadata.uid: Invalid value: \"x\": field is immutable"},

@@ -25,6 +25,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	kjsonpatch "github.com/keelson-dev/keelson/apiserver/internal/jsonpatch"
+	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -132,8 +133,11 @@ func (c *call) decodePatched(ctx context.Context, k *kind.Kind, document []byte,
 	}
 	obj, err := k.DecodeRequest(document, c.req.FieldValidation != metav1.FieldValidationIgnore)
 	var strict *kind.StrictError
+	var wrong *mismatch.Error
 	switch {
 	case errors.As(err, &strict):
+	case errors.As(err, &wrong):
+		return nil, invalid(c.kind, c.req.Name, wrong.Fields)
 	case errors.Is(err, kind.ErrWrongKind):
 		return nil, badRequest("patch %s: apiVersion and kind may not be changed: %v", c.kind, err)
 	case err != nil:

@@ -2,10 +2,12 @@ package apiserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -25,6 +27,9 @@ func (c *call) adopt() error {
 		return nil
 	}
 	own, err := retype(kind.Shallow(obj), c.req.Kind, c.kind)
+	if wrong, ok := errors.AsType[*mismatch.Error](err); ok {
+		return invalid(c.kind, obj.GetName(), wrong.Fields)
+	}
 	if err != nil {
 		return badRequest("%v", err)
 	}

@@ -1,6 +1,8 @@
 package crd
 
 import (
+	"slices"
+
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
@@ -19,6 +21,39 @@ func required(p *JSONSchemaProps) func(document map[string]any, subresource stri
 			}
 		}
 		return absent(&own, nil, document)
+	}
+}
+
+// needsItems reports whether a list or a map must not be empty.
+func needsItems(p *JSONSchemaProps) bool {
+	return p.MinItems != nil && *p.MinItems > 0 || p.MinProperties != nil && *p.MinProperties > 0
+}
+
+// fillNulls replaces null with an empty value in the required lists and maps that need items. Go encodes a nil one as null, which
+// validation skips.
+func fillNulls(p *JSONSchemaProps, v any) {
+	switch v := v.(type) {
+	case map[string]any:
+		for name, value := range v {
+			c, known := p.Properties[name]
+			switch a := p.AdditionalProperties; {
+			case !known && a != nil && a.Schema != nil:
+				fillNulls(a.Schema, value)
+			case value != nil:
+				fillNulls(&c, value)
+			case !needsItems(&c) || !slices.Contains(p.Required, name):
+			case c.Type == "array":
+				v[name] = []any{}
+			default:
+				v[name] = map[string]any{}
+			}
+		}
+	case []any:
+		if p.Items != nil && p.Items.Schema != nil {
+			for _, item := range v {
+				fillNulls(p.Items.Schema, item)
+			}
+		}
 	}
 }
 

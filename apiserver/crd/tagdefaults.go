@@ -99,6 +99,9 @@ func (b *schemaBuilder) exportStruct(p *JSONSchemaProps, f *structField) (requir
 	if f.Type.Kind() != reflect.Struct || p.Type != "object" || p.Default != nil || f.upstream() || f.omitZero && b.defaults[f.Type] == nil {
 		return false
 	}
+	if f.path == ".spec" && !f.omitZero && len(p.Required) > 0 { // see kind.Kind.Lacking
+		return true
+	}
 	zero := reflect.New(f.Type)
 	b.defaults.apply(zero)
 	data, err := json.Marshal(zero.Interface())

@@ -38,7 +38,7 @@ import (
 //   - listType (atomic, set or map), listMapKeys (JSON names separated by commas; implies map, and that the keys are
 //     required) and mapType (atomic or granular): how server-side apply merges. patchStrategy and patchMergeKey also work.
 //   - printColumn: a heading for kubectl get, with ",wide" for -o wide. On a list of conditions, the column shows the
-//     status of the condition with that type. NAME and AGE are added.
+//     status of the condition with that type. NAME and AGE are added, and so are the built-in columns of units, agents and sets.
 //   - selectable: "true" allows the field in field selectors.
 //   - scale: "replicas" on one integer in the spec and one in the status, and optionally "selector" on a string,
 //     add the scale subresource.
@@ -185,7 +185,7 @@ func (t *tagged) strategy() kind.Strategy {
 func (t *tagged) columns() []kind.Column {
 	columns := t.resource.columns()
 	for i, c := range columns {
-		columns[i].Cell = taggedCell(c.Cell).value
+		columns[i].Cell, columns[i].Additional = taggedCell(c.Cell).value, true
 	}
 	return columns
 }
@@ -201,6 +201,8 @@ func (t *tagged) validate(obj, old kind.Instance) field.ErrorList {
 	if err != nil {
 		return field.ErrorList{field.InternalError(nil, err)}
 	}
+	spec := t.schema().Properties["spec"]
+	fillNulls(&spec, now["spec"])
 	var before map[string]any
 	var errs field.ErrorList
 	if old == nil {
@@ -212,6 +214,7 @@ func (t *tagged) validate(obj, old kind.Instance) field.ErrorList {
 		if before, err = asJSON(old); err != nil {
 			return field.ErrorList{field.InternalError(nil, err)}
 		}
+		fillNulls(&spec, before["spec"])
 		if errs = validateChange(t.root, nil, now, before); len(errs) > 0 {
 			// Items with duplicate keys, stored before their list became a map, are not recognized as unchanged.
 			stored := validateChange(t.root, nil, before, before)

@@ -122,6 +122,9 @@ func (b *schemaBuilder) field(into *JSONSchemaProps, f *structField, prefix stri
 	if !required && b.export != nil {
 		required = b.exportStruct(p, f)
 	}
+	if required && b.export != nil && needsItems(p) && !strings.HasPrefix(f.path, ".status.") { // see fillNulls
+		p.Nullable = false
+	}
 	if required {
 		into.Required = append(into.Required, name)
 	}

@@ -1,6 +1,7 @@
 package fieldmanager
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
+	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -98,7 +100,7 @@ func (m *Manager) update(ctx context.Context, k *kind.Kind, subresource string, 
 //
 // The error is an *apierrors.StatusError: a 409 with a cause per field when others own what the configuration changes, unless
 // force takes the fields over; a 400 when the configuration does not fit the kind, which for a custom resource is
-// a 500, as in kube-apiserver.
+// a 500, as in kube-apiserver; a 422 for values that an application's Go type cannot hold.
 func (m *Manager) Apply(ctx context.Context, k *kind.Kind, subresource string, live kind.Instance, configuration map[string]any, manager string, force bool) (kind.Instance, error) {
 	if obj := m.quickApply(k, subresource, live, configuration, manager); obj != nil {
 		return obj, nil
@@ -120,6 +122,9 @@ func (m *Manager) apply(ctx context.Context, k *kind.Kind, subresource string, l
 		}
 	}()
 	obj, err := general.apply(live, &unstructured.Unstructured{Object: configuration}, manager, force)
+	if err != nil {
+		err = cmp.Or(wrongValues(k, configuration), err)
+	}
 	var status *apierrors.StatusError
 	switch {
 	case errors.As(err, &status):
@@ -139,6 +144,19 @@ func (m *Manager) apply(ctx context.Context, k *kind.Kind, subresource string, l
 	}
 	wholeSeconds(obj)
 	return obj, nil
+}
+
+// wrongValues returns an error if an application's Go type cannot hold a configuration. Its paths are those of the configuration,
+// where list items may have other indexes than in the merged object.
+func wrongValues(k *kind.Kind, configuration map[string]any) error {
+	if k.IsDynamic() || k.Protobuf() {
+		return nil
+	}
+	_, err := ownInstance(k, &unstructured.Unstructured{Object: configuration})
+	if wrong, ok := errors.AsType[*mismatch.Error](err); ok && !errors.Is(err, errLargeNumber) {
+		return apierrors.NewInvalid(k.GroupVersionKind().GroupKind(), wrong.Name, wrong.Fields)
+	}
+	return nil
 }
 
 // general returns the general path for a version and a subresource.

@@ -219,6 +219,9 @@ func instance(k *kind.Kind, in runtime.Object) (runtime.Object, error) {
 	return wrap(k, obj), nil
 }
 
+var errLargeNumber = fmt.Errorf("server-side apply knows whole numbers up to %d, use an update or a merge patch for larger ones",
+	int64(math.MaxInt64))
+
 // ownInstance makes an object of an application's Go type.
 func ownInstance(k *kind.Kind, u *unstructured.Unstructured) (runtime.Object, error) {
 	var large numbers
@@ -229,7 +232,7 @@ func ownInstance(k *kind.Kind, u *unstructured.Unstructured) (runtime.Object, er
 	obj, err := k.DecodeJSON(data, false)
 	switch {
 	case err != nil && large.some:
-		return nil, fmt.Errorf("%w: server-side apply knows whole numbers up to %d, use an update or a merge patch for larger ones", err, math.MaxInt64)
+		return nil, fmt.Errorf("%w: %w", err, errLargeNumber)
 	case err != nil:
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/jsonvalue"
+	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/packed"
 )
 
@@ -312,6 +313,9 @@ func (k *Kind) decodeJSON(data []byte, strict bool, from origin) (Instance, erro
 	} else {
 		err = kjson.UnmarshalCaseSensitivePreserveInts(data, obj)
 	}
+	if err != nil && from != fromStore && !k.IsDynamic() && !k.Protobuf() && !k.namesAnother(data) {
+		return nil, mismatch.Locate(err, data, k.GoType())
+	}
 	if err != nil {
 		return nil, err // clients of kube-apiserver know these texts
 	}
@@ -335,6 +339,12 @@ func (k *Kind) decodeJSON(data []byte, strict bool, from origin) (Instance, erro
 		return obj, &StrictError{problems}
 	}
 	return obj, nil
+}
+
+// namesAnother reports whether a document has another kind or version, so that its fields cannot be expected to fit.
+func (k *Kind) namesAnother(data []byte) bool {
+	gvk, err := identify(data)
+	return err == nil && (cmp.Or(gvk.Kind, k.Name) != k.Name || cmp.Or(gvk.Version, k.Version) != k.Version)
 }
 
 // StatusOf returns the addressable Status field of an object, or an invalid Value when it has none.

@@ -9,6 +9,7 @@ import (
 
 // Lacking returns an error for each required field that is missing from the JSON that a client sent and is not filled
 // in by defaulting. The subresource argument names the subresource being written, and is empty for the object itself.
+// An absent spec counts as an empty one, unless the Go type can omit it.
 func (k *Kind) Lacking(sent []byte, subresource string) field.ErrorList {
 	if k.Required == nil {
 		return nil
@@ -16,6 +17,9 @@ func (k *Kind) Lacking(sent []byte, subresource string) field.ErrorList {
 	var document map[string]any
 	if kjson.UnmarshalCaseSensitivePreserveInts(sent, &document) != nil {
 		return nil // it can't be read as an object either
+	}
+	if document != nil && document["spec"] == nil && subresource == "" && k.alwaysHasSpec() {
+		document["spec"] = map[string]any{}
 	}
 	errs := k.Required(document, subresource)
 	if len(errs) == 0 || k.Default == nil {
@@ -36,6 +40,13 @@ func (k *Kind) Lacking(sent []byte, subresource string) field.ErrorList {
 	}
 	fill(document, before, after)
 	return k.Required(document, subresource)
+}
+
+// alwaysHasSpec reports whether even an empty object is encoded with a spec. No stored object of such a kind lacks one.
+func (k *Kind) alwaysHasSpec() bool {
+	empty, _ := k.EncodeMap(k.New())
+	_, ok := empty["spec"].(map[string]any)
+	return ok
 }
 
 // fill puts into a document what is other after than before, where the document says nothing.

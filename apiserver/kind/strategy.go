@@ -159,6 +159,9 @@ type Column struct {
 	Description string
 	Priority    int32 // 0 is always shown, more only with -o wide
 	Cell        func(obj Instance, now time.Time) any
+
+	// Additional keeps the built-in columns of a kind of units, agents or sets, which its own columns otherwise replace.
+	Additional bool
 }
 
 // Scale reads and writes the replica count of a kind for its scale subresource.

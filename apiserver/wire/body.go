@@ -25,6 +25,7 @@ import (
 	yamlconv "sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/budget"
+	"github.com/keelson-dev/keelson/apiserver/internal/mismatch"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -222,6 +223,9 @@ func (g *goTypes) decode(
 		return nil, nil, unrecognized(k, body, err)
 	}
 	obj, err := k.DecodeRequest(data, validation != validateIgnore)
+	if wrong, ok := errors.AsType[*mismatch.Error](err); ok {
+		return nil, nil, apierrors.NewInvalid(k.GroupVersionKind().GroupKind(), wrong.Name, wrong.Fields)
+	}
 	var strict *kind.StrictError
 	if err != nil && !errors.As(err, &strict) {
 		said, unread := kjsonmeta.DefaultMetaFactory.Interpret(data)
@@ -230,21 +234,20 @@ func (g *goTypes) decode(
 		}
 		return nil, nil, badObject(k, *said, err)
 	}
-	if errs := k.Lacking(data, subresource); len(errs) > 0 {
-		return nil, nil, apierrors.NewInvalid(k.GroupVersionKind().GroupKind(), obj.GetName(), errs)
-	}
 	if strict != nil {
 		problems = append(problems, strict.Problems...)
 	}
-	if len(problems) == 0 || validation == validateIgnore {
-		return obj, nil, nil
+	var texts []string
+	if validation != validateIgnore {
+		for _, p := range problems {
+			texts = append(texts, p.Error())
+		}
 	}
-	texts := make([]string, len(problems))
-	for i, p := range problems {
-		texts[i] = p.Error()
-	}
-	if validation == validateStrict {
+	if validation == validateStrict && len(texts) > 0 {
 		return nil, nil, badObject(k, k.GroupVersionKind(), fmt.Errorf("strict decoding error: %s", strings.Join(texts, ", ")))
+	}
+	if errs := k.Lacking(data, subresource); len(errs) > 0 { // The warnings may show that the field is only misspelled.
+		return nil, texts, apierrors.NewInvalid(k.GroupVersionKind().GroupKind(), obj.GetName(), errs)
 	}
 	return obj, texts, nil
 }

@@ -80,10 +80,10 @@ func (c *call) body() error {
 			c.sent.Stamp(obj)
 		}
 	}
+	warn(c.w, warnings)
 	if err != nil {
 		return err
 	}
-	warn(c.w, warnings)
 	switch ns := obj.GetNamespace(); {
 	case ns == "" || !c.kind.Namespaced:
 		obj.SetNamespace(c.path.namespace)
