@@ -36,7 +36,7 @@ func (a Attempt) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s", a.Controller, display(a.Object))
 	if !a.Began.IsZero() {
-		fmt.Fprintf(&b, " at %s", a.Began.Format(time.TimeOnly))
+		fmt.Fprintf(&b, " at %s", clockTime(a.Began))
 		if len(a.Trigger) > 0 {
 			fmt.Fprintf(&b, ", as %s", a.Trigger)
 		}
@@ -56,10 +56,18 @@ func (a Attempt) String() string {
 		at   time.Time
 	}{{"next reconcile at", a.Next}, {"queued since", a.Queued}, {"reconciling since", a.Running}} {
 		if !when.at.IsZero() {
-			fmt.Fprintf(&b, "; %s %s", when.what, when.at.Format(time.TimeOnly))
+			fmt.Fprintf(&b, "; %s %s", when.what, clockTime(when.at))
 		}
 	}
 	return b.String()
+}
+
+// clockTime formats a time, with its date unless that is today.
+func clockTime(t time.Time) string {
+	if t.Format(time.DateOnly) == time.Now().In(t.Location()).Format(time.DateOnly) {
+		return t.Format(time.TimeOnly)
+	}
+	return t.Format(time.DateTime)
 }
 
 // Explanation explains the state of an object. It holds the attempts of the controllers that reconcile the object and

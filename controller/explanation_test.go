@@ -47,6 +47,14 @@ func ExampleManager_Explain() {
 	// <nil>
 }
 
+func TestAttemptHasTheDateOfAnotherDay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		now := time.Now().UTC()
+		a := Attempt{Began: now, Message: "waits", Next: now.Add(24 * time.Hour)}
+		require.Contains(t, a.String(), " at 00:00:00: waits; next reconcile at 2000-01-02 00:00:00")
+	})
+}
+
 func TestExplain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFake()
