@@ -356,6 +356,8 @@ func (s *Scheduler) gangWaits(ctx context.Context, members []*gangUnit, key coho
 	tried := why.Code == Failed || slices.ContainsFunc(members, func(m *gangUnit) bool { return m.c != nil })
 	if why.Code == Failed {
 		reason = corev1.PodReasonSchedulerError
+	} else if !tried && !members[0].u.key.kind.isPods() {
+		reason = reasonWaitingForGang
 	}
 	for _, m := range members {
 		if !tried {

@@ -35,6 +35,16 @@ func (q *queue) members(g gang) int {
 	return len(q.gangs[g])
 }
 
+// waitingOf returns the units of a gang that are in the queue.
+func (q *queue) waitingOf(g gang) (units []*Unit) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for e := range q.gangs[g] {
+		units = append(units, e.unit)
+	}
+	return units
+}
+
 // gather takes the others of a unit's gang, whatever they wait for, to be decided with it. It returns all in the queue's order.
 func (q *queue) gather(e *entry, u *Unit) []*gangUnit {
 	q.mu.Lock()

@@ -12,9 +12,18 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 )
 
+// reasonWaitingForGang is no failure: every gang is incomplete while it is being created. Pods keep kube-scheduler's reasons.
+const reasonWaitingForGang = "WaitingForGang"
+
 // refuse tells the user why a unit waits: an event, and for pods the PodScheduled condition, and where room is kept for them.
 func (s *Scheduler) refuse(ctx context.Context, u *Unit, reason, message string) {
 	message = u.key.kind.words.Replace(message)
+	if reason == reasonWaitingForGang {
+		if !s.queue.muted(u.key, message) && s.queue.news(u.key, message) {
+			s.recorder.Event(u.Object, corev1.EventTypeNormal, reason, "%s", message)
+		}
+		return
+	}
 	if reason == corev1.PodReasonUnschedulable && u.Pod.Status.NominatedNodeName == s.cache.claimOf(u.key) && s.queue.muted(u.key, message) {
 		return
 	}

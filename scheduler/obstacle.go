@@ -1,0 +1,123 @@
+package scheduler
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// maxObstacles is how many different objections Obstacle lists.
+const maxObstacles = 8
+
+// Obstacle returns what would keep a waiting unit from being placed even if all other units ended, or nil if it only waits for its
+// turn. It is much cheaper than [Scheduler.Explain]. Filters see each target without its units, but PreFilter sees the real ones.
+// The reason has no counts, so it seldom changes. Plugin is empty if several plugins object, or there is no target.
+func (s *Scheduler) Obstacle(obj kind.Instance) *Verdict {
+	u, v := s.unit(obj)
+	if v != nil {
+		return v
+	}
+	if !s.mine(u) || !s.queue.knows(u.key) {
+		return nil
+	}
+	if v = s.obstacle(u); v == nil {
+		return nil
+	}
+	reworded := *v
+	reworded.Reason = u.key.kind.words.Replace(v.Reason)
+	return &reworded
+}
+
+func (s *Scheduler) obstacle(u *Unit) *Verdict {
+	if d, _ := s.holdAt(u, Resources{}); d.Failed != nil {
+		return d.Failed
+	} else if d.held != nil {
+		return d.held
+	}
+	p := s.profile(u)
+	snapshot := *s.cache.take()
+	snapshot.Nominated = nil
+	c := NewCycle(u, &snapshot)
+	c.calls, c.begin, c.filters = s.calls, p.preFilters, p.filters
+	if v := c.PreFilter(); v != nil {
+		return v
+	}
+	if v := fitsNoEmptyTarget(c, p.vetoes(c)); v != nil || u.gang == (gang{}) {
+		return v
+	}
+	return s.gangObstacle(c)
+}
+
+// fitsNoEmptyTarget returns the objections to the cycle's unit, unless it fits a target that other units have left.
+func fitsNoEmptyTarget(c *Cycle, vetoes map[string]*Verdict) *Verdict {
+	reasons, plugins := map[string]bool{}, map[string]bool{}
+	for _, t := range c.Snapshot.Targets {
+		v := vetoes[t.Name]
+		if v == nil {
+			v = c.Fits(withoutUnits(t))
+		}
+		if v == nil {
+			return nil
+		}
+		reasons[v.Why()], plugins[v.Plugin] = true, true
+	}
+	if len(reasons) == 0 {
+		return RejectForGood("no nodes are available: there are none")
+	}
+	sorted := slices.Sorted(maps.Keys(reasons))
+	v := RejectForGood("no nodes are available, even when idle: %s", strings.Join(sorted[:min(len(sorted), maxObstacles)], "; "))
+	if len(plugins) == 1 {
+		v.Plugin = slices.Collect(maps.Keys(plugins))[0]
+	}
+	return v
+}
+
+// gangObstacle reports a gang that lacks members, or needs more members like the cycle's unit than its quota or all targets can hold.
+func (s *Scheduler) gangObstacle(c *Cycle) *Verdict {
+	u := c.Unit
+	rules, v := s.rules(u)
+	if v != nil {
+		return v
+	}
+	waiting := s.queue.waitingOf(u.gang)
+	need := s.missing(u, rules, s.cache.gang(u.gang), len(waiting))
+	if len(waiting) < need {
+		return Reject("gang %s needs %d at once, and has fewer", u.gang.name, rules.Min).by(u.gang.plugin)
+	}
+	for _, other := range waiting {
+		if !sameNeeds(u, other) {
+			need--
+		}
+	}
+	var used Resources
+	for range need - 1 {
+		used = used.plus(u.Requests)
+	}
+	if d, _ := s.holdAt(u, used); d.held != nil {
+		return d.held
+	}
+	for _, t := range c.Snapshot.Targets {
+		for t = withoutUnits(t); need > 0 && c.Fits(t) == nil; need-- {
+			t = t.With(u)
+		}
+		if need <= 0 {
+			return nil
+		}
+	}
+	return Reject("gang %s needs %d at once, and too few nodes are available, even when idle", u.gang.name, rules.Min).by(u.gang.plugin)
+}
+
+func sameNeeds(a, b *Unit) bool {
+	x, y := &a.Pod.Spec, &b.Pod.Spec
+	return reflect.DeepEqual(a.Requests, b.Requests) && maps.Equal(x.NodeSelector, y.NodeSelector) &&
+		reflect.DeepEqual(x.Affinity, y.Affinity) && reflect.DeepEqual(x.Tolerations, y.Tolerations)
+}
+
+func withoutUnits(t *Target) *Target {
+	empty := *t
+	empty.Units, empty.Requested = nil, Resources{}
+	return &empty
+}
