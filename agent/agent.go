@@ -45,7 +45,7 @@ func Ready(obj kind.Instance) bool { return obj.GetLabels()[agentapi.ReadyLabel]
 // Agent is a joined agent. Create it with Join, Run it, and Close it.
 type Agent struct {
 	cfg      Config
-	id       agentapi.ID
+	id       agentapi.ID // without the instance, which can change
 	identity *nodebootstrap.Identity
 	handler  http.Handler // nil if the agent serves nothing
 	listener net.Listener // nil without a Handler
@@ -79,8 +79,8 @@ type Agent struct {
 }
 
 // Join waits until the control plane has issued the agent's certificates. A later Join with the same DataDir loads them,
-// and needs neither a token nor a reachable control plane. An agent whose certificates expired while it was off needs a
-// new token.
+// and needs no token, reachable control plane or correct clock. If they have expired, Run starts the Stay units and keeps
+// trying to replace them. Only Join replaces a revoked certificate, with Config.Token.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{
 		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1), tunnelWanted: make(chan struct{}, 1),
@@ -123,14 +123,13 @@ func (a *Agent) join(ctx context.Context) (err error) {
 		a.handler = http.HandlerFunc(a.serveUnits)
 	}
 	if cfg.Handler != nil {
-		if err := a.listen(ctx); err != nil {
+		if err := a.listenIfRoutable(ctx); err != nil {
 			return fmt.Errorf("Listen: %w", err)
 		}
 	}
 	if a.identity, err = nodebootstrap.Open(ctx, bootstrap); err != nil {
 		return err
 	}
-	a.id, _ = agentapi.Parse(a.id.User(), a.identity.Groups())
 	a.events = controller.NewRecorder(a.Client(), "agent", a.id.Name)
 	for _, s := range a.supervisors {
 		if err := s.connect(); err != nil {
@@ -171,7 +170,8 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 	serving.Signer, serving.DNSName = agentapi.ServingSigner, agentapi.ServerName
 	return nodebootstrap.Joiner{
 		Name: a.id.Name, TokenSource: `AgentToken or "token create agent"`, Client: own, Serving: serving, DisableCompression: true,
-		Check: func(context.Context, client.Client, bool) error { return nil }, // the control plane guards the name
+		WorksOffline: true,
+		Check:        func(context.Context, client.Client, bool) error { return nil }, // the control plane guards the name
 		Admit: func(ctx context.Context, c client.Client) error {
 			if _, err := client.For(c, kind.Untyped(a.cfg.Kind)).Create(ctx, a.cfg.Object, client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {
 				return fmt.Errorf("Object: %w", err)
@@ -209,7 +209,7 @@ func (a *Agent) listen(ctx context.Context) (err error) {
 func (a *Agent) sourceAddress(ctx context.Context, port uint16) (string, error) {
 	ip, err := nodebootstrap.SourceIP(ctx, a.cfg.Servers[0])
 	if err != nil {
-		return "", fmt.Errorf("cannot detect this machine's address, so specify it: %w", err)
+		return "", fmt.Errorf("%w: %w", errNoAddress, err)
 	}
 	return net.JoinHostPort(ip, strconv.Itoa(int(port))), nil
 }

@@ -31,6 +31,7 @@ type heartbeat struct {
 	*Agent
 	dialog     dialog.Client
 	registered bool
+	holder     string         // the instance as of the last heartbeat
 	reported   agentapi.State // in the Lease
 	written    time.Time      // when the Lease was last written
 	renewed    int64          // see agentapi.Heartbeat
@@ -118,6 +119,7 @@ func (h *heartbeat) send(ctx context.Context) error {
 	if h.unwritable.Load() && h.canCreateDirs() {
 		h.unwritable.Store(false)
 	}
+	h.followIdentity()
 	if h.awaited == nil {
 		h.awaited = h.leaseWanted.Swap(nil)
 	}
@@ -188,7 +190,7 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 		lease = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: agentapi.LeaseNamespace, Name: h.id.Lease()}}
 	case err != nil:
 		return err
-	case lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity != h.id.Instance:
+	case lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity != h.instance():
 		return fmt.Errorf("%w: another agent has joined under its name; to join again, remove only the subdirectory pki of its data directory, "+
 			"and use a token and a free name", ErrRemoved)
 	}

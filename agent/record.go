@@ -44,22 +44,6 @@ func (s *supervisor) load(path string, into any) bool {
 	return err == nil
 }
 
-// saveUnit keeps a copy of a Stay unit.
-func (w *worker) saveUnit(unit kind.Instance) {
-	if w.policy.OnLost == Stay {
-		unit = w.kind.Copy(unit)
-		w.kind.Stamp(unit)
-		w.save(unitFile, unit)
-	}
-}
-
-// forgetUnit keeps a Stay unit from being started offline.
-func (w *worker) forgetUnit() {
-	if w.policy.OnLost == Stay {
-		w.remove(filepath.Join(w.dir, unitFile))
-	}
-}
-
 // canCreateDirs reports whether new units would get their directories.
 func (a *Agent) canCreateDirs() bool {
 	for _, s := range a.supervisors {

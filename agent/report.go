@@ -41,8 +41,8 @@ func (w *worker) begin(restart bool) (*attempt, error) {
 		if a.unit, err = w.write(ctx, func(error) bool { return false }, claim); err == nil || final(err) {
 			return a, err
 		}
-		if unreachable(err) {
-			a.unit, a.offline = w.unit(), true
+		if w.agent.disconnected(err) {
+			a.unit, a.offline = w.offlineUnit(), true
 			return a, w.wanted.Err()
 		}
 	}
@@ -126,7 +126,7 @@ func (w *worker) saveLog(ctx context.Context) {
 	}
 	if err == nil {
 		// An internal error, such as a full store, must not hold back the unit's status.
-		transient := func(err error) bool { return unreachable(err) && !apierrors.IsInternalError(err) }
+		transient := func(err error) bool { return w.agent.disconnected(err) && !apierrors.IsInternalError(err) }
 		err = w.retry(ctx, transient, func(ctx context.Context) error {
 			response, err := w.agent.Client().Do(ctx, request)
 			if err != nil {
@@ -153,6 +153,9 @@ func (w *worker) write(ctx context.Context, again func(error) bool, change func(
 		})
 		return err
 	})
+	if err == nil {
+		w.noteVersion(written)
+	}
 	return written, err
 }
 

@@ -18,7 +18,8 @@ var ErrUnbound = errors.New("the unit is no longer bound to this agent")
 
 // Task is one run of a unit. It is safe for concurrent use.
 type Task[U kind.Instance] struct {
-	// Unit is a copy of the unit as it was started. Its status has the fencing token and the grace period.
+	// Unit is a copy of the unit as it was started. Its status has the fencing token and the grace period. A Stay unit
+	// that starts offline gets the latest version that the agent has seen.
 	Unit U
 
 	// Log takes the unit's output. Writes never fail, and never wait for a reader.
@@ -47,7 +48,7 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	_, err := w.write(ctx, unreachable, func(unit kind.Instance, s *UnitStatus) error {
+	_, err := w.write(ctx, w.agent.disconnected, func(unit kind.Instance, s *UnitStatus) error {
 		if w.running.Load() != a {
 			return ErrUnbound
 		}

@@ -47,6 +47,9 @@ type worker struct {
 	overdue  *latch // the unit has outlived a grace period
 	finished *latch // work has returned
 
+	saved  savedUnit
+	saving chan struct{} // has a value while saved is in use
+
 	latest  atomic.Pointer[kind.Instance]
 	running atomic.Pointer[attempt] // nil between attempts
 	started atomic.Bool             // this worker has started the unit, or is claiming a start
@@ -59,6 +62,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w := &worker{
 		supervisor: s, key: controller.KeyOf(unit), binding: s.bindingOf(unit), policy: s.status(unit).Policy,
 		changed: make(chan struct{}, 1), unbound: newLatch(), overdue: newLatch(), finished: newLatch(),
+		saving: make(chan struct{}, 1),
 	}
 	w.perAgent = unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
 	w.inherited = !s.synced.isSet() && s.status(unit).Phase == Running
@@ -79,6 +83,7 @@ func (w *worker) update(unit kind.Instance) {
 		w.stop(cause)
 		w.forgetUnit()
 	}
+	w.noteVersion(unit)
 	notify(w.changed)
 }
 
