@@ -84,13 +84,15 @@ func (c *ControlPlane) Members(ctx context.Context) ([]Member, error) {
 }
 
 // CheckStop returns nil if the cluster keeps its quorum when a member stops: a majority of the voters, not counting that one, respond now
-// and have every acknowledged write. Otherwise the error says which do not.
+// and have every acknowledged write. Otherwise the error says which do not. It also fails for up to a minute while all of them have only
+// just joined, since agents and nodes may not know them yet.
 func (c *ControlPlane) CheckStop(ctx context.Context, name string) error {
 	return c.core.CheckStop(ctx, name)
 }
 
 // RemoveMember permanently removes a control plane from the cluster, whether it runs or not. Its Run returns store.ErrNotMember; delete its
 // DataDir then. RemoveMember refuses, with the reason, if the remaining voters would have no quorum. Concurrent calls are safe.
+// If all of them have only just joined, it waits up to a minute, until agents and nodes know one.
 func (c *ControlPlane) RemoveMember(ctx context.Context, name string) error {
 	return c.core.RemoveMember(ctx, name)
 }

@@ -54,12 +54,14 @@ func (c *Core) newGroup(ctx context.Context) *rungroup.Group {
 
 // BecomeReady lets requests of this process through. No later step may fail, because a joining member becomes a voter here.
 func (c *Core) BecomeReady(ctx context.Context) error {
+	c.markIfNew(ctx)
 	if err := c.finishJoin(ctx); err != nil {
 		return fmt.Errorf("Join: %w", err)
 	}
 	if ctx.Err() == nil {
 		close(c.ready)
 		c.followKeyRotations(ctx)
+		c.announceNewcomers(ctx)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ func (p *Program) memberList() *cobra.Command {
 func (p *Program) memberWait() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "wait NAME",
-		Short:   "Wait until the cluster would keep its quorum without a member",
+		Short:   "Wait until the cluster would keep its quorum, agents and nodes without a member",
 		Example: p.example("$0 member wait two && systemctl restart " + p.Name),
 		Args:    arguments(1, 1),
 	}
@@ -108,10 +108,10 @@ func (p *Program) memberWait() *cobra.Command {
 					pending = append(pending, fmt.Sprintf("%s (%s)", m.Name, cmp.Or(m.Problem, "a learner")))
 				}
 			}
-			if len(members) < 3 || len(pending) == 0 {
+			if len(members) < 3 {
 				return "", fmt.Errorf("the cluster has no quorum without %s: it takes three members to stop one", args[0])
 			}
-			return strings.Join(pending, ", "), nil
+			return cmp.Or(strings.Join(pending, ", "), "agents and nodes to learn of the new members"), nil
 		})
 		if err != nil {
 			return err
@@ -127,7 +127,7 @@ func (p *Program) memberRemove() *cobra.Command {
 		Example: p.example("$0 member remove two"),
 		Args:    arguments(1, 1),
 	}
-	return p.quick(withConfirmation(cmd), func(ctx context.Context, r *remote, args []string) error {
+	return p.remoteCommand(withTimeout(withConfirmation(cmd), 5*time.Minute), func(ctx context.Context, r *remote, args []string) error {
 		members, err := r.members(ctx)
 		if err == nil {
 			_, err = findMember(members, args[0])
@@ -141,7 +141,13 @@ func (p *Program) memberRemove() *cobra.Command {
 		if err := r.confirm(ctx, args[0]+" will stop, and can only join again with an empty data directory and another name."); err != nil {
 			return err
 		}
-		if err := r.call(ctx, http.MethodDelete, membersPath+"/"+url.PathEscape(args[0]), nil, nil); err != nil {
+		path := membersPath + "/" + url.PathEscape(args[0])
+		// A dry run is unavailable until agents and nodes know another member. The removal would wait for that without saying so.
+		dryRun := func() (string, error) { return "", r.call(ctx, http.MethodDelete, path+"?dryRun=All", nil, nil) }
+		if err := r.await(ctx, dryRun); err != nil {
+			return err
+		}
+		if err := r.call(ctx, http.MethodDelete, path, nil, nil); err != nil {
 			return err
 		}
 		return r.done("removed %s; delete its data directory, which holds the cluster's keys", args[0])

@@ -18,6 +18,8 @@ const quorumWait = 10 * time.Second
 // slowDisk is the one Problem that does not prevent a removal: a cluster on slow disks must be able to replace them.
 const slowDisk = "its disk is slow"
 
+const catchingUp = "it is catching up"
+
 // ErrNotFound means that no member has a name.
 var ErrNotFound = errors.New("no such member")
 
@@ -40,7 +42,11 @@ func List(ctx context.Context, s *store.Store) ([]Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	return summarize(probed), nil
+	all, marked := summarize(probed), newcomers(ctx, s)
+	for i, m := range all {
+		all[i].SafeToStop = m.SafeToStop && checkDiscovery(all, m.Name, marked) == nil
+	}
+	return all, nil
 }
 
 func summarize(probed []store.MemberStatus) []Member {
@@ -64,7 +70,7 @@ func summarize(probed []store.MemberStatus) []Member {
 		case impairment == slowDisk:
 			m.Problem = slowDisk
 		case p.Lag > 0:
-			m.Problem = "it is catching up"
+			m.Problem = catchingUp
 		}
 		if m.Healthy = m.Problem == ""; m.Name == "" {
 			m.Name = store.FirstMember
@@ -145,7 +151,8 @@ func checkQuorum(all []Member, name string, removed bool) error {
 	return nil
 }
 
-// Check returns a Refusal unless the cluster keeps its quorum when a member stops or is removed.
+// Check returns a Refusal unless the cluster keeps its quorum when a member stops or is removed. It returns another error while
+// agents and nodes may know no other member.
 func Check(ctx context.Context, s *store.Store, name string, removed bool) error {
 	waiting, cancel := context.WithTimeout(ctx, quorumWait)
 	defer cancel()
@@ -154,13 +161,21 @@ func Check(ctx context.Context, s *store.Store, name string, removed bool) error
 	if err != nil {
 		return err
 	}
-	return checkQuorum(all, name, removed)
+	if err := checkQuorum(all, name, removed); err != nil {
+		return err
+	}
+	return checkDiscovery(all, name, newcomers(ctx, s))
 }
 
 // Remove removes a member if the others keep their quorum. The store's leader decides that, together with the change. Check comes first
-// because it fails without a quorum instead of waiting, and because leaders of earlier releases check nothing.
+// because it fails without a quorum instead of waiting, and because leaders of earlier releases check nothing. Remove waits until
+// agents and nodes know another member.
 func Remove(ctx context.Context, s *store.Store, name string) error {
-	if err := Check(ctx, s, name, true); err != nil {
+	err := Check(ctx, s, name, true)
+	for errors.Is(err, errUndiscovered) && rungroup.Sleep(ctx, time.Second) {
+		err = Check(ctx, s, name, true)
+	}
+	if err != nil {
 		return err
 	}
 	removed, err := s.RemoveMemberIfPresent(ctx, name)

@@ -1,0 +1,26 @@
+package tunnel
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// refreshInterval keeps the machines of a large fleet from connecting all at once.
+const refreshInterval = 2 * time.Millisecond
+
+// RefreshStandbys makes the machines with a Standby connect again, one after the other. Their tunnels stay open.
+func (h *Hub) RefreshStandbys(ctx context.Context) {
+	h.mu.Lock()
+	all := slices.Collect(maps.Values(h.standbys))
+	h.mu.Unlock()
+	for _, s := range all {
+		if !rungroup.Sleep(ctx, refreshInterval) {
+			return
+		}
+		s.End()
+	}
+}
