@@ -135,8 +135,8 @@ func joinedNodes(dataDir string) []string {
 // Join makes this machine a node of a cluster that runs elsewhere. Run the returned node, and Close it afterwards.
 //
 // Join waits until the cluster has issued the node's certificates, which are renewed while the node
-// runs. A later Join with the same DataDir loads them and needs neither the token nor a reachable cluster. A machine
-// whose certificates expired while it was off, or were revoked, needs a new token. When a control plane fails or loses quorum, the node
+// runs. A later Join with the same DataDir loads them and needs neither the token nor a reachable cluster. The node
+// replaces expired certificates with a valid Token, and revoked ones only in Join. When a control plane fails or loses quorum, the node
 // switches to another. Logs, exec and port-forward reach it through a tunnel that it opens, so it can be behind NAT.
 func Join(ctx context.Context, cfg JoinConfig) (*Node, error) {
 	if err := cfg.complete(); err != nil {
@@ -182,7 +182,7 @@ func join(ctx context.Context, cfg *JoinConfig) (_ *Node, err error) {
 	kcfg := cfg.Node.kubeletConfig()
 	kcfg.NodeName, kcfg.Logger = n.name, cfg.Logger.Named("node") // it adds the node's name
 	if kcfg.Address == "" {
-		if kcfg.Address, err = nodebootstrap.SourceIP(ctx, cfg.Servers[0]); err != nil {
+		if kcfg.Address, err = n.identity.AwaitSourceIP(ctx); err != nil {
 			return nil, fmt.Errorf("Node.Kubelet.Address: empty, and this machine's address can't be told: %w", err)
 		}
 	}

@@ -146,12 +146,12 @@ func (n *node) run(cmd *cobra.Command, _ []string) error {
 	if err := n.addNetwork(cmd.Flags().Changed("healthz")); err != nil {
 		return err
 	}
+	ctx, accepted := command.WithJoinRetries(ctx)
 	joined, err := keelson.Join(ctx, *cfg)
 	if err != nil {
 		return err
 	}
-	command.SaveJoin(n.pkiDir(), cfg.Servers, cfg.Logger)
-	fmt.Fprintf(cmd.OutOrStdout(), "%s has joined %s\n", joined.Name(), cmp.Or(cfg.Servers...))
+	defer command.ReportJoin(cmd.OutOrStdout(), joined.Name(), accepted, func() { command.SaveJoin(n.pkiDir(), cfg.Servers, cfg.Logger) })()
 	defer command.NotifyReady(ctx, cfg.Logger)()
 	return errors.Join(joined.Run(ctx), joined.Close())
 }

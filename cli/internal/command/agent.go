@@ -74,13 +74,15 @@ func (p *Program) runAgent(cmd *cobra.Command, _ []string) (err error) {
 	defer stop()
 	ctx, release := withShutdown(ctx, p.Agent, cmd.ErrOrStderr())
 	defer release()
+	ctx, joined := WithJoinRetries(ctx)
 	a, err := agent.Join(ctx, *p.Agent)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.Close()) }()
-	SaveJoin(agentPKI(p.Agent), p.Agent.Servers, p.Agent.Logger)
-	fmt.Fprintf(cmd.ErrOrStderr(), "%s has joined %s\n", p.Agent.Object.GetName(), p.Agent.Servers[0])
+	defer ReportJoin(cmd.ErrOrStderr(), p.Agent.Object.GetName(), joined, func() {
+		SaveJoin(agentPKI(p.Agent), p.Agent.Servers, p.Agent.Logger)
+	})()
 	defer NotifyReady(ctx, p.Agent.Logger)()
 	if p.RunAgent != nil {
 		return p.RunAgent(ctx, a)

@@ -2,9 +2,12 @@ package command
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
+	"sync"
 
 	"go.uber.org/zap"
 
@@ -29,6 +32,39 @@ func CompleteJoin(pkiDir string, servers *[]string, caHash *string) error {
 		return redactTokens(fmt.Errorf(`--ca-hash %q: want sha256: and 64 hexadecimal digits, as "token create" prints`, *caHash))
 	}
 	return nil
+}
+
+// WithJoinRetries returns the context for the Join of a command, which also waits for a server that starts late and for a name that is
+// still in use. joined is for ReportJoin.
+func WithJoinRetries(ctx context.Context) (_ context.Context, joined <-chan string) {
+	return nodebootstrap.WithRetries(ctx)
+}
+
+// ReportJoin calls save and prints that a machine has joined, once a control plane has accepted it. After a restart, that can be long
+// after Join has returned, or never.
+func ReportJoin(w io.Writer, name string, joined <-chan string, save func()) (stop func()) {
+	report := func(server string) {
+		save()
+		fmt.Fprintf(w, "%s has joined %s\n", name, server)
+	}
+	if len(joined) > 0 {
+		report(<-joined)
+		return func() {}
+	}
+	fmt.Fprintf(w, "%s is starting from its data directory, and connecting to its cluster\n", name)
+	var waiting sync.WaitGroup
+	stopped := make(chan struct{})
+	waiting.Go(func() {
+		select {
+		case server := <-joined:
+			report(server)
+		case <-stopped:
+		}
+	})
+	return func() {
+		close(stopped)
+		waiting.Wait()
+	}
 }
 
 // SaveJoin records --join after a successful join, for CompleteJoin. A full disk does not keep the machine from running.

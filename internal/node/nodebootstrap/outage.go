@@ -60,6 +60,17 @@ func (id *Identity) throughOutage(ctx context.Context, step func(context.Context
 	return err
 }
 
+// AwaitSourceIP returns the SourceIP for the first configured server. With WithRetries, it waits until the machine has a route to it.
+func (id *Identity) AwaitSourceIP(ctx context.Context) (ip string, err error) {
+	err = id.throughOutage(ctx, func(ctx context.Context) (err error) {
+		if ip, err = SourceIP(ctx, id.cfg.Servers[0]); err != nil {
+			return unreachableError{err}
+		}
+		return nil
+	})
+	return ip, err
+}
+
 // waitsOut reports whether err means that the name is in use, and the caller of Open wants to wait until it is free.
 func (id *Identity) waitsOut(err error) bool {
 	return id.joined != nil && err != nil && (errors.Is(err, errNodeReady) || strings.Contains(err.Error(), nameInUse))
