@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -78,7 +79,7 @@ func (c *Cluster) JoinToken(ctx context.Context, valid time.Duration) (string, e
 // AgentToken creates a bootstrap token with which agents of a kind in Config.Agents can join for the given time; see
 // [controlplane.ControlPlane.AgentToken]. No node can join with it.
 func (c *Cluster) AgentToken(ctx context.Context, k *kind.Kind, valid time.Duration) (string, error) {
-	return c.core.AgentToken(ctx, k, valid)
+	return c.LimitedAgentToken(ctx, k, valid, agent.TokenLimits{})
 }
 
 // RotateAccountKey creates a new key for signing service account tokens. Tokens signed with the newest keep previous keys

@@ -163,6 +163,11 @@ type Agents struct {
 
 	// ReserveAfter is that scheduler's scheduler.Config.ReserveAfter. 0 means that no unit reserves capacity.
 	ReserveAfter time.Duration
+
+	// Enroll admits, holds or denies each machine that has a usable token or an agent's expired certificate. Nil admits exactly those
+	// with a token. It may be called repeatedly for one machine, and about once a minute while that is held. An error holds the machine.
+	// No certificate is signed during a call, so it must return when ctx ends, after 5 s.
+	Enroll func(ctx context.Context, e agent.Enrollment) (agent.Decision, error)
 }
 
 // core returns the configuration of the shared implementation, which validates it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -42,5 +43,5 @@ func (c *ControlPlane) Servers(ctx context.Context) ([]string, error) { return c
 // delete the Secret kube-system/bootstrap-token-ID, where ID is the part before the dot. AgentToken waits until the control
 // plane is ready.
 func (c *ControlPlane) AgentToken(ctx context.Context, k *kind.Kind, valid time.Duration) (string, error) {
-	return c.core.AgentToken(ctx, k, valid)
+	return c.LimitedAgentToken(ctx, k, valid, agent.TokenLimits{})
 }

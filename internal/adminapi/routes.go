@@ -4,6 +4,8 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // The routes, with what they take and return.
@@ -15,6 +17,7 @@ const (
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials
 	MemberTokensPath = "/keelson/v1/member-tokens" // GET: List of Token; POST a TokenRequest: Token; DELETE, also with /ID
 	JoinTokensPath   = "/keelson/v1/join-tokens"   // POST a JoinTokenRequest: Token
+	EnrollmentsPath  = "/keelson/v1/enrollments"   // GET: List of agent.HeldEnrollment; POST an agent.Decision, with /ID
 	LeaderPath       = "/keelson/v1/leader"        // POST a Leader: Leader
 	BackupPath       = "/keelson/v1/backup"        // POST a BackupRequest: the backup
 	BackupsPath      = "/keelson/v1/backups"       // GET: List of controlplane.StoredBackup; POST: controlplane.StoredBackup
@@ -122,6 +125,8 @@ type TokenRequest struct {
 type JoinTokenRequest struct {
 	TokenRequest
 	Resource string `json:"resource"` // "nodes", or that of a kind of agents, such as runners.example.com
+
+	Limits agentapi.TokenLimits `json:"limits,omitzero"` // only for agents
 }
 
 // Token describes a token. Only a new one has the last three fields.

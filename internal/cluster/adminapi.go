@@ -59,6 +59,11 @@ func (c *Core) adminRoute(path string) adminRoute {
 		return adminRoute{methods: "GET or POST", serve: c.serveStoredBackups}
 	case adminapi.KeyRotationPath:
 		return adminRoute{methods: "GET or POST", serve: c.serveKeyRotation}
+	case adminapi.EnrollmentsPath:
+		return adminRoute{methods: "GET", serve: c.serveEnrollments}
+	}
+	if below(path, adminapi.EnrollmentsPath) {
+		return adminRoute{methods: "POST", serve: c.serveEnrollments}
 	}
 	if below(path, adminapi.MemberTokensPath) {
 		return adminRoute{methods: "GET, POST or DELETE", serve: c.serveMemberTokens}

@@ -116,7 +116,7 @@ func (c *Core) joinToken(r *http.Request, user authn.User, request adminapi.Join
 	var known []string
 	for _, a := range c.cfg.Agents {
 		if a.Kind.String() == request.Resource {
-			return c.AgentToken(r.Context(), a.Kind, request.TTL.Duration)
+			return c.AgentToken(r.Context(), a.Kind, request.TTL.Duration, request.Limits)
 		}
 		known = append(known, a.Kind.String())
 	}
@@ -125,6 +125,9 @@ func (c *Core) joinToken(r *http.Request, user authn.User, request adminapi.Join
 	}
 	if c.nodeToken == nil || request.Resource != "nodes" {
 		return "", fmt.Errorf("%w: resource is %q, but this cluster's machines are %q", clusterpki.ErrInvalid, request.Resource, known)
+	}
+	if !request.Limits.IsZero() {
+		return "", fmt.Errorf("%w: only a token for agents can have limits", clusterpki.ErrInvalid)
 	}
 	if err := c.requireAdministrator(r, user); err != nil { // the first such token also creates RBAC roles
 		return "", err

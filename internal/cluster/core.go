@@ -57,17 +57,18 @@ type Core struct {
 	Server       *apiserver.Server
 	Objects      *systemobjects.Reconciler
 
-	cfg        Config
-	standalone error
-	narrowed   bool                      // some built-in kinds are not served
-	builtin    []Controller              // those that run
-	plugins    func() []scheduler.Plugin // the scheduler's default ones; nil if there is no scheduler
-	agents     *agents.Pools
-	audit      *audit.Log          // nil: none
-	gatherer   prometheus.Gatherer // what /metrics serves of the other components; nil without an HTTPS API
-	delegates  delegates
-	log        *zap.Logger
-	offer      storagequota.Offer // this member's part in the storage quota
+	cfg         Config
+	standalone  error
+	narrowed    bool                      // some built-in kinds are not served
+	builtin     []Controller              // those that run
+	plugins     func() []scheduler.Plugin // the scheduler's default ones; nil if there is no scheduler
+	agents      *agents.Pools
+	enrollments *agents.Enrollments
+	audit       *audit.Log          // nil: none
+	gatherer    prometheus.Gatherer // what /metrics serves of the other components; nil without an HTTPS API
+	delegates   delegates
+	log         *zap.Logger
+	offer       storagequota.Offer // this member's part in the storage quota
 
 	started atomic.Bool
 	cancel  context.CancelFunc   // stops the run

@@ -10,8 +10,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
-	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/trust"
@@ -110,21 +108,4 @@ func (c *Core) loopbackPeers(ctx context.Context) (urls []string) {
 		return nil
 	}
 	return urls
-}
-
-func (c *Core) AgentToken(ctx context.Context, k *kind.Kind, valid time.Duration) (string, error) {
-	switch {
-	case !c.agents.Has(k):
-		return "", fmt.Errorf("keelson: AgentToken: %v is not the Kind of one of Config.Agents", k)
-	case valid < time.Second:
-		return "", fmt.Errorf("keelson: AgentToken: a token for %s: want how long agents may join with it, such as time.Hour", valid)
-	}
-	if err := c.Ready(ctx); err != nil {
-		return "", err
-	}
-	token, err := c.Objects.NewToken(ctx, agentapi.TokenGroup(k.String()), valid)
-	if err != nil {
-		return "", fmt.Errorf("keelson: AgentToken: %w", err)
-	}
-	return token, nil
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/authn/bootstrap"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -36,7 +35,7 @@ func (c *Core) ServerConfig(plugins func(self client.Client) []admission.Plugin)
 	cfg := apiserver.Config{
 		Audit: c.audit, Kinds: c.Kinds.All(), Logger: c.log.Named("api"),
 		Metrics: c.cfg.Metrics, ExtraMetrics: c.gatherer, TracerProvider: c.cfg.TracerProvider,
-		AuthenticatorFrom: bootstrap.Tokens,
+		AuthenticatorFrom: c.joinAuthenticator,
 		AuthorizerFrom:    func(self client.Client) authz.Authorizer { return accessFor(self).authorizer },
 		AdmissionFrom: func(self client.Client) []admission.Plugin {
 			builtin := append(plugins(self), accessFor(self).guards...)
@@ -61,6 +60,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	if c.Server, err = apiserver.New(c.Store, cfg); err != nil {
 		return err
 	}
+	c.enrollments = c.newEnrollments()
 	if len(c.cfg.Agents) > 0 {
 		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.quotaFits)
 	}

@@ -104,6 +104,7 @@ func New(p *Program) Commands {
 	}
 	if len(*p.Config.Agents) > 0 {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
+		LaterCommands(root, p.enrollmentCommand())
 	}
 	root.AddCommand(p.rolloutCommands()...)
 	AcceptCommonForms(root)

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -12,10 +13,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -70,15 +73,26 @@ func (p *Program) tokenCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create " + strings.Join(p.joiners(), "|"),
 		Short: "Create a token, and print the flags to join with",
-		Long: `Create a token, and print the flags to join with. Any number of machines can use it until it expires.
+		Long: `Create a token, and print the flags to join with. Unless it is limited, any number of machines can use it until it expires.
 A member is a further control plane, so its token gives access to everything.`,
 		Example: p.example("$0 token create "+p.joiners()[0]+" --ttl 10m", "$0 token create member -o json"),
 		Args:    arguments(1, 1), ValidArgs: p.joiners(),
 	}
 	ttl := cmd.Flags().Duration("ttl", time.Hour, "how long the token is valid")
+	var limits agentapi.TokenLimits
+	if len(*p.Config.Agents) > 0 {
+		LaterFlags(cmd, func(f *pflag.FlagSet) {
+			f.StringVar(&limits.Name, "name", "", "the only `name` under which an agent can join")
+			f.IntVar(&limits.Uses, "uses", 0, "how many agents can join; 0 means any `number`")
+			f.StringToStringVar(&limits.Labels, "labels", nil, reservedLabelsUsage)
+		})
+	}
 	return p.quick(withOutput(cmd), func(ctx context.Context, r *remote, args []string) error {
 		if *ttl < time.Second {
 			return usagef("--ttl %s: want at least a second", *ttl)
+		}
+		if !limits.IsZero() && (args[0] == "member" || args[0] == "node" && p.Pods) {
+			return usagef("--name, --uses and --labels apply only to a token for agents")
 		}
 		validity := adminapi.TokenRequest{TTL: metav1.Duration{Duration: *ttl}}
 		path, request := adminapi.MemberTokensPath, any(validity)
@@ -87,7 +101,10 @@ A member is a further control plane, so its token gives access to everything.`,
 			if err != nil {
 				return err
 			}
-			path, request = adminapi.JoinTokensPath, adminapi.JoinTokenRequest{TokenRequest: validity, Resource: resource}
+			if err := limits.Validate(resource); err != nil {
+				return usagef("%v", err)
+			}
+			path, request = adminapi.JoinTokensPath, adminapi.JoinTokenRequest{TokenRequest: validity, Resource: resource, Limits: limits}
 		}
 		var token adminapi.Token
 		if err := r.call(ctx, http.MethodPost, path, request, &token); err != nil {
@@ -101,6 +118,23 @@ A member is a further control plane, so its token gives access to everything.`,
 type listedToken struct {
 	adminapi.Token
 	For string `json:"for"`
+	agentapi.TokenLimits
+	Used int `json:"used,omitempty"` // counted only if Uses is set
+}
+
+// limits describes a token's limits for a table.
+func (t *listedToken) limits() string {
+	var parts []string
+	if t.Name != "" {
+		parts = append(parts, "name "+t.Name)
+	}
+	if t.Uses > 0 {
+		parts = append(parts, fmt.Sprintf("%d of %d used", t.Used, t.Uses))
+	}
+	if len(t.Labels) > 0 {
+		parts = append(parts, "confers "+labels.Set(t.Labels).String())
+	}
+	return cmp.Or(strings.Join(parts, "; "), "-")
 }
 
 func (p *Program) tokenList() *cobra.Command {
@@ -117,12 +151,12 @@ func (p *Program) tokenList() *cobra.Command {
 			return err
 		}
 		for _, t := range members.Items {
-			tokens = append(tokens, listedToken{t, "member"})
+			tokens = append(tokens, listedToken{Token: t, For: "member"})
 		}
 		return printResult(cmd, adminapi.List[listedToken]{Items: tokens}, func(w io.Writer) {
-			fmt.Fprintln(w, "ID\tFOR\tEXPIRES")
+			fmt.Fprintln(w, "ID\tFOR\tEXPIRES\tLIMITS")
 			for _, t := range tokens {
-				fmt.Fprintf(w, "%s\t%s\t%s\n", t.ID, t.For, relative(t.Expires))
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", t.ID, t.For, relative(t.Expires), t.limits())
 			}
 		})
 	})
@@ -145,7 +179,9 @@ func (r *remote) bootstrapTokens(ctx context.Context) ([]listedToken, error) {
 			}
 		}
 		if resource, ok := strings.CutPrefix(string(s.Data["auth-extra-groups"]), agentapi.TokenGroupPrefix); ok {
-			t.For = strings.ReplaceAll(resource, ":", ".")
+			t.For = strings.ReplaceAll(strings.TrimSuffix(resource, agentapi.LimitedSuffix), ":", ".")
+			t.TokenLimits, _ = agentapi.LimitsOf(s.Data) // it may have none
+			t.Used = agentapi.TokenUses(s.Data[agentapi.UsedKey]).Count()
 		}
 		tokens = append(tokens, t)
 	}

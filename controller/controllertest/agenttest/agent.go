@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -30,11 +31,12 @@ type Agent struct {
 	address     string
 	cut, frozen gate
 	current     *process
+	enrolls     bool // Join is part of each process, instead of preceding it
 }
 
 // process is one run of an agent.
 type process struct {
-	agent            *agent.Agent
+	agent            atomic.Pointer[agent.Agent] // nil until Join has succeeded
 	stop, disconnect context.CancelFunc
 	crash            context.CancelCauseFunc
 	done             chan struct{}
@@ -49,22 +51,10 @@ type process struct {
 // together with Run's, or when Run returns. An error of one stops the agent.
 func (f *Fleet) AddAgent(cfg agent.Config, loops ...func(context.Context, *agent.Agent) error) *Agent {
 	f.t.Helper()
-	if cfg.Kind == nil {
-		f.t.Fatalf("agenttest: AddAgent: Kind: required")
-	}
+	cfg.Token = ""
+	a := f.newAgent(cfg, loops, false)
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
-	var err error
-	cfg.CAHash, err = f.plane.CAHash(ctx)
-	f.must("AddAgent", err)
-	cfg.Token, err = f.plane.AgentToken(ctx, cfg.Kind, waitLimit)
-	f.must("AddAgent", err)
-	cfg.Servers, cfg.DataDir = []string{"https://" + apiAddress}, filepath.Join(f.t.TempDir(), "agent")
-	cfg.Listen, cfg.Listener = "", nil
-	f.agents++
-	a := &Agent{fleet: f, cfg: cfg, loops: loops, address: fmt.Sprint("192.0.2.2:", f.agents)}
-	a.start()
-	f.t.Cleanup(a.kill)
 	for delay := time.Millisecond; a.Running(); delay *= 2 {
 		obj, err := client.For(f.Client(), kind.Untyped(cfg.Kind)).Get(ctx, "", a.name())
 		f.must("wait until "+a.name()+" is ready", errors.Join(ctx.Err(), client.IgnoreNotFound(err)))
@@ -76,8 +66,40 @@ func (f *Fleet) AddAgent(cfg agent.Config, loops ...func(context.Context, *agent
 	return a
 }
 
-// Agent returns the result of the latest agent.Join, for its Client, Drain and Leave.
-func (a *Agent) Agent() *agent.Agent { return a.current.agent }
+// EnrollAgent is AddAgent for a machine that may be held or denied. It keeps cfg.Token unless that is empty, and returns after a second,
+// whether or not the machine has joined. Restart does not wait for agent.Join either, and Wait returns its error.
+func (f *Fleet) EnrollAgent(cfg agent.Config, loops ...func(context.Context, *agent.Agent) error) *Agent {
+	f.t.Helper()
+	a := f.newAgent(cfg, loops, true)
+	f.Advance(time.Second)
+	return a
+}
+
+func (f *Fleet) newAgent(cfg agent.Config, loops []func(context.Context, *agent.Agent) error, enrolls bool) *Agent {
+	f.t.Helper()
+	if cfg.Kind == nil {
+		f.t.Fatalf("agenttest: AddAgent: Kind: required")
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	defer cancel()
+	var err error
+	cfg.CAHash, err = f.plane.CAHash(ctx)
+	f.must("AddAgent", err)
+	if cfg.Token == "" {
+		cfg.Token, err = f.plane.AgentToken(ctx, cfg.Kind, waitLimit)
+		f.must("AddAgent", err)
+	}
+	cfg.Servers, cfg.DataDir = []string{"https://" + apiAddress}, filepath.Join(f.t.TempDir(), "agent")
+	cfg.Listen, cfg.Listener = "", nil
+	f.agents++
+	a := &Agent{fleet: f, cfg: cfg, loops: loops, enrolls: enrolls, address: fmt.Sprint("192.0.2.2:", f.agents)}
+	a.start()
+	f.t.Cleanup(a.kill)
+	return a
+}
+
+// Agent returns the result of the latest agent.Join, for its Client, Drain and Leave. It is nil until that has succeeded.
+func (a *Agent) Agent() *agent.Agent { return a.current.agent.Load() }
 
 // Cut stalls the agent's traffic in both directions until Heal, also across restarts. Neither side is told.
 func (a *Agent) Cut() { a.change(a.cut.shut) }
@@ -163,17 +185,21 @@ func (a *Agent) start() {
 		cfg.Listener = listener
 		a.fleet.dialers.Store(a.address, l.wrap(listener.DialContext))
 	}
-	joining, cancel := context.WithTimeout(alive, waitLimit)
-	defer cancel()
-	joined, err := agent.Join(joining, cfg)
-	if err != nil {
-		disconnect()
+	p := &process{disconnect: disconnect, crash: crash, done: make(chan struct{})}
+	if !a.enrolls {
+		joining, cancel := context.WithTimeout(alive, waitLimit)
+		defer cancel()
+		joined, err := agent.Join(joining, cfg)
+		if err != nil {
+			disconnect()
+		}
+		a.fleet.must("start an agent", err)
+		p.agent.Store(joined)
 	}
-	a.fleet.must("start an agent", err)
 	ctx := agentapi.WithCrash(alive, func() error { return context.Cause(intact) })
-	ctx, stop := context.WithCancel(agentapi.WithFreeze(ctx, a.frozen.wait))
-	a.current = &process{agent: joined, stop: stop, disconnect: disconnect, crash: crash, done: make(chan struct{})}
-	go a.current.run(ctx, a.loops)
+	ctx, p.stop = context.WithCancel(agentapi.WithFreeze(ctx, a.frozen.wait))
+	a.current = p
+	go p.run(ctx, cfg, a.loops)
 	synctest.Wait()
 }
 
@@ -185,7 +211,9 @@ func (a *Agent) kill() {
 		p.crash(ErrCrashed)
 		canceled, cancel := context.WithCancel(context.Background())
 		cancel()
-		_ = p.agent.Leave(canceled) // it cannot be reported
+		if joined := p.agent.Load(); joined != nil {
+			_ = joined.Leave(canceled) // it cannot be reported
+		}
 	}
 	a.finish()
 	a.frozen.open()
@@ -200,21 +228,32 @@ func (a *Agent) finish() {
 	}
 }
 
-func (p *process) run(ctx context.Context, loops []func(context.Context, *agent.Agent) error) {
+func (p *process) run(ctx context.Context, cfg agent.Config, loops []func(context.Context, *agent.Agent) error) {
 	defer close(p.done)
 	defer p.disconnect()
+	joined := p.agent.Load()
+	if joined == nil {
+		var err error
+		if joined, err = agent.Join(ctx, cfg); err != nil {
+			if ctx.Err() == nil {
+				p.err = err
+			}
+			return
+		}
+		p.agent.Store(joined)
+	}
 	var running sync.WaitGroup
 	errs := make([]error, len(loops))
 	for i, loop := range loops {
 		running.Go(func() {
-			if err := loop(ctx, p.agent); err != nil && !errors.Is(err, ctx.Err()) {
+			if err := loop(ctx, joined); err != nil && !errors.Is(err, ctx.Err()) {
 				errs[i] = err
 				p.stop()
 			}
 		})
 	}
-	err := p.agent.Run(ctx)
+	err := joined.Run(ctx)
 	p.stop()
 	running.Wait()
-	p.err = errors.Join(err, errors.Join(errs...), p.agent.Close())
+	p.err = errors.Join(err, errors.Join(errs...), joined.Close())
 }

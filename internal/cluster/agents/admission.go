@@ -1,6 +1,7 @@
 package agents
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -52,6 +53,7 @@ func (p *Pools) mutate(ctx context.Context, r *admission.Request) error {
 	if lease, ok := r.Object.(*coordinationv1.Lease); ok && r.Namespace == agentapi.LeaseNamespace {
 		p.completeLease(r, lease)
 	}
+	p.conferLabels(r)
 	return p.inheritDrain(ctx, r)
 }
 
@@ -80,6 +82,9 @@ func (p *Pools) restrict(ctx context.Context, r *admission.Request) (denial stri
 	pool := p.of(id.Resource)
 	if !agent || pool == nil {
 		return "", nil
+	}
+	if denial, err := pool.restrictReserved(ctx, r, id); denial != "" || err != nil {
+		return denial, err
 	}
 	switch {
 	case r.Kind.Is(kind.Lease.Kind()) && r.Namespace == agentapi.LeaseNamespace:
@@ -199,7 +204,7 @@ func (p *pool) restrictEvent(ctx context.Context, r *admission.Request, id agent
 		}
 		switch units := p.kindOf(is); {
 		case is(p.Kind):
-			own = about.Name == id.Name
+			own = about.Name == id.Name && about.Namespace == ""
 		case units != nil:
 			var err error
 			if own, err = units.isBound(ctx, about.Namespace, about.Name, id.Name); err != nil {
@@ -208,6 +213,12 @@ func (p *pool) restrictEvent(ctx context.Context, r *admission.Request, id agent
 		}
 		if !own {
 			return "an agent may write events only about its own object and its units", nil
+		}
+		if want := cmp.Or(about.Namespace, corev1.NamespaceDefault); r.Namespace != want {
+			return fmt.Sprintf("an agent's event about %s must be in the namespace %s", about.Name, want), nil
+		}
+		if len(event.Finalizers)+len(event.OwnerReferences) > 0 { // which could block the deletion of a namespace or an owner
+			return "an agent's events may not have finalizers or owner references", nil
 		}
 	}
 	return "", nil

@@ -91,10 +91,15 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 		}
 		for _, unit := range page.Items {
 			s := u.declared.status(unit)
-			if needs, _ := u.declared.needs(unit); !holds(s) || !slices.Contains(needs.Secrets, name) {
+			needs, _ := u.declared.needs(unit)
+			if !holds(s) || !slices.Contains(needs.Secrets, name) {
 				continue
 			}
-			if own, err := p.ownsBinding(ctx, id, s.Fence); own || err != nil {
+			own, err := p.ownsBinding(ctx, id, s.Fence)
+			if own && err == nil {
+				own, err = p.hasReserved(ctx, id.Name, needs.Selector)
+			}
+			if own || err != nil {
 				return authz.Decision{Allowed: err == nil}, err
 			}
 		}

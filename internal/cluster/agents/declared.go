@@ -217,7 +217,7 @@ func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
 func (p *pool) offer(obj kind.Instance) (offer agent.Offer, err error) {
 	defer catch("Offer", &err)
 	if p.Offer != nil {
-		offer = p.Offer(obj)
+		offer = withoutReserved(p.Offer(obj))
 	}
 	return offer, nil
 }

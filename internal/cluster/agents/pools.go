@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -39,6 +40,8 @@ type Config struct {
 	Offer        func(kind.Instance) agent.Offer
 	Stages       []scheduler.Plugin
 	ReserveAfter time.Duration
+
+	Enroll func(context.Context, agent.Enrollment) (agent.Decision, error)
 }
 
 // Pools are the agents of a control plane, one pool for each kind. They are safe for concurrent use after Connect.
@@ -63,6 +66,8 @@ type Pools struct {
 type Credentials interface {
 	KubeletClientTLS() *tls.Config // for calling agents, too
 	TrustDigest() string
+	OnlyExpired(leaf *x509.Certificate) bool
+	HasValidCertificate(ctx context.Context, user string) (bool, error)
 }
 
 // pool is the agents of one kind.

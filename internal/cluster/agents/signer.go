@@ -8,9 +8,6 @@ import (
 	"slices"
 
 	certificatesv1 "k8s.io/api/certificates/v1"
-	coordinationv1 "k8s.io/api/coordination/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/controller/certificate"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -46,36 +43,15 @@ func (s signer) Check(req *x509.CertificateRequest, usages []certificatesv1.KeyU
 	return id.Validate()
 }
 
-// Review implements certificate.Signer. An agent gets certificates for itself, and a token gets a client certificate for
-// a free name.
-func (s signer) Review(ctx context.Context, spec *certificatesv1.CertificateSigningRequestSpec, req *x509.CertificateRequest) (string, error) {
+// Review implements certificate.Signer. An agent gets certificates for itself. Enrollments decides about its first one.
+func (s signer) Review(_ context.Context, spec *certificatesv1.CertificateSigningRequestSpec, req *x509.CertificateRequest) (string, error) {
 	id, _ := agentapi.Parse(req.Subject.CommonName, req.Subject.Organization)
-	requester, _ := agentapi.Parse(spec.Username, spec.Groups)
-	switch {
-	case requester == id:
-		return "", nil
-	case s.usage != certificatesv1.UsageClientAuth || !slices.Contains(spec.Groups, agentapi.TokenGroup(id.Resource)):
-		return fmt.Sprintf("%s may not have this certificate of %s: joining takes an agent token for %s", spec.Username, id.User(), id.Resource), nil
-	case id.Instance != agentapi.InstanceOf(req.PublicKey):
-		return "the instance must be the hash of the request's key", nil
+	if requester, _ := agentapi.Parse(spec.Username, spec.Groups); requester != id {
+		return needsToken(spec.Username, id), nil
 	}
-	return s.pools.claim(ctx, id)
+	return "", nil
 }
 
-// claim gives a name to a joining agent, unless another holds it. Of concurrent claims one wins.
-func (p *Pools) claim(ctx context.Context, id agentapi.ID) (denial string, err error) {
-	spec := coordinationv1.LeaseSpec{HolderIdentity: &id.Instance, AcquireTime: new(metav1.NowMicro())}
-	lease, err := p.leases().Get(ctx, agentapi.LeaseNamespace, id.Lease())
-	switch {
-	case apierrors.IsNotFound(err):
-		_, err = p.leases().Create(ctx, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: agentapi.LeaseNamespace, Name: id.Lease()}, Spec: spec})
-	case err != nil, holder(lease) == id.Instance:
-	case held(lease):
-		denial = fmt.Sprintf("the name %s belongs to a live agent: choose another name, use that agent's DataDir, or stop it and wait %s", id.Name, p.of(id.Resource).Timeout)
-	default:
-		lease = lease.DeepCopy()
-		lease.Spec, lease.Annotations = spec, nil
-		_, err = p.leases().Update(ctx, lease)
-	}
-	return denial, err
+func needsToken(requester string, id agentapi.ID) string {
+	return fmt.Sprintf("%s may not have this certificate of %s: joining takes an agent token for %s", requester, id.User(), id.Resource)
 }

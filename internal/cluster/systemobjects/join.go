@@ -31,11 +31,11 @@ func (r *Reconciler) NewJoinToken(ctx context.Context, valid time.Duration) (str
 	if err := r.ensureJoinObjects(ctx); err != nil {
 		return "", err
 	}
-	return r.NewToken(ctx, joinersGroup, valid)
+	return r.NewToken(ctx, joinersGroup, valid, nil)
 }
 
 // NewToken creates a bootstrap token for a group, and the ConfigMap cluster-info. It requires Config.API.
-func (r *Reconciler) NewToken(ctx context.Context, group string, valid time.Duration) (string, error) {
+func (r *Reconciler) NewToken(ctx context.Context, group string, valid time.Duration, extraData map[string][]byte) (string, error) {
 	err := upsert(ctx, r.client, kind.ConfigMap, metav1.NamespacePublic, clusterinfo.Name, r.setClusterInfo)
 	if err != nil {
 		return "", err
@@ -44,6 +44,7 @@ func (r *Reconciler) NewToken(ctx context.Context, group string, valid time.Dura
 	_, err = client.For(r.client, kind.Secret).Create(ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "bootstrap-token-" + id},
 		Type:       corev1.SecretTypeBootstrapToken,
+		Data:       extraData,
 		StringData: map[string]string{
 			"token-id": id, "token-secret": secret, "expiration": time.Now().Add(valid).UTC().Format(time.RFC3339),
 			"usage-bootstrap-authentication": "true", "usage-bootstrap-signing": "true", "auth-extra-groups": group,

@@ -1,0 +1,119 @@
+package agents
+
+import (
+	"context"
+	"fmt"
+	"maps"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// conferLabels gives the object that an agent creates the labels of its enrollment.
+func (p *Pools) conferLabels(r *admission.Request) {
+	if r.Verb != client.Create || r.Subresource != "" {
+		return
+	}
+	id, ok := agentapi.Parse(r.User.Name, r.User.Groups)
+	if pool := p.of(id.Resource); ok && pool != nil && r.Kind.Is(pool.Kind) {
+		r.Object.SetLabels(labels.Merge(id.Conferred(), r.Object.GetLabels()))
+		r.Object.SetAnnotations(with(r.Object.GetAnnotations(), agentapi.InstanceAnnotation, id.Origin()))
+	}
+}
+
+// restrictReserved denies the writes by which an agent would get reserved labels that are not its own.
+func (p *pool) restrictReserved(ctx context.Context, r *admission.Request, id agentapi.ID) (denial string, err error) {
+	if _, ok := r.Object.(*coordinationv1.Lease); ok && r.Namespace == agentapi.LeaseNamespace && r.Name == id.Lease() {
+		if old, _ := r.Old.(*coordinationv1.Lease); live(old) {
+			return "", nil
+		}
+		// While there is no Lease, the certificate of any earlier holder of the name can create one.
+		obj, err := client.For(p.pools.client, kind.Untyped(p.Kind)).Get(ctx, "", id.Name)
+		if err == nil && belongsToAnother(obj, id) && !matchesReserved(obj.GetLabels(), id.Conferred()) {
+			denial = fmt.Sprintf("the reserved labels of %s belong to another machine: remove them, or delete the object", id.Name)
+		}
+		return denial, client.IgnoreNotFound(err)
+	}
+	if !r.Kind.Is(p.Kind) || r.Object == nil {
+		return "", nil
+	}
+	const advice = "only its token, an approval or an administrator sets those that begin with " + agentapi.ReservedPrefix
+	if own := agentapi.Reserved(r.Object.GetLabels()); r.Verb == client.Create && r.Subresource == "" && !maps.Equal(own, id.Conferred()) {
+		return fmt.Sprintf("an agent may not register with the labels %s: %s", own, advice), nil
+	}
+	if offered := p.offeredReserved(ctx, r.Kind, r.Object); len(offered) > 0 && !maps.Equal(offered, p.offeredReserved(ctx, r.Kind, r.Old)) {
+		return fmt.Sprintf("an agent may not offer the labels %s: %s", offered, advice), nil
+	}
+	return "", nil
+}
+
+// offeredReserved returns the labels that withoutReserved drops from the offer of an object in any version.
+func (p *pool) offeredReserved(ctx context.Context, version *kind.Kind, obj kind.Instance) labels.Set {
+	defer catch("Offer", new(error)) // the scheduler reports it
+	obj, _ = storedAs(ctx, p.Kind, version, obj)
+	if obj == nil || p.Offer == nil {
+		return nil
+	}
+	offered := agentapi.Reserved(p.Offer(obj).Labels)
+	maps.DeleteFunc(offered, func(key, _ string) bool { return labels.Set(obj.GetLabels()).Has(key) }) // the object's take precedence
+	return offered
+}
+
+func withoutReserved(offer agent.Offer) agent.Offer {
+	if len(agentapi.Reserved(offer.Labels)) > 0 {
+		offer.Labels = agentapi.Unreserved(offer.Labels)
+	}
+	return offer
+}
+
+// belongsToAnother reports whether another instance has registered or claimed an object.
+func belongsToAnother(obj kind.Instance, id agentapi.ID) bool {
+	owner := obj.GetAnnotations()[agentapi.InstanceAnnotation]
+	return owner != "" && owner != id.Origin()
+}
+
+// matchesReserved reports whether have includes the reserved labels of want.
+func matchesReserved(want, have labels.Set) bool {
+	return labels.ValidatedSetSelector(agentapi.Reserved(want)).Matches(have)
+}
+
+// hasReserved reports whether an agent has the reserved labels of a selector. A binding does not show that, as it may be a predecessor's.
+func (p *pool) hasReserved(ctx context.Context, name string, selector map[string]string) (bool, error) {
+	if len(agentapi.Reserved(selector)) == 0 {
+		return true, nil
+	}
+	obj, err := client.For(p.pools.client, kind.Untyped(p.Kind)).Get(ctx, "", name)
+	return err == nil && matchesReserved(selector, obj.GetLabels()), client.IgnoreNotFound(err)
+}
+
+// evictReserved ends the bindings that a successor lacks the reserved labels for, even if it claims to be the same machine.
+func (p *pool) evictReserved(ctx context.Context, successor agentapi.ID) error {
+	for _, u := range p.kinds {
+		d := u.declared
+		if d == nil {
+			continue
+		}
+		bound := client.Fields(fields.OneTermEqualSelector(u.Field, successor.Name))
+		page, err := client.For(p.pools.client, kind.Untyped(u.Units)).List(ctx, bound)
+		if err != nil {
+			return err
+		}
+		for _, unit := range page.Items {
+			if needs, _ := d.needs(unit); !holds(d.status(unit)) || matchesReserved(needs.Selector, successor.Conferred()) {
+				continue
+			}
+			const message = "a machine without the reserved labels of its selector has taken over the agent's name"
+			if err := d.stop(ctx, p.pools.client, unit, reasonReplaced, message, func(kind.Instance) error { return nil }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
