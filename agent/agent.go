@@ -61,12 +61,13 @@ type Agent struct {
 	supervisors  []*supervisor
 	session      atomic.Pointer[session] // nil until a heartbeat is acknowledged
 	exclusive    atomic.Int64            // how many Exclusive units are running
-	unwritable   atomic.Bool             // a unit's directory could not be created
 	vacating     atomic.Bool             // it waits for units to end, which those of sets do only if they are given away
 	removed      atomic.Bool             // Run is about to return ErrRemoved
 	stateChanged chan struct{}           // asks for a heartbeat
 	tunnelWanted chan struct{}           // the control plane has a request for handler
 
+	disk      *disk     // set by Run
+	logs      *logStore // likewise
 	processes *proctree.Host
 	leftovers []*leftover // not changed once units run
 	hurried   *latch      // the drain is to be skipped
@@ -231,10 +232,12 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.stopped.set()
 	defer a.unlock()
 	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.hurried.set, Kill: a.processes.Kill})()
+	a.openDisk(ctx)
 	h := a.newHeartbeat()
 	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop
 	g.Go("identity", a.identity.Run)
 	g.Go("events", a.events.Run)
+	g.Go("disk", a.disk.run)
 	awaitLeftovers := a.stopLeftovers()
 	if a.stopErr = a.checkKnownClone(ctx); a.stopErr != nil {
 		a.stopping.set()

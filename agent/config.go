@@ -48,6 +48,14 @@ type Config struct {
 	// meanwhile, and does not wait for those that always restart or belong to a [Set] with PerAgent. 0 stops them at once.
 	DrainTimeout time.Duration
 
+	// MinFreeBytes is the free space in DataDir below which the Runners take no new units. 0 means 64 MiB, or half of the file system if
+	// that is less. With a negative value, they take units until writes fail.
+	MinFreeBytes int64
+
+	// MaxTotalLogBytes limits the logs of all units together. The agent discards those of ended units first, and then the oldest output
+	// of the largest ones. 0 means 1 GiB, or twice the largest Runner.MaxLogBytes if that is more.
+	MaxTotalLogBytes int64
+
 	// Ephemeral makes the agent leave when Run's context is canceled. The control plane deletes its object when it leaves or is lost.
 	Ephemeral bool
 
@@ -85,6 +93,10 @@ func (c *Config) complete() error {
 		return fmt.Errorf("DrainTimeout: %s, want how long units may take to end, or 0", c.DrainTimeout)
 	case c.DrainTimeout > 0 && len(c.Runners) == 0:
 		return errors.New("Runners: required with DrainTimeout")
+	case c.MaxTotalLogBytes < 0:
+		return fmt.Errorf("MaxTotalLogBytes: %d, want a number of bytes, or 0 for 1 GiB", c.MaxTotalLogBytes)
+	case (c.MinFreeBytes != 0 || c.MaxTotalLogBytes != 0) && len(c.Runners) == 0:
+		return errors.New("Runners: required with MinFreeBytes or MaxTotalLogBytes")
 	case c.Listen != "" && c.Listener != nil:
 		return fmt.Errorf("Listener and Listen (%q) are both set: set only one of them", c.Listen)
 	case c.Handler == nil && (c.Listen != "" || c.Listener != nil):

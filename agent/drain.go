@@ -63,9 +63,7 @@ func (a *Agent) leaves() bool { return a.cfg.Ephemeral || a.leaving.isSet() }
 
 // drainingState returns whether the agent takes new units, and why not.
 func (a *Agent) drainingState() (s agentapi.State) {
-	if a.unwritable.Load() {
-		s.Problem = "it cannot create directories"
-	}
+	s.Problem = a.disk.problem()
 	switch draining := a.draining.isSet(); {
 	case draining && (a.leaves() || a.vacating.Load()):
 		s.Reason = agentapi.Leaving

@@ -116,9 +116,6 @@ func (h *heartbeat) timeout() time.Duration {
 func (h *heartbeat) send(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, h.timeout())
 	defer cancel()
-	if h.unwritable.Load() && h.canCreateDirs() {
-		h.unwritable.Store(false)
-	}
 	h.followIdentity()
 	if h.awaited == nil {
 		h.awaited = h.leaseWanted.Swap(nil)

@@ -44,24 +44,13 @@ func (s *supervisor) load(path string, into any) bool {
 	return err == nil
 }
 
-// canCreateDirs reports whether new units would get their directories.
-func (a *Agent) canCreateDirs() bool {
-	for _, s := range a.supervisors {
-		probe := filepath.Join(s.root, "probe")
-		if errors.Join(files.MkdirAll(filepath.Join(probe, "work"), 0o700), files.RemoveAll(probe)) != nil {
-			return false
-		}
-	}
-	return true
-}
-
 func (w *worker) save(name string, value any) {
 	data, err := json.Marshal(value)
 	if err == nil {
 		err = files.MkdirAll(w.dir, 0o700)
 	}
 	if err == nil {
-		err = files.ReplacePath(filepath.Join(w.dir, name), data, 0o600)
+		err = w.agent.disk.write(func() error { return files.ReplacePath(filepath.Join(w.dir, name), data, 0o600) })
 	}
 	if err != nil {
 		w.log.Warn("cannot save the unit's local state, which a restart of the agent needs", zap.Error(err))

@@ -186,6 +186,7 @@ func (s *supervisor) removeUnlessUsed(binding string) {
 }
 
 func (s *supervisor) remove(dir string) {
+	s.agent.logs.forget(dir)
 	if err := files.RemoveAll(dir); err != nil {
 		s.agent.cfg.Logger.Warn("cannot remove a unit's files", zap.Error(err))
 	}

@@ -50,9 +50,11 @@ func (s *supervisor) serveClosedLog(w http.ResponseWriter, r *http.Request, uid 
 			continue
 		}
 		dir := filepath.Join(s.root, s.bindingOf(unit))
-		if _, err := os.Stat(dir); err == nil { // a machine that took over the name does not have it
-			log := openLog(dir, s.maxLogBytes, s.agent.cfg.Logger)
-			log.close()
+		log := s.agent.logs.find(dir)
+		if _, err := os.Stat(dir); err != nil || log == nil { // a machine that took over the name does not have it
+			break
+		}
+		if start, end, _ := log.extent(); end == 0 || start < end || s.savedLogBytes < 0 { // otherwise the control plane has more
 			serveLog(w, r, log)
 			return
 		}

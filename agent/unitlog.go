@@ -9,8 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -19,11 +17,19 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// segmentBytes is the size of a log's files: log.N has the bytes from N*segmentBytes on.
-const segmentBytes = 4 << 20
+const (
+	// segmentBytes is the size of a log's files: log.N has the bytes from N*segmentBytes on. If a log was discarded up to the Kth byte
+	// of a segment, log.N.K has the rest.
+	segmentBytes = 4 << 20
+
+	// lostNotice stands for output that could not be written. Until the notice itself can be, the empty file lostFile exists.
+	lostNotice = "\n[output was lost here: the agent could not write to its disk]\n"
+	lostFile   = "log.lost"
+)
 
 // unitLog is the output of one binding. Readers use the files, so that they never delay the writer.
 type unitLog struct {
+	all   *logStore
 	dir   string
 	limit int64
 	log   *zap.Logger
@@ -33,35 +39,48 @@ type unitLog struct {
 	file       *os.File      // the last segment, if it is open
 	grown      chan struct{} // closed by the next write; nil if no reader waits
 	closed     bool
-	failing    bool
+	written    time.Time
+	failing    bool // output was lost at the end
 	masker     masker
 	release    *time.Timer // flushes masker; nil unless that holds output back
 }
 
-func openLog(dir string, limit int64, log *zap.Logger) *unitLog {
-	l := &unitLog{dir: dir, limit: limit, log: log}
-	entries, _ := os.ReadDir(dir) // it need not exist
+// load finds the log's files.
+func (l *unitLog) load() {
+	entries, _ := os.ReadDir(l.dir) // it need not exist
 	found := false
 	for _, e := range entries {
-		n, nameErr := strconv.ParseInt(strings.TrimPrefix(e.Name(), "log."), 10, 32)
-		info, err := e.Info()
-		if nameErr != nil || err != nil {
+		l.failing = l.failing || e.Name() == lostFile
+		var number, skipped uint32
+		if n, _ := fmt.Sscanf(e.Name(), "log.%d.%d", &number, &skipped); n == 0 {
 			continue
 		}
-		if !found || n*segmentBytes < l.start {
-			l.start, found = n*segmentBytes, true
+		info, err := e.Info()
+		if err != nil {
+			continue
 		}
-		l.end = max(l.end, n*segmentBytes+info.Size())
+		first := int64(number)*segmentBytes + int64(skipped)
+		if !found || first < l.start {
+			l.start, found = first, true
+		}
+		if end := first + info.Size(); end > l.end {
+			l.end, l.written = end, info.ModTime()
+		}
 	}
-	return l
 }
 
-func (l *unitLog) segment(offset int64) string {
-	return filepath.Join(l.dir, fmt.Sprint("log.", offset/segmentBytes))
+// segment returns the file that has an offset, and the offset of its first byte, if the log is kept from start on.
+func (l *unitLog) segment(start, offset int64) (path string, first int64) {
+	name := fmt.Sprint("log.", offset/segmentBytes)
+	if first = max(start, offset-offset%segmentBytes); first%segmentBytes != 0 {
+		name = fmt.Sprint(name, ".", first%segmentBytes)
+	}
+	return filepath.Join(l.dir, name), first
 }
 
 // Write implements io.Writer. A full disk loses output, but does not fail the unit.
 func (l *unitLog) Write(p []byte) (int, error) {
+	defer l.all.trim()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -75,34 +94,71 @@ func (l *unitLog) store(p []byte) {
 	if len(p) == 0 {
 		return
 	}
-	err := l.appendBytes(p)
-	if err != nil && !l.failing {
-		l.log.Warn("cannot write the unit's log; its output is lost", zap.Error(err))
+	defer l.wakeReaders()
+	if l.failing { // the disk was checked at the first failure
+		if l.all.disk.simulatedFull() || l.appendBytes([]byte(lostNotice)) != nil {
+			return
+		}
+		l.failing = false
+		_ = os.Remove(filepath.Join(l.dir, lostFile)) // at worst the notice is repeated
 	}
-	l.failing = err != nil
-	l.wakeReaders()
+	if err := l.all.disk.write(func() error { return l.appendBytes(p) }); err != nil {
+		l.log.Warn("cannot write the unit's log; its output is lost", zap.Error(err))
+		l.failing = true
+		touch(filepath.Join(l.dir, lostFile))
+	}
 }
 
 func (l *unitLog) appendBytes(p []byte) (err error) {
+	l.written = time.Now()
 	for len(p) > 0 {
 		if l.file == nil {
-			if l.file, err = os.OpenFile(l.segment(l.end), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err != nil {
+			path, _ := l.segment(l.start, l.end)
+			if l.file, err = openLogFile(path); err != nil {
 				return err
 			}
 		}
 		n, err := l.file.Write(p[:min(int64(len(p)), segmentBytes-l.end%segmentBytes)])
 		p, l.end = p[n:], l.end+int64(n)
+		l.all.used.Add(int64(n))
 		if err != nil {
 			return err
 		}
 		if l.end%segmentBytes == 0 {
 			l.closeFile()
 		}
-		for ; l.end-l.start-segmentBytes >= l.limit; l.start += segmentBytes {
-			_ = os.Remove(l.segment(l.start)) // at worst it goes with the directory
+		for l.end-nextSegment(l.start) >= l.limit {
+			l.discardSegment()
 		}
 	}
 	return nil
+}
+
+// discardSegment removes the oldest file. If that is also the last, an empty one records where the log ends.
+func (l *unitLog) discardSegment() {
+	oldest, _ := l.segment(l.start, l.start)
+	next := min(l.end, nextSegment(l.start))
+	l.all.used.Add(l.start - next)
+	l.start = next
+	l.closeFile()
+	_ = os.Remove(oldest) // at worst it goes with the directory
+	if l.start == l.end {
+		last, _ := l.segment(l.start, l.end)
+		touch(last)
+	}
+}
+
+func nextSegment(offset int64) int64 { return offset - offset%segmentBytes + segmentBytes }
+
+func openLogFile(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+}
+
+// touch tries to create an empty file, which most file systems allow even when they are full.
+func touch(path string) {
+	if f, err := openLogFile(path); err == nil {
+		_ = f.Close()
+	}
 }
 
 func (l *unitLog) closeFile() {
@@ -125,6 +181,7 @@ func (l *unitLog) close() {
 	defer l.mu.Unlock()
 	l.flushMasker()
 	l.closed = true
+	l.masker, l.log = masker{}, zap.NewNop() // the log stays in memory until its unit is deleted
 	l.closeFile()
 	l.wakeReaders()
 }
@@ -148,8 +205,13 @@ func (l *unitLog) copyTo(ctx context.Context, w io.Writer, o agentapi.LogOptions
 	}
 	for {
 		for at < end {
-			next := max(start, min(end, at-at%segmentBytes+segmentBytes))
-			n, err := l.copySegment(w, at, next)
+			var n int64
+			var err error
+			next := start
+			if at >= start {
+				next = min(end, nextSegment(at))
+				n, err = l.copySegment(w, start, at, next)
+			}
 			if err == nil && at+n < next {
 				_, err = fmt.Fprintf(w, "[%d bytes of output are no longer available]\n", next-at-n)
 			}
@@ -159,7 +221,7 @@ func (l *unitLog) copyTo(ctx context.Context, w io.Writer, o agentapi.LogOptions
 			at = next
 		}
 		if !o.Follow || grown == nil {
-			return nil
+			return l.copyLostNotice(w)
 		}
 		if err := flush(); err != nil {
 			return err
@@ -173,15 +235,26 @@ func (l *unitLog) copyTo(ctx context.Context, w io.Writer, o agentapi.LogOptions
 	}
 }
 
-func (l *unitLog) copySegment(w io.Writer, from, to int64) (int64, error) {
-	f, err := os.Open(l.segment(from))
+func (l *unitLog) copyLostNotice(w io.Writer) (err error) {
+	l.mu.Lock()
+	failing := l.failing
+	l.mu.Unlock()
+	if failing {
+		_, err = io.WriteString(w, lostNotice)
+	}
+	return err
+}
+
+func (l *unitLog) copySegment(w io.Writer, start, from, to int64) (int64, error) {
+	path, first := l.segment(start, from)
+	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	} else if err != nil {
 		return 0, err
 	}
 	defer func() { _ = f.Close() }()
-	return io.Copy(w, io.NewSectionReader(f, from%segmentBytes, to-from))
+	return io.Copy(w, io.NewSectionReader(f, from-first, to-from))
 }
 
 // tail returns up to n bytes from the end of the log, and the number of bytes before them.
@@ -192,5 +265,6 @@ func (l *unitLog) tail(ctx context.Context, n int64) (data []byte, omitted int64
 	var b bytes.Buffer
 	_, end, _ := l.extent()
 	err = l.copyTo(ctx, &b, agentapi.LogOptions{TailBytes: n}, nil)
-	return b.Bytes(), max(0, end-n), err
+	excess := max(0, int64(b.Len())-agentapi.MaxSavedLogBytes) // because of notices
+	return b.Bytes()[excess:], max(0, end-n) + excess, err
 }

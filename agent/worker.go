@@ -14,7 +14,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -68,7 +67,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.inherited = !s.synced.isSet() && s.status(unit).Phase == Running
 	w.dir = filepath.Join(s.root, w.binding)
 	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
-	w.output = openLog(w.dir, s.maxLogBytes, w.log)
+	w.output = s.agent.logs.open(w.dir, s.maxLogBytes, w.log)
 	w.wanted, w.stop = context.WithCancelCause(ctx)
 	return w
 }
@@ -133,10 +132,8 @@ func (w *worker) work(ctx context.Context) {
 // execute runs and restarts the unit until it ends or is interrupted.
 func (w *worker) execute() outcome {
 	w.awaitPredecessors()
-	if err := files.MkdirAll(w.workDir(), 0o700); err != nil { // the machine's fault, which must not fail one unit after the other
-		w.log.Error("cannot create the unit's directory; the agent takes no new units until it can", zap.Error(err))
-		w.agent.unwritable.Store(true)
-		notify(w.agent.stateChanged)
+	if err := w.createWorkDir(); err != nil { // the machine's fault, which must not fail one unit after the other
+		w.log.Warn("returning the unit to the queue", zap.Error(err))
 		rungroup.Sleep(w.wanted, retryDelay) // so that the scheduler knows before it gets the unit back
 		return interrupted(&interruption{"AgentDiskError", err.Error()})
 	}

@@ -1,0 +1,164 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/files"
+)
+
+const (
+	defaultMinFreeBytes = 64 << 20
+	minFreeInodes       = 256
+	diskInterval        = 10 * time.Second
+	probeBytes          = 64 << 10 // more than a file system stores with its metadata
+)
+
+// disk decides whether the file system of the units can take new ones. It writes only after another write has failed. That failure alone
+// decides nothing, because one unit can cause it, for example by removing its directory.
+type disk struct {
+	agent         *Agent
+	simulatedFull func() bool
+
+	checking chan struct{} // holds a value during a check
+	wake     chan struct{}
+	suspect  atomic.Bool  // a write has failed since the last successful probe
+	found    atomic.Value // a string, the result of the last check
+}
+
+// openDisk prepares the checks of the disk and the units' logs, before the first heartbeat.
+func (a *Agent) openDisk(ctx context.Context) {
+	a.disk = &disk{agent: a, simulatedFull: agentapi.FullDisk(ctx), checking: make(chan struct{}, 1), wake: make(chan struct{}, 1)}
+	a.logs = a.loadLogs()
+	a.disk.check()
+}
+
+// run repeats the check. The heartbeats do not, so that a disk that hangs does not stop them.
+func (d *disk) run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-d.wake:
+		case <-time.After(diskInterval):
+		}
+		d.check()
+	}
+}
+
+// write calls a function that writes to the disk, and has the disk checked if it fails.
+func (d *disk) write(write func() error) error {
+	var err error = syscall.ENOSPC
+	if !d.simulatedFull() {
+		err = write()
+	}
+	if err != nil && !d.suspect.Swap(true) && d.problem() == "" {
+		notify(d.wake)
+	}
+	return err
+}
+
+// problem returns the result of the last check.
+func (d *disk) problem() string {
+	problem, _ := d.found.Load().(string)
+	return problem
+}
+
+// check returns why the agent can take no new units, or "". The text has no measurements, since each change is written to the store.
+func (d *disk) check() (problem string) {
+	d.checking <- struct{}{}
+	defer func() { <-d.checking }()
+	suspect := d.suspect.Swap(false)
+	for _, s := range d.agent.supervisors {
+		problem = cmp.Or(problem, d.measure(s.root).shortage(d.agent.cfg.MinFreeBytes))
+		if problem == "" && suspect {
+			problem = probeDisk(s.root)
+		}
+	}
+	if problem != "" && suspect {
+		d.suspect.Store(true)
+	}
+	if problem == d.problem() {
+		return problem
+	}
+	d.found.Store(problem)
+	notify(d.agent.stateChanged)
+	if log := d.agent.cfg.Logger.With(zap.String("dataDir", d.agent.cfg.DataDir)); problem != "" {
+		log.Error("the agent takes no new units", zap.String("problem", problem))
+	} else {
+		log.Info("the agent's disk is usable again")
+	}
+	return problem
+}
+
+// measure returns the space at a directory, or at its nearest ancestor that exists.
+func (d *disk) measure(dir string) space {
+	if d.simulatedFull() {
+		return space{bytes: 1 << 40}
+	}
+	for ; ; dir = filepath.Dir(dir) {
+		if s, err := measureSpace(dir); err == nil || dir == filepath.Dir(dir) {
+			return s
+		}
+	}
+}
+
+// probeDisk finds what measure cannot, such as I/O errors, exceeded quotas and wrong permissions.
+func probeDisk(root string) (problem string) {
+	dir := filepath.Join(root, "probe")
+	err := files.MkdirAll(dir, 0o700)
+	if err == nil {
+		err = cmp.Or(files.ReplacePath(filepath.Join(dir, "data"), make([]byte, probeBytes), 0o600), files.RemoveAll(dir))
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok { // without the name of a temporary file
+		err = errno
+	}
+	if err != nil {
+		return fmt.Sprintf("it cannot write to %s: %v", root, err)
+	}
+	return ""
+}
+
+// space describes a file system. A total of 0 means that it is unknown or unlimited.
+type space struct {
+	bytes, freeBytes   uint64
+	inodes, freeInodes uint64
+	readOnly           bool
+}
+
+// shortage returns what the file system lacks, or "". minFree is Config.MinFreeBytes.
+func (s space) shortage(minFree int64) string {
+	minFree = cmp.Or(minFree, int64(min(defaultMinFreeBytes, s.bytes/2)))
+	switch {
+	case s.readOnly:
+		return "its disk is read-only"
+	case minFree < 0:
+	case s.bytes > 0 && s.freeBytes < uint64(minFree):
+		return fmt.Sprintf("its disk has less than %sB free", resource.NewQuantity(minFree, resource.BinarySI))
+	case s.freeInodes < min(minFreeInodes, s.inodes/2):
+		return "its disk has almost no free inodes"
+	}
+	return ""
+}
+
+// createWorkDir returns an error if the disk cannot take the unit. One that has started here before needs only its directory.
+func (w *worker) createWorkDir() error {
+	create := func() error { return files.MkdirAll(w.workDir(), 0o700) }
+	if w.status(w.unit()).StartedAt != nil && create() == nil {
+		return nil
+	}
+	if problem := w.agent.disk.check(); problem != "" {
+		return errors.New("the agent takes no new units: " + problem)
+	}
+	return w.agent.disk.write(create)
+}
