@@ -69,7 +69,7 @@ func TestLastStopOutlastsRestarts(t *testing.T) {
 		results := make(chan error)
 		h := f.host("a", withRunner(returning(results)))
 		f.submit("j", withPolicy(agent.Policy{Restart: agent.Always}))
-		require.Nil(t, f.job("j").Status.Keelson)
+		require.Nil(t, f.job("j").Status.LastStop())
 
 		results <- exitError(3)
 		f.requireLastStop("start 1 on a: Error 3")
