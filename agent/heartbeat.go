@@ -92,7 +92,11 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case <-draining:
 			draining = nil
 		case <-h.dialog.Ended(): // until the next heartbeat, the control plane cannot ask for a tunnel
-			rungroup.Sleep(ctx, min(time.Until(next), h.identity.Stagger(retryDelay)))
+			select {
+			case <-ctx.Done():
+			case <-h.stateChanged:
+			case <-time.After(min(time.Until(next), h.identity.Stagger(retryDelay))):
+			}
 		case <-time.After(time.Until(next)):
 		}
 	}
