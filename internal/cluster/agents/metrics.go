@@ -14,6 +14,7 @@ import (
 type metrics struct {
 	pools                  *Pools
 	agents, units, longest *prometheus.Desc
+	closed, offline        *prometheus.Desc
 	wait                   *prometheus.HistogramVec
 }
 
@@ -23,6 +24,10 @@ func newMetrics(p *Pools) *metrics {
 		agents:  prometheus.NewDesc("keelson_agents", "Agents by state.", []string{"resource", "state"}, nil),
 		units:   prometheus.NewDesc("keelson_units", "Declared units by phase.", []string{"resource", "phase"}, nil),
 		longest: prometheus.NewDesc("keelson_unit_longest_wait_seconds", "Longest wait of a unit in the queue.", []string{"resource"}, nil),
+		closed: prometheus.NewDesc("keelson_agents_closed", "Agents that are closed to a namespace because its units fail there.",
+			[]string{"resource", "namespace"}, nil),
+		offline: prometheus.NewDesc("keelson_agent_offline_since_seconds", "Unix time since which a lost agent is offline.",
+			[]string{"resource", "name"}, nil),
 		wait: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "keelson_unit_wait_seconds", Help: "Time that units waited for an agent.", Buckets: prometheus.ExponentialBuckets(1, 2, 17),
 		}, []string{"resource"}),
@@ -35,6 +40,8 @@ func (p *Pools) Metrics() prometheus.Collector { return p.metrics }
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(out chan<- *prometheus.Desc) {
 	out <- m.agents
+	out <- m.closed
+	out <- m.offline
 	out <- m.units
 	out <- m.longest
 	m.wait.Describe(out)
@@ -54,10 +61,16 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 }
 
 func (m *metrics) collectAgents(r *lifecycle, out chan<- prometheus.Metric) {
-	counts := map[string]float64{"ready": 0, "draining": 0, "stopped": 0, "lost": 0}
+	counts := map[string]float64{"ready": 0, "draining": 0, "unhealthy": 0, "stopped": 0, "lost": 0}
+	closed := map[string]float64{}
 	for _, obj := range r.agents.List() {
 		lease, _ := r.leases.Get(agentapi.LeaseNamespace, r.leaseName(obj.GetName()))
+		for namespace := range agentapi.Closures(closuresText(obj)) {
+			closed[namespace]++
+		}
 		switch {
+		case agent.Ready(obj) && obj.GetAnnotations()[agentapi.ProblemAnnotation] != "":
+			counts["unhealthy"]++
 		case agent.Ready(obj) && draining(obj):
 			counts["draining"]++
 		case agent.Ready(obj):
@@ -66,7 +79,13 @@ func (m *metrics) collectAgents(r *lifecycle, out chan<- prometheus.Metric) {
 			counts["stopped"]++
 		default:
 			counts["lost"]++
+			if since, err := time.Parse(time.RFC3339, obj.GetAnnotations()[agentapi.OfflineSinceAnnotation]); err == nil {
+				out <- prometheus.MustNewConstMetric(m.offline, prometheus.GaugeValue, float64(since.Unix()), r.resource, obj.GetName())
+			}
 		}
+	}
+	for namespace, n := range closed {
+		out <- prometheus.MustNewConstMetric(m.closed, prometheus.GaugeValue, n, r.resource, namespace)
 	}
 	for state, n := range counts {
 		out <- prometheus.MustNewConstMetric(m.agents, prometheus.GaugeValue, n, r.resource, state)

@@ -77,6 +77,7 @@ type pool struct {
 	resource string
 	kinds    []*unitKind
 	surge    *surge
+	failures failureTracker
 	dialogs  atomic.Int64              // that are open on this member
 	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
 }

@@ -58,6 +58,7 @@ func (p *Pools) PoolOf(unit kind.Instance) (resource string) {
 func (p *pool) plugins() []scheduler.Plugin {
 	return append([]scheduler.Plugin{
 		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, plugins.Resources{}, gangs{}, p.newPreemption(),
+		closedFilter{&p.failures}, failureScore{&p.failures},
 	}, p.Stages...)
 }
 

@@ -26,6 +26,8 @@ const (
 type circumstances struct {
 	deleted, canceled, suspended, evacuated, reassigned bool
 
+	keepsFailing bool // in place, and another agent has room
+
 	agent  presence
 	why    string // the agent is not present
 	fenced bool   // the unit's session has expired, and its grace period has passed since
@@ -50,6 +52,8 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 			requestStop(&s, "Reassigned", "the unit needs another agent")
 		case c.agent == gone:
 			requestStop(&s, "AgentGone", c.why)
+		case c.keepsFailing && !exhausted(&s):
+			requestStop(&s, "KeepsFailing", "the unit keeps failing on "+s.Agent+": "+s.Message)
 		}
 		if s.AgentLost = c.agent == silent || c.agent == lost; abandoned(&s, c) {
 			requestStop(&s, reasonLost, cmp.Or(c.why, "the session of "+s.Agent+" has expired"))

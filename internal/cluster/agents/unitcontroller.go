@@ -87,6 +87,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	if holds(s) {
 		c.reassigned = needs.Agent != "" && needs.Agent != s.Agent
+		c.keepsFailing = r.shouldMove(unit, &needs)
 		if result, err = r.examine(ctx, key, s, &c); err != nil {
 			return result, err
 		}
