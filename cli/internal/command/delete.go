@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 )
@@ -24,6 +25,7 @@ type deleter struct {
 	force, unreadable    bool
 
 	terminating []target
+	awaited     string // the agent that the last note was about
 }
 
 func (p *Program) deleteCommand() *cobra.Command {
@@ -133,7 +135,21 @@ func (d *deleter) options() metav1.DeleteOptions {
 	return options
 }
 
+// stoppingAgent returns the agent that has to stop a deleted unit before it is removed, or "" for any other object.
+func stoppingAgent(obj *object) string {
+	_, bound, _ := unstructured.NestedFieldNoCopy(obj.Object, "status", "fence")
+	if grace := obj.GetDeletionGracePeriodSeconds(); !bound || grace == nil || *grace == 0 {
+		return ""
+	}
+	name, _, _ := unstructured.NestedString(obj.Object, "status", "agent")
+	return name
+}
+
 func (d *deleter) awaitDeletion(ctx context.Context, t target) error {
+	if name := stoppingAgent(t.last); name != "" && name != d.awaited {
+		d.awaited = name
+		d.note("Waiting for the agent %s to stop %s; --wait=false skips this", name, t)
+	}
 	err := d.awaitGoal(ctx, &t, goal{deleted: true})
 	switch {
 	case isDenied(err):

@@ -90,6 +90,9 @@ func (g goal) missedBy(unit *object) error {
 }
 
 func stillExists(obj *object) string {
+	if name := stoppingAgent(obj); name != "" {
+		return "it still exists, until the agent " + name + " has stopped it or is lost"
+	}
 	if finalizers := obj.GetFinalizers(); len(finalizers) > 0 {
 		return fmt.Sprintf("it still exists, with the finalizers %q", finalizers)
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
@@ -227,26 +226,26 @@ func (r *remote) loadKubeconfig(path string) (err error) {
 	if r.config, err = https.LoadKubeconfig(path); err != nil {
 		return err
 	}
-	var file struct {
-		Current  string `json:"current-context"`
-		Contexts []struct {
-			Name    string
-			Context struct{ Namespace string }
-		}
-	}
 	data, err := os.ReadFile(path)
-	if err == nil {
-		data, err = yamlfile.Text(data)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = yaml.Unmarshal(data, &file)
+	var file yamlfile.Value
+	if err := yamlfile.UnmarshalWithLists(data, &file, "clusters", "contexts", "users"); err != nil {
+		return err
 	}
-	for _, c := range file.Contexts {
-		if c.Name == file.Current {
-			r.namespace = c.Context.Namespace
+	var current string
+	var contexts []yamlfile.Value
+	if err := errors.Join(file.Field("current-context").Decode(&current), file.Field("contexts").Decode(&contexts)); err != nil {
+		return err
+	}
+	for _, c := range contexts {
+		var name string
+		if c.Field("name").Decode(&name) == nil && name == current {
+			return c.Field("context").Field("namespace").Decode(&r.namespace)
 		}
 	}
-	return err
+	return nil
 }
 
 func (r *remote) loadServiceAccount() error {
