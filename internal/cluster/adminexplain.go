@@ -49,7 +49,8 @@ func (c *Core) serveExplanation(_ http.ResponseWriter, r *http.Request, user aut
 	}
 	e := adminapi.Explanation{Controllers: []string{}, Placement: c.placement(ctx, user, k, obj)}
 	for _, a := range attempts {
-		if c.mayRead(ctx, user, a, k, obj) && (a.Controller != "scheduler" || e.Placement == nil) {
+		superseded := e.Placement != nil && (a.Controller == "scheduler" || a.Message == "" && a.Err == "" && a.Running.IsZero())
+		if !superseded && c.mayRead(ctx, user, a, k, obj) {
 			e.Controllers = append(e.Controllers, a.String())
 		}
 	}
@@ -95,6 +96,12 @@ func (c *Core) placement(ctx context.Context, user authn.User, k *kind.Kind, obj
 	targets := c.targetsOf(k, obj)
 	if targets == nil {
 		return nil
+	}
+	if s := c.agents.OutsideQueue(k, obj); s != nil {
+		if s.Agent != "" || s.Ended() {
+			return nil
+		}
+		return &adminapi.Placement{Message: s.Message}
 	}
 	e, err := c.Explain(ctx, obj)
 	if err != nil || e.Bound != "" {

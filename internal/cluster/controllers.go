@@ -178,7 +178,7 @@ func (c *Core) NewTerm() error {
 		for _, s := range t.pools {
 			m.Add(s)
 		}
-		return nil
+		return c.agents.ReportObstacles(m, t.pools)
 	})
 	c.term.Store(t)
 	return err

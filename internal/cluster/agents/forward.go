@@ -56,7 +56,7 @@ func (u *unitKind) forwarder(subresource string) kind.Handler {
 func (u *unitKind) forward(ctx context.Context, method, subresource string, call *kind.Call) (io.ReadCloser, error) {
 	unit, name := call.Object, u.agentOf(call.Object)
 	if name == "" {
-		return nil, apierrors.NewBadRequest(fmt.Sprintf("%s %s is not bound to a %s yet", u.Units.Name, unit.GetName(), u.Kind.Name))
+		return nil, apierrors.NewBadRequest(u.whyUnbound(unit))
 	}
 	unavailable := func(why any) error {
 		return apierrors.NewServiceUnavailable(fmt.Sprintf("cannot reach %s %s: %v", u.Kind.Name, name, why))

@@ -172,7 +172,7 @@ func (d *declared) checkNeeds(r *admission.Request, unit, old kind.Instance) err
 		}
 	}
 	if err != nil {
-		problem := field.Invalid(field.NewPath("spec"), field.OmitValueType{}, err.Error())
+		problem := field.Invalid(d.blame(unit, old), field.OmitValueType{}, err.Error())
 		return apierrors.NewInvalid(d.Units.GroupVersionKind().GroupKind(), unit.GetName(), field.ErrorList{problem})
 	}
 	return nil

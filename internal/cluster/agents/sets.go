@@ -30,10 +30,9 @@ func (d *declared) addSets(kinds []*kind.Kind) error {
 		return err
 	}
 	strategy := d.sets.Strategy()
-	if !hasColumns(k) {
-		strategy.Columns = append(unitset.Columns(), ageColumn())
-	}
+	strategy.Required = requiredInTemplate(k, kinds[units])
 	kinds[at] = k.With(strategy)
+	addColumns(kinds, at, unitset.Columns())
 	return nil
 }
 

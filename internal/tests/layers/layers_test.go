@@ -79,7 +79,7 @@ var rules = []rule{
 	{"internal/cluster/unitset", []string{"agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rollout"},
 		"a controller like any other, which links none of those for pods"},
 	{"internal/agentapi", nil, "agents and control planes both import these names"},
-	{"internal/cluster/agents", []string{"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/cluster/unitset", "agent", "store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate", "controller/clusterinfo", "scheduler", "internal/agentapi"}, "agents are supported through the extension points that applications have"},
+	{"internal/cluster/agents", []string{"internal/ttlcache", "internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/cluster/unitset", "agent", "store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate", "controller/clusterinfo", "scheduler", "internal/agentapi"}, "agents are supported through the extension points that applications have"},
 	{"internal/conn/shares", []string{"internal/conn/streamlimit", "apiserver/authn"}, "it limits the clients of any HTTP server"},
 	{"internal/trust", []string{"apiserver/authn"}, "agents import it, and must not link the store"},
 	{"internal/cluster/storagequota", []string{"store"}, "it decides the quota, which the API server enforces"},

@@ -1,0 +1,195 @@
+package agents
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
+	"github.com/keelson-dev/keelson/scheduler"
+)
+
+const (
+	reasonUnschedulable = "Unschedulable"
+
+	// obstacleSeparator follows the message of a unit's latest stop, which stays until the unit is placed again.
+	obstacleSeparator = "; it cannot be placed: "
+	maxObstacleBytes  = 1024
+
+	// A waiting unit is first checked after minCheckDelay, when the scheduler has had its chance, and then ever less often.
+	minCheckDelay = 3 * time.Second
+	maxCheckDelay = time.Minute
+
+	// reportsPerMinute bounds the obstacles that are written in a namespace, as when all agents are lost under a long queue.
+	reportsPerMinute = 100
+
+	maxRecentNeeds = 1024
+)
+
+// obstacleReporter writes into the status of waiting units what keeps them from being placed. A unit that only waits for its turn
+// costs no write. The controller has one worker, which owns checks, reports and minute.
+type obstacleReporter struct {
+	*declared
+	client    client.Client
+	units     *controller.Informer[kind.Instance]
+	scheduler *scheduler.Scheduler
+	placed    *ttlcache.Cache[struct{}] // the needs of units that were bound in the last minute
+
+	checks  map[controller.Key]obstacleCheck
+	reports map[string]int // by namespace, since minute
+	minute  time.Time
+}
+
+// obstacleCheck is the next check of a unit.
+type obstacleCheck struct {
+	generation int64
+	delay      time.Duration
+	due        time.Time
+}
+
+// ReportObstacles adds the controllers that tell waiting units why the schedulers of NewSchedulers cannot place them.
+func (p *Pools) ReportObstacles(m *controller.Manager, schedulers map[string]*scheduler.Scheduler) error {
+	var errs []error
+	for _, d := range p.declared {
+		r := &obstacleReporter{
+			declared: d, client: m.Client(), units: controller.InformerFor(m, kind.Untyped(d.Units)), scheduler: schedulers[d.resource],
+			placed: ttlcache.New[struct{}](maxRecentNeeds), checks: map[controller.Key]obstacleCheck{},
+		}
+		r.units.OnChange(r.noteBinding)
+		_, err := controller.New(m, "unitqueue-"+d.Units.String(), r, controller.Config{Workers: 1}, controller.From(r.units, r.keyIfQueued))
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+func (r *obstacleReporter) noteBinding(old, unit kind.Instance) {
+	if old != nil && unit != nil && r.agentOf(old) == "" && r.agentOf(unit) != "" {
+		r.placed.Put(r.needsKey(unit), struct{}{}, time.Now().Add(time.Minute))
+	}
+}
+
+func (r *obstacleReporter) needsKey(unit kind.Instance) ttlcache.Key {
+	n, _ := r.needs(unit)
+	return sha256.Sum256(fmt.Appendln(nil, unit.GetNamespace(), n.Resources, n.Selector, n.Tolerates, n.Agent, n.Gang))
+}
+
+func (r *obstacleReporter) keyIfQueued(unit kind.Instance) []controller.Key {
+	if !queued(r.status(unit)) {
+		return nil
+	}
+	return []controller.Key{controller.KeyOf(unit)}
+}
+
+// queued reports whether a unit waits for the scheduler.
+func queued(s *agent.UnitStatus) bool { return s.Phase == agent.Waiting && s.Reason != "Suspended" }
+
+// Reconcile implements controller.Reconciler.
+func (r *obstacleReporter) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
+	unit, exists := r.units.Get(key.Namespace, key.Name)
+	if !exists || !queued(r.status(unit)) {
+		delete(r.checks, key)
+		return controller.Result{}, nil
+	}
+	check, known := r.checks[key]
+	switch left := time.Until(check.due); {
+	case !known || check.generation != unit.GetGeneration(): // a write now could conflict with the binding
+		check.delay = minCheckDelay
+	case left > 0:
+		return controller.Result{RequeueAfter: left}, nil
+	default:
+		if err := r.report(ctx, unit); client.IgnoreNotFound(err) != nil {
+			return controller.Result{}, err
+		}
+		check.delay = min(2*check.delay, maxCheckDelay)
+	}
+	r.checks[key] = obstacleCheck{generation: unit.GetGeneration(), delay: check.delay, due: time.Now().Add(check.delay)}
+	return controller.Result{RequeueAfter: check.delay}, nil
+}
+
+func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error {
+	if err := r.scheduler.Ready(ctx); err != nil {
+		return err
+	}
+	obstacle := ""
+	if v := r.scheduler.Obstacle(unit); v != nil {
+		if r.queueMoves(unit, v) {
+			return nil
+		}
+		obstacle = v.Why()
+	}
+	s := r.status(unit)
+	next := withObstacle(*s, obstacle)
+	if next == *s || obstacle != "" && !r.mayReport(unit.GetNamespace()) {
+		return nil
+	}
+	return r.setStatus(ctx, r.client, unit, next)
+}
+
+// queueMoves reports whether units like this one are being placed despite an obstacle, as on agents that come and go with each job.
+// The application's plugins may object to one unit and not to another with the same needs.
+func (r *obstacleReporter) queueMoves(unit kind.Instance, v *scheduler.Verdict) bool {
+	_, placed := r.placed.Get(r.needsKey(unit))
+	return placed && !slices.ContainsFunc(r.Stages, func(p scheduler.Plugin) bool { return p.Name() == v.Plugin })
+}
+
+func (r *obstacleReporter) mayReport(namespace string) bool {
+	if time.Since(r.minute) >= time.Minute {
+		r.minute, r.reports = time.Now(), map[string]int{}
+	}
+	r.reports[namespace]++
+	return r.reports[namespace] <= reportsPerMinute
+}
+
+// withObstacle returns a waiting unit's status with an obstacle, which may be empty, in place of the previous one.
+func withObstacle(s agent.UnitStatus, obstacle string) agent.UnitStatus {
+	if s.Reason == reasonUnschedulable {
+		s.Reason, s.Message = "", ""
+	}
+	s.Message, _, _ = strings.Cut(s.Message, obstacleSeparator)
+	obstacle = strings.ToValidUTF8(obstacle[:min(len(obstacle), maxObstacleBytes)], "")
+	switch {
+	case obstacle == "":
+	case s.Reason == "":
+		s.Reason, s.Message = reasonUnschedulable, obstacle
+	default:
+		s.Message += obstacleSeparator + obstacle
+	}
+	return s
+}
+
+// OutsideQueue returns the status of a declared unit that does not wait for the scheduler, and nil for any other object.
+func (p *Pools) OutsideQueue(k *kind.Kind, obj kind.Instance) *agent.UnitStatus {
+	if d := p.declaredAs(k); d != nil && !queued(d.status(obj)) {
+		return d.status(obj)
+	}
+	return nil
+}
+
+// whyUnbound describes a unit without an agent, for a request that needs one.
+func (u *unitKind) whyUnbound(unit kind.Instance) string {
+	s := &agent.UnitStatus{}
+	if u.declared != nil {
+		s = u.declared.status(unit)
+	}
+	state := "is not bound to a " + u.Kind.Name + " yet"
+	switch {
+	case s.Ended():
+		state = "has ended without a " + u.Kind.Name + ": " + cmp.Or(s.Message, string(s.Phase))
+	case s.Reason == "Suspended":
+		state = "is suspended, and has no " + u.Kind.Name + " until it is resumed"
+	case s.QueuedAt != nil:
+		state = strings.TrimSuffix("has left its "+u.Kind.Name+" and waits to be placed again: "+s.Message, ": ")
+	case s.Message != "":
+		state += ": " + s.Message
+	}
+	return fmt.Sprintf("%s %s %s", u.Units.Name, unit.GetName(), state)
+}
