@@ -83,6 +83,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		kinds[i] = extendInVersion(version)
 	}
 	kinds[at] = k.With(d.strategy(k))
+	addColumns(kinds, at, d.columns())
 	if err := d.addSets(kinds); err != nil {
 		return fmt.Errorf("Sets: %w", err)
 	}
@@ -139,27 +140,25 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 			}
 		}
 	}
-	s := kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}
-	if !hasColumns(k) {
-		s.Columns = []kind.Column{
-			{Name: "Phase", Cell: func(unit kind.Instance, _ time.Time) any { return string(d.status(unit).Phase) }},
-			{Name: "Ready", Type: "boolean", Cell: func(unit kind.Instance, _ time.Time) any { return d.status(unit).Available() }},
-			{Name: d.Kind.Name, Cell: func(unit kind.Instance, _ time.Time) any { return d.agentOf(unit) }},
-			{Name: "Starts", Type: "integer", Cell: func(unit kind.Instance, _ time.Time) any { return int64(d.status(unit).Starts) }},
-			{Name: "Reason", Cell: func(unit kind.Instance, _ time.Time) any {
-				if d.status(unit).AgentLost {
-					return reasonLost
-				}
-				return d.status(unit).Reason
-			}},
-			ageColumn(),
-		}
-	}
-	return s
+	return kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}
 }
 
-func hasColumns(k *kind.Kind) bool {
-	return slices.ContainsFunc(k.Columns, func(c kind.Column) bool { return c.Name != "Name" && c.Name != "Age" })
+func (d *declared) columns() []kind.Column {
+	return []kind.Column{
+		{Name: "Phase", Cell: func(unit kind.Instance, _ time.Time) any { return string(d.status(unit).Phase) }},
+		{Name: "Ready", Type: "boolean", Cell: func(unit kind.Instance, _ time.Time) any { return d.status(unit).Available() }},
+		{Name: d.Kind.Name, Cell: func(unit kind.Instance, _ time.Time) any { return d.agentOf(unit) }},
+		{Name: "Starts", Type: "integer", Cell: func(unit kind.Instance, _ time.Time) any { return int64(d.status(unit).Starts) }},
+		{Name: "Reason", Cell: func(unit kind.Instance, _ time.Time) any {
+			if d.status(unit).AgentLost {
+				return reasonLost
+			}
+			if queued(d.status(unit)) {
+				return cmp.Or(d.status(unit).Reason, "Queued")
+			}
+			return d.status(unit).Reason
+		}},
+	}
 }
 
 func (p *pool) agentColumns() []kind.Column {
@@ -169,7 +168,6 @@ func (p *pool) agentColumns() []kind.Column {
 			offer, _ := p.offer(obj)
 			return draining(obj) || offer.Unschedulable || offer.Evacuate
 		}},
-		ageColumn(),
 	}
 }
 

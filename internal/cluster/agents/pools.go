@@ -127,9 +127,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	if len(cfg.Runs) == 0 {
 		return added.addUnits(kinds)
 	}
-	if !hasColumns(kinds[at]) {
-		kinds[at].Columns = added.agentColumns() // addHandlers has copied the kind
-	}
+	addColumns(kinds, at, added.agentColumns())
 	return added.addRuns(kinds)
 }
 
