@@ -34,7 +34,8 @@ type (
 	box      = kind.Object[struct{}, struct{}]
 	task     = kind.Object[taskSpec, agent.UnitStatus]
 	taskSpec struct {
-		CPUs int64 `json:"cpus"`
+		CPUs int64  `json:"cpus"`
+		Box  string `json:"box,omitempty"`
 	}
 )
 
@@ -45,7 +46,9 @@ var (
 
 // farm is the application under test. A task prints three lines and runs until it is stopped. exec echoes, and exits with 7.
 func farm() cli.App {
-	needs := func(t *task) agent.Needs { return agent.Needs{Resources: agent.Resources{"cpu": t.Spec.CPUs}} }
+	needs := func(t *task) agent.Needs {
+		return agent.Needs{Resources: agent.Resources{"cpu": t.Spec.CPUs}, Agent: t.Spec.Box}
+	}
 	run := func(ctx context.Context, t *agent.Task[*task]) error {
 		fmt.Fprint(t.Log, "one\ntwo\nthree\n")
 		<-ctx.Done()

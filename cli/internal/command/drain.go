@@ -4,15 +4,18 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"golang.org/x/term"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -27,13 +30,24 @@ func (p *Program) drainCommand() *cobra.Command {
 		Use:   "drain [KIND/]NAME",
 		Short: "Move all work off an agent, and keep new work off it",
 		Long: `Move all work off an agent, and wait until none is left. It gets no new work until "uncordon", also after a restart.
-Work that is busy, or that a disruption budget protects, moves when that allows it.`,
+Work that is busy, or that a disruption budget protects, moves when that allows it. Work that can run only on this agent holds up the drain.`,
 		Example: p.example("$0 drain rack-1 --timeout 10m"),
 		Args:    arguments(1, 1),
 	}
-	force := cmd.Flags().Bool("force", false, "also stop work that is busy or protected")
+	force := cmd.Flags().Bool("force", false, "also stop work that is busy, protected or pinned to the agent")
+	var yes bool
+	LaterFlags(cmd, func(f *pflag.FlagSet) { f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --force") })
 	return p.remoteCommand(p.completeObjects(withTimeout(cmd, 0), kinds), func(ctx context.Context, r *remote, args []string) error {
+		// Scripts that were written for earlier releases pass --force alone.
+		if in, ok := cmd.InOrStdin().(*os.File); ok && *force && !yes && term.IsTerminal(int(in.Fd())) {
+			if err := r.confirm(ctx, "This stops all work on "+args[0]+", even if it is busy."); err != nil {
+				return err
+			}
+		}
 		k, name, err := r.markAgent(ctx, args[0], `"true"`)
+		if apierrors.IsNotFound(err) && slices.Contains(r.drainedNames(ctx, k), name) {
+			err = nil
+		}
 		if err != nil {
 			return err
 		}
@@ -64,6 +78,13 @@ func (p *Program) uncordonCommand() *cobra.Command {
 	}
 	return p.quick(p.completeObjects(cmd, p.agentKinds()), func(ctx context.Context, r *remote, args []string) error {
 		k, name, err := r.markAgent(ctx, args[0], "null")
+		if client.IgnoreNotFound(err) == nil {
+			// If the object exists, the control plane also deletes the record, so the user needs no permission for that.
+			record := agentapi.ID{Resource: k.String(), Name: name}.DrainLease()
+			if failed := client.For(r.client, kind.Lease).Delete(ctx, agentapi.LeaseNamespace, record); err != nil && !apierrors.IsNotFound(failed) {
+				err = failed
+			}
+		}
 		if err != nil {
 			return err
 		}
@@ -81,6 +102,18 @@ func (r *remote) markAgent(ctx context.Context, arg, value string) (*kind.Kind, 
 	return k, name, err
 }
 
+// drainedNames returns the drained names of a kind of agents, with or without an object. A user who may not list them gets none.
+func (r *remote) drainedNames(ctx context.Context, k *kind.Kind) (names []string) {
+	drained := client.Labels(labels.SelectorFromSet(labels.Set{agentapi.EvacuateLabel: "true"}))
+	page, _ := client.For(r.client, kind.Lease).List(ctx, client.InNamespace(agentapi.LeaseNamespace), drained)
+	for _, record := range page.Items {
+		if name, ok := agentapi.NameOfDrainLease(record.Name, k.String()); ok {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 func (r *remote) boundTo(ctx context.Context, k *kind.Kind, field, agentName string) ([]kind.Instance, error) {
 	page, err := client.For(r.client, kind.Untyped(k)).List(ctx, client.Fields(fields.OneTermEqualSelector(field, agentName)))
 	return page.Items, err
@@ -88,51 +121,6 @@ func (r *remote) boundTo(ctx context.Context, k *kind.Kind, field, agentName str
 
 func describe(k *kind.Kind, unit kind.Instance) string {
 	return singular(k) + " " + strings.TrimPrefix(unit.GetNamespace()+"/"+unit.GetName(), "/")
-}
-
-// remainingUnits returns the units of Agents.Runs that hold resources of an agent. With force, it also asks them to stop.
-func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, agentName string, force bool) (left []string, _ error) {
-	for _, declared := range pool.Runs {
-		k := declared.Untyped().Kind.Kind()
-		statusOf, err := agentapi.LocateStatus[agent.UnitStatus](k.GoType())
-		if err != nil {
-			return nil, err
-		}
-		units, err := r.boundTo(ctx, k, agentapi.UnitField, agentName)
-		if err != nil {
-			return nil, err
-		}
-		for _, unit := range units {
-			status := statusOf(unit)
-			if status.Ended() {
-				continue
-			}
-			if force || status.Phase == agent.Stopping {
-				left = append(left, describe(k, unit)+" (stopping)")
-			} else {
-				left = append(left, describe(k, unit)+whyItStays(declared.Untyped(), unit))
-			}
-			if force && (status.Phase == agent.Bound || status.Phase == agent.Running) {
-				status.Phase = agent.Stopping
-				if _, err := client.For(r.client, kind.Untyped(k)).UpdateStatus(ctx, unit); ignoreStale(err) != nil {
-					return nil, err
-				}
-			}
-		}
-	}
-	return left, nil
-}
-
-// whyItStays returns a remark on what keeps a unit on an agent that is being drained, or "".
-func whyItStays(declared agent.Units[kind.Instance], unit kind.Instance) string {
-	defer func() { _ = recover() }() // the scheduler reports a panic of Needs
-	switch {
-	case declared.Needs != nil && declared.Needs(unit).Busy:
-		return " (busy)"
-	case declared.Sets != nil && unit.GetLabels()[agent.SetLabel] != "":
-		return fmt.Sprintf(" (until the minAvailable of %s/%s lets it go)", singular(declared.Sets), unit.GetLabels()[agent.SetLabel])
-	}
-	return ""
 }
 
 // unbindUnits clears Agents.Field of an agent's units that have not ended, as the control plane does for a lost agent, and returns them.

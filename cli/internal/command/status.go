@@ -30,11 +30,12 @@ type report struct {
 
 // machines counts the nodes, or the agents of one kind.
 type machines struct {
-	Resource string   `json:"resource"`
-	Total    int      `json:"total"`
-	NotReady []string `json:"notReady,omitempty"`
-	Draining []string `json:"draining,omitempty"`
-	Error    string   `json:"error,omitempty"` // why they cannot be listed
+	Resource     string   `json:"resource"`
+	Total        int      `json:"total"`
+	NotReady     []string `json:"notReady,omitempty"`
+	Draining     []string `json:"draining,omitempty"`
+	DrainedNames []string `json:"drainedNames,omitempty"` // that have no object
+	Error        string   `json:"error,omitempty"`        // why they cannot be listed
 }
 
 type problem struct {
@@ -118,6 +119,9 @@ func (r *remote) countMachines(ctx context.Context, k *kind.Kind) (_ machines, s
 			m.Draining = append(m.Draining, obj.GetName())
 		}
 	}
+	m.DrainedNames = slices.DeleteFunc(r.drainedNames(ctx, k), func(name string) bool {
+		return err != nil || slices.ContainsFunc(page.Items, func(obj kind.Instance) bool { return obj.GetName() == name })
+	})
 	return m, !apierrors.IsNotFound(err)
 }
 
@@ -131,6 +135,10 @@ func (s *report) diagnose(now time.Time) {
 	for _, m := range s.Machines {
 		if m.Error != "" {
 			s.warn("cannot list the "+m.Resource+": "+m.Error, "")
+		}
+		if len(m.DrainedNames) > 0 {
+			s.warn(fmt.Sprintf("%s that are gone, and stay drained if they return within a day: %s", m.Resource, abbreviate(m.DrainedNames)),
+				`run "uncordon NAME" for those that are to take work again`)
 		}
 		if len(m.NotReady) > 0 {
 			s.fail(fmt.Sprintf("%s that are not ready: %s", m.Resource, abbreviate(m.NotReady)),

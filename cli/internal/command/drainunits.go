@@ -1,0 +1,113 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// declaredUnit is an object of a kind in Agents.Runs.
+type declaredUnit struct {
+	declared agent.Units[kind.Instance]
+	object   kind.Instance
+	status   *agent.UnitStatus // in object
+}
+
+// remainingUnits describes the units of Agents.Runs that hold up an agent's drain. With force, it also asks them to stop.
+func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, agentName string, force bool) (left []string, _ error) {
+	units, err := r.unfinishedUnits(ctx, pool, agentName)
+	if err != nil {
+		return nil, err
+	}
+	if len(units) == 0 {
+		return r.pinnedUnits(ctx, pool, agentName, force)
+	}
+	// The other units may depend on those that run on each agent, such as a log shipper.
+	othersLeft := slices.ContainsFunc(units, func(u declaredUnit) bool { return !u.perAgent() })
+	for _, u := range units {
+		if force && (!u.perAgent() || !othersLeft) && (u.status.Phase == agent.Bound || u.status.Phase == agent.Running) {
+			u.status.Phase = agent.Stopping
+			if _, err := client.For(r.client, u.declared.Kind).UpdateStatus(ctx, u.object); ignoreStale(err) != nil {
+				return nil, err
+			}
+		}
+		left = append(left, u.describe())
+	}
+	return left, nil
+}
+
+// pinnedUnits describes the waiting units that can run only on an agent. Force cannot move them, so they are then an error.
+func (r *remote) pinnedUnits(ctx context.Context, pool controlplane.Agents, agentName string, force bool) (pinned []string, _ error) {
+	waiting, err := r.unfinishedUnits(ctx, pool, "")
+	for _, u := range waiting {
+		if u.needs().Agent == agentName && !u.perAgent() {
+			pinned = append(pinned, u.describe())
+		}
+	}
+	if force && len(pinned) > 0 {
+		return nil, fmt.Errorf("nothing runs on %s any more, but these can run nowhere else: %s; change or delete them before you remove it",
+			agentName, abbreviate(pinned))
+	}
+	return pinned, err
+}
+
+// unfinishedUnits returns the units that have not ended, and are bound to an agent, or to none if its name is empty.
+func (r *remote) unfinishedUnits(ctx context.Context, pool controlplane.Agents, agentName string) (units []declaredUnit, _ error) {
+	for _, each := range pool.Runs {
+		declared := each.Untyped()
+		statusOf, err := agentapi.LocateStatus[agent.UnitStatus](declared.Kind.Kind().GoType())
+		if err != nil {
+			return nil, err
+		}
+		objects, err := r.boundTo(ctx, declared.Kind.Kind(), agentapi.UnitField, agentName)
+		if err != nil {
+			return nil, err
+		}
+		for _, obj := range objects {
+			if status := statusOf(obj); !status.Ended() {
+				units = append(units, declaredUnit{declared, obj, status})
+			}
+		}
+	}
+	return units, nil
+}
+
+func (u declaredUnit) needs() (needs agent.Needs) {
+	defer func() { _ = recover() }() // the scheduler reports a panic of Needs
+	if u.declared.Needs != nil {
+		needs = u.declared.Needs(u.object)
+	}
+	return needs
+}
+
+func (u declaredUnit) inSet() bool {
+	return u.declared.Sets != nil && u.object.GetLabels()[agent.SetLabel] != ""
+}
+
+func (u declaredUnit) perAgent() bool {
+	return u.inSet() && u.object.GetAnnotations()[agentapi.AgentAnnotation] != ""
+}
+
+// describe names the unit, and what keeps it on an agent that is being drained.
+func (u declaredUnit) describe() string {
+	name := describe(u.declared.Kind.Kind(), u.object)
+	switch needs := u.needs(); {
+	case u.status.Phase == agent.Stopping:
+		return name + " (stopping)"
+	case u.perAgent() && !needs.Busy:
+		return name + " (until the other units have gone)"
+	case needs.Agent != "" && !u.perAgent():
+		return name + " (pinned to " + needs.Agent + ")"
+	case needs.Busy:
+		return name + " (busy)"
+	case u.inSet():
+		return fmt.Sprintf("%s (until %s/%s can spare it)", name, singular(u.declared.Sets), u.object.GetLabels()[agent.SetLabel])
+	}
+	return name
+}
