@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/feature/s3/transfermanager"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go"
 )
 
 const (
@@ -37,6 +38,7 @@ func New(client *s3.Client, bucket, prefix string) *Storage {
 	if prefix = strings.Trim(prefix, "/"); prefix != "" {
 		prefix += "/"
 	}
+	client = adapt(client, bucket)
 	uploader := transfermanager.New(client, func(o *transfermanager.Options) {
 		o.PartSizeBytes = partBytes
 		o.MultipartUploadThreshold = partBytes
@@ -86,6 +88,9 @@ func (s *Storage) List(ctx context.Context) (map[string]int64, error) {
 // Delete removes an object, if it exists.
 func (s *Storage) Delete(ctx context.Context, name string) error {
 	_, err := s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: s.key(name)})
+	if failure, ok := errors.AsType[smithy.APIError](err); ok && failure.ErrorCode() == "NoSuchKey" { // Amazon reports success instead
+		return nil
+	}
 	return s.wrap(err)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
@@ -41,8 +42,10 @@ func Open(ctx context.Context, location string) (*Storage, error) {
 			if o.Region == "" {
 				o.Region = "us-east-1"
 			}
-			// Many compatible stores reject the checksum trailers that Amazon's accepts. A backup has checksums of its own.
-			o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
+			// Many compatible stores reject the checksum trailers that Amazon's accepts. Uploads then have Content-MD5.
+			if !slices.ContainsFunc(cfg.ConfigSources, choosesChecksums) {
+				o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
+			}
 		}
 		if query.Has("addressing") {
 			o.UsePathStyle = query.Get("addressing") == "path"
@@ -52,6 +55,17 @@ func Open(ctx context.Context, location string) (*Storage, error) {
 		return nil, fmt.Errorf("s3backup: the region of the bucket %q is unknown: set AWS_REGION, or use the form %s", u.Host, urlForm)
 	}
 	return New(client, u.Host, u.Path), nil
+}
+
+// choosesChecksums reports whether a source of the SDK's settings has request_checksum_calculation.
+func choosesChecksums(source any) bool {
+	switch source := source.(type) {
+	case config.EnvConfig:
+		return source.RequestChecksumCalculation != aws.RequestChecksumCalculationUnset
+	case config.SharedConfig:
+		return source.RequestChecksumCalculation != aws.RequestChecksumCalculationUnset
+	}
+	return false
 }
 
 // parse checks the form of a URL. Its errors do not repeat parts that may hold credentials.
