@@ -273,6 +273,39 @@ func TestConnectionsAreShared(t *testing.T) {
 	})
 }
 
+// A client that dials for each of many requests is slow in its handshakes.
+func TestBurstOfConnectionsIsServed(t *testing.T) {
+	eachProtocol(t, "HTTP1 HTTP2 FastHTTP2", shares.Config{Memory: 512 << 20, Connections: 16}, func(t *testing.T, b *budgeted) {
+		for range 2 {
+			var running sync.WaitGroup
+			for range 40 {
+				slow := b.client(0)
+				slow.Transport.(*http.Transport).DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+					defer time.Sleep(2 * time.Second)
+					return b.network.Dial(ctx)
+				}
+				running.Go(func() {
+					if resp, err := b.send(slow, "admin", sharedMaps); assert.NoError(t, err) {
+						assert.Equal(t, http.StatusOK, resp.StatusCode)
+						assert.NoError(t, resp.Body.Close())
+					}
+				})
+			}
+			running.Wait()
+			time.Sleep(2 * time.Second)
+		}
+
+		for range 1000 { // a flood of silent connections gets that patience only once
+			_, err := b.network.Dial(t.Context())
+			require.NoError(t, err)
+			time.Sleep(10 * time.Millisecond)
+		}
+		begun := time.Now()
+		b.served("admin", sharedMaps)
+		require.Less(t, time.Since(begun), time.Second)
+	})
+}
+
 // A busy server can take longer for a probe than a new connection is safe from eviction.
 func TestSlowHealthCheckSurvivesAFlood(t *testing.T) {
 	eachProtocol(t, "HTTP1 HTTP2 FastHTTP2", shares.Config{Memory: 512 << 20, Connections: 16}, func(t *testing.T, b *budgeted) {

@@ -45,6 +45,8 @@ type Listener struct {
 	mu   sync.Mutex
 	open int
 	idle *pool // counts connections
+
+	burst burst // guarded by mu; unused without a grace
 }
 
 // NewListener bounds inner, which it takes over, to most connections; at least one.
@@ -99,6 +101,7 @@ func (l *Listener) admit(c *conn) (victim *conn, owner string, wait time.Duratio
 	defer l.mu.Unlock()
 	if l.open < l.most && l.idle.used < l.idle.limit {
 		l.open++
+		l.burst.admitted()
 		c.opened = time.Now()
 		l.idle.add(&c.idle, c.owner, 1)
 		return nil, "", 0, true
@@ -113,6 +116,13 @@ func (l *Listener) admit(c *conn) (victim *conn, owner string, wait time.Duratio
 		wait = l.grace - time.Since(victim.opened)
 	default:
 		wait = l.grace/20 - time.Since(victim.opened)
+	}
+	if l.grace > 0 {
+		youngUntil := victim.opened.Add(burstTime)
+		if victim.served { // its client may be sending the next request
+			youngUntil = victim.lastUsed.Add(l.grace)
+		}
+		wait = max(wait, l.burst.patience(youngUntil))
 	}
 	return victim, victim.owner, wait, false
 }
@@ -170,6 +180,7 @@ type conn struct {
 	// Guarded by listener.mu.
 	owner    string // the account of its last request, or else its IP address
 	opened   time.Time
+	lastUsed time.Time // when its last admitted request ended
 	idle     charge
 	requests int // admitted or not
 	served   bool
@@ -234,6 +245,7 @@ func (c *conn) end(held bool) {
 	defer l.mu.Unlock()
 	if held {
 		c.holds.Add(-1)
+		c.lastUsed = time.Now()
 	}
 	if c.requests--; c.requests == 0 {
 		c.received.Store(0)
