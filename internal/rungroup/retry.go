@@ -3,9 +3,9 @@ package rungroup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -91,9 +91,32 @@ func (f *Failures) Err() error {
 	defer f.mu.Unlock()
 	var errs []error
 	for _, component := range slices.Sorted(maps.Keys(f.current)) {
-		errs = append(errs, fmt.Errorf("%s: %w", component, f.current[component].err))
+		errs = append(errs, componentError{component, f.current[component].err})
 	}
 	return errors.Join(errs...)
+}
+
+// componentError names its component on each line, and has each line once: a component may fail alike for many objects.
+type componentError struct {
+	component string
+	err       error
+}
+
+func (e componentError) Unwrap() error { return e.err }
+
+func (e componentError) Error() string {
+	const most = 5
+	var lines []string
+	for line := range strings.SplitSeq(e.err.Error(), "\n") {
+		switch line = e.component + ": " + line; {
+		case slices.Contains(lines, line):
+		case len(lines) == most:
+			return strings.Join(lines, "\n") + " (the log has further errors)"
+		default:
+			lines = append(lines, line)
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
 // stableAfter is how long a restarted component must run to count as recovered.

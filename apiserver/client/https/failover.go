@@ -63,7 +63,7 @@ func (c *Client) send(ctx context.Context, m *message) (*http.Response, error) {
 			}
 			unsent := errors.As(err, new(*dialError))
 			if !silent && of > 1 {
-				err = fmt.Errorf("%s: %w", at.url.Host, err)
+				err = fmt.Errorf("%s: %w", c.servers.responder(at.url.Host), err)
 			}
 			failures = append(failures, err)
 			switch {

@@ -27,6 +27,8 @@ type servers struct {
 	urls []*url.URL // at least one
 	at   int        // the one to connect to
 	stay *stay      // at that one
+
+	detours sync.Map // by IP address and port: where Config.Dial last connected instead, such as to a load balancer
 }
 
 // stay is the time for which the client uses one server.
@@ -71,6 +73,22 @@ func (s *servers) move(to int, reason string) {
 	}
 	ctx, end := context.WithCancelCause(context.Background())
 	s.at, s.stay = to, &stay{url: s.urls[to], ctx: ctx, end: end}
+}
+
+func (s *servers) reached(address string, peer net.Addr) {
+	if _, isTCP := peer.(*net.TCPAddr); isTCP && peer.String() != address {
+		s.detours.Store(address, peer)
+	} else {
+		s.detours.Delete(address)
+	}
+}
+
+// responder names the source of a response to a request for an address.
+func (s *servers) responder(address string) string {
+	if peer, ok := s.detours.Load(address); ok {
+		return fmt.Sprintf("%s (dialed in place of %s)", peer, address)
+	}
+	return address
 }
 
 // distinct leaves out what is named twice, so that nobody is asked again who has just failed.
@@ -147,6 +165,9 @@ func (c *Client) dial(ctx context.Context, address string, secured *tls.Config) 
 	}
 	opened := turns.opened.Load()
 	plain, err := dial(ctx, "tcp", address)
+	if err == nil && net.ParseIP(host) != nil {
+		c.servers.reached(address, plain.RemoteAddr())
+	}
 	if err != nil || secured == nil {
 		return plain, err
 	}
