@@ -54,12 +54,20 @@ type BackupSchedule struct {
 	// plane: it excludes Config.Join and Config.Member, and no member can join. A member that lost its disk would start a second cluster.
 	//
 	// A backup that is dated over a minute in the future is an error too. A restore that a crash has interrupted is repeated. If DataDir
-	// holds a cluster, it starts even if the storage is unreachable.
+	// holds a cluster, it starts even if the storage is unreachable, but not if that has a newer backup of a cluster that was restored
+	// from this one.
+	//
+	// Run takes a last backup when it stops, for up to 20 seconds. That replaces the previous such backup, even one from before a restore,
+	// and does not count towards Keep. A failure is logged.
 	RestoreIfEmpty bool
 
 	// FirstStart lets RestoreIfEmpty start a new cluster if the storage has no backup. Unset it afterwards, so that a mistyped bucket
 	// or a missing mount does not result in an empty cluster.
 	FirstStart bool
+
+	// IgnoreNewerBackups lets RestoreIfEmpty start with the data in DataDir although the cluster has since run elsewhere. The writes that
+	// were made there are missing. Unset it afterwards.
+	IgnoreNewerBackups bool
 }
 
 // Backup writes a consistent backup with every write that was acknowledged before the call. It holds all that [Restore] needs on a new
@@ -80,7 +88,7 @@ func VerifyBackup(ctx context.Context, r io.Reader, options BackupOptions) (Back
 // Restore fills dataDir from a backup. Stop all control planes of the old cluster first, and afterwards start one with this DataDir.
 // Its kubeconfigs, tokens, nodes and agents keep working. keys is its Config.Keys, usually nil, and need not be the old cluster's.
 //
-// dataDir must be missing or empty, except for the directory nodes. After an error, such as a truncated backup or a wrong passphrase,
+// dataDir must hold no control plane's state; other files stay. After an error, such as a truncated backup or a wrong passphrase,
 // it is as it was. A bare snapshot from store.Store.Snapshot is accepted too.
 func Restore(ctx context.Context, r io.Reader, dataDir string, keys store.Keyring, options BackupOptions) (BackupInfo, error) {
 	info, err := backup.Restore(ctx, r, dataDir, keys, backup.Options(options))

@@ -36,6 +36,7 @@ func TestBackupDir(t *testing.T) {
 type faultyStorage struct {
 	controlplane.BackupStorage
 	down, stalled atomic.Bool
+	full, locked  atomic.Bool // it rejects uploads, or deletions
 	uploads       atomic.Int32
 	bytePause     time.Duration // for each of the first bytes of an upload
 }
@@ -64,6 +65,9 @@ func (s *faultyStorage) Put(ctx context.Context, name string, content io.Reader)
 		<-ctx.Done()
 		return ctx.Err()
 	}
+	if s.full.Load() {
+		return errors.New("the bucket is full")
+	}
 	s.uploads.Add(1)
 	var head strings.Builder
 	for range 5 {
@@ -73,6 +77,13 @@ func (s *faultyStorage) Put(ctx context.Context, name string, content io.Reader)
 		}
 	}
 	return s.BackupStorage.Put(ctx, name, io.MultiReader(strings.NewReader(head.String()), content))
+}
+
+func (s *faultyStorage) Delete(ctx context.Context, name string) error {
+	if s.locked.Load() {
+		return errors.New("access denied")
+	}
+	return s.BackupStorage.Delete(ctx, name)
 }
 
 func storedBackups(t *testing.T, storage controlplane.BackupStorage) []controlplane.StoredBackup {
@@ -115,7 +126,7 @@ func TestBackupsSurviveFaultsOfTheStorage(t *testing.T) {
 			saved, err := cp.SaveBackup(t.Context())
 			require.NoError(t, err, "a slow upload is not a stalled one")
 			storage.bytePause = 0
-			require.Equal(t, append(second, saved), storedBackups(t, storage))
+			require.Equal(t, []controlplane.StoredBackup{saved}, storedBackups(t, storage))
 		})
 		sizes, err := storage.List(t.Context())
 		require.NoError(t, err)
@@ -169,9 +180,9 @@ func TestRestoreIfEmpty(t *testing.T) {
 			putSecret(t, cp, "not-in-a-backup", nil)
 			_, err := cp.MemberToken(t.Context(), time.Hour)
 			require.ErrorContains(t, err, "RestoreIfEmpty cannot be a member")
+			storage.down.Store(true) // so there is no last backup
 		})
 		cfg.Listener = nil
-		storage.down.Store(true)
 		during(t, cfg, func(cp *controlplane.ControlPlane) { requireSecrets(cp, 2) }) // its own data, and without the storage
 		storage.down.Store(false)
 
@@ -188,7 +199,9 @@ func TestRestoreIfEmpty(t *testing.T) {
 		during(t, cfg, func(cp *controlplane.ControlPlane) {
 			requireSecrets(cp, 2)
 			last = saveSecret(cp, "c")
+			storage.down.Store(true)
 		})
+		storage.down.Store(false)
 		require.Contains(t, storedBackups(t, storage), original, "retention leaves the backups from before a restore")
 
 		cfg = onNewMachine()
@@ -241,6 +254,7 @@ func TestBackupStorageIsChecked(t *testing.T) {
 		{"both set", controlplane.Config{Backups: controlplane.BackupSchedule{Dir: "b", Storage: controlplane.BackupDir("b")}}},
 		{"or a Storage", controlplane.Config{DataDir: "d", Backups: controlplane.BackupSchedule{RestoreIfEmpty: true}}},
 		{"without RestoreIfEmpty", controlplane.Config{Backups: controlplane.BackupSchedule{Dir: "b", FirstStart: true}}},
+		{"without RestoreIfEmpty", controlplane.Config{Backups: controlplane.BackupSchedule{Dir: "b", IgnoreNewerBackups: true}}},
 		{"needs a DataDir", controlplane.Config{Backups: restoring}},
 		{"single control plane", controlplane.Config{Backups: restoring, DataDir: "d", Listen: ":0", Join: controlplane.JoinConfig{Name: "m"}}},
 		{"single control plane", controlplane.Config{

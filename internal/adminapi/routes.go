@@ -20,7 +20,7 @@ const (
 	EnrollmentsPath  = "/keelson/v1/enrollments"   // GET: List of agent.HeldEnrollment; POST an agent.Decision, with /ID
 	LeaderPath       = "/keelson/v1/leader"        // POST a Leader: Leader
 	BackupPath       = "/keelson/v1/backup"        // POST a BackupRequest: the backup
-	BackupsPath      = "/keelson/v1/backups"       // GET: List of controlplane.StoredBackup; POST: controlplane.StoredBackup
+	BackupsPath      = "/keelson/v1/backups"       // GET: BackupList; POST: controlplane.StoredBackup; DELETE with the parameter name
 	KeyRotationPath  = "/keelson/v1/key-rotation"  // GET or POST: KeyRotation
 )
 
@@ -57,6 +57,8 @@ type Member struct {
 type Storage struct {
 	UsedBytes  int64 `json:"usedBytes"`
 	QuotaBytes int64 `json:"quotaBytes"` // 0 means no quota
+
+	LimitedBy []string `json:"limitedBy,omitempty"` // the members that set the quota, if others would allow more
 }
 
 // Certificate is one of the control plane's own.
@@ -71,6 +73,10 @@ type Backups struct {
 	Every metav1.Duration `json:"every"`
 	Last  time.Time       `json:"last,omitzero"`   // of this cluster's newest
 	Error string          `json:"error,omitempty"` // why the storage cannot be listed
+
+	// Earlier releases omit these.
+	Cluster string `json:"cluster,omitempty"` // the ID in the names of this cluster's backups
+	Newest  string `json:"newest,omitempty"`  // the name of the one that was taken at Last
 }
 
 // Explanation is what the controllers and the scheduler report about an object, as far as the caller may see it.

@@ -56,7 +56,7 @@ func (c *Core) adminRoute(path string) adminRoute {
 	case adminapi.BackupPath:
 		return adminRoute{methods: "POST", serve: c.serveBackup}
 	case adminapi.BackupsPath:
-		return adminRoute{methods: "GET or POST", serve: c.serveStoredBackups}
+		return adminRoute{methods: "GET, POST or DELETE", serve: c.serveStoredBackups}
 	case adminapi.KeyRotationPath:
 		return adminRoute{methods: "GET or POST", serve: c.serveKeyRotation}
 	case adminapi.EnrollmentsPath:

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"io/fs"
 	"net/http"
 	"strconv"
 
@@ -44,21 +45,31 @@ func (b *backupResponse) Write(p []byte) (int, error) {
 	return b.w.Write(p)
 }
 
-// serveStoredBackups lists the storage of Config.Backups, or adds a backup to it.
-func (c *Core) serveStoredBackups(_ http.ResponseWriter, r *http.Request, user authn.User) (response any, err error) {
-	if r.Method == http.MethodGet {
-		var all []backup.Stored
-		all, _, err = c.StoredBackups(r.Context())
-		response = adminapi.List[backup.Stored]{Items: append([]backup.Stored{}, all...)}
-	} else {
-		var saved backup.Stored
-		if saved, err = c.SaveBackup(r.Context()); err == nil {
-			c.record(r, user, "saved a backup", "backup", saved.Name)
-		}
-		response = saved
-	}
-	if errors.Is(err, ErrNoBackupStorage) {
+// serveStoredBackups lists the storage of Config.Backups, adds a backup to it, or deletes one.
+func (c *Core) serveStoredBackups(_ http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
+	ctx := r.Context()
+	schedule, err := c.backupSchedule(ctx)
+	switch {
+	case errors.Is(err, ErrNoBackupStorage):
 		return nil, refusal(http.StatusConflict, metav1.StatusReasonConflict, "this control plane has no storage for backups")
+	case err != nil:
+		return nil, err
+	case r.Method == http.MethodGet:
+		state, err := schedule.Inspect(ctx)
+		return adminapi.BackupList[backup.Stored]{Items: append([]backup.Stored{}, state.All...), Lineage: state.Lineage}, err
+	case r.Method == http.MethodDelete:
+		name := r.URL.Query().Get("name")
+		if err := schedule.Delete(ctx, name); errors.Is(err, fs.ErrNotExist) {
+			return nil, refusal(http.StatusNotFound, metav1.StatusReasonNotFound, err.Error())
+		} else if err != nil {
+			return nil, err
+		}
+		c.record(r, user, "deleted a backup", "backup", name)
+		return success(), nil
 	}
-	return response, err
+	saved, err := c.SaveBackup(ctx)
+	if err == nil {
+		c.record(r, user, "saved a backup", "backup", saved.Name)
+	}
+	return saved, err
 }

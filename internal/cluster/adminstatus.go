@@ -59,14 +59,11 @@ func (c *Core) backupStatus(ctx context.Context) *adminapi.Backups {
 	status.Every.Duration = schedule.Every
 	ctx, cancel := context.WithTimeout(ctx, listPatience)
 	defer cancel()
-	all, own, err := c.StoredBackups(ctx)
+	state, err := schedule.Inspect(ctx) // which also brings Health up to date
 	if err != nil {
 		status.Error = err.Error()
-	}
-	for _, b := range all {
-		if b.Cluster == own {
-			status.Last = b.Time
-		}
+	} else {
+		status.Last, status.Newest, status.Cluster = state.Newest.Time, state.Newest.Name, state.Lineage[len(state.Lineage)-1]
 	}
 	return status
 }

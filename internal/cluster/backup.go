@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/cluster/backup"
@@ -25,6 +23,8 @@ type BackupSchedule struct {
 	Storage        backup.Storage
 	RestoreIfEmpty bool
 	FirstStart     bool
+
+	IgnoreNewerBackups bool
 }
 
 // ErrNoBackupStorage is returned by the methods that need Config.Backups.
@@ -51,6 +51,8 @@ func (c *Config) checkBackups() error {
 		return fmt.Errorf("keelson: Backups: Keep is %d: want how many backups to keep, or 0 for 5", s.Keep)
 	case s.FirstStart && !s.RestoreIfEmpty:
 		return errors.New("keelson: Backups: FirstStart has no effect without RestoreIfEmpty")
+	case s.IgnoreNewerBackups && !s.RestoreIfEmpty:
+		return errors.New("keelson: Backups: IgnoreNewerBackups has no effect without RestoreIfEmpty")
 	case s.RestoreIfEmpty && c.DataDir == "":
 		return errors.New("keelson: Backups: RestoreIfEmpty needs a DataDir to restore into")
 	case s.RestoreIfEmpty && (c.Member != nil || c.Join.isSet()):
@@ -123,70 +125,5 @@ func (c *Core) SaveBackup(ctx context.Context) (backup.Stored, error) {
 	if err != nil {
 		return backup.Stored{}, fmt.Errorf("keelson: backup: %w", err)
 	}
-	c.log.Info("wrote a backup", zap.String("file", b.Name))
 	return b, nil
-}
-
-// StoredBackups lists the storage of Config.Backups. own is the Cluster of those that this cluster has taken.
-func (c *Core) StoredBackups(ctx context.Context) (all []backup.Stored, own string, err error) {
-	schedule, err := c.backupSchedule(ctx)
-	if err != nil {
-		return nil, "", err
-	}
-	all, err = backup.List(ctx, schedule.Storage)
-	return all, schedule.Cluster, err
-}
-
-// backupSchedule waits until the control plane is ready.
-func (c *Core) backupSchedule(ctx context.Context) (backup.Schedule, error) {
-	cfg := c.cfg.Backups
-	if cfg.storage() == nil {
-		return backup.Schedule{}, ErrNoBackupStorage
-	}
-	if err := c.Ready(ctx); err != nil {
-		return backup.Schedule{}, err
-	}
-	status, err := c.Store.Status(ctx)
-	if err != nil {
-		return backup.Schedule{}, err
-	}
-	return backup.Schedule{
-		Storage: cfg.storage(), Every: cmp.Or(cfg.Every, 12*time.Hour), Keep: cmp.Or(cfg.Keep, 5),
-		Cluster: backup.ClusterName(status.ClusterID),
-		Write: func(ctx context.Context, w io.Writer) error {
-			return c.backup(ctx, w, backup.Options{Passphrase: cfg.Passphrase})
-		},
-	}, nil
-}
-
-// runBackups takes the scheduled backups. A failure is reported by Health, and retried.
-func (c *Core) runBackups(ctx context.Context) error {
-	last := prometheus.NewGauge(prometheus.GaugeOpts{Name: "keelson_backup_last_timestamp_seconds", Help: "Time of the newest scheduled backup, or 0 if there is none."})
-	if m := c.Metrics; m != nil {
-		if err := m.Register(last); err != nil {
-			return err
-		}
-		defer m.Unregister(last)
-	}
-	schedule, err := c.backupSchedule(ctx)
-	if err != nil {
-		return endedBy(ctx, err)
-	}
-	// A Dir may be on each member's own machine. A Storage is shared, so one upload is enough.
-	schedule.Responsible = func() bool {
-		if c.cfg.Backups.Dir != "" {
-			return true
-		}
-		status, err := c.Store.Status(ctx)
-		return err == nil && status.Leader
-	}
-	schedule.Report = func(newest time.Time, written string, err error) {
-		c.Failures.Report("scheduled backup", err)
-		last.Set(float64(max(newest.Unix(), 0)))
-		if written != "" {
-			c.log.Info("wrote a backup", zap.String("file", filepath.Join(c.cfg.Backups.Dir, written)))
-		}
-	}
-	schedule.Run(ctx)
-	return nil
 }

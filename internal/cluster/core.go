@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/cluster/backup"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/storagequota"
@@ -80,6 +81,9 @@ type Core struct {
 	term    atomic.Pointer[Term] // set before ready is closed
 
 	quota atomic.Pointer[storagequota.Keeper] // set once the caches are filled
+
+	backups  scheduledBackups
+	misdials misdials
 
 	listener   net.Listener         // of the HTTPS API
 	budget     *shares.Budget       // of its clients
@@ -157,7 +161,7 @@ func (c *Core) Health() error {
 	case <-c.stopped:
 		return c.ended()
 	default:
-		return errors.Join(c.storeHealth(), c.quotaHealth(), c.Failures.Err())
+		return errors.Join(c.storeHealth(), c.quotaHealth(), c.misdials.health(), c.Failures.Err())
 	}
 }
 
@@ -174,7 +178,7 @@ func (c *Core) storeHealth() error {
 	for _, alarm := range status.Alarms {
 		err = errors.Join(err, fmt.Errorf("store %s: %v", cmp.Or(alarm.Member, c.Dir), alarm.Kind))
 	}
-	return errors.Join(err, impairments(status.Members))
+	return errors.Join(err, impairments(status.Members), backup.ProblemsOfOthers(c.Store, status.Members))
 }
 
 // ended returns ErrStopped, with the reason if Run failed.

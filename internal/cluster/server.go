@@ -122,6 +122,7 @@ func (c *Core) serveHTTPS(ctx context.Context, configure func(*http.Server) erro
 		ErrorLog:                     zap.NewStdLog(c.log.Named("https")),
 	}
 	server.RegisterOnShutdown(c.Server.Drain)
+	c.misdials.watch(server, c.log)
 	if configure != nil {
 		if err := configure(server); err != nil {
 			return err

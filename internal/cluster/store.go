@@ -43,6 +43,9 @@ func (c *Core) OpenStore(ctx context.Context) (err error) {
 		return fmt.Errorf("open the store: %w", err)
 	}
 	c.Defer(c.Store.Close)
+	if err := c.openBackups(ctx); err != nil {
+		return err
+	}
 	c.AccountKeys = clusterpki.NewAccountKeys(c.Store)
 	close(c.opened)
 	if err := c.catchUp(ctx); err != nil {

@@ -91,9 +91,30 @@ func Write(ctx context.Context, s *store.Store, w io.Writer, o Options) error {
 
 // Verify reads a whole backup into a store in memory.
 func Verify(ctx context.Context, r io.Reader, o Options) (Info, error) {
+	return readIntoMemory(ctx, r, o, func(*store.Store, string) error { return nil })
+}
+
+func readIntoMemory(ctx context.Context, r io.Reader, o Options, finish func(s *store.Store, cluster string) error) (Info, error) {
 	return read(ctx, r, o, func(snapshot io.Reader) (*store.Store, error) {
 		return store.Open(ctx, store.Config{Restore: snapshot})
-	}, func(*store.Store, string) error { return nil })
+	}, finish)
+}
+
+// checkIntegrity checks the passphrase, the header and the checksums of what Write has written. Unlike Verify, it needs little memory.
+func checkIntegrity(ctx context.Context, r io.Reader, passphrase string) error {
+	file := &source{ctx: ctx, r: r}
+	var h header
+	snapshot, _, err := unwrap(bufio.NewReaderSize(file, 64<<10), passphrase, &h)
+	if err != nil {
+		return file.blame(err)
+	}
+	if h.Format == "" {
+		return file.blame(damaged(errors.New("it has no header")))
+	}
+	if _, err := io.Copy(io.Discard, snapshot); err != nil {
+		return file.blame(damaged(err))
+	}
+	return nil
 }
 
 // read passes a backup's snapshot to open, and closes the store that it returns. If the backup is intact, it first calls finish with

@@ -38,7 +38,8 @@ func requireLineage(all []Stored, lineage []string) error {
 	if len(others) == 0 {
 		return nil
 	}
-	return fmt.Errorf("this backup is of the cluster %s, but the storage also has backups of clusters that it is not known to descend from: "+
-		`%s: restore the right one with "backup restore" or Restore, or move the other clusters' backups out of the storage`,
-		lineage[len(lineage)-1], strings.Join(others, ", "))
+	return fmt.Errorf("the newest backup is of the cluster %s, but the storage also has backups of clusters that it is not known to "+
+		"descend from: %s: %s", last(lineage), strings.Join(others, ", "), separateAdvice)
 }
+
+const separateAdvice = `move the backups of the unwanted clusters out of the storage, or delete them with "backup delete"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,22 +38,19 @@ func RestoreNewest(ctx context.Context, storage Storage, dir string, keys store.
 	if err := discardInterrupted(ctx, dir); err != nil {
 		return Stored{}, Info{}, err
 	}
-	transfer := newTransfer(ctx)
-	defer transfer.stop()
-	content, err := storage.Open(transfer.ctx, b.Name)
-	if err != nil {
-		return Stored{}, Info{}, fmt.Errorf("%s: %w", b.Name, transfer.explain(err))
-	}
-	defer content.Close()
-	info, err := restore(transfer.ctx, &watchedReader{r: content, transfer: transfer}, dir, keys, o, func(s *store.Store, _ string) error {
-		lineage, err := extendLineage(ctx, s, b.Cluster)
-		if err != nil {
-			return err
-		}
-		return requireLineage(all, lineage)
+	var info Info
+	err = download(ctx, storage, b.Name, func(ctx context.Context, r io.Reader) (err error) {
+		info, err = restore(ctx, r, dir, keys, o, func(s *store.Store, _ string) error {
+			lineage, err := extendLineage(ctx, s, b.Cluster)
+			if err != nil {
+				return err
+			}
+			return requireLineage(all, lineage)
+		})
+		return err
 	})
 	if err != nil {
-		return Stored{}, Info{}, fmt.Errorf("%s: %w", b.Name, transfer.explain(err))
+		return Stored{}, Info{}, err
 	}
 	return b, info, nil
 }
@@ -73,8 +71,7 @@ func newest(all []Stored, now time.Time) (Stored, error) {
 	first := all[slices.IndexFunc(all, func(b Stored) bool { return b.Cluster == last.Cluster })]
 	for _, b := range slices.Backward(all) {
 		if b.Cluster != last.Cluster && !b.Time.Before(first.Time) {
-			return Stored{}, fmt.Errorf("%s and %s are from clusters that ran at the same time: "+
-				"restore a backup by its name, and give each cluster a storage of its own", b.Name, last.Name)
+			return Stored{}, fmt.Errorf("%s and %s are from clusters that ran at the same time: %s", b.Name, last.Name, separateAdvice)
 		}
 	}
 	return last, nil

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/files"
@@ -79,7 +80,8 @@ func restore(
 	return info, publish(dir)
 }
 
-// requireEmpty allows only a file system's own directory, and those of nodes, which hold their volumes.
+// requireEmpty rejects any part of a control plane's state. Other entries stay: the directory of nodes, which holds their volumes, and
+// the files that a server's flags may name, such as an audit log, a kubeconfig, a passphrase or the backups themselves.
 func requireEmpty(dir string, entries []fs.DirEntry) error {
 	named := func(name string) func(fs.DirEntry) bool {
 		return func(e fs.DirEntry) bool { return e.Name() == name }
@@ -87,8 +89,9 @@ func requireEmpty(dir string, entries []fs.DirEntry) error {
 	if slices.ContainsFunc(entries, named(RestoringDir)) && !slices.ContainsFunc(entries, named(StoreDir)) {
 		return fmt.Errorf("%s holds a restore that is running or was interrupted: if none is running, remove %s and %s from it: %w", dir, RestoringDir, KeysFile, fs.ErrExist)
 	}
+	state := []string{StoreDir, KeysFile, InitializedFile, "pki", "member.json", "recovering", "network"}
 	for _, e := range entries {
-		if e.Name() != "lost+found" && e.Name() != "nodes" {
+		if slices.Contains(state, strings.ToLower(e.Name())) { // the file system may ignore case
 			return fmt.Errorf("%s is not empty (it has %q): restore into a new or empty directory: %w", dir, e.Name(), fs.ErrExist)
 		}
 	}

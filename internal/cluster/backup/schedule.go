@@ -2,42 +2,47 @@ package backup
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/store"
 )
 
 // pollEvery is the longest wait before the storage and the clock are read again, and so the pause after a failure.
 const pollEvery = time.Minute
 
-// Schedule keeps backups of one cluster in a storage, as keelson-TIME-CLUSTER.backup. It never touches those of another cluster, so
-// a cluster that was started empty by mistake does not push out the backups of the one that was lost.
+// Schedule keeps backups of one cluster in a storage, as keelson-TIME-CLUSTER.backup. Its retention leaves those of other clusters, so
+// a cluster that was started empty by mistake does not push out the backups of the one that was lost. It is safe for concurrent use.
 type Schedule struct {
-	Storage Storage
-	Every   time.Duration
-	Keep    int
-	Cluster string // from ClusterName
+	Store      *store.Store
+	Storage    Storage
+	Every      time.Duration
+	Keep       int
+	Passphrase string
+	Restores   bool // a start with an empty data directory calls RestoreNewest
 
 	Write       func(context.Context, io.Writer) error
-	Responsible func() bool                                       // whether this member takes a backup that is due
-	Report      func(newest time.Time, written string, err error) // after each look at the storage; written is empty if none was due
+	Responsible func() bool                  // whether this member takes, verifies and deletes backups
+	Saved       func(Stored)                 // after each backup
+	Report      func(context.Context, State) // after each look at the storage
+
+	mu                             sync.Mutex
+	upload, deletion, verification attempt
 }
 
 // Run writes a backup whenever the newest is older than Every, until ctx ends. So restarts neither delay backups nor add any.
-func (s Schedule) Run(ctx context.Context) {
-	var newest time.Time
+func (s *Schedule) Run(ctx context.Context) {
 	for {
-		written, err := s.step(ctx, &newest)
-		if ctx.Err() != nil {
-			return
-		}
-		s.Report(newest, written, err)
 		wait := min(s.Every, pollEvery)
-		if due := time.Until(newest.Add(s.Every)); err == nil && (due > 0 || written != "") {
-			wait = min(wait, due)
+		if inv, err := s.inventory(ctx); err == nil {
+			wait = min(wait, s.step(ctx, inv))
+		} else if ctx.Err() == nil {
+			s.Report(ctx, State{Failure: err})
 		}
 		if !rungroup.Sleep(ctx, wait) {
 			return
@@ -45,39 +50,92 @@ func (s Schedule) Run(ctx context.Context) {
 	}
 }
 
-// step takes a backup if one is due. It updates *newest, unless the storage cannot be listed.
-func (s Schedule) step(ctx context.Context, newest *time.Time) (written string, err error) {
-	all, err := List(ctx, s.Storage)
-	if err != nil {
-		return "", err
+// step does what is due, and returns the time until the next backup.
+func (s *Schedule) step(ctx context.Context, inv *inventory) time.Duration {
+	untilDue := func() time.Duration { return time.Until(last(inv.regular()).Time.Add(s.Every)) }
+	saved := false
+	if s.Responsible() {
+		if untilDue() <= 0 {
+			_, err := s.take(ctx, inv)
+			saved = err == nil
+		}
+		s.prune(ctx, inv)
+		s.report(ctx, inv) // the download may take long
+		s.verify(ctx, last(inv.own()))
 	}
-	now := time.Now()
-	// Those dated in the future, by a wrong clock, neither count nor are deleted.
-	own := slices.DeleteFunc(slices.Clone(all), func(b Stored) bool { return b.Cluster != s.Cluster || b.Time.After(now) })
-	slices.Reverse(own)
-	*newest = time.Time{}
-	if len(own) > 0 {
-		*newest = own[0].Time
+	s.report(ctx, inv)
+	if wait := untilDue(); wait > 0 || saved {
+		return wait
 	}
-	if now.Before(newest.Add(s.Every)) || !s.Responsible() {
-		return "", nil
-	}
-	b, err := save(ctx, s.Storage, s.Cluster, all, s.Write)
-	if err != nil {
-		return "", err
-	}
-	*newest = b.Time
-	for _, old := range own[min(len(own), s.Keep-1):] {
-		err = errors.Join(err, remove(ctx, s.Storage, old.Name))
-	}
-	return b.Name, err
+	return pollEvery
 }
 
-// Save takes a backup now. It deletes none.
-func (s Schedule) Save(ctx context.Context) (Stored, error) {
-	all, err := List(ctx, s.Storage)
+// Save takes a backup now, which counts as a scheduled one. A failure to delete older ones is only reported.
+func (s *Schedule) Save(ctx context.Context) (Stored, error) {
+	inv, err := s.inventory(ctx)
 	if err != nil {
 		return Stored{}, err
 	}
-	return save(ctx, s.Storage, s.Cluster, all, s.Write)
+	b, err := s.take(ctx, inv)
+	if err == nil {
+		s.prune(ctx, inv)
+	}
+	s.report(ctx, inv)
+	return b, err
+}
+
+// Delete removes a backup of any cluster. The error matches fs.ErrNotExist if the storage has no backup with that name.
+func (s *Schedule) Delete(ctx context.Context, name string) error {
+	inv, err := s.inventory(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(inv.all, named(name)) {
+		return fmt.Errorf("the backup %q: %w", name, fs.ErrNotExist)
+	}
+	err = s.remove(ctx, inv, name)
+	s.report(ctx, inv)
+	return err
+}
+
+// take adds a regular backup to the storage and to inv.
+func (s *Schedule) take(ctx context.Context, inv *inventory) (Stored, error) {
+	b, err := nextName(ctx, inv.cluster(), inv.all)
+	if err != nil {
+		return Stored{}, err
+	}
+	return s.put(ctx, inv, b)
+}
+
+func (s *Schedule) put(ctx context.Context, inv *inventory, b Stored) (Stored, error) {
+	b, err := save(ctx, s.Storage, b, s.Write)
+	s.record(ctx, &s.upload, attempt{last(inv.own()), err})
+	if err != nil {
+		return Stored{}, err
+	}
+	inv.all = append(inv.all, b)
+	slices.SortFunc(inv.all, byName)
+	s.Saved(b)
+	return b, nil
+}
+
+// prune deletes the surplus. A backup that cannot be deleted does not protect the others.
+func (s *Schedule) prune(ctx context.Context, inv *inventory) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout) // a long backlog must not delay the next backup
+	defer cancel()
+	var failed attempt
+	for _, b := range inv.surplus(s.Keep) {
+		if err := s.remove(ctx, inv, b.Name); err != nil && failed.err == nil {
+			failed = attempt{b, err}
+		}
+	}
+	s.record(ctx, &s.deletion, failed)
+}
+
+func (s *Schedule) remove(ctx context.Context, inv *inventory, name string) error {
+	err := remove(ctx, s.Storage, name)
+	if err == nil {
+		inv.all = slices.DeleteFunc(inv.all, named(name))
+	}
+	return err
 }

@@ -62,12 +62,14 @@ func List(ctx context.Context, storage Storage) ([]Stored, error) {
 			all = append(all, Stored{Name: name, Time: at, Cluster: match[2], Bytes: size})
 		}
 	}
-	slices.SortFunc(all, func(a, b Stored) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(all, byName)
 	return all, nil
 }
 
-// save stores what write produces as a backup of cluster. existing is the result of List.
-func save(ctx context.Context, storage Storage, cluster string, existing []Stored, write func(context.Context, io.Writer) error) (Stored, error) {
+func byName(a, b Stored) int { return cmp.Compare(a.Name, b.Name) }
+
+// nextName describes a backup of cluster that begins now. existing is the result of List.
+func nextName(ctx context.Context, cluster string, existing []Stored) (Stored, error) {
 	// A name has whole seconds, and the names alone must tell which backup is the newest.
 	for _, b := range existing {
 		if ahead := time.Until(b.Time.Add(time.Second)); ahead > 0 && ahead <= clockSkew+time.Second && !rungroup.Sleep(ctx, ahead) {
@@ -76,7 +78,11 @@ func save(ctx context.Context, storage Storage, cluster string, existing []Store
 	}
 	b := Stored{Time: time.Now().UTC().Truncate(time.Second), Cluster: cluster}
 	b.Name = namePrefix + b.Time.Format(timeLayout) + "-" + cluster + ".backup"
+	return b, nil
+}
 
+// save stores what write produces as b, which is from nextName.
+func save(ctx context.Context, storage Storage, b Stored, write func(context.Context, io.Writer) error) (Stored, error) {
 	transfer := newTransfer(ctx)
 	defer transfer.stop()
 	r, w := io.Pipe()
