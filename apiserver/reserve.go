@@ -21,22 +21,26 @@ const (
 	noReserve         reserve = iota
 	controllerReserve         // a sixteenth of the quota
 	adminReserve              // an eighth
+	joinReserve               // a quarter, since an application may fill the administrator's reserve with work for more machines
 	unlimitedReserve
 )
 
-// reserveFor returns the reserve of a write that makes an object larger. old is nil for a create.
-func (c *call) reserveFor(old *entry, obj kind.Instance) reserve {
+// maxJoinBytes limits each write that uses joinReserve, because it takes only a token.
+const maxJoinBytes = 64 << 10
+
+// reserveFor returns the reserve of a write that makes an object larger. old is nil for a create, and obj is in the storage version.
+func (c *call) reserveFor(old *entry, obj kind.Instance, growth int64) reserve {
 	switch {
 	case c.user.Name == "system:kube-apiserver" && c.user.In(authn.GroupMasters): // the fixed set of built-in objects
 		return unlimitedReserve
-	case c.essential(old, obj) && !c.multiplied(obj):
+	case c.essential(old, obj) && c.bounded(old, obj, growth):
 		return unlimitedReserve
+	case c.joins(obj) && growth <= maxJoinBytes:
+		return joinReserve
 	case isAdministrator(c.user):
 		return adminReserve
 	case !isTrusted(c.user):
 		return noReserve
-	case c.kind.Is(kind.CertificateSigningRequest.Kind()): // a node or an agent renews its certificate
-		return adminReserve
 	case old != nil:
 		return controllerReserve
 	}
@@ -57,7 +61,7 @@ func (c *call) usesReserve(old *entry, obj kind.Instance, growth int64) bool {
 // also have to keep their Leases, or the controllers stop and the nodes look dead.
 func (c *call) essential(old *entry, obj kind.Instance) bool {
 	switch {
-	case c.req.Verb == client.Delete, c.req.Verb == client.DeleteCollection, c.req.Subresource == subEviction: // the server makes the change
+	case c.deletes(): // the server makes the change
 		return true
 	case !isTrusted(c.user):
 		return false
@@ -75,14 +79,49 @@ func (c *call) essential(old *entry, obj kind.Instance) bool {
 	return c.isEndpoints() || c.kind.Is(kind.ResourceClaim.Kind())
 }
 
-// multiplied reports whether tenants can have controllers make any number of such writes: each Service can select each pod, and no node's
-// capacity limits the pods that wait for one, or the workloads that report why they have none. Jobs are not among those, because their pods
-// keep a finalizer until the status has counted them.
-func (c *call) multiplied(obj kind.Instance) bool {
-	pod, ok := obj.(*corev1.Pod)
-	waits := ok && pod.Spec.NodeName == ""
-	workload := c.kind.Group == "apps" || c.kind.Is(kind.ReplicationController.Kind())
-	return ((waits || workload) && c.req.Subresource == subStatus || c.isEndpoints()) && obj.GetDeletionTimestamp() == nil
+func (c *call) deletes() bool {
+	return c.req.Verb == client.Delete || c.req.Verb == client.DeleteCollection || c.req.Subresource == subEviction
+}
+
+// bounded reports whether something other than the quota limits what an essential write adds. Any other may be a controller's copy of a
+// tenant's data, or one of any number: each Service can select each pod, and each workload can report why it has none.
+func (c *call) bounded(old *entry, obj kind.Instance, growth int64) bool {
+	k := c.cache.kind
+	switch {
+	case c.deletes(), k.Is(kind.Lease.Kind()):
+		return true
+	case old == nil:
+		return false
+	case growth <= finalizerBytes && (obj.GetDeletionTimestamp() != nil || releases(old.obj, obj)): // a note on the way out
+		return true
+	case isUnit(k):
+		return c.advancesUnit(old, obj)
+	case isAgent(k), !c.user.In(authn.GroupMasters): // machines, and their reports on what they have capacity for
+		return true
+	}
+	switch obj := obj.(type) {
+	case *corev1.Pod:
+		return obj.Spec.NodeName != ""
+	case *corev1.PersistentVolumeClaim:
+		return true
+	}
+	// Pods cannot go until these have recorded it.
+	if slices.ContainsFunc([]*kind.Kind{kind.Job.Kind(), kind.PodDisruptionBudget.Kind(), kind.ResourceClaim.Kind()}, k.Is) {
+		return true
+	}
+	builtIn := k.Custom == nil && (k.Group == "" || strings.HasSuffix(k.Group, ".k8s.io"))
+	return builtIn && !k.Namespaced
+}
+
+// joins reports whether a node or an agent needs a write in order to join, or to renew its certificate.
+func (c *call) joins(obj kind.Instance) bool {
+	k := c.cache.kind
+	if k.Is(kind.CertificateSigningRequest.Kind()) {
+		return isTrusted(c.user) || c.user.In(authn.GroupBootstrappers)
+	}
+	secret, ok := obj.(*corev1.Secret)
+	token := ok && secret.Type == corev1.SecretTypeBootstrapToken && secret.Namespace == metav1.NamespaceSystem
+	return isTrusted(c.user) && (token || isAgent(k) || k.Is(kind.Node.Kind()) || k.Is(kind.CSINode.Kind()))
 }
 
 func (c *call) isEndpoints() bool {

@@ -71,10 +71,12 @@ func (c *call) reserveSpace(ctx context.Context, old *entry, obj kind.Instance, 
 		return nil
 	}
 	allowed := limit
-	switch c.reserveFor(old, obj) {
+	switch c.reserveFor(old, obj, growth) {
 	case unlimitedReserve:
 		q.pending.Add(growth)
 		return nil
+	case joinReserve:
+		allowed += limit / 4
 	case adminReserve:
 		allowed += limit / 8
 	case controllerReserve:
@@ -111,6 +113,11 @@ func dropUpdaters(obj kind.Instance) bool {
 	}
 	obj.SetManagedFields(applied)
 	return len(applied) < len(entries)
+}
+
+func (q *storageQuota) fits(growth int64) bool {
+	limit := q.limit.Load()
+	return limit == 0 || q.used.Load()+q.pending.Load()+growth <= limit
 }
 
 func (q *storageQuota) take(growth, allowed int64) bool {
@@ -152,7 +159,7 @@ func (c *cache) charge(key string, obj kind.Instance, encoded int) int64 {
 	if c.kind.Is(kind.Lease.Kind()) {
 		return max(size, leaseBytes)
 	}
-	return size
+	return size + unitAdvance(c.kind, obj)
 }
 
 // charged returns what an entry, which may be nil, counts towards the storage quota.

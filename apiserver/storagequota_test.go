@@ -265,3 +265,32 @@ func TestReplacedObjectsAreBoundedByTheMemoryLimit(t *testing.T) {
 	_, err = c.Do(ctx, list)
 	require.True(t, apierrors.IsResourceExpired(err), "%v", err)
 }
+
+func TestControllersCopyNothingBeyondTheirReserve(t *testing.T) {
+	type text struct {
+		Text string `json:"text,omitempty"`
+	}
+	type note = kind.Object[text, text]
+	notes := kind.Must(kind.Define[text, text]("example.com/v1", "Note"))
+	signs := kind.Must(kind.Define[text, text]("example.com/v1", "Sign")).ClusterScoped()
+	ctx := t.Context()
+	s, _ := start(t, func(cfg *apiserver.Config) { cfg.Kinds = append(cfg.Kinds, notes.Kind(), signs.Kind()) })
+	for namespace, k := range map[string]kind.Type[*note]{"default": notes, "": signs} {
+		controller := client.For(s.Client(authn.System("kube-controller-manager")), k)
+		report := func(text string) error {
+			_, err := controller.MutateStatus(ctx, namespace, "n", func(n *note) error {
+				n.Status.Text = text
+				return nil
+			})
+			return err
+		}
+		s.SetStorageQuota(0)
+		_, err := controller.Create(ctx, &note{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "n", Finalizers: []string{"a.b/c"}}})
+		require.NoError(t, err)
+		s.SetStorageQuota(1)
+		requireOverQuota(t, report("a copy"))
+		require.NoError(t, controller.Delete(ctx, namespace, "n"))
+		requireOverQuota(t, report(strings.Repeat("x", 10_000)))
+		require.NoError(t, report("cleaning up"))
+	}
+}

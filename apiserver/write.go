@@ -72,7 +72,10 @@ func (c *call) store(ctx context.Context, old *entry, obj kind.Instance) (kind.I
 	charge := c.cache.charge(key, stored, size)
 	growth := charge - old.charged()
 	if growth > 0 {
-		if err := c.reserveSpace(ctx, old, obj, growth); err != nil {
+		if !c.server.quota.fits(growth) && c.advancesUnit(old, stored) && dropUpdaters(obj) {
+			return c.store(ctx, old, obj)
+		}
+		if err := c.reserveSpace(ctx, old, stored, growth); err != nil {
 			if isOverQuota(err) && obj.GetDeletionTimestamp() != nil && dropUpdaters(obj) {
 				return c.store(ctx, old, obj)
 			}
