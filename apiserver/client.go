@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 )
 
 // local is the in-process client: it enters the pipeline after decoding.
@@ -180,6 +181,7 @@ func (l *local) Logs(ctx context.Context, namespace, pod string, opts corev1.Pod
 	if err := l.stream(ctx, client.Get, "log", namespace, pod); err != nil {
 		return nil, err
 	}
+	ctx = shares.WithStream(ctx, l.user, kind.Pod.Kind().String(), namespace, pod)
 	return l.server.nodes.Logs(ctx, namespace, pod, opts)
 }
 
@@ -196,5 +198,6 @@ func (l *local) Exec(ctx context.Context, namespace, pod string, opts corev1.Pod
 	if _, err := l.server.connect(ctx, l.user, &req); err != nil {
 		return err
 	}
+	ctx = shares.WithStream(ctx, l.user, kind.Pod.Kind().String(), namespace, pod)
 	return l.server.nodes.Exec(ctx, namespace, pod, opts, streams)
 }

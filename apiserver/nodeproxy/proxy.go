@@ -134,6 +134,9 @@ func (p *Proxy) pass(w http.ResponseWriter, r *http.Request, t target) (refused 
 }
 
 func (p *Proxy) unreachable(t target, cause error) error {
+	if limit, ok := errors.AsType[*apierrors.StatusError](cause); ok && apierrors.IsTooManyRequests(limit) { // from Config.Dial
+		return limit
+	}
 	p.log.Warn("node agent not reachable", zap.String("node", t.node.Name), zap.Error(cause))
 	return apierrors.NewInternalError(fmt.Errorf("the agent of node %s does not answer: %w", t.node.Name, cause))
 }

@@ -18,6 +18,7 @@ import (
 	vfield "k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 )
 
 // connect passes a request for a running container to its node agent, and one for a program to the program.
@@ -47,11 +48,12 @@ func (c *call) connect() error {
 		return err
 	}
 	c.w.ticket.Release()
+	r := c.r.WithContext(shares.WithStream(c.r.Context(), c.user, c.kind.String(), c.path.namespace, c.path.name))
 	if c.path.subresource == "proxy" {
 		_ = http.NewResponseController(c.w).SetReadDeadline(time.Time{}) // how long a program's clients may talk is its own affair
-		return nodes.Forward(c.w, c.r, c.kind, c.path.namespace, c.path.name, c.path.behind)
+		return nodes.Forward(c.w, r, c.kind, c.path.namespace, c.path.name, c.path.behind)
 	}
-	return nodes.ServeHTTP(c.w, c.r, c.path.namespace, c.path.name, c.path.subresource)
+	return nodes.ServeHTTP(c.w, r, c.path.namespace, c.path.name, c.path.subresource)
 }
 
 // admitConnect asks whether the connection may be opened. Logs are read, which nobody is asked about.

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 )
 
@@ -73,6 +74,8 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 		Scheme: "https", Host: cmp.Or(address, agentapi.ServerName),
 		Path: path.Join("/", subresource, unit.GetNamespace(), unit.GetName()), RawQuery: call.Query.Encode(),
 	}
+	user := authn.User{Name: call.User.Username, Groups: call.User.Groups}
+	ctx = shares.WithStream(ctx, user, u.Units.String(), unit.GetNamespace(), unit.GetName())
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(call.Body))
 	if err != nil {
 		return nil, err
@@ -84,6 +87,8 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 	id := agentapi.ID{Resource: u.resource, Name: name, Instance: holder(lease)}
 	resp, err := u.transport(id, address).RoundTrip(req) // follows no redirect
 	switch {
+	case apierrors.IsTooManyRequests(err):
+		return nil, err
 	case err != nil && address == "" && u.declared == nil:
 		return nil, unavailable(fmt.Sprintf("%v (it is disconnected, or its agent.Config has no Handler)", err))
 	case err != nil:

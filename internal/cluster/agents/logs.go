@@ -37,7 +37,7 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 	}
 	log, err := d.forward(ctx, http.MethodGet, "log", &call)
 	s := d.status(call.Object)
-	if err == nil || !s.Ended() {
+	if err == nil || apierrors.IsTooManyRequests(err) || !s.Ended() {
 		return log, err
 	}
 	if s.StartedAt == nil {

@@ -1,10 +1,13 @@
 package shares
 
 import (
+	"context"
 	"fmt"
+	"path"
 	"strings"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 )
 
 // Class decides from which pools an account is served.
@@ -40,6 +43,16 @@ func AccountOf(user authn.User) Account {
 		a.Name = `the ServiceAccounts of namespace "` + namespace + `"`
 	}
 	return a
+}
+
+// WithStream returns the context for a user's stream to the machine that runs an object. It decides the user's share of those streams.
+func WithStream(ctx context.Context, user authn.User, resource, namespace, name string) context.Context {
+	account := AccountOf(user)
+	claim := streamlimit.Claim{User: account.Name, Share: streamlimit.PerUser, Unit: fmt.Sprintf("%s %q", resource, path.Join(namespace, name))}
+	if account.Class == Administrator {
+		claim.Share = streamlimit.PerAdministrator
+	}
+	return streamlimit.WithClaim(ctx, claim)
 }
 
 // limitError returns the error for an account that cannot have more of a pool. The caller holds mu.
