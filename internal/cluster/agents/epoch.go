@@ -3,6 +3,8 @@ package agents
 import (
 	"context"
 	"encoding/json"
+	"maps"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -19,6 +21,15 @@ import (
 type epoch struct {
 	Cluster uint64        `json:"cluster"`
 	Timeout time.Duration `json:"timeout"` // the longest that this cluster has had, since sessions keep theirs
+
+	// Set while a restored cluster is open for some namespaces only. Members of earlier releases go by Cluster, and wait for all.
+	Restored uint64   `json:"restored,omitempty"` // that cluster
+	Waiting  []string `json:"waiting,omitempty"`  // the namespaces with longer grace periods; sorted, and never added to
+}
+
+// waits reports whether the Exclusive units of a namespace still wait in a restored cluster.
+func (e *epoch) waits(cluster uint64, namespace string) bool {
+	return e.Restored != cluster || slices.Contains(e.Waiting, namespace)
 }
 
 func (p *pool) epochKey() []byte { return []byte(keyPrefix + "epochs/" + p.resource) }
@@ -35,45 +46,79 @@ func (p *pool) readEpoch(ctx context.Context) (e epoch, restored bool, err error
 
 // openEpoch writes the current epoch, after waiting out an earlier one.
 func (r *lifecycle) openEpoch(ctx context.Context) {
-	began := time.Now()
+	began, seen := time.Now(), map[string]time.Duration{}
 	rungroup.Retry(ctx, func() bool {
 		last, restored, err := r.readEpoch(ctx)
 		if err != nil {
 			return false
 		}
 		next := epoch{Cluster: r.pools.store.Position().ClusterID, Timeout: max(last.Timeout, r.Timeout)}
-		if next == last {
+		if next.Cluster == last.Cluster && next.Timeout == last.Timeout {
 			return true
 		}
 		if restored {
-			if err := r.evictExclusive(ctx); err != nil {
+			if err := r.evictExclusive(ctx, &last); err != nil {
 				r.log.Warn("after a restore, no Exclusive unit starts until all were evicted", zap.String("agents", r.resource), zap.Error(err))
 				return false
 			}
-			// Units that are created again meanwhile can prolong the wait.
-			left := func() time.Duration { return next.Timeout + r.longestGracePeriod() - time.Since(began) }
-			r.log.Info("after a restore, Exclusive units wait before they start", zap.String("agents", r.resource), zap.Duration("wait", left()))
-			for left() > 0 {
-				if !rungroup.Sleep(ctx, left()) {
-					return true
-				}
+			if r.awaitNamespaces(ctx, last, began.Add(next.Timeout), seen) != nil {
+				return false
 			}
 			next.Timeout = r.Timeout
 		}
-		value, _ := json.Marshal(next) // cannot fail
-		return r.put(ctx, store.PutRequest{Key: r.epochKey(), Value: value}) == nil
+		return r.writeEpoch(ctx, next) == nil
 	})
 }
 
+func (r *lifecycle) writeEpoch(ctx context.Context, e epoch) error {
+	value, _ := json.Marshal(e) // cannot fail
+	return r.put(ctx, store.PutRequest{Key: r.epochKey(), Value: value})
+}
+
+// awaitNamespaces opens each namespace when its longest grace period has passed since the earlier sessions expired, and returns when none
+// is left. Units that are created again meanwhile can prolong the wait. seen remembers the grace periods of deleted ones, up to the ceiling.
+func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.Time, seen map[string]time.Duration) error {
+	cluster, earliest := r.pools.store.Position().ClusterID, expired.Add(agent.Policy{}.GracePeriod())
+	r.log.Info("after a restore, Exclusive units wait before they start", zap.String("agents", r.resource),
+		zap.Duration("wait", time.Until(earliest)))
+	for {
+		var waiting []string
+		pause := r.Timeout
+		for namespace, grace := range r.longestGracePeriods(seen) {
+			seen[namespace] = min(grace, maxExclusiveGrace)
+			if left := time.Until(expired.Add(grace)); left > 0 && e.waits(cluster, namespace) {
+				waiting, pause = append(waiting, namespace), min(pause, left)
+			}
+		}
+		slices.Sort(waiting)
+		switch left := time.Until(earliest); {
+		case left > 0:
+			pause = min(pause, left)
+		case len(waiting) == 0:
+			return nil
+		case e.Restored != cluster || !slices.Equal(waiting, e.Waiting):
+			e.Restored, e.Waiting, e.Timeout = cluster, waiting, max(e.Timeout, r.Timeout)
+			if err := r.writeEpoch(ctx, e); err != nil {
+				return err
+			}
+			r.log.Info("after a restore, Exclusive units still wait for long grace periods", zap.Strings("namespaces", waiting))
+		}
+		if !rungroup.Sleep(ctx, pause) {
+			return ctx.Err()
+		}
+	}
+}
+
 // evictExclusive ends the bindings of Exclusive units. Those from a backup have fences that later ones may have exceeded.
-func (r *lifecycle) evictExclusive(ctx context.Context) error {
+func (r *lifecycle) evictExclusive(ctx context.Context, e *epoch) error {
+	cluster := r.pools.store.Position().ClusterID
 	for _, c := range r.unitControllers {
 		page, err := client.For(r.client, kind.Untyped(c.Units)).List(ctx)
 		if err != nil {
 			return err
 		}
 		for _, unit := range page.Items {
-			if s := c.status(unit); !holds(s) || s.Policy.OnLost != agent.Exclusive {
+			if s := c.status(unit); !holds(s) || s.Policy.OnLost != agent.Exclusive || !e.waits(cluster, unit.GetNamespace()) {
 				continue
 			}
 			always := func(kind.Instance) error { return nil }
@@ -85,15 +130,15 @@ func (r *lifecycle) evictExclusive(ctx context.Context) error {
 	return nil
 }
 
-// longestGracePeriod returns the longest grace period of an Exclusive unit.
-func (r *lifecycle) longestGracePeriod() time.Duration {
-	longest := agent.Policy{}.GracePeriod()
+// longestGracePeriods returns the longest grace period of an Exclusive unit in each namespace, and at least those of floor.
+func (r *lifecycle) longestGracePeriods(floor map[string]time.Duration) map[string]time.Duration {
+	longest := maps.Clone(floor)
 	for _, c := range r.unitControllers {
 		for _, unit := range c.units.List() {
 			needs, _ := c.needs(unit)
 			for _, policy := range []agent.Policy{needs.Policy, c.status(unit).Policy} {
 				if policy.OnLost == agent.Exclusive && !c.status(unit).Ended() {
-					longest = max(longest, policy.GracePeriod())
+					longest[unit.GetNamespace()] = max(longest[unit.GetNamespace()], policy.GracePeriod())
 				}
 			}
 		}

@@ -142,10 +142,10 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	} else if lease == 0 {
 		return "an Exclusive unit starts only under a current session", nil
 	}
-	if _, restored, err := d.readEpoch(ctx); err != nil || !restored {
+	if e, restored, err := d.readEpoch(ctx); err != nil || !restored || !e.waits(d.pools.store.Position().ClusterID, unit.GetNamespace()) {
 		return "", err
 	}
-	return "after a restore, Exclusive units start only when the agents' timeout and the longest grace period have passed", nil
+	return "after a restore, Exclusive units start only when the agents' timeout and their namespace's longest grace period have passed", nil
 }
 
 // mustLeave reports whether a unit's needs make the control plane take it off an agent.
@@ -157,7 +157,7 @@ func mustLeave(needs *agent.Needs, agentName string) bool {
 func (d *declared) checkNeeds(r *admission.Request, unit, old kind.Instance) error {
 	needs, err := d.needs(unit)
 	if err == nil {
-		err = d.validate(&needs)
+		err = cmp.Or(d.validate(&needs), d.checkUnitGrace(&r.User, needs.Policy, unit, old))
 	}
 	if old != nil {
 		s := d.status(old)
