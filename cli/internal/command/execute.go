@@ -49,7 +49,7 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		err = unknownFlag(cmd, unknown.GetSpecifiedName())
 	}
-	fmt.Fprintf(root.ErrOrStderr(), "%s: %v\n", root.Name(), err)
+	fmt.Fprintf(root.ErrOrStderr(), "%s: %v\n", root.Name(), printableLines(err.Error()))
 	if _, usage := errors.AsType[usageError](err); usage || !started {
 		return 2
 	}

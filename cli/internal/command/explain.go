@@ -73,7 +73,7 @@ func (r *remote) explain(ctx context.Context, query url.Values) (*adminapi.Expla
 
 func printExplanation(w io.Writer, e *adminapi.Explanation) {
 	for _, line := range e.Controllers {
-		fmt.Fprintln(w, line)
+		fmt.Fprintln(w, printable(line))
 	}
 	p := e.Placement
 	if p == nil {
@@ -82,12 +82,12 @@ func printExplanation(w io.Writer, e *adminapi.Explanation) {
 		}
 		return
 	}
-	fmt.Fprintln(w, "It waits:", p.Message)
+	fmt.Fprintln(w, "It waits:", printable(p.Message))
 	if p.Position > 0 {
 		fmt.Fprintf(w, "It is number %d in the queue.\n", p.Position)
 	}
 	if len(p.ReservedFor) > 0 {
-		fmt.Fprintf(w, "What it needs is reserved for %s.\n", abbreviate(p.ReservedFor))
+		fmt.Fprintf(w, "What it needs is reserved for %s.\n", printable(abbreviate(p.ReservedFor)))
 	}
 	if len(p.Targets) == 0 {
 		return
@@ -95,7 +95,7 @@ func printExplanation(w io.Writer, e *adminapi.Explanation) {
 	slices.SortStableFunc(p.Targets, func(a, b adminapi.Target) int { return len(a.Reasons) - len(b.Reasons) }) // the nearest misses first
 	fmt.Fprintln(w, "\nMACHINE\tVERDICT")
 	for _, t := range p.Targets[:min(len(p.Targets), mostTargets)] {
-		fmt.Fprintf(w, "%s\t%s\n", t.Name, cmp.Or(strings.Join(t.Reasons, "; "), "fits"))
+		fmt.Fprintf(w, "%s\t%s\n", t.Name, cmp.Or(printable(strings.Join(t.Reasons, "; ")), "fits"))
 	}
 	if more := len(p.Targets) - mostTargets; more > 0 {
 		fmt.Fprintf(w, "and %d more; -o json has all\n", more)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
-	"sigs.k8s.io/yaml"
 )
 
 func withOutput(cmd *cobra.Command) *cobra.Command {
@@ -24,23 +23,28 @@ func withOutput(cmd *cobra.Command) *cobra.Command {
 }
 
 // printResult prints a value in the format of --output, or else calls text. Tabs in the text separate the columns of a table.
+// It escapes all control characters but tabs and newlines; pass free text from an object through printable to escape those too.
 func printResult(cmd *cobra.Command, value any, text func(w io.Writer)) error {
 	out := cmd.OutOrStdout()
 	switch flagValue(cmd, "output") {
 	case "json":
-		encoder := json.NewEncoder(out)
+		encoder := json.NewEncoder(escapedJSON{out})
 		encoder.SetIndent("", "  ")
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(value)
 	case "yaml":
-		data, err := yaml.Marshal(value)
+		data, err := marshalYAML(value)
 		if err == nil {
 			_, err = out.Write(data)
 		}
 		return err
 	}
 	table := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
-	text(table)
+	var raw strings.Builder
+	text(&raw)
+	if _, err := io.WriteString(table, printableLines(raw.String())); err != nil {
+		return err
+	}
 	return table.Flush()
 }
 
@@ -58,7 +62,7 @@ func confirm(ctx context.Context, cmd *cobra.Command, consequence string) error 
 	if file, ok := in.(*os.File); ok && !term.IsTerminal(int(file.Fd())) {
 		return usagef("%s Pass --yes to confirm that without a terminal", consequence)
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "%s\nContinue? [y/N] ", consequence)
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s\nContinue? [y/N] ", printableLines(consequence))
 	answers := make(chan string, 1)
 	go func() { // a read from a terminal cannot be canceled
 		line, _ := bufio.NewReader(in).ReadString('\n')

@@ -8,11 +8,8 @@ import (
 	"io"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
-
-	"sigs.k8s.io/yaml"
 )
 
 const outputFormats = "wide, json, yaml, name or jsonpath=TEMPLATE"
@@ -111,7 +108,7 @@ func withoutManagedFields(obj *object) map[string]any {
 func (p *printer) writeDocument(text *bytes.Buffer, document map[string]any) error {
 	switch p.format.name {
 	case "json":
-		encoder := json.NewEncoder(text)
+		encoder := json.NewEncoder(escapedJSON{text})
 		encoder.SetIndent("", "    ")
 		return encoder.Encode(document)
 	case "yaml":
@@ -119,11 +116,17 @@ func (p *printer) writeDocument(text *bytes.Buffer, document map[string]any) err
 			text.WriteString("---\n")
 		}
 		p.started = true
-		data, err := yaml.Marshal(document)
+		data, err := marshalYAML(document)
 		text.Write(data)
 		return err
 	}
-	p.format.template.execute(text, document)
+	var values bytes.Buffer
+	p.format.template.execute(&values, document)
+	if terminalOf(p.out) >= 0 {
+		text.WriteString(printableLines(values.String()))
+	} else { // scripts need the exact values
+		text.Write(values.Bytes())
+	}
 	return nil
 }
 
@@ -184,17 +187,4 @@ func (p *printer) cells(s section) [][]string {
 		})
 	}
 	return lines
-}
-
-// printable escapes the characters with which another user's text could forge a line or control the terminal.
-func printable(text string) string {
-	var escaped strings.Builder
-	for _, c := range text {
-		if strconv.IsGraphic(c) {
-			escaped.WriteRune(c)
-		} else {
-			escaped.WriteString(strings.Trim(strconv.QuoteRune(c), "'"))
-		}
-	}
-	return escaped.String()
 }

@@ -62,7 +62,7 @@ func (p *Program) connected(cmd *cobra.Command, run func(ctx context.Context, r 
 			return err
 		}
 		defer r.client.Close()
-		err := run(ctx, r, args)
+		err := escapeError(run(ctx, r, args))
 		if apierrors.IsUnauthorized(err) {
 			return fmt.Errorf("%w: %s does not accept the credentials, which may be expired or revoked", err, r.config.Server)
 		}

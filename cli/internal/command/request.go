@@ -99,7 +99,7 @@ func (r *remote) do(ctx context.Context, req *client.Request) (*object, error) {
 		return nil, err
 	}
 	for _, warning := range resp.Warnings {
-		r.note("Warning: %s", printable(warning))
+		r.note("Warning: %s", warning)
 	}
 	obj, _ := resp.Object.(*object)
 	return obj, nil
@@ -185,18 +185,18 @@ func (r *remote) await(ctx context.Context, pending func() (string, error)) erro
 		return err == nil && now == "", err
 	})
 	if err != nil && ctx.Err() != nil && last != "" {
-		return fmt.Errorf("still waiting for %s", last)
+		return fmt.Errorf("still waiting for %s", printable(last))
 	}
 	return err
 }
 
 // note prints a line of progress or advice.
 func (r *remote) note(format string, args ...any) {
-	fmt.Fprintf(r.cmd.ErrOrStderr(), format+"\n", args...)
+	fmt.Fprintln(r.cmd.ErrOrStderr(), printableLine(format, args...))
 }
 
 // done prints a command's result.
 func (r *remote) done(format string, args ...any) error {
-	_, err := fmt.Fprintf(r.cmd.OutOrStdout(), format+"\n", args...)
+	_, err := fmt.Fprintln(r.cmd.OutOrStdout(), printableLine(format, args...))
 	return err
 }

@@ -1,0 +1,91 @@
+package command
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"unicode"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/yaml"
+)
+
+// printable escapes the characters with which another user's text could forge a line or control the terminal.
+func printable(text string) string { return escapeExcept(text, "") }
+
+// printableLines is printable for text that has a layout of its own.
+func printableLines(text string) string { return escapeExcept(text, "\n\t") }
+
+// printableLine formats a message, which has several lines only if its format has.
+func printableLine(format string, args ...any) string {
+	if strings.Contains(format, "\n") {
+		return printableLines(fmt.Sprintf(format, args...))
+	}
+	return printable(fmt.Sprintf(format, args...))
+}
+
+func escapeExcept(text, kept string) string {
+	var escaped strings.Builder
+	for _, c := range text {
+		if strconv.IsGraphic(c) || strings.ContainsRune(kept, c) {
+			escaped.WriteRune(c)
+		} else {
+			escaped.WriteString(strings.Trim(strconv.QuoteRune(c), "'"))
+		}
+	}
+	return escaped.String()
+}
+
+// escapedError is an error whose text is safe to print, even for an application that executes the commands itself.
+type escapedError struct{ error }
+
+// escapeError returns err itself if it is nil or safe.
+func escapeError(err error) error {
+	if err == nil || (escapedError{err}).Error() == err.Error() {
+		return err
+	}
+	return escapedError{err}
+}
+
+func (e escapedError) Unwrap() error { return e.error }
+
+// Error indents the further lines of a server's message, which may be a diff, so that they cannot pass for the command's own.
+func (e escapedError) Error() string {
+	text := e.error.Error()
+	if status, ok := errors.AsType[*apierrors.StatusError](e.error); ok {
+		text = strings.Replace(text, status.Error(), strings.ReplaceAll(status.Error(), "\n", "\n  "), 1)
+	}
+	return printableLines(text)
+}
+
+// escapedJSON escapes what package json leaves as it is, such as C1 controls and bidirectional overrides. The values stay the same.
+// Each write must be a whole document, as those of a json.Encoder are.
+type escapedJSON struct{ out io.Writer }
+
+func (w escapedJSON) Write(document []byte) (int, error) {
+	var escaped bytes.Buffer
+	for _, c := range string(document) {
+		if c >= unicode.MaxASCII && c <= 0xffff && !strconv.IsGraphic(c) {
+			fmt.Fprintf(&escaped, `\u%04x`, c)
+		} else {
+			escaped.WriteRune(c)
+		}
+	}
+	if _, err := escaped.WriteTo(w.out); err != nil {
+		return 0, err
+	}
+	return len(document), nil
+}
+
+// marshalYAML is yaml.Marshal, which fails or changes the value if a string has DEL or a C1 control.
+func marshalYAML(value any) ([]byte, error) {
+	var document bytes.Buffer
+	if err := json.NewEncoder(escapedJSON{&document}).Encode(value); err != nil {
+		return nil, err
+	}
+	return yaml.JSONToYAML(document.Bytes())
+}
