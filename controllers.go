@@ -33,7 +33,6 @@ import (
 	"github.com/keelson-dev/keelson/controller/podgc"
 	"github.com/keelson-dev/keelson/controller/replicaset"
 	"github.com/keelson-dev/keelson/controller/resourceclaim"
-	"github.com/keelson-dev/keelson/controller/resourcequota"
 	"github.com/keelson-dev/keelson/controller/servicerange"
 	"github.com/keelson-dev/keelson/controller/statefulset"
 	"github.com/keelson-dev/keelson/controller/storagemigration"
@@ -59,9 +58,7 @@ func (c *Cluster) builtinControllers() []cluster.Controller {
 		newController("servicerange", "servicecidrs.networking.k8s.io", "services", servicerange.New),
 		newController("nodelifecycle", "nodes", "pods", with(nodelifecycle.New, c.cfg.NodeLifecycle)),
 		newController("podgc", "nodes", "pods", with(podgc.New, podgc.Config{})),
-		newController("resourcequota", "resourcequotas", "pods services", func(m *controller.Manager) error {
-			return resourcequota.New(m, resourcequota.Config{Kinds: c.core.Kinds, Server: c.core.Server})
-		}),
+		c.core.QuotaController(),
 		newController("storagemigration", "storageversionmigrations.storagemigration.k8s.io", "", func(m *controller.Manager) error {
 			return storagemigration.New(m, storagemigration.Config{Kinds: c.core.Server.Kinds, Migrate: c.migrateFor})
 		}),

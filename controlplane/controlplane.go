@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -13,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster"
+	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 	"github.com/keelson-dev/keelson/store"
@@ -26,16 +28,26 @@ var ErrStopped = cluster.ErrStopped
 
 // ControlPlane is a store, an API server and their controllers. Create it with New and run it with Run.
 type ControlPlane struct {
-	core *cluster.Core
+	core   *cluster.Core
+	quotas bool // it enforces ResourceQuotas
 }
 
 // New checks a configuration and creates a control plane. It starts nothing; the error names the field that is wrong.
 func New(cfg Config) (*ControlPlane, error) {
-	core, err := cluster.New(cfg.core(), cluster.Builtins{Kinds: builtin.Essential(), Partial: true})
+	offered := builtin.Essential()
+	ownQuotas := slices.ContainsFunc(cfg.Kinds, func(k *kind.Kind) bool { return k != nil && k.Is(kind.ResourceQuota.Kind()) })
+	if !ownQuotas { // an application that brings the kind also brings its plugin and controller
+		offered = append(offered, builtin.ResourceQuota())
+	}
+	core, err := cluster.New(cfg.core(), cluster.Builtins{Kinds: offered, Partial: true})
 	if err != nil {
 		return nil, err
 	}
-	if err := core.SelectControllers(nil); err != nil {
+	var controllers []cluster.Controller
+	if !ownQuotas {
+		controllers = append(controllers, core.QuotaController())
+	}
+	if err := core.SelectControllers(controllers); err != nil {
 		return nil, err
 	}
 	if s := cfg.Scheduler; s.Workload.Units != nil || s.Workload.Targets != nil {
@@ -49,7 +61,7 @@ func New(cfg Config) (*ControlPlane, error) {
 	if err := errors.Join(core.CheckControllers(), err); err != nil {
 		return nil, err
 	}
-	return &ControlPlane{core}, nil
+	return &ControlPlane{core: core, quotas: !ownQuotas && core.Serves("resourcequotas")}, nil
 }
 
 func defaultPlugins() []scheduler.Plugin {
@@ -78,7 +90,7 @@ func (c *ControlPlane) Run(ctx context.Context) (err error) {
 	if err := core.Listen(ctx); err != nil {
 		return err
 	}
-	if err := core.NewServer(core.ServerConfig(admissionPlugins)); err != nil {
+	if err := core.NewServer(core.ServerConfig(c.admissionPlugins)); err != nil {
 		return err
 	}
 	if err := core.ServeAPI(ctx, nil, nil); err != nil {
@@ -98,8 +110,12 @@ func (c *ControlPlane) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-func admissionPlugins(self client.Client) []admission.Plugin {
-	return []admission.Plugin{admission.NamespaceLifecycle(self), builtin.Requester()}
+func (c *ControlPlane) admissionPlugins(self client.Client) []admission.Plugin {
+	chain := []admission.Plugin{admission.NamespaceLifecycle(self), builtin.Requester()}
+	if c.quotas {
+		chain = append(chain, admissionchain.ExemptVital(builtin.Quotas(self), cluster.LeaderLease))
+	}
+	return chain
 }
 
 // Kinds returns the kinds that are served, for client.Apply.

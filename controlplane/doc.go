@@ -17,7 +17,7 @@
 //
 // # Not included
 //
-// CRDs, admission webhooks and policies, API aggregation, quotas, service accounts and configurable API Priority and Fairness.
+// CRDs, admission webhooks and policies, API aggregation, service accounts and configurable API Priority and Fairness.
 // For those, use package keelson with its Config.APIs.
 //
 // # Concurrency

@@ -22,3 +22,8 @@ func Essential() []*kind.Kind {
 		endpointSlices(Options{}).of(kind.EndpointSlice),
 	})
 }
+
+// ResourceQuota returns that one of [Kinds], for use with [Essential]. It takes effect with [Quotas] and package controller/resourcequota.
+func ResourceQuota() *kind.Kind {
+	return updates([]*kind.Kind{resourceQuotas().of(kind.ResourceQuota)})[0]
+}

@@ -17,6 +17,12 @@ func CountName(k *kind.Kind) corev1.ResourceName {
 	return corev1.ResourceName("count/" + k.GroupResource().String())
 }
 
+// Unit is an object of any kind that requests resources, as a pod does. Each counts as requests.NAME, whatever its name.
+type Unit struct {
+	kind.Instance
+	Requests corev1.ResourceList
+}
+
 // Usage is what an object counts for at a time. A pod that has ended, or should have gone by now, counts as an object only.
 func Usage(k *kind.Kind, obj kind.Instance, now time.Time) corev1.ResourceList {
 	out := corev1.ResourceList{CountName(k): number(1)}
@@ -24,6 +30,12 @@ func Usage(k *kind.Kind, obj kind.Instance, now time.Time) corev1.ResourceList {
 	case *corev1.Pod:
 		if holds(obj, now) {
 			podUsage(out, Requests(&obj.Spec), Limits(&obj.Spec))
+		}
+	case *Unit:
+		podUsage(out, obj.Requests, nil) // for the older names
+		delete(out, corev1.ResourcePods)
+		for name, q := range obj.Requests {
+			out[corev1.DefaultResourceRequestsPrefix+name] = q.DeepCopy()
 		}
 	case *corev1.Service:
 		serviceUsage(out, obj)
@@ -122,4 +134,10 @@ func claimUsage(out corev1.ResourceList, c *corev1.PersistentVolumeClaim) {
 		asked.RoundUp(0)
 		add(corev1.ResourceRequestsStorage, asked)
 	}
+}
+
+// IsRequest reports whether a quota's resource limits requests, such as those of a [Unit].
+func IsRequest(name corev1.ResourceName) bool {
+	return name == corev1.ResourceCPU || name == corev1.ResourceMemory || name == corev1.ResourceEphemeralStorage ||
+		strings.HasPrefix(string(name), corev1.DefaultResourceRequestsPrefix) || strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix)
 }

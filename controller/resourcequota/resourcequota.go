@@ -27,6 +27,13 @@ type Config struct {
 	Server  interface{ Kinds() *kind.Set }
 	Workers int           // how many quotas are reconciled side by side; 0 means 2
 	Resync  time.Duration // how often each quota is counted anew; 0 means five minutes, as upstream
+	Units   Units         // nil means that only pods request resources
+}
+
+// Units describes the kinds other than pods whose objects request resources. Admission must charge them as a [quota.Unit] too.
+type Units interface {
+	// Requests returns a function that reports what an object of a kind in Config.Kinds requests now, or nil if k is not such a kind.
+	Requests(k *kind.Kind) func(kind.Instance) corev1.ResourceList
 }
 
 type reconciler struct {
@@ -34,6 +41,7 @@ type reconciler struct {
 	quotas *controller.Informer[*corev1.ResourceQuota]
 	now    func() *kind.Set
 	resync time.Duration
+	units  Units
 	// watched has the count/ resources of Config.Kinds, which are not polled. Of those, only deleted Events wait for the resync.
 	watched map[corev1.ResourceName]bool
 }
@@ -62,24 +70,26 @@ func New(m *controller.Manager, cfg Config) error {
 		now = cfg.Server.Kinds
 	}
 	r := &reconciler{client: m.Client(), quotas: controller.InformerFor(m, kind.ResourceQuota), now: now, resync: cfg.Resync, watched: map[corev1.ResourceName]bool{}}
+	r.units = cfg.Units
 	sources := []controller.Source{
 		controller.For(kind.ResourceQuota, controller.Where(func(old, now *corev1.ResourceQuota) bool {
 			return limitsChanged(old, now) || r.polls(now) && !r.polls(old)
 		})),
-		controller.Watches(kind.Pod, func(p *corev1.Pod) []controller.Key { return r.of(p) }, controller.Where(func(old, now *corev1.Pod) bool {
-			return old != nil && (now == nil || controller.PodEnded(now) != controller.PodEnded(old) ||
-				(now.Spec.ActiveDeadlineSeconds == nil) != (old.Spec.ActiveDeadlineSeconds == nil)) // It has left the scope NotTerminating.
-		})),
-		controller.Watches(kind.Service, func(s *corev1.Service) []controller.Key { return r.of(s) }, controller.Where(func(old, now *corev1.Service) bool {
-			return old != nil && (now == nil || now.Spec.Type != old.Spec.Type || len(now.Spec.Ports) != len(old.Spec.Ports))
-		})),
+	}
+	if _, served := cfg.Kinds.Find(kind.Pod.Kind()); served {
+		sources = append(sources, controller.Watches(kind.Pod,
+			func(p *corev1.Pod) []controller.Key { return r.of(p) }, controller.Where(podFrees)))
+	}
+	if _, served := cfg.Kinds.Find(kind.Service.Kind()); served {
+		sources = append(sources, controller.Watches(kind.Service,
+			func(s *corev1.Service) []controller.Key { return r.of(s) }, controller.Where(serviceFrees)))
 	}
 	for _, k := range cfg.Kinds.Resources() {
 		r.watched[quota.CountName(k)] = true
 		if k.Namespaced && !k.Is(kind.Pod.Kind()) && !k.Is(kind.Service.Kind()) && !k.Is(kind.Event.Kind()) {
 			// Counting lists from the server, so the controller need not wait for this informer.
 			if err := m.Optionally(func() error {
-				sources = append(sources, controller.From(controller.InformerFor(m, kind.Untyped(k)), r.of, gone))
+				sources = append(sources, controller.From(controller.InformerFor(m, kind.Untyped(k)), r.of, r.frees(k)))
 				return nil
 			}); err != nil {
 				return err
@@ -88,6 +98,15 @@ func New(m *controller.Manager, cfg Config) error {
 	}
 	_, err := controller.New(m, "resourcequota", r, controller.Config{Workers: cfg.Workers}, sources...)
 	return err
+}
+
+func podFrees(old, now *corev1.Pod) bool {
+	return old != nil && (now == nil || controller.PodEnded(now) != controller.PodEnded(old) ||
+		(now.Spec.ActiveDeadlineSeconds == nil) != (old.Spec.ActiveDeadlineSeconds == nil)) // It has left the scope NotTerminating.
+}
+
+func serviceFrees(old, now *corev1.Service) bool {
+	return old != nil && (now == nil || now.Spec.Type != old.Spec.Type || len(now.Spec.Ports) != len(old.Spec.Ports))
 }
 
 // limitsChanged drops what the server charges: it is right, and to count anew for each object would cost more the more there are.
@@ -106,9 +125,6 @@ func (r *reconciler) polls(q *corev1.ResourceQuota) bool {
 	}
 	return false
 }
-
-// gone lets deletions through: what is added was charged by the server.
-func gone(_, now kind.Instance) bool { return now == nil }
 
 // of are the quotas of an object's namespace.
 func (r *reconciler) of(obj kind.Instance) []controller.Key {
@@ -131,16 +147,21 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		used[name] = *resource.NewQuantity(0, resource.DecimalSI)
 	}
 	var uncounted error
+	var unlisted []*kind.Kind
 	for _, k := range r.counted(q) {
 		resp, err := r.client.Do(ctx, &client.Request{Verb: client.List, Kind: k, Namespace: q.Namespace})
 		if err != nil {
 			uncounted = errors.Join(uncounted, fmt.Errorf("count %s: %w", k, err))
-			keepUsage(used, q, k)
+			unlisted = append(unlisted, k)
 			continue
 		}
-		for name, n := range quota.Total(q, k, resp.Items, time.Now()) {
+		for name, n := range quota.Total(q, k, r.withRequests(k, resp.Items), time.Now()) {
+			n.Add(used[name])
 			used[name] = n
 		}
+	}
+	for _, k := range unlisted {
+		r.keepUsage(used, q, k)
 	}
 	status := corev1.ResourceQuotaStatus{Hard: q.Spec.Hard, Used: used}
 	if !equality.Semantic.DeepEqual(q.Status, status) {
@@ -163,9 +184,9 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 
 // keepUsage leaves the usage of a kind that cannot be listed as it is in the status. If it was never counted it stays unknown, and the API server
 // rejects new objects of that kind only.
-func keepUsage(used corev1.ResourceList, q *corev1.ResourceQuota, k *kind.Kind) {
+func (r *reconciler) keepUsage(used corev1.ResourceList, q *corev1.ResourceQuota, k *kind.Kind) {
 	for name := range q.Spec.Hard {
-		if !counts(name, k) {
+		if !r.counts(name, k) {
 			continue
 		}
 		if before, ok := q.Status.Used[name]; ok {
@@ -181,7 +202,7 @@ func (r *reconciler) counted(q *corev1.ResourceQuota) []*kind.Kind {
 	var out []*kind.Kind
 	names := slices.Collect(maps.Keys(q.Spec.Hard))
 	for _, k := range r.now().Resources() {
-		if k.Namespaced && slices.ContainsFunc(names, func(name corev1.ResourceName) bool { return counts(name, k) }) {
+		if k.Namespaced && slices.ContainsFunc(names, func(name corev1.ResourceName) bool { return r.counts(name, k) }) {
 			out = append(out, k)
 		}
 	}
@@ -189,21 +210,21 @@ func (r *reconciler) counted(q *corev1.ResourceQuota) []*kind.Kind {
 }
 
 // counts reports whether objects of a kind count toward a quota's resource.
-func counts(name corev1.ResourceName, k *kind.Kind) bool {
+func (r *reconciler) counts(name corev1.ResourceName, k *kind.Kind) bool {
 	text := string(name)
 	switch {
 	case name == quota.CountName(k), text == k.Plural && k.Group == "":
 		return true
 	case strings.HasPrefix(text, "count/"):
 		return false
+	case r.requests(k) != nil:
+		return quota.IsRequest(name)
 	case k.Is(kind.Service.Kind()):
 		return strings.HasPrefix(text, "services")
 	case k.Is(kind.PersistentVolumeClaim.Kind()):
 		return strings.HasSuffix(text, string(corev1.ResourceRequestsStorage)) || strings.HasSuffix(text, string(corev1.ResourcePersistentVolumeClaims))
 	case !k.Is(kind.Pod.Kind()), name == corev1.ResourceRequestsStorage:
 		return false
-	case name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
-		return true
 	}
-	return strings.HasPrefix(text, corev1.DefaultResourceRequestsPrefix) || strings.HasPrefix(text, "limits.") || strings.HasPrefix(text, corev1.ResourceHugePagesPrefix)
+	return quota.IsRequest(name) || strings.HasPrefix(text, "limits.")
 }

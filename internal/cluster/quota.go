@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/keelson-dev/keelson/internal/cluster/storagequota"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -14,6 +15,7 @@ const minStorageQuota = 1 << 20
 // startQuota sets the storage quota, once the API server is ready, and keeps it current.
 func (c *Core) startQuota(api *rungroup.Group) error {
 	offer := c.offer
+	offer.ResourceQuotas = c.Serves("resourcequotas")
 	if status, _ := c.Store.Status(context.Background()); status.QuotaBytes > 0 && offer.Bytes == 0 { // the application has chosen a limit
 		offer.Bytes = -1
 	}
@@ -49,6 +51,11 @@ func (c *Core) quotaHealth() error {
 		return keeper.Health()
 	}
 	return nil
+}
+
+// membersWithoutQuotas returns the other members that do not serve ResourceQuotas, or whose release does not count units in them.
+func (c *Core) membersWithoutQuotas() []string {
+	return slices.DeleteFunc(c.otherMembers(), func(name string) bool { return storagequota.OfferOf(c.Store, name).ResourceQuotas })
 }
 
 // quotaFits is for data that is written past the API server on behalf of tenants.

@@ -35,6 +35,9 @@ func (c *Core) collectKinds(builtins Builtins) error {
 	if c.agents, own, err = agents.New(c.cfg.Agents, c.cfg.Kinds, c.cfg.Scheduler.Workload); err != nil {
 		return fmt.Errorf("keelson: %w", err)
 	}
+	if c.agents.HasNamespacedUnits() {
+		allowUnitResources(selected)
+	}
 	if c.Kinds, err = kind.NewSet(append(selected, own...)...); err != nil {
 		return fmt.Errorf("keelson: Kinds: %w", err)
 	}

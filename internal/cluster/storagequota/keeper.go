@@ -131,6 +131,15 @@ func (k *Keeper) set(quota int64, voters []Offer) {
 	}
 }
 
+// OfferOf returns what a member has published, as far as this one can tell, or the zero value.
+func OfferOf(s *store.Store, member string) (offer Offer) {
+	if view, err := s.SerializableView(); err == nil {
+		kv, _ := view.Get([]byte(offerPrefix + member))
+		_ = json.Unmarshal(kv.Value, &offer) // it may have published nothing
+	}
+	return offer
+}
+
 // update returns the operation that stores a value, unless the key has it.
 func update(view store.View, key string, value any) []store.Op {
 	encoded, _ := json.Marshal(value) // numbers and strings

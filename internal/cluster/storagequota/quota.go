@@ -17,6 +17,8 @@ func defaultQuota(memory int64) int64 { return max(memory/8, (memory-fixedMemory
 type Offer struct {
 	Memory int64 `json:"memory"`          // its memory limit
 	Bytes  int64 `json:"bytes,omitempty"` // the configured quota; 0 means the default, and a negative value no limit
+
+	ResourceQuotas bool `json:"resourceQuotas,omitempty"` // it enforces them, for units too; an earlier release overwrites this
 }
 
 // floor keeps the default quota above the data that an earlier release stored.

@@ -1,0 +1,92 @@
+package agents
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/apiserver/quota"
+)
+
+// HasNamespacedUnits reports whether there are declared units for ResourceQuotas to count.
+func (p *Pools) HasNamespacedUnits() bool {
+	return slices.ContainsFunc(p.declared, func(d *declared) bool { return d.Units.Namespaced })
+}
+
+// Requests implements resourcequota.Units.
+func (p *Pools) Requests(k *kind.Kind) func(kind.Instance) corev1.ResourceList {
+	if d := p.declaredAs(k); d != nil {
+		return d.requests
+	}
+	return nil
+}
+
+// requests returns what a unit counts for in a ResourceQuota. Like a pod, it counts while it waits. So no step of its life can raise
+// the usage, and be rejected.
+func (d *declared) requests(unit kind.Instance) corev1.ResourceList {
+	s := d.status(unit)
+	if s.Ended() {
+		return nil
+	}
+	needs, _ := d.needs(unit) // the scheduler reports a panic, and does not place the unit
+	if needs.Suspended && !holds(s) {
+		return nil
+	}
+	return resourceList(needs.Resources)
+}
+
+// ChargeUnits makes the plugin ResourceQuota charge the resources of declared units, whichever version or subresource changes them.
+func (p *Pools) ChargeUnits(plugin admission.Plugin) admission.Plugin {
+	charge := plugin.Validate
+	plugin.Validate = func(ctx context.Context, r *admission.Request) error {
+		d := p.declaredAs(r.Kind)
+		if d == nil || r.Verb != client.Create && r.Verb != client.Update || ctx.Value(ownWrite{}) != nil {
+			return charge(ctx, r)
+		}
+		old, unit, err := d.change(ctx, r)
+		if err != nil || unit == nil {
+			return err
+		}
+		requests := d.requests(unit)
+		whole := *r
+		whole.Subresource, whole.Object = "", &quota.Unit{Instance: unit, Requests: requests}
+		if old != nil {
+			before := d.requests(old)
+			if len(requests) == 0 || equality.Semantic.DeepEqual(before, requests) {
+				return nil
+			}
+			whole.Old = &quota.Unit{Instance: old, Requests: before}
+		}
+		err = charge(ctx, &whole)
+		r.With = whole.With
+		return err
+	}
+	return plugin
+}
+
+// shortMessageBytes is what a unit has paid the storage quota for in advance; see unitAdvance in package apiserver.
+const shortMessageBytes = 80
+
+// shortenMessages cuts the new messages of a unit that has an agent, if the storage quota has no room for them. Call it after extend,
+// which leaves a new LastStop unshared.
+func (d *declared) shortenMessages(was, now *agent.UnitStatus) {
+	shorten := func(message *string) {
+		// It is stored in two fields, and each counts encoded and decoded.
+		if len(*message) > shortMessageBytes && !d.pools.fits(4*int64(len(*message))) {
+			*message = strings.ToValidUTF8((*message)[:shortMessageBytes-3], "") + "..."
+		}
+	}
+	if holds(was) && now.Message != was.Message {
+		shorten(&now.Message)
+	}
+	if stop := now.LastStop(); stop != nil && stop != was.LastStop() {
+		shorten(&stop.Message)
+	}
+}
