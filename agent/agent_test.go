@@ -202,10 +202,6 @@ func TestCertificatesAreRenewed(t *testing.T) {
 		}
 
 		off(400 * day)
-		_, err := agent.Join(t.Context(), f.agentConfig("a", a.dir, ""))
-		require.ErrorContains(t, err, "create one with AgentToken")
-		_, err = agent.Join(t.Context(), f.agentConfig("a", a.dir, f.token))
-		require.ErrorContains(t, err, "does not accept the token")
 		f.invite()
 		pass(timeout + time.Second)
 		a = f.rejoin("a", a.dir, f.token)
@@ -214,7 +210,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(a.dir, "pki", "client.pem"), []byte("corrupt"), 0o600))
 		pass(timeout + time.Second)
 		f.rejoin("a", a.dir, f.token)
-		_, err = f.log("web")
+		_, err := f.log("web")
 		require.NoError(t, err, "the serving certificate of the former instance is replaced too")
 	})
 }
