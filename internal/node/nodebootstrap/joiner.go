@@ -50,7 +50,7 @@ func Node(node *corev1.Node) Joiner {
 		other, err := client.For(c, kind.Node).Get(ctx, "", node.Name)
 		switch {
 		case err == nil && controller.NodeReady(other) && !joined:
-			return fmt.Errorf("Node.Name: the cluster has a node %s, which is ready: %w", node.Name, errNodeReady)
+			return fmt.Errorf("Node.Name: the cluster has a node %s, which is ready: choose another name, or give this machine the DataDir that it had", node.Name)
 		case apierrors.IsForbidden(err): // a token created by other means may not read nodes
 			return nil
 		}

@@ -7,7 +7,7 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"strings"
+	"regexp"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,10 +23,8 @@ const (
 	maxDenialDelay = time.Minute
 )
 
-// nameInUse is in the denial of an agent's certificate while its name is taken. Released control planes give no other sign of that.
-const nameInUse = "belongs to a live agent"
-
-var errNodeReady = errors.New("choose another name, or give this machine the DataDir that it had")
+// nameInUse matches the denial of an agent or node whose name is taken. Released control planes give no other sign of that.
+var nameInUse = regexp.MustCompile(`belongs to a live agent|has a node \S+, which is ready`)
 
 type retriesKey struct{}
 
@@ -73,7 +71,7 @@ func (id *Identity) AwaitSourceIP(ctx context.Context) (ip string, err error) {
 
 // waitsOut reports whether err means that the name is in use, and the caller of Open wants to wait until it is free.
 func (id *Identity) waitsOut(err error) bool {
-	return id.joined != nil && err != nil && (errors.Is(err, errNodeReady) || strings.Contains(err.Error(), nameInUse))
+	return id.joined != nil && err != nil && nameInUse.MatchString(err.Error())
 }
 
 // retryDelay returns the delay after a failed attempt, which grows with the time since the first.
