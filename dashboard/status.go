@@ -149,7 +149,7 @@ func (o *wireObject) doubts() health {
 	}
 	switch generation := o.Metadata.Generation; {
 	case o.Metadata.Labels[agentapi.ReadyLabel] == "false":
-		return health{bad, "Lost", "The agent has stopped, or sends no heartbeats."}
+		return o.Metadata.Annotations.offlineHealth()
 	case o.Status.AgentLost:
 		return health{bad, "AgentLost", "Its agent is lost, so its status may be out of date."}
 	case o.Metadata.DeletionTimestamp != "":
@@ -158,7 +158,7 @@ func (o *wireObject) doubts() health {
 		const format = "The status is about generation %d, but the spec is at %d. If this lasts, check the controller."
 		return health{warning, "Not reconciled", fmt.Sprintf(format, observed, generation)}
 	case o.Metadata.Labels[agentapi.ReadyLabel] == "true":
-		return health{Tone: good, State: "Ready"}
+		return o.Metadata.Annotations.onlineHealth()
 	}
 	return health{}
 }

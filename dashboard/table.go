@@ -66,6 +66,7 @@ type wireObject struct {
 		Generation                           int64
 		CreationTimestamp, DeletionTimestamp string
 		Labels                               map[string]string
+		Annotations                          agentAnnotations
 		Finalizers                           []string
 		OwnerReferences                      []struct{ UID types.UID }
 	}

@@ -36,6 +36,7 @@ type machines struct {
 	Draining     []string `json:"draining,omitempty"`
 	DrainedNames []string `json:"drainedNames,omitempty"` // that have no object
 	Error        string   `json:"error,omitempty"`        // why they cannot be listed
+	agentHealth
 }
 
 type problem struct {
@@ -99,13 +100,16 @@ func (r *remote) report(ctx context.Context) (*report, error) {
 
 func (r *remote) countMachines(ctx context.Context, k *kind.Kind) (_ machines, served bool) {
 	page, err := client.For(r.client, kind.Untyped(k)).List(ctx, client.Cached())
-	m := machines{Resource: k.Plural, Total: len(page.Items)}
+	m := machines{Resource: k.Plural, Total: len(page.Items), agentHealth: healthOf(page.Items)}
 	if err != nil {
 		m.Error = err.Error()
 	}
 	for _, obj := range page.Items {
 		labels := obj.GetLabels()
 		ready, draining := agent.Ready(obj), labels[agentapi.DrainingLabel] == "true" || labels[agentapi.EvacuateLabel] == "true"
+		if obj.GetAnnotations()[agentapi.DrainingReasonAnnotation] == string(agentapi.Unhealthy) {
+			draining = labels[agentapi.EvacuateLabel] == "true"
+		}
 		if node, ok := obj.(*corev1.Node); ok {
 			draining = node.Spec.Unschedulable
 			ready = slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
@@ -140,8 +144,9 @@ func (s *report) diagnose(now time.Time) {
 			s.warn(fmt.Sprintf("%s that are gone, and stay drained if they return within a day: %s", m.Resource, abbreviate(m.DrainedNames)),
 				`run "uncordon NAME" for those that are to take work again`)
 		}
+		s.diagnoseAgentHealth(&m)
 		if len(m.NotReady) > 0 {
-			s.fail(fmt.Sprintf("%s that are not ready: %s", m.Resource, abbreviate(m.NotReady)),
+			s.fail(fmt.Sprintf("%s that are not ready: %s", m.Resource, abbreviate(m.withOfflineTimes(m.NotReady))),
 				"check that they run and reach the API, or delete the objects of those that are permanently gone")
 		}
 	}
@@ -209,7 +214,7 @@ func (s *report) print(w io.Writer) {
 	for _, m := range s.Machines {
 		if m.Error == "" {
 			title := strings.ToUpper(m.Resource[:1]) + m.Resource[1:]
-			fmt.Fprintf(w, "%s:\t%d of %d ready, %d draining\n", title, m.Total-len(m.NotReady), m.Total, len(m.Draining))
+			fmt.Fprintf(w, "%s:\t%d of %d ready, %d draining%s\n", title, m.Total-len(m.NotReady), m.Total, len(m.Draining), m.counts())
 		}
 	}
 	if u := s.Storage; u != nil && u.QuotaBytes > 0 {
