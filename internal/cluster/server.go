@@ -39,6 +39,7 @@ func (c *Core) ServerConfig(plugins func(self client.Client) []admission.Plugin)
 		AuthorizerFrom:    func(self client.Client) authz.Authorizer { return accessFor(self).authorizer },
 		AdmissionFrom: func(self client.Client) []admission.Plugin {
 			builtin := append(plugins(self), accessFor(self).guards...)
+			c.extendQuotas(builtin)
 			if c.narrowed {
 				builtin = append(builtin, c.protectUnserved())
 			}

@@ -137,6 +137,7 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 			complete(d.status(unit), time.Now())
 			if old != nil {
 				extend(d.status(old), d.status(unit), time.Now())
+				d.shortenMessages(d.status(old), d.status(unit))
 			}
 		}
 	}
