@@ -80,8 +80,10 @@ func (a *Agent) drainingState() (s agentapi.State) {
 // until they have stopped.
 func (a *Agent) runUnits(ctx, alive context.Context) {
 	units, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	last, stopLast := context.WithCancelCause(context.WithoutCancel(ctx))
 	var running sync.WaitGroup
 	for _, s := range a.supervisors {
+		s.lastToStop = last
 		running.Go(func() { s.supervise(units) })
 	}
 	drained := make(chan struct{})
@@ -120,7 +122,25 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 		stop(errAgentStopped)
 	}
 	a.stopping.set()
+	if agentapi.Crashed(ctx) == nil { // the others may need the per-agent units while they stop, as they need a proxy or a log shipper
+		patience, cancel := context.WithTimeout(alive, a.longestGrace(false))
+		defer cancel()
+		a.awaitWorkers(patience, func(w *worker) bool { return !w.perAgent && w.running.Load() != nil })
+	}
+	stopLast(context.Cause(units))
 	running.Wait()
+}
+
+// longestGrace returns the longest grace period among the running units of sets with PerAgent, or among the others.
+func (a *Agent) longestGrace(perAgent bool) (grace time.Duration) {
+	for _, s := range a.supervisors {
+		for _, w := range *s.workers.Load() {
+			if w.perAgent == perAgent && w.started.Load() && !w.finished.isSet() {
+				grace = max(grace, w.policy.GracePeriod())
+			}
+		}
+	}
+	return grace
 }
 
 // delaysStop reports whether the unit gets the DrainTimeout to finish.
@@ -140,12 +160,11 @@ func (a *Agent) runningUnits() (awaited, others []string, grace time.Duration) {
 			default:
 				others = append(others, w.name())
 			}
-			grace = max(grace, w.policy.GracePeriod())
 		}
 	}
 	slices.Sort(awaited)
 	slices.Sort(others)
-	return awaited, others, grace
+	return awaited, others, a.longestGrace(false) + a.longestGrace(true)
 }
 
 // awaitWorkers waits until no worker that matches is busy. It reports false if ctx is canceled first.

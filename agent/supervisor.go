@@ -35,6 +35,8 @@ type supervisor struct {
 	wake     chan struct{}
 	synced   *latch // the workers have been compared with the control plane's units
 	group    sync.WaitGroup
+
+	lastToStop context.Context // is to per-agent units what the context of supervise is to the others
 }
 
 func (a *Agent) addSupervisors() error {
@@ -149,7 +151,7 @@ func (s *supervisor) sync(ctx context.Context, units []kind.Instance) {
 	s.workers.Store(&workers)
 	for _, w := range added {
 		s.group.Go(func() {
-			w.work(ctx)
+			w.work(w.lifetime(ctx))
 			if w.unbound.isSet() {
 				notify(s.wake)
 			}

@@ -68,8 +68,16 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.dir = filepath.Join(s.root, w.binding)
 	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
 	w.output = s.agent.logs.open(w.dir, s.maxLogBytes, w.log)
-	w.wanted, w.stop = context.WithCancelCause(ctx)
+	w.wanted, w.stop = context.WithCancelCause(w.lifetime(ctx))
 	return w
+}
+
+// lifetime returns the context that is canceled when the agent stops this unit, given that of the supervisor.
+func (w *worker) lifetime(ctx context.Context) context.Context {
+	if w.perAgent {
+		return w.lastToStop
+	}
+	return ctx
 }
 
 // update gives the worker the control plane's current version of its unit.

@@ -8,7 +8,7 @@ import (
 
 // Controls are what the command agent does with a running agent when it gets signals.
 type Controls struct {
-	// Units names the units that a drain waits for, and the other running ones. grace is their longest grace period.
+	// Units names the units that a drain waits for, and the other running ones. grace is how long they may take to stop.
 	Units func() (awaited, others []string, grace time.Duration)
 
 	// Stop stops the units without a drain, and makes Run return. It does not wait.
