@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // tone is how good a state is, from unknown to worst.
@@ -53,9 +55,14 @@ func (c condition) Tone() tone {
 	negative := endsIn("Pressure", "Failed", "Failure", "Error", "Degraded", "Stalled", "Unavailable", "NotReady", "Unhealthy")
 	positive := !negative && (endsIn("Ready", "Available", "Healthy", "Synced", "Reconciled") ||
 		slices.Contains([]string{"Established", "PodScheduled", "Accepted", "Programmed", "ResolvedRefs"}, c.Type))
+	underWay := []string{agentapi.RollingOut, agentapi.Scaling, agentapi.WaitingForBusy, agentapi.Paused}
 	switch {
 	case c.Reason == "PodCompleted":
 		return neutral
+	case c.Type == agentapi.Ready && c.Status == "False" && slices.Contains(underWay, c.Reason): // see rollout.health
+		return neutral
+	case c.Type == agentapi.Ready && c.Reason == agentapi.WaitingForAgents:
+		return warning
 	case positive && c.Status == "True":
 		return good
 	case positive && c.Status == "Unknown", c.Type == "PodScheduled":

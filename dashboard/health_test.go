@@ -26,6 +26,8 @@ func TestAssess(t *testing.T) {
 		{cells{"Ready": "0/0"}, nil, health{good, "Ready", ""}},
 		{cells{"Healthy": "false", "Problem": "m"}, nil, health{bad, "NotReady", "m"}},
 		{cells{"State": "Transferring"}, nil, health{neutral, "Transferring", ""}},
+		{cells{"Ready": "2/2"}, []condition{{Type: "Ready", Status: "False", Reason: "WaitingForBusyUnits"}}, health{good, "Ready", ""}},
+		{cells{"Ready": "1/2"}, []condition{{Type: "Ready", Status: "False", Reason: "UnitsFailing"}}, health{bad, "UnitsFailing", ""}},
 		{nil, nil, health{}},
 	} {
 		require.Equal(t, c.want, assess(func(column string) string { return c.cells[column] }, c.conditions), "%v", c.cells)

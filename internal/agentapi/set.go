@@ -17,14 +17,24 @@ const (
 	Progressing    = "Progressing"
 	Updated        = "Updated"
 	ReplicaFailure = "ReplicaFailure"
+	Ready          = "Ready"
+	Reconciling    = "Reconciling"
+	Stalled        = "Stalled"
 )
 
 // The reasons of the conditions Progressing and Updated.
 const (
 	RollingOut       = "RollingOut"
 	WaitingForBusy   = "WaitingForBusyUnits"
+	WaitingForAgents = "WaitingForAgents"
 	RolloutComplete  = "RolloutComplete"
 	Scaling          = "Scaling"
 	Paused           = "Paused"
 	DeadlineExceeded = "ProgressDeadlineExceeded"
+)
+
+// Further reasons of the conditions Ready and Reconciling, for a set whose rollout is complete.
+const (
+	UnitsFailing     = "UnitsFailing"
+	UnitsUnavailable = "UnitsUnavailable"
 )

@@ -134,7 +134,7 @@ func rolloutAwaits(set *anySet) (string, error) {
 		text += "; " + failure.Message
 	}
 	switch {
-	case meta.IsStatusConditionTrue(conditions, agentapi.Updated):
+	case meta.IsStatusConditionTrue(conditions, agentapi.Updated) && !lacksUnits(set):
 		return "", nil
 	case progressing.Reason == agentapi.DeadlineExceeded:
 		return "", fmt.Errorf("the rollout has exceeded its progress deadline, and was stopped at %s\n"+
@@ -143,6 +143,16 @@ func rolloutAwaits(set *anySet) (string, error) {
 		return `"rollout resume", at ` + text, nil
 	}
 	return text, nil
+}
+
+// lacksUnits reports whether a set that has the condition Updated must not pass as rolled out. It relies on the counts too, because a
+// leader of release 81e41234 does not maintain the condition Ready, and completes a rollout that has reached no unit.
+func lacksUnits(set *anySet) bool {
+	s := &set.Status
+	if s.Progress != nil && s.UpdatedReplicas == 0 && (set.Spec.PerAgent || s.DesiredReplicas > 0) {
+		return true
+	}
+	return meta.IsStatusConditionFalse(s.Conditions, agentapi.Ready) && s.AvailableReplicas < s.DesiredReplicas-s.OfflineReplicas
 }
 
 func (p *Program) rolloutHistoryCommand() *cobra.Command {
