@@ -84,6 +84,7 @@ func Open(dir *os.Root, p Profile, own *Certificate, log *zap.Logger) (*Certific
 	if err != nil {
 		return nil, fmt.Errorf("identity: %w", err)
 	}
+	c.dropUsedKey(data)
 	cert, err := tls.X509KeyPair(data, data)
 	if err != nil {
 		log.Warn("ignoring the "+p.Holder+"'s corrupt certificate; a new one is needed", zap.String("file", p.file()), zap.Error(err))

@@ -1,9 +1,8 @@
 package certrotation
 
 import (
+	"cmp"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -13,10 +12,12 @@ import (
 
 	"go.uber.org/zap"
 	certificatesv1 "k8s.io/api/certificates/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // How long an agent waits before it looks again whether a request was answered: twice as long each time.
@@ -85,61 +86,75 @@ func (c *Certificate) Obtain(ctx context.Context, cl client.Client) error {
 	if cert := c.own.current.Load(); cert != nil {
 		own = cert.Leaf
 	}
-	return c.obtain(ctx, cl, own)
+	unlock, err := c.lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	key, err := newKey()
+	if err != nil {
+		return err
+	}
+	name, err := c.request(ctx, cl, metav1.ObjectMeta{GenerateName: c.profile.Holder + "-csr-"}, key, own)
+	if err != nil {
+		return err
+	}
+	status, err := c.wait(ctx, cl, name)
+	if err != nil {
+		return err
+	}
+	return c.keep(status.Certificate, key.pem)
 }
 
-// Enroll is like Obtain for a client with a token. The new certificate inherits nothing from the current one.
-func (c *Certificate) Enroll(ctx context.Context, cl client.Client) error {
-	return c.obtain(ctx, cl, nil)
-}
-
-func (c *Certificate) obtain(ctx context.Context, cl client.Client, own *x509.Certificate) error {
+func (c *Certificate) lock(ctx context.Context) (unlock func(), _ error) {
 	select {
 	case c.obtaining <- struct{}{}:
-		defer func() { <-c.obtaining }()
+		return func() { <-c.obtaining }, nil
 	case <-ctx.Done():
-		return fmt.Errorf("identity: an earlier certificate request is still waiting: %w", ctx.Err())
+		return nil, fmt.Errorf("identity: an earlier certificate request is still waiting: %w", ctx.Err())
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return fmt.Errorf("identity: generate a key: %w", err)
-	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return fmt.Errorf("identity: encode key: %w", err)
-	}
-	template := &x509.CertificateRequest{Subject: pkix.Name{CommonName: c.profile.CommonName, Organization: c.profile.Groups(key.Public(), own)}}
+}
+
+// request creates a CertificateSigningRequest. own is for Profile.Groups.
+func (c *Certificate) request(ctx context.Context, cl client.Client, meta metav1.ObjectMeta, key privateKey, own *x509.Certificate,
+) (name string, _ error) {
+	groups := c.profile.Groups(key.signer.Public(), own)
+	template := &x509.CertificateRequest{Subject: pkix.Name{CommonName: c.profile.CommonName, Organization: groups}}
 	usage := certificatesv1.UsageClientAuth
 	if c.profile.serves() {
 		template.DNSNames, usage = []string{c.profile.DNSName}, certificatesv1.UsageServerAuth
 	}
-	der, err := x509.CreateCertificateRequest(rand.Reader, template, key)
+	der, err := x509.CreateCertificateRequest(rand.Reader, template, key.signer)
 	if err != nil {
-		return fmt.Errorf("identity: create a certificate request: %w", err)
+		return "", fmt.Errorf("identity: create a certificate request: %w", err)
 	}
 	asked, err := client.For(cl, kind.CertificateSigningRequest).Create(ctx, &certificatesv1.CertificateSigningRequest{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: c.profile.Holder + "-csr-"},
+		ObjectMeta: meta,
 		Spec: certificatesv1.CertificateSigningRequestSpec{
 			Request: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), SignerName: c.profile.Signer,
 			Usages: []certificatesv1.KeyUsage{certificatesv1.UsageDigitalSignature, usage},
 		},
 	})
 	if err != nil {
-		return fmt.Errorf("identity: request a certificate: %w", err)
+		return "", fmt.Errorf("identity: request a certificate: %w", err)
 	}
-	issued, err := c.wait(ctx, cl, asked.Name)
-	if err != nil {
-		return err
-	}
-	return c.keep(issued, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
+	return asked.Name, nil
 }
 
+// deniedError means that a request will never get a certificate.
+type deniedError struct{ error }
+
 // wait looks at a request until it is answered.
-func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) ([]byte, error) {
+func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (*certificatesv1.CertificateSigningRequestStatus, error) {
 	began, told := time.Now(), false
-	var last error
+	accepted := began // when the credentials were last not rejected
+	var last, held error
+	var reason string
 	for look := firstLook; ; look = min(2*look, lastLook) {
 		if !pause(ctx, look) {
+			if held != nil {
+				return nil, fmt.Errorf("identity: %w: %w", held, context.Cause(ctx))
+			}
 			if last == nil {
 				last = context.Cause(ctx)
 			}
@@ -147,6 +162,11 @@ func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (
 				"approve it with kubectl certificate approve %s: %w", name, name, last)
 		}
 		req, err := client.For(cl, kind.CertificateSigningRequest).Get(ctx, "", name)
+		if !apierrors.IsUnauthorized(err) {
+			accepted = time.Now()
+		} else if time.Since(accepted) > retry {
+			return nil, fmt.Errorf("identity: wait for the certificate request %s: %w", name, err)
+		}
 		if err != nil {
 			if client.IgnoreNotFound(err) == nil {
 				return nil, fmt.Errorf("identity: the certificate request was deleted before a certificate was issued: %w", err)
@@ -157,11 +177,17 @@ func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (
 		last = nil
 		for _, cond := range req.Status.Conditions {
 			if cond.Type == certificatesv1.CertificateDenied || cond.Type == certificatesv1.CertificateFailed {
-				return nil, fmt.Errorf("identity: the certificate request %s is %s: %s %s", name, cond.Type, cond.Reason, cond.Message)
+				return nil, deniedError{fmt.Errorf("identity: the certificate request %s is %s: %s %s", name, cond.Type, cond.Reason, cond.Message)}
+			}
+			if cond.Type == agentapi.HeldCondition && (held == nil || cond.Message != reason) {
+				told, reason = true, cond.Message
+				held = fmt.Errorf("the enrollment %s is held for approval (%s)", name, cmp.Or(reason, "no reason was given"))
+				c.log.Warn("this agent's enrollment is held; waiting for approval", zap.String("reason", reason),
+					zap.String("command", "enrollment approve "+name))
 			}
 		}
 		if len(req.Status.Certificate) > 0 {
-			return req.Status.Certificate, nil
+			return &req.Status, nil
 		}
 		if !told && time.Since(began) > patience {
 			told = true

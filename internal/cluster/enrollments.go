@@ -55,9 +55,12 @@ func (c *Core) joinAuthenticator(self client.Client) authn.Authenticator {
 }
 
 func (c *Core) newEnrollments() *agents.Enrollments {
-	return &agents.Enrollments{Pools: c.agents, Log: c.log, TokenIsNewer: func(ctx context.Context, requester, user string) (bool, error) {
+	isNewer := func(ctx context.Context, requester, user string) (bool, error) {
 		return c.tokenIsNewer(ctx, requester, c.Credentials.RevokedAt(user))
-	}}
+	}
+	return &agents.Enrollments{
+		Pools: c.agents, Log: c.log, Authority: c.Credentials, Validity: c.cfg.CertificateLifetime, TokenIsNewer: isNewer,
+	}
 }
 
 func (c *Core) HeldEnrollments(ctx context.Context) ([]agent.HeldEnrollment, error) {

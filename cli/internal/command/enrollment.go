@@ -40,7 +40,8 @@ func (p *Program) enrollmentList() *cobra.Command {
 					machine = "replacement"
 				}
 				id := url.PathEscape(e.ID) // the machine has chosen it
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", id, e.Resource, e.Name, machine, cmp.Or(e.TokenID, "-"), relative(e.Since), e.Reason)
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+					id, e.Resource, e.Name, machine, cmp.Or(e.TokenID, "-"), relative(e.Since), printable(e.Reason))
 			}
 		})
 	})

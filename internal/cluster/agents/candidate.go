@@ -27,6 +27,7 @@ const tokenUserPrefix = "system:bootstrap:"
 type candidate struct {
 	pool      *pool
 	request   *csr
+	parsed    *x509.CertificateRequest
 	id        agentapi.ID // with the proven instance if it is returning, and otherwise with the labels of its token
 	returning bool
 	tokenID   string // empty without a usable token
@@ -46,7 +47,7 @@ func (e *Enrollments) examine(ctx context.Context, req *csr) (*candidate, error)
 	if c.returning && c.pool.Enroll != nil && errors.As(err, new(deniedError)) {
 		c.tokenID, err = "", nil
 	}
-	if err == nil && !c.returning {
+	if err == nil {
 		err = e.checkRevocation(ctx, req, c.id)
 	}
 	if err != nil {
@@ -69,7 +70,7 @@ func (e *Enrollments) identify(ctx context.Context, req *csr, opts ...client.Opt
 		return nil, deniedError(err.Error())
 	}
 	id, _ := agentapi.Parse(parsed.Subject.CommonName, parsed.Subject.Organization)
-	c := &candidate{pool: e.of(id.Resource), request: req, id: id}
+	c := &candidate{pool: e.of(id.Resource), request: req, parsed: parsed, id: id}
 	if !slices.Contains(req.Spec.Groups, expiredGroup) {
 		c.tokenID = strings.TrimPrefix(req.Spec.Username, tokenUserPrefix)
 	}
@@ -82,12 +83,16 @@ func (e *Enrollments) identify(ctx context.Context, req *csr, opts ...client.Opt
 	proven := id
 	proven.Instance = e.provenInstance(req, id)
 	switch {
-	case proven.Instance != "" && c.nameBelongsTo(proven):
-		c.id, c.returning = proven, true
-	case c.tokenID == "":
-		return nil, denyf("the expired certificate is revoked, or is not that of the agent that now has the name %s: use a token", id.Name)
 	case id.Instance != agentapi.InstanceOf(parsed.PublicKey):
 		return nil, denyf("the instance must be the hash of the request's key")
+	case proven.Instance != "" && c.nameBelongsTo(proven):
+		if c.id, c.returning = proven, true; c.lease != nil {
+			c.id.Instance = holder(c.lease) // an earlier attempt may have added labels
+		}
+	case proven.Instance != "" && !c.nameBelongsTo(id): // a machine that was replaced must not take the name back by itself
+		return nil, denyf("another agent has joined under the name %s: to replace it, remove the subdirectory pki and use a token", id.Name)
+	case c.tokenID == "":
+		return nil, denyf("the expired certificate is revoked, or is not that of the agent %s: use a token", id.Name)
 	}
 	return c, nil
 }
@@ -95,7 +100,7 @@ func (e *Enrollments) identify(ctx context.Context, req *csr, opts ...client.Opt
 // nameBelongsTo reports whether no other instance has taken the name.
 func (c *candidate) nameBelongsTo(id agentapi.ID) bool {
 	if c.lease != nil {
-		return holder(c.lease) == id.Instance
+		return agentapi.ID{Instance: holder(c.lease)}.Origin() == id.Origin()
 	}
 	return c.object == nil || !belongsToAnother(c.object, id)
 }
@@ -151,7 +156,7 @@ func (c *candidate) checkName(ctx context.Context) (err error) {
 	switch {
 	case !held(c.lease):
 	case !c.returning: // a claim with its own key is from an earlier attempt
-		taken = live(c.lease) || agentapi.ID{Instance: holder(c.lease)}.Origin() != c.id.Origin()
+		taken = live(c.lease) || !c.nameBelongsTo(c.id)
 	case live(c.lease): // its Lease outlasts its certificate; but if the agent has renewed that, this is a copy of an old key
 		taken, err = c.pool.pools.credentials.HasValidCertificate(ctx, c.id.User())
 	}

@@ -2,6 +2,7 @@ package agents
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 
 	"go.uber.org/zap"
@@ -32,17 +33,22 @@ func (e *Enrollments) admit(ctx context.Context, c *candidate, d agent.Decision,
 	if c.returning && c.object == nil && !matchesReserved(d.Labels, c.id.Conferred()) {
 		c.id = c.id.Confer(labels.Merge(c.id.Conferred(), d.Labels)) // only the certificate can carry them to its registration
 	}
+	serving, err := e.signServing(ctx, c)
+	if err != nil {
+		return err
+	}
 	req := c.request
 	if conditionOf(req, certificatesv1.CertificateApproved) == nil {
 		req = withCondition(req, certificatesv1.CertificateApproved, approval, withReason("the machine may enroll", d.Reason))
 	}
-	writes := append(c.claim(d.Labels), conditionsUpdate(withCondition(req, conditionEnrolled, "NameClaimed", c.id.Instance)))
+	req = withCondition(req, agentapi.ServingCondition, "Issued", string(serving))
+	writes := append(c.claim(d.Labels), conditionsUpdate(withCondition(req, agentapi.EnrolledCondition, "NameClaimed", c.id.Instance)))
 	if c.replaces() { // first, since nothing would repeat it after the transaction
 		if err := c.pool.evictReserved(ctx, c.id); err != nil {
 			return err
 		}
 	}
-	_, err := client.Transact(ctx, e.client, writes...)
+	_, err = client.Transact(ctx, e.client, writes...)
 	switch {
 	case apierrors.IsNotFound(err) || apierrors.IsAlreadyExists(err):
 		return apierrors.NewConflict(c.pool.Kind.GroupResource(), c.id.Name, err)
@@ -54,6 +60,17 @@ func (e *Enrollments) admit(ctx context.Context, c *candidate, d agent.Decision,
 		e.reportTakeover(ctx, c)
 	}
 	return nil
+}
+
+// signServing returns the certificate for agentapi.ServingCondition.
+func (e *Enrollments) signServing(ctx context.Context, c *candidate) ([]byte, error) {
+	req := *c.parsed
+	req.Subject.Organization, req.DNSNames = c.id.Groups(), []string{agentapi.ServerName}
+	cert, err := e.Authority.Sign(&req, x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, e.Validity)
+	if err != nil {
+		return nil, err
+	}
+	return cert, e.checkRevocation(ctx, c.request, c.id) // a revocation just before the signature would not cover it
 }
 
 // claim returns the writes of the Lease, the object and the token. decided are the labels of the decision.

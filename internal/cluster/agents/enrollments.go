@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller/certificate"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -32,19 +33,15 @@ const (
 	slowBackoff = 4
 )
 
-// The conditions of a request, in addition to those of Kubernetes. Unlike metadata, its creator cannot set them.
-const (
-	conditionHeld     = "Held"     // its message is the reason
-	conditionEnrolled = "Enrolled" // the name is claimed; its message is the instance for the certificate
-)
-
 type csr = certificatesv1.CertificateSigningRequest
 
 // Enrollments decides the certificate requests of machines that have a token or an expired certificate. All its state is in the requests,
 // the tokens' Secrets, and the agents' Leases and objects, so any member can continue another's work.
 type Enrollments struct {
 	*Pools
-	Log *zap.Logger
+	Log       *zap.Logger
+	Authority certificate.Authority
+	Validity  time.Duration // of certificates
 
 	// TokenIsNewer reports whether the token of a requester was created after a user's last revocation, if there is one.
 	TokenIsNewer func(ctx context.Context, requester, user string) (bool, error)
@@ -69,12 +66,10 @@ func IsEnrollment(req *csr) bool {
 func (e *Enrollments) Restrict(ctx context.Context, req *csr, parsed *x509.CertificateRequest) (denial string, _ time.Duration, err error) {
 	asked, _ := agentapi.Parse(parsed.Subject.CommonName, parsed.Subject.Organization)
 	var delay time.Duration
-	if enrolled := conditionOf(req, conditionEnrolled); enrolled != nil {
+	if enrolled := conditionOf(req, agentapi.EnrolledCondition); enrolled != nil {
 		asked.Instance = enrolled.Message
 		parsed.Subject.Organization = asked.Groups()
-		if proven := (agentapi.ID{Instance: e.provenInstance(req, asked)}); proven.Origin() != asked.Origin() {
-			err = e.checkRevocation(ctx, req, asked)
-		}
+		err = e.checkRevocation(ctx, req, asked)
 	} else {
 		delay, err = wait.Jitter(heldInterval, 1), e.decide(ctx, req) // the event of a write continues sooner
 	}
@@ -86,6 +81,9 @@ func (e *Enrollments) Restrict(ctx context.Context, req *csr, parsed *x509.Certi
 }
 
 func (e *Enrollments) checkRevocation(ctx context.Context, req *csr, id agentapi.ID) error {
+	if e.provenInstance(req, id) != "" { // by a certificate that is not revoked
+		return nil
+	}
 	if newer, err := e.TokenIsNewer(ctx, req.Spec.Username, id.User()); err != nil || newer {
 		return err
 	}
@@ -161,11 +159,11 @@ func conditionOf(req *csr, t certificatesv1.RequestConditionType) *certificatesv
 	return nil
 }
 
-// withCondition returns a copy of a request in which a condition takes the place of conditionHeld.
+// withCondition returns a copy of a request in which a condition takes the place of agentapi.HeldCondition.
 func withCondition(req *csr, t certificatesv1.RequestConditionType, reason, message string) *csr {
 	type condition = certificatesv1.CertificateSigningRequestCondition
 	req = req.DeepCopy()
-	req.Status.Conditions = slices.DeleteFunc(req.Status.Conditions, func(c condition) bool { return c.Type == conditionHeld })
+	req.Status.Conditions = slices.DeleteFunc(req.Status.Conditions, func(c condition) bool { return c.Type == agentapi.HeldCondition })
 	req.Status.Conditions = append(req.Status.Conditions, condition{Type: t, Status: corev1.ConditionTrue, Reason: reason, Message: message})
 	return req
 }

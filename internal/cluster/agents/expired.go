@@ -18,7 +18,7 @@ const (
 	// proofExtra holds the expired certificate that a user has presented, in base64. The TLS handshake has proved that it has the key.
 	proofExtra = "agent.keelson.dev/expired-certificate"
 
-	// The user and the only group of an agent that has such a certificate and no token. hasToken holds for the group.
+	// The user and the group of an agent that has such a certificate and no token. hasToken holds for the group.
 	expiredUserPrefix = "system:expired-agent:"
 	expiredGroup      = agentapi.TokenGroupPrefix + ":expired"
 )
@@ -41,7 +41,7 @@ func (p *Pools) ExpiredAuthenticator(tokens authn.Authenticator) authn.Authentic
 		case err != nil && !errors.Is(err, authn.ErrInvalid), !ok && pool.Enroll == nil:
 			return authn.User{}, false, err
 		case !ok:
-			user = authn.User{Name: expiredUserPrefix + id.Resource + ":" + id.Name, Groups: []string{expiredGroup}}
+			user = authn.User{Name: expiredUserPrefix + id.Resource + ":" + id.Name, Groups: []string{authn.GroupBootstrappers, expiredGroup}}
 		}
 		user.Extra = map[string][]string{proofExtra: {base64.StdEncoding.EncodeToString(leaf.Raw)}}
 		return user, true, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 )
 
 func isHeld(req *csr) bool {
-	return len(req.Status.Conditions) == 1 && conditionOf(req, conditionHeld) != nil && IsEnrollment(req)
+	return len(req.Status.Conditions) == 1 && conditionOf(req, agentapi.HeldCondition) != nil && IsEnrollment(req)
 }
 
 func (e *Enrollments) heldRequests(ctx context.Context) (requests []*csr, _ error) {
@@ -44,7 +45,7 @@ func (e *Enrollments) heldRequests(ctx context.Context) (requests []*csr, _ erro
 
 // hold records why a request waits.
 func (e *Enrollments) hold(ctx context.Context, c *candidate, reason string) error {
-	switch before := conditionOf(c.request, conditionHeld); {
+	switch before := conditionOf(c.request, agentapi.HeldCondition); {
 	case before == nil:
 		if err := e.checkHeldLimits(ctx, c.request); err != nil {
 			return err
@@ -55,7 +56,7 @@ func (e *Enrollments) hold(ctx context.Context, c *candidate, reason string) err
 	case time.Since(before.LastUpdateTime.Time) < heldInterval: // a write has it decided again, and the reason may differ each time
 		return nil
 	}
-	_, err := e.client.Do(ctx, conditionsUpdate(withCondition(c.request, conditionHeld, "AwaitingApproval", reason)))
+	_, err := e.client.Do(ctx, conditionsUpdate(withCondition(c.request, agentapi.HeldCondition, "AwaitingApproval", reason)))
 	return err
 }
 
@@ -96,7 +97,7 @@ func (e *Enrollments) Held(ctx context.Context) ([]agent.HeldEnrollment, error) 
 		}
 		list = append(list, agent.HeldEnrollment{
 			ID: req.Name, Resource: c.id.Resource, Name: c.id.Name, TokenID: c.tokenID, Returning: c.returning, Replaces: c.replaces(),
-			Reason: conditionOf(req, conditionHeld).Message, Since: req.CreationTimestamp.UTC(),
+			Reason: conditionOf(req, agentapi.HeldCondition).Message, Since: req.CreationTimestamp.UTC(),
 		})
 	}
 	slices.SortFunc(list, func(a, b agent.HeldEnrollment) int {

@@ -188,7 +188,12 @@ func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 
 // bootstrap trades the token for the node's first certificate, at a cluster that the trusted CAs verify.
 func (id *Identity) bootstrap(ctx context.Context) error {
-	c, err := id.connect(https.Config{Token: id.cfg.Token})
+	return id.enroll(ctx, https.Config{Token: id.cfg.Token})
+}
+
+// enroll is bootstrap with any credentials.
+func (id *Identity) enroll(ctx context.Context, credentials https.Config) error {
+	c, err := id.connect(credentials)
 	if err != nil {
 		return err
 	}
@@ -198,7 +203,10 @@ func (id *Identity) bootstrap(ctx context.Context) error {
 	}
 	err = id.cfg.Joiner.Check(ctx, c, Joined(id.cfg.Dir))
 	if err == nil {
-		err = id.own.Enroll(ctx, c)
+		err = id.own.Enroll(ctx, c, id.cfg.Token, id.serving)
+	}
+	if apierrors.IsUnauthorized(err) && id.cfg.Token == "" {
+		return id.missingToken()
 	}
 	if apierrors.IsUnauthorized(err) {
 		tokenID, _, _ := strings.Cut(id.cfg.Token, ".")
@@ -207,7 +215,6 @@ func (id *Identity) bootstrap(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	id.serving.Forget() // it may have been revoked
 	return id.admit(ctx)
 }
 

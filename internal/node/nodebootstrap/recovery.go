@@ -12,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -143,6 +144,10 @@ func (id *Identity) replaceCertificates(ctx context.Context) error {
 
 // reenroll replaces a client certificate that is missing or has expired.
 func (id *Identity) reenroll(ctx context.Context) error {
+	if _, missing := id.own.Certificate(); missing == nil && id.cfg.Joiner.Client.Signer == agentapi.ClientSigner {
+		// The expired certificate proves that this is the same agent. An earlier release ignores it, and goes by the token.
+		return id.enroll(ctx, https.Config{Token: id.cfg.Token, Certificate: id.own.Certificate})
+	}
 	if id.cfg.Token == "" {
 		return id.missingToken()
 	}

@@ -1,0 +1,13 @@
+package agentapi
+
+// The conditions of an enrollment's CertificateSigningRequest, besides those of Kubernetes. Unlike metadata, its creator cannot set them.
+const (
+	// HeldCondition means that the request waits for an operator. Its message is the reason.
+	HeldCondition = "Held"
+
+	// EnrolledCondition means that the name is claimed. Its message is the instance for the certificate.
+	EnrolledCondition = "Enrolled"
+
+	// ServingCondition has a serving certificate for the same key as its message, which saves the three writes of a second request.
+	ServingCondition = "ServingCertificate"
+)
