@@ -34,7 +34,7 @@ func DefineSet[Spec any](units *kind.Kind, name string) (kind.Type[*Set[Spec]], 
 
 // SetSpec specifies which units a set keeps, and how it replaces them. Percentages refer to SetStatus.DesiredReplicas.
 type SetSpec[Spec any] struct {
-	// Replicas is the number of units, including busy ones. Nil means 1, and is required with PerAgent.
+	// Replicas is the number of units, including busy ones, and at most 100,000. Nil means 1, and is required with PerAgent.
 	Replicas *int32 `json:"replicas,omitempty"`
 
 	// PerAgent keeps one unit on each agent that the template's Needs match. It cannot be changed.
@@ -43,7 +43,8 @@ type SetSpec[Spec any] struct {
 	// Template describes the units. Changing it starts a rollout.
 	Template Template[Spec] `json:"template"`
 
-	// MaxSurge is how many extra units may exist during a rollout, and MaxUnavailable is how many may be unavailable. Nil means 25%.
+	// MaxSurge is how many extra units may exist during a rollout or a drain. MaxUnavailable is how many units may be unavailable
+	// if their successors cannot start first. Nil means 25%.
 	// With PerAgent, only one of them may be above zero, and the default is one unavailable unit.
 	MaxSurge       *intstr.IntOrString `json:"maxSurge,omitempty"`
 	MaxUnavailable *intstr.IntOrString `json:"maxUnavailable,omitempty"`
@@ -78,7 +79,7 @@ type TemplateMetadata struct {
 
 // SetStatus is the state of a set. Its counts omit units that have ended or were deleted.
 type SetStatus[Spec any] struct {
-	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"` // -1 until the controller has seen the set
 
 	DesiredReplicas   int32 `json:"desiredReplicas"` // SetSpec.Replicas, or the number of matching agents
 	Replicas          int32 `json:"replicas"`
@@ -88,7 +89,7 @@ type SetStatus[Spec any] struct {
 	BusyReplicas      int32 `json:"busyReplicas"`
 	OfflineReplicas   int32 `json:"offlineReplicas"` // those that wait for a lost agent
 
-	// Conditions are Available, Progressing, Updated and ReplicaFailure.
+	// Conditions are Available, Progressing, Updated and ReplicaFailure, and for kstatus Ready, Reconciling and Stalled.
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
 	// Revision is the number of the current template. StableRevision is the latest whose rollout has succeeded, or 0.
@@ -112,7 +113,7 @@ type Revision[Spec any] struct {
 
 // Progress is how far a rollout has come.
 type Progress struct {
-	// AvailableReplicas is the most updated units that have been available at once.
+	// AvailableReplicas is the most updated units that have been available or suspended at once.
 	AvailableReplicas int32 `json:"availableReplicas"`
 
 	// Time is when the progress deadline began. It is nil while the rollout is paused or has nothing to do.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -26,14 +27,23 @@ type expiry struct {
 	units     *controller.Informer[kind.Instance]
 	lifecycle *lifecycle
 	queue     *controller.Controller
+	early     sync.Map // by controller.Key, the UIDs of the units that exceed the bound of their set
 }
 
-func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[kind.Instance], l *lifecycle) (err error) {
+func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[kind.Instance], l *lifecycle) (_ *expiry, err error) {
 	r := &expiry{declared: d, lifecycle: l, client: m.Client(), units: units}
 	r.queue, err = controller.New(m, "unitexpiry-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: time.Minute},
 		controller.For(kind.Untyped(d.Units), func(_, now kind.Instance) bool { return now == nil || d.status(now).Ended() }))
 	m.Add(r)
-	return err
+	return r, err
+}
+
+// expireEarly implements unitset.Pool.Expire. A repeated call does not shorten the back-off after a failure of Archive.
+func (r *expiry) expireEarly(unit kind.Instance) {
+	key := controller.KeyOf(unit)
+	if previous, _ := r.early.Swap(key, unit.GetUID()); previous != unit.GetUID() {
+		r.queue.Enqueue(key)
+	}
 }
 
 // Run finds the saved logs whose units were deleted while no controller ran, or while they were being saved.
@@ -54,11 +64,17 @@ func (r *expiry) Run(ctx context.Context) error {
 func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	unit, exists := r.units.Get(key.Namespace, key.Name)
 	if !exists {
+		r.early.Delete(key)
 		return controller.Result{}, r.deleteSavedLog(ctx, key)
 	}
 	s, keep := r.status(unit), r.declaration.ExpireAfter
 	if keep == 0 || !s.Ended() || s.EndedAt == nil || unit.GetDeletionTimestamp() != nil {
 		return controller.Result{}, nil
+	}
+	if uid, _ := r.early.Load(key); uid == unit.GetUID() {
+		keep = 0
+	} else if r.inSet(unit) {
+		keep = max(keep, r.sets.Retention(unit))
 	}
 	if left := time.Until(s.EndedAt.Add(keep)); left > 0 {
 		return controller.Result{RequeueAfter: left}, nil

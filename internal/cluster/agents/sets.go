@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 )
 
@@ -24,7 +26,6 @@ func (d *declared) addSets(kinds []*kind.Kind) error {
 	units, _ := find(kinds, d.Units) // declare has found it
 	d.sets, err = unitset.New(unitset.Config{
 		Kind: k, Units: kinds[units], Agents: d.Kind, Needs: d.needs, Offer: d.offer, ValidateNeeds: d.validate,
-		UnitsExpire: d.declaration.ExpireAfter > 0,
 	})
 	if err != nil {
 		return err
@@ -48,6 +49,40 @@ func (p *Pools) checkSets(kinds []*kind.Kind) error {
 		}
 	}
 	return nil
+}
+
+// addSetController registers the controller of the kind's sets, if it has any.
+func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
+	if d.sets == nil {
+		return nil
+	}
+	var pool unitset.Pool
+	if d.declaration.ExpireAfter > 0 {
+		pool.Expire = e.expireEarly
+	}
+	for _, u := range d.kinds {
+		units := controller.InformerFor(m, kind.Untyped(u.Units))
+		pool.Occupants = append(pool.Occupants, unitset.Occupants{Units: units, Agent: u.declared.occupiedAgent})
+	}
+	return d.sets.AddController(m, pool)
+}
+
+// occupiedAgent returns the agent whose resources a unit holds, unless the unit is one of those that leave it last.
+func (d *declared) occupiedAgent(unit kind.Instance) string {
+	if !holds(d.status(unit)) {
+		return ""
+	}
+	if d.perAgent(unit) {
+		if needs, _ := d.needs(unit); !needs.Busy {
+			return ""
+		}
+	}
+	return d.agentOf(unit)
+}
+
+// perAgent reports whether a unit belongs to a set that has one on each agent.
+func (d *declared) perAgent(unit kind.Instance) bool {
+	return d.inSet(unit) && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
 }
 
 // inSet reports whether a set controls a unit.

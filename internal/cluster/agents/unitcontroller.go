@@ -56,10 +56,8 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 			}
 			return nil
 		}))
-	if err == nil && d.sets != nil {
-		err = d.sets.AddController(m)
-	}
-	return r, errors.Join(err, r.units.AddIndex(byGang, d.gangIndex), d.addExpiry(m, r.units, l))
+	expiry, expiryErr := d.addExpiry(m, r.units, l)
+	return r, errors.Join(err, r.units.AddIndex(byGang, d.gangIndex), expiryErr, d.addSetController(m, expiry))
 }
 
 // keysOf returns the units that hold resources of an agent.
@@ -96,7 +94,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	// A set replaces its units, within its budget. A unit that needs this agent could run nowhere else.
 	c.evacuated = evacuated && !needs.Busy && !r.inSet(unit) && needs.Agent == ""
 	next := transition(*s, c, time.Now())
-	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, &needs))
+	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, r.perAgent(unit), &needs))
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 		if err == nil && next.Agent != s.Agent {
@@ -110,7 +108,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 }
 
 // awaited returns what a unit waits for on its agent, or why it has failed. The scheduler explains those that have no agent.
-func awaited(s *agent.UnitStatus, evacuated bool, needs *agent.Needs) string {
+func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) string {
 	switch {
 	case s.Phase == agent.Failed:
 		return "it has failed: " + cmp.Or(s.Message, s.Reason)
@@ -120,6 +118,8 @@ func awaited(s *agent.UnitStatus, evacuated bool, needs *agent.Needs) string {
 		return fmt.Sprintf("%s has yet to stop it: %s", s.Agent, cmp.Or(s.Message, "the unit was evicted"))
 	case evacuated && needs.Busy:
 		return s.Agent + " is being drained, and the unit stays while it is busy"
+	case evacuated && perAgent:
+		return s.Agent + " is being drained, and the unit stays until the other units have gone and its set can spare it"
 	case evacuated && needs.Agent != "":
 		return s.Agent + " is being drained, but the unit can run nowhere else"
 	case evacuated:

@@ -11,7 +11,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 )
 
 // Disruptions returns how many available units a set's budget lets go, according to its status. limited is false if it has no budget.
@@ -24,7 +23,7 @@ func Disruptions(obj kind.Instance) (allowed int32, limited bool) {
 // Disrupt calls stop if the budget of a unit's set lets the unit go, and returns an error otherwise. Nothing else spends that budget
 // meanwhile. The unit must be one that the sets control.
 func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance, stop func() error) error {
-	key := controller.Key{Namespace: unit.GetNamespace(), Name: controller.OwnerOf(unit).Name}
+	key := setOf(unit)
 	unlock, err := s.lock(ctx, key)
 	if err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -23,53 +22,70 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
+// Pool connects the controller of the sets to the other controllers of their agents.
+type Pool struct {
+	// Occupants has an entry for each kind of units that the agents run.
+	Occupants []Occupants
+
+	// Expire has an ended unit archived and deleted before its time. It must not block. Nil means that units do not expire, so that
+	// their set deletes them.
+	Expire func(unit kind.Instance)
+}
+
+// Occupants are the units of one kind that must have left an evacuated agent before the idle units of sets with PerAgent do.
+type Occupants struct {
+	Units *controller.Informer[kind.Instance]
+	Agent func(unit kind.Instance) string // "" for a unit that is no occupant
+}
+
 type reconciler struct {
 	*Sets
-	client       client.Client
-	recorder     *controller.Recorder
-	sets, agents *controller.Informer[kind.Instance]
-	owned        controller.Owned[kind.Instance]
-	started      func() time.Time // the first reconcile, since a manager may wait long for its election
+	pool                Pool
+	manager             *controller.Manager
+	queue               *controller.Controller
+	client              client.Client
+	recorder            *controller.Recorder
+	failures            *controller.Recorder // has limits of its own, so that failing units suppress no other event of their set
+	sets, units, agents *controller.Informer[kind.Instance]
+	owned               controller.Owned[kind.Instance]
+	started             func() time.Time // the first reconcile, since a manager may wait long for its election
+
+	paces     sync.Map // a pace by controller.Key
+	interests sync.Map // an *interest by controller.Key
+
+	// wasBusy has the UIDs of the units that were seen busy. Every member keeps it. If all restart in a unit's first minute, and the
+	// unit succeeds in that minute and is no longer busy, it gets one back-off that it does not deserve.
+	wasBusy sync.Map
 }
 
 // AddController registers the controller of the sets.
-func (s *Sets) AddController(m *controller.Manager) (err error) {
+func (s *Sets) AddController(m *controller.Manager, pool Pool) (err error) {
 	sets, units := kind.Untyped(s.cfg.Kind), kind.Untyped(s.cfg.Units)
 	r := &reconciler{
-		Sets: s, client: m.Client(), recorder: m.Recorder("set-controller"), started: sync.OnceValue(time.Now),
-		sets: controller.InformerFor(m, sets), agents: controller.InformerFor(m, kind.Untyped(s.cfg.Agents)),
+		Sets: s, pool: pool, manager: m, client: m.Client(), recorder: m.Recorder("set-controller"), started: sync.OnceValue(time.Now),
+		sets: controller.InformerFor(m, sets), units: controller.InformerFor(m, units),
+		agents: controller.InformerFor(m, kind.Untyped(s.cfg.Agents)), failures: m.Recorder("unit-controller"),
 	}
-	if r.owned, err = controller.OwnedIn(controller.InformerFor(m, units)); err != nil {
+	if r.owned, err = controller.OwnedIn(r.units); err != nil {
 		return err
 	}
-	_, err = controller.New(m, "unitset-"+s.cfg.Kind.String(), r, controller.Config{Workers: 4, MaxDelay: time.Minute},
-		controller.For(sets), controller.Owns(units, sets), controller.From(r.agents, r.allSets, r.agentChanged))
-	return err
-}
-
-func (r *reconciler) allSets(kind.Instance) (keys []controller.Key) {
-	for _, set := range r.sets.List() {
-		keys = append(keys, controller.KeyOf(set))
+	r.queue, err = controller.New(m, "unitset-"+s.cfg.Kind.String(), r, controller.Config{Workers: 4, MaxDelay: time.Minute},
+		controller.For(sets, r.setChanged), controller.Owns(units, sets, r.unitChanged))
+	if err != nil {
+		return err
 	}
-	return keys
-}
-
-// agentChanged ignores what agents report all the time, such as their load.
-func (r *reconciler) agentChanged(old, now kind.Instance) bool {
-	if controller.LabelChanged(old, now) {
-		return true
+	r.agents.OnChange(r.agentChanged)
+	for _, o := range pool.Occupants {
+		err = errors.Join(err, r.watchOccupants(o))
 	}
-	before, errBefore := r.cfg.Offer(old)
-	after, errAfter := r.cfg.Offer(now)
-	before.Resources, after.Resources = nil, nil
-	return !reflect.DeepEqual(before, after) || (errBefore == nil) != (errAfter == nil) ||
-		old.GetAnnotations()[agentapi.RunsAnnotation] != now.GetAnnotations()[agentapi.RunsAnnotation]
+	return errors.Join(err, r.units.AddIndex(byHost, indexBy(r.hostName)))
 }
 
-// Reconcile implements controller.Reconciler. The caches only tell whether there is anything to do.
+// Reconcile implements controller.Reconciler. The caches are enough to count units, and tell whether there is more to do.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	obj, exists := r.sets.Get(key.Namespace, key.Name)
 	if !exists || obj.GetDeletionTimestamp() != nil {
+		r.paces.Delete(key)
 		return controller.Result{}, nil
 	}
 	cached := r.owned.By(obj)
@@ -77,8 +93,8 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if err != nil {
 		return controller.Result{}, err
 	}
-	if len(p.create) == 0 && len(p.remove) == 0 && !p.statusChanged() {
-		return p.result(), nil
+	if len(p.create) == 0 && len(p.remove) == 0 && !p.rolloutChanged() {
+		return r.carryOut(ctx, obj, p)
 	}
 	unlock, err := r.lock(ctx, key)
 	if err != nil {
@@ -92,22 +108,29 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if p, err = r.plan(obj, units); err != nil {
 		return controller.Result{}, err
 	}
-	err = errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p))
-	p.noteFailure(err)
-	return p.result(), errors.Join(err, r.writeStatus(ctx, obj, p))
+	return r.carryOut(ctx, obj, p)
 }
 
 func (r *reconciler) plan(obj kind.Instance, units []kind.Instance) (*plan, error) {
-	snap, err := r.observe(obj, units, r.agents)
+	snap, err := r.observe(obj, units)
 	if err != nil {
 		return nil, err
 	}
-	snap.started = r.started()
-	p := decide(snap)
-	if len(p.create) == 0 && len(p.remove) == 0 {
-		p.noteFailure(nil)
+	return decide(snap), nil
+}
+
+func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (controller.Result, error) {
+	key := controller.KeyOf(obj)
+	r.setPace(key, p.pace())
+	for _, m := range p.expire {
+		r.pool.Expire(m.unit)
 	}
-	return p, nil
+	err := errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p))
+	if err != nil {
+		r.postpone(key, p.again) // the result is ignored then, and the retry may come later
+	}
+	p.conclude(err)
+	return p.result(), errors.Join(err, r.writeStatus(ctx, obj, p))
 }
 
 // read returns the current state of a set and its units, of which the caller knows some from a cache.
@@ -169,7 +192,7 @@ func (r *reconciler) createUnits(ctx context.Context, obj kind.Instance, p *plan
 	return nil
 }
 
-// removeUnits skips the units that have changed since they were read. Their events cause another reconcile.
+// removeUnits skips the units that have changed since they were read, and has their set planned again.
 func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
 	units := client.For(r.client, kind.Untyped(r.cfg.Units))
 	var errs []error
@@ -178,6 +201,7 @@ func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
 			unit := batch[i].unit
 			err := units.Delete(ctx, unit.GetNamespace(), unit.GetName(), client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion()))
 			if apierrors.IsConflict(err) {
+				r.queue.Enqueue(setOf(unit))
 				return nil
 			}
 			return client.IgnoreNotFound(err)
@@ -207,6 +231,14 @@ func (r *reconciler) writeStatus(ctx context.Context, obj kind.Instance, p *plan
 		r.recorder.Event(obj, corev1.EventTypeWarning, c.Reason, "The rollout was stopped at %s", c.Message)
 	}
 	return nil
+}
+
+// rolloutChanged reports whether the status takes a step that later plans, or a user's scripts, build on.
+func (p *plan) rolloutChanged() bool {
+	before, now := &p.set.Status, &p.status
+	was, is := meta.FindStatusCondition(before.Conditions, agentapi.Updated), meta.FindStatusCondition(now.Conditions, agentapi.Updated)
+	return was == nil || was.Reason != is.Reason || was.Status != is.Status ||
+		before.ObservedGeneration != now.ObservedGeneration || before.StableRevision != now.StableRevision
 }
 
 func (p *plan) statusChanged() bool { return !equality.Semantic.DeepEqual(p.status, p.set.Status) }

@@ -80,7 +80,7 @@ func TestEvacuationKeepsTheBudgetPerAgent(t *testing.T) {
 		f.Advance(10 * time.Second)
 		require.Len(t, f.servers(), 1)
 		last := f.servers()[0]
-		require.Contains(t, f.explain(last), "until the minAvailable of its set lets it go")
+		require.Contains(t, f.explain(last), "until the other units have gone and its set can spare it")
 		f.setBusy(true, last)
 		f.Advance(time.Second)
 		require.Contains(t, f.explain(last), "stays while it is busy")

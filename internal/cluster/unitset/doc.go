@@ -1,11 +1,12 @@
 // Package unitset is the control plane's side of agent.Set: the strategy of a set kind, its controller and its disruption budget.
 //
-// A set owns its units directly. A label names each unit's template, and the set's status holds the templates, so all state is in the API.
-// Deciding is pure: a plan depends only on a snapshot.
+// A set owns its units directly. A label names each unit's template, and the set's status holds the templates.
+// Deciding is pure: a plan depends only on a snapshot. decide does what all sets share, and calls the set's policy, planReplicas or
+// planPerAgent, to choose the units to create and to stop. triggers.go and pace.go decide when to plan.
 //
 // Two things keep a decision from being outdated when it is carried out. A unit is deleted only in the version that was read, so one that
 // has become busy stays. And whatever spends a set's budget holds that set's lock, and reads from the server instead of a cache.
 //
 // A revision becomes stable when its units are available and only busy old ones are left. A set that is paused or past its deadline
-// keeps its size with the stable template. The loss of units or agents starts no rollout, and changes only the condition Available.
+// keeps its size with the stable template. The loss of units or agents starts no rollout, and leaves the condition Updated true.
 package unitset

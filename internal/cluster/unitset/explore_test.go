@@ -13,7 +13,6 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -37,23 +36,14 @@ func TestExplore(t *testing.T) {
 }
 
 func scenario(t *controllertest.T, spec setSpec) {
-	declared, err := unitset.New(unitset.Config{
-		Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind(),
-		Needs:         func(unit kind.Instance) (agent.Needs, error) { return needsOf(unit.(*server)), nil },
-		Offer:         func(obj kind.Instance) (agent.Offer, error) { return obj.(*host).Spec.Offer, nil },
-		ValidateNeeds: func(*agent.Needs) error { return nil },
-	})
-	require.NoError(t, err)
+	declared := declare(t, func() {})
 	cp := controllertest.New(t, controllertest.Kinds(hosts.Kind(), servers.Kind(), sets.Kind().With(declared.Strategy())))
 	require.NoError(t, simulateAgents(cp.Manager))
 	cp.Start()
 	for _, name := range []string{"a", "b"} {
-		h := hosts.New()
-		h.Name, h.Labels = name, map[string]string{agentapi.ReadyLabel: "true"}
-		h.Annotations = map[string]string{agentapi.RunsAnnotation: servers.Kind().String()}
-		controllertest.Create(cp, hosts, h)
+		controllertest.Create(cp, hosts, readyHost(name))
 	}
-	cp.Deploy(declared.AddController)
+	cp.Deploy(func(m *controller.Manager) error { return declared.AddController(m, unitset.Pool{}) })
 	// A template that the controller never saw gets no revision.
 	t.Ignore("Fleet default/web", "status.history", "status.revision", "status.stableRevision")
 	t.Invariant("the surge", func() error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -100,9 +101,13 @@ func inFarm(t *testing.T, test func(*testing.T, *farm), adjust ...func(*controlp
 }
 
 func (f *farm) addHost(name string, slots int64) *agenttest.Agent {
+	return f.addHostThatRuns(name, slots, runServer)
+}
+
+func (f *farm) addHostThatRuns(name string, slots int64, run func(context.Context, *agent.Task[*server]) error) *agenttest.Agent {
 	h := hosts.New()
 	h.Name, h.Spec.Offer.Resources = name, agent.Resources{"slots": slots}
-	runner := agent.Runner[*server]{Kind: servers, Run: runServer}
+	runner := agent.Runner[*server]{Kind: servers, Run: run}
 	return f.AddAgent(agent.Config{Kind: hosts.Kind(), Object: h, Runners: []agent.AnyRunner{runner}})
 }
 
@@ -126,8 +131,7 @@ func newSet(spec setSpec) *set {
 // create creates the set with the version 1, and waits for its units.
 func (f *farm) create(spec setSpec) *set {
 	f.t.Helper()
-	_, err := client.For(f.Client(), sets).Create(f.t.Context(), newSet(spec))
-	require.NoError(f.t, err)
+	f.submit(spec)
 	return f.await("RolloutComplete")
 }
 
@@ -155,6 +159,10 @@ func (f *farm) servers() []*server {
 	page, err := client.For(f.Client(), servers).List(f.t.Context())
 	require.NoError(f.t, err)
 	return page.Items
+}
+
+func (f *farm) running() []*server {
+	return slices.DeleteFunc(f.servers(), func(s *server) bool { return s.Status.Phase != agent.Running })
 }
 
 // tally counts the units by a key.

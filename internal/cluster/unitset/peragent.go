@@ -21,8 +21,7 @@ func (p *plan) planPerAgent() {
 		byAgent[m.agent] = append(byAgent[m.agent], m)
 	}
 	// An untried template may exclude agents by mistake. A percentage would not limit that, since it refers to the agents that match.
-	untried := p.status.Progress != nil && !slices.ContainsFunc(p.members, func(m *member) bool { return p.updated(m) && p.available(m) })
-	keepOld := p.set.Spec.Paused || untried && rollout.Share(p.set.Spec.MinAvailable, 1) > 0
+	keepOld := p.set.Spec.Paused || p.untried && rollout.Share(p.set.Spec.MinAvailable, 1) > 0
 	var places []place
 	var slots []rollout.Slot
 	for _, host := range p.machines {
@@ -39,10 +38,10 @@ func (p *plan) planPerAgent() {
 	}
 	for _, m := range p.members {
 		if byAgent[m.agent] != nil && m.active() && (!m.busy || m.status.Agent == "") { // its agent was deleted
-			p.remove = append(p.remove, m)
+			p.discard(m)
 		}
 	}
-	p.target = int32(len(places))
+	p.target, p.tolerated = int32(len(places)), int32(unavailable)
 	if p.halted {
 		return
 	}
@@ -60,8 +59,8 @@ func (p *plan) planPerAgent() {
 		case step == rollout.AddNew && !pl.terminating && room > 0:
 			room--
 			p.add(1, p.current, pl.name)
-		case step == rollout.RemoveOld && slots[i].New == rollout.Available: // the agent stays covered, so the budget is not spent
-			p.remove = append(p.remove, pl.old)
+		case step == rollout.RemoveOld && pl.new != nil && p.available(pl.new): // the agent stays covered, so the budget is not spent
+			p.discard(pl.old)
 		case step == rollout.RemoveOld:
 			p.stop(pl.old)
 		}
@@ -73,6 +72,7 @@ func (p *plan) planPerAgent() {
 func (p *plan) vacate(host machine, members []*member, keepOld bool) {
 	for _, m := range filter(members, (*member).active) {
 		switch {
+		case host.occupied && m.status.Agent != "": // the others may need it until they have stopped, as they need a proxy or a log shipper
 		case host.evacuated || p.updated(m):
 			p.stop(m)
 		case keepOld || !m.busy && !p.stop(m):
@@ -83,8 +83,7 @@ func (p *plan) vacate(host machine, members []*member, keepOld bool) {
 
 // unmatched reports whether the template has replaced a stable one, and matches none of the agents that could run it.
 func (p *plan) unmatched() bool {
-	usable := func(host machine) bool { return host.online && !host.evacuated }
-	return p.status.DesiredReplicas == 0 && p.stable.Hash != p.current.Hash && slices.ContainsFunc(p.machines, usable)
+	return p.status.DesiredReplicas == 0 && p.stable.Hash != p.current.Hash && slices.ContainsFunc(p.machines, machine.usable)
 }
 
 // place is an agent with the units that count there.
@@ -103,7 +102,7 @@ func (p *plan) fill(name string, members []*member) place {
 			slot = &pl.new
 		}
 		if *slot != nil && !m.busy {
-			p.remove = append(p.remove, m)
+			p.discard(m)
 		}
 		*slot = cmp.Or(*slot, m)
 	}
@@ -121,7 +120,7 @@ func (p *plan) state(m *member) rollout.State {
 	switch {
 	case m == nil:
 		return rollout.Absent
-	case p.available(m):
+	case p.serves(m):
 		return rollout.Available
 	}
 	return rollout.Unavailable

@@ -17,17 +17,24 @@ type plan struct {
 
 	create []creation
 	remove []*member
+	expire []*member // ended units that are to expire early
 	status status
 	again  time.Duration // until something changes without an event; 0 means never
 
 	current, stable *revision // stable is current unless the rollout of that has yet to succeed
 	halted          bool      // the rollout is paused, or has exceeded its deadline
+	untried         bool      // the rollout has yet to succeed, and no updated unit is available
+	ended           []*member // the latest first
 	backingOff      []*member // ended units that are not replaced yet
 	spare           int32     // how many available units the disruption budget lets go
 
-	minimum int32     // available units for the condition Available
-	target  int32     // updated units for a complete rollout
-	scope   []*member // the units that a complete rollout must have updated
+	degraded string // see shortfall
+
+	// The policy of the set fills these in for the status.
+	tolerated int32     // how many of target may be unavailable for the condition Ready
+	minimum   int32     // available units for the condition Available
+	target    int32     // updated units for a complete rollout
+	scope     []*member // the units that a complete rollout must have updated
 }
 
 // creation is a unit to create.
@@ -48,9 +55,10 @@ func decide(s *snapshot) *plan {
 		p.stable = new(p.status.History[at])
 	}
 	p.halted = s.set.Spec.Paused || p.exceeded()
+	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, func(m *member) bool { return p.updated(m) && p.available(m) })
 	slices.SortFunc(s.members, s.removalOrder)
 	p.count()
-	p.spare = p.serving() - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas, s.set.Spec.PerAgent)
+	p.spare = p.budgeted() - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas, s.set.Spec.PerAgent)
 	p.collectEnded()
 	if s.set.Spec.PerAgent {
 		p.planPerAgent()
@@ -70,28 +78,34 @@ func (p *plan) exceeded() bool {
 
 func (p *plan) updated(m *member) bool { return m.hash == p.current.Hash }
 
+// outdated reports whether the rollout is to replace a unit now.
+func (p *plan) outdated(m *member) bool { return !p.halted && !p.updated(m) && !m.status.AgentLost }
+
+// resting reports whether a unit is suspended and keeps its place. Units of an untried template do not, or one that suspends all its
+// units would take over.
+func (p *plan) resting(m *member) bool {
+	switch {
+	case !m.suspended || !m.active() || p.available(m):
+		return false
+	case p.updated(m):
+		return !p.untried
+	}
+	return m.busy || p.halted
+}
+
+// serves reports whether a unit counts towards the limits of a rollout.
+func (p *plan) serves(m *member) bool { return p.available(m) || p.resting(m) }
+
 // fallback returns the revision of the units that keep a set at its size while its rollout does not. The stable one is not brought back
 // once all its units are gone, unless the set is paused.
 func (p *plan) fallback() *revision {
-	if p.set.Spec.Paused || slices.ContainsFunc(p.members, func(m *member) bool { return m.hash == p.stable.Hash && !m.deleted }) {
+	left := func(m *member) bool { // an ended unit counts until it has been replaced, but not for as long as it is kept
+		return m.hash == p.stable.Hash && !m.deleted && (m.active() || remaining(m.status.EndedAt, m.backoff()+time.Minute, p.now) > 0)
+	}
+	if p.set.Spec.Paused || slices.ContainsFunc(p.members, left) {
 		return p.stable
 	}
 	return p.current
-}
-
-// collectEnded deletes the units that have ended, after their back-off.
-func (p *plan) collectEnded() {
-	for _, m := range p.members {
-		if m.deleted || !m.status.Ended() {
-			continue
-		}
-		if left := p.untilReplaced(m); left > 0 {
-			p.backingOff = append(p.backingOff, m)
-			p.wake(left)
-		} else if !p.expire {
-			p.remove = append(p.remove, m)
-		}
-	}
 }
 
 // add creates up to n units, less those that replace a unit in back-off.
@@ -101,12 +115,12 @@ func (p *plan) add(n int32, r *revision, agentName string) {
 	}
 	c := creation{revision: r, agent: agentName}
 	var latest time.Time
-	for _, m := range p.members {
+	for _, m := range p.ended {
 		at := m.status.EndedAt
-		if at == nil || m.deleted || m.hash != r.Hash || m.agent != agentName {
+		if at == nil || m.hash != r.Hash || m.agent != agentName {
 			continue
 		}
-		if p.untilReplaced(m) > 0 {
+		if m.untilReplaced(p.now) > 0 {
 			n--
 		} else if at.After(latest) && remaining(at, failureMemory, p.now) > 0 {
 			latest, c.failures = at.Time, m.failures()
@@ -120,13 +134,20 @@ func (p *plan) add(n int32, r *revision, agentName string) {
 // stop deletes a unit and returns true, unless it is busy or the disruption budget needs it.
 func (p *plan) stop(m *member) bool {
 	if m.busy || p.available(m) && p.spare <= 0 {
+		m.spared = true
 		return false
 	}
 	if p.available(m) {
 		p.spare--
 	}
-	p.remove = append(p.remove, m)
+	p.discard(m)
 	return true
+}
+
+// discard deletes a unit without asking the disruption budget.
+func (p *plan) discard(m *member) {
+	m.removed = true
+	p.remove = append(p.remove, m)
 }
 
 // stopFirst stops up to n of some units, and returns the others.
@@ -157,8 +178,8 @@ func minAvailable(budget *intstr.IntOrString, desired int32, perAgent bool) int3
 	return min(minimum, desired)
 }
 
-// serving returns what the disruption budget counts: the available units, or with PerAgent their agents, even those that no longer match.
-func (p *plan) serving() (n int32) {
+// budgeted returns what the disruption budget counts: the available units, or with PerAgent their agents, even those that no longer match.
+func (p *plan) budgeted() (n int32) {
 	if !p.set.Spec.PerAgent {
 		return p.status.AvailableReplicas
 	}

@@ -12,41 +12,59 @@ func (p *plan) planReplicas() {
 	limits := rollout.Resolve(p.status.DesiredReplicas, p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable)
 	p.minimum = limits.Desired - limits.Unavailable
 	offline := func(m *member) bool { return m.status.AgentLost }
+	removed := func(m *member) bool { return m.removed }
 	p.scope = filter(p.members, func(m *member) bool { return !offline(m) })
 
-	// Units on evacuated agents go as soon as they may, whatever the state of the rollout.
-	kept := filter(p.members, (*member).active)
-	leaving := filter(kept, func(m *member) bool { return m.leaving })
-	kept = filter(kept, func(m *member) bool { return !m.leaving })
-	leaving = p.stopFirst(int32(len(leaving)), leaving)
-
-	outdated := func(m *member) bool { return !p.halted && !p.updated(m) && !offline(m) }
-	old := filter(kept, outdated)
-	kept = slices.DeleteFunc(kept, outdated)
+	kept, outgoing := p.divide()
 	kept = p.stopFirst(p.surplus(kept, limits), kept)
 
-	limits = p.withoutOffline(limits, count(kept, offline))
-	p.target = limits.Desired
-	kept = slices.DeleteFunc(kept, offline)
+	away := count(kept, offline) + count(outgoing, offline)
+	limits = p.withoutOffline(limits, away)
+	p.target, p.tolerated = limits.Desired, limits.Unavailable
+	kept, outgoing = slices.DeleteFunc(kept, offline), slices.DeleteFunc(outgoing, offline)
 
-	// An old unit that must stay does not count towards the minimum while it is unavailable, since no other is removed in its place.
-	counted := count(old, func(m *member) bool { return !m.busy || p.available(m) }) + count(leaving, p.available)
-	counted += count(kept, func(m *member) bool { return !p.updated(m) })
-	spare := limits.Spare(counted, count(kept, func(m *member) bool { return p.updated(m) && p.available(m) }))
-	p.stopFirst(spare, old)
+	// An old unit counts even while it is unavailable, since it may recover. An updated one does not.
+	counts := func(m *member) bool { return !p.updated(m) || p.serves(m) }
+	spare := limits.Spare(count(outgoing, counts), count(kept, counts))
+	p.stopFirst(spare, filter(outgoing, func(m *member) bool { return p.outdated(m) && !p.available(m) }))
 
-	existing := count(p.scope, func(m *member) bool { return m.active() || m.terminating() })
+	// A deleted unit takes up the surge until it has stopped, also on a lost agent: an Exclusive one runs until its grace period is over.
+	existing := count(p.members, func(m *member) bool { return m.active() || m.terminating() }) - away
+	p.addReplicas(limits, int32(len(kept)), existing, -spare)
+	p.handOver(limits, kept, slices.DeleteFunc(outgoing, removed))
+}
+
+// divide returns the units that stay, and those that a rollout or a drain replaces. It stops those that a drain need not wait for.
+func (p *plan) divide() (kept, outgoing []*member) {
+	// A drain needs the surge that a halted rollout has spent on units that are not available.
+	reclaim := p.halted && p.fallback().Hash != p.current.Hash &&
+		slices.ContainsFunc(p.members, func(m *member) bool { return m.departure >= leaves && p.idle(m) })
+	for _, m := range filter(p.members, (*member).active) {
+		dispensable := m.departure >= leaves && !p.available(m) || reclaim && p.updated(m) && !p.serves(m)
+		switch {
+		case dispensable && p.stop(m):
+		case m.departure != stays || p.outdated(m):
+			outgoing = append(outgoing, m)
+		default:
+			kept = append(kept, m)
+		}
+	}
+	return kept, outgoing
+}
+
+// addReplicas creates units as far as the surge allows. missing is how many the set lacks to keep to maxUnavailable.
+func (p *plan) addReplicas(limits rollout.Limits, kept, existing, missing int32) {
 	fallback := p.fallback()
 	var refill int32 // replaces old units that end, so that a template that never becomes available does not take over
 	if fallback.Hash != p.current.Hash {
-		refill = max(0, min(-spare, limits.Room(existing)))
+		refill = max(0, min(missing, limits.Room(existing)))
 	}
 	if p.halted {
-		p.add(max(refill, limits.Updated(int32(len(kept)), existing)-int32(len(kept))), fallback, "")
+		p.add(max(refill, limits.Updated(kept, existing)-kept), fallback, "")
 		return
 	}
 	p.add(refill, fallback, "")
-	p.add(limits.Updated(int32(len(kept)), existing+refill)-int32(len(kept)), p.current, "")
+	p.add(limits.Updated(kept, existing+refill)-kept, p.current, "")
 }
 
 // withoutOffline returns the limits for the units that are online. If a surge is allowed, one of them stays available, unless

@@ -42,7 +42,7 @@ func TestRolloutKeepsItsBounds(t *testing.T) {
 	for _, c := range []struct {
 		surge, unavailable string
 		want               extremes
-	}{{"25%", "25%", extremes{8, 5}}, {"1", "0", extremes{7, 6}}, {"0", "2", extremes{6, 4}}} {
+	}{{"25%", "25%", extremes{8, 6}}, {"1", "0", extremes{7, 6}}, {"0", "2", extremes{6, 4}}} {
 		t.Run(fmt.Sprint(c.surge, " ", c.unavailable), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
 				f.addHost("a", 20)
@@ -97,7 +97,7 @@ func TestDeadlineStopsABadRollout(t *testing.T) {
 				bounds := f.observe()
 				f.roll(bad)
 				s := f.await("ProgressDeadlineExceeded")
-				require.Equal(t, extremes{5, 3}, bounds())
+				require.Equal(t, extremes{5, 4}, bounds())
 				require.True(t, meta.IsStatusConditionFalse(s.Status.Conditions, "Progressing"))
 
 				for _, unit := range f.servers() { // they are replaced by the stable revision
@@ -136,7 +136,7 @@ func TestFailingUnitsBackOff(t *testing.T) {
 				require.NoError(t, err)
 				f.Advance(200 * time.Second)
 				require.EqualValues(t, 7, created.Load(), "after 0, 2, 6, 14, 30, 62 and 126 s")
-				require.Len(t, f.servers(), map[bool]int{false: 1, true: 7}[expire > 0])
+				require.Len(t, f.servers(), map[bool]int{false: 4, true: 7}[expire > 0])
 				f.roll("2")
 				f.Advance(3 * time.Second)
 				require.Equal(t, 1, f.tally(version)["2"], "a fix does not wait for the back-off")

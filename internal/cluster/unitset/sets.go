@@ -28,7 +28,7 @@ type (
 	revision = agent.Revision[json.RawMessage]
 )
 
-// Config describes a set kind. All fields but UnitsExpire are required.
+// Config describes a set kind. All fields are required.
 type Config struct {
 	Kind, Units, Agents *kind.Kind
 
@@ -36,9 +36,6 @@ type Config struct {
 	Needs         func(unit kind.Instance) (agent.Needs, error)
 	Offer         func(kind.Instance) (agent.Offer, error)
 	ValidateNeeds func(*agent.Needs) error
-
-	// UnitsExpire means that another controller archives and deletes the units that have ended.
-	UnitsExpire bool
 }
 
 // Sets are the sets of one kind. They are safe for concurrent use.

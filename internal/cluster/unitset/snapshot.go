@@ -3,12 +3,9 @@ package unitset
 import (
 	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -17,10 +14,10 @@ import (
 
 // snapshot is what a plan depends on.
 type snapshot struct {
-	set      *set
-	members  []*member
-	machines []machine // only with PerAgent, ordered by name
-	expire   bool      // Config.UnitsExpire
+	set         *set
+	members     []*member
+	machines    []machine // only with PerAgent, ordered by name
+	unitsExpire bool      // see Pool.Expire
 
 	now     time.Time
 	started time.Time // of the controller; no progress deadline includes an outage before it
@@ -33,18 +30,16 @@ type member struct {
 	hash   string // of its template
 	agent  string // that it is meant for, with PerAgent
 
-	busy, deleted bool
-	leaving       bool // its agent is being evacuated
-	cost          int32
-}
+	busy, suspended, deleted bool
+	pinned                   bool // it can run on one agent only, and so could its successor
+	wasBusy                  bool // known only for a unit that has succeeded
+	departure                departure
+	cost                     int32
 
-// machine is an agent, as a set with PerAgent sees it.
-type machine struct {
-	name      string
-	matches   bool // the set is to have a unit there
-	online    bool
-	open      bool // a new unit would be placed there now
-	evacuated bool
+	// The plan sets these.
+	removed  bool
+	spared   bool // it would be removed, but is busy or needed for the disruption budget
+	lastIdle bool // it would be removed, but all other units are busy
 }
 
 // maxSkew is how far ahead a timestamp can be and still come from a working clock.
@@ -78,6 +73,9 @@ func (s *snapshot) untilAvailable(m *member) time.Duration {
 
 func (s *snapshot) available(m *member) bool { return m.ready() && s.untilAvailable(m) == 0 }
 
+// idle reports whether a unit could be given work.
+func (s *snapshot) idle(m *member) bool { return s.available(m) && !m.busy }
+
 // removalOrder sorts first the units that are missed least.
 func (s *snapshot) removalOrder(a, b *member) int {
 	rank := func(m *member) int {
@@ -91,83 +89,71 @@ func (s *snapshot) removalOrder(a, b *member) int {
 	)
 }
 
+// memberOf returns what a unit tells about itself.
+func (s *Sets) memberOf(unit kind.Instance) member {
+	needs, err := s.cfg.Needs(unit)
+	return member{
+		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
+		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
+		busy: needs.Busy || err != nil, suspended: needs.Suspended, cost: needs.DeletionCost, // the scheduler reports the error
+	}
+}
+
+// recall is memberOf with what the controller has seen of the unit earlier.
+func (r *reconciler) recall(unit kind.Instance) member {
+	m := r.memberOf(unit)
+	if m.status.Phase == agent.Succeeded {
+		_, m.wasBusy = r.wasBusy.Load(unit.GetUID())
+	}
+	return m
+}
+
 // observe returns the snapshot of a set with its units.
-func (s *Sets) observe(obj kind.Instance, units []kind.Instance, agents agentCache) (*snapshot, error) {
+func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapshot, error) {
 	set, err := decode(obj)
 	if err != nil {
 		return nil, err
 	}
-	snap := &snapshot{set: set, expire: s.cfg.UnitsExpire, now: time.Now()}
-	for _, unit := range units {
-		needs, err := s.cfg.Needs(unit)
-		m := &member{
-			unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil,
-			hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
-			busy: needs.Busy || err != nil, cost: needs.DeletionCost, // the scheduler reports the error
+	snap := &snapshot{set: set, members: make([]*member, len(units)), unitsExpire: r.pool.Expire != nil, started: r.started(), now: time.Now()}
+	members, departures := make([]member, len(units)), map[string]departure{}
+	for i, unit := range units {
+		members[i] = r.recall(unit)
+		m := &members[i]
+		d, known := departures[m.status.Agent]
+		if !known {
+			d = r.departureFrom(m.status.Agent)
+			departures[m.status.Agent] = d
 		}
-		if host, ok := agents.Get("", m.status.Agent); ok {
-			offer, _ := s.cfg.Offer(host)
-			// An agent that drains waits for its units to end, which those of a set may never do.
-			m.leaving = offer.Evacuate || draining(host) && m.status.Policy.OnLost != agent.Stay
+		if d == evacuates && !m.pinned || d != evacuates && m.status.Policy.OnLost != agent.Stay {
+			m.departure = d
 		}
-		snap.members = append(snap.members, m)
+		snap.members[i] = m
 	}
 	if set.Spec.PerAgent {
-		snap.machines, err = s.machines(set, agents.List())
+		snap.machines, err = r.machines(set)
 	}
 	return snap, err
 }
 
-// agentCache is an informer of agents.
-type agentCache interface {
-	Get(namespace, name string) (kind.Instance, bool)
-	List() []kind.Instance
+func (r *reconciler) departureFrom(agentName string) departure {
+	obj, ok := r.agents.Get("", agentName)
+	if !ok {
+		return stays
+	}
+	offer, _ := r.cfg.Offer(obj) // the scheduler reports the error
+	return departureOf(obj, &offer)
 }
 
-func draining(host kind.Instance) bool { return host.GetLabels()[agentapi.DrainingLabel] == "true" }
-
-// machines applies the scheduler's rules, apart from capacity, to a set's template.
-func (s *Sets) machines(set *set, hosts []kind.Instance) (all []machine, err error) {
-	sample, err := s.sampleUnit(set)
+func (r *reconciler) machines(set *set) (all []machine, err error) {
+	needs, err := r.templateNeeds(set)
 	if err != nil {
 		return nil, err
 	}
-	needs, err := s.cfg.Needs(sample)
-	if err != nil {
-		return nil, err
-	}
-	selector := labels.SelectorFromValidatedSet(needs.Selector)
-	untolerated := func(taint string) bool { return !slices.Contains(needs.Tolerates, taint) }
-	for _, host := range hosts {
-		offer, offerErr := s.cfg.Offer(host)
-		m := machine{name: host.GetName(), online: agent.Ready(host) && offerErr == nil, evacuated: offer.Evacuate}
-		runs := strings.Split(host.GetAnnotations()[agentapi.RunsAnnotation], ",")
-		m.matches = slices.Contains(runs, s.cfg.Units.String()) && !offer.Evacuate && cmp.Or(needs.Agent, m.name) == m.name &&
-			selector.Matches(labels.Merge(offer.Labels, host.GetLabels())) && !slices.ContainsFunc(offer.Taints, untolerated)
-		m.open = m.matches && m.online && !offer.Unschedulable && !draining(host)
+	for _, obj := range r.agents.List() {
+		h := r.hostOf(obj)
+		m := h.machine(&needs)
+		m.occupied = m.evacuated && r.occupied(m.name)
 		all = append(all, m)
 	}
 	return all, nil
-}
-
-// The back-off before an ended unit is replaced doubles with each failure in a row.
-const (
-	maxBackoff    = 5 * time.Minute
-	healthyRun    = time.Minute      // a unit that has run for this long ends a series of failures
-	failureMemory = 10 * time.Minute // and so does this much time without one
-)
-
-// failures returns how many units have failed in a row, up to and including an ended one.
-func (m *member) failures() int {
-	s := m.status
-	if s.Phase != agent.Failed || s.StartedAt != nil && s.EndedAt != nil && s.EndedAt.Sub(s.StartedAt.Time) >= healthyRun {
-		return 0
-	}
-	before, _ := strconv.ParseUint(m.unit.GetAnnotations()[agentapi.FailuresAnnotation], 10, 16)
-	return int(before) + 1
-}
-
-// untilReplaced returns what is left of an ended unit's back-off.
-func (s *snapshot) untilReplaced(m *member) time.Duration {
-	return remaining(m.status.EndedAt, min(time.Second<<min(m.failures(), 16), maxBackoff), s.now)
 }

@@ -62,8 +62,9 @@ func (p *plan) count() {
 // report sets the conditions, and follows the progress of the rollout.
 func (p *plan) report() {
 	s := &p.status
-	message := fmt.Sprintf("%d of %d units are available, and the minimum is %d", s.AvailableReplicas, s.DesiredReplicas, p.minimum)
-	if s.AvailableReplicas >= p.minimum {
+	minimum := max(min(1, p.minimum), p.minimum-count(p.scope, p.resting))
+	message := fmt.Sprintf("%s, and the minimum is %d", p.share(s.AvailableReplicas, "available"), minimum)
+	if s.AvailableReplicas >= minimum {
 		p.setCondition(agentapi.Available, metav1.ConditionTrue, "MinimumReplicasAvailable", message)
 	} else {
 		p.setCondition(agentapi.Available, metav1.ConditionFalse, "MinimumReplicasUnavailable", message)
@@ -74,9 +75,11 @@ func (p *plan) report() {
 	switch {
 	case t.complete:
 		reason, updated = agentapi.RolloutComplete, metav1.ConditionTrue
+	case t.unreachable:
+		reason = agentapi.WaitingForAgents
 	case t.waiting:
 		reason = agentapi.WaitingForBusy
-	case s.Progress == nil && t.idle+t.busy == 0:
+	case s.Progress == nil && t.idle+t.busy+t.lastIdle == 0:
 		if reason = p.reasonWithoutOldUnits(); reason == agentapi.RolloutComplete {
 			updated = metav1.ConditionTrue
 		}
@@ -87,7 +90,11 @@ func (p *plan) report() {
 	case overdue:
 		reason, progressing = agentapi.DeadlineExceeded, metav1.ConditionFalse
 	}
-	message = p.describe(&t)
+	p.degraded = p.shortfall(&t)
+	message = fmt.Sprintf("revision %d: %s", s.Revision, p.describe(&t))
+	if updated == metav1.ConditionTrue && t.available+t.resting < p.target {
+		message = fmt.Sprintf("revision %d was complete, but now %s", s.Revision, p.describe(&t))
+	}
 	p.setCondition(agentapi.Progressing, progressing, reason, message)
 	p.setCondition(agentapi.Updated, updated, reason, message)
 }
@@ -105,34 +112,45 @@ func (p *plan) reasonWithoutOldUnits() string {
 
 // tally is the state of a rollout on the agents that it can reach.
 type tally struct {
-	available, starting int32 // updated units
-	idle, busy          int32 // old units, of which the idle ones include those that are terminating
+	available, resting, starting int32     // updated units
+	idle, busy                   int32     // old units, of which the idle ones include those that are terminating
+	lastIdle                     int32     // an old unit that stays because all others are busy
+	failed                       []*member // units that wait to be replaced or restarted
 
-	complete bool
-	waiting  bool // nothing is left to do until an old unit is no longer busy
+	complete    bool
+	unreachable bool // no agent could try the template
+	waiting     bool // nothing is left to do until an old unit is no longer busy
 }
 
 func (p *plan) tally() (t tally) {
+	t.failed = filter(p.backingOff, func(m *member) bool { return m.failed() && p.updated(m) })
+	t.failed = append(t.failed, filter(p.scope, func(m *member) bool { return m.crashed() && p.updated(m) })...)
 	for _, m := range p.scope {
 		switch {
 		case !m.active() && (p.updated(m) || !m.terminating()):
 		case p.updated(m) && p.available(m):
 			t.available++
+		case p.updated(m) && p.resting(m):
+			t.resting++
 		case p.updated(m):
 			t.starting++
 		case m.busy && !m.deleted:
 			t.busy++
+		case m.lastIdle:
+			t.lastIdle++
 		default:
 			t.idle++
 		}
 	}
 	settled := t.idle == 0 && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
-	t.complete = settled && t.busy == 0 && t.available >= p.target && !p.unmatched()
+	done := settled && t.busy+t.lastIdle == 0 && t.available+t.resting >= p.target && !p.unmatched()
+	t.unreachable = done && p.untried && (p.set.Spec.PerAgent || p.status.DesiredReplicas > 0)
+	t.complete = done && !t.unreachable
 	var unplaced int32
-	if t.busy >= p.target { // the whole set is busy, and may hold all the capacity that its surge waits for
+	if t.busy+t.available+t.resting >= p.target { // the set has its size, and its busy units may hold the capacity that its surge waits for
 		unplaced = count(p.scope, func(m *member) bool { return m.active() && p.updated(m) && m.status.Agent == "" })
 	}
-	t.waiting = settled && t.busy > 0 && t.starting == unplaced && !slices.ContainsFunc(p.backingOff, p.updated)
+	t.waiting = settled && t.busy+t.lastIdle > 0 && t.starting == unplaced && !slices.ContainsFunc(p.backingOff, p.updated)
 	return t
 }
 
@@ -143,7 +161,7 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 		return false
 	}
 	// A template has proven itself when it serves wherever it can. A set that is scaled to zero has no use for an earlier one.
-	proven := t.available > 0 && t.idle == 0 && (t.waiting || t.available+t.busy >= p.target)
+	proven := t.available > 0 && t.idle == 0 && (t.waiting || t.available+t.resting+t.busy >= p.target)
 	if proven || !p.set.Spec.PerAgent && s.DesiredReplicas == 0 && s.Replicas == 0 {
 		s.Progress, s.StableRevision = nil, s.Revision
 		return false
@@ -155,11 +173,11 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 		return false
 	case p.exceeded():
 		return true
-	case t.complete || t.waiting:
+	case t.complete || t.waiting || t.unreachable:
 		s.Progress.Time = nil
 		return false
-	case s.Progress.Time == nil || t.available > s.Progress.AvailableReplicas || s.Progress.Time.Sub(p.now) > maxSkew:
-		s.Progress.AvailableReplicas = max(s.Progress.AvailableReplicas, t.available)
+	case s.Progress.Time == nil || t.available+t.resting > s.Progress.AvailableReplicas || s.Progress.Time.Sub(p.now) > maxSkew:
+		s.Progress.AvailableReplicas = max(s.Progress.AvailableReplicas, t.available+t.resting)
 		s.Progress.Time = new(metav1.NewTime(p.now).Rfc3339Copy())
 	}
 	deadline := deadlineOf(p.set)
@@ -168,27 +186,43 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 	return left == 0
 }
 
+// share returns how many of the desired units are in a state. A surge can make them more than all.
+func (p *plan) share(n int32, state string) string {
+	desired := p.status.DesiredReplicas
+	text := fmt.Sprintf("%d of %d units are %s", min(n, desired), desired, state)
+	if n > desired {
+		text += fmt.Sprintf(", plus %d extra", n-desired)
+	}
+	return text
+}
+
 func (p *plan) describe(t *tally) string {
 	s := &p.status
-	text := fmt.Sprintf("revision %d: %d of %d units are updated and available", s.Revision, t.available, s.DesiredReplicas)
+	text := p.share(t.available, "updated and available")
 	note := func(n int32, what string) {
 		if n > 0 {
 			text += fmt.Sprintf(", %d %s", n, what)
 		}
 	}
-	note(t.starting, "not available yet")
-	note(count(p.backingOff, func(m *member) bool { return m.failures() > 0 }), "failed")
-	note(t.idle, "old")
+	note(t.starting-count(t.failed, (*member).crashed), "not available yet")
+	note(t.resting, "suspended")
+	note(int32(len(t.failed)), "failed")
+	note(t.idle+t.lastIdle, "old")
 	note(t.busy, "old and busy")
 	note(s.OfflineReplicas, "on offline agents")
 	if p.set.Spec.PerAgent {
 		note(s.DesiredReplicas-s.OfflineReplicas-p.target, "on agents that take no new units")
 	}
-	if p.unmatched() {
+	if p.set.Spec.PerAgent && s.DesiredReplicas == 0 {
 		text += "; the template matches no agent"
 	}
 	if p.spare <= 0 && p.set.Spec.MinAvailable != nil && t.idle > 0 {
 		text += "; minAvailable is " + p.set.Spec.MinAvailable.String()
+	}
+	if len(t.failed) > 0 {
+		text += "; " + t.failed[0].describeFailure()
+	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
+		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, and still tells why
 	}
 	return text
 }
@@ -197,6 +231,12 @@ func (p *plan) setCondition(name string, value metav1.ConditionStatus, reason, m
 	at := metav1.NewTime(p.now).Rfc3339Copy()
 	c := metav1.Condition{Type: name, Status: value, Reason: reason, Message: message, LastTransitionTime: at}
 	controller.SetCondition(&p.status.Conditions, p.set, c)
+}
+
+// conclude completes the status with the result of the plan's writes.
+func (p *plan) conclude(err error) {
+	p.noteFailure(err)
+	p.summarize()
 }
 
 // noteFailure sets or removes the condition ReplicaFailure.

@@ -21,7 +21,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// Strategy returns what the set kind gains. It includes the application's own Default and Validate.
+// maxReplicas is the ceiling of spec.replicas.
+const maxReplicas = 100_000
+
+// Strategy returns what the set kind gains. It includes the application's own Default, Prepare and Validate.
 func (s *Sets) Strategy() kind.Strategy {
 	own := s.cfg.Kind
 	return kind.Strategy{
@@ -31,6 +34,14 @@ func (s *Sets) Strategy() kind.Strategy {
 			}
 			if *replicasOf(obj) == nil && !*fieldOf[bool](obj, "Spec", "PerAgent") {
 				*replicasOf(obj) = new(int32(1))
+			}
+		},
+		Prepare: func(obj, old kind.Instance) {
+			if own.Prepare != nil {
+				own.Prepare(obj, old)
+			}
+			if old == nil { // kstatus takes an object without this field to be up to date
+				*fieldOf[int64](obj, "Status", "ObservedGeneration") = -1
 			}
 		},
 		Validate: func(obj, old kind.Instance) field.ErrorList {
@@ -89,6 +100,9 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 		return field.ErrorList{field.InternalError(path, err)}
 	}
 	errs := validateNumbers(now, path)
+	if n := now.Spec.Replicas; n != nil && *n > maxReplicas && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
+		errs = append(errs, field.Invalid(path.Child("replicas"), *n, fmt.Sprintf("must be at most %d", maxReplicas)))
+	}
 	if len(now.Name) > validation.LabelValueMaxLength { // it becomes the value of agent.SetLabel
 		return append(errs, field.TooLong(field.NewPath("metadata", "name"), now.Name, validation.LabelValueMaxLength))
 	}
@@ -121,7 +135,7 @@ func validateNumbers(set *set, path *field.Path) (errs field.ErrorList) {
 	amount := func(name string, v *intstr.IntOrString) int {
 		n, ok := parseAmount(v)
 		if !ok {
-			errs = append(errs, field.Invalid(path.Child(name), v.String(), "must be a number that is not negative, or a percentage up to 100%"))
+			errs = append(errs, field.Invalid(path.Child(name), v.String(), amountAdvice(v)))
 		}
 		return n
 	}
@@ -133,6 +147,14 @@ func validateNumbers(set *set, path *field.Path) (errs field.ErrorList) {
 		errs = append(errs, field.Invalid(path.Child("maxSurge"), spec.MaxSurge.String(), "with perAgent, must be 0 if maxUnavailable is above 0"))
 	}
 	return errs
+}
+
+// amountAdvice returns what would be right instead of an invalid count or percentage.
+func amountAdvice(v *intstr.IntOrString) string {
+	if n, err := strconv.ParseUint(v.StrVal, 10, 31); err == nil {
+		return fmt.Sprintf(`a string must be a percentage, such as "%d%%": for a number of units, write %d without quotes`, min(n, 100), n)
+	}
+	return "must be a number that is not negative, or a percentage up to 100%"
 }
 
 const unset = -1

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -25,6 +26,8 @@ func TestInvalidSets(t *testing.T) {
 		for want, change := range map[string]func(*set){
 			"spec.replicas: Invalid":         func(s *set) { s.Spec.Replicas = new(int32(-1)) },
 			"spec.replicas: Forbidden":       func(s *set) { s.Spec.Replicas, s.Spec.PerAgent = new(int32(1)), true },
+			"must be at most 100000":         func(s *set) { s.Spec.Replicas = new(int32(100_001)) },
+			"write 10 without quotes":        func(s *set) { s.Spec.MaxUnavailable = new(intstr.FromString("10")) },
 			"spec.maxSurge: Invalid":         func(s *set) { s.Spec.MaxSurge = amount("many") },
 			"spec.minAvailable: Invalid":     func(s *set) { s.Spec.MinAvailable = amount("101%") },
 			"only if maxSurge is above 0":    func(s *set) { s.Spec.MaxSurge, s.Spec.MaxUnavailable = amount("0%"), amount("0") },
@@ -88,5 +91,18 @@ func TestHistoryIsBounded(t *testing.T) {
 		f.change(func(s *setSpec) { s.RevisionHistoryLimit = new(int32(100)) })
 		large := strings.Repeat("a", 120<<10)
 		require.Equal(t, []int64{1, 7, 8, 9, 10}, numbers(large+"6", large+"7", large+"8", large+"9", large+"10"))
+	})
+}
+
+func TestCeilingOfReplicas(t *testing.T) {
+	validate := declare(t, func() {}).Strategy().Validate
+	sized := func(n int32) *set { return newSet(setSpec{Replicas: &n}) }
+	require.Empty(t, validate(sized(100_000), nil))
+	require.Empty(t, validate(sized(300_000), sized(300_000)))
+	require.Empty(t, validate(sized(200_000), sized(300_000)))
+	require.NotEmpty(t, validate(sized(300_001), sized(300_000)))
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.submit(setSpec{})
+		require.ErrorContains(t, client.For(f.Client(), sets).Scale(t.Context(), "default", "web", 2e9), "must be at most 100000")
 	})
 }

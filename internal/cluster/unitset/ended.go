@@ -1,0 +1,114 @@
+package unitset
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// The back-off before an ended unit is replaced doubles with each failure in a row.
+const (
+	maxBackoff    = 5 * time.Minute
+	healthyRun    = time.Minute      // a unit that has run for this long ends a series of failures
+	failureMemory = 10 * time.Minute // and so does this much time without one
+)
+
+// What a set keeps of the units that it has replaced.
+const (
+	keptFailures = 3
+	keptExpiring = 100 // further ones if the kind has ExpireAfter, or the size of the set if that is more
+
+	maxFailureBytes = 256 // of a unit's message, in the conditions and events of its set
+)
+
+// collectEnded finds the ended units that are in their back-off, and discards the others as far as the set does not keep them.
+func (p *plan) collectEnded() {
+	p.ended = filter(p.members, func(m *member) bool { return !m.deleted && m.status.Ended() })
+	slices.SortStableFunc(p.ended, func(a, b *member) int { return b.endedAt().Compare(a.endedAt()) })
+	failures, expiring := keptFailures, max(keptExpiring, p.status.DesiredReplicas)
+	for _, m := range p.ended {
+		switch left := m.untilReplaced(p.now); {
+		case left > 0:
+			p.backingOff = append(p.backingOff, m)
+			p.wake(left)
+		case m.failed() && failures > 0:
+			failures--
+		case !p.unitsExpire:
+			p.discard(m)
+		case expiring > 0:
+			expiring--
+		default:
+			p.expire = append(p.expire, m)
+		}
+	}
+}
+
+func (m *member) endedAt() time.Time {
+	if m.status.EndedAt == nil {
+		return time.Time{}
+	}
+	return m.status.EndedAt.Time
+}
+
+func (m *member) endedEarly() bool {
+	return m.status.StartedAt == nil || m.endedAt().Sub(m.status.StartedAt.Time) < healthyRun
+}
+
+// failed also holds for a unit that has succeeded early without doing any work, like a program that prints its usage.
+func (m *member) failed() bool {
+	return m.status.Phase == agent.Failed || m.status.Phase == agent.Succeeded && m.endedEarly() && !m.busy && !m.wasBusy
+}
+
+// crashed reports whether a unit waits for its agent to restart it after an error.
+func (m *member) crashed() bool {
+	return !m.deleted && m.status.Phase == agent.Bound && m.status.Reason == "Error"
+}
+
+// failures returns how many units have failed in a row, up to and including an ended one.
+func (m *member) failures() int {
+	if !m.failed() || !m.endedEarly() {
+		return 0
+	}
+	before, _ := strconv.ParseUint(m.unit.GetAnnotations()[agentapi.FailuresAnnotation], 10, 16)
+	return int(before) + 1
+}
+
+func (m *member) backoff() time.Duration { return min(time.Second<<min(m.failures(), 16), maxBackoff) }
+
+// untilReplaced returns what is left of an ended unit's back-off.
+func (m *member) untilReplaced(now time.Time) time.Duration {
+	return remaining(m.status.EndedAt, m.backoff(), now)
+}
+
+// Retention returns for how long after its end a unit must not expire, because it is the record of its set's back-off.
+func (s *Sets) Retention(unit kind.Instance) time.Duration {
+	const timeToReplace = 5 * time.Second
+	if m := s.memberOf(unit); m.failures() > 0 {
+		return m.backoff() + timeToReplace
+	}
+	return 0
+}
+
+// describeFailure returns where and why a unit has failed or crashed.
+func (m *member) describeFailure() string {
+	s := m.status
+	if s.Phase == agent.Succeeded {
+		return fmt.Sprintf("%s exited on %s in its first minute, without an error and without having been busy", m.unit.GetName(), s.Agent)
+	}
+	text := fmt.Sprintf("%s failed on %s", m.unit.GetName(), s.Agent)
+	if s.ExitCode != 0 {
+		text += fmt.Sprintf(" with exit code %d", s.ExitCode)
+	}
+	why := cmp.Or(s.Message, s.Reason)
+	if len(why) > maxFailureBytes {
+		why = strings.ToValidUTF8(why[:maxFailureBytes], "") + "..."
+	}
+	return text + ": " + why
+}

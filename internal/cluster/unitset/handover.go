@@ -1,0 +1,110 @@
+package unitset
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rollout"
+)
+
+// placementPatience is how long a successor may wait for an agent, or be rejected by the API, before its set proceeds without it.
+const placementPatience = 5 * time.Second
+
+// handover decides when the available units that a rollout or a drain replaces may stop. Its counts omit offline units, and follow the
+// removals of its plan.
+type handover struct {
+	*plan
+	limits rollout.Limits
+
+	serving int32 // units that are available or resting
+	held    int32 // outgoing units that are busy but not serving; no idle unit has to stay in their place
+	idle    int32 // available units that could be given work
+
+	replaced bool // all successors exist
+	underWay bool // a successor may yet become available without a further removal
+	unplaced bool // a successor finds no agent
+	rejected bool // the API does not accept successors, as when a quota is used up
+	suspect  bool // successors have an untried template, and those of the stable one might do better
+}
+
+// handOver stops the outgoing units whose time has come. The plan must have its creations already.
+func (p *plan) handOver(limits rollout.Limits, kept, outgoing []*member) {
+	if len(outgoing) == 0 {
+		return
+	}
+	all := slices.Concat(kept, outgoing)
+	h := &handover{
+		plan: p, limits: limits, serving: count(all, p.serves), idle: count(all, p.idle), replaced: int32(len(kept)) >= limits.Desired,
+		held: count(outgoing, func(m *member) bool { return m.busy && !p.serves(m) }),
+	}
+	h.suspect = p.untried && !p.halted && p.fallback().Hash != p.current.Hash
+	h.examineSuccessors(kept)
+
+	// These may be restarting with their agent, so each stays until another unit serves in its place.
+	unsure := filter(outgoing, func(m *member) bool { return m.departure == mayLeave && !m.busy && !p.serves(m) })
+	p.stopFirst(h.serving+h.held+int32(len(unsure))-limits.Desired, unsure)
+
+	candidates := filter(outgoing, p.idle)
+	slices.SortStableFunc(candidates, func(a, b *member) int { return cmp.Compare(b.departure, a.departure) }) // drains come first
+	for _, m := range candidates {
+		if h.allows(m) && p.stop(m) {
+			h.serving--
+			h.idle--
+			h.underWay = h.underWay || m.departure == stays // it frees capacity
+		}
+	}
+}
+
+func (h *handover) examineSuccessors(kept []*member) {
+	if c := meta.FindStatusCondition(h.set.Status.Conditions, agentapi.ReplicaFailure); c != nil && len(h.create) > 0 {
+		h.rejected = c.ObservedGeneration == h.set.Generation && h.overdue(&c.LastTransitionTime)
+	}
+	freesCapacity := func(m *member) bool { return m.departure == stays && (m.terminating() || m.removed && m.active()) }
+	h.underWay = len(h.create) > 0 && !h.rejected || slices.ContainsFunc(h.scope, freesCapacity)
+	for _, m := range kept {
+		switch {
+		case m.suspended || h.available(m):
+		case m.status.Agent == "" && h.overdue(cmp.Or(m.status.QueuedAt, new(m.unit.GetCreationTimestamp()))):
+			h.unplaced = true
+		case !m.busy:
+			h.underWay = true
+		}
+	}
+}
+
+// overdue reports whether placementPatience has passed, not counting an outage of the control plane.
+func (h *handover) overdue(since *metav1.Time) bool {
+	patience := min(placementPatience, deadlineOf(h.set)/2)
+	left := max(remaining(since, patience, h.now), patience-h.now.Sub(h.started))
+	h.wake(left)
+	return left == 0
+}
+
+// allows reports whether an idle unit may stop, as far as the disruption budget lets it.
+func (h *handover) allows(m *member) bool {
+	drained := m.departure >= leaves
+	blocked := h.unplaced || h.rejected
+	stuck := blocked && !h.underWay
+	surplus := h.serving+h.held > h.limits.Desired
+	switch {
+	case h.idle == 1 && h.limits.Surge > 0 && !stuck && (!surplus || !h.replaced): // new work would find no unit until a successor starts
+		m.lastIdle = surplus
+		return false
+	case surplus: // its successor is available
+		return true
+	case !drained && !h.outdated(m): // its agent may only be restarting or unhealthy
+		return false
+	case drained && h.unplaced && stuck && !h.suspect: // waiting would not help, and the agent has to be emptied
+		return true
+	case drained && h.rejected: // the unit may hold the quota that its successor needs
+		return h.serving > h.limits.Desired-max(1, h.limits.Unavailable)
+	case h.limits.Surge == 0 || blocked && (!drained || h.suspect): // the unit has to make room for its successor
+		return h.serving > h.limits.Desired-h.limits.Unavailable
+	}
+	return false
+}

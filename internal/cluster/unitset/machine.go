@@ -1,0 +1,100 @@
+package unitset
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// departure is whether units are to leave an agent.
+type departure int
+
+const (
+	stays     departure = iota // also while the agent restarts or is unhealthy
+	mayLeave                   // the agent drains, and does not report why
+	leaves                     // the agent waits for its units to end, which those of a set may never do
+	evacuates                  // which also applies to units with the policy Stay
+)
+
+// host is what all sets read from an agent's object. The zero value stands for an agent that does not exist.
+type host struct {
+	name        string
+	labels      labels.Set
+	taints      []string
+	runs        bool // it has a runner for the units
+	online      bool
+	schedulable bool
+	departure   departure
+}
+
+// hostOf reads an agent's object, which may be nil.
+func (s *Sets) hostOf(obj kind.Instance) host {
+	if obj == nil {
+		return host{}
+	}
+	offer, err := s.cfg.Offer(obj)
+	return host{
+		name: obj.GetName(), labels: labels.Merge(offer.Labels, obj.GetLabels()), taints: offer.Taints,
+		runs:   slices.Contains(strings.Split(obj.GetAnnotations()[agentapi.RunsAnnotation], ","), s.cfg.Units.String()),
+		online: agent.Ready(obj) && err == nil, schedulable: !offer.Unschedulable && !draining(obj), departure: departureOf(obj, &offer),
+	}
+}
+
+func draining(obj kind.Instance) bool { return obj.GetLabels()[agentapi.DrainingLabel] == "true" }
+
+func departureOf(obj kind.Instance, offer *agent.Offer) departure {
+	switch reason := agentapi.DrainingReason(obj.GetAnnotations()[agentapi.DrainingReasonAnnotation]); {
+	case offer.Evacuate:
+		return evacuates
+	case draining(obj) && reason == agentapi.Leaving:
+		return leaves
+	case draining(obj) && reason == "":
+		return mayLeave
+	}
+	return stays
+}
+
+// machine is an agent, as a set with PerAgent sees it.
+type machine struct {
+	name      string
+	matches   bool // the set is to have a unit there
+	online    bool
+	open      bool // a new unit would be placed there now
+	evacuated bool
+	occupied  bool // it is evacuated, and still has units that may depend on the set's
+}
+
+// machine applies the scheduler's rules, apart from capacity, to the needs of a template.
+func (h *host) machine(needs *agent.Needs) machine {
+	m := machine{name: h.name, online: h.online, evacuated: h.departure == evacuates}
+	m.matches = h.runs && !m.evacuated && h.suits(needs)
+	m.open = m.matches && h.online && h.schedulable
+	return m
+}
+
+func (h *host) suits(needs *agent.Needs) bool {
+	for key, want := range needs.Selector {
+		if value, ok := h.labels[key]; !ok || value != want {
+			return false
+		}
+	}
+	untolerated := func(taint string) bool { return !slices.Contains(needs.Tolerates, taint) }
+	return cmp.Or(needs.Agent, h.name) == h.name && !slices.ContainsFunc(h.taints, untolerated)
+}
+
+func (m machine) usable() bool { return m.online && !m.evacuated }
+
+// templateNeeds returns the needs of a unit with a set's current template.
+func (s *Sets) templateNeeds(set *set) (agent.Needs, error) {
+	sample, err := s.sampleUnit(set)
+	if err != nil {
+		return agent.Needs{}, err
+	}
+	return s.cfg.Needs(sample)
+}

@@ -1,0 +1,71 @@
+package unitset
+
+import (
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// A plan passes over all units of its set. So a change that can only affect the status waits for a time that is proportional to their
+// number, which makes the cost of a change independent of it.
+const (
+	delayPerUnit   = 500 * time.Microsecond
+	maxStatusDelay = 10 * time.Second
+	maxUnpaced     = 50 // units
+)
+
+// pace is what a plan leaves behind to tell which changes need the next one at once. With the zero value, all do.
+type pace struct {
+	delay     time.Duration
+	replacing bool               // idle units wait for successors, or for the disruption budget
+	awaited   map[types.UID]bool // the units that are to go
+}
+
+func (p *plan) pace() pace {
+	if len(p.members) <= maxUnpaced || len(p.create) == maxBatch {
+		return pace{}
+	}
+	next := pace{delay: min(time.Duration(len(p.members))*delayPerUnit, maxStatusDelay), awaited: map[types.UID]bool{}}
+	for _, m := range p.members {
+		if m.active() && (m.spared || m.departure != stays || p.outdated(m)) {
+			next.awaited[m.unit.GetUID()] = true
+			next.replacing = next.replacing || !m.busy
+		}
+	}
+	return next
+}
+
+// delayFor returns how long the next plan may wait after a change of a unit. was is nil if it has entered the set, and m if it has left.
+func (p pace) delayFor(was, m *member, now time.Time) time.Duration {
+	var urgent bool
+	switch {
+	case was == nil || was.status.Ended(): // as a rule, the set's own doing
+	case m == nil || m.deleted != was.deleted || m.terminating() != was.terminating():
+		urgent = true
+	case m.status.Ended() && !p.replacing && !p.awaited[m.unit.GetUID()]:
+		return min(p.delay, m.untilReplaced(now))
+	case m.status.Ended() || m.status.AgentLost != was.status.AgentLost || m.hash != was.hash || m.agent != was.agent:
+		urgent = true
+	case was.busy && !m.busy && p.awaited[m.unit.GetUID()]:
+		urgent = true
+	default:
+		urgent = p.replacing && (m.ready() != was.ready() || m.suspended != was.suspended)
+	}
+	if urgent {
+		return 0
+	}
+	return p.delay
+}
+
+// covers reports whether p treats every change as urgent that next does.
+func (p pace) covers(next pace) bool {
+	if p.delay == 0 {
+		return true
+	}
+	for uid := range next.awaited {
+		if !p.awaited[uid] {
+			return false
+		}
+	}
+	return next.delay > 0 && (p.replacing || !next.replacing)
+}
