@@ -32,6 +32,7 @@ type storageQuota struct {
 	used    atomic.Int64
 	pending atomic.Int64 // the growth of writes that were admitted and have not reached the caches
 	warned  atomic.Bool
+	source  atomic.Pointer[string] // what has set the limit; nil or empty if that needs no mention
 
 	others map[string]int64 // the sizes of keys that no cache has; the feed's own
 }
@@ -42,6 +43,9 @@ func (s *Server) SetStorageQuota(bytes int64) {
 	s.quota.limit.Store(max(0, bytes))
 	s.warnOfQuota()
 }
+
+// SetStorageQuotaSource names what has set the quota, such as "the member b", in the message of a 507. Empty, the default, names nothing.
+func (s *Server) SetStorageQuotaSource(source string) { s.quota.source.Store(&source) }
 
 // StorageUsed estimates the bytes of memory that the store's current content takes: each object counts in its encoded and in its decoded
 // form. It is valid once the server is ready.
@@ -91,9 +95,13 @@ func (c *call) reserveSpace(ctx context.Context, old *entry, obj kind.Instance, 
 	if old == nil && c.cache.get(c.cache.key(obj.GetNamespace(), obj.GetName())) != nil { // callers that ensure an object rely on this
 		return errExists
 	}
+	setBy := ""
+	if source := q.source.Load(); source != nil && *source != "" {
+		setBy = "; the quota is set by " + *source
+	}
 	return status(http.StatusInsufficientStorage, "InsufficientStorage",
-		"storage quota exceeded: the cluster's data takes %d of %d bytes of memory, and this write needs %d more: "+
-			"delete objects, give every control plane more memory, or raise Config.StorageQuota", q.used.Load(), limit, growth)
+		"storage quota exceeded: the cluster's data takes %d of %d bytes of memory, and this write needs %d more%s: "+
+			"delete objects, give every control plane more memory, or raise Config.StorageQuota", q.used.Load(), limit, growth, setBy)
 }
 
 func isOverQuota(err error) bool {

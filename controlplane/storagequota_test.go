@@ -99,6 +99,12 @@ func TestQuotaFollowsTheSmallestVoter(t *testing.T) {
 		f.requireQuota(128*mib, first, "c")
 		f.restart("c", 200*mib, 3*mib)
 		f.requireQuota(3*mib, first, "c")
+
+		require.NoError(t, f.boot("d", 640*mib, 0, f.invitation(first, "d")).ready())
+		require.NoError(t, f.planes["c"].stop())
+		f.requireQuota(3*mib, first, "d")
+		require.ErrorContains(t, a.fill(t, "default", 30), "the quota is set by the member c,")
+		require.ErrorContains(t, a.Health(), "the quota is set by the member c,")
 	})
 }
 

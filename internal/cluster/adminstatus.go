@@ -34,7 +34,7 @@ func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.Us
 		status.Members = append(status.Members, adminapi.Member(m))
 	}
 	if keeper := c.quota.Load(); keeper != nil {
-		status.Storage.QuotaBytes = keeper.Quota()
+		status.Storage.QuotaBytes, status.Storage.LimitedBy = keeper.Quota(), keeper.LimitedBy()
 	}
 	c.Credentials.Expiries(func(name string, at time.Time, due bool) {
 		status.Certificates = append(status.Certificates, adminapi.Certificate{Name: name, Expires: at.UTC(), Due: due})

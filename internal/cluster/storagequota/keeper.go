@@ -29,6 +29,7 @@ const (
 // Server enforces a quota.
 type Server interface {
 	SetStorageQuota(bytes int64)
+	SetStorageQuotaSource(source string)
 	StorageUsed() int64
 }
 
@@ -42,6 +43,8 @@ type Keeper struct {
 	existing int64 // the data at the start
 	quota    atomic.Int64
 	voters   []Offer // this member's first; Run's own once that is called
+
+	limiters atomic.Pointer[[]string] // see LimitedBy
 }
 
 // New sets the quota of a server, which must be ready. It does not wait for other members.
@@ -86,7 +89,7 @@ func (k *Keeper) apply() (store.Txn, error) {
 		return store.Txn{}, err
 	}
 	self := cmp.Or(status.Name, store.FirstMember)
-	voters := []Offer{k.own}
+	voters, names := []Offer{k.own}, []string{self}
 	silent := []string{self}
 	for _, m := range status.Members {
 		if cmp.Or(m.Name, self) == self {
@@ -96,7 +99,7 @@ func (k *Keeper) apply() (store.Txn, error) {
 		if kv, _ := view.Get([]byte(offerPrefix + m.Name)); json.Unmarshal(kv.Value, &offer) != nil || offer.Memory <= 0 {
 			silent = append(silent, m.Name)
 		} else if m.Voter {
-			voters = append(voters, offer)
+			voters, names = append(voters, offer), append(names, m.Name)
 		}
 	}
 	var f floor
@@ -109,6 +112,7 @@ func (k *Keeper) apply() (store.Txn, error) {
 		used = k.existing // or the floor would follow the data for as long as it cannot be written
 	}
 	f = f.next(self, used, smallestMemory(voters))
+	k.limiters.Store(new(limiters(names, voters, f)))
 	k.set(quota(voters, f), voters)
 
 	txn := store.Txn{
@@ -125,6 +129,7 @@ func (k *Keeper) apply() (store.Txn, error) {
 func (k *Keeper) set(quota int64, voters []Offer) {
 	k.voters = voters
 	k.server.SetStorageQuota(quota)
+	k.server.SetStorageQuotaSource(k.source())
 	if before := k.quota.Swap(quota); before != quota {
 		k.log.Info("set the storage quota", zap.Int64("quotaBytes", quota), zap.Int64("usedBytes", k.server.StorageUsed()),
 			zap.Int64("smallestMemoryLimitBytes", smallestMemory(voters)))
@@ -175,14 +180,31 @@ func (k *Keeper) Fits(bytes int64) bool {
 // Quota returns the cluster's quota in bytes, or 0 if it has none.
 func (k *Keeper) Quota() int64 { return k.quota.Load() }
 
+// LimitedBy returns the members that set the quota, or nil if all allow the same. A member counts while it is down.
+func (k *Keeper) LimitedBy() []string { return *k.limiters.Load() }
+
+func (k *Keeper) source() string {
+	switch names := k.LimitedBy(); len(names) {
+	case 0:
+		return ""
+	case 1:
+		return "the member " + names[0] + ", until it restarts with a larger one or is removed"
+	default:
+		return "the members " + strings.Join(names, " and ") + ", until they restart with a larger one or are removed"
+	}
+}
+
 // Health returns an error when 80% of the quota are used.
 func (k *Keeper) Health() error {
 	used, quota := k.server.StorageUsed(), k.quota.Load()
 	if quota == 0 || used < quota/10*8 {
 		return nil
 	}
-	return fmt.Errorf("storage quota: %d of %d bytes are used: delete objects, give every control plane more memory, "+
-		"or raise Config.StorageQuota", used, quota)
+	usage := fmt.Sprintf("%d of %d bytes are used", used, quota)
+	if source := k.source(); source != "" {
+		usage += "; the quota is set by " + source
+	}
+	return fmt.Errorf("storage quota: %s: delete objects, give every control plane more memory, or raise Config.StorageQuota", usage)
 }
 
 // Metrics returns the gauges of docs/metrics.md.

@@ -45,6 +45,20 @@ func quota(offers []Offer, f floor) int64 {
 	return least
 }
 
+// limiters returns the names of the offers that allow the least, or nil if all allow the same.
+func limiters(names []string, offers []Offer, f floor) (least []string) {
+	for i, offer := range offers {
+		if quota([]Offer{offer}, f) == quota(offers, f) {
+			least = append(least, names[i])
+		}
+	}
+	if len(least) == len(offers) {
+		return nil
+	}
+	slices.Sort(least)
+	return least
+}
+
 // on returns the floor on a machine. It shrinks with the memory, as after a restore to a smaller one.
 func (f floor) on(memory int64) int64 {
 	if memory >= f.Memory {
@@ -80,6 +94,9 @@ func checkJoiner(joiner Offer, voters []Offer, used int64) error {
 	if len(voters) == 0 || joiner.Bytes != 0 || used <= defaultQuota(joiner.Memory) || joiner.Memory >= smallest-smallest/10 {
 		return nil
 	}
-	return fmt.Errorf("a memory limit of %d MiB is too small for the cluster's %d MiB of data: give the new control plane %d MiB, "+
-		"delete objects, or set its Config.StorageQuota", joiner.Memory>>20, used>>20, min(smallest, 4*used+fixedMemory)>>20+1)
+	// An offer has Go's soft limit, which the command line sets to seven eighths of the memory that the operator provides.
+	soft := min(smallest, 4*used+fixedMemory)>>20 + 1
+	return fmt.Errorf("a usable memory of %d MiB is too small for the cluster's %d MiB of data: give the new control plane %d MiB in its "+
+		"cgroup or machine (and %d MiB in GOMEMLIMIT, if that is set), delete objects, or set its Config.StorageQuota",
+		joiner.Memory>>20, used>>20, soft*8/7+1, soft)
 }

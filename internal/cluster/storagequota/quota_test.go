@@ -26,7 +26,8 @@ func TestRollingUpgrade(t *testing.T) {
 
 func TestCheckJoiner(t *testing.T) {
 	voters := []Offer{{Memory: 4096 * mib}, {Memory: 1024 * mib}}
-	require.ErrorContains(t, checkJoiner(Offer{Memory: 512 * mib}, voters, 100*mib), "give the new control plane 529 MiB")
+	require.ErrorContains(t, checkJoiner(Offer{Memory: 512 * mib}, voters, 100*mib), "give the new control plane 605 MiB")
+	require.NoError(t, checkJoiner(Offer{Memory: 605 * mib / 8 * 7}, voters, 100*mib), "the advice can be followed")
 	require.NoError(t, checkJoiner(Offer{Memory: 512 * mib}, voters, 90*mib))
 	require.NoError(t, checkJoiner(Offer{Memory: 1000 * mib}, voters, 900*mib), "a replacement joins a full cluster")
 	require.NoError(t, checkJoiner(Offer{Memory: 512 * mib, Bytes: -1}, voters, 100*mib))
