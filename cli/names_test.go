@@ -27,6 +27,8 @@ var (
 
 	ownedFlags = []struct{ command, name, shorthand string }{ // those of the root are persistent
 		{"server", "runtime", ""},
+		{"server", "ignore-newer-backups", ""},
+		{"", "year", "y"},
 		{"agent", "runtime", ""},
 		{"", "runtime", ""},
 		{"", "format", "o"},

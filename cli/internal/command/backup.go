@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,7 +19,9 @@ import (
 )
 
 func (p *Program) backupCommand() *cobra.Command {
-	return group("backup", "Save, list, verify and restore backups", p.backupSave(), p.backupList(), p.backupVerify(), p.backupRestore())
+	cmd := group("backup", "Save, list, verify and restore backups", p.backupSave(), p.backupList(), p.backupVerify(), p.backupRestore())
+	LaterCommands(cmd, p.backupDelete())
+	return cmd
 }
 
 func (p *Program) backupSave() *cobra.Command {
@@ -112,12 +115,12 @@ func (p *Program) backupList() *cobra.Command {
 		Example: p.example("$0 backup list", "$0 backup list /mnt/backups"),
 		Args:    arguments(0, 1),
 	}
-	var list adminapi.List[controlplane.StoredBackup]
+	var list adminapi.BackupList[controlplane.StoredBackup]
 	show := func() error {
 		return printResult(cmd, list, func(w io.Writer) {
-			fmt.Fprintln(w, "NAME\tTAKEN\tSIZE")
+			fmt.Fprintln(w, "NAME\tTAKEN\tSIZE\tCLUSTER")
 			for _, b := range list.Items {
-				fmt.Fprintf(w, "%s\t%s\t%s\n", b.Name, relative(b.Time), formatBytes(b.Bytes))
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", b.Name, relative(b.Time), formatBytes(b.Bytes), describeCluster(b.Cluster, list.Lineage))
 			}
 		})
 	}
@@ -150,6 +153,19 @@ func (p *Program) backupList() *cobra.Command {
 		return show()
 	}
 	return cmd
+}
+
+// describeCluster adds to a cluster's ID how it is related to the server's, if that is known.
+func describeCluster(id string, lineage []string) string {
+	switch {
+	case len(lineage) == 0:
+		return id
+	case id == lineage[len(lineage)-1]:
+		return id + " (this one)"
+	case slices.Contains(lineage, id):
+		return id + " (before a restore)"
+	}
+	return id + " (another)"
 }
 
 // backupInfo has the fields of controlplane.BackupInfo.

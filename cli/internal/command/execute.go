@@ -49,7 +49,8 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		err = unknownFlag(cmd, unknown.GetSpecifiedName())
 	}
-	fmt.Fprintf(root.ErrOrStderr(), "%s: %v\n", root.Name(), printableLines(err.Error()))
+	message := strings.TrimPrefix(err.Error(), root.Name()+": ") // the errors of the library begin with "keelson: "
+	fmt.Fprintf(root.ErrOrStderr(), "%s: %s\n", root.Name(), printableLines(message))
 	if _, usage := errors.AsType[usageError](err); usage || !started {
 		return 2
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -73,6 +74,10 @@ func (p *Program) connected(cmd *cobra.Command, run func(ctx context.Context, r 
 
 // remoteCommand is connected for a command that may also have the flag of withTimeout.
 func (p *Program) remoteCommand(cmd *cobra.Command, run func(ctx context.Context, r *remote, args []string) error) *cobra.Command {
+	LaterFlags(cmd, func(f *pflag.FlagSet) { // so that a script need not know which commands ask
+		f.BoolP("yes", "y", false, "do not ask for confirmation")
+		f.Lookup("yes").Hidden = true
+	})
 	return p.connected(cmd, func(ctx context.Context, r *remote, args []string) error {
 		timeout, _ := cmd.Flags().GetDuration("timeout") // 0 without the flag
 		if timeout < 0 {

@@ -152,6 +152,9 @@ func responseError(req *http.Request, resp *http.Response) error {
 	case resp.StatusCode == http.StatusNotFound && (!isStatus || strings.Contains(status.Message, "could not find the requested resource")):
 		status.Code, status.Reason = http.StatusNotFound, metav1.StatusReasonNotFound
 		status.Message = req.URL.Host + " does not serve " + req.URL.Path + ": it may run an older release"
+	case resp.StatusCode == http.StatusMethodNotAllowed && strings.Contains(req.URL.Path, "/keelson/v1/"):
+		status.Code, status.Reason = http.StatusMethodNotAllowed, metav1.StatusReasonMethodNotAllowed
+		status.Message = req.URL.Host + " does not serve " + req.Method + " " + req.URL.Path + ": it may run an older release"
 	case !isStatus:
 		return fmt.Errorf("%s %s: %s: %s", req.Method, req.URL.Redacted(), resp.Status, bytes.TrimSpace(data[:min(len(data), 200)]))
 	}

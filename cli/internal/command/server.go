@@ -21,6 +21,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // server is the command server, with the flags that are no field of the Config.
@@ -126,6 +127,11 @@ func (s *server) openAuditLog() (*os.File, error) {
 		}
 		if err != nil {
 			return nil, fmt.Errorf("--audit-policy: %w", err)
+		}
+	}
+	if dir := *s.Config.DataDir; dir != "" { // the log may be in it
+		if err := files.MkdirAll(dir, 0o700); err != nil {
+			return nil, fmt.Errorf("--data-dir: %w", err)
 		}
 	}
 	file, err := os.OpenFile(s.auditLog, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)

@@ -65,6 +65,11 @@ func (s *server) defineBackupFlags(f *pflag.FlagSet) {
 	}
 	Needs(f, "first-start", "restore-if-empty")
 	Needs(f, "restore", "data-dir")
+	LaterFlags(s.cmd, func(f *pflag.FlagSet) {
+		f.BoolVar(&b.IgnoreNewerBackups, "ignore-newer-backups", b.IgnoreNewerBackups,
+			"with --restore-if-empty, serve the data in --data-dir although the cluster has since run elsewhere")
+		Needs(f, "ignore-newer-backups", "restore-if-empty")
+	})
 }
 
 // passphraseFlag defines the flag for the passphrase of backups. It takes a file, since a value would be visible to every user of

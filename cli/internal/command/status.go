@@ -26,6 +26,8 @@ type report struct {
 	Quorum   bool       `json:"quorum"`
 	Machines []machines `json:"machines,omitempty"`
 	Problems []problem  `json:"problems"` // hides those of Status, which it includes
+
+	mayBeElecting bool // there was no time to wait for a quorum
 }
 
 // machines counts the nodes, or the agents of one kind.
@@ -54,7 +56,7 @@ The exit code is 1 if there is a problem other than a warning.`,
 		Example: p.example("$0 status", "$0 status -o json"),
 	}
 	return p.quick(withOutput(cmd), func(ctx context.Context, r *remote, _ []string) error {
-		s, err := r.report(ctx)
+		s, err := r.settledReport(ctx)
 		if err != nil {
 			return err
 		}
@@ -173,8 +175,7 @@ func (s *report) diagnose(now time.Time) {
 
 func (s *report) diagnoseMembers() {
 	if !s.Quorum {
-		s.fail("this member has no quorum, so nothing can be written",
-			`start or reconnect the other members; if they are permanently lost, stop this one and run "member recover"`)
+		s.fail("this member has no quorum, so nothing can be written", s.quorumAdvice())
 	}
 	voters := 0
 	for _, m := range s.Members {
@@ -197,7 +198,7 @@ func healthProblem(message string) problem {
 	if usage, _, found := strings.Cut(message, ": delete objects"); found {
 		return problem{Message: usage, Advice: "delete objects, or give every control plane more memory or a larger --storage-quota"}
 	}
-	return problem{Message: message, Advice: "see the server's log"}
+	return problem{Message: message, Advice: healthAdvice(message)}
 }
 
 func (s *report) fail(message, advice string) {
@@ -219,6 +220,9 @@ func (s *report) print(w io.Writer) {
 	}
 	if u := s.Storage; u != nil && u.QuotaBytes > 0 {
 		fmt.Fprintf(w, "Storage:\t%s of %s (%d%%)\n", formatBytes(u.UsedBytes), formatBytes(u.QuotaBytes), 100*u.UsedBytes/u.QuotaBytes)
+		if len(u.LimitedBy) > 0 {
+			fmt.Fprintf(w, "Quota set by:\t%s\n", strings.Join(u.LimitedBy, ", "))
+		}
 	} else if u != nil {
 		fmt.Fprintf(w, "Storage:\t%s, without a quota\n", formatBytes(u.UsedBytes))
 	}
@@ -228,6 +232,9 @@ func (s *report) print(w io.Writer) {
 	}
 	if b := s.Backups; b != nil && b.Error == "" {
 		fmt.Fprintf(w, "Last backup:\t%s\n", relative(b.Last))
+		if b.Cluster != "" {
+			fmt.Fprintf(w, "Cluster ID:\t%s\nNext restore:\t%s\n", b.Cluster, s.nextRestore())
+		}
 	}
 	for _, p := range s.Problems {
 		fmt.Fprintf(w, "\n%s: %s\n", map[bool]string{true: "Warning", false: "Problem"}[p.Warning], p.Message)

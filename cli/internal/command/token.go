@@ -110,6 +110,9 @@ A member is a further control plane, so its token gives access to everything.`,
 		if err := r.call(ctx, http.MethodPost, path, request, &token); err != nil {
 			return err
 		}
+		if args[0] != "member" {
+			token.Servers = r.joinServers(token.Servers)
+		}
 		return printResult(cmd, token, func(w io.Writer) { fmt.Fprintln(w, joinFlagsLine(token.Servers, token.CAHash, token.Token)) })
 	})
 }
