@@ -91,7 +91,7 @@ type Policy struct {
 	// 0 means no limit.
 	MaxStarts int32 `json:"maxStarts,omitempty"`
 
-	// GraceSeconds is how long the unit may take to stop. 0 means 10.
+	// GraceSeconds is how long the unit may take to stop: at most a day, or an hour if it is Exclusive. 0 means 10.
 	GraceSeconds int32 `json:"graceSeconds,omitempty"`
 
 	// ReportsReady means that the unit sets UnitStatus.Ready itself after each start, with Task.UpdateStatus.

@@ -89,12 +89,12 @@ type Config struct {
 	Kinds []*kind.Kind
 
 	// APIs adds built-in resources to those that are always served, in the form of keelson.Config.APIs. This package offers
-	// configmaps, secrets, certificatesigningrequests.certificates.k8s.io, endpoints and endpointslices.discovery.k8s.io, and serves
-	// none of them by default. Agents implies the first three, or all five if Member or DataDir is set too.
+	// configmaps, secrets, certificatesigningrequests.certificates.k8s.io, endpoints, endpointslices.discovery.k8s.io and resourcequotas,
+	// and serves none of them by default. Agents implies the first three, or the first five if Member or DataDir is set too.
 	APIs []string
 
 	// BuiltinControllers selects controllers by name, in the form of keelson.Config.BuiltinControllers. Nil means all whose
-	// kinds are served: garbage, namespace, clusterroleaggregation, bootstraptoken and certificate.
+	// kinds are served: garbage, namespace, clusterroleaggregation, bootstraptoken, certificate and resourcequota.
 	BuiltinControllers []string
 
 	// Admission are the application's admission plugins. They also see the control plane's own writes. One that reads uses
