@@ -138,7 +138,7 @@ func rolloutAwaits(set *anySet) (string, error) {
 		return "", nil
 	case progressing.Reason == agentapi.DeadlineExceeded:
 		return "", fmt.Errorf("the rollout has exceeded its progress deadline, and was stopped at %s\n"+
-			`Run "rollout undo", change the template, or run "rollout pause" and "rollout resume" to try again`, text)
+			`Run "rollout undo", change the template, or run "rollout pause" and "rollout resume" to try again`, printable(text))
 	case progressing.Reason == agentapi.Paused:
 		return `"rollout resume", at ` + text, nil
 	}
