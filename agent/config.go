@@ -105,6 +105,9 @@ func (c *Config) complete() error {
 	if err := c.id().Validate(); err != nil {
 		return fmt.Errorf("Object: %w", err)
 	}
+	if reserved := agentapi.Reserved(c.Object.GetLabels()); len(reserved) > 0 {
+		return fmt.Errorf("Object: the labels %s are reserved: only a token, an approval or an administrator sets them", reserved)
+	}
 	c.Object = c.Kind.Copy(c.Object)
 	if c.Ephemeral {
 		c.Object.SetLabels(labels.Merge(c.Object.GetLabels(), labels.Set{agentapi.EphemeralLabel: "true"}))

@@ -21,6 +21,8 @@
 // one, whose certificates then stop working. Deleting an agent's object does not revoke its certificates: to shut an agent out,
 // pass its user to ControlPlane.Revoke. Its Run then returns [ErrRevoked].
 //
+// To restrict who joins and as what, see [Enrollment], [TokenLimits] and [ReservedLabelPrefix].
+//
 // # Permissions
 //
 // An agent may create its own object, read it and write its status. It may read the units that are bound to it, list and

@@ -339,6 +339,29 @@ func TestReservedLabelsAreNotInherited(t *testing.T) {
 	})
 }
 
+func TestReservedLabelsBelongToTheMachineThatGotThem(t *testing.T) {
+	inDepot(t, nil, func(t *testing.T, d *depot) {
+		a, b := d.enroll("a", ""), d.enroll("b", "")
+		require.NoError(t, errOf(client.For(d.Client(), machines).Mutate(t.Context(), "", "a", func(m *machine) error {
+			m.Annotations[agentapi.InstanceAnnotation] = "predecessor" // as a takeover under 81e41234 leaves it
+			return nil
+		})))
+		d.label("a", trustLabel, "prod")
+		a.Crash()
+		b.Crash()
+		d.Advance(2 * timeout)
+		a.Restart()
+		require.Equal(t, "prod", d.readyLabels("a")[trustLabel])
+
+		b = d.enroll("b", d.token(agent.TokenLimits{Labels: prodTrust}))
+		d.label("b", trustLabel, "high")
+		b.Crash()
+		d.Advance(2 * timeout)
+		b.Restart()
+		require.Equal(t, "high", d.readyLabels("b")[trustLabel])
+	})
+}
+
 func TestReservedLabelsOutlastAnEphemeralObject(t *testing.T) {
 	inDepot(t, nil, func(t *testing.T, d *depot) {
 		cfg := d.config("a", d.token(agent.TokenLimits{Labels: prodTrust}))

@@ -54,6 +54,9 @@ func (p *Pools) mutate(ctx context.Context, r *admission.Request) error {
 		p.completeLease(r, lease)
 	}
 	p.conferLabels(r)
+	if err := p.noteLabeled(ctx, r); err != nil {
+		return err
+	}
 	return p.inheritDrain(ctx, r)
 }
 

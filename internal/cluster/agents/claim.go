@@ -48,7 +48,7 @@ func (e *Enrollments) admit(ctx context.Context, c *candidate, d agent.Decision,
 			return err
 		}
 	}
-	_, err = client.Transact(ctx, e.client, writes...)
+	_, err = client.Transact(context.WithValue(ctx, ownWrite{}, true), e.client, writes...)
 	switch {
 	case apierrors.IsNotFound(err) || apierrors.IsAlreadyExists(err):
 		return apierrors.NewConflict(c.pool.Kind.GroupResource(), c.id.Name, err)

@@ -28,6 +28,23 @@ func (p *Pools) conferLabels(r *admission.Request) {
 	}
 }
 
+// noteLabeled records whose the first reserved labels on an existing object are. An earlier release may have registered it, or have given
+// its name to another machine.
+func (p *Pools) noteLabeled(ctx context.Context, r *admission.Request) error {
+	if r.Old == nil || r.Object == nil || r.Subresource != "" || r.Kind.Namespaced {
+		return nil
+	}
+	first := len(agentapi.Reserved(r.Object.GetLabels())) > 0 && len(agentapi.Reserved(r.Old.GetLabels())) == 0
+	if !first || !p.Has(r.Kind) || ctx.Value(ownWrite{}) != nil { // a claim changes the Lease in the same transaction
+		return nil
+	}
+	lease, err := p.leases().Get(ctx, agentapi.LeaseNamespace, p.of(r.Kind.String()).leaseName(r.Name))
+	if err == nil {
+		r.Object.SetAnnotations(with(r.Object.GetAnnotations(), agentapi.InstanceAnnotation, agentapi.ID{Instance: holder(lease)}.Origin()))
+	}
+	return client.IgnoreNotFound(err)
+}
+
 // restrictReserved denies the writes by which an agent would get reserved labels that are not its own.
 func (p *pool) restrictReserved(ctx context.Context, r *admission.Request, id agentapi.ID) (denial string, err error) {
 	if _, ok := r.Object.(*coordinationv1.Lease); ok && r.Namespace == agentapi.LeaseNamespace && r.Name == id.Lease() {

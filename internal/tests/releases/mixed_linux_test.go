@@ -28,6 +28,7 @@ var mixedCases = []struct {
 	{"rollout", setsRollOut},
 	{"old_client", oldClientLosesNothing},
 	{"last_stop", lastStopSurvivesOldWriters},
+	{"limited_token", tokenLimitsAreNeverIgnored},
 	{"agent_upgrade", agentIsUpgradedAndRolledBack},
 }
 
