@@ -16,10 +16,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// resumeTimeout is how long a restart waits for certificates from a control plane that responds, before it leaves that to Run.
+// resumeTimeout is how long the work on the disk waits for certificates from a control plane that responds.
 const resumeTimeout = 10 * time.Second
 
-// resume opens a directory that has joined before. It makes one short attempt to get what is missing, and fails only because of what a
+// resume opens a directory that has joined before. It makes one attempt to get what is missing, and fails only because of what a
 // control plane responds.
 func (id *Identity) resume(ctx context.Context) error {
 	if id.trusts() && id.cfg.Token == "" && id.own.Valid() && id.canServe() {
@@ -53,10 +53,14 @@ func (id *Identity) enrollOnce(ctx context.Context) error {
 }
 
 func (id *Identity) resumeOnline(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, resumeTimeout)
-	defer cancel()
-	err := id.replaceCertificates(limited)
-	if id.cfg.Joiner.WorksOffline || isOutage(err) || limited.Err() != nil || id.waitsOut(err) {
+	if id.cfg.Joiner.WorksOffline {
+		limited, cancel := context.WithTimeout(ctx, resumeTimeout)
+		defer cancel()
+		_ = id.replaceCertificates(limited) // Run tries again, and logs why it fails
+		return ctx.Err()
+	}
+	err := id.replaceCertificates(ctx)
+	if isOutage(err) || errors.Is(err, context.DeadlineExceeded) || id.waitsOut(err) {
 		return ctx.Err()
 	}
 	return err
