@@ -132,7 +132,11 @@ func (h *runHistory) fail(r *run) {
 	if len(h.detours) < maxAvoided {
 		h.detours[r.agent] = h.starts + min(s.length, maxSamples)
 	}
-	if !h.barred[r.agent].Until.After(r.ended) && h.review(r.agent, r.ended) == suspected {
+	if h.barred[r.agent].Until.After(r.ended) {
+		return
+	}
+	// An agent that has been closed stays under suspicion while the others happen to have failures too.
+	if verdict := h.review(r.agent, r.ended); verdict == suspected || verdict == blameless && s.closures > 0 {
 		h.barred[r.agent] = agentapi.Closure{Until: r.ended.Add(pause)}
 	}
 }
