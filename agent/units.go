@@ -94,6 +94,7 @@ type Offer struct {
 	Resources Resources
 
 	// Labels are matched by Needs.Selector, in addition to the labels of the agent's object, which take precedence.
+	// They cannot begin with ReservedLabelPrefix.
 	Labels map[string]string
 
 	// Taints keep away the units that do not tolerate them.

@@ -27,6 +27,8 @@ type report struct {
 	Machines []machines `json:"machines,omitempty"`
 	Problems []problem  `json:"problems"` // hides those of Status, which it includes
 
+	HeldEnrollments []string `json:"heldEnrollments,omitempty"` // the names that they ask for
+
 	mayBeElecting bool // there was no time to wait for a quorum
 }
 
@@ -89,6 +91,12 @@ func (r *remote) report(ctx context.Context) (*report, error) {
 		return s, nil
 	}
 	kinds := r.agentKinds()
+	if len(kinds) > 0 {
+		held, _ := r.heldEnrollments(ctx) // only administrators see them, and only at a member that knows them
+		for _, e := range held.Items {
+			s.HeldEnrollments = append(s.HeldEnrollments, e.Name)
+		}
+	}
 	if r.Pods {
 		kinds = append(kinds, kind.Node.Kind())
 	}
@@ -151,6 +159,9 @@ func (s *report) diagnose(now time.Time) {
 			s.fail(fmt.Sprintf("%s that are not ready: %s", m.Resource, abbreviate(m.withOfflineTimes(m.NotReady))),
 				"check that they run and reach the API, or delete the objects of those that are permanently gone")
 		}
+	}
+	if len(s.HeldEnrollments) > 0 {
+		s.warn("enrollments that are held: "+abbreviate(s.HeldEnrollments), `see "enrollment list", and approve or deny them`)
 	}
 	for _, c := range s.Certificates {
 		if c.Due {
