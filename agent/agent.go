@@ -56,6 +56,7 @@ type Agent struct {
 	machine     string                // see machineFile
 	process     string                // see ExtendedStatus.Process
 	cloned      atomic.Bool           // Run is about to return ErrCloned, so nothing is reported
+	announced   *latch                // this process has written its Lease
 	leaseWanted atomic.Pointer[latch] // see confirmLease
 
 	supervisors  []*supervisor
@@ -86,7 +87,7 @@ func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{
 		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1), tunnelWanted: make(chan struct{}, 1),
 		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(),
-		hurried: newLatch(), stopping: newLatch(),
+		hurried: newLatch(), stopping: newLatch(), announced: newLatch(),
 	}
 	if err := a.join(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())

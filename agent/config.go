@@ -29,7 +29,7 @@ type Config struct {
 	Token string
 
 	// DataDir holds the agent's certificates, in the subdirectory pki. It is created with mode 0700. The file agent.lock in it
-	// is locked from Join until Run returns or Close is called.
+	// is locked from Join until Run returns or Close is called. It also has the machine's ID, so it must not be part of a machine image.
 	DataDir string
 
 	// Kind is the cluster-scoped kind of the agent's own object.

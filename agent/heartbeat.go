@@ -225,6 +225,7 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 	if h.awaited != nil {
 		h.awaited.set()
 	}
+	h.announced.set()
 	h.registered, h.writer, h.awaited = true, writer, nil
 	h.renewed, h.written, h.reported = now.UnixMicro(), now.Time, state
 	if state.Reason == agentapi.Leaving {

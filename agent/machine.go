@@ -32,3 +32,17 @@ func (a *Agent) loadMachineID() string {
 	}
 	return id
 }
+
+// awaitAnnouncement holds back a unit that has never run on this machine, until the control plane knows the machine's ID. It may have been
+// bound to another machine with the same certificate.
+func (w *worker) awaitAnnouncement() {
+	if w.agent.announced.isSet() {
+		return
+	}
+	if _, err := os.Stat(w.dir); err != nil {
+		select {
+		case <-w.agent.announced.done:
+		case <-w.wanted.Done():
+		}
+	}
+}

@@ -139,6 +139,7 @@ func (w *worker) work(ctx context.Context) {
 
 // execute runs and restarts the unit until it ends or is interrupted.
 func (w *worker) execute() outcome {
+	w.awaitAnnouncement()
 	w.awaitPredecessors()
 	if err := w.createWorkDir(); err != nil { // the machine's fault, which must not fail one unit after the other
 		w.log.Warn("returning the unit to the queue", zap.Error(err))
