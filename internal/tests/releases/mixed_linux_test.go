@@ -29,6 +29,7 @@ var mixedCases = []struct {
 	{"old_client", oldClientLosesNothing},
 	{"last_stop", lastStopSurvivesOldWriters},
 	{"limited_token", tokenLimitsAreNeverIgnored},
+	{"clone", aCloneExits},
 	{"agent_upgrade", agentIsUpgradedAndRolledBack},
 }
 
