@@ -23,7 +23,8 @@ func (f *fleet) limit(name corev1.ResourceName, amount string, scopes ...corev1.
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", GenerateName: "q"},
 		Spec:       corev1.ResourceQuotaSpec{Hard: corev1.ResourceList{name: resource.MustParse(amount)}, Scopes: scopes},
 	}
-	return f.cp.Client().Do(f.t.Context(), &client.Request{Verb: client.Create, Kind: kind.ResourceQuota.Kind(), Namespace: "default", Object: q})
+	request := &client.Request{Verb: client.Create, Kind: kind.ResourceQuota.Kind(), Namespace: "default", Object: q}
+	return f.cp.Client().Do(f.t.Context(), request)
 }
 
 func TestResourceQuotaCountsUnits(t *testing.T) {
