@@ -81,6 +81,7 @@ type observed struct {
 	reported bool              // the last status was written, or could not be
 	tornDown bool              // the volumes and the cgroup of the ended pod are removed
 	freed    bool              // the disk that the ended pod held was given back
+	unheld   bool              // cleaning was tried, and no driver has a volume or a device of the pod any more
 	cleaned  bool              // nothing of the pod is left on the node
 	deleted  bool              // the API was told to forget the pod
 }

@@ -91,6 +91,29 @@ func claimFor(n *node, pod *corev1.Pod) {
 	})
 }
 
+func TestADeletedPodStaysUntilItsDevicesAreReleased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fake := runtimetest.New(runtimetest.Config{})
+		n := newNodeOn(t, fake, &injecting{registry: &registry{Runtime: fake}, got: map[string]*runtimeapi.ContainerConfig{}})
+		restartWith := func(drivers map[string]devices.Driver) {
+			n.stop()
+			n.drivers = drivers
+			n.start()
+		}
+		driver := &gpus{cp: n.cp}
+		restartWith(map[string]devices.Driver{"gpu.example.com": driver})
+		claimFor(n, n.run(podOf("web", usesClaim)))
+		n.wait("web", ready)
+		restartWith(nil)
+		controllertest.Delete(n.cp, kind.Pod, "default", "web")
+		time.Sleep(2 * time.Minute)
+		require.NotNil(t, controllertest.Get(n.cp, kind.Pod, "default", "web").DeletionTimestamp)
+		restartWith(map[string]devices.Driver{"gpu.example.com": driver})
+		controllertest.WaitGone(n.cp, kind.Pod, "default", "web")
+		require.Len(t, driver.released(), 1)
+	})
+}
+
 func TestDevicesGetIntoContainers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := runtimetest.New(runtimetest.Config{Behave: func(p runtimetest.Process) runtimetest.Behavior { return runtimetest.Behavior{TermCode: 0} }})
@@ -99,7 +122,7 @@ func TestDevicesGetIntoContainers(t *testing.T) {
 		driver := &gpus{cp: n.cp}
 		claimFor(n, n.run(podOf("web", usesClaim)))
 		time.Sleep(time.Minute)
-		require.Contains(t, said(n), "driver gpu.example.com is neither in the agent's DeviceDrivers nor has it registered")
+		require.Contains(t, said(n), "driver gpu.example.com is not registered on this node")
 
 		n.stop()
 		n.drivers = map[string]devices.Driver{"gpu.example.com": driver}

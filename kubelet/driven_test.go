@@ -236,14 +236,42 @@ func TestPodsOutliveTheirDriver(t *testing.T) {
 
 		controllertest.Delete(d.cp, kind.Pod, "default", "web")
 		time.Sleep(time.Minute)
-		require.Contains(t, said(d.node), "CSI driver csitest.example.com is neither in the agent's CSIDrivers nor has it registered")
+		require.Contains(t, said(d.node), "CSI driver csitest.example.com is not registered on this node")
 		require.NotEmpty(t, d.inUse(), "it is still mounted")
+		require.NotNil(t, controllertest.Get(d.cp, kind.Pod, "default", "web").DeletionTimestamp)
 		d.stop()
 		d.csi = own
 		d.start()
 		time.Sleep(time.Minute)
 		d.clean()
 	})
+}
+
+func TestADeletedPodStaysUntilItsVolumesAreReleased(t *testing.T) {
+	for _, method := range []string{"NodeUnpublishVolume", "NodeUnstageVolume"} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDriven(t, csitest.Config{})
+			d.attach(d.volume("data", ""), "data")
+			d.run(using("web", "data", ""))
+			d.wait("web", ready)
+			d.storage.SetFault(func(_ context.Context, call csitest.Call, _ bool) error {
+				if call.Method == method {
+					return fmt.Errorf("%s: target is busy", method)
+				}
+				return nil
+			})
+			for range 2 { // The deletion of a namespace repeats the request.
+				controllertest.Delete(d.cp, kind.Pod, "default", "web")
+				time.Sleep(2 * time.Minute)
+				require.NotNil(t, controllertest.Get(d.cp, kind.Pod, "default", "web").DeletionTimestamp)
+				d.stop()
+				d.start()
+			}
+			d.storage.SetFault(nil)
+			controllertest.WaitGone(d.cp, kind.Pod, "default", "web")
+			d.clean()
+		})
+	}
 }
 
 func TestPodsThatGoWithoutAnAgent(t *testing.T) {

@@ -353,8 +353,8 @@ func (m *machine) terminate(d *desired, o *observed, now time.Time) action {
 	if !d.gone && !o.reported {
 		return action{verb: actReport}
 	}
-	_, tried := o.retries[stepClean]
-	if !o.cleaned && (!tried || d.gone || o.deleted) {
+	// Once the object is gone, its volumes may be deleted and its devices reallocated. Other leftovers need not keep it.
+	if !o.cleaned && (!o.unheld || d.gone || o.deleted) {
 		return gated(o, stepClean, now, action{verb: actClean})
 	}
 	if !d.gone && !o.deleted {

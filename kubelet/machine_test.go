@@ -231,7 +231,11 @@ func TestNext(t *testing.T) {
 		"deleted, at rest":      {pod: deleted, want: "report"},
 		"deleted, reported":     {pod: deleted, observe: func(o *observed) { o.reported = true }, want: "clean"},
 		"deleted, clean":        {pod: deleted, observe: func(o *observed) { o.reported, o.cleaned = true, true }, want: "delete"},
+		"deleted, a driver fails": {pod: deleted, observe: func(o *observed) {
+			o.reported, o.retries[stepClean] = true, retry{until: epoch.Add(-time.Hour)}
+		}, want: "clean"},
 		"deleted, cleaning fails": {pod: deleted, observe: func(o *observed) {
+			o.unheld = true
 			o.reported, o.retries[stepClean] = true, retry{until: epoch.Add(time.Second)}
 		}, want: "delete"},
 		"deleted and told":   {pod: deleted, observe: func(o *observed) { o.reported, o.cleaned, o.deleted = true, true, true }, want: "wait"},

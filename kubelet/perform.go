@@ -188,7 +188,9 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		return func(w *worker) { w.observed.reported = true }
 	case actClean:
 		err := k.clean(ctx, pod, view)
+		held := slices.Contains(k.csi.Pods(), pod.UID) || slices.Contains(k.devices.Pods(), pod.UID)
 		return func(w *worker) {
+			w.observed.unheld = !held
 			w.settle(ctx, pod, stepClean, "", err)
 			if w.observed.cleaned = err == nil; w.observed.cleaned {
 				w.observed.containers = nil

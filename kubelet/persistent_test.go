@@ -87,7 +87,7 @@ func TestVolumesThatCantBeMounted(t *testing.T) {
 		n := newNode(t, runtimetest.New(runtimetest.Config{}))
 		controllertest.WaitFor(n.cp, kind.Node, "", "n1", func(*corev1.Node) bool { return true })
 		cases := map[string]struct{ source, why string }{
-			"theirs":    {`csi: {driver: ebs.csi.aws.com, volumeHandle: vol-1}`, "CSI driver ebs.csi.aws.com is neither in the agent's CSIDrivers nor has it registered"},
+			"theirs":    {`csi: {driver: ebs.csi.aws.com, volumeHandle: vol-1}`, "CSI driver ebs.csi.aws.com is not registered on this node"},
 			"elsewhere": {`csi: {driver: local.keelson.dev, volumeHandle: pvc-1, volumeAttributes: {node: n2}}`, `its data are on node "n2"`},
 			"escape":    {`csi: {driver: local.keelson.dev, volumeHandle: ../logs, volumeAttributes: {node: n1}}`, "want a name, not a path"},
 			"block":     {`volumeMode: Block, hostPath: {path: /dev/sdb}`, "only CSI drivers give block devices to containers"},

@@ -130,7 +130,7 @@ func (d *Drivers) driver(ctx context.Context, name string) (*connection, error) 
 	if d.own[name] != nil && err != nil {
 		return nil, err
 	}
-	return nil, errors.Join(fmt.Errorf("CSI driver %s is neither in the agent's CSIDrivers nor has it registered: there is no socket of it in %s", name, d.watcher.Dir()), err)
+	return nil, errors.Join(fmt.Errorf("CSI driver %s is not registered on this node (no socket in %s)", name, d.watcher.Dir()), err)
 }
 
 // Can reports whether the named driver has a capability.

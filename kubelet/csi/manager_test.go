@@ -195,7 +195,7 @@ func TestDriversThatFail(t *testing.T) {
 	require.ErrorContains(t, agent.Mount(t.Context(), "pod", v, false, details), "CSI driver csitest.example.com: NodeStageVolume: rpc error: code = Internal desc = it panicked: not yet")
 	require.NoError(t, agent.Release(t.Context(), "pod"))
 	v.Driver = "other.example.com"
-	require.ErrorContains(t, agent.Mount(t.Context(), "pod", v, false, details), "CSI driver other.example.com is neither in the agent's CSIDrivers nor has it registered")
+	require.ErrorContains(t, agent.Mount(t.Context(), "pod", v, false, details), "CSI driver other.example.com is not registered on this node")
 	require.NoError(t, agent.Release(t.Context(), "pod"), "nothing was asked of it")
 	m.clean(agent)
 

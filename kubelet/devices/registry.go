@@ -50,7 +50,7 @@ func (r *Registry) Driver(ctx context.Context, name string) (Driver, error) {
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("driver %s is neither in the agent's DeviceDrivers nor has it registered: there is no socket of it in %s", name, r.watcher.Dir())
+	return nil, fmt.Errorf("driver %s is not registered on this node (no socket in %s)", name, r.watcher.Dir())
 }
 
 // Connected returns the sorted names of the registered drivers, except those that no longer accept connections: a driver that

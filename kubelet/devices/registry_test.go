@@ -80,7 +80,7 @@ func TestRegistry(t *testing.T) {
 	defer func() { require.NoError(t, r.Close()) }()
 	ctx := t.Context()
 	_, err = r.Driver(ctx, "gpu.example.com")
-	require.ErrorContains(t, err, "driver gpu.example.com is neither in the agent's DeviceDrivers nor has it registered")
+	require.ErrorContains(t, err, "driver gpu.example.com is not registered on this node")
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "r"), 0o700))
 
 	gpu := &plugin{info: &registration.PluginInfo{Type: registration.DRAPlugin, Name: "gpu.example.com", SupportedVersions: []string{"v1beta1.DRAPlugin", drav1.DRAPluginService}}}
@@ -122,5 +122,5 @@ func TestRegistry(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join(dir, "r/gpu-2.sock")))
 	require.NoError(t, r.Scan(ctx))
 	_, err = r.Driver(ctx, "gpu.example.com")
-	require.ErrorContains(t, err, "nor has it registered")
+	require.ErrorContains(t, err, "is not registered on this node")
 }
