@@ -25,7 +25,7 @@ type UnitStatus struct {
 	AgentLost bool `json:"agentLost,omitempty"`
 
 	// Reason and Message explain the latest stop, such as Error, Preempted or AgentLost, until the unit is placed or started again.
-	// See LastStop.
+	// See LastStop. If a waiting unit would not fit even on idle agents, Message also says why, and Reason defaults to Unschedulable.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
 
