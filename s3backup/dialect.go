@@ -3,13 +3,12 @@ package s3backup
 import (
 	"context"
 	"crypto/fips140"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
@@ -23,7 +22,7 @@ func adapt(client *s3.Client, bucket string) *s3.Client {
 			o.APIOptions = append(o.APIOptions, addContentMD5)
 		}
 		if o.BaseEndpoint != nil {
-			o.HTTPSignerV4 = portableSigner{o.HTTPSignerV4}
+			o.APIOptions = append(o.APIOptions, signPortably)
 		}
 	})
 }
@@ -36,19 +35,27 @@ func addContentMD5(stack *middleware.Stack) error {
 	return smithyhttp.AddContentChecksumMiddleware(stack)
 }
 
-// portableSigner leaves Accept-Encoding out of the signature, because Google's front end rewrites it
+// signPortably leaves Accept-Encoding out of the signature, because Google's front end rewrites it
 // (https://github.com/aws/aws-sdk-go-v2/issues/1816). It also drops the SDK's parameter x-id, which several services reject.
-type portableSigner struct{ s3.HTTPSignerV4 }
-
-func (s portableSigner) SignHTTP(
-	ctx context.Context, credentials aws.Credentials, r *http.Request, payloadHash, service, region string, now time.Time,
-	options ...func(*v4.SignerOptions),
-) error {
-	parameters := slices.DeleteFunc(strings.Split(r.URL.RawQuery, "&"), func(p string) bool { return strings.HasPrefix(p, "x-id=") })
-	r.URL.RawQuery = strings.Join(parameters, "&")
-	if encoding := r.Header.Get("Accept-Encoding"); encoding != "" {
+func signPortably(stack *middleware.Stack) error {
+	before := editRequest("KeelsonBeforeSigning", func(r *http.Request) {
+		parameters := slices.DeleteFunc(strings.Split(r.URL.RawQuery, "&"), func(p string) bool { return strings.HasPrefix(p, "x-id=") })
+		r.URL.RawQuery = strings.Join(parameters, "&")
 		r.Header.Del("Accept-Encoding")
-		defer r.Header.Set("Accept-Encoding", encoding) // without it, net/http would ask for gzip and decompress the response
-	}
-	return s.HTTPSignerV4.SignHTTP(ctx, credentials, r, payloadHash, service, region, now, options...)
+	})
+	after := editRequest("KeelsonAfterSigning", func(r *http.Request) {
+		r.Header.Set("Accept-Encoding", "identity") // without it, net/http would ask for gzip and decompress the response
+	})
+	return errors.Join(stack.Finalize.Insert(before, "Signing", middleware.Before), stack.Finalize.Insert(after, "Signing", middleware.After))
+}
+
+func editRequest(id string, edit func(*http.Request)) middleware.FinalizeMiddleware {
+	return middleware.FinalizeMiddlewareFunc(id, func(
+		ctx context.Context, in middleware.FinalizeInput, next middleware.FinalizeHandler,
+	) (middleware.FinalizeOutput, middleware.Metadata, error) {
+		if r, ok := in.Request.(*smithyhttp.Request); ok {
+			edit(r.Request)
+		}
+		return next.HandleFinalize(ctx, in)
+	})
 }
