@@ -177,24 +177,32 @@ func TestFailingJobsCloseNoGoodAgent(t *testing.T) {
 	}
 }
 
+var replicatedJobs = kind.Must(agent.DefineSet[jobSpec](jobs.Kind(), "JobSet"))
+
+func withReplicatedJobs(cfg *controlplane.Config) {
+	cfg.Kinds = append(cfg.Kinds, replicatedJobs.Kind())
+	cfg.Agents[0].Runs[0] = agent.Units[*job]{Kind: jobs, Needs: needsOf, Sets: replicatedJobs.Kind()}
+}
+
+// replicate creates a set, and gives it ten seconds.
+func (f *farm) replicate(name string, replicas int32, spec jobSpec) {
+	set := replicatedJobs.New()
+	set.Namespace, set.Name = "default", name
+	set.Spec.Replicas, set.Spec.Template.Spec = &replicas, spec
+	_, err := client.For(f.cp.Client(), replicatedJobs).Create(f.t.Context(), set)
+	require.NoError(f.t, err)
+	pass(10 * time.Second)
+}
+
 func TestReplicasLeaveABrokenAgent(t *testing.T) {
-	sets := kind.Must(agent.DefineSet[jobSpec](jobs.Kind(), "JobSet"))
 	for _, restart := range []agent.RestartPolicy{"", agent.Always} {
 		inFarm(t, func(t *testing.T, f *farm) {
 			f.sizedHost("a", 10)
 			f.sizedHost("b", 10)
 			f.sizedHost("broken", 10)
-			set := sets.New()
-			set.Namespace, set.Name = "default", "web"
-			set.Spec.Replicas, set.Spec.Template.Spec = new(int32(6)), withPolicy(agent.Policy{Restart: restart})
-			_, err := client.For(f.cp.Client(), sets).Create(t.Context(), set)
-			require.NoError(t, err)
-			pass(10 * time.Second)
+			f.replicate("web", 6, withPolicy(agent.Policy{Restart: restart}))
 			require.Equal(t, 6, f.countPhases()[agent.Running], restart)
-		}, func(cfg *controlplane.Config) {
-			cfg.Kinds = append(cfg.Kinds, sets.Kind())
-			cfg.Agents[0].Runs[0] = agent.Units[*job]{Kind: jobs, Needs: needsOf, Sets: sets.Kind()}
-		})
+		}, withReplicatedJobs)
 	}
 }
 

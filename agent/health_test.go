@@ -99,6 +99,27 @@ func TestFullDiskTakesNoUnitsAndKeepsItsOwn(t *testing.T) {
 	})
 }
 
+func TestReplicasOutlastARestartAndAFullDisk(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.host("a")
+		f.replicate("web", 2, jobSpec{Lingers: 2, Needs: agent.Needs{Policy: agent.Policy{Restart: agent.Always}}})
+		before, err := f.jobs().List(t.Context())
+		require.NoError(t, err)
+		require.Len(t, before.Items, 2)
+		f.host("b")
+		var full atomic.Bool
+		f.restartWithDisk(a, &full)
+		full.Store(true)
+		pass(time.Minute)
+		f.restartWithDisk(a, &full)
+		f.replicate("more", 1, jobSpec{})
+		for _, j := range before.Items {
+			f.requireState(j.Name, agent.Running, "a")
+			require.Equal(t, j.Status.Fence, f.job(j.Name).Status.Fence)
+		}
+	}, withReplicatedJobs)
+}
+
 func TestLogResumesAfterAFullDiskAndAnOutage(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		var full atomic.Bool
