@@ -35,12 +35,17 @@ func tokenLimitsAreNeverIgnored(c *mixedCluster) {
 		require.True(t, agent.Ready(machine))
 		require.Equal(t, "prod", machine.Labels[label])
 	})
-	limited.stop(c.t)
+	c.dismiss(limited, "limited")
+}
+
+// dismiss stops an ephemeral agent, and waits until it has no units.
+func (c *mixedCluster) dismiss(d *daemon, name string) {
+	d.stop(c.t)
 	eventually(c.t, func(t *assert.CollectT) { // the checks that follow count the units of a per-agent set
 		tasks, err := client.For(c.client(), api.Tasks).List(c.t.Context())
 		require.NoError(t, err)
 		for _, task := range tasks.Items {
-			require.NotEqual(t, "limited", task.Annotations[agentapi.AgentAnnotation])
+			require.NotEqual(t, name, task.Annotations[agentapi.AgentAnnotation])
 		}
 	})
 }
