@@ -46,7 +46,9 @@ func signPortably(stack *middleware.Stack) error {
 	after := editRequest("KeelsonAfterSigning", func(r *http.Request) {
 		r.Header.Set("Accept-Encoding", "identity") // without it, net/http would ask for gzip and decompress the response
 	})
-	return errors.Join(stack.Finalize.Insert(before, "Signing", middleware.Before), stack.Finalize.Insert(after, "Signing", middleware.After))
+	return errors.Join(
+		stack.Finalize.Insert(before, "Signing", middleware.Before),
+		stack.Finalize.Insert(after, "Signing", middleware.After))
 }
 
 func editRequest(id string, edit func(*http.Request)) middleware.FinalizeMiddleware {
