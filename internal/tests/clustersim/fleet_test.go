@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,7 +32,7 @@ func TestAgents(t *testing.T) {
 	for _, f := range fleetFaults {
 		require.Positive(t, totals[f.name], "%d seeds never covered: %s", done, f.name)
 	}
-	for _, name := range fleetEffects {
+	for _, name := range slices.Concat(fleetEffects, machineEffects) {
 		require.Positive(t, totals[name], "%d seeds never covered: %s", done, name)
 	}
 }
@@ -67,10 +68,21 @@ const (
 	heldByQuota    = "unit held by the quota"
 	gangStarted    = "unit of a gang started"
 	stoppedFor     = "unit stopped: "
+
+	cloneFound     = "agent found that it is a clone"
+	successorBound = "unit started again on a successor"
+	exitedAtOnce   = "unit exited at once on a broken machine"
+	fullDiskUsed   = "agent found its disk full"
+	expiredOffline = "certificate expired offline"
+	wrongClockRead = "agent read a wrong clock"
+	agentDrained   = "agent drained"
+	dataKept       = "unit found its data after a restart of the agent"
 )
 
+var machineEffects = []string{cloneFound, successorBound, exitedAtOnce, fullDiskUsed, expiredOffline, wrongClockRead, agentDrained}
+
 var fleetEffects = []string{
-	exclusiveMoved, frozenOverlap, allowedOverlap, offlineStart, responseLost, nameTaken, heldByQuota, gangStarted,
+	exclusiveMoved, frozenOverlap, allowedOverlap, offlineStart, responseLost, nameTaken, heldByQuota, gangStarted, dataKept,
 	stoppedFor + "Preempted", stoppedFor + "SessionExpired", stoppedFor + "Canceled", stoppedFor + "Suspended", stoppedFor + "Deleted",
 	stoppedFor + "Evicted", stoppedFor + "SpecChanged", stoppedFor + "AgentStopped", stoppedFor + "AgentLeft",
 }
@@ -79,6 +91,9 @@ var fleetEffects = []string{
 type fleet struct {
 	*simulation
 	timeout, reserveAfter time.Duration // of the members that start from now on
+	lifetime              time.Duration // of certificates; 0 means that none expires
+	decisionAge           time.Duration // how old the state can be on which a decision to stop a unit rests
+	limits                setLimits
 
 	servers   [3]server
 	machines  []*machine // a name that was taken over has several
@@ -94,10 +109,17 @@ type fleet struct {
 
 func newFleet(s *simulation) *fleet {
 	s.net = newNetwork(s, pick(s.rand, time.Millisecond, 5*time.Millisecond))
-	return &fleet{
-		simulation: s, history: newUnitHistory(s),
+	f := &fleet{
+		simulation: s, history: newUnitHistory(s), decisionAge: 20 * time.Second,
 		timeout: pick[time.Duration](s.rand, 4, 8, 8, 20) * time.Second, reserveAfter: pick(s.rand, 0, 0, 10*time.Second),
 	}
+	limits := []setLimits{{surge: 1, unavailable: 1}, {surge: 1}, {unavailable: 1}, {surge: 2, unavailable: 1}}
+	f.limits = limits[s.seed%uint64(len(limits))]
+	f.limits.minReadySeconds = s.rand.Int32N(2)
+	if s.rand.IntN(3) == 0 || f.firstFault().name == expiryFault.name {
+		f.lifetime = shortLifetime
+	}
+	return f
 }
 
 // run starts the members and the agents, takes the steps until one fails, and stops everything.
@@ -120,7 +142,7 @@ func (f *fleet) run(steps ...func()) {
 }
 
 func (f *fleet) startFleet() {
-	f.notef("the timeout is %v, and ReserveAfter is %v", f.timeout, f.reserveAfter)
+	f.notef("the timeout is %v, ReserveAfter is %v, and CertificateLifetime is %v", f.timeout, f.reserveAfter, f.lifetime)
 	for i := range f.servers {
 		f.servers[i] = server{fleet: f, name: fmt.Sprint("member-", i+1), host: memberHosts[i], dir: f.newDir()}
 	}

@@ -73,7 +73,10 @@ func (f *fleet) agentsReady(ctx context.Context) error {
 	return nil
 }
 
-func takesUnits(w *worker) bool { return agent.Ready(w) && w.Labels[agentapi.DrainingLabel] == "" }
+func takesUnits(w *worker) bool {
+	draining := w.Labels[agentapi.DrainingLabel] != "" || w.Labels[agentapi.EvacuateLabel] != ""
+	return agent.Ready(w) && !draining && w.Annotations[agentapi.ClosedAnnotation] == ""
+}
 
 // schedulerRuns checks that a unit without requests is placed, since a fleet can look settled while no member leads.
 func (f *fleet) schedulerRuns(ctx context.Context) error {

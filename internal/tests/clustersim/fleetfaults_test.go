@@ -14,7 +14,10 @@ type fleetFault struct {
 	inject func(*fleet)
 }
 
-var restoreFault = fleetFault{"restore", (*fleet).restore}
+var (
+	restoreFault = fleetFault{"restore", (*fleet).restore}
+	expiryFault  = fleetFault{"certificate expiry", func(f *fleet) { f.anyMachine().expireCertificate() }}
+)
 
 var fleetFaults = []fleetFault{
 	restoreFault,
@@ -32,7 +35,17 @@ var fleetFaults = []fleetFault{
 	{"member cut off with an agent", (*fleet).splitFleet},
 	{"crash of all members", (*fleet).crashServers},
 	{"shorter timeout", (*fleet).shortenTimeout},
+	{"machine cloned", func(f *fleet) { f.maybeCut(f.anyMachine().clone()).start() }},
+	{"machine replaced", func(f *fleet) { f.anyMachine().replace().start() }},
+	{"machine broken", func(f *fleet) { f.anyMachine().breakUnits(pick(f.rand, errBrokenMachine, errBrokenMachine, nil)) }},
+	{"disk full", func(f *fleet) { f.anyMachine().fillDisk() }},
+	{"clock wrong", func(f *fleet) { f.anyMachine().skewClock() }},
+	{"drain", func(f *fleet) { _ = f.drain(pick(f.rand, agentNames...)) }}, // other faults make it fail
+	expiryFault,
 }
+
+// firstFault lets the seeds take turns.
+func (f *fleet) firstFault() fleetFault { return fleetFaults[f.seed%uint64(len(fleetFaults))] }
 
 func (f *fleet) injectFaults() {
 	var users sync.WaitGroup
@@ -54,8 +67,8 @@ func (f *fleet) injectFaults() {
 			f.takeBackup()
 		}
 		fault := pick(f.rand, fleetFaults...)
-		if round == 0 { // the seeds take turns
-			fault = fleetFaults[f.seed%uint64(len(fleetFaults))]
+		if round == 0 {
+			fault = f.firstFault()
 		}
 		inject(fault)
 		for f.rand.IntN(2) == 0 {
@@ -81,6 +94,7 @@ func (f *fleet) endFaults() {
 	f.net.heal()
 	for _, m := range f.machines {
 		m.thaw()
+		m.repair()
 	}
 	f.reviveAgents()
 	for i := range f.servers {
@@ -93,13 +107,17 @@ func (f *fleet) endFaults() {
 		}
 		return err
 	})
+	f.eventually("drains end", startBound, f.uncordon)
 	f.history.setFaulty(false)
 }
 
 func (f *fleet) anyServer() *server { return &f.servers[f.rand.IntN(len(f.servers))] }
 
-func (f *fleet) anyMachine() *machine {
-	running, latest := f.machinesOf(pick(f.rand, agentNames...))
+func (f *fleet) anyMachine() *machine { return f.machineOf(pick(f.rand, agentNames...)) }
+
+// machineOf returns a machine with a name, if possible one that runs.
+func (f *fleet) machineOf(name string) *machine {
+	running, latest := f.machinesOf(name)
 	if len(running) == 0 {
 		return latest
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -17,18 +19,26 @@ const (
 	ephemeralAgent = "c"
 )
 
-var agentNames = []string{"a", "b", ephemeralAgent}
+var (
+	agentNames    = []string{"a", "b", ephemeralAgent}
+	lastingAgents = agentNames[:2]
+)
 
 // machine is the machine of an agent.
 type machine struct {
+	defects
 	fleet           *fleet
 	name, host, dir string
 	current         *agentProcess // nil before the first start
+	original        *machine      // itself, unless it is a clone
+	cloned          atomic.Bool   // it is an original that has clones
 }
 
 type agentProcess struct {
 	*process
+	machine     *machine
 	agent       string
+	leaves      bool // it may give its units away when it shuts down
 	began       time.Time
 	joined      atomic.Bool                   // Join has succeeded with this directory, now or before
 	replaced    atomic.Bool                   // it has exited because another agent has its name
@@ -38,6 +48,7 @@ type agentProcess struct {
 
 func (f *fleet) addMachine(name string) *machine {
 	m := &machine{fleet: f, name: name, host: fmt.Sprint("10.0.1.", len(f.machines)+1), dir: f.newDir()}
+	m.original = m
 	f.machines = append(f.machines, m)
 	return m
 }
@@ -61,9 +72,9 @@ func (m *machine) start() {
 	}
 	f := m.fleet
 	if m.current != nil && m.current.replaced.Load() { // as the error advises
-		m.dir = f.newDir()
+		f.must("remove the certificates", os.RemoveAll(filepath.Join(m.dir, "pki")))
 	}
-	p := &agentProcess{process: f.newProcess(m.name+"@"+m.host, m.host), agent: m.name, began: time.Now()}
+	p := &agentProcess{process: f.newProcess(m.name+"@"+m.host, m.host), machine: m, agent: m.name, began: time.Now()}
 	p.mayEnd.Store(true) // see checkExit
 	p.joined.Store(m.current != nil && m.current.joined.Load() && !m.current.replaced.Load())
 	m.current = p
@@ -73,6 +84,7 @@ func (m *machine) start() {
 		Servers: serverURLs(), CAHash: f.caHash, Token: f.joinToken, DataDir: m.dir, Dial: p.sockets.dial, Logger: f.logger(p.name),
 		Kind: workers.Kind(), Object: object, Ephemeral: m.name == ephemeralAgent, DrainTimeout: pick(f.rand, 0, 3*time.Second),
 	}
+	p.leaves = cfg.Ephemeral || cfg.DrainTimeout > 0
 	first := f.rand.IntN(len(cfg.Servers))
 	cfg.Servers[0], cfg.Servers[first] = cfg.Servers[first], cfg.Servers[0]
 	for _, k := range unitKinds {
@@ -80,6 +92,7 @@ func (m *machine) start() {
 		cfg.Runners = append(cfg.Runners, agent.Runner[*unit]{Kind: k, Run: run})
 	}
 	f.launch(p.process, func(ctx context.Context) error {
+		ctx = m.withDefects(ctx)
 		a, err := agent.Join(ctx, cfg)
 		if err == nil {
 			p.joined.Store(true)
@@ -104,7 +117,9 @@ func (f *fleet) checkExit(p *agentProcess, err error) {
 		f.count(nameTaken, 1)
 	case removable && strings.Contains(text, "belongs to a live agent"):
 	case !p.joined.Load() && f.history.faultySince(p.began) && strings.Contains(text, "Servers: none of"): // like a mistyped address
-	case errors.Is(err, agent.ErrRemoved) && (removable || p.agent == ephemeralAgent):
+	case errors.Is(err, agent.ErrRemoved) && removable:
+	case errors.Is(err, agent.ErrCloned) && p.machine.original.cloned.Load():
+		f.count(cloneFound, 1)
 	default:
 		f.failf("%s exited: %v", p.name, err)
 	}
@@ -114,6 +129,9 @@ func (f *fleet) checkExit(p *agentProcess, err error) {
 func (m *machine) stop() {
 	if m.runs() && m.current.resumed.Load() == nil {
 		m.fleet.notef("%s shuts down", m.current.name)
+		if m.current.leaves {
+			m.fleet.history.setDrained(m.name, true)
+		}
 		m.current.cancel()
 	}
 }

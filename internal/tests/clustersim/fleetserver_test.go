@@ -46,7 +46,7 @@ func (s *server) start() {
 	needs := func(u *unit) agent.Needs { return u.Spec.Needs }
 	cfg := controlplane.Config{
 		DataDir: s.dir, Listener: proc.sockets.listen(apiPort), Hosts: []string{s.host}, Logger: f.logger(s.name),
-		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind(), unitSets.Kind()},
+		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind(), unitSets.Kind()}, CertificateLifetime: f.lifetime,
 		Agents: []controlplane.Agents{{
 			Kind: workers.Kind(), Timeout: f.timeout, ReserveAfter: f.reserveAfter, Dial: proc.sockets.dial,
 			Offer: agent.Offers(func(w *worker) agent.Offer { return agent.Offer{Resources: w.Status.Capacity} }),

@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -27,30 +26,36 @@ var unitSets = kind.Must(agent.DefineSet[unitSpec](daemons.Kind(), "Pool"))
 const (
 	setName         = "daemon-pool" // see kindOf
 	setReplicas     = 5
-	setSurge        = 1
-	setUnavailable  = 1
 	setMinAvailable = 3
 
-	replacedByRollout = "available unit of a set deleted"
+	replacedByRollout   = "available unit of a set deleted"
+	replacedDuringFault = "available unit of a set deleted during a fault"
 )
 
 func TestSets(t *testing.T) {
-	totals, _ := runSeeds(t, cmp.Or(*seeds, 1), func(s *simulation) {
+	totals, done := runSeeds(t, cmp.Or(*seeds, 1), func(s *simulation) {
 		f := newFleet(s)
 		f.run(f.createSet, f.rollOut, f.injectFaultsIntoRollouts, f.checkSettles, f.deleteOtherUnits, f.rollOut, f.history.checkBindings)
 	})
 	require.Positive(t, totals[replacedByRollout])
+	if done < effectSeeds {
+		return
+	}
+	for _, name := range []string{replacedDuringFault, afterSuccessor, byMaxUnavailable, byMinAvailable} {
+		require.Positive(t, totals[name], "%d seeds never covered: %s", done, name)
+	}
 }
 
 func inSet(u *unit) bool { return u.Labels[agent.SetLabel] != "" }
 
 func (f *fleet) createSet() {
 	set := &unitSet{Spec: agent.SetSpec[unitSpec]{
-		Replicas: new(int32(setReplicas)), MinAvailable: new(intstr.FromInt32(setMinAvailable)), MinReadySeconds: pick[int32](f.rand, 0, 1),
-		MaxSurge: new(intstr.FromInt32(setSurge)), MaxUnavailable: new(intstr.FromInt32(setUnavailable)),
+		Replicas: new(int32(setReplicas)), MinAvailable: new(intstr.FromInt32(setMinAvailable)), MinReadySeconds: f.limits.minReadySeconds,
+		MaxSurge: new(intstr.FromInt32(f.limits.surge)), MaxUnavailable: new(intstr.FromInt32(f.limits.unavailable)),
 	}}
 	set.Namespace, set.Name = "default", setName
 	policy := agent.Policy{OnLost: pick(f.rand, agent.Move, agent.Stay, agent.Exclusive), GraceSeconds: 1}
+	f.notef("the set has the limits %+v and the policy %v", f.limits, policy)
 	set.Spec.Template.Spec = unitSpec{Lingers: true, Needs: agent.Needs{Resources: agent.Resources{"cpu": 1}, Policy: policy}}
 	_, err := client.For(f.client(), unitSets).Create(f.ctx, set)
 	f.must("create a set", err)
@@ -82,7 +87,7 @@ func (f *fleet) rolloutIsComplete(ctx context.Context) error {
 	}
 	all, err := listUnits(ctx, f.client())
 	for _, u := range all {
-		if inSet(u) && (u.Spec.Version != set.Spec.Template.Spec.Version || !u.Status.Available()) {
+		if inSet(u) && !u.Status.Ended() && (u.Spec.Version != set.Spec.Template.Spec.Version || !u.Status.Available()) {
 			err = errors.Join(err, fmt.Errorf("%s is outdated or not available", describe(u)))
 		}
 	}
@@ -145,94 +150,4 @@ func (f *fleet) deleteOtherUnits() {
 			f.must("delete "+u.Name, client.IgnoreNotFound(client.For(f.client(), kindOf(u)).Delete(f.ctx, u.Namespace, u.Name)))
 		}
 	}
-}
-
-// decisionAge is how old the state can be on which a decision to stop a unit rests, while members fail.
-const decisionAge = 20 * time.Second
-
-// setBounds checks the set at every revision of one watch.
-type setBounds struct {
-	sim    *fleet
-	units  map[types.UID]*unit
-	failed map[types.UID]time.Time // when a fault made a unit unavailable
-	lost   map[types.UID]time.Time // when a unit was last known to be offline
-}
-
-func newSetBounds(f *fleet) *setBounds {
-	return &setBounds{sim: f, units: map[types.UID]*unit{}, failed: map[types.UID]time.Time{}, lost: map[types.UID]time.Time{}}
-}
-
-func serves(u *unit) bool { return u.DeletionTimestamp == nil && u.Status.Available() }
-
-func (b *setBounds) observe(u *unit, gone bool) {
-	if !inSet(u) {
-		return
-	}
-	old := b.units[u.UID]
-	b.units[u.UID] = u
-	if u.Status.AgentLost || old != nil && old.Status.AgentLost {
-		b.lost[u.UID] = time.Now()
-	}
-	if gone {
-		delete(b.units, u.UID)
-	}
-	existing, available := b.count()
-	if existing > setReplicas+setSurge {
-		b.sim.failf("the set exceeds its surge: it has %d units with %s", existing, describe(u))
-	}
-	if old == nil || old.DeletionTimestamp != nil || old.Status.Ended() {
-		return
-	}
-	deleted := gone || u.DeletionTimestamp != nil
-	preempted := u.Status.Reason == "Preempted" && old.Status.Reason != "Preempted"
-	if (deleted || preempted) && old.Spec.Needs.Busy {
-		b.sim.failf("%s was stopped while it was busy", describe(u))
-	}
-	switch {
-	case !serves(old) || serves(u) && !gone:
-	case preempted && available < setMinAvailable:
-		b.sim.failf("the preemption of %s leaves %d units available", describe(u), available)
-	case preempted:
-		b.sim.count("available unit of a set preempted", 1)
-	case deleted && available < b.floor():
-		b.sim.failf("the deletion of %s leaves %d units available", describe(u), available)
-	case deleted:
-		b.sim.count(replacedByRollout, 1)
-	default:
-		b.failed[u.UID] = time.Now()
-	}
-}
-
-// count returns how many units exist, and how many a decision may have taken for available.
-func (b *setBounds) count() (existing, available int) {
-	for uid, u := range b.units {
-		if u.DeletionTimestamp == nil && !u.Status.Ended() {
-			existing++
-		}
-		if serves(u) {
-			delete(b.failed, uid)
-			available++
-		}
-	}
-	for _, at := range b.failed {
-		if time.Since(at) <= decisionAge {
-			available++
-		}
-	}
-	return existing, available
-}
-
-// floor returns how many units a deletion must leave available. A rollout takes the set to be smaller by its offline units, and
-// only the budget limits the drain of an agent that shuts down.
-func (b *setBounds) floor() int {
-	if b.sim.history.faultySince(time.Now().Add(-decisionAge)) {
-		return setMinAvailable
-	}
-	floor := setReplicas - setUnavailable
-	for uid, at := range b.lost {
-		if u := b.units[uid]; time.Since(at) <= decisionAge || u != nil && u.Status.AgentLost {
-			floor--
-		}
-	}
-	return max(floor, setMinAvailable)
 }

@@ -18,23 +18,26 @@ import (
 type unitHistory struct {
 	sim *simulation
 
-	mu          sync.Mutex
-	era         int64 // the number of restores
-	faultyUntil time.Time
-	runs        []*unitRun
-	versions    map[types.UID]map[int64]*unit // in the current store, by revision
-	bindings    map[bindingKey]*binding
+	mu           sync.Mutex
+	era          int64 // the number of restores
+	faultyUntil  time.Time
+	drainedUntil map[string]time.Time // by agent
+	runs         []*unitRun
+	versions     map[types.UID]map[int64]*unit // in the current store, by revision
+	bindings     map[bindingKey]*binding
 }
 
 // unitRun is one call of the application's function.
 type unitRun struct {
-	unit    *unit
-	process *agentProcess
-	ctx     context.Context
-	began   time.Time
+	unit      *unit
+	process   *agentProcess
+	ctx       context.Context
+	began     time.Time
+	foundData bool // of an earlier run, in its directory
 
 	// Guarded by the history's mutex.
-	offline bool // the control plane has not recorded this start
+	era     int64 // of the history when it began
+	offline bool  // the control plane has not recorded this start
 	ended   bool
 	final   bool // it has returned by itself, and is not to be restarted
 }
@@ -52,7 +55,9 @@ type binding struct {
 }
 
 func newUnitHistory(s *simulation) *unitHistory {
-	return &unitHistory{sim: s, versions: map[types.UID]map[int64]*unit{}, bindings: map[bindingKey]*binding{}}
+	return &unitHistory{
+		sim: s, versions: map[types.UID]map[int64]*unit{}, bindings: map[bindingKey]*binding{}, drainedUntil: map[string]time.Time{},
+	}
 }
 
 func revisionOf(u *unit) int64 {
@@ -202,6 +207,7 @@ func (h *unitHistory) begin(r *unitRun) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	u := r.unit
+	r.era = h.era
 	r.offline = u.Status.Phase != agent.Running || slices.ContainsFunc(h.runs, func(other *unitRun) bool {
 		return other.unit.UID == u.UID && eraOf(other.unit) == eraOf(u) && other.unit.Status.Starts == u.Status.Starts
 	})
@@ -212,6 +218,7 @@ func (h *unitHistory) begin(r *unitRun) {
 	h.checkOverlaps(r)
 	h.checkEarlierRuns(r)
 	h.checkNotEnded(r)
+	h.checkMachine(r)
 	h.runs = append(h.runs, r)
 }
 

@@ -79,8 +79,15 @@ func listUnits(ctx context.Context, c client.Client) (all []*unit, err error) {
 // runUnit is the application's function.
 func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*unit]) (err error) {
 	r := &unitRun{unit: t.Unit, process: p, ctx: ctx, began: time.Now()}
+	if r.foundData, err = leaveData(t.Dir); err != nil && ctx.Err() == nil {
+		f.failf("%s cannot use its directory: %v", describe(t.Unit), err)
+	}
 	f.history.begin(r)
 	defer func() { f.history.end(r, err) }()
+	if result := p.machine.result.Load(); result != nil {
+		f.count(exitedAtOnce, 1)
+		return *result
+	}
 	spec, policy := t.Unit.Spec, t.Unit.Status.Policy
 	if spec.Seconds > 0 {
 		sleep(ctx, time.Duration(spec.Seconds)*time.Second)
