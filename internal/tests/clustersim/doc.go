@@ -15,7 +15,13 @@
 // (units_test.go), through faults that include freezes, name takeovers and restores (fleetfaults_test.go). It checks every start
 // and stored version of a unit (unithistory_test.go), and at the end the phases and the queue (fleetchecks_test.go).
 //
-// TestSets rolls out a set of units through the same faults, and checks its surge, its availability and its busy units at every revision.
+// TestSets rolls out a set of units through the same faults, and checks its surge, its availability and its busy units at every revision
+// (setbounds_test.go).
+//
+// Those faults include machines that are cloned, replaced, broken or drained, full disks, expired certificates and wrong clocks
+// (machinefaults_test.go). TestUnluckyAgent combines them on one agent. TestMachines injects them one at a time during rollouts and drains,
+// and checks that each is visible and heals by itself. Units are goroutines here; package agent tests real processes. A wrong clock affects
+// only certificates.
 //
 // TestOperations takes the flags too. It runs members that join by token, and behind their load balancer a node and remote informers
 // (operations_test.go). Its incidents are closed ports, slow disks, changed addresses and concurrent changes of membership

@@ -95,6 +95,10 @@ type fleet struct {
 	decisionAge           time.Duration // how old the state can be on which a decision to stop a unit rests
 	limits                setLimits
 
+	faults  []fleetFault
+	victims []string // the agents to which they happen
+	atOnce  int      // the least number of faults in a round
+
 	servers   [3]server
 	machines  []*machine // a name that was taken over has several
 	history   *unitHistory
@@ -110,7 +114,7 @@ type fleet struct {
 func newFleet(s *simulation) *fleet {
 	s.net = newNetwork(s, pick(s.rand, time.Millisecond, 5*time.Millisecond))
 	f := &fleet{
-		simulation: s, history: newUnitHistory(s), decisionAge: 20 * time.Second,
+		simulation: s, history: newUnitHistory(s), decisionAge: 20 * time.Second, faults: fleetFaults, victims: agentNames, atOnce: 1,
 		timeout: pick[time.Duration](s.rand, 4, 8, 8, 20) * time.Second, reserveAfter: pick(s.rand, 0, 0, 10*time.Second),
 	}
 	limits := []setLimits{{surge: 1, unavailable: 1}, {surge: 1}, {unavailable: 1}, {surge: 2, unavailable: 1}}

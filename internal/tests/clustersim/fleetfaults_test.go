@@ -2,6 +2,7 @@ package clustersim_test
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,15 +20,13 @@ var (
 	expiryFault  = fleetFault{"certificate expiry", func(f *fleet) { f.anyMachine().expireCertificate() }}
 )
 
-var fleetFaults = []fleetFault{
+var fleetFaults = slices.Concat([]fleetFault{
 	restoreFault,
 	{"agent cut off", func(f *fleet) { f.cut(f.anyMachine().host) }},
 	{"agent freeze", func(f *fleet) { f.anyMachine().freeze() }},
-	{"name takeover", (*fleet).takeOverName},
 	{"lost response", (*fleet).loseNextResponse},
 	{"agent shutdown", func(f *fleet) { f.anyMachine().stop() }},
 	{"agent crash", func(f *fleet) { f.anyMachine().crash(f.rand.IntN(2) == 0) }},
-	{"agent restart", (*fleet).restartAgent},
 	{"agent deletion", func(f *fleet) { f.deleteAgent(f.maybeCut(f.anyMachine())) }},
 	{"member shutdown", func(f *fleet) { f.anyServer().stop() }},
 	{"member crash", func(f *fleet) { f.anyServer().crash(f.rand.IntN(2) == 0) }},
@@ -35,17 +34,22 @@ var fleetFaults = []fleetFault{
 	{"member cut off with an agent", (*fleet).splitFleet},
 	{"crash of all members", (*fleet).crashServers},
 	{"shorter timeout", (*fleet).shortenTimeout},
+}, machineFaults)
+
+var machineFaults = []fleetFault{
+	{"agent restart", (*fleet).restartAgent},
+	{"name takeover", (*fleet).takeOverName},
 	{"machine cloned", func(f *fleet) { f.maybeCut(f.anyMachine().clone()).start() }},
 	{"machine replaced", func(f *fleet) { f.anyMachine().replace().start() }},
 	{"machine broken", func(f *fleet) { f.anyMachine().breakUnits(pick(f.rand, errBrokenMachine, errBrokenMachine, nil)) }},
 	{"disk full", func(f *fleet) { f.anyMachine().fillDisk() }},
 	{"clock wrong", func(f *fleet) { f.anyMachine().skewClock() }},
-	{"drain", func(f *fleet) { _ = f.drain(pick(f.rand, agentNames...)) }}, // other faults make it fail
+	{"drain", func(f *fleet) { _ = f.drain(pick(f.rand, f.victims...)) }}, // other faults make it fail
 	expiryFault,
 }
 
 // firstFault lets the seeds take turns.
-func (f *fleet) firstFault() fleetFault { return fleetFaults[f.seed%uint64(len(fleetFaults))] }
+func (f *fleet) firstFault() fleetFault { return f.faults[f.seed%uint64(len(f.faults))] }
 
 func (f *fleet) injectFaults() {
 	var users sync.WaitGroup
@@ -66,20 +70,20 @@ func (f *fleet) injectFaults() {
 		if f.backup == nil {
 			f.takeBackup()
 		}
-		fault := pick(f.rand, fleetFaults...)
+		fault := pick(f.rand, f.faults...)
 		if round == 0 {
 			fault = f.firstFault()
 		}
 		inject(fault)
-		for f.rand.IntN(2) == 0 {
-			inject(pick(f.rand, fleetFaults...))
+		for n := 1; n < f.atOnce || f.rand.IntN(2) == 0; n++ {
+			inject(pick(f.rand, f.faults...))
 		}
 		if round == rounds-1 && f.seed%3 == 0 { // by now, the backup lacks much
 			inject(restoreFault)
 		}
 		// Some faults are brief, some end near the timeout, and some outlast every grace period.
 		lengths := []time.Duration{f.timeout + 9*time.Second, f.timeout * 3 / 4, 0}
-		f.sleep(lengths[(round+int(f.seed/uint64(len(fleetFaults))))%len(lengths)] + upTo(f.rand, 5*time.Second))
+		f.sleep(lengths[(round+int(f.seed/uint64(len(f.faults))))%len(lengths)] + upTo(f.rand, 5*time.Second))
 		f.endFaults()
 	}
 }
@@ -113,7 +117,7 @@ func (f *fleet) endFaults() {
 
 func (f *fleet) anyServer() *server { return &f.servers[f.rand.IntN(len(f.servers))] }
 
-func (f *fleet) anyMachine() *machine { return f.machineOf(pick(f.rand, agentNames...)) }
+func (f *fleet) anyMachine() *machine { return f.machineOf(pick(f.rand, f.victims...)) }
 
 // machineOf returns a machine with a name, if possible one that runs.
 func (f *fleet) machineOf(name string) *machine {

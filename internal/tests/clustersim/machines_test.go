@@ -32,6 +32,15 @@ func TestMachines(t *testing.T) {
 	}
 }
 
+// TestUnluckyAgent is TestAgents with several faults at a time, which all happen to the machines of one name.
+func TestUnluckyAgent(t *testing.T) {
+	runSeeds(t, cmp.Or(*seeds, 1), func(s *simulation) {
+		f := newFleet(s)
+		f.faults, f.victims, f.atOnce = machineFaults, []string{pick(f.rand, agentNames...)}, 3
+		f.run(f.pinUnits, f.injectFaults, f.checkSettles, f.checkQueueMoves, f.checkEmpties, f.history.checkBindings)
+	})
+}
+
 // trial is a fault of one machine with its checks.
 type trial struct {
 	name      string
@@ -53,7 +62,8 @@ var trials = []trial{
 // What the trials wait for.
 const (
 	cloneExits     = "the clone exits"
-	brokenIsClosed = "the broken agent is closed to the namespace"
+	queueSucceeds  = "most of the queue succeeds"
+	renewedInTime  = "the certificate is renewed in time"
 	diskIsReported = "the full disk is reported"
 	drainStays     = "the agent registers again, and is still drained"
 	fleetHeals     = "the fleet heals by itself"
@@ -152,12 +162,12 @@ func (f *fleet) tryBrokenMachine(m *machine) {
 		_, err := units.Create(f.ctx, newUnit("default", fmt.Sprint("job-queued-", i), spec))
 		f.must("create a unit", err)
 	}
-	f.awaitAgent(brokenIsClosed, m.name, func(w *worker) bool {
+	f.awaitAgent("the broken agent is closed to the namespace", m.name, func(w *worker) bool {
 		closures := agentapi.Closures(w.Annotations[agentapi.ClosedAnnotation])
 		return len(closures) == 1 && closures["default"].Count > 0
 	})
 	f.awaitWarning(m.name, "AgentClosed")
-	f.eventually("most of the queue succeeds", noticeBound, func(ctx context.Context) error {
+	f.eventually(queueSucceeds, noticeBound, func(ctx context.Context) error {
 		all, err := listUnits(ctx, f.client())
 		succeeded := slices.DeleteFunc(all, func(u *unit) bool { return u.Status.Phase != agent.Succeeded })
 		if err == nil && len(succeeded) <= queue/2 {
@@ -197,7 +207,7 @@ func (f *fleet) tryWrongClock(m *machine) {
 	m.skewClock()
 	resident := f.awaitResident(m)
 	expiry := m.certificateExpiry()
-	f.eventually("the certificate is renewed in time", time.Until(expiry), func(context.Context) error {
+	f.eventually(renewedInTime, time.Until(expiry), func(context.Context) error {
 		if !m.certificateExpiry().After(expiry) {
 			return errors.New("the agent still has the old one")
 		}
