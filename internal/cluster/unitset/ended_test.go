@@ -113,11 +113,10 @@ func TestCrashesLeaveATrace(t *testing.T) {
 		require.Equal(t, "InProgress", kstatus(s))
 
 		f.Advance(20 * time.Second)
-		request := &client.Request{Verb: client.Get, Kind: servers.Kind(), Namespace: "default", Name: first.Name, Subresource: "log"}
-		response, err := f.Client().Do(t.Context(), request)
+		body, err := client.For(f.Client(), servers).Stream(t.Context(), "default", first.Name, "log", nil)
 		require.NoError(t, err)
-		log, err := io.ReadAll(response.Body)
-		require.NoError(t, errors.Join(err, response.Body.Close()))
+		log, err := io.ReadAll(body)
+		require.NoError(t, errors.Join(err, body.Close()))
 		require.Equal(t, "panic: the reason", string(log))
 		events, err := client.For(f.Client(), kind.Event).List(t.Context())
 		require.NoError(t, err)

@@ -22,7 +22,7 @@ type handover struct {
 	limits rollout.Limits
 
 	serving int32 // units that are available or resting
-	held    int32 // outgoing units that are busy but not serving; no idle unit has to stay in their place
+	held    int32 // busy outgoing units and ailing ones, which do not serve; no idle unit has to stay in their place
 	idle    int32 // available units that could be given work
 
 	replaced bool // all successors exist
@@ -66,15 +66,29 @@ func (h *handover) examineSuccessors(kept []*member) {
 	}
 	freesCapacity := func(m *member) bool { return m.departure == stays && (m.terminating() || m.removed && m.active()) }
 	h.underWay = len(h.create) > 0 && !h.rejected || slices.ContainsFunc(h.scope, freesCapacity)
+	var ailing int32
 	for _, m := range kept {
 		switch {
 		case m.suspended || h.available(m):
 		case m.status.Agent == "" && h.overdue(cmp.Or(m.status.QueuedAt, new(m.unit.GetCreationTimestamp()))):
 			h.unplaced = true
+		case h.ailing(m):
+			ailing++
 		case !m.busy:
 			h.underWay = true
 		}
 	}
+	h.held += min(ailing, h.limits.Unavailable)
+}
+
+// ailing reports whether an unavailable unit of the stable template is too old to be a successor that is still starting.
+func (h *handover) ailing(m *member) bool {
+	if m.hash != h.stable.Hash {
+		return false
+	}
+	left := remaining(new(m.unit.GetCreationTimestamp()), deadlineOf(h.set), h.now)
+	h.wake(left)
+	return left == 0
 }
 
 // overdue reports whether placementPatience has passed, not counting an outage of the control plane.

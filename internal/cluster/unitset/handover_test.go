@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -15,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 )
@@ -83,6 +85,22 @@ func TestDrainDuringABadRollout(t *testing.T) {
 				require.Equal(t, extremes{3, 2}, bounds())
 				require.Equal(t, map[string]int{"b/1": 2}, f.tally(hostAndVersion))
 			})
+		})
+	}
+}
+
+func TestAilingUnitHoldsUpADrainOnlyByMaxUnavailable(t *testing.T) {
+	for unavailable, want := range map[string][]int{"0": {3, 3, 3}, "1": {3, 2, 1}} {
+		inRig(t, func(t *testing.T, r *rig) {
+			all := r.fill(newSet(setSpec{Replicas: new(int32(4)), MaxUnavailable: amount(unavailable)}))
+			time.Sleep(10 * time.Minute)
+			r.mark(all[0], func(s *serverStatus) { s.Agent, s.Ready = "b", false })
+			synctest.Wait()
+			controllertest.Mutate(r.ControlPlane, hosts, "", "a", func(h *host) { h.Spec.Offer.Evacuate = true })
+			for _, left := range want {
+				require.Len(t, r.on("a"), left)
+				r.place("b")
+			}
 		})
 	}
 }
