@@ -26,6 +26,12 @@
 //
 // A last measurement stores custom resources of 2 kB in a control plane without agents. Command growth measures Services and namespaces.
 //
+// # Sets
+//
+// With -sets 1000, 50 real agents join a new control plane. Further joins and changes of labels are measured without sets, and beside
+// 1,000 sets of two units. Another control plane gets sets of 200 and 2,000 units. In each, 200 units are made busy, canceled and deleted,
+// at 50 a second. The last two figures include the unit's replacement.
+//
 // # Simulated agents
 //
 // A real agent takes more memory and CPU in its load generator than in the control plane, so only -real of a fleet are real. The others

@@ -29,14 +29,19 @@ type fleet struct {
 }
 
 func measureFleet(ctx context.Context, p *plan, size int, t *table) error {
-	dir, dirErr := os.MkdirTemp(p.dir, "fleet-")
+	f := &fleet{meter: meter{plan: p, size: size, table: t}, simulated: max(0, size-p.real)}
+	return f.run(ctx, f.simulate, f.join, f.place, f.rest, f.runJobs, f.killLeader, f.verify)
+}
+
+// run starts the processes, takes the steps, and removes everything again.
+func (f *fleet) run(ctx context.Context, steps ...func(context.Context) error) error {
+	dir, dirErr := os.MkdirTemp(f.dir, "fleet-")
 	defer os.RemoveAll(dir)
-	agentDir, agentDirErr := os.MkdirTemp(p.agentDir, "fleet-agents-")
+	agentDir, agentDirErr := os.MkdirTemp(f.agentDir, "fleet-agents-")
 	defer os.RemoveAll(agentDir)
 	if err := errors.Join(dirErr, agentDirErr); err != nil {
 		return err
 	}
-	f := &fleet{meter: meter{plan: p, size: size, table: t}, simulated: max(0, size-p.real)}
 	defer f.close()
 	if err := f.startMembers(ctx, dir); err != nil {
 		return err
@@ -44,7 +49,7 @@ func measureFleet(ctx context.Context, p *plan, size int, t *table) error {
 	if err := f.startGenerators(ctx, agentDir); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{f.simulate, f.join, f.place, f.rest, f.runJobs, f.killLeader, f.verify} {
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}

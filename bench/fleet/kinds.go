@@ -22,11 +22,15 @@ type machineStatus struct {
 
 type jobSpec struct {
 	Resident bool `json:"resident,omitempty"` // it keeps running, and an agent has capacity for one
+	Replica  bool `json:"replica,omitempty"`  // it belongs to a set, and needs none of that capacity
+	Busy     bool `json:"busy,omitempty"`
+	Canceled bool `json:"canceled,omitempty"`
 }
 
 var (
 	machines = kind.Must(kind.Define[machineSpec, machineStatus]("bench.keelson.dev/v1", "Machine")).ClusterScoped()
 	jobs     = kind.Must(kind.Define[jobSpec, agent.UnitStatus]("bench.keelson.dev/v1", "Job"))
+	jobSets  = kind.Must(agent.DefineSet[jobSpec](jobs.Kind(), "JobSet"))
 )
 
 func machineName(number int) string { return fmt.Sprintf("machine-%d", number) }
@@ -41,7 +45,7 @@ func newMachine(name string) *machine {
 func pool(timeout time.Duration) controlplane.Agents {
 	return controlplane.Agents{
 		Kind: machines.Kind(), Timeout: timeout, Offer: agent.Offers(offer),
-		Runs: []agent.AnyUnits{agent.Units[*job]{Kind: jobs, Needs: needs}},
+		Runs: []agent.AnyUnits{agent.Units[*job]{Kind: jobs, Needs: needs, Sets: jobSets.Kind()}},
 	}
 }
 
@@ -50,6 +54,9 @@ func offer(m *machine) agent.Offer {
 }
 
 func needs(j *job) agent.Needs {
+	if j.Spec.Replica {
+		return agent.Needs{Resources: agent.Resources{"cpu": 1}, Busy: j.Spec.Busy, Canceled: j.Spec.Canceled}
+	}
 	if j.Spec.Resident {
 		return agent.Needs{Resources: agent.Resources{"cpu": 1, "slot": 1}}
 	}

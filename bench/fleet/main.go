@@ -24,12 +24,12 @@ func main() {
 
 // plan holds the command's flags.
 type plan struct {
-	sizes                                []int
-	real, members, jobs, objects, rounds int
-	hold, timeout, patience              time.Duration
-	restart, shared                      bool
-	dir, agentDir, profiles              string
-	progress                             *log.Logger
+	sizes                                      []int
+	real, members, jobs, sets, objects, rounds int
+	hold, timeout, patience                    time.Duration
+	restart, shared                            bool
+	dir, agentDir, profiles                    string
+	progress                                   *log.Logger
 }
 
 func command(ctx context.Context, args []string, out, progress io.Writer) error {
@@ -42,13 +42,21 @@ func command(ctx context.Context, args []string, out, progress io.Writer) error 
 			return err
 		}
 	}
-	var fleets, objects table
-	defer func() { fmt.Fprint(out, fleets.String(), objects.String()) }() // also what was measured before a failure
+	var fleets, sets, objects table
+	defer func() { fmt.Fprint(out, fleets.String(), sets.String(), objects.String()) }() // also what was measured before a failure
 	for _, size := range p.sizes {
 		fleets.addColumn(fmt.Sprintf("%d agents", size))
 		for range p.rounds {
 			if err := measureFleet(ctx, p, size, &fleets); err != nil {
 				return fmt.Errorf("fleet: %d agents: %w", size, err)
+			}
+		}
+	}
+	if p.sets > 0 {
+		sets.addColumn("sets")
+		for range p.rounds {
+			if err := measureSets(ctx, p, &sets); err != nil {
+				return fmt.Errorf("fleet: sets: %w", err)
 			}
 		}
 	}
@@ -71,6 +79,7 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 	flags.IntVar(&p.real, "real", 5000, "how many agents of a fleet are real; the others are simulated")
 	flags.IntVar(&p.members, "members", 1, "members of the control plane: 1 or 3")
 	flags.IntVar(&p.jobs, "jobs", 3000, "jobs to run in each fleet; 0 skips the step")
+	flags.IntVar(&p.sets, "sets", 0, "measure agents beside this many sets, and sets of a fifth and twice as many units; 0 skips that")
 	flags.IntVar(&p.objects, "objects", 50_000, "custom objects to store; 0 skips the step")
 	flags.IntVar(&p.rounds, "rounds", 1, "how often everything is measured; the table has the medians")
 	flags.DurationVar(&p.hold, "hold", 2*time.Minute, "how long each fleet is held at rest; Go collects garbage at least every 2m")
@@ -96,6 +105,8 @@ func parse(args []string, progress io.Writer) (*plan, error) {
 		return nil, fmt.Errorf("fleet: -members %d: want 1 or 3", p.members)
 	case p.real < 1 || p.rounds < 1:
 		return nil, fmt.Errorf("fleet: -real %d -rounds %d: want at least 1 of each", p.real, p.rounds)
+	case p.sets != 0 && p.sets < 5:
+		return nil, fmt.Errorf("fleet: -sets %d: want 0, or at least 5", p.sets)
 	case p.hold <= 0 || p.timeout <= 0 || p.patience <= 0:
 		return nil, errors.New("fleet: -hold, -timeout and -patience: want positive durations")
 	}

@@ -18,8 +18,8 @@ func TestMain(m *testing.M) { measure.TestMain(m, main) }
 // TestTinyRun takes every step once, and asserts no cost.
 func TestTinyRun(t *testing.T) {
 	for flags, rows := range map[string][]string{
-		"-shared -timeout 6s -objects 0":        {"over shared sockets", "all reconnected after a restart"},
-		"-members 3 -restart=false -objects 10": {"| TCP |", "| JSON of an object | 2.0 kB |"},
+		"-shared -timeout 6s -objects 0":                {"over shared sockets", "all reconnected after a restart"},
+		"-members 3 -restart=false -objects 10 -sets 5": {"a join beside 5 sets", "unit in a set of 10", "| TCP |", "| JSON of an object | 2.0 kB |"},
 	} {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
@@ -39,7 +39,7 @@ func TestTinyRun(t *testing.T) {
 }
 
 func TestInvalidFlags(t *testing.T) {
-	for _, args := range [][]string{{"-agents", "1,x"}, {"-agents", "0"}, {"-members", "2"}, {"-hold", "0"}} {
+	for _, args := range [][]string{{"-agents", "1,x"}, {"-agents", "0"}, {"-members", "2"}, {"-hold", "0"}, {"-sets", "1"}} {
 		require.ErrorContains(t, command(t.Context(), args, io.Discard, io.Discard), args[0])
 	}
 }

@@ -47,7 +47,7 @@ func (m *Member) Open(cfg MemberConfig, actual *MemberConfig) error {
 		DataDir: cfg.Dir, Listen: cfg.API, Join: cfg.Join, Logger: logger,
 		Authorizers:    []authz.Authorizer{authz.Func(m.noteWatcher)},
 		MaxConnections: cfg.Agents + spareConnections,
-		Kinds:          []*kind.Kind{machines.Kind(), jobs.Kind()},
+		Kinds:          []*kind.Kind{machines.Kind(), jobs.Kind(), jobSets.Kind()},
 		Agents:         []controlplane.Agents{pool(cfg.Timeout)},
 	}
 	if cfg.Trunks != "" {
