@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -148,6 +149,41 @@ func TestEnrollmentIsHeldUntilDecided(t *testing.T) {
 		d.Advance(time.Minute)
 		require.Empty(t, d.held())
 		require.ErrorContains(t, c.Wait(), "does not accept the token")
+	})
+}
+
+func TestEnrollmentIsHeldAcrossAFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var leader atomic.Int64
+		s := newSite(t, 3, func(s *site, i int, cfg *controlplane.Config) {
+			s.byMemberConfig(i, cfg)
+			cfg.Agents[0].Enroll = func(ctx context.Context, e agent.Enrollment) (agent.Decision, error) {
+				leader.Store(int64(i))
+				return enroll(ctx, e)
+			}
+		})
+		cfg := s.agentConfig("a", t.TempDir(), s.token)
+		cfg.Servers, cfg.Dial = []string{"https://" + balancerAddress}, s.dialFromNAT
+		join := background(t, func(ctx context.Context) error {
+			a, err := agent.Join(ctx, cfg)
+			if err != nil {
+				return err
+			}
+			return a.Close()
+		})
+		pass(5 * time.Second)
+		held, err := s.cp.HeldEnrollments(t.Context())
+		require.NoError(t, err)
+		require.Len(t, held, 1)
+
+		first := leader.Load()
+		require.NoError(t, s.stops[first]())
+		pass(timeout)
+		require.NotEqual(t, first, leader.Load())
+		follower := s.planes[3-first-leader.Load()]
+		require.NoError(t, follower.DecideEnrollment(t.Context(), held[0].ID, admitted))
+		pass(timeout)
+		require.NoError(t, join())
 	})
 }
 

@@ -44,7 +44,8 @@ func (s signer) Check(req *x509.CertificateRequest, usages []certificatesv1.KeyU
 }
 
 // Review implements certificate.Signer. An agent gets certificates for itself. Enrollments decides about its first one.
-func (s signer) Review(_ context.Context, spec *certificatesv1.CertificateSigningRequestSpec, req *x509.CertificateRequest) (string, error) {
+func (s signer) Review(_ context.Context, spec *certificatesv1.CertificateSigningRequestSpec, req *x509.CertificateRequest,
+) (denial string, _ error) {
 	id, _ := agentapi.Parse(req.Subject.CommonName, req.Subject.Organization)
 	if requester, _ := agentapi.Parse(spec.Username, spec.Groups); requester != id {
 		return needsToken(spec.Username, id), nil
