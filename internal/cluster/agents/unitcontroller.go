@@ -49,7 +49,7 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 	})
 	r.queue, err = controller.New(m, "unitlifecycle-"+d.Units.String(), r, controller.Config{Workers: 8, MaxDelay: d.Timeout / 4},
 		controller.For(kind.Untyped(d.Units)),
-		controller.From(l.agents, func(obj kind.Instance) []controller.Key { return r.keysOf(obj.GetName()) }),
+		controller.From(l.agents, func(obj kind.Instance) []controller.Key { return r.keysOf(obj.GetName()) }, r.agentChanged),
 		controller.From(l.leases, func(lease *coordinationv1.Lease) []controller.Key {
 			if name, ok := agentapi.NameOfLease(lease.Name, d.resource); ok {
 				return r.keysOf(name)
@@ -58,6 +58,16 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 		}))
 	expiry, expiryErr := d.addExpiry(m, r.units, l)
 	return r, errors.Join(err, r.units.AddIndex(byGang, d.gangIndex), expiryErr, d.addSetController(m, expiry))
+}
+
+// agentChanged reports whether a change of an agent's object concerns the units that are bound to it. See examine.
+func (r *unitController) agentChanged(old, now kind.Instance) bool {
+	if controller.GenerationChanged(old, now) || agent.Ready(old) != agent.Ready(now) || ephemeral(old) != ephemeral(now) {
+		return true
+	}
+	before, _ := r.offer(old) // the scheduler reports a panic
+	after, _ := r.offer(now)
+	return before.Evacuate != after.Evacuate
 }
 
 // keysOf returns the units that hold resources of an agent.
