@@ -50,7 +50,7 @@ func needs(s *Server) agent.Needs {
 func main() {
 	host := hosts.New()
 	plane := controlplane.Config{
-		Kinds: []*kind.Kind{hosts.Kind(), servers.Kind(), fleets.Kind(), matches.Kind()},
+		Kinds: []*kind.Kind{hosts.Kind(), servers.Kind().With(selectable), fleets.Kind(), matches.Kind()},
 		Agents: []controlplane.Agents{{
 			Kind:  hosts.Kind(),
 			Offer: agent.Offers(offer),

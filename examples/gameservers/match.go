@@ -5,11 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -32,22 +31,30 @@ var (
 	errNoServer = errors.New("the fleet has no free server")
 )
 
+// selectable gives servers a field selector, so that an allocation need not read the whole fleet.
+var selectable = kind.Strategy{Fields: map[string]func(kind.Instance) string{"freeIn": freeIn}}
+
+// freeIn returns the fleet of a server that can take a match, and "" for any other.
+func freeIn(obj kind.Instance) string {
+	if s := obj.(*Server); s.Status.Available() && s.Status.Match == "" && s.DeletionTimestamp == nil {
+		return s.Labels[agent.SetLabel]
+	}
+	return ""
+}
+
 // allocate creates a match and gives it a free server, in one transaction. That fails with a conflict if the server has changed since it
 // was read, because another client has taken it or its fleet has deleted it.
 func allocate(ctx context.Context, c client.Client, fleet, name string) (*Match, error) {
-	inFleet := client.Labels(labels.SelectorFromSet(labels.Set{agent.SetLabel: fleet}))
+	free := client.Fields(fields.AndSelectors(fields.OneTermEqualSelector("freeIn", fleet), fields.OneTermNotEqualSelector("freeIn", "")))
 	for {
-		page, err := client.For(c, servers).List(ctx, client.InNamespace("default"), inFleet)
+		page, err := client.For(c, servers).List(ctx, client.InNamespace("default"), free, client.Limit(16))
 		if err != nil {
 			return nil, err
 		}
-		free := slices.DeleteFunc(page.Items, func(s *Server) bool {
-			return !s.Status.Available() || s.Status.Match != "" || s.DeletionTimestamp != nil
-		})
-		if len(free) == 0 {
+		if len(page.Items) == 0 {
 			return nil, errNoServer
 		}
-		server := servers.Copy(free[rand.IntN(len(free))])
+		server := servers.Copy(page.Items[rand.IntN(len(page.Items))])
 		server.Status.Match = name
 		match := &Match{Spec: MatchSpec{Server: server.Name, Address: server.Status.Address}}
 		match.Namespace, match.Name = server.Namespace, name
