@@ -59,7 +59,7 @@ func (m *machine) clone() *machine {
 	f.must("copy "+m.dir, copyTree(clone.dir, m.dir))
 	clone.original = m.original
 	m.original.cloned.Store(true)
-	if !m.current.joined.Load() || m.current.replaced.Load() || f.lifetime > 0 { // each copy may enroll by itself
+	if !m.current.joined.Load() || m.current.replaced.Load() { // each copy may enroll by itself
 		f.removable.Store(m.name, true)
 	}
 	return clone

@@ -40,6 +40,7 @@ type unitRun struct {
 	offline bool  // the control plane has not recorded this start
 	ended   bool
 	final   bool // it has returned by itself, and is not to be restarted
+	unsaved bool // it has ended on a full disk, so only its process and the control plane can know that
 }
 
 type bindingKey struct {
@@ -230,6 +231,7 @@ func (h *unitHistory) end(r *unitRun, err error) {
 	defer h.mu.Unlock()
 	cause, restart := context.Cause(r.ctx), r.unit.Status.Policy.Restart
 	r.ended, r.final = true, cause == nil && (restart == "" || restart == agent.OnFailure && err == nil)
+	r.unsaved = r.process.machine.fullSince.Load() != nil
 	h.sim.notef("%s has run %s: error: %v, interruption: %v", r.process.name, r.unit.Name, err, cause)
 	if cause != nil {
 		reason, _, _ := strings.Cut(cause.Error(), ":")
@@ -280,7 +282,7 @@ func (h *unitHistory) checkEarlierRuns(r *unitRun) {
 			continue
 		}
 		starts++
-		if other.final && !moved && sameBinding {
+		if other.final && !moved && sameBinding && (!other.unsaved || other.process == r.process) {
 			h.sim.failf("%s starts again on the machine on which it has ended", describe(u))
 		}
 	}
