@@ -53,11 +53,12 @@ type Agent struct {
 	unlock   func()       // releases DataDir; it may be called repeatedly
 	ran      atomic.Bool
 
-	machine     string                // see machineFile
-	process     string                // see ExtendedStatus.Process
-	cloned      atomic.Bool           // Run is about to return ErrCloned, so nothing is reported
-	announced   *latch                // this process has written its Lease
-	leaseWanted atomic.Pointer[latch] // see confirmLease
+	machine      string                // see machineFile
+	process      string                // see ExtendedStatus.Process
+	cloned       atomic.Bool           // Run is about to return ErrCloned, so nothing is reported
+	announced    *latch                // this process has written its Lease
+	leaseWanted  atomic.Pointer[latch] // see confirmLease
+	displacement displacement
 
 	supervisors  []*supervisor
 	session      atomic.Pointer[session] // nil until a heartbeat is acknowledged
@@ -173,6 +174,7 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 	return nodebootstrap.Joiner{
 		Name: a.id.Name, TokenSource: `AgentToken or "token create agent"`, Client: own, Serving: serving, DisableCompression: true,
 		WorksOffline: true,
+		OnReenroll:   a.displacement.observe,
 		Check:        func(context.Context, client.Client, bool) error { return nil }, // the control plane guards the name
 		Admit: func(ctx context.Context, c client.Client) error {
 			if _, err := client.For(c, kind.Untyped(a.cfg.Kind)).Create(ctx, a.cfg.Object, client.DryRun()); err != nil && !apierrors.IsAlreadyExists(err) {

@@ -44,14 +44,19 @@ func (h *heartbeat) checkWriter(lease *coordinationv1.Lease) error {
 	case h.writer == 0:
 	case last.Outranks(h.writer) && inUse(lease):
 		h.cloned.Store(true)
-		if err := files.ReplacePath(filepath.Join(h.cfg.DataDir, clonedFile), nil, 0o600); err != nil {
-			h.cfg.Logger.Warn("cannot record that the agent is a clone; a restart may briefly run units twice", zap.Error(err))
-		}
 		return ErrCloned
 	case last.Number > h.writer:
 		h.overwritten = true
 	}
 	return nil
+}
+
+// markAsClone keeps this process from reporting units, and the next one from starting them.
+func (h *heartbeat) markAsClone() {
+	h.cloned.Store(true)
+	if err := files.ReplacePath(filepath.Join(h.cfg.DataDir, clonedFile), nil, 0o600); err != nil {
+		h.cfg.Logger.Warn("cannot record that the agent is a clone; a restart may briefly run units twice", zap.Error(err))
+	}
 }
 
 // reportClone warns of a later process, once this one has taken back its Lease and the status of its object.
@@ -84,6 +89,9 @@ func (a *Agent) checkKnownClone(ctx context.Context) error {
 			return ErrCloned
 		case client.IgnoreNotFound(err) == nil:
 			return os.Remove(path)
+		}
+		if err := a.displacement.err(); err != nil {
+			return err
 		}
 		failures.Report("check whether the agent is still a clone", err)
 		if !rungroup.Sleep(ctx, retryDelay) {

@@ -74,6 +74,7 @@ func (h *heartbeat) run(ctx context.Context) error {
 			h.removed.Store(true)
 			return err
 		case errors.Is(err, ErrCloned):
+			h.markAsClone()
 			return err
 		case apierrors.IsUnauthorized(err) && h.identity.Rejected(ctx):
 			return ErrRevoked
@@ -120,6 +121,9 @@ func (h *heartbeat) timeout() time.Duration {
 func (h *heartbeat) send(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, h.timeout())
 	defer cancel()
+	if err := h.displacement.err(); err != nil {
+		return err
+	}
 	h.followIdentity()
 	if h.awaited == nil {
 		h.awaited = h.leaseWanted.Swap(nil)
@@ -192,8 +196,7 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 	case err != nil:
 		return err
 	case lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity != h.instance():
-		return fmt.Errorf("%w: another agent has joined under its name; to join again, remove only the subdirectory pki of its data directory, "+
-			"and use a token and a free name", ErrRemoved)
+		return errReplaced
 	}
 	if err := h.checkWriter(lease); err != nil {
 		return err

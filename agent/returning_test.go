@@ -48,6 +48,7 @@ func TestReturningWithItsToken(t *testing.T) {
 		a.Heal()
 		b.Restart()
 		c.Restart()
+		require.ErrorIs(t, c.Wait(), agent.ErrRemoved)
 		require.Equal(t, "prod", d.readyLabels("a")[trustLabel])
 		d.Advance(time.Minute)
 		d.requireTakeovers(1)

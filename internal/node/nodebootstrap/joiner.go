@@ -30,6 +30,9 @@ type Joiner struct {
 	// WorksOffline is for a joiner that has work on its disk. It restarts even if a control plane denies it a new certificate.
 	WorksOffline bool
 
+	// OnReenroll gets the result of each attempt to replace a client certificate that is missing or has expired. It may be nil.
+	OnReenroll func(error)
+
 	// WatchesServers is for a joiner that may watch the Endpoints of the control planes. Others call Identity.Announce.
 	WatchesServers bool
 

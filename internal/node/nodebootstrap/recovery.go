@@ -135,7 +135,11 @@ func (id *Identity) probe(ctx context.Context) (err error) {
 // replaceCertificates replaces those that are missing or have expired. A probe must just have succeeded.
 func (id *Identity) replaceCertificates(ctx context.Context) error {
 	if !id.own.Valid() {
-		if err := id.reenroll(ctx); err != nil {
+		err := id.reenroll(ctx)
+		if observe := id.cfg.Joiner.OnReenroll; observe != nil {
+			observe(err)
+		}
+		if err != nil {
 			return fmt.Errorf("%s: %w", id.describeLoss(), err)
 		}
 		id.cfg.Logger.Info("this machine has a valid certificate again", zap.String("server", id.Client.Server()))

@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+var errReplaced = fmt.Errorf("%w: another agent has joined under its name; "+
+	"to join again, remove only the subdirectory pki of its data directory, and use a token and a free name", ErrRemoved)
+
+// displacement finds out whether another machine has the agent's name, while an expired certificate keeps it from reading its Lease.
+// Otherwise it would keep running units that belong to that machine.
+type displacement struct {
+	mu          sync.Mutex
+	deniedSince time.Time // as a copy, each time
+	cause       error
+}
+
+// observe takes the result of an attempt to replace the certificate.
+func (d *displacement) observe(result error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	message := fmt.Sprint(result)
+	switch timeout, copied := agentapi.ParseCopyDenial(message); {
+	case strings.Contains(message, agentapi.ReplacedDenial):
+		d.cause = errReplaced
+	case !copied:
+		d.deniedSince, d.cause = time.Time{}, nil
+	case d.deniedSince.IsZero():
+		d.deniedSince = time.Now()
+	case time.Since(d.deniedSince) > 2*timeout: // until then, the live agent may be this machine before its disk was reverted
+		d.cause = ErrCloned
+	}
+}
+
+// err returns errReplaced, ErrCloned or nil.
+func (d *displacement) err() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.cause
+}

@@ -1,0 +1,56 @@
+package agent_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+func TestAReplacedMachineWithAnExpiredCertificateExits(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.hostWithStayUnit()
+		f.setCut(true, "a")
+		pass(briefLifetime + 2*timeout)
+		f.boot(f.otherMachine(h, ""))
+		pass(timeout)
+		f.expect("+j@a")
+
+		f.setCut(false, "a")
+		pass(time.Minute)
+		f.expect("-j@a")
+		require.ErrorIs(t, h.stop(), agent.ErrRemoved)
+		require.ErrorIs(t, f.boot(h.cfg).stop(), agent.ErrRemoved)
+		f.requireRecovered()
+	}, briefCertificates)
+}
+
+func TestACloneWithAnExpiredCertificateExits(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		image := f.otherMachine(f.hostWithStayUnit(), ".")
+		pass(2 * briefLifetime)
+		for _, runs := range [][]string{{"+j@a", "-j@a"}, nil} { // the second time, it is known as a clone
+			clone := f.boot(image)
+			pass(5 * timeout)
+			f.expect(runs...)
+			require.ErrorIs(t, clone.stop(), agent.ErrCloned)
+		}
+		f.requireRecovered()
+	}, briefCertificates)
+}
+
+func TestARevertedDiskIsNotAClone(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.hostWithStayUnit()
+		snapshot := f.otherMachine(h, ".")
+		pass(2 * briefLifetime)
+		f.crash(h)
+		reverted := f.boot(snapshot)
+		pass(5 * timeout)
+		f.expect("-j@a", "+j@a")
+		f.requireRecovered()
+		require.NoError(t, reverted.stop())
+	}, briefCertificates)
+}
