@@ -155,18 +155,9 @@ func (f *fleet) tryReplacement(m *machine) {
 
 func (f *fleet) tryBrokenMachine(m *machine) {
 	const queue = 30
-	resident, units := f.awaitResident(m), client.For(f.client(), jobs)
+	resident := f.awaitResident(m)
 	m.breakUnits(errBrokenMachine)
-	spec := unitSpec{Seconds: 1, Needs: agent.Needs{Resources: agent.Resources{"cpu": 1}}}
-	for i := range queue {
-		_, err := units.Create(f.ctx, newUnit("default", fmt.Sprint("job-queued-", i), spec))
-		f.must("create a unit", err)
-	}
-	f.awaitAgent("the broken agent is closed to the namespace", m.name, func(w *worker) bool {
-		closures := agentapi.Closures(w.Annotations[agentapi.ClosedAnnotation])
-		return len(closures) == 1 && closures["default"].Count > 0
-	})
-	f.awaitWarning(m.name, "AgentClosed")
+	f.submitJobs(queue)
 	f.eventually(queueSucceeds, noticeBound, func(ctx context.Context) error {
 		all, err := listUnits(ctx, f.client())
 		succeeded := slices.DeleteFunc(all, func(u *unit) bool { return u.Status.Phase != agent.Succeeded })
@@ -175,7 +166,24 @@ func (f *fleet) tryBrokenMachine(m *machine) {
 		}
 		return err
 	})
+	f.awaitAgent("the broken agent is closed to the namespace", m.name, func(w *worker) bool {
+		closures := agentapi.Closures(w.Annotations[agentapi.ClosedAnnotation])
+		if len(closures) == 0 { // one burst of failures may only pause it, since their cause could have been anywhere
+			f.submitJobs(len(agentNames) * agentCPUs)
+		}
+		return len(closures) == 1 && closures["default"].Count > 0
+	})
+	f.awaitWarning(m.name, "AgentClosed")
 	f.checkUndisturbed(resident)
+}
+
+func (f *fleet) submitJobs(count int) {
+	for range count {
+		u := newUnit("default", "", unitSpec{Seconds: 1, Needs: agent.Needs{Resources: agent.Resources{"cpu": 1}}})
+		u.GenerateName = "job-"
+		_, err := client.For(f.client(), jobs).Create(f.ctx, u)
+		f.must("create a unit", err)
+	}
 }
 
 func (f *fleet) tryFullDisk(m *machine) {
