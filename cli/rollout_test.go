@@ -55,3 +55,13 @@ func TestApplyAfterUndo(t *testing.T) {
 	apply("second: v")
 	require.JSONEq(t, `{"second":"v"}`, labels())
 }
+
+func TestRolloutStatusWaitsForAnAgent(t *testing.T) {
+	t.Parallel()
+	s := start(t, withPools(), "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, s.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	const pool = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: p}, spec: {perAgent: true, template: {spec: {cpus: 1}}}}`
+	admin.pipe(pool, "apply").succeeds(t)
+	admin.do("wait pool/p --for=condition=Reconciling --timeout %s", patience)
+	start(t, withPools(), "", "rollout", "status", "p", "--timeout", "1s", "--kubeconfig", admin.kubeconfig).fails(t, 1, "pool/p")
+}
