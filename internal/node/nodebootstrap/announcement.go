@@ -24,7 +24,8 @@ func (id *Identity) Announce(cas, servers string, next time.Duration) {
 	id.announced.Store(&announcement{cas, servers})
 }
 
-// awaitPoll waits for one interval, and for more while unchanged holds, or until it receives from now. It reports whether ctx is still live.
+// awaitPoll waits for one interval, and for more while unchanged holds, or until it receives from now. It reports whether ctx
+// is still live.
 func (id *Identity) awaitPoll(ctx context.Context, interval time.Duration, now <-chan struct{}, unchanged func(*announcement) bool) bool {
 	for range maxSkippedPolls {
 		select {
