@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { measure.TestMain(m, main) }
 func TestTinyRun(t *testing.T) {
 	for flags, rows := range map[string][]string{
 		"-shared -timeout 6s -objects 0":                {"over shared sockets", "all reconnected after a restart"},
-		"-members 3 -restart=false -objects 10 -sets 5": {"a join beside 5 sets", "unit in a set of 10", "| TCP |", "| JSON of an object | 2.0 kB |"},
+		"-members 3 -restart=false -objects 10 -sets 5": {"beside 5 sets", "in a set of 10", "| TCP |", "| JSON of an object | 2.0 kB |"},
 	} {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()

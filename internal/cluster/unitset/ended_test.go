@@ -120,7 +120,8 @@ func TestCrashesLeaveATrace(t *testing.T) {
 		require.Equal(t, "panic: the reason", string(log))
 		events, err := client.For(f.Client(), kind.Event).List(t.Context())
 		require.NoError(t, err)
-		require.True(t, slices.ContainsFunc(events.Items, func(e *corev1.Event) bool { return e.InvolvedObject.Name == "web" && e.Message == why }))
+		explains := func(e *corev1.Event) bool { return e.InvolvedObject.Name == "web" && e.Message == why }
+		require.True(t, slices.ContainsFunc(events.Items, explains))
 
 		agenttest.WaitGone(f.Fleet, servers, "default", first.Name)
 		require.Len(t, f.servers(), 4)
