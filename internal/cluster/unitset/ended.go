@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/meta"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -33,6 +35,9 @@ func (p *plan) collectEnded() {
 	p.ended = filter(p.members, func(m *member) bool { return !m.deleted && m.status.Ended() })
 	slices.SortStableFunc(p.ended, func(a, b *member) int { return b.endedAt().Compare(a.endedAt()) })
 	failures, expiring := keptFailures, max(keptExpiring, p.status.DesiredReplicas)
+	if p.exceedsCountQuota() { // ended units count against it, and would keep their replacements out
+		failures, expiring = 0, 0
+	}
 	for _, m := range p.ended {
 		switch left := m.untilReplaced(p.now); {
 		case left > 0:
@@ -48,6 +53,12 @@ func (p *plan) collectEnded() {
 			p.expire = append(p.expire, m)
 		}
 	}
+}
+
+// exceedsCountQuota reports whether a ResourceQuota on the number of units has rejected the latest creation.
+func (p *plan) exceedsCountQuota() bool {
+	c := meta.FindStatusCondition(p.set.Status.Conditions, agentapi.ReplicaFailure)
+	return c != nil && strings.Contains(c.Message, "requested: count/")
 }
 
 func (m *member) endedAt() time.Time {

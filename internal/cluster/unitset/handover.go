@@ -44,6 +44,7 @@ func (p *plan) handOver(limits rollout.Limits, kept, outgoing []*member) {
 	}
 	h.suspect = p.untried && !p.halted && p.fallback().Hash != p.current.Hash
 	h.examineSuccessors(kept)
+	h.stopCrashLoops(outgoing)
 
 	// These may be restarting with their agent, so each stays until another unit serves in its place.
 	unsure := filter(outgoing, func(m *member) bool { return m.departure == mayLeave && !m.busy && !p.serves(m) })
@@ -79,6 +80,18 @@ func (h *handover) examineSuccessors(kept []*member) {
 		}
 	}
 	h.held += min(ailing, h.limits.Unavailable)
+}
+
+// stopCrashLoops stops a few old units that keep crashing, if no successor can start: they may hold its capacity or its quota.
+func (h *handover) stopCrashLoops(outgoing []*member) {
+	if h.underWay || !h.unplaced && !h.rejected {
+		return
+	}
+	const minStarts = 3
+	looping := filter(outgoing, func(m *member) bool {
+		return m.departure == stays && h.outdated(m) && m.crashed() && m.status.Starts >= minStarts
+	})
+	h.underWay = len(h.stopFirst(max(1, h.limits.Unavailable), looping)) < len(looping)
 }
 
 // ailing reports whether an unavailable unit of the stable template is too old to be a successor that is still starting.
