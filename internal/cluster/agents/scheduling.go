@@ -73,6 +73,8 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 	switch {
 	case !agent.Ready(t.Object):
 		return scheduler.RejectForGood("node(s) were not ready")
+	case draining(t.Object) && t.Object.GetAnnotations()[agentapi.ProblemAnnotation] != "":
+		return scheduler.RejectForGood("node(s) had a full or unwritable disk")
 	case draining(t.Object):
 		return scheduler.RejectForGood("node(s) were draining")
 	case !f.declared:
