@@ -46,19 +46,6 @@ func TestARepairedTemplateReplacesFailingUnits(t *testing.T) {
 	}
 }
 
-func TestTheLastStartIsOnAnotherAgent(t *testing.T) {
-	for _, policy := range []agent.Policy{{Restart: agent.OnFailure, MaxStarts: 2}, {Restart: agent.OnFailure, MaxStarts: 3}} {
-		inFarm(t, func(t *testing.T, f *farm) {
-			f.sizedHost("broken", 8)
-			f.sizedHost("good", 1)
-			f.submit("j", withPolicy(policy))
-			pass(20 * time.Second)
-			f.requireState("j", agent.Running, "good")
-			require.Equal(t, policy.MaxStarts, f.job("j").Status.Starts)
-		})
-	}
-}
-
 func TestAWaitingUnitNamesAFullDisk(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.host("a", func(cfg *agent.Config) { cfg.MinFreeBytes = 1 << 60 })

@@ -24,8 +24,7 @@ func (d *declared) keepsFailing(unit kind.Instance) bool {
 	}
 	loop := d.failures.lock(unit.GetNamespace()).loops[unit.GetUID()]
 	d.failures.unlock()
-	lastChance := loop.moves == 0 && s.Starts+1 == s.Policy.MaxStarts // or one broken agent would use up all its starts
-	return loop.fence == s.Fence && (lastChance || loop.count >= minStreak<<min(loop.moves, 16))
+	return loop.fence == s.Fence && loop.count >= minStreak<<min(loop.moves, 16)
 }
 
 // shouldMove reports whether a unit keeps failing, may move, and has an agent to go to on which its family has not failed.
