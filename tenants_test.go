@@ -78,7 +78,8 @@ func TestStreamsToNodesHaveShares(t *testing.T) {
 		return nil, streamlimit.Exceeded(fmt.Sprint(streamlimit.ClaimOf(ctx)))
 	}
 	withBoundPod(t, keelson.Config{DialNode: full}, func(t *testing.T, cluster *keelson.Cluster) {
-		for path, unit := range map[string]string{"namespaces/default/pods/web/log": `pods \"default/web\"`, "nodes/n/proxy/": `nodes \"n\"`} {
+		units := map[string]string{"namespaces/default/pods/web/log": `pods \"default/web\"`, "nodes/n/proxy/": `nodes \"n\"`}
+		for path, unit := range units {
 			w := httptest.NewRecorder()
 			cluster.HandlerFor(authn.System("admin")).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/"+path, nil))
 			require.Equal(t, http.StatusTooManyRequests, w.Code, "%s", w.Body)

@@ -95,7 +95,8 @@ func TestClosedAgentTakesWhatNoOtherMatches(t *testing.T) {
 		pass(10 * time.Second)
 		require.NotZero(t, f.brokenClosure())
 		for name, needs := range map[string]agent.Needs{
-			"pinned": {Agent: "broken"}, "selects": {Selector: map[string]string{"name": "broken"}}, "large": {Resources: agent.Resources{"gpu": 2}},
+			"pinned": {Agent: "broken"}, "selects": {Selector: map[string]string{"name": "broken"}},
+			"large": {Resources: agent.Resources{"gpu": 2}},
 		} {
 			f.submit(name, jobSpec{Needs: needs})
 			f.requireState(name, agent.Failed, "broken")

@@ -65,7 +65,7 @@ func (h *heartbeat) reportClone(stored kind.Instance) {
 	h.cfg.Logger.Warn("another machine has started this agent with a copy of its data directory; that copy exits")
 	h.cfg.Kind.Stamp(stored)
 	h.events.Event(stored, corev1.EventTypeWarning, "AgentCloned",
-		"Another machine has started this agent with a copy of its data directory, and exits. Join each machine with its own name and directory")
+		"Another machine has started this agent with a copy of its data directory, and exits. Give each its own name and directory")
 }
 
 func inUse(lease *coordinationv1.Lease) bool {

@@ -241,7 +241,8 @@ func TestTokenLimits(t *testing.T) {
 		requests, err := client.For(d.Client(), kind.CertificateSigningRequest).List(t.Context())
 		require.NoError(t, err)
 		for _, req := range requests.Items {
-			require.NotContains(t, req.Spec.Groups, agentapi.TokenGroup(machines.Kind().String()), "81e41234 admits that group without limits")
+			require.NotContains(t, req.Spec.Groups, agentapi.TokenGroup(machines.Kind().String()),
+				"81e41234 admits that group without limits")
 		}
 	})
 }
@@ -262,7 +263,9 @@ func TestTokenUsesAreExactUnderConcurrentApprovals(t *testing.T) {
 			req, err := client.For(d.Client(), kind.CertificateSigningRequest).Get(t.Context(), "", e.ID)
 			require.NoError(t, err)
 			req = req.DeepCopy() // as kubectl certificate approve does it
-			approval := certificatesv1.CertificateSigningRequestCondition{Type: certificatesv1.CertificateApproved, Status: corev1.ConditionTrue}
+			approval := certificatesv1.CertificateSigningRequestCondition{
+				Type: certificatesv1.CertificateApproved, Status: corev1.ConditionTrue,
+			}
 			req.Status.Conditions = append(req.Status.Conditions, approval)
 			_, err = d.Client().Do(t.Context(), &client.Request{
 				Verb: client.Update, Kind: kind.CertificateSigningRequest.Kind(), Subresource: "approval", Name: e.ID, Object: req,

@@ -94,7 +94,8 @@ func TestClonesDoNotShareAStart(t *testing.T) {
 		clone := f.boot(clones[0])
 		names := []string{"j", "k", "l", "m", "n", "o"}
 		for _, name := range names {
-			_, err := f.jobs().Create(t.Context(), newJob(name, jobSpec{Seconds: 5, Needs: agent.Needs{Policy: agent.Policy{MaxStarts: 1}}}))
+			_, err := f.jobs().Create(t.Context(),
+				newJob(name, jobSpec{Seconds: 5, Needs: agent.Needs{Policy: agent.Policy{MaxStarts: 1}}}))
 			require.NoError(t, err)
 		}
 		pass(timeout)

@@ -28,8 +28,8 @@ const briefLifetime = 40 * time.Second
 func briefCertificates(cfg *controlplane.Config) { cfg.CertificateLifetime = briefLifetime }
 
 // hostWithStayUnit starts the agent a, which runs the job j.
-func (f *farm) hostWithStayUnit(adjust ...func(*agent.Config)) *host {
-	h := f.host("a", adjust...)
+func (f *farm) hostWithStayUnit() *host {
+	h := f.host("a")
 	f.submit("j", withPolicy(agent.Policy{OnLost: agent.Stay}))
 	f.expect("+j@a")
 	return h
@@ -103,7 +103,8 @@ func TestRecoveryWaitsForAValidToken(t *testing.T) {
 			pass(timeout)
 			f.expect("-j@a", "+j@a")
 			require.Empty(t, joined)
-			require.Regexp(t, "was valid until .*"+want, logs.FilterField(zap.String("component", "getting a certificate")).All()[0].ContextMap())
+			require.Regexp(t, "was valid until .*"+want,
+				logs.FilterField(zap.String("component", "getting a certificate")).All()[0].ContextMap())
 			require.NoError(t, waiting.stop())
 
 			f.bootIn(ctx, h.cfg)

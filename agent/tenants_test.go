@@ -281,10 +281,12 @@ func TestAUnitsOwnStatusCountsAgainstTheStorageQuota(t *testing.T) {
 			}
 			return nil
 		}
-		_, err := client.For(f.cp.Client(), echoes).Create(t.Context(), &echo{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "e"}})
+		_, err := client.For(f.cp.Client(), echoes).Create(t.Context(),
+			&echo{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "e"}})
 		require.NoError(t, err)
 		fillQuota(t, func(name string) error {
-			_, err := f.jobs().Create(t.Context(), newJob(name, jobSpec{Needs: agent.Needs{Secrets: []string{strings.Repeat("x", 10_000)}}}))
+			_, err := f.jobs().Create(t.Context(),
+				newJob(name, jobSpec{Needs: agent.Needs{Secrets: []string{strings.Repeat("x", 10_000)}}}))
 			return err
 		})
 		f.host("a", func(cfg *agent.Config) { cfg.Runners = []agent.AnyRunner{agent.Runner[*echo]{Kind: echoes, Run: run}} })

@@ -59,7 +59,7 @@ func TestMistakesInGoKindsHaveAPath(t *testing.T) {
 		`{"script":"b","memory":"4GB"}`: `spec.steps[1].memory: Invalid value: "4GB": must be a quantity`,
 		`{"script":"b","cpus":0.5}`:     `spec.steps[1].cpus: Invalid value: 0.5: must be an integer`,
 		`{"script":["b"]}`:              `spec.steps[1].script: Invalid value: ["b"]: must be a string`,
-		`{"scirpt":"b"}`:                `spec.steps[1].scirpt`,
+		`{"skript":"b"}`:                `spec.steps[1].skript`,
 	} {
 		for _, r := range []struct{ method, path, media, body string }{
 			{"POST", "", "json", manifest(step)},

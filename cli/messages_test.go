@@ -11,7 +11,8 @@ import (
 func TestDeleteNamesTheAgentThatItWaitsFor(t *testing.T) {
 	t.Parallel()
 	unit := thing("a", "1", `"phase":"Running","agent":"w1","fence":7`)
-	unit = strings.Replace(unit, `"generation"`, `"deletionTimestamp":"2026-01-01T00:00:00Z","deletionGracePeriodSeconds":10,"generation"`, 1)
+	unit = strings.Replace(unit, `"generation"`,
+		`"deletionTimestamp":"2026-01-01T00:00:00Z","deletionGracePeriodSeconds":10,"generation"`, 1)
 	p := scripted(t, exchange{"", unit}).run("delete thing a").wait()
 	require.Contains(t, p.stderr.String(), "Waiting for the agent w1 to stop thing/a")
 }

@@ -36,5 +36,7 @@ func (a agentAnnotations) onlineHealth() health {
 		return health{Tone: good, State: "Ready"}
 	}
 	slices.Sort(closed)
-	return health{warning, "Closed", "Units fail here that work elsewhere. The agent is closed to " + strings.Join(closed, ", and to ") + "."}
+	return health{
+		warning, "Closed", "Units fail here that work elsewhere. The agent is closed to " + strings.Join(closed, ", and to ") + ".",
+	}
 }

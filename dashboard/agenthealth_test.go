@@ -17,7 +17,8 @@ func TestHealthOfAnAgent(t *testing.T) {
 	}{
 		{"false", agentapi.OfflineSinceAnnotation, "2000-01-01T00:00:00Z", health{bad, "Lost", "offline since 2000-01-01T00:00:00Z"}},
 		{"true", agentapi.ProblemAnnotation, "its disk is read-only", health{bad, "Unhealthy", "no new units: its disk is read-only"}},
-		{"true", agentapi.ClosedAnnotation, `{"web":{"until":"2000-01-01T00:00:30Z"}}`, health{warning, "Closed", "namespace web until 2000"}},
+		{"true", agentapi.ClosedAnnotation, `{"web":{"until":"2000-01-01T00:00:30Z"}}`,
+			health{warning, "Closed", "namespace web until 2000"}},
 		{"true", agentapi.ClosedAnnotation, "[", health{good, "Ready", ""}},
 	} {
 		var o wireObject

@@ -177,7 +177,8 @@ func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (
 		last = nil
 		for _, cond := range req.Status.Conditions {
 			if cond.Type == certificatesv1.CertificateDenied || cond.Type == certificatesv1.CertificateFailed {
-				return nil, deniedError{fmt.Errorf("identity: the certificate request %s is %s: %s %s", name, cond.Type, cond.Reason, cond.Message)}
+				return nil, deniedError{fmt.Errorf("identity: the certificate request %s is %s: %s %s", name, cond.Type, cond.Reason,
+					cond.Message)}
 			}
 			if cond.Type == agentapi.HeldCondition && (held == nil || cond.Message != reason) {
 				told, reason = true, cond.Message

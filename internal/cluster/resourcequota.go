@@ -43,7 +43,8 @@ func withUnitResources(validate func(obj, old kind.Instance) field.ErrorList) fu
 			case amount.Sign() < 0:
 				errs = append(errs, field.Invalid(path(name), amount.String(), "must be greater than or equal to 0"))
 			case hasScopes(q):
-				errs = append(errs, field.Forbidden(path(name), "scopes select only pods and claims: limit units in a quota without scopes"))
+				errs = append(errs, field.Forbidden(path(name),
+					"scopes select only pods and claims: limit units in a quota without scopes"))
 			}
 		}
 		for _, list := range []corev1.ResourceList{q.Spec.Hard, q.Status.Hard, q.Status.Used} {

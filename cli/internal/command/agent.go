@@ -37,7 +37,8 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`
 	if len(cfg.Runners) > 0 {
 		f.DurationVar(&cfg.DrainTimeout, "drain-timeout", cfg.DrainTimeout, "how long work may take to finish after SIGTERM; 0 stops it at once")
 		LaterFlags(cmd, func(f *pflag.FlagSet) {
-			f.Var((*byteSize)(&cfg.MinFreeBytes), "min-free-space", "take no new work with less free in --data-dir; 0 means 64Mi, -1 no minimum")
+			f.Var((*byteSize)(&cfg.MinFreeBytes), "min-free-space",
+				"take no new work with less free in --data-dir; 0 means 64Mi, -1 no minimum")
 			f.Var((*byteSize)(&cfg.MaxTotalLogBytes), "max-unit-logs", "limit on the logs of all work together; 0 means 1Gi")
 		})
 	}

@@ -67,7 +67,8 @@ func (s *report) diagnoseAgentHealth(m *machines) {
 	}
 	for name, closures := range m.Closed {
 		for namespace, c := range closures {
-			closed = append(closed, fmt.Sprintf("%s (closed to %s, next trial %s)", name, agentapi.DescribeUnits(namespace), relative(c.Until)))
+			closed = append(closed, fmt.Sprintf("%s (closed to %s, next trial %s)", name, agentapi.DescribeUnits(namespace),
+				relative(c.Until)))
 		}
 	}
 	slices.Sort(closed)

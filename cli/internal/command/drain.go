@@ -30,7 +30,8 @@ func (p *Program) drainCommand() *cobra.Command {
 		Use:   "drain [KIND/]NAME",
 		Short: "Move all work off an agent, and keep new work off it",
 		Long: `Move all work off an agent, and wait until none is left. It gets no new work until "uncordon", also after a restart.
-Work that is busy, or that a disruption budget protects, moves when that allows it. Work that can run only on this agent holds up the drain.`,
+Work that is busy, or that a disruption budget protects, moves when that allows it.
+Work that can run only on this agent holds up the drain.`,
 		Example: p.example("$0 drain rack-1 --timeout 10m"),
 		Args:    arguments(1, 1),
 	}
@@ -81,7 +82,8 @@ func (p *Program) uncordonCommand() *cobra.Command {
 		if client.IgnoreNotFound(err) == nil {
 			// If the object exists, the control plane also deletes the record, so the user needs no permission for that.
 			record := agentapi.ID{Resource: k.String(), Name: name}.DrainLease()
-			if failed := client.For(r.client, kind.Lease).Delete(ctx, agentapi.LeaseNamespace, record); err != nil && !apierrors.IsNotFound(failed) {
+			failed := client.For(r.client, kind.Lease).Delete(ctx, agentapi.LeaseNamespace, record)
+			if err != nil && !apierrors.IsNotFound(failed) {
 				err = failed
 			}
 		}

@@ -51,7 +51,7 @@ func (r *remote) pinnedUnits(ctx context.Context, pool controlplane.Agents, agen
 		}
 	}
 	if force && len(pinned) > 0 {
-		return nil, fmt.Errorf("nothing runs on %s any more, but these can run nowhere else: %s; change or delete them before you remove it",
+		return nil, fmt.Errorf("nothing runs on %s, but these can run nowhere else: %s; change or delete them before you remove it",
 			agentName, abbreviate(pinned))
 	}
 	return pinned, err

@@ -51,7 +51,7 @@ func (p *Program) enrollmentApprove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "approve ID|NAME",
 		Short:   "Let a waiting machine join",
-		Long:    "Let a waiting machine join. Any holder of a token can ask for a name, so compare the ID with the one in the machine's log.",
+		Long:    "Let a waiting machine join. Any holder of a token can ask for a name, so compare the ID with that in the machine's log.",
 		Example: p.example("$0 enrollment approve rack-1 --labels " + agent.ReservedLabelPrefix + "trust=prod"),
 		Args:    arguments(1, 1),
 	}

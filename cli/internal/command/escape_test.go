@@ -35,11 +35,13 @@ func TestTextIsEscaped(t *testing.T) {
 			return printResult(r.cmd, nil, func(w io.Writer) { fmt.Fprintf(w, "a\t%s\n", withControls) })
 		},
 		"%s\\nnext\n": func(r *remote) error {
-			return printResult(r.cmd, nil, func(w io.Writer) { printExplanation(w, &adminapi.Explanation{Controllers: []string{withControls}}) })
+			return printResult(r.cmd, nil, func(w io.Writer) {
+				printExplanation(w, &adminapi.Explanation{Controllers: []string{withControls}})
+			})
 		},
-		"waiting for %s\\nnext\n": func(r *remote) error {
+		"waiting for %s\\nnext\ndone\n": func(r *remote) error {
 			r.note("waiting for %s", withControls)
-			return nil
+			return r.done("done")
 		},
 		"done: %s\\nnext\n": func(r *remote) error { return r.done("done: %s", withControls) },
 		"app: first\n%s\n  next\n": func(*remote) error {

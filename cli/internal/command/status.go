@@ -151,7 +151,8 @@ func (s *report) diagnose(now time.Time) {
 			s.warn("cannot list the "+m.Resource+": "+m.Error, "")
 		}
 		if len(m.DrainedNames) > 0 {
-			s.warn(fmt.Sprintf("%s that are gone, and stay drained if they return within a day: %s", m.Resource, abbreviate(m.DrainedNames)),
+			s.warn(fmt.Sprintf("%s that are gone, and stay drained if they return within a day: %s", m.Resource,
+				abbreviate(m.DrainedNames)),
 				`run "uncordon NAME" for those that are to take work again`)
 		}
 		s.diagnoseAgentHealth(&m)

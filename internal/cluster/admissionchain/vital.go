@@ -20,7 +20,8 @@ func ExemptVital(p admission.Plugin, leaderLease string) admission.Plugin {
 		case apiServer:
 			return r.User.In(authn.GroupMasters) && (r.Kind.Is(kind.EndpointSlice.Kind()) || r.Kind.Is(kind.Endpoints.Kind()))
 		case manager:
-			return r.User.In(authn.GroupMasters) && r.Kind.Is(kind.Lease.Kind()) && r.Namespace == metav1.NamespaceSystem && r.Name == leaderLease
+			return r.User.In(authn.GroupMasters) && r.Kind.Is(kind.Lease.Kind()) && r.Namespace == metav1.NamespaceSystem &&
+				r.Name == leaderLease
 		}
 		return false
 	}

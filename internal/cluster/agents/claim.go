@@ -117,7 +117,8 @@ func (e *Enrollments) reportTakeover(ctx context.Context, c *candidate) {
 		ObjectMeta:     metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, GenerateName: "agent-replaced-"},
 		InvolvedObject: corev1.ObjectReference{APIVersion: k.APIVersion(), Kind: k.Name, Name: c.id.Name, UID: c.object.GetUID()},
 		Source:         corev1.EventSource{Component: "agent-controller"},
-		Type:           corev1.EventTypeWarning, Reason: reasonReplaced, Message: message, Count: 1, FirstTimestamp: now, LastTimestamp: now,
+		Type:           corev1.EventTypeWarning, Reason: reasonReplaced, Message: message, Count: 1, FirstTimestamp: now,
+		LastTimestamp: now,
 	})
 	e.Log.Warn("another machine has taken over an agent's name", zap.String("resource", c.id.Resource), zap.String("name", c.id.Name),
 		zap.String("token", c.tokenID), zap.NamedError("eventError", err))

@@ -79,7 +79,8 @@ func (r closureController) Reconcile(ctx context.Context, key controller.Key) (c
 	}
 	for namespace, c := range closures {
 		if c.Count != before[namespace].Count {
-			r.recorder.Event(obj, corev1.EventTypeWarning, "AgentClosed", "Closed to new %s until %s: they fail here and work on other agents",
+			r.recorder.Event(obj, corev1.EventTypeWarning, "AgentClosed",
+				"Closed to new %s until %s: they fail here and work on other agents",
 				agentapi.DescribeUnits(namespace), c.Until.Format(time.RFC3339))
 		}
 	}

@@ -164,7 +164,8 @@ func withCondition(req *csr, t certificatesv1.RequestConditionType, reason, mess
 	type condition = certificatesv1.CertificateSigningRequestCondition
 	req = req.DeepCopy()
 	req.Status.Conditions = slices.DeleteFunc(req.Status.Conditions, func(c condition) bool { return c.Type == agentapi.HeldCondition })
-	req.Status.Conditions = append(req.Status.Conditions, condition{Type: t, Status: corev1.ConditionTrue, Reason: reason, Message: message})
+	req.Status.Conditions = append(req.Status.Conditions,
+		condition{Type: t, Status: corev1.ConditionTrue, Reason: reason, Message: message})
 	return req
 }
 

@@ -76,7 +76,8 @@ func (r *lifecycle) writeEpoch(ctx context.Context, e epoch) error {
 }
 
 // awaitNamespaces opens each namespace when its longest grace period has passed since the earlier sessions expired, and returns when none
-// is left. Units that are created again meanwhile can prolong the wait. seen remembers the grace periods of deleted ones, up to the ceiling.
+// is left. Units that are created again meanwhile can prolong the wait. seen remembers the grace periods of deleted ones,
+// up to the ceiling.
 func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.Time, seen map[string]time.Duration) error {
 	cluster, earliest := r.pools.store.Position().ClusterID, expired.Add(agent.Policy{}.GracePeriod())
 	r.log.Info("after a restore, Exclusive units wait before they start", zap.String("agents", r.resource),

@@ -41,7 +41,9 @@ func (p *Pools) ExpiredAuthenticator(tokens authn.Authenticator) authn.Authentic
 		case err != nil && !errors.Is(err, authn.ErrInvalid), !ok && pool.Enroll == nil:
 			return authn.User{}, false, err
 		case !ok:
-			user = authn.User{Name: expiredUserPrefix + id.Resource + ":" + id.Name, Groups: []string{authn.GroupBootstrappers, expiredGroup}}
+			user = authn.User{
+				Name: expiredUserPrefix + id.Resource + ":" + id.Name, Groups: []string{authn.GroupBootstrappers, expiredGroup},
+			}
 		}
 		user.Extra = map[string][]string{proofExtra: {base64.StdEncoding.EncodeToString(leaf.Raw)}}
 		return user, true, nil

@@ -145,7 +145,7 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	if e, restored, err := d.readEpoch(ctx); err != nil || !restored || !e.waits(d.pools.store.Position().ClusterID, unit.GetNamespace()) {
 		return "", err
 	}
-	return "after a restore, Exclusive units start only when the agents' timeout and their namespace's longest grace period have passed", nil
+	return "after a restore, Exclusive units wait for the agents' timeout and their namespace's longest grace period", nil
 }
 
 // mustLeave reports whether a unit's needs make the control plane take it off an agent.

@@ -50,7 +50,8 @@ func (e *Enrollments) hold(ctx context.Context, c *candidate, reason string) err
 		if err := e.checkHeldLimits(ctx, c.request); err != nil {
 			return err
 		}
-		e.Log.Info("holding an enrollment", zap.String("user", c.id.User()), zap.String("request", c.request.Name), zap.String("reason", reason))
+		e.Log.Info("holding an enrollment", zap.String("user", c.id.User()), zap.String("request", c.request.Name),
+			zap.String("reason", reason))
 	case before.Message == reason:
 		return nil
 	case time.Since(before.LastUpdateTime.Time) < heldInterval: // a write has it decided again, and the reason may differ each time

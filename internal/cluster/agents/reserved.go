@@ -65,7 +65,8 @@ func (p *pool) restrictReserved(ctx context.Context, r *admission.Request, id ag
 	if own := agentapi.Reserved(r.Object.GetLabels()); r.Verb == client.Create && r.Subresource == "" && !maps.Equal(own, id.Conferred()) {
 		return fmt.Sprintf("an agent may not register with the labels %s: %s", own, advice), nil
 	}
-	if offered := p.offeredReserved(ctx, r.Kind, r.Object); len(offered) > 0 && !maps.Equal(offered, p.offeredReserved(ctx, r.Kind, r.Old)) {
+	offered := p.offeredReserved(ctx, r.Kind, r.Object)
+	if len(offered) > 0 && !maps.Equal(offered, p.offeredReserved(ctx, r.Kind, r.Old)) {
 		return fmt.Sprintf("an agent may not offer the labels %s: %s", offered, advice), nil
 	}
 	return "", nil

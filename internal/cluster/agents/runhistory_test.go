@@ -51,7 +51,8 @@ func TestBrokenAgentsAreToldFromFailingJobs(t *testing.T) {
 	for _, fleet := range []struct{ agents, broken int }{{2, 1}, {3, 2}, {10, 0}, {20, 1}} {
 		for _, rate := range []float64{0, 0.1, 0.3, 0.5} {
 			lost, barred := workOffQueue(fleet.agents, fleet.broken, rate)
-			t.Logf("%+v, failure rate %.1f: %.1f%% of jobs lost, good agents barred for %.2f%% of the time", fleet, rate, 100*lost, 100*barred)
+			t.Logf("%+v, failure rate %.1f: %.1f%% of jobs lost, good agents barred for %.2f%% of the time", fleet, rate, 100*lost,
+				100*barred)
 			require.Less(t, lost, 0.1)
 			require.Less(t, barred, 0.01)
 		}

@@ -65,7 +65,8 @@ func (p *Pools) ReportObstacles(m *controller.Manager, schedulers map[string]*sc
 			placed: ttlcache.New[struct{}](maxRecentNeeds), checks: map[controller.Key]obstacleCheck{},
 		}
 		r.units.OnChange(r.noteBinding)
-		_, err := controller.New(m, "unitqueue-"+d.Units.String(), r, controller.Config{Workers: 1}, controller.From(r.units, r.keyIfQueued))
+		_, err := controller.New(m, "unitqueue-"+d.Units.String(), r, controller.Config{Workers: 1},
+			controller.From(r.units, r.keyIfQueued))
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)

@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 )
 
-func (f *farm) evacuate(name string) { f.changeOffer(name, func(o *agent.Offer) { o.Evacuate = true }) }
+func (f *farm) evacuateA() { f.changeOffer("a", func(o *agent.Offer) { o.Evacuate = true }) }
 
 func TestDrainStartsSuccessorsFirst(t *testing.T) {
 	for _, c := range []struct {
@@ -38,7 +38,7 @@ func TestDrainStartsSuccessorsFirst(t *testing.T) {
 				f.create(setSpec{Replicas: new(int32(4)), MaxSurge: amount(c.surge), MaxUnavailable: amount(c.unavailable)})
 				f.addHost("b", c.slots)
 				bounds := f.observe()
-				f.evacuate("a")
+				f.evacuateA()
 				f.Advance(30 * time.Second)
 				require.Equal(t, c.want, bounds())
 				require.Zero(t, f.tally(hostOf)["a"])
@@ -52,7 +52,7 @@ func TestDrainWaitsForSlowSuccessorsAcrossAnOutage(t *testing.T) {
 		f.addHost("a", 2)
 		f.create(setSpec{Replicas: new(int32(2))})
 		all := f.servers()
-		f.evacuate("a")
+		f.evacuateA()
 		f.Advance(time.Second)
 		f.StopControlPlane()
 		f.Advance(20 * time.Second)
@@ -80,7 +80,7 @@ func TestDrainDuringABadRollout(t *testing.T) {
 				f.addHost("b", 4)
 				bounds := f.observe()
 				f.change(spoil)
-				f.evacuate("a")
+				f.evacuateA()
 				f.Advance(time.Minute)
 				require.Equal(t, extremes{3, 2}, bounds())
 				require.Equal(t, map[string]int{"b/1": 2}, f.tally(hostAndVersion))
@@ -112,7 +112,7 @@ func TestDrainLeavesPinnedReplicas(t *testing.T) {
 		spec.Template.Spec.Needs.Agent = "a"
 		f.create(spec)
 		all := f.servers()
-		f.evacuate("a")
+		f.evacuateA()
 		f.Advance(time.Minute)
 		f.undisturbed(all...)
 	})
@@ -138,7 +138,7 @@ func TestReplacementWithoutRoomForTheSurge(t *testing.T) {
 				}
 				old, bounds := f.servers(), f.observe()
 				if name == "quota and drain" {
-					f.evacuate("a")
+					f.evacuateA()
 				} else {
 					f.roll("2")
 				}
@@ -189,14 +189,14 @@ func TestLastIdleUnitOutlastsABusySuccessor(t *testing.T) {
 func TestExclusiveSingletonNeverOverlaps(t *testing.T) {
 	for name, replace := range map[string]func(*farm){
 		"rollout": func(f *farm) { f.roll("2") },
-		"drain":   func(f *farm) { f.evacuate("a") },
+		"drain":   func(f *farm) { f.evacuateA() },
 		"drain while busy": func(f *farm) {
 			f.setBusy(true, f.servers()...)
-			f.evacuate("a")
+			f.evacuateA()
 		},
 		"drain once lost": func(f *farm) {
 			agenttest.WaitFor(f.Fleet, sets, "default", "web", func(s *set) bool { return s.Status.OfflineReplicas == 1 })
-			f.evacuate("a")
+			f.evacuateA()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -260,7 +260,7 @@ func TestSuspendedUnitsDoNotBlockARollout(t *testing.T) {
 
 func TestPerAgentUnitsGoLast(t *testing.T) {
 	for name, empty := range map[string]func(*farm, *agenttest.Agent){
-		"evacuate": func(f *farm, _ *agenttest.Agent) { f.evacuate("a") },
+		"evacuate": func(f *farm, _ *agenttest.Agent) { f.evacuateA() },
 		"stop":     func(_ *farm, a *agenttest.Agent) { a.Stop() },
 		"leave":    func(f *farm, a *agenttest.Agent) { require.NoError(f.t, a.Agent().Leave(f.t.Context())) },
 	} {

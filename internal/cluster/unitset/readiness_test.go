@@ -19,7 +19,8 @@ func kstatus(s *set) string {
 		return "InProgress"
 	}
 	for _, c := range s.Status.Conditions {
-		if verdict, ok := map[string]string{"Reconciling": "InProgress", "Stalled": "Failed"}[c.Type]; ok && c.Status == metav1.ConditionTrue {
+		verdict, ok := map[string]string{"Reconciling": "InProgress", "Stalled": "Failed"}[c.Type]
+		if ok && c.Status == metav1.ConditionTrue {
 			return verdict
 		}
 	}

@@ -114,7 +114,9 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 	if err != nil {
 		return nil, err
 	}
-	snap := &snapshot{set: set, members: make([]*member, len(units)), unitsExpire: r.pool.Expire != nil, started: r.started(), now: time.Now()}
+	snap := &snapshot{
+		set: set, members: make([]*member, len(units)), unitsExpire: r.pool.Expire != nil, started: r.started(), now: time.Now(),
+	}
 	members, departures := make([]member, len(units)), map[string]departure{}
 	for i, unit := range units {
 		members[i] = r.recall(unit)

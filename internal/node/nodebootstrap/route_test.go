@@ -32,7 +32,8 @@ func TestProxyThatDeliversNothingIsBypassed(t *testing.T) {
 			t.Setenv("NO_PROXY", "")
 			t.Setenv("no_proxy", "")
 			_, err := Open(t.Context(), Config{
-				Dir: t.TempDir(), Joiner: Node(&corev1.Node{}), Servers: []string{"https://cluster.invalid"}, Token: "any", Logger: zap.NewNop(),
+				Dir: t.TempDir(), Joiner: Node(&corev1.Node{}), Servers: []string{"https://cluster.invalid"}, Token: "any",
+				Logger: zap.NewNop(),
 				direct: func(context.Context) (net.Conn, error) { return net.Dial("tcp", server.Listener.Addr().String()) },
 			})
 			require.ErrorContains(t, err, "accepts no joins yet", "the server has responded")
