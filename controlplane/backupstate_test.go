@@ -1,7 +1,10 @@
 package controlplane_test
 
 import (
+	"context"
+	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -92,6 +95,60 @@ func TestLastBackup(t *testing.T) {
 		storage.stalled.Store(false)
 		addSecret(t, cfg, 5)
 		require.NotContains(t, storedBackups(t, storage), stored[2])
+	})
+}
+
+// unreliableStorage can truncate uploads without an error, and stall downloads.
+type unreliableStorage struct {
+	controlplane.BackupStorage
+	truncates, stalls atomic.Bool
+}
+
+func (s *unreliableStorage) Put(ctx context.Context, name string, content io.Reader) error {
+	data, err := io.ReadAll(content)
+	if err != nil {
+		return err
+	}
+	if s.truncates.Load() {
+		data = data[:len(data)/2]
+	}
+	return s.BackupStorage.Put(ctx, name, strings.NewReader(string(data)))
+}
+
+func (s *unreliableStorage) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	if s.stalls.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return s.BackupStorage.Open(ctx, name)
+}
+
+func TestCorruptUploadsReplaceNoBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		storage := &unreliableStorage{BackupStorage: controlplane.BackupDir(t.TempDir())}
+		cfg := onDisposableDisk(t, storage)
+		cfg.Backups.Keep, cfg.Backups.Every = 1, time.Minute
+		addSecret(t, cfg, 0)
+		good := storedBackups(t, storage)
+		storage.truncates.Store(true)
+		during(t, cfg, func(*controlplane.ControlPlane) { time.Sleep(3 * nextLook) })
+		require.Subset(t, storedBackups(t, storage), good)
+
+		storage.truncates.Store(false)
+		during(t, cfg, func(*controlplane.ControlPlane) { time.Sleep(nextLook) })
+		require.Len(t, storedBackups(t, storage), 2)
+	})
+}
+
+func TestLastBackupDoesNotWaitForAStranger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		storage := &unreliableStorage{BackupStorage: controlplane.BackupDir(t.TempDir())}
+		during(t, onDisposableDisk(t, storage), func(*controlplane.ControlPlane) {
+			time.Sleep(5 * time.Second)
+			addSecret(t, controlplane.Config{Backups: controlplane.BackupSchedule{Storage: storage}}, 0)
+			storage.stalls.Store(true)
+		})
+		require.Len(t, storedBackups(t, storage), 3)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/keelson-dev/keelson/store"
 )
@@ -12,6 +13,9 @@ import (
 // finalsKey lists the names of the backups that were taken at a stop and may still exist. Each includes its own name, so the cluster
 // that is restored from one knows to replace it. The names have no mark, because an earlier release would skip them and restore older data.
 const finalsKey = "/keelson/backups/finals"
+
+// finalCheckTimeout leaves most of a stop's time for the upload.
+const finalCheckTimeout = 5 * time.Second
 
 // SaveFinal takes the backup of a control plane that stops, and deletes the previous such backup. Unless force is set, it fails if
 // a successor has begun to use the storage: older data would become the newest backup, and make the successor's next restore fail.
@@ -21,7 +25,9 @@ func (s *Schedule) SaveFinal(ctx context.Context, force bool) error {
 		return err
 	}
 	if !force {
-		if b, _ := s.successor(ctx, inv); b.Name != "" { // in doubt, the data is saved
+		checking, cancel := context.WithTimeout(ctx, finalCheckTimeout)
+		defer cancel()
+		if b, _ := s.successor(checking, inv); b.Name != "" { // in doubt, the data is saved
 			return fmt.Errorf("a cluster that was restored from this one has already stored %s", b.Name)
 		}
 	}

@@ -119,8 +119,11 @@ func (s *Schedule) put(ctx context.Context, inv *inventory, b Stored) (Stored, e
 	return b, nil
 }
 
-// prune deletes the surplus. A backup that cannot be deleted does not protect the others.
+// prune deletes the surplus, unless the newest backup is unusable. A backup that cannot be deleted does not protect the others.
 func (s *Schedule) prune(ctx context.Context, inv *inventory) {
+	if len(inv.surplus(s.Keep)) > 0 && s.isUnusable(ctx, last(inv.own())) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout) // a long backlog must not delay the next backup
 	defer cancel()
 	var failed attempt

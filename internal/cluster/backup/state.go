@@ -105,3 +105,11 @@ func (s *Schedule) verify(ctx context.Context, b Stored) {
 		s.record(ctx, &s.verification, attempt{b, err})
 	}
 }
+
+// isUnusable reports whether a backup's content fails verification. One that cannot be downloaded may be fine.
+func (s *Schedule) isUnusable(ctx context.Context, b Stored) bool {
+	s.verify(ctx, b)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.verification.backup == b && s.verification.err != nil && !errors.As(s.verification.err, new(transferError))
+}
