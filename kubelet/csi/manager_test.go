@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/kubelet/csi"
@@ -221,4 +223,30 @@ func TestBrokenMountIsStillReleased(t *testing.T) {
 	require.Equal(t, []csi.Handle{{Driver: csitest.Name, Handle: v.Handle}}, agent.Attached())
 	require.NoError(t, agent.Release(t.Context(), "one"))
 	m.clean(agent)
+}
+
+func TestRejectedRequestIsNotUndone(t *testing.T) {
+	for _, step := range []string{"stage", "publish"} {
+		t.Run(step, func(t *testing.T) {
+			m := newMachine(t, csitest.Config{Links: true})
+			v, details := m.volume(false)
+			attempt := func(code codes.Code) {
+				m.storage.SetFault(func(_ context.Context, c csitest.Call, _ bool) error {
+					if strings.Contains(strings.ToLower(c.Method), step) {
+						return status.Error(code, "malformed handle")
+					}
+					return nil
+				})
+				require.Equal(t, code, status.Code(m.agent().Mount(t.Context(), "pod", v, false, details)))
+			}
+			attempt(codes.InvalidArgument)
+			attempt(codes.InvalidArgument)
+			require.NoError(t, m.agent().Release(t.Context(), "pod"))
+			m.clean(m.agent())
+
+			attempt(codes.DeadlineExceeded)
+			attempt(codes.InvalidArgument)
+			require.Error(t, m.agent().Release(t.Context(), "pod"), "the first attempt may have taken effect")
+		})
+	}
 }

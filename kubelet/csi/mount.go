@@ -63,7 +63,8 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 	if r, err = m.stage(ctx, d, r, v, more); err != nil {
 		return err
 	}
-	if u.Target == "" { // republishing changes nothing, and a save waits for the disk
+	before, first := r, u.Target == ""
+	if first { // republishing changes nothing, and a save waits for the disk
 		u.Target = v.Target(pod)
 		r = r.with(pod, u)
 		if err := m.save(r); err != nil {
@@ -89,6 +90,9 @@ func (m *Manager) Mount(ctx context.Context, pod types.UID, v *Volume, again boo
 		_, err := d.node.NodePublishVolume(ctx, request)
 		return err
 	}); err != nil {
+		if first && m.discardRejected(u.Target, err) {
+			return errors.Join(err, m.save(before))
+		}
 		return err
 	}
 	u.done = true
@@ -116,12 +120,26 @@ func (m *Manager) stage(ctx context.Context, d *connection, r *record, v *Volume
 		})
 		return err
 	}); err != nil {
+		if r.Stage == "" && m.discardRejected(next.Stage, err) {
+			return r, errors.Join(err, m.save(r))
+		}
 		return r, err
 	}
 	staged := next
 	staged.staged = true
 	m.keep(&staged)
 	return &staged, nil
+}
+
+// discardRejected removes a path and returns true if a driver has rejected the request for it, and has put nothing there. Such a request
+// is not undone: the driver may reject that too, as for a malformed handle, and the pod could then never be deleted.
+func (m *Manager) discardRejected(at string, err error) bool {
+	switch status.Code(err) {
+	case codes.InvalidArgument, codes.NotFound, codes.FailedPrecondition, codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented:
+		mounted, err := volume.Mounted(m.path(at))
+		return err == nil && !mounted && m.removeEmpty(at) == nil
+	}
+	return false
 }
 
 // ask calls a driver, and says in its errors whose they are.
@@ -210,14 +228,17 @@ func (m *Manager) undo(ctx context.Context, r *record, method, at string, call f
 	if err != nil {
 		return err
 	}
-	for _, name := range []string{at, path.Dir(at)} {
-		// Not what is in it: if the driver has left something mounted, that would be the volume's data.
-		if err := m.config.Root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			if name != at {
-				return nil // others are in it
-			}
-			return fmt.Errorf("CSI driver %s reported success for %s, but left %s behind: %w", r.Driver, method, at, err)
-		}
+	if err := m.removeEmpty(at); err != nil {
+		return fmt.Errorf("CSI driver %s reported success for %s, but left %s behind: %w", r.Driver, method, at, err)
 	}
+	return nil
+}
+
+// removeEmpty removes a path and its parent, but not their content: if a driver has left something mounted, that is the volume's data.
+func (m *Manager) removeEmpty(at string) error {
+	if err := m.config.Root.Remove(at); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	_ = m.config.Root.Remove(path.Dir(at)) // fails if others are in it
 	return nil
 }

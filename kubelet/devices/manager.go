@@ -134,19 +134,21 @@ func (m *Manager) prepare(ctx context.Context, pod types.UID, claim *resourcev1.
 		return m.save(next)
 	}
 	prepares, unprepares := driversOf(claim)
+	drivers := map[string]Driver{}
+	for _, name := range prepares { // before the record, or the pod's deletion would wait for a driver that was never called
+		if drivers[name], err = m.drivers(ctx, name); err != nil {
+			return err
+		}
+	}
 	next.Drivers = unprepares
 	if err := m.save(next); err != nil {
 		return err
 	}
 	next.Devices = nil
 	for _, name := range prepares {
-		driver, err := m.drivers(ctx, name)
-		if err != nil {
-			return err
-		}
 		var ready []Device
 		if err := ask(ctx, name, func() (err error) {
-			ready, err = driver.Prepare(ctx, claim)
+			ready, err = drivers[name].Prepare(ctx, claim)
 			return err
 		}); err != nil {
 			return err

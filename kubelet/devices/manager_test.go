@@ -119,3 +119,15 @@ func TestADriverThatPanics(t *testing.T) {
 	require.ErrorContains(t, m.Prepare(t.Context(), "pod", []*resourcev1.ResourceClaim{claim("a")}), "driver gpu.example.com panicked: ")
 	require.ErrorContains(t, m.Release(t.Context(), "pod"), "driver gpu.example.com panicked: ")
 }
+
+func TestDriverThatNeverRegisteredHoldsNoPod(t *testing.T) {
+	root, err := os.OpenRoot(t.TempDir())
+	require.NoError(t, err)
+	defer root.Close()
+	missing := errors.New("not registered")
+	m, err := devices.New(root, "devices", func(context.Context, string) (devices.Driver, error) { return nil, missing })
+	require.NoError(t, err)
+	require.ErrorIs(t, m.Prepare(t.Context(), "pod", []*resourcev1.ResourceClaim{claim("a")}), missing)
+	require.NoError(t, m.Release(t.Context(), "pod"))
+	require.Empty(t, m.Pods())
+}
