@@ -28,10 +28,13 @@ func printableLine(format string, args ...any) string {
 	return printable(fmt.Sprintf(format, args...))
 }
 
+// isText includes the zero-width non-joiner and joiner, which are part of Persian and Indic words, and of emoji.
+func isText(c rune) bool { return strconv.IsGraphic(c) || unicode.Is(unicode.Join_Control, c) }
+
 func escapeExcept(text, kept string) string {
 	var escaped strings.Builder
 	for _, c := range text {
-		if strconv.IsGraphic(c) || strings.ContainsRune(kept, c) {
+		if isText(c) || strings.ContainsRune(kept, c) {
 			escaped.WriteRune(c)
 		} else {
 			escaped.WriteString(strings.Trim(strconv.QuoteRune(c), "'"))
@@ -69,7 +72,7 @@ type escapedJSON struct{ out io.Writer }
 func (w escapedJSON) Write(document []byte) (int, error) {
 	var escaped bytes.Buffer
 	for _, c := range string(document) {
-		if c >= unicode.MaxASCII && c <= 0xffff && !strconv.IsGraphic(c) {
+		if c >= unicode.MaxASCII && c <= 0xffff && !isText(c) {
 			fmt.Fprintf(&escaped, `\u%04x`, c)
 		} else {
 			escaped.WriteRune(c)

@@ -67,3 +67,9 @@ func TestDocumentsStayFaithful(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinersAreNotEscaped(t *testing.T) {
+	const text = "\u0645\u06cc\u200c\u0631\u0648\u0645 👩\u200d💻"
+	require.Equal(t, text, printable(text))
+	require.Contains(t, outputOf(t, func(r *remote) error { return printResult(r.cmd, text, nil) }, "-o", "json"), text)
+}
