@@ -58,8 +58,10 @@ func (p *plan) collectEnded() {
 // exceedsCountQuota reports whether a ResourceQuota on the number of units has rejected the latest creation.
 func (p *plan) exceedsCountQuota() bool {
 	c := meta.FindStatusCondition(p.set.Status.Conditions, agentapi.ReplicaFailure)
-	return c != nil && strings.Contains(c.Message, "requested: count/")
+	return c != nil && namesCountQuota(c.Message)
 }
+
+func namesCountQuota(message string) bool { return strings.Contains(message, "requested: count/") }
 
 func (m *member) endedAt() time.Time {
 	if m.status.EndedAt == nil {

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
@@ -126,4 +127,26 @@ func TestCrashesLeaveATrace(t *testing.T) {
 		agenttest.WaitGone(f.Fleet, servers, "default", first.Name)
 		require.Len(t, f.servers(), 4)
 	})
+}
+
+func TestCountQuotaIsNoticedAfterAnotherRejection(t *testing.T) {
+	var rejection atomic.Pointer[string]
+	reject := admission.Plugin{Name: "reject", Validate: func(_ context.Context, r *admission.Request) error {
+		if why := rejection.Load(); why != nil && r.Verb == client.Create && r.Kind.Is(servers.Kind()) && r.Subresource == "" {
+			return admission.Forbidden(r, *why)
+		}
+		return nil
+	}}
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHostThatRuns("a", 1, func(context.Context, *agent.Task[*server]) error {
+			rejection.Store(new("the webhook is down"))
+			return errors.New("crashed")
+		})
+		f.submit(setSpec{})
+		f.Advance(10 * time.Second)
+		require.Len(t, f.servers(), 1)
+		rejection.Store(new("exceeded quota: q, requested: count/servers=1"))
+		f.Advance(time.Minute)
+		require.Empty(t, f.servers(), "the failed unit makes room")
+	}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{reject} })
 }

@@ -247,7 +247,8 @@ func (p *plan) noteFailure(err error) {
 	}
 	// A message with the generated name of a unit would change the status, and so cause the next attempt at once.
 	message := err.Error()
-	if c := meta.FindStatusCondition(p.status.Conditions, agentapi.ReplicaFailure); c != nil && c.ObservedGeneration == p.set.Generation {
+	c := meta.FindStatusCondition(p.status.Conditions, agentapi.ReplicaFailure)
+	if c != nil && c.ObservedGeneration == p.set.Generation && namesCountQuota(c.Message) == namesCountQuota(message) { // see collectEnded
 		message = c.Message
 	}
 	p.setCondition(agentapi.ReplicaFailure, metav1.ConditionTrue, "FailedWrite", message)
