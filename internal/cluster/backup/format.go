@@ -179,7 +179,9 @@ func unwrap(r *bufio.Reader, passphrase string, h *header) (snapshot io.Reader, 
 		}
 		r = bufio.NewReader(decrypted)
 	case passphrase != "":
-		return nil, info, errors.New("a passphrase was given, but this is not an encrypted backup: if you trust the file, omit the passphrase")
+		return nil, info, errors.New("a passphrase was given, but this is not an encrypted backup, so anyone could have written it: " +
+			"if you trust it, use 'backup restore' or 'backup verify' with no passphrase in the flags or the environment; " +
+			"a server can then start on the restored directory with its passphrase, and without --restore")
 	case !startsWith(r, gzipMagic):
 		return r, info, nil
 	}
