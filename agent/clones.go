@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -88,7 +89,12 @@ func (a *Agent) checkKnownClone(ctx context.Context) error {
 		case err == nil && inUse(lease):
 			return ErrCloned
 		case client.IgnoreNotFound(err) == nil:
-			return os.Remove(path)
+			if err := os.Remove(path); err != nil { // a disk fault must not keep units from starting
+				a.cfg.Logger.Warn("cannot record that the agent is no longer a clone", zap.Error(err))
+			}
+			return nil
+		case apierrors.IsUnauthorized(err) && a.identity.Rejected(ctx):
+			return ErrRevoked
 		}
 		if err := a.displacement.err(); err != nil {
 			return err

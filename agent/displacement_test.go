@@ -1,6 +1,8 @@
 package agent_test
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -39,6 +41,29 @@ func TestACloneWithAnExpiredCertificateExits(t *testing.T) {
 		}
 		f.requireRecovered()
 	}, briefCertificates)
+}
+
+func TestAKnownCloneNoticesItsRevocation(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		cfg := f.otherMachine(f.host("a"), ".")
+		cfg.Token = ""
+		require.NoError(t, os.WriteFile(filepath.Join(cfg.DataDir, "cloned"), nil, 0o600))
+		require.NoError(t, f.cp.Revoke(t.Context(), "system:agent:machines.example.com:a"))
+		clone := f.boot(cfg)
+		pass(timeout)
+		require.ErrorIs(t, clone.stop(), agent.ErrRevoked)
+	})
+}
+
+func TestAFormerCloneStartsIfItsMarkCannotBeRemoved(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.host("a")
+		require.NoError(t, h.stop())
+		require.NoError(t, os.MkdirAll(filepath.Join(h.cfg.DataDir, "cloned", "obstacle"), 0o700))
+		f.boot(h.cfg)
+		pass(timeout)
+		require.True(t, agent.Ready(f.machine("a")))
+	})
 }
 
 func TestARevertedDiskIsNotAClone(t *testing.T) {
