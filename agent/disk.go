@@ -34,6 +34,8 @@ type disk struct {
 	wake     chan struct{}
 	suspect  atomic.Bool  // a write has failed since the last successful probe
 	found    atomic.Value // a string, the result of the last check
+
+	reasonsRead atomic.Bool // see agentapi.Acknowledgment.Reasons
 }
 
 // openDisk prepares the checks of the disk and the units' logs, before the first heartbeat.
@@ -68,6 +70,22 @@ func (d *disk) write(write func() error) error {
 	return err
 }
 
+// setReasonsRead records whether the control plane can tell an unhealthy agent from one that leaves.
+func (d *disk) setReasonsRead(read bool) {
+	if d.reasonsRead.Swap(read) != read {
+		notify(d.wake)
+	}
+}
+
+// minFree returns Config.MinFreeBytes. Its default waits for a control plane that leaves an unhealthy agent its units, since the sets of
+// an earlier release delete them. Until then, only a full disk counts.
+func (d *disk) minFree() int64 {
+	if d.agent.cfg.MinFreeBytes == 0 && !d.reasonsRead.Load() {
+		return 1
+	}
+	return d.agent.cfg.MinFreeBytes
+}
+
 // problem returns the result of the last check.
 func (d *disk) problem() string {
 	problem, _ := d.found.Load().(string)
@@ -80,7 +98,7 @@ func (d *disk) check() (problem string) {
 	defer func() { <-d.checking }()
 	suspect := d.suspect.Swap(false)
 	for _, s := range d.agent.supervisors {
-		problem = cmp.Or(problem, d.measure(s.root).shortage(d.agent.cfg.MinFreeBytes))
+		problem = cmp.Or(problem, d.measure(s.root).shortage(d.minFree()))
 		if problem == "" && suspect {
 			problem = probeDisk(s.root)
 		}
@@ -143,6 +161,8 @@ func (s space) shortage(minFree int64) string {
 	case s.readOnly:
 		return "its disk is read-only"
 	case minFree < 0:
+	case minFree == 1 && s.freeBytes == 0 && s.bytes > 0:
+		return "its disk is full"
 	case s.bytes > 0 && s.freeBytes < uint64(minFree):
 		return fmt.Sprintf("its disk has less than %sB free", resource.NewQuantity(minFree, resource.BinarySI))
 	case s.freeInodes < min(minFreeInodes, s.inodes/2):

@@ -22,6 +22,9 @@ type Acknowledgment struct {
 	// BackoffSeconds is the longest pause between connections that fail, and the longest extra wait for a response. It grows with the fleet.
 	BackoffSeconds int64 `json:"backoffSeconds,omitempty"`
 
+	// Reasons means that the member reads State.Reason. Release 81e41234 does not.
+	Reasons bool `json:"reasons,omitempty"`
+
 	// These spare the agent from polling. They are empty if the member does not know them.
 	CAs     string `json:"cas,omitempty"`     // see trust.Digest
 	Servers string `json:"servers,omitempty"` // the resourceVersion of the Endpoints of the kubernetes Service, or 0 without them
