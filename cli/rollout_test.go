@@ -64,4 +64,6 @@ func TestRolloutStatusWaitsForAnAgent(t *testing.T) {
 	admin.pipe(pool, "apply").succeeds(t)
 	admin.do("wait pool/p --for=condition=Reconciling --timeout %s", patience)
 	start(t, withPools(), "", "rollout", "status", "p", "--timeout", "1s", "--kubeconfig", admin.kubeconfig).fails(t, 1, "pool/p")
+	status := start(t, withPools(), "", "status", "--kubeconfig", admin.kubeconfig).succeeds(t)
+	require.Contains(t, status, "sets that are not ready: pool default/p (WaitingForAgents)")
 }

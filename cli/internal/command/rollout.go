@@ -78,6 +78,10 @@ func (s namedSet) get(ctx context.Context) (*anySet, error) {
 	if err != nil {
 		return nil, err
 	}
+	return asAnySet(obj)
+}
+
+func asAnySet(obj kind.Instance) (*anySet, error) {
 	data, err := json.Marshal(obj)
 	if err != nil {
 		return nil, err
@@ -134,7 +138,7 @@ func rolloutAwaits(set *anySet) (string, error) {
 		text += "; " + failure.Message
 	}
 	switch {
-	case meta.IsStatusConditionTrue(conditions, agentapi.Updated) && !lacksUnits(set):
+	case meta.IsStatusConditionTrue(conditions, agentapi.Updated) && !lacksUnits(set) && whyNotReady(set) != agentapi.UnitsFailing:
 		return "", nil
 	case progressing.Reason == agentapi.DeadlineExceeded:
 		return "", fmt.Errorf("the rollout has exceeded its progress deadline, and was stopped at %s\n"+

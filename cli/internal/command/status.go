@@ -28,6 +28,7 @@ type report struct {
 	Problems []problem  `json:"problems"` // hides those of Status, which it includes
 
 	HeldEnrollments []string `json:"heldEnrollments,omitempty"` // the names that they ask for
+	UnreadySets     []string `json:"unreadySets,omitempty"`
 
 	mayBeElecting bool // there was no time to wait for a quorum
 }
@@ -90,6 +91,7 @@ func (r *remote) report(ctx context.Context) (*report, error) {
 		s.Quorum = false
 		return s, nil
 	}
+	s.UnreadySets = r.unreadySets(ctx)
 	kinds := r.agentKinds()
 	if len(kinds) > 0 {
 		held, _ := r.heldEnrollments(ctx) // only administrators see them, and only at a member that knows them
@@ -160,6 +162,9 @@ func (s *report) diagnose(now time.Time) {
 			s.fail(fmt.Sprintf("%s that are not ready: %s", m.Resource, abbreviate(m.withOfflineTimes(m.NotReady))),
 				"check that they run and reach the API, or delete the objects of those that are permanently gone")
 		}
+	}
+	if len(s.UnreadySets) > 0 { // only a warning, since a tenant can cause it
+		s.warn("sets that are not ready: "+abbreviate(s.UnreadySets), `run "rollout status" for each`)
 	}
 	if len(s.HeldEnrollments) > 0 {
 		s.warn("enrollments that are held: "+abbreviate(s.HeldEnrollments), `see "enrollment list", and approve or deny them`)

@@ -89,8 +89,13 @@ func (m *member) failures() int {
 	if !m.failed() || !m.endedEarly() {
 		return 0
 	}
+	return m.earlierFailures() + 1
+}
+
+// earlierFailures returns how many units have failed in a row before this one.
+func (m *member) earlierFailures() int {
 	before, _ := strconv.ParseUint(m.unit.GetAnnotations()[agentapi.FailuresAnnotation], 10, 16)
-	return int(before) + 1
+	return int(before)
 }
 
 func (m *member) backoff() time.Duration { return min(time.Second<<min(m.failures(), 16), maxBackoff) }

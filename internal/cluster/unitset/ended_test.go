@@ -110,7 +110,7 @@ func TestCrashesLeaveATrace(t *testing.T) {
 		first := f.servers()[0]
 		s := agenttest.WaitFor(f.Fleet, sets, "default", "web", func(s *set) bool { return s.Status.Replicas == 0 })
 		why := first.Name + " failed on a with exit code 2: crashed"
-		require.Equal(t, "revision 1 was complete, but now 0 of 1 units are updated and available, 1 failed; "+why, message(s, "Updated"))
+		require.Equal(t, "revision 1, which was complete: 0 of 1 units are updated and available, 1 failed; "+why, message(s, "Updated"))
 		require.Equal(t, "InProgress", kstatus(s))
 
 		f.Advance(20 * time.Second)

@@ -11,12 +11,26 @@ import (
 func (p *plan) shortfall(t *tally) (reason string) {
 	missing := p.target - t.available - t.resting
 	switch {
-	case missing > 0 && len(t.failed) > 0:
+	case missing > 0 && len(t.failed) > 0, t.retried > 0 && missing+t.retried > p.tolerated:
 		return agentapi.UnitsFailing
 	case missing > p.tolerated, p.status.DesiredReplicas > 0 && p.status.AvailableReplicas+t.resting == 0:
 		return agentapi.UnitsUnavailable
 	}
 	return ""
+}
+
+// onTrial reports whether an available unit follows repeated failures, and has yet to last. Without minReadySeconds, a set in a crash
+// loop would otherwise be ready at each attempt.
+func (p *plan) onTrial(m *member) bool {
+	const repeated = 2
+	stop := m.status.LastStop()
+	restarted := stop != nil && stop.Reason == "Error" && m.status.Starts > repeated
+	if m.earlierFailures() < repeated && !restarted {
+		return false
+	}
+	left := remaining(m.status.AvailableAt, healthyRun, p.now)
+	p.wake(left)
+	return left > 0
 }
 
 // summarize derives the conditions that kstatus reads from the others. It takes the first of Reconciling and Stalled that is true, so a

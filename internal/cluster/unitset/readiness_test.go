@@ -1,7 +1,10 @@
 package unitset_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,6 +60,38 @@ func TestKstatus(t *testing.T) {
 		f.change(func(s *setSpec) { s.Replicas, s.Template.Spec.Version = new(int32(0)), "3" })
 		check("Current", f.await("RolloutComplete"))
 	})
+}
+
+func TestASetInACrashLoopIsNeverReady(t *testing.T) {
+	for _, restart := range []agent.RestartPolicy{"", agent.Always} {
+		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				var repaired atomic.Bool
+				f.addHostThatRuns("a", 1, func(ctx context.Context, t *agent.Task[*server]) error {
+					if repaired.Load() {
+						return runServer(ctx, t)
+					}
+					ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+					defer cancel()
+					return errors.Join(runServer(ctx, t), errors.New("crashed"))
+				})
+				var spec setSpec
+				spec.Template.Spec.Needs.Policy.Restart = restart
+				f.create(spec)
+				f.Advance(15 * time.Second)
+				var available int32
+				for range 30 {
+					f.Advance(time.Second)
+					available += f.set().Status.AvailableReplicas
+					require.Equal(t, "InProgress", kstatus(f.set()))
+				}
+				require.NotZero(t, available)
+				repaired.Store(true)
+				f.Advance(2 * time.Minute)
+				require.Equal(t, "Current", kstatus(f.set()))
+			})
+		})
+	}
 }
 
 func TestRolloutNeedsOneAvailableUnit(t *testing.T) {

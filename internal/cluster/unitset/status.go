@@ -93,7 +93,7 @@ func (p *plan) report() {
 	p.degraded = p.shortfall(&t)
 	message = fmt.Sprintf("revision %d: %s", s.Revision, p.describe(&t))
 	if updated == metav1.ConditionTrue && t.available+t.resting < p.target {
-		message = fmt.Sprintf("revision %d was complete, but now %s", s.Revision, p.describe(&t))
+		message = fmt.Sprintf("revision %d, which was complete: %s", s.Revision, p.describe(&t))
 	}
 	p.setCondition(agentapi.Progressing, progressing, reason, message)
 	p.setCondition(agentapi.Updated, updated, reason, message)
@@ -113,6 +113,7 @@ func (p *plan) reasonWithoutOldUnits() string {
 // tally is the state of a rollout on the agents that it can reach.
 type tally struct {
 	available, resting, starting int32     // updated units
+	retried                      int32     // those of the available ones that are on trial
 	idle, busy                   int32     // old units, of which the idle ones include those that are terminating
 	lastIdle                     int32     // an old unit that stays because all others are busy
 	failed                       []*member // units that wait to be replaced or restarted
@@ -130,6 +131,9 @@ func (p *plan) tally() (t tally) {
 		case !m.active() && (p.updated(m) || !m.terminating()):
 		case p.updated(m) && p.available(m):
 			t.available++
+			if p.onTrial(m) {
+				t.retried++
+			}
 		case p.updated(m) && p.resting(m):
 			t.resting++
 		case p.updated(m):
@@ -205,6 +209,7 @@ func (p *plan) describe(t *tally) string {
 		}
 	}
 	note(t.starting-count(t.failed, (*member).crashed), "not available yet")
+	note(t.retried, "just started after repeated failures")
 	note(t.resting, "suspended")
 	note(int32(len(t.failed)), "failed")
 	note(t.idle+t.lastIdle, "old")
