@@ -76,6 +76,7 @@ type Agent struct {
 	stopping  *latch      // the units were told to stop
 	abandoned atomic.Bool // the agent has stopped waiting for processes that survive SIGKILL
 	events    *controller.Recorder
+	inputs    *inputs
 
 	draining, drainReported, leaving, stopped *latch
 	stopErr                                   error // why the stop was not reported; set before stopped
@@ -134,6 +135,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 		return err
 	}
 	a.events = controller.NewRecorder(a.Client(), "agent", a.id.Name)
+	a.inputs = newInputs(a)
 	for _, s := range a.supervisors {
 		if err := s.connect(); err != nil {
 			return err
@@ -241,6 +243,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	g.Go("identity", a.identity.Run)
 	g.Go("events", a.events.Run)
 	g.Go("disk", a.disk.run)
+	g.Go("inputs", a.inputs.run)
 	awaitLeftovers := a.stopLeftovers()
 	if a.stopErr = a.checkKnownClone(ctx); a.stopErr != nil {
 		a.stopping.set()

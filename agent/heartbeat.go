@@ -243,8 +243,12 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 
 func (h *heartbeat) state() agentapi.State {
 	state := h.drainingState()
+	state.Features = []string{agentapi.TimeoutFeature, agentapi.DevicesFeature}
 	for _, s := range h.supervisors {
 		state.Runs = append(state.Runs, s.kind.String())
+		if s.prepare != nil {
+			state.Features = append(state.Features, agentapi.PrepareFeature(s.kind.String()))
+		}
 	}
 	return state
 }
@@ -253,7 +257,8 @@ func (h *heartbeat) state() agentapi.State {
 func (h *heartbeat) reportStop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
-	state := agentapi.State{Runs: h.state().Runs, Stopped: true, Left: h.leaves()}
+	current := h.state()
+	state := agentapi.State{Runs: current.Runs, Features: current.Features, Stopped: true, Left: h.leaves()}
 	_, err := client.For(h.Client(), kind.Lease).Mutate(ctx, agentapi.LeaseNamespace, h.id.Lease(), func(l *coordinationv1.Lease) error {
 		if h.writer != 0 && inUse(l) && agentapi.WriterOf(l).Outranks(h.writer) {
 			return ErrCloned // the other copy has not stopped

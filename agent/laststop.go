@@ -4,16 +4,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ExtendedStatus has further fields of a [UnitStatus], under one JSON name so that none collides with the application's.
-type ExtendedStatus struct {
-	// LastStop is why the unit last stopped. Unlike UnitStatus.Reason, it stays when the unit starts again, on any agent.
-	// A unit that ends as Succeeded keeps the stop before that, if it had one.
-	LastStop *Stop `json:"lastStop,omitempty"`
-
-	// Process identifies the agent's process that runs the unit. It is random, and empty while the unit does not run.
-	Process string `json:"process,omitempty"`
-}
-
 // Stop describes the end of one run of a unit.
 type Stop struct {
 	// Reason, Message and ExitCode are as in UnitStatus. Further reasons are Completed for a function that has returned nil,
@@ -36,14 +26,6 @@ func (s UnitStatus) LastStop() *Stop {
 		return nil
 	}
 	return s.Keelson.LastStop
-}
-
-// extended returns Keelson for a change, and creates it if it is nil.
-func (s *UnitStatus) extended() *ExtendedStatus {
-	if s.Keelson == nil {
-		s.Keelson = &ExtendedStatus{}
-	}
-	return s.Keelson
 }
 
 // noteUnreportedStop adds to the claim of a start why the previous run ended, unless the status has that already. The control plane

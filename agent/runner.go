@@ -24,6 +24,13 @@ type Runner[U kind.Instance] struct {
 	// Nil leaves such requests to Config.Handler.
 	Exec func(ctx context.Context, t *Task[U], e *Exec) error
 
+	// Prepare does what must precede Run, such as a download into Task.Dir. See the section Preparing in docs/agents.md. Nil means none.
+	Prepare func(ctx context.Context, t *Task[U]) error
+
+	// OfflineSecrets lets the agent keep the Secrets that a Stay unit has read with Task.Secret in DataDir, unencrypted, so that the unit
+	// has them when it starts without a control plane.
+	OfflineSecrets bool
+
 	// MaxLogBytes is how much of a unit's latest output the agent keeps while the unit is bound to it. It discards 4 MiB at a time.
 	// 0 means 64 MiB.
 	MaxLogBytes int64
@@ -42,6 +49,8 @@ type runner struct {
 	status                     func(unit any) *UnitStatus
 	run                        func(context.Context, *attempt) error
 	exec                       func(context.Context, *attempt, *Exec) error // may be nil
+	prepare                    func(context.Context, *attempt) error        // likewise
+	offlineSecrets             bool
 	maxLogBytes, savedLogBytes int64
 }
 
@@ -63,6 +72,10 @@ func (r Runner[U]) untyped() (*runner, error) {
 	}
 	out := &runner{kind: k, status: status, maxLogBytes: cmp.Or(r.MaxLogBytes, 64<<20), savedLogBytes: cmp.Or(r.SavedLogBytes, 64<<10)}
 	out.run = func(ctx context.Context, a *attempt) error { return r.Run(ctx, newTask[U](a)) }
+	out.offlineSecrets = r.OfflineSecrets
+	if r.Prepare != nil {
+		out.prepare = func(ctx context.Context, a *attempt) error { return r.Prepare(ctx, newTask[U](a)) }
+	}
 	if r.Exec != nil {
 		out.exec = func(ctx context.Context, a *attempt, e *Exec) error { return r.Exec(ctx, newTask[U](a), e) }
 	}

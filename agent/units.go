@@ -82,6 +82,30 @@ type Needs struct {
 
 	// DeletionCost orders units that are otherwise equal when some must stop. The lowest cost goes first.
 	DeletionCost int32
+
+	// Timeout limits each run. The agent stops a unit that exceeds it, which then fails with the reason TimedOut. A change applies to a
+	// run that is under way. 0 means no limit.
+	Timeout time.Duration
+
+	// WaitTimeout limits the time from entering the queue until the start. A unit that exceeds it fails with the reason WaitTimedOut.
+	// Suspension and the back-off of a retry do not count. 0 means no limit.
+	WaitTimeout time.Duration
+
+	// Retry returns a failed unit to the queue. It cannot be combined with Policy.Restart, which restarts a unit on its agent.
+	Retry Retry
+}
+
+// Retry specifies when a unit that has failed is placed again. It prefers an agent on which the unit has not failed. The zero value
+// means never.
+type Retry struct {
+	// Limit is the number of retries. Interruptions, such as a lost agent, do not count. Policy.MaxStarts still applies.
+	Limit int32
+
+	// ExitCodes restricts the retries to runs that end with one of these codes. Nil means any failure of a run, including its Timeout.
+	ExitCodes []int32
+
+	// Backoff is the delay before the first retry. It doubles for each further one, up to 10 minutes or its own value. 0 means 10 s.
+	Backoff time.Duration
 }
 
 // Resources are amounts by name, such as {"cpu": 4, "gpu": 1}. The application chooses names and units of measure. An amount is
@@ -92,6 +116,10 @@ type Resources map[string]int64
 type Offer struct {
 	// Resources is the agent's capacity. It has none of a resource that is not listed.
 	Resources Resources
+
+	// Devices has the IDs of devices by the name of a resource, such as {"gpu": {"0", "1"}}. The capacity of that resource is their
+	// number. A unit that requests it learns which it holds from UnitStatus.Devices. Removing an ID withdraws that device.
+	Devices map[string][]string
 
 	// Labels are matched by Needs.Selector, in addition to the labels of the agent's object, which take precedence.
 	// They cannot begin with ReservedLabelPrefix.

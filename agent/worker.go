@@ -49,6 +49,7 @@ type worker struct {
 	saved  savedUnit
 	saving chan struct{} // has a value while saved is in use
 
+	updated atomic.Pointer[latch] // is set and replaced after each change of latest
 	latest  atomic.Pointer[kind.Instance]
 	running atomic.Pointer[attempt] // nil between attempts
 	started atomic.Bool             // this worker has started the unit, or is claiming a start
@@ -65,6 +66,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	}
 	w.perAgent = unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
 	w.inherited = !s.synced.isSet() && s.status(unit).Phase == Running
+	w.updated.Store(newLatch())
 	w.dir = filepath.Join(s.root, w.binding)
 	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
 	w.output = s.agent.logs.open(w.dir, s.maxLogBytes, w.log)
@@ -92,6 +94,13 @@ func (w *worker) update(unit kind.Instance) {
 	}
 	w.noteVersion(unit)
 	notify(w.changed)
+	w.updated.Swap(newLatch()).set()
+}
+
+// watchUnit returns the latest version of the unit, and a channel that is closed when there is another.
+func (w *worker) watchUnit() (kind.Instance, <-chan struct{}) {
+	updated := w.updated.Load().done
+	return w.unit(), updated
 }
 
 func (w *worker) unit() kind.Instance { return *w.latest.Load() }
@@ -109,6 +118,7 @@ func (w *worker) superseded() bool { return w.unbound.isSet() || !active(w.statu
 func (w *worker) work(ctx context.Context) {
 	defer w.finished.set()
 	defer w.output.close()
+	defer w.agent.inputs.release(w)
 	defer w.stop(ErrUnbound)
 	if !w.awaitLeftovers() {
 		return

@@ -19,6 +19,9 @@ type State struct {
 	// These explain Draining. Release 81e41234 neither sets nor reads them.
 	Reason  DrainingReason `json:"reason,omitempty"`
 	Problem string         `json:"problem,omitempty"` // what is wrong with its machine, whatever Reason is
+
+	// Features lists what the agent can do that release 81e41234 cannot.
+	Features []string `json:"features,omitempty"`
 }
 
 // storedState names the renewal that it belongs to. A later one therefore cancels it, even if it comes from an earlier release that

@@ -20,6 +20,7 @@ func annotationsFor(obj kind.Instance, state agentapi.State, ready bool, now tim
 		state.Reason, state.Problem = "", ""
 	}
 	all := with(obj.GetAnnotations(), agentapi.RunsAnnotation, strings.Join(state.Runs, ","))
+	all = with(all, agentapi.FeaturesAnnotation, strings.Join(state.Features, ","))
 	all = with(all, agentapi.DrainingReasonAnnotation, truncateProblem(string(state.Reason)))
 	all = with(all, agentapi.ProblemAnnotation, truncateProblem(state.Problem))
 	switch {

@@ -3,6 +3,7 @@ package agents
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -37,7 +38,7 @@ func extend(was, now *agent.UnitStatus, at time.Time) {
 	}
 	extended := *cmp.Or(now.Keelson, &agent.ExtendedStatus{})
 	extended.LastStop, extended.Process = stop, process
-	if now.Keelson = &extended; extended == (agent.ExtendedStatus{}) {
+	if now.Keelson = &extended; reflect.ValueOf(extended).IsZero() {
 		now.Keelson = nil
 	}
 }

@@ -59,7 +59,7 @@ func (p *pool) plugins() []scheduler.Plugin {
 	return append([]scheduler.Plugin{
 		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, plugins.Resources{}, gangs{}, p.newPreemption(),
 		closedFilter{&p.failures}, failureScore{&p.failures},
-	}, p.Stages...)
+	}, slices.Concat(p.featurePlugins(), p.Stages)...)
 }
 
 // readyFilter keeps units off agents that send no heartbeats, or would not run them.

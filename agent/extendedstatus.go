@@ -1,0 +1,56 @@
+package agent
+
+import (
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// ExtendedStatus has further fields of a [UnitStatus], under one JSON name so that none collides with the application's.
+type ExtendedStatus struct {
+	// LastStop is why the unit last stopped. Unlike UnitStatus.Reason, it stays when the unit starts again, on any agent.
+	// A unit that ends as Succeeded keeps the stop before that, if it had one.
+	LastStop *Stop `json:"lastStop,omitempty"`
+
+	// Process identifies the agent's process that runs the unit. It is random, and empty while the unit does not run.
+	Process string `json:"process,omitempty"`
+
+	// Usage is what the latest run that has ended has used, if its runner measures that.
+	Usage *Usage `json:"usage,omitempty"`
+
+	// Timeout is Needs.Timeout while the unit is bound.
+	Timeout *metav1.Duration `json:"timeout,omitempty"`
+
+	// Retries counts the retries of Needs.Retry. RetryAt is when the back-off of a waiting unit ends.
+	Retries int32        `json:"retries,omitempty"`
+	RetryAt *metav1.Time `json:"retryAt,omitempty"`
+
+	// Devices has the IDs of the devices of this binding, by resource. See [UnitStatus.Devices].
+	Devices map[string][]string `json:"devices,omitempty"`
+
+	// Predecessor is the unit that this one replaces on its agent. Until the control plane clears it, the unit is only prepared.
+	// The agent sets Prepared when that has succeeded.
+	Predecessor types.UID `json:"predecessor,omitempty"`
+	Prepared    bool      `json:"prepared,omitempty"`
+}
+
+// Usage is what one run of a unit has used.
+type Usage struct {
+	CPU             metav1.Duration `json:"cpu"`
+	PeakMemoryBytes int64           `json:"peakMemoryBytes,omitempty"`
+}
+
+// Devices returns the IDs of the devices that the unit holds of a resource in Offer.Devices. The caller must not change them.
+func (s UnitStatus) Devices(resource string) []string {
+	if s.Keelson == nil {
+		return nil
+	}
+	return s.Keelson.Devices[resource]
+}
+
+// extended returns Keelson for a change, and creates it if it is nil.
+func (s *UnitStatus) extended() *ExtendedStatus {
+	if s.Keelson == nil {
+		s.Keelson = &ExtendedStatus{}
+	}
+	return s.Keelson
+}

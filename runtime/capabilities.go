@@ -1,0 +1,43 @@
+package runtime
+
+import (
+	"context"
+	"time"
+)
+
+// Capable is an optional interface of a Runtime. One without it has the zero [Capabilities].
+type Capable interface {
+	Capabilities() Capabilities
+}
+
+// Capabilities says what a runtime does that CRI leaves open.
+type Capabilities struct {
+	// Limits means that the runtime enforces the limits of a container, or fails to create it. Those are CpuQuota, CpuPeriod,
+	// MemoryLimitInBytes and Unified["pids.max"] of its LinuxContainerResources.
+	Limits bool
+
+	// Outlives means that containers keep running after Close and after a crash of this process, and that the next Runtime finds them.
+	Outlives bool
+
+	// Tethers means that the containers of a sandbox with [TetherAnnotation] end as soon as this process dies.
+	Tethers bool
+
+	// Images means that images are stored on the machine, so that pulling one takes time and removing one frees space.
+	Images bool
+
+	// SandboxNetwork means that a sandbox can have a network namespace of its own.
+	SandboxNetwork bool
+}
+
+// TetherAnnotation is "true" on a sandbox that must not outlive the process that has created it. See Capabilities.Tethers.
+const TetherAnnotation = "runtime.keelson.dev/tethered"
+
+// MeterAnnotation is "true" on a sandbox that has one container, whose usage is wanted from a [Meter].
+const MeterAnnotation = "runtime.keelson.dev/metered"
+
+// Meter is an optional interface of a Runtime. Unlike CRI's statistics, it also covers a container that has exited.
+type Meter interface {
+	// ContainerUsage returns the CPU time and the most memory that a container has used. Either is 0 if it is unknown. Call it
+	// before the container's sandbox is stopped.
+	ContainerUsage(ctx context.Context, containerID string) (cpu time.Duration, peakMemoryBytes int64, err error)
+}
