@@ -55,6 +55,8 @@ type Container struct {
 	Mounts []Mount
 	// MilliCPU and MemoryBytes are the container's limits. Zero means no limit.
 	MilliCPU, MemoryBytes int64
+	// Processes is the limit on the container's processes and threads. Zero means no limit.
+	Processes int64
 	// Address is the pod's address from Config.Addresses. It is the zero Addr if the pod has the node's address.
 	Address netip.Addr
 

@@ -37,6 +37,10 @@ type Config struct {
 	// means that pods have the node's address.
 	Addresses netip.Prefix
 
+	// EnforcesLimits declares that the driver enforces Container.MilliCPU, MemoryBytes and Processes, or fails to start the container.
+	// False means that units with limits are rejected. Pods are not affected.
+	EnforcesLimits bool
+
 	// Logger receives errors that no call returns. Nil means no logging.
 	Logger *zap.Logger
 }

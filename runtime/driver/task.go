@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -71,6 +72,9 @@ func describe(record *podRecord, c *containerRecord) *Container {
 	}
 	if limits.GetCpuQuota() > 0 && limits.GetCpuPeriod() > 0 {
 		out.MilliCPU = 1000 * limits.CpuQuota / limits.CpuPeriod
+	}
+	if processes, err := strconv.ParseInt(limits.GetUnified()["pids.max"], 10, 64); err == nil {
+		out.Processes = max(processes, 0)
 	}
 	for _, variable := range config.GetEnvs() {
 		out.Env = append(out.Env, variable.Key+"="+string(variable.Value))

@@ -38,6 +38,10 @@ type Config struct {
 	// NoNamespaces keeps containers out of Linux namespaces even where they can be had.
 	NoNamespaces bool
 
+	// EnforceLimits enforces the CPU, memory and process limits of containers, in cgroups below that of this process. A container
+	// with a limit that cannot be enforced is not created. False means that limits are only recorded.
+	EnforceLimits bool
+
 	// StopGrace is how long containers get between SIGTERM and SIGKILL when their sandbox is stopped while they run, or
 	// their supervisor is told to end by SIGTERM. Zero means two seconds.
 	StopGrace time.Duration

@@ -67,6 +67,20 @@ type Behavior struct {
 	// Stdout and Stderr are written to the log at the start.
 	Stdout, Stderr string
 
+	// Tick is written to the log every TickEvery while the process runs, followed by a space and a number that counts from 1.
+	Tick      string
+	TickEvery time.Duration
+
+	// ExitStdout is written to the log just before the process exits, unless its code is 137.
+	ExitStdout string
+
+	// OOMKilled makes a process that Exits do so with the reason OOMKilled, and with the code 137 if Code is zero.
+	OOMKilled bool
+
+	// CPU and PeakMemoryBytes are what ContainerUsage returns once the process has started.
+	CPU             time.Duration
+	PeakMemoryBytes int64
+
 	// LastWords are written at the start to the file that the node agent mounts for the container's termination message.
 	LastWords string
 }

@@ -38,18 +38,24 @@ func (c *container) stopTimers() {
 		t.Stop()
 	}
 	c.timers = nil
+	if c.tick != nil {
+		c.tick.Stop()
+	}
 }
 
-// end ends the container's process, if it runs.
-func (r *Runtime) end(c *container, code int32, message string) bool {
+// end ends the container's process, if it runs. An empty reason follows from the code.
+func (r *Runtime) end(c *container, code int32, reason string) bool {
+	if code != 137 {
+		r.logExit(c)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if c.status.State != running {
 		return false
 	}
 	c.stopTimers()
-	c.status.State, c.status.FinishedAt, c.status.ExitCode, c.status.Message = exited, time.Now().UnixNano(), code, message
-	c.status.Reason = "Error"
+	c.status.State, c.status.FinishedAt, c.status.ExitCode = exited, time.Now().UnixNano(), code
+	c.status.Reason = cmp.Or(reason, "Error")
 	if code == 0 {
 		c.status.Reason = "Completed"
 	}
@@ -159,8 +165,13 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 	c.status.State = running
 	r.publish(c.sandbox, runtimeapi.ContainerEventType_CONTAINER_STARTED_EVENT, id)
 	if behavior.Exits {
-		c.timers = append(c.timers, time.AfterFunc(behavior.After, func() { r.end(c, behavior.Code, "") }))
+		code, reason := behavior.Code, ""
+		if behavior.OOMKilled {
+			code, reason = cmp.Or(code, 137), "OOMKilled"
+		}
+		c.timers = append(c.timers, time.AfterFunc(behavior.After, func() { r.end(c, code, reason) }))
 	}
+	r.scheduleTick(c, 1)
 	r.mu.Unlock()
 	return leave(nil)
 }

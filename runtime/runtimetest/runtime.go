@@ -57,6 +57,8 @@ type container struct {
 	behavior Behavior
 	exited   chan struct{} // closed when it has ended
 	timers   []*time.Timer
+	tick     *time.Timer // for the next line of Behavior.Tick
+	exitLog  sync.Once   // writes Behavior.ExitStdout
 }
 
 var (

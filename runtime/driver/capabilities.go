@@ -1,0 +1,9 @@
+package driver
+
+import kruntime "github.com/keelson-dev/keelson/runtime"
+
+// Capabilities implements runtime.Capable. The tasks of a [Recoverer] outlive this process, and all others must end with it.
+func (r *Runtime) Capabilities() kruntime.Capabilities {
+	_, recovers := r.driver.(Recoverer)
+	return kruntime.Capabilities{Limits: r.config.EnforcesLimits, Outlives: recovers, Tethers: !recovers}
+}
