@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -28,6 +29,7 @@ func (s *Scheduler) unitChanged(k *unitKind, old, obj kind.Instance) {
 	u, v := s.unitOf(k, obj)
 	if v != nil { // what it took up, it still does
 		s.queue.remove(k.key(obj))
+		s.log.Warn("cannot read a unit", zap.Stringer("unit", k.key(obj)), zap.String("reason", v.Reason))
 		s.recorder.Event(obj, corev1.EventTypeWarning, "FailedScheduling", "%s", v.failure())
 		return
 	}
@@ -81,7 +83,12 @@ func (s *Scheduler) unplace(key unitKey) {
 func (s *Scheduler) claimed(old kind.Instance, u *Unit) string {
 	now, before := u.Pod.Status.NominatedNodeName, ""
 	if old != nil {
-		s.calls.call(workload, "Pod", func() *Verdict { before = u.key.kind.Pod(old).Status.NominatedNodeName; return nil })
+		s.calls.call(workload, "Pod", func() *Verdict {
+			if pod, _, err := u.key.kind.readUnit(old); err == nil {
+				before = pod.Status.NominatedNodeName
+			}
+			return nil
+		})
 	}
 	if now != before {
 		return now
@@ -128,6 +135,7 @@ func (s *Scheduler) targetChanged(old, obj kind.Instance) {
 	}
 	t, v := s.target(obj)
 	if v != nil {
+		s.log.Warn("cannot read a target", zap.String("target", obj.GetName()), zap.String("reason", v.Reason))
 		s.report(obj, v)
 		s.targetGone(obj.GetName())
 		return

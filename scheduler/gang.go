@@ -9,6 +9,8 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/internal/placement"
 )
 
 // Ganger is implemented by plugins that provide gang scheduling: they identify groups of units (pods, by default) that
@@ -49,7 +51,10 @@ type Gang struct {
 }
 
 // gang names a gang of a plugin; zero: none.
-type gang struct{ plugin, name string }
+type gang struct {
+	plugin, name string
+	size         int // replaces Gang.Min unless it is 0
+}
 
 // joinGang asks the Gangers whose a unit is.
 func (s *Scheduler) joinGang(u *Unit) *Verdict {
@@ -59,7 +64,7 @@ func (s *Scheduler) joinGang(u *Unit) *Verdict {
 			return v
 		}
 		if name != "" {
-			u.gang = gang{p.name, name}
+			u.gang = gang{plugin: p.name, name: name, size: placement.Of(u).GangSize}
 			u.rank = func() *int32 { rules, _ := s.rules(u); return rules.Priority }
 			return nil
 		}
@@ -70,6 +75,7 @@ func (s *Scheduler) joinGang(u *Unit) *Verdict {
 // rules are those of a unit's gang.
 func (s *Scheduler) rules(u *Unit) (rules Gang, v *Verdict) {
 	v = s.calls.call(u.gang.plugin, "Gang", func() (v *Verdict) { rules, v = s.ganger(u).Gang(u.gang.name); return v })
+	rules.Min = cmp.Or(u.gang.size, rules.Min)
 	return rules, v
 }
 
@@ -288,7 +294,7 @@ func (s *Scheduler) wholeGangs(units []*Unit) []*Unit {
 			continue
 		}
 		for _, other := range s.cache.unitsOf(u.gang) {
-			if !leave[other.key] && other.Evictable() {
+			if !leave[other.key] && other.hasEvict() {
 				leave[other.key] = true
 				units = append(units, other)
 			}

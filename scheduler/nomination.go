@@ -193,7 +193,7 @@ func (s *Scheduler) evict(ctx context.Context, u, victim *Unit, target string) e
 }
 
 func (s *Scheduler) callEvict(ctx context.Context, u *Unit, why string) error {
-	if !u.Evictable() {
+	if !u.hasEvict() {
 		return fmt.Errorf("evict %s: the workload of %s has no Evict", u.key, u.Kind())
 	}
 	v := s.calls.call(workload, "Evict", func() *Verdict {

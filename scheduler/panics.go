@@ -79,7 +79,11 @@ func (s *Scheduler) unit(obj kind.Instance) (*Unit, *Verdict) {
 
 // unitOf is unit for an object whose kind is known.
 func (s *Scheduler) unitOf(k *unitKind, obj kind.Instance) (u *Unit, v *Verdict) {
-	v = s.calls.call(workload, "Pod", func() *Verdict { u = k.unit(obj); return nil })
+	var err error
+	v = s.calls.call(workload, "Pod", func() *Verdict { u, err = k.unit(obj); return nil })
+	if err != nil {
+		return nil, Fail(err)
+	}
 	if v == nil {
 		for _, name := range s.answered {
 			delete(u.Requests.Others, name) // the map is this unit's own
@@ -98,7 +102,11 @@ func (s *Scheduler) target(obj kind.Instance) (t *Target, v *Verdict) {
 	if v := wrongKind(s.cfg.Workload.Targets, obj); v != nil {
 		return nil, v
 	}
-	v = s.calls.call(workload, "Node", func() *Verdict { t = s.cfg.Workload.target(obj); return nil })
+	var err error
+	v = s.calls.call(workload, "Node", func() *Verdict { t, err = s.cfg.Workload.target(obj); return nil })
+	if err != nil {
+		return nil, Fail(err)
+	}
 	return t, v
 }
 

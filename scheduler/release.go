@@ -94,7 +94,7 @@ func (s *Scheduler) releaseIfIncomplete(ctx context.Context, b *gangBinding) {
 		}
 		why := fmt.Sprintf("Gang %s is incomplete, because a member could not be bound", b.prepared.gang.name)
 		err := controller.SideBySide(len(stranded), func(i int) error {
-			if u := stranded[i]; !u.Evictable() {
+			if u := stranded[i]; !u.hasEvict() {
 				s.recorder.Event(u.Object, corev1.EventTypeWarning, "GangIncomplete", "%s; set Workload.Evict to release the others", why)
 				return nil
 			}

@@ -20,6 +20,8 @@ type Target struct {
 	Requested   Resources // the sum over Units
 	Units       []*Unit   // read-only
 
+	targetAttachment
+
 	seat  uint64    // its place among equals (see Snapshot.choose), and its slot in the cache
 	freed time.Time // when a bound unit last left it
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/placement"
 )
 
 // Unit is what is placed. It is immutable.
@@ -27,6 +28,8 @@ type Unit struct {
 
 	// Preferences are the terms by which others are preferred in its domains once it is placed, or elsewhere: the other ones of its pod.
 	Preferences []WeightedTerm
+
+	unitAttachment
 
 	key       unitKey
 	gang      gang
@@ -48,8 +51,13 @@ func (u *Unit) Kind() *kind.Kind {
 	return u.key.kind.Units
 }
 
-// Evictable reports whether the unit's [Workload] has an Evict. A [Preemptor] must choose no other unit as a victim.
-func (u *Unit) Evictable() bool { return u.key.kind == nil || u.key.kind.Evict != nil }
+// Evictable reports whether the unit's [Workload] has an Evict, and it is not a busy unit of an agent. A [Preemptor] must choose no
+// other unit as a victim.
+func (u *Unit) Evictable() bool { return u.hasEvict() && !u.busy() }
+
+func (u *Unit) hasEvict() bool { return u.key.kind == nil || u.key.kind.Evict != nil }
+
+func (u *Unit) busy() bool { return placement.Of(u).Busy }
 
 // stopping reports whether the unit has been deleted or asked to leave its target.
 func (u *Unit) stopping() bool {

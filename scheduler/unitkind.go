@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/placement"
 )
 
 // unitKind is one kind of unit of a scheduler: Config.Workload, or an entry of its More.
@@ -41,10 +42,15 @@ func (s *Scheduler) addKind(w Workload) {
 
 func (k *unitKind) key(obj kind.Instance) unitKey { return unitKey{controller.KeyOf(obj), k} }
 
-func (k *unitKind) unit(obj kind.Instance) *Unit {
-	u := newUnit(obj, k.Pod(obj))
+func (k *unitKind) unit(obj kind.Instance) (*Unit, error) {
+	pod, attached, err := k.readUnit(obj)
+	if err != nil {
+		return nil, err
+	}
+	u := newUnit(obj, pod)
+	*placement.Of(u) = attached
 	u.key.kind, u.alike = k, mix(u.alike, k.index)
-	return u
+	return u, nil
 }
 
 // kindOf finds the kind of a caller's object: by its Go type, then by its TypeMeta, then by its UID.

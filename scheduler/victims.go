@@ -3,6 +3,7 @@ package scheduler
 import (
 	"slices"
 
+	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
 
@@ -15,7 +16,7 @@ type victim struct {
 func newVictim(units ...*Unit) *victim {
 	v := &victim{units: units}
 	for _, u := range units {
-		h := harm.Of(u.Pod, u.Priority(), !u.stopping() || u.key.kind.isPods())
+		h := harm.Of(u.Pod, u.Priority(), placement.Of(u).DeletionCost, !u.stopping() || u.key.kind.isPods())
 		v.harm.Add(&h)
 	}
 	return v
@@ -40,6 +41,7 @@ type victimIndex struct {
 
 type gangVictim struct {
 	known bool    // its rules are
+	busy  bool    // it is evicted whole, and has a busy member
 	whole *victim // nil if its units are evicted one by one
 }
 
@@ -59,8 +61,8 @@ func (x *victimIndex) gangOf(u *Unit) gangVictim {
 		x.unread = append(x.unread, u.gang.plugin)
 	}
 	if rules.EvictedWhole {
-		if units := slices.DeleteFunc(x.s.cache.unitsOf(u.gang), func(u *Unit) bool { return !u.Evictable() }); len(units) > 0 {
-			g.whole = newVictim(units...)
+		if units := slices.DeleteFunc(x.s.cache.unitsOf(u.gang), func(u *Unit) bool { return !u.hasEvict() }); len(units) > 0 {
+			g.whole, g.busy = newVictim(units...), slices.ContainsFunc(units, (*Unit).busy)
 		}
 	}
 	x.gangs[u.gang] = g
@@ -84,7 +86,7 @@ func (x *victimIndex) mayEvict(preemptor, u *Unit) bool {
 	}
 	if x != nil && u.gang != (gang{}) {
 		g := x.gangOf(u)
-		if !g.known || g.whole != nil && g.whole.harm.Priority >= preemptor.Priority() {
+		if !g.known || g.busy || g.whole != nil && g.whole.harm.Priority >= preemptor.Priority() {
 			return false
 		}
 	}

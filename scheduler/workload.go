@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/placement"
 )
 
 // Workload says what is placed where. The zero value is pods on nodes; [Place] makes one from own kinds.
@@ -48,6 +49,8 @@ type Workload struct {
 	// the queue, quotas and gangs, and preempt each other. An entry's Targets must be nil or the same kind, and its Node is not used.
 	// A kind without Evict is never a victim. Units of different kinds can have the same name; plugins tell them apart by Unit.Kind.
 	More []Workload
+
+	workloadAttachment
 }
 
 // Place makes a workload of own kinds, without Evict. A Bind that returns a conflict error is tried again with the unit's next state.
@@ -94,6 +97,7 @@ func (w *Workload) validate() error {
 	seen := []*kind.Kind{w.Units}
 	for i, m := range w.More {
 		m.Targets, m.Node = cmp.Or(m.Targets, w.Targets), w.Node
+		placement.Of(&m).Target = placement.Of(w).Target
 		switch field := m.missing(); {
 		case field != "":
 			return fmt.Errorf("scheduler: Workload.More[%d].%s: required", i, field)
@@ -116,9 +120,9 @@ func (w *Workload) missing() string {
 		return "Units"
 	case w.Targets == nil:
 		return "Targets"
-	case w.Pod == nil:
+	case w.Pod == nil && placement.Of(w).Unit == nil:
 		return "Pod"
-	case w.Node == nil:
+	case w.Node == nil && placement.Of(w).Target == nil:
 		return "Node"
 	case w.Bind == nil:
 		return "Bind"
@@ -129,13 +133,31 @@ func (w *Workload) missing() string {
 // isPods says whether units are the API's own pods, whose status carries the PodScheduled condition.
 func (w *Workload) isPods() bool { return w.Units.Is(kind.Pod.Kind()) }
 
-func (w *Workload) target(obj kind.Instance) *Target {
-	node := w.Node(obj)
+func (w *Workload) readUnit(obj kind.Instance) (*corev1.Pod, placement.Unit, error) {
+	if read := placement.Of(w).Unit; read != nil {
+		return read(obj)
+	}
+	return w.Pod(obj), placement.Unit{}, nil
+}
+
+func (w *Workload) readTarget(obj kind.Instance) (*corev1.Node, placement.Target, error) {
+	if read := placement.Of(w).Target; read != nil {
+		return read(obj)
+	}
+	return w.Node(obj), placement.Target{}, nil
+}
+
+func (w *Workload) target(obj kind.Instance) (*Target, error) {
+	node, attached, err := w.readTarget(obj)
+	if err != nil {
+		return nil, err
+	}
 	t := &Target{Name: obj.GetName(), Object: obj, Node: node, Allocatable: ResourcesOf(node.Status.Allocatable)}
+	*placement.Of(t) = attached
 	if _, limited := node.Status.Allocatable[corev1.ResourcePods]; !limited && !w.Targets.Is(kind.Node.Kind()) { // a node says it once its agent is there
 		t.Allocatable.Pods = math.MaxInt64
 	}
-	return t
+	return t, nil
 }
 
 // kindWait is how long a kind may be missing when a scheduler begins: its definition may have been created just before.

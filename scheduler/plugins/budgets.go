@@ -4,12 +4,30 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
-// budgets are PodDisruptionBudgets by namespace.
-type budgets map[string][]*budget
+// budgetsAttachment is an alias, which keeps the embedded field unexported.
+type budgetsAttachment = placement.Attachment[placement.Budgets]
+
+// budgets are disruption budgets by the units that they can select.
+type budgets map[budgetScope][]*budget
+
+// budgetScope is either the namespace of PodDisruptionBudgets, or the key of an attached budget.
+type budgetScope struct {
+	namespace string
+	key       types.UID
+}
+
+func scopeOf(u *scheduler.Unit) budgetScope {
+	if key := placement.Of(u).Budget; key != "" {
+		return budgetScope{key: key}
+	}
+	return budgetScope{namespace: u.Pod.Namespace}
+}
 
 type budget struct {
 	selector  labels.Selector
@@ -24,8 +42,17 @@ func readBudgets(list []*policyv1.PodDisruptionBudget) budgets {
 	out := make(budgets)
 	for _, b := range list {
 		if selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector); err == nil { // or it selects nothing
-			out[b.Namespace] = append(out[b.Namespace], &budget{selector, b.Status.DisruptedPods, b.Status.DisruptionsAllowed})
+			scope := budgetScope{namespace: b.Namespace}
+			out[scope] = append(out[scope], &budget{selector, b.Status.DisruptedPods, b.Status.DisruptionsAllowed})
 		}
+	}
+	return out
+}
+
+func attachedBudgets(allowed map[types.UID]int32) budgets {
+	out := make(budgets, len(allowed))
+	for key, n := range allowed {
+		out[budgetScope{key: key}] = []*budget{{selector: labels.Everything(), allowed: n}}
 	}
 	return out
 }
@@ -37,7 +64,7 @@ func (b budgets) violations(units []*scheduler.Unit, taken tally) (n int) {
 	}
 	for _, u := range units {
 		exceeds := false
-		for _, budget := range b[u.Pod.Namespace] {
+		for _, budget := range b[scopeOf(u)] {
 			if _, counted := budget.disrupted[u.Pod.Name]; counted || !budget.selector.Matches(labels.Set(u.Pod.Labels)) {
 				continue
 			}

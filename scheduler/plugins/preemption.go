@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
@@ -21,6 +22,7 @@ import (
 // is evicted whole counts as one victim, with all its pods on any node.
 type Preemption struct {
 	podsOnly
+	budgetsAttachment
 
 	// Budgets returns the PodDisruptionBudgets to respect. If it is nil and the units are pods, those in the cluster
 	// are used.
@@ -118,7 +120,9 @@ func (p *Preemption) CountViolations(plugin scheduler.Preemptor) func(victims []
 }
 
 func (p *Preemption) budgets() budgets {
-	switch {
+	switch attached := *placement.Of(p); {
+	case attached != nil:
+		return attachedBudgets(attached())
 	case p.Budgets != nil:
 		return readBudgets(p.Budgets())
 	case p.cluster != nil:
@@ -350,7 +354,7 @@ func byImportance(a, b *victim) int {
 
 func harmOf(units []*scheduler.Unit) (h harm.Harm) {
 	for _, u := range units {
-		one := harm.Of(u.Pod, u.Priority(), !stopping(u))
+		one := harm.Of(u.Pod, u.Priority(), placement.Of(u).DeletionCost, !stopping(u))
 		h.Add(&one)
 	}
 	return h

@@ -2,14 +2,11 @@ package agents
 
 import (
 	"math/rand/v2"
-	"slices"
-	"strings"
-
-	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
 )
 
 // maxDestinations bounds one search for a better agent, since all units of a large fleet can fail at once.
@@ -50,26 +47,22 @@ func (r *unitController) shouldMove(unit kind.Instance, needs *agent.Needs) bool
 // hasRoom reports whether an agent would take a unit now, unless a plugin of the application objects.
 func (r *unitController) hasRoom(obj kind.Instance, needs *agent.Needs) bool {
 	offer, err := r.offer(obj)
-	switch {
-	case err != nil, !agent.Ready(obj), draining(obj), offer.Unschedulable, offer.Evacuate,
-		!slices.Contains(strings.Split(obj.GetAnnotations()[agentapi.RunsAnnotation], ","), r.Units.String()),
-		!labels.SelectorFromValidatedSet(needs.Selector).Matches(labels.Merge(offer.Labels, obj.GetLabels())),
-		slices.ContainsFunc(offer.Taints, func(taint string) bool { return !slices.Contains(needs.Tolerates, taint) }):
+	if err != nil || !agent.Ready(obj) || draining(obj) || offer.Unschedulable || offer.Evacuate {
 		return false
 	}
-	used := agent.Resources{}
+	if candidate := matching.Read(obj, &offer, r.Units); !candidate.Suits(needs) {
+		return false
+	}
+	grantsDevices := agentapi.HasFeature(obj.GetAnnotations(), agentapi.DevicesFeature)
+	if matching.NeedsDevices(&offer, needs) && (!grantsDevices || r.pools.checkMembers() != nil) {
+		return false
+	}
+	var others []matching.Holding
 	for _, c := range r.lifecycle.unitControllers {
 		for _, other := range c.units.ByIndex(r.byAgent(), obj.GetName()) {
 			its, _ := c.needs(other) // the scheduler reports a panic
-			for name, amount := range its.Resources {
-				used[name] += amount
-			}
+			others = append(others, matching.Holding{Resources: its.Resources, Devices: devicesOf(c.status(other))})
 		}
 	}
-	for name, amount := range needs.Resources {
-		if amount > 0 && used[name]+amount > offer.Resources[name] {
-			return false
-		}
-	}
-	return true
+	return matching.Fits(&offer, needs.Resources, others)
 }

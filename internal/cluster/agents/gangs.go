@@ -2,18 +2,14 @@ package agents
 
 import (
 	"context"
-	"strconv"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 )
-
-// gangAnnotation is on the pod of a declared unit. It holds the name of its gang, whose last word is the size.
-const gangAnnotation = "agent.keelson.dev/gang"
 
 // gangs is the scheduler.Ganger of declared units.
 type gangs struct{}
@@ -22,12 +18,11 @@ type gangs struct{}
 func (gangs) Name() string { return "AgentGangs" }
 
 // GangOf implements scheduler.Ganger.
-func (gangs) GangOf(u *scheduler.Unit) string { return u.Pod.Annotations[gangAnnotation] }
+func (gangs) GangOf(u *scheduler.Unit) string { return placement.Of(u).Gang }
 
-// Gang implements scheduler.Ganger.
-func (gangs) Gang(name string) (scheduler.Gang, *scheduler.Verdict) {
-	size, _ := strconv.Atoi(name[strings.LastIndex(name, " ")+1:])
-	return scheduler.Gang{Min: size, EvictedWhole: true}, nil
+// Gang implements scheduler.Ganger. The scheduler takes the minimum from the members.
+func (gangs) Gang(string) (scheduler.Gang, *scheduler.Verdict) {
+	return scheduler.Gang{EvictedWhole: true}, nil
 }
 
 // GangDecided implements scheduler.Ganger.

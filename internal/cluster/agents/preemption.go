@@ -1,41 +1,28 @@
 package agents
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	policyv1 "k8s.io/api/policy/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
 
-// budgetLabel is on the pod of an available unit of a set, and holds the UID of the set.
-const budgetLabel = "agent.keelson.dev/budget"
-
-// protect expresses in the pod of a bound unit how much it is to be spared by preemption.
-func (d *declared) protect(pod *corev1.Pod, unit kind.Instance, needs *agent.Needs) {
-	if needs.Busy && pod.DeletionTimestamp == nil {
-		pod.Spec.Priority = new(int32(math.MaxInt32)) // which also spares the rest of its gang
-	}
-	if needs.DeletionCost != 0 { // among victims of one priority, the one that started last goes first
-		started := cmp.Or(pod.Status.StartTime, new(metav1.Unix(math.MaxInt32, 0)))
-		pod.Status.StartTime = new(metav1.NewTime(time.Unix(started.Unix()-int64(needs.DeletionCost)<<31, 0)))
-	}
+// budgetOf returns the UID of the set whose disruption budget a bound unit counts against, or "".
+func (d *declared) budgetOf(unit kind.Instance) types.UID {
 	if d.inSet(unit) && d.status(unit).Available() {
-		pod.Labels = labels.Merge(pod.Labels, labels.Set{budgetLabel: string(controller.OwnerOf(unit).UID)})
+		return controller.OwnerOf(unit).UID
 	}
+	return ""
 }
 
 // preemption is plugins.Preemption, except that it never exceeds the disruption budget of a set.
@@ -47,7 +34,7 @@ type preemption struct {
 
 func (p *pool) newPreemption() *preemption {
 	plugin := &preemption{pool: p}
-	plugin.inner.Budgets = plugin.budgets
+	*placement.Of(&plugin.inner) = plugin.budgets
 	return plugin
 }
 
@@ -83,14 +70,12 @@ func disruptions(set kind.Instance) int32 {
 	return math.MaxInt32
 }
 
-func (p *preemption) budgets() (all []*policyv1.PodDisruptionBudget) {
+func (p *preemption) budgets() map[types.UID]int32 {
+	all := map[types.UID]int32{}
 	for _, sets := range p.sets {
 		for _, set := range sets.List() {
 			if allowed, limited := unitset.Disruptions(set); limited {
-				b := &policyv1.PodDisruptionBudget{}
-				b.Namespace, b.Status.DisruptionsAllowed = set.GetNamespace(), allowed
-				b.Spec.Selector = &metav1.LabelSelector{MatchLabels: labels.Set{budgetLabel: string(set.GetUID())}}
-				all = append(all, b)
+				all[set.GetUID()] = allowed
 			}
 		}
 	}
@@ -137,9 +122,9 @@ func (*preemption) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
 	if e.Kind != scheduler.UnitChanged || e.Was == nil {
 		return e.Kind == scheduler.OtherChanged
 	}
-	was, now := e.Was.Pod, e.Unit.Pod
-	exposed := *now.Spec.Priority < *was.Spec.Priority || was.Labels[budgetLabel] != "" && now.Labels[budgetLabel] == ""
-	return exposed && *now.Spec.Priority < *u.Pod.Spec.Priority
+	was, now := placement.Of(e.Was), placement.Of(e.Unit)
+	exposed := was.Busy || *e.Unit.Pod.Spec.Priority < *e.Was.Pod.Spec.Priority || was.Budget != "" && now.Budget == ""
+	return exposed && !now.Busy && *e.Unit.Pod.Spec.Priority < *u.Pod.Spec.Priority
 }
 
 // evict preempts a unit. The scheduler has chosen it from its caches, so busy units and budgets are checked again.

@@ -3,7 +3,6 @@ package agents
 import (
 	"reflect"
 	"slices"
-	"strings"
 
 	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
@@ -12,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -81,7 +81,7 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 		return nil
 	case t.Node.Spec.Unschedulable: // which no toleration overrides
 		return scheduler.RejectForGood("node(s) were unschedulable")
-	case !slices.Contains(strings.Split(t.Object.GetAnnotations()[agentapi.RunsAnnotation], ","), c.Unit.Kind().String()):
+	case !matching.Runs(t.Object, c.Unit.Kind()):
 		return scheduler.RejectForGood("node(s) did not run %s", c.Unit.Kind().Plural)
 	}
 	return nil

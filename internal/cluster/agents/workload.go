@@ -2,7 +2,6 @@ package agents
 
 import (
 	"cmp"
-	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -19,26 +19,50 @@ func (p *pool) schedulerConfig() scheduler.Config {
 	var all []scheduler.Workload
 	for _, u := range p.kinds {
 		d := u.declared
-		all = append(all, scheduler.Workload{Units: d.Units, Pod: d.pod, Bind: d.bind, Evict: d.evict})
+		w := scheduler.Workload{Units: d.Units, Bind: d.bind, Evict: d.evict}
+		*placement.Of(&w) = placement.Reader{Unit: d.readUnit, Target: p.readAgent}
+		all = append(all, w)
 	}
 	w := all[0]
-	w.Targets, w.Node, w.More = p.Kind, p.node, all[1:]
+	w.Targets, w.More = p.Kind, all[1:]
 	return scheduler.Config{Workload: w, ReserveAfter: p.ReserveAfter}
 }
 
-func (d *declared) pod(unit kind.Instance) *corev1.Pod {
+// readUnit returns a unit as a pod, and what a pod has no field for.
+func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, error) {
 	s := d.status(unit)
 	needs, err := d.needs(unit)
 	if err == nil && s.Agent == "" && !s.Ended() {
 		err = d.validate(&needs) // it may have been stored under an earlier declaration
 	}
 	if err != nil {
-		panic(err) // which the scheduler reports for this unit alone
+		return nil, placement.Unit{}, err
 	}
+	pod := podOf(unit, s, &needs)
+	var attached placement.Unit
+	if needs.Gang != "" {
+		attached.Gang, attached.GangSize = unit.GetNamespace()+"/"+needs.Gang, needs.GangSize
+	}
+	if holds(s) {
+		attached.Busy = needs.Busy && pod.DeletionTimestamp == nil
+		attached.DeletionCost, attached.Budget, attached.Devices = needs.DeletionCost, d.budgetOf(unit), devicesOf(s)
+	}
+	return pod, attached, nil
+}
+
+// devicesOf returns the devices in a status, by resource.
+func devicesOf(s *agent.UnitStatus) map[string][]string {
+	if s.Keelson == nil {
+		return nil
+	}
+	return s.Keelson.Devices
+}
+
+func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.Pod {
 	pod := &corev1.Pod{
 		ObjectMeta: metaOf(unit),
 		Spec: corev1.PodSpec{
-			NodeName: s.Agent, NodeSelector: needs.Selector, Priority: &needs.Priority, PreemptionPolicy: new(corev1.PreemptNever),
+			NodeName: s.Agent, NodeSelector: needs.Selector, Priority: new(needs.Priority), PreemptionPolicy: new(corev1.PreemptNever),
 			Containers: []corev1.Container{{Resources: corev1.ResourceRequirements{Requests: resourceList(needs.Resources)}}},
 		},
 		Status: corev1.PodStatus{StartTime: s.StartedAt},
@@ -56,9 +80,6 @@ func (d *declared) pod(unit kind.Instance) *corev1.Pod {
 			pod.Spec.Tolerations = append(pod.Spec.Tolerations, corev1.Toleration{Key: taint, Operator: corev1.TolerationOpExists})
 		}
 	}
-	if needs.Gang != "" {
-		pod.Annotations = map[string]string{gangAnnotation: fmt.Sprintf("%s/%s of %d", unit.GetNamespace(), needs.Gang, needs.GangSize)}
-	}
 	switch {
 	case s.Ended() && s.Agent != "": // no controller replaces a failed member of a gang, so it counts as done
 		pod.Status.Phase = corev1.PodSucceeded
@@ -69,16 +90,14 @@ func (d *declared) pod(unit kind.Instance) *corev1.Pod {
 	case s.Agent == "" && needs.Suspended:
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "suspended"}}
 	}
-	if holds(s) {
-		d.protect(pod, unit, &needs)
-	}
 	return pod
 }
 
-func (p *pool) node(obj kind.Instance) *corev1.Node {
+// readAgent returns an agent as a node, and what a node has no field for.
+func (p *pool) readAgent(obj kind.Instance) (*corev1.Node, placement.Target, error) {
 	offer, err := p.offer(obj)
 	if err := cmp.Or(err, validateResources("offers", offer.Resources)); err != nil {
-		panic(err) // which the scheduler reports for this agent alone
+		return nil, placement.Target{}, err
 	}
 	node := &corev1.Node{ObjectMeta: metaOf(obj), Status: corev1.NodeStatus{Allocatable: resourceList(offer.Resources)}}
 	node.Labels = labels.Merge(offer.Labels, node.Labels)
@@ -86,7 +105,7 @@ func (p *pool) node(obj kind.Instance) *corev1.Node {
 	for _, taint := range offer.Taints {
 		node.Spec.Taints = append(node.Spec.Taints, corev1.Taint{Key: taint, Effect: corev1.TaintEffectNoSchedule})
 	}
-	return node
+	return node, placement.Target{Devices: offer.Devices}, nil
 }
 
 func metaOf(obj kind.Instance) metav1.ObjectMeta {

@@ -1,15 +1,10 @@
 package unitset
 
 import (
-	"cmp"
-	"slices"
-	"strings"
-
-	"k8s.io/apimachinery/pkg/labels"
-
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
 )
 
 // departure is whether units are to leave an agent.
@@ -25,9 +20,7 @@ const (
 // host is what all sets read from an agent's object. The zero value stands for an agent that does not exist.
 type host struct {
 	name        string
-	labels      labels.Set
-	taints      []string
-	runs        bool // it has a runner for the units
+	traits      matching.Agent
 	online      bool
 	schedulable bool
 	departure   departure
@@ -40,8 +33,7 @@ func (s *Sets) hostOf(obj kind.Instance) host {
 	}
 	offer, err := s.cfg.Offer(obj)
 	return host{
-		name: obj.GetName(), labels: labels.Merge(offer.Labels, obj.GetLabels()), taints: offer.Taints,
-		runs:   slices.Contains(strings.Split(obj.GetAnnotations()[agentapi.RunsAnnotation], ","), s.cfg.Units.String()),
+		name: obj.GetName(), traits: matching.Read(obj, &offer, s.cfg.Units),
 		online: agent.Ready(obj) && err == nil, schedulable: !offer.Unschedulable && !draining(obj), departure: departureOf(obj, &offer),
 	}
 }
@@ -73,19 +65,9 @@ type machine struct {
 // machine applies the scheduler's rules, apart from capacity, to the needs of a template.
 func (h *host) machine(needs *agent.Needs) machine {
 	m := machine{name: h.name, online: h.online, evacuated: h.departure == evacuates}
-	m.matches = h.runs && !m.evacuated && h.suits(needs)
+	m.matches = !m.evacuated && h.traits.Suits(needs)
 	m.open = m.matches && h.online && h.schedulable
 	return m
-}
-
-func (h *host) suits(needs *agent.Needs) bool {
-	for key, want := range needs.Selector {
-		if value, ok := h.labels[key]; !ok || value != want {
-			return false
-		}
-	}
-	untolerated := func(taint string) bool { return !slices.Contains(needs.Tolerates, taint) }
-	return cmp.Or(needs.Agent, h.name) == h.name && !slices.ContainsFunc(h.taints, untolerated)
 }
 
 func (m machine) usable() bool { return m.online && !m.evacuated }

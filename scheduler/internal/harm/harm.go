@@ -13,16 +13,17 @@ type Harm struct {
 	Violations int       // evictions that exceed a PodDisruptionBudget
 	Priority   int32     // the highest
 	Units      int       // how many are evicted
-	Started    time.Time // the earliest start among those with the highest priority
+	Cost       int32     // the highest deletion cost among those with the highest priority
+	Started    time.Time // the earliest start among those with that priority and cost
 	Running    bool      // not all are stopping already
 
 	sum int64 // of priorities
 }
 
 // Of returns the harm of evicting one unit, without violations.
-func Of(pod *corev1.Pod, priority int32, running bool) Harm {
-	h := Harm{Priority: priority, Units: 1, Running: running, Started: time.Unix(math.MaxInt32, 0)} // nothing is lost if it has not started
-	h.sum = int64(priority) - math.MinInt32                                                         // so that more units count for more, whatever their priority
+func Of(pod *corev1.Pod, priority, cost int32, running bool) Harm {
+	h := Harm{Priority: priority, Cost: cost, Units: 1, Running: running, Started: time.Unix(math.MaxInt32, 0)} // nothing is lost if it has not started
+	h.sum = int64(priority) - math.MinInt32                                                                     // so that more units count for more, whatever their priority
 	if at := pod.Status.StartTime; at != nil {
 		h.Started = at.Time
 	}
@@ -34,8 +35,8 @@ func (h *Harm) Add(other *Harm) {
 	if other.Units == 0 {
 		return
 	}
-	if h.Units == 0 || other.Priority > h.Priority || other.Priority == h.Priority && other.Started.Before(h.Started) {
-		h.Priority, h.Started = other.Priority, other.Started
+	if h.Units == 0 || other.Priority > h.Priority || other.Priority == h.Priority && compareLoss(other, h) > 0 {
+		h.Priority, h.Cost, h.Started = other.Priority, other.Cost, other.Started
 	}
 	h.Violations += other.Violations
 	h.Units += other.Units
@@ -51,8 +52,13 @@ func (h *Harm) Compare(other *Harm) int {
 		cmp.Compare(h.Priority, other.Priority),
 		cmp.Compare(h.sum, other.sum),
 		cmp.Compare(h.Units, other.Units),
-		other.Started.Compare(h.Started),
+		compareLoss(h, other),
 	)
+}
+
+// compareLoss returns a positive number if a has the higher deletion cost, or else has run for longer.
+func compareLoss(a, b *Harm) int {
+	return cmp.Or(cmp.Compare(a.Cost, b.Cost), b.Started.Compare(a.Started))
 }
 
 func (h *Harm) severity() int {
@@ -62,7 +68,7 @@ func (h *Harm) severity() int {
 	return min(h.Units, 1)
 }
 
-// Importance orders victims as they are spared: by priority, then the larger gang, then the one that has run for longer.
+// Importance orders victims as they are spared: by priority, then the larger gang, then the higher cost, then the longer run.
 func Importance(a, b *Harm) int {
-	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.Units, a.Units), a.Started.Compare(b.Started))
+	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.Units, a.Units), compareLoss(b, a))
 }

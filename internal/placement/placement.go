@@ -1,0 +1,50 @@
+package placement
+
+import (
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// Unit is attached to a scheduler.Unit. The zero value is that of a pod.
+type Unit struct {
+	// Busy protects a bound unit from preemption, and with it a gang that is evicted whole.
+	Busy bool
+
+	// DeletionCost orders victims of one priority, before their start times do. The lowest goes first.
+	DeletionCost int32
+
+	// Gang is the namespace and name of its gang. GangSize is that gang's minimum. Units that disagree about it form different gangs.
+	Gang     string
+	GangSize int
+
+	// Budget is the key in Budgets that its eviction counts against, or empty.
+	Budget types.UID
+
+	// Devices has the IDs that it holds, by resource.
+	Devices map[string][]string
+}
+
+// Target is attached to a scheduler.Target. The zero value is that of a node.
+type Target struct {
+	// Devices has the IDs that it offers, by resource.
+	Devices map[string][]string
+}
+
+// Reader is attached to a scheduler.Workload. Its functions replace Workload.Pod and Workload.Node. An error affects only that object.
+type Reader struct {
+	Unit   func(kind.Instance) (*corev1.Pod, Unit, error)
+	Target func(kind.Instance) (*corev1.Node, Target, error)
+}
+
+// Budgets is attached to a plugins.Preemption, and replaces its PodDisruptionBudgets. It returns how many evictions each budget allows.
+type Budgets func() map[types.UID]int32
+
+// Attachment holds a value for the struct that embeds it. It has no exported field or method that would be promoted.
+type Attachment[T any] struct{ attached T }
+
+func (a *Attachment[T]) attachment() *T { return &a.attached }
+
+// Of returns the value that is attached to a struct.
+func Of[T any](owner interface{ attachment() *T }) *T { return owner.attachment() }
