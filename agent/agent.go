@@ -65,6 +65,7 @@ type Agent struct {
 	exclusive    atomic.Int64            // how many Exclusive units are running
 	vacating     atomic.Bool             // it waits for units to end, which those of sets do only if they are given away
 	removed      atomic.Bool             // Run is about to return ErrRemoved
+	restarting   atomic.Bool             // it stops in good order and keeps its units, so those that outlive it keep running
 	stateChanged chan struct{}           // asks for a heartbeat
 	tunnelWanted chan struct{}           // the control plane has a request for handler
 
@@ -75,7 +76,9 @@ type Agent struct {
 	hurried   *latch      // the drain is to be skipped
 	stopping  *latch      // the units were told to stop
 	abandoned atomic.Bool // the agent has stopped waiting for processes that survive SIGKILL
+	unstopped atomic.Bool // likewise for a container
 	events    *controller.Recorder
+	engine    engine
 	inputs    *inputs
 
 	draining, drainReported, leaving, stopped *latch
@@ -122,6 +125,9 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	}
 	a.machine, a.process = a.loadMachineID(), rand.Text()[:12]
 	a.processes = proctree.NewHost(dir)
+	if err := a.addEngine(); err != nil {
+		return err
+	}
 	a.handler = cfg.Handler
 	if len(a.supervisors) > 0 {
 		a.handler = http.HandlerFunc(a.serveUnits)
@@ -250,6 +256,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		awaitLeftovers()
 		return errors.Join(a.stopErr, g.Stop())
 	}
+	if a.engine.Engine != nil {
+		g.Go("containers", a.engine.Run)
+	}
 	heartbeats := rungroup.New(g.Context())
 	heartbeats.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)
 	if a.handler != nil {
@@ -259,6 +268,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	awaitLeftovers()
 	if a.stopErr = heartbeats.Stop(); a.stopErr == nil && a.abandoned.Load() { // a report could give their units to others at once
 		a.stopErr = fmt.Errorf("agent: %w: see the events with the reason %s", proctree.ErrAbandoned, survivedReason)
+	}
+	if a.stopErr == nil && a.unstopped.Load() {
+		a.stopErr = fmt.Errorf("agent: the container runtime has not stopped a unit: %w", agentapi.ErrAbandoned)
 	}
 	if a.stopErr != nil || !h.registered && !a.leaves() {
 		return errors.Join(a.stopErr, g.Stop())

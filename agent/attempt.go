@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -21,39 +22,97 @@ import (
 // slowStop is how long a unit may take to stop before it is reported as not ready.
 const slowStop = 100 * time.Millisecond
 
-// attempt is one call of Runner.Run.
+// runSeparator follows the binding in the ID of an attempt.
+const runSeparator = "-run-"
+
+// attempt is one call of Runner.Run or Runner.Prepare.
 type attempt struct {
 	worker   *worker
+	id       string
 	unit     kind.Instance
-	before   kind.Instance   // the worker's version of the unit before the start was claimed
-	offline  bool            // it starts without the control plane's consent
-	reported chan struct{}   // closed when the control plane knows that it has started, or never will
-	ready    atomic.Bool     // what the unit has last reported
-	ctx      context.Context // of Runner.Run
+	before   kind.Instance // the worker's version of the unit before the start was claimed
+	offline  bool          // it starts without the control plane's consent
+	adopted  bool          // an earlier process has started it
+	reported chan struct{} // closed when the control plane knows that it has started, or never will
+
+	ctx     context.Context // of the application's function
+	cancel  context.CancelCauseFunc
+	calling atomic.Bool // that function has not returned
+	started *latch      // a Backend sets it later than the call
+
+	ready    atomic.Bool            // what the unit or its probes have last reported
+	activity atomic.Pointer[string] // of Runner.Prepare
+	changed  chan struct{}          // one of these two has
 
 	processes *proctree.Tree
+
+	// Only a Backend sets these.
+	record    atomic.Pointer[runRecord] // is replaced, and never changed
+	recording chan struct{}             // has a value meanwhile
+	usage     atomic.Pointer[Usage]
+	cleanup   atomic.Pointer[func()]
 }
 
-// runAttempt calls the application's function, and cancels it when it has to stop.
+func (w *worker) newAttempt(unit kind.Instance) *attempt {
+	return &attempt{
+		worker: w, id: w.binding + runSeparator + rand.Text()[:8], unit: unit, before: w.unit(), cancel: func(error) {},
+		reported: make(chan struct{}), started: newLatch(), changed: make(chan struct{}, 1), recording: make(chan struct{}, 1),
+	}
+}
+
+// runAttempt runs the unit once, and keeps the outcome until the next start.
 func (w *worker) runAttempt(a *attempt) outcome {
-	ctx, cancel := context.WithCancelCause(w.wanted)
-	a.ctx = ctx
+	result := w.oversee(a)
+	if result.unreported {
+		return result
+	}
+	result.Usage = a.usage.Load()
+	a.updateRecord(func(r *runRecord) { r.Outcome = new(result) })
+	w.previous, w.record = new(result), a.record.Load()
+	if cleanup := a.cleanup.Load(); cleanup != nil {
+		w.group.Go(*cleanup)
+	}
+	return result
+}
+
+// oversee calls the application's function, and cancels it when it has to stop.
+func (w *worker) oversee(a *attempt) outcome {
+	a.ctx, a.cancel = context.WithCancelCause(w.wanted)
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
-	defer cancel(nil)
+	defer a.cancel(nil)
 	w.saveUnit(a.unit)
-	agentapi.WaitWhileFrozen(ctx)
+	agentapi.WaitWhileFrozen(a.ctx)
+	probes, err := w.probesOf(a, a.unit)
+	switch {
+	case err != nil && a.adopted: // its container must be stopped first
+		a.cancel(unhealthy("%v", err))
+	case err != nil:
+		return returned(err)
+	}
+	a.ready.Store(w.readyAtStart(&probes) || a.adopted && a.record.Load().Ready)
 	if w.policy.OnLost == Exclusive {
 		id := w.status(a.unit).Session
-		if w.agent.session.Load().remaining(id) <= 0 {
+		if !a.adopted && w.agent.session.Load().remaining(id) <= 0 {
 			return interrupted(errSessionExpired)
 		}
 		helpers.Go(func() {
-			w.agent.awaitExpiry(ctx, id)
-			cancel(errSessionExpired)
+			if a.adopted {
+				id = w.adoptSession(a)
+			}
+			w.agent.awaitExpiry(a.ctx, id)
+			a.cancel(errSessionExpired)
 		})
 	}
-	helpers.Go(func() { cancel(w.follow(a)) })
+	helpers.Go(func() { a.cancel(w.follow(a)) })
+	helpers.Go(func() { w.enforceTimeout(a) })
+	if w.probes != nil || w.backend != nil {
+		helpers.Go(func() { w.probe(a, &probes) })
+		helpers.Go(func() { w.reportReadiness(a) })
+	}
+	if w.prepare != nil {
+		helpers.Go(func() { w.prepareChanges(a) })
+	}
 	return w.call(a)
 }
 
@@ -61,10 +120,10 @@ func (w *worker) runAttempt(a *attempt) outcome {
 // unit back to an earlier spec or phase, which the informer does not tell from a late event, so a difference is confirmed by a read.
 func (w *worker) follow(a *attempt) (err error) {
 	if a.offline {
-		_, err = w.write(a.ctx, always, w.claim(a.unit))
+		_, err = w.write(a.ctx, always, w.claim(a, true))
 	}
 	close(a.reported)
-	outdated := func(unit kind.Instance) bool { return w.policy.Restart == Always && !w.kind.SameSpec(unit, a.unit) }
+	outdated := func(unit kind.Instance) bool { return w.mustRestart(a.unit, unit) && w.isPrepared(unit) }
 	for err == nil {
 		if seen := w.unit(); seen != a.before && (outdated(seen) || w.status(seen).Phase == Bound) {
 			var since time.Time
@@ -76,13 +135,11 @@ func (w *worker) follow(a *attempt) (err error) {
 				if s.Phase != Bound {
 					return nil
 				}
-				err := w.claim(a.unit)(unit, s)
-				s.Ready = s.Ready || a.ready.Load()
-				return err
+				return w.claim(a, true)(unit, s)
 			})
 		}
 		if s := w.status(w.unit()); err == nil && w.startedByOther(s) && s.Starts >= w.status(a.unit).Starts {
-			err = w.contest(a.ctx, func() bool { return !w.policy.ReportsReady || a.ready.Load() })
+			err = w.contest(a.ctx, a.ready.Load)
 		}
 		if err == nil {
 			select {
@@ -97,41 +154,80 @@ func (w *worker) follow(a *attempt) (err error) {
 
 // call calls the application's function. If that is slow to stop, the unit is reported as not ready meanwhile.
 func (w *worker) call(a *attempt) outcome {
-	if a.ctx.Err() != nil {
+	if a.ctx.Err() != nil && !a.adopted {
 		return interrupted(context.Cause(a.ctx))
 	}
 	defer w.trackProcesses(a)()
 	w.running.Store(a)
 	defer w.running.Store(nil)
-	running, finish := context.WithCancel(context.WithoutCancel(a.ctx))
-	err := errors.New("Runner.Run exited its goroutine")
+	if w.backend == nil {
+		a.started.set()
+	}
+	result := w.callAsync(a, "Runner.Run", w.run)
+	var err error
+	select {
+	case err = <-result:
+		if a.ctx.Err() == nil {
+			return returned(err)
+		}
+	case <-a.ctx.Done():
+		err = w.awaitStop(a, result)
+	}
+	if errors.Is(err, agentapi.ErrAbandoned) {
+		w.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err))
+		w.agent.unstopped.Store(true)
+		return outcome{unreported: true}
+	}
+	if a.detached() {
+		return outcome{unreported: true}
+	}
+	return interrupted(context.Cause(a.ctx))
+}
+
+// callAsync calls one of the application's functions in a goroutine.
+func (w *worker) callAsync(a *attempt, name string, function func(context.Context, *attempt) error) <-chan error {
+	result := make(chan error, 1)
+	a.calling.Store(true)
 	go func() {
-		defer finish()
+		err := errors.New(name + " exited its goroutine")
 		defer func() {
 			if v := recover(); v != nil {
 				err = fmt.Errorf("panic: %v", v)
-				w.log.Error("Runner.Run panicked", zap.Any("panic", v), zap.ByteString("stack", debug.Stack()))
+				w.log.Error(name+" panicked", zap.Any("panic", v), zap.ByteString("stack", debug.Stack()))
 			}
+			a.calling.Store(false)
+			result <- err
 		}()
-		err = w.run(a.ctx, a)
+		err = function(w.contextFor(a.ctx, a), a)
 	}()
-	select {
-	case <-running.Done():
-	case <-a.ctx.Done():
+	return result
+}
+
+// contextFor returns the context for a function of the runner.
+func (w *worker) contextFor(ctx context.Context, a *attempt) context.Context {
+	if w.backend == nil {
+		return ctx
 	}
-	if a.ctx.Err() == nil {
-		return returned(err)
-	}
+	return agentapi.WithRun(ctx, backendRun{a})
+}
+
+// awaitStop returns the result of a function whose context is canceled.
+func (w *worker) awaitStop(a *attempt, result <-chan error) error {
 	late := time.AfterFunc(w.policy.GracePeriod()+time.Second, func() {
 		w.log.Warn("Runner.Run has not returned within the grace period after its context was canceled", zap.Error(context.Cause(a.ctx)))
 		w.overdue.set()
 	})
 	defer late.Stop()
-	if rungroup.Sleep(running, slowStop) {
-		w.reportNotReady(running)
-	}
-	<-running.Done()
-	return interrupted(context.Cause(a.ctx))
+	var reporting sync.WaitGroup
+	defer reporting.Wait()
+	running, finish := context.WithCancel(context.WithoutCancel(a.ctx))
+	defer finish()
+	reporting.Go(func() {
+		if rungroup.Sleep(running, slowStop) && !a.detached() {
+			w.reportNotReady(running)
+		}
+	})
+	return <-result
 }
 
 func (w *worker) reportNotReady(ctx context.Context) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -27,8 +28,14 @@ var (
 	// ErrEvicted means that the unit loses its agent for any other reason, such as preemption, evacuation or an agent that leaves.
 	ErrEvicted = errors.New("the unit was evicted")
 
-	// ErrSpecChanged means that the unit restarts on this agent with its new spec.
+	// ErrSpecChanged means that the unit restarts on this agent, with its new spec or because of [Task.Restart].
 	ErrSpecChanged error = errSpecChanged
+
+	// ErrTimedOut means that the run has exceeded Needs.Timeout. It counts as failed.
+	ErrTimedOut = errors.New("the unit has timed out")
+
+	// ErrUnhealthy means that the startup or liveness probe has failed. The run counts as failed.
+	ErrUnhealthy = errors.New("the unit is unhealthy")
 
 	// ErrAgentStopped means that the agent stops, and keeps the unit for its next start.
 	ErrAgentStopped error = errAgentStopped
@@ -61,6 +68,23 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 		return classified{why, ErrSuspended}
 	}
 	return classified{why, ErrEvicted}
+}
+
+// mustRestart reports whether a version of the unit has a spec that replaces the one with which it was started.
+func (w *worker) mustRestart(started, unit kind.Instance) (restart bool) {
+	if w.restarts == nil && w.policy.Restart != Always || w.kind.SameSpec(unit, started) {
+		return false
+	}
+	if w.restarts == nil {
+		return true
+	}
+	defer func() {
+		if v := recover(); v != nil {
+			w.log.Error("Runner.Restarts panicked", zap.Any("panic", v))
+			restart = w.policy.Restart == Always
+		}
+	}()
+	return w.restarts(started, unit)
 }
 
 // specChanged returns why an attempt must stop whose unit has a new spec, or an error that is not final if that is not known yet.

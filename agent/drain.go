@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +64,7 @@ func (a *Agent) leaves() bool { return a.cfg.Ephemeral || a.leaving.isSet() }
 
 // drainingState returns whether the agent takes new units, and why not.
 func (a *Agent) drainingState() (s agentapi.State) {
-	s.Problem = a.disk.problem()
+	s.Problem = cmp.Or(a.disk.problem(), a.engine.currentProblem())
 	switch draining := a.draining.isSet(); {
 	case draining && (a.leaves() || a.vacating.Load()):
 		s.Reason = agentapi.Leaving
@@ -119,6 +120,7 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 	} else if a.leaves() || a.removed.Load() {
 		stop(errAgentLeft)
 	} else {
+		a.restarting.Store(alive.Err() == nil)
 		stop(errAgentStopped)
 	}
 	a.stopping.set()
@@ -145,7 +147,7 @@ func (a *Agent) longestGrace(perAgent bool) (grace time.Duration) {
 
 // delaysStop reports whether the unit gets the DrainTimeout to finish.
 func (w *worker) delaysStop() bool {
-	return w.policy.Restart != Always && !w.perAgent && w.started.Load()
+	return w.policy.Restart != Always && !w.perAgent && w.started.Load() && !w.outlives()
 }
 
 // runningUnits implements agentapi.Controls.Units.
@@ -153,7 +155,7 @@ func (a *Agent) runningUnits() (awaited, others []string, grace time.Duration) {
 	for _, s := range a.supervisors {
 		for _, w := range *s.workers.Load() {
 			switch {
-			case w.finished.isSet() || !w.started.Load():
+			case w.finished.isSet() || !w.started.Load() || w.outlives():
 				continue
 			case w.delaysStop():
 				awaited = append(awaited, w.name())

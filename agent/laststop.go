@@ -37,6 +37,11 @@ func (w *worker) noteUnreportedStop(s *UnitStatus) {
 		o = &outcome{Reason: "AgentRestarted", Message: "the agent exited without reporting how the run ended"}
 	case o == nil, s.Phase != Running && s.Reason == o.Reason && s.Message == o.Message:
 		return
+	case s.Phase != Running && s.LastStop() != nil && s.LastStop().Start == s.Starts: // Runner.Prepare has replaced the reason since
+		return
+	}
+	if o.Usage != nil {
+		s.extended().Usage = o.Usage
 	}
 	s.extended().LastStop = &Stop{Reason: o.Reason, Message: o.Message, ExitCode: o.ExitCode}
 }

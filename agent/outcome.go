@@ -5,10 +5,14 @@ import (
 	"strings"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // maxMessageBytes limits the text of an error in a unit's status.
 const maxMessageBytes = 2048
+
+// lostReason is that of a run whose container has gone without a result.
+const lostReason = "ContainerLost"
 
 // interruption is why a unit is stopped, or not started.
 type interruption struct{ reason, message string }
@@ -33,6 +37,9 @@ type outcome struct {
 	Message  string   `json:"message,omitempty"`
 	ExitCode int32    `json:"exitCode,omitempty"`
 	Sessions []string `json:"sessions,omitempty"` // see worker.sessions
+	Usage    *Usage   `json:"usage,omitempty"`
+
+	unreported bool // the unit may keep running, so nothing is saved or reported
 }
 
 // returned is the outcome of a function that has returned by itself.
@@ -40,9 +47,12 @@ func returned(err error) outcome {
 	if err == nil {
 		return outcome{Phase: Succeeded}
 	}
-	o := outcome{Phase: Failed, Reason: "Error", Message: err.Error()}
-	if len(o.Message) > maxMessageBytes {
-		o.Message = strings.ToValidUTF8(o.Message[:maxMessageBytes], "") + "..."
+	if errors.Is(err, agentapi.ErrLost) {
+		return outcome{Phase: Bound, Reason: lostReason, Message: shorten(err.Error())}
+	}
+	o := outcome{Phase: Failed, Reason: "Error", Message: shorten(err.Error())}
+	if failure, ok := errors.AsType[*agentapi.Failure](err); ok {
+		o.Reason = failure.Reason
 	}
 	var exit interface{ ExitCode() int }
 	if errors.As(err, &exit) {
@@ -51,9 +61,20 @@ func returned(err error) outcome {
 	return o
 }
 
+// shorten limits a text for a unit's status.
+func shorten(message string) string {
+	if len(message) > maxMessageBytes {
+		return strings.ToValidUTF8(message[:maxMessageBytes], "") + "..."
+	}
+	return message
+}
+
 func interrupted(cause error) outcome {
 	why := &interruption{"Interrupted", cause.Error()}
 	errors.As(cause, &why)
+	if errors.Is(cause, ErrTimedOut) || errors.Is(cause, ErrUnhealthy) {
+		return outcome{Phase: Failed, Reason: why.reason, Message: why.message}
+	}
 	if why == errAgentStopped {
 		return outcome{Phase: Bound, Reason: why.reason, Message: why.message}
 	}
@@ -63,6 +84,9 @@ func interrupted(cause error) outcome {
 // apply writes the outcome into a unit's status.
 func (o *outcome) apply(_ kind.Instance, s *UnitStatus) error {
 	s.Ready, s.Session = false, ""
+	if o.Usage != nil {
+		s.extended().Usage = o.Usage
+	}
 	if s.Phase == Stopping && (o.Phase == Bound || o.Phase == Stopped) { // it keeps the reason of the request
 		s.Phase = Stopped
 		return nil

@@ -91,10 +91,12 @@ func (w *worker) trackProcesses(a *attempt) (stop func()) {
 		defer release()
 		closing, closed := context.WithCancel(context.WithoutCancel(a.ctx))
 		defer closed()
-		defer time.AfterFunc(slowStop, func() { w.reportNotReady(closing) }).Stop()
+		if a.started.isSet() && !a.detached() {
+			defer time.AfterFunc(slowStop, func() { w.reportNotReady(closing) }).Stop()
+		}
 		if err := a.processes.Close(); err != nil {
 			w.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err))
-			w.abandoned = true
+			w.abandoned.Store(true)
 			w.agent.abandoned.Store(true)
 		}
 	}

@@ -23,43 +23,60 @@ import (
 const writeTimeout = 15 * time.Second
 
 // begin records a start with the control plane, which makes sure that the binding is still current. Where the policy allows it, the
-// unit also starts if the control plane is unreachable.
-func (w *worker) begin(restart bool) (*attempt, error) {
-	a := &attempt{worker: w, before: w.unit(), reported: make(chan struct{})}
+// unit also starts if the control plane is unreachable. The attempt gets the latest version of the unit, unless version is set.
+func (w *worker) begin(version kind.Instance) (*attempt, error) {
+	a, restart := w.newAttempt(version), w.previous != nil
 	known := w.status(w.unit())
 	w.started.Store(true)
 	if !restart && known.StartedAt == nil && w.agent.draining.isSet() {
 		return nil, errDraining
 	}
-	claim := w.claim(nil)
+	unit, err := w.claimStart(a, restart, known)
+	if err != nil || version == nil {
+		a.unit = unit
+		return a, err
+	}
+	a.unit, a.before = w.kind.Copy(version), nil
+	*w.status(a.unit) = *w.status(unit)
+	return a, nil
+}
+
+// claimStart returns the unit as the start has left it.
+func (w *worker) claimStart(a *attempt, restart bool, known *UnitStatus) (kind.Instance, error) {
+	claim := w.claim(a, false)
 	stays := w.policy.OnLost == Stay && (restart || known.StartedAt != nil)
 	serves := w.policy.OnLost != Exclusive && w.policy.Restart == Always && restart
-	var err error
 	if w.policy.MaxStarts == 0 && (stays || serves) {
 		ctx, cancel := context.WithTimeout(w.wanted, minPatience)
 		defer cancel()
-		if a.unit, err = w.write(ctx, func(error) bool { return false }, claim); err == nil || final(err) {
-			return a, err
+		unit, err := w.write(ctx, func(error) bool { return false }, claim)
+		if err == nil || final(err) {
+			return unit, err
 		}
 		if w.agent.disconnected(err) {
-			a.unit, a.offline = w.offlineUnit(), true
-			return a, w.wanted.Err()
+			a.offline = true
+			return w.offlineUnit(), w.wanted.Err()
 		}
 	}
-	a.unit, err = w.write(w.wanted, always, claim)
-	return a, err
+	return w.write(w.wanted, always, claim)
 }
 
-// claim returns the change that records one start, however often it is written. started is the unit if it is running already.
-func (w *worker) claim(started kind.Instance) func(kind.Instance, *UnitStatus) error {
+// claim returns the change that records one start, however often it is written. running means that the attempt has begun.
+func (w *worker) claim(a *attempt, running bool) func(kind.Instance, *UnitStatus) error {
 	var number int32
 	return func(unit kind.Instance, s *UnitStatus) error {
 		if cause := stopRequest(unit, s); cause != nil {
 			return cause
 		}
+		started := a.unit
+		if started == nil {
+			if started = unit; !w.isPrepared(unit) || hasPredecessor(s) {
+				return errUnprepared
+			}
+		}
 		// A run from before this process most likely ended with a crash, so it is contested only if the unit would otherwise fail.
 		other := w.startedByOther(s)
-		if other && started == nil && (!w.inherited || exhausted(s)) {
+		if other && !running && (!w.inherited || exhausted(s)) {
 			return errContested
 		}
 		// Otherwise an earlier write succeeded, and its response was lost.
@@ -78,13 +95,14 @@ func (w *worker) claim(started kind.Instance) func(kind.Instance, *UnitStatus) e
 			w.sessions.Store(current.id, true)
 			s.Session = current.id
 		}
-		s.Phase, s.Ready = Running, !w.policy.ReportsReady
-		s.Reason, s.Message, s.ExitCode = "", "", 0
-		s.Starts, s.StartedAt, s.StartedGeneration = number, new(metav1.Now()), unit.GetGeneration()
-		s.extended().Process = w.agent.process
-		if started != nil {
-			s.StartedGeneration = started.GetGeneration()
+		s.Phase, s.Ready = Running, a.ready.Load()
+		if !running {
+			probes, err := w.probesOf(a, started) // if that fails, so does the attempt
+			s.Ready = err == nil && w.readyAtStart(&probes)
 		}
+		s.Reason, s.Message, s.ExitCode = "", "", 0
+		s.Starts, s.StartedAt, s.StartedGeneration = number, new(metav1.Now()), started.GetGeneration()
+		s.extended().Process = w.agent.process
 		return nil
 	}
 }
@@ -217,5 +235,5 @@ func always(error) bool { return true }
 
 // final reports whether an error means that the unit must not run, or not yet.
 func final(err error) bool {
-	return errors.Is(err, ErrUnbound) || errors.Is(err, errContested) || errors.As(err, new(*interruption))
+	return errors.Is(err, ErrUnbound) || errors.Is(err, errContested) || errors.Is(err, errUnprepared) || errors.As(err, new(*interruption))
 }

@@ -24,8 +24,17 @@ type Runner[U kind.Instance] struct {
 	// Nil leaves such requests to Config.Handler.
 	Exec func(ctx context.Context, t *Task[U], e *Exec) error
 
-	// Prepare does what must precede Run, such as a download into Task.Dir. See the section Preparing in docs/agents.md. Nil means none.
+	// Prepare does what must precede Run, such as a download into Task.Dir. It is called for each binding and each new spec, while the
+	// previous run, or the unit that a set replaces with this one, keeps running. An error fails a unit that is not running, with the
+	// reason PrepareFailed. It uses up no start, and may be repeated after a restart of the agent. Nil means none.
 	Prepare func(ctx context.Context, t *Task[U]) error
+
+	// Probes returns the health checks of a run. It is called repeatedly, also before the run begins. Nil means none.
+	Probes func(t *Task[U]) Probes
+
+	// Restarts reports whether a new spec restarts a unit that is running with an earlier one. Otherwise the unit can follow it with
+	// Task.Changes. It must change neither version. Nil means that every change restarts a unit whose policy is Always, and no other.
+	Restarts func(started, changed U) bool
 
 	// OfflineSecrets lets the agent keep the Secrets that a Stay unit has read with Task.Secret in DataDir, unencrypted, so that the unit
 	// has them when it starts without a control plane.
@@ -38,6 +47,9 @@ type Runner[U kind.Instance] struct {
 	// SavedLogBytes is how much of the end of that output is copied to the control plane when a unit ends, for when the agent is gone.
 	// It takes memory there, compressed, until the unit is deleted. 0 means 64 KiB, a negative value none, and the limit is 1 MiB.
 	SavedLogBytes int64
+
+	// Backend is set by container.Runner. Leave it as it is.
+	Backend agentapi.Backend
 }
 
 // AnyRunner is a [Runner] of any kind.
@@ -50,6 +62,9 @@ type runner struct {
 	run                        func(context.Context, *attempt) error
 	exec                       func(context.Context, *attempt, *Exec) error // may be nil
 	prepare                    func(context.Context, *attempt) error        // likewise
+	probes                     func(*attempt, kind.Instance) Probes         // likewise
+	restarts                   func(started, changed kind.Instance) bool    // likewise
+	backend                    agentapi.Backend                             // likewise
 	offlineSecrets             bool
 	maxLogBytes, savedLogBytes int64
 }
@@ -71,13 +86,26 @@ func (r Runner[U]) untyped() (*runner, error) {
 		return nil, fmt.Errorf("Kind: %s: %w", k, err)
 	}
 	out := &runner{kind: k, status: status, maxLogBytes: cmp.Or(r.MaxLogBytes, 64<<20), savedLogBytes: cmp.Or(r.SavedLogBytes, 64<<10)}
-	out.run = func(ctx context.Context, a *attempt) error { return r.Run(ctx, newTask[U](a)) }
-	out.offlineSecrets = r.OfflineSecrets
+	out.run = func(ctx context.Context, a *attempt) error { return r.Run(ctx, newTask[U](a, a.unit)) }
+	out.offlineSecrets, out.backend = r.OfflineSecrets, r.Backend
+	if r.Probes != nil {
+		out.probes = func(a *attempt, unit kind.Instance) Probes { return r.Probes(newTask[U](a, unit)) }
+	}
+	if r.Restarts != nil {
+		out.restarts = func(started, changed kind.Instance) bool { return r.Restarts(started.(U), changed.(U)) }
+	}
 	if r.Prepare != nil {
-		out.prepare = func(ctx context.Context, a *attempt) error { return r.Prepare(ctx, newTask[U](a)) }
+		out.prepare = func(ctx context.Context, a *attempt) error { return r.Prepare(ctx, newTask[U](a, a.unit)) }
 	}
 	if r.Exec != nil {
-		out.exec = func(ctx context.Context, a *attempt, e *Exec) error { return r.Exec(ctx, newTask[U](a), e) }
+		out.exec = func(ctx context.Context, a *attempt, e *Exec) error { return r.Exec(ctx, newTask[U](a, a.unit), e) }
 	}
 	return out, nil
+}
+
+// catch turns a panic of one of the application's functions into an error.
+func catch(function string, err *error) {
+	if v := recover(); v != nil {
+		*err = fmt.Errorf("%s panicked: %v", function, v)
+	}
 }

@@ -203,3 +203,13 @@ func notify(c chan<- struct{}) {
 	default:
 	}
 }
+
+// await waits for a channel, and reports false if ctx is canceled first.
+func await(ctx context.Context, c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

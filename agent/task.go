@@ -34,9 +34,9 @@ type Task[U kind.Instance] struct {
 	attempt *attempt
 }
 
-func newTask[U kind.Instance](a *attempt) *Task[U] {
+func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
 	w := a.worker
-	return &Task[U]{Unit: w.kind.Copy(a.unit).(U), Log: w.output, Dir: w.workDir(), Client: w.agent.Client(), attempt: a}
+	return &Task[U]{Unit: w.kind.Copy(unit).(U), Log: w.output, Dir: w.workDir(), Client: w.agent.Client(), attempt: a}
 }
 
 // UpdateStatus changes the application's own fields in the unit's status, and UnitStatus.Ready. change gets the current unit, and may
@@ -49,19 +49,28 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 		return ctx.Err()
 	}
 	_, err := w.write(ctx, w.agent.disconnected, func(unit kind.Instance, s *UnitStatus) error {
-		if w.running.Load() != a {
+		if !a.calling.Load() {
 			return ErrUnbound
 		}
 		want := w.status(w.kind.Copy(unit))
+		was := s.Ready
 		change(unit.(U))
 		if want.Ready = s.Ready; !equality.Semantic.DeepEqual(want, s) {
 			return apierrors.NewBadRequest("of the fields of agent.UnitStatus, a unit may change only Ready")
 		}
-		a.ready.Store(s.Ready)
+		if s.Ready != was {
+			a.ready.Store(s.Ready)
+		}
 		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("agent: UpdateStatus: %w", err)
 	}
 	return nil
+}
+
+// Restart cancels the context of Runner.Run with ErrSpecChanged, and has the unit started again on this agent, whatever its
+// Policy.Restart is. Call it for a change that the unit cannot follow, such as of a Secret. why becomes the message of its last stop.
+func (t *Task[U]) Restart(why string) {
+	t.attempt.cancel(classified{&interruption{errSpecChanged.reason, shorten(why)}, ErrSpecChanged})
 }

@@ -88,7 +88,7 @@ func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
 		defer cancel()
 		defer context.AfterFunc(a.ctx, cancel)()
 		e.lifetime, e.processes = ctx, a.processes
-		return w.exec(ctx, a, e)
+		return w.exec(w.contextFor(ctx, a), a, e)
 	}).ServeHTTP(out, r)
 }
 

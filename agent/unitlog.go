@@ -40,7 +40,8 @@ type unitLog struct {
 	grown      chan struct{} // closed by the next write; nil if no reader waits
 	closed     bool
 	written    time.Time
-	failing    bool // output was lost at the end
+	failing    bool  // output was lost at the end
+	repeated   int64 // so many of the next bytes are stored already; see replay
 	masker     masker
 	release    *time.Timer // flushes masker; nil unless that holds output back
 }
@@ -90,8 +91,23 @@ func (l *unitLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// mark implements agentapi.Run.MarkLog.
+func (l *unitLog) mark() (position int64, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end - l.repeated, l.masker.window == ""
+}
+
+// replay implements agentapi.Run.ReplayLog.
+func (l *unitLog) replay(position int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.repeated = max(0, l.end-position)
+}
+
 func (l *unitLog) store(p []byte) {
-	if len(p) == 0 {
+	skipped := min(l.repeated, int64(len(p)))
+	if p, l.repeated = p[skipped:], l.repeated-skipped; len(p) == 0 {
 		return
 	}
 	defer l.wakeReaders()

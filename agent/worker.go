@@ -1,26 +1,16 @@
 package agent
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/rungroup"
-)
-
-// The back-off between restarts. A run that lasts as long as the maximum resets it.
-const (
-	minRestartDelay = time.Second
-	maxRestartDelay = time.Minute
 )
 
 // worker runs one binding of a unit, one attempt at a time, and reports how it ended.
@@ -33,11 +23,16 @@ type worker struct {
 	output  *unitLog
 	log     *zap.Logger
 
-	previous *outcome // of this worker's last attempt; it changes only between attempts
+	// These change only between attempts.
+	previous *outcome   // of the last attempt
+	record   *runRecord // the last content of runFile, or nil
 
-	perAgent  bool // its set has one unit on each agent, so it neither ends nor moves during a drain
-	inherited bool // it was running before this process started
-	abandoned bool // the agent stops, and processes of the unit have survived SIGKILL
+	perAgent   bool // its set has one unit on each agent, so it neither ends nor moves during a drain
+	inherited  bool // it was running before this process started
+	mayHaveRun bool // likewise, or it may have been stopping or starting offline
+
+	abandoned atomic.Bool                   // the agent stops, and processes of the unit have survived SIGKILL
+	prepared  atomic.Pointer[kind.Instance] // the version for which Runner.Prepare has last succeeded
 
 	wanted   context.Context // canceled when the unit must stop, with an interruption as the cause
 	stop     context.CancelCauseFunc
@@ -66,6 +61,10 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	}
 	w.perAgent = unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
 	w.inherited = !s.synced.isSet() && s.status(unit).Phase == Running
+	w.mayHaveRun = !s.synced.isSet() && active(s.status(unit)) && s.status(unit).StartedAt != nil
+	if w.record = s.loadRecord(w.binding); w.record != nil {
+		w.started.Store(true)
+	}
 	w.updated.Store(newLatch())
 	w.dir = filepath.Join(s.root, w.binding)
 	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
@@ -103,6 +102,18 @@ func (w *worker) watchUnit() (kind.Instance, <-chan struct{}) {
 	return w.unit(), updated
 }
 
+// awaitUnit waits for a version of the unit that matches, and reports false if ctx is canceled first.
+func (w *worker) awaitUnit(ctx context.Context, match func(kind.Instance) bool) bool {
+	for ctx.Err() == nil {
+		unit, changed := w.watchUnit()
+		if match(unit) {
+			return true
+		}
+		await(ctx, changed)
+	}
+	return false
+}
+
 func (w *worker) unit() kind.Instance { return *w.latest.Load() }
 
 func (w *worker) unbind() {
@@ -120,19 +131,19 @@ func (w *worker) work(ctx context.Context) {
 	defer w.output.close()
 	defer w.agent.inputs.release(w)
 	defer w.stop(ErrUnbound)
-	if !w.awaitLeftovers() {
+	if !w.awaitLeftovers() || !w.awaitSweep() {
 		return
 	}
-	if w.superseded() {
+	if w.superseded() && (w.record == nil || w.record.Outcome != nil) {
 		w.remove(w.workDir())
 		return
 	}
 	var result outcome
 	if !w.load(filepath.Join(w.dir, outcomeFile), &result) {
-		result = w.execute()
-		for id := range w.sessions.Range {
-			result.Sessions = append(result.Sessions, id.(string))
+		if result = w.execute(); result.unreported {
+			return
 		}
+		result.Sessions = w.ownSessions()
 		if result.Phase != Bound {
 			w.save(outcomeFile, result)
 			w.forgetUnit()
@@ -141,62 +152,8 @@ func (w *worker) work(ctx context.Context) {
 	for _, id := range result.Sessions {
 		w.sessions.Store(id, true)
 	}
-	if !w.abandoned && w.reportOutcome(ctx, &result) {
+	if !w.abandoned.Load() && w.reportOutcome(ctx, &result) {
 		w.forgetUnit()
 		w.remove(w.workDir())
-	}
-}
-
-// execute runs and restarts the unit until it ends or is interrupted.
-func (w *worker) execute() outcome {
-	w.awaitAnnouncement()
-	w.awaitPredecessors()
-	if err := w.createWorkDir(); err != nil { // the machine's fault, which must not fail one unit after the other
-		w.log.Warn("returning the unit to the queue", zap.Error(err))
-		rungroup.Sleep(w.wanted, retryDelay) // so that the scheduler knows before it gets the unit back
-		return interrupted(&interruption{"AgentDiskError", err.Error()})
-	}
-	delay := minRestartDelay
-	for restart := false; ; restart = true {
-		a, err := w.begin(restart)
-		for errors.Is(err, errContested) {
-			if err = w.contest(w.wanted, func() bool { return false }); err == nil {
-				a, err = w.begin(restart)
-			}
-		}
-		if err != nil {
-			return interrupted(cmp.Or(context.Cause(w.wanted), err))
-		}
-		began := time.Now()
-		result := w.runAttempt(a)
-		w.previous = &result
-		if result.Reason == errSpecChanged.reason {
-			continue
-		}
-		again := result.Phase == Failed && w.policy.Restart != "" || result.Phase == Succeeded && w.policy.Restart == Always
-		if !again || exhausted(w.status(a.unit)) {
-			return result
-		}
-		if time.Since(began) >= maxRestartDelay {
-			delay = minRestartDelay
-		}
-		w.backOff(&result, delay, a.unit.GetGeneration())
-		delay = min(2*delay, maxRestartDelay)
-	}
-}
-
-// backOff reports a run that is to be repeated, and waits for the delay or a new spec.
-func (w *worker) backOff(result *outcome, delay time.Duration, generation int64) {
-	ctx, cancel := context.WithTimeout(w.wanted, delay)
-	defer cancel()
-	result.Phase = Bound
-	report, cancelReport := context.WithTimeout(w.wanted, minPatience)
-	defer cancelReport()
-	_, _ = w.write(report, func(error) bool { return ctx.Err() == nil }, result.apply) // the next start replaces it
-	for w.unit().GetGeneration() <= generation && ctx.Err() == nil {
-		select {
-		case <-w.changed:
-		case <-ctx.Done():
-		}
 	}
 }

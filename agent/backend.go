@@ -1,0 +1,99 @@
+package agent
+
+import (
+	"fmt"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// engine is the agent's side of its runners' Backend.
+type engine struct {
+	agentapi.Engine // nil if no runner has a Backend
+
+	swept   *latch       // nothing runs there that an earlier process has left, except for recorded runs
+	problem atomic.Value // a string
+}
+
+// addEngine creates the engine, once the agent knows its machine.
+func (a *Agent) addEngine() (err error) {
+	a.engine.swept = newLatch()
+	var backend agentapi.Backend
+	for i, s := range a.supervisors {
+		if backend != nil && s.backend != nil && s.backend != backend {
+			return fmt.Errorf("Runners[%d]: it has a second container.Host: give all runners the same", i)
+		}
+		if s.backend != nil {
+			backend = s.backend
+		}
+	}
+	if backend == nil {
+		a.engine.swept.set()
+		return nil
+	}
+	dir, err := filepath.Abs(filepath.Join(a.cfg.DataDir, "containers"))
+	if err != nil {
+		return fmt.Errorf("DataDir: %w", err)
+	}
+	a.engine.Engine, err = backend.NewEngine(agentapi.EngineConfig{
+		Dir: dir, Owner: a.id.User(), Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.swept.set,
+		SetProblem: func(problem string) {
+			if before, _ := a.engine.problem.Swap(problem).(string); before != problem {
+				notify(a.stateChanged)
+			}
+		},
+	})
+	return err
+}
+
+// currentProblem returns why the engine can start no units, or "".
+func (e *engine) currentProblem() string {
+	problem, _ := e.problem.Load().(string)
+	return problem
+}
+
+// awaitSweep waits until a unit that was running before this process started has no container left, unless that is to be adopted.
+// It reports false if the agent stops before.
+func (w *worker) awaitSweep() bool {
+	if w.backend == nil || !w.mayHaveRun || w.record != nil {
+		return true
+	}
+	select {
+	case <-w.agent.engine.swept.done:
+	case <-w.agent.stopping.done:
+	}
+	return w.agent.engine.swept.isSet()
+}
+
+// backendRun implements agentapi.Run.
+type backendRun struct{ *attempt }
+
+func (r backendRun) ID() string               { return r.id }
+func (r backendRun) Engine() agentapi.Engine  { return r.worker.agent.engine.Engine }
+func (r backendRun) Adopted() bool            { return r.adopted }
+func (r backendRun) Started()                 { r.started.set() }
+func (r backendRun) Detached() bool           { return r.detached() }
+func (r backendRun) Abandon() <-chan struct{} { return r.worker.agent.stopping.done }
+func (r backendRun) Defer(cleanup func())     { r.cleanup.Store(&cleanup) }
+func (r backendRun) MarkLog() (int64, bool)   { return r.worker.output.mark() }
+func (r backendRun) ReplayLog(position int64) { r.worker.output.replay(position) }
+
+func (r backendRun) Outlive() error {
+	if err := r.createRecord(); err != nil {
+		return fmt.Errorf("record that the unit outlives the agent: %w", err)
+	}
+	return nil
+}
+
+func (r backendRun) SetActivity(message string) {
+	r.activity.Store(&message)
+	notify(r.changed)
+}
+
+func (r backendRun) SetUsage(cpu time.Duration, peakMemoryBytes int64) {
+	r.usage.Store(&Usage{CPU: metav1.Duration{Duration: cpu.Round(time.Millisecond)}, PeakMemoryBytes: peakMemoryBytes})
+}

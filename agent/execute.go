@@ -1,0 +1,141 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// The back-off between restarts. A run that lasts as long as the maximum resets it.
+const (
+	minRestartDelay = time.Second
+	maxRestartDelay = time.Minute
+)
+
+// execute runs and restarts the unit until it ends or is interrupted.
+func (w *worker) execute() outcome {
+	prepared := w.loadPrepared()
+	next := func() (outcome, kind.Instance) { return w.start(prepared) }
+	if w.record != nil {
+		next = w.adopt
+	} else if err := w.admit(); err != nil {
+		return interrupted(err)
+	}
+	for delay := minRestartDelay; ; next = w.restart {
+		began := time.Now()
+		result, unit := next()
+		switch {
+		case result.unreported:
+			return result
+		case result.Reason == errSpecChanged.reason:
+			if result.Message != errSpecChanged.message { // a unit may call Task.Restart at each start
+				rungroup.Sleep(w.wanted, minRestartDelay-time.Since(began))
+			}
+			continue
+		case !w.repeats(&result) || exhausted(w.status(unit)):
+			return result
+		case time.Since(began) >= maxRestartDelay:
+			delay = minRestartDelay
+		}
+		w.backOff(&result, delay, unit.GetGeneration())
+		delay = min(2*delay, maxRestartDelay)
+	}
+}
+
+// repeats reports whether this agent starts the unit again after an outcome, if it has a start left.
+func (w *worker) repeats(o *outcome) bool {
+	return o.Phase == Failed && w.policy.Restart != "" || o.Phase == Succeeded && w.policy.Restart == Always || o.Reason == lostReason
+}
+
+// admit waits until the machine has room for the unit.
+func (w *worker) admit() error {
+	w.awaitAnnouncement()
+	w.awaitPredecessors()
+	if err := w.createWorkDir(); err != nil { // the machine's fault, which must not fail one unit after the other
+		w.log.Warn("returning the unit to the queue", zap.Error(err))
+		rungroup.Sleep(w.wanted, retryDelay) // so that the scheduler knows before it gets the unit back
+		return &interruption{"AgentDiskError", err.Error()}
+	}
+	return nil
+}
+
+func (w *worker) restart() (outcome, kind.Instance) { return w.start(nil) }
+
+// start prepares the unit and runs it once. It also returns the version that it has run.
+//
+// prepared is what an earlier process has prepared, or nil. If that has run and a newer spec would restart it, it runs until that one is
+// prepared too, so that a machine which reboots during a download does not stay without its application.
+func (w *worker) start(prepared kind.Instance) (outcome, kind.Instance) {
+	if w.record != nil {
+		w.remove(filepath.Join(w.dir, runFile))
+		w.record = nil
+	}
+	if unit := w.unit(); prepared != nil && (w.status(unit).StartedAt == nil || !w.mustRestart(prepared, unit)) {
+		prepared = nil
+	}
+	for {
+		a, err := w.prepareAndBegin(prepared)
+		switch {
+		case err == nil:
+			return w.runAttempt(a), a.unit
+		case errors.Is(err, errUnprepared):
+			if w.wanted.Err() == nil {
+				w.awaitWatch()
+				continue
+			}
+		case errors.Is(err, errContested):
+			if err = w.contest(w.wanted, func() bool { return false }); err == nil {
+				continue
+			}
+		case errors.As(err, new(*agentapi.Failure)):
+			return returned(err), w.unit()
+		}
+		return interrupted(cmp.Or(context.Cause(w.wanted), err)), w.unit()
+	}
+}
+
+func (w *worker) prepareAndBegin(prepared kind.Instance) (*attempt, error) {
+	if prepared == nil {
+		if err := w.prepareLatest(); err != nil {
+			return nil, err
+		}
+	}
+	if err := w.awaitHandover(); err != nil {
+		return nil, err
+	}
+	if extended := w.status(w.unit()).Keelson; extended != nil && len(extended.Devices) > 0 {
+		await(w.wanted, w.agent.engine.swept.done)
+	}
+	return w.begin(prepared)
+}
+
+// awaitWatch gives the watch a moment to show what a write has found.
+func (w *worker) awaitWatch() {
+	ctx, cancel := context.WithTimeout(w.wanted, retryDelay)
+	defer cancel()
+	w.awaitUnit(ctx, func(unit kind.Instance) bool { return !w.isPrepared(unit) || hasPredecessor(w.status(unit)) })
+}
+
+// backOff reports a run that is to be repeated, and waits for the delay or a new spec.
+func (w *worker) backOff(result *outcome, delay time.Duration, generation int64) {
+	ctx, cancel := context.WithTimeout(w.wanted, delay)
+	defer cancel()
+	result.Phase = Bound
+	report, cancelReport := context.WithTimeout(w.wanted, minPatience)
+	defer cancelReport()
+	_, _ = w.write(report, func(error) bool { return ctx.Err() == nil }, result.apply) // the next start replaces it
+	for w.unit().GetGeneration() <= generation && ctx.Err() == nil {
+		select {
+		case <-w.changed:
+		case <-ctx.Done():
+		}
+	}
+}

@@ -1,0 +1,202 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// firstProbeDelay is the shortest pause before a unit's first success. The pauses grow with the time that it has taken so far.
+const firstProbeDelay = 20 * time.Millisecond
+
+// Probes are the health checks of one run. The agent performs them even while it is offline.
+type Probes struct {
+	// Startup holds back readiness and the other probes until it has succeeded once. If it does not, the run fails.
+	Startup Probe
+
+	// Readiness sets UnitStatus.Ready, whatever Policy.ReportsReady is. One success makes the unit ready.
+	Readiness Probe
+
+	// Liveness stops a run that hangs. It then fails with the reason Unhealthy, and its policy decides what follows.
+	Liveness Probe
+}
+
+// Probe is one health check.
+type Probe struct {
+	// Check returns nil if the unit is well. It must return when ctx is canceled. Nil means that there is no such probe.
+	Check func(ctx context.Context) error
+
+	// Period is the pause between checks. Startup and Readiness are checked more often until their first success. 0 means 10 s.
+	Period time.Duration
+
+	// Timeout limits one check. 0 means 5 s.
+	Timeout time.Duration
+
+	// Failures is how many checks in a row must fail. Startup has that many periods. 0 means 3, and 30 for Startup.
+	Failures int
+}
+
+// complete fills in the defaults.
+func (p *Probes) complete() error {
+	for _, one := range []struct {
+		name string
+		*Probe
+		failures int
+	}{{"startup", &p.Startup, 30}, {"readiness", &p.Readiness, 3}, {"liveness", &p.Liveness, 3}} {
+		switch {
+		case one.Period < 0 || one.Timeout < 0 || one.Failures < 0:
+			return fmt.Errorf("the %s probe has the period %s, the timeout %s and %d failures: want positive values, or 0 for a default",
+				one.name, one.Period, one.Timeout, one.Failures)
+		case one.Check == nil && (one.Period != 0 || one.Timeout != 0 || one.Failures != 0):
+			return fmt.Errorf("the %s probe has settings, but nothing to check", one.name)
+		}
+		one.Period, one.Timeout = cmp.Or(one.Period, 10*time.Second), cmp.Or(one.Timeout, 5*time.Second)
+		one.Failures = cmp.Or(one.Failures, one.failures)
+	}
+	return nil
+}
+
+func (p *Probe) check(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
+	defer cancel()
+	defer catch("Probe.Check", &err)
+	if err := p.Check(ctx); ctx.Err() == nil || errors.Is(err, agentapi.ErrInconclusive) {
+		return err
+	}
+	return fmt.Errorf("no result within %s", p.Timeout)
+}
+
+// eagerPause returns the pause before the next check of a unit that has had no success for some time.
+func (p *Probe) eagerPause(waited time.Duration) time.Duration {
+	return min(p.Period, max(firstProbeDelay, waited/4))
+}
+
+// probesOf calls the application's function for an attempt that runs a version of the unit.
+func (w *worker) probesOf(a *attempt, unit kind.Instance) (p Probes, err error) {
+	if w.probes == nil {
+		return p, nil
+	}
+	defer catch("Runner.Probes", &err)
+	p = w.probes(a, unit)
+	return p, p.complete()
+}
+
+// readyAtStart reports whether a unit is ready as soon as its start is claimed.
+func (w *worker) readyAtStart(p *Probes) bool {
+	return !w.policy.ReportsReady && w.backend == nil && p.Startup.Check == nil && p.Readiness.Check == nil
+}
+
+// probe checks an attempt from its start until it ends, and cancels it if it is unhealthy.
+func (w *worker) probe(a *attempt, p *Probes) {
+	if !await(a.ctx, a.started.done) {
+		return
+	}
+	ctx := w.contextFor(a.ctx, a)
+	if r := a.record.Load(); p.Startup.Check != nil && (r == nil || !r.StartedUp) {
+		if !a.awaitStartup(ctx, &p.Startup) {
+			return
+		}
+		a.updateRecord(func(r *runRecord) { r.StartedUp = true })
+	}
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	if p.Liveness.Check != nil {
+		probing.Go(func() { a.checkLiveness(ctx, &p.Liveness) })
+	}
+	if p.Readiness.Check != nil {
+		a.checkReadiness(ctx, &p.Readiness)
+	} else if !w.policy.ReportsReady || w.backend != nil {
+		a.setReady(true)
+	}
+}
+
+func (a *attempt) awaitStartup(ctx context.Context, p *Probe) bool {
+	for began := time.Now(); ; {
+		err := p.check(ctx)
+		waited := time.Since(began)
+		switch {
+		case err == nil:
+			return true
+		case waited/p.Period >= time.Duration(p.Failures):
+			a.cancel(unhealthy("the startup probe has not succeeded within %s: %v", p.Period*time.Duration(p.Failures), err))
+			return false
+		case !rungroup.Sleep(ctx, p.eagerPause(waited)):
+			return false
+		}
+	}
+}
+
+func (a *attempt) checkLiveness(ctx context.Context, p *Probe) {
+	for failures := 0; rungroup.Sleep(ctx, p.Period); {
+		switch err := p.check(ctx); {
+		case err == nil:
+			failures = 0
+		case errors.Is(err, agentapi.ErrInconclusive):
+		case failures+1 < p.Failures:
+			failures++
+		default:
+			a.cancel(unhealthy("the liveness probe has failed %d times: %v", p.Failures, err))
+		}
+	}
+}
+
+func (a *attempt) checkReadiness(ctx context.Context, p *Probe) {
+	began, failures, wasReady, warned := time.Now(), 0, a.ready.Load(), false
+	for pause := time.Duration(0); rungroup.Sleep(ctx, pause); {
+		err := p.check(ctx)
+		switch {
+		case ctx.Err() != nil, errors.Is(err, agentapi.ErrInconclusive):
+		case err == nil:
+			failures, wasReady, warned = 0, true, false
+			a.setReady(true)
+		default:
+			failures++
+			overdue := wasReady || time.Since(began)/p.Period >= time.Duration(p.Failures)
+			if failures >= p.Failures && overdue && !warned {
+				warned = true
+				a.setReady(false)
+				a.worker.warn(agentapi.ProbeFailed, "The readiness probe fails: "+shorten(err.Error()))
+			}
+		}
+		if pause = p.Period; !wasReady {
+			pause = p.eagerPause(time.Since(began))
+		}
+	}
+}
+
+func unhealthy(format string, args ...any) error {
+	return classified{&interruption{agentapi.ProbeFailed, shorten(fmt.Sprintf(format, args...))}, ErrUnhealthy}
+}
+
+func (a *attempt) setReady(ready bool) {
+	if a.ready.Swap(ready) != ready {
+		notify(a.changed)
+		a.updateRecord(func(r *runRecord) { r.Ready = ready })
+	}
+}
+
+// reportReadiness writes the results of setReady, so that no probe waits for the control plane.
+func (w *worker) reportReadiness(a *attempt) {
+	for await(a.ctx, a.changed) && await(a.ctx, a.reported) { // the report of the start would undo this one
+		_, _ = w.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error { // it fails only if the attempt is to stop
+			s.Ready = s.Phase == Running && a.ready.Load()
+			return nil
+		})
+	}
+}
+
+// warn records an event about the unit.
+func (w *worker) warn(reason, message string) {
+	about := w.kind.Copy(w.unit())
+	w.kind.Stamp(about)
+	w.agent.events.Event(about, corev1.EventTypeWarning, reason, "%s", message)
+}

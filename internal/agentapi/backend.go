@@ -1,0 +1,116 @@
+package agentapi
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.uber.org/zap"
+)
+
+// Backend runs units outside of the agent's process. Package container implements it, so that package agent links no runtime.
+// It is comparable and has no state, since the runners of an agent share it and tests reuse it.
+type Backend interface {
+	// NewEngine checks the configuration, when an agent joins.
+	NewEngine(EngineConfig) (Engine, error)
+}
+
+// Engine is the state of a Backend in one agent.
+type Engine interface {
+	// Run begins before the agent's units, and ctx is canceled after they have stopped or were detached.
+	Run(ctx context.Context) error
+}
+
+// EngineConfig is what an agent gives its Engine.
+type EngineConfig struct {
+	Dir    string // for the engine's files; it need not exist
+	Owner  string // tells this agent from others that share a runtime
+	Logger *zap.Logger
+
+	// Recorded reports whether a run is to be adopted. The engine removes all others that it is not running.
+	Recorded func(runID string) bool
+
+	// Swept is called when that has been done. It may be called repeatedly.
+	Swept func()
+
+	// SetProblem reports why the engine can start no units, or "".
+	SetProblem func(string)
+}
+
+// Run is one call of Runner.Run or Runner.Prepare, as its Backend sees it. It is safe for concurrent use.
+type Run interface {
+	// ID is unique and a valid file name. An adopted run keeps it.
+	ID() string
+	Engine() Engine
+
+	// Outlive records on the disk that the run is to continue without the agent.
+	Outlive() error
+
+	// Adopted reports whether an earlier process has called Outlive. Runner.Run is then called even if its context is canceled.
+	Adopted() bool
+
+	// Started begins the timeout and the probes.
+	Started()
+
+	// Detached reports whether Runner.Run must return and leave the unit as it is.
+	Detached() bool
+
+	// Abandon is closed when the agent stops. A run that cannot stop its unit then returns ErrAbandoned.
+	Abandon() <-chan struct{}
+
+	// Defer sets a function to call when the result of the run can no longer be lost.
+	Defer(cleanup func())
+
+	// SetActivity says in the unit's status what Runner.Prepare is doing.
+	SetActivity(message string)
+	SetUsage(cpu time.Duration, peakMemoryBytes int64)
+
+	// MarkLog returns the position of the next output. It reports false if output is being held back, which a crash would lose.
+	MarkLog() (position int64, ok bool)
+
+	// ReplayLog announces that the output since a mark is written again. What the log has of it is not repeated.
+	ReplayLog(position int64)
+}
+
+var (
+	// ErrAbandoned means that a unit may still be running, so that no stop must be reported.
+	ErrAbandoned = errors.New("the unit may still be running")
+
+	// ErrInconclusive means that a probe could not be performed, which is not the unit's fault.
+	ErrInconclusive = errors.New("the probe could not be performed")
+
+	// ErrLost means that a run was interrupted, as by a reboot, and has no result.
+	ErrLost = errors.New("the unit's container was lost")
+)
+
+// The reasons of units that more than one package knows.
+const (
+	Preparing     = "Preparing"
+	PrepareFailed = "PrepareFailed"
+	StartError    = "StartError"
+	OOMKilled     = "OOMKilled"
+	TimedOut      = "TimedOut"
+	ProbeFailed   = "Unhealthy"
+)
+
+// Failure is an error of Runner.Run with a reason other than Error.
+type Failure struct {
+	Reason string
+	Err    error
+}
+
+func (f *Failure) Error() string { return f.Err.Error() }
+
+// Unwrap returns Err.
+func (f *Failure) Unwrap() error { return f.Err }
+
+type runKey struct{}
+
+// WithRun returns the context for a function of a Runner that has a Backend.
+func WithRun(ctx context.Context, r Run) context.Context { return context.WithValue(ctx, runKey{}, r) }
+
+// RunOf returns the Run of WithRun, or nil.
+func RunOf(ctx context.Context) Run {
+	r, _ := ctx.Value(runKey{}).(Run)
+	return r
+}
