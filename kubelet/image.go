@@ -13,8 +13,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/image/pullrecord"
+	"github.com/keelson-dev/keelson/internal/image/pullsecret"
 	"github.com/keelson-dev/keelson/kubelet/internal/credentialprovider"
-	"github.com/keelson-dev/keelson/kubelet/internal/pullrecord"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
 
@@ -70,7 +71,7 @@ func (p *puller) acquire(ctx context.Context, image string) (release func(), err
 
 // image ensures that the image of a container or volume is on the node, and that the pod is entitled to it.
 func (k *Kubelet) image(ctx context.Context, pod *corev1.Pod, name string, policy corev1.PullPolicy, sandbox *runtimeapi.PodSandboxConfig) error {
-	credentials := sync.OnceValue(func() []credential { return k.credentials(pod, k.lookup(ctx, pod), name) })
+	credentials := sync.OnceValue(func() []pullsecret.Credential { return k.credentials(pod, k.lookup(ctx, pod), name) })
 	if ok, err := k.imageUsable(ctx, name, policy, credentials); ok || err != nil {
 		return err
 	}
@@ -94,7 +95,7 @@ func (k *Kubelet) image(ctx context.Context, pod *corev1.Pod, name string, polic
 }
 
 // imageUsable reports whether a pod with these credentials may use the image without a pull.
-func (k *Kubelet) imageUsable(ctx context.Context, name string, policy corev1.PullPolicy, credentials func() []credential) (bool, error) {
+func (k *Kubelet) imageUsable(ctx context.Context, name string, policy corev1.PullPolicy, credentials func() []pullsecret.Credential) (bool, error) {
 	if policy == corev1.PullAlways {
 		return false, nil
 	}
@@ -106,7 +107,7 @@ func (k *Kubelet) imageUsable(ctx context.Context, name string, policy corev1.Pu
 	if image != nil && !ok && err == nil {
 		var secrets []pullrecord.Secret
 		for _, c := range credentials() {
-			secrets = append(secrets, *c.secret)
+			secrets = append(secrets, *c.Secret)
 		}
 		ok, err = k.puller.records.Allows(ctx, name, image, secrets)
 	}
@@ -137,11 +138,11 @@ func (k *Kubelet) listImages(ctx context.Context) ([]*runtimeapi.Image, error) {
 }
 
 // pull tries each credential in turn, and records the one that succeeded.
-func (k *Kubelet) pull(ctx context.Context, name string, credentials []credential, sandbox *runtimeapi.PodSandboxConfig) error {
+func (k *Kubelet) pull(ctx context.Context, name string, credentials []pullsecret.Credential, sandbox *runtimeapi.PodSandboxConfig) error {
 	if len(credentials) == 0 {
-		credentials = []credential{{}}
+		credentials = []pullsecret.Credential{{}}
 	}
-	record, err := k.puller.records.Begin(ctx, name, credentials[0].secret != nil, k.listImages)
+	record, err := k.puller.records.Begin(ctx, name, credentials[0].Secret != nil, k.listImages)
 	if err != nil {
 		return err
 	}
@@ -154,7 +155,7 @@ func (k *Kubelet) pull(ctx context.Context, name string, credentials []credentia
 	}
 	var errs []error
 	for _, c := range credentials {
-		if _, err := k.runtime.PullImage(bounded, &runtimeapi.ImageSpec{Image: name, UserSpecifiedImage: name}, c.auth, sandbox); err != nil {
+		if _, err := k.runtime.PullImage(bounded, &runtimeapi.ImageSpec{Image: name, UserSpecifiedImage: name}, c.Auth, sandbox); err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -162,9 +163,9 @@ func (k *Kubelet) pull(ctx context.Context, name string, credentials []credentia
 		if image == nil {
 			return err
 		}
-		return record.Succeeded(ctx, image, c.secret)
+		return record.Succeeded(ctx, image, c.Secret)
 	}
-	if bounded.Err() == nil && credentials[0].secret != nil { // otherwise the runtime may still be pulling, or nothing was recorded
+	if bounded.Err() == nil && credentials[0].Secret != nil { // otherwise the runtime may still be pulling, or nothing was recorded
 		if image, err := k.imageStatus(ctx, name); err == nil {
 			errs = append(errs, record.Failed(ctx, image))
 		}

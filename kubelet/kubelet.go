@@ -21,11 +21,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/image/pullrecord"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/devices"
 	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
 	"github.com/keelson-dev/keelson/kubelet/internal/logind"
-	"github.com/keelson-dev/keelson/kubelet/internal/pullrecord"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 

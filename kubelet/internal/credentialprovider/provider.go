@@ -19,7 +19,7 @@ import (
 	configv1 "k8s.io/kubelet/config/v1"
 	protocol "k8s.io/kubelet/pkg/apis/credentialprovider/v1"
 
-	"github.com/keelson-dev/keelson/kubelet/internal/imageref"
+	"github.com/keelson-dev/keelson/internal/image/imageref"
 )
 
 const (

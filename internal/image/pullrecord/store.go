@@ -15,7 +15,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
-	"github.com/keelson-dev/keelson/kubelet/internal/imageref"
+	"github.com/keelson-dev/keelson/internal/image/imageref"
 )
 
 const (

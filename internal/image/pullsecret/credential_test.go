@@ -1,4 +1,4 @@
-package kubelet
+package pullsecret
 
 import (
 	"testing"
@@ -28,15 +28,15 @@ func TestCredentials(t *testing.T) {
 		{"localhost:5000/app", []string{"localhost:5000"}, []string{"localhost:5000"}},
 		{"quay.io/app", []string{"index.docker.io"}, nil},
 	} {
-		var all []credential
+		var all []Credential
 		for _, name := range tc.names {
-			one, err := credentialsIn(&corev1.Secret{Type: corev1.SecretTypeDockercfg, Data: map[string][]byte{".dockercfg": []byte(`{"` + name + `": {"username": "` + name + `"}}`)}})
+			one, err := Parse(&corev1.Secret{Type: corev1.SecretTypeDockercfg, Data: map[string][]byte{".dockercfg": []byte(`{"` + name + `": {"username": "` + name + `"}}`)}})
 			require.NoError(t, err)
 			all = append(all, one...)
 		}
 		var got []string
-		for _, c := range credentialsFor(all, tc.image) {
-			got = append(got, c.auth.Username)
+		for _, c := range Match(all, tc.image) {
+			got = append(got, c.Auth.Username)
 		}
 		require.Equal(t, tc.want, got, "%s %v", tc.image, tc.names)
 	}
@@ -47,17 +47,17 @@ func TestPullSecrets(t *testing.T) {
 		return &corev1.Secret{Type: kind, Data: map[string][]byte{key: []byte(data)}}
 	}
 	for _, auth := range []string{"dXNlcjpwYTpzcw==", "dXNlcjpwYTpzcw"} { // user:pa:ss
-		got, err := credentialsIn(secret(corev1.SecretTypeDockerConfigJson, ".dockerconfigjson", `{"auths": {"a": {"auth": "`+auth+`", "username": "old"}}}`))
+		got, err := Parse(secret(corev1.SecretTypeDockerConfigJson, ".dockerconfigjson", `{"auths": {"a": {"auth": "`+auth+`", "username": "old"}}}`))
 		require.NoError(t, err)
 		require.Len(t, got, 1)
-		require.Equal(t, []string{"a", "user", "pa:ss"}, []string{got[0].place, got[0].auth.Username, got[0].auth.Password})
+		require.Equal(t, []string{"a", "user", "pa:ss"}, []string{got[0].Place, got[0].Auth.Username, got[0].Auth.Password})
 	}
 	for want, s := range map[string]*corev1.Secret{
 		`its type is "Opaque"`:             secret(corev1.SecretTypeOpaque, ".dockerconfigjson", `{}`),
 		".dockerconfigjson holds no such":  secret(corev1.SecretTypeDockerConfigJson, ".dockerconfigjson", `hidden`),
 		".dockercfg: the auth of a is no ": secret(corev1.SecretTypeDockercfg, ".dockercfg", `{"a": {"auth": "hidden"}}`),
 	} {
-		_, err := credentialsIn(s)
+		_, err := Parse(s)
 		require.ErrorContains(t, err, want)
 		require.NotContains(t, err.Error(), "hidden")
 	}
