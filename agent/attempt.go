@@ -167,7 +167,7 @@ func (w *worker) call(a *attempt) outcome {
 	var err error
 	select {
 	case err = <-result:
-		if a.ctx.Err() == nil {
+		if a.ctx.Err() == nil && !errors.Is(err, agentapi.ErrAbandoned) {
 			return returned(err)
 		}
 	case <-a.ctx.Done():

@@ -40,7 +40,7 @@ func (a *Agent) addEngine() (err error) {
 		return fmt.Errorf("DataDir: %w", err)
 	}
 	a.engine.Engine, err = backend.NewEngine(agentapi.EngineConfig{
-		Dir: dir, Owner: a.id.User(), Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.swept.set,
+		Dir: dir, Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.swept.set,
 		SetProblem: func(problem string) {
 			if before, _ := a.engine.problem.Swap(problem).(string); before != problem {
 				notify(a.stateChanged)
@@ -96,4 +96,12 @@ func (r backendRun) SetActivity(message string) {
 
 func (r backendRun) SetUsage(cpu time.Duration, peakMemoryBytes int64) {
 	r.usage.Store(&Usage{CPU: metav1.Duration{Duration: cpu.Round(time.Millisecond)}, PeakMemoryBytes: peakMemoryBytes})
+}
+
+func (r backendRun) Masked(text string) string {
+	l := r.worker.output
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	m := masker{secrets: l.masker.secrets, first: l.masker.first}
+	return string(append(m.write([]byte(text)), m.flush()...))
 }

@@ -24,7 +24,6 @@ type Engine interface {
 // EngineConfig is what an agent gives its Engine.
 type EngineConfig struct {
 	Dir    string // for the engine's files; it need not exist
-	Owner  string // tells this agent from others that share a runtime
 	Logger *zap.Logger
 
 	// Recorded reports whether a run is to be adopted. The engine removes all others that it is not running.
@@ -64,6 +63,9 @@ type Run interface {
 	// SetActivity says in the unit's status what Runner.Prepare is doing.
 	SetActivity(message string)
 	SetUsage(cpu time.Duration, peakMemoryBytes int64)
+
+	// Masked returns a text without the secrets that the unit's log masks.
+	Masked(text string) string
 
 	// MarkLog returns the position of the next output. It reports false if output is being held back, which a crash would lose.
 	MarkLog() (position int64, ok bool)

@@ -92,7 +92,7 @@ var rules = []rule{
 	{"agent", []string{"internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
-		"internal/agentapi", "internal/files", "internal/rungroup",
+		"kubelet/volume", "internal/agentapi", "internal/files", "internal/rungroup",
 	}, "it runs on an agent's machine, and links neither a server nor the kubelet"},
 	{"controlplane/backuptest", []string{"controlplane"}, "a suite for storages of backups"},
 	{"controlplane", []string{"agent", "store", "apiserver/...", "controller/...", "scheduler/...", "internal/..."}, "it runs no pods: the root package adds those"},

@@ -1,0 +1,230 @@
+package container
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/container/internal/images"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	kruntime "github.com/keelson-dev/keelson/runtime"
+)
+
+const (
+	// The labels of sandboxes and containers. The owner is the engine's directory, which no other running agent has.
+	ownerLabel = "container.keelson.dev/owner"
+	runLabel   = "container.keelson.dev/run"
+
+	// graceAnnotation holds the seconds that the container of a sandbox gets to stop after a crash of the agent.
+	graceAnnotation = "container.keelson.dev/grace-seconds"
+
+	retryDelay     = time.Second      // after a call that the runtime could not serve
+	dialTimeout    = 5 * time.Second  // of one attempt to reach a runtime's socket
+	callTimeout    = 30 * time.Second // of a call that must not be canceled halfway, in addition to any grace period
+	healthInterval = 5 * time.Second
+	sweepInterval  = time.Minute
+)
+
+// engine runs the containers of one agent.
+type engine struct {
+	agentapi.EngineConfig
+	host Host
+
+	opened chan struct{} // closed when the next fields are set and the first sweep is done
+	owner  string
+	rt     kruntime.Runtime
+	can    kruntime.Capabilities
+	images *images.Store
+
+	runs  sync.Map // each *run by its ID, from before it has a sandbox until that is removed
+	exits *exits
+}
+
+// Run implements agentapi.Engine. It outlasts any outage of the runtime.
+func (e *engine) Run(ctx context.Context) error {
+	failures := rungroup.NewFailures(e.Logger)
+	report := func(err error) {
+		if ctx.Err() != nil {
+			return
+		}
+		failures.Report("container runtime", err)
+		problem := ""
+		if err != nil { // each change is written to the store, so the details are only in the log
+			problem = "its container runtime is unavailable: see the agent's log"
+		}
+		e.SetProblem(problem)
+	}
+	succeed := func(step func(context.Context) error) bool {
+		for {
+			err := step(ctx)
+			if err == nil {
+				return true
+			}
+			if report(err); !rungroup.Sleep(ctx, retryDelay) {
+				return false
+			}
+		}
+	}
+	if !succeed(e.open) {
+		return nil
+	}
+	defer e.close(ctx)
+	if !succeed(e.openImages) || !succeed(e.sweep) {
+		return nil
+	}
+	report(nil)
+	e.Swept()
+	close(e.opened)
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() { e.images.Run(ctx) })
+	loops.Go(func() { e.exits.run(ctx, e.rt, e.owner) })
+	loops.Go(func() {
+		for rungroup.Sleep(ctx, sweepInterval) { // for sandboxes whose removal has failed, or whose creation outlasted its call
+			if err := e.sweep(ctx); ctx.Err() == nil {
+				failures.Report("remove unused containers", err)
+			}
+		}
+	})
+	for rungroup.Sleep(ctx, healthInterval) {
+		report(e.checkHealth(ctx))
+	}
+	return nil
+}
+
+func (e *engine) open(ctx context.Context) (err error) {
+	dir := filepath.Join(e.Dir, "runtime")
+	if err := files.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if e.owner, err = filepath.EvalSymlinks(e.Dir); err != nil {
+		return err
+	}
+	if e.host.Endpoint != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+	}
+	if e.rt, err = e.host.open(ctx, dir, e.Logger); err != nil {
+		return err
+	}
+	if capable, ok := e.rt.(kruntime.Capable); ok {
+		e.can = capable.Capabilities()
+	}
+	return nil
+}
+
+func (e *engine) openImages(context.Context) (err error) {
+	e.images, err = images.Open(e.rt, images.Config{Dir: filepath.Join(e.Dir, "images"), Logger: e.Logger})
+	return err
+}
+
+func (e *engine) close(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+	defer cancel()
+	if err := e.rt.Close(ctx); err != nil {
+		e.Logger.Warn("cannot close the container runtime", zap.Error(err))
+	}
+}
+
+func (e *engine) checkHealth(ctx context.Context) error {
+	ready, err := e.condition(ctx, runtimeapi.RuntimeReady)
+	if err == nil && !ready {
+		return errors.New("the runtime reports that it is not ready")
+	}
+	return err
+}
+
+// condition reports whether a condition in the runtime's status is true.
+func (e *engine) condition(ctx context.Context, name string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	response, err := e.rt.Status(ctx, false)
+	holds := func(c *runtimeapi.RuntimeCondition) bool { return c.Type == name && c.Status }
+	return slices.ContainsFunc(response.GetStatus().GetConditions(), holds), err
+}
+
+// await waits until the engine can run containers, and reports false if done is closed first.
+func (e *engine) await(done <-chan struct{}) bool {
+	select {
+	case <-e.opened:
+	case <-done:
+	}
+	return isClosed(e.opened)
+}
+
+// prepare checks a unit and pulls its image.
+func (e *engine) prepare(ctx context.Context, u *unit) error {
+	handle := agentapi.RunOf(ctx)
+	slow := time.AfterFunc(retryDelay, func() { handle.SetActivity("waiting for the container runtime") })
+	opened := e.await(ctx.Done())
+	if slow.Stop(); !opened {
+		return ctx.Err()
+	}
+	if err := e.check(ctx, &u.Spec, u.policy); err != nil {
+		return err
+	}
+	if _, err := u.readSecrets(ctx); err != nil { // or a rollout would stop the predecessor for a unit that cannot start
+		return err
+	}
+	return e.whileDown(ctx, func() error {
+		_, release, err := e.ensureImage(ctx, u, u.PullAlways)
+		if err == nil {
+			release()
+		}
+		return err
+	})
+}
+
+func (e *engine) ensureImage(ctx context.Context, u *unit, always bool) (ref string, release func(), err error) {
+	request := images.Request{Image: u.Image, Namespace: u.namespace, Always: always}
+	request.Pulling = func() { agentapi.RunOf(ctx).SetActivity("pulling the image " + u.Image) }
+	if u.PullSecret != "" {
+		if request.Secret, err = u.secret(ctx, u.PullSecret); err != nil {
+			return "", nil, fmt.Errorf("read the Secret %s: %w", u.PullSecret, err)
+		}
+	}
+	return e.images.Ensure(ctx, request)
+}
+
+// whileDown repeats a step that fails because the runtime is down, which is not the unit's fault.
+func (e *engine) whileDown(ctx context.Context, step func() error) error {
+	for blips := 0; ; {
+		err := step()
+		switch {
+		case err == nil, ctx.Err() != nil:
+			return err
+		case e.checkHealth(ctx) != nil:
+		case unavailable(err) && blips < 3: // it may be back already, or a registry may be the cause
+			blips++
+		default:
+			return err
+		}
+		if !rungroup.Sleep(ctx, retryDelay) {
+			return ctx.Err()
+		}
+	}
+}
+
+// unavailable reports whether a call has failed without a decision of the runtime.
+func unavailable(err error) bool { return status.Code(err) == codes.Unavailable }
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,179 @@
+package container
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/kubelet/logs"
+)
+
+const (
+	// The runtime writes to liveLog. When that has grown to rotateBytes it is renamed, read to its end and removed.
+	liveLog     = "output.log"
+	rotateBytes = 4 << 20
+
+	checkpointFile     = "output.json"
+	checkpointInterval = 5 * time.Second
+
+	// The pause between reads doubles while there is no output.
+	minOutputPause = 10 * time.Millisecond
+	maxOutputPause = 250 * time.Millisecond
+
+	batchBytes = 32 << 10
+)
+
+// checkpoint relates a place in the runtime's log to one in the unit's. A later process copies again from there, and the unit's log drops
+// what it has already. So a checkpoint can be of any age, and no output is lost or repeated.
+type checkpoint struct {
+	File     int   `json:"file"` // counts the rotations
+	Offset   int64 `json:"offset"`
+	Position int64 `json:"position"`
+}
+
+// output copies the runtime's log of a container to the unit's log.
+type output struct {
+	run   *run
+	at    checkpoint // its Position is that of the last save
+	saved checkpoint
+	stop  func() // waits until no goroutine copies
+}
+
+// createLog creates the file for the runtime, which would make it unreadable for an agent that is not root.
+func createLog(dir string) error {
+	f, err := os.OpenFile(filepath.Join(dir, liveLog), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// followOutput copies until stop or finish is called.
+func (r *run) followOutput(ctx context.Context) *output {
+	o := &output{run: r}
+	if r.handle.Adopted() && loadJSON(filepath.Join(r.dir, checkpointFile), &o.at) == nil {
+		r.handle.ReplayLog(o.at.Position)
+		o.saved = o.at
+	} else {
+		o.save()
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var copying sync.WaitGroup
+	o.stop = func() {
+		cancel()
+		copying.Wait()
+	}
+	copying.Go(func() { o.follow(ctx) })
+	return o
+}
+
+func (o *output) follow(ctx context.Context) {
+	saved := time.Now()
+	for pause := minOutputPause; rungroup.Sleep(ctx, pause); pause = min(2*pause, maxOutputPause) {
+		before := o.at
+		if o.isRotated() {
+			o.completeRotation(ctx)
+		} else if o.copyFile(liveLog); o.at.Offset >= rotateBytes {
+			_ = os.Rename(o.path(liveLog), o.path(o.rotatedLog())) // it is tried again
+		}
+		if o.at != before {
+			pause = minOutputPause / 2
+		}
+		if time.Since(saved) < checkpointInterval || o.at == o.saved {
+			continue
+		}
+		if _, ok := o.run.handle.MarkLog(); ok {
+			saved = time.Now()
+			o.save()
+		}
+	}
+}
+
+// finish copies the rest of the output of a container that has exited.
+func (o *output) finish() {
+	o.stop()
+	if o.isRotated() {
+		o.leaveRotated()
+	}
+	o.copyFile(liveLog)
+}
+
+func (o *output) path(name string) string { return filepath.Join(o.run.dir, name) }
+
+func (o *output) rotatedLog() string { return fmt.Sprint(liveLog, ".", o.at.File) }
+
+func (o *output) isRotated() bool {
+	_, err := os.Stat(o.path(o.rotatedLog()))
+	return err == nil
+}
+
+// completeRotation makes the runtime write to a new file. If that fails, it keeps writing to the renamed one.
+func (o *output) completeRotation(ctx context.Context) {
+	err := createLog(o.run.dir)
+	if err == nil {
+		err = o.run.rt.ReopenContainerLog(ctx, o.run.containerID)
+	}
+	o.copyFile(o.rotatedLog())
+	if err == nil && rungroup.Sleep(ctx, lateOutput) {
+		o.leaveRotated()
+	}
+}
+
+func (o *output) leaveRotated() {
+	rotated := o.rotatedLog()
+	o.copyFile(rotated)
+	o.at.File, o.at.Offset = o.at.File+1, 0
+	o.save()
+	_ = os.Remove(o.path(rotated)) // at worst it goes with the directory
+}
+
+// copyFile copies the complete records that a file has now.
+func (o *output) copyFile(name string) {
+	info, err := os.Stat(o.path(name))
+	if err != nil || info.Size() <= o.at.Offset {
+		return
+	}
+	f, err := os.Open(o.path(name))
+	if err != nil {
+		return
+	}
+	defer func() { _ = f.Close() }()
+	records := bufio.NewReaderSize(io.NewSectionReader(f, o.at.Offset, info.Size()-o.at.Offset), batchBytes)
+	var batch []byte
+	for {
+		line, err := records.ReadBytes('\n')
+		if err != nil || len(batch) >= batchBytes {
+			_, _ = o.run.log.Write(batch) // it never fails
+			batch = batch[:0]
+		}
+		if err != nil {
+			return
+		}
+		o.at.Offset += int64(len(line))
+		if record, err := logs.Parse(line); err == nil {
+			if batch = append(batch, record.Text...); !record.Partial {
+				batch = append(batch, '\n')
+			}
+		}
+	}
+}
+
+// save writes a checkpoint, if the container outlives the agent.
+func (o *output) save() {
+	o.at.Position, _ = o.run.handle.MarkLog()
+	o.saved = o.at
+	if !o.run.Outlives && !o.run.handle.Adopted() {
+		return
+	}
+	if err := saveJSON(o.path(checkpointFile), o.at); err != nil {
+		o.run.Logger.Warn("cannot save the position in a container's log", zap.String("unit", o.run.name), zap.Error(err))
+	}
+}

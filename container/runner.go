@@ -1,0 +1,106 @@
+package container
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	kruntime "github.com/keelson-dev/keelson/runtime"
+	"github.com/keelson-dev/keelson/runtime/cri"
+	"github.com/keelson-dev/keelson/runtime/process"
+)
+
+// Host says which runtime runs an agent's containers. All runners of an agent share one. It is read when the agent joins, so flags can
+// set it. The zero value runs processes with runtime/process, which needs process.Main as the first call in main.
+type Host struct {
+	// Endpoint is the socket of a CRI runtime, such as /run/containerd/containerd.sock. No kubelet may use the same runtime, since that
+	// would remove the containers.
+	Endpoint string
+
+	// Open returns any other runtime, such as one from driver.New. dir is for its state, and exists. The agent calls Open at each start,
+	// again after an error, and closes the runtime when it stops.
+	Open func(ctx context.Context, dir string) (kruntime.Runtime, error)
+}
+
+// Runner returns a runner that runs each unit as the container that describe returns. describe is called often and concurrently, must
+// depend only on the unit and on what is fixed in the agent's process, and must not change the unit.
+//
+// A change of the unit's spec restarts it if its policy is Always and its Spec changes, once the new image is pulled. The caller may
+// replace Restarts, wrap Prepare and Run, and set the fields that Runner leaves zero.
+func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Spec) agent.Runner[U] {
+	r := agent.Runner[U]{Kind: units, Backend: (*backend)(host)}
+	if units.Kind() == nil || describe == nil {
+		return r
+	}
+	statusOf, _ := agentapi.LocateStatus[agent.UnitStatus](units.Kind().GoType()) // Join reports the error
+	unitOf := func(t *agent.Task[U]) *unit {
+		return &unit{
+			Spec: describe(t.Unit), namespace: t.Unit.GetNamespace(), name: t.Unit.GetName(), policy: statusOf(t.Unit).Policy,
+			workDir: t.Dir, log: t.Log, mask: t.Mask, secret: t.Secret, restart: t.Restart,
+			follow: func(ctx context.Context, changed func()) {
+				for range t.Changes(ctx) {
+					changed()
+				}
+			},
+		}
+	}
+	r.Prepare = func(ctx context.Context, t *agent.Task[U]) error { return engineOf(ctx).prepare(ctx, unitOf(t)) }
+	r.Run = func(ctx context.Context, t *agent.Task[U]) error { return engineOf(ctx).run(ctx, unitOf(t)) }
+	r.Exec = func(ctx context.Context, _ *agent.Task[U], e *agent.Exec) error { return execute(ctx, e) }
+	r.Probes = func(t *agent.Task[U]) agent.Probes {
+		s := describe(t.Unit)
+		return agent.Probes{Startup: s.Startup.forAgent(), Readiness: s.Readiness.forAgent(), Liveness: s.Liveness.forAgent()}
+	}
+	r.Restarts = func(started, changed U) bool {
+		return statusOf(started).Policy.Restart == agent.Always && !reflect.DeepEqual(describe(started), describe(changed))
+	}
+	return r
+}
+
+// unit is an agent.Task without its type parameter.
+type unit struct {
+	Spec
+	namespace, name string
+	policy          agent.Policy
+
+	workDir string
+	log     io.Writer
+	mask    func(secret string)
+	secret  func(ctx context.Context, name string) (*corev1.Secret, error)
+	follow  func(ctx context.Context, changed func())
+	restart func(why string)
+}
+
+// backend implements agentapi.Backend.
+type backend Host
+
+func (b *backend) NewEngine(cfg agentapi.EngineConfig) (agentapi.Engine, error) {
+	if b == nil {
+		return nil, errors.New("container.Runner: the host is nil: pass &container.Host{} for processes")
+	}
+	if b.Endpoint != "" && b.Open != nil {
+		return nil, fmt.Errorf("container.Host: Open and Endpoint (%q) are both set: set only one of them", b.Endpoint)
+	}
+	return &engine{EngineConfig: cfg, host: Host(*b), opened: make(chan struct{}), exits: newExits()}, nil
+}
+
+func engineOf(ctx context.Context) *engine { return agentapi.RunOf(ctx).Engine().(*engine) }
+
+// open opens the runtime.
+func (h *Host) open(ctx context.Context, dir string, log *zap.Logger) (kruntime.Runtime, error) {
+	switch {
+	case h.Open != nil:
+		return h.Open(ctx, dir)
+	case h.Endpoint != "":
+		return cri.Dial(ctx, h.Endpoint, cri.Config{Logger: log})
+	}
+	return process.New(process.Config{Root: dir, EnforceLimits: true, Logger: log})
+}

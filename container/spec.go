@@ -1,0 +1,112 @@
+package container
+
+import (
+	"time"
+)
+
+// Spec describes the container of a unit. What the runtime cannot provide fails the unit, and is never ignored.
+type Spec struct {
+	// Image is required by runtimes that have images, and must be empty for processes.
+	Image string
+
+	// PullSecret names a Secret of the type kubernetes.io/dockerconfigjson in the unit's Needs.Secrets. An image that was pulled with one
+	// is not given to another namespace. Empty means none.
+	PullSecret string
+
+	// PullAlways asks the registry for each binding and each new spec, even if the image is present.
+	PullAlways bool
+
+	// Command replaces the image's entrypoint and its arguments, and Args only the arguments. No shell or variable is involved.
+	Command, Args []string
+
+	// Env adds to the image's environment. A process otherwise gets only PATH, HOME, USER, LANG, TZ and TMPDIR from the agent.
+	Env map[string]string
+
+	// Dir is the working directory. A relative one, such as ".", is in the unit's Task.Dir, which is then mounted. Empty means the
+	// image's, or "." without an image.
+	Dir string
+
+	// User is a numeric "UID" or "UID:GID". Empty means the image's, or the agent's for a process.
+	User string
+
+	Secrets []Secret
+	Mounts  []Mount
+
+	// Devices are paths on the machine, such as /dev/kvm, or CDI names, such as nvidia.com/gpu=0. See agent.UnitStatus.Devices.
+	Devices []string
+
+	Limits  Limits
+	Network Network
+
+	// Handler is the runtime's name for a configuration, such as runsc for gVisor. Empty means its default.
+	Handler string
+
+	// These are as in agent.Probes. Without Startup and Readiness, the unit is ready when its container has started.
+	Startup, Readiness, Liveness Probe
+
+	// Outlives keeps the container running while its agent restarts or is upgraded. The next agent with the same DataDir adopts it, with
+	// its readiness, exit code and output. It is still stopped when its agent leaves, as an ephemeral one does. An Exclusive unit needs
+	// Policy.MaxStarts 1 for it.
+	Outlives bool
+}
+
+// Secret gives a container a Secret of the unit's Needs.Secrets. Its values are masked in the log.
+type Secret struct {
+	Name string
+
+	// Path is a directory in the container, which gets a file for each key. The files follow changes of the Secret, all at once.
+	// Empty means an environment variable for each key.
+	Path string
+
+	// Keys selects keys, and maps each to the name of its file or variable. Nil means all, under their own names.
+	Keys map[string]string
+
+	// Restarts restarts the unit when those values change. All units that share the Secret then restart at once.
+	Restarts bool
+}
+
+// Mount gives a container a directory of its unit, or a path of the machine.
+type Mount struct {
+	// Path is where the container finds it.
+	Path string
+
+	// Dir is a directory in the unit's Task.Dir, which is created and is writable for any user. Empty means all of Task.Dir.
+	Dir string
+
+	// HostPath is an absolute path on the machine, instead of Dir. Never take it from a tenant.
+	HostPath string
+
+	ReadOnly bool
+}
+
+// Limits are enforced on a container's processes together. 0 means no limit. They do not affect placement: see agent.Needs.Resources.
+type Limits struct {
+	MilliCPU    int64 // thousandths of a CPU, at least 10
+	MemoryBytes int64 // including swap
+	Processes   int64 // including threads
+}
+
+// Network is the network of a container. The zero value means the runtime's if that has one, and otherwise the machine's.
+type Network string
+
+const (
+	// HostNetwork is the machine's network.
+	HostNetwork Network = "Host"
+
+	// OwnNetwork is a network namespace of the container's own, with an address from the runtime's network, which is then required.
+	OwnNetwork Network = "Own"
+)
+
+// Probe is a health check of a container. The zero value means none.
+type Probe struct {
+	// Command runs in the container, and must exit with 0.
+	Command []string
+
+	// Port, instead, must accept a TCP connection at the container's address. With Path, an HTTP GET must return 200 to 399.
+	Port int
+	Path string
+
+	// These are as in agent.Probe.
+	Period, Timeout time.Duration
+	Failures        int
+}

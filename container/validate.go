@@ -1,0 +1,143 @@
+package container
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/runtime/process"
+)
+
+// The range of Limits.MilliCPU. The kernel's smallest quota is 1 ms in a period of 100 ms.
+const (
+	minMilliCPU = 10
+	maxMilliCPU = 1 << 24
+)
+
+// validate reports what is wrong with a Spec on any runtime.
+func (s *Spec) validate() error {
+	var problems []error
+	check := func(ok bool, format string, args ...any) {
+		if !ok {
+			problems = append(problems, fmt.Errorf(format, args...))
+		}
+	}
+	check(s.Image != "" || len(s.Command) > 0, "the container has neither an image nor a command")
+	check(s.Dir == "" || path.IsAbs(s.Dir) || filepath.IsLocal(s.Dir), "the working directory %q leaves the unit's directory", s.Dir)
+	_, _, err := parseUser(s.User)
+	check(err == nil, "the user is %q, want a numeric UID or UID:GID", s.User)
+	for name, value := range s.Env {
+		check(isVariable(name, value), "the environment variable %q needs a name without =, and no zero byte", name)
+	}
+	l := s.Limits
+	check(l.MilliCPU == 0 || l.MilliCPU >= minMilliCPU && l.MilliCPU <= maxMilliCPU,
+		"the CPU limit is %d thousandths, want %d to %d, or 0 for none", l.MilliCPU, minMilliCPU, maxMilliCPU)
+	check(l.MemoryBytes >= 0 && l.Processes >= 0, "the limits are %d bytes and %d processes, want positive numbers, or 0 for none",
+		l.MemoryBytes, l.Processes)
+	check(s.Network == "" || s.Network == HostNetwork || s.Network == OwnNetwork, "the network is %q, want Host, Own or none", s.Network)
+	for _, device := range s.Devices {
+		check(path.IsAbs(device) || strings.Contains(device, "="), "the device %q is neither an absolute path nor a CDI name", device)
+	}
+	taken := map[string]bool{}
+	checkPath := func(at string) {
+		check(path.IsAbs(at) && path.Clean(at) != "/", "a mount or Secret is at %q, want an absolute path other than /", at)
+		check(!taken[path.Clean(at)], "two mounts or Secrets are at %s", at)
+		taken[path.Clean(at)] = true
+	}
+	for _, m := range s.Mounts {
+		checkPath(m.Path)
+		check(m.Dir == "" || filepath.IsLocal(m.Dir), "the mount of %q leaves the unit's directory", m.Dir)
+		check(m.HostPath == "" || m.Dir == "" && filepath.IsAbs(m.HostPath), "the mount at %s needs Dir or an absolute HostPath", m.Path)
+	}
+	for _, secret := range s.Secrets {
+		check(secret.Name != "", "a Secret of the container has no name")
+		if secret.Path != "" {
+			checkPath(secret.Path)
+		}
+	}
+	return errors.Join(append(problems, s.Startup.validate("startup"), s.Readiness.validate("readiness"), s.Liveness.validate("liveness"))...)
+}
+
+func (p *Probe) validate(name string) error {
+	switch {
+	case len(p.Command) > 0 && (p.Port != 0 || p.Path != ""):
+		return fmt.Errorf("the %s probe has a command and a port or path, want only one check", name)
+	case p.Port < 0 || p.Port > math.MaxUint16 || p.Port == 0 && p.Path != "":
+		return fmt.Errorf("the %s probe has the port %d, want 1 to 65535", name, p.Port)
+	case p.Path != "" && p.Path[0] != '/':
+		return fmt.Errorf("the %s probe has the path %q, want one that begins with /", name, p.Path)
+	}
+	return nil
+}
+
+func isVariable(name, value string) bool {
+	return name != "" && !strings.ContainsAny(name, "=\x00") && !strings.Contains(value, "\x00")
+}
+
+// parseUser returns nil for the parts that Spec.User omits.
+func parseUser(user string) (uid, gid *runtimeapi.Int64Value, err error) {
+	if user == "" {
+		return nil, nil, nil
+	}
+	var ids [2]*runtimeapi.Int64Value
+	for i, text := range strings.SplitN(user, ":", 2) {
+		id, err := strconv.ParseUint(text, 10, 31)
+		if err != nil {
+			return nil, nil, err
+		}
+		ids[i] = &runtimeapi.Int64Value{Value: int64(id)}
+	}
+	return ids[0], ids[1], nil
+}
+
+// check reports what the runtime cannot do for a unit.
+func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error {
+	if err := s.validate(); err != nil {
+		return err
+	}
+	_, processes := e.rt.(*process.Runtime)
+	uid, gid, _ := parseUser(s.User)
+	otherUser := uid != nil && uid.Value != int64(os.Geteuid()) || gid != nil && gid.Value != int64(os.Getegid())
+	stopsWithAgent := e.can.Tethers && !s.Outlives
+	switch {
+	case s.Image == "" && e.can.Images:
+		return errors.New("the container has no image, which this runtime requires")
+	case s.Image != "" && e.host.Endpoint == "" && e.host.Open == nil:
+		return fmt.Errorf("the image %s needs a container runtime, but this agent runs units as processes", s.Image)
+	case s.Limits != Limits{} && !e.can.Limits:
+		return errors.New("the container has limits, which this runtime does not enforce")
+	case s.Outlives && !e.can.Outlives:
+		return errors.New("the container cannot outlive the agent on this runtime: processes need process.Main, and a driver needs Recover")
+	case policy.OnLost == agent.Exclusive && policy.MaxStarts != 1 && !stopsWithAgent:
+		return errors.New("nothing would stop the container if the agent crashed, so an Exclusive unit needs Policy.MaxStarts 1")
+	case s.Network == OwnNetwork && !e.can.SandboxNetwork:
+		return errors.New("the container needs a network of its own, which this runtime does not have")
+	case processes && otherUser && os.Geteuid() != 0:
+		return fmt.Errorf("the user %s needs an agent that runs as root", s.User)
+	case slices.ContainsFunc(s.Devices, isCDI) && (processes || e.ignoresCDI(ctx)):
+		return errors.New("the container has CDI devices, which need containerd 1.7 with enable_cdi, or a later runtime")
+	}
+	return nil
+}
+
+func isCDI(device string) bool { return !path.IsAbs(device) }
+
+// ignoresCDI reports whether the runtime is known to accept CDI devices without providing them.
+func (e *engine) ignoresCDI(ctx context.Context) bool {
+	version, err := e.rt.Version(ctx, "v1")
+	if err != nil || version.RuntimeName != "containerd" || !strings.HasPrefix(strings.TrimPrefix(version.RuntimeVersion, "v"), "1.") {
+		return false
+	}
+	state, err := e.rt.Status(ctx, true)
+	return err == nil && !strings.Contains(state.Info["config"], `"enableCDI":true`)
+}
