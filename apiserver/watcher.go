@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/watch"
@@ -246,6 +247,9 @@ func (w *watcher) Next(ctx context.Context) (client.Event, error) {
 		if ready {
 			out := w.next
 			w.next, w.peeked = client.Event{}, false
+			if err := w.authorizeChange(ctx); err != nil {
+				return client.Event{}, err
+			}
 			return out, nil
 		}
 		if e, done, err := w.due(ctx); done {
@@ -257,6 +261,28 @@ func (w *watcher) Next(ctx context.Context) (client.Event, error) {
 		}
 		w.batch, w.upTo = events, max(w.upTo, upTo)
 	}
+}
+
+// authorizeChange authorizes a watch of a single Secret again before each change. An agent or a node may read a Secret only while it runs
+// something that needs it, and must not get a value that is written afterwards. A quiet watch costs nothing more, and ends within
+// rightsEvery.
+func (w *watcher) authorizeChange(ctx context.Context) error {
+	if w.rights == nil || w.sel.name == "" || !w.call.kind.Is(kind.Secret.Kind()) {
+		return nil
+	}
+	a := w.call.attributes(client.Watch)
+	d, err := w.call.server.authorizer.Authorize(ctx, a)
+	switch {
+	case err != nil:
+		err = unavailable("cannot authorize the watch again: " + err.Error())
+	case !d.Allowed:
+		err = authz.Forbidden(a, d.Reason)
+	default:
+		return nil
+	}
+	w.batch = nil
+	w.release() // so that a reader that ignores the error cannot continue after a gap
+	return err
 }
 
 // due handles everything that is not a change: bookmarks that are owed, and the time-out. Done means that Next returns.
