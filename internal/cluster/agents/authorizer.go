@@ -52,7 +52,7 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 	case r.is(pool.Kind, "", "get", "list", "watch"), r.is(pool.Kind, "status", "get", "update", "patch"),
 		r.is(pool.Kind, agentapi.HeartbeatSubresource, "create"):
 		return decide(a.Name == id.Name, "an agent may access only its own object, %s", id.Name), nil
-	case r.is(kind.Secret.Kind(), "", "get"):
+	case r.is(kind.Secret.Kind(), "", "get", "list", "watch") && a.Name != "":
 		return pool.authorizeSecret(ctx, a.Namespace, a.Name, id)
 	}
 	if units := pool.kindOf(func(k *kind.Kind) bool { return a.Resource == k.Plural && a.Group == k.Group }); units != nil {
@@ -75,7 +75,8 @@ func (u *unitKind) authorize(ctx context.Context, r *request, agent string) (aut
 	return authz.Decision{}, nil
 }
 
-// authorizeSecret allows an agent the Secrets that its units need.
+// authorizeSecret allows an agent the Secrets that its units need. The API server asks again before it sends a change to a watch, so the
+// units are read consistently: a value that is written after the last unit has ended must not pass.
 func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id agentapi.ID) (authz.Decision, error) {
 	if len(p.Runs) == 0 || namespace == "" {
 		return authz.Decision{}, nil
