@@ -36,3 +36,10 @@ func (t *Task[U]) Changes(ctx context.Context) iter.Seq[U] {
 		}
 	}
 }
+
+// workerInputs is what one worker has read.
+type workerInputs struct{}
+
+func (w *worker) resumeInputs() {}
+
+func (w *worker) removeSavedInputs() {}

@@ -28,6 +28,7 @@ func (w *worker) withSaved(use func(*savedUnit)) {
 func (w *worker) saveUnit(unit kind.Instance) {
 	w.noteVersion(unit)
 	w.withSaved(w.writeNewest)
+	w.resumeInputs()
 }
 
 // noteVersion brings the copy up to date. The watch can be behind the agent's own writes, so the order of the calls means nothing.
@@ -65,6 +66,7 @@ func (w *worker) forgetUnit() {
 	w.withSaved(func(s *savedUnit) {
 		s.forgotten = true
 		w.remove(filepath.Join(w.dir, unitFile))
+		w.removeSavedInputs()
 	})
 }
 

@@ -43,6 +43,7 @@ type worker struct {
 
 	saved  savedUnit
 	saving chan struct{} // has a value while saved is in use
+	inputs workerInputs
 
 	updated atomic.Pointer[latch] // is set and replaced after each change of latest
 	latest  atomic.Pointer[kind.Instance]
