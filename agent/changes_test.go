@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -426,5 +427,52 @@ func TestServerEndsAWatchOfASecretWithItsUnit(t *testing.T) {
 		began := time.Now()
 		require.True(t, apierrors.IsForbidden(errOf(w.Next(ctx))))
 		require.LessOrEqual(t, time.Since(began), time.Minute)
+	})
+}
+
+func TestSecretInPrepareExecAndTheGracePeriod(t *testing.T) {
+	inVault(t, false, func(t *testing.T, v *vault) {
+		note := func(ctx context.Context, t *task, step string) error {
+			v.record(step + " " + describeSecret(t.Secret(ctx, "key")))
+			return nil
+		}
+		v.runners[0] = agent.Runner[*job]{
+			Kind:    jobs,
+			Prepare: func(ctx context.Context, t *task) error { return note(ctx, t, "prepare") },
+			Exec:    func(ctx context.Context, t *task, _ *agent.Exec) error { return note(ctx, t, "exec") },
+			Run: func(ctx context.Context, t *task) error {
+				<-ctx.Done()
+				return note(context.WithoutCancel(ctx), t, "stop")
+			},
+		}
+		v.device.Restart()
+		v.Advance(5 * time.Second)
+		v.submit("j", keyUser(true))
+		v.setSecret("default", "value-two")
+		require.NoError(t, v.jobs().Exec(t.Context(), "default", "j", []string{"show"}, client.Streams{}))
+		v.setSecret("default", "value-three")
+		v.cancel("j")
+		v.expect("prepare value-one", "exec value-two", "stop value-three")
+	})
+}
+
+func TestServerEndsAWatchOfASecretWhenItsAgentIsReplaced(t *testing.T) {
+	inVault(t, false, func(t *testing.T, v *vault) {
+		ctx := t.Context()
+		v.submit("j", keyUser(true))
+		byName := client.Fields(fields.OneTermEqualSelector("metadata.name", "key"))
+		w, err := client.For(v.device.Agent().Client(), kind.Secret).Watch(ctx, client.InNamespace("default"), byName)
+		require.NoError(t, err)
+		defer w.Close()
+		require.NoError(t, errOf(w.Next(ctx)))
+		lease := agentapi.ID{Resource: machines.Kind().String(), Name: "a"}.Lease()
+		leases := client.For(v.Client(), kind.Lease)
+		require.NoError(t, errOf(leases.Mutate(ctx, agentapi.LeaseNamespace, lease, func(l *coordinationv1.Lease) error {
+			l.Spec.HolderIdentity = new("another")
+			return nil
+		})))
+		v.setSecret("default", "value-two")
+		require.ErrorContains(t, errOf(w.Next(ctx)), "another agent has joined")
+		require.ErrorIs(t, v.device.Wait(), agent.ErrRemoved)
 	})
 }
