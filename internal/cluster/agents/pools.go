@@ -78,6 +78,7 @@ type pool struct {
 	kinds    []*unitKind
 	surge    *surge
 	failures failureTracker
+	devices  deviceGrants
 	dialogs  atomic.Int64              // that are open on this member
 	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
 }
