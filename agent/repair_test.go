@@ -51,6 +51,6 @@ func TestAWaitingUnitNamesAFullDisk(t *testing.T) {
 		f.host("a", func(cfg *agent.Config) { cfg.MinFreeBytes = 1 << 60 })
 		f.submit("j", jobSpec{})
 		pass(20 * time.Second)
-		require.Contains(t, f.job("j").Status.Message, "machine(s) had a full or unwritable disk")
+		require.Contains(t, f.job("j").Status.Message, "machine(s) had a problem with their disk or container runtime")
 	})
 }

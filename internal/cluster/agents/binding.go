@@ -30,7 +30,12 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	if err := d.setTerms(&s, &needs, agentapi.StateOf(lease)); err != nil {
 		return err
 	}
-	if err := d.setStatus(ctx, c, unit, s); err != nil {
+	if d.devices.offered.Load() {
+		err = d.grantDevices(ctx, c, unit, s)
+	} else { // the scheduler has read the target's offer, so there is nothing to look up
+		err = d.setStatus(ctx, c, unit, withDevices(s, nil))
+	}
+	if err != nil {
 		return err
 	}
 	d.pools.metrics.wait.WithLabelValues(d.Units.String()).Observe(d.waited(unit).Seconds())

@@ -46,7 +46,7 @@ func (r *unitController) shouldMove(unit kind.Instance, needs *agent.Needs) bool
 
 // hasRoom reports whether an agent would take a unit now, unless a plugin of the application objects.
 func (r *unitController) hasRoom(obj kind.Instance, needs *agent.Needs) bool {
-	offer, err := r.offer(obj)
+	offer, err := r.validOffer(obj)
 	if err != nil || !agent.Ready(obj) || draining(obj) || offer.Unschedulable || offer.Evacuate {
 		return false
 	}
@@ -60,8 +60,7 @@ func (r *unitController) hasRoom(obj kind.Instance, needs *agent.Needs) bool {
 	var others []matching.Holding
 	for _, c := range r.lifecycle.unitControllers {
 		for _, other := range c.units.ByIndex(r.byAgent(), obj.GetName()) {
-			its, _ := c.needs(other) // the scheduler reports a panic
-			others = append(others, matching.Holding{Resources: its.Resources, Devices: devicesOf(c.status(other))})
+			others = append(others, c.holding(other))
 		}
 	}
 	return matching.Fits(&offer, needs.Resources, others)

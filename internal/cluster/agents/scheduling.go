@@ -57,8 +57,8 @@ func (p *Pools) PoolOf(unit kind.Instance) (resource string) {
 
 func (p *pool) plugins() []scheduler.Plugin {
 	return append([]scheduler.Plugin{
-		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, plugins.Resources{}, gangs{}, p.newPreemption(),
-		closedFilter{&p.failures}, failureScore{&p.failures},
+		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, resourceFit{}, gangs{}, p.newPreemption(),
+		closedFilter{&p.failures}, failureScore{&p.failures}, deviceFilter{&p.devices, p.pools.checkMembers},
 	}, slices.Concat(p.featurePlugins(), p.Stages)...)
 }
 
@@ -74,7 +74,7 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 	case !agent.Ready(t.Object):
 		return scheduler.RejectForGood("node(s) were not ready")
 	case draining(t.Object) && t.Object.GetAnnotations()[agentapi.ProblemAnnotation] != "":
-		return scheduler.RejectForGood("node(s) had a full or unwritable disk")
+		return scheduler.RejectForGood("node(s) had a problem with their disk or container runtime")
 	case draining(t.Object):
 		return scheduler.RejectForGood("node(s) were draining")
 	case !f.declared:

@@ -1,8 +1,6 @@
 package agents
 
 import (
-	"cmp"
-
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -10,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -50,14 +49,6 @@ func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, er
 	return pod, attached, nil
 }
 
-// devicesOf returns the devices in a status, by resource.
-func devicesOf(s *agent.UnitStatus) map[string][]string {
-	if s.Keelson == nil {
-		return nil
-	}
-	return s.Keelson.Devices
-}
-
 func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.Pod {
 	pod := &corev1.Pod{
 		ObjectMeta: metaOf(unit),
@@ -95,11 +86,14 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 
 // readAgent returns an agent as a node, and what a node has no field for.
 func (p *pool) readAgent(obj kind.Instance) (*corev1.Node, placement.Target, error) {
-	offer, err := p.offer(obj)
-	if err := cmp.Or(err, validateResources("offers", offer.Resources)); err != nil {
+	offer, err := p.validOffer(obj)
+	if err != nil {
 		return nil, placement.Target{}, err
 	}
-	node := &corev1.Node{ObjectMeta: metaOf(obj), Status: corev1.NodeStatus{Allocatable: resourceList(offer.Resources)}}
+	if len(offer.Devices) > 0 {
+		p.devices.offered.Store(true)
+	}
+	node := &corev1.Node{ObjectMeta: metaOf(obj), Status: corev1.NodeStatus{Allocatable: resourceList(matching.Capacity(&offer))}}
 	node.Labels = labels.Merge(offer.Labels, node.Labels)
 	node.Spec.Unschedulable = offer.Unschedulable || offer.Evacuate
 	for _, taint := range offer.Taints {

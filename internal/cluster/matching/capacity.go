@@ -22,18 +22,19 @@ func Capacity(offer *agent.Offer) agent.Resources {
 	return all
 }
 
-// Withdrawn returns how many of the devices that a unit holds of a resource are no longer offered. That part of its request takes nothing
-// from the capacity. If no IDs are offered, the resource is counted, and the whole request does.
-func Withdrawn(offered, held []string) (n int64) {
+// Taken returns how much a bound unit takes from the capacity of a resource, given the amount that it requests and the IDs that it
+// holds. A device that is no longer offered takes nothing. If no IDs are offered, only the amount counts.
+func Taken(offered, held []string, amount int64) int64 {
 	if len(offered) == 0 {
-		return 0
+		return amount
 	}
+	taken := max(amount, int64(len(held))) // the application's Needs may have changed with an upgrade
 	for _, id := range held {
 		if !slices.Contains(offered, id) {
-			n++
+			taken--
 		}
 	}
-	return n
+	return taken
 }
 
 // NeedsDevices reports whether a unit requests a resource of which an agent offers IDs.
@@ -58,7 +59,7 @@ func Fits(offer *agent.Offer, request agent.Resources, others []Holding) bool {
 	for name, amount := range request {
 		free := capacity[name]
 		for _, other := range others {
-			free -= other.Resources[name] - Withdrawn(offer.Devices[name], other.Devices[name])
+			free -= Taken(offer.Devices[name], other.Devices[name], other.Resources[name])
 		}
 		if amount > 0 && amount > free {
 			return false

@@ -1,0 +1,125 @@
+package agents
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/scheduler/plugins"
+)
+
+// resourceFit is plugins.Resources, except that a unit takes nothing from the capacity for a withdrawn device that it still holds.
+// Preempting that unit therefore frees nothing either.
+type resourceFit struct{ plugins.Resources }
+
+// Filter implements scheduler.Filter.
+func (f resourceFit) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
+	offered := placement.Of(t).Devices
+	if len(offered) == 0 {
+		return f.Resources.Filter(c, t)
+	}
+	corrections := corev1.ResourceList{}
+	for name, ids := range offered {
+		var correction int64
+		for _, u := range t.Units {
+			amount := requestOf(u, name)
+			correction += matching.Taken(ids, placement.Of(u).Devices[name], amount) - amount
+		}
+		if correction != 0 {
+			corrections[corev1.ResourceName(name)] = *resource.NewQuantity(correction, resource.DecimalSI)
+		}
+	}
+	if len(corrections) > 0 {
+		t = t.With(&scheduler.Unit{Requests: scheduler.ResourcesOf(corrections)})
+	}
+	return f.Resources.Filter(c, t)
+}
+
+// Requeue implements scheduler.Requeuer. A device that replaces a withdrawn one adds capacity, although the number stays the same.
+func (f resourceFit) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
+	if e.Kind == scheduler.TargetChanged && needsDevices(u, e.New) {
+		if !maps.EqualFunc(placement.Of(e.Old).Devices, placement.Of(e.New).Devices, slices.Equal) {
+			return true
+		}
+	}
+	return f.Resources.Requeue(u, e)
+}
+
+func requestOf(u *scheduler.Unit, name string) int64 {
+	amount := u.Pod.Spec.Containers[0].Resources.Requests[corev1.ResourceName(name)]
+	return amount.Value()
+}
+
+func needsDevices(u *scheduler.Unit, t *scheduler.Target) bool {
+	for name, ids := range placement.Of(t).Devices {
+		if len(ids) > 0 && requestOf(u, name) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// deviceFilter keeps units from named devices where release 81e41234 would ignore or drop their IDs.
+type deviceFilter struct {
+	grants       *deviceGrants
+	checkMembers func() error
+}
+
+// memberPollInterval is how often deviceFilter looks for the end of an upgrade.
+const memberPollInterval = 5 * time.Second
+
+// Name implements scheduler.Plugin.
+func (deviceFilter) Name() string { return "AgentDevices" }
+
+// Filter implements scheduler.Filter.
+func (f deviceFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
+	if !needsDevices(c.Unit, t) {
+		return nil
+	}
+	if !agentapi.HasFeature(t.Object.GetAnnotations(), agentapi.DevicesFeature) {
+		return scheduler.RejectForGood("node(s) needed an upgrade to support named devices")
+	}
+	if err := f.checkMembers(); err != nil {
+		return scheduler.RejectForGood("node(s) had named devices, which the control plane does not support yet: %v", err)
+	}
+	return nil
+}
+
+// Group implements scheduler.Grouper. The requests also matter, and are in the grouping of resourceFit.
+func (f deviceFilter) Group(*scheduler.Unit) (scheduler.Grouping, bool) {
+	if f.awaitsMembers() {
+		return scheduler.Grouping{Unit: "awaits members"}, true
+	}
+	return scheduler.Grouping{}, true
+}
+
+func (f deviceFilter) awaitsMembers() bool { return f.grants.offered.Load() && f.checkMembers() != nil }
+
+// Requeue implements scheduler.Requeuer.
+func (deviceFilter) Requeue(_ *scheduler.Unit, e scheduler.Event) bool {
+	return e.Kind == scheduler.TargetAdded || e.Kind == scheduler.TargetChanged
+}
+
+// Inform implements scheduler.Informed.
+func (f deviceFilter) Inform(m *controller.Manager, changed func()) {
+	m.Add(controller.RunnableFunc(func(ctx context.Context) error {
+		for waited := true; rungroup.Sleep(ctx, memberPollInterval); {
+			waits := f.awaitsMembers()
+			if waited && !waits {
+				changed()
+			}
+			waited = waits
+		}
+		return nil
+	}))
+}

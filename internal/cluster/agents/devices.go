@@ -1,0 +1,206 @@
+package agents
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"k8s.io/apimachinery/pkg/fields"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
+)
+
+// These bound the size of a unit's status, and the scheduler's work for one agent.
+const (
+	maxDevices       = 1024
+	maxDeviceIDBytes = 128
+)
+
+// errNoDevices means that an agent cannot give a unit its devices now.
+var errNoDevices = errors.New("the unit cannot get its devices")
+
+// grantDevices is setStatus for a status in which a unit is bound. It adds the IDs of the devices that the unit requests from the offer
+// of s.Agent, unless the unit still has a predecessor. It is the only way in which a unit gets devices, and only the leader may call it.
+func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.Instance, s agent.UnitStatus) error {
+	needs, err := d.needs(unit)
+	if err != nil {
+		return err
+	}
+	s = withDevices(s, nil)
+	if hasPredecessor(&s) {
+		return d.setStatus(ctx, c, unit, s)
+	}
+	if offer, err := d.readOffer(ctx, s.Agent, client.Cached()); err != nil {
+		return err
+	} else if !matching.NeedsDevices(&offer, &needs) {
+		return d.setStatus(ctx, c, unit, s)
+	}
+	if err := d.checkDeviceSupport(ctx, s.Agent); err != nil {
+		return err
+	}
+	grants, unlock, err := d.devices.lock(ctx, s.Agent)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	unconfirmed := grants.settle(ctx, c, unit) // first, so that the next read shows the outcome of all that are settled
+	others, err := d.readHoldings(ctx, s.Agent, unit)
+	if err != nil {
+		return err
+	}
+	offer, err := d.readOffer(ctx, s.Agent)
+	if err != nil {
+		return err
+	}
+	devices, err := pickDevices(&offer, needs.Resources, append(others, unconfirmed...))
+	if err != nil {
+		return err
+	}
+	err = d.setStatus(ctx, c, unit, withDevices(s, devices))
+	grants.record(grant{kind: d, unit: unit, devices: devices}, err)
+	return err
+}
+
+func (p *pool) readOffer(ctx context.Context, agentName string, options ...client.Option) (agent.Offer, error) {
+	obj, err := client.For(p.pools.client, kind.Untyped(p.Kind)).Get(ctx, "", agentName, options...)
+	if err != nil { // not wrapped, because a caller would take NotFound for the unit's
+		return agent.Offer{}, fmt.Errorf("cannot read %s %s: %s", p.Kind.Name, agentName, err.Error())
+	}
+	return p.validOffer(obj)
+}
+
+// checkDeviceSupport goes by the agent's Lease, which its annotations can lag behind.
+func (p *pool) checkDeviceSupport(ctx context.Context, agentName string) error {
+	if err := p.pools.checkMembers(); err != nil {
+		return fmt.Errorf("%w: %w", errNoDevices, err)
+	}
+	lease, err := p.pools.leases().Get(ctx, agentapi.LeaseNamespace, p.leaseName(agentName), client.Cached())
+	if err != nil || !slices.Contains(agentapi.StateOf(lease).Features, agentapi.DevicesFeature) {
+		return fmt.Errorf("%w: %s %s does not report support for named devices", errNoDevices, p.Kind.Name, agentName)
+	}
+	return nil
+}
+
+// readHoldings returns what the units of all kinds hold of an agent, except for one unit, by a consistent read.
+func (p *pool) readHoldings(ctx context.Context, agentName string, except kind.Instance) ([]matching.Holding, error) {
+	bound := fields.OneTermEqualSelector(agentapi.UnitField, agentName)
+	for _, ended := range []agent.Phase{agent.Succeeded, agent.Failed, agent.Canceled} {
+		bound = fields.AndSelectors(bound, fields.OneTermNotEqualSelector(agentapi.PhaseField, string(ended)))
+	}
+	var all []matching.Holding
+	for _, k := range p.kinds {
+		page, err := client.For(p.pools.client, kind.Untyped(k.Units)).List(ctx, client.Fields(bound))
+		if err != nil {
+			return nil, err
+		}
+		for _, unit := range page.Items {
+			if unit.GetUID() != except.GetUID() && !hasPredecessor(k.declared.status(unit)) {
+				all = append(all, k.declared.holding(unit))
+			}
+		}
+	}
+	return all, nil
+}
+
+func (d *declared) holding(unit kind.Instance) matching.Holding {
+	needs, _ := d.needs(unit) // the scheduler reports a panic
+	return matching.Holding{Resources: needs.Resources, Devices: devicesOf(d.status(unit))}
+}
+
+// pickDevices returns the first free IDs of each requested resource, in the order of the offer.
+func pickDevices(offer *agent.Offer, request agent.Resources, others []matching.Holding) (map[string][]string, error) {
+	picked := map[string][]string{}
+	for name, offered := range offer.Devices {
+		amount := request[name]
+		if amount <= 0 {
+			continue
+		}
+		if !matching.Fits(offer, agent.Resources{name: amount}, others) { // which also counts the units that hold no IDs
+			return nil, fmt.Errorf("%w: fewer than %d of %q are free", errNoDevices, amount, name)
+		}
+		free := slices.DeleteFunc(slices.Clone(offered), func(id string) bool {
+			return slices.ContainsFunc(others, func(other matching.Holding) bool { return slices.Contains(other.Devices[name], id) })
+		})
+		picked[name] = free[:amount]
+	}
+	return picked, nil
+}
+
+// devicesOf returns the devices in a status, by resource.
+func devicesOf(s *agent.UnitStatus) map[string][]string {
+	if s.Keelson == nil {
+		return nil
+	}
+	return s.Keelson.Devices
+}
+
+// withDevices replaces s.Keelson, which may be shared.
+func withDevices(s agent.UnitStatus, devices map[string][]string) agent.UnitStatus {
+	if len(devices) == 0 && len(devicesOf(&s)) == 0 {
+		return s
+	}
+	var extended agent.ExtendedStatus
+	if s.Keelson != nil {
+		extended = *s.Keelson
+	}
+	extended.Devices, s.Keelson = devices, &extended
+	return s
+}
+
+func hasPredecessor(s *agent.UnitStatus) bool { return s.Keelson != nil && s.Keelson.Predecessor != "" }
+
+// validOffer returns an agent's offer, or why no unit can be placed by it.
+func (p *pool) validOffer(obj kind.Instance) (agent.Offer, error) {
+	offer, err := p.offer(obj)
+	if err != nil {
+		return offer, err
+	}
+	return offer, validateOffer(&offer)
+}
+
+func validateOffer(offer *agent.Offer) error {
+	total := 0
+	for _, name := range slices.Sorted(maps.Keys(offer.Devices)) {
+		ids := offer.Devices[name]
+		total += len(ids)
+		switch {
+		case name == "" || name == "pods":
+			return fmt.Errorf(`it offers devices of %q, want a resource that has a name other than "pods"`, name)
+		case offer.Resources[name] > 0:
+			return fmt.Errorf("it offers %q both in Resources and in Devices, want only one: the capacity is the number of IDs", name)
+		case total > maxDevices:
+			return fmt.Errorf("it offers more than %d devices in all, which is the limit", maxDevices)
+		}
+		if err := validateDeviceIDs(name, ids); err != nil {
+			return err
+		}
+	}
+	return validateResources("offers", offer.Resources)
+}
+
+// validateDeviceIDs keeps IDs fit for a list in an environment variable, such as CUDA_VISIBLE_DEVICES.
+func validateDeviceIDs(name string, ids []string) error {
+	unfit := func(r rune) bool { return r == ',' || r == utf8.RuneError || !unicode.IsPrint(r) }
+	seen := make(map[string]bool, len(ids))
+	for i, id := range ids {
+		switch {
+		case id == "" || len(id) > maxDeviceIDBytes:
+			return fmt.Errorf("the ID at index %d of its devices %q has %d bytes, want 1 to %d", i, name, len(id), maxDeviceIDBytes)
+		case strings.ContainsFunc(id, unfit):
+			return fmt.Errorf("it offers the device %q of %q, want an ID of printable characters without a comma", id, name)
+		case seen[id]:
+			return fmt.Errorf("it offers the device %q of %q twice, want each ID once", id, name)
+		}
+		seen[id] = true
+	}
+	return nil
+}
