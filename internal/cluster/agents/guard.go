@@ -230,7 +230,7 @@ func (p *pool) checkOffer(ctx context.Context, r *admission.Request) error {
 			return nil //nolint:nilerr // the write reports a failed conversion
 		}
 		offer, _ := p.offer(obj) // the scheduler reports a panic, which the object may cause until it has a status
-		return validateResources("offers", offer.Resources)
+		return validateOffer(&offer)
 	}
 	if err := check(r.Object); err != nil && check(r.Old) == nil {
 		return apierrors.NewBadRequest(fmt.Sprintf("%s %s is invalid: %v", p.Kind.Name, r.Name, err))
