@@ -80,6 +80,7 @@ type Agent struct {
 	events    *controller.Recorder
 	engine    engine
 	inputs    *inputs
+	devices   *deviceUsers
 
 	draining, drainReported, leaving, stopped *latch
 	stopErr                                   error // why the stop was not reported; set before stopped
@@ -142,6 +143,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	}
 	a.events = controller.NewRecorder(a.Client(), "agent", a.id.Name)
 	a.inputs = newInputs(a)
+	a.devices = newDeviceUsers()
 	for _, s := range a.supervisors {
 		if err := s.connect(); err != nil {
 			return err
