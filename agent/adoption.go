@@ -119,6 +119,7 @@ func (w *worker) adopt() (outcome, kind.Instance) {
 		w.previous = r.Outcome
 		return *r.Outcome, unit
 	}
+	w.resumeDevices()
 	w.prepared.CompareAndSwap(nil, &unit)
 	a := w.newAttempt(unit)
 	a.id, a.adopted, a.before = r.ID, true, nil

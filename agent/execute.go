@@ -113,6 +113,7 @@ func (w *worker) prepareAndBegin(prepared kind.Instance) (*attempt, error) {
 	}
 	if extended := w.status(w.unit()).Keelson; extended != nil && len(extended.Devices) > 0 {
 		await(w.wanted, w.agent.engine.swept.done)
+		w.awaitDevices()
 	}
 	return w.begin(prepared)
 }
