@@ -183,7 +183,9 @@ func TestDevicesWaitForEveryMember(t *testing.T) {
 		}
 		s, err := scheduler.New(b.c, []scheduler.Plugin{resourceFit{}, filter}, cfg)
 		require.NoError(t, err)
-		go func() { _ = s.Run(t.Context()) }()
+		stopped := make(chan error)
+		go func() { stopped <- s.Run(t.Context()) }()
+		t.Cleanup(func() { require.NoError(t, <-stopped) })
 		u := b.create("u")
 		time.Sleep(time.Minute)
 		require.Contains(t, s.Obstacle(u).Reason, "member x is old")
