@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/cluster/backup"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -85,12 +86,16 @@ func (c *Core) storeConfig() (store.Config, error) {
 	if c.offer.Memory < 2<<30 { // A start reads the log since the last snapshot into memory, by default up to 256 MiB.
 		cfg.SnapshotBytes = c.offer.Memory / 8
 	}
+	if len(c.cfg.Agents) > 0 {
+		cfg.ClientURLs = []string{membership.LevelURL()}
+	}
 	if c.cfg.Store == nil {
 		return cfg, nil
 	}
 	own := cfg
-	own.Peers = slices.Clone(cfg.Peers)
+	own.Peers, cfg.ClientURLs = slices.Clone(cfg.Peers), nil
 	c.cfg.Store(&cfg)
+	cfg.ClientURLs = slices.Concat(cfg.ClientURLs, own.ClientURLs)
 	if cfg.Dir != own.Dir || cfg.Restore != nil && (own.Dir != "" || own.Name != "") || (cfg.Keys == nil) != (own.Keys == nil) ||
 		cfg.Name != own.Name || cfg.Join != own.Join || !slices.Equal(cfg.Peers, own.Peers) {
 		return cfg, errors.New("Config.Store changes Dir, Restore, Keys, Name, Join or Peers: use DataDir, the function Restore, Keys, Join or Member")

@@ -1,0 +1,65 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/keelson-dev/keelson/store"
+)
+
+// Level counts the changes of the API that every member must support before anything may depend on them. Release 81e41234 has level 0.
+// Unlike the version of the store's formats, it commits the cluster to nothing, so a member can be rolled back until a feature is used.
+type Level int
+
+// A release that adds such a feature adds a level, and makes it the current one.
+const (
+	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
+
+	currentLevel = UnitTermsLevel
+)
+
+// levelPrefix begins the entry of store.Config.ClientURLs that has a member's level. That list is the one thing that members of every
+// release replicate about themselves, and replace at each start. So the level of a member is known while it is down, and goes when the
+// member is rolled back. Package etcdapi does not list the entry.
+const levelPrefix = "keelson://level/"
+
+// LevelURL returns what a member of this release adds to store.Config.ClientURLs.
+func LevelURL() string { return levelPrefix + strconv.Itoa(int(currentLevel)) }
+
+// CheckLevel returns an error that names a member below a level, or nil. It reads only memory, and lags about a second behind a start.
+func CheckLevel(s *store.Store, want Level) error {
+	if s.Name() == "" {
+		return nil
+	}
+	status, err := s.Status(context.Background())
+	if err != nil {
+		return fmt.Errorf("the releases of the members are not known: %w", err)
+	}
+	return checkLevel(status.Members, status.Name, want)
+}
+
+func checkLevel(members []store.MemberStatus, self string, want Level) error {
+	for _, m := range members {
+		switch started := m.Version != 0; {
+		case m.Name == self:
+		case !started && !m.Voter: // it serves nothing yet, and a join must not interrupt the use of a feature
+		case !started:
+			return fmt.Errorf("the member %s has not reported its release yet", m.Name)
+		case levelOf(m) < want:
+			return fmt.Errorf("the member %s runs an earlier release", m.Name)
+		}
+	}
+	return nil
+}
+
+func levelOf(m store.MemberStatus) Level {
+	for _, url := range m.ClientURLs {
+		if text, found := strings.CutPrefix(url, levelPrefix); found {
+			level, _ := strconv.Atoi(text) // 0 if it is malformed
+			return Level(level)
+		}
+	}
+	return 0
+}
