@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -53,6 +54,8 @@ func (s *Server) members(st *store.Status) members {
 		one := clusterMember{
 			id: of.ID, name: of.Name, addr: of.Addr, clientURLs: of.ClientURLs, learner: !of.Voter, diverged: of.Diverged,
 		}
+		// A control plane tells its peers which features it supports by a URL that no client can use.
+		one.clientURLs = slices.DeleteFunc(one.clientURLs, func(u string) bool { return strings.HasPrefix(u, "keelson:") })
 		if one.id == s.memberID {
 			if one.name == "" {
 				one.name = s.cfg.Name
