@@ -35,10 +35,15 @@ func (d *declared) checkUnitGrace(user *authn.User, policy agent.Policy, unit, o
 	var before agent.Needs
 	if old != nil {
 		before, _ = d.needs(old) // after a panic, it counts as new
-	} else if d.inSet(unit) && user.Name == authn.System("kube-controller-manager").Name && user.In(authn.GroupMasters) {
+	} else if d.createdBySet(user, unit) {
 		return nil // a set that an earlier release stored keeps replacing its units
 	}
 	return checkGrace(policy, before.Policy)
+}
+
+// createdBySet reports whether the controller of a set is creating a unit.
+func (d *declared) createdBySet(user *authn.User, unit kind.Instance) bool {
+	return d.inSet(unit) && user.Name == authn.System("kube-controller-manager").Name && user.In(authn.GroupMasters)
 }
 
 // withTemplateGrace adds checkGrace to the validation of sets.
@@ -50,9 +55,9 @@ func (d *declared) withTemplateGrace(s kind.Strategy) kind.Strategy {
 		}
 		var before agent.Policy
 		if old != nil {
-			before = d.sets.TemplatePolicy(old)
+			before = d.sets.TemplateNeeds(old).Policy
 		}
-		if err := checkGrace(d.sets.TemplatePolicy(set), before); err != nil {
+		if err := checkGrace(d.sets.TemplateNeeds(set).Policy, before); err != nil {
 			return field.ErrorList{field.Invalid(field.NewPath("spec", "template", "spec"), field.OmitValueType{}, err.Error())}
 		}
 		return nil

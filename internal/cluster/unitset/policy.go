@@ -5,16 +5,16 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// TemplatePolicy returns the policy of the units that a set would create, or the zero value if its template is invalid.
-func (s *Sets) TemplatePolicy(obj kind.Instance) agent.Policy {
+// TemplateNeeds returns the needs of the units that a set would create, or the zero value if its template is invalid.
+func (s *Sets) TemplateNeeds(obj kind.Instance) agent.Needs {
 	set, err := decode(obj)
 	if err != nil {
-		return agent.Policy{}
+		return agent.Needs{}
 	}
 	unit, err := s.sampleUnit(set)
 	if err != nil {
-		return agent.Policy{}
+		return agent.Needs{}
 	}
 	needs, _ := s.cfg.Needs(unit) // zero after a panic
-	return needs.Policy
+	return needs
 }
