@@ -80,7 +80,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		if d.losesStatus(version) {
 			return fmt.Errorf("Kind: the conversions of %s %s lose fields of agent.UnitStatus: keep it whole in every version", k, version.Version)
 		}
-		kinds[i] = extendInVersion(version)
+		kinds[i] = d.extendInVersion(version)
 	}
 	kinds[at] = k.With(d.strategy(k))
 	addColumns(kinds, at, d.columns())
@@ -134,11 +134,11 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 			if old != nil && d.status(old).Starts == d.status(unit).Starts {
 				d.status(unit).AvailableAt = d.status(old).AvailableAt
 			}
-			complete(d.status(unit), time.Now())
 			if old != nil {
-				extend(d.status(old), d.status(unit), time.Now())
+				d.extend(d.status(old), d.status(unit), func() (agent.Needs, error) { return d.needs(unit) })
 				d.shortenMessages(d.status(old), d.status(unit))
 			}
+			complete(d.status(unit), time.Now()) // after extend, which may keep the unit from ending
 		}
 	}
 	return kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}

@@ -15,8 +15,11 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// reasonError is that of a unit whose function has returned an error.
-const reasonError = "Error"
+// suggestsBrokenAgent reports whether a unit's reason is a failure that its machine may have caused. A unit that exceeds its own limit of
+// time or memory would do so on any.
+func suggestsBrokenAgent(reason string) bool {
+	return agentapi.IsFailure(reason) && reason != agentapi.TimedOut && reason != agentapi.OOMKilled
+}
 
 // failureTracker has a pool's runHistory for each namespace. Every member derives it from the changes of units, so it costs no writes and
 // survives a failover. Only closures are stored. The zero value is ready for use.
@@ -62,7 +65,12 @@ func (d *declared) trackRuns(old, unit kind.Instance) (changed string) {
 		now = d.status(unit)
 	}
 	continues := was.Phase == now.Phase && was.Starts == now.Starts && was.Fence == now.Fence
-	if was.Phase == agent.Running && !continues && d.trackStop(old, now) {
+	stops := was.Phase == agent.Running && !continues
+	if failsToPrepare(was, now) { // which counts as a run that fails at once
+		stops = true
+		d.trackStart(old, false)
+	}
+	if stops && d.trackStop(old, now) {
 		changed = was.Agent
 	}
 	switch {
@@ -75,7 +83,8 @@ func (d *declared) trackRuns(old, unit kind.Instance) (changed string) {
 			r.available = now.Available()
 		}
 	case old != nil || metav1.GetControllerOfNoCopy(unit) == nil:
-	case now.Reason == reasonError && now.EndedAt != nil && time.Since(now.EndedAt.Time) < failureMemory: // before this member started
+	case suggestsBrokenAgent(now.Reason) && now.EndedAt != nil && time.Since(now.EndedAt.Time) < failureMemory:
+		// It failed before this member started.
 		h := d.failures.lock(unit.GetNamespace())
 		defer d.failures.unlock()
 		h.avoid(familyOf(unit), now.Agent, now.EndedAt.Time)
@@ -114,12 +123,12 @@ func (d *declared) trackStop(unit kind.Instance, next *agent.UnitStatus) bool {
 	switch {
 	case next.Phase == agent.Succeeded:
 		h.succeed(r, familyOf(unit))
-	case next.Reason == reasonError && (next.Phase == agent.Failed || next.Phase == agent.Bound):
+	case suggestsBrokenAgent(next.Reason) && (next.Phase == agent.Failed || next.Phase == agent.Bound || backingOff(next)):
 		if !next.Ended() || metav1.GetControllerOfNoCopy(unit) != nil {
 			h.avoid(familyOf(unit), r.agent, r.ended)
 		}
 		// Neither one unit's endless restarts nor the end of a long run say whether new units would work.
-		looping := !next.Ended() && h.countCrash(unit.GetUID(), next.Fence, r) > minVariedStreak
+		looping := next.Phase == agent.Bound && h.countCrash(unit.GetUID(), next.Fence, r) > minVariedStreak
 		if !looping && r.ended.Sub(r.began) < maxClosure {
 			h.fail(r)
 		}
@@ -186,3 +195,5 @@ func (c failureCounts) add(agentName string, n int) failureCounts {
 	c[agentName] += n
 	return c
 }
+
+const reasonError = "Error"

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"time"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -40,7 +41,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		return "", nil
 	}
 	if old == nil {
-		return "", d.checkNeeds(r, unit, nil)
+		return "", d.checkNeeds(ctx, r, unit, nil)
 	}
 	was, now := *d.status(old), *d.status(unit)
 	was.Phase, now.Phase = cmp.Or(was.Phase, agent.Waiting), cmp.Or(now.Phase, agent.Waiting)
@@ -48,7 +49,14 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		was.EndedAt, was.AgentLost = now.EndedAt, now.AgentLost // see complete
 	}
 	was.AvailableAt = now.AvailableAt // see strategy
-	if now.Keelson == nil {           // a conversion that was written before the field existed drops it
+	if timeoutOf(&now) != timeoutOf(&was) && holds(&now) {
+		if needs, _ := d.needs(unit); timeoutOf(&now) == max(0, needs.Timeout) { // see applyNeeds
+			setTimeout(&was, needs.Timeout)
+			omitIfEmpty(&was)
+		}
+	}
+	// A conversion that was written before the field existed drops it. That is harmless unless it has terms that still apply.
+	if now.Keelson == nil && (was.Ended() || sameTerms(&was, &now)) {
 		was.Keelson = nil
 	}
 	// A running unit may change Ready together with its own fields. The agent's other reports must get through.
@@ -58,7 +66,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		return "the unit has been asked to stop or has ended, so it cannot become busy", nil
 	}
 	if equality.Semantic.DeepEqual(was, now) {
-		return "", d.checkNeeds(r, unit, old)
+		return "", d.checkNeeds(ctx, r, unit, old)
 	}
 	if id, ok := agentapi.Parse(r.User.Name, r.User.Groups); ok && r.Subresource == "status" && id.Resource == d.resource {
 		return d.guardReport(ctx, id, unit, &was, &now)
@@ -70,7 +78,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		return "the control plane maintains the fields of agent.UnitStatus, so writes and conversions must keep them; " +
 			"to evict a unit that is Bound or Running, set status.phase to Stopping", nil
 	}
-	return "", d.checkNeeds(r, unit, old)
+	return "", d.checkNeeds(ctx, r, unit, old)
 }
 
 // becomesBusyTooLate reports whether a write would give work to a unit that being busy can no longer protect.
@@ -119,6 +127,7 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		allowed = append(allowed, agent.Bound, agent.Running)
 	}
 	starts := now.Phase == agent.Running && (was.Phase != agent.Running || now.Starts != was.Starts || now.Session != was.Session)
+	adopts := adoptsExclusive(was, now)
 	switch {
 	case now.Fence != was.Fence:
 		return fmt.Sprintf("status.fence is %d, but the unit's binding is %d", now.Fence, was.Fence), nil
@@ -126,12 +135,16 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		return fmt.Sprintf("an agent may not report the phase %q of a unit that is %s", now.Phase, was.Phase), nil
 	case now.Policy != was.Policy || now.Starts < was.Starts:
 		return "an agent may not change status.policy or lower status.starts", nil
-	case !mayRun(now) && now.Session != "" || mayRun(now) && !starts && now.Session != was.Session:
+	case !d.keepsTerms(unit, was, now):
+		return "an agent may not change timeout, retries, retryAt, devices or predecessor in status.keelson", nil
+	case !mayRun(now) && now.Session != "" || mayRun(now) && !starts && !adopts && now.Session != was.Session:
 		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
-	case !starts:
+	case !starts && !adopts:
 		return "", nil
+	case !adopts && extendedOf(was).Predecessor != "":
+		return "the unit may not start until its predecessor has stopped", nil
 	}
-	if needs, _ := d.needs(unit); mustLeave(&needs, id.Name) {
+	if needs, _ := d.needs(unit); !adopts && mustLeave(&needs, id.Name) {
 		return "the unit is canceled, suspended or needs another agent", nil
 	}
 	if now.Policy.OnLost != agent.Exclusive {
@@ -148,16 +161,44 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	return "after a restore, Exclusive units wait for the agents' timeout and their namespace's longest grace period", nil
 }
 
+// adoptsExclusive reports whether a new process of an agent takes over a run, and moves it to its own session. That is no start, so it is
+// also allowed for a unit that is about to stop.
+func adoptsExclusive(was, now *agent.UnitStatus) bool {
+	continues := mayRun(was) && now.Phase == was.Phase && now.Starts == was.Starts
+	return continues && was.Session != "" && now.Session != was.Session && extendedOf(now).Process != extendedOf(was).Process
+}
+
+// keepsTerms reports whether an agent's report differs in the control plane's fields only by what extend has done to them.
+func (d *declared) keepsTerms(unit kind.Instance, was, now *agent.UnitStatus) bool {
+	want := *now
+	want.Keelson = was.Keelson
+	dropTerms(was, &want)
+	if now.Phase == agent.Stopped && backingOff(now) {
+		needs, _ := d.needs(unit)
+		if !retryDue(was, now, needs.Retry) {
+			return false
+		}
+		beginRetry(&want, needs.Retry, time.Now().Add(time.Minute)) // the clock may have been set back since
+		if now.Keelson.RetryAt.Before(want.Keelson.RetryAt) {
+			want.Keelson.RetryAt = now.Keelson.RetryAt
+		}
+	}
+	return sameTerms(&want, now)
+}
+
 // mustLeave reports whether a unit's needs make the control plane take it off an agent.
 func mustLeave(needs *agent.Needs, agentName string) bool {
 	return needs.Canceled || needs.Suspended || needs.Agent != "" && needs.Agent != agentName
 }
 
 // checkNeeds rejects invalid needs, and changes that a bound unit cannot follow. old may be nil.
-func (d *declared) checkNeeds(r *admission.Request, unit, old kind.Instance) error {
+func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, old kind.Instance) error {
 	needs, err := d.needs(unit)
 	if err == nil {
 		err = cmp.Or(d.validate(&needs), d.checkUnitGrace(&r.User, needs.Policy, unit, old))
+	}
+	if err == nil {
+		err = d.checkUnitFeatures(ctx, &r.User, &needs, unit, old)
 	}
 	if old != nil {
 		s := d.status(old)
@@ -210,7 +251,7 @@ func (d *declared) validate(n *agent.Needs) error {
 	case len(n.Secrets) > 0 && !d.Units.Namespaced:
 		return fmt.Errorf("it names Secrets, but %s have no namespace", d.Units.Plural)
 	}
-	return validateResources("requests", n.Resources)
+	return cmp.Or(validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy))
 }
 
 func validateResources(verb string, resources agent.Resources) error {

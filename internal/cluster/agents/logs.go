@@ -15,6 +15,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -37,17 +38,20 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 	}
 	log, err := d.forward(ctx, http.MethodGet, "log", &call)
 	s := d.status(call.Object)
-	if err == nil || apierrors.IsTooManyRequests(err) || !s.Ended() {
+	if err == nil || apierrors.IsTooManyRequests(err) || !s.Ended() && !unboundAfterRetry(s) {
 		return log, err
-	}
-	if s.StartedAt == nil {
-		return http.NoBody, nil
 	}
 	if saved, savedErr := d.savedLog(ctx, call.Object, options.TailBytes); saved != nil || savedErr != nil {
 		return saved, savedErr
 	}
+	if s.Ended() && s.StartedAt == nil {
+		return http.NoBody, nil
+	}
 	return nil, err
 }
+
+// unboundAfterRetry reports whether a unit has no agent, and so its log is that of its last binding, from before a retry.
+func unboundAfterRetry(s *agent.UnitStatus) bool { return s.Agent == "" && extendedOf(s).Retries > 0 }
 
 // awaitStart returns a unit once it has started or ended.
 func (d *declared) awaitStart(ctx context.Context, unit kind.Instance) (kind.Instance, error) {
@@ -121,8 +125,12 @@ func (d *declared) savedLog(ctx context.Context, unit kind.Instance, tailBytes i
 		return nil, err
 	}
 	r, err := gzip.NewReader(bytes.NewReader(kv.Value))
-	if err != nil || r.Name != d.bindingOf(unit) {
+	if err != nil {
 		return nil, err
+	}
+	earlier := unboundAfterRetry(d.status(unit)) && strings.HasPrefix(r.Name, string(unit.GetUID())+".")
+	if r.Name != d.bindingOf(unit) && !earlier {
+		return nil, nil
 	}
 	text, err := io.ReadAll(r)
 	if err != nil {

@@ -26,7 +26,12 @@ const (
 type circumstances struct {
 	deleted, canceled, suspended, evacuated, reassigned bool
 
-	keepsFailing bool // in place, and another agent has room
+	keepsFailing   bool // in place, and another agent has room
+	ignoresTimeout bool // its agent does, as after a rollback
+
+	created     time.Time
+	waitTimeout time.Duration
+	retryLimit  int32
 
 	agent  presence
 	why    string // the agent is not present
@@ -36,7 +41,7 @@ type circumstances struct {
 // holds reports whether a unit holds resources of an agent.
 func holds(s *agent.UnitStatus) bool { return s.Agent != "" && !s.Ended() }
 
-// transition returns the next status of a declared unit.
+// transition returns the next status of a declared unit. The write completes it with extend.
 func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitStatus {
 	if holds(&s) {
 		switch {
@@ -52,6 +57,8 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 			requestStop(&s, "Reassigned", "the unit needs another agent")
 		case c.agent == gone:
 			requestStop(&s, "AgentGone", c.why)
+		case c.ignoresTimeout:
+			requestStop(&s, "AgentOutdated", ignoresTimeouts(s.Agent))
 		case c.keepsFailing && !exhausted(&s):
 			requestStop(&s, "KeepsFailing", "the unit keeps failing on "+s.Agent+": "+s.Message)
 		}
@@ -67,10 +74,33 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 	} else if !s.Ended() && c.suspended {
 		s.Reason, s.Message = "Suspended", "the unit was suspended"
 	} else if !s.Ended() && s.Reason == "Suspended" {
-		s.Reason, s.Message = "", ""
+		resume(&s, c, now)
 	}
+	if s.Phase == agent.Waiting {
+		endBackoff(&s, now)
+	}
+	endWait(&s, c, now)
 	complete(&s, now)
 	return s
+}
+
+// untilDue returns how long it takes until time alone changes a status that transition has returned, or 0 for never.
+func untilDue(s *agent.UnitStatus, c circumstances, now time.Time) time.Duration {
+	if s.Phase == agent.Waiting && backingOff(s) {
+		return s.Keelson.RetryAt.Sub(now)
+	}
+	if deadline, counts := waitDeadline(s, c); counts {
+		return deadline.Sub(now)
+	}
+	return 0
+}
+
+// resume ends the suspension of a waiting unit, whose wait then counts from the beginning.
+func resume(s *agent.UnitStatus, c circumstances, now time.Time) {
+	s.Reason, s.Message, s.QueuedAt = "", "", new(metav1.NewTime(now))
+	if backingOff(s) {
+		describeRetry(s, c.retryLimit)
+	}
 }
 
 // requestStop asks a bound unit's agent to stop it. That is not needed if the agent cannot start it without a write, which would
@@ -116,6 +146,9 @@ func release(s *agent.UnitStatus, c circumstances, now time.Time) {
 		*s = agent.UnitStatus{
 			Phase: agent.Waiting, Reason: s.Reason, Message: s.Message, Starts: s.Starts,
 			QueuedAt: new(metav1.NewTime(now)), Keelson: s.Keelson,
+		}
+		if backingOff(s) {
+			describeRetry(s, c.retryLimit)
 		}
 	}
 }

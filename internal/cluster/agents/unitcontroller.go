@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -88,27 +89,40 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		return result, nil
 	}
 	s := r.status(unit)
-	needs, _ := r.needs(unit) // the scheduler reports a panic
-	c := circumstances{deleted: unit.GetDeletionTimestamp() != nil, canceled: needs.Canceled, suspended: needs.Suspended}
+	needs, needsErr := r.needs(unit) // which the scheduler reports
+	c := circumstances{
+		deleted: unit.GetDeletionTimestamp() != nil, canceled: needs.Canceled, suspended: needs.Suspended,
+		created: unit.GetCreationTimestamp().Time, waitTimeout: needs.WaitTimeout, retryLimit: needs.Retry.Limit,
+	}
 	if s.Phase == agent.Waiting && needs.Gang != "" {
 		r.lifecycle.checkGangSize(unit, &needs)
 	}
 	if holds(s) {
 		c.reassigned = needs.Agent != "" && needs.Agent != s.Agent
 		c.keepsFailing = r.shouldMove(unit, &needs)
-		if result, err = r.examine(ctx, key, s, &c); err != nil {
+		if result, err = r.examine(ctx, key, s, &needs, &c); err != nil {
 			return result, err
 		}
 	}
 	evacuated := c.evacuated
 	// A set replaces its units, within its budget. A unit that needs this agent could run nowhere else.
 	c.evacuated = evacuated && !needs.Busy && !r.inSet(unit) && needs.Agent == ""
-	next := transition(*s, c, time.Now())
+	now := time.Now()
+	next := transition(*s, c, now)
+	if holds(&next) && needsErr == nil { // in case a write has bypassed applyNeeds
+		setTimeout(&next, needs.Timeout)
+	}
+	if due := untilDue(&next, c, now); due > 0 {
+		result.RequeueAfter = min(due, cmp.Or(result.RequeueAfter, due))
+	}
 	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, r.perAgent(unit), &needs))
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 		if err == nil && next.Agent != s.Agent {
 			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, next.Message)
+		}
+		if err == nil && next.Reason == reasonWaitTimedOut && !s.Ended() {
+			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, reasonWaitTimedOut, "%s", next.Message)
 		}
 	} else if grace := unit.GetDeletionGracePeriodSeconds(); grace != nil && *grace > 0 && s.Ended() {
 		units := client.For(r.lifecycle.client, kind.Untyped(r.Units))
@@ -122,6 +136,8 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 	switch {
 	case s.Phase == agent.Failed:
 		return "it has failed: " + cmp.Or(s.Message, s.Reason)
+	case backingOff(s):
+		return fmt.Sprintf("it is in a back-off until %s: %s", s.Keelson.RetryAt.UTC().Format(time.RFC3339), s.Message)
 	case !holds(s):
 		return ""
 	case s.Phase == agent.Stopping:
@@ -134,18 +150,31 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 		return s.Agent + " is being drained, but the unit can run nowhere else"
 	case evacuated:
 		return s.Agent + " is being drained, and the unit stays until its set can spare it"
-	case s.Phase == agent.Bound && s.Reason != "" && s.StartedAt != nil:
-		return fmt.Sprintf("%s has yet to restart it; start %d ended with: %s", s.Agent, s.Starts, cmp.Or(s.Message, s.Reason))
 	case s.Phase == agent.Bound:
-		return s.Agent + " has yet to start it"
+		return awaitedStart(s)
 	case !s.Ready:
 		return fmt.Sprintf("it is not ready yet after start %d", s.Starts)
 	}
 	return ""
 }
 
+// awaitedStart returns what a unit in the phase Bound waits for.
+func awaitedStart(s *agent.UnitStatus) string {
+	switch e := extendedOf(s); {
+	case e.Prepared && e.Predecessor != "":
+		return "it is prepared, and waits until its predecessor on " + s.Agent + " has stopped"
+	case s.Reason == agentapi.Preparing:
+		return strings.TrimSuffix(s.Agent+" is preparing it: "+s.Message, ": ")
+	case s.Reason == agentapi.PrepareFailed:
+		return s.Agent + " has failed to prepare it: " + s.Message
+	case s.Reason != "" && s.StartedAt != nil:
+		return fmt.Sprintf("%s has yet to restart it; start %d ended with: %s", s.Agent, s.Starts, cmp.Or(s.Message, s.Reason))
+	}
+	return s.Agent + " has yet to start it"
+}
+
 // examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
-func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, c *circumstances,
+func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, needs *agent.Needs, c *circumstances,
 ) (controller.Result, error) {
 	verdict, err := r.lifecycle.judge(ctx, s.Agent)
 	if err != nil {
@@ -158,6 +187,7 @@ func (r *unitController) examine(ctx context.Context, key controller.Key, s *age
 	if live(lease) && boundToPredecessor(lease, s.Fence) {
 		verdict.presence, verdict.why = gone, "was replaced by another machine"
 	}
+	c.ignoresTimeout = needs.Timeout > 0 && live(lease) && !enforcesTimeouts(agentapi.StateOf(lease))
 	if c.agent = verdict.presence; c.agent != present {
 		c.why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.why)
 	}

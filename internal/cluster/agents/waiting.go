@@ -80,7 +80,8 @@ func (r *obstacleReporter) noteBinding(old, unit kind.Instance) {
 
 func (r *obstacleReporter) needsKey(unit kind.Instance) ttlcache.Key {
 	n, _ := r.needs(unit)
-	return sha256.Sum256(fmt.Appendln(nil, unit.GetNamespace(), n.Resources, n.Selector, n.Tolerates, n.Agent, n.Gang))
+	feature := newFeature(&n, &agent.Needs{})
+	return sha256.Sum256(fmt.Appendln(nil, unit.GetNamespace(), n.Resources, n.Selector, n.Tolerates, n.Agent, n.Gang, feature))
 }
 
 func (r *obstacleReporter) keyIfQueued(unit kind.Instance) []controller.Key {
@@ -91,7 +92,9 @@ func (r *obstacleReporter) keyIfQueued(unit kind.Instance) []controller.Key {
 }
 
 // queued reports whether a unit waits for the scheduler.
-func queued(s *agent.UnitStatus) bool { return s.Phase == agent.Waiting && s.Reason != "Suspended" }
+func queued(s *agent.UnitStatus) bool {
+	return s.Phase == agent.Waiting && s.Reason != "Suspended" && !backingOff(s)
+}
 
 // Reconcile implements controller.Reconciler.
 func (r *obstacleReporter) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
@@ -187,7 +190,7 @@ func (u *unitKind) whyUnbound(unit kind.Instance) string {
 		state = "has ended without a " + u.Kind.Name + ": " + cmp.Or(s.Message, string(s.Phase))
 	case s.Reason == "Suspended":
 		state = "is suspended, and has no " + u.Kind.Name + " until it is resumed"
-	case s.QueuedAt != nil:
+	case s.QueuedAt != nil && s.Reason != "" && s.Reason != reasonUnschedulable: // otherwise it was resumed
 		state = strings.TrimSuffix("has left its "+u.Kind.Name+" and waits to be placed again: "+s.Message, ": ")
 	case s.Message != "":
 		state += ": " + s.Message

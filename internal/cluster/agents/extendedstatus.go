@@ -1,0 +1,75 @@
+package agents
+
+import (
+	"reflect"
+
+	"k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+// extendedOf returns a copy of UnitStatus.Keelson, or the zero value.
+func extendedOf(s *agent.UnitStatus) agent.ExtendedStatus {
+	if s.Keelson == nil {
+		return agent.ExtendedStatus{}
+	}
+	return *s.Keelson
+}
+
+// changeExtended replaces UnitStatus.Keelson, which may be shared, by a changed copy. That is never nil, since a write that omits the
+// field keeps the stored value.
+func changeExtended(s *agent.UnitStatus, change func(*agent.ExtendedStatus)) {
+	e := extendedOf(s)
+	change(&e)
+	s.Keelson = &e
+}
+
+// omitIfEmpty gives UnitStatus.Keelson the form in which it is stored.
+func omitIfEmpty(s *agent.UnitStatus) {
+	if s.Keelson != nil && reflect.ValueOf(s.Keelson).Elem().IsZero() {
+		s.Keelson = nil
+	}
+}
+
+// termsOf returns the fields of UnitStatus.Keelson that only the control plane writes.
+func termsOf(s *agent.UnitStatus) agent.ExtendedStatus {
+	e := extendedOf(s)
+	return agent.ExtendedStatus{Timeout: e.Timeout, Retries: e.Retries, RetryAt: e.RetryAt, Devices: e.Devices, Predecessor: e.Predecessor}
+}
+
+func sameTerms(a, b *agent.UnitStatus) bool {
+	return equality.Semantic.DeepEqual(termsOf(a), termsOf(b))
+}
+
+// dropTerms removes what no longer applies after a write that ends or unbinds a unit. An ended unit keeps its devices as a record.
+func dropTerms(was, now *agent.UnitStatus) {
+	ends, unbinds := now.Ended() && !was.Ended(), was.Agent != "" && now.Agent == ""
+	if !ends && !unbinds {
+		return
+	}
+	changeExtended(now, func(e *agent.ExtendedStatus) {
+		e.Timeout, e.Predecessor, e.Prepared = nil, "", false
+		if ends {
+			e.RetryAt = nil
+		}
+		if unbinds {
+			e.Devices = nil
+		}
+	})
+}
+
+// applyNeeds completes the status of a bound unit in any write, so that following its needs costs no write of its own. needs returns
+// those of the unit as it is written.
+func (d *declared) applyNeeds(was, now *agent.UnitStatus, needs func() (agent.Needs, error)) {
+	if !holds(was) || now.Agent == "" || now.Phase == agent.Succeeded {
+		return
+	}
+	current, err := needs()
+	if err != nil { // guard and the scheduler report it
+		return
+	}
+	d.retryIfDue(was, now, current.Retry)
+	if holds(now) {
+		setTimeout(now, current.Timeout)
+	}
+}
