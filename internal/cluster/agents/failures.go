@@ -195,5 +195,3 @@ func (c failureCounts) add(agentName string, n int) failureCounts {
 	c[agentName] += n
 	return c
 }
-
-const reasonError = "Error"

@@ -30,7 +30,7 @@ func (d *declared) addSets(kinds []*kind.Kind) error {
 	if err != nil {
 		return err
 	}
-	strategy := d.withTemplateGrace(d.sets.Strategy())
+	strategy := d.withTemplateFeatures(d.withTemplateGrace(d.sets.Strategy()))
 	strategy.Required = requiredInTemplate(k, kinds[units])
 	kinds[at] = k.With(strategy)
 	addColumns(kinds, at, unitset.Columns())

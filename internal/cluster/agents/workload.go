@@ -80,6 +80,8 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 		pod.DeletionTimestamp = &pod.CreationTimestamp
 	case s.Agent == "" && needs.Suspended:
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "suspended"}}
+	case backingOff(s):
+		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "retrying"}}
 	}
 	return pod
 }
