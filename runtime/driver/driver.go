@@ -82,7 +82,8 @@ type Execer interface {
 
 // StatsReporter is an optional interface of a Task.
 type StatsReporter interface {
-	// Stats returns the CPU time that the task has used since it started, and the memory that it uses now.
+	// Stats returns the CPU time that the task has used since it started, and the memory that it uses now. It may be called
+	// after the task has ended, and then returns its last figures or an error.
 	Stats(ctx context.Context) (cpu time.Duration, memoryBytes uint64, err error)
 }
 

@@ -53,6 +53,7 @@ type containerRecord struct {
 	ExitCode   int32  `json:"exitCode,omitempty"`
 	Reason     string `json:"reason,omitempty"`
 	Message    string `json:"message,omitempty"`
+	Usage      usage  `json:"usage,omitzero"` // once it has exited
 }
 
 func (p *podRecord) container(id string) *containerRecord {

@@ -29,7 +29,7 @@ func TestSuiteWithRequiredMethodsOnly(t *testing.T) {
 func TestSuiteWithAllOptions(t *testing.T) {
 	d, config := &daemon{}, driver.Config{Addresses: netip.MustParsePrefix("127.9.0.0/24")}
 	runtimetest.Suite{
-		Program: program, Logs: true, GracefulStop: true, Exec: true, Stats: true, PodAddresses: true,
+		Program: program, Logs: true, GracefulStop: true, Exec: true, Stats: true, Usage: true, PodAddresses: true,
 		Open: func(t *testing.T) kruntime.Runtime {
 			config.Dir = t.TempDir()
 			return open(t, d, config)

@@ -37,6 +37,7 @@ type task struct {
 	stdout, stderr  *crilog.Writer
 	stopped, killed atomic.Bool
 	interrupted     atomic.Bool // by the end of its sandbox or of the runtime
+	meter           meter
 
 	alive context.Context // ends when the exit is on record, or the runtime has closed
 	end   context.CancelFunc
@@ -58,6 +59,7 @@ func (r *Runtime) newTask(ctx context.Context, record *podRecord, c *containerRe
 		t.closeLog()
 		return nil, err
 	}
+	t.meter.attach(record, t.Task)
 	t.alive, t.end = context.WithCancel(r.life)
 	return t, nil
 }
@@ -100,6 +102,9 @@ func (r *Runtime) supervise(p *pod, id string, t *task) {
 		c := next.container(id)
 		c.State, c.Starting, c.StartedAt = running, false, cmp.Or(c.StartedAt, max(time.Now().UnixNano(), c.CreatedAt))
 	})
+	if t.meter.reporter != nil {
+		r.waits.Go(func() { t.meter.run(t.alive) })
+	}
 	r.waits.Go(func() {
 		defer t.end()
 		code, err := t.Wait(r.life)
@@ -111,7 +116,11 @@ func (r *Runtime) supervise(p *pod, id string, t *task) {
 		if err != nil {
 			r.killLost(id, t)
 		}
-		r.note(p, id, stoppedEvent, func(next *podRecord) { next.container(id).exit(exitCode, reason, message) })
+		used := t.meter.sample(r.life)
+		r.note(p, id, stoppedEvent, func(next *podRecord) {
+			next.container(id).exit(exitCode, reason, message)
+			next.container(id).Usage = used
+		})
 		r.mu.Lock()
 		delete(r.tasks, id)
 		r.mu.Unlock()

@@ -31,6 +31,8 @@ type Suite struct {
 	Attach bool
 	// Stats declares that a container's CPU or memory usage is reported.
 	Stats bool
+	// Usage declares that the runtime is a runtime.Meter, and knows the usage of an exited container.
+	Usage bool
 	// Images declares that images are pulled, listed and removed.
 	Images bool
 	// Resize declares that the resources of a running container can be changed.
@@ -44,7 +46,7 @@ type Suite struct {
 	usageOptional bool // Run accepts stats without figures
 }
 
-// Run runs the [Suite] for a runtime that has /bin/sh and every capability except Reopen.
+// Run runs the [Suite] for a runtime that has /bin/sh and every capability except Reopen and Usage.
 func Run(t *testing.T, open func(t *testing.T) kruntime.Runtime) {
 	Suite{Open: open, Logs: true, GracefulStop: true, Exec: true, Attach: true, Stats: true, Images: true, Resize: true, PodAddresses: true, usageOptional: true}.Run(t)
 }
@@ -84,6 +86,7 @@ func (s Suite) Run(t *testing.T) {
 		{"Events", true, testEvents, "each change of a container's state is published in order, once it can be read"},
 		{"Images", s.Images, testImages, "an image is listed from its pull to its removal"},
 		{"Stats", s.Stats, testStats, "running containers report their usage (a driver's Task is a StatsReporter)"},
+		{"Usage", s.Usage, testUsage, "an exited container reports its usage (a driver's Stats works after Wait has returned)"},
 		{"Resize", s.Resize, testResize, "a container's status shows its updated resources"},
 		{"Recovery", s.Reopen != nil, testRecovery, "after a restart, running containers still run and can be stopped, and exited ones keep their exit codes"},
 		{"Status", true, testStatus, "the runtime reports its name and that it is ready"},
