@@ -67,6 +67,9 @@ func (r *Runtime) CreateContainer(ctx context.Context, sandboxID string, config 
 		return "", status.Errorf(codes.InvalidArgument, "container config: %v", err)
 	}
 	id := newID()
+	if cmd.Cgroup, err = r.cgroupFor(ctx, state, id, config); err != nil {
+		return "", err
+	}
 	if _, err := r.ask(ctx, s, request{Op: opCreate, Container: id, Config: encoded, Process: cmd}); err != nil {
 		return "", err
 	}
@@ -331,10 +334,13 @@ func (r *Runtime) ReopenContainerLog(ctx context.Context, id string) error {
 	return err
 }
 
-// UpdateContainerResources implements CRI: the resources are recorded and shown, and enforced by nobody.
+// UpdateContainerResources implements CRI: the resources are recorded and shown. Limits that are enforced cannot be changed.
 func (r *Runtime) UpdateContainerResources(ctx context.Context, id string, resources *runtimeapi.ContainerResources) error {
 	s, c, err := r.owner(id)
 	if err != nil {
+		return err
+	}
+	if err := r.checkResize(c, resources.GetLinux()); err != nil {
 		return err
 	}
 	config := c.config()

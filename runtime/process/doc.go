@@ -1,5 +1,5 @@
 // Package process runs pods as plain operating system processes: the container runtime that needs no root, no images
-// and no other program. It implements runtime.Runtime and runtime.Streamer.
+// and no other program. It implements runtime.Runtime, runtime.Streamer, runtime.Capable and runtime.Meter.
 //
 // # Use
 //
@@ -22,6 +22,9 @@
 // Because it outlives the agent, a new Runtime on the same Root finds all pods as they are, after Close as well as
 // after kill -9, and restarts nothing. It ends when the sandbox is removed. Root may be moved within its file system while no
 // Runtime has it open, whether pods run or not.
+//
+// The exception is a sandbox with runtime.TetherAnnotation. Its supervisor kills the containers and exits as soon as the agent dies or
+// closes the Runtime. The next Runtime finds them exited with code 137, in a sandbox that is not ready.
 //
 // A sandbox exists from the moment its record is on disk, which is before its supervisor is started. The supervisor
 // inherits a file lock; a lock that is free means that no supervisor lives. Processes are known by pid, start
@@ -71,6 +74,27 @@
 // to every process of the container. When the main process ends, however it does, so do its descendants, as in a
 // container. The sandbox calls give Config.StopGrace.
 //
+// # Limits
+//
+// With Config.EnforceLimits, a container with a CPU, memory or process limit gets a cgroup below the agent's own, with cgroup v2 or v1.
+// It holds the container from its first instruction on, and the commands that are executed in it, but not the supervisor. The container
+// gets no swap. If the kernel has killed one of its processes for lack of memory and the container fails, the reason is OOMKilled. A
+// limit that cannot be enforced fails CreateContainer with FailedPrecondition, and so does a change of limits. Limits guard against
+// accidents: a container that runs as the agent's user can leave its cgroup.
+//
+// Cgroup v1 needs root. Cgroup v2 needs Linux 5.7 and a cgroup that the agent may change. Before the first container with limits, all
+// processes of that cgroup are moved to its child keelson-agent, because it cannot both have processes and limit its children.
+//
+// Under systemd, the service or scope needs Delegate=yes, and OOMPolicy=continue to survive a container's OOM kill. With cgroup v2,
+// KillMode=process also needs DelegateSubgroup=keelson-agent, from systemd 254, or the service could not start again while containers
+// run.
+//
+// # Usage
+//
+// [Runtime.ContainerUsage] reports what a container's cgroup has counted. Its memory includes the page cache. Without a cgroup, the CPU
+// time is that of the main process and the descendants that it has waited for, and the memory is that of the largest among them, or 0
+// if that is no more than the supervisor's. With runtime.MeterAnnotation, all processes are also counted just before a stop.
+//
 // # Network
 //
 // Processes are in the host's network. On Linux each pod has an address of its own from Config.Addresses, inside
@@ -90,8 +114,8 @@
 //
 // # What it does not do
 //
-// It isolates nothing but the view of files: resources and limits are recorded and enforced by nobody (there are no
-// cgroups), so nothing is ever reported as OOMKilled, and seccomp, capabilities and privileged mean nothing. Users
+// It isolates nothing but the view of files: without Config.EnforceLimits, limits are only recorded and nothing is
+// reported as OOMKilled. Requests, seccomp, capabilities and privileged mean nothing. Users
 // other than the agent's are possible only for root; otherwise runAsUser is ignored, and containers run as the
 // agent's user. Nor do sysctls, seLinuxOptions, appArmorProfile, procMount, mountPropagation, hostIPC, hostPID and shareProcessNamespace change
 // anything: processes of a pod see each other where it has a pid namespace, and everybody's where it has none. Probing a pod's processes from another pod is not prevented. Checkpoints are refused. On darwin there

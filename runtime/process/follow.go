@@ -115,10 +115,16 @@ func (r *Runtime) bury(s *sandbox) {
 			continue
 		}
 		killLeftover(c.Process)
+		if tethered(s.config) {
+			new(host).killAll(c.ID, nil, false)
+		}
 		changed = true
 		c.State, c.FinishedAt = runtimeapi.ContainerState_CONTAINER_EXITED, time.Now().UnixNano()
 		c.ExitCode, c.Reason, c.Message = 137, "Error", "the supervisor of the sandbox ended, and its processes with it"
+		c.recordUsage(c.Cgroup.Usage())
 	}
+	r.removeCgroups(state)
+	r.cutTether(s)
 	if changed {
 		r.log.Warn("a supervisor ended while containers ran", zap.String("sandbox", s.id), zap.String("pod", sandboxName(s.config.Metadata)))
 		state.Revision++

@@ -4,6 +4,8 @@ import (
 	"os"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 )
 
 // launch says what process to start and what it finds around it.
@@ -21,6 +23,7 @@ type launch struct {
 
 	Credential *credential
 	NoNewPrivs bool
+	Cgroup     *cgroup.Group // nil means that of the supervisor
 }
 
 // credential is who the process runs as; nil means who the supervisor runs as.
@@ -39,6 +42,17 @@ type launched struct {
 	done chan struct{}
 	code int
 	cpu  uint64 // nanoseconds, with the descendants it waited for
+
+	peakMemory int64 // bytes, of the largest of those processes; 0 if unknown
+}
+
+func (p *launched) exited() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // launchError says that the command could not be executed, in contrast to a fault of ours.

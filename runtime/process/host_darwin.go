@@ -72,6 +72,7 @@ func (h *host) start(l *launch) (*launched, error) {
 			p.code = ws.ExitStatus()
 		}
 		p.cpu = uint64(ru.Utime.Nano() + ru.Stime.Nano())
+		p.peakMemory = ru.Maxrss
 		close(p.done)
 	}()
 	return p, nil

@@ -125,8 +125,7 @@ func newHost(dir string, i isolation, own bool, hostname string) (*host, error) 
 func (h *host) start(l *launch) (*launched, error) {
 	p := &launched{done: make(chan struct{})}
 	started := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
+	go onOwnThread(l.Cgroup == nil, func() {
 		release := func() {}
 		if h.output != nil && l.Join == nil {
 			release = h.output.add(l.Files[1], l.Files[2])
@@ -137,6 +136,7 @@ func (h *host) start(l *launch) (*launched, error) {
 			release()
 			return
 		}
+		inherited := ownPeakMemory()
 		var ws unix.WaitStatus
 		var ru unix.Rusage
 		for {
@@ -158,8 +158,11 @@ func (h *host) start(l *launch) (*launched, error) {
 			p.code = ws.ExitStatus()
 		}
 		p.cpu = uint64(ru.Utime.Nano() + ru.Stime.Nano())
+		if peak := int64(ru.Maxrss) << 10; peak > inherited { //nolint:unconvert // it has 32 bits on some architectures
+			p.peakMemory = peak
+		}
 		close(p.done)
-	}()
+	})
 	if err := <-started; err != nil {
 		if p.nsFile != nil && l.Join == nil {
 			p.nsFile.Close()
@@ -169,7 +172,29 @@ func (h *host) start(l *launch) (*launched, error) {
 	return p, nil
 }
 
+// onOwnThread runs f on a locked thread, which ends with it. That is not the main thread unless mainAllowed is set.
+func onOwnThread(mainAllowed bool, f func()) {
+	runtime.LockOSThread()
+	if mainAllowed || unix.Gettid() != os.Getpid() {
+		f()
+		return
+	}
+	defer runtime.UnlockOSThread()
+	locked := make(chan struct{})
+	go func() {
+		runtime.LockOSThread()
+		close(locked)
+		f()
+	}()
+	<-locked
+}
+
 func (h *host) startOnThread(l *launch, p *launched) error {
+	entrance, err := l.Cgroup.Open()
+	if err != nil {
+		return fmt.Errorf("open the container's cgroup: %w", err)
+	}
+	defer entrance.Close()
 	if err := unix.Unshare(unix.CLONE_FS); err != nil {
 		return fmt.Errorf("give the thread its own root, directory and umask: %w", err)
 	}
@@ -227,9 +252,16 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 		}
 	}
 	h.mu.Lock()
-	pid, err := syscall.ForkExec(path, l.Args, attr)
+	var pid int
+	err = entrance.Enter(attr.Sys, func() (err error) {
+		pid, err = syscall.ForkExec(path, l.Args, attr)
+		return err
+	})
 	if err == nil {
 		h.ours[pid] = true
+	} else if pid > 0 {
+		_ = syscall.Kill(pid, syscall.SIGKILL)
+		collect(pid)
 	}
 	h.mu.Unlock()
 	runtime.KeepAlive(l.Files)

@@ -37,7 +37,7 @@ func collectEnded(processID)                            {}
 func alive(processID) bool                              { return false }
 func killLeftover(processID)                            {}
 
-func spawn(string, string, isolation, *os.File) error { return errors.ErrUnsupported }
+func spawn(string, string, isolation, *os.File, *os.File) error { return errors.ErrUnsupported }
 
 func stopSignal(runtimeapi.Signal) syscall.Signal { return syscall.SIGTERM }
 

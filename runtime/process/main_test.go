@@ -23,6 +23,9 @@ func TestMain(m *testing.M) {
 	if addr := os.Getenv(echoEnv); addr != "" {
 		echo(addr)
 	}
+	if config := os.Getenv(unitAgentEnv); config != "" {
+		runUnitAgent(config)
+	}
 	if root := os.Getenv(agentEnv); root != "" {
 		runAgent(root)
 	}

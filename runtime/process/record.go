@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 )
 
 // The files of a sandbox, in its directory Root/pods/ID.
@@ -53,6 +55,7 @@ type podState struct {
 	Supervisor processID        `json:"supervisor"`
 	Isolation  isolation        `json:"isolation"`
 	Stopped    bool             `json:"stopped,omitempty"`
+	Cgroups    bool             `json:"cgroups,omitempty"` // the supervisor knows command.Cgroup, which earlier releases ignore
 	Containers []containerState `json:"containers,omitempty"`
 }
 
@@ -67,7 +70,9 @@ type containerState struct {
 	Reason     string                    `json:"reason,omitempty"`
 	Message    string                    `json:"message,omitempty"`
 	Process    processID                 `json:"process"`
-	CPU        uint64                    `json:"cpu,omitempty"` // nanoseconds, of the ended process and what it waited for
+	CPU        uint64                    `json:"cpu,omitempty"`        // nanoseconds, of the ended process and what it waited for
+	PeakMemory int64                     `json:"peakMemory,omitempty"` // bytes, once it has exited
+	Cgroup     *cgroup.Group             `json:"cgroup,omitempty"`
 }
 
 func (s *podState) clone() *podState {

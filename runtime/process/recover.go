@@ -144,6 +144,7 @@ func (r *Runtime) discard(dir string) error {
 	for _, c := range state.Containers {
 		killLeftover(c.Process)
 	}
+	r.removeCgroups(state)
 	for {
 		if running, err := supervised(dir); err != nil {
 			return err

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/internal/addresspool"
+	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 )
 
 const (
@@ -44,6 +45,8 @@ type Runtime struct {
 	images    *images
 	feed      kruntime.Feed
 
+	delegation cgroup.Delegation
+
 	mu        sync.Mutex
 	closed    bool
 	levels    []isolation // what is still worth trying, best first
@@ -51,6 +54,7 @@ type Runtime struct {
 	sandboxes map[string]*sandbox
 	names     map[string]string // metadata of sandboxes and containers in use, to their ids
 	local     map[string]*supervisor
+	tethers   map[*sandbox]*os.File
 
 	closing chan struct{} // closed by Close
 	wait    sync.WaitGroup
@@ -59,6 +63,8 @@ type Runtime struct {
 var (
 	_ kruntime.Runtime  = (*Runtime)(nil)
 	_ kruntime.Streamer = (*Runtime)(nil)
+	_ kruntime.Capable  = (*Runtime)(nil)
+	_ kruntime.Meter    = (*Runtime)(nil)
 )
 
 // Why a supervisor could not be started: what this machine forbids is remembered, what only took too long is not.
@@ -120,7 +126,7 @@ func New(config Config) (*Runtime, error) {
 	r := &Runtime{
 		config: config, log: config.Logger, addresses: pool, lock: lock, levels: isolations(), inherited: inheritedEnv(),
 		sandboxes: map[string]*sandbox{}, names: map[string]string{}, local: map[string]*supervisor{},
-		closing: make(chan struct{}),
+		tethers: map[*sandbox]*os.File{}, closing: make(chan struct{}),
 	}
 	if config.NoNamespaces || r.inProcess() {
 		r.levels = []isolation{{}}
@@ -135,7 +141,8 @@ func New(config Config) (*Runtime, error) {
 
 func (r *Runtime) inProcess() bool { return r.config.InProcess || !mainCalled() }
 
-// Close lets go of all pods. Those supervised in this process are stopped first, with Config.StopGrace.
+// Close lets go of all pods. Those supervised in this process are stopped first, with Config.StopGrace. Those with
+// runtime.TetherAnnotation are killed.
 func (r *Runtime) Close(ctx context.Context) error {
 	r.mu.Lock()
 	if r.closed {
@@ -159,17 +166,22 @@ func (r *Runtime) Close(ctx context.Context) error {
 	var ending sync.WaitGroup
 	for _, s := range local {
 		ending.Go(func() {
-			s.end()
+			if tethered(s.config) {
+				s.abort()
+			} else {
+				s.end()
+			}
 			s.wait.Wait()
 		})
 	}
+	err := r.cutTethers(ctx)
 	ending.Wait()
 	r.feed.Close()
 	for _, l := range links {
 		l.conn.close()
 	}
 	r.wait.Wait()
-	return r.lock.Close()
+	return errors.Join(err, r.lock.Close())
 }
 
 func (r *Runtime) isClosed() bool {
@@ -213,7 +225,7 @@ func (r *Runtime) Status(ctx context.Context, verbose bool) (*runtimeapi.StatusR
 	return out, nil
 }
 
-// RuntimeConfig implements CRI. There are no cgroups, so there is no driver for them to agree on.
+// RuntimeConfig implements CRI. It names no cgroup driver, so the kubelet creates no cgroups.
 func (r *Runtime) RuntimeConfig(ctx context.Context) (*runtimeapi.RuntimeConfigResponse, error) {
 	return &runtimeapi.RuntimeConfigResponse{}, nil
 }

@@ -194,6 +194,7 @@ func (r *Runtime) createSandbox(ctx context.Context, id string, config *runtimea
 		return nil, status.Errorf(codes.Internal, "sandbox record: %v", err)
 	}
 	if err := r.supervise(s); err != nil {
+		r.cutTether(s)
 		return nil, status.Errorf(codes.Internal, "supervise sandbox: %v", err)
 	}
 	// From here on the sandbox exists. A context that has ended does not undo it: a list shows it.
@@ -201,6 +202,7 @@ func (r *Runtime) createSandbox(ctx context.Context, id string, config *runtimea
 	defer cancel()
 	l, state, err := connect(connectCtx, dir)
 	if err != nil {
+		r.cutTether(s)
 		return nil, status.Errorf(codes.Internal, "reach the new supervisor: %v", err)
 	}
 	r.mu.Lock()
@@ -240,12 +242,17 @@ func (r *Runtime) supervise(s *sandbox) error {
 		return errors.New("somebody supervises it already")
 	}
 	defer lock.Close()
+	tether, err := r.newTether(s)
+	if err != nil {
+		return err
+	}
+	defer tether.Close()
 	name := s.config.GetMetadata().GetNamespace() + "/" + s.config.GetMetadata().GetName()
 	r.mu.Lock()
 	levels := r.levels
 	r.mu.Unlock()
 	for n, level := range levels {
-		err := spawn(s.dir, name, level, lock)
+		err := spawn(s.dir, name, level, lock, tether)
 		switch {
 		case err == nil:
 			return nil
@@ -375,7 +382,7 @@ func (s *sandbox) phase() runtimeapi.PodSandboxState {
 	return runtimeapi.PodSandboxState_SANDBOX_NOTREADY
 }
 
-// UpdatePodSandboxResources implements CRI. Nothing limits a plain process, so nothing is to be done.
+// UpdatePodSandboxResources implements CRI. A sandbox has no limits of its own, so nothing is to be done.
 func (r *Runtime) UpdatePodSandboxResources(ctx context.Context, q *runtimeapi.UpdatePodSandboxResourcesRequest) (*runtimeapi.UpdatePodSandboxResourcesResponse, error) {
 	if _, err := r.find(q.GetPodSandboxId()); err != nil {
 		return nil, err

@@ -55,12 +55,13 @@ type readiness struct {
 	Port  bool   `json:"port,omitempty"` // a port of the node can't be had, whatever the isolation
 }
 
-// supervise is the supervisor's main. Descriptor 3 is the lock, 4 the pipe for readiness; the working directory is the
+// supervise is the supervisor's main. Descriptor 3 is the lock, 4 the pipe for readiness, 5 the tether if any; the working directory is the
 // sandbox's, and the only name it has for it: the directory may be moved while the pod runs.
 func supervise() int {
 	lock, ready := os.NewFile(3, "lock"), os.NewFile(4, "ready")
 	syscall.CloseOnExec(3)
 	syscall.CloseOnExec(4)
+	syscall.CloseOnExec(5)
 	var i isolation
 	err := json.Unmarshal([]byte(os.Getenv(isolationEnv)), &i)
 	// Caught and dropped, not ignored: what is ignored would stay so in the containers.
@@ -83,6 +84,9 @@ func supervise() int {
 	ready.Close()
 	if err != nil {
 		return 1
+	}
+	if tethered(s.config) {
+		go s.watchTether(os.NewFile(5, "tether"))
 	}
 	go func() {
 		<-term
@@ -110,8 +114,8 @@ func lockDir(dir string) (*os.File, bool, error) {
 	return nil, false, &os.PathError{Op: "lock", Path: dir, Err: err}
 }
 
-// spawn starts a supervisor process and waits until it is ready. The lock passes to it.
-func spawn(dir, name string, i isolation, lock *os.File) error {
+// spawn starts a supervisor process and waits until it is ready. The lock passes to it, and so does the tether unless it is nil.
+func spawn(dir, name string, i isolation, lock, tether *os.File) error {
 	path, err := supervisorPath()
 	if err != nil {
 		return err
@@ -139,6 +143,9 @@ func spawn(dir, name string, i isolation, lock *os.File) error {
 		Stderr:      stderr,
 		ExtraFiles:  []*os.File{lock, w},
 		SysProcAttr: supervisorAttr(i),
+	}
+	if tether != nil {
+		cmd.ExtraFiles = append(cmd.ExtraFiles, tether)
 	}
 	if v, ok := os.LookupEnv("GOCOVERDIR"); ok {
 		cmd.Env = append(cmd.Env, "GOCOVERDIR="+v)

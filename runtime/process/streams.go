@@ -42,7 +42,8 @@ func (s *supervisor) runExec(conn *frameConn, q request, c *container) (int, err
 		return 0, status.Error(codes.Internal, err.Error())
 	}
 	p, err := s.host.start(&launch{Container: c.id, Args: q.Command, Env: c.command.Env, Dir: c.command.Dir, Files: stdio.theirs,
-		TTY: q.TTY, Join: main, Credential: c.command.Credential, NoNewPrivs: c.config.GetLinux().GetSecurityContext().GetNoNewPrivs()})
+		TTY: q.TTY, Join: main, Credential: c.command.Credential, NoNewPrivs: c.config.GetLinux().GetSecurityContext().GetNoNewPrivs(),
+		Cgroup: c.command.Cgroup})
 	stdio.closeTheirs()
 	if err != nil {
 		stdio.closeOurs()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 	"github.com/keelson-dev/keelson/runtime/internal/crilog"
 )
 
@@ -32,6 +33,8 @@ type command struct {
 	// LogPath is below LogDirectory.
 	LogPath      string `json:"logPath,omitempty"`
 	LogDirectory string `json:"logDirectory,omitempty"`
+	// Cgroup enforces the limits. It is nil if there are none to enforce.
+	Cgroup *cgroup.Group `json:"cgroup,omitempty"`
 }
 
 type mount struct {
@@ -58,6 +61,9 @@ type container struct {
 	stdin    *os.File
 	readers  map[*tap]struct{} // attached
 	finished bool
+
+	sampled          usage // the most that was seen before a signal
+	survivedOOMKills int64 // those before the first request to stop
 }
 
 func newContainer(s *supervisor, q request) (*container, error) {
@@ -105,6 +111,7 @@ func (c *container) start() error {
 		return nil
 	}
 	message := err.Error()
+	_ = c.command.Cgroup.Remove() // the agent tries again when the sandbox is removed
 	c.mu.Lock()
 	c.finished = true
 	c.mu.Unlock()
@@ -126,6 +133,11 @@ func (c *container) start() error {
 }
 
 func (c *container) launch() error {
+	if c.command.Cgroup != nil {
+		if err := c.command.Cgroup.Create(); err != nil { // again: systemd removes empty cgroups when the agent's service stops
+			return err
+		}
+	}
 	log, err := crilog.Open(c.command.LogDirectory, c.command.LogPath)
 	if err != nil {
 		return err
@@ -139,7 +151,7 @@ func (c *container) launch() error {
 	p, err := c.s.host.start(&launch{
 		Container: c.id, Args: c.command.Args, Env: c.command.Env, Dir: c.command.Dir, Files: io.theirs, TTY: c.config.Tty,
 		Mounts: c.command.criMounts(), ReadonlyRoot: security.GetReadonlyRootfs(),
-		Credential: c.command.Credential, NoNewPrivs: security.GetNoNewPrivs(),
+		Credential: c.command.Credential, NoNewPrivs: security.GetNoNewPrivs(), Cgroup: c.command.Cgroup,
 	})
 	io.closeTheirs()
 	if err != nil {
@@ -178,7 +190,10 @@ func (c *container) watch(p *launched, io *stdio, log *crilog.File) {
 	}
 	<-p.done
 	finished := time.Now()
+	c.command.Cgroup.Kill()
 	c.s.host.killAll(c.id, p, false)
+	used := c.finalUsage(p)
+	_ = c.command.Cgroup.Remove() // the agent tries again when the sandbox is removed
 	drained := make(chan struct{})
 	go func() {
 		copying.Wait()
@@ -205,10 +220,13 @@ func (c *container) watch(p *launched, io *stdio, log *crilog.File) {
 	c.mu.Unlock()
 	c.s.change(c.id, func(state *containerState) {
 		state.State, state.FinishedAt = runtimeapi.ContainerState_CONTAINER_EXITED, finished.UnixNano()
-		state.ExitCode, state.CPU, state.Reason = int32(p.code), p.cpu, "Error"
+		state.ExitCode, state.Reason = int32(p.code), "Error"
 		if p.code == 0 {
 			state.Reason = "Completed"
+		} else if c.s.aborted {
+			state.Message = "the container was killed because its agent had stopped"
 		}
+		state.recordUsage(used)
 	})
 	close(c.exited)
 	c.endTaps()
@@ -217,6 +235,7 @@ func (c *container) watch(p *launched, io *stdio, log *crilog.File) {
 // stop sends the stop signal and returns when the container has ended, by force when the grace is over. Of concurrent
 // stops the shortest grace counts.
 func (c *container) stop(grace time.Duration) {
+	oomKills := c.command.Cgroup.Usage().OOMKills
 	c.mu.Lock()
 	p := c.process
 	if p == nil || c.finished {
@@ -224,16 +243,24 @@ func (c *container) stop(grace time.Duration) {
 		return
 	}
 	first := c.kill == nil
+	if first && !p.exited() {
+		c.survivedOOMKills = oomKills
+	}
 	deadline := time.Now().Add(max(grace, 0))
 	if first || deadline.Before(c.killAt) {
 		if c.kill != nil {
 			c.kill.Stop()
 		}
 		c.killAt = deadline
-		c.kill = time.AfterFunc(max(grace, 0), func() { c.s.host.killAll(c.id, p, false) })
+		c.kill = time.AfterFunc(max(grace, 0), func() {
+			c.sample(p)
+			c.command.Cgroup.Kill()
+			c.s.host.killAll(c.id, p, false)
+		})
 	}
 	c.mu.Unlock()
 	if first && grace > 0 {
+		c.sample(p)
 		c.s.host.signal(p, stopSignal(c.config.StopSignal))
 	}
 	<-c.exited
@@ -245,6 +272,9 @@ func (c *container) remove() error {
 	<-c.ops
 	defer func() { c.ops <- struct{}{} }()
 	c.stop(0) // it was being started
+	if err := c.command.Cgroup.Remove(); err != nil {
+		return status.Errorf(codes.Internal, "remove the cgroup of container %q: %v", c.id, err)
+	}
 	c.s.mu.Lock()
 	delete(c.s.containers, c.id)
 	c.s.mu.Unlock()

@@ -36,6 +36,7 @@ type supervisor struct {
 	watchers   map[*frameConn]chan struct{}
 	conns      map[*frameConn]struct{}
 	stopping   bool // nothing is created or started any more
+	aborted    bool // the tether was cut
 	ending     bool // no connection is served any more
 
 	saving chan struct{} // one token: held while the state file is written
@@ -78,7 +79,7 @@ func newSupervisor(dir string, i isolation, own bool) (_ *supervisor, err error)
 			}
 		}()
 	}
-	s.state = podState{Version: recordVersion, Isolation: i, Supervisor: s.self()}
+	s.state = podState{Version: recordVersion, Isolation: i, Supervisor: s.self(), Cgroups: true}
 	if err := s.commit(func(*podState) {}); err != nil {
 		return nil, err
 	}
@@ -336,10 +337,14 @@ func (s *supervisor) create(q request) error {
 		return status.Errorf(codes.AlreadyExists, "container %s, attempt %d, exists with id %s",
 			c.config.Metadata.GetName(), c.config.Metadata.GetAttempt(), taken)
 	}
-	return s.commit(func(state *podState) {
-		state.Containers = append(slices.Clone(state.Containers), containerState{ID: c.id, Config: q.Config,
+	err = s.commit(func(state *podState) {
+		state.Containers = append(slices.Clone(state.Containers), containerState{ID: c.id, Config: q.Config, Cgroup: c.command.Cgroup,
 			State: runtimeapi.ContainerState_CONTAINER_CREATED, CreatedAt: time.Now().UnixNano()})
 	})
+	if err != nil {
+		return err
+	}
+	return c.createCgroup()
 }
 
 func (s *supervisor) all() []*container {
@@ -364,6 +369,7 @@ func (s *supervisor) stopAll() {
 			c.stop(grace)
 			<-c.ops // one that was being started runs now
 			c.stop(grace)
+			_ = c.command.Cgroup.Remove() // it was never started; the agent tries again when the sandbox is removed
 			c.ops <- struct{}{}
 		})
 	}

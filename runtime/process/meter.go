@@ -1,0 +1,72 @@
+package process
+
+import (
+	"context"
+	"time"
+
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	kruntime "github.com/keelson-dev/keelson/runtime"
+	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
+)
+
+// ContainerUsage implements runtime.Meter. The figures are those of the container's cgroup if it has one. Otherwise they are lower
+// bounds: see "Usage" in the package's documentation.
+func (r *Runtime) ContainerUsage(ctx context.Context, id string) (cpu time.Duration, peakMemoryBytes int64, err error) {
+	s, c, err := r.owner(id)
+	if err != nil {
+		return 0, 0, err
+	}
+	live := c.Cgroup.Usage()
+	if c.State == runtimeapi.ContainerState_CONTAINER_RUNNING && live.PeakMemory == 0 {
+		all, err := r.usages(ctx, s)
+		if err != nil {
+			return 0, 0, err
+		}
+		live.CPU, live.PeakMemory = max(live.CPU, time.Duration(all[id].CPU)), int64(all[id].RSS)
+		if _, c, err = r.owner(id); err != nil { // it may have exited meanwhile
+			return 0, 0, err
+		}
+	}
+	return max(live.CPU, time.Duration(c.CPU)), max(live.PeakMemory, c.PeakMemory), nil
+}
+
+func metered(config *runtimeapi.PodSandboxConfig) bool {
+	return config.Annotations[kruntime.MeterAnnotation] == "true"
+}
+
+// sample notes the usage of a container that is about to get a signal. The resource usage of its main process will lack that of the
+// children that it does not live to wait for.
+func (c *container) sample(main *launched) {
+	if !metered(c.s.config) {
+		return
+	}
+	now := c.s.host.usage(c.id, main)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sampled.CPU, c.sampled.RSS = max(c.sampled.CPU, now.CPU), max(c.sampled.RSS, now.RSS)
+}
+
+// finalUsage returns what a container has used, once its processes are gone. OOMKills omits those from before a request to stop,
+// which were not the cause of the exit.
+func (c *container) finalUsage(main *launched) cgroup.Usage {
+	u := c.command.Cgroup.Usage()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if u.CPU == 0 {
+		u.CPU = time.Duration(max(main.cpu, c.sampled.CPU))
+	}
+	if u.PeakMemory == 0 {
+		u.PeakMemory = max(main.peakMemory, int64(c.sampled.RSS))
+	}
+	u.OOMKills -= c.survivedOOMKills
+	return u
+}
+
+// recordUsage completes the state of a container whose exit code and reason are set.
+func (c *containerState) recordUsage(u cgroup.Usage) {
+	c.CPU, c.PeakMemory = uint64(u.CPU), u.PeakMemory
+	if u.OOMKills > 0 && c.ExitCode != 0 {
+		c.Reason = reasonOOMKilled
+	}
+}

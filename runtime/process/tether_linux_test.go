@@ -1,0 +1,125 @@
+package process_test
+
+import (
+	"bufio"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/runtime/process"
+)
+
+// stubborn ignores SIGTERM, and has a child in another session.
+const stubborn = `trap '' TERM; setsid sh -c 'echo ready; exec sleep 1000' & sleep 1000`
+
+// startInAgent runs the unit in an agent of its own, and returns once the script has printed "ready".
+func (u *unit) startInAgent(t *testing.T) (a *agent, p *pod, id string) {
+	t.Helper()
+	u.Config.Root, u.Logs = filepath.Join(t.TempDir(), "root"), t.TempDir()
+	encoded, err := json.Marshal(u)
+	require.NoError(t, err)
+	cmd := exec.CommandContext(t.Context(), "/proc/self/exe")
+	cmd.Env, cmd.Stderr = append(os.Environ(), unitAgentEnv+"="+string(encoded)), os.Stderr
+	out, err := cmd.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	a = &agent{t: t, cmd: cmd, out: bufio.NewScanner(out)}
+	sandbox, id := a.next()
+	p = &pod{T: t, id: sandbox, logs: u.Logs}
+	p.awaitLog("ready")
+	return a, p, id
+}
+
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
+		require.True(t, time.Now().Before(deadline), "waited in vain for %s", what)
+	}
+}
+
+func (p *pod) awaitLog(text string) {
+	p.Helper()
+	eventually(p.T, text+" in the log", func() bool { return strings.Contains(p.log("c"), text) })
+}
+
+// processesOf counts the living processes of a container.
+func processesOf(id string) (n int) {
+	files, _ := filepath.Glob("/proc/[0-9]*/environ")
+	for _, file := range files {
+		if env, _ := os.ReadFile(file); strings.Contains(string(env), "KEELSON_CONTAINER="+id) {
+			n++
+		}
+	}
+	return n
+}
+
+func TestTetherOfAKilledAgent(t *testing.T) {
+	for _, mode := range []string{"supervised", "no namespaces"} {
+		t.Run(mode, func(t *testing.T) {
+			u := unit{Config: modes[mode], Script: stubborn, Tethered: true}
+			u.Config.StopGrace = time.Hour
+			a, p, id := u.startInAgent(t)
+			require.Positive(t, processesOf(id))
+			a.kill()
+			eventually(t, "the supervisor to exit", func() bool { return supervisors(u.Config.Root) == 0 })
+			require.Zero(t, processesOf(id))
+
+			p.r = open(t, u.Config)
+			status := p.exit(id)
+			require.EqualValues(t, 137, status.ExitCode)
+			require.Contains(t, status.Message, "its agent had stopped")
+			sandbox, err := p.r.PodSandboxStatus(t.Context(), p.id, false)
+			require.NoError(t, err)
+			require.Equal(t, runtimeapi.PodSandboxState_SANDBOX_NOTREADY, sandbox.Status.State)
+		})
+	}
+}
+
+// Without a supervisor, only the main process dies with the agent. The next runtime kills the rest.
+func TestTetherInProcess(t *testing.T) {
+	u := unit{Config: modes["in process"], Script: stubborn, Tethered: true}
+	a, _, id := u.startInAgent(t)
+	a.kill()
+	require.False(t, open(t, u.Config).Capabilities().Tethers)
+	require.Zero(t, processesOf(id))
+}
+
+func TestTetherOfAClosedRuntime(t *testing.T) {
+	for name, config := range modes {
+		t.Run(name, func(t *testing.T) {
+			config.Root, config.StopGrace = filepath.Join(t.TempDir(), "root"), time.Hour
+			r := open(t, config)
+			p, tethered := unit{Script: stubborn, Tethered: true}.start(t, r)
+			_, free := unit{Script: "exec sleep 1000"}.start(t, r)
+			p.awaitLog("ready")
+			outlives := r.Capabilities().Outlives
+			require.NoError(t, r.Close(t.Context()))
+			require.Zero(t, processesOf(tethered))
+			require.Equal(t, outlives, processesOf(free) == 1)
+
+			p.r = open(t, config)
+			require.EqualValues(t, 137, p.exit(tethered).ExitCode)
+		})
+	}
+}
+
+// A shell that is killed has not waited for its child, whose usage is therefore not part of its own.
+func TestUsageOfAKilledShell(t *testing.T) {
+	p, id := unit{Script: "(while :; do :; done); true"}.start(t, open(t, process.Config{}))
+	var running time.Duration
+	eventually(t, "some CPU time", func() bool {
+		running, _ = p.usage(id)
+		return running >= 100*time.Millisecond
+	})
+	require.NoError(t, p.r.StopContainer(t.Context(), id, 0))
+	cpu, memory := p.usage(id)
+	require.GreaterOrEqual(t, cpu, running)
+	require.Positive(t, memory)
+}
