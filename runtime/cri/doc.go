@@ -27,6 +27,16 @@
 // A node agent looks after the machine of such a runtime: it removes unused images and ends pods when memory or disk run short. Config.SharedMachine
 // keeps it from that.
 //
+// # Limits and usage
+//
+// A sandbox with runtime.MeterAnnotation and no cgroup parent gets a parent of its own, below /keelson-units or, with the systemd driver,
+// keelson_units.slice. It outlasts the container, so that [Runtime.ContainerUsage] works after the exit, and is removed with the sandbox.
+// Its figures include the few megabytes and milliseconds that runc needs. With cgroup v1 the parent also holds the process limit,
+// against which the threads of runc count while it starts a process.
+//
+// That needs root and the host's /sys/fs/cgroup, and busctl with the systemd driver. Without them the usage is unknown, and with cgroup
+// v1 a process limit fails CreateContainer with FailedPrecondition.
+//
 // # Concurrency and ownership
 //
 // A Runtime may be used from any goroutine. Close ends its connections and every call that is under way.

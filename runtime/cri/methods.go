@@ -7,6 +7,7 @@ import (
 	"time"
 
 	kruntime "github.com/keelson-dev/keelson/runtime"
+	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -35,6 +36,13 @@ func (r *Runtime) UpdateRuntimeConfig(ctx context.Context, config *runtimeapi.Ru
 
 // RunPodSandbox implements CRI.
 func (r *Runtime) RunPodSandbox(ctx context.Context, config *runtimeapi.PodSandboxConfig, handler string) (string, error) {
+	if needsParent(config) {
+		return r.runMetered(ctx, config, handler)
+	}
+	return r.runSandbox(ctx, config, handler)
+}
+
+func (r *Runtime) runSandbox(ctx context.Context, config *runtimeapi.PodSandboxConfig, handler string) (string, error) {
 	answer, err := call(ctx, r, "RunPodSandbox", 2*r.config.CallTimeout, r.rt.RunPodSandbox, &runtimeapi.RunPodSandboxRequest{Config: config, RuntimeHandler: handler})
 	return answer.GetPodSandboxId(), err
 }
@@ -50,6 +58,13 @@ func (r *Runtime) StopPodSandbox(ctx context.Context, id string) error {
 
 // RemovePodSandbox implements CRI.
 func (r *Runtime) RemovePodSandbox(ctx context.Context, id string) error {
+	if parents := cgroup.Parents(r.cgroupRoot); len(parents) > 0 {
+		return r.removeWithParent(ctx, id, parents)
+	}
+	return r.removeSandbox(ctx, id)
+}
+
+func (r *Runtime) removeSandbox(ctx context.Context, id string) error {
 	_, err := call(ctx, r, "RemovePodSandbox", r.config.CallTimeout, r.rt.RemovePodSandbox, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: id})
 	return err
 }
@@ -72,8 +87,11 @@ func (r *Runtime) UpdatePodSandboxResources(ctx context.Context, q *runtimeapi.U
 
 // CreateContainer implements CRI.
 func (r *Runtime) CreateContainer(ctx context.Context, sandboxID string, config *runtimeapi.ContainerConfig, sandboxConfig *runtimeapi.PodSandboxConfig) (string, error) {
-	answer, err := call(ctx, r, "CreateContainer", r.config.CallTimeout, r.rt.CreateContainer,
-		&runtimeapi.CreateContainerRequest{PodSandboxId: sandboxID, Config: config, SandboxConfig: sandboxConfig})
+	q := &runtimeapi.CreateContainerRequest{PodSandboxId: sandboxID, Config: config, SandboxConfig: sandboxConfig}
+	if err := r.placeContainer(ctx, q); err != nil {
+		return "", err
+	}
+	answer, err := call(ctx, r, "CreateContainer", r.config.CallTimeout, r.rt.CreateContainer, q)
 	return answer.GetContainerId(), err
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	kruntime "github.com/keelson-dev/keelson/runtime"
+	"github.com/keelson-dev/keelson/runtime/internal/cgroup"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
@@ -56,11 +57,16 @@ type Runtime struct {
 	conns  []*grpc.ClientConn
 	rt     runtimeapi.RuntimeServiceClient
 	img    runtimeapi.ImageServiceClient
+
+	socket     string // its path; empty with TCP
+	cgroupRoot string
 }
 
 var (
 	_ kruntime.Runtime      = (*Runtime)(nil)
 	_ kruntime.MachineOwner = (*Runtime)(nil)
+	_ kruntime.Capable      = (*Runtime)(nil)
+	_ kruntime.Meter        = (*Runtime)(nil)
 )
 
 // OwnsMachine implements runtime.MachineOwner: Config.SharedMachine says otherwise.
@@ -80,7 +86,10 @@ func Dial(ctx context.Context, endpoint string, config Config) (*Runtime, error)
 	if config.Logger == nil {
 		config.Logger = zap.NewNop()
 	}
-	r := &Runtime{config: config, log: config.Logger}
+	r := &Runtime{config: config, log: config.Logger, cgroupRoot: cgroup.Root}
+	if network, address, _ := target(endpoint); network == "unix" {
+		r.socket = address
+	}
 	conn, err := r.connect(endpoint)
 	if err != nil {
 		return nil, err
