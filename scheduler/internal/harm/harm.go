@@ -22,8 +22,9 @@ type Harm struct {
 
 // Of returns the harm of evicting one unit, without violations.
 func Of(pod *corev1.Pod, priority, cost int32, running bool) Harm {
-	h := Harm{Priority: priority, Cost: cost, Units: 1, Running: running, Started: time.Unix(math.MaxInt32, 0)} // nothing is lost if it has not started
-	h.sum = int64(priority) - math.MinInt32                                                                     // so that more units count for more, whatever their priority
+	h := Harm{Priority: priority, Cost: cost, Units: 1, Running: running}
+	h.Started = time.Unix(math.MaxInt32, 0) // nothing is lost if it has not started
+	h.sum = int64(priority) - math.MinInt32 // so that more units count for more, whatever their priority
 	if at := pod.Status.StartTime; at != nil {
 		h.Started = at.Time
 	}
