@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/store"
 )
 
 type (
@@ -46,6 +47,9 @@ func onGrantBench(t *testing.T, ids []string, test func(*testing.T, grantBench))
 			Runs: []agent.AnyUnits{agent.Units[*gpuTask]{Kind: gpuTasks, Needs: func(u *gpuTask) agent.Needs { return u.Spec }}},
 		}}, []*kind.Kind{gpuHosts.Kind(), gpuTasks.Kind()}, scheduler.Workload{})
 		require.NoError(t, err)
+		pools.store, err = store.Open(t.Context(), store.Config{}) // only asked for its members
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, pools.store.Close()) })
 		pools.client = controllertest.New(t, controllertest.Kinds(kinds...)).Client
 		b := grantBench{declared: pools.declared[0], t: t, c: pools.client}
 		host := &gpuHost{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: agent.Offer{Devices: map[string][]string{"gpu": ids}}}
