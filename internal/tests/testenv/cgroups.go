@@ -29,7 +29,12 @@ func NeedCgroups(t testing.TB) {
 		t.Fatal(err)
 	}
 	move := func(to string) {
-		if err := os.WriteFile(filepath.Join(to, "cgroup.procs"), []byte(strconv.Itoa(os.Getpid())), 0); err != nil {
+		procs, err := os.OpenFile(filepath.Join(to, "cgroup.procs"), os.O_WRONLY, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer procs.Close()
+		if _, err := procs.WriteString(strconv.Itoa(os.Getpid())); err != nil {
 			t.Fatal(err)
 		}
 	}
