@@ -87,7 +87,7 @@
 //
 // Under systemd, the service or scope needs Delegate=yes, and OOMPolicy=continue to survive a container's OOM kill. With cgroup v2,
 // KillMode=process also needs DelegateSubgroup=keelson-agent, from systemd 254, or the service could not start again while containers
-// run.
+// run. As root, ExecStart can instead begin with "systemd-run --scope -p Delegate=yes", which gives each run a cgroup of its own.
 //
 // # Usage
 //

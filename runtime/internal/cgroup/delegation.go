@@ -66,8 +66,8 @@ func (g *Group) plan(name string, limits Limits) (child *Group, v2Controllers []
 		case v1:
 			child.V1[controller] = filepath.Join(dir, name)
 		case !slices.Contains(available, controller):
-			return nil, nil, fmt.Errorf("the cgroup of this process has no %s controller: %s; if the service has DelegateSubgroup, set it to %s",
-				controller, delegateAdvice, agentGroup)
+			return nil, nil, fmt.Errorf("the cgroup of this process has no %s controller: %s; "+
+				"if the service has DelegateSubgroup, set it to %s", controller, delegateAdvice, agentGroup)
 		case !writable(dir):
 			return nil, nil, fmt.Errorf("this process may not change its cgroup %s: %s", dir, delegateAdvice)
 		default:
@@ -93,7 +93,8 @@ func showUnit(ctx context.Context, unit string, ofUser bool) string {
 	if ofUser {
 		manager = "--user"
 	}
-	out, _ := exec.CommandContext(ctx, "systemctl", manager, "show", "--property=LoadState,Delegate,DelegateSubgroup,KillMode", "--", unit).Output()
+	const properties = "--property=LoadState,Delegate,DelegateSubgroup,KillMode"
+	out, _ := exec.CommandContext(ctx, "systemctl", manager, "show", properties, "--", unit).Output()
 	return string(out)
 }
 
@@ -101,14 +102,15 @@ func showUnit(ctx context.Context, unit string, ofUser bool) string {
 // cgroup v2, it cannot start a service in a cgroup that gives controllers to the processes that remain from the last run.
 func checkUnit(unit, properties string, v2 bool) error {
 	has := func(property string) bool { return slices.Contains(strings.Fields(properties), property) }
+	leavesProcesses := has("KillMode=process") || has("KillMode=none")
 	switch {
 	case !has("LoadState=loaded"):
 		return nil
 	case has("Delegate=no"):
 		return fmt.Errorf("systemd does not delegate the cgroup of %s: %s", unit, delegateAdvice)
-	case v2 && strings.HasSuffix(unit, ".service") && (has("KillMode=process") || has("KillMode=none")) && !has("DelegateSubgroup="+agentGroup):
-		return fmt.Errorf("systemd could not restart %s while containers run: set DelegateSubgroup=%s, which needs systemd 254, or KillMode=mixed",
-			unit, agentGroup)
+	case v2 && strings.HasSuffix(unit, ".service") && leavesProcesses && !has("DelegateSubgroup="+agentGroup):
+		return fmt.Errorf("systemd could not restart %s while containers run: set DelegateSubgroup=%s (systemd 254) or "+
+			"KillMode=mixed, or begin ExecStart with systemd-run --scope -p Delegate=yes", unit, agentGroup)
 	}
 	return nil
 }
