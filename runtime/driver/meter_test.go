@@ -51,7 +51,9 @@ func TestUsageIsTheHighestSample(t *testing.T) {
 		require.NoError(t, err)
 		id, err := r.CreateContainer(t.Context(), sandbox, &runtimeapi.ContainerConfig{
 			Metadata: &runtimeapi.ContainerMetadata{Name: "c"},
-			Linux:    &runtimeapi.LinuxContainerConfig{Resources: &runtimeapi.LinuxContainerResources{Unified: map[string]string{"pids.max": "7"}}},
+			Linux: &runtimeapi.LinuxContainerConfig{
+				Resources: &runtimeapi.LinuxContainerResources{Unified: map[string]string{"pids.max": "7"}},
+			},
 		}, nil)
 		require.NoError(t, err)
 		require.NoError(t, r.StartContainer(t.Context(), id))

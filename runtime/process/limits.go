@@ -30,7 +30,8 @@ func (r *Runtime) cgroupFor(ctx context.Context, state *podState, id string, con
 		return nil, nil
 	case !state.Cgroups:
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"container %q has limits, but its sandbox is from a release that cannot enforce them: create the pod again", config.Metadata.Name)
+			"container %q has limits, but its sandbox is from a release that cannot enforce them: create the pod again",
+			config.Metadata.Name)
 	}
 	group, err := r.delegation.Child(ctx, cgroupPrefix+id, limits)
 	if err != nil {

@@ -67,7 +67,8 @@ func TestLimitsCoverCommandsButNotTheSupervisor(t *testing.T) {
 		require.Equal(t, len(dirs), strings.Count(p.log("c"), id))
 		require.Equal(t, len(dirs), strings.Count(p.exec(id, "cat", "/proc/self/cgroup"), id))
 		require.Equal(t, "20", cgroupFile(t, id, "pids.max"))
-		require.Contains(t, []string{"0", fmt.Sprint(32 << 20)}, cgroupFile(t, id, "memory.swap.max", "memory.memsw.limit_in_bytes", "memory.swappiness"))
+		swap := cgroupFile(t, id, "memory.swap.max", "memory.memsw.limit_in_bytes", "memory.swappiness")
+		require.Contains(t, []string{"0", fmt.Sprint(32 << 20)}, swap)
 
 		sandbox, err := p.r.PodSandboxStatus(t.Context(), p.id, true)
 		require.NoError(t, err)
@@ -121,7 +122,8 @@ func TestLimitsOfProcesses(t *testing.T) {
 		_, id = unit{Script: "exec sleep 1000", Limits: &resources{Unified: processLimit(2)}}.start(t, r)
 		require.Equal(t, "fits\n", p.exec(id, "echo", "fits"))
 
-		p, id = unit{Script: "for i in 1 2 3 4 5 6; do sleep 1000 & echo started $i; done", Limits: &resources{Unified: processLimit(4)}}.start(t, r)
+		const forks = "for i in 1 2 3 4 5 6; do sleep 1000 & echo started $i; done"
+		p, id = unit{Script: forks, Limits: &resources{Unified: processLimit(4)}}.start(t, r)
 		require.NotZero(t, p.exit(id).ExitCode)
 		require.Contains(t, p.log("c"), "started 2")
 		require.NotContains(t, p.log("c"), "started 4")

@@ -22,7 +22,10 @@ func TestLocate(t *testing.T) {
 			membership: "3:cpu,cpuacct:/\n2:cpuset:/x\n1:name=systemd:/b.scope\n4:memory:/m\n0::/b.scope\n",
 			mounts: "1 0 0:1 / /c/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n1 0 0:2 / /c/cpuset rw - cgroup cgroup rw,cpuset\n" +
 				"1 0 0:3 / /c/my\\040memory rw - cgroup cgroup rw,memory\n1 0 0:4 / /c/unified rw - cgroup2 none rw\n",
-			want: Group{V1: map[string]string{cpu: "/c/cpu,cpuacct", cpuacct: "/c/cpu,cpuacct", memory: "/c/my memory/m"}, V2: "/c/unified/b.scope"},
+			want: Group{
+				V1: map[string]string{cpu: "/c/cpu,cpuacct", cpuacct: "/c/cpu,cpuacct", memory: "/c/my memory/m"},
+				V2: "/c/unified/b.scope",
+			},
 			unit: "b.scope",
 		},
 		"part of a hierarchy is mounted": {

@@ -122,7 +122,8 @@ func (p Parent) LimitProcesses(ctx context.Context, n int64) error {
 	}
 	n += int64(len(processesBelow(dir)))
 	if p.driver == Systemd { // it would undo a change of the file alone
-		if err := callSystemd(ctx, "SetUnitProperties", "sba(sv)", p.name, "true", "1", "TasksMax", "t", strconv.FormatInt(n, 10)); err != nil {
+		limit := strconv.FormatInt(n, 10)
+		if err := callSystemd(ctx, "SetUnitProperties", "sba(sv)", p.name, "true", "1", "TasksMax", "t", limit); err != nil {
 			return err
 		}
 	}
