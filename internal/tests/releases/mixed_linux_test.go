@@ -29,6 +29,9 @@ var mixedCases = []struct {
 	{"old_client", oldClientLosesNothing},
 	{"last_stop", lastStopSurvivesOldWriters},
 	{"limited_token", tokenLimitsAreNeverIgnored},
+	{"timeouts", timeoutsAreNeverIgnored},
+	{"retries", retriesAreNeverIgnored},
+	{"devices", devicesAreNeverIgnored},
 	{"clone", aCloneExits},
 	{"agent_upgrade", agentIsUpgradedAndRolledBack},
 }

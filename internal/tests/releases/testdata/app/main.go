@@ -43,7 +43,11 @@ func main() {
 }
 
 func offer(*api.Machine) agent.Offer {
-	return agent.Offer{Resources: agent.Resources{"slots": api.Slots}}
+	o := agent.Offer{Resources: agent.Resources{"slots": api.Slots}}
+	if err := json.Unmarshal([]byte(`{"Devices": {"gpu": ["GPU-0"]}}`), &o); err != nil { // a release without the field ignores it
+		panic(err)
+	}
+	return o
 }
 
 func needs(task *api.Task) (n agent.Needs) {
