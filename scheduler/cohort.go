@@ -267,7 +267,7 @@ func (s *Scheduler) cohortOfGang(members []*gangUnit, rules Gang, need int, reje
 // appendShape appends what the rejection of a unit depends on, apart from its priority. It returns false if that is unknown.
 // A plugin without a grouping matters only if it rejected the unit: otherwise the others have ruled out every target.
 func (s *Scheduler) appendShape(shape []byte, e *entry, u *Unit, rejectedBy []string) ([]byte, bool) {
-	if s.cache.claimOf(u.key) != "" || s.queue.reservedQuota(u).serves(u) {
+	if s.cache.claimOf(u.key) != "" || s.queue.reservedQuota(u).serves(u) || u.waitsToSucceed() {
 		return nil, false
 	}
 	shape = binary.AppendUvarint(shape, u.key.kindIndex())

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -25,6 +26,7 @@ type Cycle struct {
 	gang    *gangBinding // nil unless it is bound with others
 	memo    *memo        // what is known of targets for such units that fit nowhere; nil: nothing
 	victims *victimIndex // during a preemption; nil otherwise
+	vacated string       // the target that Snapshot shows without the unit's predecessor
 }
 
 // NewCycle makes a cycle, for tests of stages.
@@ -132,7 +134,7 @@ type Decision struct {
 func (s *profile) decide(c *Cycle) Decision {
 	c.begin, c.filters, c.reviews = s.preFilters, s.filters, s.reviewers
 	d := Decision{Rejected: make(map[string]*Verdict)}
-	if v := c.PreFilter(); v != nil {
+	if v := c.preFilterInPlace(); v != nil {
 		if v.Code == Failed {
 			d.Failed = v
 			return d
@@ -196,7 +198,7 @@ func (s *profile) decide(c *Cycle) Decision {
 
 // kept decides for the target where room is kept for the unit, once others have left it.
 func (s *profile) kept(c *Cycle) (d Decision, ok bool) {
-	t, ok := c.Snapshot.Target(c.Nominated)
+	t, ok := c.Snapshot.Target(cmp.Or(c.Nominated, c.vacated))
 	if !ok || c.Fits(t) != nil {
 		return d, false
 	}

@@ -141,7 +141,7 @@ func (d *demand) whole() string { return string(d.key) + string(d.more) }
 // asked about each target.
 func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 	g.asked, g.demand.unit = false, nil
-	if len(g.askers) == 0 || !g.ask(u, c, calls) {
+	if len(g.askers) == 0 || u.waitsToSucceed() || !g.ask(u, c, calls) {
 		return nil, nil
 	}
 	if t := g.pinned(c); t != nil {

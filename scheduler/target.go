@@ -17,7 +17,7 @@ type Target struct {
 	Object      kind.Instance // the object itself
 	Node        *corev1.Node  // its offer in a node's terms; for nodes the object itself
 	Allocatable Resources
-	Requested   Resources // the sum over Units
+	Requested   Resources // the sum over Units; a unit that waits to replace another counts only with its excess
 	Units       []*Unit   // read-only
 
 	targetAttachment
@@ -34,6 +34,7 @@ func (t *Target) With(u *Unit) *Target {
 	c := *t
 	c.Units = append(t.Units[:len(t.Units):len(t.Units)], u)
 	c.Requested = t.Requested.plus(u.Requests)
+	c.recount(t.Units)
 	return &c
 }
 
@@ -43,6 +44,7 @@ func (t *Target) replace(old, now *Unit) *Target {
 	c.Units = slices.Clone(t.Units)
 	c.Units[slices.Index(c.Units, old)] = now
 	c.Requested = t.Requested.minus(old.Requests).plus(now.Requests)
+	c.recount(t.Units)
 	return &c
 }
 
@@ -65,6 +67,7 @@ func (t *Target) Keep(stays func(*Unit) bool) *Target {
 	if len(c.Units) == len(t.Units) {
 		return t
 	}
+	c.recount(t.Units)
 	return &c
 }
 

@@ -24,6 +24,12 @@ type Unit struct {
 
 	// Devices has the IDs that it holds, by resource.
 	Devices map[string][]string
+
+	// Predecessor is the unit that must leave its target before it starts, or empty. While it waits, its pod must name that target.
+	Predecessor types.UID
+
+	// Fence orders the bindings of units. It is 0 for one that is not bound.
+	Fence int64
 }
 
 // Target is attached to a scheduler.Target. The zero value is that of a node.
