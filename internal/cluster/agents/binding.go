@@ -27,7 +27,7 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	s := *d.status(unit)
 	s.Phase, s.Agent, s.Fence, s.Policy = agent.Bound, target, d.pools.store.Position().Revision, needs.Policy
 	s.Reason, s.Message = "", ""
-	if err := d.setTerms(&s, &needs, agentapi.StateOf(lease)); err != nil {
+	if err := cmp.Or(d.setTerms(&s, &needs, agentapi.StateOf(lease)), d.setPredecessor(&s, unit, &needs)); err != nil {
 		return err
 	}
 	if d.devices.offered.Load() {

@@ -208,6 +208,7 @@ func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
 	}
 	if d.sets != nil { // any user who can write the unit can set the annotation, so the application's choice comes first
 		needs.Agent = cmp.Or(needs.Agent, unit.GetAnnotations()[agentapi.AgentAnnotation])
+		d.pinToPredecessor(unit, &needs)
 	}
 	return needs, nil
 }

@@ -33,7 +33,10 @@ func (f resourceFit) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 		var correction int64
 		for _, u := range t.Units {
 			amount := requestOf(u, name)
-			correction += matching.Taken(ids, placement.Of(u).Devices[name], amount) - amount
+			if taken := matching.Taken(ids, placement.Of(u).Devices[name], amount); taken != amount {
+				next := successorRequest(t, u, name) // the two count as the larger
+				correction += max(taken, next) - max(amount, next)
+			}
 		}
 		if correction != 0 {
 			corrections[corev1.ResourceName(name)] = *resource.NewQuantity(correction, resource.DecimalSI)

@@ -54,7 +54,7 @@ func setTimeout(s *agent.UnitStatus, timeout time.Duration) {
 // waitDeadline returns when a unit exceeds Needs.WaitTimeout, unless that is not being counted.
 func waitDeadline(s *agent.UnitStatus, c circumstances) (deadline time.Time, counts bool) {
 	waits := queued(s) || s.Phase == agent.Bound && s.StartedAt == nil
-	if c.waitTimeout <= 0 || !waits {
+	if c.waitTimeout <= 0 || !waits || hasPredecessor(s) && s.Keelson.Prepared { // it is then up to its set
 		return time.Time{}, false
 	}
 	since := c.created

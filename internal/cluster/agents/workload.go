@@ -38,7 +38,7 @@ func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, er
 		return nil, placement.Unit{}, err
 	}
 	pod := podOf(unit, s, &needs)
-	var attached placement.Unit
+	attached := placement.Unit{Predecessor: d.predecessor(unit, &needs).UID, Fence: s.Fence}
 	if needs.Gang != "" {
 		attached.Gang, attached.GangSize = unit.GetNamespace()+"/"+needs.Gang, needs.GangSize
 	}
