@@ -1,6 +1,7 @@
 package agents
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -51,12 +52,12 @@ func (p *Pools) checkSets(kinds []*kind.Kind) error {
 	return nil
 }
 
-// addSetController registers the controller of the kind's sets, if it has any.
+// addSetController registers the controllers of the kind's sets, if it has any.
 func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 	if d.sets == nil {
 		return nil
 	}
-	var pool unitset.Pool
+	pool := unitset.Pool{CheckMembers: d.pools.checkMembers}
 	if d.declaration.ExpireAfter > 0 {
 		pool.Expire = e.expireEarly
 	}
@@ -64,7 +65,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 		units := controller.InformerFor(m, kind.Untyped(u.Units))
 		pool.Occupants = append(pool.Occupants, unitset.Occupants{Units: units, Agent: u.declared.occupiedAgent})
 	}
-	return d.sets.AddController(m, pool)
+	return errors.Join(d.sets.AddController(m, pool), d.addHandovers(m))
 }
 
 // occupiedAgent returns the agent whose resources a unit holds, unless the unit is one of those that leave it last.

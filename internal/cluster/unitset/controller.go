@@ -30,6 +30,9 @@ type Pool struct {
 	// Expire has an ended unit archived and deleted before its time. It must not block. Nil means that units do not expire, so that
 	// their set deletes them.
 	Expire func(unit kind.Instance)
+
+	// CheckMembers returns an error unless every member of the control plane holds back a successor until its predecessor has stopped.
+	CheckMembers func() error
 }
 
 // Occupants are the units of one kind that must have left an evacuated agent before the idle units of sets with PerAgent do.

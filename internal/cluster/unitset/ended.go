@@ -79,9 +79,9 @@ func (m *member) failed() bool {
 	return m.status.Phase == agent.Failed || m.status.Phase == agent.Succeeded && m.endedEarly() && !m.busy && !m.wasBusy
 }
 
-// crashed reports whether a unit waits for its agent to restart it after an error.
+// crashed reports whether a unit waits for its agent to restart it, or to prepare it again, after an error.
 func (m *member) crashed() bool {
-	return !m.deleted && m.status.Phase == agent.Bound && m.status.Reason == "Error"
+	return !m.deleted && m.status.Phase == agent.Bound && (m.status.Reason == "Error" || m.status.Reason == agentapi.PrepareFailed)
 }
 
 // failures returns how many units have failed in a row, up to and including an ended one.
@@ -124,9 +124,12 @@ func (m *member) describeFailure() string {
 	if s.ExitCode != 0 {
 		text += fmt.Sprintf(" with exit code %d", s.ExitCode)
 	}
-	why := cmp.Or(s.Message, s.Reason)
-	if len(why) > maxFailureBytes {
-		why = strings.ToValidUTF8(why[:maxFailureBytes], "") + "..."
+	return text + ": " + abbreviate(cmp.Or(s.Message, s.Reason))
+}
+
+func abbreviate(message string) string {
+	if len(message) > maxFailureBytes {
+		return strings.ToValidUTF8(message[:maxFailureBytes], "") + "..."
 	}
-	return text + ": " + why
+	return message
 }

@@ -5,10 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
@@ -53,7 +51,11 @@ func (p *plan) handOver(limits rollout.Limits, kept, outgoing []*member) {
 	candidates := filter(outgoing, p.idle)
 	slices.SortStableFunc(candidates, func(a, b *member) int { return cmp.Compare(b.departure, a.departure) }) // drains come first
 	for _, m := range candidates {
-		if h.allows(m) && p.stop(m) {
+		stop := p.replace
+		if h.hasSurplus() {
+			stop = p.stop
+		}
+		if h.allows(m) && stop(m) {
 			h.serving--
 			h.idle--
 			h.underWay = h.underWay || m.departure == stays // it frees capacity
@@ -62,9 +64,7 @@ func (p *plan) handOver(limits rollout.Limits, kept, outgoing []*member) {
 }
 
 func (h *handover) examineSuccessors(kept []*member) {
-	if c := meta.FindStatusCondition(h.set.Status.Conditions, agentapi.ReplicaFailure); c != nil && len(h.create) > 0 {
-		h.rejected = c.ObservedGeneration == h.set.Generation && h.overdue(&c.LastTransitionTime)
-	}
+	h.rejected = len(h.create) > 0 && h.writesRejected()
 	freesCapacity := func(m *member) bool { return m.departure == stays && (m.terminating() || m.removed && m.active()) }
 	h.underWay = len(h.create) > 0 && !h.rejected || slices.ContainsFunc(h.scope, freesCapacity)
 	var ailing int32
@@ -105,19 +105,22 @@ func (h *handover) ailing(m *member) bool {
 }
 
 // overdue reports whether placementPatience has passed, not counting an outage of the control plane.
-func (h *handover) overdue(since *metav1.Time) bool {
-	patience := min(placementPatience, deadlineOf(h.set)/2)
-	left := max(remaining(since, patience, h.now), patience-h.now.Sub(h.started))
-	h.wake(left)
+func (p *plan) overdue(since *metav1.Time) bool {
+	patience := min(placementPatience, deadlineOf(p.set)/2)
+	left := max(remaining(since, patience, p.now), patience-p.now.Sub(p.started))
+	p.wake(left)
 	return left == 0
 }
+
+// hasSurplus reports whether the set keeps its size without one of its available units.
+func (h *handover) hasSurplus() bool { return h.serving+h.held > h.limits.Desired }
 
 // allows reports whether an idle unit may stop, as far as the disruption budget lets it.
 func (h *handover) allows(m *member) bool {
 	drained := m.departure >= leaves
 	blocked := h.unplaced || h.rejected
 	stuck := blocked && !h.underWay
-	surplus := h.serving+h.held > h.limits.Desired
+	surplus := h.hasSurplus()
 	switch {
 	case h.idle == 1 && h.limits.Surge > 0 && !stuck && (!surplus || !h.replaced): // new work would find no unit until a successor starts
 		m.lastIdle = surplus

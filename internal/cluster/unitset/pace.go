@@ -49,7 +49,7 @@ func (p pace) delayFor(was, m *member, now time.Time) time.Duration {
 	case was.busy && !m.busy && p.awaited[m.unit.GetUID()]:
 		urgent = true
 	default:
-		urgent = p.replacing && (m.ready() != was.ready() || m.suspended != was.suspended)
+		urgent = p.replacing && (m.ready() != was.ready() || m.suspended != was.suspended || m.prepared() != was.prepared())
 	}
 	if urgent {
 		return 0

@@ -23,14 +23,11 @@ func (p *plan) planPerAgent() {
 	// An untried template may exclude agents by mistake. A percentage would not limit that, since it refers to the agents that match.
 	keepOld := p.set.Spec.Paused || p.untried && rollout.Share(p.set.Spec.MinAvailable, 1) > 0
 	var places []place
-	var slots []rollout.Slot
 	for _, host := range p.machines {
 		members := byAgent[host.name]
 		delete(byAgent, host.name)
 		if host.open {
-			pl := p.fill(host.name, members)
-			places = append(places, pl)
-			slots = append(slots, rollout.Slot{Old: p.state(pl.old), New: p.state(pl.new), Wanted: true, Pinned: pl.old != nil && pl.old.busy})
+			places = append(places, p.fill(host.name, members))
 			p.scope = append(p.scope, members...)
 		} else if !host.matches && host.online || host.evacuated {
 			p.vacate(host, members, keepOld)
@@ -46,7 +43,10 @@ func (p *plan) planPerAgent() {
 		return
 	}
 	room := surge // unlike for a DaemonSet, an old unit takes up the surge until it has stopped
+	slices.SortStableFunc(places, func(a, b place) int { return byPreparation(a.old, b.old) })
+	var slots []rollout.Slot
 	for _, pl := range places {
+		slots = append(slots, rollout.Slot{Old: p.state(pl.old), New: p.state(pl.new), Wanted: true, Pinned: pl.old != nil && pl.old.busy})
 		if pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
 			room--
 		}
@@ -61,6 +61,8 @@ func (p *plan) planPerAgent() {
 			p.add(1, p.current, pl.name)
 		case step == rollout.RemoveOld && pl.new != nil && p.available(pl.new): // the agent stays covered, so the budget is not spent
 			p.discard(pl.old)
+		case step == rollout.RemoveOld && pl.new == nil:
+			p.replace(pl.old)
 		case step == rollout.RemoveOld:
 			p.stop(pl.old)
 		}

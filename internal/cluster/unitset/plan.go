@@ -26,6 +26,7 @@ type plan struct {
 	untried         bool      // the rollout has yet to succeed, and no updated unit is available
 	ended           []*member // the latest first
 	backingOff      []*member // ended units that are not replaced yet
+	successors      []*member // units that wait for a predecessor in service; they are not among members
 	spare           int32     // how many available units the disruption budget lets go
 
 	degraded string // see shortfall
@@ -41,6 +42,7 @@ type plan struct {
 type creation struct {
 	revision *revision
 	agent    string // with PerAgent
+	replaces agentapi.Predecessor
 	failures int
 }
 
@@ -57,6 +59,7 @@ func decide(s *snapshot) *plan {
 	p.halted = s.set.Spec.Paused || p.exceeded()
 	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, func(m *member) bool { return p.updated(m) && p.available(m) })
 	slices.SortFunc(s.members, s.removalOrder)
+	p.pairSuccessors()
 	p.count()
 	p.spare = p.budgeted() - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas, s.set.Spec.PerAgent)
 	p.collectEnded()
@@ -110,14 +113,17 @@ func (p *plan) fallback() *revision {
 
 // add creates up to n units, less those that replace a unit in back-off.
 func (p *plan) add(n int32, r *revision, agentName string) {
+	p.addLike(n, creation{revision: r, agent: agentName})
+}
+
+func (p *plan) addLike(n int32, c creation) {
 	if n <= 0 || len(p.create) == maxBatch {
 		return
 	}
-	c := creation{revision: r, agent: agentName}
 	var latest time.Time
 	for _, m := range p.ended {
 		at := m.status.EndedAt
-		if at == nil || m.hash != r.Hash || m.agent != agentName {
+		if at == nil || m.hash != c.revision.Hash || m.agent != c.agent || c.replaces.UID != "" && m.replaces != c.replaces {
 			continue
 		}
 		if m.untilReplaced(p.now) > 0 {
@@ -133,6 +139,15 @@ func (p *plan) add(n int32, r *revision, agentName string) {
 
 // stop deletes a unit and returns true, unless it is busy or the disruption budget needs it.
 func (p *plan) stop(m *member) bool {
+	if !p.spend(m) {
+		return false
+	}
+	p.discard(m)
+	return true
+}
+
+// spend charges the stop of a unit to the disruption budget, or returns false if the unit must stay.
+func (p *plan) spend(m *member) bool {
 	if m.busy || p.available(m) && p.spare <= 0 {
 		m.spared = true
 		return false
@@ -140,7 +155,6 @@ func (p *plan) stop(m *member) bool {
 	if p.available(m) {
 		p.spare--
 	}
-	p.discard(m)
 	return true
 }
 
@@ -152,8 +166,13 @@ func (p *plan) discard(m *member) {
 
 // stopFirst stops up to n of some units, and returns the others.
 func (p *plan) stopFirst(n int32, members []*member) (kept []*member) {
+	return takeFirst(n, members, p.stop)
+}
+
+// takeFirst offers units to take until it has accepted n, and returns the others.
+func takeFirst(n int32, members []*member, take func(*member) bool) (kept []*member) {
 	for _, m := range members {
-		if n > 0 && p.stop(m) {
+		if n > 0 && take(m) {
 			n--
 		} else {
 			kept = append(kept, m)

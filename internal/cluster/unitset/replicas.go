@@ -22,11 +22,17 @@ func (p *plan) planReplicas() {
 	limits = p.withoutOffline(limits, away)
 	p.target, p.tolerated = limits.Desired, limits.Unavailable
 	kept, outgoing = slices.DeleteFunc(kept, offline), slices.DeleteFunc(outgoing, offline)
+	slices.SortStableFunc(outgoing, byPreparation)
 
 	// An old unit counts even while it is unavailable, since it may recover. An updated one does not.
 	counts := func(m *member) bool { return !p.updated(m) || p.serves(m) }
 	spare := limits.Spare(count(outgoing, counts), count(kept, counts))
-	p.stopFirst(spare, filter(outgoing, func(m *member) bool { return p.outdated(m) && !p.available(m) }))
+	takeFirst(spare, filter(outgoing, func(m *member) bool { return p.outdated(m) && !p.available(m) }), func(m *member) bool {
+		if limits.Surge == 0 || m.successor != nil { // it may be back before its successor is prepared
+			return p.replace(m)
+		}
+		return p.stop(m)
+	})
 
 	// A deleted unit takes up the surge until it has stopped, also on a lost agent: an Exclusive one runs until its grace period is over.
 	existing := count(p.members, func(m *member) bool { return m.active() || m.terminating() }) - away

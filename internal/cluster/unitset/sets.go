@@ -153,6 +153,9 @@ func (s *Sets) newUnit(owner *set, c creation) (kind.Instance, error) {
 	if c.agent != "" {
 		annotations[agentapi.AgentAnnotation] = c.agent
 	}
+	if c.replaces.UID != "" {
+		annotations[agentapi.ReplacesAnnotation] = c.replaces.String()
+	}
 	if c.failures > 0 {
 		annotations[agentapi.FailuresAnnotation] = strconv.Itoa(c.failures)
 	}

@@ -19,6 +19,8 @@ type snapshot struct {
 	machines    []machine // only with PerAgent, ordered by name
 	unitsExpire bool      // see Pool.Expire
 
+	mixedVersions bool // a member of the control plane would start a successor beside its predecessor
+
 	now     time.Time
 	started time.Time // of the controller; no progress deadline includes an outage before it
 }
@@ -36,10 +38,14 @@ type member struct {
 	departure                departure
 	cost                     int32
 
+	replaces agentapi.Predecessor // for which it was created
+	site     machine              // its agent, if that prepares units; otherwise zero
+
 	// The plan sets these.
-	removed  bool
-	spared   bool // it would be removed, but is busy or needed for the disruption budget
-	lastIdle bool // it would be removed, but all other units are busy
+	successor *member // that waits for it
+	removed   bool
+	spared    bool // it would be removed, but is busy or needed for the disruption budget
+	lastIdle  bool // it would be removed, but all other units are busy
 }
 
 // maxSkew is how far ahead a timestamp can be and still come from a working clock.
@@ -96,6 +102,7 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
 		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
 		busy: needs.Busy || err != nil, suspended: needs.Suspended, cost: needs.DeletionCost, // the scheduler reports the error
+		replaces: agentapi.PredecessorOf(unit.GetAnnotations()),
 	}
 }
 
@@ -131,6 +138,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		}
 		snap.members[i] = m
 	}
+	r.observeSites(snap)
 	if set.Spec.PerAgent {
 		snap.machines, err = r.machines(set)
 	}

@@ -52,7 +52,7 @@ func (p *plan) count() {
 			return int32(len(agents))
 		}
 	}
-	s.Replicas, s.BusyReplicas = int32(len(active)), count(active, func(m *member) bool { return m.busy })
+	s.Replicas, s.BusyReplicas = int32(len(active)+len(p.successors)), count(active, func(m *member) bool { return m.busy })
 	s.UpdatedReplicas, s.ReadyReplicas, s.AvailableReplicas = number(p.updated), number((*member).ready), number(p.available)
 	for _, m := range filter(online, (*member).ready) {
 		p.wake(p.untilAvailable(m))
@@ -209,9 +209,13 @@ func (p *plan) describe(t *tally) string {
 		}
 	}
 	note(t.starting-count(t.failed, (*member).crashed), "not available yet")
+	failing, prepared := filter(p.successors, (*member).crashed), count(p.successors, (*member).prepared)
+	failed := slices.Concat(t.failed, failing)
+	note(int32(len(p.successors)-len(failing))-prepared, "being prepared")
+	note(prepared, "prepared")
 	note(t.retried, "just started after repeated failures")
 	note(t.resting, "suspended")
-	note(int32(len(t.failed)), "failed")
+	note(int32(len(failed)), "failed")
 	note(t.idle+t.lastIdle, "old")
 	note(t.busy, "old and busy")
 	note(s.OfflineReplicas, "on offline agents")
@@ -224,12 +228,12 @@ func (p *plan) describe(t *tally) string {
 	if p.spare <= 0 && p.set.Spec.MinAvailable != nil && t.idle > 0 {
 		text += "; minAvailable is " + p.set.Spec.MinAvailable.String()
 	}
-	if len(t.failed) > 0 {
-		text += "; " + t.failed[0].describeFailure()
+	if len(failed) > 0 {
+		text += "; " + failed[0].describeFailure()
 	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
 		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, and still tells why
 	}
-	return text
+	return text + describePreparation(p.successors)
 }
 
 func (p *plan) setCondition(name string, value metav1.ConditionStatus, reason, message string) {

@@ -181,7 +181,8 @@ func (s *Sets) validateTemplate(set *set, path *field.Path) field.ErrorList {
 	metadata, metadataPath := &set.Spec.Template.Metadata, path.Child("metadata")
 	errs := metavalidation.ValidateLabels(metadata.Labels, metadataPath.Child("labels"))
 	errs = append(errs, apivalidation.ValidateAnnotations(metadata.Annotations, metadataPath.Child("annotations"))...)
-	for _, key := range []string{agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation} {
+	own := []string{agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation, agentapi.ReplacesAnnotation}
+	for _, key := range own {
 		_, isLabel := metadata.Labels[key]
 		if _, isAnnotation := metadata.Annotations[key]; isLabel || isAnnotation {
 			errs = append(errs, field.Forbidden(metadataPath, "the set itself sets "+key))
