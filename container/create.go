@@ -56,7 +56,7 @@ func (r *run) create(ctx context.Context) error {
 }
 
 func (r *run) createOnce(ctx context.Context, config *runtimeapi.ContainerConfig, attempt uint32) error {
-	ref, release, err := r.ensureImage(ctx, r.unit, false)
+	ref, release, err := r.holdImage(ctx, r.unit)
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,12 @@ type engine struct {
 
 	runs  sync.Map // each *run by its ID, from before it has a sandbox until that is removed
 	exits *exits
+
+	// prepared has a preparedImage by unit.workDir until the next start, which would otherwise ask the registry about the tag latest again.
+	prepared sync.Map
 }
+
+type preparedImage struct{ name, ref string }
 
 // Run implements agentapi.Engine. It outlasts any outage of the runtime.
 func (e *engine) Run(ctx context.Context) error {
@@ -179,12 +184,23 @@ func (e *engine) prepare(ctx context.Context, u *unit) error {
 		return err
 	}
 	return e.whileDown(ctx, func() error {
-		_, release, err := e.ensureImage(ctx, u, u.PullAlways)
+		ref, release, err := e.ensureImage(ctx, u, u.PullAlways)
 		if err == nil {
+			e.prepared.Store(u.workDir, preparedImage{u.Image, ref})
 			release()
 		}
 		return err
 	})
+}
+
+// holdImage returns the image for a start.
+func (e *engine) holdImage(ctx context.Context, u *unit) (ref string, release func(), err error) {
+	if value, ok := e.prepared.LoadAndDelete(u.workDir); ok && value.(preparedImage).name == u.Image {
+		if ref, release, err = e.images.Ensure(ctx, images.Request{Image: value.(preparedImage).ref, Namespace: u.namespace}); err == nil {
+			return ref, release, nil
+		}
+	}
+	return e.ensureImage(ctx, u, false)
 }
 
 func (e *engine) ensureImage(ctx context.Context, u *unit, always bool) (ref string, release func(), err error) {

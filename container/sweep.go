@@ -20,6 +20,11 @@ import (
 
 // sweep removes the sandboxes and files of runs that are neither under way nor to be adopted.
 func (e *engine) sweep(ctx context.Context) error {
+	for workDir := range e.prepared.Range {
+		if _, err := os.Stat(workDir.(string)); err != nil { // the unit has gone without a start
+			e.prepared.Delete(workDir)
+		}
+	}
 	sandboxes, err := e.sandboxes(ctx, "")
 	if err != nil {
 		return err
