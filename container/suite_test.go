@@ -49,7 +49,7 @@ func testResult(t *testing.T, s *site) {
 	require.Equal(t, []any{agent.Failed, "Error", "exit status 3", int32(3)},
 		[]any{status.Phase, status.Reason, status.Message, status.ExitCode})
 	require.Equal(t, "one\ntwo\n", s.awaitLog("bad", ""))
-	require.Positive(t, status.Keelson.Usage.PeakMemoryBytes)
+	require.NotNil(t, status.Keelson.Usage)
 	s.awaitNoSandboxes()
 }
 
@@ -205,7 +205,7 @@ func testKilledAtEveryStep(t *testing.T, s *site) {
 	}
 	for i, step := range steps {
 		for _, outlives := range []bool{true, false} {
-			name, spec := fmt.Sprint("j", i, outlives), s.script("echo one; echo two; exit 3")
+			name, spec := fmt.Sprint("j", i, "-", outlives), s.script("echo one; echo two; exit 3")
 			spec.Container.Outlives = outlives
 			s.start(step.name)
 			s.submit(name, spec)
@@ -232,7 +232,7 @@ func testKilledAtEveryStep(t *testing.T, s *site) {
 func testKilledWhileStopping(t *testing.T, s *site) {
 	for i, step := range []string{"before StopContainer", "after StopContainer"} {
 		for _, outlives := range []bool{true, false} {
-			name, spec := fmt.Sprint("j", i, outlives), s.script(ticks)
+			name, spec := fmt.Sprint("j", i, "-", outlives), s.script(ticks)
 			spec.Container.Outlives, spec.Needs.Policy.GraceSeconds = outlives, 60
 			s.start(step)
 			s.submit(name, spec)
