@@ -45,7 +45,7 @@ func onFake(t *testing.T, cfg runtimetest.Config, test func(*testing.T, *site, *
 		m := &fakeMachine{t: t, rt: runtimetest.New(cfg), died: make(chan struct{}, 1)}
 		t.Cleanup(func() { require.NoError(t, m.rt.Close(context.Background())) })
 		m.fleet = agenttest.New(t, planeConfig())
-		test(t, &site{machine: m, t: t, client: m.fleet.Client, image: "busybox:1", virtual: true, limits: true}, m)
+		test(t, &site{machine: m, t: t, client: m.fleet.Client, image: "busybox:1", virtual: true}, m)
 	})
 }
 

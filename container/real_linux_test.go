@@ -95,7 +95,11 @@ func TestSuiteOnContainerd(t *testing.T) {
 func runReal(t *testing.T, endpoint string) {
 	for _, c := range append(suite, realSuite...) {
 		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
+			if endpoint == "" && (c.name == "OutOfMemory" || c.name == "ProcessLimit") {
+				testenv.NeedCgroups(t) // it can move this process
+			} else {
+				t.Parallel()
+			}
 			c.test(t, newRealSite(t, endpoint))
 		})
 	}
@@ -131,19 +135,11 @@ func newRealSite(t *testing.T, endpoint string) *site {
 	m.options.Token, err = plane.AgentToken(ctx, machines.Kind(), time.Hour)
 	require.NoError(t, err)
 	t.Cleanup(m.cleanUp)
-	s := &site{machine: m, t: t, client: plane.Client, limits: endpoint != "" || hasCgroups()}
+	s := &site{machine: m, t: t, client: plane.Client}
 	if endpoint != "" {
 		s.image = "example.com/busybox:1"
 	}
 	return s
-}
-
-// hasCgroups reports whether this process can enforce limits.
-func hasCgroups() bool {
-	const write = 2
-	controllers, _ := os.ReadFile("/sys/fs/cgroup/cgroup.subtree_control")
-	v2 := bytes.Contains(controllers, []byte("memory")) && syscall.Access("/sys/fs/cgroup/cgroup.procs", write) == nil
-	return v2 || syscall.Access("/sys/fs/cgroup/memory/memory.limit_in_bytes", write) == nil
 }
 
 func (m *realMachine) start(step string) {
@@ -337,9 +333,6 @@ func testRotation(t *testing.T, s *site) {
 }
 
 func testProcessLimit(t *testing.T, s *site) {
-	if !s.limits {
-		t.Skip("needs a writable cgroup")
-	}
 	s.start("")
 	spec := s.script("for i in $(seq 40); do sleep 1000 & done; echo unlimited")
 	spec.Container.Limits.Processes = 20

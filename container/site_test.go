@@ -68,7 +68,6 @@ type site struct {
 	client  func() client.Client
 	image   string
 	virtual bool // the runtime is the fake
-	limits  bool // containers can have limits
 }
 
 func (s *site) jobs() client.Typed[*job] { return client.For(s.client(), jobs) }

@@ -118,11 +118,6 @@ func testOutOfMemory(t *testing.T, s *site) {
 	spec.Container.Limits = container.Limits{MemoryBytes: 32 << 20, MilliCPU: 500, Processes: 50}
 	s.submit("j", spec)
 	status := s.await("j", agent.UnitStatus.Ended)
-	if !s.limits {
-		require.Equal(t, "StartError", status.Reason, "a limit is enforced or rejected")
-		require.Contains(t, status.Message, "limit")
-		return
-	}
 	require.Equal(t, "OOMKilled", status.Reason, status.Message)
 	require.InDelta(t, 32<<20, status.Keelson.Usage.PeakMemoryBytes, 8<<20)
 }

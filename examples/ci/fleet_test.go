@@ -3,25 +3,30 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	kruntime "github.com/keelson-dev/keelson/runtime"
+	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
 func TestDeploymentIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := agenttest.New(t, serverConfig())
-		first := fleet.AddAgent(runnerConfig(runnerWithCPUs("r1", 1), fakeRun))
+		first := fleet.AddAgent(fakeRunner("r1", 1))
 		addTeam(t, fleet, "release", 1, WorkSpec{Script: "deploy", Once: true})
 		agenttest.WaitFor(fleet, jobs, "release", "job-0", func(w *Work) bool { return w.Status.Available() })
-		fleet.AddAgent(runnerConfig(runnerWithCPUs("r2", 1), fakeRun))
+		fleet.AddAgent(fakeRunner("r2", 1))
 
 		first.Cut()
 		job := agenttest.WaitFor(fleet, jobs, "release", "job-0", func(w *Work) bool { return w.Status.Ended() })
@@ -33,7 +38,7 @@ func TestDeploymentIsNotRepeated(t *testing.T) {
 func TestSandboxHasAQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := agenttest.New(t, serverConfig())
-		fleet.AddAgent(runnerConfig(runnerWithCPUs("r1", 8), fakeRun))
+		fleet.AddAgent(fakeRunner("r1", 8))
 		addTeam(t, fleet, "sandbox", 3, WorkSpec{Script: "make"})
 		fleet.Advance(time.Second)
 		require.Equal(t, 2, countRunning(t, fleet, "sandbox"))
@@ -47,28 +52,63 @@ func TestReleaseGetsADoubleShare(t *testing.T) {
 		fleet := agenttest.New(t, serverConfig())
 		addTeam(t, fleet, "web", 6, WorkSpec{Script: "make"})
 		addTeam(t, fleet, "release", 6, WorkSpec{Script: "make"})
-		fleet.AddAgent(runnerConfig(runnerWithCPUs("r1", 6), fakeRun))
+		fleet.AddAgent(fakeRunner("r1", 6))
 		fleet.Advance(time.Second)
 		require.Equal(t, 2, countRunning(t, fleet, "web"))
 		require.Equal(t, 4, countRunning(t, fleet, "release"))
 	})
 }
 
-// fakeRun replaces runScript. Every script takes a minute.
-func fakeRun(ctx context.Context, _ *agent.Task[*Work]) error {
-	select {
-	case <-time.After(time.Minute):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+func TestTimeoutAndRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet := agenttest.New(t, serverConfig())
+		fleet.AddAgent(fakeRunner("r1", 1))
+		addTeam(t, fleet, "web", 1, WorkSpec{Script: "make", Timeout: metav1.Duration{Duration: 30 * time.Second}, Retries: 1})
+		job := agenttest.WaitFor(fleet, jobs, "web", "job-0", func(w *Work) bool { return w.Status.Ended() })
+		require.Equal(t, "TimedOut", job.Status.Reason)
+		require.EqualValues(t, 2, job.Status.Starts)
+	})
 }
 
-func runnerWithCPUs(name string, cpus int64) *Runner {
+func TestSecretsAreMaskedInTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet := agenttest.New(t, serverConfig())
+		addTeam(t, fleet, "web", 1, WorkSpec{Script: "make", Secret: "login", GPUs: 1})
+		secret := kind.Secret.New()
+		secret.Namespace, secret.Name, secret.StringData = "web", "login", map[string]string{"PASSWORD": "correct horse"}
+		_, err := client.For(fleet.Client(), kind.Secret).Create(t.Context(), secret)
+		require.NoError(t, err)
+		runner := fakeRunner("r1", 1)
+		runner.Object.(*Runner).Status.GPUs, runner.Object.(*Runner).Spec.BrokenGPUs = 2, []int64{0}
+		fleet.AddAgent(runner)
+		agenttest.WaitFor(fleet, jobs, "web", "job-0", func(w *Work) bool { return w.Status.Ended() })
+
+		log, err := client.For(fleet.Client(), jobs).Stream(t.Context(), "web", "job-0", "log", nil)
+		require.NoError(t, err)
+		defer log.Close()
+		text, err := io.ReadAll(log)
+		require.NoError(t, err)
+		require.Equal(t, "password ***, GPU 1\n", string(text))
+	})
+}
+
+// fakeRunner has a runtime on which every script prints two variables and takes a minute.
+func fakeRunner(name string, cpus int64) agent.Config {
+	behave := func(p runtimetest.Process) runtimetest.Behavior {
+		output := fmt.Sprintf("password %s, GPU %s\n", p.Env["PASSWORD"], p.Env["CUDA_VISIBLE_DEVICES"])
+		return runtimetest.Behavior{Exits: true, After: time.Minute, Stdout: output}
+	}
 	r := runners.New()
 	r.Name, r.Status.CPUs = name, cpus
-	return r
+	return runnerConfig(r, &container.Host{Open: func(context.Context, string) (kruntime.Runtime, error) {
+		return processes{runtimetest.New(runtimetest.Config{Behave: behave})}, nil
+	}})
 }
+
+// processes is the fake without images.
+type processes struct{ *runtimetest.Runtime }
+
+func (processes) Capabilities() kruntime.Capabilities { return kruntime.Capabilities{Tethers: true} }
 
 // addTeam creates a namespace with a number of jobs.
 func addTeam(t *testing.T, fleet *agenttest.Fleet, team string, count int, spec WorkSpec) {

@@ -2,6 +2,11 @@ package main
 
 import (
 	"cmp"
+	"slices"
+	"strconv"
+
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -12,7 +17,8 @@ type Runner = kind.Object[RunnerSpec, RunnerStatus]
 
 // RunnerSpec is the administrator's.
 type RunnerSpec struct {
-	Drain bool `json:"drain,omitempty"` // take no new work
+	Drain      bool    `json:"drain,omitempty"`      // take no new work
+	BrokenGPUs []int64 `json:"brokenGPUs,omitempty"` // give these to no new work
 }
 
 // RunnerStatus is what a runner reports when it starts.
@@ -33,6 +39,11 @@ type WorkSpec struct {
 	Secret   string `json:"secret,omitempty"` // its keys become environment variables
 	Once     bool   `json:"once,omitempty"`   // fail instead of starting a second time, as a deployment should
 	Cancel   bool   `json:"cancel,omitempty"`
+
+	Image   string            `json:"image,omitempty"` // for runners with containerd
+	Memory  resource.Quantity `json:"memory,omitzero"`
+	Timeout metav1.Duration   `json:"timeout,omitzero"`
+	Retries int32             `json:"retries,omitempty"`
 }
 
 var (
@@ -42,7 +53,17 @@ var (
 )
 
 func offer(r *Runner) agent.Offer {
-	return agent.Offer{Resources: agent.Resources{"cpu": r.Status.CPUs, "gpu": r.Status.GPUs}, Unschedulable: r.Spec.Drain}
+	var gpus []string
+	for id := range min(r.Status.GPUs, 1024) {
+		if !slices.Contains(r.Spec.BrokenGPUs, id) {
+			gpus = append(gpus, strconv.FormatInt(id, 10))
+		}
+	}
+	return agent.Offer{
+		Resources:     agent.Resources{"cpu": r.Status.CPUs},
+		Devices:       map[string][]string{"gpu": gpus},
+		Unschedulable: r.Spec.Drain,
+	}
 }
 
 func jobNeeds(w *Work) agent.Needs {
@@ -51,6 +72,8 @@ func jobNeeds(w *Work) agent.Needs {
 		Priority:  w.Spec.Priority,
 		Secrets:   []string{w.Spec.Secret},
 		Canceled:  w.Spec.Cancel,
+		Timeout:   w.Spec.Timeout.Duration,
+		Retry:     agent.Retry{Limit: w.Spec.Retries},
 	}
 	if w.Spec.Once {
 		needs.Policy = agent.Policy{OnLost: agent.Exclusive, MaxStarts: 1}

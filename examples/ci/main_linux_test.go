@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -165,14 +164,14 @@ func TestRunnersBehindNAT(t *testing.T) {
 		})
 
 		t.Log("a runner that is cut off stops a deployment, which then fails instead of running again")
-		in.submit(jobs, "deploy", WorkSpec{Once: true, Script: "echo $$; exec sleep 3600"})
-		pid, err := strconv.Atoi(in.firstLine("deploy"))
-		require.NoError(t, err)
+		lock := filepath.Join(t.TempDir(), "lock")
+		in.submit(jobs, "deploy", WorkSpec{Once: true, Script: "exec 9>" + lock + "; flock 9; echo locked; exec sleep 3600"})
+		require.Equal(t, "locked", in.firstLine("deploy"))
 		in.runner("r3", "198.51.100.3")
-		require.NoError(t, syscall.Kill(pid, 0))
+		require.EqualError(t, exec.Command("flock", "--nonblock", lock, "true").Run(), "exit status 1")
 		router.shell(t, "echo 0 >/proc/sys/net/ipv4/ip_forward")
 		in.await(jobs, "deploy", agent.Failed, "r2")
-		require.ErrorIs(t, syscall.Kill(pid, 0), syscall.ESRCH)
+		require.NoError(t, exec.Command("flock", "--nonblock", lock, "true").Run())
 		in.await(services, "cache", agent.Running, "r3")
 	})
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/runtime/process"
 )
 
 // asProgram makes the test binary run main.
@@ -27,6 +29,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	process.Main()
 	if os.Getenv(asProgram) != "" {
 		main()
 		return

@@ -1,46 +1,45 @@
 package main
 
 import (
-	"context"
-	"os/exec"
+	"cmp"
+	"strings"
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/container"
 )
 
 // runnerConfig describes a runner. On SIGTERM it finishes its jobs, hands its services over, and leaves.
-func runnerConfig(r *Runner, run func(context.Context, *agent.Task[*Work]) error) agent.Config {
+func runnerConfig(r *Runner, host *container.Host) agent.Config {
+	describe := func(w *Work) container.Spec { return containerOf(w, host.Endpoint != "") }
 	return agent.Config{
-		Kind:   runners.Kind(),
-		Object: r,
-		Runners: []agent.AnyRunner{
-			agent.Runner[*Work]{Kind: jobs, Run: run, Exec: runCommand},
-			agent.Runner[*Work]{Kind: services, Run: run, Exec: runCommand},
-		},
+		Kind:         runners.Kind(),
+		Object:       r,
+		Runners:      []agent.AnyRunner{container.Runner(host, jobs, describe), container.Runner(host, services, describe)},
 		DrainTimeout: time.Hour,
 		Ephemeral:    true,
 	}
 }
 
-func runScript(ctx context.Context, t *agent.Task[*Work]) error {
-	cmd := exec.Command("sh", "-ec", t.Unit.Spec.Script)
-	if name := t.Unit.Spec.Secret; name != "" {
-		secret, err := client.For(t.Client, kind.Secret).Get(ctx, t.Unit.Namespace, name)
-		if err != nil {
-			return err
-		}
-		for key, value := range secret.Data {
-			t.Mask(string(value))
-			cmd.Env = append(cmd.Environ(), key+"="+string(value))
-		}
+func containerOf(w *Work, containerd bool) container.Spec {
+	spec := container.Spec{
+		Image:   w.Spec.Image,
+		Command: []string{"sh", "-ec", w.Spec.Script},
+		Dir:     ".",
+		Limits:  container.Limits{MemoryBytes: w.Spec.Memory.Value()},
 	}
-	return t.RunCommand(ctx, cmd)
-}
-
-func runCommand(_ context.Context, t *agent.Task[*Work], e *agent.Exec) error {
-	cmd := exec.Command(e.Command[0], e.Command[1:]...)
-	cmd.Dir = t.Dir
-	return e.Run(cmd)
+	if w.Spec.Secret != "" {
+		spec.Secrets = []container.Secret{{Name: w.Spec.Secret}}
+	}
+	if !containerd {
+		spec.Env = map[string]string{"CUDA_VISIBLE_DEVICES": strings.Join(w.Status.Devices("gpu"), ",")}
+		return spec
+	}
+	spec.Image = cmp.Or(spec.Image, "busybox:1.37")
+	spec.Limits.MilliCPU, spec.Limits.Processes = 1000*cmp.Or(w.Spec.CPUs, 1), 1000
+	spec.Limits.MemoryBytes = cmp.Or(spec.Limits.MemoryBytes, 1<<30)
+	for _, id := range w.Status.Devices("gpu") {
+		spec.Devices = append(spec.Devices, "nvidia.com/gpu="+id)
+	}
+	return spec
 }

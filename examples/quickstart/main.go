@@ -45,7 +45,7 @@ func main() {
 		os.Exit(2)
 	}
 	if runtime.GOOS == "windows" {
-		fmt.Fprintln(os.Stderr, "quickstart: pods need Linux or macOS; examples/ci, which has agents instead, also runs on Windows")
+		fmt.Fprintln(os.Stderr, "quickstart: pods need Linux or macOS; examples/jobs, which has agents instead, also runs on Windows")
 		os.Exit(1)
 	}
 	// These end the tour; further ones change nothing, so that tear-down always comes to its end.

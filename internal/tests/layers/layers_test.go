@@ -184,7 +184,7 @@ var leaves = map[string][]string{
 	"github.com/hashicorp/raft":              {"store"},
 	"go.etcd.io/bbolt":                       {"store"},
 	"go.etcd.io/etcd/api":                    {"store/etcdapi", "controller/controllertest/assets"},
-	"google.golang.org/grpc":                 {"store/etcdapi", "runtime", "kubelet", "controller/volumedriver", "internal/kubernetes/csivolume", "controller/controllertest/assets", "container/internal/images"},
+	"google.golang.org/grpc":                 {"store/etcdapi", "runtime", "kubelet", "controller/volumedriver", "internal/kubernetes/csivolume", "controller/controllertest/assets", "container"},
 	"github.com/container-storage-interface": {"kubelet", "controller/volumedriver", "internal/kubernetes/csivolume"},
 	"k8s.io/client-go":                       {"controller/controllertest/managertest", "apiserver/client/restconfig"},
 	"k8s.io/cri-api":                         {"runtime", "kubelet", "", "container", "internal/image"},
