@@ -173,7 +173,7 @@ var rules = []rule{
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient"}, "container runtimes know nothing of clusters"},
 	{"", []string{"agent", "controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/..."}, "the root assembles everything"},
-	{"examples", []string{"", "agent", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
+	{"examples", []string{"container", "", "agent", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
 }
 
 // nowhere lists modules that must not be imported at all: Keelson replaces them.

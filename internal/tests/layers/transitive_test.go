@@ -22,13 +22,14 @@ func TestWhatProgramsLink(t *testing.T) {
 	database := append(ours("store"),
 		"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/boltdb/bolt")
 	for pkg, banned := range map[string][]string{
-		"controlplane": append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),
-		"cli":          pods,
-		"examples/ci":  pods,
-		"examples/vms": pods,
-		"agent":        slices.Concat(pods, database),
-		"controller":   slices.Concat(pods, database),
-		"scheduler":    slices.Concat(pods, database),
+		"controlplane":  append(ours("apiserver/admission/webhook", "apiserver/admission/policy"), pods...),
+		"cli":           pods,
+		"examples/jobs": pods,
+		"examples/vms":  pods,
+		"agent":         slices.Concat(pods, database),
+		"container":     append(ours("apiserver/builtin", "proxy"), database...),
+		"controller":    slices.Concat(pods, database),
+		"scheduler":     slices.Concat(pods, database),
 	} {
 		for reached, chain := range reachable(direct, path.Join(module, pkg)) {
 			if slices.ContainsFunc(banned, func(b string) bool { return under(reached, b) }) {
