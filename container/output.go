@@ -28,6 +28,9 @@ const (
 	minOutputPause = 10 * time.Millisecond
 	maxOutputPause = 250 * time.Millisecond
 
+	// reopenDelay is how long a runtime may still write to the old file after it has opened the new one.
+	reopenDelay = time.Second
+
 	batchBytes = 32 << 10
 )
 
@@ -122,7 +125,7 @@ func (o *output) completeRotation(ctx context.Context) {
 		err = o.run.rt.ReopenContainerLog(ctx, o.run.containerID)
 	}
 	o.copyFile(o.rotatedLog())
-	if err == nil && rungroup.Sleep(ctx, lateOutput) {
+	if err == nil && rungroup.Sleep(ctx, reopenDelay) {
 		o.leaveRotated()
 	}
 }

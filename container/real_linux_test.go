@@ -307,25 +307,22 @@ func testNetworkProbes(t *testing.T, s *site) {
 
 // testRotation kills the agent in the middle of replacing the runtime's log.
 func testRotation(t *testing.T, s *site) {
-	const lines = 100_000
+	const lines = 150_000
 	var want strings.Builder
-	for i := range 2 * lines {
+	for i := range lines {
 		fmt.Fprintln(&want, i+1)
 	}
 	for i, step := range []string{"before ReopenContainerLog", "after ReopenContainerLog"} {
 		s.start(step)
 		name := fmt.Sprint("j", i)
-		spec := outliving(s.script(fmt.Sprintf("seq %d; until [ -e go ]; do sleep 0.05; done; seq %d %d", 3*lines/2, 3*lines/2+1, 2*lines)))
-		spec.Container.Dir = "."
+		// It keeps running, because containerd 1.6 can drop output that it has not read when a container exits.
+		spec := outliving(s.script(fmt.Sprintf("seq %d; sleep 1000", lines)))
 		s.submit(name, spec)
 		s.awaitDeath()
 		s.start("")
-		s.eventually(func() any { // it may end together with the container
-			if err := s.jobs().Exec(t.Context(), "default", name, []string{"touch", "go"}, client.Streams{}); !s.status(name).Ended() {
-				return fmt.Sprint("it has not ended: ", err)
-			}
-			return nil
-		})
+		s.awaitLog(name, fmt.Sprintln(lines))
+		s.cancel(name)
+		s.await(name, agent.UnitStatus.Ended)
 		log := s.awaitLog(name, "")
 		require.True(t, want.String() == log, "killed %s: the log has %d bytes, want %d", step, len(log), want.Len())
 		s.stop()
