@@ -15,6 +15,8 @@ import (
 // slowPrepare is how long Runner.Prepare may take before the status shows it.
 const slowPrepare = time.Second
 
+const preparingMessage = "the agent is preparing the unit"
+
 // errUnprepared means that the unit's spec is no longer the one that was prepared.
 var errUnprepared = errors.New("the unit's spec has changed")
 
@@ -43,9 +45,19 @@ func (w *worker) prepareLatest() error {
 		if w.isPrepared(unit) {
 			return nil
 		}
+		w.announceRetry(unit)
 		if err := w.prepareVersion(w.wanted, unit); !errors.Is(err, errUnprepared) {
 			return err
 		}
+	}
+}
+
+// announceRetry replaces the reason PrepareFailed, since the control plane cannot tell a repeated failure from the previous one otherwise.
+func (w *worker) announceRetry(unit kind.Instance) {
+	if w.status(unit).Reason == agentapi.PrepareFailed {
+		ctx, cancel := context.WithTimeout(w.wanted, minPatience)
+		defer cancel()
+		w.reportReason(ctx, agentapi.Preparing, preparingMessage)
 	}
 }
 
@@ -92,7 +104,7 @@ func (w *worker) reportPreparing(a *attempt) {
 			return
 		}
 		slow = nil
-		message := "the agent is preparing the unit"
+		message := preparingMessage
 		if activity := a.activity.Load(); activity != nil {
 			message = shorten(*activity)
 		}
