@@ -78,7 +78,12 @@ func (w *worker) prepareVersion(ctx context.Context, unit kind.Instance) error {
 	stop := w.trackProcesses(a)
 	err := <-w.callAsync(a, "Runner.Prepare", w.prepare)
 	stop()
+	if err == nil { // or a run would be stopped for a spec that cannot start
+		_, err = w.probesOf(a, unit)
+	}
 	switch {
+	case ctx.Err() == nil && errors.Is(context.Cause(a.ctx), ErrSpecChanged):
+		return &agentapi.Failure{Reason: agentapi.PrepareFailed, Err: errors.New("Task.Restart is only for Runner.Run")}
 	case a.ctx.Err() != nil:
 		return context.Cause(a.ctx)
 	case err != nil:

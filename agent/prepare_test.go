@@ -1,6 +1,8 @@
 package agent_test
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -26,5 +28,34 @@ func TestEachFailureToPrepareIsAStop(t *testing.T) {
 		d.broken.Store(false)
 		pass(25 * time.Second)
 		f.expect("prepared v0") // the report does not hold back the preparation
+	})
+}
+
+func TestInvalidProbesDoNotStopThePreviousSpec(t *testing.T) {
+	inFarm(t, func(_ *testing.T, f *farm) {
+		f.startDownloader(restartsAlways, func(r *agent.Runner[*job]) {
+			r.Probes = func(t *task) agent.Probes { return agent.Probes{Liveness: agent.Probe{Failures: t.Unit.Spec.Seconds}} }
+		})
+		f.setVersion(1)
+		pass(9500 * time.Millisecond)
+		f.expect("prepared v1")
+		f.requireReason(agent.Running, "PrepareFailed", "the liveness probe has settings, but nothing to check")
+	})
+}
+
+func TestTaskRestartFailsPrepare(t *testing.T) {
+	inFarm(t, func(_ *testing.T, f *farm) {
+		prepare := func(_ context.Context, t *task) error {
+			if t.Unit.Spec.Seconds == 0 {
+				return nil
+			}
+			t.Restart("too early")
+			return errors.New("canceled")
+		}
+		f.host("a", withRunner(agent.Runner[*job]{Run: f.runVersion, Prepare: prepare}))
+		f.submit("j", withPolicy(restartsAlways))
+		f.setVersion(1)
+		f.expect("+v0")
+		f.requireReason(agent.Running, "PrepareFailed", "Task.Restart")
 	})
 }
