@@ -29,6 +29,11 @@ type runRecord struct {
 	Outcome   *outcome `json:"outcome,omitempty"`
 }
 
+// stoppedWithAgent reports whether the run was stopped instead of detached, so that the unit must start again.
+func (r *runRecord) stoppedWithAgent() bool {
+	return r.Outcome != nil && r.Outcome.Phase == Bound && r.Outcome.Reason == errAgentStopped.reason
+}
+
 // loadRecord returns the record in the directory of a binding, or nil.
 func (s *supervisor) loadRecord(binding string) *runRecord {
 	var r runRecord

@@ -24,7 +24,7 @@ const (
 func (w *worker) execute() outcome {
 	prepared := w.loadPrepared()
 	next := func() (outcome, kind.Instance) { return w.start(prepared) }
-	if w.record != nil {
+	if w.record != nil && !w.record.stoppedWithAgent() {
 		next = w.adopt
 	} else if err := w.admit(); err != nil {
 		return interrupted(err)

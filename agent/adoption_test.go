@@ -1,0 +1,82 @@
+package agent_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// bareBackend has no runtime. It gives a Run function its agentapi.Run.
+type bareBackend struct{}
+
+type bareEngine struct{ agentapi.EngineConfig }
+
+func (bareBackend) NewEngine(cfg agentapi.EngineConfig) (agentapi.Engine, error) {
+	return bareEngine{cfg}, nil
+}
+
+func (e bareEngine) Run(ctx context.Context) error {
+	e.Swept()
+	<-ctx.Done()
+	return nil
+}
+
+// outlivingHost calls run for runs that outlive the agent.
+func (f *farm) outlivingHost(run func(context.Context, *task) error) *host {
+	return f.host("a", withRunner(agent.Runner[*job]{Backend: bareBackend{}, Run: func(ctx context.Context, t *task) error {
+		handle := agentapi.RunOf(ctx)
+		if !handle.Adopted() {
+			if err := handle.Outlive(); err != nil {
+				return err
+			}
+		}
+		handle.Started()
+		return run(ctx, t)
+	}}))
+}
+
+func loseContainer(context.Context, *task) error { return agentapi.ErrLost }
+
+func TestALostContainerWithoutAStartLeftFailsItsUnit(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.outlivingHost(loseContainer)
+		f.submit("j", withPolicy(agent.Policy{MaxStarts: 1}))
+		pass(3 * time.Minute)
+		f.requireState("j", agent.Failed, "a")
+		require.Equal(t, "ContainerLost", f.job("j").Status.LastStop().Reason)
+	})
+}
+
+func TestARecordedRunThatTheAgentHasStoppedStartsAgain(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.outlivingHost(f.runVersion)
+		f.submit("j", jobSpec{})
+		require.NoError(t, h.stop())
+
+		// An agent that stops because of an error detaches nothing, and leaves this outcome.
+		paths, err := filepath.Glob(filepath.Join(h.cfg.DataDir, "units", "*", "*", "run.json"))
+		require.NoError(t, err)
+		require.Len(t, paths, 1)
+		data, err := os.ReadFile(paths[0])
+		require.NoError(t, err)
+		var record map[string]json.RawMessage
+		require.NoError(t, json.Unmarshal(data, &record))
+		record["outcome"] = json.RawMessage(`{"phase":"Bound","reason":"AgentStopped","message":"the agent was stopped"}`)
+		data, err = json.Marshal(record)
+		require.NoError(t, errors.Join(err, os.WriteFile(paths[0], data, 0o600)))
+
+		f.boot(h.cfg)
+		pass(3 * time.Minute)
+		f.expect("+v0", "-stopped", "+v0")
+		f.requireState("j", agent.Running, "a")
+	})
+}
