@@ -80,3 +80,15 @@ func TestARecordedRunThatTheAgentHasStoppedStartsAgain(t *testing.T) {
 		f.requireState("j", agent.Running, "a")
 	})
 }
+
+func TestAnEvictionWithAReasonOfTheAgentStopsTheUnit(t *testing.T) {
+	for _, reason := range []string{"SpecChanged", "ContainerLost"} {
+		inFarm(t, func(t *testing.T, f *farm) {
+			f.host("a")
+			f.submit("j", jobSpec{})
+			require.NoError(t, f.writeUnitStatus(f.cp.Client(), func(s *agent.UnitStatus) { s.Phase, s.Reason = agent.Stopping, reason }))
+			pass(10 * time.Second)
+			f.expect("+j@a", "-j@a", "+j@a")
+		})
+	}
+}

@@ -35,6 +35,8 @@ func (w *worker) execute() outcome {
 		switch {
 		case result.unreported:
 			return result
+		case w.wanted.Err() != nil && result.Phase == Stopped && result.Reason == interrupted(context.Cause(w.wanted)).Reason:
+			return result // a request to stop can have any reason, even one of those below
 		case result.Reason == errSpecChanged.reason:
 			if result.Message != errSpecChanged.message { // a unit may call Task.Restart at each start
 				rungroup.Sleep(w.wanted, minRestartDelay-time.Since(began))
