@@ -92,3 +92,25 @@ func TestAnEvictionWithAReasonOfTheAgentStopsTheUnit(t *testing.T) {
 		})
 	}
 }
+
+func TestALostStayUnitStartsItsPreparedVersionOffline(t *testing.T) {
+	inFarm(t, func(_ *testing.T, f *farm) {
+		d, h := f.startDownloader(staysAlways, func(r *agent.Runner[*job]) {
+			r.Backend = bareBackend{}
+			r.Run = func(ctx context.Context, t *task) error {
+				if handle := agentapi.RunOf(ctx); handle.Adopted() {
+					return agentapi.ErrLost
+				} else if err := handle.Outlive(); err != nil {
+					return err
+				}
+				return f.runVersion(ctx, t)
+			}
+		})
+		f.setVersion(1)
+		f.crash(h)
+		d.broken.Store(true)
+		f.boot(h.cfg)
+		pass(30 * time.Second)
+		f.expect("-stopped", "+v0")
+	})
+}

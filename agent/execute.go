@@ -69,18 +69,23 @@ func (w *worker) admit() error {
 	return nil
 }
 
-func (w *worker) restart() (outcome, kind.Instance) { return w.start(nil) }
+// restart starts the unit again. A Stay unit whose container was lost, as in a reboot, need not wait until a new spec is prepared.
+func (w *worker) restart() (outcome, kind.Instance) {
+	if prepared := w.prepared.Load(); prepared != nil && w.policy.OnLost == Stay && w.previous != nil && w.previous.Reason == lostReason {
+		return w.start(*prepared)
+	}
+	return w.start(nil)
+}
 
 // start prepares the unit and runs it once. It also returns the version that it has run.
 //
-// prepared is what an earlier process has prepared, or nil. If that has run and a newer spec would restart it, it runs until that one is
-// prepared too, so that a machine which reboots during a download does not stay without its application.
+// prepared is what was prepared before a reboot, or nil.
 func (w *worker) start(prepared kind.Instance) (outcome, kind.Instance) {
 	if w.record != nil {
 		w.remove(filepath.Join(w.dir, runFile))
 		w.record = nil
 	}
-	if unit := w.unit(); prepared != nil && (w.status(unit).StartedAt == nil || !w.mustRestart(prepared, unit)) {
+	if prepared != nil && !w.standsIn(prepared) {
 		prepared = nil
 	}
 	for {
@@ -102,6 +107,20 @@ func (w *worker) start(prepared kind.Instance) (outcome, kind.Instance) {
 		}
 		return interrupted(cmp.Or(context.Cause(w.wanted), err)), w.unit()
 	}
+}
+
+// standsIn reports whether a prepared version starts instead of the latest, so that a machine which reboots does not stay without its
+// application. If the latest would restart it, it runs until that is prepared too. Otherwise it starts only without a control plane.
+func (w *worker) standsIn(prepared kind.Instance) bool {
+	switch unit := w.unit(); {
+	case w.status(unit).StartedAt == nil || w.kind.SameSpec(prepared, unit):
+		return false
+	case w.mustRestart(prepared, unit):
+		return true
+	}
+	ctx, cancel := context.WithTimeout(w.wanted, minPatience)
+	defer cancel()
+	return !await(ctx, w.synced.done)
 }
 
 func (w *worker) prepareAndBegin(prepared kind.Instance) (*attempt, error) {

@@ -31,6 +31,26 @@ func TestEachFailureToPrepareIsAStop(t *testing.T) {
 	})
 }
 
+func TestStayUnitStartsOfflineAfterAChangeThatDidNotRestartIt(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		d, h := f.startDownloader(staysAlways, func(r *agent.Runner[*job]) { r.Restarts = func(_, _ *job) bool { return false } })
+		f.setVersion(1)
+		f.crash(h)
+		d.broken.Store(true)
+		h = f.boot(h.cfg)
+		pass(20 * time.Second)
+		f.expect("-stopped", "+v0")
+
+		d.broken.Store(false)
+		f.setCut(false, "a")
+		pass(time.Minute)
+		require.NoError(t, h.stop())
+		f.boot(h.cfg)
+		pass(20 * time.Second)
+		f.expect("-stopped", "prepared v1", "+v1")
+	})
+}
+
 func TestInvalidProbesDoNotStopThePreviousSpec(t *testing.T) {
 	inFarm(t, func(_ *testing.T, f *farm) {
 		f.startDownloader(restartsAlways, func(r *agent.Runner[*job]) {
