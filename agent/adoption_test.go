@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -91,6 +92,24 @@ func TestAnEvictionWithAReasonOfTheAgentStopsTheUnit(t *testing.T) {
 			f.expect("+j@a", "-j@a", "+j@a")
 		})
 	}
+}
+
+func TestAnIncompleteReplayTakesNoOutputFromTheNextRun(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.outlivingHost(func(ctx context.Context, t *task) error {
+			if handle := agentapi.RunOf(ctx); handle.Adopted() { // the runtime's log has not survived a reboot
+				handle.ReplayLog(0)
+				return agentapi.ErrLost
+			}
+			_, _ = fmt.Fprintln(t.Log, "start", t.Unit.Status.Starts)
+			return f.runVersion(ctx, t)
+		})
+		f.submit("j", jobSpec{})
+		require.NoError(t, h.stop())
+		f.boot(h.cfg)
+		pass(10 * time.Second)
+		require.Equal(t, "start 1\nstart 2\n", f.output(nil))
+	})
 }
 
 func TestALostStayUnitStartsItsPreparedVersionOffline(t *testing.T) {

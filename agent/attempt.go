@@ -66,6 +66,9 @@ func (w *worker) runAttempt(a *attempt) outcome {
 	if result.unreported {
 		return result
 	}
+	if a.adopted {
+		w.output.endReplay()
+	}
 	result.Usage = a.usage.Load()
 	a.updateRecord(func(r *runRecord) { r.Outcome = new(result) })
 	w.previous, w.record = new(result), a.record.Load()

@@ -105,6 +105,14 @@ func (l *unitLog) replay(position int64) {
 	l.repeated = max(0, l.end-position)
 }
 
+// endReplay keeps the next run from losing output if less was replayed than the log has.
+func (l *unitLog) endReplay() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.flushMasker()
+	l.repeated = 0
+}
+
 func (l *unitLog) store(p []byte) {
 	skipped := min(l.repeated, int64(len(p)))
 	if p, l.repeated = p[skipped:], l.repeated-skipped; len(p) == 0 {
