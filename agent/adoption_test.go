@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -109,6 +110,24 @@ func TestAnIncompleteReplayTakesNoOutputFromTheNextRun(t *testing.T) {
 		f.boot(h.cfg)
 		pass(10 * time.Second)
 		require.Equal(t, "start 1\nstart 2\n", f.output(nil))
+	})
+}
+
+func TestAnInconclusiveStartupProbeDoesNotFailTheRun(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		var up atomic.Bool
+		f.probedHost(agent.Probes{Startup: agent.Probe{Period: time.Second, Check: func(context.Context) error {
+			if !up.Load() {
+				return agentapi.ErrInconclusive
+			}
+			return nil
+		}}})
+		f.submit("j", jobSpec{})
+		pass(time.Minute)
+		up.Store(true)
+		pass(2 * time.Second)
+		f.expect("+v0")
+		require.True(t, f.job("j").Status.Ready)
 	})
 }
 

@@ -126,7 +126,7 @@ func (a *attempt) awaitStartup(ctx context.Context, p *Probe) bool {
 		switch {
 		case err == nil:
 			return true
-		case waited/p.Period >= time.Duration(p.Failures):
+		case waited/p.Period >= time.Duration(p.Failures) && !errors.Is(err, agentapi.ErrInconclusive):
 			a.cancel(unhealthy("the startup probe has not succeeded within %s: %v", p.Period*time.Duration(p.Failures), err))
 			return false
 		case !rungroup.Sleep(ctx, p.eagerPause(waited)):
