@@ -79,10 +79,12 @@ func (m *member) failed() bool {
 	return m.status.Phase == agent.Failed || m.status.Phase == agent.Succeeded && m.endedEarly() && !m.busy && !m.wasBusy
 }
 
-// crashed reports whether a unit waits for its agent to restart it, or to prepare it again, after an error.
+// crashed reports whether a unit waits after a failure: for its agent to restart it or to prepare it again, or for its retry.
 func (m *member) crashed() bool {
-	return !m.deleted && m.status.Phase == agent.Bound && (m.status.Reason == "Error" || m.status.Reason == agentapi.PrepareFailed)
+	return !m.deleted && (m.status.Phase == agent.Bound && agentapi.IsFailure(m.status.Reason) || m.awaitsRetry())
 }
+
+func (m *member) awaitsRetry() bool { return m.extended().RetryAt != nil && !m.suspended }
 
 // failures returns how many units have failed in a row, up to and including an ended one.
 func (m *member) failures() int {
@@ -117,6 +119,9 @@ func (s *Sets) Retention(unit kind.Instance) time.Duration {
 // describeFailure returns where and why a unit has failed or crashed.
 func (m *member) describeFailure() string {
 	s := m.status
+	if stop := s.LastStop(); stop != nil && m.awaitsRetry() { // it has left its agent
+		s = &agent.UnitStatus{Agent: stop.Agent, Reason: stop.Reason, Message: stop.Message, ExitCode: stop.ExitCode}
+	}
 	if s.Phase == agent.Succeeded {
 		return fmt.Sprintf("%s exited on %s in its first minute, without an error and without having been busy", m.unit.GetName(), s.Agent)
 	}

@@ -71,7 +71,7 @@ func (h *handover) examineSuccessors(kept []*member) {
 	for _, m := range kept {
 		switch {
 		case m.suspended || h.available(m):
-		case m.status.Agent == "" && h.overdue(cmp.Or(m.status.QueuedAt, new(m.unit.GetCreationTimestamp()))):
+		case m.status.Agent == "" && h.unplaceable(m):
 			h.unplaced = true
 		case h.ailing(m):
 			ailing++
