@@ -145,14 +145,9 @@ func devicesOf(s *agent.UnitStatus) map[string][]string {
 
 // withDevices replaces s.Keelson, which may be shared.
 func withDevices(s agent.UnitStatus, devices map[string][]string) agent.UnitStatus {
-	if len(devices) == 0 && len(devicesOf(&s)) == 0 {
-		return s
+	if len(devices) > 0 || len(devicesOf(&s)) > 0 {
+		changeExtended(&s, func(e *agent.ExtendedStatus) { e.Devices = devices })
 	}
-	var extended agent.ExtendedStatus
-	if s.Keelson != nil {
-		extended = *s.Keelson
-	}
-	extended.Devices, s.Keelson = devices, &extended
 	return s
 }
 

@@ -40,12 +40,12 @@ func newFeature(now, before *agent.Needs) string {
 }
 
 // checkFeatures rejects needs that have gained a feature which a member would ignore. before is zero for a new object.
-func (p *Pools) checkFeatures(now, before *agent.Needs) error {
+func checkFeatures(now, before *agent.Needs, checkMembers func() error) error {
 	feature := newFeature(now, before)
 	if feature == "" {
 		return nil
 	}
-	if err := p.checkMembers(); err != nil {
+	if err := checkMembers(); err != nil {
 		return fmt.Errorf("it needs %s, but %w: upgrade or remove that member first", feature, err)
 	}
 	return nil
@@ -62,7 +62,7 @@ func (d *declared) withTemplateFeatures(s kind.Strategy) kind.Strategy {
 		if old != nil {
 			before = d.sets.TemplateNeeds(old)
 		}
-		if err := d.pools.checkFeatures(new(d.sets.TemplateNeeds(set)), &before); err != nil {
+		if err := checkFeatures(new(d.sets.TemplateNeeds(set)), &before, d.pools.checkMembers); err != nil {
 			return field.ErrorList{field.Invalid(field.NewPath("spec", "template", "spec"), field.OmitValueType{}, err.Error())}
 		}
 		return nil
@@ -82,7 +82,7 @@ func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now 
 	case d.createdBySet(user, unit):
 		return nil // the unit waits, with a message
 	}
-	if err := d.pools.checkFeatures(now, &before); err != nil {
+	if err := checkFeatures(now, &before, d.pools.checkMembers); err != nil {
 		return err
 	}
 	s := d.status(unit)
@@ -106,7 +106,7 @@ func ignoresTimeouts(agentName string) string {
 
 // setTerms completes the status of a new binding to an agent with a state. s.Keelson may be shared, so it is replaced and not changed.
 func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) error {
-	if err := d.pools.checkFeatures(needs, &agent.Needs{}); err != nil {
+	if err := checkFeatures(needs, &agent.Needs{}, d.pools.checkMembers); err != nil {
 		return err
 	}
 	switch {
@@ -119,9 +119,9 @@ func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agent
 	return nil
 }
 
-// featurePlugins returns the scheduler plugins that hold back units for their timeouts and retries.
+// featurePlugins returns the scheduler plugins that hold back units for their timeouts, retries and devices.
 func (p *pool) featurePlugins() []scheduler.Plugin {
-	return []scheduler.Plugin{&featureFilter{pool: p, holding: make(chan struct{}, 1)}, retryScore{p}}
+	return []scheduler.Plugin{p.newFeatureFilter(), retryScore{p}}
 }
 
 // declaredOf returns the declaration of a unit of the pool's scheduler.
@@ -133,11 +133,19 @@ func (p *pool) declaredOf(u *scheduler.Unit) *declared {
 }
 
 // featureFilter keeps a unit off the agents that would ignore its needs, and off all while a member would. The API rejects such a unit,
-// unless it is written through that member.
+// unless it is written through that member. Likewise, it keeps units from named devices whose IDs an agent or a member would drop.
 type featureFilter struct {
-	pool    *pool
-	holding chan struct{} // has a value after a unit was held back for a member
-	changed func()
+	pool         *pool
+	checkMembers func() error
+	holding      chan struct{} // has a value after a member was found to hold back units
+	changed      func()
+}
+
+// memberPollInterval is how often featureFilter looks for the end of an upgrade that it waits for.
+const memberPollInterval = time.Second
+
+func (p *pool) newFeatureFilter() *featureFilter {
+	return &featureFilter{pool: p, checkMembers: p.pools.checkMembers, holding: make(chan struct{}, 1)}
 }
 
 // Name implements scheduler.Plugin.
@@ -157,8 +165,8 @@ func (f *featureFilter) Run(ctx context.Context) error {
 			return nil
 		case <-f.holding:
 		}
-		for upgraded := false; !upgraded; upgraded = f.pool.pools.checkMembers() == nil {
-			if !rungroup.Sleep(ctx, time.Second) {
+		for upgraded := false; !upgraded; upgraded = f.checkMembers() == nil {
+			if !rungroup.Sleep(ctx, memberPollInterval) {
 				return nil
 			}
 		}
@@ -171,30 +179,51 @@ func (f *featureFilter) needs(u *scheduler.Unit) *agent.Needs {
 	return &needs
 }
 
-// PreFilter implements scheduler.PreFilter.
-func (f *featureFilter) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
-	err := f.pool.pools.checkFeatures(f.needs(c.Unit), &agent.Needs{})
-	if err == nil {
-		return nil
+// watchMembers is checkMembers, and has Run report the end of the error that it returns.
+func (f *featureFilter) watchMembers() error {
+	err := f.checkMembers()
+	if err != nil {
+		select {
+		case f.holding <- struct{}{}:
+		default:
+		}
 	}
-	select {
-	case f.holding <- struct{}{}:
-	default:
-	}
-	return scheduler.RejectForGood("%v", err)
+	return err
 }
 
-// Filter implements scheduler.Filter.
-func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
-	if !agentapi.HasFeature(t.Object.GetAnnotations(), agentapi.TimeoutFeature) && f.needs(c.Unit).Timeout != 0 {
-		return scheduler.RejectForGood("node(s) ran an earlier release, which does not enforce timeouts")
+// PreFilter implements scheduler.PreFilter.
+func (f *featureFilter) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
+	if err := checkFeatures(f.needs(c.Unit), &agent.Needs{}, f.watchMembers); err != nil {
+		return scheduler.RejectForGood("%v", err)
 	}
 	return nil
 }
 
-// Group implements scheduler.Grouper. newFeature names a timeout before any other feature, so it also tells what Filter depends on.
+// Filter implements scheduler.Filter.
+func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
+	annotations := t.Object.GetAnnotations()
+	switch {
+	case !agentapi.HasFeature(annotations, agentapi.TimeoutFeature) && f.needs(c.Unit).Timeout != 0:
+		return scheduler.RejectForGood("node(s) ran an earlier release, which does not enforce timeouts")
+	case !needsDevices(c.Unit, t):
+		return nil
+	case !agentapi.HasFeature(annotations, agentapi.DevicesFeature):
+		return scheduler.RejectForGood("node(s) needed an upgrade to support named devices")
+	}
+	if err := f.watchMembers(); err != nil {
+		return scheduler.RejectForGood("node(s) had named devices, which the control plane does not support yet: %v", err)
+	}
+	return nil
+}
+
+// Group implements scheduler.Grouper. newFeature names a timeout before any other feature, so it also tells whether Filter looks for
+// that. The requests also matter, and are in the grouping of resourceFit.
 func (f *featureFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
-	return scheduler.Grouping{Unit: newFeature(f.needs(u), &agent.Needs{})}, true
+	key := newFeature(f.needs(u), &agent.Needs{})
+	if f.pool.devices.offered.Load() && f.watchMembers() != nil {
+		key += ", awaits members"
+	}
+	return scheduler.Grouping{Unit: key}, true
 }
 
 // Requeue implements scheduler.Requeuer.

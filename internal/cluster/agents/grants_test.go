@@ -172,14 +172,15 @@ func TestDevicesWaitForEveryMember(t *testing.T) {
 		})
 		require.NoError(t, err)
 		upgraded, bound := make(chan struct{}), make(chan struct{})
-		filter := deviceFilter{grants: &b.devices, checkMembers: func() error {
+		filter := b.newFeatureFilter()
+		filter.checkMembers = func() error {
 			select {
 			case <-upgraded:
 				return nil
 			default:
 				return errors.New("member x is old")
 			}
-		}}
+		}
 		cfg := b.schedulerConfig()
 		cfg.Workload.Bind = func(context.Context, client.Client, kind.Instance, string) error {
 			close(bound)

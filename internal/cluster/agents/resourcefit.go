@@ -1,19 +1,14 @@
 package agents
 
 import (
-	"context"
 	"maps"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/placement"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -70,59 +65,4 @@ func needsDevices(u *scheduler.Unit, t *scheduler.Target) bool {
 		}
 	}
 	return false
-}
-
-// deviceFilter keeps units from named devices where release 81e41234 would ignore or drop their IDs.
-type deviceFilter struct {
-	grants       *deviceGrants
-	checkMembers func() error
-}
-
-// memberPollInterval is how often deviceFilter looks for the end of an upgrade.
-const memberPollInterval = 5 * time.Second
-
-// Name implements scheduler.Plugin.
-func (deviceFilter) Name() string { return "AgentDevices" }
-
-// Filter implements scheduler.Filter.
-func (f deviceFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
-	if !needsDevices(c.Unit, t) {
-		return nil
-	}
-	if !agentapi.HasFeature(t.Object.GetAnnotations(), agentapi.DevicesFeature) {
-		return scheduler.RejectForGood("node(s) needed an upgrade to support named devices")
-	}
-	if err := f.checkMembers(); err != nil {
-		return scheduler.RejectForGood("node(s) had named devices, which the control plane does not support yet: %v", err)
-	}
-	return nil
-}
-
-// Group implements scheduler.Grouper. The requests also matter, and are in the grouping of resourceFit.
-func (f deviceFilter) Group(*scheduler.Unit) (scheduler.Grouping, bool) {
-	if f.awaitsMembers() {
-		return scheduler.Grouping{Unit: "awaits members"}, true
-	}
-	return scheduler.Grouping{}, true
-}
-
-func (f deviceFilter) awaitsMembers() bool { return f.grants.offered.Load() && f.checkMembers() != nil }
-
-// Requeue implements scheduler.Requeuer.
-func (deviceFilter) Requeue(_ *scheduler.Unit, e scheduler.Event) bool {
-	return e.Kind == scheduler.TargetAdded || e.Kind == scheduler.TargetChanged
-}
-
-// Inform implements scheduler.Informed.
-func (f deviceFilter) Inform(m *controller.Manager, changed func()) {
-	m.Add(controller.RunnableFunc(func(ctx context.Context) error {
-		for waited := true; rungroup.Sleep(ctx, memberPollInterval); {
-			waits := f.awaitsMembers()
-			if waited && !waits {
-				changed()
-			}
-			waited = waits
-		}
-		return nil
-	}))
 }
