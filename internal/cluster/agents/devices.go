@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -17,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/scheduler"
 )
 
 // These bound the size of a unit's status, and the scheduler's work for one agent.
@@ -39,7 +41,7 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 	if hasPredecessor(&s) {
 		return d.setStatus(ctx, c, unit, s)
 	}
-	if offer, err := d.readOffer(ctx, s.Agent, client.Cached()); err != nil {
+	if offer, err := d.readOffer(ctx, s.Agent, &needs, client.Cached()); err != nil {
 		return err
 	} else if !matching.NeedsDevices(&offer, &needs) {
 		return d.setStatus(ctx, c, unit, s)
@@ -57,7 +59,7 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 	if err != nil {
 		return err
 	}
-	offer, err := d.readOffer(ctx, s.Agent)
+	offer, err := d.readOffer(ctx, s.Agent, &needs)
 	if err != nil {
 		return err
 	}
@@ -70,12 +72,31 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 	return err
 }
 
-func (p *pool) readOffer(ctx context.Context, agentName string, options ...client.Option) (agent.Offer, error) {
+// readOffer returns an agent's offer. It fails if that no longer has a resource of a unit, which would otherwise start without its devices.
+func (p *pool) readOffer(ctx context.Context, agentName string, needs *agent.Needs, options ...client.Option) (agent.Offer, error) {
 	obj, err := client.For(p.pools.client, kind.Untyped(p.Kind)).Get(ctx, "", agentName, options...)
 	if err != nil { // not wrapped, because a caller would take NotFound for the unit's
 		return agent.Offer{}, fmt.Errorf("cannot read %s %s: %s", p.Kind.Name, agentName, err.Error())
 	}
-	return p.validOffer(obj)
+	offer, err := p.validOffer(obj)
+	if err != nil {
+		return offer, err
+	}
+	capacity := matching.Capacity(&offer)
+	for name, amount := range needs.Resources {
+		if amount > 0 && capacity[name] == 0 && !p.pluginAnswersFor(name) {
+			return offer, fmt.Errorf("%w: %s %s no longer offers %q", errNoDevices, p.Kind.Name, agentName, name)
+		}
+	}
+	return offer, nil
+}
+
+// pluginAnswersFor reports whether a plugin of the application knows the capacity of a resource, so that no agent has to offer it.
+func (p *pool) pluginAnswersFor(name string) bool {
+	return slices.ContainsFunc(p.Stages, func(plugin scheduler.Plugin) bool {
+		answerer, ok := plugin.(scheduler.Answerer)
+		return ok && slices.Contains(answerer.Answers(), corev1.ResourceName(name))
+	})
 }
 
 // checkDeviceSupport goes by the agent's Lease, which its annotations can lag behind.

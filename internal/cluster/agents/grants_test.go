@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -162,6 +163,29 @@ func TestAGrantGoesByTheFeaturesInTheLease(t *testing.T) {
 		require.NoError(t, err)
 		require.ErrorContains(t, b.grant(b.c, b.create("u")), "Host a does not report support for named devices")
 	})
+}
+
+type gpuAnswerer struct{}
+
+func (gpuAnswerer) Name() string                   { return "GPUs" }
+func (gpuAnswerer) Answers() []corev1.ResourceName { return []corev1.ResourceName{"gpu"} }
+
+func TestNoGrantSucceedsAfterTheLastDeviceIsWithdrawn(t *testing.T) {
+	for _, left := range []map[string][]string{nil, {"gpu": {}}} {
+		onGrantBench(t, []string{"0"}, func(t *testing.T, b grantBench) {
+			_, err := client.For(b.c, gpuHosts).Mutate(t.Context(), "", "a", func(h *gpuHost) error {
+				h.Spec.Devices = left
+				return nil
+			})
+			require.NoError(t, err)
+			synctest.Wait()
+			u := b.create("u")
+			require.ErrorIs(t, b.grant(b.c, u), errNoDevices)
+
+			b.Stages = []scheduler.Plugin{gpuAnswerer{}}
+			require.NoError(t, b.grant(b.c, u))
+		})
+	}
 }
 
 func TestDevicesWaitForEveryMember(t *testing.T) {
