@@ -104,6 +104,17 @@ func ignoresTimeouts(agentName string) string {
 	return agentName + " runs an earlier release, which does not enforce timeouts"
 }
 
+// ignoredTerm returns why a bound unit cannot stay with an agent that has a state, or "".
+func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) string {
+	switch {
+	case needs.Timeout > 0 && !enforcesTimeouts(state):
+		return ignoresTimeouts(s.Agent)
+	case len(devicesOf(s)) > 0 && !slices.Contains(state.Features, agentapi.DevicesFeature):
+		return s.Agent + " runs an earlier release, which does not tell a unit its devices"
+	}
+	return ""
+}
+
 // setTerms completes the status of a new binding to an agent with a state. s.Keelson may be shared, so it is replaced and not changed.
 func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) error {
 	if err := checkFeatures(needs, &agent.Needs{}, d.pools.checkMembers); err != nil {

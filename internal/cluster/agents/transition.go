@@ -26,8 +26,8 @@ const (
 type circumstances struct {
 	deleted, canceled, suspended, evacuated, reassigned bool
 
-	keepsFailing   bool // in place, and another agent has room
-	ignoresTimeout bool // its agent does, as after a rollback
+	keepsFailing bool   // in place, and another agent has room
+	outdated     string // what its agent would ignore, as after a rollback
 
 	created     time.Time
 	waitTimeout time.Duration
@@ -57,8 +57,8 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 			requestStop(&s, "Reassigned", "the unit needs another agent")
 		case c.agent == gone:
 			requestStop(&s, "AgentGone", c.why)
-		case c.ignoresTimeout:
-			requestStop(&s, "AgentOutdated", ignoresTimeouts(s.Agent))
+		case c.outdated != "":
+			requestStop(&s, "AgentOutdated", c.outdated)
 		case c.keepsFailing && !exhausted(&s):
 			requestStop(&s, "KeepsFailing", "the unit keeps failing on "+s.Agent+": "+s.Message)
 		}

@@ -71,7 +71,7 @@ func TestTransitionOfWaitsAndRetries(t *testing.T) {
 			due: 5 * time.Second,
 		},
 		"agent rolled back": {
-			from: status{Phase: agent.Running, Agent: "a", StartedAt: atSecond(1)}, c: circumstances{ignoresTimeout: true},
+			from: status{Phase: agent.Running, Agent: "a", StartedAt: atSecond(1)}, c: circumstances{outdated: ignoresTimeouts("a")},
 			want: status{Phase: agent.Stopping, Agent: "a", StartedAt: atSecond(1), Reason: "AgentOutdated", Message: ignoresTimeouts("a")},
 		},
 	} {

@@ -187,7 +187,9 @@ func (r *unitController) examine(ctx context.Context, key controller.Key, s *age
 	if live(lease) && boundToPredecessor(lease, s.Fence) {
 		verdict.presence, verdict.why = gone, "was replaced by another machine"
 	}
-	c.ignoresTimeout = needs.Timeout > 0 && live(lease) && !enforcesTimeouts(agentapi.StateOf(lease))
+	if live(lease) && (needs.Timeout > 0 || len(devicesOf(s)) > 0) {
+		c.outdated = ignoredTerm(s, needs, agentapi.StateOf(lease))
+	}
 	if c.agent = verdict.presence; c.agent != present {
 		c.why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.why)
 	}
