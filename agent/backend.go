@@ -3,6 +3,8 @@ package agent
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -15,13 +17,39 @@ import (
 type engine struct {
 	agentapi.Engine // nil if no runner has a Backend
 
-	swept   *latch       // nothing runs there that an earlier process has left, except for recorded runs
+	sweep   atomic.Pointer[sweep]
 	problem atomic.Value // a string
+}
+
+// sweep is what the engine has last found of the runs that an earlier process has left, apart from those that are recorded.
+type sweep struct {
+	done      bool     // false until it has looked
+	remaining []string // the IDs of those that it could not stop
+	outdated  *latch
+}
+
+func (e *engine) setSwept(remaining []string) {
+	e.sweep.Swap(&sweep{done: true, remaining: remaining, outdated: newLatch()}).outdated.set()
+}
+
+// awaitSwept waits until no run is left whose ID has a prefix, and reports false if done is closed first.
+func (e *engine) awaitSwept(prefix string, done <-chan struct{}) bool {
+	for {
+		s := e.sweep.Load()
+		if s.done && !slices.ContainsFunc(s.remaining, func(id string) bool { return strings.HasPrefix(id, prefix) }) {
+			return true
+		}
+		select {
+		case <-s.outdated.done:
+		case <-done:
+			return false
+		}
+	}
 }
 
 // addEngine creates the engine, once the agent knows its machine.
 func (a *Agent) addEngine() (err error) {
-	a.engine.swept = newLatch()
+	a.engine.sweep.Store(&sweep{outdated: newLatch()})
 	var backend agentapi.Backend
 	for i, s := range a.supervisors {
 		if backend != nil && s.backend != nil && s.backend != backend {
@@ -32,7 +60,7 @@ func (a *Agent) addEngine() (err error) {
 		}
 	}
 	if backend == nil {
-		a.engine.swept.set()
+		a.engine.setSwept(nil)
 		return nil
 	}
 	dir, err := filepath.Abs(filepath.Join(a.cfg.DataDir, "containers"))
@@ -40,7 +68,7 @@ func (a *Agent) addEngine() (err error) {
 		return fmt.Errorf("DataDir: %w", err)
 	}
 	a.engine.Engine, err = backend.NewEngine(agentapi.EngineConfig{
-		Dir: dir, Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.swept.set,
+		Dir: dir, Logger: a.cfg.Logger, Recorded: a.isRecorded, Swept: a.engine.setSwept,
 		SetProblem: func(problem string) {
 			if before, _ := a.engine.problem.Swap(problem).(string); before != problem {
 				notify(a.stateChanged)
@@ -62,11 +90,7 @@ func (w *worker) awaitSweep() bool {
 	if w.backend == nil || !w.mayHaveRun || w.record != nil {
 		return true
 	}
-	select {
-	case <-w.agent.engine.swept.done:
-	case <-w.agent.stopping.done:
-	}
-	return w.agent.engine.swept.isSet()
+	return w.agent.engine.awaitSwept(w.binding+runSeparator, w.agent.stopping.done)
 }
 
 // backendRun implements agentapi.Run.

@@ -134,7 +134,9 @@ func (r *gpuRack) expect(want map[string]string) {
 	require.Equal(r.t, want, r.inUse())
 }
 
-func gpuJobSpec(n int64) jobSpec { return jobSpec{Needs: agent.Needs{Resources: agent.Resources{"gpu": n}}} }
+func gpuJobSpec(n int64) jobSpec {
+	return jobSpec{Needs: agent.Needs{Resources: agent.Resources{"gpu": n}}}
+}
 
 func (r *gpuRack) create(k kind.Type[*job], name string, spec jobSpec) {
 	r.t.Helper()

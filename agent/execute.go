@@ -133,8 +133,10 @@ func (w *worker) prepareAndBegin(prepared kind.Instance) (*attempt, error) {
 		return nil, err
 	}
 	if extended := w.status(w.unit()).Keelson; extended != nil && len(extended.Devices) > 0 {
-		await(w.wanted, w.agent.engine.swept.done)
+		w.agent.engine.awaitSwept("", w.wanted.Done()) // any leftover may have them
 		w.awaitDevices()
+	} else if w.backend != nil {
+		w.agent.engine.awaitSwept(string(w.unit().GetUID()), w.wanted.Done())
 	}
 	return w.begin(prepared)
 }

@@ -46,6 +46,7 @@ func (s *logStore) open(dir string, limit int64, log *zap.Logger) *unitLog {
 	s.forget(dir)
 	l := &unitLog{all: s, dir: dir, limit: limit, log: log}
 	l.load()
+	l.inherited = l.end
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.logs[dir] = l

@@ -41,6 +41,7 @@ type unitLog struct {
 	closed     bool
 	written    time.Time
 	failing    bool  // output was lost at the end
+	inherited  int64 // end, as an earlier process has left it
 	repeated   int64 // so many of the next bytes are stored already; see replay
 	masker     masker
 	release    *time.Timer // flushes masker; nil unless that holds output back
@@ -95,14 +96,14 @@ func (l *unitLog) Write(p []byte) (int, error) {
 func (l *unitLog) mark() (position int64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.end - l.repeated, l.masker.window == ""
+	return l.end - l.repeated, l.masker.window == "" && l.repeated == 0
 }
 
 // replay implements agentapi.Run.ReplayLog.
 func (l *unitLog) replay(position int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.repeated = max(0, l.end-position)
+	l.repeated = max(0, l.inherited-position)
 }
 
 // endReplay keeps the next run from losing output if less was replayed than the log has.

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"os/user"
 	"slices"
 	"strconv"
 	"strings"
@@ -187,6 +188,11 @@ func (l Limits) resources() *runtimeapi.LinuxContainerResources {
 func (r *run) securityContext() *runtimeapi.LinuxContainerSecurityContext {
 	security := &runtimeapi.LinuxContainerSecurityContext{}
 	security.RunAsUser, security.RunAsGroup, _ = parseUser(r.User) // it is valid
+	if uid := security.RunAsUser; !r.can.Images && uid != nil && security.RunAsGroup == nil && uid.Value != int64(os.Geteuid()) {
+		if _, err := user.LookupId(strconv.FormatInt(uid.Value, 10)); err != nil { // a process would be in the machine's group 0
+			security.RunAsGroup = uid
+		}
+	}
 	if r.can.Images {
 		security.Seccomp = &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault}
 		security.ReadonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}

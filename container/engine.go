@@ -41,7 +41,9 @@ type engine struct {
 	agentapi.EngineConfig
 	host Host
 
-	opened chan struct{} // closed when the next fields are set and the first sweep is done
+	connected chan struct{} // closed when the fields after the next are set
+	opened    chan struct{} // closed after the first sweep, from when new containers may start
+
 	owner  string
 	rt     kruntime.Runtime
 	can    kruntime.Capabilities
@@ -85,16 +87,19 @@ func (e *engine) Run(ctx context.Context) error {
 		return nil
 	}
 	defer e.close(ctx)
-	if !succeed(e.openImages) || !succeed(e.sweep) {
+	if !succeed(e.openImages) {
+		return nil
+	}
+	close(e.connected)
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() { e.exits.run(ctx, e.rt, e.owner) })
+	if !succeed(e.sweep) {
 		return nil
 	}
 	report(nil)
-	e.Swept()
 	close(e.opened)
-	var loops sync.WaitGroup
-	defer loops.Wait()
 	loops.Go(func() { e.images.Run(ctx) })
-	loops.Go(func() { e.exits.run(ctx, e.rt, e.owner) })
 	loops.Go(func() {
 		for rungroup.Sleep(ctx, sweepInterval) { // for sandboxes whose removal has failed, or whose creation outlasted its call
 			if err := e.sweep(ctx); ctx.Err() == nil {
@@ -160,20 +165,11 @@ func (e *engine) condition(ctx context.Context, name string) (bool, error) {
 	return slices.ContainsFunc(response.GetStatus().GetConditions(), holds), err
 }
 
-// await waits until the engine can run containers, and reports false if done is closed first.
-func (e *engine) await(done <-chan struct{}) bool {
-	select {
-	case <-e.opened:
-	case <-done:
-	}
-	return isClosed(e.opened)
-}
-
 // prepare checks a unit and pulls its image.
 func (e *engine) prepare(ctx context.Context, u *unit) error {
 	handle := agentapi.RunOf(ctx)
 	slow := time.AfterFunc(retryDelay, func() { handle.SetActivity("waiting for the container runtime") })
-	opened := e.await(ctx.Done())
+	opened := await(e.opened, ctx.Done())
 	if slow.Stop(); !opened {
 		return ctx.Err()
 	}
@@ -197,6 +193,16 @@ func (e *engine) prepare(ctx context.Context, u *unit) error {
 func (e *engine) holdImage(ctx context.Context, u *unit) (ref string, release func(), err error) {
 	if value, ok := e.prepared.LoadAndDelete(u.workDir); ok && value.(preparedImage).name == u.Image {
 		if ref, release, err = e.images.Ensure(ctx, images.Request{Image: value.(preparedImage).ref, Namespace: u.namespace}); err == nil {
+			return ref, release, nil
+		}
+	}
+	if u.PullSecret == "" {
+		return e.ensureImage(ctx, u, false)
+	}
+	brief, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	if _, err := u.secret(brief, u.PullSecret); err != nil && brief.Err() != nil { // the agent is offline, but the image may be present
+		if ref, release, err = e.images.Ensure(ctx, images.Request{Image: u.Image, Namespace: u.namespace}); err == nil {
 			return ref, release, nil
 		}
 	}
@@ -243,4 +249,13 @@ func isClosed(c <-chan struct{}) bool {
 	default:
 		return false
 	}
+}
+
+// await waits until c is closed, and reports false if done is closed first.
+func await(c, done <-chan struct{}) bool {
+	select {
+	case <-c:
+	case <-done:
+	}
+	return isClosed(c)
 }

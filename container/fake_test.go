@@ -37,7 +37,10 @@ type fakeMachine struct {
 
 	step string
 	died chan struct{}
+	wrap func(ctx context.Context, t *agent.Task[*job], run runFunc) error // replaces Runner.Run unless it is nil
 }
+
+type runFunc = func(context.Context, *agent.Task[*job]) error
 
 func onFake(t *testing.T, cfg runtimetest.Config, test func(*testing.T, *site, *fakeMachine)) {
 	synctest.Test(t, func(t *testing.T) {
@@ -77,7 +80,14 @@ func (m *fakeMachine) open(context.Context, string) (kruntime.Runtime, error) {
 
 func (m *fakeMachine) start(step string) {
 	if m.step = step; m.agent == nil {
-		m.agent = m.fleet.AddAgent(agentConfig(&container.Host{Open: m.open}))
+		cfg := agentConfig(&container.Host{Open: m.open})
+		if m.wrap != nil {
+			runner := cfg.Runners[0].(agent.Runner[*job])
+			run := runner.Run
+			runner.Run = func(ctx context.Context, t *agent.Task[*job]) error { return m.wrap(ctx, t, run) }
+			cfg.Runners[0] = runner
+		}
+		m.agent = m.fleet.AddAgent(cfg)
 	} else {
 		m.agent.Restart()
 	}
@@ -339,6 +349,7 @@ func TestInvalidSpecs(t *testing.T) {
 			{"settings, but nothing to check", spec{Image: "i:1", Liveness: container.Probe{Failures: 1}}},
 			{"read the Secret unlisted", spec{Image: "i:1", Secrets: []container.Secret{{Name: "unlisted"}}}},
 			{`has no key "b"`, spec{Image: "i:1", Secrets: []container.Secret{{Name: "login", Keys: map[string]string{"b": "B"}}}}},
+			{"have the name B", spec{Image: "i:1", Secrets: []container.Secret{{Name: "login", Keys: map[string]string{"a": "B", "B": ""}}}}},
 			{"cannot be an environment variable", spec{Image: "i:1", Secrets: []container.Secret{{Name: "login"}}}},
 			{"the mount at /a", spec{Image: "i:1", Mounts: []container.Mount{{Path: "/a", HostPath: "/no/such/path"}}}},
 		} {

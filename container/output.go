@@ -40,6 +40,7 @@ type checkpoint struct {
 	File     int   `json:"file"` // counts the rotations
 	Offset   int64 `json:"offset"`
 	Position int64 `json:"position"`
+	Complete bool  `json:"complete,omitempty"` // nothing was copied afterwards
 }
 
 // output copies the runtime's log of a container to the unit's log.
@@ -63,11 +64,12 @@ func createLog(dir string) error {
 func (r *run) followOutput(ctx context.Context) *output {
 	o := &output{run: r}
 	if r.handle.Adopted() && loadJSON(filepath.Join(r.dir, checkpointFile), &o.at) == nil {
-		r.handle.ReplayLog(o.at.Position)
-		o.saved = o.at
-	} else {
-		o.save()
+		if !o.at.Complete {
+			r.handle.ReplayLog(o.at.Position)
+		}
+		o.at.Complete = false
 	}
+	o.save()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var copying sync.WaitGroup
 	o.stop = func() {
@@ -107,6 +109,15 @@ func (o *output) finish() {
 		o.leaveRotated()
 	}
 	o.copyFile(liveLog)
+}
+
+// pause stops copying for a run that is detached. Later writes to the unit's log must not be taken for the container's.
+func (o *output) pause() {
+	o.stop()
+	if _, ok := o.run.handle.MarkLog(); ok {
+		o.at.Complete = true
+		o.save()
+	}
 }
 
 func (o *output) path(name string) string { return filepath.Join(o.run.dir, name) }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -40,11 +41,11 @@ type run struct {
 func (e *engine) run(ctx context.Context, u *unit) error {
 	handle := agentapi.RunOf(ctx)
 	r := &run{engine: e, unit: u, handle: handle, dir: e.runDir(handle.ID()), started: make(chan struct{})}
-	patience := ctx.Done()
-	if handle.Adopted() { // it must be stopped
-		patience = handle.Abandon()
+	usable, patience := e.opened, ctx.Done()
+	if handle.Adopted() { // it is running already, and may have to be stopped
+		usable, patience = e.connected, handle.Abandon()
 	}
-	if !e.await(patience) {
+	if !await(usable, patience) {
 		return r.giveUp(handle.Adopted(), errors.New("the runtime is unavailable"))
 	}
 	e.runs.Store(handle.ID(), r)
@@ -71,9 +72,10 @@ func (e *engine) run(ctx context.Context, u *unit) error {
 	case ctx.Err() == nil:
 		return r.finish(ctx, ended, err)
 	case handle.Detached():
-		return nil
+		r.output.pause()
+		return context.Cause(ctx)
 	}
-	return r.stop(context.WithoutCancel(ctx))
+	return cmp.Or(r.stop(context.WithoutCancel(ctx)), context.Cause(ctx)) // a caller that wraps Runner.Run may have canceled it
 }
 
 // giveUp returns the result of a run that the agent's stop has interrupted. exists is whether it may have a container.
@@ -139,6 +141,8 @@ func (r *run) wait(ctx context.Context) (*runtimeapi.ContainerStatus, error) {
 			rungroup.Sleep(ctx, retryDelay)
 		case s.State == runtimeapi.ContainerState_CONTAINER_EXITED:
 			return s, nil
+		case s.State == runtimeapi.ContainerState_CONTAINER_CREATED && r.handle.Adopted() && r.policy.OnLost == agent.Exclusive:
+			return nil, fmt.Errorf("%w: the agent exited before it started", agentapi.ErrLost) // and its session may have expired since
 		case s.State == runtimeapi.ContainerState_CONTAINER_CREATED:
 			if err := r.start(ctx, &starts); err != nil {
 				return nil, err

@@ -34,7 +34,8 @@ type Host struct {
 // depend only on the unit and on what is fixed in the agent's process, and must not change the unit.
 //
 // A change of the unit's spec restarts it if its policy is Always and its Spec changes, once the new image is pulled. The caller may
-// replace Restarts, wrap Prepare and Run, and set the fields that Runner leaves zero.
+// replace Restarts, wrap Prepare and Run, and set the fields that Runner leaves zero. With Spec.Outlives, Run is also called to adopt a
+// container, and nothing else may write to Task.Log while it runs.
 func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Spec) agent.Runner[U] {
 	r := agent.Runner[U]{Kind: units, Backend: (*backend)(host)}
 	if units.Kind() == nil || describe == nil {
@@ -89,7 +90,9 @@ func (b *backend) NewEngine(cfg agentapi.EngineConfig) (agentapi.Engine, error) 
 	if b.Endpoint != "" && b.Open != nil {
 		return nil, fmt.Errorf("container.Host: Open and Endpoint (%q) are both set: set only one of them", b.Endpoint)
 	}
-	return &engine{EngineConfig: cfg, host: Host(*b), opened: make(chan struct{}), exits: newExits()}, nil
+	return &engine{
+		EngineConfig: cfg, host: Host(*b), connected: make(chan struct{}), opened: make(chan struct{}), exits: newExits(),
+	}, nil
 }
 
 func engineOf(ctx context.Context) *engine { return agentapi.RunOf(ctx).Engine().(*engine) }

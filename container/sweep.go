@@ -2,13 +2,13 @@ package container
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -18,7 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
-// sweep removes the sandboxes and files of runs that are neither under way nor to be adopted.
+// sweep removes the sandboxes and files of runs that are neither under way nor to be adopted. It fails only if the runtime is down.
 func (e *engine) sweep(ctx context.Context) error {
 	for workDir := range e.prepared.Range {
 		if _, err := os.Stat(workDir.(string)); err != nil { // the unit has gone without a start
@@ -43,11 +43,24 @@ func (e *engine) sweep(ctx context.Context) error {
 	})
 	var removing sync.WaitGroup
 	errs := make([]error, len(unused))
-	for i, id := range slices.Sorted(maps.Keys(unused)) {
+	ids := slices.Collect(maps.Keys(unused))
+	for i, id := range ids {
 		removing.Go(func() { errs[i] = e.removeLeftover(ctx, id, unused[id]) })
 	}
 	removing.Wait()
-	return errors.Join(errs...)
+	var remaining []string
+	for i, err := range errs {
+		if err == nil {
+			continue
+		}
+		if err := e.checkHealth(ctx); err != nil {
+			return err
+		}
+		e.Logger.Error("cannot stop a container; its unit and all units with devices wait", zap.String("run", ids[i]), zap.Error(err))
+		remaining = append(remaining, ids[i])
+	}
+	e.Swept(remaining)
+	return nil
 }
 
 // removeLeftover returns an error only if a container of the run may still be running. The next sweep repeats the rest.
@@ -63,7 +76,9 @@ func (e *engine) removeLeftover(ctx context.Context, runID string, sandboxes []*
 				continue
 			}
 			e.Logger.Warn("the agent did not stop cleanly; stopping a unit's container", zap.String("unit", s.Metadata.GetName()))
-			if err := e.rt.StopContainer(ctx, c.Id, grace); ignoreNotFound(err) != nil {
+			one, cancel := context.WithTimeout(ctx, time.Duration(grace)*time.Second+callTimeout)
+			err := e.rt.StopContainer(one, c.Id, grace)
+			if cancel(); ignoreNotFound(err) != nil {
 				return err
 			}
 		}

@@ -1,6 +1,7 @@
 package container
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,6 +62,12 @@ func (s *Spec) validate() error {
 	}
 	for _, secret := range s.Secrets {
 		check(secret.Name != "", "a Secret of the container has no name")
+		names := map[string]bool{}
+		for key, name := range secret.Keys {
+			name = cmp.Or(name, key)
+			check(!names[name], "two keys of the Secret %s have the name %s", secret.Name, name)
+			names[name] = true
+		}
 		if secret.Path != "" {
 			checkPath(secret.Path)
 		}
@@ -114,6 +121,10 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 		return errors.New("the container has no image, which this runtime requires")
 	case s.Image != "" && e.host.Endpoint == "" && e.host.Open == nil:
 		return fmt.Errorf("the image %s needs a container runtime, but this agent runs units as processes", s.Image)
+	case s.PullAlways && !e.can.Images:
+		return errors.New("the container has PullAlways, but this runtime pulls no images")
+	case policy.ReportsReady && len(s.Readiness.Command) == 0 && s.Readiness.Port == 0:
+		return errors.New("a container cannot report its readiness itself: replace Policy.ReportsReady with a Readiness probe")
 	case s.Limits != Limits{} && !e.can.Limits:
 		return errors.New("the container has limits, which this runtime does not enforce")
 	case s.Outlives && !e.can.Outlives:

@@ -29,8 +29,8 @@ type EngineConfig struct {
 	// Recorded reports whether a run is to be adopted. The engine removes all others that it is not running.
 	Recorded func(runID string) bool
 
-	// Swept is called when that has been done. It may be called repeatedly.
-	Swept func()
+	// Swept is called each time that has been done, with the runs that could not be stopped. It is not called concurrently.
+	Swept func(remaining []string)
 
 	// SetProblem reports why the engine can start no units, or "".
 	SetProblem func(string)
@@ -67,10 +67,10 @@ type Run interface {
 	// Masked returns a text without the secrets that the unit's log masks.
 	Masked(text string) string
 
-	// MarkLog returns the position of the next output. It reports false if output is being held back, which a crash would lose.
+	// MarkLog returns the position of the next output. It reports false if output is being held back or replayed.
 	MarkLog() (position int64, ok bool)
 
-	// ReplayLog announces that the output since a mark is written again. What the log has of it is not repeated.
+	// ReplayLog announces that the output since a mark of an earlier process is written again. What the log has of it is not repeated.
 	ReplayLog(position int64)
 }
 
