@@ -24,6 +24,8 @@ const (
 	// How often objects are checked again: those that pods and nodes need to reach the API, and the others.
 	serviceResync = 5 * time.Second
 	otherResync   = time.Minute
+
+	rolesTask = "default RBAC roles"
 )
 
 // Config describes the control plane whose objects are reconciled. Client, Kinds, Store and Failures are
@@ -109,7 +111,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 		waiting, cancel = context.WithTimeout(ctx, patience)
 		defer cancel()
 	}
-	for _, t := range r.startupTasks() {
+	for _, t := range needed(ctx, r.startupTasks()) {
 		start(t) // in order, since later ones need the namespaces
 		select {
 		case <-t.tried:
@@ -157,7 +159,7 @@ func (r *Reconciler) startupTasks() []*task {
 	if r.cfg.StorageClass {
 		r.storageOnce.Do(func() { tasks = append(tasks, r.storage) })
 	}
-	tasks = append(tasks, newTask("default RBAC roles", 0, func(ctx context.Context) error { return authz.Reconcile(ctx, r.client) }))
+	tasks = append(tasks, newTask(rolesTask, 0, func(ctx context.Context) error { return authz.Reconcile(ctx, r.client) }))
 	if r.cfg.JoinObjects {
 		tasks = append(tasks, newTask("objects for joining nodes", 0, r.ensureJoinObjects))
 	}
