@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
@@ -28,6 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/gated"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/manifests"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/runaway"
+	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
@@ -77,6 +79,7 @@ type ControlPlane struct {
 	broken *runaway.Breakdown
 
 	exploration *explore.Run // nil outside controllertest.Explore
+	schemas     *schemas     // likewise
 	processes   *processes
 	applied     *manifests.Applied // a pointer, so that a ControlPlane stays comparable
 }
@@ -102,10 +105,15 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 	if cp.exploration = explore.From(t); cp.exploration != nil {
 		cfg.Cluster.Admission = append(cfg.Cluster.Admission, controllertest.Seeded(cp.exploration.Seed()), cp.exploration.Plugin())
 		cfg.Cluster.Authenticators = append([]authn.Authenticator{cp.processes}, cfg.Cluster.Authenticators...)
+		cfg.Cluster.Authorizers = append([]authz.Authorizer{authz.Func(cp.noteAuthorization)}, cfg.Cluster.Authorizers...)
+		cp.schemas = &schemas{run: cp.exploration}
 	}
 	adjust := cfg.Cluster.APIServer
 	cfg.Cluster.APIServer = func(c *apiserver.Config) {
 		c.MaxObjectBytes = gated.MaxObjectBytes
+		if cp.schemas != nil {
+			cp.schemas.serve(c)
+		}
 		if adjust != nil {
 			adjust(c)
 		}
@@ -147,7 +155,7 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 		cp.invalid(err)
 	}
 	cp.run("the webhooks' server", hooks.serve)
-	cp.run("the cluster", cp.Cluster.Run)
+	cp.run("the cluster", cp.runCluster)
 	ctx, cancel := context.WithTimeout(t.Context(), startTime)
 	defer cancel()
 	access, err := cp.Cluster.Kubeconfig(ctx)
@@ -175,6 +183,20 @@ func New(t testing.TB, cfg Config) *ControlPlane {
 		}
 	}
 	return cp
+}
+
+// runCluster runs the cluster. In an exploration, it leaves out the default roles if no run has needed them.
+func (cp *ControlPlane) runCluster(ctx context.Context) error {
+	if cp.exploration != nil {
+		ctx = systemobjects.Transient(ctx, cp.exploration.Uses(explore.DefaultRoles()))
+	}
+	return cp.Cluster.Run(ctx)
+}
+
+// noteAuthorization is an authorizer without an opinion. It is asked only about users whose permissions depend on roles.
+func (cp *ControlPlane) noteAuthorization(context.Context, authz.Attributes) (authz.Decision, error) {
+	cp.exploration.Use(explore.DefaultRoles())
+	return authz.Decision{}, nil
 }
 
 // invalid fails the test because of its Config. In an exploration that is an error, not a finding.

@@ -5,12 +5,10 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/url"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -59,8 +57,8 @@ func (cp *ControlPlane) install(ctx context.Context, paths []string, authority [
 			for _, obj := range objects {
 				if obj.GetKind() == "CustomResourceDefinition" {
 					names = append(names, obj.GetName())
-					if cp.exploration != nil && !cp.exploration.Uses(schema.ParseGroupResource(obj.GetName())) {
-						obj = withoutSchemas(obj)
+					if cp.schemas != nil {
+						obj = cp.schemas.strip(obj)
 					}
 				}
 				redirect(obj, authority)
@@ -115,26 +113,6 @@ func (cp *ControlPlane) read(file string) ([]*unstructured.Unstructured, error) 
 	}
 	cp.exploration.Shared().Store(file, objects)
 	return objects, nil
-}
-
-// withoutSchemas returns a copy of a CRD that accepts any object. Installing schemas can take most of a run's time.
-func withoutSchemas(obj *unstructured.Unstructured) *unstructured.Unstructured {
-	spec, _ := obj.Object["spec"].(map[string]any)
-	versions, _ := spec["versions"].([]any)
-	out := &unstructured.Unstructured{Object: maps.Clone(obj.Object)}
-	spec, versions = maps.Clone(spec), slices.Clone(versions)
-	for i, item := range versions {
-		version, ok := item.(map[string]any)
-		if !ok || version["selectableFields"] != nil { // these must be in the schema
-			return obj
-		}
-		version = maps.Clone(version)
-		anything := map[string]any{"type": "object", "x-kubernetes-preserve-unknown-fields": true}
-		version["schema"] = map[string]any{"openAPIV3Schema": anything}
-		versions[i] = version
-	}
-	spec["versions"], out.Object["spec"] = versions, spec
-	return out
 }
 
 // dropDescriptions removes the descriptions from the schemas in a JSON tree, except those that an exploration obeys.

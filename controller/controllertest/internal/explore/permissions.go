@@ -48,6 +48,7 @@ func (p *Process) need(req *client.Request, verbs ...client.Verb) {
 		needed.Namespace = needed.Name
 	}
 	p.locked(func(r *Run) {
+		r.useCostly(req.Kind)
 		for _, verb := range verbs {
 			if needed.Verb = string(verb); !r.runsPrevious() {
 				r.needed[needed] = true

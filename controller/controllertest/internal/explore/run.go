@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -161,6 +162,30 @@ func (r *Run) Uses(resource schema.GroupResource) bool {
 	return false
 }
 
+// Use notes that the scenario depends on a resource in another way than by writing it.
+func (r *Run) Use(resource schema.GroupResource) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.touched[resource] = true
+}
+
+// DefaultRoles stands for the default RBAC roles and bindings in calls of Uses and Use.
+func DefaultRoles() schema.GroupResource { return schema.GroupResource{Resource: "default roles"} }
+
+// useCostly notes that the test or the process accesses a kind whose objects a control plane may leave out or abridge. The caller holds mu.
+func (r *Run) useCostly(k *kind.Kind) {
+	switch k.Group {
+	case rbacv1.GroupName:
+		r.touched[DefaultRoles()] = true
+	case definitions().Group:
+		r.touched[definitions()] = true
+	}
+}
+
+func definitions() schema.GroupResource {
+	return schema.GroupResource{Group: "apiextensions.k8s.io", Resource: "customresourcedefinitions"}
+}
+
 // Remark adds lines to the log of a test, or to the summary of the search that it belongs to.
 func Remark(t testing.TB, lines ...string) {
 	t.Helper()
@@ -288,6 +313,7 @@ func (r *Run) testFailed(text string) {
 		r.abandon()
 		return
 	}
+	r.touched[DefaultRoles()], r.touched[definitions()] = true, true // the test may have read them
 	r.fail(problem{check: checkScenario, text: text})
 }
 

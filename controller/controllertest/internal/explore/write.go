@@ -98,6 +98,9 @@ func (r *Run) mutate(_ context.Context, req *admission.Request) error {
 	defer r.mu.Unlock()
 	if r.clientFor != nil && !background(req.Kind) && !closed(r.ended) {
 		r.touched[req.Kind.GroupResource()] = true
+		if actorOf(req.User) != byCluster {
+			r.useCostly(req.Kind)
+		}
 		if req.Old != nil {
 			r.recordBirth(string(req.Old.GetUID()))
 		}
