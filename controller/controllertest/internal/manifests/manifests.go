@@ -16,7 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/yamlfile"
 )
 
-// Files returns path if it is a file, and otherwise the YAML and JSON files in that directory.
+// Files returns path if it is a file, and otherwise the YAML and JSON files in that directory, except the patches that its
+// kustomization.yaml lists.
 func Files(path string) ([]string, error) {
 	info, err := os.Stat(path)
 	if err != nil || !info.IsDir() {
@@ -27,8 +28,10 @@ func Files(path string) ([]string, error) {
 		return nil, err
 	}
 	var files []string
+	patches := patchesIn(path)
 	for _, e := range entries {
-		if !e.IsDir() && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
+		isManifest := slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name()))
+		if isManifest && !e.IsDir() && !slices.Contains(patches, e.Name()) {
 			files = append(files, filepath.Join(path, e.Name()))
 		}
 	}
@@ -36,6 +39,26 @@ func Files(path string) ([]string, error) {
 		return nil, fmt.Errorf("%s: no files, want .yaml, .yml or .json", path)
 	}
 	return files, nil
+}
+
+// patchesIn returns the files that the kustomization of a directory uses as patches. They look like objects, but are incomplete.
+func patchesIn(dir string) []string {
+	var kustomization struct {
+		Patches               []struct{ Path string }
+		PatchesStrategicMerge []string
+	}
+	data, err := os.ReadFile(filepath.Join(dir, "kustomization.yaml"))
+	if err != nil || yaml.Unmarshal(data, &kustomization) != nil {
+		return nil
+	}
+	files := kustomization.PatchesStrategicMerge
+	for _, patch := range kustomization.Patches {
+		files = append(files, patch.Path)
+	}
+	for i, file := range files {
+		files[i] = filepath.Clean(file)
+	}
+	return files
 }
 
 // Each calls f for the objects of the given kinds, or of all kinds, in files and directories. It skips kustomization files. A path
@@ -89,6 +112,9 @@ func Read(file string, kinds []string) ([]*unstructured.Unstructured, error) {
 	var out []*unstructured.Unstructured
 	for _, d := range documents {
 		obj, err := objectOf(&d, unwanted)
+		if err != nil && len(kinds) > 0 && isList(d.Text) { // such as a JSON patch for kustomize
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -105,6 +131,11 @@ func Read(file string, kinds []string) ([]*unstructured.Unstructured, error) {
 		}
 	}
 	return slices.DeleteFunc(out, unwanted), nil
+}
+
+func isList(text []byte) bool {
+	var items []any
+	return yaml.Unmarshal(text, &items) == nil && len(items) > 0
 }
 
 func objectOf(d *yamlfile.Document, unwanted func(*unstructured.Unstructured) bool) (*unstructured.Unstructured, error) {
