@@ -4,4 +4,6 @@
 //
 // The controller is Keelson's ReplicaSet controller, and the scenario creates, scales and deletes a ReplicaSet. Each run
 // starts an API server of its own.
+//
+// TestOperatorRate and TestOperatorReach measure managertest.Operator with a controller-runtime manager and a CRD of a megabyte.
 package explore

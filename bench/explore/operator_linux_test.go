@@ -135,3 +135,15 @@ func TestOperatorRate(t *testing.T) {
 		t.Logf("%d runs in %v of CPU time: %v per run", report.Runs, used.Round(time.Millisecond), used/time.Duration(report.Runs))
 	}
 }
+
+// TestOperatorReach requires a search to try every field of the sample. Without -rounds, it has a fraction of the default runs.
+func TestOperatorReach(t *testing.T) {
+	operator := stackOperator(t)
+	if *rounds == 0 {
+		operator.Explorer = controllertest.Explorer{Only: []string{"edit"}, Runs: 60}
+	}
+	before := cpuTime(t)
+	report := operator.Search(t)
+	t.Logf("%s\nCPU time: %v", report, (cpuTime(t) - before).Round(time.Second))
+	require.NotContains(t, report.String(), "fields of the first sample that were not fully tried")
+}

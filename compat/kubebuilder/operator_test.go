@@ -6,6 +6,7 @@ import (
 
 	ctrl "sigs.k8s.io/controller-runtime"
 
+	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
 )
 
@@ -18,5 +19,6 @@ func TestOperator(t *testing.T) {
 		RBAC:      []string{"config/rbac/role.yaml"},
 		Samples:   []string{"config/samples"},
 		Main:      managertest.Manager(ctrl.NewManager, ctrl.Options{Scheme: scheme, LeaderElection: true}, setup),
+		Explorer:  controllertest.Explorer{Accepted: "testdata/accepted.txt"},
 	}.Explore(t)
 }

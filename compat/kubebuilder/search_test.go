@@ -3,10 +3,10 @@ package kubebuilder
 import (
 	"context"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	ctrl "sigs.k8s.io/controller-runtime"
@@ -52,10 +52,10 @@ func TestManual(t *testing.T) {
 	}
 	operator.OneWay = []string{"spec.image"} // never changed back
 	operator.Setup = func(t *controllertest.T, cp *managertest.ControlPlane) {
-		t.Ignore("Deployment", "no-op") // each report prints the call to use
+		t.Ignore("Deployment", "no-op") // each report prints the calls to use
 		cp.Apply(`{apiVersion: v1, kind: ConfigMap, metadata: {name: operator-settings}}`)
 	}
-	operator.Explorer = controllertest.Explorer{Budget: 5 * time.Minute, Only: []string{"edit"}}
+	operator.Explorer = controllertest.Explorer{Runs: 1000, Only: []string{"edit"}}
 	operator.Explore(t)
 }
 
@@ -88,6 +88,24 @@ func TestWebhookPanics(t *testing.T) {
 	findings := operator.Search(t).Findings
 	require.Len(t, findings, 1)
 	require.Equal(t, "panic", findings[0].Check)
+}
+
+// TestAcceptedFile requires the manual to show what is written for the finding of TestManual.
+func TestAcceptedFile(t *testing.T) {
+	defer func(old bool) { *buggy = old }(*buggy)
+	*buggy = true
+	t.Setenv("KEELSON_ACCEPT", "1")
+	operator := cacheOperator()
+	operator.Explorer.Replay = "seed=0;input=edit spec.nodeSelector#1"
+	operator.Explorer.Accepted = filepath.Join(t.TempDir(), "accepted.txt")
+	operator.Explore(t)
+	written, err := os.ReadFile(operator.Explorer.Accepted)
+	require.NoError(t, err)
+	page, err := os.ReadFile("../../docs/explore.md")
+	require.NoError(t, err)
+	_, finding, _ := strings.Cut(string(written), "\n\n")
+	require.NotEmpty(t, finding)
+	require.Contains(t, string(page), finding)
 }
 
 func TestWithoutExploring(t *testing.T) {

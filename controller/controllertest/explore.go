@@ -53,7 +53,8 @@ func Explore(t *testing.T, scenario func(t *T)) {
 //	delete-owned  an object that the controller has created with an owner is deleted
 //	change-owned  the controller's last update of a field of such an object is reverted
 //
-// These classes change the controller's surroundings, and are not paired with other faults:
+// These classes change the controller's surroundings, and are not paired with other faults. Other clients act at rest, and between the
+// controller's read and its write:
 //
 //	pod-slow           the pods that start in a step take three minutes to become ready
 //	pod-unready        all pods of the controller's objects are unready for three minutes
@@ -73,8 +74,8 @@ type Explorer struct {
 	// The search begins with pairs whose second fault hits the recovery from the first.
 	Pairs int
 
-	// Replays is how often each finding is repeated to measure how reliably it replays. 0 means 10; negative means never.
-	// With a Budget, the replays of a finding get about a fiftieth of the remaining time.
+	// Replays is how often each finding is repeated to measure how reliably it replays. 0 means 10, or 3 with Runs; negative means
+	// never. With a Budget, the replays of a finding get about a fiftieth of the remaining time.
 	Replays int
 
 	// Quiet is how long, in virtual time, nothing must change for a step to be over. 0 means a minute. A wrong state has 20
@@ -94,10 +95,25 @@ type Explorer struct {
 
 	// Shards splits the faults and inputs into parts for separate processes, and Shard, from 0 to Shards-1, selects one. 0 means one part.
 	Shard, Shards int
+
+	// Runs limits the number of runs, so that the search covers the same cases on every machine. The case under way is finished, and the
+	// replays of findings do not count. 0 or less means no limit. If Budget is 0, time is only a guard: the search ends when it has used
+	// half of what was left of go test -timeout.
+	Runs int
+
+	// Accepted is the path of a file of accepted findings, which do not fail the test. With the environment variable KEELSON_ACCEPT=1,
+	// the search writes its findings there, and removes those that no longer occur. A file that does not exist accepts nothing.
+	//
+	// Empty means that there is no such file. The newer checks then only print their findings: these are the check rejected, and
+	// the classes foreign-label and foreign-finalizer just before a write.
+	Accepted string
 }
 
-// Explore explores a scenario and fails the test if there are findings. It prints each as soon as it is found. Progress and coverage go
-// to the test's log.
+// Explore explores a scenario and fails the test if there are findings that are not accepted. It prints the headline of each as soon as it
+// is found. The findings, with the most harmful first, and the coverage go to the test's log.
+//
+// If the test passes, warnings such as that the search is incomplete go to standard output. go test shows that if it is run in the
+// package's directory without package arguments, or with -v.
 func (e Explorer) Explore(t *testing.T, scenario func(t *T)) {
 	t.Helper()
 	report := e.search(t, scenario, func(text string) {
@@ -108,10 +124,10 @@ func (e Explorer) Explore(t *testing.T, scenario func(t *T)) {
 			fmt.Printf("%s: %s", t.Name(), text)
 		}
 	})
-	t.Log(report.format(func(f Finding) string {
-		headline, _, _ := strings.Cut(f.text, "\n")
-		return headline + strings.TrimSuffix("\n"+f.similar, "\n")
-	}))
+	fmt.Fprintln(t.Output(), report)
+	if report.warnings != "" && !t.Failed() && !testing.Verbose() {
+		fmt.Printf("%s:%s\n", t.Name(), report.warnings)
+	}
 }
 
 // Search is like Explore, but returns the findings. It fails the test only if the Explorer or the scenario is not valid.
@@ -123,10 +139,9 @@ func (e Explorer) Search(t *testing.T, scenario func(t *T)) *Report {
 func (e Explorer) search(t *testing.T, scenario func(t *T), announce func(text string)) *Report {
 	t.Helper()
 	e.Replay = cmp.Or(e.Replay, os.Getenv("KEELSON_REPLAY"))
-	count := 0
 	result, err := explore.Search(t, explore.Config(e), func(t testing.TB) { scenario(&T{t, explore.From(t)}) }, func(f *explore.Finding) {
-		count++
-		announce(fmt.Sprintf("finding %d: %s", count, newFinding(t, f)))
+		headline, _, _ := strings.Cut(f.Text, "\n")
+		announce("found: " + headline + "\n" + replayLine(t, f))
 	})
 	if err != nil {
 		t.Fatalf("controllertest: Explore: %v", err)
@@ -137,6 +152,12 @@ func (e Explorer) search(t *testing.T, scenario func(t *T), announce func(text s
 	}
 	for _, f := range result.Findings {
 		report.Findings = append(report.Findings, newFinding(t, f))
+	}
+	for _, f := range result.Advisories {
+		report.warnings += "\nthis does not fail the test: " + strings.TrimSuffix(newFinding(t, f).String(), "\n")
+	}
+	for _, notice := range result.Notices {
+		report.warnings += "\n" + notice
 	}
 	return report
 }

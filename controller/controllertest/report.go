@@ -12,7 +12,7 @@ import (
 
 // Report is the result of an exploration.
 type Report struct {
-	Findings     []Finding // one for each kind of problem, with the simplest faults that cause it
+	Findings     []Finding // that fail the test, the most harmful first: one for each cause, with its simplest faults
 	Runs         int       // in all, including fault-free runs and replays
 	Inputs       int       // variations of the samples of a managertest.Operator
 	Singles      int       // runs with one fault
@@ -20,21 +20,19 @@ type Report struct {
 	Inconclusive int       // of those, the runs in which a fault or a step was not possible
 	Incomplete   bool      // the search has ended before it had tried all inputs and single faults
 
-	summary string
+	summary, warnings string
 }
 
 // String returns the findings and what was covered.
-func (r *Report) String() string { return r.format(Finding.String) }
-
-func (r *Report) format(text func(Finding) string) string {
+func (r *Report) String() string {
 	var out strings.Builder
 	for i, f := range r.Findings {
-		fmt.Fprintf(&out, "finding %d of %d: %s\n", i+1, len(r.Findings), text(f))
+		fmt.Fprintf(&out, "finding %d of %d: %s\n", i+1, len(r.Findings), f)
 	}
 	if len(r.Findings) == 0 {
 		out.WriteString("no findings in ")
 	}
-	fmt.Fprintf(&out, "%d runs: %s", r.Runs, r.summary)
+	fmt.Fprintf(&out, "%d runs: %s%s", r.Runs, r.summary, r.warnings)
 	return out.String()
 }
 
@@ -57,6 +55,7 @@ type Finding struct {
 	//	readiness    an object is reported as ready while none of its pods is, or as unready because of a restart
 	//	unavailable  pods are never created, a Service selects none, or the last ready pod is deleted
 	//	rbac         the controller's role does not allow one of its requests
+	//	rejected     a write is rejected as invalid and no condition or event says so, or it fails at every reconcile
 	//	writes       the controller never comes to rest
 	//	errors       a reconcile keeps failing
 	//	invariant    an invariant is violated
@@ -73,8 +72,7 @@ type Finding struct {
 
 func newFinding(t *testing.T, f *explore.Finding) Finding {
 	out := Finding{Check: f.Check, Faults: f.Faults, Replay: f.Replay, Replayed: f.Replayed, Replays: f.Replays}
-	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
-	out.text = f.Text + "  replay: " + explore.ReplayCommand(runtime.GOOS, f.Replay, pattern) + "\n"
+	out.text = f.Text + replayLine(t, f)
 	if f.Replays > 0 {
 		out.text += fmt.Sprintf("  reproduced in %d of %d replays\n", f.Replayed, f.Replays)
 	}
@@ -85,10 +83,18 @@ func newFinding(t *testing.T, f *explore.Finding) Finding {
 	if len(f.Inputs) > most {
 		out.similar += fmt.Sprintf("  other inputs with a similar result: %d\n", len(f.Inputs)-most)
 	}
+	for _, headline := range f.Related {
+		out.similar += "  probably with the same cause: " + headline + "\n"
+	}
 	if f.Similar > 0 {
 		out.similar += fmt.Sprintf("  other faults with a similar result: %d\n", f.Similar)
 	}
 	return out
+}
+
+func replayLine(t *testing.T, f *explore.Finding) string {
+	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
+	return "  replay: " + explore.ReplayCommand(runtime.GOOS, f.Replay, pattern) + "\n"
 }
 
 // String returns the timeline, the difference in state and the command that replays the finding.

@@ -15,7 +15,8 @@
 //
 // [Operator] looks for bugs in such a manager, without steps or assertions.
 //
-// With Ginkgo, save the *testing.T of the function that calls RunSpecs. Inside an It, pass it to synctest.Test, and
+// With Ginkgo, save the *testing.T of the function that calls RunSpecs. For one cluster in real time, pass it to [New]
+// in BeforeSuite, as docs/testing.md shows. For virtual time, pass it to synctest.Test inside an It, and
 // start the function that runs in the bubble with defer GinkgoRecover().
 //
 // # Cluster components

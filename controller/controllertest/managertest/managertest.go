@@ -36,8 +36,9 @@ import (
 // Config configures a [ControlPlane]. The zero value is valid.
 type Config struct {
 	// Manifests lists files and directories from which to install CustomResourceDefinitions and admission webhook
-	// configurations. Other objects and subdirectories are ignored, but a directory that contains nothing to install is
-	// an error. Webhook configurations are redirected to ControlPlane.Webhooks, whatever address they specify.
+	// configurations. Other objects, kustomize patches and subdirectories are ignored, but a directory that contains
+	// nothing to install is an error. Webhook configurations are redirected to ControlPlane.Webhooks, whatever
+	// address they specify.
 	Manifests []string
 
 	// Cluster configures the cluster; see the package documentation. [New] overwrites its Listen, Listener and

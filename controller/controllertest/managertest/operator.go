@@ -1,11 +1,9 @@
 package managertest
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/controller/controllertest"
@@ -34,14 +32,17 @@ import (
 //   - fields whose names suggest that they pause or bootstrap something, and those that the CRD describes as immutable or as used only
 //     at creation.
 //
-// One field is varied at a time, with about 1,000 edits for a sample at most, and up to 10 levels deep. The sample's own fields come
-// first, and replicas also go to 0 and 1. Faults are placed in a scenario with up to three edits that cause new kinds of requests.
+// The summary gives the reason for each case that is not judged.
+//
+// One field is changed at a time, with about 1,000 edits for a sample at most, and up to 10 levels deep. Up to six edits share a run,
+// unless it shows a difference. The fields that the samples set come first, and replicas also go to 0 and 1. Faults are placed in a
+// scenario with up to three edits that cause new kinds of requests.
 type Operator struct {
 	// Manifests lists the files and directories with CRDs and webhook configurations, as in [Config].
 	Manifests []string
 
-	// Samples lists files and directories with objects for the controller, and with what those need, such as Secrets. All are
-	// created in each run, as are their namespaces. Kustomization files are skipped.
+	// Samples lists files and directories with objects for the controller, with what those need, such as Secrets, and with what
+	// it acts on, such as Nodes. All are created in each run, as are their namespaces. Kustomization files are skipped.
 	Samples []string
 
 	// RBAC lists files and directories with the controller's roles; see [controllertest.T.RBAC]. Empty means no check.
@@ -68,9 +69,11 @@ type Operator struct {
 	// Cluster configures the cluster, as in [Config]. Add Go kinds to its Kinds.
 	Cluster keelson.Config
 
-	// Explorer configures the search. Here, a Budget of 0 means two minutes, and the class stale is tried only if Only names it.
+	// Explorer configures the search. Here, Runs is 250 if both it and Budget are 0, and the class stale is tried only if Only names it.
 	Explorer controllertest.Explorer
 }
+
+const defaultRuns = 250
 
 // Explore looks for bugs in the operator, and fails the test if there are findings. Call it outside a testing/synctest bubble.
 func (o Operator) Explore(t *testing.T) {
@@ -90,7 +93,9 @@ func (o Operator) explorer(t *testing.T) controllertest.Explorer {
 		t.Fatal("managertest: Operator.Main is nil: want a function that runs the controller, such as the result of Manager")
 	}
 	e := o.Explorer
-	e.Budget = cmp.Or(e.Budget, 2*time.Minute)
+	if e.Budget == 0 && e.Runs == 0 {
+		e.Runs = defaultRuns
+	}
 	if !slices.Contains(e.Only, "stale") { // current informers start with a consistent read
 		e.Skip = append(slices.Clone(e.Skip), "stale")
 	}

@@ -136,7 +136,12 @@ func TestOperatorRejectsBadInput(t *testing.T) {
 		`has a field "spec.txt"`:     func(o *operator) { o.Values = map[string][]any{"spec.txt": {"a"}} },
 		"the value 7 is rejected":    func(o *operator) { o.Values = map[string][]any{"spec.text": {7}} },
 		"has no object of the kinds": func(o *operator) { o.RBAC = o.Samples },
-		"has written nothing":        func(o *operator) { o.Main = idle },
+		"add its CRD to Manifests": func(o *operator) {
+			o.Main = func(context.Context, managertest.Process) error {
+				return errors.New("failed to wait for caches to sync: timed out waiting for cache to be synced for Kind *v1.Other")
+			}
+		},
+		"has written nothing": func(o *operator) { o.Main = idle },
 	} {
 		o := greetingOperator()
 		change(&o)
@@ -184,5 +189,5 @@ func TestOperatorFindsHarmToOthers(t *testing.T) {
 	for _, f := range operator.Search(t).Findings {
 		checks = append(checks, f.Check)
 	}
-	require.Equal(t, []string{"orphaned", "deleted", "regenerated"}, checks)
+	require.Equal(t, []string{"deleted", "regenerated", "orphaned"}, checks)
 }

@@ -3,6 +3,7 @@ package bugcorpus
 import (
 	"context"
 	"flag"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -113,10 +114,11 @@ func TestEveryBugIsFound(t *testing.T) {
 	}
 }
 
+// TestNoTwinRaisesAnAlarm names a file of accepted findings, so that all checks count.
 func TestNoTwinRaisesAnAlarm(t *testing.T) {
 	testenv.Long(t)
 	for i, b := range corpus() {
-		explorer := controllertest.Explorer{}
+		explorer := controllertest.Explorer{Accepted: filepath.Join(t.TempDir(), "none.txt")}
 		if !*all {
 			if explorer.Pairs = -1; i%9 != 0 {
 				continue

@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -59,13 +60,15 @@ func (s *search) prepare(p plan, script *script) *reference {
 	}
 	s.reportEach(evidence{run: base, problems: problems, check: check})
 	s.report(evidence{run: long, problems: long.repeatedNoOps(), check: (*Run).repeatedNoOps})
+	s.reportRepeated(long)
 	s.recheck(base)
 	broken := slices.ContainsFunc(problems, func(p problem) bool { return p.check == checkErrors || p.check == checkFinalizer })
 	active := slices.ContainsFunc(base.steps[1:], func(s *step) bool {
 		return slices.ContainsFunc(s.requests, func(q *request) bool { return q.changed || q.verb == "" })
 	})
 	if base.script != nil && !active && !broken && base.firstActiveStep(1) < 0 {
-		s.err = errors.New("the controller has written nothing for the samples: does it watch their kinds and their namespace?")
+		s.err = errors.New("the controller has written nothing for the samples" +
+			cmp.Or(base.missingSamples(), ": does it watch their kinds and their namespace?"))
 	}
 	if broken || s.err != nil {
 		return nil

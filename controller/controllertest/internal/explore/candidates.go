@@ -64,6 +64,7 @@ func (r *Run) atRequests(i int, s *step) []fault {
 		if q.verb == client.Update || q.verb == client.Patch || q.verb == client.Delete {
 			add(conflict)
 		}
+		add(r.races(q)...)
 		if r.overlaps(i, i+1) {
 			add(overtake, crashLong)
 		}

@@ -33,7 +33,7 @@ type comparison struct {
 	guessed       bool // the result has a value that may make no sense
 }
 
-// refusal reports whether the change cannot be judged, and why if the controller has said so.
+// refusal reports whether the change cannot be judged, and why.
 func (c comparison) refusal() (reason string, refused bool) {
 	if reason = cmp.Or(c.fresh.failure(), c.after.complaint(true, c.before, c.fresh)); reason != "" {
 		return reason, true
@@ -44,28 +44,31 @@ func (c comparison) refusal() (reason string, refused bool) {
 	// A controller that cannot work with the new input leaves the existing children alone.
 	fewer := c.fresh.children() < c.before.children()
 	if c.fresh.complaint(false, c.usual) != "" && (fewer || c.fresh.complaint(false, c.usual, c.after) == "") {
-		return "", true
+		return c.fresh.complaint(false, c.usual), true
 	}
 	if fewer && troubleWords.MatchString(c.fresh.complaint(false, c.before)) {
-		return "", true
+		return c.fresh.complaint(false, c.before), true
 	}
-	if fewer && (c.guessed || c.fresh.children() == 0 && c.before.children() > 1 && !strings.HasSuffix(c.path, ".enabled")) {
-		return "", true
+	if fewer && c.guessed {
+		return "a generated value leads to fewer children, so it may be invalid (see Operator.Values)", true
+	}
+	if fewer && c.fresh.children() == 0 && c.before.children() > 1 && !strings.HasSuffix(c.path, ".enabled") {
+		return "if created that way, it has no children at all, so the controller may consider it incomplete", true
 	}
 	// A refusal of the earlier input may be final.
 	persists := c.after.complaint(false, c.fresh) != "" && c.after.complaint(false, c.before) == ""
 	if persists && c.path != "" && c.after.children() < c.fresh.children() {
-		return "", true
+		return "the earlier input was rejected, which may be final: " + c.after.complaint(false, c.fresh), true
 	}
 	subjects := subjectsOf(c.after, c.fresh)
 	old, got, want := c.before.state(subjects), c.after.state(subjects), c.fresh.state(subjects)
 	for name, w := range want {
 		// Defaults that a webhook or the controller derives from other fields stay, so the inputs are not the same.
 		if g := got[name]; w.creator == byTest && (g == nil || slices.ContainsFunc(differing(g.fields, w.fields), isSpec)) {
-			return "", true
+			return "the stored spec is not the same as if created that way, for example because of a default", true
 		}
 		if o := old[name]; o != nil && shrinks(o, w) {
-			return "", true
+			return "a volume would have to shrink", true
 		}
 	}
 	for name, w := range want {

@@ -9,8 +9,9 @@
 // step, verb, object and occurrence, not by its position, so that an address stays valid when unrelated requests move.
 //
 // A scenario that calls [Run.Derive] has no steps of its own: the search gives each run a script. It first conducts experiments with the
-// input, whose main check is a comparison of changing an object with creating the result. One run screens an edit in both directions;
-// only a suspicious one gets the further runs that rule out random values and slow healing. Faults are then placed in one longer script.
+// input, whose main check is a comparison of changing an object with creating the result. One run screens several edits in both directions;
+// only a suspicious one gets a run of its own, and the further runs that rule out random values and slow healing. Faults are then placed
+// in one longer script.
 //
 // A false alarm costs more than a missed bug. The rules that excuse a difference are in comparison.go for edits, and in
 // judge.go for faults.

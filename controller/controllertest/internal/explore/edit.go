@@ -22,6 +22,9 @@ type edit struct {
 	making, undoing map[string]bool
 }
 
+// isOwn reports whether the edit changes or removes a value of the sample, or sets one of the user's.
+func (e *edit) isOwn() bool { return e.After == nil && e.Old != nil || e.Origin == vary.Given }
+
 // creation is what follows from creating the samples with one of them varied.
 type creation struct {
 	quick   stage // at rest

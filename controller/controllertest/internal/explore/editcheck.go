@@ -16,10 +16,8 @@ var runtimePanic = regexp.MustCompile(`runtime error|nil map|interface conversio
 func (s *inputSearch) tryEdit(e *edit) {
 	s.t.Helper()
 	making, undoing := transition{e, false}, transition{e, true}
-	if original, _ := making.sides(); e.from.quick.run == nil { // another shard has the earlier edit
-		e.from.quick = s.try(s.start(e, original), ordinary).stage(0)
-	}
-	if !e.from.quick.reached() {
+	if !s.origin(e).reached() {
+		s.excuse(e.field, "the edit that it builds on did not come to rest")
 		return
 	}
 	r := s.try(s.roundTrip(e), ordinary)
@@ -51,7 +49,18 @@ func (s *inputSearch) tryEdit(e *edit) {
 			})
 		})
 		s.recheck(r)
+	} else if r.finished() {
+		s.checkRejections(r)
 	}
+}
+
+// origin returns the result of creating the sample that an edit starts from.
+func (s *inputSearch) origin(e *edit) stage {
+	s.t.Helper()
+	if original, _ := (transition{e, false}).sides(); e.from.quick.run == nil { // the earlier edit was in a batch, or in another shard
+		e.from.quick = s.try(s.start(e, original), ordinary).stage(0)
+	}
+	return e.from.quick
 }
 
 func (s *inputSearch) judgeMaking(e *edit, before, after stage) {
@@ -114,9 +123,7 @@ func (s *inputSearch) judgeTransition(t transition, before, after stage) bool {
 	c := comparison{before: before, after: after, fresh: target.result.quick, usual: s.usual.quick, path: t.Path}
 	c.guessed = t.Origin == vary.Guessed && !t.undo
 	if refusal, refused := c.refusal(); refused {
-		if refusal != "" && s.refusals[t.field] == "" {
-			s.refusals[t.field] = refusal
-		}
+		s.excuse(t.field, refusal)
 		return false
 	}
 	topic := topicChange
@@ -151,12 +158,17 @@ func (s *inputSearch) verify(c comparison, changed, fresh *script, result *creat
 		}
 	}
 	suspected := c.problems()
-	if len(suspected) == 0 || !result.settled.reached() {
-		return len(suspected) == 0
+	if len(suspected) == 0 {
+		return true
+	}
+	if !result.settled.reached() {
+		s.excuse(s.current, "creating the result did not come to rest")
+		return false
 	}
 	check := func(r *Run) []problem {
 		c.before, c.after, c.fresh = r.stage(0), r.stage(1), result.settled
-		if _, refused := c.refusal(); refused {
+		if reason, refused := c.refusal(); refused {
+			s.excuse(s.current, reason)
 			return nil
 		}
 		return lasting(c.problems(), suspected)

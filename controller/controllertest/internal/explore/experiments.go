@@ -66,11 +66,17 @@ func (s *inputSearch) tryCreatingLast(o *sample) {
 	script.trees[o] = o.tree
 	script.create([]*sample{o}, "").clause = o.String() + " is created last"
 	r := s.try(script, ordinary)
-	if !s.completes(r) || slices.ContainsFunc(r.stage(0).rest().objects, func(other *object) bool { return other.id == o.id }) {
-		return // the controller creates it if it is missing
+	if !s.completes(r) {
+		return
+	}
+	if slices.ContainsFunc(r.stage(0).rest().objects, func(other *object) bool { return other.id == o.id }) {
+		s.excuse(s.current, "the controller creates it if it is missing")
+		return
 	}
 	c := comparison{before: r.stage(0), after: r.stage(1), fresh: s.usual.quick, usual: s.usual.quick}
-	if _, refused := c.refusal(); !refused && len(c.problems()) > 0 {
+	if reason, refused := c.refusal(); refused {
+		s.excuse(s.current, reason)
+	} else if len(c.problems()) > 0 {
 		s.verify(c, script, s.samples.create(nil, nil, ""), s.usual, classOrder)
 	}
 }
@@ -113,6 +119,7 @@ func (s *inputSearch) tryName(o *sample, name string) {
 		}
 		return r.reportable(stuck)
 	})
+	s.report(evidence{run: r, problems: r.swallowed(), input: script.clause, check: (*Run).swallowed})
 }
 
 // tryNeighbor checks that a second object, whose name begins with that of a sample, does not cost the sample its children.
@@ -139,6 +146,9 @@ func (s *inputSearch) tryNeighbor(o *sample) {
 		return r.reportable(out)
 	}
 	r := s.try(script, ordinary)
+	if r.rejected != nil {
+		s.excuse(s.current, r.rejected.Error())
+	}
 	s.report(evidence{run: r, problems: check(r), input: script.clause, check: check})
 }
 

@@ -57,12 +57,18 @@ type fault struct {
 
 // atRequest reports whether the target is a request of the fault's step.
 func (f fault) atRequest() bool {
-	return slices.Contains([]string{crashBefore, crashAfter, crashLong, failure, outage, lostReply, conflict, delay, overtake}, f.class)
+	return slices.Contains([]string{crashBefore, crashAfter, crashLong, failure, outage, lostReply, conflict, delay, overtake}, f.class) ||
+		f.races()
+}
+
+// races reports whether another client adds its label or finalizer just before a request, and so after the controller has read the object.
+func (f fault) races() bool {
+	return (f.class == foreignLabel || f.class == foreignFinalizer) && strings.Contains(f.target, "#")
 }
 
 // atRest reports whether the fault happens after its step has come to rest.
 func (f fault) atRest() bool {
-	return slices.Contains([]string{restart, stale, failover, upgrade}, f.class) || f.tampers()
+	return slices.Contains([]string{restart, stale, failover, upgrade}, f.class) || f.tampers() && !f.races()
 }
 
 // tampers reports whether the fault changes objects.
@@ -95,6 +101,9 @@ func (f fault) describe() string {
 	steps := fmt.Sprintf("step %d", f.step)
 	if f.last > f.step {
 		steps = fmt.Sprintf("steps %d to %d", f.step, f.last)
+	}
+	if f.races() {
+		return fmt.Sprintf("another client adds a %s just before %s", strings.TrimPrefix(f.class, "foreign-"), target)
 	}
 	switch f.class {
 	case crashBefore:

@@ -43,7 +43,7 @@ func (s *inputSearch) faultReference() *reference {
 	}
 	pool = slices.DeleteFunc(pool, func(e *edit) bool { return e.making == nil })
 	limit := maxFaultEdits
-	if s.cfg.Shards < 2 && !s.complete() && s.Runs < fewRuns {
+	if s.cfg.Shards < 2 && !s.complete() && s.budget.spent < fewRuns {
 		limit = 1
 	}
 	var ids, final []string

@@ -80,7 +80,7 @@ func interleave(faults []fault) {
 		target, _, _ := strings.Cut(f.target, "#")
 		return f.class + " " + target
 	})
-	rank(func(f fault) string { return f.class })
+	rank(func(f fault) string { return fmt.Sprint(f.class, f.races()) })
 }
 
 // tryPairs tries pairs of faults until one has problems, unless a single fault had.
@@ -143,7 +143,7 @@ func (s *faultSearch) judge(r *Run) bool {
 		}
 		return true
 	}
-	s.failed = true
+	s.failed = s.failed || !slices.ContainsFunc(r.plan.faults, fault.races)
 	for i := 0; len(r.plan.faults) > 1 && i < len(r.plan.faults) && s.cfg.Replay == ""; i++ {
 		if fewer := s.try(slices.Delete(slices.Clone(r.plan.faults), i, i+1)...); len(fewer.problems) > 0 {
 			r, i = fewer, -1

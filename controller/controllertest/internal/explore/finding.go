@@ -17,7 +17,16 @@ type Finding struct {
 	Replayed, Replays int
 	Similar           int      // other faults with the same problem
 	Inputs            []string // other inputs with the same problem
+	Related           []string // the headlines of other problems that probably have the same cause
 	Text              string   // its first line is the headline
+
+	standing standing
+	damage   int
+	request  string    // at which its only fault happens, if any
+	shown    []problem // of its own run
+	problems []problem // of all its cases
+	entries  []string  // that accept all its cases
+	abstract []string  // the comment above them
 }
 
 // evidence is a run that has problems.
@@ -31,12 +40,22 @@ type evidence struct {
 
 func (e evidence) signature() string { return e.problems[0].signature() + " " + e.topic }
 
-// known reports whether the problem has been reported already, and counts it if so.
+// known reports whether the problem has been reported already, and counts it if so. A case that fails the test is not part of a finding
+// that does not.
 func (s *search) known(e evidence) bool {
 	f := s.found[e.signature()]
-	switch {
-	case f == nil:
+	if f == nil {
 		return false
+	}
+	entries := e.entries(true)
+	if s.hasOccurred(e.entries(false)) { // it needs no cause
+		entries = nil
+	}
+	if len(entries) > 0 && f.standing != failing && s.standingOf(e) == failing {
+		return false
+	}
+	s.add(f, e, entries)
+	switch {
 	case len(e.run.plan.faults) > 0:
 		f.Similar++
 	case e.input == "" || !strings.Contains(f.Replay, ";input="): // it happens with any input
@@ -46,13 +65,44 @@ func (s *search) known(e evidence) bool {
 	return true
 }
 
+// add makes the evidence a case of a finding.
+func (s *search) add(f *Finding, e evidence, entries []string) {
+	problems := slices.Clone(e.problems)
+	for i := range problems {
+		problems[i].object = e.run.script.abbreviate(problems[i].object)
+	}
+	f.add(problems, entries)
+	s.accepted.note(entries)
+	for _, entry := range entries {
+		s.occurred[entry] = true
+	}
+}
+
+func (s *search) hasOccurred(entries []string) bool {
+	return !slices.ContainsFunc(entries, func(entry string) bool { return !s.occurred[entry] })
+}
+
+// hasEntries reports whether the evidence would add nothing to the file of accepted findings.
+func (s *search) hasEntries(e evidence) bool {
+	return s.hasOccurred(e.entries(false)) || s.hasOccurred(e.entries(true))
+}
+
 // report adds a finding, unless it is known, and measures how often a repetition reproduces it.
 func (s *search) report(e evidence) {
 	s.t.Helper()
 	if len(e.problems) == 0 || s.err != nil || s.known(e) {
 		return
 	}
-	f := &Finding{Check: e.problems[0].check, Replay: e.run.plan.String(), Text: e.explain()}
+	f := &Finding{
+		Check: e.problems[0].check, Replay: e.run.plan.String(), Text: e.explain(),
+		standing: s.standingOf(e), damage: e.problems[0].damage(), shown: e.problems,
+	}
+	title, _, _ := strings.Cut(f.Text, "\n")
+	result, _, _ := strings.Cut(e.run.script.abbreviate(results(e.problems)[0]), "\n")
+	f.abstract = []string{"# " + title, "#   " + shorten(result, 300), "#   replay: " + f.Replay}
+	if faults := e.faults(); len(faults) == 1 && faults[0].atRequest() {
+		f.request = fmt.Sprint(faults[0].step, faults[0].target)
+	}
 	for _, fault := range e.faults() {
 		f.Faults = append(f.Faults, fault.String())
 	}
@@ -60,7 +110,11 @@ func (s *search) report(e evidence) {
 	mayBeChance := len(f.Faults) > 0 && f.Check == checkState && e.problems[0].aspect != ""
 	end := s.budget.share(replayShare)
 	affordable := func() bool { return s.cfg.Budget <= 0 || time.Now().Add(e.run.took).Before(end) }
-	for f.Replays < s.cfg.Replays && !s.stopped() && (affordable() || mayBeChance && f.Replayed == 0 && f.Replays < 2) {
+	wanted := func() bool {
+		doubtful := mayBeChance && f.Replayed == 0
+		return (f.standing != excused || doubtful) && (affordable() || doubtful && f.Replays < 2)
+	}
+	for f.Replays < s.cfg.Replays && !s.interrupted() && wanted() {
 		s.repeat(e, f)
 	}
 	if mayBeChance && f.Replayed == 0 && f.Replays > 0 {
@@ -70,14 +124,19 @@ func (s *search) report(e evidence) {
 	}
 	s.found[e.signature()] = f
 	s.Findings = append(s.Findings, f)
-	s.announce(f)
+	s.add(f, e, e.entries(true))
+	if f.standing == failing {
+		s.announce(f)
+	}
 }
 
 // repeat replays a finding once.
 func (s *search) repeat(e evidence, f *Finding) {
 	again := e.run.trial
 	again.deadline = s.budget.end
+	spent := s.budget.spent
 	r := s.execute(again)
+	s.budget.spent = spent
 	if r.overdue.Load() {
 		return
 	}
@@ -117,39 +176,42 @@ func (e evidence) explain() string {
 	for _, f := range e.faults() {
 		faults = append(faults, f.describe())
 	}
-	first := e.problems[0]
+	title := e.problems[0].title()
 	if cause := cmp.Or(e.input, strings.Join(faults, ", and then ")); cause == "" {
-		fmt.Fprintf(&out, "%s, even without faults\n", headline(first.check))
+		fmt.Fprintf(&out, "%s, even without faults\n", title)
 	} else {
-		fmt.Fprintf(&out, "%s if %s\n", headline(first.check), cause)
+		fmt.Fprintf(&out, "%s if %s\n", title, cause)
 	}
 	for _, line := range e.run.history(e.problems) {
 		fmt.Fprintf(&out, "  %s\n", line)
 	}
 	out.WriteString("  result:\n")
 	const most = 8
-	for i, p := range e.problems {
+	lines := results(e.problems)
+	for i, text := range lines {
 		if i == most {
-			fmt.Fprintf(&out, "      ... %d more\n", len(e.problems)-most)
+			fmt.Fprintf(&out, "      ... %d more\n", len(lines)-most)
 			break
 		}
-		text := strings.TrimPrefix(p.object+": "+strings.TrimSpace(p.text), ": ")
 		fmt.Fprintf(&out, "      %s\n", strings.ReplaceAll(shorten(text, 4000), "\n", "\n      "))
 	}
 	if e.run.fresh {
 		out.WriteString("  the informers asked for current data, so this needs a client-go informer that falls back from watch-list,\n" +
 			"  and a cluster with several API servers; or a replica whose cache lags when it becomes the leader\n")
 	}
-	condition := "if this is intended"
-	if len(faults) > 0 && (first.check == checkState || first.check == checkOrphaned) {
-		condition = "either run may be the wrong one; if both are right"
-	}
-	if first.object != "" && first.check != checkInvariant {
-		first.aspect = generatedKey.ReplaceAllString(first.aspect, "")
-		if first.check == checkNoOp && len(e.problems) > 1 {
-			first.object = "*"
-		}
-		fmt.Fprintf(&out, "  %s: t.Ignore(%s)\n", condition, strings.TrimSuffix(fmt.Sprintf("%q, %q", first.object, first.aspect), `, ""`))
-	}
 	return e.run.script.abbreviate(out.String())
+}
+
+// title is the headline of the check, unless more can be said.
+func (p problem) title() string {
+	switch {
+	case p.check != checkState:
+	case strings.HasPrefix(p.text, "is missing"):
+		return "an object is missing"
+	case within(p.aspect, "status"):
+		return "the status differs"
+	case p.isRecord():
+		return "an annotation differs"
+	}
+	return headline(p.check)
 }

@@ -17,12 +17,10 @@ import (
 // each one that the next step deletes or has the controller update.
 func (r *Run) foreignChanges(i int) []fault {
 	var out []fault
-	// Some controllers own all labels of their children, as that of EndpointSlices does. Their existing scenarios must keep passing.
-	labelChildren := r.script != nil || slices.Contains(r.cfg.Only, foreignLabel)
 	objects := r.sharedObjects(r.steps[i].rest)
 	for _, name := range slices.Sorted(maps.Keys(objects)) {
 		uid := objects[name].uid
-		if i == r.firstActiveStep(r.births[uid].step) && (labelChildren || r.creator(uid) == byTest) {
+		if i == r.firstActiveStep(r.births[uid].step) && r.mayLabel(uid) {
 			out = append(out, fault{foreignLabel, i, i, name})
 		}
 		if i+1 < len(r.steps) && slices.ContainsFunc(r.steps[i+1].writes, func(w *write) bool {
@@ -32,6 +30,46 @@ func (r *Run) foreignChanges(i int) []fault {
 		}
 	}
 	return out
+}
+
+// mayLabel reports whether another client labels an object. Some controllers own all labels of their children, as that of EndpointSlices
+// does. Their existing scenarios must keep passing.
+func (r *Run) mayLabel(uid string) bool {
+	return r.script != nil || slices.Contains(r.cfg.Only, foreignLabel) || r.creator(uid) == byTest
+}
+
+// races returns the classes of changes by another client that a request could discard: an update replaces everything, and a patch
+// what it changes.
+func (r *Run) races(q *request) (classes []string) {
+	w := q.write
+	if w == nil || w.old == nil || w.new == nil || w.subresource != "" || q.occurrence > maxRepeats {
+		return nil
+	}
+	if r.mayLabel(w.uid) && (q.verb == client.Update || !maps.Equal(w.old.GetLabels(), w.new.GetLabels())) {
+		classes = append(classes, foreignLabel)
+	}
+	if w.old.GetDeletionTimestamp() == nil && (q.verb == client.Update || !slices.Equal(w.old.GetFinalizers(), w.new.GetFinalizers())) {
+		classes = append(classes, foreignFinalizer)
+	}
+	return classes
+}
+
+// race adds the label or finalizer of a fault to the object of a request.
+func (r *Run) race(f fault, req *client.Request) {
+	change := addFinalizer
+	if f.class == foreignLabel {
+		change = func(obj kind.Instance) {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.labeledInput = r.creator(string(obj.GetUID())) == byTest
+			addLabel(obj)
+		}
+	}
+	if req == nil || r.intrude(req.Kind, id{req.Kind.Name, req.Namespace, nameIn(req)}, "", change) != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.abandon()
+	}
 }
 
 // firstActiveStep returns the first step from i on in which the process has written, or -1.

@@ -1,11 +1,11 @@
 package explore
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -30,8 +30,12 @@ func inputClasses() []string {
 type experiment struct {
 	class string
 	id    string // for a replay
-	try   func()
+	edits batch
+	try   func() (instead []experiment) // it returns those that take its place, if it could not decide
 }
+
+// size is the number of inputs that it covers.
+func (e experiment) size() int { return max(len(e.edits), 1) }
 
 // inputSearch varies the input of a derived scenario, without faults.
 type inputSearch struct {
@@ -39,10 +43,12 @@ type inputSearch struct {
 	ref         *reference // of creating and deleting the samples; it also learns from the experiments
 	samples     *samples
 	edits       []*edit
-	experiments []experiment // those that are selected; Result.Inputs of them are done
-	derived     bool         // the experiments are known
-	current     string       // the ID of the experiment under way
-	usual       *creation    // of the samples as they are
+	experiments []experiment   // those that are selected and not done, in order
+	planned     int            // inputs; Result.Inputs of them are done
+	tried       map[string]int // inputs by class
+	derived     bool           // the experiments are known
+	current     string         // the ID of the experiment under way
+	usual       *creation      // of the samples as they are
 
 	// Coverage.
 	skipped  []string          // fields for which no valid value was found
@@ -53,6 +59,7 @@ type inputSearch struct {
 func newInputSearch(s *search, ref *reference) *inputSearch {
 	s.t.Helper()
 	in := &inputSearch{search: s, ref: ref, samples: ref.script.samples, effects: map[string]bool{}, refusals: map[string]string{}}
+	in.tried = map[string]int{}
 	in.usual = &creation{quick: stage{ref.base, ref.script.created}}
 	names := map[*sample][]string{}
 	r := in.try(in.samples.prerequisites(nil, nil).step("validate variations of the samples", func(r *Run) error {
@@ -69,32 +76,100 @@ func newInputSearch(s *search, ref *reference) *inputSearch {
 		return in
 	}
 	slices.SortStableFunc(in.edits, func(a, b *edit) int { return a.rank - b.rank })
-	in.add(classForeground, "", in.tryForeground)
-	if len(ref.base.readyPods(in.usual.quick.rest())) > 0 {
-		in.add(classNeverReady, "", in.tryNeverReady)
-	}
-	for _, o := range in.samples.objects {
-		if o.tier != primary && o.kind != "Namespace" && ref.base.reads(o.apiKind) {
-			in.add(classOrder, o.String(), func() { in.tryCreatingLast(o) })
-		}
-		if o.tier == primary {
-			in.add(classNeighbor, o.String(), func() { in.tryNeighbor(o) })
-		}
-		for i, name := range names[o] {
-			in.add(className, fmt.Sprintf("%s#%d", o, i+1), func() { in.tryName(o, name) })
-		}
-	}
-	for _, e := range in.edits {
-		in.add(classEdit, e.id, func() { in.tryEdit(e) })
-	}
+	in.plan(names)
 	return in
 }
 
-func (s *inputSearch) add(class, target string, try func()) {
-	id := strings.TrimSpace(class + " " + target)
-	if s.wants(class) && s.inShard(id) || s.cfg.Replay != "" {
-		s.experiments = append(s.experiments, experiment{class, id, try})
+// plan puts the experiments in order, for a search that may end at any of them. The fields that the samples set come before the others.
+// The first sample, the other samples and the other classes take turns.
+func (s *inputSearch) plan(names map[*sample][]string) {
+	var own, absent [][]experiment
+	for _, o := range slices.Concat(s.samples.of(primary), s.samples.of(referenced), s.samples.of(supporting)) {
+		edits := func(own bool) (out []experiment) {
+			selected := slices.DeleteFunc(slices.Clone(s.edits), func(e *edit) bool {
+				return e.sample != o || e.isOwn() != own || !s.selects(classEdit, batch{e}.id())
+			})
+			for _, b := range s.batches(selected) {
+				out = append(out, s.editing(b, true))
+			}
+			return out
+		}
+		own, absent = append(own, edits(true)), append(absent, edits(false))
 	}
+	edits := append(inTurns(own[0], inTurns(own[1:]...)), inTurns(absent...)...)
+	s.experiments = inTurns(edits, s.otherClasses(names))
+	for _, e := range s.experiments {
+		s.planned += e.size()
+	}
+}
+
+// otherClasses returns the experiments that are not edits.
+func (s *inputSearch) otherClasses(names map[*sample][]string) []experiment {
+	one := func(class, target string, try func()) []experiment {
+		id := strings.TrimSpace(class + " " + target)
+		if !s.selects(class, id) {
+			return nil
+		}
+		return []experiment{{class: class, id: id, try: func() []experiment {
+			try()
+			return nil
+		}}}
+	}
+	var neverReady, order, neighbor []experiment
+	var naming [][]experiment
+	if len(s.ref.base.readyPods(s.usual.quick.rest())) > 0 {
+		neverReady = one(classNeverReady, "", s.tryNeverReady)
+	}
+	for _, o := range s.samples.objects {
+		if o.tier != primary && o.kind != "Namespace" && s.ref.base.reads(o.apiKind) {
+			order = append(order, one(classOrder, o.String(), func() { s.tryCreatingLast(o) })...)
+		}
+		if o.tier == primary {
+			neighbor = append(neighbor, one(classNeighbor, o.String(), func() { s.tryNeighbor(o) })...)
+		}
+		var own []experiment
+		for i, name := range names[o] {
+			own = append(own, one(className, fmt.Sprintf("%s#%d", o, i+1), func() { s.tryName(o, name) })...)
+		}
+		naming = append(naming, own)
+	}
+	return inTurns(one(classForeground, "", s.tryForeground), neverReady, order, neighbor, inTurns(naming...))
+}
+
+func (s *inputSearch) selects(class, id string) bool {
+	return s.wants(class) && s.inShard(id) || s.cfg.Replay != ""
+}
+
+// inTurns returns the first item of each list, then the second ones, and so on.
+func inTurns[T any](lists ...[]T) (out []T) {
+	for i, more := 0, true; more; i++ {
+		more = false
+		for _, list := range lists {
+			if i < len(list) {
+				out, more = append(out, list[i]), true
+			}
+		}
+	}
+	return out
+}
+
+// untried returns the fields that the first sample sets, and that have edits left.
+func (s *inputSearch) untried() (fields []string) {
+	first := s.samples.of(primary)[0]
+	for _, experiment := range s.experiments {
+		for _, e := range experiment.edits {
+			if e.sample == first && e.isOwn() {
+				fields = append(fields, e.field)
+			}
+		}
+	}
+	slices.Sort(fields)
+	return slices.Compact(fields)
+}
+
+// excuse notes why a field or an experiment was not judged, unless there is a reason already.
+func (s *inputSearch) excuse(what, reason string) {
+	s.refusals[what] = cmp.Or(s.refusals[what], reason)
 }
 
 // derive adds the edits of a sample that the API server of a run accepts, and returns unusual names that it accepts.
@@ -159,34 +234,52 @@ func (s *inputSearch) selectorKeys() []string {
 	return slices.Sorted(maps.Keys(keys))
 }
 
-// explore continues with the experiments until a time.
-func (s *inputSearch) explore(until time.Time) {
+// explore continues with the experiments until it has done enough.
+func (s *inputSearch) explore(enough func() bool) {
 	s.t.Helper()
-	for s.Inputs < len(s.experiments) && !s.stopped() && !passed(until) {
-		s.conduct(s.experiments[s.Inputs])
-		if !passed(s.budget.end) {
-			s.Inputs++
+	for len(s.experiments) > 0 && !s.stopped() && !enough() {
+		e := s.experiments[0]
+		instead := s.conduct(e)
+		if passed(s.budget.end) {
+			return
 		}
-		s.progress("inputs", s.Inputs, len(s.experiments))
+		if s.experiments = append(instead, s.experiments[1:]...); len(instead) == 0 {
+			s.Inputs += e.size()
+			s.tried[e.class] += e.size()
+		}
+		s.progress("inputs", s.Inputs, s.planned)
 	}
 }
 
-func (s *inputSearch) complete() bool { return s.derived && s.Inputs == len(s.experiments) }
+func (s *inputSearch) complete() bool { return s.derived && len(s.experiments) == 0 }
 
-func (s *inputSearch) conduct(e experiment) {
+func (s *inputSearch) conduct(e experiment) []experiment {
 	s.t.Helper()
 	s.current = e.id
-	e.try()
+	return e.try()
 }
 
 // replay conducts one experiment. It reports whether there is one with that ID.
 func (s *inputSearch) replay(id string) bool {
 	s.t.Helper()
-	i := slices.IndexFunc(s.experiments, func(e experiment) bool { return e.id == id })
-	if i >= 0 {
-		s.conduct(s.experiments[i])
+	ids, isEdit := strings.CutPrefix(id, classEdit+" ")
+	if !isEdit {
+		i := slices.IndexFunc(s.experiments, func(e experiment) bool { return e.id == id })
+		if i >= 0 {
+			s.conduct(s.experiments[i])
+		}
+		return i >= 0
 	}
-	return i >= 0
+	var b batch
+	for id := range strings.SplitSeq(ids, batchSeparator) {
+		i := slices.IndexFunc(s.edits, func(e *edit) bool { return e.id == id })
+		if i < 0 || !b.admits(s.edits[i]) {
+			return false
+		}
+		b = append(b, s.edits[i])
+	}
+	s.conduct(s.editing(b, false))
+	return true
 }
 
 // try makes a run of the current experiment.
@@ -215,6 +308,7 @@ func (s *inputSearch) confirm(r *Run, topic string, check func(*Run) []problem) 
 				later = s.try(r.script, patient)
 			}
 			if !later.finished() {
+				s.excuse(s.current, "a run that waits longer did not complete")
 				continue
 			}
 			e.problems = lasting(problems, check(later))
@@ -227,17 +321,17 @@ func (s *inputSearch) confirm(r *Run, topic string, check func(*Run) []problem) 
 func (s *inputSearch) completes(r *Run) bool {
 	s.t.Helper()
 	s.report(evidence{run: r, problems: r.problems, input: r.clause()})
+	if r.rejected != nil {
+		s.excuse(s.current, r.rejected.Error())
+	}
 	return r.finished()
 }
 
 func (s *inputSearch) summary() []string {
-	tried := map[string]int{}
-	for _, e := range s.experiments[:s.Inputs] {
-		tried[e.class]++
-	}
-	lines := []string{fmt.Sprintf("%d of %d inputs%s", s.Inputs, len(s.experiments), countsByClass(inputClasses(), tried))}
+	lines := []string{fmt.Sprintf("%d of %d inputs%s", s.Inputs, s.planned, countsByClass(inputClasses(), s.tried))}
+	lines = appendList(lines, "fields of the first sample that were not fully tried", s.untried())
 	if complaint := s.usual.quick.complaint(false); troubleWords.MatchString(complaint) || strings.HasPrefix(complaint, "Ready=") {
-		lines = append(lines, "the samples may not work as they are: "+shorten(complaint, 200))
+		s.notice("the samples may not work as they are: %s", shorten(complaint, 200))
 	}
 	idle := slices.DeleteFunc(slices.Sorted(maps.Keys(s.effects)), func(field string) bool {
 		for other, effect := range s.effects {

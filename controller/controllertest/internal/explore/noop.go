@@ -44,9 +44,11 @@ func isEmptyPatch(data []byte) bool {
 	return false
 }
 
-// recheck repeats a fault-free run that has made updates without a change, to see whether every reconcile does.
+// recheck repeats a fault-free run that has made updates without a change, to see whether every reconcile does. It also checks
+// the rejected writes.
 func (s *search) recheck(r *Run) {
 	s.t.Helper()
+	s.checkRejections(r)
 	suspicious := false
 	for _, step := range r.steps {
 		for _, n := range step.noOps {
@@ -67,11 +69,12 @@ func (s *search) recheck(r *Run) {
 	s.report(evidence{run: r, problems: r.repeatedNoOps(), input: r.clause(), check: (*Run).repeatedNoOps})
 }
 
-// provokeUpdates has the controller reconcile everything, if it has made an update without a change in the current step.
+// provokeUpdates has the controller reconcile everything, if it has made an update without a change in the current step. In the mode
+// retry, it does so after a rejected write.
 func (r *Run) provokeUpdates() {
 	r.mu.Lock()
 	s, _ := r.now()
-	suspicious := len(s.noOps) > 0
+	suspicious := r.mode == recheck && len(s.noOps) > 0 || r.mode == retry && len(s.rejections) > 0
 	if suspicious {
 		r.crash()
 	}

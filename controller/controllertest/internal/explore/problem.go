@@ -30,6 +30,7 @@ const (
 	checkReadiness   = "readiness"
 	checkUnavailable = "unavailable"
 	checkRBAC        = "rbac"
+	checkRejected    = "rejected"
 	checkMisuse      = "misuse" // not a finding: the search cannot go on
 )
 
@@ -55,6 +56,7 @@ func headline(check string) string {
 		checkReadiness:   "the reported readiness is wrong",
 		checkUnavailable: "the application is unavailable",
 		checkRBAC:        "the role lacks a permission",
+		checkRejected:    "the API server rejects a write",
 	}[check]
 }
 
@@ -88,7 +90,7 @@ func (p problem) signature() string {
 	switch p.check {
 	case checkInvariant:
 		subject = p.object
-	case checkNoOp, checkRecreated, checkOverwritten: // controllers tend to treat all children alike
+	case checkNoOp, checkRecreated, checkOverwritten, checkRejected: // controllers tend to treat all children alike
 		subject = ""
 	case checkPanic: // by its place
 		_, subject, _ = strings.Cut(p.text, "\n")
@@ -98,7 +100,7 @@ func (p problem) signature() string {
 		top, _, _ := strings.Cut(p.aspect, ".")
 		return fmt.Sprint(p.check, " ", subject, " ", top, " ", isMetadata(p.aspect))
 	}
-	return fmt.Sprint(p.check, " ", subject, " ", p.aspect)
+	return fmt.Sprint(p.check, " ", subject, " ", p.field())
 }
 
 // sorted puts the problems that are most likely the cause first.

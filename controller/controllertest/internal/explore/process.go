@@ -137,6 +137,9 @@ func (p *Process) launch(main func(context.Context, *Process) error) {
 	})
 }
 
+// unservedKind matches what controller-runtime returns for a kind that the API server does not have.
+var unservedKind = regexp.MustCompile(`timed out waiting for cache to be synced|no matches for kind`)
+
 // exited restarts a process that has ended because of a fault, as a kubelet would.
 func (p *Process) exited(err error) {
 	r := p.run
@@ -155,6 +158,8 @@ func (p *Process) exited(err error) {
 		r.fail(misuse(text + "\nThe manager is created at each start: set Controller.SkipNameValidation in its options"))
 	case err != nil && strings.Contains(err.Error(), "serving-certs"):
 		r.fail(misuse(text + "\nIts webhook server must not listen: create the manager with managertest.Manager"))
+	case err != nil && len(r.fired) == 0 && r.plan.experiment == "" && unservedKind.MatchString(err.Error()):
+		r.fail(misuse(text + "\nA kind that it watches is probably not served: add its CRD to Manifests, also if it is another project's"))
 	case len(r.fired) == 0 || r.exits > maxExits:
 		r.fail(problem{check: checkScenario, text: text})
 	default:

@@ -20,6 +20,7 @@ type request struct {
 	verb       client.Verb // empty for a call
 	revision   int64       // of the store, just before
 	changed    bool        // it has changed something, or may have
+	write      *write      // what it has changed in the API, if anything
 }
 
 // Call runs a call to an external system. If the process makes it, it passes the gate and may meet faults.
@@ -55,6 +56,8 @@ func (p *Process) serve(ctx context.Context, name string, req *client.Request, d
 		if req != nil {
 			r.touch(req)
 		}
+	case foreignLabel, foreignFinalizer:
+		r.race(f, req)
 	case delay:
 		select {
 		case <-time.After(holdTime):
@@ -79,6 +82,12 @@ func (p *Process) serve(ctx context.Context, name string, req *client.Request, d
 	err := do()
 	r.mu.Lock()
 	q.changed = r.changes > changes || req == nil && len(r.externals) == 0 && q.occurrence <= 2*maxRepeats
+	if r.changes > changes && req != nil {
+		q.write = r.latest
+	}
+	if err != nil && req != nil {
+		r.noteRejected(q, name, req, err)
+	}
 	switch {
 	case err != nil && (req == nil || req.Verb != client.Get):
 		r.note(entry{text: fmt.Sprintf("%s: %v", name, err)})

@@ -39,6 +39,7 @@ const (
 	linger        // it waits long, for slow loops to show
 	patient       // it waits as long as a wrong state may take to heal
 	recheck       // it restarts the controller if that has made an update without a change
+	retry         // it restarts the controller if a write has been rejected
 	control       // it is compared with the reference, although it has no faults
 )
 
@@ -117,7 +118,8 @@ type Run struct {
 	rejected   error                    // why the API server has not accepted a step of the script
 	fresh      bool                     // the fault stale has affected a read that asked for current data
 	revision   int64
-	changes    int // writes of the process that changed something
+	changes    int    // writes of the process that changed something
+	latest     *write // of those
 	kinds      map[schema.GroupResource]*kind.Kind
 	touched    map[schema.GroupResource]bool // by writes, including rejected ones and dry runs
 	creating   map[string]*write             // by UID: admitted, and not yet among the births

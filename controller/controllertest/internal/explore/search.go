@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +27,8 @@ type Config struct {
 	Replay        string
 	Budget        time.Duration
 	Shard, Shards int
+	Runs          int
+	Accepted      string
 }
 
 func (cfg Config) validate() error {
@@ -46,7 +49,9 @@ func (cfg Config) validate() error {
 
 // Result is the outcome of a search.
 type Result struct {
-	Findings                                   []*Finding
+	Findings                                   []*Finding // that fail the test, the most harmful first
+	Advisories                                 []*Finding // that are only printed
+	Notices                                    []string   // what the user must see even if the test passes
 	Runs, Inputs, Singles, Pairs, Inconclusive int
 	Incomplete                                 bool
 	Summary                                    string
@@ -61,6 +66,8 @@ type search struct {
 	scenario func(testing.TB)
 	announce func(*Finding)
 	budget   budget
+	accepted *accepted
+	broken   bool // the scenario fails without faults, so nothing else was tried
 
 	shared   sync.Map
 	written  map[schema.GroupResource]bool // by anyone, in any run; nil before the first has ended
@@ -69,14 +76,15 @@ type search struct {
 	spinning bool                // a run was left behind that may be using a CPU forever
 	err      error               // the scenario is not valid
 	found    map[string]*Finding // by signature
+	occurred map[string]bool     // the entries of all findings
 	denied   map[string]bool     // the missing permissions that have been reported
 	rechecks map[string]int      // by kind
 	doubts   []string            // for the summary
 	reported time.Time
 }
 
-// Search explores a scenario, and calls announce with each finding as soon as it is known. An error means that the configuration or
-// the scenario is not valid.
+// Search explores a scenario, and calls announce with each finding that fails the test as soon as it is known. An error means that the
+// configuration or the scenario is not valid.
 func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*Finding)) (*Result, error) {
 	t.Helper()
 	if bubbleID() != "" {
@@ -85,17 +93,25 @@ func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	accepted, err := loadAccepted(cfg.Accepted)
+	if err != nil {
+		return nil, err
+	}
+	if cfg.Runs > 0 {
+		cfg.Replays = cmp.Or(cfg.Replays, 3)
+	}
 	cfg.Pairs, cfg.Replays, cfg.Quiet = cmp.Or(cfg.Pairs, 100), cmp.Or(cfg.Replays, 10), cmp.Or(cfg.Quiet, time.Minute)
 	s := &search{
-		t: t, cfg: cfg, scenario: scenario, announce: announce, budget: newBudget(t, cfg.Budget),
+		t: t, cfg: cfg, scenario: scenario, announce: announce, budget: newBudget(t, cfg), accepted: accepted,
 		found: map[string]*Finding{}, denied: map[string]bool{}, kinds: map[string]bool{},
-		rechecks: map[string]int{}, reported: time.Now(),
+		occurred: map[string]bool{}, rechecks: map[string]int{}, reported: time.Now(),
 	}
 	if cfg.Replay == "" {
 		s.explore()
 	} else {
 		s.replay()
 	}
+	s.conclude()
 	return &s.Result, s.err
 }
 
@@ -104,26 +120,28 @@ func (s *search) explore() {
 	s.t.Helper()
 	ref := s.prepare(plan{seed: s.cfg.Seed}, nil)
 	if ref == nil {
-		s.Summary = "no faults were tried, because the scenario fails without them"
+		s.Summary, s.broken = "no faults were tried, because the scenario fails without them", true
 		return
 	}
 	faults := &faultSearch{search: s, ref: ref}
 	var inputs *inputSearch
 	if ref.script != nil {
 		inputs = newInputSearch(s, ref)
-		inputs.explore(s.budget.share(inputShare))
+		usual, longer := s.budget.portion(inputShare), s.budget.portion(ownShare)
+		inputs.explore(func() bool { return usual() && len(inputs.untried()) == 0 || longer() })
 		faults.ref = inputs.faultReference()
 	}
 	faults.trySingles()
 	if inputs != nil {
-		inputs.explore(s.budget.end)
+		inputs.explore(s.budget.exhausted)
 	}
 	faults.tryPairs()
 	s.summarize(faults, inputs)
 	switch {
-	case s.err != nil || len(s.Findings) > 0 || s.Inputs+s.Singles+s.Pairs > s.Inconclusive:
-	case passed(s.budget.end):
-		s.err = fmt.Errorf("the time ran out before the first fault was tried: raise %s", s.budget)
+	case s.err != nil || slices.ContainsFunc(s.Findings, func(f *Finding) bool { return f.standing == failing }):
+	case s.Inputs+s.Singles+s.Pairs > s.Inconclusive:
+	case s.budget.exhausted():
+		s.err = fmt.Errorf("no fault was tried, because %s", s.budget.advice())
 	case s.Singles > 0 && s.cfg.Shards < 2:
 		s.err = fmt.Errorf("no run could be judged: %s", s.Summary)
 	case s.cfg.Shards < 2:
@@ -140,7 +158,7 @@ func (s *search) replay() {
 		return
 	}
 	s.cfg.Seed, s.cfg.Replays = p.seed, -1
-	s.budget.end = s.budget.limit
+	s.budget.end, s.budget.runs = s.budget.limit, math.MaxInt32
 	s.Summary = "replayed " + s.cfg.Replay
 	ref := s.prepare(plan{seed: p.seed}, nil)
 	occurs := true
@@ -183,6 +201,7 @@ func (s *search) execute(t trial) *Run {
 	t.deadline = cmp.Or(t.deadline, s.budget.limit)
 	for {
 		s.Runs++
+		s.budget.spent++
 		r := &Run{trial: t, cfg: s.cfg, shared: &s.shared, ungated: s.ungated, written: maps.Clone(s.written)}
 		began := time.Now()
 		if stalled := r.supervise(s.t, s.scenario, s.budget.end); stalled != nil {
@@ -239,7 +258,14 @@ func (s *search) stalledRun(t trial, stalled *stall) *Run {
 }
 
 // stopped reports whether no further run should start.
-func (s *search) stopped() bool { return s.err != nil || s.spinning || passed(s.budget.end) }
+func (s *search) stopped() bool { return s.interrupted() || s.budget.exhausted() }
+
+// interrupted reports whether not even a finding should be replayed.
+func (s *search) interrupted() bool { return s.err != nil || s.spinning || passed(s.budget.end) }
+
+func (s *search) notice(format string, args ...any) {
+	s.Notices = append(s.Notices, fmt.Sprintf(format, args...))
+}
 
 func (s *search) wants(class string) bool {
 	return !slices.Contains(s.cfg.Skip, class) && (len(s.cfg.Only) == 0 || slices.Contains(s.cfg.Only, class))

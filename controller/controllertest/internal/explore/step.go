@@ -31,6 +31,7 @@ type step struct {
 	counts     map[string]int // of requests, by address without the occurrence
 	writes     []*write
 	noOps      []noOp
+	rejections []rejection
 	warnings   []string        // the messages of the process's Warning events
 	events     map[string]bool // kinds of which the process got watch events
 	rest       *snapshot       // nil if the next step began before
@@ -147,7 +148,7 @@ func (r *Run) settle() {
 	case r.mode == patient && i > 0:
 		r.sleep(graceLimit * r.cfg.Quiet)
 		r.drain()
-	case r.mode == recheck:
+	case r.mode == recheck || r.mode == retry:
 		r.provokeUpdates()
 	}
 	r.judge()

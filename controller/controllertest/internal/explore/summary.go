@@ -16,8 +16,15 @@ func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 		lines = append(lines, inputs.summary()...)
 		s.Incomplete = s.Incomplete || !inputs.complete()
 	}
-	if s.Incomplete && passed(s.budget.end) {
-		lines = append(lines, fmt.Sprintf("the time ran out: raise %s, or split the search with Explorer.Shards", s.budget))
+	if s.Incomplete && s.budget.exhausted() {
+		tried := fmt.Sprintf("%d of %d single faults", s.Singles, len(faults.singles))
+		if inputs != nil {
+			tried = fmt.Sprintf("%d of %d inputs and %s", s.Inputs, inputs.planned, tried)
+		}
+		s.notice("the search is incomplete, with %s; %s, or split it with Explorer.Shards", tried, s.budget.advice())
+	}
+	if inputs != nil && inputs.ref.base.isIdle() {
+		s.notice("the controller has written nothing but the samples%s", inputs.ref.base.missingSamples())
 	}
 	ref := faults.ref
 	masked := slices.Collect(maps.Keys(ref.unstable))
@@ -69,4 +76,35 @@ func appendList(lines []string, title string, items []string) []string {
 		items = append(items[:most:most], fmt.Sprintf("and %d more", len(items)-most))
 	}
 	return append(lines, title+": "+strings.Join(items, ", "))
+}
+
+// isIdle reports whether the process of a derived scenario reads other kinds than those that it reconciles, but has written only those.
+func (r *Run) isIdle() bool {
+	reconciled := r.samples.of(primary, referenced)
+	for _, w := range r.writes() {
+		if w.actor == byProcess && !slices.ContainsFunc(reconciled, func(o *sample) bool { return o.id == w.id }) {
+			return false
+		}
+	}
+	calls := slices.ContainsFunc(r.steps, func(s *step) bool {
+		return slices.ContainsFunc(s.requests, func(q *request) bool { return q.verb == "" })
+	})
+	return !calls && r.missingSamples() != ""
+}
+
+// missingSamples returns the end of a sentence that names the other kinds that the process reads, or an empty string if there are none.
+func (r *Run) missingSamples() string {
+	var others []string
+	for p := range r.needed {
+		isOwn := func(o *sample) bool { return o.apiKind.Group == p.Group && o.apiKind.Plural == p.Resource }
+		if slices.Contains([]string{"get", "list", "watch"}, p.Verb) && !slices.ContainsFunc(r.samples.of(primary, referenced), isOwn) {
+			others = append(others, p.Target())
+		}
+	}
+	if len(others) == 0 {
+		return ""
+	}
+	slices.Sort(others)
+	const text = "; it reads %s: add such objects, which it acts on or waits for, to Operator.Samples"
+	return fmt.Sprintf(text, strings.Join(slices.Compact(others), ", "))
 }

@@ -2,6 +2,7 @@ package explore
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -57,8 +58,10 @@ func (r *Run) history(problems []problem) []string {
 		}
 		stretch, counts = nil, map[string]int{}
 	}
+	unrelated := r.unrelatedSamples(problems)
 	for i, e := range r.ordered() {
 		switch text := r.line(e); {
+		case e.write != nil && slices.ContainsFunc(r.lineage(e.write.uid), func(uid string) bool { return unrelated[uid] }):
 		case e.heading:
 			flush()
 			out = append(out, text)
@@ -72,6 +75,31 @@ func (r *Run) history(problems []problem) []string {
 		}
 	}
 	flush()
+	return out
+}
+
+// unrelatedSamples returns the UIDs of the primary samples that own none of the objects with problems, if another one does.
+func (r *Run) unrelatedSamples(problems []problem) map[string]bool {
+	if r.script == nil {
+		return nil
+	}
+	out, primaries := map[string]bool{}, r.script.samples.of(primary)
+	for uid, b := range r.births {
+		if slices.ContainsFunc(primaries, func(o *sample) bool { return o.id == b.id }) {
+			out[uid] = true
+		}
+	}
+	related := map[id]bool{}
+	for uid, b := range r.births {
+		if slices.ContainsFunc(problems, func(p problem) bool { return p.object == r.nameOf(b.id) }) {
+			for _, owner := range r.lineage(uid) {
+				if out[owner] {
+					related[r.births[owner].id] = true
+				}
+			}
+		}
+	}
+	maps.DeleteFunc(out, func(uid string, _ bool) bool { return len(related) == 0 || related[r.births[uid].id] })
 	return out
 }
 

@@ -203,6 +203,7 @@ func (r *Run) record(w *write, revision int64) {
 		}
 	case byProcess:
 		r.changes++
+		r.latest = w
 	}
 }
 

@@ -25,7 +25,12 @@ type Edit struct {
 	After    *Edit  // the earlier edit whose To is this From; nil if From is the sample
 	Origin   Origin
 	Sticky   bool // see IsSticky
+
+	steps []string
 }
+
+// ApplyTo returns an object with the field of the edit set to its new value. The object is From with edits of unrelated fields.
+func (e *Edit) ApplyTo(object Object) Object { return with(object, e.New, e.steps...).(Object) }
 
 // Origin is where an edit's value comes from, and so how far it can be trusted.
 type Origin int
@@ -145,7 +150,7 @@ func (g *generator) add(f field, c candidate) (*Edit, error) {
 			c.origin = Guessed
 		}
 		g.seen[key] = &Edit{Path: f.path, From: g.from(f), To: to, Old: g.value(f), New: c.value, After: f.after, Origin: c.origin}
-		g.seen[key].Sticky = IsSticky(f.Description)
+		g.seen[key].Sticky, g.seen[key].steps = IsSticky(f.Description), f.steps
 		g.edits = append(g.edits, g.seen[key])
 	}
 	g.edited[f.path] = true
