@@ -27,7 +27,7 @@ func (bareBackend) NewEngine(cfg agentapi.EngineConfig) (agentapi.Engine, error)
 }
 
 func (e bareEngine) Run(ctx context.Context) error {
-	e.Swept()
+	e.Swept(nil)
 	<-ctx.Done()
 	return nil
 }
@@ -64,7 +64,7 @@ func TestARecordedRunThatTheAgentHasStoppedStartsAgain(t *testing.T) {
 		f.submit("j", jobSpec{})
 		require.NoError(t, h.stop())
 
-		// An agent that stops because of an error detaches nothing, and leaves this outcome.
+		// An agent that is revoked detaches nothing, and leaves this outcome.
 		paths, err := filepath.Glob(filepath.Join(h.cfg.DataDir, "units", "*", "*", "run.json"))
 		require.NoError(t, err)
 		require.Len(t, paths, 1)
@@ -150,5 +150,20 @@ func TestALostStayUnitStartsItsPreparedVersionOffline(t *testing.T) {
 		f.boot(h.cfg)
 		pass(30 * time.Second)
 		f.expect("-stopped", "+v0")
+	})
+}
+
+func TestAnAgentWithAnInvalidObjectLeavesItsRunsAlone(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.outlivingHost(func(ctx context.Context, _ *task) error {
+			<-ctx.Done()
+			f.record(fmt.Sprint("detached: ", agentapi.RunOf(ctx).Detached()))
+			return nil
+		})
+		f.submit("j", jobSpec{})
+		require.NoError(t, h.stop())
+		h.cfg.Object.(*machine).Status.GPUs = -1
+		require.ErrorContains(t, f.boot(h.cfg).stop(), "register Config.Object")
+		f.expect("detached: true", "detached: true")
 	})
 }

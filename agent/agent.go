@@ -65,7 +65,8 @@ type Agent struct {
 	exclusive    atomic.Int64            // how many Exclusive units are running
 	vacating     atomic.Bool             // it waits for units to end, which those of sets do only if they are given away
 	removed      atomic.Bool             // Run is about to return ErrRemoved
-	restarting   atomic.Bool             // it stops in good order and keeps its units, so those that outlive it keep running
+	revoked      atomic.Bool             // likewise ErrRevoked
+	restarting   atomic.Bool             // it stops and keeps its units, so those that outlive it keep running
 	stateChanged chan struct{}           // asks for a heartbeat
 	tunnelWanted chan struct{}           // the control plane has a request for handler
 

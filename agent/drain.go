@@ -120,7 +120,7 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 	} else if a.leaves() || a.removed.Load() {
 		stop(errAgentLeft)
 	} else {
-		a.restarting.Store(alive.Err() == nil)
+		a.restarting.Store(!a.revoked.Load())
 		stop(errAgentStopped)
 	}
 	a.stopping.set()

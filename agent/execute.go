@@ -69,9 +69,11 @@ func (w *worker) admit() error {
 	return nil
 }
 
-// restart starts the unit again. A Stay unit whose container was lost, as in a reboot, need not wait until a new spec is prepared.
+// restart starts the unit again. It need not wait until a new spec is prepared if it has asked for the restart, or is a Stay unit whose
+// container was lost, as in a reboot.
 func (w *worker) restart() (outcome, kind.Instance) {
-	if prepared := w.prepared.Load(); prepared != nil && w.policy.OnLost == Stay && w.previous != nil && w.previous.Reason == lostReason {
+	prepared, last := w.prepared.Load(), w.previous
+	if prepared != nil && last != nil && (last.Reason == errSpecChanged.reason || last.Reason == lostReason && w.policy.OnLost == Stay) {
 		return w.start(*prepared)
 	}
 	return w.start(nil)
@@ -79,7 +81,7 @@ func (w *worker) restart() (outcome, kind.Instance) {
 
 // start prepares the unit and runs it once. It also returns the version that it has run.
 //
-// prepared is what was prepared before a reboot, or nil.
+// prepared is an earlier version that may stand in for the latest, or nil.
 func (w *worker) start(prepared kind.Instance) (outcome, kind.Instance) {
 	if w.record != nil {
 		w.remove(filepath.Join(w.dir, runFile))

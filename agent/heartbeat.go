@@ -77,6 +77,7 @@ func (h *heartbeat) run(ctx context.Context) error {
 			h.markAsClone()
 			return err
 		case apierrors.IsUnauthorized(err) && h.identity.Rejected(ctx):
+			h.revoked.Store(true)
 			return ErrRevoked
 		case !h.registered && (apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)):
 			return fmt.Errorf("register Config.Object: %w", err)

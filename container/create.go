@@ -77,6 +77,9 @@ func (r *run) createOnce(ctx context.Context, config *runtimeapi.ContainerConfig
 		}
 		r.state.Address = response.Status.GetNetwork().GetIp()
 	}
+	if err := r.checkPorts(ctx); err != nil {
+		return err
+	}
 	config.Image = &runtimeapi.ImageSpec{Image: ref, UserSpecifiedImage: r.Image}
 	config.Linux.SecurityContext.NamespaceOptions = options
 	r.containerID, err = r.rt.CreateContainer(ctx, r.sandboxID, config, sandbox)

@@ -3,7 +3,6 @@ package container
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	kruntime "github.com/keelson-dev/keelson/runtime"
+	"github.com/keelson-dev/keelson/runtime/process"
 )
 
 const (
@@ -132,6 +132,10 @@ func (e *engine) open(ctx context.Context) (err error) {
 	if capable, ok := e.rt.(kruntime.Capable); ok {
 		e.can = capable.Capabilities()
 	}
+	if _, processes := e.rt.(*process.Runtime); processes && !e.can.Outlives {
+		e.Logger.Warn("main does not begin with process.Main(), so units can have no mounts or Secret files, " +
+			"and their children survive a crash of the agent")
+	}
 	return nil
 }
 
@@ -214,7 +218,7 @@ func (e *engine) ensureImage(ctx context.Context, u *unit, always bool) (ref str
 	request.Pulling = func() { agentapi.RunOf(ctx).SetActivity("pulling the image " + u.Image) }
 	if u.PullSecret != "" {
 		if request.Secret, err = u.secret(ctx, u.PullSecret); err != nil {
-			return "", nil, fmt.Errorf("read the Secret %s: %w", u.PullSecret, err)
+			return "", nil, err
 		}
 	}
 	return e.images.Ensure(ctx, request)

@@ -347,7 +347,7 @@ func TestInvalidSpecs(t *testing.T) {
 			{"want Host, Own or none", spec{Image: "i:1", Network: "bridge"}},
 			{"liveness probe has the port 0", spec{Image: "i:1", Liveness: container.Probe{Path: "/healthz"}}},
 			{"settings, but nothing to check", spec{Image: "i:1", Liveness: container.Probe{Failures: 1}}},
-			{"read the Secret unlisted", spec{Image: "i:1", Secrets: []container.Secret{{Name: "unlisted"}}}},
+			{`Secret "unlisted"`, spec{Image: "i:1", Secrets: []container.Secret{{Name: "unlisted"}}}},
 			{`has no key "b"`, spec{Image: "i:1", Secrets: []container.Secret{{Name: "login", Keys: map[string]string{"b": "B"}}}}},
 			{"have the name B", spec{Image: "i:1", Secrets: []container.Secret{{Name: "login", Keys: map[string]string{"a": "B", "B": ""}}}}},
 			{"cannot be an environment variable", spec{Image: "i:1", Secrets: []container.Secret{{Name: "login"}}}},

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
@@ -109,5 +110,35 @@ func TestAdoptedExclusiveUnitIsNotStarted(t *testing.T) {
 		s.start("")
 		require.Equal(t, "ContainerLost", s.await("j", agent.UnitStatus.Ended).Reason)
 		require.Empty(t, s.awaitLog("j", ""))
+	})
+}
+
+func TestSecretRestartsAUnitWhoseNewImageIsMissing(t *testing.T) {
+	onFake(t, runtimetest.Config{MissingImages: []string{"typo:3"}}, func(t *testing.T, s *site, _ *fakeMachine) {
+		s.start("")
+		s.setSecret("login", map[string]string{"PASSWORD": "correct horse"})
+		spec := s.script("sleep 100000")
+		spec.Needs.Secrets, spec.Needs.Policy.Restart = []string{"login"}, agent.Always
+		spec.Container.Secrets = []container.Secret{{Name: "login", Restarts: true}}
+		s.submit("j", spec)
+		s.await("j", agent.UnitStatus.Available)
+		s.edit("j", func(spec *jobSpec) { spec.Container.Image = "typo:3" })
+		s.await("j", func(now agent.UnitStatus) bool { return now.Reason == "PrepareFailed" })
+		s.setSecret("login", map[string]string{"PASSWORD": "battery staple"})
+		s.await("j", func(now agent.UnitStatus) bool { return now.Starts == 2 && now.Available() })
+	})
+}
+
+func TestBinarySecretIsNoVariable(t *testing.T) {
+	onFake(t, runtimetest.Config{}, func(t *testing.T, s *site, _ *fakeMachine) {
+		s.start("")
+		secret := kind.Secret.New()
+		secret.Namespace, secret.Name, secret.Data = "default", "login", map[string][]byte{"P": []byte("pass\xff\xfeword")}
+		_, err := client.For(s.client(), kind.Secret).Create(t.Context(), secret)
+		require.NoError(t, err)
+		spec := s.script("true")
+		spec.Needs.Secrets, spec.Container.Secrets = []string{"login"}, []container.Secret{{Name: "login"}}
+		s.submit("j", spec)
+		require.Contains(t, s.await("j", agent.UnitStatus.Ended).Message, "use a file")
 	})
 }

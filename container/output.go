@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -31,7 +32,11 @@ const (
 	// reopenDelay is how long a runtime may still write to the old file after it has opened the new one.
 	reopenDelay = time.Second
 
-	batchBytes = 32 << 10
+	// Of a backlog above maxBacklog, only the last half of that is copied. A flood could otherwise fill the disk, and delay a stop.
+	maxBacklog = 64 << 20
+
+	batchBytes   = 32 << 10
+	maxHeldBytes = 1 << 20 // of an unfinished line
 )
 
 // checkpoint relates a place in the runtime's log to one in the unit's. A later process copies again from there, and the unit's log drops
@@ -48,7 +53,8 @@ type output struct {
 	run   *run
 	at    checkpoint // its Position is that of the last save
 	saved checkpoint
-	stop  func() // waits until no goroutine copies
+	held  map[string][]byte // unfinished lines by stream, so that the other stream does not split them, or a secret in them
+	stop  func()            // waits until no goroutine copies
 }
 
 // createLog creates the file for the runtime, which would make it unreadable for an agent that is not root.
@@ -62,7 +68,7 @@ func createLog(dir string) error {
 
 // followOutput copies until stop or finish is called.
 func (r *run) followOutput(ctx context.Context) *output {
-	o := &output{run: r}
+	o := &output{run: r, held: map[string][]byte{}}
 	if r.handle.Adopted() && loadJSON(filepath.Join(r.dir, checkpointFile), &o.at) == nil {
 		if !o.at.Complete {
 			r.handle.ReplayLog(o.at.Position)
@@ -95,7 +101,7 @@ func (o *output) follow(ctx context.Context) {
 		if time.Since(saved) < checkpointInterval || o.at == o.saved {
 			continue
 		}
-		if _, ok := o.run.handle.MarkLog(); ok {
+		if o.isSettled() {
 			saved = time.Now()
 			o.save()
 		}
@@ -109,12 +115,24 @@ func (o *output) finish() {
 		o.leaveRotated()
 	}
 	o.copyFile(liveLog)
+	o.flush()
+}
+
+// isSettled reports whether the unit's log has all that was read.
+func (o *output) isSettled() bool {
+	_, ok := o.run.handle.MarkLog()
+	return ok && len(o.held) == 0
+}
+
+func (o *output) flush() {
+	_, _ = o.run.log.Write(append(o.held["stdout"], o.held["stderr"]...)) // it never fails
+	clear(o.held)
 }
 
 // pause stops copying for a run that is detached. Later writes to the unit's log must not be taken for the container's.
 func (o *output) pause() {
 	o.stop()
-	if _, ok := o.run.handle.MarkLog(); ok {
+	if o.isSettled() {
 		o.at.Complete = true
 		o.save()
 	}
@@ -144,6 +162,7 @@ func (o *output) completeRotation(ctx context.Context) {
 func (o *output) leaveRotated() {
 	rotated := o.rotatedLog()
 	o.copyFile(rotated)
+	o.flush()
 	o.at.File, o.at.Offset = o.at.File+1, 0
 	o.save()
 	_ = os.Remove(o.path(rotated)) // at worst it goes with the directory
@@ -160,6 +179,9 @@ func (o *output) copyFile(name string) {
 		return
 	}
 	defer func() { _ = f.Close() }()
+	if backlog := info.Size() - o.at.Offset; backlog > maxBacklog {
+		o.skip(backlog - maxBacklog/2)
+	}
 	records := bufio.NewReaderSize(io.NewSectionReader(f, o.at.Offset, info.Size()-o.at.Offset), batchBytes)
 	var batch []byte
 	for {
@@ -173,11 +195,31 @@ func (o *output) copyFile(name string) {
 		}
 		o.at.Offset += int64(len(line))
 		if record, err := logs.Parse(line); err == nil {
-			if batch = append(batch, record.Text...); !record.Partial {
-				batch = append(batch, '\n')
-			}
+			batch = o.appendRecord(batch, &record)
 		}
 	}
+}
+
+func (o *output) appendRecord(batch []byte, record *logs.Record) []byte {
+	held := o.held[record.Stream]
+	if record.Partial && len(held) < maxHeldBytes {
+		o.held[record.Stream] = append(held, record.Text...)
+		return batch
+	}
+	delete(o.held, record.Stream)
+	if batch = append(append(batch, held...), record.Text...); !record.Partial {
+		batch = append(batch, '\n')
+	}
+	return batch
+}
+
+// skip leaves out a part of the current file. The rest of the record in which it ends cannot be parsed, and is dropped.
+func (o *output) skip(n int64) {
+	o.run.handle.ReplayLog(math.MaxInt64) // what follows is new
+	o.flush()
+	_, _ = io.WriteString(o.run.log, "\n[output was skipped here: the container wrote more than the agent could copy]\n")
+	o.at.Offset += n
+	o.save()
 }
 
 // save writes a checkpoint, if the container outlives the agent.

@@ -17,6 +17,8 @@ import (
 // maxProbeOutput is how much of a failed command's output its error has.
 const maxProbeOutput = 512
 
+const loopback = "127.0.0.1"
+
 // forAgent returns the probe as the agent performs it.
 func (p *Probe) forAgent() agent.Probe {
 	out := agent.Probe{Period: p.Period, Timeout: p.Timeout, Failures: p.Failures}
@@ -34,7 +36,7 @@ func (p *Probe) check(ctx context.Context) error {
 	if len(p.Command) > 0 {
 		return r.checkCommand(ctx, p.Command)
 	}
-	target := probe.Target{Host: cmp.Or(r.state.Address, "127.0.0.1"), Port: p.Port}
+	target := probe.Target{Host: cmp.Or(r.state.Address, loopback), Port: p.Port}
 	var result probe.Result
 	if p.Path == "" {
 		result = probe.TCP(ctx, target)
@@ -59,4 +61,18 @@ func (r *run) checkCommand(ctx context.Context, command []string) error {
 		return fmt.Errorf("%w: %w", agentapi.ErrInconclusive, err)
 	}
 	return err
+}
+
+// checkPorts returns an error if another process would answer the probes of a container that has not started. A broken template would
+// otherwise be ready because of the unit that it replaces.
+func (r *run) checkPorts(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for _, port := range []int{r.Startup.Port, r.Readiness.Port, r.Liveness.Port} {
+		if port != 0 && r.state.Address == "" && probe.TCP(ctx, probe.Target{Host: loopback, Port: port}).OK {
+			return fmt.Errorf("another process on the machine listens on port %d, which the container is to be probed at: "+
+				"use another port or agent, or maxSurge 0 in a set", port)
+		}
+	}
+	return nil
 }

@@ -303,6 +303,11 @@ func testNetworkProbes(t *testing.T, s *site) {
 	s.await("j", func(now agent.UnitStatus) bool { return !now.Ready })
 	require.NoError(t, s.jobs().Exec(t.Context(), "default", "j", []string{"touch", "ready"}, client.Streams{}))
 	require.EqualValues(t, 1, s.await("j", agent.UnitStatus.Available).Starts)
+	if s.image == "" {
+		spec.Container.Command = []string{"sleep", "1000"}
+		s.submit("impostor", spec)
+		require.Contains(t, s.await("impostor", agent.UnitStatus.Ended).Message, "another process on the machine listens")
+	}
 }
 
 // testRotation kills the agent in the middle of replacing the runtime's log.

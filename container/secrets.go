@@ -47,7 +47,7 @@ func (u *unit) readSecrets(ctx context.Context) ([]values, error) {
 func (u *unit) readSecret(ctx context.Context, s *Secret) (values, error) {
 	secret, err := u.secret(ctx, s.Name)
 	if err != nil {
-		return nil, fmt.Errorf("read the Secret %s: %w", s.Name, err)
+		return nil, err
 	}
 	selected := values(secret.Data)
 	if s.Keys != nil {

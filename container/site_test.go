@@ -74,6 +74,9 @@ func (s *site) jobs() client.Typed[*job] { return client.For(s.client(), jobs) }
 
 // script returns the spec of a unit that runs a script.
 func (s *site) script(text string) jobSpec {
+	if !s.virtual && s.image != "" { // containerd before 1.6.22 drops the output that it has not read when a container exits
+		text = "trap 'sleep 0.3' EXIT; " + text
+	}
 	spec := jobSpec{Container: container.Spec{Image: s.image, Command: []string{"sh", "-c", text}}}
 	spec.Needs.Policy.GraceSeconds = 1
 	return spec

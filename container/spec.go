@@ -26,7 +26,8 @@ type Spec struct {
 	// image's, or "." without an image.
 	Dir string
 
-	// User is a numeric "UID" or "UID:GID". Empty means the image's, or the agent's for a process.
+	// User is a numeric "UID" or "UID:GID". Empty means the image's, or the agent's for a process. With a UID alone that the
+	// image does not know, containerd uses the group 0.
 	User string
 
 	Secrets []Secret
@@ -99,10 +100,12 @@ const (
 
 // Probe is a health check of a container. The zero value means none.
 type Probe struct {
-	// Command runs in the container, and must exit with 0.
+	// Command runs in the container, and must exit with 0. At its timeout containerd kills only its first process, so let a shell exec
+	// what may hang.
 	Command []string
 
 	// Port, instead, must accept a TCP connection at the container's address. With Path, an HTTP GET must return 200 to 399.
+	// In the machine's network, the container does not start while another process has that port, which would answer for it.
 	Port int
 	Path string
 

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -38,7 +39,7 @@ func (s *Spec) validate() error {
 	_, _, err := parseUser(s.User)
 	check(err == nil, "the user is %q, want a numeric UID or UID:GID", s.User)
 	for name, value := range s.Env {
-		check(isVariable(name, value), "the environment variable %q needs a name without =, and no zero byte", name)
+		check(isVariable(name, value), "the environment variable %q needs a name without =, and UTF-8 without a zero byte", name)
 	}
 	l := s.Limits
 	check(l.MilliCPU == 0 || l.MilliCPU >= minMilliCPU && l.MilliCPU <= maxMilliCPU,
@@ -88,7 +89,7 @@ func (p *Probe) validate(name string) error {
 }
 
 func isVariable(name, value string) bool {
-	return name != "" && !strings.ContainsAny(name, "=\x00") && !strings.Contains(value, "\x00")
+	return name != "" && !strings.ContainsAny(name, "=\x00") && !strings.Contains(value, "\x00") && utf8.ValidString(name+value)
 }
 
 // parseUser returns nil for the parts that Spec.User omits.

@@ -74,7 +74,7 @@ func (s *report) diagnoseAgentHealth(m *machines) {
 	slices.Sort(closed)
 	if len(unhealthy) > 0 {
 		s.fail(fmt.Sprintf("%s that take no new units: %s", m.Resource, abbreviate(unhealthy)),
-			"free space on the disks of their data directories, or repair them")
+			"free space on the disks of their data directories, or repair those or their container runtimes")
 	}
 	if len(closed) > 0 { // only a warning, since a tenant can cause it
 		s.warn(fmt.Sprintf("%s on which units fail that work elsewhere: %s", m.Resource, abbreviate(closed)),

@@ -43,6 +43,6 @@ func (r *lifecycle) recordHealth(old, obj kind.Instance) {
 	case problem != "":
 		r.recorder.Event(obj, corev1.EventTypeWarning, "AgentUnhealthy", "The agent takes no new units: %s", problem)
 	case agent.Ready(obj):
-		r.recorder.Event(obj, corev1.EventTypeNormal, "AgentHealthy", "The agent's disk is usable again")
+		r.recorder.Event(obj, corev1.EventTypeNormal, "AgentHealthy", "The agent is healthy again")
 	}
 }
