@@ -80,7 +80,7 @@ var mutations = []mutation{
 		name:    "a unit starts before its predecessor has stopped",
 		test:    "TestAgents",
 		failure: "is overcommitted",
-		edits:   []edit{{"agent/worker.go", "w.awaitPredecessors()", ""}},
+		edits:   []edit{{"agent/execute.go", "w.awaitPredecessors()", ""}},
 	},
 	{
 		name:    "a clone keeps running",

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // AcceptVariable is the environment variable that has a search write its findings to the file of accepted ones.
@@ -42,7 +44,7 @@ func loadAccepted(path string) (*accepted, error) {
 		return nil, fmt.Errorf("Explorer.Accepted: %w", err)
 	}
 	var block []string
-	for i, line := range strings.Split(string(data)+"\n", "\n") {
+	for i, line := range strings.Split(strings.TrimPrefix(string(data), "\ufeff")+"\n", "\n") {
 		line = strings.TrimSpace(line)
 		check, _, _ := strings.Cut(line, " ")
 		switch {
@@ -108,10 +110,10 @@ func (a *accepted) write(findings []*Finding, prune bool) error {
 			blocks = append(blocks, strings.Join(lines, "\n"))
 		}
 	}
-	if err := os.MkdirAll(filepath.Dir(a.path), 0o777); err != nil {
+	if err := files.MkdirAll(filepath.Dir(a.path), 0o755); err != nil {
 		return err
 	}
-	return os.WriteFile(a.path, []byte(strings.Join(blocks, "\n\n")+"\n"), 0o666)
+	return files.ReplacePath(a.path, []byte(strings.Join(blocks, "\n\n")+"\n"), 0o644)
 }
 
 // entries returns the lines that accept the evidence. They have nothing that depends on the machine, a value or an occurrence.
