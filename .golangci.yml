@@ -27,6 +27,9 @@ linters:
       - linters: [unused]
         path: ^scheduler/(plugins|internal/podsonly)/
         text: podsOnly # a marker, found by a type assertion
+      - linters: [unused]
+        path: ^(scheduler|internal/placement)/
+        text: "[aA]ttach(ed|ment)" # reached through the interface of placement.Of, whose type parameter the linter does not follow
 formatters:
   enable:
     - gofmt

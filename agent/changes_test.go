@@ -433,8 +433,9 @@ func TestServerEndsAWatchOfASecretWithItsUnit(t *testing.T) {
 func TestSecretInPrepareExecAndTheGracePeriod(t *testing.T) {
 	inVault(t, false, func(t *testing.T, v *vault) {
 		note := func(ctx context.Context, t *task, step string) error {
-			v.record(step + " " + describeSecret(t.Secret(ctx, "key")))
-			return nil
+			secret, err := t.Secret(ctx, "key")
+			v.record(step + " " + describeSecret(secret, err))
+			return err
 		}
 		v.runners[0] = agent.Runner[*job]{
 			Kind:    jobs,

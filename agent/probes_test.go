@@ -44,8 +44,8 @@ func (f *farm) runVersion(ctx context.Context, t *task) error {
 	return nil
 }
 
-func (f *farm) probedHost(p agent.Probes) *host {
-	return f.host("a", withRunner(agent.Runner[*job]{Run: f.runVersion, Probes: func(*task) agent.Probes { return p }}))
+func (f *farm) probedHost(p agent.Probes) {
+	f.host("a", withRunner(agent.Runner[*job]{Run: f.runVersion, Probes: func(*task) agent.Probes { return p }}))
 }
 
 func (f *farm) requireReason(phase agent.Phase, reason, message string) {

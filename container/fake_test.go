@@ -309,18 +309,18 @@ func TestNewImageIsPulledWhileTheOldOneRuns(t *testing.T) {
 func TestSecretRestartsTheUnit(t *testing.T) {
 	onFake(t, runtimetest.Config{}, func(t *testing.T, s *site, m *fakeMachine) {
 		s.start("")
-		s.setSecret("login", map[string]string{"PASSWORD": "correct horse", "other": "1"})
+		s.setLogin(map[string]string{"PASSWORD": "correct horse", "other": "1"})
 		spec := outliving(s.script("sleep 100000"))
 		spec.Needs.Secrets = []string{"login"}
 		spec.Container.Secrets = []container.Secret{{Name: "login", Keys: map[string]string{"PASSWORD": "PASSWORD"}, Restarts: true}}
 		s.submit("j", spec)
 		s.await("j", agent.UnitStatus.Available)
-		s.setSecret("login", map[string]string{"PASSWORD": "correct horse", "other": "2"})
+		s.setLogin(map[string]string{"PASSWORD": "correct horse", "other": "2"})
 		s.start("")
 		m.fleet.Advance(time.Minute)
 		require.EqualValues(t, 1, s.status("j").Starts)
 		s.stop()
-		s.setSecret("login", map[string]string{"PASSWORD": "battery staple"})
+		s.setLogin(map[string]string{"PASSWORD": "battery staple"})
 		s.start("")
 		status := s.await("j", func(now agent.UnitStatus) bool { return now.Starts == 2 })
 		require.Equal(t, "the Secret login has changed", status.LastStop().Message)
@@ -330,7 +330,7 @@ func TestSecretRestartsTheUnit(t *testing.T) {
 func TestInvalidSpecs(t *testing.T) {
 	onFake(t, runtimetest.Config{}, func(t *testing.T, s *site, _ *fakeMachine) {
 		s.start("")
-		s.setSecret("login", map[string]string{"a": "x\x00y"})
+		s.setLogin(map[string]string{"a": "x\x00y"})
 		type spec = container.Spec
 		for i, c := range []struct {
 			want string

@@ -116,7 +116,7 @@ func TestAdoptedExclusiveUnitIsNotStarted(t *testing.T) {
 func TestSecretRestartsAUnitWhoseNewImageIsMissing(t *testing.T) {
 	onFake(t, runtimetest.Config{MissingImages: []string{"typo:3"}}, func(t *testing.T, s *site, _ *fakeMachine) {
 		s.start("")
-		s.setSecret("login", map[string]string{"PASSWORD": "correct horse"})
+		s.setLogin(map[string]string{"PASSWORD": "correct horse"})
 		spec := s.script("sleep 100000")
 		spec.Needs.Secrets, spec.Needs.Policy.Restart = []string{"login"}, agent.Always
 		spec.Container.Secrets = []container.Secret{{Name: "login", Restarts: true}}
@@ -124,7 +124,7 @@ func TestSecretRestartsAUnitWhoseNewImageIsMissing(t *testing.T) {
 		s.await("j", agent.UnitStatus.Available)
 		s.edit("j", func(spec *jobSpec) { spec.Container.Image = "typo:3" })
 		s.await("j", func(now agent.UnitStatus) bool { return now.Reason == "PrepareFailed" })
-		s.setSecret("login", map[string]string{"PASSWORD": "battery staple"})
+		s.setLogin(map[string]string{"PASSWORD": "battery staple"})
 		s.await("j", func(now agent.UnitStatus) bool { return now.Starts == 2 && now.Available() })
 	})
 }

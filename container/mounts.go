@@ -35,7 +35,8 @@ func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
 		mounts, config.WorkingDir = append(mounts, Mount{Path: at}), path.Join(at, relative)
 	}
 	for _, m := range mounts {
-		source, err := m.HostPath, error(nil)
+		var err error
+		source := m.HostPath
 		if source == "" {
 			source, err = r.unitDir(cmp.Or(m.Dir, "."))
 		} else {

@@ -232,7 +232,7 @@ func testFiles(t *testing.T, s *site) {
 		testenv.NeedMountNamespace(t)
 	}
 	s.start("")
-	s.setSecret("login", map[string]string{"password": "correct horse"})
+	s.setLogin(map[string]string{"password": "correct horse"})
 	spec := outliving(s.script(`echo "user $(id -u) has $(cat /secret/password)"; echo shared >file; cat /data/file
 		until grep -q battery /secret/password; do sleep 0.05; done; echo "now $(cat /secret/password), not $PASSWORD"
 		rmdir link; ln -s / link; exit 1`))
@@ -249,7 +249,7 @@ func testFiles(t *testing.T, s *site) {
 	s.submit("j", spec)
 	s.awaitLog("j", "shared")
 	s.kill()
-	s.setSecret("login", map[string]string{"password": "battery staple"})
+	s.setLogin(map[string]string{"password": "battery staple"})
 	s.start("")
 	require.Equal(t, fmt.Sprintf("user %d has ***\nshared\nnow ***, not ***\n", uid), s.awaitLog("j", "now "))
 	status := s.await("j", func(now agent.UnitStatus) bool { return now.Reason == "StartError" })

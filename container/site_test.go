@@ -161,9 +161,10 @@ func (s *site) awaitNoSandboxes() {
 	})
 }
 
-func (s *site) setSecret(name string, data map[string]string) {
+// setLogin creates or replaces the Secret login.
+func (s *site) setLogin(data map[string]string) {
 	s.t.Helper()
-	_, err := client.For(s.client(), kind.Secret).CreateOrUpdate(s.t.Context(), "default", name, func(secret *corev1.Secret) error {
+	_, err := client.For(s.client(), kind.Secret).CreateOrUpdate(s.t.Context(), "default", "login", func(secret *corev1.Secret) error {
 		secret.Data, secret.StringData = nil, data
 		return nil
 	})

@@ -66,7 +66,7 @@ func testStartError(t *testing.T, s *site) {
 
 func testEnvironment(t *testing.T, s *site) {
 	s.start("")
-	s.setSecret("login", map[string]string{"password": "correct horse"})
+	s.setLogin(map[string]string{"password": "correct horse"})
 	spec := s.script(printsEnv)
 	spec.Needs.Secrets = []string{"login"}
 	spec.Container.Env = map[string]string{"GREETING": "hello"}

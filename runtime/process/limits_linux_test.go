@@ -61,7 +61,7 @@ func withLimitsInEachMode(t *testing.T, test func(*testing.T, process.Config)) {
 func TestLimitsCoverCommandsButNotTheSupervisor(t *testing.T) {
 	withLimitsInEachMode(t, func(t *testing.T, config process.Config) {
 		p, id := unit{Script: "cat /proc/self/cgroup; echo ready; sleep 1000", Limits: allLimits()}.start(t, open(t, config))
-		p.awaitLog("ready")
+		p.awaitReady()
 		dirs := cgroupsOf(id)
 		require.NotEmpty(t, dirs)
 		require.Equal(t, len(dirs), strings.Count(p.log("c"), id))
@@ -105,7 +105,7 @@ func TestLimitsOfMemory(t *testing.T) {
 		}
 
 		p, id := unit{Script: allocate(64) + "; echo ready; sleep 1000", Limits: allLimits()}.start(t, r)
-		p.awaitLog("ready")
+		p.awaitReady()
 		require.NoError(t, r.StopContainer(t.Context(), id, 0))
 		require.Equal(t, "Error", p.exit(id).Reason, "it had survived the OOM kill")
 	})

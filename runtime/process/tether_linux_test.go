@@ -33,7 +33,7 @@ func (u *unit) startInAgent(t *testing.T) (a *agent, p *pod, id string) {
 	a = &agent{t: t, cmd: cmd, out: bufio.NewScanner(out)}
 	sandbox, id := a.next()
 	p = &pod{T: t, id: sandbox, logs: u.Logs}
-	p.awaitLog("ready")
+	p.awaitReady()
 	return a, p, id
 }
 
@@ -44,9 +44,9 @@ func eventually(t *testing.T, what string, done func() bool) {
 	}
 }
 
-func (p *pod) awaitLog(text string) {
+func (p *pod) awaitReady() {
 	p.Helper()
-	eventually(p.T, text+" in the log", func() bool { return strings.Contains(p.log("c"), text) })
+	eventually(p.T, "ready in the log", func() bool { return strings.Contains(p.log("c"), "ready") })
 }
 
 // processesOf counts the living processes of a container.
@@ -98,7 +98,7 @@ func TestTetherOfAClosedRuntime(t *testing.T) {
 			r := open(t, config)
 			p, tethered := unit{Script: stubborn, Tethered: true}.start(t, r)
 			_, free := unit{Script: "exec sleep 1000"}.start(t, r)
-			p.awaitLog("ready")
+			p.awaitReady()
 			outlives := r.Capabilities().Outlives
 			require.NoError(t, r.Close(t.Context()))
 			require.Zero(t, processesOf(tethered))

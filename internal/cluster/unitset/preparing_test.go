@@ -96,13 +96,13 @@ func (d *depot) connect() {
 	d.reachable = true
 }
 
-// seamless checks that each unit has started right after the previous one stopped, and how many slots were in use at most.
-func (d *depot) seamless(mostUsed int64) {
+// seamless checks that each unit has started right after the previous one stopped, and that no two slots were in use at once.
+func (d *depot) seamless() {
 	d.t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	require.Less(d.t, d.longest, time.Second)
-	require.Equal(d.t, mostUsed, d.mostUsed)
+	require.EqualValues(d.t, 1, d.mostUsed)
 }
 
 // awaitSuccessor returns a unit that is bound beside its predecessor.
@@ -172,7 +172,7 @@ func TestSlowPreparationCausesNoDowntime(t *testing.T) {
 		require.Equal(t, map[string]int{"a/2": 1, "b/2": 1}, f.tally(hostAndVersion))
 		require.Equal(t, 1, observed().fewestAvailable)
 		for _, d := range depots {
-			d.seamless(1)
+			d.seamless()
 		}
 	})
 }
@@ -205,7 +205,7 @@ func TestFailingPreparationCausesNoDowntime(t *testing.T) {
 				f.change(func(s *setSpec) { s.Paused = false })
 				f.await("RolloutComplete")
 				for _, d := range depots {
-					d.seamless(1)
+					d.seamless()
 				}
 			})
 		})
@@ -310,7 +310,7 @@ func TestPreparedSuccessorWaitsForABusyPredecessor(t *testing.T) {
 		f.setBusy(false, old...)
 		f.await("RolloutComplete")
 		require.Equal(t, agent.Running, f.phaseOf(next.Name))
-		a.seamless(1)
+		a.seamless()
 	})
 }
 
@@ -387,7 +387,7 @@ func TestPluginsSeeTheAgentWithoutThePredecessor(t *testing.T) {
 		f.create(setSpec{PerAgent: true})
 		f.roll("2")
 		f.await("RolloutComplete")
-		a.seamless(1)
+		a.seamless()
 	}, objector(func(_ *server, t *scheduler.Target) bool { return len(t.Units) > 0 }).install)
 }
 
@@ -433,7 +433,7 @@ func TestSuccessorOfAUnitWhoseDeviceIsWithdrawn(t *testing.T) {
 		f.await("RolloutComplete")
 		require.Equal(t, agent.Waiting, f.phaseOf("loner"))
 		require.Equal(t, []string{"1"}, f.running()[0].Status.Devices("slots"))
-		a.seamless(1)
+		a.seamless()
 	})
 }
 
