@@ -79,7 +79,7 @@ func TestSecretsAreMaskedInTheLog(t *testing.T) {
 		_, err := client.For(fleet.Client(), kind.Secret).Create(t.Context(), secret)
 		require.NoError(t, err)
 		runner := fakeRunner("r1", 1)
-		runner.Object.(*Runner).Status.GPUs, runner.Object.(*Runner).Spec.BrokenGPUs = 2, []int64{0}
+		runner.Object.(*Runner).Status.GPUs, runner.Object.(*Runner).Spec.BrokenGPUs = 2, "0"
 		fleet.AddAgent(runner)
 		agenttest.WaitFor(fleet, jobs, "web", "job-0", func(w *Work) bool { return w.Status.Ended() })
 

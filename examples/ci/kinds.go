@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,8 +18,8 @@ type Runner = kind.Object[RunnerSpec, RunnerStatus]
 
 // RunnerSpec is the administrator's.
 type RunnerSpec struct {
-	Drain      bool    `json:"drain,omitempty"`      // take no new work
-	BrokenGPUs []int64 `json:"brokenGPUs,omitempty"` // give these to no new work
+	Drain      bool   `json:"drain,omitempty"`      // take no new work
+	BrokenGPUs string `json:"brokenGPUs,omitempty"` // IDs that no new work gets, such as "0,2"
 }
 
 // RunnerStatus is what a runner reports when it starts.
@@ -54,9 +55,10 @@ var (
 
 func offer(r *Runner) agent.Offer {
 	var gpus []string
-	for id := range min(r.Status.GPUs, 1024) {
-		if !slices.Contains(r.Spec.BrokenGPUs, id) {
-			gpus = append(gpus, strconv.FormatInt(id, 10))
+	broken := strings.Fields(strings.ReplaceAll(r.Spec.BrokenGPUs, ",", " "))
+	for i := range min(r.Status.GPUs, 1024) {
+		if id := strconv.FormatInt(i, 10); !slices.Contains(broken, id) {
+			gpus = append(gpus, id)
 		}
 	}
 	return agent.Offer{
