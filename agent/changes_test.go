@@ -72,6 +72,9 @@ func (v *vault) run(ctx context.Context, t *task) error {
 		return nil
 	}
 	for unit := range t.Changes(ctx) {
+		if unit.Spec.Needs.Canceled || unit.Spec.Needs.Suspended { // this change of the spec can arrive before the request to stop
+			continue
+		}
 		value := describeSecret(t.Secret(ctx, "key"))
 		device, err := t.Agent(ctx)
 		if ctx.Err() != nil || err != nil {
