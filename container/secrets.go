@@ -91,7 +91,8 @@ func (r *run) addSecrets(ctx context.Context, config *runtimeapi.ContainerConfig
 		if err := r.writeSecret(s, v); err != nil {
 			return fmt.Errorf("write the Secret %s: %w", s.Name, err)
 		}
-		config.Mounts = append(config.Mounts, &runtimeapi.Mount{HostPath: filepath.Join(r.dir, s.key()), ContainerPath: s.Path, Readonly: true})
+		mount := &runtimeapi.Mount{HostPath: filepath.Join(r.dir, s.key()), ContainerPath: s.Path, Readonly: true}
+		config.Mounts = append(config.Mounts, mount)
 	}
 	return nil
 }

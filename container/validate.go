@@ -73,7 +73,8 @@ func (s *Spec) validate() error {
 			checkPath(secret.Path)
 		}
 	}
-	return errors.Join(append(problems, s.Startup.validate("startup"), s.Readiness.validate("readiness"), s.Liveness.validate("liveness"))...)
+	problems = append(problems, s.Startup.validate("startup"), s.Readiness.validate("readiness"), s.Liveness.validate("liveness"))
+	return errors.Join(problems...)
 }
 
 func (p *Probe) validate(name string) error {
