@@ -31,6 +31,12 @@ type ExtendedStatus struct {
 	// The agent sets Prepared when that has succeeded.
 	Predecessor types.UID `json:"predecessor,omitempty"`
 	Prepared    bool      `json:"prepared,omitempty"`
+
+	// Addresses has the host and port of each of Needs.Ports, by name, as the unit's agent reports them.
+	Addresses map[string]string `json:"addresses,omitempty"`
+
+	// Asleep means that the unit was idle for Needs.SleepAfter, and waits for a connection.
+	Asleep bool `json:"asleep,omitempty"`
 }
 
 // Usage is what one run of a unit has used.

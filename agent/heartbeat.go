@@ -244,7 +244,7 @@ func (h *heartbeat) renewLease(ctx context.Context) error {
 
 func (h *heartbeat) state() agentapi.State {
 	state := h.drainingState()
-	state.Features = []string{agentapi.TimeoutFeature, agentapi.DevicesFeature}
+	state.Features = agentapi.Features()
 	for _, s := range h.supervisors {
 		state.Runs = append(state.Runs, s.kind.String())
 		if s.prepare != nil {

@@ -40,6 +40,9 @@ type SetSpec[Spec any] struct {
 	// PerAgent keeps one unit on each agent that the template's Needs match. It cannot be changed.
 	PerAgent bool `json:"perAgent,omitempty"`
 
+	// Ordered gives the units the names NAME-0, NAME-1 and so on, and creates and replaces one at a time. It cannot be changed.
+	Ordered bool `json:"ordered,omitempty"`
+
 	// Template describes the units. Changing it starts a rollout.
 	Template Template[Spec] `json:"template"`
 

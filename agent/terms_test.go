@@ -207,7 +207,7 @@ func TestTimeoutsGoOnlyToAgentsThatEnforceThem(t *testing.T) {
 		require.Contains(t, f.job("timed").Status.Message, "ran an earlier release, which does not enforce timeouts")
 		err := f.edit(func(s *jobSpec) { s.Needs.Timeout = time.Hour })
 		require.True(t, apierrors.IsInvalid(err))
-		require.ErrorContains(t, err, "it needs a timeout, but a runs an earlier release")
+		require.ErrorContains(t, err, "a runs an earlier release, which does not enforce timeouts")
 
 		restart(true)
 		f.requireState("timed", agent.Running, "a")

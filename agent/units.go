@@ -70,6 +70,24 @@ type Needs struct {
 	Gang     string
 	GangSize int
 
+	// GangFailure is what happens to the other members when one fails or loses its agent. Empty means that they keep running.
+	GangFailure GangPolicy
+
+	// Spread keeps the members of the unit's set or gang apart. It is checked when the unit is placed.
+	Spread []Spread
+
+	// Peers lets the unit read the members of its set or gang with Task.Peers. A member of a gang then also gets an [Index].
+	Peers bool
+
+	// Data gives the unit a directory that lasts, and pins it to the machine that has it.
+	Data Data
+
+	// Ports are where the unit can be reached. Its machine picks the numbers.
+	Ports []Port
+
+	// SleepAfter stops a unit whose ports have had no connection through its agent for that long. The next one wakes it. 0 means never.
+	SleepAfter time.Duration
+
 	// Secrets names Secrets in the unit's namespace that its agent may get until the unit ends.
 	Secrets []string
 

@@ -12,12 +12,26 @@ const FeaturesAnnotation = "agent.keelson.dev/features"
 const (
 	TimeoutFeature = "timeout"
 	DevicesFeature = "devices"
+	DataFeature    = "data"
+	PortsFeature   = "ports"
+	SleepFeature   = "sleep"
+	PeersFeature   = "peers"
 )
+
+// Features returns those that every agent of this release has.
+func Features() []string {
+	return []string{TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature}
+}
 
 // PrepareFeature returns the feature of an agent whose runner of a resource has a step that prepares units.
 func PrepareFeature(resource string) string { return "prepare:" + resource }
 
 // HasFeature reports whether the annotations of an agent's object list a feature.
 func HasFeature(annotations map[string]string, feature string) bool {
-	return slices.Contains(strings.Split(annotations[FeaturesAnnotation], ","), feature)
+	return slices.Contains(FeaturesOf(annotations), feature)
+}
+
+// FeaturesOf returns the features in the annotations of an agent's object.
+func FeaturesOf(annotations map[string]string) []string {
+	return strings.Split(annotations[FeaturesAnnotation], ",")
 }

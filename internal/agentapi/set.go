@@ -7,6 +7,13 @@ const (
 	// AgentAnnotation is on each unit of a set that has one unit per agent. It names that agent, and overrides the unit's Needs.Agent.
 	AgentAnnotation = "agent.keelson.dev/agent"
 
+	// MemberAnnotation is on each unit of an ordered set, and holds the UID of that set. With the unit's index, it names the member, which
+	// outlasts the unit.
+	MemberAnnotation = "agent.keelson.dev/member-of"
+
+	// ClaimLabel is on a unit of a set that has been claimed, and identifies the claim.
+	ClaimLabel = "agent.keelson.dev/claim"
+
 	// FailuresAnnotation is on a unit of a set, and counts the units that have failed in a row before it.
 	FailuresAnnotation = "agent.keelson.dev/failures"
 )

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -15,7 +17,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -26,27 +30,12 @@ func (p *Pools) checkMembers() error {
 	return membership.CheckLevel(p.store, membership.UnitTermsLevel)
 }
 
-// newFeature names a feature that now needs and before does not, of those that members of release 81e41234 ignore. Otherwise it returns "".
-func newFeature(now, before *agent.Needs) string {
-	switch {
-	case now.Timeout != 0 && before.Timeout == 0:
-		return "a timeout"
-	case now.WaitTimeout != 0 && before.WaitTimeout == 0:
-		return "a timeout for waiting"
-	case now.Retry.Limit != 0 && before.Retry.Limit == 0:
-		return "retries"
-	}
-	return ""
-}
-
-// checkFeatures rejects needs that have gained a feature which a member would ignore. before is zero for a new object.
+// checkFeatures rejects needs that have gained a feature which a member would ignore. before is nil for a new object.
 func checkFeatures(now, before *agent.Needs, checkMembers func() error) error {
-	feature := newFeature(now, before)
-	if feature == "" {
-		return nil
-	}
-	if err := checkMembers(); err != nil {
-		return fmt.Errorf("it needs %s, but %w: upgrade or remove that member first", feature, err)
+	for feature := range matching.NewFeatures(now, before) {
+		if err := checkMembers(); err != nil {
+			return fmt.Errorf("it needs %s, but %w: upgrade or remove that member first", feature.Name, err)
+		}
 	}
 	return nil
 }
@@ -57,6 +46,10 @@ func (d *declared) withTemplateFeatures(s kind.Strategy) kind.Strategy {
 	s.Validate = func(set, old kind.Instance) field.ErrorList {
 		if errs := validate(set, old); len(errs) > 0 || d.pools.checkMembers() == nil {
 			return errs
+		}
+		if name := unitset.NewField(set, old); name != "" {
+			problem := fmt.Sprintf("%v: upgrade or remove that member first", d.pools.checkMembers())
+			return field.ErrorList{field.Forbidden(field.NewPath("spec", name), problem)}
 		}
 		var before agent.Needs
 		if old != nil {
@@ -70,12 +63,12 @@ func (d *declared) withTemplateFeatures(s kind.Strategy) kind.Strategy {
 	return s
 }
 
-// checkUnitFeatures is checkFeatures for a user's write of a unit. It also rejects a timeout for a unit that is to stay with an agent which
+// checkUnitFeatures is checkFeatures for a user's write of a unit. It also rejects a feature for a unit that is to stay with an agent which
 // would ignore it. old may be nil.
 func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now *agent.Needs, unit, old kind.Instance) error {
 	var before agent.Needs
 	switch {
-	case newFeature(now, &before) == "":
+	case matching.FeatureSet(now) == 0:
 		return nil
 	case old != nil:
 		before, _ = d.needs(old) // after a panic, it counts as new
@@ -86,45 +79,45 @@ func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now 
 		return err
 	}
 	s := d.status(unit)
-	if now.Timeout == 0 || before.Timeout != 0 || !holds(s) || mustLeave(now, s.Agent) {
+	if matching.Lacks(nil, now, &before) == "" || !holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
 	lease, err := d.pools.leases().Get(ctx, agentapi.LeaseNamespace, d.leaseName(s.Agent), client.Cached())
-	if err == nil && !enforcesTimeouts(agentapi.StateOf(lease)) { // otherwise the unit controller decides
-		return fmt.Errorf("it needs a timeout, but %s: upgrade that agent, or suspend the unit first", ignoresTimeouts(s.Agent))
+	if err != nil {
+		return nil //nolint:nilerr // the unit controller decides
+	}
+	if why := outdatedAgent(s.Agent, agentapi.StateOf(lease), now, &before); why != "" {
+		return fmt.Errorf("%s: upgrade that agent, or suspend the unit first", why)
 	}
 	return nil
 }
 
-func enforcesTimeouts(state agentapi.State) bool {
-	return slices.Contains(state.Features, agentapi.TimeoutFeature)
-}
-
-func ignoresTimeouts(agentName string) string {
-	return agentName + " runs an earlier release, which does not enforce timeouts"
-}
-
-// ignoredTerm returns why a bound unit cannot stay with an agent that has a state, or "".
-func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) string {
-	switch {
-	case needs.Timeout > 0 && !enforcesTimeouts(state):
-		return ignoresTimeouts(s.Agent)
-	case len(devicesOf(s)) > 0 && !slices.Contains(state.Features, agentapi.DevicesFeature):
-		return s.Agent + " runs an earlier release, which does not tell a unit its devices"
+// outdatedAgent returns why an agent with a state would ignore a feature that now needs and before does not, or "". before may be nil.
+func outdatedAgent(name string, state agentapi.State, now, before *agent.Needs) string {
+	if lack := matching.Lacks(state.Features, now, before); lack != "" {
+		return name + " runs an earlier release, which " + lack
 	}
 	return ""
 }
 
+// ignoredTerm returns why a bound unit cannot stay with an agent that has a state, or "".
+func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) string {
+	if len(devicesOf(s)) > 0 && !slices.Contains(state.Features, agentapi.DevicesFeature) {
+		return s.Agent + " runs an earlier release, which does not tell a unit its devices"
+	}
+	return outdatedAgent(s.Agent, state, needs, nil)
+}
+
 // setTerms completes the status of a new binding to an agent with a state. s.Keelson may be shared, so it is replaced and not changed.
 func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) error {
-	if err := checkFeatures(needs, &agent.Needs{}, d.pools.checkMembers); err != nil {
+	if err := checkFeatures(needs, nil, d.pools.checkMembers); err != nil {
 		return err
 	}
-	switch {
-	case backingOff(s):
+	if backingOff(s) {
 		return errors.New("the back-off of its retry has not ended")
-	case needs.Timeout != 0 && !enforcesTimeouts(state):
-		return errors.New(ignoresTimeouts(s.Agent))
+	}
+	if why := outdatedAgent(s.Agent, state, needs, nil); why != "" {
+		return errors.New(why)
 	}
 	setTimeout(s, needs.Timeout)
 	return nil
@@ -150,13 +143,16 @@ type featureFilter struct {
 	checkMembers func() error
 	holding      chan struct{} // has a value after a member was found to hold back units
 	changed      func()
+	current      string // the features of an agent of this release
 }
 
 // memberPollInterval is how often featureFilter looks for the end of an upgrade that it waits for.
 const memberPollInterval = time.Second
 
 func (p *pool) newFeatureFilter() *featureFilter {
-	return &featureFilter{pool: p, checkMembers: p.pools.checkMembers, holding: make(chan struct{}, 1)}
+	return &featureFilter{
+		pool: p, checkMembers: p.pools.checkMembers, holding: make(chan struct{}, 1), current: strings.Join(agentapi.Features(), ","),
+	}
 }
 
 // Name implements scheduler.Plugin.
@@ -204,7 +200,7 @@ func (f *featureFilter) watchMembers() error {
 
 // PreFilter implements scheduler.PreFilter.
 func (f *featureFilter) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
-	if err := checkFeatures(f.needs(c.Unit), &agent.Needs{}, f.watchMembers); err != nil {
+	if err := checkFeatures(f.needs(c.Unit), nil, f.watchMembers); err != nil {
 		return scheduler.RejectForGood("%v", err)
 	}
 	return nil
@@ -213,9 +209,12 @@ func (f *featureFilter) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 // Filter implements scheduler.Filter.
 func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
 	annotations := t.Object.GetAnnotations()
+	if !strings.HasPrefix(annotations[agentapi.FeaturesAnnotation], f.current) { // which spares most agents a call of Needs
+		if lack := matching.Lacks(agentapi.FeaturesOf(annotations), f.needs(c.Unit), nil); lack != "" {
+			return scheduler.RejectForGood("node(s) ran an earlier release, which %s", lack)
+		}
+	}
 	switch {
-	case !agentapi.HasFeature(annotations, agentapi.TimeoutFeature) && f.needs(c.Unit).Timeout != 0:
-		return scheduler.RejectForGood("node(s) ran an earlier release, which does not enforce timeouts")
 	case !needsDevices(c.Unit, t):
 		return nil
 	case !agentapi.HasFeature(annotations, agentapi.DevicesFeature):
@@ -227,10 +226,9 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 	return nil
 }
 
-// Group implements scheduler.Grouper. newFeature names a timeout before any other feature, so it also tells whether Filter looks for
-// that. The requests also matter, and are in the grouping of resourceFit.
+// Group implements scheduler.Grouper. The requests also matter, and are in the grouping of resourceFit.
 func (f *featureFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
-	key := newFeature(f.needs(u), &agent.Needs{})
+	key := strconv.FormatUint(uint64(matching.FeatureSet(f.needs(u))), 16)
 	if f.pool.devices.offered.Load() && f.watchMembers() != nil {
 		key += ", awaits members"
 	}

@@ -71,8 +71,8 @@ func TestTransitionOfWaitsAndRetries(t *testing.T) {
 			due: 5 * time.Second,
 		},
 		"agent rolled back": {
-			from: status{Phase: agent.Running, Agent: "a", StartedAt: atSecond(1)}, c: circumstances{outdated: ignoresTimeouts("a")},
-			want: status{Phase: agent.Stopping, Agent: "a", StartedAt: atSecond(1), Reason: "AgentOutdated", Message: ignoresTimeouts("a")},
+			from: status{Phase: agent.Running, Agent: "a", StartedAt: atSecond(1)}, c: circumstances{outdated: "a is outdated"},
+			want: status{Phase: agent.Stopping, Agent: "a", StartedAt: atSecond(1), Reason: "AgentOutdated", Message: "a is outdated"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
 )
 
 // unitController applies transition to the units of one declared kind, and completes their deletion.
@@ -187,7 +188,7 @@ func (r *unitController) examine(ctx context.Context, key controller.Key, s *age
 	if live(lease) && boundToPredecessor(lease, s.Fence) {
 		verdict.presence, verdict.why = gone, "was replaced by another machine"
 	}
-	if live(lease) && (needs.Timeout > 0 || len(devicesOf(s)) > 0) {
+	if live(lease) && (matching.FeatureSet(needs) != 0 || len(devicesOf(s)) > 0) {
 		c.outdated = ignoredTerm(s, needs, agentapi.StateOf(lease))
 	}
 	if c.agent = verdict.presence; c.agent != present {

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/ttlcache"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -80,7 +81,7 @@ func (r *obstacleReporter) noteBinding(old, unit kind.Instance) {
 
 func (r *obstacleReporter) needsKey(unit kind.Instance) ttlcache.Key {
 	n, _ := r.needs(unit)
-	feature := newFeature(&n, &agent.Needs{})
+	feature := matching.FeatureSet(&n)
 	return sha256.Sum256(fmt.Appendln(nil, unit.GetNamespace(), n.Resources, n.Selector, n.Tolerates, n.Agent, n.Gang, feature))
 }
 

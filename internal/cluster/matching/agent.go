@@ -18,14 +18,14 @@ type Agent struct {
 	labels   labels.Set
 	taints   []string
 	runs     bool
-	timeouts bool
+	features []string
 }
 
 // Read reads an agent's object and its offer.
 func Read(obj kind.Instance, offer *agent.Offer, units *kind.Kind) Agent {
 	return Agent{
 		name: obj.GetName(), labels: labels.Merge(offer.Labels, obj.GetLabels()), taints: offer.Taints,
-		runs: Runs(obj, units), timeouts: agentapi.HasFeature(obj.GetAnnotations(), agentapi.TimeoutFeature),
+		runs: Runs(obj, units), features: agentapi.FeaturesOf(obj.GetAnnotations()),
 	}
 }
 
@@ -36,7 +36,7 @@ func Runs(obj kind.Instance, units *kind.Kind) bool {
 
 // Suits reports whether the agent has the runner, name, labels and features that a unit needs, and no taint that repels it.
 func (a *Agent) Suits(needs *agent.Needs) bool {
-	if !a.runs || cmp.Or(needs.Agent, a.name) != a.name || needs.Timeout > 0 && !a.timeouts {
+	if !a.runs || cmp.Or(needs.Agent, a.name) != a.name || Lacks(a.features, needs, nil) != "" {
 		return false
 	}
 	for key, want := range needs.Selector {
