@@ -17,7 +17,7 @@ import (
 
 // Changes yields a copy of the latest unit at once, and again after a change of its spec, labels or annotations, or of an object that the
 // unit has read with [Task.Secret] or [Task.Agent] since it was bound. That includes the object's creation and deletion, but no status,
-// and no annotation that the control plane maintains on the agent's object.
+// and no annotation that the control plane maintains on the agent's object. After [Task.Peers], any change of a peer counts too.
 //
 // Changes that happen while the loop's body runs cause one more iteration. No unit is older than Task.Unit. The loop ends when ctx is
 // canceled, and several may run at once.

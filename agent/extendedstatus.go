@@ -24,6 +24,14 @@ type ExtendedStatus struct {
 	Retries int32        `json:"retries,omitempty"`
 	RetryAt *metav1.Time `json:"retryAt,omitempty"`
 
+	// Group identifies the set or gang of a unit that has Needs.Peers.
+	Group string `json:"group,omitempty"`
+
+	// These are for Needs.WholeGang. GangStarts is UnitStatus.Starts when the gang last restarted. While GangFence is set, the unit waits
+	// until the members that were bound up to that fence have stopped.
+	GangStarts int32 `json:"gangStarts,omitempty"`
+	GangFence  int64 `json:"gangFence,omitempty"`
+
 	// Devices has the IDs of the devices of this binding, by resource. See [UnitStatus.Devices].
 	Devices map[string][]string `json:"devices,omitempty"`
 

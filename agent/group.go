@@ -23,19 +23,7 @@ type Spread struct {
 	// Label is a label of agents, such as a zone, over whose values the members are spread. Empty means over the agents themselves.
 	Label string
 
-	// Required allows only one member for each value, so that further ones wait. An agent that lacks the label then gets none.
-	// Otherwise the value with the fewest members is preferred.
-	Required bool
+	// Max is the most members that may share a value. Further ones wait, and an agent that lacks the label gets none. 0 means no limit.
+	// In both cases, the value with the fewest members is preferred.
+	Max int
 }
-
-// GangPolicy is what happens to a gang when one of its members fails.
-type GangPolicy string
-
-const (
-	// FailGang stops the other members, which end as Failed.
-	FailGang GangPolicy = "Fail"
-
-	// RestartGang stops the other members, and places all again together, as long as the failed one returns to the queue: after an
-	// interruption, or by Needs.Retry. Otherwise it is like FailGang.
-	RestartGang GangPolicy = "Restart"
-)

@@ -23,6 +23,7 @@ type inputs struct {
 
 	mu      sync.Mutex // also guards each source, subscription and workerInputs
 	sources map[inputKey]*source
+	groups  map[groupKey]*groupView
 }
 
 // inputKey names an object. It has the namespace, so that units of different namespaces share no Secret.
@@ -41,7 +42,8 @@ type inputValue struct {
 type workerInputs struct {
 	resumed       sync.Once
 	subscriptions map[inputKey]*subscription
-	changed       *latch // is set and replaced after each change; nil until the unit uses Changes
+	group         *groupView // nil until the unit uses Peers
+	changed       *latch     // is set and replaced after each change; nil until the unit uses Changes
 	released      bool
 }
 
@@ -59,7 +61,9 @@ type subscription struct {
 	saved *inputValue // what is on the disk, or nil if that is unknown; it is guarded by worker.withSaved instead
 }
 
-func newInputs(a *Agent) *inputs { return &inputs{agent: a, sources: map[inputKey]*source{}} }
+func newInputs(a *Agent) *inputs {
+	return &inputs{agent: a, sources: map[inputKey]*source{}, groups: map[groupKey]*groupView{}}
+}
 
 // run returns when ctx is canceled and the sources have stopped, which they do when the workers have finished.
 func (i *inputs) run(ctx context.Context) error {
@@ -166,14 +170,22 @@ func (i *inputs) release(w *worker) {
 			delete(i.sources, key)
 		}
 	}
+	i.leaveGroup(w)
 	w.inputs.subscriptions, w.inputs.released = nil, true
+}
+
+// wake continues the loops of Task.Changes. The caller holds the mutex.
+func (own *workerInputs) wake() {
+	if own.changed != nil {
+		own.changed.set()
+		own.changed = newLatch()
+	}
 }
 
 // update stores a value, and wakes the unit if that is a change. The caller holds the mutex.
 func (sub *subscription) update(value *inputValue) {
 	if own := &sub.worker.inputs; sub.read && own.changed != nil && !sub.source.key.same(sub.value, value) {
-		own.changed.set()
-		own.changed = newLatch()
+		own.wake()
 	}
 	sub.value = value
 }

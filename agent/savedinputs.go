@@ -148,6 +148,7 @@ func (w *worker) loadInput(path string) (inputKey, *inputValue) {
 func (w *worker) removeSavedInputs() {
 	w.remove(filepath.Join(w.dir, secretsDir))
 	w.remove(filepath.Join(w.dir, agentFile))
+	w.remove(filepath.Join(w.dir, peersFile))
 }
 
 // removeDisallowedSecrets removes the saved Secrets of each kind that no longer has a runner with OfflineSecrets.

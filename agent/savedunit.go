@@ -11,8 +11,9 @@ import (
 // until it must no longer start.
 type savedUnit struct {
 	newest    kind.Instance
-	written   kind.Instance // nil before the worker's first start
-	forgotten bool          // permanently
+	written   kind.Instance   // nil before the worker's first start
+	peers     []kind.Instance // what peersFile has
+	forgotten bool            // permanently
 }
 
 // withSaved calls use with exclusive access to the state and the file, if this is a Stay unit.

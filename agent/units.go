@@ -70,8 +70,9 @@ type Needs struct {
 	Gang     string
 	GangSize int
 
-	// GangFailure is what happens to the other members when one fails or loses its agent. Empty means that they keep running.
-	GangFailure GangPolicy
+	// WholeGang stops the other members when this one stops without succeeding. If it returns to the queue, after an interruption or by
+	// Retry, all start again together. Otherwise they fail with the reason GangFailed. It cannot be combined with Policy.Restart.
+	WholeGang bool
 
 	// Spread keeps the members of the unit's set or gang apart. It is checked when the unit is placed.
 	Spread []Spread

@@ -15,6 +15,9 @@ const (
 	// PhaseField is the field selector of its phase.
 	PhaseField = "status.phase"
 
+	// GroupField is the field selector of the set or gang of a unit that has peers.
+	GroupField = "status.keelson.group"
+
 	// SavedLogSubresource of a unit takes the end of its log from its agent, up to MaxSavedLogBytes.
 	SavedLogSubresource = "keelson-saved-log"
 	MaxSavedLogBytes    = 1 << 20

@@ -30,6 +30,16 @@ type Unit struct {
 
 	// Fence orders the bindings of units. It is 0 for one that is not bound.
 	Fence int64
+
+	// Spread keeps it apart from the units that have the same Group, which is empty if it has no Spread.
+	Group  string
+	Spread []Spread
+}
+
+// Spread is agent.Spread.
+type Spread struct {
+	Label string
+	Max   int
 }
 
 // Target is attached to a scheduler.Target. The zero value is that of a node.

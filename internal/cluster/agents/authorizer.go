@@ -67,6 +67,11 @@ func (u *unitKind) authorize(ctx context.Context, r *request, agent string) (aut
 		selected := slices.ContainsFunc(r.Fields, func(f fields.Requirement) bool {
 			return u.selectsAgent(r.Version, f.Field) && f.Value == agent && (f.Operator == selection.Equals || f.Operator == selection.DoubleEquals)
 		})
+		if !selected {
+			if peers, err := u.selectsPeers(ctx, r, agent); peers || err != nil {
+				return authz.Decision{Allowed: peers}, err
+			}
+		}
 		return decide(selected, "an agent may list and watch only with the field selector %s=%s", u.Field, agent), nil
 	case r.is(u.Units, "", "get"), r.is(u.Units, "status", "get", "update", "patch"), r.is(u.Units, agentapi.SavedLogSubresource, "create"):
 		bound, err := u.isBound(ctx, r.Namespace, r.Name, agent)

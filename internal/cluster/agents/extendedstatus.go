@@ -34,7 +34,10 @@ func omitIfEmpty(s *agent.UnitStatus) {
 // termsOf returns the fields of UnitStatus.Keelson that only the control plane writes.
 func termsOf(s *agent.UnitStatus) agent.ExtendedStatus {
 	e := extendedOf(s)
-	return agent.ExtendedStatus{Timeout: e.Timeout, Retries: e.Retries, RetryAt: e.RetryAt, Devices: e.Devices, Predecessor: e.Predecessor}
+	return agent.ExtendedStatus{
+		Timeout: e.Timeout, Retries: e.Retries, RetryAt: e.RetryAt, Devices: e.Devices, Predecessor: e.Predecessor,
+		Group: e.Group, GangStarts: e.GangStarts, GangFence: e.GangFence,
+	}
 }
 
 func sameTerms(a, b *agent.UnitStatus) bool {

@@ -136,7 +136,7 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	case now.Policy != was.Policy || now.Starts < was.Starts:
 		return "an agent may not change status.policy or lower status.starts", nil
 	case !d.keepsTerms(unit, was, now):
-		return "an agent may not change timeout, retries, retryAt, devices or predecessor in status.keelson", nil
+		return "an agent may not change the fields of status.keelson that the control plane maintains", nil
 	case !mayRun(now) && now.Session != "" || mayRun(now) && !starts && !adopts && now.Session != was.Session:
 		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
 	case !starts && !adopts:
@@ -251,7 +251,7 @@ func (d *declared) validate(n *agent.Needs) error {
 	case len(n.Secrets) > 0 && !d.Units.Namespaced:
 		return fmt.Errorf("it names Secrets, but %s have no namespace", d.Units.Plural)
 	}
-	return cmp.Or(validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy))
+	return cmp.Or(validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy), validateGroup(n))
 }
 
 func validateResources(verb string, resources agent.Resources) error {

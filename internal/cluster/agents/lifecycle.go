@@ -92,7 +92,7 @@ func (p *pool) addLifecycle(m *controller.Manager) (err error) {
 	}
 	r.queue, err = controller.New(m, "agentlifecycle-"+p.resource, r, controller.Config{Workers: 4, MaxDelay: p.Timeout / 4}, sources...)
 	m.Add(r)
-	return errors.Join(err, r.addDrains(m))
+	return errors.Join(err, r.addDrains(m), r.addGangController(m))
 }
 
 // Reconcile implements controller.Reconciler.

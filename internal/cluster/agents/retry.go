@@ -64,7 +64,7 @@ func (d *declared) retryIfDue(was, now *agent.UnitStatus, r agent.Retry) {
 // retryDue reports whether a bound unit is to be retried after the failure that now describes.
 func retryDue(was, now *agent.UnitStatus, r agent.Retry) bool {
 	switch {
-	case extendedOf(was).Retries >= r.Limit, exhausted(now), now.Reason == reasonWaitTimedOut:
+	case extendedOf(was).Retries >= r.Limit, exhausted(now), now.Reason == reasonWaitTimedOut, now.Reason == reasonGangFailed:
 		return false
 	case len(r.ExitCodes) == 0:
 		return true

@@ -58,7 +58,7 @@ func (p *Pools) PoolOf(unit kind.Instance) (resource string) {
 func (p *pool) plugins() []scheduler.Plugin {
 	return append([]scheduler.Plugin{
 		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, resourceFit{}, gangs{}, p.newPreemption(),
-		closedFilter{&p.failures}, failureScore{&p.failures},
+		closedFilter{&p.failures}, failureScore{&p.failures}, spread{},
 	}, slices.Concat(p.featurePlugins(), p.Stages)...)
 }
 

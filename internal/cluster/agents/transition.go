@@ -29,6 +29,8 @@ type circumstances struct {
 	keepsFailing bool   // in place, and another agent has room
 	outdated     string // what its agent would ignore, as after a rollback
 
+	gangFence int64 // the store's revision if the unit has Needs.WholeGang, and otherwise 0
+
 	created     time.Time
 	waitTimeout time.Duration
 	retryLimit  int32
@@ -59,6 +61,8 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 			requestStop(&s, "AgentGone", c.why)
 		case c.outdated != "":
 			requestStop(&s, "AgentOutdated", c.outdated)
+		case c.gangFence != 0 && restartsAlone(&s):
+			requestStop(&s, reasonGangRestarts, "the unit was interrupted, so its whole gang starts again")
 		case c.keepsFailing && !exhausted(&s):
 			requestStop(&s, "KeepsFailing", "the unit keeps failing on "+s.Agent+": "+s.Message)
 		}
@@ -139,6 +143,8 @@ func release(s *agent.UnitStatus, c circumstances, now time.Time) {
 	switch {
 	case c.canceled || c.deleted:
 		s.Phase = agent.Canceled
+	case s.Reason == reasonGangFailed:
+		s.Phase = agent.Failed
 	case exhausted(s):
 		s.Phase = agent.Failed
 		s.Message = fmt.Sprintf("%s, and no start is left (the limit is %d)", s.Message, s.Policy.MaxStarts)
@@ -149,6 +155,9 @@ func release(s *agent.UnitStatus, c circumstances, now time.Time) {
 		}
 		if backingOff(s) {
 			describeRetry(s, c.retryLimit)
+		}
+		if c.gangFence != 0 {
+			changeExtended(s, func(e *agent.ExtendedStatus) { e.GangStarts, e.GangFence = s.Starts, c.gangFence })
 		}
 	}
 }

@@ -98,6 +98,9 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if s.Phase == agent.Waiting && needs.Gang != "" {
 		r.lifecycle.checkGangSize(unit, &needs)
 	}
+	if needs.WholeGang {
+		c.gangFence = r.pools.store.Position().Revision
+	}
 	if holds(s) {
 		c.reassigned = needs.Agent != "" && needs.Agent != s.Agent
 		c.keepsFailing = r.shouldMove(unit, &needs)
@@ -113,10 +116,16 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if holds(&next) && needsErr == nil { // in case a write has bypassed applyNeeds
 		setTimeout(&next, needs.Timeout)
 	}
+	if needsErr == nil {
+		r.publishGroup(&next, unit, &needs)
+	}
 	if due := untilDue(&next, c, now); due > 0 {
 		result.RequeueAfter = min(due, cmp.Or(result.RequeueAfter, due))
 	}
 	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, r.perAgent(unit), &needs))
+	if result.Message == "" && queued(&next) && lacksIndex(unit, &needs) {
+		result.Message = fmt.Sprintf("it gets its index when the gang %s has %d members", needs.Gang, needs.GangSize)
+	}
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 		if err == nil && next.Agent != s.Agent {
@@ -126,6 +135,9 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, reasonWaitTimedOut, "%s", next.Message)
 		}
 	} else if grace := unit.GetDeletionGracePeriodSeconds(); grace != nil && *grace > 0 && s.Ended() {
+		if r.lifecycle.gangMustLearnOf(gangMember{r.declared, unit, s, needs}) {
+			return controller.Result{RequeueAfter: time.Second, Message: "the rest of its gang has yet to fail"}, nil
+		}
 		units := client.For(r.lifecycle.client, kind.Untyped(r.Units))
 		err = units.Delete(ctx, key.Namespace, key.Name, client.GracePeriod(0), client.IfUID(unit.GetUID()))
 	}
@@ -139,6 +151,8 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 		return "it has failed: " + cmp.Or(s.Message, s.Reason)
 	case backingOff(s):
 		return fmt.Sprintf("it is in a back-off until %s: %s", s.Keelson.RetryAt.UTC().Format(time.RFC3339), s.Message)
+	case !holds(s) && !s.Ended() && extendedOf(s).GangFence != 0:
+		return "it waits until the rest of its gang has stopped"
 	case !holds(s):
 		return ""
 	case s.Phase == agent.Stopping:

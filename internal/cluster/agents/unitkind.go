@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -75,12 +76,8 @@ func (u *unitKind) register(kinds []*kind.Kind, at int, handlers map[string]kind
 			return agent
 		}
 		if u.declared != nil {
-			fields[agentapi.PhaseField] = func(unit kind.Instance) string {
-				if unit, _ = storedAs(context.Background(), u.Units, k, unit); unit == nil {
-					return ""
-				}
-				return string(u.declared.status(unit).Phase)
-			}
+			fields[agentapi.PhaseField] = u.declared.statusField(k, func(s *agent.UnitStatus) string { return string(s.Phase) })
+			fields[agentapi.GroupField] = u.declared.statusField(k, func(s *agent.UnitStatus) string { return extendedOf(s).Group })
 		}
 		if i != at {
 			u.aliases[k.Version] = u.findAliases(k)
@@ -89,6 +86,16 @@ func (u *unitKind) register(kinds []*kind.Kind, at int, handlers map[string]kind
 	}
 	u.kinds = append(u.kinds, u)
 	return nil
+}
+
+// statusField returns a field selector of a version of the kind.
+func (d *declared) statusField(version *kind.Kind, value func(*agent.UnitStatus) string) func(kind.Instance) string {
+	return func(unit kind.Instance) string {
+		if unit, _ = storedAs(context.Background(), d.Units, version, unit); unit == nil {
+			return ""
+		}
+		return value(d.status(unit))
+	}
 }
 
 // findAliases returns the field selectors by which another version of the kind exposes the binding.

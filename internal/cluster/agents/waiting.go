@@ -82,7 +82,7 @@ func (r *obstacleReporter) noteBinding(old, unit kind.Instance) {
 func (r *obstacleReporter) needsKey(unit kind.Instance) ttlcache.Key {
 	n, _ := r.needs(unit)
 	feature := matching.FeatureSet(&n)
-	return sha256.Sum256(fmt.Appendln(nil, unit.GetNamespace(), n.Resources, n.Selector, n.Tolerates, n.Agent, n.Gang, feature))
+	return sha256.Sum256(fmt.Appendln(nil, unit.GetNamespace(), n.Resources, n.Selector, n.Tolerates, n.Agent, n.Gang, n.Spread, feature))
 }
 
 func (r *obstacleReporter) keyIfQueued(unit kind.Instance) []controller.Key {

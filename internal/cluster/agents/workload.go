@@ -42,6 +42,7 @@ func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, er
 	if needs.Gang != "" {
 		attached.Gang, attached.GangSize = unit.GetNamespace()+"/"+needs.Gang, needs.GangSize
 	}
+	attached.Group, attached.Spread = d.spreadOf(unit, &needs)
 	if holds(s) {
 		attached.Busy = needs.Busy && pod.DeletionTimestamp == nil
 		attached.DeletionCost, attached.Budget, attached.Devices = needs.DeletionCost, d.budgetOf(unit), devicesOf(s)
@@ -82,6 +83,8 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "suspended"}}
 	case backingOff(s):
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "retrying"}}
+	case awaitsGroup(unit, s, needs) != "":
+		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: awaitsGroup(unit, s, needs)}}
 	}
 	return pod
 }

@@ -29,7 +29,7 @@ var features = [...]Feature{
 	{"sleep", agentapi.SleepFeature, "lets no unit sleep", func(n *agent.Needs) bool { return n.SleepAfter != 0 }},
 	{"its peers", agentapi.PeersFeature, "shows a unit no peers", func(n *agent.Needs) bool { return n.Peers }},
 	{"spreading", "", "", func(n *agent.Needs) bool { return len(n.Spread) > 0 }},
-	{"a policy for its gang", "", "", func(n *agent.Needs) bool { return n.GangFailure != "" }},
+	{"its whole gang", "", "", func(n *agent.Needs) bool { return n.WholeGang }},
 }
 
 // NewFeatures yields the features that now needs and before does not. before may be nil.

@@ -1,0 +1,77 @@
+package agents
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/selection"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// groupOf identifies a unit's gang, or else its set, within its namespace. A unit that has neither is a group of its own.
+func (d *declared) groupOf(unit kind.Instance, needs *agent.Needs) string {
+	switch {
+	case needs.Gang != "": // its name may have any length and characters
+		return fmt.Sprintf("gang-%.16x", sha256.Sum256([]byte(needs.Gang)))
+	case d.inSet(unit):
+		return "set-" + string(controller.OwnerOf(unit).UID)
+	}
+	return "unit-" + string(unit.GetUID())
+}
+
+// publishGroup sets ExtendedStatus.Group, by which agents select the peers of their units.
+func (d *declared) publishGroup(s *agent.UnitStatus, unit kind.Instance, needs *agent.Needs) {
+	group := ""
+	if needs.Peers {
+		group = d.groupOf(unit, needs)
+	}
+	if group != extendedOf(s).Group && !s.Ended() {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Group = group })
+	}
+}
+
+// awaitsGroup returns what a unit that has no agent lacks before it may be placed with its group, or "".
+func awaitsGroup(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) string {
+	switch {
+	case s.Agent != "":
+	case needs.Peers && extendedOf(s).Group == "":
+		return "peers"
+	case lacksIndex(unit, needs):
+		return "gang-index"
+	case extendedOf(s).GangFence != 0:
+		return "gang-restart"
+	}
+	return ""
+}
+
+// selectsPeers reports whether a list or a watch selects only the peers of a unit that is bound to an agent.
+func (u *unitKind) selectsPeers(ctx context.Context, r *request, agentName string) (bool, error) {
+	at := slices.IndexFunc(r.Fields, func(f fields.Requirement) bool {
+		return f.Field == agentapi.GroupField && f.Value != "" && (f.Operator == selection.Equals || f.Operator == selection.DoubleEquals)
+	})
+	if at < 0 || u.declared == nil || u.Units.Namespaced != (r.Namespace != "") {
+		return false, nil
+	}
+	id, _ := agentapi.Parse(r.User.Name, r.User.Groups)
+	own := client.Fields(fields.OneTermEqualSelector(u.Field, agentName))
+	page, err := client.For(u.pools.client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(r.Namespace), own)
+	if err != nil {
+		return false, err
+	}
+	for _, unit := range page.Items {
+		if s := u.declared.status(unit); holds(s) && extendedOf(s).Group == r.Fields[at].Value {
+			if owns, err := u.ownsBinding(ctx, id, s.Fence); owns || err != nil {
+				return err == nil, err
+			}
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,157 @@
+package agents
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/scheduler"
+)
+
+// spreadOf returns placement.Unit.Group and Spread.
+func (d *declared) spreadOf(unit kind.Instance, needs *agent.Needs) (group string, rules []placement.Spread) {
+	if len(needs.Spread) == 0 {
+		return "", nil
+	}
+	group = unit.GetNamespace() + "/" + d.groupOf(unit, needs)
+	// A rollout starts a successor before it stops a unit, so the new template must not be kept from the places of the old one.
+	if needs.Gang == "" && agent.Index(unit) < 0 {
+		group += "/" + unit.GetLabels()[agentapi.RevisionLabel]
+	}
+	for _, rule := range needs.Spread {
+		rules = append(rules, placement.Spread(rule))
+	}
+	return group, rules
+}
+
+// spread is the scheduler plugin of Needs.Spread.
+type spread struct{}
+
+// spreadCounts is the number of members for one placement.Spread.
+type spreadCounts struct {
+	placement.Spread
+	byValue map[string]int64 // nil without a label
+	least   int64            // among the targets that fit
+}
+
+// Name implements scheduler.Plugin.
+func (spread) Name() string { return "AgentSpread" }
+
+// Weight implements scheduler.Weigher. The first member too many outweighs free capacity, but not a failure.
+func (spread) Weight() int64 { return 10 }
+
+func membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
+	for _, other := range t.Units {
+		if placement.Of(other).Group == placement.Of(u).Group {
+			n++
+		}
+	}
+	return n
+}
+
+// PreFilter implements scheduler.PreFilter.
+func (spread) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
+	var all []*spreadCounts
+	for _, rule := range placement.Of(c.Unit).Spread {
+		counts := &spreadCounts{Spread: rule}
+		all = append(all, counts)
+		if rule.Label == "" {
+			continue
+		}
+		counts.byValue = map[string]int64{}
+		for i, t := range c.Snapshot.Targets {
+			counts.byValue[t.Node.Labels[rule.Label]] += membersOn(t, c.Unit) * c.Snapshot.Times(i)
+		}
+	}
+	if all != nil {
+		scheduler.Save(c, all)
+	}
+	return nil
+}
+
+// beside returns how many members share a target's value. t may differ from the snapshot, as when preemption tries it without victims.
+func (s *spreadCounts) beside(c *scheduler.Cycle, t *scheduler.Target) int64 {
+	if s.Label == "" {
+		return membersOn(t, c.Unit)
+	}
+	n := s.byValue[t.Node.Labels[s.Label]]
+	if counted, ok := c.Snapshot.Target(t.Name); ok && counted != t {
+		n += membersOn(t, c.Unit) - membersOn(counted, c.Unit)
+	}
+	return n
+}
+
+// Filter implements scheduler.Filter.
+func (spread) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
+	all, _ := scheduler.Load[[]*spreadCounts](c)
+	for _, s := range all {
+		switch {
+		case s.Max == 0:
+		case s.Label != "" && t.Node.Labels[s.Label] == "":
+			return scheduler.RejectForGood("node(s) had no label %s to spread over", s.Label)
+		case s.beside(c, t) < int64(s.Max):
+		case s.Label == "":
+			return scheduler.Reject("node(s) already had %d of the unit's set or gang", s.Max)
+		default:
+			return scheduler.Reject("node(s) were in a %s that already had %d of the unit's set or gang", s.Label, s.Max)
+		}
+	}
+	return nil
+}
+
+// PreScore implements scheduler.PreScore.
+func (spread) PreScore(c *scheduler.Cycle, feasible []*scheduler.Target) *scheduler.Verdict {
+	all, _ := scheduler.Load[[]*spreadCounts](c)
+	for _, s := range all {
+		s.least = math.MaxInt64
+		for _, t := range feasible {
+			s.least = min(s.least, s.beside(c, t))
+		}
+	}
+	return nil
+}
+
+// Score implements scheduler.Score. Each rule has more weight than the next.
+func (spread) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
+	all, _ := scheduler.Load[[]*spreadCounts](c)
+	if all == nil {
+		return 0
+	}
+	for i, s := range all {
+		if excess := s.beside(c, t) - s.least; excess > 0 { // it then ranks below every target that is best for this rule
+			return scheduler.MaxScore * (int64(i)*(1+excess) + 1) / (int64(len(all)) * (1 + excess))
+		}
+	}
+	return scheduler.MaxScore
+}
+
+// Group implements scheduler.Grouper.
+func (spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
+	own := placement.Of(u)
+	if own.Group == "" {
+		return scheduler.Grouping{}, true
+	}
+	return scheduler.Grouping{Unit: fmt.Sprint(own.Group, own.Spread), Target: func(t *scheduler.Target) string {
+		key := strconv.AppendInt(nil, membersOn(t, u), 10)
+		for _, rule := range own.Spread {
+			key = strconv.AppendQuote(key, t.Node.Labels[rule.Label])
+		}
+		return string(key)
+	}}, true
+}
+
+// Requeue implements scheduler.Requeuer.
+func (spread) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
+	switch group := placement.Of(u).Group; e.Kind {
+	case scheduler.UnitGone:
+		return placement.Of(e.Unit).Group == group
+	case scheduler.UnitChanged:
+		return e.Was != nil && placement.Of(e.Was).Group == group && placement.Of(e.Unit).Group != group
+	default:
+		return true
+	}
+}
