@@ -73,7 +73,7 @@ func (w *worker) admit() error {
 // container was lost, as in a reboot.
 func (w *worker) restart() (outcome, kind.Instance) {
 	prepared, last := w.prepared.Load(), w.previous
-	if prepared != nil && last != nil && (last.Reason == errSpecChanged.reason || last.Reason == lostReason && w.policy.OnLost == Stay) {
+	if prepared != nil && last != nil && (last.Reason == errSpecChanged.reason || last.Reason == lostReason && w.stays()) {
 		return w.start(*prepared)
 	}
 	return w.start(nil)

@@ -89,12 +89,8 @@ func (w *worker) prepareVersion(ctx context.Context, unit kind.Instance) error {
 	case err != nil:
 		return &agentapi.Failure{Reason: agentapi.PrepareFailed, Err: err}
 	}
-	if w.policy.OnLost == Stay {
-		saved := w.kind.Copy(unit)
-		w.kind.Stamp(saved)
-		w.save(preparedFile, saved)
-	}
 	w.prepared.Store(&unit)
+	w.savePrepared()
 	return nil
 }
 

@@ -44,7 +44,7 @@ func (w *worker) begin(version kind.Instance) (*attempt, error) {
 // claimStart returns the unit as the start has left it.
 func (w *worker) claimStart(a *attempt, restart bool, known *UnitStatus) (kind.Instance, error) {
 	claim := w.claim(a, false)
-	stays := w.policy.OnLost == Stay && (restart || known.StartedAt != nil)
+	stays := w.stays() && (restart || known.StartedAt != nil)
 	serves := w.policy.OnLost != Exclusive && w.policy.Restart == Always && restart
 	if w.policy.MaxStarts == 0 && (stays || serves) {
 		ctx, cancel := context.WithTimeout(w.wanted, minPatience)

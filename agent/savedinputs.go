@@ -29,7 +29,7 @@ type savedInput struct {
 
 // saves reports whether the worker keeps an object on the disk.
 func (w *worker) saves(key inputKey) bool {
-	return w.policy.OnLost == Stay && (w.offlineSecrets || !key.isSecret())
+	return w.stays() && (w.offlineSecrets || !key.isSecret())
 }
 
 func (w *worker) inputPath(key inputKey) string {

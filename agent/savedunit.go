@@ -18,7 +18,7 @@ type savedUnit struct {
 
 // withSaved calls use with exclusive access to the state and the file, if this is a Stay unit.
 func (w *worker) withSaved(use func(*savedUnit)) {
-	if w.policy.OnLost == Stay {
+	if w.stays() {
 		w.saving <- struct{}{}
 		defer func() { <-w.saving }()
 		use(&w.saved)

@@ -49,7 +49,7 @@ func (u Units[U]) Untyped() Units[kind.Instance] {
 // Needs is what a unit asks of the control plane. The zero value runs on any agent without taints.
 type Needs struct {
 	// Resources are held on the unit's agent. The API rejects a change of them, or of Policy, while the unit is bound, so they must
-	// not depend on its UnitStatus.
+	// not depend on its UnitStatus. Only a [Claim] may turn Move into Stay.
 	Resources Resources
 
 	// Policy specifies how the unit is run.

@@ -31,6 +31,8 @@ type worker struct {
 	inherited  bool // it was running before this process started
 	mayHaveRun bool // likewise, or it may have been stopping or starting offline
 
+	claimedToStay atomic.Bool // see stays
+
 	abandoned atomic.Bool                   // the agent stops, and processes of the unit have survived SIGKILL
 	prepared  atomic.Pointer[kind.Instance] // the version for which Runner.Prepare has last succeeded
 
@@ -92,6 +94,7 @@ func (w *worker) update(unit kind.Instance) {
 		w.stop(cause)
 		w.forgetUnit()
 	}
+	w.followClaim(unit)
 	w.noteVersion(unit)
 	notify(w.changed)
 	w.updated.Swap(newLatch()).set()

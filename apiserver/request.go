@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -84,7 +85,7 @@ func (s *Server) doWith(ctx context.Context, user authn.User, req *client.Reques
 		ctx, span = s.startWrite(ctx, user, req)
 		defer func() { tracing.End(span, err) }()
 	}
-	if s.cfg.Audit.InProcess(writes(req.Verb)) {
+	if s.cfg.Audit.InProcess(writes(req.Verb)) || s.cfg.Audit != nil && agentapi.ClaimOf(ctx) != "" { // a claim may come from the network
 		var record *audit.Record
 		ctx, record = s.record(ctx, user, req)
 		defer func() { finish(record, err) }()

@@ -16,11 +16,12 @@ const (
 	PortsFeature   = "ports"
 	SleepFeature   = "sleep"
 	PeersFeature   = "peers"
+	StayFeature    = "stay" // it follows a claim that turns Move into Stay
 )
 
 // Features returns those that every agent of this release has.
 func Features() []string {
-	return []string{TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature}
+	return []string{TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature}
 }
 
 // PrepareFeature returns the feature of an agent whose runner of a resource has a step that prepares units.

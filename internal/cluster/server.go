@@ -64,6 +64,7 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	c.enrollments = c.newEnrollments()
 	if len(c.cfg.Agents) > 0 {
 		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.quotaFits)
+		c.agents.AllowClaims(c.Server.Client)
 	}
 	if c.Store.Name() != "" {
 		return c.serveMembers()

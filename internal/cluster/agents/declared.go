@@ -26,6 +26,7 @@ type declared struct {
 	declaration agent.Units[kind.Instance]
 	status      func(unit any) *agent.UnitStatus
 	sets        *unitset.Sets // nil if it has none
+	claims      *claimServer  // likewise
 }
 
 // addRuns adds the kinds of Config.Runs.
@@ -138,6 +139,9 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 				d.extend(d.status(old), d.status(unit), func() (agent.Needs, error) { return d.needs(unit) })
 				d.shortenMessages(d.status(old), d.status(unit))
 			}
+			if d.turnsToStay(unit, old) {
+				d.status(unit).Policy.OnLost = agent.Stay
+			}
 			complete(d.status(unit), time.Now()) // after extend, which may keep the unit from ending
 		}
 	}
@@ -208,6 +212,7 @@ func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
 	}
 	if d.sets != nil { // any user who can write the unit can set the annotation, so the application's choice comes first
 		needs.Agent = cmp.Or(needs.Agent, unit.GetAnnotations()[agentapi.AgentAnnotation])
+		needs.Busy = needs.Busy || claimLabel(unit) != ""
 		d.pinToPredecessor(unit, &needs)
 	}
 	return needs, nil

@@ -40,6 +40,9 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 	if unit == nil {
 		return "", nil
 	}
+	if denial := d.guardClaim(ctx, r, unit, old); denial != "" {
+		return denial, nil
+	}
 	if old == nil {
 		return "", d.checkNeeds(ctx, r, unit, nil)
 	}
@@ -49,6 +52,9 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		was.EndedAt, was.AgentLost = now.EndedAt, now.AgentLost // see complete
 	}
 	was.AvailableAt = now.AvailableAt // see strategy
+	if d.turnsToStay(unit, old) {
+		was.Policy.OnLost = agent.Stay
+	}
 	if timeoutOf(&now) != timeoutOf(&was) && holds(&now) {
 		if needs, _ := d.needs(unit); timeoutOf(&now) == max(0, needs.Timeout) { // see applyNeeds
 			setTimeout(&was, needs.Timeout)
@@ -206,7 +212,7 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 		case (errBefore != nil || d.validate(&before) != nil) && reflect.DeepEqual(needs, before): // so that it can lose its finalizers
 			return nil
 		case err != nil:
-		case holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy):
+		case holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy && !d.turnsToStay(unit, old)):
 			err = fmt.Errorf("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case !d.Units.SameSpec(unit, old):
 			r.Warnings = append(r.Warnings, deferredChanges(s, &before, &needs)...)

@@ -18,6 +18,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -58,6 +59,7 @@ type Pools struct {
 	fits     func(bytes int64) bool // reports whether the storage quota has room
 	tunnels  *tunnel.Hub
 
+	clientFor   func(authn.User) client.Client
 	credentials Credentials
 	versions    atomic.Pointer[versions]
 }

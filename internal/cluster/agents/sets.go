@@ -35,7 +35,7 @@ func (d *declared) addSets(kinds []*kind.Kind) error {
 	strategy.Required = requiredInTemplate(k, kinds[units])
 	kinds[at] = k.With(strategy)
 	addColumns(kinds, at, unitset.Columns())
-	return nil
+	return d.addClaims(kinds, at, units)
 }
 
 func (p *Pools) hasSets(k *kind.Kind) bool {

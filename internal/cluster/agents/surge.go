@@ -57,6 +57,7 @@ func (p *Pools) Run(ctx context.Context, log *zap.Logger) error {
 	for _, pool := range p.all {
 		loops.Go(func() { pool.followSurges(ctx, log) })
 	}
+	p.runClaims(ctx, log, &loops)
 	<-ctx.Done()
 	return nil
 }

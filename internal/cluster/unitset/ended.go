@@ -81,14 +81,14 @@ func (m *member) failed() bool {
 
 // crashed reports whether a unit waits after a failure: for its agent to restart it or to prepare it again, or for its retry.
 func (m *member) crashed() bool {
-	return !m.deleted && (m.status.Phase == agent.Bound && agentapi.IsFailure(m.status.Reason) || m.awaitsRetry())
+	return !m.deleted && !m.claimed() && (m.status.Phase == agent.Bound && agentapi.IsFailure(m.status.Reason) || m.awaitsRetry())
 }
 
 func (m *member) awaitsRetry() bool { return m.extended().RetryAt != nil && !m.suspended }
 
 // failures returns how many units have failed in a row, up to and including an ended one.
 func (m *member) failures() int {
-	if !m.failed() || !m.endedEarly() {
+	if !m.failed() || !m.endedEarly() || m.claimed() {
 		return 0
 	}
 	return m.earlierFailures() + 1

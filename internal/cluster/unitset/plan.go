@@ -84,11 +84,11 @@ func (p *plan) updated(m *member) bool { return m.hash == p.current.Hash }
 // outdated reports whether the rollout is to replace a unit now.
 func (p *plan) outdated(m *member) bool { return !p.halted && !p.updated(m) && !m.status.AgentLost }
 
-// resting reports whether a unit is suspended and keeps its place. Units of an untried template do not, or one that suspends all its
-// units would take over.
+// resting reports whether a unit is suspended, or is claimed and unavailable, and keeps its place. Units of an untried template do not, or
+// one that suspends all its units would take over.
 func (p *plan) resting(m *member) bool {
 	switch {
-	case !m.suspended || !m.active() || p.available(m):
+	case !m.suspended && !m.claimed() || !m.active() || p.available(m):
 		return false
 	case p.updated(m):
 		return !p.untried

@@ -124,7 +124,7 @@ type tally struct {
 }
 
 func (p *plan) tally() (t tally) {
-	t.failed = filter(p.backingOff, func(m *member) bool { return m.failed() && p.updated(m) })
+	t.failed = filter(p.backingOff, func(m *member) bool { return m.failed() && p.updated(m) && !m.claimed() })
 	t.failed = append(t.failed, filter(p.scope, func(m *member) bool { return m.crashed() && p.updated(m) })...)
 	for _, m := range p.scope {
 		switch {
@@ -214,7 +214,9 @@ func (p *plan) describe(t *tally) string {
 	note(int32(len(p.successors)-len(failing))-prepared, "being prepared")
 	note(prepared, "prepared")
 	note(t.retried, "just started after repeated failures")
-	note(t.resting, "suspended")
+	claimed := count(p.scope, func(m *member) bool { return p.updated(m) && p.resting(m) && !m.suspended && m.claimed() })
+	note(t.resting-claimed, "suspended")
+	note(claimed, "claimed and not available")
 	note(int32(len(failed)), "failed")
 	note(t.idle+t.lastIdle, "old")
 	note(t.busy, "old and busy")

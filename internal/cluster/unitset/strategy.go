@@ -182,7 +182,7 @@ func (s *Sets) validateTemplate(set *set, path *field.Path) field.ErrorList {
 	errs := metavalidation.ValidateLabels(metadata.Labels, metadataPath.Child("labels"))
 	errs = append(errs, apivalidation.ValidateAnnotations(metadata.Annotations, metadataPath.Child("annotations"))...)
 	own := []string{agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation, agentapi.ReplacesAnnotation}
-	for _, key := range own {
+	for _, key := range append(own, agentapi.ClaimLabel) {
 		_, isLabel := metadata.Labels[key]
 		if _, isAnnotation := metadata.Annotations[key]; isLabel || isAnnotation {
 			errs = append(errs, field.Forbidden(metadataPath, "the set itself sets "+key))

@@ -1,0 +1,110 @@
+package agent
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// ClaimLabel is on each unit that has been claimed, and cannot be changed or removed. Its value is opaque.
+const ClaimLabel = agentapi.ClaimLabel
+
+// ErrNoFreeUnit means that [Claim] has found no unit in time, or that the set can never have one.
+var ErrNoFreeUnit = errors.New("no free unit")
+
+// ClaimRequest specifies what [Claim] takes a unit from.
+type ClaimRequest struct {
+	// Namespace and Set name the set.
+	Namespace, Set string
+
+	// ID makes the claim repeatable: the same user gets the same unit again, unchanged, until that has ended or is deleted. It has at
+	// most 256 bytes. Empty means that each call claims another unit.
+	ID string
+
+	// Wait is how long to wait for a unit if none is free, at most 50 seconds. 0 means not at all.
+	Wait time.Duration
+}
+
+// Claim takes a ready unit of a set that is not busy, changes it and returns it, in one request. The unit stays in its set, and counts
+// as busy until it is deleted. Only Kind and Sets of units are used. See docs/claims.md.
+//
+// change is called once, with an empty unit. The labels, annotations and fields of the spec that it sets are merged into the claimed
+// unit, so only a pointer field can be set to zero. Nil means no change. The caller needs the verb create on the set's subresource
+// keelson-claim, and patch on the units.
+func Claim[U kind.Instance](ctx context.Context, c client.Client, units Units[U], req ClaimRequest, change func(U)) (unit U, err error) {
+	k := units.Kind.Kind()
+	if k == nil || units.Sets == nil || req.Set == "" {
+		return unit, errors.New("agent: Claim: Units.Kind, Units.Sets and ClaimRequest.Set are required")
+	}
+	request := agentapi.ClaimRequest{ID: req.ID, Wait: req.Wait.String()}
+	if change != nil {
+		if request.Patch, err = patchOf(units.Kind, change); err != nil {
+			return unit, fmt.Errorf("agent: Claim: %w", err)
+		}
+	}
+	body, _ := json.Marshal(request) // the patch is valid JSON
+	body, err = client.For(c, kind.Untyped(units.Sets)).Post(ctx, req.Namespace, req.Set, agentapi.ClaimSubresource, body)
+	if apierrors.HasStatusCause(err, agentapi.NoFreeUnit) {
+		return unit, fmt.Errorf("%w: %w", ErrNoFreeUnit, err)
+	}
+	if err != nil {
+		return unit, err
+	}
+	claimed := units.Kind.New()
+	if err := json.Unmarshal(body, claimed); err != nil {
+		return unit, fmt.Errorf("agent: Claim: the response is no %s: %w", k.Name, err)
+	}
+	return claimed, nil
+}
+
+// patchOf returns what change does to an empty unit, as a JSON merge patch.
+func patchOf[U kind.Instance](t kind.Type[U], change func(U)) ([]byte, error) {
+	unit := t.New()
+	before, err := documentOf(unit)
+	if err != nil {
+		return nil, err
+	}
+	unit.SetLabels(map[string]string{})
+	unit.SetAnnotations(map[string]string{})
+	change(unit)
+	after, err := documentOf(unit)
+	if err != nil {
+		return nil, err
+	}
+	dropEqual(after, before)
+	after["apiVersion"] = t.Kind().APIVersion() // the server rejects another version than its own
+	return json.Marshal(after)
+}
+
+func documentOf(unit kind.Instance) (document map[string]any, err error) {
+	data, err := json.Marshal(unit)
+	if err != nil {
+		return nil, err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	err = decoder.Decode(&document)
+	return document, err
+}
+
+// dropEqual removes from a JSON object what base has too, and its nulls, which would remove a field.
+func dropEqual(object, base map[string]any) {
+	for key, value := range object {
+		if value == nil || reflect.DeepEqual(value, base[key]) {
+			delete(object, key)
+		} else if nested, ok := value.(map[string]any); ok {
+			nestedBase, _ := base[key].(map[string]any)
+			dropEqual(nested, nestedBase)
+		}
+	}
+}

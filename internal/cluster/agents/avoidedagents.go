@@ -1,0 +1,94 @@
+package agents
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/store"
+)
+
+// avoidedAgents tells the agents whose units are claimed last. An agent is examined only when one of its units is about to be claimed.
+type avoidedAgents struct {
+	*pool
+
+	mu    sync.Mutex
+	known map[string]agentHealth
+	swept time.Time
+}
+
+// agentHealth is a result of examine that holds for some time.
+type agentHealth struct {
+	avoided bool
+	until   time.Time
+}
+
+// avoided reports what is known without examining an agent.
+func (a *avoidedAgents) avoided(name string) bool {
+	h, _ := a.recall(name)
+	return h.avoided
+}
+
+func (a *avoidedAgents) recall(name string) (agentHealth, bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if h := a.known[name]; time.Now().Before(h.until) {
+		return h, true
+	}
+	return agentHealth{}, false
+}
+
+// discover examines an agent that is not avoided yet, and reports whether it is from now on. name may be empty.
+func (a *avoidedAgents) discover(ctx context.Context, name string) bool {
+	h, known := a.recall(name)
+	if name == "" || h.avoided {
+		return false
+	}
+	var left time.Duration
+	if a.takesClaims(ctx, name) {
+		if known {
+			return false
+		}
+		left = a.untilLate(ctx, name)
+	}
+	if ctx.Err() != nil {
+		return false
+	}
+	now := time.Now()
+	if h = (agentHealth{until: now.Add(left)}); left <= 0 {
+		h = agentHealth{avoided: true, until: now.Add(a.Timeout / 8)}
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if now.Sub(a.swept) > 10*a.Timeout { // agents come and go
+		a.known, a.swept = map[string]agentHealth{}, now
+	}
+	a.known[name] = h
+	return h.avoided
+}
+
+// takesClaims reports whether an agent is ready, is not draining, and can follow every change that a claim may make.
+func (a *avoidedAgents) takesClaims(ctx context.Context, name string) bool {
+	obj, err := client.For(a.pools.client, kind.Untyped(a.Kind)).Get(ctx, "", name, client.Cached())
+	if err != nil || !agent.Ready(obj) || draining(obj) {
+		return false
+	}
+	offer, _ := a.offer(obj) // the scheduler reports a panic
+	return !offer.Evacuate && agentapi.HasFeature(obj.GetAnnotations(), agentapi.StayFeature)
+}
+
+// untilLate returns the time until an agent has missed a heartbeat, unless it sends one. One is due every quarter of the timeout.
+func (a *avoidedAgents) untilLate(ctx context.Context, name string) (left time.Duration) {
+	s, prefix := a.pools.store, a.sessionKey(name, "")
+	sessions, _ := s.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), Serializable: true}) // then it is not heard
+	for _, kv := range sessions.KVs {
+		if lease, err := s.TimeToLive(ctx, kv.Lease); err == nil {
+			left = max(left, lease.TTL/3-(lease.TTL-lease.Remaining))
+		}
+	}
+	return left
+}

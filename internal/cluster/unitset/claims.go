@@ -1,0 +1,50 @@
+package unitset
+
+import (
+	"fmt"
+	"reflect"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// claimed reports whether a unit has been claimed. Its spec is then no longer the template's, so its troubles say nothing about that.
+func (m *member) claimed() bool { return m.unit.GetLabels()[agentapi.ClaimLabel] != "" }
+
+// CurrentRevision returns the hash of the latest template in a set's status, or "".
+func CurrentRevision(obj kind.Instance) string {
+	history := reflect.ValueOf(obj).Elem().FieldByName("Status").FieldByName("History")
+	if history.Len() == 0 {
+		return ""
+	}
+	return history.Index(history.Len() - 1).FieldByName("Hash").String()
+}
+
+// WhyNeverFree returns why a set will have no further unit to claim unless it is edited, or "".
+func (s *Sets) WhyNeverFree(obj kind.Instance) string {
+	switch replicas, needs := *replicasOf(obj), s.TemplateNeeds(obj); {
+	case obj.GetDeletionTimestamp() != nil:
+		return "it is being deleted"
+	case replicas != nil && *replicas == 0:
+		return "it is scaled to 0"
+	case needs.Busy:
+		return "the units of its template are busy from the start"
+	case needs.Suspended:
+		return "the units of its template are suspended"
+	}
+	return ""
+}
+
+// DescribeStock returns what a set's status says about its lack of free units.
+func DescribeStock(obj kind.Instance) string {
+	text := fmt.Sprintf("it wants %d units, and its status counts %d as ready and %d as busy",
+		desiredOf(obj), countOf(obj, "ReadyReplicas"), countOf(obj, "BusyReplicas"))
+	conditions := *fieldOf[[]metav1.Condition](obj, "Status", "Conditions")
+	if c := meta.FindStatusCondition(conditions, agentapi.ReplicaFailure); c != nil {
+		text += "; " + c.Message
+	}
+	return text
+}
