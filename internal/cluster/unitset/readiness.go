@@ -25,7 +25,7 @@ func (p *plan) onTrial(m *member) bool {
 	const repeated = 2
 	stop := m.status.LastStop()
 	restarted := stop != nil && agentapi.IsFailure(stop.Reason) && m.status.Starts > repeated
-	if m.earlierFailures() < repeated && !restarted {
+	if m.earlierFailures() < repeated && !restarted || m.claimed() {
 		return false
 	}
 	left := remaining(m.status.AvailableAt, healthyRun, p.now)
