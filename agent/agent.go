@@ -82,6 +82,7 @@ type Agent struct {
 	engine    engine
 	inputs    *inputs
 	devices   *deviceUsers
+	data      *dataStore
 
 	draining, drainReported, leaving, stopped *latch
 	stopErr                                   error // why the stop was not reported; set before stopped
@@ -127,7 +128,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	}
 	a.machine, a.process = a.loadMachineID(), rand.Text()[:12]
 	a.processes = proctree.NewHost(dir)
-	if err := a.addEngine(); err != nil {
+	if err := errors.Join(a.addDataStore(), a.addEngine()); err != nil {
 		return err
 	}
 	a.handler = cfg.Handler
@@ -261,6 +262,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if a.engine.Engine != nil {
 		g.Go("containers", a.engine.Run)
+	}
+	if len(a.supervisors) > 0 {
+		g.Go("data", a.data.run)
 	}
 	heartbeats := rungroup.New(g.Context())
 	heartbeats.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)

@@ -33,6 +33,7 @@ type attempt struct {
 	before   kind.Instance // the worker's version of the unit before the start was claimed
 	offline  bool          // it starts without the control plane's consent
 	adopted  bool          // an earlier process has started it
+	newData  bool          // see Task.NewData
 	reported chan struct{} // closed when the control plane knows that it has started, or never will
 
 	ctx     context.Context // of the application's function
@@ -57,6 +58,7 @@ func (w *worker) newAttempt(unit kind.Instance) *attempt {
 	return &attempt{
 		worker: w, id: w.binding + runSeparator + rand.Text()[:8], unit: unit, before: w.unit(), cancel: func(error) {},
 		reported: make(chan struct{}), started: newLatch(), changed: make(chan struct{}, 1), recording: make(chan struct{}, 1),
+		newData: w.data.isNew.Load() && w.running.Load() == nil,
 	}
 }
 
@@ -94,6 +96,7 @@ func (w *worker) oversee(a *attempt) outcome {
 		return returned(err)
 	}
 	a.ready.Store(w.readyAtStart(&probes) || a.adopted && a.record.Load().Ready)
+	a.noteReady(a.ready.Load())
 	if w.policy.OnLost == Exclusive {
 		id := w.status(a.unit).Session
 		if !a.adopted && w.agent.session.Load().remaining(id) <= 0 {

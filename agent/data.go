@@ -1,13 +1,75 @@
 package agent
 
-import "time"
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
 
-// Data describes a unit's lasting directory. The zero value means none.
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// Data describes a unit's lasting directory. The zero value means none. See docs/data.md.
 type Data struct {
-	// Keep gives the unit the directory.
+	// Keep gives the unit Task.DataDir. The API rejects a change of it.
 	Keep bool
 
-	// GiveUpAfter is how long the unit waits for a lost machine before it starts elsewhere with new data. 0 means that it waits until an
-	// operator gives up.
+	// GiveUpAfter is how long the unit waits for a lost machine before it starts elsewhere with new data. It counts only while other
+	// agents are heard. 0 means that it waits for [GiveUpData].
 	GiveUpAfter time.Duration
+}
+
+// DataStatus is where a unit's lasting data is. Only the control plane writes it.
+type DataStatus struct {
+	// Set is the UID of the ordered set whose member owns the data. Empty means that the unit itself does.
+	Set types.UID `json:"set,omitempty"`
+
+	// Generation identifies the directory, and is greater each time that the owner gets a new one. It is 0 while there is none.
+	Generation int64 `json:"generation,omitempty"`
+
+	// Agent is the name of the machine that has the directory, or is about to create it. Created means that it has.
+	Agent   string `json:"agent,omitempty"`
+	Created bool   `json:"created,omitempty"`
+
+	// Pinned means that the unit runs only on that machine.
+	Pinned bool `json:"pinned,omitempty"`
+
+	// Unavailable explains why the unit cannot use its data now, such as a lost machine.
+	Unavailable string `json:"unavailable,omitempty"`
+}
+
+// Data returns where the unit's lasting data is, or nil if it has none. The caller must not change it.
+func (s UnitStatus) Data() *DataStatus {
+	if s.Keelson == nil {
+		return nil
+	}
+	return s.Keelson.Data
+}
+
+// GiveUpData makes a unit stop, and start on any agent with an empty directory. The old one stays on its machine, and is never used
+// again. It applies only to the directory in the status of unit, so a repeated call does not give up the next one. It needs the
+// permission to update the unit, and does not wait.
+func GiveUpData[U kind.Instance](ctx context.Context, c client.Client, units kind.Type[U], unit U) error {
+	status, err := agentapi.LocateStatus[UnitStatus](units.Kind().GoType())
+	if err != nil {
+		return fmt.Errorf("agent: GiveUpData: %s: %w", units.Kind(), err)
+	}
+	data := status(unit).Data()
+	if data == nil || !data.Created || status(unit).Ended() {
+		return fmt.Errorf("agent: GiveUpData: %s has no lasting data, or has ended", unit.GetName())
+	}
+	request := labels.Set{agentapi.GiveUpDataAnnotation: strconv.FormatInt(data.Generation, 10)}
+	_, err = client.For(c, units).Mutate(ctx, unit.GetNamespace(), unit.GetName(), func(now U) error {
+		now.SetAnnotations(labels.Merge(now.GetAnnotations(), request))
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("agent: GiveUpData: %w", err)
+	}
+	return nil
 }

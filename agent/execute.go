@@ -126,6 +126,9 @@ func (w *worker) standsIn(prepared kind.Instance) bool {
 }
 
 func (w *worker) prepareAndBegin(prepared kind.Instance) (*attempt, error) {
+	if err := w.openData(); err != nil {
+		return nil, err
+	}
 	if prepared == nil {
 		if err := w.prepareLatest(); err != nil {
 			return nil, err

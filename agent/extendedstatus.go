@@ -43,6 +43,9 @@ type ExtendedStatus struct {
 	// Addresses has the host and port of each of Needs.Ports, by name, as the unit's agent reports them.
 	Addresses map[string]string `json:"addresses,omitempty"`
 
+	// Data is where the unit's lasting data is. See [UnitStatus.Data].
+	Data *DataStatus `json:"data,omitempty"`
+
 	// Asleep means that the unit was idle for Needs.SleepAfter, and waits for a connection.
 	Asleep bool `json:"asleep,omitempty"`
 }

@@ -187,6 +187,7 @@ func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgme
 	next.id, next.timeout = ack.Session, time.Duration(ack.TimeoutSeconds)*time.Second
 	h.session.Store(next)
 	h.disk.setReasonsRead(ack.Reasons)
+	h.data.acknowledged(ack)
 	return ack, nil
 }
 

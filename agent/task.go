@@ -28,6 +28,13 @@ type Task[U kind.Instance] struct {
 	// Dir is a scratch directory. It survives restarts, and is removed when the unit ends or is evicted.
 	Dir string
 
+	// DataDir is the directory of Needs.Data, or empty without one.
+	DataDir string
+
+	// NewData means that DataDir must be initialized: it is empty, or the unit has never been ready with it. It may then hold what an
+	// interrupted attempt has left.
+	NewData bool
+
 	// Client acts as the agent, which may read the Secrets that the unit declares.
 	Client client.Client
 
@@ -36,7 +43,10 @@ type Task[U kind.Instance] struct {
 
 func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
 	w := a.worker
-	return &Task[U]{Unit: w.kind.Copy(unit).(U), Log: w.output, Dir: w.workDir(), Client: w.agent.Client(), attempt: a}
+	return &Task[U]{
+		Unit: w.kind.Copy(unit).(U), Log: w.output, Dir: w.workDir(), Client: w.agent.Client(), attempt: a,
+		DataDir: w.data.path(), NewData: a.newData,
+	}
 }
 
 // UpdateStatus changes the application's own fields in the unit's status, and UnitStatus.Ready. change gets the current unit, and may
@@ -59,6 +69,7 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 			return apierrors.NewBadRequest("of the fields of agent.UnitStatus, a unit may change only Ready")
 		}
 		if s.Ready != was {
+			a.noteReady(s.Ready)
 			a.ready.Store(s.Ready)
 		}
 		return nil

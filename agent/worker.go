@@ -46,6 +46,7 @@ type worker struct {
 	saved  savedUnit
 	saving chan struct{} // has a value while saved is in use
 	inputs workerInputs
+	data   workerData
 
 	updated atomic.Pointer[latch] // is set and replaced after each change of latest
 	latest  atomic.Pointer[kind.Instance]
@@ -69,6 +70,7 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 		w.started.Store(true)
 	}
 	w.updated.Store(newLatch())
+	w.locateData(unit)
 	w.dir = filepath.Join(s.root, w.binding)
 	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
 	w.output = s.agent.logs.open(w.dir, s.maxLogBytes, w.log)

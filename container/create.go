@@ -166,6 +166,9 @@ func (r *run) containerConfig(ctx context.Context) (*runtimeapi.ContainerConfig,
 	}
 	env := map[string]string{}
 	maps.Copy(env, r.Env)
+	if r.newData {
+		env[newDataVariable] = "true"
+	}
 	if err := r.addSecrets(ctx, config, env); err != nil {
 		return nil, err
 	}

@@ -23,18 +23,19 @@ func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
 	if r.Spec.Dir == "" && r.Image == "" {
 		config.WorkingDir = "."
 	}
+	at := r.workDir // where the container finds that
 	if relative := config.WorkingDir; relative != "" && !path.IsAbs(relative) {
 		if _, err := r.unitDir(relative); err != nil {
 			return err
 		}
 		// A process needs no mount namespace for the path on the machine, but another user cannot reach that.
-		at, uid := r.workDir, config.Linux.SecurityContext.RunAsUser
+		uid := config.Linux.SecurityContext.RunAsUser
 		if r.can.Images || uid != nil && uid.Value != int64(os.Geteuid()) {
 			at = unitPath
 		}
 		mounts, config.WorkingDir = append(mounts, Mount{Path: at}), path.Join(at, relative)
 	}
-	for _, m := range mounts {
+	for _, m := range slices.DeleteFunc(mounts, func(m Mount) bool { return m.Data }) {
 		var err error
 		source := m.HostPath
 		if source == "" {
@@ -47,7 +48,7 @@ func (r *run) addMounts(config *runtimeapi.ContainerConfig) error {
 		}
 		config.Mounts = append(config.Mounts, &runtimeapi.Mount{HostPath: source, ContainerPath: m.Path, Readonly: m.ReadOnly})
 	}
-	return nil
+	return r.addDataMounts(config, at)
 }
 
 // unitDir creates a directory in Task.Dir, and returns its path. An earlier container may have left a symbolic link on the way, which the

@@ -45,6 +45,7 @@ func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Sp
 	unitOf := func(t *agent.Task[U]) *unit {
 		return &unit{
 			Spec: describe(t.Unit), namespace: t.Unit.GetNamespace(), name: t.Unit.GetName(), policy: statusOf(t.Unit).Policy,
+			dataDir: t.DataDir, newData: t.NewData,
 			workDir: t.Dir, log: t.Log, mask: t.Mask, secret: t.Secret, restart: t.Restart,
 			follow: func(ctx context.Context, changed func()) {
 				for range t.Changes(ctx) {
@@ -72,6 +73,8 @@ type unit struct {
 	namespace, name string
 	policy          agent.Policy
 
+	dataDir string
+	newData bool
 	workDir string
 	log     io.Writer
 	mask    func(secret string)

@@ -74,6 +74,10 @@ type Mount struct {
 	// Dir is a directory in the unit's Task.Dir, which is created and is writable for any user. Empty means all of Task.Dir.
 	Dir string
 
+	// Data takes Dir from Task.DataDir instead, and gives it to Spec.User. Path may then be relative to Task.Dir, which also works for a
+	// process without a mount namespace. The container gets KEELSON_NEW_DATA=true while Task.NewData is set.
+	Data bool
+
 	// HostPath is an absolute path on the machine, instead of Dir. Never take it from a tenant.
 	HostPath string
 

@@ -25,6 +25,11 @@ type Acknowledgment struct {
 	// Reasons means that the member reads State.Reason. Release 81e41234 does not.
 	Reasons bool `json:"reasons,omitempty"`
 
+	// RemoveData means that there are orders for the agent at DataSubresource. Restored is the ID of a cluster that has ever been restored,
+	// which needs a report of lasting data even from an agent that has none.
+	RemoveData bool   `json:"removeData,omitempty"`
+	Restored   uint64 `json:"restored,omitempty"`
+
 	// These spare the agent from polling. They are empty if the member does not know them.
 	CAs     string `json:"cas,omitempty"`     // see trust.Digest
 	Servers string `json:"servers,omitempty"` // the resourceVersion of the Endpoints of the kubernetes Service, or 0 without them

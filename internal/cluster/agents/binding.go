@@ -30,6 +30,9 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	if err := cmp.Or(d.setTerms(&s, &needs, agentapi.StateOf(lease)), d.setPredecessor(&s, unit, &needs)); err != nil {
 		return err
 	}
+	if err := d.bindData(ctx, &s, unit, &needs, lease); err != nil {
+		return err
+	}
 	if d.devices.offered.Load() {
 		err = d.grantDevices(ctx, c, unit, s)
 	} else { // the scheduler has read the target's offer, so there is nothing to look up

@@ -215,6 +215,7 @@ func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
 		needs.Busy = needs.Busy || claimLabel(unit) != ""
 		d.pinToPredecessor(unit, &needs)
 	}
+	d.pinToData(unit, &needs)
 	return needs, nil
 }
 

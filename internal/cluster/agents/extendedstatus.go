@@ -36,7 +36,7 @@ func termsOf(s *agent.UnitStatus) agent.ExtendedStatus {
 	e := extendedOf(s)
 	return agent.ExtendedStatus{
 		Timeout: e.Timeout, Retries: e.Retries, RetryAt: e.RetryAt, Devices: e.Devices, Predecessor: e.Predecessor,
-		Group: e.Group, GangStarts: e.GangStarts, GangFence: e.GangFence,
+		Group: e.Group, GangStarts: e.GangStarts, GangFence: e.GangFence, Data: e.Data,
 	}
 }
 

@@ -215,6 +215,8 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 		}
 	}
 	switch {
+	case ephemeral(t.Object) && needsLastingAgent(f.pool.declaredOf(c.Unit).status(c.Unit.Object)):
+		return scheduler.RejectForGood("node(s) were ephemeral, and keep no data of a member")
 	case !needsDevices(c.Unit, t):
 		return nil
 	case !agentapi.HasFeature(annotations, agentapi.DevicesFeature):
@@ -229,6 +231,9 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 // Group implements scheduler.Grouper. The requests also matter, and are in the grouping of resourceFit.
 func (f *featureFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	key := strconv.FormatUint(uint64(matching.FeatureSet(f.needs(u))), 16)
+	if needsLastingAgent(f.pool.declaredOf(u).status(u.Object)) {
+		key += ", member"
+	}
 	if f.pool.devices.offered.Load() && f.watchMembers() != nil {
 		key += ", awaits members"
 	}

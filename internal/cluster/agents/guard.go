@@ -152,6 +152,10 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	}
 	if needs, _ := d.needs(unit); !adopts && mustLeave(&needs, id.Name) {
 		return "the unit is canceled, suspended or needs another agent", nil
+	} else if !adopts {
+		if denial, err := d.guardDataStart(ctx, unit, &needs); denial != "" || err != nil {
+			return denial, err
+		}
 	}
 	if now.Policy.OnLost != agent.Exclusive {
 		return "", nil
@@ -214,6 +218,8 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 		case err != nil:
 		case holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy && !d.turnsToStay(unit, old)):
 			err = fmt.Errorf("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
+		case needs.Data.Keep != before.Data.Keep && errBefore == nil:
+			err = errors.New("whether it keeps data cannot change: replace it")
 		case !d.Units.SameSpec(unit, old):
 			r.Warnings = append(r.Warnings, deferredChanges(s, &before, &needs)...)
 		}
@@ -257,7 +263,7 @@ func (d *declared) validate(n *agent.Needs) error {
 	case len(n.Secrets) > 0 && !d.Units.Namespaced:
 		return fmt.Errorf("it names Secrets, but %s have no namespace", d.Units.Plural)
 	}
-	return cmp.Or(validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy), validateGroup(n))
+	return cmp.Or(validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy), validateData(n.Data), validateGroup(n))
 }
 
 func validateResources(verb string, resources agent.Resources) error {

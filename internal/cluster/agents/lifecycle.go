@@ -87,7 +87,7 @@ func (p *pool) addLifecycle(m *controller.Manager) (err error) {
 			return old == nil || now == nil || u.agentOf(old) != u.agentOf(now) || u.ended(old) && !u.ended(now)
 		}))
 	}
-	if err := r.addClosures(m); err != nil {
+	if err := errors.Join(r.addClosures(m), p.indexData(r.leases)); err != nil {
 		return err
 	}
 	r.queue, err = controller.New(m, "agentlifecycle-"+p.resource, r, controller.Config{Workers: 4, MaxDelay: p.Timeout / 4}, sources...)

@@ -23,6 +23,7 @@ func (r *lifecycle) Run(ctx context.Context) error {
 	loops.Go(func() { failures.Supervise(ctx, "sessions of "+r.resource, r.watchSessions) })
 	if len(r.unitControllers) > 0 {
 		loops.Go(func() { r.openEpoch(ctx) })
+		loops.Go(func() { r.settleData(ctx) })
 	}
 	var lease, surge int64
 	var witness []byte

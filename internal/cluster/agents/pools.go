@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
@@ -83,6 +84,8 @@ type pool struct {
 	devices  deviceGrants
 	dialogs  atomic.Int64              // that are open on this member
 	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
+
+	dataRecords atomic.Pointer[controller.Informer[*coordinationv1.Lease]] // see indexData
 }
 
 // New checks the configuration. It also returns the application's kinds, with a field selector and subresources added to
@@ -123,7 +126,11 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 		}
 	}
 	heartbeat := kind.Handler{Post: added.serveHeartbeats, ContentType: dialog.MediaType}
-	if err := addHandlers(kinds, at, map[string]kind.Handler{agentapi.HeartbeatSubresource: heartbeat}); err != nil {
+	handlers := map[string]kind.Handler{agentapi.HeartbeatSubresource: heartbeat}
+	if len(cfg.Runs) > 0 {
+		handlers[agentapi.DataSubresource] = kind.Handler{Post: added.serveData}
+	}
+	if err := addHandlers(kinds, at, handlers); err != nil {
 		return fmt.Errorf("Kind: %w", err)
 	}
 	p.all = append(p.all, added)

@@ -113,6 +113,7 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true,
 		BackoffSeconds: min(r.dialogs.Load()/retriesPerSecond, int64(r.Timeout/time.Second/2)),
 		RenewLease:     r.session != beat.Session || !unchanged || !r.isMonitored(ctx),
+		RemoveData:     len(r.indexedData(r.removalsByAgent(), r.id.Name)) > 0, Restored: r.pools.restoredCluster(),
 	}, nil
 }
 

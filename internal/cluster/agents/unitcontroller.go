@@ -58,6 +58,7 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 			}
 			return nil
 		}))
+	err = errors.Join(err, d.addDataController(m, r.units, l))
 	expiry, expiryErr := d.addExpiry(m, r.units, l)
 	return r, errors.Join(err, r.units.AddIndex(byGang, d.gangIndex), expiryErr, d.addSetController(m, expiry))
 }

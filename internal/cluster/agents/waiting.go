@@ -124,8 +124,8 @@ func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error
 	if err := r.scheduler.Ready(ctx); err != nil {
 		return err
 	}
-	obstacle := ""
-	if v := r.scheduler.Obstacle(unit); v != nil {
+	obstacle := dataObstacle(r.status(unit))
+	if v := r.scheduler.Obstacle(unit); v != nil && obstacle == "" {
 		if r.queueMoves(unit, v) {
 			return nil
 		}

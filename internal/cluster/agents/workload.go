@@ -83,6 +83,8 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "suspended"}}
 	case backingOff(s):
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "retrying"}}
+	case s.Agent == "" && awaitsData(s, needs):
+		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "data"}}
 	case awaitsGroup(unit, s, needs) != "":
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: awaitsGroup(unit, s, needs)}}
 	}

@@ -63,6 +63,9 @@ func remaining(since *metav1.Time, wait time.Duration, now time.Time) time.Durat
 
 func (m *member) active() bool { return !m.deleted && !m.status.Ended() }
 
+// heldByData reports whether replacing a unit would take it from its lasting data.
+func (m *member) heldByData() bool { return m.pinned && m.status.Data() != nil }
+
 // terminating reports whether a deleted unit may still be running.
 func (m *member) terminating() bool { return m.deleted && m.status.Agent != "" && !m.status.Ended() }
 
@@ -133,7 +136,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 			d = r.departureFrom(m.status.Agent)
 			departures[m.status.Agent] = d
 		}
-		if d == evacuates && !m.pinned || d != evacuates && m.status.Policy.OnLost != agent.Stay {
+		if d == evacuates && !m.pinned || d != evacuates && m.status.Policy.OnLost != agent.Stay && !m.heldByData() {
 			m.departure = d
 		}
 		snap.members[i] = m

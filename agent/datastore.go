@@ -1,0 +1,170 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// dataStore reports the machine's lasting data once in each session, and removes what the control plane orders it to. Nothing else
+// removes any. An agent without data sends no request, except after a restore.
+type dataStore struct {
+	agent *Agent
+	root  string
+	wake  chan struct{}
+	ack   atomic.Pointer[agentapi.Acknowledgment] // the latest that has asked for something
+
+	reported atomic.Pointer[agentapi.Acknowledgment] // the one after which the last report was sent
+}
+
+func (a *Agent) addDataStore() (err error) {
+	a.data = &dataStore{agent: a, wake: make(chan struct{}, 1)}
+	a.data.root, err = filepath.Abs(filepath.Join(a.cfg.DataDir, "data"))
+	return err
+}
+
+// acknowledged follows each heartbeat, which thus also paces the retries.
+func (d *dataStore) acknowledged(ack agentapi.Acknowledgment) {
+	if ack.RemoveData || d.reportDue(&ack) {
+		d.ack.Store(new(ack))
+		notify(d.wake)
+	}
+}
+
+func (d *dataStore) reportDue(ack *agentapi.Acknowledgment) bool {
+	last := d.reported.Load()
+	return last == nil || last.Session != ack.Session || last.Restored != ack.Restored
+}
+
+func (d *dataStore) run(ctx context.Context) error {
+	failures := rungroup.NewFailures(d.agent.cfg.Logger)
+	for await(ctx, d.wake) {
+		ack := d.ack.Load()
+		if d.reportDue(ack) {
+			failures.Report("report the lasting data", d.report(ctx, ack))
+		}
+		if ack.RemoveData {
+			failures.Report("remove lasting data", d.removeOrdered(ctx))
+		}
+	}
+	return nil
+}
+
+func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) error {
+	found, err := d.scan()
+	for more := len(found) > 0 || ack.Restored != 0; more && err == nil; {
+		n := min(len(found), agentapi.MaxDataBatch)
+		more = n < len(found)
+		_, err = d.agent.callData(ctx, agentapi.DataRequest{Found: found[:n], Complete: !more})
+		found = found[n:]
+	}
+	if err == nil {
+		d.reported.Store(ack)
+	}
+	return err
+}
+
+// scan returns the directories to report. If there are too many, it prefers those of members, and then the latest.
+func (d *dataStore) scan() (found []agentapi.DataDirectory, _ error) {
+	entries, err := os.ReadDir(d.root)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, e := range entries {
+		var dir agentapi.DataDirectory
+		owner, err := os.ReadFile(filepath.Join(d.root, e.Name(), dataOwnerFile))
+		if err != nil || json.Unmarshal(owner, &dir) != nil || !dir.Valid() || dir.Name() != e.Name() {
+			continue // it is not the agent's, such as lost+found
+		}
+		if _, err := os.Stat(filepath.Join(d.root, e.Name(), dataFilesDir)); err == nil {
+			found = append(found, dir)
+		}
+	}
+	rank := map[bool]int{true: 0, false: 1}
+	slices.SortFunc(found, func(a, b agentapi.DataDirectory) int {
+		return cmp.Or(cmp.Compare(rank[a.Owner.Member], rank[b.Owner.Member]), cmp.Compare(b.Generation, a.Generation))
+	})
+	if len(found) > agentapi.MaxReportedData {
+		d.agent.cfg.Logger.Warn("reporting only a part of the lasting data", zap.Int("directories", len(found)))
+	}
+	return found[:min(len(found), agentapi.MaxReportedData)], nil
+}
+
+// removeOrdered carries out the orders whose directories are not in use. The others are repeated.
+func (d *dataStore) removeOrdered(ctx context.Context) error {
+	response, err := d.agent.callData(ctx, agentapi.DataRequest{})
+	if err != nil {
+		return err
+	}
+	var removed []agentapi.DataDirectory
+	var errs []error
+	for _, dir := range response.Remove {
+		if ctx.Err() != nil || d.inUse(dir) {
+			continue
+		}
+		if err := d.remove(dir); err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		d.agent.cfg.Logger.Info("removed lasting data", zap.String("id", dir.Name()), zap.Any("owner", dir.Owner))
+		removed = append(removed, dir)
+	}
+	if len(removed) > 0 {
+		_, err = d.agent.callData(ctx, agentapi.DataRequest{Removed: removed})
+	}
+	return errors.Join(errors.Join(errs...), err)
+}
+
+// inUse reports whether a unit may still be using a directory.
+func (d *dataStore) inUse(dir agentapi.DataDirectory) bool {
+	a := d.agent
+	if s := a.engine.sweep.Load(); !s.done || len(s.remaining) > 0 {
+		return true
+	}
+	s := a.supervisorOf(dir.Owner.Resource)
+	if s == nil {
+		return false
+	}
+	name := s.kind.Singular + " " + controller.Key{Namespace: dir.Owner.Namespace, Name: dir.Owner.Name}.String()
+	return !s.synced.isSet() || s.find(func(w *worker) bool { return w.data.DataDirectory == dir && !w.finished.isSet() }) != nil ||
+		slices.ContainsFunc(a.leftovers, func(l *leftover) bool { return l.unit.Name == name && !l.closed.isSet() })
+}
+
+// remove renames the files first, so that a crash never leaves a part of them where a unit would take it for the whole.
+func (d *dataStore) remove(dir agentapi.DataDirectory) error {
+	path := filepath.Join(d.root, dir.Name())
+	if err := os.Rename(filepath.Join(path, dataFilesDir), filepath.Join(path, "removed")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return files.RemoveAll(path)
+}
+
+func (a *Agent) callData(ctx context.Context, request agentapi.DataRequest) (response agentapi.DataResponse, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	body, _ := json.Marshal(request) // cannot fail
+	result, err := a.Client().Do(ctx, &client.Request{
+		Verb: client.Create, Kind: a.cfg.Kind, Name: a.id.Name, Subresource: agentapi.DataSubresource, Call: &kind.Call{Body: body},
+	})
+	if err != nil {
+		return response, err
+	}
+	defer func() { _ = result.Body.Close() }()
+	err = json.NewDecoder(result.Body).Decode(&response)
+	return response, err
+}

@@ -1,0 +1,93 @@
+package agentapi
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"strconv"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+const (
+	// DataSubresource of an agent's object takes a DataRequest and returns a DataResponse, in JSON.
+	DataSubresource = "keelson-data"
+
+	// GiveUpDataAnnotation on a unit gives up its data, if that has the generation in the value.
+	GiveUpDataAnnotation = "agent.keelson.dev/give-up-data"
+
+	// DataMissing is the reason of a unit whose directory has vanished from its machine.
+	DataMissing = "DataMissing"
+
+	// MaxDataBatch limits each list in a DataRequest or DataResponse.
+	MaxDataBatch = 256
+
+	// MaxReportedData limits the directories that an agent reports, and that the control plane records only because of a report.
+	MaxReportedData = 4096
+)
+
+// DataOwner is a unit, or a member of an ordered set. A member goes by its unit's name, which ends with the index. So no two units have
+// the same owner at once, and no annotation gives a unit the data of another name or namespace.
+type DataOwner struct {
+	Resource  string    `json:"resource"` // of the unit
+	Namespace string    `json:"namespace,omitempty"`
+	Name      string    `json:"name"`
+	UID       types.UID `json:"uid"` // of the unit, or of a member's set
+	Member    bool      `json:"member,omitempty"`
+}
+
+// DataOwnerOf returns the owner of a unit's data. set is empty unless the unit is a member.
+func DataOwnerOf(resource string, unit metav1.Object, set types.UID) DataOwner {
+	o := DataOwner{Resource: resource, Namespace: unit.GetNamespace(), Name: unit.GetName(), UID: unit.GetUID()}
+	if set != "" {
+		o.UID, o.Member = set, true
+	}
+	return o
+}
+
+// ID is a valid name of a file and of an object, whatever the fields hold.
+func (o DataOwner) ID() string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q%q%q%t", o.Resource, o.Namespace, o.Name, o.UID, o.Member))
+	return hex.EncodeToString(sum[:12])
+}
+
+// DataDirectory identifies one directory of lasting data. An owner that starts with new data gets a greater generation, also across a
+// restore, so no directory is ever taken for another.
+type DataDirectory struct {
+	Owner      DataOwner `json:"owner"`
+	Generation int64     `json:"generation"`
+}
+
+// Name is that of the directory on its machine, and its ID in commands.
+func (d DataDirectory) Name() string { return d.Owner.ID() + "-" + strconv.FormatInt(d.Generation, 10) }
+
+// Valid reports whether the fields are within the limits of what they name.
+func (d DataDirectory) Valid() bool {
+	o := d.Owner
+	return d.Generation > 0 && o.Name != "" && len(o.Name) <= 253 && len(o.Namespace) <= 63 && o.UID != "" && len(o.UID) <= 64
+}
+
+// DataRequest is what an agent tells about its lasting data.
+type DataRequest struct {
+	// Open is the directory of a unit that is about to use it. If it is Absent, the agent asks whether it may create it. Otherwise the
+	// control plane records it.
+	Open   *DataDirectory `json:"open,omitempty"`
+	Absent bool           `json:"absent,omitempty"`
+
+	// Found is a part of the directories on the machine, and the last one if Complete is set.
+	Found    []DataDirectory `json:"found,omitempty"`
+	Complete bool            `json:"complete,omitempty"`
+
+	// Removed confirms orders.
+	Removed []DataDirectory `json:"removed,omitempty"`
+}
+
+// DataResponse is the response to a DataRequest.
+type DataResponse struct {
+	// Missing means that the absent directory has existed, and must not be created again.
+	Missing bool `json:"missing,omitempty"`
+
+	// Remove has the only orders on which an agent removes lasting data.
+	Remove []DataDirectory `json:"remove,omitempty"`
+}

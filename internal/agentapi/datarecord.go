@@ -1,0 +1,103 @@
+package agentapi
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const (
+	// DataLabel is "true" on each Lease that holds a DataRecord.
+	DataLabel = "agent.keelson.dev/data"
+
+	dataAnnotation = "agent.keelson.dev/data"
+)
+
+// DataRecord is what the control plane knows about the directories of one owner. It is a Lease of its own, so that it outlasts the unit.
+// A directory is in it before a unit uses it.
+type DataRecord struct {
+	Owner  DataOwner  `json:"owner"`
+	Copies []DataCopy `json:"copies,omitempty"` // oldest first
+
+	// Existed means that this store has had the owner's unit. Only then does the unit's absence mean that it was deleted.
+	Existed bool `json:"existed,omitempty"`
+
+	// GivenUp is the latest generation that must never be used again.
+	GivenUp int64 `json:"givenUp,omitempty"`
+
+	// LostFor is how long the current directory has been lost while other agents were heard.
+	LostFor time.Duration `json:"lostFor,omitempty"`
+
+	// Recovering means that the owner has not been available since it gave up its data.
+	Recovering bool `json:"recovering,omitempty"`
+}
+
+// DataCopy is one directory in a DataRecord.
+type DataCopy struct {
+	Generation int64  `json:"generation"`
+	Agent      string `json:"agent"`
+	Machine    string `json:"machine,omitempty"` // empty if it is unknown
+
+	Stray   bool `json:"stray,omitempty"`   // only the agent's report vouches for it
+	Missing bool `json:"missing,omitempty"` // it has vanished from the machine
+	Remove  bool `json:"remove,omitempty"`  // the agent is to remove it
+}
+
+// On reports whether the directory is on the machine of an agent.
+func (c *DataCopy) On(agent, machine string) bool {
+	return c.Agent == agent && (c.Machine == "" || c.Machine == machine)
+}
+
+// Lease returns the name of the Lease that holds the owner's DataRecord.
+func (o DataOwner) Lease() string { return "data." + o.ID() }
+
+// DataRecordOf returns the record in a Lease, or nil.
+func DataRecordOf(l *coordinationv1.Lease) *DataRecord {
+	if l == nil || l.Labels[DataLabel] != "true" {
+		return nil
+	}
+	var r DataRecord
+	if json.Unmarshal([]byte(l.Annotations[dataAnnotation]), &r) != nil || l.Name != r.Owner.Lease() {
+		return nil
+	}
+	return &r
+}
+
+// InLease returns a copy of a Lease that holds the record, or a new one for nil.
+func (r *DataRecord) InLease(l *coordinationv1.Lease) *coordinationv1.Lease {
+	if l = l.DeepCopy(); l == nil {
+		l = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: LeaseNamespace, Name: r.Owner.Lease()}}
+	}
+	data, _ := json.Marshal(r) // cannot fail
+	metav1.SetMetaDataLabel(&l.ObjectMeta, DataLabel, "true")
+	metav1.SetMetaDataAnnotation(&l.ObjectMeta, dataAnnotation, string(data))
+	return l
+}
+
+// Current returns the directory that the owner's unit must use, or nil.
+func (r *DataRecord) Current() *DataCopy {
+	for i, c := range slices.Backward(r.Copies) {
+		if c.Generation > r.GivenUp && !c.Stray && !c.Remove {
+			return &r.Copies[i]
+		}
+	}
+	return nil
+}
+
+// Find returns the directory of a generation, or nil.
+func (r *DataRecord) Find(generation int64) *DataCopy {
+	if i := slices.IndexFunc(r.Copies, func(c DataCopy) bool { return c.Generation == generation }); i >= 0 {
+		return &r.Copies[i]
+	}
+	return nil
+}
+
+// GiveUp leaves the owner without a current directory.
+func (r *DataRecord) GiveUp() {
+	if c := r.Current(); c != nil {
+		r.GivenUp, r.LostFor, r.Recovering = c.Generation, 0, r.Owner.Member
+	}
+}

@@ -1,0 +1,256 @@
+package agents
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// dataController keeps the records of one kind's lasting data, and makes the units' status follow them. Its keys are those of units,
+// whether or not they exist.
+type dataController struct {
+	*declared
+	lifecycle *lifecycle
+	units     *controller.Informer[kind.Instance]
+	losses    sync.Map      // a lossTimer by controller.Key
+	givingUp  chan struct{} // has a value while a member's set is checked and its data is given up
+}
+
+func (d *declared) addDataController(m *controller.Manager, units *controller.Informer[kind.Instance], l *lifecycle) error {
+	r := &dataController{declared: d, lifecycle: l, units: units, givingUp: make(chan struct{}, 1)}
+	indexErr := l.leases.AddIndex(d.dataByUnit(), func(lease *coordinationv1.Lease) (keys []string) {
+		for _, key := range r.keyOfRecord(lease) {
+			keys = append(keys, key.String())
+		}
+		return keys
+	})
+	_, err := controller.New(m, "unitdata-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: d.Timeout / 4},
+		controller.From(units, r.keyIfData),
+		controller.From(l.agents, func(obj kind.Instance) []controller.Key { return r.keysOn(obj.GetName()) }, changesAccess),
+		controller.From(l.leases, func(lease *coordinationv1.Lease) []controller.Key {
+			if name, ok := agentapi.NameOfLease(lease.Name, d.resource); ok {
+				return r.keysOn(name)
+			}
+			return r.keyOfRecord(lease)
+		}, changesMachine))
+	return errors.Join(indexErr, err)
+}
+
+func changesAccess(old, now kind.Instance) bool {
+	return old == nil || now == nil || agent.Ready(old) != agent.Ready(now) || evacuated(old) != evacuated(now)
+}
+
+// changesMachine omits the renewals of agents' Leases.
+func changesMachine(old, now kind.Instance) bool {
+	before, _ := old.(*coordinationv1.Lease)
+	after, _ := now.(*coordinationv1.Lease)
+	return !live(before) || !live(after) || machineOf(before) != machineOf(after)
+}
+
+func (r *dataController) keyIfData(unit kind.Instance) []controller.Key {
+	if s := r.status(unit); s.Data() == nil {
+		if s.Ended() {
+			return nil
+		}
+		if needs, _ := r.needs(unit); !needs.Data.Keep {
+			return nil
+		}
+	}
+	return []controller.Key{controller.KeyOf(unit)}
+}
+
+func (r *dataController) keyOfRecord(lease *coordinationv1.Lease) []controller.Key {
+	if record := agentapi.DataRecordOf(lease); record != nil && record.Owner.Resource == r.Units.String() {
+		return []controller.Key{{Namespace: record.Owner.Namespace, Name: record.Owner.Name}}
+	}
+	return nil
+}
+
+// keysOn returns the owners that have data on an agent.
+func (r *dataController) keysOn(agentName string) (keys []controller.Key) {
+	for _, lease := range r.indexedData(r.dataByAgent(), agentName) {
+		keys = append(keys, r.keyOfRecord(lease)...)
+	}
+	return keys
+}
+
+// Reconcile implements controller.Reconciler.
+func (r *dataController) Reconcile(ctx context.Context, key controller.Key) (result controller.Result, err error) {
+	unit, exists := r.units.Get(key.Namespace, key.Name)
+	for _, lease := range r.lifecycle.leases.ByIndex(r.dataByUnit(), key.String()) {
+		record := &dataRecord{*agentapi.DataRecordOf(lease), lease}
+		again, err := r.collect(ctx, record, exists && r.dataOwner(unit) == record.Owner)
+		if err != nil {
+			return result, client.IgnoreNotFound(err)
+		}
+		result.RequeueAfter = max(result.RequeueAfter, again)
+	}
+	if !exists || r.status(unit).Ended() || unit.GetDeletionTimestamp() != nil || r.keyIfData(unit) == nil {
+		r.losses.Delete(key)
+		return result, nil
+	}
+	needs, err := r.needs(unit)
+	if err != nil {
+		return result, nil //nolint:nilerr // the scheduler reports it
+	}
+	message, again, err := r.follow(ctx, unit, &needs)
+	if result.Message = message; again {
+		result.RequeueAfter = r.Timeout / 4
+	}
+	return result, client.IgnoreNotFound(err)
+}
+
+// collect orders the removal of a deleted unit's own data, and deletes a record that says nothing. It returns when to look again.
+func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUnit bool) (again time.Duration, _ error) {
+	owner := record.Owner
+	if !owner.Member && record.Existed && !hasUnit {
+		// The unit existed before the record was read, so a consistent read that does not find it proves its deletion.
+		unit, err := client.For(r.pools.client, kind.Untyped(r.Units)).Get(ctx, owner.Namespace, owner.Name)
+		if client.IgnoreNotFound(err) != nil || err == nil && unit.GetUID() == owner.UID {
+			return 0, err
+		}
+		for i := range record.Copies {
+			record.Copies[i].Remove = true
+		}
+	}
+	// An order is dropped with its machine. If that returns, it reports the directory, which is then listed.
+	record.drop(func(c agentapi.DataCopy) bool {
+		lease, exists := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(c.Agent))
+		return c.Remove && (!exists || live(lease) && !c.On(c.Agent, machineOf(lease)))
+	})
+	if len(record.Copies) > 0 || hasUnit {
+		return 0, r.pools.writeData(ctx, record)
+	}
+	if owner.Member { // while the set may bring the member back, the record must tell what was given up
+		if set, err := r.setOfOwner(ctx, owner); set != nil || err != nil {
+			return time.Hour, errors.Join(err, r.pools.writeData(ctx, record))
+		}
+	}
+	return 0, r.pools.leases().Delete(ctx, record.lease.Namespace, record.lease.Name, client.IfVersion(record.lease.ResourceVersion))
+}
+
+// follow brings the record of a unit's data up to date, and then its status. again means that time alone can change the result.
+func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *agent.Needs) (message string, again bool, _ error) {
+	s := r.status(unit)
+	record, err := r.pools.readData(ctx, r.dataOwner(unit))
+	if err != nil {
+		return "", false, err
+	}
+	record.recover(s.Data())
+	record.Existed = true
+	current := record.Current()
+	if current != nil && s.Available() && s.Data() != nil && s.Data().Generation == current.Generation {
+		record.Recovering = false
+	}
+	var access dataAccess
+	if current != nil && r.dataPins(unit, needs) {
+		if access, err = r.access(ctx, current, needs, holds(s)); err != nil {
+			return "", false, err
+		}
+	}
+	if current != nil && unit.GetAnnotations()[agentapi.GiveUpDataAnnotation] == strconv.FormatInt(current.Generation, 10) {
+		return "", true, r.giveUp(ctx, unit, record, "on request")
+	}
+	if r.countLoss(controller.KeyOf(unit), record, access.lost, needs.Data.GiveUpAfter) {
+		why, err := r.giveUpIfSafe(ctx, unit, needs, record)
+		if why == "" || err != nil {
+			return "", true, err
+		}
+		access.why += "; it is not given up yet, because " + why
+	} else if access.lost && needs.Data.GiveUpAfter > 0 {
+		access.why += fmt.Sprintf("; it is given up after %s", needs.Data.GiveUpAfter)
+	} else if access.lost {
+		access.why += `; the unit waits for it, or for "data give-up"`
+	}
+	again = access.recheck || access.lost && needs.Data.GiveUpAfter > 0
+	if current == nil && !holds(s) && r.dataPins(unit, needs) {
+		if access.why, err = r.mayHaveUnknownData(ctx, unit, record); err != nil {
+			return "", false, err
+		}
+		again = access.why != ""
+	}
+	if err := r.pools.writeData(ctx, record); err != nil {
+		return "", false, err
+	}
+	next := followRecord(*s, record, r.dataPins(unit, needs), access.why)
+	if !equality.Semantic.DeepEqual(next, *s) {
+		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
+	}
+	if apierrors.IsConflict(err) { // the unit's next event continues
+		err = nil
+	}
+	return access.why, again, err
+}
+
+// followRecord returns the status of a unit that has not ended. A binding keeps its directory, so a unit is stopped to get another.
+func followRecord(s agent.UnitStatus, record *dataRecord, pins bool, unavailable string) agent.UnitStatus {
+	var data agent.DataStatus
+	current := record.Current()
+	switch {
+	case holds(&s) && s.Data() == nil:
+		requestStop(&s, "DataChanged", "the unit now needs lasting data")
+		return s
+	case holds(&s):
+		data = *s.Data()
+		if why := record.supersedes(&data); why != "" {
+			requestStop(&s, "DataChanged", why)
+			return s
+		}
+		data.Created = current != nil && current.Generation == data.Generation
+	case current != nil:
+		data = agent.DataStatus{Generation: current.Generation, Agent: current.Agent, Created: true}
+	}
+	if record.Owner.Member {
+		data.Set = record.Owner.UID
+	}
+	data.Pinned, data.Unavailable = pins && data.Agent != "", unavailable
+	setData(&s, data)
+	return s
+}
+
+// dataAccess is why a pinned unit cannot use its directory. The zero value means that it can.
+type dataAccess struct {
+	why     string
+	lost    bool // the time to give up counts
+	recheck bool // the agent may be found to be lost without an event
+}
+
+func (r *dataController) access(ctx context.Context, c *agentapi.DataCopy, needs *agent.Needs, bound bool) (dataAccess, error) {
+	v, err := r.lifecycle.judge(ctx, c.Agent)
+	if err != nil {
+		return dataAccess{}, err
+	}
+	where := fmt.Sprintf("its data is on %s %s", r.Kind.Name, c.Agent)
+	lease, _ := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(c.Agent))
+	obj, exists := r.lifecycle.agents.Get("", c.Agent)
+	a := dataAccess{recheck: v.presence == present && v.recheck > 0}
+	switch {
+	case v.presence != present:
+		a.why, a.lost = where+", which "+v.why, true
+	case live(lease) && machineOf(lease) != "" && !c.On(c.Agent, machineOf(lease)):
+		a.why, a.lost = where+", whose name another machine has taken", true
+	case c.Missing:
+		a.why, a.lost = fmt.Sprintf("its data has vanished from %s %s", r.Kind.Name, c.Agent), true
+	case bound: // the unit controller explains the rest
+	case needs.Agent != "" && needs.Agent != c.Agent:
+		a.why = fmt.Sprintf("%s, but it needs %s", where, needs.Agent)
+	case !exists || !agent.Ready(obj):
+		a.why = where + ", which is not ready"
+	case evacuated(obj):
+		a.why = where + ", which is being drained"
+	}
+	return a, nil
+}

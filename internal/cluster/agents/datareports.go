@@ -1,0 +1,202 @@
+package agents
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/membody"
+)
+
+// dataReporter is the machine that has sent an agentapi.DataRequest.
+type dataReporter struct {
+	*pool
+	id      agentapi.ID
+	machine string
+}
+
+// serveData serves agentapi.DataSubresource.
+func (p *pool) serveData(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
+	id, _ := agentapi.Parse(call.User.Username, call.User.Groups)
+	if name := call.Object.GetName(); id.Resource != p.resource || id.Name != name {
+		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may report its data"))
+	}
+	var request agentapi.DataRequest
+	if json.Unmarshal(call.Body, &request) != nil || max(len(request.Found), len(request.Removed)) > agentapi.MaxDataBatch {
+		return nil, apierrors.NewBadRequest(fmt.Sprintf("want a report of at most %d directories in JSON", agentapi.MaxDataBatch))
+	}
+	lease, err := p.pools.leases().Get(ctx, agentapi.LeaseNamespace, id.Lease())
+	if err != nil {
+		return nil, err
+	}
+	if holder(lease) != id.Instance || !live(lease) || machineOf(lease) == "" || len(machineOf(lease)) > 64 {
+		return nil, apierrors.NewServiceUnavailable("the agent has not registered its machine's ID")
+	}
+	r := &dataReporter{pool: p, id: id, machine: machineOf(lease)}
+	var response agentapi.DataResponse
+	switch {
+	case request.Open != nil:
+		response.Missing, err = r.open(ctx, *request.Open, request.Absent)
+	case len(request.Found) > 0 || request.Complete:
+		err = r.found(ctx, request.Found, request.Complete)
+	case len(request.Removed) > 0:
+		err = r.removed(ctx, request.Removed)
+	default:
+		response.Remove = r.orders()
+	}
+	if err != nil {
+		return nil, err
+	}
+	body, err := json.Marshal(response)
+	return membody.New(body), err
+}
+
+// open records the directory of a bound unit, or reports whether an absent one has existed.
+func (r *dataReporter) open(ctx context.Context, dir agentapi.DataDirectory, absent bool) (missing bool, _ error) {
+	unit, d, err := r.userOf(ctx, dir)
+	if err != nil {
+		return false, err
+	}
+	e, err := r.readDataEpoch(ctx)
+	if err != nil {
+		return false, err
+	}
+	record, err := r.pools.readData(ctx, dir.Owner)
+	if err != nil {
+		return false, err
+	}
+	data := d.status(unit).Data()
+	record.recover(data)
+	if why := record.supersedes(data); why != "" {
+		return false, apierrors.NewServiceUnavailable(why) // the unit is about to be stopped
+	}
+	known := record.Find(dir.Generation)
+	if known != nil && known.Stray {
+		known = nil
+	}
+	switch {
+	case e.precedes(dir.Generation) && (!e.Settled || known == nil && len(e.Unheard) > 0):
+		return false, apierrors.NewServiceUnavailable(awaitingReports)
+	case absent && known == nil:
+		return false, nil
+	}
+	record.put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Missing: absent})
+	record.Existed = true
+	return absent, r.pools.writeData(ctx, record)
+}
+
+// userOf returns the unit that is bound to this machine with a directory.
+func (r *dataReporter) userOf(ctx context.Context, dir agentapi.DataDirectory) (kind.Instance, *declared, error) {
+	denial := apierrors.NewForbidden(r.Kind.GroupResource(), r.id.Name, errors.New("no unit with that data is bound to it"))
+	d := r.declaredNamed(dir.Owner.Resource)
+	if d == nil || !dir.Valid() {
+		return nil, nil, denial
+	}
+	unit, err := client.For(r.pools.client, kind.Untyped(d.Units)).Get(ctx, dir.Owner.Namespace, dir.Owner.Name)
+	if apierrors.IsNotFound(err) {
+		return nil, nil, denial
+	} else if err != nil {
+		return nil, nil, err
+	}
+	s := d.status(unit)
+	if !holds(s) || s.Agent != r.id.Name || s.Data() == nil || s.Data().Generation != dir.Generation || d.dataOwner(unit) != dir.Owner {
+		return nil, nil, denial
+	}
+	own, err := r.ownsBinding(ctx, r.id, s.Fence)
+	if err == nil && !own {
+		err = denial
+	}
+	return unit, d, err
+}
+
+// found records the directories that a machine has. A report makes one current only after a restore, which may have lost its record.
+func (r *dataReporter) found(ctx context.Context, dirs []agentapi.DataDirectory, complete bool) error {
+	e, err := r.readDataEpoch(ctx)
+	if err != nil {
+		return err
+	}
+	awaited := !e.Settled || slices.Contains(e.Unheard, r.id.Name)
+	room := agentapi.MaxReportedData - len(r.indexedData(r.dataByAgent(), r.id.Name))
+	for _, dir := range dirs {
+		if !dir.Valid() || r.declaredNamed(dir.Owner.Resource) == nil || dir.Generation > r.pools.store.Position().Revision {
+			continue
+		}
+		record, err := r.pools.readData(ctx, dir.Owner, client.Cached()) // a write would conflict, and the agent repeats the report
+		if err != nil {
+			return err
+		}
+		adopts := awaited && e.precedes(dir.Generation)
+		if known := record.Find(dir.Generation); known != nil {
+			err = r.confirm(ctx, known)
+		} else if room > 0 || adopts && dir.Owner.Member && room > -agentapi.MaxReportedData {
+			room--
+			record.put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Stray: !adopts})
+		}
+		if err == nil {
+			err = r.pools.writeData(ctx, record)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if complete && awaited {
+		return r.noteDataReport(ctx, r.id.Name)
+	}
+	return nil
+}
+
+// confirm notes that this machine has a recorded directory. It follows a machine that has a new name, and a disk that was moved to the
+// name's next machine, but takes nothing from another agent that is live.
+func (r *dataReporter) confirm(ctx context.Context, c *agentapi.DataCopy) error {
+	if c.Agent != r.id.Name {
+		if c.Machine != r.machine {
+			return nil
+		}
+		before, err := r.pools.leases().Get(ctx, agentapi.LeaseNamespace, r.leaseName(c.Agent))
+		if client.IgnoreNotFound(err) != nil || live(before) && !agentapi.Stopped(before) && machineOf(before) == r.machine {
+			return err
+		}
+	}
+	c.Agent, c.Machine, c.Missing = r.id.Name, r.machine, false
+	return nil
+}
+
+// orders returns the directories that this machine is to remove. An order is never withdrawn, so the cache may be behind.
+func (r *dataReporter) orders() (dirs []agentapi.DataDirectory) {
+	for _, lease := range r.indexedData(r.removalsByAgent(), r.id.Name) {
+		record := agentapi.DataRecordOf(lease)
+		for _, c := range record.Copies {
+			if c.Remove && c.On(r.id.Name, r.machine) {
+				dirs = append(dirs, agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation})
+			}
+		}
+		if len(dirs) >= agentapi.MaxDataBatch {
+			return dirs[:agentapi.MaxDataBatch]
+		}
+	}
+	return dirs
+}
+
+func (r *dataReporter) removed(ctx context.Context, dirs []agentapi.DataDirectory) error {
+	for _, dir := range dirs {
+		record, err := r.pools.readData(ctx, dir.Owner)
+		if err != nil {
+			return err
+		}
+		record.drop(func(c agentapi.DataCopy) bool {
+			return c.Generation == dir.Generation && c.Remove && c.On(r.id.Name, r.machine)
+		})
+		if err := r.pools.writeData(ctx, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
