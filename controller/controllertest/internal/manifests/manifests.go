@@ -17,7 +17,7 @@ import (
 )
 
 // Files returns path if it is a file, and otherwise the YAML and JSON files in that directory, except the patches that its
-// kustomization.yaml lists.
+// kustomization lists.
 func Files(path string) ([]string, error) {
 	info, err := os.Stat(path)
 	if err != nil || !info.IsDir() {
@@ -44,15 +44,18 @@ func Files(path string) ([]string, error) {
 // patchesIn returns the files that the kustomization of a directory uses as patches. They look like objects, but are incomplete.
 func patchesIn(dir string) []string {
 	var kustomization struct {
-		Patches               []struct{ Path string }
-		PatchesStrategicMerge []string
+		Patches, PatchesJSON6902 []struct{ Path string }
+		PatchesStrategicMerge    []string
 	}
 	data, err := os.ReadFile(filepath.Join(dir, "kustomization.yaml"))
+	if err != nil {
+		data, err = os.ReadFile(filepath.Join(dir, "kustomization.yml"))
+	}
 	if err != nil || yaml.Unmarshal(data, &kustomization) != nil {
 		return nil
 	}
 	files := kustomization.PatchesStrategicMerge
-	for _, patch := range kustomization.Patches {
+	for _, patch := range slices.Concat(kustomization.Patches, kustomization.PatchesJSON6902) {
 		files = append(files, patch.Path)
 	}
 	for i, file := range files {
