@@ -70,8 +70,8 @@ type Explorer struct {
 	// Seed determines generated names, UIDs, the order of concurrent requests and the choice of pairs.
 	Seed uint64
 
-	// Pairs is how many runs with two faults are made if no single fault finds anything. 0 means 100; negative means none.
-	// The search begins with pairs whose second fault hits the recovery from the first.
+	// Pairs is how many runs with two faults are made if no single fault finds anything, or if Accepted is set. 0 means 100; negative
+	// means none. The search begins with pairs whose second fault hits the recovery from the first.
 	Pairs int
 
 	// Replays is how often each finding is repeated to measure how reliably it replays. 0 means 10, or 3 with Runs; negative means
@@ -102,7 +102,8 @@ type Explorer struct {
 	Runs int
 
 	// Accepted is the path of a file of accepted findings, which do not fail the test. With the environment variable KEELSON_ACCEPT=1,
-	// the search writes its findings there, and removes those that no longer occur. A file that does not exist accepts nothing.
+	// the search writes its findings there, and removes those that no longer occur. A file that does not exist accepts nothing. Each
+	// test needs its own file.
 	//
 	// Empty means that there is no such file. The newer checks then only print their findings: these are the check rejected, and
 	// the classes foreign-label and foreign-finalizer just before a write.

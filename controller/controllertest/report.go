@@ -83,8 +83,12 @@ func newFinding(t *testing.T, f *explore.Finding) Finding {
 	if len(f.Inputs) > most {
 		out.similar += fmt.Sprintf("  other inputs with a similar result: %d\n", len(f.Inputs)-most)
 	}
-	for _, headline := range f.Related {
+	for _, related := range f.Related {
+		headline, _, _ := strings.Cut(related.Text, "\n")
 		out.similar += "  probably with the same cause: " + headline + "\n"
+		if related.Replay != f.Replay {
+			out.similar += "    " + replayLine(t, related)
+		}
 	}
 	if f.Similar > 0 {
 		out.similar += fmt.Sprintf("  other faults with a similar result: %d\n", f.Similar)

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,26 +15,31 @@ import (
 // AcceptVariable is the environment variable that has a search write its findings to the file of accepted ones.
 const AcceptVariable = "KEELSON_ACCEPT"
 
-const acceptedHeader = "# Findings of Explore that do not fail the test. KEELSON_ACCEPT=1 go test updates this file, and keeps comments."
+const (
+	acceptedHeader = "# Findings of Explore that do not fail the test. KEELSON_ACCEPT=1 go test updates this file, and keeps comments."
+	ownerMark      = "# test: "
+)
 
-// accepted is a file of accepted findings. Each line that is not a comment is an entry: a check, what it is about, and its cause.
+// accepted is a file of accepted findings. An entry is a line with a check, what it is about, and its cause. A comment begins with #.
 // Empty lines separate the findings.
 //
 // The file decides only which findings fail the test. It must not change which runs are made: with the runs that it saved, a search
 // would reach further cases as soon as the file was written.
 type accepted struct {
-	path     string // empty if the test has none
-	updating bool
-	blocks   [][]string
-	entries  map[string]bool // true once it has occurred
+	path      string // empty if the test has none
+	updating  bool
+	misplaced bool // an update is asked for, but there is no path
+	blocks    [][]string
+	entries   map[string]bool // true once it has occurred
 }
 
 func loadAccepted(path string) (*accepted, error) {
 	a := &accepted{path: path, entries: map[string]bool{}}
+	value := os.Getenv(AcceptVariable)
 	if path == "" {
+		a.misplaced = value == "1"
 		return a, nil
 	}
-	value := os.Getenv(AcceptVariable)
 	if a.updating = value == "1"; !a.updating && value != "" && value != "0" {
 		return nil, fmt.Errorf("%s is %q: want 1 to write %s, or 0", AcceptVariable, value, path)
 	}
@@ -46,24 +50,25 @@ func loadAccepted(path string) (*accepted, error) {
 	var block []string
 	for i, line := range strings.Split(strings.TrimPrefix(string(data), "\ufeff")+"\n", "\n") {
 		line = strings.TrimSpace(line)
-		check, _, _ := strings.Cut(line, " ")
+		entry := entryIn(line)
+		check, _, _ := strings.Cut(entry, " ")
 		switch {
 		case line == "" && block != nil:
 			a.blocks, block = append(a.blocks, block), nil
 		case line == "":
-		case !isEntry(line):
+		case entry == "":
 			block = append(block, line)
 		case headline(check) == "":
 			return nil, fmt.Errorf("%s:%d: there is no check %q: want a line that %s=1 has written, or a comment after #",
 				path, i+1, check, AcceptVariable)
 		default:
-			block, a.entries[line] = append(block, line), false
+			block, a.entries[entry] = append(block, line), false
 		}
 	}
 	return a, nil
 }
 
-func isEntry(line string) bool { return !strings.HasPrefix(line, "#") }
+func isEntry(line string) bool { return entryIn(line) != "" }
 
 // covers reports whether all of the entries are accepted.
 func (a *accepted) covers(entries []string) bool {
@@ -82,19 +87,39 @@ func (a *accepted) note(entries []string) {
 	}
 }
 
-// unseen returns the entries that have not occurred, in the order of the file.
-func (a *accepted) unseen() []string {
-	return slices.DeleteFunc(slices.Concat(a.blocks...), func(line string) bool { return !isEntry(line) || a.entries[line] })
+// unseen returns the lines whose entries are selected and have not occurred, in the order of the file.
+func (a *accepted) unseen(selects func(entry string) bool) []string {
+	return slices.DeleteFunc(slices.Concat(a.blocks...), func(line string) bool {
+		return !isEntry(line) || a.entries[entryIn(line)] || !selects(entryIn(line))
+	})
 }
 
-// write adds the entries of findings that the file lacks. With prune, it removes those that have not occurred.
-func (a *accepted) write(findings []*Finding, prune bool) error {
+// claim records that the file belongs to a test. An update by another test would remove the entries of this one.
+func (a *accepted) claim(test string) error {
+	for _, line := range slices.Concat(a.blocks...) {
+		owner, ok := strings.CutPrefix(line, ownerMark)
+		if ok && owner != test {
+			return fmt.Errorf("%s belongs to %s: give %s a file of its own, or correct the line %q", a.path, owner, test, line)
+		}
+		if ok {
+			return nil
+		}
+	}
+	if len(a.blocks) == 0 || a.blocks[0][0] != acceptedHeader {
+		a.blocks = slices.Insert(a.blocks, 0, []string{acceptedHeader})
+	}
+	a.blocks[0] = slices.Insert(a.blocks[0], 1, ownerMark+test)
+	return nil
+}
+
+// write adds the entries of findings that the file lacks, and removes the stale lines.
+func (a *accepted) write(findings []*Finding, stale []string) error {
 	var blocks []string
 	if len(a.blocks) == 0 {
 		blocks = []string{acceptedHeader}
 	}
 	for _, block := range a.blocks {
-		kept := slices.DeleteFunc(slices.Clone(block), func(line string) bool { return prune && isEntry(line) && !a.entries[line] })
+		kept := slices.DeleteFunc(slices.Clone(block), func(line string) bool { return slices.Contains(stale, line) })
 		if len(kept) == len(block) || slices.ContainsFunc(kept, isEntry) {
 			blocks = append(blocks, strings.Join(kept, "\n"))
 		}
@@ -114,67 +139,6 @@ func (a *accepted) write(findings []*Finding, prune bool) error {
 		return err
 	}
 	return files.ReplacePath(a.path, []byte(strings.Join(blocks, "\n\n")+"\n"), 0o644)
-}
-
-// entries returns the lines that accept the evidence. They have nothing that depends on the machine, a value or an occurrence.
-func (e evidence) entries(withCause bool) []string {
-	var out []string
-	first := e.problems[0]
-	for i, p := range e.problems {
-		if i > 0 && (p.check != first.check || p.check == checkState || p.check == checkHistory) { // these follow from the first
-			break
-		}
-		entry := p.check + " " + p.subject()
-		if cause := e.cause(); withCause && cause != "" && p.check != checkRBAC {
-			entry += " after " + cause
-		}
-		out = append(out, strings.Join(strings.Fields(entry), " "))
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
-}
-
-// cause names the classes of the faults, or the variation of the input. It has the edited field unless the check is about a habit of the
-// controller, which any edit may show.
-func (e evidence) cause() string {
-	var names []string
-	for _, f := range e.faults() {
-		names = append(names, f.class)
-	}
-	if len(names) > 0 {
-		return strings.Join(names, " and ")
-	}
-	id, _, _ := strings.Cut(e.run.plan.experiment, "#")
-	class, field, _ := strings.Cut(id, " ")
-	specific := []string{checkHistory, checkErrors, checkRejected, checkUnavailable, checkWrites, checkScenario}
-	switch {
-	case class != classEdit || !slices.Contains(specific, e.problems[0].check) || e.topic == topicRepeated:
-		return class
-	case e.topic == topicRemoval:
-		return "removal of " + field
-	}
-	return "edit of " + field
-}
-
-var panicFunction = regexp.MustCompile(`(?m)^  (\w+\.\S+) at `)
-
-// subject says what a problem is about, for an entry.
-func (p problem) subject() string {
-	switch p.check {
-	case checkInvariant:
-		return p.object
-	case checkPanic:
-		for _, m := range panicFunction.FindAllStringSubmatch(p.text, -1) {
-			if !strings.HasPrefix(m[1], "runtime.") {
-				return m[1]
-			}
-		}
-	case checkErrors:
-		return p.object[:max(0, strings.LastIndex(p.object, " "))] // the controller, without the object
-	case checkState, checkRBAC:
-		return kindIn(p.object) + " " + p.field()
-	}
-	return kindIn(p.object)
 }
 
 // conclude sorts the findings by their standing, and updates the file of accepted ones if that is asked for.
@@ -198,11 +162,24 @@ func (s *search) conclude() {
 	}
 	a := s.accepted
 	whole := s.cfg.Replay == "" && s.cfg.Shards < 2 && !passed(s.budget.end) && !s.spinning && !s.broken
+	var stale []string
+	if whole {
+		stale = a.unseen(s.selectsEntry)
+	}
 	switch {
 	case s.broken && len(s.Findings) == 0 && len(all) > 0:
 		s.err = fmt.Errorf("nothing was tried, because the scenario fails without faults, so this cannot be accepted: %s", all[0].Text)
+	case s.spinning && len(s.Findings) == 0 && a.path != "":
+		s.err = fmt.Errorf("a run that never ends stops the search, so it cannot be accepted: %s", s.spun)
+	case a.misplaced && len(all) > 0:
+		s.notice("%s=1 has no effect on this test: set Explorer.Accepted to the path of a file", AcceptVariable)
 	case a.updating:
-		s.err = a.write(all, whole)
+		if whole {
+			s.err = a.claim(s.t.Name())
+		}
+		if s.err == nil {
+			s.err = a.write(all, stale)
+		}
 		s.notice("wrote %s; accepted findings: %d", a.path, len(all))
 	case a.path == "" && len(s.Advisories) > 0:
 		s.notice("findings of newer checks fail the test only if Explorer.Accepted names a file of accepted findings")
@@ -215,8 +192,13 @@ func (s *search) conclude() {
 	if accepted > 0 {
 		s.Summary += fmt.Sprintf("\nfindings that %s accepts: %d", a.path, accepted)
 	}
-	if unseen := a.unseen(); whole && len(unseen) > 0 {
-		s.notice("these entries of %s did not occur, and %s=1 removes them:\n  %s", a.path, AcceptVariable, strings.Join(unseen, "\n  "))
+	if len(stale) > 0 {
+		scope := ""
+		if s.Incomplete { // their bugs may only be out of reach
+			scope = " in this incomplete search"
+		}
+		const text = "these entries of %s did not occur%s, and %s=1 removes them:\n  %s"
+		s.notice(text, a.path, scope, AcceptVariable, strings.Join(stale, "\n  "))
 	}
 }
 

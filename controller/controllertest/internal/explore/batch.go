@@ -77,8 +77,8 @@ func (s *inputSearch) batchScript(b batch) *script {
 	return out.delete()
 }
 
-// tryBatch screens a batch, and returns the experiments that must take its place if there is a difference. Edits that are not suspected
-// get one more run together, if retry is true.
+// tryBatch screens a batch, and returns experiments for the edits that it could not decide. If there is a difference, edits that are not
+// suspected get one more run together, if retry is true.
 func (s *inputSearch) tryBatch(b batch, retry bool) (split []experiment) {
 	s.t.Helper()
 	from := s.origin(b[0])
@@ -88,6 +88,9 @@ func (s *inputSearch) tryBatch(b batch, retry bool) (split []experiment) {
 		var clean bool
 		if suspects, clean = s.screen(b, r, from); clean {
 			s.recheck(r)
+			if masked := s.masked(b, r); len(masked) > 0 {
+				return []experiment{s.editing(masked, retry)}
+			}
 			return nil
 		}
 	}
@@ -138,11 +141,11 @@ func (s *inputSearch) screen(b batch, r *Run, from stage) (suspects batch, clean
 	if len(suspects) == 1 && suspects[0] == b[n-1] { // what is never undone shows only when all is
 		suspects = append(slices.DeleteFunc(idle, func(e *edit) bool { return e == b[n-1] }), b[n-1])
 	}
-	if len(suspects) > 0 || len(r.swallowed()) > 0 && !r.script.guessed {
+	if len(suspects) > 0 {
 		return suspects, false
 	}
-	for _, problems := range byCheck(r.defects()) {
-		if !s.hasEntries(evidence{run: r, problems: problems}) {
+	for _, problems := range byCheck(slices.Concat(r.defects(), r.swallowed())) {
+		if !s.absorb(evidence{run: r, problems: problems}) {
 			return nil, false
 		}
 	}
@@ -151,6 +154,17 @@ func (s *inputSearch) screen(b batch, r *Run, from stage) (suspects batch, clean
 		s.effects[e.field] = s.effects[e.field] || !slices.Contains(idle, e)
 	}
 	return nil, true
+}
+
+// masked returns the edits of a clean run whose fields the sample sets and have had no effect, if a later edit had one. That one was in
+// force meanwhile, and may have switched them off.
+func (s *inputSearch) masked(b batch, r *Run) batch {
+	for i := range slices.Backward(b) {
+		if r.stage(i + 1).differsFrom(r.stage(i)) {
+			return slices.DeleteFunc(slices.Clone(b[:i]), func(e *edit) bool { return !e.isOwn() || s.effects[e.field] })
+		}
+	}
+	return nil
 }
 
 // editing returns the experiment for one or more edits.

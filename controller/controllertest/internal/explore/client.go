@@ -45,17 +45,18 @@ func (p *Process) wroteBackground(obj kind.Instance) {
 			r.renewed(p)
 		} else if event := eventOf(obj); event.Type == corev1.EventTypeWarning {
 			s.warnings = append(s.warnings, event.Message)
+			s.warned = s.warned || troubleWords.MatchString(event.Reason+" "+event.Message)
 		}
 	})
 }
 
-// eventOf returns the type, message and subject of an Event of either API group. They are empty for other objects.
+// eventOf returns the type, reason, message and subject of an Event of either API group. They are empty for other objects.
 func eventOf(obj kind.Instance) *corev1.Event {
 	switch e := obj.(type) {
 	case *corev1.Event:
 		return e
 	case *eventsv1.Event:
-		return &corev1.Event{Type: e.Type, Message: e.Note, InvolvedObject: e.Regarding}
+		return &corev1.Event{Type: e.Type, Reason: e.Reason, Message: e.Note, InvolvedObject: e.Regarding}
 	}
 	return &corev1.Event{}
 }

@@ -30,6 +30,11 @@ func (s *inputSearch) tryEdit(e *edit) {
 	if !s.judgeCreation(e, r) {
 		return
 	}
+	if r.finished() && r.isGuessed() {
+		if problems := r.swallowed(); len(problems) > 0 && !s.hasOccurred(evidence{run: r, problems: problems}.entries(false)) {
+			s.excuse(e.field, "a generated value may be invalid (see Operator.Values): "+results(problems)[0])
+		}
+	}
 	if e.dependsOnHistory() {
 		s.refusals[e.field] = "by its name or description, a change need not be applied"
 		return

@@ -17,7 +17,7 @@ type faultSearch struct {
 	pairs    []pair   // the most promising so far
 	possible int      // pairs
 	judged   []string // the classes of the single faults that were conclusive
-	failed   bool     // a run with faults has had problems
+	failed   bool     // a run with faults has had problems, so pairs are not needed
 }
 
 type pair struct {
@@ -143,7 +143,8 @@ func (s *faultSearch) judge(r *Run) bool {
 		}
 		return true
 	}
-	s.failed = s.failed || !slices.ContainsFunc(r.plan.faults, fault.races)
+	// An accepted finding must not keep pairs from being tried. What the file contains must not matter either: see accepted.
+	s.failed = s.failed || s.accepted.path == "" && !slices.ContainsFunc(r.plan.faults, fault.races)
 	for i := 0; len(r.plan.faults) > 1 && i < len(r.plan.faults) && s.cfg.Replay == ""; i++ {
 		if fewer := s.try(slices.Delete(slices.Clone(r.plan.faults), i, i+1)...); len(fewer.problems) > 0 {
 			r, i = fewer, -1

@@ -15,14 +15,15 @@ type Finding struct {
 	Faults            []string
 	Replay            string
 	Replayed, Replays int
-	Similar           int      // other faults with the same problem
-	Inputs            []string // other inputs with the same problem
-	Related           []string // the headlines of other problems that probably have the same cause
-	Text              string   // its first line is the headline
+	Similar           int        // other faults with the same problem
+	Inputs            []string   // other inputs with the same problem
+	Related           []*Finding // other problems that probably have the same cause
+	Text              string     // its first line is the headline
 
 	standing standing
 	damage   int
 	request  string    // at which its only fault happens, if any
+	trigger  string    // the edited field or other input that it depends on, if any
 	shown    []problem // of its own run
 	problems []problem // of all its cases
 	entries  []string  // that accept all its cases
@@ -82,9 +83,19 @@ func (s *search) hasOccurred(entries []string) bool {
 	return !slices.ContainsFunc(entries, func(entry string) bool { return !s.occurred[entry] })
 }
 
-// hasEntries reports whether the evidence would add nothing to the file of accepted findings.
-func (s *search) hasEntries(e evidence) bool {
-	return s.hasOccurred(e.entries(false)) || s.hasOccurred(e.entries(true))
+// absorb adds the problems of a batch to the finding that has their entries, so that its calls of Ignore cover them. It reports false if
+// they are new, or if it takes a run of each edit to tell.
+func (s *search) absorb(e evidence) bool {
+	entries := e.entries(false)
+	if !s.hasOccurred(entries) && !e.dependsOnField() {
+		entries = e.entries(true)
+	}
+	if !s.hasOccurred(entries) {
+		return false
+	}
+	i := slices.IndexFunc(s.Findings, func(f *Finding) bool { return slices.Contains(f.entries, entries[0]) })
+	s.add(s.Findings[i], e, nil)
+	return true
 }
 
 // report adds a finding, unless it is known, and measures how often a repetition reproduces it.
@@ -95,7 +106,7 @@ func (s *search) report(e evidence) {
 	}
 	f := &Finding{
 		Check: e.problems[0].check, Replay: e.run.plan.String(), Text: e.explain(),
-		standing: s.standingOf(e), damage: e.problems[0].damage(), shown: e.problems,
+		standing: s.standingOf(e), damage: e.problems[0].damage(), trigger: e.trigger(), shown: e.problems,
 	}
 	title, _, _ := strings.Cut(f.Text, "\n")
 	result, _, _ := strings.Cut(e.run.script.abbreviate(results(e.problems)[0]), "\n")

@@ -31,7 +31,7 @@ type experiment struct {
 	class string
 	id    string // for a replay
 	edits batch
-	try   func() (instead []experiment) // it returns those that take its place, if it could not decide
+	try   func() (instead []experiment) // it returns those for the inputs that it could not decide
 }
 
 // size is the number of inputs that it covers.
@@ -243,10 +243,13 @@ func (s *inputSearch) explore(enough func() bool) {
 		if passed(s.budget.end) {
 			return
 		}
-		if s.experiments = append(instead, s.experiments[1:]...); len(instead) == 0 {
-			s.Inputs += e.size()
-			s.tried[e.class] += e.size()
+		done := e.size()
+		for _, other := range instead {
+			done -= other.size()
 		}
+		s.experiments = append(instead, s.experiments[1:]...)
+		s.Inputs += done
+		s.tried[e.class] += done
 		s.progress("inputs", s.Inputs, s.planned)
 	}
 }

@@ -43,18 +43,40 @@ func merged(findings []*Finding) []*Finding {
 			out = append(out, f)
 			continue
 		}
-		title, _, _ := strings.Cut(f.Text, "\n")
-		out[i].Related = append(out[i].Related, title)
+		out[i].Related = append(out[i].Related, f)
+		for _, input := range f.Inputs {
+			if !slices.Contains(out[i].Inputs, input) {
+				out[i].Inputs = append(out[i].Inputs, input)
+			}
+		}
 		out[i].Similar += f.Similar
 		out[i].add(f.problems, f.entries)
 	}
 	return out
 }
 
-// follows reports whether two findings with faults have one cause: the other one has this problem among its consequences, or the same
-// request has been disturbed.
+// trigger returns what the problem of an experiment depends on: the change or removal of a field, or another unusual input. It is empty
+// for a problem that any input may show.
+func (e evidence) trigger() string {
+	id, _, _ := strings.Cut(e.run.plan.experiment, "#")
+	switch {
+	case id == "" || !e.dependsOnField():
+		return ""
+	case strings.HasPrefix(id, classEdit+" "):
+		return fmt.Sprint(id, " ", e.topic == topicRemoval)
+	}
+	return e.input
+}
+
+// follows reports whether two findings have one cause. Those of experiments do if they have the same trigger or experiment. Those with
+// faults do if the other one has this problem among its consequences, or the same request has been disturbed.
 func (f *Finding) follows(other *Finding) bool {
-	if f.standing != other.standing || len(f.Faults) == 0 || len(other.Faults) == 0 {
+	switch {
+	case f.standing != other.standing:
+		return false
+	case f.trigger != "" && other.trigger != "":
+		return f.trigger == other.trigger || f.Replay == other.Replay
+	case len(f.Faults) == 0 || len(other.Faults) == 0:
 		return false
 	}
 	return f.request != "" && f.request == other.request && f.Check == other.Check ||

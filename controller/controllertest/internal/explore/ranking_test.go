@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,7 +28,18 @@ func TestMergedRanksAndFolds(t *testing.T) {
 		titles = append(titles, f.Text)
 	}
 	require.Equal(t, []string{"deleted\n", "missing\n", "other status\n", "no-op\n"}, titles)
-	require.Equal(t, []string{"consequence"}, got[1].Related)
+	require.Len(t, got[1].Related, 1)
+	require.Equal(t, "consequence\n", got[1].Related[0].Text)
+}
+
+// TestSpinningCannotBeAccepted needs no run, because it takes minutes to tell that one spins.
+func TestSpinningCannotBeAccepted(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "accepted.txt")
+	s := &search{accepted: &accepted{path: path, updating: true, entries: map[string]bool{}}, spinning: true}
+	s.Findings = []*Finding{{standing: excused, shown: []problem{{check: checkWrites}}, entries: []string{"writes after error"}}}
+	s.conclude()
+	require.ErrorContains(t, s.err, "cannot be accepted")
+	require.NoFileExists(t, path)
 }
 
 func TestResultsShowAListOnce(t *testing.T) {

@@ -25,10 +25,10 @@ type rejection struct {
 	at      time.Time
 }
 
-// noteRejected records the error of a request. A conflict is how concurrent writers take turns. The caller holds mu.
+// noteRejected records the error of a request. The caller holds mu.
 func (r *Run) noteRejected(q *request, name string, req *client.Request, err error) {
 	isWrite := slices.Contains([]client.Verb{client.Create, client.Update, client.Patch, client.Delete}, req.Verb)
-	if !isWrite || req.DryRun || apierrors.IsConflict(err) || apierrors.ReasonForError(err) == "" {
+	if !isWrite || req.DryRun || apierrors.ReasonForError(err) == "" {
 		return
 	}
 	s, _ := r.now()
@@ -38,14 +38,17 @@ func (r *Run) noteRejected(q *request, name string, req *client.Request, err err
 	})
 }
 
+func (w rejection) isInvalid() bool {
+	return apierrors.IsInvalid(w.err) || apierrors.IsBadRequest(w.err)
+}
+
 // swallowed finds the writes of a finished fault-free run that were rejected as invalid, and that the controller has neither made
 // up for nor reported. A reconcile that keeps failing is left to the check errors.
 func (r *Run) swallowed() []problem {
 	var out []problem
 	for i, s := range r.steps {
 		for _, w := range s.rejections {
-			invalid := apierrors.IsInvalid(w.err) || apierrors.IsBadRequest(w.err)
-			if invalid && len(s.rest.failing) == 0 && !r.madeUpFor(s, w) && !(stage{r, i}).reportsError() {
+			if w.isInvalid() && len(s.rest.failing) == 0 && !r.madeUpFor(s, w) && !(stage{r, i}).reports(w) {
 				const text = "%s is rejected, and no condition or event says so: %v"
 				out = append(out, found(checkRejected, r.nameOf(w.id), text, w.request.verb, w.err))
 			}
@@ -65,30 +68,56 @@ func (r *Run) madeUpFor(s *step, w rejection) bool {
 	return !w.creates && !slices.ContainsFunc(s.rest.objects, func(o *object) bool { return o.id == w.id && !o.terminating() })
 }
 
-// reportsError reports whether a Warning event of the step, or the status of an object of the test, says that something has failed.
-func (s stage) reportsError() bool {
-	texts := slices.Clone(s.run.steps[s.step].warnings)
-	for key, message := range s.complaints(false) {
-		texts = append(texts, key+" "+message)
+// reports reports whether a Warning event, or the status of an object of the test, says that something has failed. An event of an earlier
+// step with the same rejection counts, because recorders hold back repetitions.
+func (s stage) reports(w rejection) bool {
+	for _, step := range s.run.steps[:s.step+1] {
+		if step.warned && slices.ContainsFunc(step.rejections, func(other rejection) bool { return other.name == w.name }) {
+			return true
+		}
 	}
-	return slices.ContainsFunc(texts, troubleWords.MatchString)
+	for key, message := range s.complaints(false) {
+		if troubleWords.MatchString(key + " " + message) {
+			return true
+		}
+	}
+	return false
 }
 
-// repeatedRejections finds the writes that have failed during a step, and again at rest.
+// mayBeHabit reports whether a rejection is a finding if it is repeated at rest. For an invalid write that is so only if swallowed takes it
+// to be made up for, as it does if a valid write of the same object follows in each reconcile.
+func (s stage) mayBeHabit(w rejection) bool {
+	if !w.isInvalid() {
+		return true
+	}
+	step := s.run.steps[s.step]
+	unsettled := slices.ContainsFunc(step.rejections, func(other rejection) bool {
+		return other.name == w.name && !s.run.madeUpFor(step, other)
+	})
+	return !unsettled && !s.run.isGuessed() && !s.reports(w)
+}
+
+// isGuessed reports whether the input has a value that may be invalid.
+func (r *Run) isGuessed() bool { return r.script != nil && r.script.guessed }
+
+// repeatedRejections finds the writes that have failed at rest, and not for the first time in their step.
 func (r *Run) repeatedRejections() []problem {
 	var out []problem
 	for i, s := range r.steps {
-		seen := map[string]bool{}
+		if i == 0 || s.rest == nil || len(s.rest.failing) > 0 { // a start may clean up; errors that are returned have their own check
+			continue
+		}
+		seen, written := map[string]bool{}, map[id]bool{}
+		for _, w := range s.writesAtRest() {
+			written[w.id] = true
+		}
 		for _, w := range s.rejections {
-			switch {
-			case i == 0 || s.rest == nil || len(s.rest.failing) > 0: // a start may clean up; errors that are returned have their own check
-			case apierrors.IsInvalid(w.err) || apierrors.IsBadRequest(w.err): // see swallowed
-			case !w.at.After(s.rested):
-				seen[w.name] = true
-			case seen[w.name]:
+			raced := apierrors.IsConflict(w.err) && written[w.id] // that is how concurrent writers take turns
+			if seen[w.name] && w.at.After(s.rested) && !raced && (stage{r, i}).mayBeHabit(w) {
 				text := fmt.Sprintf("%s fails at every reconcile, also at rest after step %d: %v", w.request.verb, i, w.err)
 				out = append(out, problem{checkRejected, r.nameOf(w.id), checkRejected, text})
 			}
+			seen[w.name] = true
 		}
 	}
 	return r.reportable(out)
@@ -103,14 +132,17 @@ func (s *search) reportRepeated(r *Run) {
 // the run with a restart after each step.
 func (s *search) checkRejections(r *Run) {
 	s.t.Helper()
-	if r.script == nil || !r.script.guessed { // a value that was guessed may be invalid
+	if !r.isGuessed() {
 		s.report(evidence{run: r, problems: r.swallowed(), input: r.clause(), check: (*Run).swallowed})
 	}
 	suspicious := false
-	for _, step := range r.steps[1:] {
+	for i, step := range r.steps {
 		for _, w := range step.rejections {
+			if i == 0 || apierrors.IsConflict(w.err) && r.madeUpFor(step, w) || r.ignored(r.nameOf(w.id), checkRejected) {
+				continue
+			}
 			key := fmt.Sprint(w.request.verb, " ", w.kind, " ", apierrors.ReasonForError(w.err))
-			if s.rechecks[key] == 0 && !apierrors.IsInvalid(w.err) && !r.ignored(r.nameOf(w.id), checkRejected) {
+			if s.rechecks[key] == 0 && (stage{r, i}).mayBeHabit(w) {
 				s.rechecks[key]++
 				suspicious = true
 			}

@@ -74,6 +74,7 @@ type search struct {
 	kinds    map[string]bool               // the names of those, and of the external state
 	ungated  bool
 	spinning bool                // a run was left behind that may be using a CPU forever
+	spun     plan                // of that run
 	err      error               // the scenario is not valid
 	found    map[string]*Finding // by signature
 	occurred map[string]bool     // the entries of all findings
@@ -252,7 +253,7 @@ func (s *search) stalledRun(t trial, stalled *stall) *Run {
 	default:
 		const text = "virtual time has stopped, because this goroutine neither finishes nor waits on a channel or timer:\n"
 		r.problems = []problem{{check: checkWrites, text: text + stalled.stack}}
-		s.spinning = true
+		s.spinning, s.spun = true, t.plan
 	}
 	return r
 }

@@ -33,6 +33,7 @@ type step struct {
 	noOps      []noOp
 	rejections []rejection
 	warnings   []string        // the messages of the process's Warning events
+	warned     bool            // one of those reports an error
 	events     map[string]bool // kinds of which the process got watch events
 	rest       *snapshot       // nil if the next step began before
 	revision   int64           // at rest

@@ -23,6 +23,9 @@ func (s *search) summarize(faults *faultSearch, inputs *inputSearch) {
 		}
 		s.notice("the search is incomplete, with %s; %s, or split it with Explorer.Shards", tried, s.budget.advice())
 	}
+	if inputs != nil && !inputs.derived {
+		s.notice("no input was varied, because the run that validates variations of the samples did not complete")
+	}
 	if inputs != nil && inputs.ref.base.isIdle() {
 		s.notice("the controller has written nothing but the samples%s", inputs.ref.base.missingSamples())
 	}
