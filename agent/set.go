@@ -40,7 +40,8 @@ type SetSpec[Spec any] struct {
 	// PerAgent keeps one unit on each agent that the template's Needs match. It cannot be changed.
 	PerAgent bool `json:"perAgent,omitempty"`
 
-	// Ordered gives the units the names NAME-0, NAME-1 and so on, and creates and replaces one at a time. It cannot be changed.
+	// Ordered gives the units the names NAME-0, NAME-1 and so on, and creates and replaces one at a time. It cannot be changed,
+	// and excludes PerAgent, MaxSurge and MaxUnavailable. See docs/ordered-sets.md.
 	Ordered bool `json:"ordered,omitempty"`
 
 	// Template describes the units. Changing it starts a rollout.
@@ -92,6 +93,9 @@ type SetStatus[Spec any] struct {
 	BusyReplicas      int32 `json:"busyReplicas"`
 	OfflineReplicas   int32 `json:"offlineReplicas"` // those that wait for a lost agent
 
+	// InitializedReplicas is how many members of an ordered set have passed their first start. The set creates these again at once.
+	InitializedReplicas int32 `json:"initializedReplicas,omitempty"`
+
 	// Conditions are Available, Progressing, Updated and ReplicaFailure, and for kstatus Ready, Reconciling and Stalled.
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
@@ -118,6 +122,9 @@ type Revision[Spec any] struct {
 type Progress struct {
 	// AvailableReplicas is the most updated units that have been available or suspended at once.
 	AvailableReplicas int32 `json:"availableReplicas"`
+
+	// UnavailableReplicas is the fewest members of an ordered set that have been unavailable at once.
+	UnavailableReplicas int32 `json:"unavailableReplicas,omitempty"`
 
 	// Time is when the progress deadline began. It is nil while the rollout is paused or has nothing to do.
 	Time *metav1.Time `json:"time,omitempty"`

@@ -3,8 +3,6 @@ package statefulset
 import (
 	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
 // maxMissing is how many missing pods one plan covers at least. The rest wait for a later plan, so that memory does not grow with spec.replicas.
@@ -53,14 +52,7 @@ type planner struct {
 }
 
 // ordinalOf is the number at the end of a pod's name, or -1.
-func ordinalOf(set *appsv1.StatefulSet, p *corev1.Pod) int {
-	text, ok := strings.CutPrefix(p.Name, set.Name+"-")
-	n, err := strconv.Atoi(text)
-	if !ok || err != nil || strconv.Itoa(n) != text {
-		return -1
-	}
-	return n
-}
+func ordinalOf(set *appsv1.StatefulSet, p *corev1.Pod) int { return rollout.Ordinal(set.Name, p.Name) }
 
 // ordinalRange returns the first ordinal of a set and the number of its replicas.
 func ordinalRange(set *appsv1.StatefulSet) (start, replicas int) {

@@ -16,7 +16,7 @@ import (
 // Disruptions returns how many available units a set's budget lets go, according to its status. limited is false if it has no budget.
 func Disruptions(obj kind.Instance) (allowed int32, limited bool) {
 	budget := *fieldOf[*intstr.IntOrString](obj, "Spec", "MinAvailable")
-	minimum := minAvailable(budget, desiredOf(obj), *fieldOf[bool](obj, "Spec", "PerAgent"))
+	minimum := keptAvailable(obj, minAvailable(budget, desiredOf(obj), *fieldOf[bool](obj, "Spec", "PerAgent")))
 	return max(0, countOf(obj, "AvailableReplicas")-minimum), minimum > 0
 }
 
@@ -55,6 +55,9 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 	}
 	if minimum := minAvailable(set.Spec.MinAvailable, desiredOf(obj), set.Spec.PerAgent); counts && available <= int(minimum) {
 		return fmt.Errorf("%s %s has %d available units, and its minAvailable is %d", s.cfg.Kind.Name, key.Name, available, minimum)
+	}
+	if counts && available <= int(keptAvailable(obj, 0)) {
+		return fmt.Errorf("%s %s is ordered, and another of its members is unavailable", s.cfg.Kind.Name, key.Name)
 	}
 	return stop()
 }

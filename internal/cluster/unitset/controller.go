@@ -59,6 +59,10 @@ type reconciler struct {
 	// wasBusy has the UIDs of the units that were seen busy. Every member keeps it. If all restart in a unit's first minute, and the
 	// unit succeeds in that minute and is no longer busy, it gets one back-off that it does not deserve.
 	wasBusy sync.Map
+
+	// retired has, by controller.Key, the ended units of an ordered set, which must go before their successors can count their failures.
+	// A restart at that moment only resets a back-off.
+	retired sync.Map
 }
 
 // AddController registers the controller of the sets.
@@ -78,6 +82,7 @@ func (s *Sets) AddController(m *controller.Manager, pool Pool) (err error) {
 		return err
 	}
 	r.agents.OnChange(r.agentChanged)
+	r.units.OnChange(r.nameChanged)
 	for _, o := range pool.Occupants {
 		err = errors.Join(err, r.watchOccupants(o))
 	}
@@ -89,6 +94,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	obj, exists := r.sets.Get(key.Namespace, key.Name)
 	if !exists || obj.GetDeletionTimestamp() != nil {
 		r.paces.Delete(key)
+		r.retired.Delete(key)
 		return controller.Result{}, nil
 	}
 	cached := r.owned.By(obj)
@@ -125,6 +131,7 @@ func (r *reconciler) plan(obj kind.Instance, units []kind.Instance) (*plan, erro
 func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (controller.Result, error) {
 	key := controller.KeyOf(obj)
 	r.setPace(key, p.pace())
+	r.rememberRetired(key, p)
 	for _, m := range p.expire {
 		r.pool.Expire(m.unit)
 	}

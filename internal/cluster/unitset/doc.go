@@ -1,8 +1,8 @@
 // Package unitset is the control plane's side of agent.Set: the strategy of a set kind, its controller and its disruption budget.
 //
 // A set owns its units directly. A label names each unit's template, and the set's status holds the templates.
-// Deciding is pure: a plan depends only on a snapshot. decide does what all sets share, and calls the set's policy, planReplicas or
-// planPerAgent, to choose the units to create and to stop. triggers.go and pace.go decide when to plan. successor.go postpones a
+// Deciding is pure: a plan depends only on a snapshot. decide does what all sets share, and calls the set's policy, such as
+// planReplicas, to choose the units to create and to stop. triggers.go and pace.go decide when to plan. successor.go postpones a
 // stop until the unit's successor is prepared.
 //
 // Two things keep a decision from being outdated when it is carried out. A unit is deleted only in the version that was read, so one that

@@ -36,12 +36,19 @@ type plan struct {
 	minimum   int32     // available units for the condition Available
 	target    int32     // updated units for a complete rollout
 	scope     []*member // the units that a complete rollout must have updated
+
+	// These too, if they apply to it.
+	awaited     string // what the next step waits for
+	obstacle    string // why a unit cannot be created
+	awaitsAgent bool   // the rollout cannot proceed until an offline agent returns
+	shrinking   bool   // units beyond the set's size have yet to go
 }
 
 // creation is a unit to create.
 type creation struct {
 	revision *revision
 	agent    string // with PerAgent
+	index    int    // with Ordered
 	replaces agentapi.Predecessor
 	failures int
 }
@@ -62,10 +69,14 @@ func decide(s *snapshot) *plan {
 	p.pairSuccessors()
 	p.count()
 	p.spare = p.budgeted() - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas, s.set.Spec.PerAgent)
-	p.collectEnded()
-	if s.set.Spec.PerAgent {
+	switch {
+	case s.set.Spec.Ordered:
+		p.planOrdered()
+	case s.set.Spec.PerAgent:
+		p.collectEnded()
 		p.planPerAgent()
-	} else {
+	default:
+		p.collectEnded()
 		p.planReplicas()
 	}
 	p.report()

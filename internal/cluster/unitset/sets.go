@@ -119,7 +119,7 @@ func fieldOf[T any](obj kind.Instance, part, name string) *T {
 func decode(obj kind.Instance) (*set, error) {
 	out := &set{}
 	out.Namespace, out.Name, out.Generation = obj.GetNamespace(), obj.GetName(), obj.GetGeneration()
-	out.Annotations = obj.GetAnnotations()
+	out.UID, out.Annotations = obj.GetUID(), obj.GetAnnotations()
 	parts := reflect.ValueOf(obj).Elem()
 	specErr := convert(parts.FieldByName("Spec").Addr().Interface(), &out.Spec)
 	statusErr := convert(parts.FieldByName("Status").Addr().Interface(), &out.Status)
@@ -160,6 +160,9 @@ func (s *Sets) newUnit(owner *set, c creation) (kind.Instance, error) {
 		annotations[agentapi.FailuresAnnotation] = strconv.Itoa(c.failures)
 	}
 	unit.SetAnnotations(annotations)
+	if owner.Spec.Ordered {
+		nameMember(unit, owner, c.index)
+	}
 	if err := json.Unmarshal(t.Spec, reflect.ValueOf(unit).Elem().FieldByName("Spec").Addr().Interface()); err != nil {
 		return nil, err
 	}
@@ -175,7 +178,9 @@ func (s *Sets) sampleUnit(owner *set) (kind.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	unit.SetName(unit.GetGenerateName() + "xxxxx")
+	if unit.GetName() == "" {
+		unit.SetName(unit.GetGenerateName() + "xxxxx")
+	}
 	if s.cfg.Units.Prepare != nil {
 		s.cfg.Units.Prepare(unit, nil)
 	}

@@ -21,6 +21,10 @@ type snapshot struct {
 
 	mixedVersions bool // a member of the control plane would start a successor beside its predecessor
 
+	// Only with Ordered.
+	taken   map[int]string // why a member's name is not free, by index
+	retired []*member      // see reconciler.retired
+
 	now     time.Time
 	started time.Time // of the controller; no progress deadline includes an outage before it
 }
@@ -142,6 +146,9 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		snap.members[i] = m
 	}
 	r.observeSites(snap)
+	if set.Spec.Ordered {
+		r.observeMembers(obj, snap)
+	}
 	if set.Spec.PerAgent {
 		snap.machines, err = r.machines(set)
 	}

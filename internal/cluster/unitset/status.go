@@ -147,8 +147,8 @@ func (p *plan) tally() (t tally) {
 		}
 	}
 	settled := t.idle == 0 && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
-	done := settled && t.busy+t.lastIdle == 0 && t.available+t.resting >= p.target && !p.unmatched()
-	t.unreachable = done && p.untried && (p.set.Spec.PerAgent || p.status.DesiredReplicas > 0)
+	done := settled && t.busy+t.lastIdle == 0 && t.available+t.resting >= p.target && !p.unmatched() && !p.shrinking
+	t.unreachable = done && p.untried && (p.set.Spec.PerAgent || p.status.DesiredReplicas > 0) || p.awaitsAgent
 	t.complete = done && !t.unreachable
 	var unplaced int32
 	if t.busy+t.available+t.resting >= p.target { // the set has its size, and its busy units may hold the capacity that its surge waits for
@@ -230,6 +230,9 @@ func (p *plan) describe(t *tally) string {
 	if p.spare <= 0 && p.set.Spec.MinAvailable != nil && t.idle > 0 {
 		text += "; minAvailable is " + p.set.Spec.MinAvailable.String()
 	}
+	if p.awaited != "" {
+		text += "; " + p.awaited
+	}
 	if len(failed) > 0 {
 		text += "; " + failed[0].describeFailure()
 	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
@@ -246,7 +249,11 @@ func (p *plan) setCondition(name string, value metav1.ConditionStatus, reason, m
 
 // conclude completes the status with the result of the plan's writes.
 func (p *plan) conclude(err error) {
-	p.noteFailure(err)
+	if err == nil && p.obstacle != "" {
+		p.setCondition(agentapi.ReplicaFailure, metav1.ConditionTrue, "NameTaken", p.obstacle)
+	} else {
+		p.noteFailure(err)
+	}
 	p.summarize()
 }
 
@@ -259,7 +266,8 @@ func (p *plan) noteFailure(err error) {
 	// A message with the generated name of a unit would change the status, and so cause the next attempt at once.
 	message := err.Error()
 	c := meta.FindStatusCondition(p.status.Conditions, agentapi.ReplicaFailure)
-	if c != nil && c.ObservedGeneration == p.set.Generation && namesCountQuota(c.Message) == namesCountQuota(message) { // see collectEnded
+	repeated := c != nil && c.Reason == "FailedWrite" && c.ObservedGeneration == p.set.Generation
+	if repeated && namesCountQuota(c.Message) == namesCountQuota(message) { // see collectEnded
 		message = c.Message
 	}
 	p.setCondition(agentapi.ReplicaFailure, metav1.ConditionTrue, "FailedWrite", message)

@@ -99,7 +99,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 	if err != nil {
 		return field.ErrorList{field.InternalError(path, err)}
 	}
-	errs := validateNumbers(now, path)
+	errs := append(validateNumbers(now, path), s.validateOrdered(now, path)...)
 	if n := now.Spec.Replicas; n != nil && *n > maxReplicas && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
 		errs = append(errs, field.Invalid(path.Child("replicas"), *n, fmt.Sprintf("must be at most %d", maxReplicas)))
 	}
@@ -109,6 +109,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 	if old != nil {
 		before, err := decode(old)
 		errs = append(errs, apivalidation.ValidateImmutableField(now.Spec.PerAgent, before.Spec.PerAgent, path.Child("perAgent"))...)
+		errs = append(errs, apivalidation.ValidateImmutableField(now.Spec.Ordered, before.Spec.Ordered, path.Child("ordered"))...)
 		if err == nil && sameTemplate(&before.Spec.Template, &now.Spec.Template) { // a set stays editable after its rules have changed
 			return errs
 		}
@@ -181,8 +182,11 @@ func (s *Sets) validateTemplate(set *set, path *field.Path) field.ErrorList {
 	metadata, metadataPath := &set.Spec.Template.Metadata, path.Child("metadata")
 	errs := metavalidation.ValidateLabels(metadata.Labels, metadataPath.Child("labels"))
 	errs = append(errs, apivalidation.ValidateAnnotations(metadata.Annotations, metadataPath.Child("annotations"))...)
-	own := []string{agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation, agentapi.ReplacesAnnotation}
-	for _, key := range append(own, agentapi.ClaimLabel) {
+	own := []string{
+		agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation, agentapi.ReplacesAnnotation,
+		agentapi.MemberAnnotation, agentapi.ClaimLabel,
+	}
+	for _, key := range own {
 		_, isLabel := metadata.Labels[key]
 		if _, isAnnotation := metadata.Annotations[key]; isLabel || isAnnotation {
 			errs = append(errs, field.Forbidden(metadataPath, "the set itself sets "+key))

@@ -1,0 +1,101 @@
+package unitset
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// What an ordered set needs apart from its plan: the names of its members, its validation, and the inputs of its snapshot.
+
+func memberName(set *set, index int) string { return set.Name + "-" + strconv.Itoa(index) }
+
+// nameMember makes a new unit the member of an ordered set. It must have labels and annotations.
+func nameMember(unit kind.Instance, owner *set, index int) {
+	unit.SetGenerateName("")
+	unit.SetName(memberName(owner, index))
+	unit.GetLabels()[agent.IndexLabel] = strconv.Itoa(index)
+	unit.GetAnnotations()[agentapi.MemberAnnotation] = string(owner.UID)
+}
+
+func isOrdered(obj kind.Instance) bool { return *fieldOf[bool](obj, "Spec", "Ordered") }
+
+// keptAvailable returns how many available units preemption must leave to a set. An ordered one loses only one member at a time.
+func keptAvailable(obj kind.Instance, budget int32) int32 {
+	if isOrdered(obj) {
+		return max(budget, desiredOf(obj)-1)
+	}
+	return budget
+}
+
+func (s *Sets) validateOrdered(set *set, path *field.Path) (errs field.ErrorList) {
+	spec := &set.Spec
+	forbid := func(present bool, path *field.Path, why string) {
+		if spec.Ordered && present {
+			errs = append(errs, field.Forbidden(path, why))
+		}
+	}
+	forbid(spec.PerAgent, path.Child("perAgent"), "an ordered set has a number of replicas: set only one of ordered and perAgent")
+	forbid(spec.MaxSurge != nil, path.Child("maxSurge"), "an ordered set stops a member before it creates it again: omit this field")
+	forbid(spec.MaxUnavailable != nil, path.Child("maxUnavailable"), "an ordered set replaces one member at a time: omit this field")
+	_, hasIndex := spec.Template.Metadata.Labels[agent.IndexLabel]
+	forbid(hasIndex, path.Child("template", "metadata"), "the set itself sets "+agent.IndexLabel)
+	if spec.Ordered {
+		needs, _ := s.templateNeeds(set) // validateTemplate reports the error
+		forbid(needs.Gang != "", path.Child("template", "spec"), "a gang starts all at once, and an ordered set one member at a time")
+	}
+	return errs
+}
+
+// observeMembers completes the snapshot of an ordered set.
+func (r *reconciler) observeMembers(obj kind.Instance, snap *snapshot) {
+	snap.taken = map[int]string{}
+	for index := range min(int(desiredOf(obj)), int(snap.set.Status.InitializedReplicas)+len(snap.members)+1) {
+		unit, exists := r.units.Get(snap.set.Namespace, memberName(snap.set, index))
+		switch {
+		case !exists || controller.OwnedBy(unit, obj):
+		case unit.GetDeletionTimestamp() != nil:
+			snap.taken[index] = fmt.Sprintf("the name %s is taken by a %s that is still being deleted", unit.GetName(), r.cfg.Units.Name)
+		default:
+			snap.taken[index] = fmt.Sprintf("the name %s is taken by a %s that is not the set's: delete that", unit.GetName(), r.cfg.Units.Name)
+		}
+	}
+	if stored, ok := r.retired.Load(controller.KeyOf(obj)); ok {
+		snap.retired = filter(stored.([]*member), func(m *member) bool { return controller.OwnedBy(m.unit, obj) })
+	}
+}
+
+// rememberRetired keeps the ended units of an ordered set until their members have units again.
+func (r *reconciler) rememberRetired(key controller.Key, p *plan) {
+	if !p.set.Spec.Ordered {
+		return
+	}
+	retired := slices.Concat(p.ended, filter(p.retired, func(old *member) bool {
+		replaced := slices.ContainsFunc(p.members, func(m *member) bool { return m.name() == old.name() && !m.deleted })
+		return !replaced && p.indexOf(old) < int(p.status.DesiredReplicas)
+	}))
+	r.retired.Store(key, retired)
+}
+
+// nameChanged queues the ordered set whose member has the name of a unit that appears or goes, whatever owns that unit.
+func (r *reconciler) nameChanged(old, now kind.Instance) {
+	unit := now
+	switch {
+	case now == nil:
+		unit = old
+	case old != nil && old.GetUID() == now.GetUID() && old.GetDeletionTimestamp().Equal(now.GetDeletionTimestamp()):
+		return
+	}
+	name := unit.GetName()[:max(0, strings.LastIndexByte(unit.GetName(), '-'))]
+	if obj, ok := r.sets.Get(unit.GetNamespace(), name); ok && isOrdered(obj) && !controller.OwnedBy(unit, obj) {
+		r.queue.Enqueue(controller.KeyOf(obj))
+	}
+}

@@ -1,0 +1,303 @@
+package unitset
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/rollout"
+)
+
+// startPatience is how long a new member may run without being ready before the next one follows, since its readiness may need that.
+const startPatience = 10 * time.Second
+
+// ordering plans an ordered set. It keeps these invariants:
+//
+//   - A member that has been initialized is created again whatever the state of the others. Only its first creation waits.
+//   - One member stops at a time, and an available one only while all members that the set keeps are up.
+//   - A template that has yet to prove itself replaces no further member while one is down on it, unless as many have been down since
+//     the rollout began. So it neither spreads through members that are briefly unready, nor has to repair a quorum with one member.
+type ordering struct {
+	*plan
+	wanted  []*member // by index, up to the first that is not initialized; nil if it has no unit
+	surplus []*member // the active ones beyond the set's size, the highest first
+	trials  int32     // wanted members that have or get the current template, and are not up
+}
+
+// planOrdered plans a set whose members have stable names.
+func (p *plan) planOrdered() {
+	o := &ordering{plan: p}
+	o.arrange()
+	o.countDown()
+	o.fill()
+	if at := slices.IndexFunc(p.members, (*member).stopping); at >= 0 {
+		o.waitFor("%s is stopping", p.members[at].name())
+		return
+	}
+	for _, step := range []func() bool{o.shrink, o.repair, o.replaceNext} {
+		if step() {
+			return
+		}
+	}
+}
+
+func (m *member) name() string { return m.unit.GetName() }
+
+// stopping reports whether a unit is about to go. One that a finalizer keeps may never do so.
+func (m *member) stopping() bool {
+	return m.terminating() || m.deleted && len(m.unit.GetFinalizers()) == 0
+}
+
+// offline reports whether a member waits for a lost agent, or for its data. m may be nil.
+func (m *member) offline() bool {
+	return m != nil && (m.status.AgentLost || m.status.Data() != nil && m.status.Data().Unavailable != "")
+}
+
+func (p *plan) indexOf(m *member) int { return rollout.Ordinal(p.set.Name, m.name()) }
+
+// up reports whether a member serves, or would on demand. m may be nil.
+func (p *plan) up(m *member) bool {
+	return m != nil && (p.available(m) || m.active() && m.extended().Asleep)
+}
+
+// waitFor records the first thing that the set waits for.
+func (o *ordering) waitFor(format string, args ...any) {
+	if o.awaited == "" {
+		o.awaited = fmt.Sprintf(format, args...)
+	}
+}
+
+// arrange divides the members, counts those that are initialized, and tells the status what it needs.
+func (o *ordering) arrange() {
+	desired, initialized := int(o.status.DesiredReplicas), int(o.status.InitializedReplicas)
+	byIndex := map[int]*member{}
+	o.target = o.status.DesiredReplicas
+	for _, m := range o.members {
+		switch index := o.indexOf(m); {
+		case index >= 0 && index < desired:
+			byIndex[index] = m
+			initialized = max(initialized, index) // the status may have been lost after the creation
+			if m.status.AgentLost {
+				o.target--
+			} else {
+				o.scope = append(o.scope, m)
+			}
+		case m.active():
+			o.surplus = append(o.surplus, m)
+			initialized = max(initialized, index)
+		case m.stopping():
+			o.shrinking = true
+		case !m.deleted:
+			o.retire(m)
+		}
+	}
+	if m := byIndex[initialized]; m != nil && o.initialized(m) {
+		initialized++
+	}
+	o.status.InitializedReplicas = int32(min(initialized, desired))
+	o.wanted = make([]*member, min(initialized+1, desired))
+	for index := range o.wanted {
+		o.wanted[index] = byIndex[index]
+	}
+	slices.SortStableFunc(o.surplus, func(a, b *member) int { return cmp.Compare(o.indexOf(b), o.indexOf(a)) })
+	o.shrinking = o.shrinking || len(o.surplus) > 0
+	o.minimum = int32(max(min(1, desired), desired-1))
+}
+
+// initialized reports whether the newest member no longer holds back the creation of the next.
+func (o *ordering) initialized(m *member) bool {
+	switch {
+	case o.up(m), m.active() && (m.offline() || m.suspended):
+		return true
+	case m.deleted || m.status.Phase != agent.Running || m.ready():
+		return false
+	}
+	left := max(remaining(m.status.StartedAt, startPatience, o.now), o.untilSettled(m)) // the agent's clock may be behind
+	o.wake(left)
+	return left == 0
+}
+
+// untilSettled returns what is left of startPatience since a unit's creation.
+func (o *ordering) untilSettled(m *member) time.Duration {
+	return remaining(new(m.unit.GetCreationTimestamp()), startPatience, o.now)
+}
+
+// countDown counts the members that are not up.
+func (o *ordering) countDown() {
+	o.trials = count(o.wanted, o.isTrial)
+	if o.status.Progress == nil {
+		return
+	}
+	progress := *o.status.Progress
+	down := o.status.DesiredReplicas // a quorum may need those that have yet to be created
+	if up := count(o.wanted, o.up); up > 0 {
+		down = int32(len(o.wanted)) - up
+	}
+	if o.status.Revision != o.set.Status.Revision || down < progress.UnavailableReplicas {
+		progress.UnavailableReplicas = down
+	}
+	o.status.Progress = &progress
+}
+
+func (o *ordering) isTrial(m *member) bool { return m != nil && o.updated(m) && !o.up(m) }
+
+// mayTry reports whether a further member may get the current template while some are down on it.
+func (o *ordering) mayTry(trials int32) bool {
+	return o.stable.Hash == o.current.Hash || o.status.Progress == nil || trials < max(1, o.status.Progress.UnavailableReplicas)
+}
+
+// revisionFor returns the template of a member that is created while others are down on the current one.
+func (o *ordering) revisionFor(trials int32) *revision {
+	worked := o.status.Progress == nil || o.status.Progress.AvailableReplicas > 0
+	switch {
+	case o.halted && worked:
+		return o.fallback()
+	case !o.halted && (worked || o.mayTry(trials)):
+		return o.current
+	}
+	return o.stable
+}
+
+// fill creates the members that have no unit, and frees the names of those that have ended.
+func (o *ordering) fill() {
+	for index, m := range slices.Backward(o.wanted) { // the highest is the one to try a template
+		switch {
+		case m == nil && o.taken[index] != "":
+			o.obstacle = o.taken[index]
+			o.waitFor("%s", o.obstacle)
+		case m == nil:
+			o.createMember(index)
+		case m.deleted && !m.stopping():
+			o.waitFor("%s is created again after its deletion, which waits for the finalizers %s",
+				m.name(), strings.Join(m.unit.GetFinalizers(), ", "))
+		case !m.deleted && m.status.Ended():
+			o.replaceEnded(m)
+		}
+	}
+	slices.Reverse(o.create)
+	if last := len(o.wanted) - 1; last+1 < int(o.status.DesiredReplicas) {
+		o.waitFor("%s is created when %s is available, or has run for %s", memberName(o.set, last+1), memberName(o.set, last), startPatience)
+	}
+}
+
+func (o *ordering) createMember(index int) {
+	if len(o.create) == maxBatch {
+		return
+	}
+	c := creation{revision: o.revisionFor(o.trials), index: index}
+	if c.revision.Hash == o.current.Hash {
+		o.trials++
+	}
+	for _, m := range o.retired {
+		if o.indexOf(m) == index && m.hash == c.revision.Hash && remaining(m.status.EndedAt, failureMemory, o.now) > 0 {
+			c.failures = m.failures()
+		}
+	}
+	o.create = append(o.create, c)
+}
+
+// replaceEnded removes a member's ended unit after its back-off, which does not apply to another template.
+func (o *ordering) replaceEnded(m *member) {
+	o.ended = append(o.ended, m)
+	others := o.trials
+	if o.isTrial(m) {
+		others--
+	}
+	if left := m.untilReplaced(o.now); left > 0 && o.revisionFor(others).Hash == m.hash {
+		o.backingOff = append(o.backingOff, m)
+		o.wake(left)
+		return
+	}
+	o.retire(m)
+	if o.unitsExpire {
+		o.waitFor("%s is created again when its ended unit has been archived and deleted", m.name())
+	}
+}
+
+func (o *ordering) retire(m *member) {
+	if o.unitsExpire {
+		o.expire = append(o.expire, m)
+	} else {
+		o.discard(m)
+	}
+}
+
+// shrink stops the highest member beyond the set's size, and reports whether it has.
+func (o *ordering) shrink() bool {
+	if len(o.surplus) == 0 {
+		return false
+	}
+	m := o.surplus[0]
+	if m.busy {
+		o.waitFor("%s stays while it is busy", m.name())
+	}
+	return (!o.up(m) || o.allUp(m)) && o.stop(m)
+}
+
+// allUp reports whether all members that the set keeps are up, and otherwise records that next waits for them.
+func (o *ordering) allUp(next *member) bool {
+	if at := slices.IndexFunc(o.wanted, func(m *member) bool { return !o.up(m) && !m.offline() }); at >= 0 {
+		o.waitFor("%s stays until %s is available", next.name(), memberName(o.set, at))
+		return false
+	}
+	if at := slices.IndexFunc(o.wanted, (*member).offline); at >= 0 {
+		o.waitFor("%s stays while the agent of %s is offline", next.name(), memberName(o.set, at))
+		o.awaitsAgent = o.awaitsAgent || !o.updated(next)
+		return false
+	}
+	return true
+}
+
+// leaving reports whether a member has to move to another agent.
+func (m *member) leaving() bool { return m.departure >= leaves && !m.pinned }
+
+// outgoing returns the members that a drain or the rollout replaces, in that order, and then by their cost and from the highest index.
+func (o *ordering) outgoing() []*member {
+	members := filter(o.wanted, func(m *member) bool { return m != nil && m.active() && (m.leaving() || o.outdated(m)) })
+	slices.Reverse(members)
+	slices.SortStableFunc(members, func(a, b *member) int { return cmp.Compare(a.cost, b.cost) })
+	return slices.Concat(filter(members, (*member).leaving), filter(members, func(m *member) bool { return !m.leaving() }))
+}
+
+// repair replaces a member that does not serve anyway, and reports whether it has. No other could stop before it recovers, which it may
+// never do.
+func (o *ordering) repair() bool {
+	broken := filter(o.outgoing(), func(m *member) bool { return !m.ready() && !o.up(m) && (m.leaving() || o.mayTry(o.trials)) })
+	if len(broken) == 0 || len(o.create) > 0 && !o.writesRejected() {
+		return false
+	}
+	for _, m := range filter(o.wanted, o.isTrial) {
+		if left := o.untilSettled(m); left > 0 && !slices.Contains(broken, m) {
+			o.wake(left)
+			return false
+		}
+	}
+	return len(o.stopFirst(1, broken)) < len(broken)
+}
+
+// replaceNext stops the next member that is up, and reports whether it has.
+func (o *ordering) replaceNext() bool {
+	outgoing := o.outgoing()
+	var busy *member // the first that the rollout has to pass over
+	for i, m := range outgoing {
+		switch {
+		case m.busy:
+			m.spared = true
+			if o.outdated(m) && (busy == nil || m.cost < busy.cost) {
+				busy = m
+			}
+		case !m.leaving() && busy != nil && busy.cost < m.cost: // it is to go after the busy one
+			for _, later := range outgoing[i:] {
+				later.lastIdle = true
+			}
+			o.waitFor("%s stays until %s, which is busy, has been replaced", m.name(), busy.name())
+			return false
+		default:
+			return o.allUp(m) && o.stop(m)
+		}
+	}
+	return false
+}
