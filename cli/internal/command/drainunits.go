@@ -46,7 +46,7 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 func (r *remote) pinnedUnits(ctx context.Context, pool controlplane.Agents, agentName string, force bool) (pinned []string, _ error) {
 	waiting, err := r.unfinishedUnits(ctx, pool, "")
 	for _, u := range waiting {
-		if u.needs().Agent == agentName && !u.perAgent() {
+		if (u.needs().Agent == agentName || u.dataAgent() == agentName) && !u.perAgent() {
 			pinned = append(pinned, u.describe())
 		}
 	}
@@ -86,6 +86,14 @@ func (u declaredUnit) needs() (needs agent.Needs) {
 	return needs
 }
 
+// dataAgent returns the agent to which lasting data pins the unit, or "".
+func (u declaredUnit) dataAgent() string {
+	if data := u.status.Data(); data != nil && data.Pinned {
+		return data.Agent
+	}
+	return ""
+}
+
 func (u declaredUnit) inSet() bool {
 	return u.declared.Sets != nil && u.object.GetLabels()[agent.SetLabel] != ""
 }
@@ -102,6 +110,8 @@ func (u declaredUnit) describe() string {
 		return name + " (stopping)"
 	case u.perAgent() && !needs.Busy:
 		return name + " (until the other units have gone)"
+	case u.dataAgent() != "":
+		return name + " (its data is on " + u.dataAgent() + ")"
 	case needs.Agent != "" && !u.perAgent():
 		return name + " (pinned to " + needs.Agent + ")"
 	case needs.Busy:

@@ -105,6 +105,7 @@ func New(p *Program) Commands {
 	if len(*p.Config.Agents) > 0 {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())
 		LaterCommands(root, p.enrollmentCommand())
+		LaterCommands(root, p.dataCommands()...)
 	}
 	root.AddCommand(p.rolloutCommands()...)
 	AcceptCommonForms(root)

@@ -29,6 +29,8 @@ type report struct {
 
 	HeldEnrollments []string `json:"heldEnrollments,omitempty"` // the names that they ask for
 	UnreadySets     []string `json:"unreadySets,omitempty"`
+	UnownedData     []string `json:"unownedData,omitempty"`
+	UnavailableData []string `json:"unavailableData,omitempty"`
 
 	mayBeElecting bool // there was no time to wait for a quorum
 }
@@ -92,6 +94,7 @@ func (r *remote) report(ctx context.Context) (*report, error) {
 		return s, nil
 	}
 	s.UnreadySets = r.unreadySets(ctx)
+	s.UnownedData, s.UnavailableData = r.dataProblems(ctx)
 	kinds := r.agentKinds()
 	if len(kinds) > 0 {
 		held, _ := r.heldEnrollments(ctx) // only administrators see them, and only at a member that knows them
@@ -166,6 +169,7 @@ func (s *report) diagnose(now time.Time) {
 	if len(s.UnreadySets) > 0 { // only a warning, since a tenant can cause it
 		s.warn("sets that are not ready: "+abbreviate(s.UnreadySets), `run "rollout status" for each`)
 	}
+	s.diagnoseData()
 	if len(s.HeldEnrollments) > 0 {
 		s.warn("enrollments that are held: "+abbreviate(s.HeldEnrollments), `see "enrollment list", and approve or deny them`)
 	}

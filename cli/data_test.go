@@ -1,0 +1,50 @@
+package cli_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
+	t.Parallel()
+	app := farm()
+	app.Config.Agents[0].Timeout = 8 * time.Second // an order arrives with the next heartbeat
+	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Needs: func(t *task) agent.Needs {
+		return agent.Needs{Data: agent.Data{Keep: true}, Suspended: t.Spec.CPUs == 0}
+	}}
+	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	dir := t.TempDir()
+	run(t, "agent --name a --data-dir "+dir+" "+admin.do("token create agent"))
+	const manifest = "{apiVersion: farm.example.com/v1, kind: Task, metadata: {name: db, namespace: default}, spec: {cpus: %d}}"
+	admin.apply(fmt.Sprintf(manifest, 1))
+	admin.until("logs db", "three\n")
+	id := regexp.MustCompile(`(\S+) +a +tasks default/db +Owned`).FindStringSubmatch(admin.do("data list"))[1]
+	admin.run("data remove %s --yes", id).fails(t, 1, "belongs to tasks default/db")
+	admin.run("data remove ../x --yes").fails(t, 1, "no directory has the ID")
+
+	admin.apply(fmt.Sprintf(manifest, 0))
+	admin.until("get task db", "Waiting")
+	drain := admin.run("drain a")
+	drain.await(t, `waiting for task default/db \((its data is on a)\)`)
+	admin.run("drain a --force --yes").fails(t, 1, "can run nowhere else: task default/db (its data is on a)")
+	admin.until("status", "units that wait for their data: tasks default/db (its data is on Box a, which is being drained)")
+	start(t, farm(), "n\n", strings.Fields("data give-up db --kubeconfig "+admin.kubeconfig)...).fails(t, 1, "not confirmed")
+	admin.do("data give-up task/db --yes")
+	require.Equal(t, "box/a is drained\n", drain.succeeds(t))
+	admin.run("data give-up db --yes").fails(t, 1, "has no lasting data")
+
+	admin.until("status", "data that nothing owns: tasks default/db on a")
+	require.DirExists(t, filepath.Join(dir, "data", id, "files"))
+	admin.do("data remove %s --yes", id)
+	require.Eventually(t, func() bool { return !strings.Contains(admin.do("data list"), id) }, patience, patience/600)
+	require.NoDirExists(t, filepath.Join(dir, "data", id))
+}

@@ -1,0 +1,170 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// declaredKinds returns the declarations of all Agents.Runs.
+func (p *Program) declaredKinds() (all []agent.Units[kind.Instance]) {
+	for _, a := range *p.Config.Agents {
+		for _, units := range a.Runs {
+			if units != nil && units.Untyped().Kind.Kind() != nil {
+				all = append(all, units.Untyped())
+			}
+		}
+	}
+	return all
+}
+
+// dataCommands returns none for an application that declares no units.
+func (p *Program) dataCommands() []*cobra.Command {
+	if len(p.declaredKinds()) == 0 {
+		return nil
+	}
+	return []*cobra.Command{group("data", "List, give up and remove the lasting data of units", p.dataList(), p.dataGiveUp(), p.dataRemove())}
+}
+
+func (p *Program) dataList() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the directories of lasting data on all machines", Example: p.example("$0 data list")}
+	return p.quick(withOutput(cmd), func(ctx context.Context, r *remote, _ []string) error {
+		dirs, err := r.dataDirectories(ctx)
+		if err != nil {
+			return err
+		}
+		return printResult(cmd, adminapi.List[dataDirectory]{Items: dirs}, func(w io.Writer) {
+			fmt.Fprintln(w, "ID\tAGENT\tOWNER\tSTATE")
+			for _, d := range dirs {
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.ID, d.Agent, d.describeOwner(), d.State)
+			}
+		})
+	})
+}
+
+func (p *Program) dataGiveUp() *cobra.Command {
+	var kinds []*kind.Kind
+	for _, units := range p.declaredKinds() {
+		kinds = append(kinds, units.Kind.Kind())
+	}
+	cmd := &cobra.Command{
+		Use:   "give-up [KIND/]NAME",
+		Short: "Let a unit start on any agent with an empty directory",
+		Long: `Stop a unit, and let it start on any agent with an empty directory. The old one stays on its machine, and is never used again.
+Unlike the unit's own time to give up, this does not check the other members of its set.`,
+		Example: p.example("$0 data give-up " + singular(kinds[0]) + "/db-1"),
+		Args:    arguments(1, 1),
+	}
+	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
+	return p.quick(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
+		k, name, err := findObject(kinds, args[0])
+		if err != nil {
+			return err
+		}
+		statusOf, err := agentapi.LocateStatus[agent.UnitStatus](k.GoType())
+		if err != nil {
+			return err
+		}
+		unit, err := client.For(r.client, kind.Untyped(k)).Get(ctx, r.namespaceOf(k), name)
+		if err != nil {
+			return err
+		}
+		data := statusOf(unit).Data()
+		if data == nil || !data.Created {
+			return fmt.Errorf("%s has no lasting data", describe(k, unit))
+		}
+		if err := r.confirm(ctx, fmt.Sprintf("%s will start empty, and never use its data on %s again.", describe(k, unit), data.Agent)); err != nil {
+			return err
+		}
+		if err := agent.GiveUpData(ctx, r.client, kind.Untyped(k), unit); err != nil {
+			return err
+		}
+		return r.done("asked %s to give up its data on %s", describe(k, unit), data.Agent)
+	})
+}
+
+func (p *Program) dataRemove() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "remove ID",
+		Short: "Remove a directory that no unit owns",
+		Long: `Order a machine to remove a directory that no unit owns. One that is offline does that when it returns.
+If the machine's object was deleted, or another machine has its name, the directory is only taken off the list.`,
+		Example: p.example("$0 data remove 3f2a9c1b7d4e5f60718293a4-172"),
+		Args:    arguments(1, 1),
+	}
+	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
+	return p.quick(cmd, func(ctx context.Context, r *remote, args []string) error {
+		d, err := r.removableData(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		if err := r.confirm(ctx, fmt.Sprintf("This permanently removes the data of %s from %s.", d.describeOwner(), d.Agent)); err != nil {
+			return err
+		}
+		if d, err = r.removableData(ctx, args[0]); err != nil { // its owner may have returned while the user was asked
+			return err
+		}
+		record := agentapi.DataRecordOf(d.lease)
+		if record.Current() == record.Find(d.generation) {
+			record.GiveUp()
+		}
+		record.Find(d.generation).Remove = true
+		if _, err := client.For(r.client, kind.Lease).Update(ctx, record.InLease(d.lease)); err != nil {
+			return err
+		}
+		return r.done("ordered %s to remove %s", d.Agent, d.ID)
+	})
+}
+
+func (r *remote) removableData(ctx context.Context, id string) (dataDirectory, error) {
+	dirs, err := r.dataDirectories(ctx)
+	if err != nil {
+		return dataDirectory{}, err
+	}
+	at := slices.IndexFunc(dirs, func(d dataDirectory) bool { return d.ID == id })
+	switch {
+	case at < 0:
+		return dataDirectory{}, fmt.Errorf(`no directory has the ID %q: see "data list"`, id)
+	case dirs[at].State == dataOwned || dirs[at].State == dataMissing:
+		return dataDirectory{}, fmt.Errorf(`%s belongs to %s: delete that, or run "data give-up" first`, id, dirs[at].describeOwner())
+	}
+	return dirs[at], nil
+}
+
+// dataProblems returns what the command status says about lasting data. A user who may not list it gets nothing.
+func (r *remote) dataProblems(ctx context.Context) (unowned, unavailable []string) {
+	if len(r.declaredKinds()) == 0 {
+		return nil, nil
+	}
+	dirs, _ := r.dataDirectories(ctx, client.Cached())
+	for _, d := range dirs {
+		if d.State == dataUnowned || d.State == dataGivenUp {
+			unowned = append(unowned, fmt.Sprintf("%s on %s", d.describeOwner(), d.Agent))
+		}
+		if d.Unavailable != "" {
+			why, _, _ := strings.Cut(d.Unavailable, ";")
+			unavailable = append(unavailable, fmt.Sprintf("%s (%s)", d.describeOwner(), printable(why)))
+		}
+	}
+	return unowned, unavailable
+}
+
+// diagnoseData only warns, since a tenant can cause both.
+func (s *report) diagnoseData() {
+	if len(s.UnavailableData) > 0 {
+		s.warn("units that wait for their data: "+abbreviate(s.UnavailableData), `bring their machines back, or run "data give-up"`)
+	}
+	if len(s.UnownedData) > 0 {
+		s.warn("data that nothing owns: "+abbreviate(s.UnownedData), `see "data list", and "data remove" what is no longer needed`)
+	}
+}

@@ -1,0 +1,135 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// The states of a dataDirectory.
+const (
+	dataOwned    = "Owned"
+	dataMissing  = "Missing" // it is owned, and has vanished
+	dataGivenUp  = "GivenUp"
+	dataUnowned  = "Unowned"
+	dataRemoving = "Removing"
+)
+
+// dataDirectory is one directory of lasting data.
+type dataDirectory struct {
+	ID          string             `json:"id"`
+	Agent       string             `json:"agent"`
+	Owner       agentapi.DataOwner `json:"owner"`
+	State       string             `json:"state"`
+	Unavailable string             `json:"unavailable,omitempty"`
+
+	generation int64
+	lease      *coordinationv1.Lease
+}
+
+func (d dataDirectory) describeOwner() string {
+	plural, _, _ := strings.Cut(d.Owner.Resource, ".")
+	return printable(plural + " " + strings.TrimPrefix(d.Owner.Namespace+"/"+d.Owner.Name, "/"))
+}
+
+// dataOwners are the owners of one kind that exist.
+type dataOwners struct {
+	units    map[agentapi.DataOwner]string // with agent.DataStatus.Unavailable
+	replicas map[types.UID]int             // of each set
+}
+
+// has also counts a member that its set is about to create again.
+func (o *dataOwners) has(owner agentapi.DataOwner) bool {
+	_, exists := o.units[owner]
+	index, err := strconv.Atoi(owner.Name[strings.LastIndex(owner.Name, "-")+1:])
+	return exists || owner.Member && err == nil && index < o.replicas[owner.UID]
+}
+
+// dataDirectories returns the data of the application's kinds. It fails unless it knows about each whether it is owned.
+func (r *remote) dataDirectories(ctx context.Context, opts ...client.Option) ([]dataDirectory, error) {
+	records := client.Labels(labels.SelectorFromSet(labels.Set{agentapi.DataLabel: "true"}))
+	page, err := client.For(r.client, kind.Lease).List(ctx, append(opts, client.InNamespace(agentapi.LeaseNamespace), records)...)
+	if err != nil {
+		return nil, err
+	}
+	dirs := []dataDirectory{}
+	for _, declared := range r.declaredKinds() {
+		var owners *dataOwners
+		for _, lease := range page.Items {
+			record := agentapi.DataRecordOf(lease)
+			if record == nil || record.Owner.Resource != declared.Kind.Kind().String() {
+				continue
+			}
+			if owners == nil {
+				if owners, err = r.dataOwners(ctx, declared, opts); err != nil {
+					return nil, err
+				}
+			}
+			dirs = append(dirs, directoriesOf(record, lease, owners)...)
+		}
+	}
+	slices.SortStableFunc(dirs, func(a, b dataDirectory) int {
+		return cmp.Or(cmp.Compare(a.Owner.Namespace, b.Owner.Namespace), cmp.Compare(a.Owner.Name, b.Owner.Name))
+	})
+	return dirs, nil
+}
+
+func directoriesOf(record *agentapi.DataRecord, lease *coordinationv1.Lease, owners *dataOwners) (dirs []dataDirectory) {
+	current := record.Current()
+	for _, c := range record.Copies {
+		id := agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation}.Name()
+		d := dataDirectory{ID: id, Agent: c.Agent, Owner: record.Owner, State: dataUnowned, generation: c.Generation, lease: lease}
+		switch {
+		case c.Remove:
+			d.State = dataRemoving
+		case c.Generation <= record.GivenUp:
+			d.State = dataGivenUp
+		case current != nil && c == *current && owners.has(record.Owner):
+			if d.State, d.Unavailable = dataOwned, owners.units[record.Owner]; c.Missing {
+				d.State = dataMissing
+			}
+		}
+		dirs = append(dirs, d)
+	}
+	return dirs
+}
+
+func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Instance], opts []client.Option) (*dataOwners, error) {
+	k := declared.Kind.Kind()
+	statusOf, err := agentapi.LocateStatus[agent.UnitStatus](k.GoType())
+	if err != nil {
+		return nil, err
+	}
+	units, err := client.For(r.client, declared.Kind).List(ctx, opts...)
+	if err != nil {
+		return nil, err
+	}
+	o := &dataOwners{units: map[agentapi.DataOwner]string{}, replicas: map[types.UID]int{}}
+	for _, unit := range units.Items {
+		data := cmp.Or(statusOf(unit).Data(), &agent.DataStatus{Set: types.UID(unit.GetAnnotations()[agentapi.MemberAnnotation])})
+		o.units[agentapi.DataOwnerOf(k.String(), unit, data.Set)] = data.Unavailable
+	}
+	if declared.Sets == nil {
+		return o, nil
+	}
+	sets, err := client.For(r.client, kind.Untyped(declared.Sets)).List(ctx, opts...)
+	for _, obj := range sets.Items {
+		set, err := asAnySet(obj)
+		if err != nil {
+			return nil, err
+		}
+		o.replicas[obj.GetUID()] = int(*cmp.Or(set.Spec.Replicas, new(int32(1))))
+	}
+	return o, err
+}
