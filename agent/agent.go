@@ -83,6 +83,7 @@ type Agent struct {
 	inputs    *inputs
 	devices   *deviceUsers
 	data      *dataStore
+	ports     *machinePorts
 
 	draining, drainReported, leaving, stopped *latch
 	stopErr                                   error // why the stop was not reported; set before stopped
@@ -109,6 +110,9 @@ func (a *Agent) join(ctx context.Context) (err error) {
 		return err
 	}
 	if err := a.addSupervisors(); err != nil {
+		return err
+	}
+	if a.ports, err = newMachinePorts(cfg); err != nil {
 		return err
 	}
 	a.id = cfg.id()
@@ -248,6 +252,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.unlock()
 	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.hurried.set, Kill: a.processes.Kill})()
 	a.openDisk(ctx)
+	a.ports.open(ctx, &a.cfg)
 	h := a.newHeartbeat()
 	g := rungroup.New(context.WithoutCancel(ctx)) // units need all of it while they stop
 	g.Go("identity", a.identity.Run)

@@ -46,6 +46,7 @@ type attempt struct {
 	changed  chan struct{}          // one of these two has
 
 	processes *proctree.Tree
+	sockets   openSockets
 
 	// Only a Backend sets these.
 	record    atomic.Pointer[runRecord] // is replaced, and never changed
@@ -164,6 +165,7 @@ func (w *worker) call(a *attempt) outcome {
 		return interrupted(context.Cause(a.ctx))
 	}
 	defer w.trackProcesses(a)()
+	defer a.sockets.open()()
 	w.running.Store(a)
 	defer w.running.Store(nil)
 	if w.backend == nil {

@@ -106,6 +106,13 @@ func (r backendRun) Defer(cleanup func())     { r.cleanup.Store(&cleanup) }
 func (r backendRun) MarkLog() (int64, bool)   { return r.worker.output.mark() }
 func (r backendRun) ReplayLog(position int64) { r.worker.output.replay(position) }
 
+func (r backendRun) BindIP() string {
+	if assigned := r.worker.ports.Load(); assigned != nil {
+		return assigned.host.bindIP()
+	}
+	return ""
+}
+
 func (r backendRun) Outlive() error {
 	if err := r.createRecord(); err != nil {
 		return fmt.Errorf("record that the unit outlives the agent: %w", err)

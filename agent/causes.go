@@ -84,7 +84,7 @@ func (w *worker) mustRestart(started, unit kind.Instance) (restart bool) {
 			restart = w.policy.Restart == Always
 		}
 	}()
-	return w.restarts(started, unit)
+	return w.restarts(w.withAddresses(started), w.withAddresses(unit))
 }
 
 // specChanged returns why an attempt must stop whose unit has a new spec, or an error that is not final if that is not known yet.

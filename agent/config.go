@@ -56,6 +56,14 @@ type Config struct {
 	// of the largest ones. 0 means 1 GiB, or twice the largest Runner.MaxLogBytes if that is more.
 	MaxTotalLogBytes int64
 
+	// PortRange has the numbers for the ports of units, such as 20000-29999, which is the default. Agents that share a machine need
+	// separate ranges.
+	PortRange string
+
+	// AdvertiseIP is the IP address in the addresses of units. Task.Listen listens there, or on all interfaces if the machine does not
+	// have it, as behind NAT. Empty means the address from which this machine reaches the first of Servers.
+	AdvertiseIP string
+
 	// Ephemeral makes the agent leave when Run's context is canceled. The control plane deletes its object when it leaves or is lost.
 	Ephemeral bool
 

@@ -129,6 +129,9 @@ func (w *worker) prepareAndBegin(prepared kind.Instance) (*attempt, error) {
 	if err := w.openData(); err != nil {
 		return nil, err
 	}
+	if err := w.assignPorts(); err != nil {
+		return nil, err
+	}
 	if prepared == nil {
 		if err := w.prepareLatest(); err != nil {
 			return nil, err

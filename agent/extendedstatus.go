@@ -40,7 +40,9 @@ type ExtendedStatus struct {
 	Predecessor types.UID `json:"predecessor,omitempty"`
 	Prepared    bool      `json:"prepared,omitempty"`
 
-	// Addresses has the host and port of each of Needs.Ports, by name, as the unit's agent reports them.
+	// Ports is Needs.Ports while the unit is bound. Addresses has the address of each, as the unit's agent reports it. See
+	// [UnitStatus.Address].
+	Ports     []Port            `json:"ports,omitempty"`
 	Addresses map[string]string `json:"addresses,omitempty"`
 
 	// Data is where the unit's lasting data is. See [UnitStatus.Data].

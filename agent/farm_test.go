@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
+	"net/netip"
 	"net/url"
 	"slices"
 	"sync"
@@ -18,6 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 type (
@@ -48,7 +52,8 @@ func withPolicy(p agent.Policy) jobSpec {
 // farm is a fleet with declared units, which records where they run.
 type farm struct {
 	*fleet
-	adjust func(*controlplane.Config)
+	adjust      func(*controlplane.Config)
+	unitNetwork memnet.Network // has the ports of units
 
 	mu      sync.Mutex
 	history []string
@@ -122,7 +127,11 @@ func withRunner(r agent.Runner[*job]) func(*agent.Config) {
 func (f *farm) boot(cfg agent.Config) *host {
 	a, err := agent.Join(f.t.Context(), cfg)
 	require.NoError(f.t, err)
-	h := &host{Agent: a, cfg: cfg, stop: background(f.t, func(ctx context.Context) error { return errors.Join(a.Run(ctx), a.Close()) })}
+	ip := netip.AddrFrom4([4]byte{198, 18, 0, byte(crc32.ChecksumIEEE([]byte(cfg.Object.GetName())))})
+	run := func(ctx context.Context) error {
+		return errors.Join(a.Run(agentapi.WithNetwork(ctx, &f.unitNetwork, ip)), a.Close())
+	}
+	h := &host{Agent: a, cfg: cfg, stop: background(f.t, run)}
 	pass(time.Second)
 	return h
 }

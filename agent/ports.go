@@ -1,10 +1,188 @@
 package agent
 
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// portPatience is how long a unit waits for a free number on its machine. It may be placed there again.
+const portPatience = 30 * time.Second
+
 // Port is a named port of a unit.
 type Port struct {
 	// Name is unique in the unit, and a DNS label.
-	Name string
+	Name string `json:"name"`
 
 	// UDP is set for a UDP port. Otherwise it is a TCP port.
-	UDP bool
+	UDP bool `json:"udp,omitempty"`
+}
+
+// Address returns the IP address and number of a port of Needs.Ports, such as 10.0.0.7:20417, or "" if it has none. Task.Unit always has
+// them. The API has them from the unit's first start until it is unbound or ends.
+func (s UnitStatus) Address(name string) string {
+	if s.Keelson == nil {
+		return ""
+	}
+	return s.Keelson.Addresses[name]
+}
+
+// Port returns the number in [UnitStatus.Address], or 0.
+func (s UnitStatus) Port(name string) int {
+	address, _ := netip.ParseAddrPort(s.Address(name)) // it may be empty
+	return int(address.Port())
+}
+
+// portsOf returns the ports of a unit's binding.
+func portsOf(s *UnitStatus) []Port {
+	if s.Keelson == nil {
+		return nil
+	}
+	return s.Keelson.Ports
+}
+
+// assignment is the addresses of a binding. It is never changed. Nothing stores it: the unit's status has it, and so have the copies of
+// the unit with which a later process starts it offline or adopts it.
+type assignment struct {
+	host    portHost
+	numbers map[string]uint16
+}
+
+// assignPorts gives the unit's ports their numbers. If none becomes free within portPatience, the unit must return to the queue.
+func (w *worker) assignPorts() error {
+	err := w.pickPorts(w.status(w.unit()))
+	if err == nil {
+		return nil
+	}
+	w.log.Warn("waiting for a free port", zap.Error(err))
+	ctx, cancel := context.WithTimeout(w.wanted, portPatience)
+	defer cancel()
+	w.reportReason(ctx, err.reason, err.message)
+	for rungroup.Sleep(ctx, retryDelay) {
+		if w.pickPorts(w.status(w.unit())) == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// pickPorts gives a number to each port in a status that has none yet. It prefers those that an earlier process has picked.
+func (w *worker) pickPorts(s *UnitStatus) *interruption {
+	ports, known := portsOf(s), []*UnitStatus{s}
+	if len(ports) == 0 {
+		return nil
+	}
+	if prepared := w.prepared.Load(); prepared != nil {
+		known = append(known, w.status(*prepared))
+	}
+	p := w.agent.ports
+	next := &assignment{host: p.host(w.wanted, s.Address(ports[0].Name)), numbers: map[string]uint16{}}
+	p.picking <- struct{}{}
+	defer func() { <-p.picking }()
+	if current := w.ports.Load(); current != nil {
+		maps.Copy(next.numbers, current.numbers)
+	}
+	var used map[uint16]bool
+	for _, port := range ports {
+		if next.numbers[port.Name] != 0 {
+			continue
+		}
+		if used == nil {
+			used = w.portsInUse()
+		}
+		at := slices.IndexFunc(known, func(s *UnitStatus) bool { return s.Port(port.Name) != 0 && !used[uint16(s.Port(port.Name))] })
+		if at >= 0 {
+			next.numbers[port.Name] = uint16(known[at].Port(port.Name))
+		} else if next.numbers[port.Name] = p.free(next.host, port, used); next.numbers[port.Name] == 0 {
+			message := fmt.Sprintf("no number from %d to %d is free for the port %s on %s", p.first, p.last, port.Name, w.agent.id.Name)
+			return &interruption{"NoFreePort", message}
+		}
+		used[next.numbers[port.Name]] = true
+	}
+	w.ports.Store(next)
+	return nil
+}
+
+// portsInUse returns the numbers that this worker has picked, and those of the agent's other units. TCP and UDP share them.
+func (w *worker) portsInUse() map[uint16]bool {
+	used := map[uint16]bool{}
+	for _, s := range w.agent.supervisors {
+		for _, other := range *s.workers.Load() {
+			switch assigned := other.ports.Load(); {
+			case other.finished.isSet():
+			case assigned != nil:
+				for _, number := range assigned.numbers {
+					used[number] = true
+				}
+			case other != w: // it is adopted, or has yet to start again
+				status := s.status(other.unit())
+				for _, port := range portsOf(status) {
+					used[uint16(status.Port(port.Name))] = true
+				}
+			}
+		}
+	}
+	return used
+}
+
+// free returns a number that neither a unit nor another process has, or 0. It begins at random, so that a client with an outdated address
+// is unlikely to reach another unit.
+func (p *machinePorts) free(host portHost, port Port, used map[uint16]bool) uint16 {
+	size := int(p.last-p.first) + 1
+	start := rand.IntN(size)
+	for _, ephemeral := range []bool{false, true} {
+		for i := range size {
+			number := p.first + uint16((start+i)%size)
+			if !used[number] && p.isEphemeral(number) == ephemeral && p.canBind(host.bindAddress(number), port.UDP) {
+				if ephemeral {
+					p.warnEphemeral()
+				}
+				return number
+			}
+		}
+	}
+	return 0
+}
+
+// reportPorts adds the addresses to the status of a start.
+func (w *worker) reportPorts(s *UnitStatus) error {
+	assigned := w.ports.Load()
+	if slices.ContainsFunc(portsOf(s), func(p Port) bool { return assigned == nil || assigned.numbers[p.Name] == 0 }) { // the watch is behind
+		if err := w.pickPorts(s); err != nil {
+			return err
+		}
+	}
+	w.setAddresses(s)
+	return nil
+}
+
+// withAddresses returns a version of the unit with the addresses that this worker has picked, if it has. It may be the argument.
+func (w *worker) withAddresses(unit kind.Instance) kind.Instance {
+	if w.ports.Load() != nil {
+		unit = w.kind.Copy(unit)
+		w.setAddresses(w.status(unit))
+	}
+	return unit
+}
+
+func (w *worker) setAddresses(s *UnitStatus) {
+	assigned := w.ports.Load()
+	if assigned == nil || len(portsOf(s)) == 0 {
+		return
+	}
+	s.Keelson.Addresses = map[string]string{}
+	for _, port := range portsOf(s) {
+		if number := assigned.numbers[port.Name]; number != 0 {
+			s.Keelson.Addresses[port.Name] = netip.AddrPortFrom(assigned.host.ip, number).String()
+		}
+	}
 }

@@ -95,6 +95,9 @@ func (w *worker) claim(a *attempt, running bool) func(kind.Instance, *UnitStatus
 			w.sessions.Store(current.id, true)
 			s.Session = current.id
 		}
+		if err := w.reportPorts(s); err != nil {
+			return err
+		}
 		s.Phase, s.Ready = Running, a.ready.Load()
 		if !running {
 			probes, err := w.probesOf(a, started) // if that fails, so does the attempt

@@ -31,7 +31,7 @@ func (w *worker) followClaim(unit kind.Instance) {
 func (w *worker) savePrepared() {
 	w.withSaved(func(*savedUnit) {
 		if prepared := w.prepared.Load(); prepared != nil {
-			unit := w.kind.Copy(*prepared)
+			unit := w.kind.Copy(w.withAddresses(*prepared))
 			w.kind.Stamp(unit)
 			w.save(preparedFile, unit)
 		}

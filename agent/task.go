@@ -44,7 +44,7 @@ type Task[U kind.Instance] struct {
 func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
 	w := a.worker
 	return &Task[U]{
-		Unit: w.kind.Copy(unit).(U), Log: w.output, Dir: w.workDir(), Client: w.agent.Client(), attempt: a,
+		Unit: w.kind.Copy(w.withAddresses(unit)).(U), Log: w.output, Dir: w.workDir(), Client: w.agent.Client(), attempt: a,
 		DataDir: w.data.path(), NewData: a.newData,
 	}
 }

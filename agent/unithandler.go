@@ -12,14 +12,19 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// serveUnits serves the log and exec subresources of the Runners' units, and passes other requests to Config.Handler.
+// serveUnits serves the log, exec and dial subresources of the Runners' units, and passes other requests to Config.Handler.
 func (a *Agent) serveUnits(w http.ResponseWriter, r *http.Request) {
 	subresource, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	call := CallOf(r)
 	s := a.supervisorOf(call.Resource)
+	if s != nil && subresource == duplex.DialSubresource {
+		s.serveDial(w, r)
+		return
+	}
 	if s == nil || subresource != "log" && (subresource != "exec" || s.exec == nil || !isExec(r) && a.cfg.Handler != nil) {
 		if a.cfg.Handler == nil {
 			http.Error(w, fmt.Sprintf("the agent does not serve %s: see Runner.Exec and Config.Handler", subresource), http.StatusNotFound)

@@ -83,7 +83,8 @@ type Needs struct {
 	// Data gives the unit a directory that lasts, and pins it to the machine that has it.
 	Data Data
 
-	// Ports are where the unit can be reached. Its machine picks the numbers.
+	// Ports are where the unit can be reached, at most 32. Its machine picks the numbers: see [UnitStatus.Address] and [Task.Listen]. The
+	// API rejects a change of them while the unit is bound.
 	Ports []Port
 
 	// SleepAfter stops a unit whose ports have had no connection through its agent for that long. The next one wakes it. 0 means never.

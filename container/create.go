@@ -66,6 +66,9 @@ func (r *run) createOnce(ctx context.Context, config *runtimeapi.ContainerConfig
 	if err != nil {
 		return err
 	}
+	if err := r.mapPorts(sandbox); err != nil {
+		return err
+	}
 	if r.sandboxID, err = r.rt.RunPodSandbox(ctx, sandbox, r.Handler); err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Sp
 	unitOf := func(t *agent.Task[U]) *unit {
 		return &unit{
 			Spec: describe(t.Unit), namespace: t.Unit.GetNamespace(), name: t.Unit.GetName(), policy: statusOf(t.Unit).Policy,
-			dataDir: t.DataDir, newData: t.NewData,
+			dataDir: t.DataDir, newData: t.NewData, status: *statusOf(t.Unit),
 			workDir: t.Dir, log: t.Log, mask: t.Mask, secret: t.Secret, restart: t.Restart,
 			follow: func(ctx context.Context, changed func()) {
 				for range t.Changes(ctx) {
@@ -72,6 +72,7 @@ type unit struct {
 	Spec
 	namespace, name string
 	policy          agent.Policy
+	status          agent.UnitStatus
 
 	dataDir string
 	newData bool

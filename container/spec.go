@@ -39,6 +39,10 @@ type Spec struct {
 	Limits  Limits
 	Network Network
 
+	// Ports maps names in the unit's Needs.Ports to the numbers at which the container listens in a network of its own. For a name that is
+	// not listed, and in the machine's network, it must listen at agent.UnitStatus.Port.
+	Ports map[string]int
+
 	// Handler is the runtime's name for a configuration, such as runsc for gVisor. Empty means its default.
 	Handler string
 

@@ -19,6 +19,9 @@ type Backend interface {
 type Engine interface {
 	// Run begins before the agent's units, and ctx is canceled after they have stopped or were detached.
 	Run(ctx context.Context) error
+
+	// PortAddress returns where the machine reaches a TCP port of a run that has started, if that has a network of its own.
+	PortAddress(runID, name string) (address string, own bool)
 }
 
 // EngineConfig is what an agent gives its Engine.
@@ -47,6 +50,9 @@ type Run interface {
 
 	// Adopted reports whether an earlier process has called Outlive. Runner.Run is then called even if its context is canceled.
 	Adopted() bool
+
+	// BindIP returns the IP address at which a new run's ports are published, or "" for all.
+	BindIP() string
 
 	// Started begins the timeout and the probes.
 	Started()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"sync"
@@ -29,6 +30,7 @@ type Agent struct {
 	cfg         agent.Config
 	loops       []func(context.Context, *agent.Agent) error
 	address     string
+	ip          netip.Addr // of its units
 	cut, frozen gate
 	current     *process
 	enrolls     bool // Join is part of each process, instead of preceding it
@@ -93,6 +95,7 @@ func (f *Fleet) newAgent(cfg agent.Config, loops []func(context.Context, *agent.
 	cfg.Listen, cfg.Listener = "", nil
 	f.agents++
 	a := &Agent{fleet: f, cfg: cfg, loops: loops, enrolls: enrolls, address: fmt.Sprint("192.0.2.2:", f.agents)}
+	a.ip = netip.AddrFrom4([4]byte{198, 18, byte(f.agents >> 8), byte(f.agents)}) // RFC 2544 reserves these for tests
 	a.start()
 	f.t.Cleanup(a.kill)
 	return a
@@ -197,6 +200,7 @@ func (a *Agent) start() {
 		p.agent.Store(joined)
 	}
 	ctx := agentapi.WithCrash(alive, func() error { return context.Cause(intact) })
+	ctx = agentapi.WithNetwork(ctx, &a.fleet.ports, a.ip)
 	ctx, p.stop = context.WithCancel(agentapi.WithFreeze(ctx, a.frozen.wait))
 	a.current = p
 	go p.run(ctx, cfg, a.loops)

@@ -32,6 +32,7 @@ type Fleet struct {
 	stop    func() error // nil while the control plane is stopped
 	agents  int
 	dialers sync.Map // a dialFunc by address
+	ports   memnet.Network
 }
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
@@ -62,6 +63,12 @@ func (f *Fleet) ControlPlane() *controlplane.ControlPlane { return f.plane }
 
 // Client returns the administrator's client of the current control plane. Call it again after a restart.
 func (f *Fleet) Client() client.Client { return f.plane.Client() }
+
+// Dial connects to the address of a unit's TCP or UDP port, as a client on the machines' network would. Units and any other goroutine may
+// call it. Agent.Cut does not affect it.
+func (f *Fleet) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return f.ports.Dial(ctx, network, address)
+}
 
 // StopControlPlane stops the control plane, if it runs, and waits for it.
 func (f *Fleet) StopControlPlane() {

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
 // declared is a kind of Config.Runs, whose whole life the control plane manages.
@@ -92,6 +93,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 	return d.register(kinds, at, map[string]kind.Handler{
 		"log":                        {Get: d.serveLog},
 		"exec":                       d.forwarder("exec"),
+		duplex.DialSubresource:       {Post: d.serveDial, Upgrade: d.serveDial},
 		agentapi.SavedLogSubresource: {Post: d.saveLog},
 	})
 }

@@ -36,7 +36,7 @@ func termsOf(s *agent.UnitStatus) agent.ExtendedStatus {
 	e := extendedOf(s)
 	return agent.ExtendedStatus{
 		Timeout: e.Timeout, Retries: e.Retries, RetryAt: e.RetryAt, Devices: e.Devices, Predecessor: e.Predecessor,
-		Group: e.Group, GangStarts: e.GangStarts, GangFence: e.GangFence, Data: e.Data,
+		Group: e.Group, GangStarts: e.GangStarts, GangFence: e.GangFence, Data: e.Data, Ports: e.Ports,
 	}
 }
 
@@ -52,6 +52,7 @@ func dropTerms(was, now *agent.UnitStatus) {
 	}
 	changeExtended(now, func(e *agent.ExtendedStatus) {
 		e.Timeout, e.Predecessor, e.Prepared = nil, "", false
+		e.Ports, e.Addresses = nil, nil
 		if ends {
 			e.RetryAt = nil
 		}
@@ -74,5 +75,6 @@ func (d *declared) applyNeeds(was, now *agent.UnitStatus, needs func() (agent.Ne
 	d.retryIfDue(was, now, current.Retry)
 	if holds(now) {
 		setTimeout(now, current.Timeout)
+		setPorts(now, current.Ports)
 	}
 }

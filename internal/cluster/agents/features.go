@@ -120,6 +120,7 @@ func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agent
 		return errors.New(why)
 	}
 	setTimeout(s, needs.Timeout)
+	setPorts(s, needs.Ports)
 	return nil
 }
 

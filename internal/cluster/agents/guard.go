@@ -61,6 +61,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 			omitIfEmpty(&was)
 		}
 	}
+	d.followPorts(unit, &was, &now)
 	// A conversion that was written before the field existed drops it. That is harmless unless it has terms that still apply.
 	if now.Keelson == nil && (was.Ended() || sameTerms(&was, &now)) {
 		was.Keelson = nil
@@ -143,6 +144,8 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 		return "an agent may not change status.policy or lower status.starts", nil
 	case !d.keepsTerms(unit, was, now):
 		return "an agent may not change the fields of status.keelson that the control plane maintains", nil
+	case !validAddresses(now):
+		return "status.keelson.addresses may have only an IP address and a number for each of the unit's ports", nil
 	case !mayRun(now) && now.Session != "" || mayRun(now) && !starts && !adopts && now.Session != was.Session:
 		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
 	case !starts && !adopts:
@@ -220,6 +223,8 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 			err = fmt.Errorf("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case needs.Data.Keep != before.Data.Keep && errBefore == nil:
 			err = errors.New("whether it keeps data cannot change: replace it")
+		case holds(s) && !samePorts(needs.Ports, before.Ports):
+			err = fmt.Errorf("its ports cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case !d.Units.SameSpec(unit, old):
 			r.Warnings = append(r.Warnings, deferredChanges(s, &before, &needs)...)
 		}
@@ -263,7 +268,10 @@ func (d *declared) validate(n *agent.Needs) error {
 	case len(n.Secrets) > 0 && !d.Units.Namespaced:
 		return fmt.Errorf("it names Secrets, but %s have no namespace", d.Units.Plural)
 	}
-	return cmp.Or(validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy), validateData(n.Data), validateGroup(n))
+	return cmp.Or(
+		validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy), validateData(n.Data),
+		validateGroup(n), validatePorts(n.Ports),
+	)
 }
 
 func validateResources(verb string, resources agent.Resources) error {

@@ -25,6 +25,7 @@ type half struct {
 	data     []byte
 	ended    bool // the writer will write no more
 	dropped  bool // the reader will read no more
+	resets   bool // the reader gets an error instead of io.EOF
 	deadline time.Time
 }
 
@@ -58,6 +59,9 @@ func (h *half) read(p []byte) (int, error) {
 			}
 			h.mu.Unlock()
 			return n, nil
+		case h.ended && h.resets:
+			h.mu.Unlock()
+			return 0, syscall.ECONNRESET
 		case h.ended:
 			h.mu.Unlock()
 			return 0, io.EOF

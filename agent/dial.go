@@ -1,0 +1,101 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// connectTimeout limits the wait for a unit to accept a connection.
+const connectTimeout = 10 * time.Second
+
+// errNotStarted means that a binding has no running attempt.
+var errNotStarted = errors.New("the unit is not running")
+
+// serveDial connects a client with a TCP port of the binding that the request names.
+func (s *supervisor) serveDial(out http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	w := (*s.workers.Load())[string(CallOf(r).UID)+"."+query.Get("fence")]
+	if w == nil {
+		http.Error(out, errNotStarted.Error(), http.StatusConflict)
+		return
+	}
+	w.connections.Add(1)
+	defer w.connections.Add(-1)
+	conn, err := w.connectTo(r.Context(), query.Get("port"))
+	switch {
+	case errors.Is(err, errNotStarted):
+		http.Error(out, err.Error(), http.StatusConflict)
+	case err != nil:
+		http.Error(out, err.Error(), agentapi.StatusRefused)
+	default:
+		duplex.ServeDial(out, r, conn)
+	}
+}
+
+// connectTo opens a connection to a port. A unit is reported as Running just before it starts, and may be ready before it listens, so
+// this keeps trying for the first seconds of an attempt.
+func (w *worker) connectTo(ctx context.Context, name string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	began := time.Now()
+	for delay := 250 * time.Microsecond; ; delay = min(2*delay, 50*time.Millisecond) {
+		err, since := errNotStarted, began
+		if a := w.running.Load(); a != nil && a.ctx.Err() == nil {
+			var conn net.Conn
+			if conn, err = a.connectTo(ctx, name); err == nil {
+				return conn, nil
+			}
+			since = a.sockets.since
+		}
+		if w.wanted.Err() != nil {
+			return nil, errNotStarted
+		}
+		if time.Since(since) >= minPatience || !rungroup.Sleep(ctx, delay) {
+			return nil, err
+		}
+	}
+}
+
+func (a *attempt) connectTo(ctx context.Context, name string) (net.Conn, error) {
+	addresses, err := a.addressesOf(name)
+	if err != nil {
+		return nil, err
+	}
+	for _, address := range addresses {
+		var conn net.Conn
+		if conn, err = a.worker.agent.ports.network.Dial(ctx, "tcp", address); err == nil {
+			return conn, nil
+		}
+	}
+	return nil, fmt.Errorf("the unit accepts no connection at its port %s: %w", name, err)
+}
+
+// addressesOf returns where the unit may be listening on a port. All are on this machine.
+func (a *attempt) addressesOf(name string) ([]string, error) {
+	host, number, err := a.find(Port{Name: name})
+	if err != nil {
+		return nil, err
+	}
+	if a.worker.backend != nil {
+		if !a.started.isSet() {
+			return nil, errNotStarted
+		}
+		if address, own := a.worker.agent.engine.PortAddress(a.id, name); own {
+			return []string{address}, nil
+		}
+	}
+	local := netip.AddrPortFrom(loopback(), number).String()
+	if !host.local || host.ip == loopback() {
+		return []string{local}, nil
+	}
+	return []string{host.bindAddress(number), local}, nil
+}

@@ -1,0 +1,137 @@
+package agent_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+func (f *farm) dialWeb() net.Conn {
+	f.t.Helper()
+	ctx, cancel := context.WithCancel(f.t.Context())
+	defer cancel() // which must not affect the connection
+	conn, err := f.jobs().Dial(ctx, "default", "j", "web")
+	require.NoError(f.t, err)
+	return conn
+}
+
+func TestDialHalfCloseAndDeadlines(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a", withRunner(servingWeb(shout)))
+		f.submit("j", withPorts(agent.Policy{}))
+		requireShouts(t, f.dialWeb(), strings.Repeat("large ", 200_000))
+
+		conn := f.dialWeb()
+		require.NoError(t, conn.SetDeadline(time.Now().Add(2*time.Minute)))
+		began := time.Now()
+		_, err := conn.Read(make([]byte, 1))
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+		require.Equal(t, 2*time.Minute, time.Since(began))
+		pass(time.Second)
+		_, err = conn.Write([]byte("late"))
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+		require.NoError(t, conn.SetDeadline(time.Time{}))
+		requireShouts(t, conn, "still open")
+		_, err = conn.Read(make([]byte, 1))
+		require.ErrorIs(t, err, net.ErrClosed)
+	})
+}
+
+func TestDialTellsACloseFromABreak(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		type input struct {
+			length int64
+			err    error
+		}
+		inputs := make(chan input, 1)
+		f.host("a", withRunner(servingWeb(func(conn net.Conn) {
+			n, err := io.Copy(io.Discard, conn)
+			inputs <- input{n, err}
+		})))
+		f.submit("j", withPorts(agent.Policy{}))
+		conn := f.dialWeb()
+		_, err := conn.Write(make([]byte, 1<<20))
+		require.NoError(t, errors.Join(err, conn.Close()))
+		require.Equal(t, input{length: 1 << 20}, <-inputs)
+
+		conn = f.dialWeb()
+		f.setCut(true, "a")
+		_, err = io.ReadAll(conn)
+		require.ErrorContains(t, err, "the stream to the unit's agent broke")
+		require.NotErrorIs(t, err, io.EOF)
+		_, err = conn.Write([]byte("more"))
+		require.ErrorContains(t, err, "the stream to the unit's agent broke")
+		require.ErrorIs(t, (<-inputs).err, syscall.ECONNRESET)
+		require.NoError(t, conn.Close())
+
+		f.setCut(false, "a")
+		f.stop()
+		f.start()
+		pass(30 * time.Second)
+		require.NoError(t, f.dialWeb().Close())
+		require.Equal(t, input{}, <-inputs)
+	})
+}
+
+func TestDialErrors(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		dial := func(port string) error {
+			_, err := f.jobs().Dial(t.Context(), "default", "j", port)
+			return err
+		}
+		require.True(t, apierrors.IsNotFound(dial("web")))
+		f.submit("j", withPorts(agent.Policy{}))
+		require.True(t, apierrors.IsConflict(dial("web")))
+		require.EqualError(t, dial("web"), "cannot dial Job j: the unit is Waiting, and can be dialed only while it is Running")
+
+		h := f.host("a") // whose units do not listen
+		require.ErrorIs(t, dial("web"), syscall.ECONNREFUSED)
+		began := time.Now()
+		require.ErrorContains(t, dial("web"), "the unit accepts no connection at its port web")
+		require.Less(t, time.Since(began), time.Second)
+		for _, port := range []string{"game", "22", ""} {
+			require.EqualError(t, dial(port), `Job j has no TCP port "`+port+`": it has ["web"]`)
+		}
+		for _, precondition := range []string{"uid", "fence"} {
+			_, err := f.cp.Client().Do(t.Context(), &client.Request{
+				Verb: client.Create, Kind: jobs.Kind(), Namespace: "default", Name: "j", Subresource: "keelson-dial",
+				Call: &kind.Call{Query: url.Values{"port": {"web"}, precondition: {"1"}}, Input: strings.NewReader("")},
+			})
+			require.True(t, apierrors.IsConflict(err), "%v", err)
+		}
+		_, err := client.For(h.Client(), jobs).Dial(t.Context(), "default", "j", "web")
+		require.True(t, apierrors.IsForbidden(err), "%v", err)
+
+		f.setCut(true, "a")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = f.jobs().Dial(ctx, "default", "j", "web")
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.True(t, apierrors.IsServiceUnavailable(dial("web")))
+	})
+}
+
+func TestDialWaitsForAUnitThatHasJustStarted(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a", withRunner(agent.Runner[*job]{Run: func(ctx context.Context, t *task) error {
+			<-time.After(2 * time.Second)
+			return servingWeb(shout).Run(ctx, t)
+		}}))
+		f.submit("j", withPorts(agent.Policy{}))
+		requireShouts(t, f.dialWeb(), "early")
+	})
+}

@@ -1,0 +1,74 @@
+package agents
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+)
+
+// serveDial connects a client with a TCP port of a running unit.
+func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
+	if err := d.checkDial(&call); err != nil {
+		return nil, err
+	}
+	s := d.status(call.Object)
+	if s.Phase != agent.Running {
+		return nil, d.dialConflict(call.Object, fmt.Sprintf("the unit is %s, and can be dialed only while it is Running", s.Phase))
+	}
+	call.Query = url.Values{"port": {call.Query.Get("port")}, "fence": {strconv.FormatInt(s.Fence, 10)}}
+	stream, err := d.forward(ctx, http.MethodPost, duplex.DialSubresource, &call)
+	if failure, ok := errors.AsType[*apierrors.StatusError](err); ok && failure.ErrStatus.Code == agentapi.StatusRefused {
+		failure.ErrStatus.Code, failure.ErrStatus.Reason = http.StatusBadGateway, duplex.ReasonRefused
+	}
+	return stream, err
+}
+
+// checkDial checks a request against the unit's declaration, and against its own preconditions.
+func (d *declared) checkDial(call *kind.Call) error {
+	if call.Input == nil {
+		return apierrors.NewBadRequest(duplex.DialSubresource + " needs a two-way stream: use the Dial method of client.For, or a WebSocket")
+	}
+	unit, s := call.Object, d.status(call.Object)
+	if uid := call.Query.Get("uid"); uid != "" && uid != string(unit.GetUID()) {
+		return d.dialConflict(unit, fmt.Sprintf("the unit's UID is %s, not %s", unit.GetUID(), uid))
+	}
+	if fence := call.Query.Get("fence"); fence != "" && fence != strconv.FormatInt(s.Fence, 10) {
+		return d.dialConflict(unit, fmt.Sprintf("the unit's fence is %d, not %s", s.Fence, fence))
+	}
+	ports := extendedOf(s).Ports
+	if !holds(s) {
+		needs, err := d.needs(unit)
+		if err != nil {
+			return err
+		}
+		ports = needs.Ports
+	}
+	var names []string
+	for _, port := range ports {
+		if !port.UDP {
+			names = append(names, port.Name)
+		}
+	}
+	if name := call.Query.Get("port"); !slices.Contains(names, name) {
+		return apierrors.NewBadRequest(fmt.Sprintf("%s %s has no TCP port %q: it has %q", d.Units.Name, unit.GetName(), name, names))
+	}
+	return nil
+}
+
+func (d *declared) dialConflict(unit kind.Instance, why string) error {
+	conflict := apierrors.NewConflict(d.Units.GroupResource(), unit.GetName(), errors.New(why))
+	conflict.ErrStatus.Message = fmt.Sprintf("cannot dial %s %s: %s", d.Units.Name, unit.GetName(), why)
+	return conflict
+}

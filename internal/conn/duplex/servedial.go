@@ -1,0 +1,109 @@
+package duplex
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+const (
+	// keepAlive is the interval of the frames that keep a quiet dial open. They also reveal that the client has left while unread input
+	// hides the end of the stream.
+	keepAlive = 15 * time.Second
+
+	// dialBuffer lets a frame fit in one TLS record.
+	dialBuffer = 16<<10 - headLength
+)
+
+// ServeDial is the agent's end of a dial. It accepts the stream and joins it with a unit's connection, until the client ends it or the
+// request is canceled. It closes unit, with a reset unless the client has closed its side.
+func ServeDial(w http.ResponseWriter, r *http.Request, unit net.Conn) {
+	stream, err := Accept(w)
+	if err != nil {
+		reset(unit)
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer CloseOnCancel(ctx, stream)()
+	context.AfterFunc(ctx, func() { _ = unit.SetDeadline(time.Unix(1, 0)) })
+	sender, unwritable := NewSender(stream), make(chan error, 1)
+	running.Go(func() { sendOutput(ctx, sender, unit, unwritable) })
+	running.Go(func() {
+		defer cancel()
+		for ticks := time.Tick(keepAlive); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticks:
+			}
+			if sender.Send(KeepAlive, nil) != nil {
+				return
+			}
+		}
+	})
+	if receiveInput(stream, sender, unit, unwritable) {
+		_ = unit.Close()
+	} else {
+		reset(unit) // the unit must not take part of its input for all of it
+	}
+}
+
+// sendOutput sends what the unit writes, and then reports if its connection is reset.
+func sendOutput(ctx context.Context, sender *Sender, unit net.Conn, unwritable <-chan error) {
+	buffer := make([]byte, dialBuffer)
+	var err error
+	for err == nil {
+		var n int
+		if n, err = unit.Read(buffer); n > 0 && sender.Send(Stdout, buffer[:n]) != nil {
+			return
+		}
+	}
+	if err == io.EOF {
+		_ = sender.Send(Stdout, nil) // if it fails, so does the next read of the stream
+		select {
+		case err = <-unwritable:
+		case <-ctx.Done():
+		}
+	}
+	if ctx.Err() == nil {
+		_ = sender.SendJSON(Exit, Result{Error: err.Error()})
+	}
+}
+
+// receiveInput passes the client's bytes to the unit until the stream ends, and reports whether they were complete.
+func receiveInput(stream io.Reader, sender *Sender, unit net.Conn, unwritable chan<- error) (complete bool) {
+	for failed := false; ; {
+		channel, data, err := ReadFrame(stream)
+		switch {
+		case err != nil:
+			return complete && !failed
+		case channel != Stdin || complete:
+		case len(data) == 0:
+			complete = true
+			if half, ok := unit.(interface{ CloseWrite() error }); ok && !failed {
+				_ = half.CloseWrite() // fails if the unit has gone, which its output shows
+			}
+			_ = sender.Send(Stdin, nil)
+		case !failed: // otherwise input is discarded, since the unit's last output may still be on its way
+			if _, err := unit.Write(data); err != nil {
+				failed = true
+				unwritable <- err
+			}
+		}
+	}
+}
+
+// reset closes a connection so that its peer gets an error.
+func reset(conn net.Conn) {
+	if tcp, ok := conn.(interface{ SetLinger(seconds int) error }); ok {
+		_ = tcp.SetLinger(0)
+	}
+	_ = conn.Close()
+}
