@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/indexes"
 )
 
 // tries are how the indexes of a Job with backoffLimitPerIndex stand. How often an index has failed is written on its pods: each carries on the count
@@ -102,7 +103,7 @@ func succeeds(policy *batchv1.SuccessPolicy, completed map[int]bool, completions
 		have, all := len(completed), completions
 		if rule.SucceededIndexes != nil {
 			have, all = 0, 0
-			for first, last := range indexRanges(*rule.SucceededIndexes, completions) {
+			for first, last := range indexes.Ranges(*rule.SucceededIndexes, completions) {
 				have += countIn(completed, first, last)
 				all += last - first + 1
 			}
