@@ -16,14 +16,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/crontab"
 )
 
-const (
-	// manyMissed runs are worth a warning. Source: kube-controller-manager.
-	manyMissed = 100
-	// clockCheck is the longest time between two looks at a schedule.
-	clockCheck = 10 * time.Minute
-)
+// manyMissed runs are worth a warning. Source: kube-controller-manager.
+const manyMissed = 100
 
 // decision is what to do for a CronJob now, in this order.
 type decision struct {
@@ -183,27 +180,24 @@ func (d *decision) due(c *batchv1.CronJob, changed time.Time) time.Time {
 		}
 	}
 	since = since.Local()
-	run := s.last(since, now)
-	if run.IsZero() {
-		d.after = min(s.Next(since).Sub(now), clockCheck)
-		return run
-	}
-	d.after = min(s.Next(run).Sub(now), clockCheck)
+	var earliest time.Time
 	if c.Spec.StartingDeadlineSeconds != nil {
-		deadline := now.Add(-elapsed.Seconds(*c.Spec.StartingDeadlineSeconds))
-		if run.Before(deadline) {
-			d.tell(corev1.EventTypeWarning, "MissSchedule", "The run of %s was missed: it could not start before its deadline", utc(run))
-			return time.Time{}
-		}
-		if deadline.After(since) {
-			since = deadline
-		}
+		earliest = now.Add(-elapsed.Seconds(*c.Spec.StartingDeadlineSeconds))
 	}
-	if s.more(manyMissed, since, now) {
+	runs := crontab.Pending(s, since, earliest, now)
+	d.after = runs.Wait
+	if runs.Missed {
+		d.tell(corev1.EventTypeWarning, "MissSchedule", "The run of %s was missed: it could not start before its deadline", utc(runs.Latest))
+		return time.Time{}
+	}
+	if earliest.After(since) {
+		since = earliest
+	}
+	if crontab.More(s, manyMissed, since, now) {
 		d.tell(corev1.EventTypeWarning, "TooManyMissedTimes",
 			"More than %d runs were missed, and only the latest is started; set startingDeadlineSeconds to ignore old runs", manyMissed)
 	}
-	return run
+	return runs.Latest
 }
 
 // jobName is the same whoever makes the Job of a run, so that there is one. Source: kube-controller-manager.

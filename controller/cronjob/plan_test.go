@@ -13,7 +13,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
+	"github.com/keelson-dev/keelson/internal/crontab"
 )
+
+// clockCheck is the longest time between two looks at a schedule.
+const clockCheck = 10 * time.Minute
 
 func at(text string) time.Time {
 	t, err := time.Parse(time.RFC3339, text)
@@ -195,9 +199,9 @@ func TestLastRun(t *testing.T) {
 				want = next
 				n++
 			}
-			require.Equal(t, want, s.last(after, until), "%s after %s until %s", text, after, until)
-			require.True(t, n == 0 || s.more(n-1, after, until))
-			require.False(t, s.more(n, after, until))
+			require.Equal(t, want, crontab.Pending(s, after, time.Time{}, until).Latest, "%s after %s until %s", text, after, until)
+			require.True(t, n == 0 || crontab.More(s, n-1, after, until))
+			require.False(t, crontab.More(s, n, after, until))
 		}
 	}
 }
