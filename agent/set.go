@@ -44,6 +44,18 @@ type SetSpec[Spec any] struct {
 	// and excludes PerAgent, MaxSurge and MaxUnavailable. See docs/ordered-sets.md.
 	Ordered bool `json:"ordered,omitempty"`
 
+	// Completions makes the set an array, which runs each index below that number until it has succeeded or failed, Replicas at a time.
+	// It is at most 1,000,000. It cannot be changed, and neither can an array's template. See docs/arrays.md.
+	Completions int32 `json:"completions,omitempty"`
+
+	// MaxFailedIndexes is how many indexes of an array may fail before it cancels the rest. 0 means that the first failure stops it.
+	MaxFailedIndexes int32 `json:"maxFailedIndexes,omitempty"`
+
+	// Suspended and Canceled apply the fields of [Needs] with these names to all units of an array, which then starts no further index.
+	// Canceled cannot be undone.
+	Suspended bool `json:"suspended,omitempty"`
+	Canceled  bool `json:"canceled,omitempty"`
+
 	// Template describes the units. Changing it starts a rollout.
 	Template Template[Spec] `json:"template"`
 
@@ -96,7 +108,11 @@ type SetStatus[Spec any] struct {
 	// InitializedReplicas is how many members of an ordered set have passed their first start. The set creates these again at once.
 	InitializedReplicas int32 `json:"initializedReplicas,omitempty"`
 
+	// Array is nil unless the set has Completions.
+	Array *ArrayStatus `json:"array,omitempty"`
+
 	// Conditions are Available, Progressing, Updated and ReplicaFailure, and for kstatus Ready, Reconciling and Stalled.
+	// An array lacks Available, and has Complete or Failed once it has ended.
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
 	// Revision is the number of the current template. StableRevision is the latest whose rollout has succeeded, or 0.

@@ -216,6 +216,7 @@ func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
 		needs.Agent = cmp.Or(needs.Agent, unit.GetAnnotations()[agentapi.AgentAnnotation])
 		needs.Busy = needs.Busy || claimLabel(unit) != ""
 		d.pinToPredecessor(unit, &needs)
+		unitset.FollowArray(unit, &needs)
 	}
 	d.pinToData(unit, &needs)
 	return needs, nil

@@ -86,5 +86,10 @@ func (d *declared) perAgent(unit kind.Instance) bool {
 	return d.inSet(unit) && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
 }
 
+// replacedBySet reports whether a set moves a unit by replacing it. The unit of an array returns to the queue instead.
+func (d *declared) replacedBySet(unit kind.Instance) bool {
+	return d.inSet(unit) && !agentapi.InArray(unit.GetAnnotations())
+}
+
 // inSet reports whether a set controls a unit.
 func (d *declared) inSet(unit kind.Instance) bool { return d.sets != nil && d.sets.Controls(unit) }

@@ -111,7 +111,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	evacuated := c.evacuated
 	// A set replaces its units, within its budget. A unit that needs this agent could run nowhere else.
-	c.evacuated = evacuated && !needs.Busy && !r.inSet(unit) && needs.Agent == ""
+	c.evacuated = evacuated && !needs.Busy && !r.replacedBySet(unit) && needs.Agent == ""
 	now := time.Now()
 	next := transition(*s, c, now)
 	if holds(&next) && needsErr == nil { // in case a write has bypassed applyNeeds

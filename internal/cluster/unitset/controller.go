@@ -86,11 +86,14 @@ func (s *Sets) AddController(m *controller.Manager, pool Pool) (err error) {
 	for _, o := range pool.Occupants {
 		err = errors.Join(err, r.watchOccupants(o))
 	}
-	return errors.Join(err, r.units.AddIndex(byHost, indexBy(r.hostName)))
+	return errors.Join(err, r.watchHeldUnits(), r.units.AddIndex(byHost, indexBy(r.hostName)))
 }
 
 // Reconcile implements controller.Reconciler. The caches are enough to count units, and tell whether there is more to do.
 func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
+	if err := r.releaseOrphans(ctx, key); err != nil {
+		return controller.Result{}, err
+	}
 	obj, exists := r.sets.Get(key.Namespace, key.Name)
 	if !exists || obj.GetDeletionTimestamp() != nil {
 		r.paces.Delete(key)
@@ -102,7 +105,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if err != nil {
 		return controller.Result{}, err
 	}
-	if len(p.create) == 0 && len(p.remove) == 0 && !p.rolloutChanged() {
+	if p.onlyCounts() {
 		return r.carryOut(ctx, obj, p)
 	}
 	unlock, err := r.lock(ctx, key)
@@ -135,7 +138,7 @@ func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (
 	for _, m := range p.expire {
 		r.pool.Expire(m.unit)
 	}
-	err := errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p))
+	err := errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p), r.editUnits(ctx, p.edits))
 	if err != nil {
 		r.postpone(key, p.again) // the result is ignored then, and the retry may come later
 	}
@@ -235,12 +238,19 @@ func (r *reconciler) writeStatus(ctx context.Context, obj kind.Instance, p *plan
 	}
 	c := meta.FindStatusCondition(p.status.Conditions, agentapi.Progressing)
 	switch {
+	case p.set.Spec.Completions > 0:
+		r.recordEnd(obj, p)
 	case p.status.Revision != p.set.Status.Revision:
 		r.recorder.Event(obj, corev1.EventTypeNormal, "NewRevision", "The template has the revision %d", p.status.Revision)
 	case c.Reason == agentapi.DeadlineExceeded && !p.exceeded():
 		r.recorder.Event(obj, corev1.EventTypeWarning, c.Reason, "The rollout was stopped at %s", c.Message)
 	}
 	return nil
+}
+
+// onlyCounts reports whether a plan may be carried out although it is based on caches.
+func (p *plan) onlyCounts() bool {
+	return len(p.create)+len(p.remove)+len(p.edits) == 0 && !p.rolloutChanged()
 }
 
 // rolloutChanged reports whether the status takes a step that later plans, or a user's scripts, build on.
@@ -255,7 +265,8 @@ func (p *plan) statusChanged() bool { return !equality.Semantic.DeepEqual(p.stat
 
 func (p *plan) result() controller.Result {
 	result := controller.Result{RequeueAfter: p.again}
-	if c := meta.FindStatusCondition(p.status.Conditions, agentapi.Progressing); c.Reason != agentapi.RolloutComplete {
+	c := meta.FindStatusCondition(p.status.Conditions, agentapi.Progressing)
+	if c.Reason != agentapi.RolloutComplete && c.Reason != agentapi.Complete {
 		result.Message = c.Reason + ": " + c.Message
 	} else if p.status.AvailableReplicas < p.status.DesiredReplicas {
 		result.Message = c.Message

@@ -4,6 +4,7 @@
 // Deciding is pure: a plan depends only on a snapshot. decide does what all sets share, and calls the set's policy, such as
 // planReplicas, to choose the units to create and to stop. triggers.go and pace.go decide when to plan. successor.go postpones a
 // stop until the unit's successor is prepared.
+// An array has no rollouts, so decide leaves all of its plan to planArray.
 //
 // Two things keep a decision from being outdated when it is carried out. A unit is deleted only in the version that was read, so one that
 // has become busy stays. And whatever spends a set's budget holds that set's lock, and reads from the server instead of a cache.

@@ -76,6 +76,9 @@ func (m *member) endedEarly() bool {
 
 // failed also holds for a unit that has succeeded early without doing any work, like a program that prints its usage.
 func (m *member) failed() bool {
+	if agentapi.InArray(m.unit.GetAnnotations()) {
+		return m.status.Phase == agent.Failed
+	}
 	return m.status.Phase == agent.Failed || m.status.Phase == agent.Succeeded && m.endedEarly() && !m.busy && !m.wasBusy
 }
 

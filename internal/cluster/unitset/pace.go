@@ -22,6 +22,9 @@ type pace struct {
 }
 
 func (p *plan) pace() pace {
+	if p.set.Spec.Completions > 0 {
+		return p.arrayPace()
+	}
 	if len(p.members) <= maxUnpaced || len(p.create) == maxBatch {
 		return pace{}
 	}

@@ -18,6 +18,7 @@ type plan struct {
 	create []creation
 	remove []*member
 	expire []*member // ended units that are to expire early
+	edits  []edit    // only in an array
 	status status
 	again  time.Duration // until something changes without an event; 0 means never
 
@@ -48,7 +49,7 @@ type plan struct {
 type creation struct {
 	revision *revision
 	agent    string // with PerAgent
-	index    int    // with Ordered
+	index    int    // with Ordered or Completions
 	replaces agentapi.Predecessor
 	failures int
 }
@@ -57,6 +58,9 @@ type creation struct {
 const maxBatch = 500
 
 func decide(s *snapshot) *plan {
+	if s.set.Spec.Completions > 0 {
+		return planArray(s)
+	}
 	p := &plan{snapshot: s, status: recordRevision(s.set)}
 	p.current = new(p.status.History[len(p.status.History)-1])
 	p.stable = p.current

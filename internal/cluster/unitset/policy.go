@@ -23,6 +23,7 @@ func (s *Sets) TemplateNeeds(obj kind.Instance) agent.Needs {
 
 // newFields has the Go and JSON names of the fields of agent.SetSpec that release 81e41234 ignores.
 var newFields = [...]struct{ goName, jsonName string }{
+	{"Completions", "completions"},
 	{"Ordered", "ordered"},
 }
 

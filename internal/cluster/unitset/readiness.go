@@ -41,9 +41,9 @@ func (p *plan) summarize() {
 	ready, abnormal := metav1.ConditionFalse, agentapi.Reconciling
 	reason, message := updated.Reason, updated.Message
 	switch {
-	case reason == agentapi.DeadlineExceeded:
+	case reason == agentapi.DeadlineExceeded, reason == agentapi.IndexesFailed, reason == agentapi.Canceled:
 		abnormal = agentapi.Stalled
-	case failure != nil:
+	case failure != nil && reason != agentapi.Complete:
 		reason, message = failure.Reason, failure.Message
 	case updated.Status != metav1.ConditionTrue:
 	case p.degraded != "":

@@ -37,6 +37,7 @@ type member struct {
 	agent  string // that it is meant for, with PerAgent
 
 	busy, suspended, deleted bool
+	canceled, ganged         bool
 	pinned                   bool // it can run on one agent only, and so could its successor
 	wasBusy                  bool // known only for a unit that has succeeded
 	departure                departure
@@ -109,7 +110,7 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
 		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
 		busy: needs.Busy || err != nil, suspended: needs.Suspended, cost: needs.DeletionCost, // the scheduler reports the error
-		replaces: agentapi.PredecessorOf(unit.GetAnnotations()),
+		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
 	}
 }
 

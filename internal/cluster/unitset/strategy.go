@@ -44,6 +44,7 @@ func (s *Sets) Strategy() kind.Strategy {
 				*fieldOf[int64](obj, "Status", "ObservedGeneration") = -1
 			}
 		},
+		PrepareStatus: s.keepRecord,
 		Validate: func(obj, old kind.Instance) field.ErrorList {
 			if own.Validate == nil {
 				return s.validate(obj, old)
@@ -78,6 +79,9 @@ func Columns() []kind.Column {
 	}
 	return []kind.Column{
 		{Name: "Ready", Cell: func(obj kind.Instance, _ time.Time) any {
+			if isArray(obj) {
+				return fmt.Sprintf("%d/%d", countOf(obj, "ReadyReplicas"), countOf(obj, "DesiredReplicas"))
+			}
 			return fmt.Sprintf("%d/%d", countOf(obj, "ReadyReplicas"), desiredOf(obj))
 		}},
 		count("Up-to-date", "UpdatedReplicas"),
@@ -87,6 +91,9 @@ func Columns() []kind.Column {
 			c := meta.FindStatusCondition(*fieldOf[[]metav1.Condition](obj, "Status", "Conditions"), agentapi.Progressing)
 			if c == nil || c.ObservedGeneration != obj.GetGeneration() {
 				return "Pending"
+			}
+			if isArray(obj) {
+				return describeArray(obj, c.Reason)
 			}
 			return c.Reason
 		}},
@@ -100,6 +107,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 		return field.ErrorList{field.InternalError(path, err)}
 	}
 	errs := append(validateNumbers(now, path), s.validateOrdered(now, path)...)
+	errs = append(errs, s.validateArray(now, old, path)...)
 	if n := now.Spec.Replicas; n != nil && *n > maxReplicas && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
 		errs = append(errs, field.Invalid(path.Child("replicas"), *n, fmt.Sprintf("must be at most %d", maxReplicas)))
 	}

@@ -1,0 +1,30 @@
+package releases_test
+
+import (
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
+)
+
+// arraysAreNeverIgnored runs an array on the old agent, which needs to know nothing of arrays.
+func arraysAreNeverIgnored(c *mixedCluster) {
+	set := &api.TaskSet{}
+	set.Namespace, set.Name, set.Spec.Completions = c.namespace, "array", 3
+	set.Spec.Template.Spec = c.spec(api.Succeed, agent.Needs{Agent: string(oldBuild)})
+	if c.member(oldBuild) != nil {
+		eventually(c.t, func(t *assert.CollectT) {
+			_, err := client.For(c.client(), api.TaskSets).Create(c.t.Context(), set)
+			require.ErrorContains(t, err, earlierMember)
+		})
+		return
+	}
+	create(c, api.TaskSets, set)
+	set = await(c, api.TaskSets, set.Name, func(t require.TestingT, set *api.TaskSet) {
+		require.True(t, meta.IsStatusConditionTrue(set.Status.Conditions, "Complete"), "%+v", set.Status)
+	})
+	require.Equal(c.t, "0-2", set.Status.Array.SucceededIndexes)
+}
