@@ -39,6 +39,9 @@ type wireStatus struct {
 	Replicas, UpdatedReplicas, DesiredReplicas, BusyReplicas, OfflineReplicas int
 	AvailableReplicas                                                         int
 
+	// An array's.
+	Array *struct{ Failed int }
+
 	// A DaemonSet's.
 	CurrentNumberScheduled, UpdatedNumberScheduled, DesiredNumberScheduled, NumberAvailable int
 }

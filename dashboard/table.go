@@ -170,6 +170,8 @@ func (t *table) decodeRow(d *json.Decoder) (*row, int64, error) {
 	switch {
 	case t.check != nil:
 		r.health = t.check.judge(whole.Object)
+	case o.isArray():
+		r.health = o.Status.arrayHealth()
 	case o.Status.isUnit():
 		r.health = o.Status.unitHealth()
 	default:

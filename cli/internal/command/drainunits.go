@@ -116,7 +116,7 @@ func (u declaredUnit) describe() string {
 		return name + " (pinned to " + needs.Agent + ")"
 	case needs.Busy:
 		return name + " (busy)"
-	case u.inSet():
+	case u.inSet() && !agentapi.InArray(u.object.GetAnnotations()):
 		return fmt.Sprintf("%s (until %s/%s can spare it)", name, singular(u.declared.Sets), u.object.GetLabels()[agent.SetLabel])
 	}
 	return name

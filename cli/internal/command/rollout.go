@@ -106,7 +106,8 @@ func (p *Program) rolloutStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Wait until a rollout is complete",
-		Long:  "Wait until a rollout is complete, apart from the units of offline agents. It fails if the rollout exceeds its progress deadline.",
+		Long: "Wait until a rollout is complete, apart from the units of offline agents. It fails if the rollout exceeds its progress " +
+			"deadline. For an array, wait until all indexes have succeeded. It fails if the array ends otherwise.",
 	}
 	return p.setCommand(withTimeout(cmd, 0), "--timeout 10m", func(ctx context.Context, s namedSet) error {
 		var set *anySet
@@ -119,7 +120,7 @@ func (p *Program) rolloutStatusCommand() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("%s: %w", s, err)
 		}
-		return s.done("%s is rolled out: %s", s, meta.FindStatusCondition(set.Status.Conditions, agentapi.Progressing).Message)
+		return s.done("%s is %s: %s", s, outcomeOf(set), meta.FindStatusCondition(set.Status.Conditions, agentapi.Progressing).Message)
 	})
 }
 
@@ -132,6 +133,9 @@ func rolloutAwaits(set *anySet) (string, error) {
 	}
 	if progressing == nil || set.Status.ObservedGeneration != set.Generation {
 		return "the controller to read the change", nil
+	}
+	if err := arrayFailure(set); err != nil {
+		return "", err
 	}
 	text := progressing.Message
 	if failure := meta.FindStatusCondition(conditions, agentapi.ReplicaFailure); failure != nil {

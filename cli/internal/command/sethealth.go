@@ -17,7 +17,7 @@ func (r *remote) unreadySets(ctx context.Context) (described []string) {
 		page, _ := client.For(r.client, kind.Untyped(k)).List(ctx, client.Cached())
 		for _, obj := range page.Items {
 			set, err := asAnySet(obj)
-			if err != nil {
+			if err != nil || isRegularArray(set) {
 				continue
 			}
 			switch reason := whyNotReady(set); reason {
