@@ -51,6 +51,9 @@ var (
 	runners  = kind.Must(kind.Define[RunnerSpec, RunnerStatus]("ci.example.com/v1", "Runner")).ClusterScoped()
 	jobs     = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Job"))
 	services = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Service"))
+
+	arrays    = kind.Must(agent.DefineSet[WorkSpec](jobs.Kind(), "Array"))
+	schedules = kind.Must(kind.Define[ScheduleSpec, ScheduleStatus]("ci.example.com/v1", "Schedule"))
 )
 
 func offer(r *Runner) agent.Offer {

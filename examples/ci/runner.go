@@ -31,8 +31,12 @@ func containerOf(w *Work, containerd bool) container.Spec {
 	if w.Spec.Secret != "" {
 		spec.Secrets = []container.Secret{{Name: w.Spec.Secret}}
 	}
+	spec.Env = map[string]string{}
+	if agent.Index(w) >= 0 {
+		spec.Env["CI_INDEX"] = w.Labels[agent.IndexLabel]
+	}
 	if !containerd {
-		spec.Env = map[string]string{"CUDA_VISIBLE_DEVICES": strings.Join(w.Status.Devices("gpu"), ",")}
+		spec.Env["CUDA_VISIBLE_DEVICES"] = strings.Join(w.Status.Devices("gpu"), ",")
 		return spec
 	}
 	spec.Image = cmp.Or(spec.Image, "busybox:1.37")

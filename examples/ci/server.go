@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
@@ -19,12 +20,12 @@ import (
 // serverConfig declares the orchestrator. Each namespace is a team.
 func serverConfig() controlplane.Config {
 	return controlplane.Config{
-		Kinds: []*kind.Kind{runners.Kind(), jobs.Kind(), services.Kind()},
+		Kinds: []*kind.Kind{runners.Kind(), jobs.Kind(), services.Kind(), arrays.Kind(), schedules.Kind()},
 		Agents: []controlplane.Agents{{
 			Kind:  runners.Kind(),
 			Offer: agent.Offers(offer),
 			Runs: []agent.AnyUnits{
-				agent.Units[*Work]{Kind: jobs, Needs: jobNeeds, ExpireAfter: 24 * time.Hour},
+				agent.Units[*Work]{Kind: jobs, Needs: jobNeeds, Sets: arrays.Kind(), ExpireAfter: 24 * time.Hour},
 				agent.Units[*Work]{Kind: services, Needs: serviceNeeds},
 			},
 			Stages: []scheduler.Plugin{
@@ -33,6 +34,7 @@ func serverConfig() controlplane.Config {
 			},
 			ReserveAfter: 10 * time.Minute,
 		}},
+		Controllers: []func(*controller.Manager) error{addSchedules},
 	}
 }
 

@@ -1,0 +1,13 @@
+apiVersion: ci.example.com/v1
+kind: Schedule
+metadata:
+  name: nightly
+spec:
+  cron: 30 3 * * *
+  zone: Europe/Berlin
+  array:
+    completions: 4
+    replicas: 2
+    template:
+      spec:
+        script: echo "shard $CI_INDEX"
