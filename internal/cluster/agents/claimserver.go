@@ -98,7 +98,7 @@ func (s *claimServer) unitChanged(old, unit kind.Instance) {
 func (s *claimServer) positionOf(unit kind.Instance) (_ position, free bool) {
 	status := s.status(unit)
 	asleep := status.Phase == agent.Waiting && extendedOf(status).Asleep
-	if !status.Available() && !asleep || claimLabel(unit) != "" || unit.GetDeletionTimestamp() != nil || !s.inSet(unit) {
+	if !status.Available() && !asleep || claimLabel(unit) != "" || unit.GetDeletionTimestamp() != nil || !s.replacedBySet(unit) {
 		return position{}, false
 	}
 	needs, err := s.needs(unit)

@@ -352,6 +352,17 @@ func TestArrayOfAGang(t *testing.T) {
 	})
 }
 
+func TestArrayHasNoUnitToClaim(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 1)
+		newBatch(f).start(1, 1)
+		agenttest.WaitFor(f.Fleet, servers, "default", "web-0", func(s *server) bool { return s.Status.Available() })
+		units := agent.Units[*server]{Kind: servers, Sets: sets.Kind()}
+		_, err := agent.Claim(t.Context(), f.Client(), units, agent.ClaimRequest{Namespace: "default", Set: "web", ID: "x"}, nil)
+		require.ErrorContains(t, err, "it is an array")
+	})
+}
+
 func TestDeletedArrayLeavesNoFinalizers(t *testing.T) {
 	for _, policy := range []metav1.DeletionPropagation{
 		metav1.DeletePropagationBackground, metav1.DeletePropagationForeground, metav1.DeletePropagationOrphan,

@@ -28,6 +28,8 @@ func (s *Sets) WhyNeverFree(obj kind.Instance) string {
 	switch replicas, needs := *replicasOf(obj), s.TemplateNeeds(obj); {
 	case obj.GetDeletionTimestamp() != nil:
 		return "it is being deleted"
+	case isArray(obj):
+		return "it is an array, whose units have their work already"
 	case replicas != nil && *replicas == 0:
 		return "it is scaled to 0"
 	case needs.Busy:
