@@ -36,7 +36,7 @@ type attempt struct {
 	newData  bool          // see Task.NewData
 	reported chan struct{} // closed when the control plane knows that it has started, or never will
 
-	ctx     context.Context // of the application's function
+	ctx     context.Context // canceled when the application's function has to stop
 	cancel  context.CancelCauseFunc
 	calling atomic.Bool // that function has not returned
 	started *latch      // a Backend sets it later than the call
@@ -47,6 +47,7 @@ type attempt struct {
 
 	processes *proctree.Tree
 	sockets   openSockets
+	graceEnd  atomic.Pointer[time.Time] // set if Runner.BeforeStop uses a part of the grace period
 
 	// Only a Backend sets these.
 	record    atomic.Pointer[runRecord] // is replaced, and never changed
@@ -171,7 +172,9 @@ func (w *worker) call(a *attempt) outcome {
 	if w.backend == nil {
 		a.started.set()
 	}
-	result := w.callAsync(a, "Runner.Run", w.run)
+	ctx, finish := w.runContext(a)
+	defer finish()
+	result := w.callAsync(ctx, a, "Runner.Run", w.run)
 	var err error
 	select {
 	case err = <-result:
@@ -193,7 +196,7 @@ func (w *worker) call(a *attempt) outcome {
 }
 
 // callAsync calls one of the application's functions in a goroutine.
-func (w *worker) callAsync(a *attempt, name string, function func(context.Context, *attempt) error) <-chan error {
+func (w *worker) callAsync(ctx context.Context, a *attempt, name string, function func(context.Context, *attempt) error) <-chan error {
 	result := make(chan error, 1)
 	a.calling.Store(true)
 	go func() {
@@ -206,7 +209,7 @@ func (w *worker) callAsync(a *attempt, name string, function func(context.Contex
 			a.calling.Store(false)
 			result <- err
 		}()
-		err = function(w.contextFor(a.ctx, a), a)
+		err = function(w.contextFor(ctx, a), a)
 	}()
 	return result
 }

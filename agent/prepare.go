@@ -76,7 +76,8 @@ func (w *worker) prepareVersion(ctx context.Context, unit kind.Instance) error {
 		}
 	})
 	stop := w.trackProcesses(a)
-	err := <-w.callAsync(a, "Runner.Prepare", w.prepare)
+	defer context.AfterFunc(a.ctx, a.processes.Stop)()
+	err := <-w.callAsync(a.ctx, a, "Runner.Prepare", w.prepare)
 	stop()
 	if err == nil { // or a run would be stopped for a spec that cannot start
 		_, err = w.probesOf(a, unit)

@@ -86,9 +86,7 @@ func (w *worker) trackProcesses(a *attempt) (stop func()) {
 		cfg.GraceAfterCrash = cfg.Grace
 	}
 	a.processes = w.agent.processes.NewTree(cfg)
-	release := context.AfterFunc(a.ctx, a.processes.Stop)
 	return func() {
-		defer release()
 		closing, closed := context.WithCancel(context.WithoutCancel(a.ctx))
 		defer closed()
 		if a.started.isSet() && !a.detached() {

@@ -29,6 +29,12 @@ type Runner[U kind.Instance] struct {
 	// reason PrepareFailed. It uses up no start, and may be repeated after a restart of the agent. Nil means none.
 	Prepare func(ctx context.Context, t *Task[U]) error
 
+	// BeforeStop lets a running unit hand over its role. It is called for each stop and restart, before the context of Run is canceled
+	// and the unit's processes are signaled. ctx expires after half of the grace period, which includes this time. An error is recorded
+	// as an event, and does not prevent the stop. It is not called when Run returns by itself, a container outlives the agent, or the
+	// session of an Exclusive unit has expired. Nil means none.
+	BeforeStop func(ctx context.Context, t *Task[U]) error
+
 	// Probes returns the health checks of a run. It is called repeatedly, also before the run begins. Nil means none.
 	Probes func(t *Task[U]) Probes
 
@@ -62,6 +68,7 @@ type runner struct {
 	run                        func(context.Context, *attempt) error
 	exec                       func(context.Context, *attempt, *Exec) error // may be nil
 	prepare                    func(context.Context, *attempt) error        // likewise
+	beforeStop                 func(context.Context, *attempt) error        // likewise
 	probes                     func(*attempt, kind.Instance) Probes         // likewise
 	restarts                   func(started, changed kind.Instance) bool    // likewise
 	backend                    agentapi.Backend                             // likewise
@@ -96,6 +103,9 @@ func (r Runner[U]) untyped() (*runner, error) {
 	}
 	if r.Prepare != nil {
 		out.prepare = func(ctx context.Context, a *attempt) error { return r.Prepare(ctx, newTask[U](a, a.unit)) }
+	}
+	if r.BeforeStop != nil {
+		out.beforeStop = func(ctx context.Context, a *attempt) error { return r.BeforeStop(ctx, newTask[U](a, a.unit)) }
 	}
 	if r.Exec != nil {
 		out.exec = func(ctx context.Context, a *attempt, e *Exec) error { return r.Exec(ctx, newTask[U](a, a.unit), e) }

@@ -193,7 +193,7 @@ func (r *run) setStarted() {
 
 // stop stops the container within its grace period, and collects its output and usage.
 func (r *run) stop(ctx context.Context) error {
-	grace := r.policy.GracePeriod()
+	grace := r.handle.GraceLeft()
 	deadline := time.Now().Add(grace)
 	err := r.insist(ctx, grace+callTimeout, func(ctx context.Context) error {
 		left := max(0, time.Until(deadline).Round(time.Second))

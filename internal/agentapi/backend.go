@@ -60,6 +60,9 @@ type Run interface {
 	// Detached reports whether Runner.Run must return and leave the unit as it is.
 	Detached() bool
 
+	// GraceLeft returns how long the unit may take to stop, if it is signaled now.
+	GraceLeft() time.Duration
+
 	// Abandon is closed when the agent stops. A run that cannot stop its unit then returns ErrAbandoned.
 	Abandon() <-chan struct{}
 

@@ -35,12 +35,15 @@ type stopping struct {
 
 // Stop begins the unit's grace period, and does not wait. All processes get SIGTERM, except those of commands whose contexts are not
 // canceled: with such a command, the application stops the unit in its own way. All get SIGKILL at the end of the period.
-func (t *Tree) Stop() {
+func (t *Tree) Stop() { t.StopBy(time.Now().Add(t.cfg.Grace)) }
+
+// StopBy is Stop for a grace period that has begun earlier.
+func (t *Tree) StopBy(deadline time.Time) {
 	defer t.lock()()
 	if !t.deadline.IsZero() {
 		return
 	}
-	t.deadline = time.Now().Add(t.cfg.Grace)
+	t.deadline = deadline
 	if t.gone != nil {
 		t.enforce()
 	}

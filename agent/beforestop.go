@@ -1,0 +1,98 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// beforeStopFailed is the reason of the event about an error of Runner.BeforeStop.
+const beforeStopFailed = "BeforeStopFailed"
+
+// runContext returns the context of Runner.Run, which follows that of the attempt once Runner.BeforeStop has had its turn. The unit's
+// processes are stopped at the same moment. Call finish when Run has returned.
+func (w *worker) runContext(a *attempt) (_ context.Context, finish func()) {
+	if w.beforeStop == nil {
+		release := context.AfterFunc(a.ctx, a.processes.Stop)
+		return a.ctx, func() { release() }
+	}
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(a.ctx))
+	var calls sync.WaitGroup
+	calls.Go(func() {
+		if !await(ctx, a.ctx.Done()) {
+			return
+		}
+		grace := w.policy.GracePeriod()
+		deadline := time.Now().Add(grace)
+		if w.mayHandOver(a) {
+			a.graceEnd.Store(&deadline)
+			turn, endTurn := context.WithTimeout(ctx, grace/2)
+			calls.Go(func() {
+				defer endTurn()
+				w.callBeforeStop(turn, a)
+			})
+			w.awaitTurn(turn)
+		}
+		cancel(context.Cause(a.ctx))
+		a.processes.StopBy(deadline)
+	})
+	return ctx, func() {
+		cancel(context.Cause(a.ctx))
+		calls.Wait()
+	}
+}
+
+// mayHandOver reports whether an attempt that has to stop may keep running for Runner.BeforeStop.
+func (w *worker) mayHandOver(a *attempt) bool {
+	cause := context.Cause(a.ctx)
+	if a.detached() || agentapi.Crashed(a.ctx) != nil || errors.Is(cause, ErrCloned) || errors.Is(cause, ErrSessionExpired) {
+		return false
+	}
+	if w.policy.OnLost == Exclusive { // its session may have expired besides, as while no agent ran
+		unit, _ := a.newestUnit()
+		if w.agent.session.Load().remaining(w.status(unit).Session) <= 0 {
+			return false
+		}
+	}
+	return a.started.isSet() || a.adopted
+}
+
+// awaitTurn waits until the turn of Runner.BeforeStop is over, or a test crashes the agent.
+func (w *worker) awaitTurn(turn context.Context) {
+	if await(turn, w.agent.stopping.done) && agentapi.Crashed(turn) == nil {
+		<-turn.Done()
+	}
+}
+
+func (w *worker) callBeforeStop(ctx context.Context, a *attempt) {
+	if !await(ctx, a.started.done) || ctx.Err() != nil { // an adopted container has to be found first
+		return
+	}
+	err := func() (err error) {
+		defer catch("Runner.BeforeStop", &err)
+		return w.beforeStop(w.contextFor(ctx, a), a)
+	}()
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		late := fmt.Errorf("it has not finished within %s, which is half of the grace period", w.policy.GracePeriod()/2)
+		err = errors.Join(late, err)
+	}
+	if err != nil {
+		w.log.Warn("Runner.BeforeStop has failed; stopping the unit", zap.Error(err))
+		w.warn(beforeStopFailed, "The unit is stopped although BeforeStop has failed: "+shorten(err.Error()))
+	}
+}
+
+// GraceLeft implements agentapi.Run.
+func (r backendRun) GraceLeft() time.Duration {
+	const negligible = 100 * time.Millisecond // runtimes count in seconds, and a quick Runner.BeforeStop must not cost one
+	if end := r.graceEnd.Load(); end != nil {
+		return max(0, (time.Until(*end) + negligible).Truncate(time.Second))
+	}
+	return r.worker.policy.GracePeriod()
+}
