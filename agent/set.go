@@ -34,7 +34,7 @@ func DefineSet[Spec any](units *kind.Kind, name string) (kind.Type[*Set[Spec]], 
 
 // SetSpec specifies which units a set keeps, and how it replaces them. Percentages refer to SetStatus.DesiredReplicas.
 type SetSpec[Spec any] struct {
-	// Replicas is the number of units, including busy ones, and at most 100,000. Nil means 1, and is required with PerAgent.
+	// Replicas is the number of units, including busy ones, and at most 100,000. Nil means 1, and is required with PerAgent or Spare.
 	Replicas *int32 `json:"replicas,omitempty"`
 
 	// PerAgent keeps one unit on each agent that the template's Needs match. It cannot be changed.
@@ -55,6 +55,10 @@ type SetSpec[Spec any] struct {
 	// Canceled cannot be undone.
 	Suspended bool `json:"suspended,omitempty"`
 	Canceled  bool `json:"canceled,omitempty"`
+
+	// Spare keeps a number or a share of idle units instead of Replicas. It excludes PerAgent, Ordered and Completions. Percentages in
+	// MaxSurge and MaxUnavailable then refer to the idle units.
+	Spare *Spare `json:"spare,omitempty"`
 
 	// Template describes the units. Changing it starts a rollout.
 	Template Template[Spec] `json:"template"`
@@ -97,7 +101,7 @@ type TemplateMetadata struct {
 type SetStatus[Spec any] struct {
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"` // -1 until the controller has seen the set
 
-	DesiredReplicas   int32 `json:"desiredReplicas"` // SetSpec.Replicas, or the number of matching agents
+	DesiredReplicas   int32 `json:"desiredReplicas"` // SetSpec.Replicas, or what PerAgent or Spare amounts to
 	Replicas          int32 `json:"replicas"`
 	UpdatedReplicas   int32 `json:"updatedReplicas"` // those that have the current template and are not offline
 	ReadyReplicas     int32 `json:"readyReplicas"`
@@ -110,6 +114,9 @@ type SetStatus[Spec any] struct {
 
 	// Array is nil unless the set has Completions.
 	Array *ArrayStatus `json:"array,omitempty"`
+
+	// SurplusSince is since when a set with Spare has had more idle units than it needs, or nil.
+	SurplusSince *metav1.Time `json:"surplusSince,omitempty"`
 
 	// Conditions are Available, Progressing, Updated and ReplicaFailure, and for kstatus Ready, Reconciling and Stalled.
 	// An array lacks Available, and has Complete or Failed once it has ended.

@@ -23,6 +23,9 @@ func CurrentRevision(obj kind.Instance) string {
 	return history.Index(history.Len() - 1).FieldByName("Hash").String()
 }
 
+// IsPerAgent reports whether a set has one unit on each agent.
+func IsPerAgent(obj kind.Instance) bool { return *fieldOf[bool](obj, "Spec", "PerAgent") }
+
 // WhyNeverFree returns why a set will have no further unit to claim unless it is edited, or "".
 func (s *Sets) WhyNeverFree(obj kind.Instance) string {
 	switch replicas, needs := *replicasOf(obj), s.TemplateNeeds(obj); {
@@ -44,6 +47,9 @@ func (s *Sets) WhyNeverFree(obj kind.Instance) string {
 func DescribeStock(obj kind.Instance) string {
 	text := fmt.Sprintf("it wants %d units, and its status counts %d as ready and %d as busy",
 		desiredOf(obj), countOf(obj, "ReadyReplicas"), countOf(obj, "BusyReplicas"))
+	if spare := spareOf(obj); spare != nil && desiredOf(obj) == spare.Max {
+		text += "; it has reached spare.max"
+	}
 	conditions := *fieldOf[[]metav1.Condition](obj, "Status", "Conditions")
 	if c := meta.FindStatusCondition(conditions, agentapi.ReplicaFailure); c != nil {
 		text += "; " + c.Message

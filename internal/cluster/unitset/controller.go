@@ -46,6 +46,7 @@ type reconciler struct {
 	pool                Pool
 	manager             *controller.Manager
 	queue               *controller.Controller
+	refills             *refiller
 	client              client.Client
 	recorder            *controller.Recorder
 	failures            *controller.Recorder // has limits of its own, so that failing units suppress no other event of their set
@@ -76,6 +77,9 @@ func (s *Sets) AddController(m *controller.Manager, pool Pool) (err error) {
 	if r.owned, err = controller.OwnedIn(r.units); err != nil {
 		return err
 	}
+	if err := r.addRefiller(m); err != nil {
+		return err
+	}
 	r.queue, err = controller.New(m, "unitset-"+s.cfg.Kind.String(), r, controller.Config{Workers: 4, MaxDelay: time.Minute},
 		controller.For(sets, r.setChanged), controller.Owns(units, sets, r.unitChanged))
 	if err != nil {
@@ -98,6 +102,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if !exists || obj.GetDeletionTimestamp() != nil {
 		r.paces.Delete(key)
 		r.retired.Delete(key)
+		r.refills.withdraw(key)
 		return controller.Result{}, nil
 	}
 	cached := r.owned.By(obj)
@@ -142,6 +147,7 @@ func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (
 	if err != nil {
 		r.postpone(key, p.again) // the result is ignored then, and the retry may come later
 	}
+	r.refills.follow(key, obj.GetUID(), p, err)
 	p.conclude(err)
 	return p.result(), errors.Join(err, r.writeStatus(ctx, obj, p))
 }

@@ -6,6 +6,8 @@
 // stop until the unit's successor is prepared.
 // An array has no rollouts, so decide leaves all of its plan to planArray.
 //
+// spare.go works out the replicas of a set that keeps idle units, and refill.go replaces those of a large one between plans.
+//
 // Two things keep a decision from being outdated when it is carried out. A unit is deleted only in the version that was read, so one that
 // has become busy stays. And whatever spends a set's budget holds that set's lock, and reads from the server instead of a cache.
 //

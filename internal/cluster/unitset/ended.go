@@ -103,7 +103,12 @@ func (m *member) earlierFailures() int {
 	return int(before)
 }
 
-func (m *member) backoff() time.Duration { return min(time.Second<<min(m.failures(), 16), maxBackoff) }
+func (m *member) backoff() time.Duration {
+	if m.claimed() { // its successor waits for a claim of its own, so there is no loop to slow down
+		return 0
+	}
+	return min(time.Second<<min(m.failures(), 16), maxBackoff)
+}
 
 // untilReplaced returns what is left of an ended unit's back-off.
 func (m *member) untilReplaced(now time.Time) time.Duration {

@@ -71,6 +71,7 @@ func decide(s *snapshot) *plan {
 	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, func(m *member) bool { return p.updated(m) && p.available(m) })
 	slices.SortFunc(s.members, s.removalOrder)
 	p.pairSuccessors()
+	p.sizeBySpare()
 	p.count()
 	p.spare = p.budgeted() - minAvailable(s.set.Spec.MinAvailable, p.status.DesiredReplicas, s.set.Spec.PerAgent)
 	switch {

@@ -25,6 +25,7 @@ func (s *Sets) TemplateNeeds(obj kind.Instance) agent.Needs {
 var newFields = [...]struct{ goName, jsonName string }{
 	{"Completions", "completions"},
 	{"Ordered", "ordered"},
+	{"Spare", "spare"},
 }
 
 // NewField returns the JSON name of such a field that a set has and its earlier version lacks, or "". old may be nil.

@@ -165,7 +165,7 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 		return false
 	}
 	// A template has proven itself when it serves wherever it can. A set that is scaled to zero has no use for an earlier one.
-	proven := t.available > 0 && t.idle == 0 && (t.waiting || t.available+t.resting+t.busy >= p.target)
+	proven := t.available > 0 && t.idle == 0 && (t.waiting || t.available+t.resting+t.busy >= p.target || p.provenInUse())
 	if proven || !p.set.Spec.PerAgent && s.DesiredReplicas == 0 && s.Replicas == 0 {
 		s.Progress, s.StableRevision = nil, s.Revision
 		return false
@@ -238,7 +238,7 @@ func (p *plan) describe(t *tally) string {
 	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
 		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, and still tells why
 	}
-	return text + describePreparation(p.successors)
+	return text + p.describeSpare() + describePreparation(p.successors)
 }
 
 func (p *plan) setCondition(name string, value metav1.ConditionStatus, reason, message string) {

@@ -32,7 +32,7 @@ func (s *Sets) Strategy() kind.Strategy {
 			if own.Default != nil {
 				own.Default(obj)
 			}
-			if *replicasOf(obj) == nil && !*fieldOf[bool](obj, "Spec", "PerAgent") {
+			if *replicasOf(obj) == nil && spareOf(obj) == nil && !*fieldOf[bool](obj, "Spec", "PerAgent") {
 				*replicasOf(obj) = new(int32(1))
 			}
 		},
@@ -108,6 +108,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 	}
 	errs := append(validateNumbers(now, path), s.validateOrdered(now, path)...)
 	errs = append(errs, s.validateArray(now, old, path)...)
+	errs = append(errs, validateSpare(now, old, path)...)
 	if n := now.Spec.Replicas; n != nil && *n > maxReplicas && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
 		errs = append(errs, field.Invalid(path.Child("replicas"), *n, fmt.Sprintf("must be at most %d", maxReplicas)))
 	}

@@ -69,6 +69,7 @@ func (r *reconciler) interestOf(obj kind.Instance) *interest {
 // unitChanged reports whether a change of a unit needs a plan at once, and schedules one otherwise.
 func (r *reconciler) unitChanged(old, now kind.Instance) bool {
 	was, m := r.controlled(old), r.controlled(now)
+	refilled := r.refills.note(was, m)
 	if was != nil && (m == nil || old.GetUID() != now.GetUID()) {
 		r.wasBusy.Delete(old.GetUID())
 	}
@@ -85,6 +86,9 @@ func (r *reconciler) unitChanged(old, now kind.Instance) bool {
 		r.recordFailure(m)
 	}
 	key := setOf(cmp.Or(m, was).unit)
+	if refilled {
+		return !r.postpone(key, r.paceOf(key).delay)
+	}
 	return !r.postpone(key, r.paceOf(key).delayFor(was, m, time.Now()))
 }
 
