@@ -21,11 +21,12 @@ type (
 	Server     = kind.Object[ServerSpec, ServerStatus]
 	ServerSpec struct {
 		Version string `json:"version"`
+		Match   string `json:"match,omitempty"` // set by the claim
 	}
 	ServerStatus struct {
 		agent.UnitStatus `json:",inline"`
 		Address          string `json:"address,omitempty"`
-		Match            string `json:"match,omitempty"`
+		Match            string `json:"match,omitempty"` // of a server that an earlier release has allocated
 	}
 )
 
@@ -33,6 +34,8 @@ var (
 	hosts   = kind.Must(kind.Define[struct{}, HostStatus]("games.example.com/v1", "Host")).ClusterScoped()
 	servers = kind.Must(kind.Define[ServerSpec, ServerStatus]("games.example.com/v1", "Server"))
 	fleets  = kind.Must(agent.DefineSet[ServerSpec](servers.Kind(), "Fleet"))
+
+	serverUnits = agent.Units[*Server]{Kind: servers, Needs: needs, Sets: fleets.Kind()}
 )
 
 func offer(h *Host) agent.Offer {
@@ -43,18 +46,18 @@ func needs(s *Server) agent.Needs {
 	return agent.Needs{
 		Resources: agent.Resources{"slots": 1},
 		Policy:    agent.Policy{MaxStarts: 1, ReportsReady: true}, // a server whose host is lost fails, and its fleet replaces it
-		Busy:      s.Status.Match != "",
+		Busy:      s.Status.Match != "",                           // a claimed server is busy anyway
 	}
 }
 
 func main() {
 	host := hosts.New()
 	plane := controlplane.Config{
-		Kinds: []*kind.Kind{hosts.Kind(), servers.Kind().With(selectable), fleets.Kind(), matches.Kind()},
+		Kinds: []*kind.Kind{hosts.Kind(), servers.Kind(), fleets.Kind(), matches.Kind()},
 		Agents: []controlplane.Agents{{
 			Kind:  hosts.Kind(),
 			Offer: agent.Offers(offer),
-			Runs:  []agent.AnyUnits{agent.Units[*Server]{Kind: servers, Needs: needs, Sets: fleets.Kind()}},
+			Runs:  []agent.AnyUnits{serverUnits},
 		}},
 	}
 	runner := agent.Runner[*Server]{Kind: servers, Run: serverRunner{host}.run}

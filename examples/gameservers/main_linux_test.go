@@ -18,7 +18,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/fields"
 	"sigs.k8s.io/yaml"
@@ -139,10 +138,10 @@ func (l *ledger) follow(ctx context.Context, t *testing.T, watcher client.Watche
 			continue
 		}
 		l.mu.Lock()
-		if old := l.servers[now.Name]; old != nil && old.Status.Match != "" {
-			assert.Equal(t, old.Status.Match, now.Status.Match, "%s was allocated twice", now.Name)
+		if old := l.servers[now.Name]; old != nil && old.Spec.Match != "" {
+			assert.Equal(t, old.Spec.Match, now.Spec.Match, "%s was allocated twice", now.Name)
 			deleted := now.DeletionTimestamp != nil || event.Type == client.Deleted
-			assert.False(t, deleted && !old.Status.Ended(), "%s was deleted during the match %s", now.Name, now.Status.Match)
+			assert.False(t, deleted && !old.Status.Ended(), "%s was deleted during the match %s", now.Name, now.Spec.Match)
 		}
 		l.servers[now.Name] = now
 		l.mu.Unlock()
@@ -177,13 +176,12 @@ func TestMatchesSurviveARolloutAndTheLossOfAHost(t *testing.T) {
 	require.NoError(t, err)
 	s.await("RolloutComplete")
 	final := strings.TrimSpace(s.run("allocate", "duel", "final"))
-	_, err = allocate(ctx, s.client, "duel", "other")
-	require.ErrorIs(t, err, errNoServer)
+	_, err = allocate(ctx, s.client, "duel", "other", 0)
+	require.ErrorIs(t, err, agent.ErrNoFreeUnit)
 	doomed := s.addHost("b")
 	require.NoError(t, client.For(s.client, fleets).Scale(ctx, "default", "duel", 6))
 	s.await("RolloutComplete")
-	_, err = allocate(ctx, s.client, "duel", "final")
-	require.True(t, apierrors.IsAlreadyExists(err), "a match got a second server: %v", err)
+	require.Equal(t, final, strings.TrimSpace(s.run("allocate", "duel", "final", "--wait", "10s")), "a match got a second server")
 	s.addHost("c")
 	s.addHost("d")
 
@@ -264,7 +262,7 @@ func (c *crowd) play(clients int) (stop func()) {
 	for range clients {
 		playing.Go(func() {
 			for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-tick {
-				if _, err := c.playMatch(); !errors.Is(err, errNoServer) && !assert.NoError(c.t, err) {
+				if _, err := c.playMatch(); !errors.Is(err, agent.ErrNoFreeUnit) && !assert.NoError(c.t, err) {
 					return
 				}
 			}
@@ -278,7 +276,7 @@ func (c *crowd) play(clients int) (stop func()) {
 
 // playMatch returns the version of the server that it has played on.
 func (c *crowd) playMatch() (version string, err error) {
-	match, err := allocate(c.t.Context(), c.client, "duel", fmt.Sprint("match-", c.started.Add(1)))
+	match, err := allocate(c.t.Context(), c.client, "duel", fmt.Sprint("match-", c.started.Add(1)), 0)
 	if err != nil {
 		return "", err
 	}
