@@ -47,7 +47,7 @@ type process struct {
 }
 
 // AddAgent joins and runs an agent, and waits until it is ready or has exited. It replaces Servers, CAHash, Token, DataDir, Listen,
-// Listener and Dial in cfg.
+// Listener and Dial in cfg. Any goroutine may call it, such as that of a fake cloud.
 //
 // loops are the application's own code in the agent's process. Each start calls them concurrently with Run, and cancels their context
 // together with Run's, or when Run returns. An error of one stops the agent.
@@ -55,6 +55,7 @@ func (f *Fleet) AddAgent(cfg agent.Config, loops ...func(context.Context, *agent
 	f.t.Helper()
 	cfg.Token = ""
 	a := f.newAgent(cfg, loops, false)
+	settle()
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	for delay := time.Millisecond; a.Running(); delay *= 2 {
@@ -63,7 +64,8 @@ func (f *Fleet) AddAgent(cfg agent.Config, loops ...func(context.Context, *agent
 		if err == nil && agent.Ready(obj) {
 			break
 		}
-		f.Advance(delay)
+		time.Sleep(delay)
+		settle()
 	}
 	return a
 }
@@ -73,6 +75,7 @@ func (f *Fleet) AddAgent(cfg agent.Config, loops ...func(context.Context, *agent
 func (f *Fleet) EnrollAgent(cfg agent.Config, loops ...func(context.Context, *agent.Agent) error) *Agent {
 	f.t.Helper()
 	a := f.newAgent(cfg, loops, true)
+	synctest.Wait()
 	f.Advance(time.Second)
 	return a
 }
@@ -85,17 +88,17 @@ func (f *Fleet) newAgent(cfg agent.Config, loops []func(context.Context, *agent.
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	var err error
-	cfg.CAHash, err = f.plane.CAHash(ctx)
+	cfg.CAHash, err = f.ControlPlane().CAHash(ctx)
 	f.must("AddAgent", err)
 	if cfg.Token == "" {
-		cfg.Token, err = f.plane.AgentToken(ctx, cfg.Kind, waitLimit)
+		cfg.Token, err = f.ControlPlane().AgentToken(ctx, cfg.Kind, waitLimit)
 		f.must("AddAgent", err)
 	}
 	cfg.Servers, cfg.DataDir = []string{"https://" + apiAddress}, filepath.Join(f.t.TempDir(), "agent")
 	cfg.Listen, cfg.Listener = "", nil
-	f.agents++
-	a := &Agent{fleet: f, cfg: cfg, loops: loops, enrolls: enrolls, address: fmt.Sprint("192.0.2.2:", f.agents)}
-	a.ip = netip.AddrFrom4([4]byte{198, 18, byte(f.agents >> 8), byte(f.agents)}) // RFC 2544 reserves these for tests
+	n := f.agents.Add(1)
+	a := &Agent{fleet: f, cfg: cfg, loops: loops, enrolls: enrolls, address: fmt.Sprint("192.0.2.2:", n)}
+	a.ip = netip.AddrFrom4([4]byte{198, 18, byte(n >> 8), byte(n)}) // RFC 2544 reserves these for tests
 	a.start()
 	f.t.Cleanup(a.kill)
 	return a
@@ -141,6 +144,7 @@ func (a *Agent) Restart() {
 	a.Stop()
 	a.finish()
 	a.start()
+	synctest.Wait()
 }
 
 // Running reports whether Run or one of the loops has yet to return.
@@ -204,8 +208,10 @@ func (a *Agent) start() {
 	ctx, p.stop = context.WithCancel(agentapi.WithFreeze(ctx, a.frozen.wait))
 	a.current = p
 	go p.run(ctx, cfg, a.loops)
-	synctest.Wait()
 }
+
+// settle returns when every other goroutine is blocked, since time passes only then. Unlike synctest.Wait, it allows concurrent calls.
+func settle() { time.Sleep(time.Nanosecond) }
 
 // kill disconnects the agent and stops it without a drain.
 func (a *Agent) kill() {

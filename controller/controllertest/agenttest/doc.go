@@ -6,6 +6,6 @@
 // Virtual time stands still while a goroutine waits for a process or a socket, so give agents a Runner.Run that only waits for
 // timers, channels and its context. The sockets of Task.Listen and Task.ListenPacket are in memory too: see [Fleet.Dial].
 //
-// Call the functions and methods from the test's goroutine. They fail the test on an error. The end of the test stops everything,
-// without waiting for a drain. There is one control plane, so failovers are not covered.
+// Call the functions and methods from the test's goroutine, except for AddAgent, Client and ControlPlane. They fail the test on an error.
+// The end of the test stops everything, without waiting for a drain. There is one control plane, so failovers are not covered.
 package agenttest

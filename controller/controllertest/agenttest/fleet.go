@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -28,9 +29,9 @@ const (
 type Fleet struct {
 	t       testing.TB
 	cfg     controlplane.Config
-	plane   *controlplane.ControlPlane
+	plane   atomic.Pointer[controlplane.ControlPlane]
 	stop    func() error // nil while the control plane is stopped
-	agents  int
+	agents  atomic.Int64
 	dialers sync.Map // a dialFunc by address
 	ports   memnet.Network
 }
@@ -59,10 +60,10 @@ func New(t testing.TB, cfg controlplane.Config) *Fleet {
 }
 
 // ControlPlane returns the current control plane, which each restart replaces.
-func (f *Fleet) ControlPlane() *controlplane.ControlPlane { return f.plane }
+func (f *Fleet) ControlPlane() *controlplane.ControlPlane { return f.plane.Load() }
 
 // Client returns the administrator's client of the current control plane. Call it again after a restart.
-func (f *Fleet) Client() client.Client { return f.plane.Client() }
+func (f *Fleet) Client() client.Client { return f.ControlPlane().Client() }
 
 // Dial connects to the address of a unit's TCP or UDP port, as a client on the machines' network would. Units and any other goroutine may
 // call it. Agent.Cut does not affect it.
@@ -91,7 +92,7 @@ func (f *Fleet) RestartControlPlane() {
 	running, stop := context.WithCancel(context.Background())
 	result := make(chan error, 1)
 	go func() { result <- plane.Run(running) }()
-	f.plane = plane
+	f.plane.Store(plane)
 	f.stop = func() error {
 		stop()
 		return <-result

@@ -1,0 +1,36 @@
+package controlplane
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/cluster/agents"
+)
+
+// Demand is what an autoscaler of machines needs to know. See docs/claims.md.
+type Demand struct {
+	// More is how many agents to add, so that the waiting units fit.
+	More int
+
+	// Unfit counts the waiting units that no number of such agents would let run, including the members of incomplete gangs.
+	Unfit int
+
+	// Empty has the names of the agents that hold nothing and that no waiting unit needs, in order. The idle units of sets with
+	// PerAgent do not count.
+	Empty []string
+}
+
+// Demand packs the waiting units of Runs onto the present agents, and then onto as many agents with an offer as they need. booting is
+// how many of those have been ordered and are not ready yet.
+//
+// It follows resources, devices, selectors, taints, gangs and limits of spreading, but not Stages or preemption. It ignores units that
+// are suspended, asleep, in a back-off or pinned to an agent. It lists the agents, units and sets with c, so it works in any process.
+func (a Agents) Demand(ctx context.Context, c client.Client, offer agent.Offer, booting int) (Demand, error) {
+	demand, err := agents.Config(a).Demand(ctx, c, offer, booting)
+	if err != nil {
+		return Demand{}, fmt.Errorf("controlplane: Demand: %w", err)
+	}
+	return Demand(demand), nil
+}

@@ -1,0 +1,56 @@
+package unitset_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controlplane"
+)
+
+func TestDemand(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		pool, offer := config().Agents[0], agent.Offer{Resources: agent.Resources{"slots": 4}}
+		demand := func(booting int) controlplane.Demand {
+			f.Advance(5 * time.Second)
+			d, err := pool.Demand(t.Context(), f.Client(), offer, booting)
+			require.NoError(t, err)
+			return d
+		}
+		add := func(name string, slots int64, needs agent.Needs) {
+			s := servers.New()
+			needs.Resources = agent.Resources{"slots": slots}
+			s.Namespace, s.Name, s.Spec.Needs = "default", name, needs
+			_, err := client.For(f.Client(), servers).Create(t.Context(), s)
+			require.NoError(t, err)
+		}
+		f.addHost("a", 4)
+		f.addHost("b", 1)
+		f.addHost("c", 1)
+		f.create(setSpec{PerAgent: true})
+		require.Equal(t, controlplane.Demand{Empty: []string{"a", "b", "c"}}, demand(0))
+
+		add("suspended", 2, agent.Needs{Suspended: true})
+		add("pinned", 2, agent.Needs{Agent: "b"})
+		add("giant", 4, agent.Needs{}) // beside the unit of the set
+		for _, name := range []string{"one", "two", "three", "four"} {
+			add(name, 2, agent.Needs{})
+		}
+		require.Equal(t, controlplane.Demand{More: 3, Unfit: 1, Empty: []string{"c"}}, demand(0))
+		require.Equal(t, 1, demand(2).More)
+		require.Zero(t, demand(7).More)
+
+		_, err := pool.Demand(t.Context(), f.Client(), offer, -1)
+		require.ErrorContains(t, err, "booting is -1")
+		_, err = pool.Demand(t.Context(), f.Client(), agent.Offer{Resources: agent.Resources{"slots": -1}}, 0)
+		require.ErrorContains(t, err, "the offer is invalid")
+		_, err = controlplane.Agents{}.Demand(t.Context(), f.Client(), offer, 0)
+		require.ErrorContains(t, err, "Runs")
+		f.StopControlPlane()
+		_, err = pool.Demand(t.Context(), f.Client(), offer, 0)
+		require.Error(t, err)
+	})
+}
