@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+
+	"github.com/keelson-dev/keelson/bench/internal/measure"
+)
+
+// The aims, in claims a second.
+const (
+	burstAim  = 1000
+	refillAim = 300
+)
+
+type options struct{ claims, callers int }
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	err := command(ctx, os.Args[1:], os.Stdout)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func command(ctx context.Context, args []string, out io.Writer) error {
+	var o options
+	flags := flag.NewFlagSet("claims", flag.ContinueOnError)
+	list := flags.String("sizes", "1000,10000", "idle units of the sets, separated by commas")
+	flags.IntVar(&o.claims, "claims", 1000, "claims in each round")
+	flags.IntVar(&o.callers, "callers", 64, "concurrent callers")
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	if o.claims < 1 || o.callers < 1 || flags.NArg() > 0 {
+		return errors.New("bench: want -claims and -callers above 0, and no arguments")
+	}
+	var sizes []int
+	for text := range strings.SplitSeq(*list, ",") {
+		size, err := strconv.Atoi(text)
+		if err != nil || size < o.claims || size > maxUnits/3 {
+			return fmt.Errorf("bench: -sizes has %q, want numbers from -claims to %d", text, maxUnits/3)
+		}
+		sizes = append(sizes, size)
+	}
+	load := measure.LoadAverage()
+	var b strings.Builder
+	measure.Header(&b, "claims", "idle units", "a second", "median", "99th percentile", "CPU for each", "aim")
+	for _, size := range sizes {
+		burst, refill, err := measureSet(ctx, o, size)
+		if err != nil {
+			return fmt.Errorf("bench: a set of %d: %w", size, err)
+		}
+		row(&b, "in a burst", size, burst, burstAim)
+		row(&b, "while the set refills", size, refill, refillAim)
+	}
+	_, err := fmt.Fprintf(out, "machine: %s; load average %s when the run began, and %s when it ended\n\n%s",
+		measure.Processor(), load, measure.LoadAverage(), &b)
+	return err
+}
+
+func row(b *strings.Builder, name string, size int, s measure.Sample, aim float64) {
+	measure.Line(b, name, measure.Number(float64(size)), measure.Number(s.Rate()), measure.Span(float64(s.P50)), measure.Span(float64(s.P99)),
+		measure.Span(s.PerOp()), measure.Number(aim)+measure.Verdict(s.Rate() >= aim))
+}
