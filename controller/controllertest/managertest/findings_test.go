@@ -124,8 +124,11 @@ func TestPrintedIgnoreCoversEditsThatShareARun(t *testing.T) {
 	operator.Values = map[string][]any{"spec.a": {6}, "spec.b": {6}, "spec.c": {}, "spec.d": {}}
 	found := operator.Search(t).Findings
 	require.Len(t, found, 1)
+	require.Contains(t, found[0].String(), "results of similar cases:\n      Secret default/a-second: was created for")
 	operator.Setup = ignoring(found[0])
-	require.Empty(t, operator.Search(t).Findings)
+	report := operator.Search(t)
+	require.Empty(t, report.Findings)
+	require.Contains(t, report.String(), "without a visible effect, apart from what is ignored: ")
 }
 
 func TestAcceptedFindingSurvivesAnotherSample(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 const AcceptVariable = "KEELSON_ACCEPT"
 
 const (
-	acceptedHeader = "# Findings of Explore that do not fail the test. KEELSON_ACCEPT=1 go test updates this file, and keeps comments."
+	acceptedHeader = "# Findings of Explore that do not fail the test. KEELSON_ACCEPT=1 go test updates this file."
 	ownerMark      = "# test: "
 )
 
@@ -147,7 +147,7 @@ func (s *search) conclude() {
 	s.Findings = nil
 	accepted := 0
 	for _, f := range all {
-		f.Text += f.ignoreCalls()
+		f.Text += f.otherResults() + f.ignoreCalls()
 		switch {
 		case f.standing == failing:
 			s.Findings = append(s.Findings, f)

@@ -156,3 +156,13 @@ func TestAcceptingWithoutAFile(t *testing.T) {
 	require.Len(t, result.Findings, 1)
 	require.Contains(t, strings.Join(result.Notices, "\n"), "set Explorer.Accepted")
 }
+
+func TestPrintedIgnoreOfAMissingObjectIsNarrow(t *testing.T) {
+	found := searchWith(t, "error", "", losing()).Findings
+	require.Len(t, found, 1)
+	require.Contains(t, found[0].Text, `t.Ignore("Secret default/a", "state")`)
+	require.Empty(t, searchWith(t, "error", "", func(t testing.TB) {
+		explore.From(t).Ignore("Secret default/a", "state")
+		losing()(t)
+	}).Findings)
+}

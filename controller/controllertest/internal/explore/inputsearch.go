@@ -344,7 +344,11 @@ func (s *inputSearch) summary() []string {
 		}
 		return s.refusals[field] != ""
 	})
-	lines = appendList(lines, "fields without a visible effect", idle)
+	title := "fields without a visible effect"
+	if len(s.ref.base.ignores) > 0 {
+		title += ", apart from what is ignored"
+	}
+	lines = appendList(lines, title, idle)
 	lines = appendList(lines, "fields that were not varied, for lack of a valid value (see Operator.Values)", s.skipped)
 	if len(s.refusals) > 0 {
 		lines = append(lines, "values and changes that were not judged:")

@@ -86,7 +86,9 @@ func (r *Run) compare(other *Run, i int) []problem {
 			out = append(out, problem{checkErrors, name, checkErrors, "keeps failing: " + err.Error()})
 		}
 	}
-	return slices.DeleteFunc(out, func(p problem) bool { return r.ignored(p.object, p.aspect) || r.follows(p, got, want) })
+	return slices.DeleteFunc(out, func(p problem) bool {
+		return r.ignored(p.object, cmp.Or(p.aspect, p.check)) || r.follows(p, got, want)
+	})
 }
 
 // follows reports whether a difference may be a correct response to a change of the surroundings.

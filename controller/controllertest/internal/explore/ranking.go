@@ -55,7 +55,7 @@ func merged(findings []*Finding) []*Finding {
 	return out
 }
 
-// trigger returns what the problem of an experiment depends on: the change or removal of a field, or another unusual input. It is empty
+// trigger returns what the problem of an experiment depends on: an edited field, or another unusual input. It is empty
 // for a problem that any input may show.
 func (e evidence) trigger() string {
 	id, _, _ := strings.Cut(e.run.plan.experiment, "#")
@@ -63,7 +63,7 @@ func (e evidence) trigger() string {
 	case id == "" || !e.dependsOnField():
 		return ""
 	case strings.HasPrefix(id, classEdit+" "):
-		return fmt.Sprint(id, " ", e.topic == topicRemoval)
+		return id
 	}
 	return e.input
 }
@@ -93,6 +93,26 @@ func (f *Finding) add(problems []problem, entries []string) {
 	f.entries = slices.Compact(slices.Sorted(slices.Values(slices.Concat(f.entries, entries))))
 }
 
+// otherResults returns the lines about objects that only further cases of the finding have, since Ignore and the file cover those too.
+func (f *Finding) otherResults() string {
+	const most = 8
+	var out strings.Builder
+	lines := results(slices.DeleteFunc(slices.Clone(f.problems), func(p problem) bool {
+		return p.object == "" || strings.Contains(f.Text, "  "+p.object+": ")
+	}))
+	if len(lines) > most {
+		lines = append(lines[:most], fmt.Sprintf("... %d more", len(lines)-most))
+	}
+	for i, text := range lines {
+		if i == 0 {
+			out.WriteString("  results of similar cases:\n")
+		}
+		line, _, _ := strings.Cut(text, "\n")
+		fmt.Fprintf(&out, "      %s\n", shorten(line, 300))
+	}
+	return out.String()
+}
+
 // ignoreCalls returns the lines with the calls of Ignore that remove all cases of the finding. It is empty if there are none.
 func (f *Finding) ignoreCalls() string {
 	if first := f.shown[0]; first.object == "" || first.check == checkInvariant {
@@ -114,7 +134,11 @@ func (f *Finding) ignoreCalls() string {
 		case p.aspect != "" && len(slices.Compact(slices.Sorted(slices.Values(objects[kindIn(p.object)+" "+p.field()])))) >= many:
 			pattern = kindIn(p.object)
 		}
-		aspects[pattern] = append(aspects[pattern], p.field())
+		aspect := p.field()
+		if p.check == checkState && p.aspect == "" { // the object is missing, which leaves its other checks in force
+			aspect = checkState
+		}
+		aspects[pattern] = append(aspects[pattern], aspect)
 	}
 	var calls []string
 	for _, pattern := range slices.Sorted(maps.Keys(aspects)) {

@@ -42,6 +42,15 @@ func TestSpinningCannotBeAccepted(t *testing.T) {
 	require.NoFileExists(t, path)
 }
 
+func TestChangeAndRemovalOfAFieldHaveOneTrigger(t *testing.T) {
+	trigger := func(id, topic string) string {
+		run := &Run{trial: trial{plan: plan{experiment: "edit " + id}}}
+		return evidence{run: run, problems: []problem{{check: checkHistory}}, topic: topic}.trigger()
+	}
+	require.Equal(t, trigger("spec.a#1", topicChange), trigger("spec.a#2", topicRemoval))
+	require.NotEqual(t, trigger("spec.a#1", topicChange), trigger("spec.b#1", topicChange))
+}
+
 func TestResultsShowAListOnce(t *testing.T) {
 	require.Equal(t, []string{"Site a: x (and other fields of status.nodes)", "Site a: z"}, results([]problem{
 		{checkState, "Site a", "status.nodes[].name", "x"}, {checkState, "Site a", "status.nodes[].ready", "y"},
