@@ -221,6 +221,8 @@ var realSuite = []struct {
 	test func(*testing.T, *site)
 }{
 	{"Files", testFiles},
+	{"Data", testData},
+	{"DataOfAnotherUser", testDataOfAnotherUser},
 	{"Terminal", testTerminal},
 	{"NetworkProbes", testNetworkProbes},
 	{"Rotation", testRotation},

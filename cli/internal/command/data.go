@@ -33,7 +33,8 @@ func (p *Program) dataCommands() []*cobra.Command {
 	if len(p.declaredKinds()) == 0 {
 		return nil
 	}
-	return []*cobra.Command{group("data", "List, give up and remove the lasting data of units", p.dataList(), p.dataGiveUp(), p.dataRemove())}
+	const short = "List, give up and remove the lasting data of units"
+	return []*cobra.Command{group("data", short, p.dataList(), p.dataGiveUp(), p.dataRemove())}
 }
 
 func (p *Program) dataList() *cobra.Command {
@@ -60,7 +61,8 @@ func (p *Program) dataGiveUp() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "give-up [KIND/]NAME",
 		Short: "Let a unit start on any agent with an empty directory",
-		Long: `Stop a unit, and let it start on any agent with an empty directory. The old one stays on its machine, and is never used again.
+		Long: `Stop a unit, and let it start on any agent with an empty directory.
+The old one stays on its machine, and is never used again.
 Unlike the unit's own time to give up, this does not check the other members of its set.`,
 		Example: p.example("$0 data give-up " + singular(kinds[0]) + "/db-1"),
 		Args:    arguments(1, 1),
@@ -83,7 +85,8 @@ Unlike the unit's own time to give up, this does not check the other members of 
 		if data == nil || !data.Created {
 			return fmt.Errorf("%s has no lasting data", describe(k, unit))
 		}
-		if err := r.confirm(ctx, fmt.Sprintf("%s will start empty, and never use its data on %s again.", describe(k, unit), data.Agent)); err != nil {
+		consequence := fmt.Sprintf("%s will start empty, and never use its data on %s again.", describe(k, unit), data.Agent)
+		if err := r.confirm(ctx, consequence); err != nil {
 			return err
 		}
 		if err := agent.GiveUpData(ctx, r.client, kind.Untyped(k), unit); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -131,7 +132,7 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 		lease, exists := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(c.Agent))
 		return c.Remove && (!exists || live(lease) && !c.On(c.Agent, machineOf(lease)))
 	})
-	if len(record.Copies) > 0 || hasUnit {
+	if hasUnit || len(record.Copies) > 0 && !r.exceedsListing(record) {
 		return 0, r.pools.writeData(ctx, record)
 	}
 	if owner.Member { // while the set may bring the member back, the record must tell what was given up
@@ -140,6 +141,14 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 		}
 	}
 	return 0, r.pools.leases().Delete(ctx, record.lease.Namespace, record.lease.Name, client.IfVersion(record.lease.ResourceVersion))
+}
+
+// exceedsListing reports whether a member's record is dropped once its set is gone. A tenant could otherwise multiply records by deleting
+// sets. The data stays, and its agent reports it again when there is room.
+func (r *dataController) exceedsListing(record *dataRecord) bool {
+	return record.Owner.Member && !slices.ContainsFunc(record.Copies, func(c agentapi.DataCopy) bool {
+		return c.Remove || len(r.indexedData(r.dataByAgent(), c.Agent)) <= agentapi.MaxReportedData
+	})
 }
 
 // follow brings the record of a unit's data up to date, and then its status. again means that time alone can change the result.
