@@ -183,7 +183,9 @@ func TestVanishedDataIsNotCreatedAgain(t *testing.T) {
 func TestDataIsNewUntilTheUnitHasBeenReady(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		runner := agent.Runner[*job]{
-			Prepare: func(_ context.Context, t *task) error { return os.WriteFile(filepath.Join(t.DataDir, "part"), nil, 0o600) },
+			Prepare: func(_ context.Context, t *task) error {
+				return os.WriteFile(filepath.Join(t.DataDir, "part"), nil, 0o600)
+			},
 			Run: func(ctx context.Context, t *task) error {
 				if t.Unit.Status.Starts == 2 {
 					_ = t.UpdateStatus(ctx, func(j *job) { j.Status.Ready = true }) // the next start shows whether it has worked

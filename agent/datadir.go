@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -173,7 +172,7 @@ func (a *attempt) noteReady(ready bool) {
 	}
 	d.isNew.Store(false)
 	if err := removeDurably(d.dir, dataNewFile); err != nil {
-		a.cancel(unhealthy("%v", fmt.Errorf("cannot record that the unit's data is initialized: %w", err)))
+		a.cancel(unhealthy("cannot record that the unit's data is initialized: %v", err))
 	}
 }
 

@@ -52,7 +52,7 @@ func TestTimeToGiveUpDataCountsOnlyWhileAgentsAreHeard(t *testing.T) {
 		pass(20 * time.Minute)
 		f.setCut(true, "b")
 		f.start()
-		pass(20 * time.Minute)
+		pass(8 * time.Minute)
 		f.setCut(false, "b")
 		pass(2 * time.Minute)
 		f.expect("j@a new")

@@ -145,13 +145,25 @@ func (d *dataStore) inUse(dir agentapi.DataDirectory) bool {
 		slices.ContainsFunc(a.leftovers, func(l *leftover) bool { return l.unit.Name == name && !l.closed.isSet() })
 }
 
-// remove renames the files first, so that a crash never leaves a part of them where a unit would take it for the whole.
 func (d *dataStore) remove(dir agentapi.DataDirectory) error {
 	path := filepath.Join(d.root, dir.Name())
-	if err := os.Rename(filepath.Join(path, dataFilesDir), filepath.Join(path, "removed")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := retireData(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return files.RemoveAll(path)
+}
+
+// retireData renames the files of a directory, so that a crash during their removal leaves no part that a unit would take for the whole.
+func retireData(path string) error {
+	root, err := os.OpenRoot(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }()
+	if err := root.Rename(dataFilesDir, "removed"); err != nil {
+		return err
+	}
+	return files.SyncDir(root, ".")
 }
 
 func (a *Agent) callData(ctx context.Context, request agentapi.DataRequest) (response agentapi.DataResponse, _ error) {

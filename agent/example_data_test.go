@@ -82,6 +82,7 @@ func ExampleData() {
 	letter = orExit(all.Get(ctx, "default", "draft"))
 	exitOn(agent.GiveUpData(ctx, plane.Client(), letters, letter))
 	<-started
+	exitOn(a.Leave(ctx))
 
 	// Output:
 	// initializing

@@ -63,16 +63,16 @@ func (r *dataController) giveUpIfSafe(ctx context.Context, unit kind.Instance, n
 	if record.Owner.Member {
 		r.givingUp <- struct{}{}
 		defer func() { <-r.givingUp }()
-		if why, err := r.setObjects(ctx, unit, record); why != "" || err != nil {
+		if why, err := r.whySetNeedsData(ctx, unit, record); why != "" || err != nil {
 			return why, err
 		}
 	}
 	return "", r.giveUp(ctx, unit, record, "after "+needs.Data.GiveUpAfter.String())
 }
 
-// setObjects returns why a member's set cannot spare its data now, or "". It reads consistently, since another member may just have
-// given up its own.
-func (r *dataController) setObjects(ctx context.Context, unit kind.Instance, record *dataRecord) (why string, _ error) {
+// whySetNeedsData returns why a member's set cannot spare its data now, or "". It reads consistently, since another member may just
+// have given up its own.
+func (r *dataController) whySetNeedsData(ctx context.Context, unit kind.Instance, record *dataRecord) (why string, _ error) {
 	inSet := client.Labels(labels.SelectorFromSet(labels.Set{agent.SetLabel: unit.GetLabels()[agent.SetLabel]}))
 	page, err := client.For(r.pools.client, kind.Untyped(r.Units)).List(ctx, client.InNamespace(unit.GetNamespace()), inSet)
 	if err != nil {
