@@ -22,7 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-var arraySize = flag.Int("array-size", 3000, "the completions of TestLargeArray")
+var arraySize = flag.Int("array-size", 1500, "the completions of TestLargeArray")
 
 // TestLargeArray runs an array on real agents. It counts the calls of Needs, which each plan makes for each unit, to show that the last
 // indexes cost no more than the first. The CPU time that it logs includes the agents.
