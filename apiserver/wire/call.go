@@ -19,6 +19,11 @@ func (c *call) handle(h kind.Handler) error {
 	switch {
 	case c.path.watch:
 		return notFound()
+	case c.w.socket:
+		if err := checkSocket(c.r); err != nil {
+			return err
+		}
+		return c.upgrade()
 	case isDialog(c.r, h):
 		return c.dialog()
 	case duplex.Requested(c.r):
@@ -95,6 +100,10 @@ func (c *call) upgrade() error {
 		return notFound()
 	}
 	warn(c.w, resp.Warnings)
+	if c.w.socket {
+		c.relaySocket(input, resp.Body)
+		return nil
+	}
 	conn, err := duplex.Accept(c.w)
 	if err != nil {
 		return errors.Join(err, resp.Body.Close())

@@ -228,6 +228,7 @@ type response struct {
 	known bool // the request took credentials, and had them
 
 	authenticated bool // the sender is not anonymous
+	socket        bool // see isStreamSocket
 
 	record   *audit.Record // of the request; nil: none
 	code     int           // of the answer; 0 until it begins
@@ -314,7 +315,13 @@ func (h *Handler) serve(w *response, r *http.Request) error {
 		return err
 	}
 	public := isPublic(r.Method, segments)
-	user, err := h.identify(r, public)
+	var user authn.User
+	if w.socket = h.isStreamSocket(r, segments); w.socket {
+		r = withMethod(r, http.MethodPost)
+		user, err = h.identifySocket(r)
+	} else {
+		user, err = h.identify(r, public)
+	}
 	w.known = err == nil && !public
 	w.authenticated = err == nil && user.Name != authn.UserAnonymous
 	if w.authenticated {

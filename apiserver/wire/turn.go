@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/internal/apimetrics"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
 const (
@@ -111,7 +112,7 @@ func (w *response) sit(enter func() (*flow.Ticket, error)) (err error) {
 // streams names the subresources whose requests last as long as somebody listens.
 func streams(subresource string) bool {
 	switch subresource {
-	case "log", "exec", "attach", "portforward", "proxy":
+	case "log", "exec", "attach", "portforward", "proxy", duplex.DialSubresource:
 		return true
 	}
 	return false
