@@ -23,13 +23,15 @@ import (
 
 // The names that an application of release 81e41234 is likely to own. Add the name of each new command, flag and status field.
 var (
-	ownedCommands = []string{"get", "apply", "delete", "wait", "approve"}
+	ownedCommands = []string{"port-forward", "get", "apply", "delete", "wait", "approve"}
 
 	ownedFlags = []struct{ command, name, shorthand string }{ // those of the root are persistent
 		{"server", "runtime", ""},
 		{"server", "ignore-newer-backups", ""},
 		{"", "year", "y"},
 		{"agent", "runtime", ""},
+		{"agent", "port-range", ""},
+		{"agent", "advertise-ip", ""},
 		{"", "runtime", ""},
 		{"", "format", "o"},
 		{"", "log-file", "l"},

@@ -40,6 +40,9 @@ A restart with the same --data-dir needs neither --join, --ca-hash nor a token.`
 			f.Var((*byteSize)(&cfg.MinFreeBytes), "min-free-space",
 				"take no new work with less free in --data-dir; 0 means 64Mi, -1 no minimum")
 			f.Var((*byteSize)(&cfg.MaxTotalLogBytes), "max-unit-logs", "limit on the logs of all work together; 0 means 1Gi")
+			f.StringVar(&cfg.PortRange, "port-range", cfg.PortRange, "`FIRST-LAST` numbers for the ports of work; empty means 20000-29999")
+			f.StringVar(&cfg.AdvertiseIP, "advertise-ip", cfg.AdvertiseIP,
+				"`IP` address at which clients reach those ports; empty means that of the route to the first server")
 		})
 	}
 	p.Daemon(cmd, &cfg.Logger, func() error { return completeAgent(cfg, *name, *extra) })

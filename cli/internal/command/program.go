@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/dashboard"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -101,6 +102,9 @@ func New(p *Program) Commands {
 	}
 	if len(p.unitKinds("exec")) > 0 {
 		root.AddCommand(p.execCommand())
+	}
+	if len(p.unitKinds(duplex.DialSubresource)) > 0 {
+		LaterCommands(root, p.portForwardCommand())
 	}
 	if len(*p.Config.Agents) > 0 {
 		root.AddCommand(p.drainCommand(), p.uncordonCommand())

@@ -44,9 +44,6 @@ func (d *declared) checkDial(call *kind.Call) error {
 	if uid := call.Query.Get("uid"); uid != "" && uid != string(unit.GetUID()) {
 		return d.dialConflict(unit, fmt.Sprintf("the unit's UID is %s, not %s", unit.GetUID(), uid))
 	}
-	if fence := call.Query.Get("fence"); fence != "" && fence != strconv.FormatInt(s.Fence, 10) {
-		return d.dialConflict(unit, fmt.Sprintf("the unit's fence is %d, not %s", s.Fence, fence))
-	}
 	ports := extendedOf(s).Ports
 	if !holds(s) {
 		needs, err := d.needs(unit)
@@ -63,6 +60,10 @@ func (d *declared) checkDial(call *kind.Call) error {
 	}
 	if name := call.Query.Get("port"); !slices.Contains(names, name) {
 		return apierrors.NewBadRequest(fmt.Sprintf("%s %s has no TCP port %q: it has %q", d.Units.Name, unit.GetName(), name, names))
+	}
+	// This is last, so that port-forward can check all else without a connection.
+	if fence := call.Query.Get("fence"); fence != "" && fence != strconv.FormatInt(s.Fence, 10) {
+		return d.dialConflict(unit, fmt.Sprintf("the unit's fence is %d, not %s", s.Fence, fence))
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ func (f *framer) Read(p []byte) (n int, err error) {
 	for n == 0 && err == nil && !f.ended {
 		n, err = f.from.Read(p[headLength:min(len(p), headLength+math.MaxUint16)])
 	}
-	if f.ended || err != nil && err != io.EOF {
+	if f.ended || isClosed(f.done) || err != nil && err != io.EOF {
 		<-f.done
 		return 0, io.EOF
 	}
@@ -220,6 +220,9 @@ func (c *Conn) Close() error {
 	})
 	return nil
 }
+
+// Reset ends the stream at once. The unit reads an error, unless it has had the half-close.
+func (c *Conn) Reset() { c.end(net.ErrClosed) }
 
 // LocalAddr implements net.Conn.
 func (*Conn) LocalAddr() net.Addr { return addr("client") }
