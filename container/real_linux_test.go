@@ -225,6 +225,7 @@ var realSuite = []struct {
 	{"DataOfAnotherUser", testDataOfAnotherUser},
 	{"Terminal", testTerminal},
 	{"NetworkProbes", testNetworkProbes},
+	{"Ports", testPorts},
 	{"Rotation", testRotation},
 	{"ProcessLimit", testProcessLimit},
 }

@@ -45,7 +45,7 @@ func planeConfig() controlplane.Config {
 func agentConfig(host *container.Host) agent.Config {
 	m := machines.New()
 	m.Name = "m"
-	runner := container.Runner(host, jobs, func(j *job) container.Spec { return j.Spec.Container })
+	runner := container.Runner(host, jobs, describeWithPort)
 	return agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}, MinFreeBytes: -1}
 }
 

@@ -32,6 +32,7 @@ var mixedCases = []struct {
 	{"timeouts", timeoutsAreNeverIgnored},
 	{"retries", retriesAreNeverIgnored},
 	{"devices", devicesAreNeverIgnored},
+	{"ports", portsAreNeverIgnored},
 	{"arrays", arraysAreNeverIgnored},
 	{"clone", aCloneExits},
 	{"agent_upgrade", agentIsUpgradedAndRolledBack},
