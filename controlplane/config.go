@@ -152,7 +152,7 @@ type Agents struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// Runs are the kinds that the agents run, each an agent.Units. They share the agents' resources and one queue, in a scheduler
-	// of their own. They get the subresources log and exec, and kinds without columns get some.
+	// of their own. They get the subresources log, exec and keelson-dial, and kinds without columns get some.
 	Runs []agent.AnyUnits
 
 	// Offer returns what an agent provides to them; create it with agent.Offers. Nil means no resources.
