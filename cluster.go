@@ -69,6 +69,7 @@ func New(cfg Config) (*Cluster, error) {
 	if err := errors.Join(c.core.CheckControllers(), c.checkAPIs(), c.selectScheduler()); err != nil {
 		return nil, err
 	}
+	(*cluster.Self)(cfg.Self).Attach(c.core)
 	return c, nil
 }
 

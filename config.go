@@ -268,6 +268,9 @@ type Config struct {
 
 	// TracerProvider gets OpenTelemetry spans for requests, admission, commits, reconciles and scheduling. Nil means none.
 	TracerProvider trace.TracerProvider
+
+	// Self is made to refer to this control plane by New. Nil means none.
+	Self *controlplane.Self
 }
 
 // FrontProxyConfig holds what kube-apiserver takes from its --proxy-client-* and --requestheader-* flags.

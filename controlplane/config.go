@@ -123,6 +123,9 @@ type Config struct {
 
 	// TracerProvider gets OpenTelemetry spans for requests, admission, commits, reconciles and scheduling. Nil means none.
 	TracerProvider trace.TracerProvider
+
+	// Self is made to refer to this control plane by New. Nil means none.
+	Self *Self
 }
 
 // Agents describes the agents of one kind, and the units that they run. Package agent is their side, and describes their

@@ -61,6 +61,7 @@ func New(cfg Config) (*ControlPlane, error) {
 	if err := errors.Join(core.CheckControllers(), err); err != nil {
 		return nil, err
 	}
+	(*cluster.Self)(cfg.Self).Attach(core)
 	return &ControlPlane{core: core, quotas: !ownQuotas && core.Serves("resourcequotas")}, nil
 }
 

@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 	"io"
-	"sync"
+	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -14,11 +14,17 @@ import (
 
 // lateClient is a client of a cluster that may not be ready yet: a request waits for it.
 type lateClient struct {
-	core *Core
+	core *Core // nil if self is set
+	self *Self
 	user authn.User
 
-	once sync.Once
-	own  everything // the API server's, since the cluster was ready
+	own atomic.Pointer[ownClient] // since the cluster was ready
+}
+
+// ownClient is the client of a control plane's API server.
+type ownClient struct {
+	everything
+	core *Core
 }
 
 // everything is what the API server's own client can do.
@@ -32,14 +38,24 @@ type everything interface {
 	client.Explainer
 }
 
-func (c *lateClient) real(ctx context.Context) (everything, error) {
-	if ctx.Value(bootstrapping{}) != c.core {
-		if err := c.core.Ready(ctx); err != nil {
+func (c *lateClient) real(ctx context.Context) (_ everything, err error) {
+	core := c.core
+	if core == nil {
+		if core, err = c.self.await(ctx); err != nil {
 			return nil, err
 		}
 	}
-	c.once.Do(func() { c.own = c.core.Server.Client(c.user).(everything) })
-	return c.own, nil
+	if ctx.Value(bootstrapping{}) != core {
+		if err := core.Ready(ctx); err != nil {
+			return nil, err
+		}
+	}
+	own := c.own.Load()
+	if own == nil || own.core != core {
+		own = &ownClient{core.Server.Client(c.user).(everything), core}
+		c.own.Store(own)
+	}
+	return own.everything, nil
 }
 
 func (c *lateClient) Do(ctx context.Context, req *client.Request) (*client.Response, error) {

@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+)
+
+// Self implements controlplane.Self.
+type Self struct {
+	core atomic.Pointer[Core]
+
+	mu       sync.Mutex
+	attached chan struct{} // closed by the next Attach; nil while no caller waits
+}
+
+// Attach makes s refer to a control plane. s may be nil.
+func (s *Self) Attach(c *Core) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.core.Store(c)
+	if s.attached != nil {
+		close(s.attached)
+		s.attached = nil
+	}
+}
+
+func (s *Self) await(ctx context.Context) (*Core, error) {
+	if c := s.core.Load(); c != nil {
+		return c, nil
+	}
+	s.mu.Lock()
+	if s.attached == nil {
+		s.attached = make(chan struct{})
+	}
+	attached := s.attached
+	s.mu.Unlock()
+	if s.core.Load() == nil {
+		select {
+		case <-attached:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("keelson: no control plane has been created with this Config.Self: %w", ctx.Err())
+		}
+	}
+	return s.core.Load(), nil
+}
+
+// ClientFor returns a client that acts as a user.
+func (s *Self) ClientFor(user authn.User) client.Client { return &lateClient{self: s, user: user} }
+
+// Authenticate identifies the sender of a request.
+func (s *Self) Authenticate(r *http.Request) (authn.User, bool, error) {
+	c, err := s.await(r.Context())
+	if err == nil {
+		_, err = c.credentials(r.Context())
+	}
+	if err != nil {
+		return authn.User{}, false, err
+	}
+	return c.authenticator().Authenticate(r)
+}
