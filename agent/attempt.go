@@ -118,6 +118,9 @@ func (w *worker) oversee(a *attempt) outcome {
 		helpers.Go(func() { w.probe(a, &probes) })
 		helpers.Go(func() { w.reportReadiness(a) })
 	}
+	if len(portsOf(w.status(a.unit))) > 0 {
+		helpers.Go(func() { w.sleepWhenIdle(a) })
+	}
 	if w.prepare != nil {
 		helpers.Go(func() { w.prepareChanges(a) })
 	}

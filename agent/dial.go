@@ -24,12 +24,11 @@ var errNotStarted = errors.New("the unit is not running")
 func (s *supervisor) serveDial(out http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	w := (*s.workers.Load())[string(CallOf(r).UID)+"."+query.Get("fence")]
-	if w == nil {
+	if w == nil || !w.idle.enter() {
 		http.Error(out, errNotStarted.Error(), http.StatusConflict)
 		return
 	}
-	w.connections.Add(1)
-	defer w.connections.Add(-1)
+	defer w.idle.leave()
 	conn, err := w.connectTo(r.Context(), query.Get("port"))
 	switch {
 	case errors.Is(err, errNotStarted):

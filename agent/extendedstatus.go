@@ -50,6 +50,12 @@ type ExtendedStatus struct {
 
 	// Asleep means that the unit was idle for Needs.SleepAfter, and waits for a connection.
 	Asleep bool `json:"asleep,omitempty"`
+
+	// Sleeps counts how often the unit has fallen asleep. That many of UnitStatus.Starts do not count against Policy.MaxStarts.
+	Sleeps int32 `json:"sleeps,omitempty"`
+
+	// SleepAfter is Needs.SleepAfter while the unit is bound.
+	SleepAfter *metav1.Duration `json:"sleepAfter,omitempty"`
 }
 
 // Usage is what one run of a unit has used.

@@ -81,7 +81,8 @@ func serveLog(out http.ResponseWriter, r *http.Request, log *unitLog) {
 // serveExec runs a command for the unit of w, which may be nil.
 func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
 	var a *attempt
-	if w != nil {
+	if w != nil && w.idle.enter() {
+		defer w.idle.leave()
 		a = w.awaitAttempt(r.Context())
 	}
 	if a == nil {

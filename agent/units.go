@@ -87,7 +87,8 @@ type Needs struct {
 	// API rejects a change of them while the unit is bound.
 	Ports []Port
 
-	// SleepAfter stops a unit whose ports have had no connection through its agent for that long. The next one wakes it. 0 means never.
+	// SleepAfter stops a ready unit that has had neither a dialed connection nor an exec for that long: see [ErrAsleep]. The next dial
+	// wakes it. It is at least a second, needs a TCP port, and may change at any time. 0 means never.
 	SleepAfter time.Duration
 
 	// Secrets names Secrets in the unit's namespace that its agent may get until the unit ends.

@@ -43,13 +43,13 @@ type worker struct {
 	overdue  *latch // the unit has outlived a grace period
 	finished *latch // work has returned
 
-	ports       atomic.Pointer[assignment] // nil until a start of a unit that has ports
-	connections atomic.Int64               // how many dials are open
+	ports atomic.Pointer[assignment] // nil until a start of a unit that has ports
 
 	saved  savedUnit
 	saving chan struct{} // has a value while saved is in use
 	inputs workerInputs
 	data   workerData
+	idle   idleGate
 
 	updated atomic.Pointer[latch] // is set and replaced after each change of latest
 	latest  atomic.Pointer[kind.Instance]

@@ -111,7 +111,7 @@ func (s *wireStatus) isUnit() bool {
 }
 
 // queued reports whether a unit waits for the scheduler.
-func (s *wireStatus) queued() bool { return s.Phase == "Waiting" && s.Reason != "Suspended" }
+func (s *wireStatus) queued() bool { return s.Phase == "Waiting" && s.Reason != "Suspended" && s.Reason != agentapi.Asleep }
 
 // unitHealth judges a unit by its status, whatever columns its kind has. The application's conditions count while it should be running.
 func (s *wireStatus) unitHealth() health {

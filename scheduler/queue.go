@@ -6,6 +6,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/placement"
 )
 
 // queue holds the units that wait. An entry is in one place: ready in its lane, in woken, parked in a cohort, backing off, or being
@@ -49,6 +51,7 @@ type entry struct {
 	key      string    // the unit's, which decides between equal ages
 	kind     uint64    // the index of its kind, which decides between equal keys
 	priority int32     // the unit's when it was last queued: that of a gang can change, but the order of a heap must not
+	urgent   bool      // likewise
 	since    time.Time // first seen: age decides between equal priorities
 	queued   time.Time // when it entered the queue
 	began    time.Time // when its last attempt began
@@ -155,6 +158,7 @@ func (q *queue) drop(e *entry) {
 // push makes an entry that is in no heap ready or woken.
 func (q *queue) push(e *entry, to *entryHeap) {
 	e.state, e.woken, e.priority = ready, to == &q.woken, e.unit.Priority()
+	e.urgent = placement.Of(e.unit).Urgent
 	heap.Push(to, e)
 	q.signal()
 }
@@ -329,6 +333,9 @@ func (h *entryHeap) Less(i, j int) bool { return (*h)[i].before((*h)[j]) }
 func (e *entry) before(other *entry) bool {
 	if e.priority != other.priority {
 		return e.priority > other.priority
+	}
+	if e.urgent != other.urgent {
+		return e.urgent
 	}
 	if order := cmp.Compare(e.lane.rank, other.lane.rank); order != 0 {
 		return order < 0

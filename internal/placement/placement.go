@@ -28,6 +28,9 @@ type Unit struct {
 	// Predecessor is the unit that must leave its target before it starts, or empty. While it waits, its pod must name that target.
 	Predecessor types.UID
 
+	// Urgent puts a waiting unit ahead of the others of its priority.
+	Urgent bool
+
 	// Fence orders the bindings of units. It is 0 for one that is not bound.
 	Fence int64
 

@@ -28,6 +28,7 @@ type declared struct {
 	status      func(unit any) *agent.UnitStatus
 	sets        *unitset.Sets // nil if it has none
 	claims      *claimServer  // likewise
+	wakers      wakers
 }
 
 // addRuns adds the kinds of Config.Runs.

@@ -18,11 +18,24 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
-// serveDial connects a client with a TCP port of a running unit.
+// serveDial connects a client with a TCP port of a unit that runs or sleeps.
 func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	if err := d.checkDial(&call); err != nil {
 		return nil, err
 	}
+	if call.Query.Get("fence") != "" { // that binding ends with a sleep
+		return d.dialRunning(ctx, call)
+	}
+	return d.dialAwake(ctx, call.Object, func(unit kind.Instance) (io.ReadCloser, error) {
+		call.Object = unit
+		if err := d.checkDial(&call); err != nil { // its ports may have changed
+			return nil, err
+		}
+		return d.dialRunning(ctx, call)
+	})
+}
+
+func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	s := d.status(call.Object)
 	if s.Phase != agent.Running {
 		return nil, d.dialConflict(call.Object, fmt.Sprintf("the unit is %s, and can be dialed only while it is Running", s.Phase))

@@ -37,6 +37,7 @@ func termsOf(s *agent.UnitStatus) agent.ExtendedStatus {
 	return agent.ExtendedStatus{
 		Timeout: e.Timeout, Retries: e.Retries, RetryAt: e.RetryAt, Devices: e.Devices, Predecessor: e.Predecessor,
 		Group: e.Group, GangStarts: e.GangStarts, GangFence: e.GangFence, Data: e.Data, Ports: e.Ports,
+		Asleep: e.Asleep, Sleeps: e.Sleeps, SleepAfter: e.SleepAfter,
 	}
 }
 
@@ -53,6 +54,7 @@ func dropTerms(was, now *agent.UnitStatus) {
 	changeExtended(now, func(e *agent.ExtendedStatus) {
 		e.Timeout, e.Predecessor, e.Prepared = nil, "", false
 		e.Ports, e.Addresses = nil, nil
+		e.SleepAfter = nil
 		if ends {
 			e.RetryAt = nil
 		}
@@ -76,5 +78,6 @@ func (d *declared) applyNeeds(was, now *agent.UnitStatus, needs func() (agent.Ne
 	if holds(now) {
 		setTimeout(now, current.Timeout)
 		setPorts(now, current.Ports)
+		setSleepAfter(now, current.SleepAfter)
 	}
 }

@@ -113,6 +113,9 @@ func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agent
 	if err := checkFeatures(needs, nil, d.pools.checkMembers); err != nil {
 		return err
 	}
+	if s.Asleep() {
+		return errors.New("it is asleep")
+	}
 	if backingOff(s) {
 		return errors.New("the back-off of its retry has not ended")
 	}
@@ -121,6 +124,7 @@ func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agent
 	}
 	setTimeout(s, needs.Timeout)
 	setPorts(s, needs.Ports)
+	setSleepAfter(s, needs.SleepAfter)
 	return nil
 }
 

@@ -76,6 +76,9 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 	}
 	user := authn.User{Name: call.User.Username, Groups: call.User.Groups}
 	ctx = shares.WithStream(ctx, user, u.Units.String(), unit.GetNamespace(), unit.GetName())
+	if subresource == duplex.DialSubresource && (user.In(agentapi.GatewayGroup) || user.In(authn.GroupMasters)) {
+		ctx = shares.AsGateway(ctx)
+	}
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(call.Body))
 	if err != nil {
 		return nil, err

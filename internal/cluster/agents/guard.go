@@ -62,6 +62,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		}
 	}
 	d.followPorts(unit, &was, &now)
+	d.followSleepAfter(unit, &was, &now)
 	// A conversion that was written before the field existed drops it. That is harmless unless it has terms that still apply.
 	if now.Keelson == nil && (was.Ended() || sameTerms(&was, &now)) {
 		was.Keelson = nil
@@ -254,6 +255,9 @@ func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []
 const maxAmount = 1 << 50
 
 func (d *declared) validate(n *agent.Needs) error {
+	if err := validateSleep(n); err != nil {
+		return err
+	}
 	switch p := n.Policy; {
 	case !slices.Contains([]agent.LossPolicy{"", agent.Move, agent.Stay, agent.Exclusive}, p.OnLost):
 		return fmt.Errorf("its policy for a lost agent is %q, want Move, Stay or Exclusive", p.OnLost)

@@ -100,6 +100,8 @@ func (m *metrics) collectUnits(c *unitController, out chan<- prometheus.Metric) 
 		if phase == agent.Waiting {
 			if needs, _ := c.needs(unit); needs.Suspended {
 				phase = "Suspended" // so that it asks no autoscaler for agents
+			} else if c.status(unit).Asleep() {
+				phase = agentapi.Asleep // likewise
 			} else if backingOff(c.status(unit)) {
 				phase = reasonRetrying // likewise
 			} else {
@@ -110,7 +112,7 @@ func (m *metrics) collectUnits(c *unitController, out chan<- prometheus.Metric) 
 	}
 	for _, phase := range []agent.Phase{
 		"Suspended", agent.Waiting, agent.Bound, agent.Running, agent.Stopping, agent.Stopped, agent.Succeeded, agent.Failed, agent.Canceled,
-		reasonRetrying,
+		reasonRetrying, agentapi.Asleep,
 	} {
 		out <- prometheus.MustNewConstMetric(m.units, prometheus.GaugeValue, counts[phase], c.Units.String(), string(phase))
 	}

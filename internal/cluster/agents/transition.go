@@ -34,6 +34,7 @@ type circumstances struct {
 	created     time.Time
 	waitTimeout time.Duration
 	retryLimit  int32
+	sleeps      bool
 
 	agent  presence
 	why    string // the agent is not present
@@ -80,6 +81,7 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 	} else if !s.Ended() && s.Reason == "Suspended" {
 		resume(&s, c, now)
 	}
+	reviewSleep(&s, c, now)
 	if s.Phase == agent.Waiting {
 		endBackoff(&s, now)
 	}
@@ -133,13 +135,14 @@ func abandoned(s *agent.UnitStatus, c circumstances) bool {
 }
 
 func exhausted(s *agent.UnitStatus) bool {
-	return s.Policy.MaxStarts > 0 && s.Starts >= s.Policy.MaxStarts
+	return s.Policy.MaxStarts > 0 && s.Starts-extendedOf(s).Sleeps >= s.Policy.MaxStarts
 }
 
 // release ends a stopped unit, or returns it to the queue.
 func release(s *agent.UnitStatus, c circumstances, now time.Time) {
 	s.Ready, s.AgentLost, s.Session = false, false, ""
 	s.Reason, s.Message = cmp.Or(s.Reason, "Evicted"), cmp.Or(s.Message, "the unit was evicted")
+	fallAsleep(s)
 	switch {
 	case c.canceled || c.deleted:
 		s.Phase = agent.Canceled

@@ -93,7 +93,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	s := r.status(unit)
 	needs, needsErr := r.needs(unit) // which the scheduler reports
 	c := circumstances{
-		deleted: unit.GetDeletionTimestamp() != nil, canceled: needs.Canceled, suspended: needs.Suspended,
+		deleted: unit.GetDeletionTimestamp() != nil, canceled: needs.Canceled, suspended: needs.Suspended, sleeps: needs.SleepAfter > 0,
 		created: unit.GetCreationTimestamp().Time, waitTimeout: needs.WaitTimeout, retryLimit: needs.Retry.Limit,
 	}
 	if s.Phase == agent.Waiting && needs.Gang != "" {
@@ -116,6 +116,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	next := transition(*s, c, now)
 	if holds(&next) && needsErr == nil { // in case a write has bypassed applyNeeds
 		setTimeout(&next, needs.Timeout)
+		setSleepAfter(&next, needs.SleepAfter)
 	}
 	if needsErr == nil {
 		r.publishGroup(&next, unit, &needs)
@@ -129,7 +130,9 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
-		if err == nil && next.Agent != s.Agent {
+		if err == nil && next.Asleep() && !s.Asleep() {
+			r.lifecycle.recorder.Event(unit, corev1.EventTypeNormal, agentapi.Asleep, "On %s: %s", s.Agent, next.Message)
+		} else if err == nil && next.Agent != s.Agent {
 			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, next.Message)
 		}
 		if err == nil && next.Reason == reasonWaitTimedOut && !s.Ended() {
@@ -154,6 +157,8 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 		return fmt.Sprintf("it is in a back-off until %s: %s", s.Keelson.RetryAt.UTC().Format(time.RFC3339), s.Message)
 	case !holds(s) && !s.Ended() && extendedOf(s).GangFence != 0:
 		return "it waits until the rest of its gang has stopped"
+	case s.Asleep():
+		return "it is asleep until a connection wakes it: " + s.Message
 	case !holds(s):
 		return ""
 	case s.Phase == agent.Stopping:

@@ -94,7 +94,7 @@ func (r *obstacleReporter) keyIfQueued(unit kind.Instance) []controller.Key {
 
 // queued reports whether a unit waits for the scheduler.
 func queued(s *agent.UnitStatus) bool {
-	return s.Phase == agent.Waiting && s.Reason != "Suspended" && !backingOff(s)
+	return s.Phase == agent.Waiting && s.Reason != "Suspended" && !backingOff(s) && !s.Asleep()
 }
 
 // Reconcile implements controller.Reconciler.
@@ -189,6 +189,8 @@ func (u *unitKind) whyUnbound(unit kind.Instance) string {
 	switch {
 	case s.Ended():
 		state = "has ended without a " + u.Kind.Name + ": " + cmp.Or(s.Message, string(s.Phase))
+	case s.Asleep():
+		state = "is asleep, and has no " + u.Kind.Name + " until a connection to one of its ports wakes it"
 	case s.Reason == "Suspended":
 		state = "is suspended, and has no " + u.Kind.Name + " until it is resumed"
 	case s.QueuedAt != nil && s.Reason != "" && s.Reason != reasonUnschedulable: // otherwise it was resumed

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -39,6 +40,7 @@ func (d *declared) readUnit(unit kind.Instance) (*corev1.Pod, placement.Unit, er
 	}
 	pod := podOf(unit, s, &needs)
 	attached := placement.Unit{Predecessor: d.predecessor(unit, &needs).UID, Fence: s.Fence}
+	attached.Urgent = s.Reason == agentapi.Waking
 	if needs.Gang != "" {
 		attached.Gang, attached.GangSize = unit.GetNamespace()+"/"+needs.Gang, needs.GangSize
 	}
@@ -81,6 +83,8 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 		pod.DeletionTimestamp = &pod.CreationTimestamp
 	case s.Agent == "" && needs.Suspended:
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "suspended"}}
+	case s.Asleep():
+		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "asleep"}}
 	case backingOff(s):
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "retrying"}}
 	case s.Agent == "" && awaitsData(s, needs):

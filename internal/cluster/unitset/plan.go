@@ -68,7 +68,7 @@ func decide(s *snapshot) *plan {
 		p.stable = new(p.status.History[at])
 	}
 	p.halted = s.set.Spec.Paused || p.exceeded()
-	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, func(m *member) bool { return p.updated(m) && p.available(m) })
+	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, p.provesTemplate)
 	slices.SortFunc(s.members, s.removalOrder)
 	p.pairSuccessors()
 	p.sizeBySpare()

@@ -109,8 +109,9 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 	return member{
 		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
 		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
-		busy: needs.Busy || err != nil, suspended: needs.Suspended, cost: needs.DeletionCost, // the scheduler reports the error
-		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
+		busy: needs.Busy || err != nil, cost: needs.DeletionCost, // the scheduler reports the error
+		suspended: needs.Suspended || sleeps(s.unitStatus(unit)),
+		replaces:  agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
 	}
 }
 

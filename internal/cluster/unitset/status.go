@@ -62,7 +62,7 @@ func (p *plan) count() {
 // report sets the conditions, and follows the progress of the rollout.
 func (p *plan) report() {
 	s := &p.status
-	minimum := max(min(1, p.minimum), p.minimum-count(p.scope, p.resting))
+	minimum := max(min(1, p.minimum)-count(p.scope, (*member).asleep), p.minimum-count(p.scope, p.resting), 0)
 	message := fmt.Sprintf("%s, and the minimum is %d", p.share(s.AvailableReplicas, "available"), minimum)
 	if s.AvailableReplicas >= minimum {
 		p.setCondition(agentapi.Available, metav1.ConditionTrue, "MinimumReplicasAvailable", message)
@@ -165,7 +165,7 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 		return false
 	}
 	// A template has proven itself when it serves wherever it can. A set that is scaled to zero has no use for an earlier one.
-	proven := t.available > 0 && t.idle == 0 && (t.waiting || t.available+t.resting+t.busy >= p.target || p.provenInUse())
+	proven := t.available+p.sleeping() > 0 && t.idle == 0 && (t.waiting || t.available+t.resting+t.busy >= p.target || p.provenInUse())
 	if proven || !p.set.Spec.PerAgent && s.DesiredReplicas == 0 && s.Replicas == 0 {
 		s.Progress, s.StableRevision = nil, s.Revision
 		return false
@@ -215,8 +215,9 @@ func (p *plan) describe(t *tally) string {
 	note(prepared, "prepared")
 	note(t.retried, "just started after repeated failures")
 	claimed := count(p.scope, func(m *member) bool { return p.updated(m) && p.resting(m) && !m.suspended && m.claimed() })
-	note(t.resting-claimed, "suspended")
 	note(claimed, "claimed and not available")
+	note(t.resting-claimed-p.sleeping(), "suspended")
+	note(p.sleeping(), "asleep")
 	note(int32(len(failed)), "failed")
 	note(t.idle+t.lastIdle, "old")
 	note(t.busy, "old and busy")

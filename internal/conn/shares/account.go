@@ -55,6 +55,13 @@ func WithStream(ctx context.Context, user authn.User, resource, namespace, name 
 	return streamlimit.WithClaim(ctx, claim)
 }
 
+// AsGateway raises the share in a context from WithStream to that of a user who dials for many clients.
+func AsGateway(ctx context.Context) context.Context {
+	claim := streamlimit.ClaimOf(ctx)
+	claim.Share = streamlimit.PerGateway
+	return streamlimit.WithClaim(ctx, claim)
+}
+
 // limitError returns the error for an account that cannot have more of a pool. The caller holds mu.
 func (b *Budget) limitError(p *pool, a Account) error {
 	what, remedy := "watches and streams", "close some, share them between informers, or give the control plane more memory"

@@ -12,6 +12,7 @@ import (
 const (
 	Total            = 1000
 	AllUsers         = 950 // the rest is for the control plane's own requests
+	PerGateway       = 900 // it dials for many clients, and leaves a few streams for logs and exec
 	PerAdministrator = 750
 	PerUnit          = 500
 	PerUser          = 250

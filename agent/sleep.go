@@ -1,0 +1,125 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// ErrAsleep is the cause with which the context of Runner.Run is canceled when the unit has been idle for Needs.SleepAfter. The next
+// connection starts it again, in a new binding.
+var ErrAsleep = errors.New("the unit has fallen asleep")
+
+// Asleep returns Keelson.Asleep, or false.
+func (s UnitStatus) Asleep() bool { return s.Keelson != nil && s.Keelson.Asleep }
+
+func sleepAfter(s *UnitStatus) time.Duration {
+	if s.Keelson == nil || s.Keelson.SleepAfter == nil {
+		return 0
+	}
+	return s.Keelson.SleepAfter.Duration
+}
+
+// chargedStarts returns the starts that count against Policy.MaxStarts.
+func chargedStarts(s *UnitStatus) int32 {
+	if s.Keelson == nil {
+		return s.Starts
+	}
+	return s.Starts - s.Keelson.Sleeps
+}
+
+// idleGate counts the connections and commands that keep a binding awake. It closes only while there is none, and then admits no more.
+// So each connection either keeps the unit awake, or is rejected before it has reached the unit. The zero value is open.
+type idleGate struct {
+	mu     sync.Mutex
+	users  int
+	since  time.Time // when the last user left
+	closed bool
+}
+
+// enter adds a user, unless the gate is closed. The user then calls leave.
+func (g *idleGate) enter() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.closed {
+		g.users++
+	}
+	return !g.closed
+}
+
+func (g *idleGate) leave() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.users--
+	g.since = time.Now()
+}
+
+// reset makes the idle time count from now.
+func (g *idleGate) reset() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.since = time.Now()
+}
+
+func (g *idleGate) idleFor() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.users > 0 {
+		return 0
+	}
+	return time.Since(g.since)
+}
+
+func (g *idleGate) closeIfIdleFor(limit time.Duration) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.closed = g.users == 0 && time.Since(g.since) >= limit
+	return g.closed
+}
+
+// sleepWhenIdle stops the unit once it has been idle for ExtendedStatus.SleepAfter, which can change meanwhile. The time counts only
+// while the status shows the unit as ready, since the connection that has woken it waits for that.
+func (w *worker) sleepWhenIdle(a *attempt) {
+	for counting := false; a.ctx.Err() == nil; {
+		unit, changed := w.watchUnit()
+		s := w.status(unit)
+		limit := sleepAfter(s)
+		if !counting {
+			w.idle.reset()
+		}
+		var due <-chan time.Time
+		if counting = limit > 0 && s.Available(); counting {
+			due = time.After(limit - w.idle.idleFor())
+		}
+		select {
+		case <-due:
+			w.tryToSleep(a.ctx, limit)
+		case <-changed:
+		case <-a.ctx.Done():
+		}
+	}
+}
+
+// tryToSleep stops an idle unit, but only after a consistent read has shown that the control plane is there to wake it.
+func (w *worker) tryToSleep(ctx context.Context, limit time.Duration) {
+	if w.idle.idleFor() < limit {
+		return
+	}
+	agentapi.WaitWhileFrozen(ctx)
+	ctx, cancel := context.WithTimeout(ctx, minPatience)
+	defer cancel()
+	unit, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).Get(ctx, w.key.Namespace, w.key.Name)
+	if err != nil || !w.owns(unit) || !w.status(unit).Available() || sleepAfter(w.status(unit)) != limit {
+		w.idle.reset()
+		return
+	}
+	if w.idle.closeIfIdleFor(limit) {
+		w.stop(classified{&interruption{agentapi.Asleep, fmt.Sprintf("the unit had no connection for %s", limit)}, ErrAsleep})
+	}
+}
