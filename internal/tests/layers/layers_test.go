@@ -174,10 +174,13 @@ var rules = []rule{
 	{"proxy/unitproxy", []string{"agent", "apiserver/kind", "apiserver/client", "controller", "proxy", "internal/agentapi", "internal/rungroup"},
 		"it joins units with dataplanes, so that neither links the other"},
 	{"dashboard", []string{"internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
+	{"gateway", []string{
+		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup", "internal/ttlcache",
+	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient"}, "container runtimes know nothing of clusters"},
 	{"", []string{"agent", "controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/..."}, "the root assembles everything"},
-	{"examples", []string{"container", "", "agent", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
+	{"examples", []string{"container", "gateway", "", "agent", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...", "apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/..."}, "examples use only what users can"},
 }
 
 // nowhere lists modules that must not be imported at all: Keelson replaces them.

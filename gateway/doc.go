@@ -1,0 +1,14 @@
+// Package gateway passes HTTP requests on to the ports of units, wherever those run.
+//
+// A [Gateway] is an http.Handler. For each request it calls the application's [Route], which decides who may, and names a unit or a set.
+// The connection goes through the control plane to the unit's agent, so it works behind NAT, wakes a unit that sleeps, and keeps it
+// awake. HTTP/1.1, HTTP/2, streaming in both directions and WebSocket work. See docs/gateway.md.
+//
+// A Gateway has only counters and kept connections. Run any number of them, in a member's process or over HTTPS, and restart them at will.
+// Its client needs the verb create on the subresource keelson-dial, and for sets also get and list on the units.
+//
+// A connection belongs to one UID and port, and is never used for another. A request is repeated only if no unit has received it, or if
+// net/http counts it as idempotent and a kept connection broke before the response began.
+//
+// The package does not terminate TLS, authenticate or limit rates. Serve it under a host name that neither the API nor the dashboard has.
+package gateway

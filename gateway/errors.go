@@ -1,0 +1,92 @@
+package gateway
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+)
+
+// Error is a response with which a [Route] rejects or redirects a request.
+type Error struct {
+	// Code is the HTTP status, from 300 to 599. Any other means 500.
+	Code int
+
+	// Message is the body, as plain text. Empty means the name of the status.
+	Message string
+
+	// Header has further headers, such as WWW-Authenticate or Location. It may be nil.
+	Header http.Header
+}
+
+// Error returns the status and the message.
+func (e *Error) Error() string { return fmt.Sprintf("%d: %s", e.Code, e.text()) }
+
+// ServeHTTP sends the response, for an application whose other handlers share the checks of its route.
+func (e *Error) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	for name, values := range e.Header {
+		for _, value := range values {
+			w.Header().Add(name, value)
+		}
+	}
+	code := e.Code
+	if code < http.StatusMultipleChoices || code > 599 {
+		code = http.StatusInternalServerError
+	}
+	http.Error(w, e.text(), code)
+}
+
+func (e *Error) text() string { return cmp.Or(e.Message, http.StatusText(e.Code)) }
+
+// The gateway's own responses name no machine, user or other unit, since its clients are the application's tenants.
+var (
+	errNoUnit        = &Error{Code: http.StatusNotFound}
+	errNoPort        = &Error{Code: http.StatusNotFound, Message: "the unit has no such port"}
+	errMisconfigured = &Error{Code: http.StatusInternalServerError, Message: "the gateway is misconfigured: see its log"}
+	errBroken        = &Error{Code: http.StatusBadGateway, Message: "the unit has not sent a valid response"}
+	errRefused       = &Error{Code: http.StatusBadGateway, Message: "the unit accepts no connection at its port"}
+	errEnded         = &Error{Code: http.StatusServiceUnavailable, Message: "the unit has ended"}
+	errSuspended     = &Error{Code: http.StatusServiceUnavailable, Message: "the unit is suspended"}
+	errUnrouted      = temporary(http.StatusServiceUnavailable, "the gateway cannot look up the unit")
+	errUnreachable   = temporary(http.StatusServiceUnavailable, "the unit is not running, or cannot be reached")
+	errEmptySet      = temporary(http.StatusServiceUnavailable, "the set has no ready unit")
+	errStreams       = temporary(http.StatusTooManyRequests, "too many connections to the unit or its machine")
+)
+
+func temporary(code int, message string) *Error {
+	return &Error{Code: code, Message: message, Header: http.Header{"Retry-After": {"1"}}}
+}
+
+// failure is a response with a cause that only the log gets.
+type failure struct {
+	response *Error
+	cause    error
+}
+
+func (f *failure) Error() string   { return f.response.text() + ": " + f.cause.Error() }
+func (f *failure) Unwrap() []error { return []error{f.response, f.cause} }
+
+func routeError(err error) error {
+	switch {
+	case errors.As(err, new(*Error)):
+		return err
+	case apierrors.IsNotFound(err):
+		return errNoUnit
+	}
+	return &failure{errUnrouted, err}
+}
+
+func (g *Gateway) reject(e *exchange, err error) {
+	response, ok := errors.AsType[*Error](err)
+	if !ok {
+		response, err = errBroken, &failure{errBroken, err}
+	}
+	if errors.As(err, new(*failure)) && e.request.Context().Err() == nil {
+		g.cfg.Logger.Warn("cannot serve a request", zap.String("host", e.request.Host), zap.String("unit", e.unitName()), zap.Error(err))
+	}
+	e.closeIfUnread(e.response.Header())
+	response.ServeHTTP(e.response, e.request)
+}

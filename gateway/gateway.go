@@ -1,0 +1,191 @@
+package gateway
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httputil"
+	"reflect"
+	"time"
+
+	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/ttlcache"
+)
+
+// Group is for the user of a gateway that is no administrator. Since it dials for many clients, its share of the streams to a machine is
+// not that of one user. The group grants no permission.
+const Group = agentapi.GatewayGroup
+
+// Gateway is an http.Handler that passes requests on to units of one kind. It is safe for concurrent use.
+type Gateway struct {
+	cfg    Config
+	route  Route
+	kind   *kind.Kind
+	client client.Client
+	units  client.Typed[kind.Instance]
+	status func(unit any) *agent.UnitStatus
+
+	http1, http2      *httputil.ReverseProxy
+	requests, waiting *limit
+	sets              *ttlcache.Cache[listing]
+}
+
+// Route decides where a request goes, and whether its sender may make it. It is called for each request, also on a kept connection, and
+// must neither change the request nor read its body.
+//
+// An [*Error] becomes the response. The API's NotFound becomes 404, and any other error is logged and becomes 503.
+type Route func(r *http.Request) (Target, error)
+
+// Target is where a request goes. It needs a Port, and either a Unit or a Set.
+type Target struct {
+	// Unit is the object that the route has read and authorized. A later unit of the same name does not get the request.
+	Unit kind.Instance
+
+	// Set names a set in Namespace. The request goes to any of its ready units that is not claimed, or else wakes one.
+	Namespace, Set string
+
+	// Port is the name of one of the unit's TCP ports.
+	Port string
+
+	// HTTP2 speaks HTTP/2 without TLS to the unit, as gRPC needs. Otherwise, and for a WebSocket, it is HTTP/1.1.
+	HTTP2 bool
+
+	// Rewrite changes the path, query, Host or headers of the outgoing request, after credentials have been removed. It may be called
+	// again for another attempt. Nil changes nothing.
+	Rewrite func(out *http.Request)
+}
+
+// Config has the limits of a Gateway. The zero value works.
+type Config struct {
+	// MaxRequests limits the requests in flight, which include streams and WebSockets. Each holds up to about 200 KiB. Further ones get
+	// 503. 0 means 4096.
+	MaxRequests int
+
+	// MaxRequestsPerUnit is that limit for one unit. Further ones get 429. 0 means 128.
+	MaxRequestsPerUnit int
+
+	// MaxWaiting and MaxWaitingPerUnit are the same for those of the requests that wait for a unit to become ready. 0 means 1024 and 64.
+	MaxWaiting, MaxWaitingPerUnit int
+
+	// WaitTimeout limits the wait for a connection, which includes waking the unit. The request then gets 503. 0 means 30 s.
+	WaitTimeout time.Duration
+
+	// IdleTimeout is how long an unused connection is kept. It keeps its unit awake meanwhile. 0 means 5 s.
+	IdleTimeout time.Duration
+
+	// Logger gets the causes of failed requests, of which clients learn no details. Nil discards them.
+	Logger *zap.Logger
+}
+
+func (c *Config) complete() error {
+	for _, field := range []struct {
+		name     string
+		value    *int
+		fallback int
+	}{
+		{"MaxRequests", &c.MaxRequests, 4096}, {"MaxRequestsPerUnit", &c.MaxRequestsPerUnit, 128},
+		{"MaxWaiting", &c.MaxWaiting, 1024}, {"MaxWaitingPerUnit", &c.MaxWaitingPerUnit, 64},
+	} {
+		if *field.value < 0 {
+			return fmt.Errorf("gateway: %s: %d, want a positive number, or 0 for %d", field.name, *field.value, field.fallback)
+		}
+		*field.value = cmp.Or(*field.value, field.fallback)
+	}
+	c.WaitTimeout, c.IdleTimeout = cmp.Or(c.WaitTimeout, 30*time.Second), cmp.Or(c.IdleTimeout, 5*time.Second)
+	c.Logger = cmp.Or(c.Logger, zap.NewNop())
+	switch {
+	case c.WaitTimeout < time.Millisecond:
+		return fmt.Errorf("gateway: WaitTimeout: %s, want at least 1ms, or 0 for 30s", c.WaitTimeout)
+	case c.IdleTimeout < time.Millisecond:
+		return fmt.Errorf("gateway: IdleTimeout: %s, want at least 1ms, or 0 for 5s", c.IdleTimeout)
+	}
+	return nil
+}
+
+// New creates a gateway to the units of a kind in controlplane.Agents.Runs. It makes no request.
+func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, error) {
+	if c == nil || units == nil || route == nil {
+		return nil, errors.New("gateway: a client, a kind and a route are required")
+	}
+	if err := cfg.complete(); err != nil {
+		return nil, err
+	}
+	status, err := agentapi.LocateStatus[agent.UnitStatus](units.GoType())
+	if err != nil {
+		return nil, fmt.Errorf("gateway: %s is no kind of units: %w", units, err)
+	}
+	g := &Gateway{
+		cfg: cfg, route: route, kind: units, client: c, units: client.For(c, kind.Untyped(units)), status: status,
+		requests: newLimit("requests", cfg.MaxRequests, cfg.MaxRequestsPerUnit),
+		waiting:  newLimit("waiting requests", cfg.MaxWaiting, cfg.MaxWaitingPerUnit),
+		sets:     ttlcache.New[listing](maxListings),
+	}
+	g.http1, g.http2 = g.newProxy(false), g.newProxy(true)
+	return g, nil
+}
+
+// ServeHTTP implements http.Handler.
+func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	e := &exchange{response: w, request: r}
+	if err := g.serve(e); err != nil {
+		g.reject(e, err)
+	}
+}
+
+// Close closes the connections that are not in use. Requests are not interrupted.
+func (g *Gateway) Close() error {
+	for _, proxy := range []*httputil.ReverseProxy{g.http1, g.http2} {
+		proxy.Transport.(*http.Transport).CloseIdleConnections()
+	}
+	return nil
+}
+
+// serve returns an error only if the response has not begun.
+func (g *Gateway) serve(e *exchange) (err error) {
+	if e.request.Method == http.MethodConnect {
+		return &Error{Code: http.StatusMethodNotAllowed, Message: "the gateway does not support CONNECT"}
+	}
+	if err := g.requests.take(); err != nil {
+		return err
+	}
+	defer g.requests.release()
+	if e.target, err = g.route(e.request); err != nil {
+		return routeError(err)
+	}
+	if err := g.check(&e.target); err != nil {
+		return err
+	}
+	e.deadline = time.Now().Add(g.cfg.WaitTimeout)
+	if e.target.Set != "" {
+		return g.serveSet(e)
+	}
+	return g.serveUnit(e, e.target.Unit)
+}
+
+func (g *Gateway) check(t *Target) error {
+	var problem string
+	switch {
+	case (t.Unit == nil) == (t.Set == ""):
+		problem = "it needs either a Unit or a Set"
+	case t.Unit == nil && g.kind.Namespaced != (t.Namespace != ""):
+		problem = "a Set needs a Namespace if, and only if, its kind has namespaces"
+	case t.Unit != nil && (reflect.TypeOf(t.Unit) != g.kind.GoType() || reflect.ValueOf(t.Unit).IsNil() || t.Unit.GetUID() == ""):
+		problem = fmt.Sprintf("its Unit, a %T, must be a %s that was read from the API", t.Unit, g.kind.Name)
+	case t.Unit != nil && t.Namespace != "" && t.Namespace != t.Unit.GetNamespace():
+		problem = "its Unit is not in its Namespace"
+	case t.Port == "":
+		problem = "it needs a Port"
+	case len(validation.IsDNS1123Label(t.Port)) > 0: // it may come from the client
+		return errNoPort
+	default:
+		return nil
+	}
+	return &failure{errMisconfigured, errors.New("the route has returned an invalid Target: " + problem)}
+}

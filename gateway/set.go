@@ -1,0 +1,126 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"iter"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+const (
+	maxListings = 1024
+
+	// One request renews a listing after refreshAfter, while the others keep using it. After listingLife none does.
+	refreshAfter = time.Second
+	listingLife  = 3 * time.Second
+
+	maxCandidates = 8 // for one request
+)
+
+// listing has the units of a set that could serve a request a moment ago. It only suggests them: each is read again before it is used.
+type listing struct {
+	ready    []kind.Instance
+	sleeping []kind.Instance // those that are waking first, then by name, so that many requests wake one unit
+	at       time.Time
+}
+
+// serveSet tries the units of a set until one has received the request.
+func (g *Gateway) serveSet(e *exchange) error {
+	ctx, cancel := context.WithDeadline(e.request.Context(), e.deadline)
+	defer cancel()
+	l, err := g.listingOf(ctx, &e.target)
+	if err != nil {
+		return &failure{errUnrouted, err}
+	}
+	result, tried := error(errEmptySet), 0
+	for candidate := range l.candidates() {
+		if tried++; tried > maxCandidates {
+			break
+		}
+		unit, err := g.units.Get(ctx, candidate.GetNamespace(), candidate.GetName(), client.Cached())
+		if client.IgnoreNotFound(err) != nil {
+			return &failure{errUnrouted, err}
+		}
+		if err != nil || !g.serves(unit, e.target.Set) {
+			continue
+		}
+		if result = g.serveUnit(e, unit); result == nil || !e.undelivered(result) || errors.Is(result, errNoPort) {
+			break
+		}
+	}
+	return result
+}
+
+func (g *Gateway) listingOf(ctx context.Context, t *Target) (listing, error) {
+	key := sha256.Sum256([]byte(t.Namespace + "/" + t.Set))
+	l, known := g.sets.Get(key)
+	if known && time.Since(l.at) < refreshAfter {
+		return l, nil
+	}
+	if l.at = time.Now(); known {
+		g.sets.Put(key, l, l.at.Add(listingLife))
+	}
+	selector, err := labels.ValidatedSelectorFromSet(labels.Set{agent.SetLabel: t.Set})
+	if err != nil {
+		return listing{}, nil //nolint:nilerr // no unit has such a label
+	}
+	page, err := g.units.List(ctx, client.InNamespace(t.Namespace), client.Labels(selector), client.Cached())
+	if err != nil {
+		return l, err
+	}
+	l.ready, l.sleeping = nil, nil
+	for _, unit := range page.Items {
+		switch {
+		case !g.serves(unit, t.Set):
+		case g.status(unit).Available():
+			l.ready = append(l.ready, unit)
+		default:
+			l.sleeping = append(l.sleeping, unit)
+		}
+	}
+	slices.SortFunc(l.sleeping, func(a, b kind.Instance) int {
+		return cmp.Or(cmp.Compare(depthOfSleep(g.status(a)), depthOfSleep(g.status(b))), cmp.Compare(a.GetName(), b.GetName()))
+	})
+	g.sets.Put(key, l, l.at.Add(listingLife))
+	return l, nil
+}
+
+// candidates yields the ready units from a random one on, and then the others.
+func (l *listing) candidates() iter.Seq[kind.Instance] {
+	return func(yield func(kind.Instance) bool) {
+		first := rand.IntN(max(1, len(l.ready)))
+		for _, part := range [][]kind.Instance{l.ready[first:], l.ready[:first], l.sleeping} {
+			for _, unit := range part {
+				if !yield(unit) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// serves reports whether a unit may get a request for a set. A claimed one belongs to its claimant.
+func (g *Gateway) serves(unit kind.Instance, set string) bool {
+	if l := unit.GetLabels(); l[agent.SetLabel] != set || l[agentapi.ClaimLabel] != "" || unit.GetDeletionTimestamp() != nil {
+		return false
+	}
+	s := g.status(unit)
+	starting := (s.Phase == agent.Bound || s.Phase == agent.Running) && !s.AgentLost && s.Keelson != nil && s.Keelson.SleepAfter != nil
+	return s.Available() || starting && !agentapi.IsFailure(s.Reason) || s.Reason == agentapi.Waking || s.Reason == agentapi.Asleep
+}
+
+// depthOfSleep orders the units that are not ready by how soon they can be.
+func depthOfSleep(s *agent.UnitStatus) int {
+	return slices.Index([]bool{s.Reason == "", s.Reason == agentapi.Waking, true}, true)
+}
