@@ -1,0 +1,187 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/gateway"
+)
+
+type (
+	appSpec struct {
+		Sleeps bool `json:"sleeps,omitempty"`
+	}
+	app = kind.Object[appSpec, agent.UnitStatus]
+)
+
+var (
+	machines = kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Machine")).ClusterScoped()
+	apps     = kind.Must(kind.Define[appSpec, agent.UnitStatus]("example.com/v1", "App"))
+
+	page = make([]byte, 100)
+)
+
+func needs(a *app) agent.Needs {
+	n := agent.Needs{Ports: []agent.Port{{Name: "http"}}}
+	if a.Spec.Sleeps {
+		n.SleepAfter = time.Second
+	}
+	return n
+}
+
+func run(_ context.Context, t *agent.Task[*app]) error {
+	listener, err := t.Listen("http")
+	if err != nil {
+		return err
+	}
+	return http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(page) }))
+}
+
+// service is a control plane with agents and a gateway.
+type service struct {
+	apps    client.Typed[*app]
+	gateway string // its address
+	callers http.Transport
+	stops   []func() error
+}
+
+func (s *service) start(ctx context.Context) error {
+	dir, err := os.MkdirTemp("", "bench")
+	if err != nil {
+		return err
+	}
+	s.stops = append(s.stops, func() error { return os.RemoveAll(dir) })
+	cp, err := controlplane.New(controlplane.Config{
+		DataDir: filepath.Join(dir, "server"), Listen: "127.0.0.1:0", Kinds: []*kind.Kind{machines.Kind(), apps.Kind()},
+		Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{agent.Units[*app]{Kind: apps, Needs: needs}}}},
+	})
+	if err != nil {
+		return err
+	}
+	s.background(cp.Run)
+	for _, name := range []string{"a", "b"} {
+		if err := s.startAgent(ctx, cp, name, filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	s.apps, s.callers.MaxIdleConnsPerHost = client.For(cp.Client(), apps), wakeCallers
+	route := func(r *http.Request) (gateway.Target, error) {
+		unit, err := s.apps.Get(r.Context(), "default", r.Host, client.Cached())
+		return gateway.Target{Unit: unit, Port: "http"}, err
+	}
+	g, err := gateway.New(cp.Client(), apps.Kind(), route, gateway.Config{IdleTimeout: time.Second})
+	if err != nil {
+		return err
+	}
+	s.stops = append(s.stops, g.Close)
+	s.gateway, err = s.serve(g)
+	return err
+}
+
+func (s *service) startAgent(ctx context.Context, cp *controlplane.ControlPlane, name, dir string) (err error) {
+	machine := machines.New()
+	machine.Name = name
+	cfg := agent.Config{
+		DataDir: dir, Kind: machines.Kind(), Object: machine, MinFreeBytes: -1,
+		Runners: []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: run}},
+	}
+	if cfg.Servers, err = cp.Servers(ctx); err != nil {
+		return err
+	}
+	if cfg.CAHash, err = cp.CAHash(ctx); err != nil {
+		return err
+	}
+	if cfg.Token, err = cp.AgentToken(ctx, machines.Kind(), time.Hour); err != nil {
+		return err
+	}
+	a, err := agent.Join(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	s.background(func(ctx context.Context) error { return errors.Join(a.Run(ctx), a.Close()) })
+	return nil
+}
+
+func (s *service) background(run func(context.Context) error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	result := make(chan error, 1)
+	go func() { result <- run(ctx) }()
+	s.stops = append(s.stops, func() error {
+		cancel()
+		return <-result
+	})
+}
+
+func (s *service) serve(handler http.Handler) (address string, err error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	server := &http.Server{Handler: handler}
+	go func() { _ = server.Serve(listener) }() // requests report a failure
+	s.stops = append(s.stops, server.Close)
+	return listener.Addr().String(), nil
+}
+
+func (s *service) stop() (err error) {
+	for _, stop := range slices.Backward(s.stops) {
+		err = errors.Join(err, stop())
+	}
+	return err
+}
+
+func (s *service) create(ctx context.Context, name string, sleeps bool) error {
+	a := &app{Spec: appSpec{Sleeps: sleeps}}
+	a.Namespace, a.Name = "default", name
+	_, err := s.apps.Create(ctx, a)
+	return err
+}
+
+// awaitSleep waits until all units are asleep.
+func (s *service) awaitSleep(ctx context.Context) error {
+	for ; ; time.Sleep(200 * time.Millisecond) {
+		page, err := s.apps.List(ctx)
+		if err != nil || !slices.ContainsFunc(page.Items, func(a *app) bool { return !a.Status.Asleep() }) {
+			return err
+		}
+	}
+}
+
+func (s *service) awaitReady(ctx context.Context, name string) (*app, error) {
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		if a, err := s.apps.Get(ctx, "default", name); err != nil || a.Status.Available() {
+			return a, err
+		}
+	}
+}
+
+// get requests the page of a unit from the proxy at an address.
+func (s *service) get(ctx context.Context, address, name string) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address, nil)
+	if err != nil {
+		return err
+	}
+	r.Host = name
+	response, err := s.callers.RoundTrip(r)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err == nil && (response.StatusCode != http.StatusOK || len(body) != len(page)) {
+		err = fmt.Errorf("%s: %s: %q", name, response.Status, body)
+	}
+	return err
+}
