@@ -17,6 +17,9 @@ type ExtendedStatus struct {
 	// Usage is what the latest run that has ended has used, if its runner measures that.
 	Usage *Usage `json:"usage,omitempty"`
 
+	// NoOutput means that the unit has succeeded with an empty log, which is therefore not saved.
+	NoOutput bool `json:"noOutput,omitempty"`
+
 	// Timeout is Needs.Timeout while the unit is bound.
 	Timeout *metav1.Duration `json:"timeout,omitempty"`
 
@@ -71,6 +74,8 @@ func (s UnitStatus) Devices(resource string) []string {
 	}
 	return s.Keelson.Devices[resource]
 }
+
+func (s *UnitStatus) hasNoOutput() bool { return s.Keelson != nil && s.Keelson.NoOutput }
 
 // extended returns Keelson for a change, and creates it if it is nil.
 func (s *UnitStatus) extended() *ExtendedStatus {

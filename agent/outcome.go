@@ -94,3 +94,9 @@ func (o *outcome) apply(_ kind.Instance, s *UnitStatus) error {
 	s.Phase, s.Reason, s.Message, s.ExitCode = o.Phase, o.Reason, o.Message, o.ExitCode
 	return nil
 }
+
+// applyWithoutOutput is apply for a unit whose log is empty.
+func (o *outcome) applyWithoutOutput(unit kind.Instance, s *UnitStatus) error {
+	s.extended().NoOutput = true
+	return o.apply(unit, s)
+}

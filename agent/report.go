@@ -27,11 +27,11 @@ const writeTimeout = 15 * time.Second
 func (w *worker) begin(version kind.Instance) (*attempt, error) {
 	a, restart := w.newAttempt(version), w.previous != nil
 	known := w.status(w.unit())
-	w.started.Store(true)
+	first := !w.started.Swap(true) && known.Phase == Bound && known.StartedAt == nil
 	if !restart && known.StartedAt == nil && w.agent.draining.isSet() {
 		return nil, errDraining
 	}
-	unit, err := w.claimStart(a, restart, known)
+	unit, err := w.claimStart(a, first, restart, known)
 	if err != nil || version == nil {
 		a.unit = unit
 		return a, err
@@ -41,8 +41,9 @@ func (w *worker) begin(version kind.Instance) (*attempt, error) {
 	return a, nil
 }
 
-// claimStart returns the unit as the start has left it.
-func (w *worker) claimStart(a *attempt, restart bool, known *UnitStatus) (kind.Instance, error) {
+// claimStart returns the unit as the start has left it. Only the first start of a binding is tried without a read: for a later one, a
+// stale copy would make claim take the previous start for its own.
+func (w *worker) claimStart(a *attempt, first, restart bool, known *UnitStatus) (kind.Instance, error) {
 	claim := w.claim(a, false)
 	stays := w.stays() && (restart || known.StartedAt != nil)
 	serves := w.policy.OnLost != Exclusive && w.policy.Restart == Always && restart
@@ -56,6 +57,15 @@ func (w *worker) claimStart(a *attempt, restart bool, known *UnitStatus) (kind.I
 		if w.agent.disconnected(err) {
 			a.offline = true
 			return w.offlineUnit(), w.wanted.Err()
+		}
+	}
+	if first {
+		unit, err := w.writeUnread(w.wanted, claim)
+		if err == nil {
+			return unit, nil
+		}
+		if apierrors.IsConflict(err) { // after any other error the start may be recorded, and must not count twice
+			claim = w.claim(a, false)
 		}
 	}
 	return w.write(w.wanted, always, claim)
@@ -126,12 +136,30 @@ func (w *worker) reportOutcome(stopping context.Context, result *outcome) bool {
 			rungroup.Sleep(ctx, minPatience)
 		}
 	})
-	w.saveLog(ctx)
-	written, err := w.writeUnread(ctx, result)
+	change, silent := result.apply, w.succeededSilently(ctx, result)
+	if silent {
+		change = result.applyWithoutOutput
+	} else {
+		w.saveLog(ctx)
+	}
+	written, err := w.writeUnread(ctx, change)
 	if err != nil {
-		written, err = w.write(ctx, always, result.apply)
+		written, err = w.write(ctx, always, change)
+	}
+	if silent && err == nil && !w.status(written).hasNoOutput() { // the control plane has a member of an earlier release
+		w.saveLog(ctx)
 	}
 	return err == nil && !active(w.status(written)) || w.superseded()
+}
+
+// succeededSilently reports whether ExtendedStatus.NoOutput can stand for the saved log. After any other outcome the unit may lose its
+// binding, and then the agent could no longer save the log if the control plane ignores that field.
+func (w *worker) succeededSilently(ctx context.Context, result *outcome) bool {
+	if result.Phase != Succeeded || w.savedLogBytes < 0 {
+		return false
+	}
+	tail, omitted, err := w.output.tail(ctx, 1)
+	return err == nil && len(tail) == 0 && omitted == 0
 }
 
 // saveLog copies the end of the log to the control plane.
@@ -175,23 +203,37 @@ func (w *worker) write(ctx context.Context, again func(error) bool, change func(
 		return err
 	})
 	if err == nil {
-		w.noteVersion(written)
+		w.noteWritten(written)
 	}
 	return written, err
 }
 
-// writeUnread tries once to write an outcome without reading the unit first. It fails with a conflict if the watch is behind.
-func (w *worker) writeUnread(ctx context.Context, result *outcome) (kind.Instance, error) {
-	unit := w.kind.Copy(w.unit())
+// writeUnread tries once to change the status without reading the unit first. It fails with a conflict if the agent's copy is stale, so no
+// error of it is final.
+func (w *worker) writeUnread(ctx context.Context, change func(kind.Instance, *UnitStatus) error) (kind.Instance, error) {
+	unit := w.unit()
+	if own := w.written.Load(); own != nil && revisionOf(*own) > revisionOf(unit) { // a short run ends before the watch shows its start
+		unit = *own
+	}
 	if !w.owns(unit) || unit.GetResourceVersion() == "" {
 		return nil, ErrUnbound
 	}
-	if err := result.apply(unit, w.status(unit)); err != nil {
+	unit = w.kind.Copy(unit)
+	if err := change(unit, w.status(unit)); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	return client.For(w.agent.Client(), kind.Untyped(w.kind)).UpdateStatus(ctx, unit)
+	written, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).UpdateStatus(ctx, unit)
+	if err == nil {
+		w.noteWritten(written)
+	}
+	return written, err
+}
+
+func (w *worker) noteWritten(unit kind.Instance) {
+	w.written.Store(&unit)
+	w.noteVersion(unit)
 }
 
 // owns reports whether this worker may change the status of a version of its unit.

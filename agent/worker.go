@@ -53,8 +53,9 @@ type worker struct {
 
 	updated atomic.Pointer[latch] // is set and replaced after each change of latest
 	latest  atomic.Pointer[kind.Instance]
-	running atomic.Pointer[attempt] // nil between attempts
-	started atomic.Bool             // this worker has started the unit, or is claiming a start
+	written atomic.Pointer[kind.Instance] // the response to a recent write, or nil
+	running atomic.Pointer[attempt]       // nil between attempts
+	started atomic.Bool                   // this worker has started the unit, or is claiming a start
 
 	// sessions are those under which this worker has claimed an Exclusive unit. Under any other, a different process may be running it.
 	sessions sync.Map

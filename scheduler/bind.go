@@ -36,7 +36,9 @@ func (s *Scheduler) bind(ctx context.Context, e *entry, c *Cycle, t *Target) *Ve
 		for _, p := range s.profile(c.Unit).postBinds {
 			s.report(c.Unit.Object, s.calls.call(p.name, "PostBind", func() *Verdict { p.stage.PostBind(ctx, c, t); return nil }))
 		}
-		s.recorder.Event(c.Unit.Object, corev1.EventTypeNormal, "Scheduled", "Successfully assigned %s to %s", c.Unit.key, t.Name)
+		if !c.Unit.key.kind.declared() { // its status names the agent, and an event would be one write in five
+			s.recorder.Event(c.Unit.Object, corev1.EventTypeNormal, "Scheduled", "Successfully assigned %s to %s", c.Unit.key, t.Name)
+		}
 		return nil
 	}
 	for _, p := range slices.Backward(s.profile(c.Unit).reserves) {

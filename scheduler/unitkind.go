@@ -40,6 +40,9 @@ func (s *Scheduler) addKind(w Workload) {
 	s.kinds = append(s.kinds, k)
 }
 
+// declared reports whether the control plane manages these units for a pool of agents.
+func (k *unitKind) declared() bool { return placement.Of(&k.Workload).Unit != nil }
+
 func (k *unitKind) key(obj kind.Instance) unitKey { return unitKey{controller.KeyOf(obj), k} }
 
 func (k *unitKind) unit(obj kind.Instance) (*Unit, error) {

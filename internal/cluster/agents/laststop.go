@@ -40,7 +40,7 @@ func (d *declared) extend(was, now *agent.UnitStatus, needs func() (agent.Needs,
 			stop.Reason, stop.Message = reasonCompleted, "the unit exited without an error"
 		}
 	}
-	changeExtended(now, func(e *agent.ExtendedStatus) { e.LastStop, e.Process = stop, process })
+	changeExtended(now, func(e *agent.ExtendedStatus) { e.LastStop, e.Process, e.NoOutput = stop, process, d.noOutput(was, now) })
 	d.applyNeeds(was, now, needs)
 	dropTerms(was, now)
 	omitIfEmpty(now)

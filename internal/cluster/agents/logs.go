@@ -44,10 +44,19 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 	if saved, savedErr := d.savedLog(ctx, call.Object, options.TailBytes); saved != nil || savedErr != nil {
 		return saved, savedErr
 	}
-	if s.Ended() && s.StartedAt == nil {
+	if s.Ended() && s.StartedAt == nil || extendedOf(s).NoOutput {
 		return http.NoBody, nil
 	}
 	return nil, err
+}
+
+// noOutput returns ExtendedStatus.NoOutput after a write. A member of an earlier release cannot serve the log of such a unit, so the field
+// is dropped while there is one, and the agent then saves the empty log.
+func (d *declared) noOutput(was, now *agent.UnitStatus) bool {
+	if was.Ended() && now.Phase == was.Phase {
+		return extendedOf(was).NoOutput
+	}
+	return now.Phase == agent.Succeeded && extendedOf(now).NoOutput && d.pools.checkMembers() == nil
 }
 
 // unboundAfterRetry reports whether a unit has no agent, and so its log is that of its last binding, from before a retry.
