@@ -5,9 +5,11 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -18,6 +20,8 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 func (f *farm) dialWeb() net.Conn {
@@ -133,5 +137,24 @@ func TestDialWaitsForAUnitThatHasJustStarted(t *testing.T) {
 		}}))
 		f.submit("j", withPorts(agent.Policy{}))
 		requireShouts(t, f.dialWeb(), "early")
+	})
+}
+
+func TestDialThroughTheAgentsListener(t *testing.T) {
+	var direct atomic.Int32
+	var listener *memnet.Listener
+	inFarm(t, func(t *testing.T, f *farm) {
+		listener = memnet.Listen("192.0.2.9:7443")
+		f.host("a", withRunner(servingWeb(shout)), func(cfg *agent.Config) { cfg.Handler, cfg.Listener = http.NotFoundHandler(), listener })
+		f.submit("j", withPorts(agent.Policy{}))
+		conn := f.dialWeb()
+		f.setCut(true, "a") // which would break a tunnel
+		requireShouts(t, conn, "direct")
+		require.EqualValues(t, 1, direct.Load())
+	}, func(cfg *controlplane.Config) {
+		cfg.Agents[0].Dial = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			direct.Add(1)
+			return listener.Dial(ctx)
+		}
 	})
 }

@@ -156,7 +156,8 @@ func (p *machinePorts) free(host portHost, port Port, used map[uint16]bool) uint
 // reportPorts adds the addresses to the status of a start.
 func (w *worker) reportPorts(s *UnitStatus) error {
 	assigned := w.ports.Load()
-	if slices.ContainsFunc(portsOf(s), func(p Port) bool { return assigned == nil || assigned.numbers[p.Name] == 0 }) { // the watch is behind
+	lacksNumber := func(p Port) bool { return assigned == nil || assigned.numbers[p.Name] == 0 }
+	if slices.ContainsFunc(portsOf(s), lacksNumber) { // the watch is behind
 		if err := w.pickPorts(s); err != nil {
 			return err
 		}

@@ -150,7 +150,8 @@ func TestPortsAreValidated(t *testing.T) {
 		}
 		h := f.host("a")
 		f.submit("j", withPorts(agent.Policy{}))
-		require.ErrorContains(t, f.edit(func(s *jobSpec) { s.Needs.Ports[1].UDP = false }), "its ports cannot change while it is bound to a")
+		err := f.edit(func(s *jobSpec) { s.Needs.Ports[1].UDP = false })
+		require.ErrorContains(t, err, "its ports cannot change while it is bound to a")
 
 		report := func(c client.Client, change func(*agent.ExtendedStatus)) error {
 			_, err := client.For(c, jobs).MutateStatus(t.Context(), "default", "j", func(j *job) error {
@@ -159,10 +160,12 @@ func TestPortsAreValidated(t *testing.T) {
 			})
 			return err
 		}
-		require.True(t, apierrors.IsForbidden(report(f.cp.Client(), func(e *agent.ExtendedStatus) { e.Addresses["web"] = "198.18.1.1:80" })))
+		err = report(f.cp.Client(), func(e *agent.ExtendedStatus) { e.Addresses["web"] = "198.18.1.1:80" })
+		require.True(t, apierrors.IsForbidden(err))
 		require.True(t, apierrors.IsForbidden(report(h.Client(), func(e *agent.ExtendedStatus) { e.Ports[1].UDP = false })))
 		for name, address := range map[string]string{"web": "example.com:80", "game": "0.0.0.0:80", "ssh": "198.18.1.1:22"} {
-			require.ErrorContains(t, report(h.Client(), func(e *agent.ExtendedStatus) { e.Addresses[name] = address }), "status.keelson.addresses")
+			err := report(h.Client(), func(e *agent.ExtendedStatus) { e.Addresses[name] = address })
+			require.ErrorContains(t, err, "status.keelson.addresses")
 		}
 
 		for want, change := range map[string]func(*agent.Config){

@@ -46,7 +46,8 @@ func runOnLoopback(t testing.TB, runner agent.Runner[*job]) (*controlplane.Contr
 	m := machines.New()
 	m.Name, runner.Kind = "a", jobs
 	a := orExit(agent.Join(ctx, agent.Config{
-		Servers: orExit(plane.Servers(ctx)), CAHash: orExit(plane.CAHash(ctx)), Token: orExit(plane.AgentToken(ctx, machines.Kind(), time.Hour)),
+		Servers: orExit(plane.Servers(ctx)), CAHash: orExit(plane.CAHash(ctx)),
+		Token:   orExit(plane.AgentToken(ctx, machines.Kind(), time.Hour)),
 		DataDir: t.TempDir(), Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner},
 	}))
 	run(func(ctx context.Context) error { return errors.Join(a.Run(ctx), a.Close()) })
@@ -102,7 +103,8 @@ func TestWebSocketsOfNode(t *testing.T) {
 // BenchmarkDial sends HTTP requests through a reverse proxy, which connects to a unit directly or through the agent's tunnel.
 func BenchmarkDial(b *testing.B) {
 	plane, j := runOnLoopback(b, agent.Runner[*job]{Run: func(_ context.Context, t *task) error {
-		return http.Serve(orExit(t.Listen("web")), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }))
+		hello := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }
+		return http.Serve(orExit(t.Listen("web")), http.HandlerFunc(hello))
 	}})
 	tunnel := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return client.For(plane.Client(), jobs).Dial(ctx, "default", "j", "web")

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"io"
 	"net/http"
@@ -80,7 +81,8 @@ func checkSocket(r *http.Request) error {
 	offered := strings.FieldsFunc(strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ","), func(r rune) bool {
 		return r == ',' || r == ' '
 	})
-	if !slices.Contains(offered, streamProtocol) || r.Header.Get("Sec-WebSocket-Version") != "13" || r.Header.Get("Sec-WebSocket-Key") == "" {
+	key, _ := base64.StdEncoding.DecodeString(r.Header.Get("Sec-WebSocket-Key")) // RFC 6455 requires 16 bytes
+	if !slices.Contains(offered, streamProtocol) || r.Header.Get("Sec-WebSocket-Version") != "13" || len(key) != 16 {
 		return apierrors.NewBadRequest("want a WebSocket of version 13 with the subprotocol " + streamProtocol)
 	}
 	return nil

@@ -31,7 +31,7 @@ PORT is the name of a port. Without the number LOCAL, a free one is used.`,
 		Example: p.example("$0 port-forward shop 8080:http", "$0 port-forward "+singular(kinds[0])+"/shop -n team http metrics"),
 		Args:    arguments(2, math.MaxInt),
 	}
-	address := cmd.Flags().String("address", "127.0.0.1", "`IP` address to listen at; any client that reaches it has your access to the ports")
+	address := cmd.Flags().String("address", "127.0.0.1", "`IP` address to listen at; all clients that reach it share your access")
 	return p.remoteCommand(p.completeObjects(withNamespace(cmd), kinds), func(ctx context.Context, r *remote, args []string) error {
 		k, name, err := findObject(kinds, args[0])
 		if err != nil {

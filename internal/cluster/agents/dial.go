@@ -51,7 +51,7 @@ func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadClos
 // checkDial checks a request against the unit's declaration, and against its own preconditions.
 func (d *declared) checkDial(call *kind.Call) error {
 	if call.Input == nil {
-		return apierrors.NewBadRequest(duplex.DialSubresource + " needs a two-way stream: use the Dial method of client.For, or a WebSocket")
+		return apierrors.NewBadRequest(duplex.DialSubresource + " needs a stream: use the Dial method of client.For, or a WebSocket")
 	}
 	unit, s := call.Object, d.status(call.Object)
 	if uid := call.Query.Get("uid"); uid != "" && uid != string(unit.GetUID()) {

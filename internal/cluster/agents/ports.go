@@ -22,7 +22,7 @@ func validatePorts(ports []agent.Port) error {
 	}
 	for i, port := range ports {
 		if len(validation.IsDNS1123Label(port.Name)) > 0 {
-			return fmt.Errorf("it has a port with the name %q, want at most 63 lowercase letters, digits and dashes, such as http", port.Name)
+			return fmt.Errorf("it has a port with the name %q, want a DNS label in lowercase, such as http", port.Name)
 		}
 		if hasPort(ports[:i], port.Name) {
 			return fmt.Errorf("it has two ports with the name %s, want a name for each, also for TCP and UDP", port.Name)
