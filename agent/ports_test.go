@@ -116,7 +116,9 @@ func TestPortsOfAMachineRunOut(t *testing.T) {
 		require.NoError(t, err)
 		h := f.host("a", func(cfg *agent.Config) { cfg.PortRange, cfg.AdvertiseIP = "7000-7002", "198.18.7.7" })
 		one := jobSpec{Needs: agent.Needs{Ports: []agent.Port{{Name: "web"}}}}
-		numbers := func() []int { return []int{f.job("j").Status.UnitStatus.Port("web"), f.job("k").Status.UnitStatus.Port("web")} }
+		numbers := func() []int {
+			return []int{f.job("j").Status.UnitStatus.Port("web"), f.job("k").Status.UnitStatus.Port("web")}
+		}
 		f.submit("j", one)
 		f.submit("k", one)
 		before := numbers()
