@@ -34,6 +34,7 @@ type wireStatus struct {
 	Phase, Reason, Message string
 	Fence                  int64
 	Ready, AgentLost       bool
+	Keelson                wireExtendedStatus
 
 	// Those of a Deployment, a StatefulSet or a set of units.
 	Replicas, UpdatedReplicas, DesiredReplicas, BusyReplicas, OfflineReplicas int
@@ -111,7 +112,10 @@ func (s *wireStatus) isUnit() bool {
 }
 
 // queued reports whether a unit waits for the scheduler.
-func (s *wireStatus) queued() bool { return s.Phase == "Waiting" && s.Reason != "Suspended" && s.Reason != agentapi.Asleep }
+func (s *wireStatus) queued() bool {
+	_, held := s.obstacle()
+	return s.Phase == "Waiting" && !held
+}
 
 // unitHealth judges a unit by its status, whatever columns its kind has. The application's conditions count while it should be running.
 func (s *wireStatus) unitHealth() health {
@@ -123,13 +127,14 @@ func (s *wireStatus) unitHealth() health {
 }
 
 func (s *wireStatus) phaseHealth() health {
+	if h, held := s.obstacle(); held {
+		return h
+	}
 	switch h := (health{warning, s.Phase, s.Message}); {
 	case s.Phase == "Succeeded", s.Phase == "Running" && s.Ready:
 		return health{Tone: good, State: s.Phase}
 	case s.Phase == "Canceled":
 		return health{State: s.Phase}
-	case s.Phase == "Waiting" && !s.queued():
-		return health{State: s.Reason}
 	case s.Phase == "Running":
 		return health{Tone: warning, State: "Not ready"}
 	case s.Phase == "Failed":

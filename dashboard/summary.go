@@ -67,12 +67,11 @@ func (v *viewer) summary(ctx context.Context, p *page, o *objectPage, t *table) 
 		link := p.ObjectLink(v.resources.byKind(owner.APIVersion, owner.Kind), o.Namespace, owner.Name)
 		s.Facts = append(s.Facts, fact{"Owner", owner.Kind + " " + owner.Name, link})
 	}
-	var generic struct {
-		Status struct{ Conditions []condition }
-	}
+	var generic struct{ Status wireStatus }
 	if err := convert(obj, &generic); err != nil {
 		return nil, err
 	}
+	s.Facts = append(s.Facts, generic.Status.unitFacts(obj.GetLabels())...)
 	for _, c := range generic.Status.Conditions {
 		s.Conditions = append(s.Conditions, conditionRow{c, parseTime(c.LastTransitionTime)})
 	}

@@ -173,7 +173,7 @@ var rules = []rule{
 	{"proxy", []string{"internal/conn/linger", "controller", "apiserver/kind", "apiserver/client", "proxy/...", "internal/hostnet", "internal/netsysctl"}, "the proxy runs on any machine, over any client"},
 	{"proxy/unitproxy", []string{"agent", "apiserver/kind", "apiserver/client", "controller", "proxy", "internal/agentapi", "internal/rungroup"},
 		"it joins units with dataplanes, so that neither links the other"},
-	{"dashboard", []string{"internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
+	{"dashboard", []string{"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup", "internal/ttlcache",
 	}, "it runs on any machine, over any client"},

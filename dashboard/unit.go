@@ -1,0 +1,59 @@
+package dashboard
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// wireExtendedStatus is the part of agent.ExtendedStatus that the dashboard shows.
+type wireExtendedStatus struct {
+	Asleep    bool
+	GangFence int64
+	Addresses map[string]string
+	Data      agent.DataStatus
+}
+
+// obstacle returns what keeps a waiting unit out of the queue, and false if nothing does.
+func (s *wireStatus) obstacle() (health, bool) {
+	switch e := &s.Keelson; {
+	case s.Phase != "Waiting":
+	case s.Reason == "Suspended":
+		return health{State: s.Reason}, true
+	case e.Data.Unavailable != "": // also if it sleeps, since it could not wake
+		return health{bad, "Data unavailable", e.Data.Unavailable}, true
+	case e.Asleep:
+		return health{State: "Asleep"}, true
+	case e.GangFence != 0:
+		return health{warning, "Gang restarts", cmp.Or(s.Message, "It waits until the rest of its gang has stopped.")}, true
+	}
+	return health{}, false
+}
+
+// unitFacts returns a unit's place in its group, its data and its addresses.
+func (s *wireStatus) unitFacts(labels map[string]string) (all []fact) {
+	if !s.isUnit() {
+		return nil
+	}
+	add := func(name, value string) {
+		if value != "" {
+			all = append(all, fact{Name: name, Value: truncate(value, maxCellBytes)})
+		}
+	}
+	add("Index", labels[agent.IndexLabel])
+	if labels[agentapi.ClaimLabel] != "" {
+		add("Claimed", "true")
+	}
+	if data := s.Keelson.Data; data.Pinned {
+		add("Data", "pinned to "+data.Agent)
+	} else if data.Created {
+		add("Data", "on "+data.Agent)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Keelson.Addresses)) {
+		add("Port "+name, s.Keelson.Addresses[name])
+	}
+	return all
+}
