@@ -25,6 +25,9 @@ type DataRecord struct {
 	// Existed means that this store has had the owner's unit. Only then does the unit's absence mean that it was deleted.
 	Existed bool `json:"existed,omitempty"`
 
+	// Idle means that the owner is a unit of a pool that is neither claimed nor busy. A restore can bring that back after a claim.
+	Idle bool `json:"idle,omitempty"`
+
 	// GivenUp is the latest generation that must never be used again.
 	GivenUp int64 `json:"givenUp,omitempty"`
 

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
@@ -36,6 +37,18 @@ func setOfMember(unit kind.Instance) types.UID {
 		return ""
 	}
 	return types.UID(set)
+}
+
+// guardMember returns why a write may not make a unit a member, and so give it that member's data, or "". old may be nil.
+func guardMember(user *authn.User, unit, old kind.Instance) string {
+	var was string
+	if old != nil {
+		was = old.GetAnnotations()[agentapi.MemberAnnotation]
+	}
+	if unit.GetAnnotations()[agentapi.MemberAnnotation] == was || user.In(authn.GroupMasters) { // as the controller of sets is
+		return ""
+	}
+	return "only an ordered set writes the annotation " + agentapi.MemberAnnotation + ": keep it in an update, and omit it from a copy"
 }
 
 func (d *declared) dataOwner(unit kind.Instance) agentapi.DataOwner {

@@ -123,8 +123,8 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 		if client.IgnoreNotFound(err) != nil || err == nil && unit.GetUID() == owner.UID {
 			return 0, err
 		}
-		for i := range record.Copies {
-			record.Copies[i].Remove = true
+		if err := r.orderRemoval(ctx, record); err != nil {
+			return 0, err
 		}
 	}
 	// An order is dropped with its machine. If that returns, it reports the directory, which is then listed.
@@ -143,6 +143,21 @@ func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUni
 	return 0, r.pools.leases().Delete(ctx, record.lease.Namespace, record.lease.Name, client.IfVersion(record.lease.ResourceVersion))
 }
 
+// orderRemoval marks the directories of a deleted unit. It spares those that an idle unit had before a restore: the unit may have been
+// claimed after the backup, and its set has then deleted it by mistake.
+func (r *dataController) orderRemoval(ctx context.Context, record *dataRecord) error {
+	e, err := r.readDataEpoch(ctx)
+	if err != nil {
+		return err
+	}
+	for i, c := range record.Copies {
+		if !record.Idle || !e.precedes(c.Generation) {
+			record.Copies[i].Remove = true
+		}
+	}
+	return nil
+}
+
 // exceedsListing reports whether a member's record is dropped once its set is gone. A tenant could otherwise multiply records by deleting
 // sets. The data stays, and its agent reports it again when there is room.
 func (r *dataController) exceedsListing(record *dataRecord) bool {
@@ -159,13 +174,14 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		return "", false, err
 	}
 	record.recover(s.Data())
-	record.Existed = true
+	pins := r.dataPins(unit, needs)
+	record.Existed, record.Idle = true, !pins
 	current := record.Current()
 	if current != nil && s.Available() && s.Data() != nil && s.Data().Generation == current.Generation {
 		record.Recovering = false
 	}
 	var access dataAccess
-	if current != nil && r.dataPins(unit, needs) {
+	if current != nil && pins {
 		if access, err = r.access(ctx, current, needs, holds(s)); err != nil {
 			return "", false, err
 		}
@@ -185,7 +201,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		access.why += `; the unit waits for it, or for "data give-up"`
 	}
 	again = access.recheck || access.lost && needs.Data.GiveUpAfter > 0
-	if current == nil && !holds(s) && r.dataPins(unit, needs) {
+	if current == nil && !holds(s) && pins {
 		if access.why, err = r.mayHaveUnknownData(ctx, unit, record); err != nil {
 			return "", false, err
 		}
@@ -194,7 +210,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 	if err := r.pools.writeData(ctx, record); err != nil {
 		return "", false, err
 	}
-	next := followRecord(*s, record, r.dataPins(unit, needs), access.why)
+	next := followRecord(*s, record, pins, access.why)
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 	}

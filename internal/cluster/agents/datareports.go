@@ -89,7 +89,7 @@ func (r *dataReporter) open(ctx context.Context, dir agentapi.DataDirectory, abs
 		return false, nil
 	}
 	record.put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Missing: absent})
-	record.Existed = true
+	record.Existed, record.Idle = true, !data.Pinned
 	return absent, r.pools.writeData(ctx, record)
 }
 

@@ -40,7 +40,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 	if unit == nil {
 		return "", nil
 	}
-	if denial := d.guardClaim(ctx, r, unit, old); denial != "" {
+	if denial := cmp.Or(d.guardClaim(ctx, r, unit, old), guardMember(&r.User, unit, old)); denial != "" {
 		return denial, nil
 	}
 	if old == nil {

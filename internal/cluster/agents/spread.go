@@ -22,6 +22,9 @@ func (d *declared) spreadOf(unit kind.Instance, needs *agent.Needs) (group strin
 	if needs.Gang == "" && agent.Index(unit) < 0 {
 		group += "/" + unit.GetLabels()[agentapi.RevisionLabel]
 	}
+	if data := d.status(unit).Data(); data != nil && data.Pinned && data.Created { // no rule may keep it from its only place
+		return group, nil
+	}
 	for _, rule := range needs.Spread {
 		rules = append(rules, placement.Spread(rule))
 	}
