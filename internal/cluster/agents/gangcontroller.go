@@ -99,7 +99,7 @@ func planGang(members []gangMember) (changed []gangMember) {
 	var failed, restarted *gangMember // the latest of each
 	var oldest int64                  // the lowest fence of a bound member
 	for i, m := range members {
-		if m.failsGang() && (failed == nil || versionOf(m.unit) > versionOf(failed.unit)) {
+		if m.failsGang() && (failed == nil || m.endedAfter(failed)) {
 			failed = &members[i]
 		}
 		if m.gangFence() != 0 && (restarted == nil || m.gangFence() > restarted.gangFence()) {
@@ -145,6 +145,11 @@ func (m *gangMember) failsGang() bool {
 	return m.needs.WholeGang && s.Ended() && s.Phase != agent.Succeeded && s.Reason != reasonGangFailed && s.EndedAt != nil
 }
 
+// endedAfter orders two ended members. The version only breaks a tie, since any later write of an ended unit raises it.
+func (m *gangMember) endedAfter(other *gangMember) bool {
+	return cmp.Or(m.status.EndedAt.Compare(other.status.EndedAt.Time), cmp.Compare(versionOf(m.unit), versionOf(other.unit))) > 0
+}
+
 // precedes reports whether a member existed when another one ended. Those that are created later are a new gang under the same name.
 func (m *gangMember) precedes(ended *gangMember) bool {
 	created, at := m.unit.GetCreationTimestamp().Unix(), ended.status.EndedAt.Unix()
@@ -157,6 +162,15 @@ func (m *gangMember) precedes(ended *gangMember) bool {
 func versionOf(unit kind.Instance) int64 {
 	version, _ := strconv.ParseInt(unit.GetResourceVersion(), 10, 64) // a stored object has one
 	return version
+}
+
+// awaitedByGang reports whether a unit has been placed with a whole gang, and has not ended. Its deletion has to end it first, so that the
+// others fail.
+func (d *declared) awaitedByGang(unit kind.Instance) bool {
+	if s := d.status(unit); s.Ended() || s.QueuedAt == nil {
+		return false
+	}
+	return d.gangMember(unit).needs.WholeGang
 }
 
 // gangMustLearnOf reports whether a deleted member has to stay, because its gang would otherwise keep running without it.
