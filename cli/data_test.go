@@ -48,3 +48,29 @@ func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	require.Eventually(t, func() bool { return !strings.Contains(admin.do("data list"), id) }, patience, patience/600)
 	require.NoDirExists(t, filepath.Join(dir, "data", id))
 }
+
+func TestDrainNamesTheDataThatHasNoUnit(t *testing.T) {
+	t.Parallel()
+	app := withPools()
+	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Sets: pools.Kind(), Needs: func(*task) agent.Needs {
+		return agent.Needs{Data: agent.Data{Keep: true}}
+	}}
+	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	run(t, "agent --name a --data-dir "+t.TempDir()+" "+admin.do("token create agent"))
+	const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: db},
+  spec: {ordered: true, replicas: %d, template: {spec: {cpus: 1}}}}`
+	admin.pipe(fmt.Sprintf(manifest, 1), "apply").succeeds(t)
+	admin.until("logs db-0", "three\n")
+
+	admin.patch(tasks.Kind(), "db-0", `{"metadata":{"finalizers":["example.com/hold"]}}`) // which delays the member's next unit
+	admin.do("delete task db-0 --wait=false")
+	admin.until("get task db-0", "Canceled")
+	drain := start(t, withPools(), "", "drain", "a", "--kubeconfig", admin.kubeconfig)
+	drain.await(t, `waiting for tasks default/db-0 \((its data is on a)\)`)
+
+	admin.pipe(fmt.Sprintf(manifest, 0), "apply").succeeds(t)
+	admin.patch(tasks.Kind(), "db-0", `{"metadata":{"finalizers":null}}`)
+	require.Equal(t, "box/a is drained\n", drain.succeeds(t))
+	require.Contains(t, drain.stderr.String(), "Warning: a still has the lasting data of tasks default/db-0 (Unowned)")
+}

@@ -66,6 +66,7 @@ Work that can run only on this agent holds up the drain.`,
 		if err != nil {
 			return err
 		}
+		r.noteRemainingData(ctx, pool, name)
 		return r.done("%s/%s is drained", singular(k), name)
 	})
 }

@@ -50,6 +50,9 @@ func (r *remote) pinnedUnits(ctx context.Context, pool controlplane.Agents, agen
 			pinned = append(pinned, u.describe())
 		}
 	}
+	if len(pinned) == 0 && err == nil {
+		pinned, err = r.returningMembers(ctx, pool, agentName)
+	}
 	if force && len(pinned) > 0 {
 		return nil, fmt.Errorf("nothing runs on %s, but these can run nowhere else: %s; change or delete them before you remove it",
 			agentName, abbreviate(pinned))
