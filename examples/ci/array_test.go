@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,6 +63,25 @@ func TestNightlySchedule(t *testing.T) {
 		require.Equal(t, []string{nameOf(0)}, outageUntil(0, 30*time.Minute))
 		require.Equal(t, []string{nameOf(0)}, outageUntil(1, 2*time.Hour))
 		require.Equal(t, []string{nameOf(0), nameOf(3)}, outageUntil(3, 30*time.Minute))
+	})
+}
+
+func TestInvalidSchedulesAreRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet := agenttest.New(t, serverConfig())
+		for want, change := range map[string]func(*Schedule){
+			"want five fields":       func(s *Schedule) { s.Spec.Cron = "61 * * * *" },
+			"matches no date":        func(s *Schedule) { s.Spec.Cron = "0 0 30 2 *" },
+			`"Berlin" is unknown`:    func(s *Schedule) { s.Spec.Zone = "Berlin" },
+			"spec.array.completions": func(s *Schedule) { s.Spec.Array.Completions = 0 },
+			"metadata.name":          func(s *Schedule) { s.Name = strings.Repeat("n", maxScheduleName+1) },
+		} {
+			s := schedules.New()
+			s.Namespace, s.Name, s.Spec.Cron, s.Spec.Array.Completions = "default", "nightly", "@daily", 1
+			change(s)
+			_, err := client.For(fleet.Client(), schedules).Create(t.Context(), s)
+			require.ErrorContains(t, err, want)
+		}
 	})
 }
 

@@ -53,7 +53,9 @@ var (
 	services = kind.Must(kind.Define[WorkSpec, agent.UnitStatus]("ci.example.com/v1", "Service"))
 
 	arrays    = kind.Must(agent.DefineSet[WorkSpec](jobs.Kind(), "Array"))
-	schedules = kind.Must(kind.Define[ScheduleSpec, ScheduleStatus]("ci.example.com/v1", "Schedule"))
+	schedules = kind.Must(kind.Define[ScheduleSpec, ScheduleStatus]("ci.example.com/v1", "Schedule")).With(kind.Strategy{
+		Validate: validateSchedule,
+	})
 )
 
 func offer(r *Runner) agent.Offer {

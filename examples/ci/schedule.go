@@ -7,6 +7,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -28,6 +29,24 @@ type ScheduleSpec struct {
 // ScheduleStatus has the scheduled time of the latest Array.
 type ScheduleStatus struct {
 	Last metav1.Time `json:"last,omitzero"`
+}
+
+// maxScheduleName leaves room for a time in the name of an Array, which has at most 63 characters.
+const maxScheduleName = 52
+
+// validateSchedule rejects now what would otherwise fail in the night.
+func validateSchedule(obj, _ kind.Instance) (errs field.ErrorList) {
+	s := obj.(*Schedule)
+	if _, _, err := cron.Due(s.Spec.Cron, s.Spec.Zone, 0, time.Now(), time.Now()); err != nil {
+		errs = append(errs, field.Invalid(field.NewPath("spec"), field.OmitValueType{}, err.Error()))
+	}
+	if s.Spec.Array.Completions < 1 {
+		errs = append(errs, field.Required(field.NewPath("spec", "array", "completions"), "without it, each run would never end"))
+	}
+	if len(s.Name) > maxScheduleName {
+		errs = append(errs, field.TooLong(field.NewPath("metadata", "name"), s.Name, maxScheduleName))
+	}
+	return errs
 }
 
 func addSchedules(m *controller.Manager) error {
