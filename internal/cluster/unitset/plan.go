@@ -80,6 +80,9 @@ func decide(s *snapshot) *plan {
 	case s.set.Spec.PerAgent:
 		p.collectEnded()
 		p.planPerAgent()
+	case p.isWholeGang():
+		p.collectEnded()
+		p.planWholeGang()
 	default:
 		p.collectEnded()
 		p.planReplicas()

@@ -42,6 +42,7 @@ type member struct {
 	wasBusy                  bool // known only for a unit that has succeeded
 	departure                departure
 	cost                     int32
+	wholeGang                bool
 
 	replaces agentapi.Predecessor // for which it was created
 	site     machine              // its agent, if that prepares units; otherwise zero
@@ -109,7 +110,7 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 	return member{
 		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
 		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
-		busy: needs.Busy || err != nil, cost: needs.DeletionCost, // the scheduler reports the error
+		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
 		suspended: needs.Suspended || sleeps(s.unitStatus(unit)),
 		replaces:  agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
 	}

@@ -108,6 +108,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 	}
 	errs := append(validateNumbers(now, path), s.validateOrdered(now, path)...)
 	errs = append(errs, s.validateArray(now, old, path)...)
+	errs = append(errs, s.validateWholeGang(now, path)...)
 	errs = append(errs, validateSpare(now, old, path)...)
 	if n := now.Spec.Replicas; n != nil && *n > maxReplicas && (old == nil || *n > desiredOf(old)) { // a stored set may be larger
 		errs = append(errs, field.Invalid(path.Child("replicas"), *n, fmt.Sprintf("must be at most %d", maxReplicas)))
