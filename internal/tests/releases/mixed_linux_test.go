@@ -34,6 +34,7 @@ var mixedCases = []struct {
 	{"devices", devicesAreNeverIgnored},
 	{"ports", portsAreNeverIgnored},
 	{"arrays", arraysAreNeverIgnored},
+	{"ordered", orderedSetsAreNeverIgnored},
 	{"clone", aCloneExits},
 	{"agent_upgrade", agentIsUpgradedAndRolledBack},
 }

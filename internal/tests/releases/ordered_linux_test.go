@@ -1,0 +1,28 @@
+package releases_test
+
+import (
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
+)
+
+// orderedSetsAreNeverIgnored runs a member on each agent. The old one needs to know nothing of ordered sets.
+func orderedSetsAreNeverIgnored(c *mixedCluster) {
+	set := &api.TaskSet{}
+	set.Namespace, set.Name, set.Spec.Ordered, set.Spec.Replicas = c.namespace, "db", true, new(int32(2))
+	set.Spec.Template.Spec = c.spec("", agent.Needs{Resources: agent.Resources{"slots": api.Slots}})
+	if c.member(oldBuild) != nil {
+		eventually(c.t, func(t *assert.CollectT) {
+			_, err := client.For(c.client(), api.TaskSets).Create(c.t.Context(), set)
+			require.ErrorContains(t, err, earlierMember)
+		})
+		return
+	}
+	create(c, api.TaskSets, set)
+	set, names := c.awaitSet("db", 1, "v1")
+	require.Equal(c.t, []string{"db-0", "db-1"}, names)
+	c.requireSetSurvivesRewrite(set)
+}
