@@ -86,6 +86,7 @@ func (u declaredUnit) needs() (needs agent.Needs) {
 	if u.declared.Needs != nil {
 		needs = u.declared.Needs(u.object)
 	}
+	needs.Busy = needs.Busy || u.declared.Sets != nil && u.object.GetLabels()[agent.ClaimLabel] != ""
 	return needs
 }
 
