@@ -20,7 +20,7 @@ const (
 	refillAim = 300
 )
 
-type options struct{ claims, callers int }
+type options struct{ claims, callers, agents int }
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -38,11 +38,12 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	list := flags.String("sizes", "1000,10000", "idle units of the sets, separated by commas")
 	flags.IntVar(&o.claims, "claims", 1000, "claims in each round")
 	flags.IntVar(&o.callers, "callers", 64, "concurrent callers")
+	flags.IntVar(&o.agents, "agents", 100, "agents, over which the units are spread")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if o.claims < 1 || o.callers < 1 || flags.NArg() > 0 {
-		return errors.New("bench: want -claims and -callers above 0, and no arguments")
+	if o.claims < 1 || o.callers < 1 || o.agents < 1 || flags.NArg() > 0 {
+		return errors.New("bench: want -claims, -callers and -agents above 0, and no arguments")
 	}
 	var sizes []int
 	for text := range strings.SplitSeq(*list, ",") {

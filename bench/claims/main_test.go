@@ -10,7 +10,7 @@ import (
 
 func TestRun(t *testing.T) {
 	var out strings.Builder
-	require.NoError(t, command(t.Context(), []string{"-sizes", "8", "-claims", "4"}, &out))
+	require.NoError(t, command(t.Context(), []string{"-sizes", "8", "-claims", "4", "-agents", "2"}, &out))
 	require.Regexp(t, `\| in a burst \| 8.*\n\| while the set refills \| 8`, out.String())
 }
 

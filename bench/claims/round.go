@@ -21,7 +21,6 @@ import (
 )
 
 const (
-	agents   = 10
 	maxUnits = 100_000
 
 	// settle is the pause before a round, so that it does not compete with the end of the previous step.
@@ -151,7 +150,7 @@ func (s *site) start(ctx context.Context) (err error) {
 	all := controller.NewInformer(s.plane.Client(), sandboxes, controller.InformerConfig{})
 	all.OnChange(func(old, now *sandbox) { s.idle.Add(countIdle(now) - countIdle(old)) })
 	s.background(ctx, all.Run)
-	for i := range agents {
+	for i := range s.agents {
 		if err := s.addAgent(ctx, fmt.Sprint("machine-", i)); err != nil {
 			return err
 		}
