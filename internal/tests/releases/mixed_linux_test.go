@@ -35,6 +35,7 @@ var mixedCases = []struct {
 	{"ports", portsAreNeverIgnored},
 	{"arrays", arraysAreNeverIgnored},
 	{"ordered", orderedSetsAreNeverIgnored},
+	{"claims", claimsAreNeverIgnored},
 	{"clone", aCloneExits},
 	{"agent_upgrade", agentIsUpgradedAndRolledBack},
 }
