@@ -17,8 +17,8 @@ type Demand struct {
 	// Unfit counts the waiting units that no number of such agents would let run, including the members of incomplete gangs.
 	Unfit int
 
-	// Empty has the names of the agents that hold nothing and that no waiting unit needs, in order. The idle units of sets with
-	// PerAgent do not count.
+	// Empty has the names of the agents that hold no unit and no lasting data, and that no waiting unit needs, in order. The idle units
+	// of sets with PerAgent do not count.
 	Empty []string
 }
 
@@ -26,7 +26,8 @@ type Demand struct {
 // how many of those have been ordered and are not ready yet.
 //
 // It follows resources, devices, selectors, taints, gangs and limits of spreading, but not Stages or preemption. It ignores units that
-// are suspended, asleep, in a back-off or pinned to an agent. It lists the agents, units and sets with c, so it works in any process.
+// are suspended, asleep, in a back-off or pinned to an agent. It lists the agents, units, sets and Leases with c, so it works in any
+// process.
 func (a Agents) Demand(ctx context.Context, c client.Client, offer agent.Offer, booting int) (Demand, error) {
 	demand, err := agents.Config(a).Demand(ctx, c, offer, booting)
 	if err != nil {

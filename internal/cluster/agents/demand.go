@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"slices"
 
+	"k8s.io/apimachinery/pkg/labels"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -118,7 +121,25 @@ func (s *survey) read(ctx context.Context, api client.Client, p *pool) error {
 			s.addUnit(u.declared, unit)
 		}
 	}
-	return nil
+	return s.readData(ctx, api, p)
+}
+
+// readData marks the agents that have lasting data, which can outlast its unit.
+func (s *survey) readData(ctx context.Context, api client.Client, p *pool) error {
+	selector := client.Labels(labels.SelectorFromValidatedSet(labels.Set{agentapi.DataLabel: "true"}))
+	page, err := client.For(api, kind.Lease).List(ctx, client.InNamespace(agentapi.LeaseNamespace), selector)
+	for _, lease := range page.Items {
+		record := agentapi.DataRecordOf(lease)
+		if record == nil || p.kindOf(func(k *kind.Kind) bool { return k.String() == record.Owner.Resource }) == nil {
+			continue
+		}
+		for _, directory := range record.Copies {
+			if a := s.agents[directory.Agent]; a != nil && !directory.Missing && !directory.Remove {
+				a.held = true
+			}
+		}
+	}
+	return err
 }
 
 func (s *survey) addAgent(p *pool, obj kind.Instance) {
@@ -138,9 +159,6 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	}
 	if a := s.agents[needs.Agent]; a != nil && !status.Ended() && !d.perAgent(unit) { // it can run nowhere else
 		a.held = true
-	}
-	if data := status.Data(); data != nil && data.Pinned && s.agents[data.Agent] != nil { // also of a unit that has ended
-		s.agents[data.Agent].held = true
 	}
 	switch a := s.agents[status.Agent]; {
 	case err != nil || pod.DeletionTimestamp != nil: // it never runs, or is about to free its resources

@@ -54,3 +54,20 @@ func TestDemand(t *testing.T) {
 		require.Error(t, err)
 	})
 }
+
+func TestAnAgentWithTheDataOfAMemberIsNotEmpty(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 1)
+		s := newSet(setSpec{Ordered: true})
+		s.Spec.Template.Spec.Needs.Data.Keep = true
+		_, err := client.For(f.Client(), sets).Create(t.Context(), s)
+		require.NoError(t, err)
+		f.await("RolloutComplete")
+		f.addHost("b", 1)
+		f.change(func(s *setSpec) { s.Replicas = new(int32(0)) })
+		require.Zero(t, f.sizeAfter(10*time.Second))
+		demand, err := config().Agents[0].Demand(t.Context(), f.Client(), agent.Offer{}, 0)
+		require.NoError(t, err)
+		require.Equal(t, []string{"b"}, demand.Empty)
+	})
+}
