@@ -51,7 +51,8 @@ func (d *declared) addClaims(kinds []*kind.Kind, sets, units int) error {
 		declared: d, free: newFreeUnits(), agents: &avoidedAgents{pool: d.pool}, wanted: make(chan struct{}, 1), started: make(chan struct{}),
 	}
 	kinds[units] = d.withClaimNames(kinds[units])
-	return addHandlers(kinds, sets, map[string]kind.Handler{agentapi.ClaimSubresource: {Post: d.claims.serve, ContentType: "application/json"}})
+	handler := kind.Handler{Post: d.claims.serve, ContentType: "application/json"}
+	return addHandlers(kinds, sets, map[string]kind.Handler{agentapi.ClaimSubresource: handler})
 }
 
 // AllowClaims provides the clients with which claims are written. Call it with Connect.
