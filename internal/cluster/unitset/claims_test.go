@@ -318,3 +318,18 @@ func TestAClaimedUnitThatFailsSaysNothingAboutItsTemplate(t *testing.T) {
 		require.Equal(t, map[string]int{"2": 2}, f.tally(version))
 	})
 }
+
+func TestSleepingSparesAreClaimedLast(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 9)
+		s := newSet(spareSpec("3", 0, 4))
+		s.Spec.Template.Spec.Needs.Ports, s.Spec.Template.Spec.Needs.SleepAfter = []agent.Port{{Name: "http"}}, time.Minute
+		_, err := client.For(f.Client(), sets).Create(t.Context(), s)
+		require.NoError(t, err)
+		require.Equal(t, 3, f.sizeAfter(2*time.Minute))
+		require.True(t, f.claim("", nil).Status.Asleep())
+		require.Equal(t, 4, f.sizeAfter(5*time.Second))
+		require.True(t, f.claim("", nil).Status.Available())
+		require.True(t, f.claim("", nil).Status.Asleep())
+	})
+}
