@@ -29,6 +29,9 @@ func (s wallClock) Next(t time.Time) time.Time {
 		}
 		next = next.Add(-offset)
 		_, change := at.ZoneBounds()
+		if !change.IsZero() && !change.After(at) { // beyond a zone's listed changes, ZoneBounds omits the last day of a leap year
+			change = at.Truncate(time.Hour).Add(time.Hour)
+		}
 		if change.IsZero() || next.Before(change) {
 			return next.In(t.Location())
 		}
