@@ -70,6 +70,7 @@ func decide(s *snapshot) *plan {
 	p.halted = s.set.Spec.Paused || p.exceeded()
 	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, p.provesTemplate)
 	slices.SortFunc(s.members, s.removalOrder)
+	p.spreadRemovals()
 	p.pairSuccessors()
 	p.sizeBySpare()
 	p.count()

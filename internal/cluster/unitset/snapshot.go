@@ -21,6 +21,8 @@ type snapshot struct {
 
 	mixedVersions bool // a member of the control plane would start a successor beside its predecessor
 
+	domains []map[string]string // for each rule of Needs.Spread, such as zones by agent; only if the set chooses which units to remove
+
 	// Only with Ordered.
 	taken   map[int]string // why a member's name is not free, by index
 	retired []*member      // see reconciler.retired
@@ -39,6 +41,7 @@ type member struct {
 	busy, suspended, deleted bool
 	canceled, ganged         bool
 	pinned                   bool // it can run on one agent only, and so could its successor
+	spread                   bool
 	wasBusy                  bool // known only for a unit that has succeeded
 	departure                departure
 	cost                     int32
@@ -93,15 +96,19 @@ func (s *snapshot) idle(m *member) bool { return s.available(m) && !m.busy }
 
 // removalOrder sorts first the units that are missed least.
 func (s *snapshot) removalOrder(a, b *member) int {
-	rank := func(m *member) int {
-		return slices.Index([]bool{m.status.Agent == "", !m.ready(), !s.available(m), true}, true)
-	}
 	return cmp.Or(
-		cmp.Compare(rank(a), rank(b)),
-		cmp.Compare(a.cost, b.cost),
+		s.byLoss(a, b),
 		b.unit.GetCreationTimestamp().Compare(a.unit.GetCreationTimestamp().Time),
 		cmp.Compare(a.unit.GetName(), b.unit.GetName()),
 	)
+}
+
+// byLoss is removalOrder without the age and the name, which only break ties.
+func (s *snapshot) byLoss(a, b *member) int {
+	rank := func(m *member) int {
+		return slices.Index([]bool{m.status.Agent == "", !m.ready(), !s.available(m), true}, true)
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.cost, b.cost))
 }
 
 // memberOf returns what a unit tells about itself.
@@ -111,8 +118,8 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		unit: unit, status: s.unitStatus(unit), deleted: unit.GetDeletionTimestamp() != nil, pinned: needs.Agent != "",
 		hash: unit.GetLabels()[agentapi.RevisionLabel], agent: unit.GetAnnotations()[agentapi.AgentAnnotation],
 		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
-		suspended: needs.Suspended || sleeps(s.unitStatus(unit)),
-		replaces:  agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
+		suspended: needs.Suspended || sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
+		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
 	}
 }
 
@@ -149,6 +156,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		snap.members[i] = m
 	}
 	r.observeSites(snap)
+	r.observeDomains(snap)
 	if set.Spec.Ordered {
 		r.observeMembers(obj, snap)
 	}

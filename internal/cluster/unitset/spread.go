@@ -1,0 +1,57 @@
+package unitset
+
+import (
+	"cmp"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+// observeDomains tells the snapshot of a set that is spread where its agents are.
+func (r *reconciler) observeDomains(snap *snapshot) {
+	spec := &snap.set.Spec
+	if spec.Ordered || spec.PerAgent || spec.Completions > 0 || !slices.ContainsFunc(snap.members, func(m *member) bool { return m.spread }) {
+		return
+	}
+	needs, _ := r.templateNeeds(snap.set) // the creation of a unit reports the error
+	agentLabels := map[string]labels.Set{}
+	for _, m := range snap.members {
+		if obj, exists := r.agents.Get("", m.status.Agent); exists && agentLabels[m.status.Agent] == nil {
+			offer, _ := r.cfg.Offer(obj) // the scheduler reports the error
+			agentLabels[m.status.Agent] = labels.Merge(offer.Labels, obj.GetLabels())
+		}
+	}
+	for _, rule := range needs.Spread {
+		domains := map[string]string{}
+		for name, all := range agentLabels {
+			if domains[name] = all[rule.Label]; rule.Label == "" {
+				domains[name] = name
+			}
+		}
+		snap.domains = append(snap.domains, domains)
+	}
+}
+
+// spreadRemovals reorders the members that are missed equally, so that those in the most crowded domains go first. The scheduler cannot
+// repair what a removal leaves behind.
+//
+// For each rule, it numbers the members of each domain, beginning with the one that stays longest, and sorts the highest numbers first.
+// The first rule is applied last, so that the others break its ties.
+func (p *plan) spreadRemovals() {
+	for _, domainOf := range slices.Backward(p.domains) {
+		counts, numbers := map[string]int{}, map[*member]int{}
+		number := func(match func(*member) bool) {
+			for _, m := range slices.Backward(p.members) {
+				if numbers[m] == 0 && m.active() && m.status.Agent != "" && match(m) {
+					domain := domainOf[m.status.Agent]
+					counts[domain]++
+					numbers[m] = counts[domain]
+				}
+			}
+		}
+		number(func(m *member) bool { return m.busy })
+		number(func(m *member) bool { return p.updated(m) && p.available(m) && m.departure == stays })
+		number(func(*member) bool { return true })
+		slices.SortStableFunc(p.members, func(a, b *member) int { return cmp.Or(p.byLoss(a, b), cmp.Compare(numbers[b], numbers[a])) })
+	}
+}
