@@ -18,6 +18,9 @@ const (
 	// GroupField is the field selector of the set or gang of a unit that has peers.
 	GroupField = "status.keelson.group"
 
+	// PinnedField is the field selector that is "true" for a unit which its data pins to an agent.
+	PinnedField = "status.keelson.data.pinned"
+
 	// SavedLogSubresource of a unit takes the end of its log from its agent, up to MaxSavedLogBytes.
 	SavedLogSubresource = "keelson-saved-log"
 	MaxSavedLogBytes    = 1 << 20

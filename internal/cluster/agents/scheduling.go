@@ -56,9 +56,10 @@ func (p *Pools) PoolOf(unit kind.Instance) (resource string) {
 }
 
 func (p *pool) plugins() []scheduler.Plugin {
+	places := p.newDataPlaces()
 	return append([]scheduler.Plugin{
 		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, resourceFit{}, gangs{}, p.newPreemption(),
-		closedFilter{&p.failures}, failureScore{&p.failures}, spread{},
+		closedFilter{&p.failures}, failureScore{&p.failures}, spread{places}, places,
 	}, slices.Concat(p.featurePlugins(), p.Stages)...)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -32,11 +33,12 @@ func (d *declared) spreadOf(unit kind.Instance, needs *agent.Needs) (group strin
 }
 
 // spread is the scheduler plugin of Needs.Spread.
-type spread struct{}
+type spread struct{ places *dataPlaces }
 
 // spreadCounts is the number of members for one placement.Spread.
 type spreadCounts struct {
 	placement.Spread
+	plugin  spread
 	byValue map[string]int64 // nil without a label
 	least   int64            // among the targets that fit
 }
@@ -47,7 +49,18 @@ func (spread) Name() string { return "AgentSpread" }
 // Weight implements scheduler.Weigher. The first member too many outweighs free capacity, but not a failure.
 func (spread) Weight() int64 { return 10 }
 
-func membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
+// Inform implements scheduler.Informed.
+func (p spread) Inform(_ *controller.Manager, changed func()) {
+	p.places.changed = append(p.places.changed, changed)
+}
+
+// membersOn counts the members of a unit's group that are on a target, or will return to their data there.
+func (p spread) membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
+	for _, place := range p.places.vacant(t, u) {
+		if place.group == placement.Of(u).Group {
+			n++
+		}
+	}
 	for _, other := range t.Units {
 		if placement.Of(other).Group == placement.Of(u).Group {
 			n++
@@ -57,17 +70,17 @@ func membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
 }
 
 // PreFilter implements scheduler.PreFilter.
-func (spread) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
+func (p spread) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	var all []*spreadCounts
 	for _, rule := range placement.Of(c.Unit).Spread {
-		counts := &spreadCounts{Spread: rule}
+		counts := &spreadCounts{Spread: rule, plugin: p}
 		all = append(all, counts)
 		if rule.Label == "" {
 			continue
 		}
 		counts.byValue = map[string]int64{}
 		for i, t := range c.Snapshot.Targets {
-			counts.byValue[t.Node.Labels[rule.Label]] += membersOn(t, c.Unit) * c.Snapshot.Times(i)
+			counts.byValue[t.Node.Labels[rule.Label]] += p.membersOn(t, c.Unit) * c.Snapshot.Times(i)
 		}
 	}
 	if all != nil {
@@ -79,11 +92,11 @@ func (spread) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 // beside returns how many members share a target's value. t may differ from the snapshot, as when preemption tries it without victims.
 func (s *spreadCounts) beside(c *scheduler.Cycle, t *scheduler.Target) int64 {
 	if s.Label == "" {
-		return membersOn(t, c.Unit)
+		return s.plugin.membersOn(t, c.Unit)
 	}
 	n := s.byValue[t.Node.Labels[s.Label]]
 	if counted, ok := c.Snapshot.Target(t.Name); ok && counted != t {
-		n += membersOn(t, c.Unit) - membersOn(counted, c.Unit)
+		n += s.plugin.membersOn(t, c.Unit) - s.plugin.membersOn(counted, c.Unit)
 	}
 	return n
 }
@@ -133,13 +146,13 @@ func (spread) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 }
 
 // Group implements scheduler.Grouper.
-func (spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
+func (p spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	own := placement.Of(u)
 	if own.Group == "" {
 		return scheduler.Grouping{}, true
 	}
-	return scheduler.Grouping{Unit: fmt.Sprint(own.Group, own.Spread), Target: func(t *scheduler.Target) string {
-		key := strconv.AppendInt(nil, membersOn(t, u), 10)
+	return scheduler.Grouping{Unit: fmt.Sprint(own.Group, own.Spread, p.places.view(u)), Target: func(t *scheduler.Target) string {
+		key := strconv.AppendInt(nil, p.membersOn(t, u), 10)
 		for _, rule := range own.Spread {
 			key = strconv.AppendQuote(key, t.Node.Labels[rule.Label])
 		}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -78,6 +79,7 @@ func (u *unitKind) register(kinds []*kind.Kind, at int, handlers map[string]kind
 		if u.declared != nil {
 			fields[agentapi.PhaseField] = u.declared.statusField(k, func(s *agent.UnitStatus) string { return string(s.Phase) })
 			fields[agentapi.GroupField] = u.declared.statusField(k, func(s *agent.UnitStatus) string { return extendedOf(s).Group })
+			fields[agentapi.PinnedField] = u.declared.statusField(k, func(s *agent.UnitStatus) string { return strconv.FormatBool(pinned(s)) })
 		}
 		if i != at {
 			u.aliases[k.Version] = u.findAliases(k)
