@@ -104,7 +104,7 @@ func (s *Scheduler) scheduleGang(ctx context.Context, e *entry, u *Unit) {
 		s.queue.joinBackoff(e)
 		return
 	}
-	on := s.cache.gang(u.gang)
+	on := s.staying(u)
 	need := s.missing(u, rules, on, s.queue.members(u.gang))
 	if need <= 1 && rules.Topology == "" {
 		s.scheduleAlone(ctx, e, u, sum(on))
@@ -349,7 +349,7 @@ func (s *Scheduler) whyAlone(u *Unit) string {
 	if !s.queue.knows(u.key) {
 		exist++
 	}
-	if need := s.missing(u, rules, s.cache.gang(u.gang), exist); exist < need {
+	if need := s.missing(u, rules, s.staying(u), exist); exist < need {
 		return tooFew(u.gang, rules, rules.Min-need+exist).Reason
 	}
 	return ""

@@ -83,7 +83,7 @@ func (s *Scheduler) gangObstacle(c *Cycle) *Verdict {
 		return v
 	}
 	waiting := s.queue.waitingOf(u.gang)
-	need := s.missing(u, rules, s.cache.gang(u.gang), len(waiting))
+	need := s.missing(u, rules, s.staying(u), len(waiting))
 	if len(waiting) < need {
 		return Reject("gang %s needs %d at once, and has fewer", u.gang.name, rules.Min).by(u.gang.plugin)
 	}

@@ -75,6 +75,8 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 		}
 	}
 	switch {
+	case s.Ended() && s.Phase != agent.Succeeded && needs.WholeGang: // the next gang with its name needs all members of its own
+		pod.Status.Phase = corev1.PodFailed
 	case s.Ended() && s.Agent != "": // no controller replaces a failed member of a gang, so it counts as done
 		pod.Status.Phase = corev1.PodSucceeded
 	case s.Ended(), s.Agent == "" && needs.Canceled:
