@@ -118,14 +118,17 @@ func TestCredentialsNeverReachAUnit(t *testing.T) {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://web/prefix/a?b=c", nil)
 		require.NoError(t, err)
 		r.Header = http.Header{
-			"Authorization": {"Bearer secret"}, "Proxy-Authorization": {"secret"}, "Impersonate-User": {"secret"}, "X-Remote-User": {"secret"},
-			"Cookie": {"a=1; keelson-session-01020304=secret; b=2"}, "X-Forwarded-For": {"secret"}, "Tenant": {"secret"},
+			"Authorization": {"Bearer secret"}, "Proxy-Authorization": {"secret"}, "Impersonate-User": {"secret"},
+			"X-Remote-User": {"secret"},
+			"Cookie":        {"a=1; keelson-session-01020304=secret; b=2"}, "X-Forwarded-For": {"secret"}, "Tenant": {"secret"},
 			"Connection": {"Upgrade, Tenant"}, "Upgrade": {"h2c"},
 		}
 		require.Equal(t, "200 ", summarize(f.Do(r))) //nolint:bodyclose // summarize does
 		require.NotContains(t, fmt.Sprint(seen.Header), "secret")
 		require.Equal(t, "web/a?b=c", seen.Host+seen.RequestURI)
-		require.Equal(t, []string{"a=1; b=2", "alice", ""}, []string{seen.Header.Get("Cookie"), seen.Header.Get("Tenant"), seen.Header.Get("Upgrade")})
+		require.Equal(t, "a=1; b=2", seen.Header.Get("Cookie"))
+		require.Equal(t, "alice", seen.Header.Get("Tenant"))
+		require.NotContains(t, seen.Header, "Upgrade")
 	})
 }
 

@@ -58,7 +58,7 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	out.URL.Scheme, out.URL.User = "http", nil // which would become an Authorization header
 }
 
-// upgrades reports whether a request asks for a WebSocket. Other upgrades are ignored, since one to h2c would carry requests past the route.
+// upgrades reports whether a request asks for a WebSocket. Other upgrades are ignored, since h2c would carry requests past the route.
 func upgrades(h http.Header) bool { return strings.EqualFold(h.Get("Upgrade"), "websocket") }
 
 // begin sees the unit's response before the client does.

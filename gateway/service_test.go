@@ -45,7 +45,8 @@ var (
 )
 
 func serving(sleepAfter time.Duration) appSpec {
-	return appSpec{Needs: agent.Needs{Ports: []agent.Port{{Name: "http"}}, SleepAfter: sleepAfter, Policy: agent.Policy{ReportsReady: true}}}
+	ports := []agent.Port{{Name: "http"}}
+	return appSpec{Needs: agent.Needs{Ports: ports, SleepAfter: sleepAfter, Policy: agent.Policy{ReportsReady: true}}}
 }
 
 // service is a fleet with one machine, whose apps serve handler.
@@ -92,7 +93,8 @@ func (s *service) countWake(_ context.Context, r *admission.Request) error {
 func (s *service) addMachine(name string) *agenttest.Agent {
 	m := machines.New()
 	m.Name = name
-	return s.AddAgent(agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: s.run}}})
+	runner := agent.Runner[*app]{Kind: apps, Run: s.run}
+	return s.AddAgent(agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}})
 }
 
 func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {

@@ -38,8 +38,9 @@ func TestSleepAndWake(t *testing.T) {
 			require.True(t, s.status("web").Available())
 			s.Advance(3 * time.Minute)
 			status := s.status("web")
-			require.Equal(t, "Waiting Asleep true  0", fmt.Sprint(status.Phase, " ", status.Reason, " ", status.Asleep(), " ", status.Agent, " ",
-				status.Keelson.Retries))
+			require.True(t, status.Asleep())
+			require.Equal(t, []string{"Waiting", "Asleep", ""}, []string{string(status.Phase), status.Reason, status.Agent})
+			require.Zero(t, status.Keelson.Retries)
 			require.Equal(t, []int32{round + 1, round + 1}, []int32{status.Keelson.Sleeps, status.LastStop().Start})
 			require.ErrorIs(t, s.causes[round], agent.ErrAsleep)
 			explanation, err := s.ControlPlane().ExplainObject(t.Context(), web)

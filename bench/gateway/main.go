@@ -105,7 +105,9 @@ func measureWakeUps(ctx context.Context, s *service, units int, r *results) erro
 	if err := errors.Join(errors.Join(errs...), s.awaitSleep(ctx)); err != nil {
 		return err
 	}
-	r.burst, err = measure.Each(ctx, wakeCallers, units, func(ctx context.Context, _, i int) error { return s.get(ctx, s.gateway, name(i)) })
+	r.burst, err = measure.Each(ctx, wakeCallers, units, func(ctx context.Context, _, i int) error {
+		return s.get(ctx, s.gateway, name(i))
+	})
 	return errors.Join(err, s.awaitSleep(ctx))
 }
 

@@ -71,8 +71,8 @@ func (s *service) start(ctx context.Context) error {
 		return err
 	}
 	s.background(cp.Run)
-	for _, name := range []string{"a", "b"} {
-		if err := s.startAgent(ctx, cp, name, filepath.Join(dir, name)); err != nil {
+	for name, ports := range map[string]string{"a": "20000-25999", "b": "26000-31999"} {
+		if err := s.startAgent(ctx, cp, name, ports, filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
@@ -90,11 +90,11 @@ func (s *service) start(ctx context.Context) error {
 	return err
 }
 
-func (s *service) startAgent(ctx context.Context, cp *controlplane.ControlPlane, name, dir string) (err error) {
+func (s *service) startAgent(ctx context.Context, cp *controlplane.ControlPlane, name, ports, dir string) (err error) {
 	machine := machines.New()
 	machine.Name = name
 	cfg := agent.Config{
-		DataDir: dir, Kind: machines.Kind(), Object: machine, MinFreeBytes: -1,
+		DataDir: dir, Kind: machines.Kind(), Object: machine, MinFreeBytes: -1, PortRange: ports,
 		Runners: []agent.AnyRunner{agent.Runner[*app]{Kind: apps, Run: run}},
 	}
 	if cfg.Servers, err = cp.Servers(ctx); err != nil {
@@ -155,6 +155,9 @@ func (s *service) awaitSleep(ctx context.Context) error {
 		page, err := s.apps.List(ctx)
 		if err != nil || !slices.ContainsFunc(page.Items, func(a *app) bool { return !a.Status.Asleep() }) {
 			return err
+		}
+		if at := slices.IndexFunc(page.Items, func(a *app) bool { return a.Status.Ended() }); at >= 0 {
+			return fmt.Errorf("%s has ended: %s", page.Items[at].Name, page.Items[at].Status.Message)
 		}
 	}
 }

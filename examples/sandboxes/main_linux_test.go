@@ -40,7 +40,8 @@ func startMember(t *testing.T, index int, join []string) (*member, []string) {
 		t: t, api: fmt.Sprint(serverIP, ":", 6443+index), gateway: fmt.Sprint(serverIP, ":", 8080+index),
 		kubeconfig: filepath.Join(dir, "kubeconfig"),
 	}
-	args := []string{"server", "--listen", m.api, "--gateway", m.gateway, "--domain", domain, "--data-dir", dir, "--kubeconfig", m.kubeconfig}
+	args := []string{"server", "--listen", m.api, "--gateway", m.gateway, "--domain", domain}
+	args = append(args, "--data-dir", dir, "--kubeconfig", m.kubeconfig)
 	m.process = here().program(t, append(args, join...)...)
 	stdout, err := m.process.StdoutPipe()
 	require.NoError(t, err)
@@ -122,7 +123,8 @@ func poolFile(t *testing.T) string {
 	require.NoError(t, err)
 	self, err := os.Executable()
 	require.NoError(t, err)
-	text := strings.NewReplacer("exec python3", "exec env "+asSandbox+"=1 "+self, "idleSeconds: 10", "idleSeconds: 2").Replace(string(manifest))
+	changes := strings.NewReplacer("exec python3", "exec env "+asSandbox+"=1 "+self, "idleSeconds: 10", "idleSeconds: 2")
+	text := changes.Replace(string(manifest))
 	file := filepath.Join(t.TempDir(), "pool.yaml")
 	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 	return file
@@ -160,7 +162,8 @@ func TestSandboxesBehindNAT(t *testing.T) {
 		for i := range 2 {
 			args := []string{"agent", "--name", fmt.Sprint("m", i), "--slots", "2", "--data-dir", t.TempDir()}
 			cmd := behindNAT(t, fmt.Sprint("198.51.100.", i+1)).program(t, append(args, forAgents...)...)
-			cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, 30*time.Second // it stops its sandboxes
+			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it stops its sandboxes
+			cmd.WaitDelay = 30 * time.Second
 			require.NoError(t, cmd.Start())
 		}
 		first := members[0]

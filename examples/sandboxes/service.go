@@ -49,7 +49,8 @@ func (s *service) claim(r *http.Request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	request := agent.ClaimRequest{Namespace: namespace, Set: r.PathValue("pool"), ID: tenant + "/" + r.PathValue("id"), Wait: 20 * time.Second}
+	id := tenant + "/" + r.PathValue("id")
+	request := agent.ClaimRequest{Namespace: namespace, Set: r.PathValue("pool"), ID: id, Wait: 20 * time.Second}
 	sandbox, err := agent.Claim(r.Context(), s.client, units, request, func(s *Sandbox) { s.Labels[tenantLabel] = tenant })
 	if err != nil {
 		return "", err

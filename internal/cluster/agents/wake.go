@@ -55,7 +55,7 @@ func (ws *wakers) join(unit kind.Instance) (*waker, error) {
 	w := cmp.Or(ws.units[unit.GetUID()], &waker{turn: make(chan struct{}, 1)})
 	switch {
 	case w.waiting >= maxWaitingPerUnit:
-		return nil, apierrors.NewTooManyRequests(fmt.Sprintf("too many connections wait for %s: the limit is %d", unit.GetName(), w.waiting), 0)
+		return nil, apierrors.NewTooManyRequests(fmt.Sprintf("too many connections wait for this unit: the limit is %d", w.waiting), 0)
 	case ws.waiting >= maxWaiting:
 		return nil, apierrors.NewTooManyRequests(fmt.Sprintf("too many connections wait for units: the limit is %d", ws.waiting), 0)
 	case ws.units == nil:
@@ -144,7 +144,8 @@ func (d *declared) awaitReady(ctx context.Context, deadline time.Time, unit kind
 	}
 	s := d.status(f.unit)
 	why := cmp.Or(s.Message, "it is "+string(s.Phase))
-	return nil, apierrors.NewTimeoutError(fmt.Sprintf("%s %s was not ready within %s: %s", d.Units.Name, unit.GetName(), maxWakeWait, why), 0)
+	message := fmt.Sprintf("%s %s was not ready within %s: %s", d.Units.Name, unit.GetName(), maxWakeWait, why)
+	return nil, apierrors.NewTimeoutError(message, 0)
 }
 
 // follower follows a unit for the dial whose turn it is.

@@ -175,7 +175,8 @@ var rules = []rule{
 		"it joins units with dataplanes, so that neither links the other"},
 	{"dashboard", []string{"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler"}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
-		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup", "internal/ttlcache",
+		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
+		"internal/ttlcache",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient"}, "container runtimes know nothing of clusters"},

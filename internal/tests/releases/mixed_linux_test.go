@@ -33,6 +33,7 @@ var mixedCases = []struct {
 	{"retries", retriesAreNeverIgnored},
 	{"devices", devicesAreNeverIgnored},
 	{"ports", portsAreNeverIgnored},
+	{"sleep", sleepIsNeverIgnored},
 	{"arrays", arraysAreNeverIgnored},
 	{"ordered", orderedSetsAreNeverIgnored},
 	{"claims", claimsAreNeverIgnored},
