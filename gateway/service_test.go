@@ -93,7 +93,7 @@ func (s *service) countWake(_ context.Context, r *admission.Request) error {
 func (s *service) addMachine(name string) *agenttest.Agent {
 	m := machines.New()
 	m.Name = name
-	runner := agent.Runner[*app]{Kind: apps, Run: s.run}
+	runner := agent.Runner[*app]{Kind: apps, Run: s.run, Exec: execSlowly}
 	return s.AddAgent(agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}})
 }
 
@@ -135,6 +135,14 @@ func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {
 	_ = server.Serve(listener)
 	<-ctx.Done()
 	return nil
+}
+
+func execSlowly(ctx context.Context, _ *agent.Task[*app], _ *agent.Exec) error {
+	select {
+	case <-time.After(10 * time.Minute):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
 }
 
 func bothProtocols() *http.Protocols {

@@ -78,6 +78,7 @@ func TestARequestAroundTheMomentOfSleepIsServed(t *testing.T) {
 func TestOnlyAPermittedDialOfADeclaredPortWakes(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		s.start("web", serving(time.Minute))
+		require.NoError(t, s.apps().Exec(t.Context(), "default", "web", []string{"work"}, client.Streams{}), "it keeps the unit awake")
 		s.Advance(2 * time.Minute)
 		_, err := s.apps().Dial(t.Context(), "default", "web", "ssh")
 		require.ErrorContains(t, err, `has no TCP port "ssh"`)

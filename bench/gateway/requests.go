@@ -17,6 +17,9 @@ func measureRequests(ctx context.Context, s *service, o options, r *results) err
 		return err
 	}
 	unit, err := s.awaitReady(ctx, name)
+	if err == nil {
+		err = s.get(ctx, s.gateway, name) // unlike the ReverseProxy, it waits until the unit listens
+	}
 	if err != nil {
 		return err
 	}
