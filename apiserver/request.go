@@ -58,6 +58,9 @@ type call struct {
 	claims   []string           // names that the last attempt wanted for the object, which had not had them
 	refused  []string           // claims of the attempt before that, if one of them was taken
 
+	mended       *entry   // the object that the request writes, if that cannot be converted to the storage version
+	mendedClaims []string // what it holds
+
 	paid charges // to the budget of the server
 	cost int64   // of the stored form that checkStored has seen last
 

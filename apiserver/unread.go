@@ -111,7 +111,7 @@ func (c *call) missing(ctx context.Context) (*entry, error) {
 	if was := c.cache.unreadAt(key); was != nil {
 		if failed := c.cache.revive(ctx, []*entry{was}); len(failed) > 0 {
 			if e := c.unconverted(was, failed[0].err); e != nil {
-				return e, nil
+				return e, c.readHeldClaims(ctx, e)
 			}
 			return nil, c.unreadable(ctx, failed[0])
 		}
@@ -123,9 +123,9 @@ func (c *call) missing(ctx context.Context) (*entry, error) {
 }
 
 // unconverted is an object whose conversion fails, for who asks in the version that it is stored in: they can see what is wrong with it, and mend
-// it. It is nil in other versions, and where a change would have to know what names the object holds.
+// it. It is nil in other versions.
 func (c *call) unconverted(was *entry, failed error) *entry {
-	if !errors.Is(failed, kind.ErrUnconverted) || c.kind.Hub == nil || c.cache.kind.Claims != nil {
+	if !errors.Is(failed, kind.ErrUnconverted) || c.kind.Hub == nil {
 		return nil
 	}
 	obj, err := c.kind.Decode(was.raw)
@@ -139,6 +139,29 @@ func (c *call) unconverted(was *entry, failed error) *entry {
 	e := &entry{key: was.key, rev: was.rev, raw: was.raw, former: true}
 	e.remember(c.kind, obj)
 	return e
+}
+
+// readHeldClaims prepares a write of an unconverted object, which Strategy.Claims cannot read.
+func (c *call) readHeldClaims(ctx context.Context, e *entry) (err error) {
+	if c.cache.kind.Claims != nil && writes(c.req.Verb) {
+		c.mended = e
+		c.mendedClaims, err = c.claimsHeldBy(ctx, e.key)
+	}
+	return err
+}
+
+// claimsHeldBy returns the claims that the store has for the object with a key.
+func (c *call) claimsHeldBy(ctx context.Context, key string) (names []string, _ error) {
+	all, err := c.server.store.Range(ctx, store.RangeRequest{Key: []byte(claims), End: store.PrefixEnd([]byte(claims))})
+	if err != nil {
+		return nil, storeError(err)
+	}
+	for _, claim := range all.KVs {
+		if string(claim.Value) == key {
+			names = append(names, string(claim.Key[len(claims):]))
+		}
+	}
+	return names, nil
 }
 
 // whole is a view for a list, which fails when an object that may belong to it can't be read.
@@ -239,14 +262,12 @@ func (c *call) deleteUnread(ctx context.Context) (*client.Response, error) {
 			Then:     []store.Op{{Delete: &store.DeleteRequest{Key: []byte(old.key)}}},
 			Else:     []store.Op{{Range: &store.RangeRequest{Key: []byte(old.key), KeysOnly: true}}},
 		}
-		held, err := c.server.store.Range(ctx, store.RangeRequest{Key: []byte(claims), End: store.PrefixEnd([]byte(claims))})
+		held, err := c.claimsHeldBy(ctx, old.key)
 		if err != nil {
-			return nil, storeError(err)
+			return nil, err
 		}
-		for _, claim := range held.KVs { // nobody knows any more which the object holds
-			if string(claim.Value) == old.key {
-				txn.Then = append(txn.Then, store.Op{Delete: &store.DeleteRequest{Key: claim.Key}})
-			}
+		for _, claim := range held {
+			txn.Then = append(txn.Then, store.Op{Delete: &store.DeleteRequest{Key: claimKey(claim)}})
 		}
 		if _, err = c.commit(ctx, old.key, old, txn); err == nil {
 			return &client.Response{Deleted: true}, nil

@@ -158,7 +158,9 @@ func (c *call) transaction(key string, old *entry, obj kind.Instance) store.Txn 
 		if old.stored != nil {
 			before = old.stored
 		}
-		had = holds(before.obj)
+		if had = c.mendedClaims; before != c.mended {
+			had = holds(before.obj)
+		}
 	}
 	if obj != nil {
 		wants = slices.Compact(slices.Sorted(slices.Values(holds(obj))))
