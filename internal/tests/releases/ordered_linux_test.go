@@ -1,6 +1,8 @@
 package releases_test
 
 import (
+	"fmt"
+
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -22,7 +24,12 @@ func orderedSetsAreNeverIgnored(c *mixedCluster) {
 		return
 	}
 	create(c, api.TaskSets, set)
-	set, names := c.awaitSet("db", 1, "v1")
+	_, names := c.awaitSet("db", 1, "v1")
 	require.Equal(c.t, []string{"db-0", "db-1"}, names)
-	c.requireSetSurvivesRewrite(set)
+
+	// An old client drops the field, which the API cannot tell from an attempt to change it.
+	eventually(c.t, func(t *assert.CollectT) {
+		out, err := c.try(oldBuild, c.members[0], "", "rewrite", "taskset", "db", "--namespace", c.namespace)
+		require.Contains(t, fmt.Sprint(out, err), "spec.ordered: Invalid value: false: field is immutable")
+	})
 }
