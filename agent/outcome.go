@@ -28,7 +28,9 @@ var (
 	errExhausted      = &interruption{"Interrupted", "the unit was interrupted"}
 )
 
-func exhausted(s *UnitStatus) bool { return s.Policy.MaxStarts > 0 && chargedStarts(s) >= s.Policy.MaxStarts }
+func exhausted(s *UnitStatus) bool {
+	return s.Policy.MaxStarts > 0 && chargedStarts(s) >= s.Policy.MaxStarts
+}
 
 // outcome is how a run ended. The phase Bound means that this agent will start the unit again.
 type outcome struct {

@@ -118,7 +118,7 @@ func TestAUnitWithDataKeepsItsPlaceDuringAnOutage(t *testing.T) {
 		t.Run(winner, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
 				a := f.addHost("a", 1)
-				f.addHost("witness", 0) // an agent is lost only while others are heard
+				f.addHost("witness", 0)                                                           // an agent is lost only while others are heard
 				f.queueAlone("stranger", agent.Needs{Priority: int32(priority), Suspended: true}) // the older unit is first in the queue
 				f.queueAlone("owner", agent.Needs{Data: agent.Data{Keep: true}})
 				_, err := client.For(f.Client(), servers).Mutate(t.Context(), "default", "stranger", func(s *server) error {
