@@ -220,3 +220,13 @@ func (f *farm) dataTenant() client.Client {
 	pass(time.Second)
 	return f.cp.ClientFor(authn.User{Name: "tenant"})
 }
+
+func TestAMemberWithDataCannotBeClaimed(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.dataHost("a")
+		f.startSpreadCrew()
+		units := agent.Units[*job]{Kind: jobs, Sets: groupSets.Kind()}
+		_, err := agent.Claim(t.Context(), f.cp.Client(), units, agent.ClaimRequest{Namespace: "default", Set: "crew", ID: "x"}, nil)
+		require.ErrorContains(t, err, "the next claim would get")
+	}, withGroupSets)
+}

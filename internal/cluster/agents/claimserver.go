@@ -104,7 +104,7 @@ func (s *claimServer) positionOf(unit kind.Instance) (_ position, free bool) {
 	}
 	needs, err := s.needs(unit)
 	p := position{set: controller.OwnerOf(unit).UID, class: class{unit.GetLabels()[agentapi.RevisionLabel], asleep}, agent: status.Agent}
-	return p, err == nil && !needs.Busy && !needs.Canceled && !needs.Suspended
+	return p, err == nil && !needs.Busy && !needs.Canceled && !needs.Suspended && !needsLastingAgent(status)
 }
 
 // catchUp waits until free has every write that this member has seen.
