@@ -1,5 +1,7 @@
 package agentapi
 
+import "strings"
+
 const (
 	// RevisionLabel is on each unit of a set, and holds the hash of its template.
 	RevisionLabel = "agent.keelson.dev/revision"
@@ -45,3 +47,6 @@ const (
 	UnitsFailing     = "UnitsFailing"
 	UnitsUnavailable = "UnitsUnavailable"
 )
+
+// SetOfName returns the set in the name of a member or of an array's unit, which is SET-INDEX. It returns "" if there is none.
+func SetOfName(unit string) string { return unit[:max(0, strings.LastIndexByte(unit, '-'))] }

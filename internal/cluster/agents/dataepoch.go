@@ -164,11 +164,11 @@ func (d *declared) ownerCreated(ctx context.Context, unit kind.Instance, owner a
 
 // setOfOwner returns the set of a member, or nil.
 func (d *declared) setOfOwner(ctx context.Context, owner agentapi.DataOwner) (kind.Instance, error) {
-	at := strings.LastIndex(owner.Name, "-")
-	if d.sets == nil || at <= 0 {
+	name := agentapi.SetOfName(owner.Name)
+	if d.sets == nil || name == "" {
 		return nil, nil
 	}
-	set, err := client.For(d.pools.client, kind.Untyped(d.sets.Kind())).Get(ctx, owner.Namespace, owner.Name[:at])
+	set, err := client.For(d.pools.client, kind.Untyped(d.sets.Kind())).Get(ctx, owner.Namespace, name)
 	if apierrors.IsNotFound(err) || err == nil && set.GetUID() != owner.UID {
 		return nil, nil
 	}

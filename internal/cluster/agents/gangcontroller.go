@@ -15,10 +15,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 const (
-	reasonGangFailed   = "GangFailed"
+	reasonGangFailed   = agentapi.GangFailed
 	reasonGangRestarts = "GangRestarts"
 
 	// byWholeGang is the name of the index of units by gang that, unlike byGang, has the ended ones.

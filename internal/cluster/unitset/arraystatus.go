@@ -111,7 +111,7 @@ func (a *array) describe(reason string) string {
 
 // byCause sorts first the unit whose failure may have caused the others.
 func byCause(a, b *member) int {
-	rank := func(m *member) int { return slices.Index([]bool{m.status.Reason != "GangFailed", true}, true) }
+	rank := func(m *member) int { return slices.Index([]bool{m.status.Reason != agentapi.GangFailed, true}, true) }
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), a.endedAt().Compare(b.endedAt()), cmp.Compare(a.unit.GetName(), b.unit.GetName()))
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -47,11 +46,7 @@ func isHeld(unit kind.Instance) bool {
 
 // arrayOf returns the key of the array that has created a unit, even if that no longer owns it.
 func arrayOf(unit kind.Instance) controller.Key {
-	name := unit.GetName()
-	if at := strings.LastIndexByte(name, '-'); at > 0 {
-		name = name[:at]
-	}
-	return controller.Key{Namespace: unit.GetNamespace(), Name: name}
+	return controller.Key{Namespace: unit.GetNamespace(), Name: cmp.Or(agentapi.SetOfName(unit.GetName()), unit.GetName())}
 }
 
 // watchHeldUnits queues the array of a unit that has its finalizer, but is no longer its own.

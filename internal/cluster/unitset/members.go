@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -94,7 +93,7 @@ func (r *reconciler) nameChanged(old, now kind.Instance) {
 	case old != nil && old.GetUID() == now.GetUID() && old.GetDeletionTimestamp().Equal(now.GetDeletionTimestamp()):
 		return
 	}
-	name := unit.GetName()[:max(0, strings.LastIndexByte(unit.GetName(), '-'))]
+	name := agentapi.SetOfName(unit.GetName())
 	if obj, ok := r.sets.Get(unit.GetNamespace(), name); ok && isOrdered(obj) && !controller.OwnedBy(unit, obj) {
 		r.queue.Enqueue(controller.KeyOf(obj))
 	}
