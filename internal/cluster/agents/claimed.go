@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
@@ -81,4 +83,26 @@ func (d *declared) guardClaim(ctx context.Context, r *admission.Request, unit, o
 		return name + " runs an earlier release, which cannot change a unit's policy to Stay: upgrade that agent"
 	}
 	return ""
+}
+
+// discardIfRestored deletes a free unit that has run or had data before a restore, so that its set replaces it. It may have been claimed
+// since the backup, and would give that claimant's memory and files to another. Its directory stays: see orderRemoval.
+func (d *declared) discardIfRestored(ctx context.Context, unit kind.Instance) (discarded bool, _ error) {
+	e, err := d.readDataEpoch(ctx)
+	if err != nil || e.Cluster == 0 {
+		return false, err
+	}
+	if e.Revision == 0 {
+		return false, apierrors.NewTooManyRequests("the control plane has just been restored", 1)
+	}
+	s := d.status(unit)
+	if (s.Fence == 0 || !e.precedes(s.Fence)) && (s.Data() == nil || !e.precedes(s.Data().Generation)) {
+		return false, nil
+	}
+	units := client.For(d.pools.client, kind.Untyped(d.Units))
+	err = units.Delete(ctx, unit.GetNamespace(), unit.GetName(), client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion()))
+	if apierrors.IsConflict(err) { // it is examined again
+		return true, nil
+	}
+	return true, client.IgnoreNotFound(err)
 }

@@ -295,6 +295,10 @@ func (c *pendingClaim) write(ctx context.Context, u *freeUnit) (kind.Instance, e
 	if before == nil {
 		return nil, nil
 	}
+	if discarded, err := c.discardIfRestored(ctx, before); discarded || err != nil {
+		defer c.free.release(u)
+		return nil, cmp.Or(err, c.catchUp(ctx))
+	}
 	unit, err := c.patch(ctx, before.GetName(), c.patchFor(before))
 	if err == nil {
 		return unit, nil // its event ends the reservation
