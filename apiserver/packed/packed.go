@@ -20,6 +20,7 @@ const (
 
 var (
 	dictionary = sync.OnceValue(func() *s2.Dict { return s2.MakeDictManual([]byte(dictionary1), 0) })
+	encoders   = sync.Pool{New: func() any { return new(encoder) }}
 	rooms      = sync.Pool{New: func() any { return new([]byte) }}
 	errDamaged = errors.New("packed object is damaged")
 )
@@ -29,12 +30,21 @@ func Pack(data []byte) []byte {
 	if len(data) < minData || len(data) > maxData {
 		return data
 	}
+	if len(data) <= maxSmall {
+		e := encoders.Get().(*encoder)
+		defer encoders.Put(e)
+		return valueOf(data, e.encode(data))
+	}
 	room := rooms.Get().(*[]byte)
 	defer rooms.Put(room)
 	if n := s2.MaxEncodedLen(len(data)); cap(*room) < n {
 		*room = make([]byte, n)
 	}
-	block := dictionary().Encode((*room)[:cap(*room)], data)
+	return valueOf(data, dictionary().Encode((*room)[:cap(*room)], data))
+}
+
+// valueOf returns what is stored for data, given their block.
+func valueOf(data, block []byte) []byte {
 	size := len(prefix) + 1 + len(block)
 	if size >= len(data) || size*maxRatio < len(data) {
 		return data
