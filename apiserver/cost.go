@@ -89,7 +89,11 @@ func (c *call) checkStored(old *entry, raw []byte) error {
 	if err := c.server.checkSize(raw); err != nil && (old == nil || len(raw) > packed.Size(old.raw)) {
 		return err
 	}
-	size := c.server.sizes.Stored(raw, c.cache.kind.GoType())
+	estimate := c.server.sizes.Stored
+	if c.req.WantForms { // It has come over HTTP, so its body or the patched document has been scanned.
+		estimate = c.server.sizes.Rescanned
+	}
+	size := estimate(raw, c.cache.kind.GoType())
 	c.cost = size.Cost()
 	if size.Check() == nil && size.Unreadable == nil {
 		return nil

@@ -24,6 +24,7 @@ type scan struct {
 	Size
 
 	types *Types
+	skims bool // see Types.Rescanned
 }
 
 // container is an object or a list that is open.

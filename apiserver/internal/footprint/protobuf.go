@@ -22,8 +22,10 @@ var (
 )
 
 // Protobuf estimates a protobuf message, without its envelope, that is decoded into a generated Go type.
-func (t *Types) Protobuf(message []byte, into reflect.Type) Size {
-	s := scan{types: t}
+func (t *Types) Protobuf(message []byte, into reflect.Type) Size { return t.protobuf(message, into, false) }
+
+func (t *Types) protobuf(message []byte, into reflect.Type, skims bool) Size {
+	s := scan{types: t, skims: skims}
 	s.text = int64(len(message))
 	of, allocated := t.shapeOf(into).target()
 	s.Bytes = allocated
@@ -32,20 +34,25 @@ func (t *Types) Protobuf(message []byte, into reflect.Type) Size {
 }
 
 // Stored estimates an object in its stored form after unpacking: JSON, or protobuf in its envelope.
-func (t *Types) Stored(data []byte, into reflect.Type) Size {
+func (t *Types) Stored(data []byte, into reflect.Type) Size { return t.stored(data, into, false) }
+
+func (t *Types) stored(data []byte, into reflect.Type, skims bool) Size {
 	const prefix, messageField = "k8s\x00", 2
 	envelope, ok := bytes.CutPrefix(data, []byte(prefix))
+	s := scan{skims: skims}
 	if !ok {
+		if s.skimmed(data) {
+			return s.Size
+		}
 		return t.JSON(data, into)
 	}
 	var message []byte
-	var s scan
 	for len(envelope) > 0 {
 		if f := s.next(&envelope); f.number == messageField {
 			message = f.content
 		}
 	}
-	return t.Protobuf(message, into)
+	return t.protobuf(message, into, skims)
 }
 
 // wireField is one field of a message.
@@ -125,7 +132,9 @@ func (s *scan) wrapped(f wireField, as form, depth int) {
 		}
 	case formFieldSet: // The field manager replaces those that it cannot read.
 		s.text -= int64(len(f.content))
-		s.json(f.content, nil, -1)
+		if !s.skimmed(f.content) {
+			s.json(f.content, nil, -1)
+		}
 	default:
 		s.text -= int64(len(f.content))
 		s.json(f.content, nil, depth)
