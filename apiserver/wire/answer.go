@@ -198,7 +198,11 @@ func (h *Handler) writeObject(w http.ResponseWriter, r *http.Request, code int, 
 		defer h.buffers.put(buf)
 		return h.send(w, r, code, mediaProtobuf, buf)
 	}
-	data, err := h.forms.json(k, obj, of)
+	encode := h.forms.writtenJSON
+	if r.Method == http.MethodGet {
+		encode = h.forms.json
+	}
+	data, err := encode(k, obj, of)
 	if err != nil {
 		return err
 	}

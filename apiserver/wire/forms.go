@@ -30,6 +30,8 @@ type forms struct {
 	limit  int64
 	recent [recentForms]atomic.Pointer[opened]
 
+	responses responses
+
 	mu   sync.Mutex
 	held int64
 	all  []kept
@@ -116,6 +118,7 @@ func (f *forms) expire() {
 	f.expiring.Store(false)
 	for i := range f.recent {
 		f.recent[i].Store(nil)
+		f.responses.places[i].Swap(nil).drop()
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
