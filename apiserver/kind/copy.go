@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
@@ -75,6 +76,17 @@ func deepCopy(v reflect.Value) reflect.Value {
 
 // copyInto copies *in to *out, both pointers to the same type.
 func copyInto(out, in reflect.Value) {
+	switch in := in.Interface().(type) { // Most objects have these, and finding a method by name costs more than the copy.
+	case *metav1.TypeMeta:
+		*out.Interface().(*metav1.TypeMeta) = *in
+		return
+	case *metav1.ObjectMeta:
+		in.DeepCopyInto(out.Interface().(*metav1.ObjectMeta))
+		return
+	case *metav1.Time:
+		in.DeepCopyInto(out.Interface().(*metav1.Time))
+		return
+	}
 	if m := in.MethodByName("DeepCopyInto"); m.IsValid() && m.Type().NumIn() == 1 && m.Type().In(0) == out.Type() {
 		m.Call([]reflect.Value{out})
 		return

@@ -25,11 +25,8 @@ func (k *Kind) Reread(obj Instance) (Instance, error) {
 			fix(reflect.ValueOf(obj))
 		}
 	default:
-		data, err := k.EncodeJSON(obj)
-		if err != nil {
-			return nil, err
-		}
-		if obj, err = k.DecodeJSON(data, false); err != nil {
+		var err error
+		if obj, err = k.rereadJSON(obj); err != nil {
 			return nil, err
 		}
 		if k.Default != nil { // which may fill fields that are not stored, as on every read

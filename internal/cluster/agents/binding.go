@@ -21,13 +21,14 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	}
 	// The scheduler goes by the agent's labels, which follow its Lease unless something rejects their update.
 	lease, err := d.pools.leases().Get(ctx, agentapi.LeaseNamespace, d.leaseName(target), client.Cached())
-	if err != nil || !live(lease) || agentapi.Stopped(lease) || agentapi.StateOf(lease).Draining {
+	state := agentapi.StateOf(lease)
+	if err != nil || !live(lease) || state.Stopped || state.Draining {
 		return fmt.Errorf("%s %s no longer takes units", d.Kind.Name, target)
 	}
 	s := *d.status(unit)
 	s.Phase, s.Agent, s.Fence, s.Policy = agent.Bound, target, d.pools.store.Position().Revision, needs.Policy
 	s.Reason, s.Message = "", ""
-	if err := cmp.Or(d.setTerms(&s, &needs, agentapi.StateOf(lease)), d.setPredecessor(&s, unit, &needs)); err != nil {
+	if err := cmp.Or(d.setTerms(&s, &needs, state), d.setPredecessor(&s, unit, &needs)); err != nil {
 		return err
 	}
 	if err := d.bindData(ctx, &s, unit, &needs, lease); err != nil {

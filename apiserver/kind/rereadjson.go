@@ -1,0 +1,51 @@
+package kind
+
+import (
+	"slices"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// rereadJSON encodes and decodes an object. Its managed fields are often half of the JSON, and are left out if that would not change them.
+func (k *Kind) rereadJSON(obj Instance) (Instance, error) {
+	entries, omitted := rereadEntries(obj.GetManagedFields())
+	if omitted {
+		obj = Shallow(obj)
+		obj.SetManagedFields(nil)
+	}
+	data, err := k.EncodeJSON(obj)
+	if err != nil {
+		return nil, err
+	}
+	if obj, err = k.DecodeJSON(data, false); err == nil && omitted {
+		obj.SetManagedFields(entries)
+	}
+	return obj, err
+}
+
+// rereadEntries returns the entries as they would be decoded from JSON, or false if that takes a decoder. They share the immutable field sets.
+func rereadEntries(entries []metav1.ManagedFieldsEntry) ([]metav1.ManagedFieldsEntry, bool) {
+	out := slices.Clone(entries)
+	for i, e := range entries {
+		if e.Time.IsZero() || e.Time.Unix() < 0 || e.Time.Year() >= 9999 || e.FieldsV1 == nil {
+			return nil, false
+		}
+		set := e.FieldsV1.GetRawBytes()
+		if len(set) == 0 || set[0] != '{' || !verbatim(set) || !verbatim(e.Manager) {
+			return nil, false
+		}
+		out[i].Time = new(metav1.NewTime(time.Unix(e.Time.Unix(), 0)))
+	}
+	return out, len(out) > 0
+}
+
+// verbatim reports whether text has no byte that the JSON encoder might drop or replace.
+func verbatim[T string | []byte](text T) bool {
+	for i := range len(text) {
+		if c := text[i]; c <= ' ' || c > '~' || c == '<' || c == '>' || c == '&' {
+			return false
+		}
+	}
+	return true
+}
