@@ -243,7 +243,7 @@ func (acceptAll) Name() string { return "AcceptAll" }
 
 func (acceptAll) Filter(*scheduler.Cycle, *scheduler.Target) *scheduler.Verdict { return nil }
 
-// BenchmarkUngrouped decides on pods without constraints while one plugin lacks Group, so that every node is evaluated for every pod.
+// BenchmarkUngrouped decides on pods without constraints while one plugin lacks Group, so that it is asked about every node for every pod.
 func BenchmarkUngrouped(b *testing.B) {
 	for _, nodes := range nodeCounts {
 		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {

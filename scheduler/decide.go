@@ -65,11 +65,15 @@ func (c *Cycle) Fits(t *Target) *Verdict {
 	if v := c.within.objects(t); v != nil {
 		return v
 	}
+	return c.fitsBy(c.filters, t)
+}
+
+func (c *Cycle) fitsBy(filters []named[Filter], t *Target) *Verdict {
 	for _, t := range c.cases(t) {
 		if t == nil {
 			break
 		}
-		for _, p := range c.filters {
+		for _, p := range filters {
 			if v := c.calls.call(p.name, "Filter", func() *Verdict { return p.stage.Filter(c, t) }); v != nil {
 				return v
 			}

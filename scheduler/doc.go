@@ -33,7 +33,7 @@
 // how many targets there are. The default plugins are Groupers, but for units with volume claims. The choice is the same as that of a cycle that asks every
 // stage about every target, which is what happens when
 //
-//   - a plugin with a stage from PreFilter to Score is no Grouper, or has no grouping for this unit,
+//   - a Grouper has no grouping for this unit, or a plugin that is no Grouper calls [Cycle.Fits] before Reserve,
 //   - the unit fits nowhere, so that there is a reason for each target,
 //   - room is kept for the unit itself, or for one of a gang,
 //   - two targets have the same label kubernetes.io/hostname.

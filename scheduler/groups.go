@@ -12,8 +12,8 @@ import (
 // groups have the targets sorted for each kind of unit that came lately, so that a cycle looks at a few of them rather than at all. A cycle on such a
 // snapshot chooses the same target as on the whole one; where it finds none, the whole one has the reasons. Only the scheduler's loop uses it.
 type groups struct {
-	askers []asker // none: a plugin is no Grouper
-	whole  bool    // there is a plugin that may look at all targets after Score
+	askers []asker // the Groupers
+	whole  bool    // there is a plugin that may look at all targets
 	shapes map[string]*shape
 	peered int // members of all their peered, about
 	most   int // of these
@@ -21,6 +21,9 @@ type groups struct {
 	view   view
 	demand demand // of the last unit
 	bare   Target // to be written over by strip
+
+	shape   *shape  // of the last cycle
+	overlay *peered // likewise, or nil
 
 	asked     bool               // it can be told which units are like the last one
 	refusals  map[string]refusal // by key
@@ -96,8 +99,6 @@ func newGroups(s *stages, weights map[string]int64) *groups {
 	g := &groups{shapes: make(map[string]*shape), most: maxPeered}
 	for _, p := range s.all {
 		_, prefilters := p.(PreFilter)
-		_, prescores := p.(PreScore)
-		_, filtersAll := p.(FilterAll)
 		a := asker{name: p.Name(), weight: weightOf(weights, p.Name())}
 		a.filter, _ = p.(Filter)
 		a.score, _ = p.(Score)
@@ -105,10 +106,7 @@ func newGroups(s *stages, weights map[string]int64) *groups {
 		a.objects = prefilters || a.filter != nil
 		var ok bool
 		if a.grouper, ok = p.(Grouper); !ok {
-			if prefilters || prescores || filtersAll || a.filter != nil || a.score != nil {
-				return &groups{}
-			}
-			g.whole = g.whole || actsLater(p)
+			g.whole = g.whole || decides(p) || actsLater(p)
 			continue
 		}
 		g.askers = append(g.askers, a)
@@ -169,6 +167,7 @@ func (g *groups) cycle(u *Unit, c *cache, calls onPanic) (*Cycle, *Snapshot) {
 		return nil, nil
 	}
 	g.keep(sh, p)
+	g.shape, g.overlay = sh, p
 	out := NewCycle(u, sh.snapshot(p))
 	out.Snapshot.Nominated = g.view.nominated
 	out.calls, g.asked = calls, true

@@ -29,6 +29,7 @@ type profile struct {
 	stages
 	weights map[string]int64
 	groups  *groups // the loop's alone
+	mixed   *mixed  // nil if every plugin that decides is a Grouper
 }
 
 // newProfile checks plugins and weights; field is where they stand in the Config.
@@ -58,7 +59,7 @@ func newProfile(plugins []Plugin, weights map[string]int64, field string) (*prof
 		}
 	}
 	maps.Copy(p.weights, weights)
-	p.groups = newGroups(&p.stages, p.weights)
+	p.groups, p.mixed = newGroups(&p.stages, p.weights), newMixed(p)
 	return p, nil
 }
 

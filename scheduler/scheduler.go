@@ -390,6 +390,13 @@ func (s *Scheduler) decide(u *Unit) (*Cycle, Decision) {
 		}
 	}
 	p := s.profile(u)
+	if p.mixed != nil {
+		if c, d := s.decideMixed(p, u); c != nil {
+			return c, d
+		}
+		c := s.cycle(u)
+		return c, p.decide(c)
+	}
 	if c, whole := p.groups.cycle(u, s.cache, s.calls); c != nil {
 		if d := p.decide(c); d.Target != nil || d.Failed != nil {
 			if whole != nil {

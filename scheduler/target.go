@@ -101,7 +101,7 @@ func (s *Snapshot) Target(name string) (*Target, bool) {
 	return s.Targets[i], true
 }
 
-// Times is for how many targets the ith of Targets stands, itself included: 1, unless the plugins of the cycle are all [Grouper]s.
+// Times is for how many targets the ith of Targets stands, itself included: 1, unless the plugin that asks is a [Grouper].
 func (s *Snapshot) Times(i int) int64 {
 	if s.groups == nil {
 		return 1
