@@ -1,0 +1,12 @@
+// Command costs measures what a job and a write cost a control plane, and compares that with another commit in the same run:
+//
+//	go -C bench run ./costs -against 81e41234
+//
+// It requires Linux, and for -against git and tar. It builds itself a second time with the Keelson of that commit, so it may use only
+// API that both have. The two builds take turns, each with its own agents and clients. The control plane is a process with default
+// settings, and only that process is measured. A figure is the median of the rounds, and a ratio the median of their ratios.
+//
+//   - jobs: units with a spec of about 400 bytes are created over HTTPS, bound to one of 20 agents, run and reported, 16 at a time.
+//     One series has no output, and the other 2 kB for each job. Writes are revisions of the store.
+//   - writes: 16 clients create and then update pods in protobuf, and objects of 2 kB of a CRD. The live heap is read after the creates.
+package main

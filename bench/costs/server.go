@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"time"
+
+	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/bench/internal/measure"
+	"github.com/keelson-dev/keelson/controlplane"
+)
+
+const freePort = "127.0.0.1:0"
+
+// Server is what the measured process serves over net/rpc. It runs one control plane until it exits.
+type Server struct {
+	measure.Profiles
+	client client.Client
+}
+
+// Access admits agents and the administrator.
+type Access struct {
+	URL, CAHash, Token string
+	Admin              https.Kubeconfig
+}
+
+// OpenFleet starts a control plane for agents in a directory.
+func (s *Server) OpenFleet(dir string, out *Access) error {
+	offer := func(*machine) agent.Offer { return agent.Offer{Resources: agent.Resources{"cpu": 4}} }
+	needs := func(j *job) agent.Needs { return agent.Needs{Resources: agent.Resources{"cpu": j.Spec.CPUs}} }
+	plane, err := controlplane.New(controlplane.Config{
+		DataDir: dir, Listen: freePort, Kinds: []*kind.Kind{machines.Kind(), jobs.Kind()},
+		Agents: []controlplane.Agents{{
+			Kind: machines.Kind(), Offer: agent.Offers(offer), Runs: []agent.AnyUnits{agent.Units[*job]{Kind: jobs, Needs: needs}},
+		}},
+	})
+	if err != nil {
+		return err
+	}
+	background(plane.Run)
+	ctx := context.Background()
+	if err := plane.Ready(ctx); err != nil {
+		return err
+	}
+	var errs [3]error
+	s.client, out.URL = plane.Client(), plane.URL()
+	out.CAHash, errs[0] = plane.CAHash(ctx)
+	out.Token, errs[1] = plane.AgentToken(ctx, machines.Kind(), time.Hour)
+	out.Admin, errs[2] = plane.Kubeconfig(ctx)
+	return errors.Join(errs[:]...)
+}
+
+// OpenCluster starts a control plane for pods and CRDs in a directory.
+func (s *Server) OpenCluster(dir string, out *Access) error {
+	cluster, err := keelson.New(keelson.Config{DataDir: dir, Listen: freePort})
+	if err != nil {
+		return err
+	}
+	background(cluster.Run)
+	if out.Admin, err = cluster.Kubeconfig(context.Background()); err != nil {
+		return err
+	}
+	s.client = cluster.Client()
+	_, err = client.Apply(context.Background(), s.client, cluster.Kinds(), []byte(recordManifest))
+	return err
+}
+
+// Counters are those of a Server.
+type Counters struct{ Allocations, Heap, Revision int64 }
+
+// Counters reads the counters, after a garbage collection if collect is set.
+func (s *Server) Counters(collect bool, out *Counters) error {
+	if collect {
+		runtime.GC()
+		runtime.GC() // a sync.Pool survives one
+	}
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	page, err := client.For(s.client, kind.Namespace).List(context.Background())
+	*out = Counters{Allocations: int64(stats.Mallocs), Heap: int64(stats.HeapAlloc), Revision: page.Revision}
+	return err
+}
+
+// background runs a loop for the life of the process, which exits if the loop fails.
+func background(run func(context.Context) error) {
+	go func() {
+		if err := run(context.Background()); err != nil {
+			fmt.Fprintln(os.Stderr, "costs:", err)
+			os.Exit(1)
+		}
+	}()
+}
