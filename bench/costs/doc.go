@@ -8,5 +8,6 @@
 //
 //   - jobs: units with a spec of about 400 bytes are created over HTTPS, bound to one of 20 agents, run and reported, 16 at a time.
 //     One series has no output, and the other 2 kB for each job. Writes are revisions of the store.
-//   - writes: 16 clients create and then update pods in protobuf, and objects of 2 kB of a CRD. The live heap is read after the creates.
+//   - writes: 16 clients create and then update pods in protobuf, and objects of 2 kB of a CRD. The live heap is read after the creates,
+//     and divided by the JSON of the objects as the client has built them.
 package main
