@@ -122,8 +122,8 @@ type Requeuer interface {
 //
 // A Grouping that leaves something out has units placed by the answers for others, and nothing notices.
 //
-// A plugin with a stage from PreFilter to Score that is no Grouper sees all targets, and is asked about each that the Groupers accept. Where a
-// Grouper returns false, all plugins are asked about each target.
+// A plugin with a stage from PreFilter to Score that is no Grouper sees all targets, and is asked about each that the Groupers accept.
+// Where a Grouper returns false, all plugins are asked about each target.
 type Grouper interface {
 	Group(u *Unit) (Grouping, bool)
 }

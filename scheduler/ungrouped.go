@@ -55,7 +55,7 @@ func (s *Scheduler) decideMixed(p *profile, u *Unit) (*Cycle, Decision) {
 	if targets >= largeCluster && !p.mixed.warned {
 		p.mixed.warned = true
 		for _, plugin := range p.mixed.ungrouped.all {
-			s.log.Warn("a plugin has no Group method, so it is called for each unit and target, and again for waiting units after each change",
+			s.log.Warn("a plugin has no Group method, so it is called for each unit and target, and for waiting units after each change",
 				zap.String("plugin", plugin.Name()), zap.Int("targets", targets))
 		}
 	}

@@ -114,7 +114,8 @@ func (c callCounter) Filter(*scheduler.Cycle, *scheduler.Target) *scheduler.Verd
 func TestUngroupedPluginCostsOnlyItsOwnCalls(t *testing.T) {
 	var calls int
 	core, logs := observer.New(zap.WarnLevel)
-	s, err := scheduler.New(controllertest.New(t).Client, []scheduler.Plugin{callCounter{&calls}, erratic{}}, scheduler.Config{Logger: zap.New(core)})
+	both := []scheduler.Plugin{callCounter{&calls}, erratic{}}
+	s, err := scheduler.New(controllertest.New(t).Client, both, scheduler.Config{Logger: zap.New(core)})
 	require.NoError(t, err)
 	place := func(name string) {
 		calls = 0

@@ -105,7 +105,8 @@ func write[T kind.Instance](ctx context.Context, s *subject, noun string, c clie
 	if err := errors.Join(err, countersErr); err != nil {
 		return err
 	}
-	s.figures = append(s.figures, figure{"live heap of a " + noun + ", times its JSON", float64(full.Heap-empty.Heap) / float64(n*len(data))})
+	heap := float64(full.Heap-empty.Heap) / float64(n*len(data))
+	s.figures = append(s.figures, figure{"live heap of a " + noun + ", times its JSON", heap})
 	return s.series("update a "+noun, n, func(i int) error {
 		objects[i].SetLabels(map[string]string{"revision": "2"})
 		_, err := c.Update(ctx, objects[i])

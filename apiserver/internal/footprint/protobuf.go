@@ -22,7 +22,9 @@ var (
 )
 
 // Protobuf estimates a protobuf message, without its envelope, that is decoded into a generated Go type.
-func (t *Types) Protobuf(message []byte, into reflect.Type) Size { return t.protobuf(message, into, false) }
+func (t *Types) Protobuf(message []byte, into reflect.Type) Size {
+	return t.protobuf(message, into, false)
+}
 
 func (t *Types) protobuf(message []byte, into reflect.Type, skims bool) Size {
 	s := scan{types: t, skims: skims}
