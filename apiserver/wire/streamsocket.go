@@ -163,7 +163,7 @@ func (s *streamSocket) receive(ctx context.Context) error {
 		case err == nil && kind == websocket.MessageBinary && buffer[0] == duplex.Stdin:
 			n, err := io.CopyBuffer(ignoreErrors{s.frames.Writer(duplex.Stdin)}, message, buffer)
 			if err != nil {
-				return err
+				return io.ErrUnexpectedEOF // even a normal close leaves this message incomplete
 			}
 			if n == 0 {
 				_ = s.frames.Send(duplex.Stdin, nil)

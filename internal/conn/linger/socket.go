@@ -3,6 +3,7 @@ package linger
 import (
 	"context"
 	"encoding/binary"
+	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -46,6 +47,7 @@ func Accept(w http.ResponseWriter, r *http.Request, protocols ...string) (*Socke
 		return nil, err
 	}
 	s.Conn, s.conn = socket, h.conn
+	s.conn.input = withoutEOF{s.conn.input}
 	s.ponging.Go(s.answerPings)
 	return s, nil
 }
@@ -76,6 +78,34 @@ func (s *Socket) answerPings() {
 
 func controlFrame(first byte, payload []byte) []byte {
 	return append([]byte{first, byte(len(payload))}, payload...)
+}
+
+// Reader returns the next message. One that is cut off ends with an error, and has only bytes that the client has sent.
+func (s *Socket) Reader(ctx context.Context) (websocket.MessageType, io.Reader, error) {
+	kind, message, err := s.Conn.Reader(ctx)
+	return kind, unmasked{message}, err
+}
+
+// withoutEOF hides the end of a connection, which package websocket would take for the end of a message.
+type withoutEOF struct{ from io.Reader }
+
+func (r withoutEOF) Read(p []byte) (int, error) {
+	n, err := r.from.Read(p)
+	if err == io.EOF {
+		err = io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+// unmasked drops the bytes that package websocket returns with an error, since those are still masked.
+type unmasked struct{ from io.Reader }
+
+func (r unmasked) Read(p []byte) (int, error) {
+	n, err := r.from.Read(p)
+	if err != nil && err != io.EOF {
+		n = 0
+	}
+	return n, err
 }
 
 // Write sends a message, and waits for the client as long as ctx lasts. If ctx is canceled meanwhile, the connection is closed.
