@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/netip"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -92,7 +91,7 @@ func (a *attempt) addressesOf(name string) ([]string, error) {
 			return []string{address}, nil
 		}
 	}
-	local := netip.AddrPortFrom(loopback(), number).String()
+	local := onLoopback(number)
 	if !host.local || host.ip == loopback() {
 		return []string{local}, nil
 	}

@@ -158,3 +158,16 @@ func TestDialThroughTheAgentsListener(t *testing.T) {
 		}
 	})
 }
+
+func TestDialReachesNoOtherProcessOnLoopback(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		other, err := f.unitNetwork.Listen("127.0.0.1:7000")
+		require.NoError(t, err)
+		f.host("a", func(cfg *agent.Config) { cfg.PortRange, cfg.AdvertiseIP = "7000-7000", "198.18.7.7" })
+		f.submit("j", jobSpec{Needs: agent.Needs{Ports: []agent.Port{{Name: "web"}}}}) // which never listens
+		_, err = f.jobs().Dial(t.Context(), "default", "j", "web")
+		require.Error(t, err)
+		require.Equal(t, "NoFreePort", f.job("j").Status.Reason)
+		require.NoError(t, other.Close())
+	})
+}

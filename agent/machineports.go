@@ -121,6 +121,8 @@ func (p *machinePorts) hostAt(ip netip.Addr) portHost {
 
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
 
+func onLoopback(number uint16) string { return netip.AddrPortFrom(loopback(), number).String() }
+
 // bindIP returns the IP address at which a unit listens, or "" for all.
 func (h portHost) bindIP() string {
 	if !h.local {

@@ -139,10 +139,14 @@ func (w *worker) portsInUse() map[uint16]bool {
 func (p *machinePorts) free(host portHost, port Port, used map[uint16]bool) uint16 {
 	size := int(p.last-p.first) + 1
 	start := rand.IntN(size)
+	alsoLoopback := !port.UDP && p.hostAt(loopback()).local // a dial tries that too, and must not find another process there
+	unbound := func(number uint16) bool {
+		return p.canBind(host.bindAddress(number), port.UDP) && (!alsoLoopback || p.canBind(onLoopback(number), false))
+	}
 	for _, ephemeral := range []bool{false, true} {
 		for i := range size {
 			number := p.first + uint16((start+i)%size)
-			if !used[number] && p.isEphemeral(number) == ephemeral && p.canBind(host.bindAddress(number), port.UDP) {
+			if !used[number] && p.isEphemeral(number) == ephemeral && unbound(number) {
 				if ephemeral {
 					p.warnEphemeral()
 				}
