@@ -24,6 +24,9 @@ type runRecord struct {
 	Sessions       []string      `json:"sessions,omitempty"`
 	SessionTimeout time.Duration `json:"sessionTimeout,omitempty"`
 
+	// IdleFor is set before the unit is stopped to sleep. A later process would otherwise take its exit for a result.
+	IdleFor time.Duration `json:"idleFor,omitempty"`
+
 	StartedUp bool     `json:"startedUp,omitempty"` // the startup probe has succeeded
 	Ready     bool     `json:"ready,omitempty"`
 	Outcome   *outcome `json:"outcome,omitempty"`
@@ -123,6 +126,9 @@ func (w *worker) adopt() (outcome, kind.Instance) {
 	if r.Outcome != nil {
 		w.previous = r.Outcome
 		return *r.Outcome, unit
+	}
+	if r.IdleFor > 0 {
+		w.fallAsleep(r.IdleFor)
 	}
 	w.resumeDevices()
 	w.prepared.CompareAndSwap(nil, &unit)

@@ -99,7 +99,7 @@ func (w *worker) sleepWhenIdle(a *attempt) {
 		}
 		select {
 		case <-due:
-			w.tryToSleep(a.ctx, limit)
+			w.tryToSleep(a, limit)
 		case <-changed:
 		case <-a.ctx.Done():
 		}
@@ -107,12 +107,12 @@ func (w *worker) sleepWhenIdle(a *attempt) {
 }
 
 // tryToSleep stops an idle unit, but only after a consistent read has shown that the control plane is there to wake it.
-func (w *worker) tryToSleep(ctx context.Context, limit time.Duration) {
+func (w *worker) tryToSleep(a *attempt, limit time.Duration) {
 	if w.idle.idleFor() < limit {
 		return
 	}
-	agentapi.WaitWhileFrozen(ctx)
-	ctx, cancel := context.WithTimeout(ctx, minPatience)
+	agentapi.WaitWhileFrozen(a.ctx)
+	ctx, cancel := context.WithTimeout(a.ctx, minPatience)
 	defer cancel()
 	unit, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).Get(ctx, w.key.Namespace, w.key.Name)
 	if err != nil || !w.owns(unit) || !w.status(unit).Available() || sleepAfter(w.status(unit)) != limit {
@@ -120,6 +120,11 @@ func (w *worker) tryToSleep(ctx context.Context, limit time.Duration) {
 		return
 	}
 	if w.idle.closeIfIdleFor(limit) {
-		w.stop(classified{&interruption{agentapi.Asleep, fmt.Sprintf("the unit had no connection for %s", limit)}, ErrAsleep})
+		a.updateRecord(func(r *runRecord) { r.IdleFor = limit })
+		w.fallAsleep(limit)
 	}
+}
+
+func (w *worker) fallAsleep(idleFor time.Duration) {
+	w.stop(classified{&interruption{agentapi.Asleep, fmt.Sprintf("the unit had no connection for %s", idleFor)}, ErrAsleep})
 }

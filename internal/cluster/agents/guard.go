@@ -80,6 +80,9 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		return d.guardReport(ctx, id, unit, &was, &now)
 	}
 	if was.Phase == agent.Bound || was.Phase == agent.Running {
+		if now.Reason == agentapi.Asleep || now.Reason == agentapi.Waking { // which would return a start, or jump the queue
+			return "the reason " + now.Reason + " is only for units that sleep: choose another", nil
+		}
 		was.Phase, was.Reason, was.Message = agent.Stopping, now.Reason, now.Message
 	}
 	if !equality.Semantic.DeepEqual(was, now) {
