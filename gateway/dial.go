@@ -32,6 +32,10 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := duplex.Dial(ctx, a.unit.GetName(), func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
 			return g.openStream(ctx, a, input)
 		})
+		if err == nil && a.target.Set != "" && !g.stillUnclaimed(ctx, a.unit) {
+			_ = conn.Close() // never fails
+			return nil, errUnreachable
+		}
 		if err == nil {
 			return conn, nil
 		}

@@ -289,6 +289,27 @@ func TestASetServesFromItsReachableUnclaimedUnits(t *testing.T) {
 	})
 }
 
+func TestARequestForASetAvoidsAUnitThatIsClaimedWhileItWakes(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		spec := serving(time.Minute)
+		spec.StartsIn = 2 * time.Second
+		s.startSet(2, spec)
+		s.Advance(2 * time.Minute)
+		result := s.front(gateway.Config{}).getMany(1, "pool")
+		s.Advance(time.Second)
+		page, err := s.apps().List(t.Context())
+		require.NoError(t, err)
+		waking, other := page.Items[0], page.Items[1]
+		require.False(t, waking.Status.Asleep())
+
+		// A claim that waits gets the unit at the moment when it is ready.
+		waking.Labels[agent.ClaimLabel] = "tenant"
+		_, err = s.apps().Update(t.Context(), waking)
+		require.NoError(t, err)
+		requireAll(t, 1, result, "200 "+other.Name)
+	})
+}
+
 func TestNewChecksItsArguments(t *testing.T) {
 	c, route := new(controlplane.Self).Client(), (&service{}).route
 	_, err := gateway.New(c, apps.Kind(), nil, gateway.Config{})

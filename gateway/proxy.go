@@ -55,6 +55,9 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	}
 	// The transport keeps connections by this host. The fence leaves behind those to an agent that was cut off.
 	out.URL.Host = string(a.unit.GetUID()) + "." + strconv.FormatInt(g.status(a.unit).Fence, 10) + "." + a.target.Port
+	if a.target.Set != "" { // a request that waits must not get a connection that the unit's claimant has opened
+		out.URL.Host += ".set"
+	}
 	out.URL.Scheme, out.URL.User = "http", nil // which would become an Authorization header
 }
 

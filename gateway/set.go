@@ -120,6 +120,12 @@ func (g *Gateway) serves(unit kind.Instance, set string) bool {
 	return s.Available() || starting && !agentapi.IsFailure(s.Reason) || s.Reason == agentapi.Waking || s.Reason == agentapi.Asleep
 }
 
+// stillUnclaimed reads a unit again after a dial, which may have waited for the same moment as a claim.
+func (g *Gateway) stillUnclaimed(ctx context.Context, unit kind.Instance) bool {
+	now, err := g.units.Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())
+	return err == nil && now.GetUID() == unit.GetUID() && now.GetLabels()[agentapi.ClaimLabel] == ""
+}
+
 // depthOfSleep orders the units that are not ready by how soon they can be.
 func depthOfSleep(s *agent.UnitStatus) int {
 	return slices.Index([]bool{s.Reason == "", s.Reason == agentapi.Waking, true}, true)
