@@ -98,12 +98,15 @@ func (s *claimServer) unitChanged(old, unit kind.Instance) {
 
 func (s *claimServer) positionOf(unit kind.Instance) (_ position, free bool) {
 	status := s.status(unit)
-	asleep := status.Phase == agent.Waiting && extendedOf(status).Asleep
+	asleep := status.Asleep()
 	if !status.Available() && !asleep || claimLabel(unit) != "" || unit.GetDeletionTimestamp() != nil || !s.replacedBySet(unit) {
 		return position{}, false
 	}
 	needs, err := s.needs(unit)
 	p := position{set: controller.OwnerOf(unit).UID, class: class{unit.GetLabels()[agentapi.RevisionLabel], asleep}, agent: status.Agent}
+	if data := status.Data(); asleep && data != nil { // a claim pins it there
+		p.agent = data.Agent
+	}
 	return p, err == nil && !needs.Busy && !needs.Canceled && !needs.Suspended && !needsLastingAgent(status)
 }
 

@@ -211,6 +211,9 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		return "", false, err
 	}
 	next := followRecord(*s, record, pins, access.why)
+	if err := r.wakeIfStranded(ctx, &next, current, needs); err != nil {
+		return "", false, err
+	}
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 	}

@@ -1,6 +1,7 @@
 package agents
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -85,6 +86,19 @@ func reviewSleep(s *agent.UnitStatus, c circumstances, now time.Time) {
 	case !c.sleeps:
 		wake(s, "the unit may no longer sleep", now)
 	}
+}
+
+// wakeIfStranded wakes an idle unit of a pool whose data is out of reach, so that it gets new data elsewhere. A claim would otherwise
+// pin it to an agent on which it cannot start. s follows the record already, whose current copy may be nil.
+func (r *dataController) wakeIfStranded(ctx context.Context, s *agent.UnitStatus, current *agentapi.DataCopy, needs *agent.Needs) error {
+	if !s.Asleep() || current == nil || s.Data().Pinned {
+		return nil
+	}
+	access, err := r.access(ctx, current, needs, false)
+	if access.why != "" {
+		wake(s, access.why, time.Now())
+	}
+	return err
 }
 
 // wake returns a sleeping unit to the queue. Its wait counts from now.

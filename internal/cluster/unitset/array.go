@@ -113,7 +113,7 @@ func (a *array) withdrawn(m *member) bool {
 		return true
 	}
 	stopped := s.Phase == agent.Canceled || !s.Ended() && s.Agent == ""
-	exhausted := s.Policy.MaxStarts > 0 && s.Starts >= s.Policy.MaxStarts
+	exhausted := s.Policy.MaxStarts > 0 && m.starts() >= s.Policy.MaxStarts
 	return m.deleted && stopped && !m.canceled && !m.ganged && !exhausted
 }
 

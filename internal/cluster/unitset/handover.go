@@ -89,7 +89,7 @@ func (h *handover) stopCrashLoops(outgoing []*member) {
 	}
 	const minStarts = 3
 	looping := filter(outgoing, func(m *member) bool {
-		return m.departure == stays && h.outdated(m) && m.crashed() && m.status.Starts >= minStarts
+		return m.departure == stays && h.outdated(m) && m.crashed() && m.starts() >= minStarts
 	})
 	h.underWay = len(h.stopFirst(max(1, h.limits.Unavailable), looping)) < len(looping)
 }

@@ -60,7 +60,7 @@ func (p *plan) indexOf(m *member) int { return rollout.Ordinal(p.set.Name, m.nam
 
 // up reports whether a member serves, or would on demand. m may be nil.
 func (p *plan) up(m *member) bool {
-	return m != nil && (p.available(m) || m.active() && m.extended().Asleep)
+	return m != nil && (p.available(m) || m.asleep())
 }
 
 // waitFor records the first thing that the set waits for.

@@ -172,7 +172,7 @@ func (p *plan) spend(m *member) bool {
 		m.spared = true
 		return false
 	}
-	if p.available(m) {
+	if p.available(m) || m.onCall() {
 		p.spare--
 	}
 	return true
@@ -217,13 +217,14 @@ func minAvailable(budget *intstr.IntOrString, desired int32, perAgent bool) int3
 	return min(minimum, desired)
 }
 
-// budgeted returns what the disruption budget counts: the available units, or with PerAgent their agents, even those that no longer match.
+// budgeted returns what the disruption budget counts: the units that are available or on call, or with PerAgent their agents, even those
+// that no longer match.
 func (p *plan) budgeted() (n int32) {
 	if !p.set.Spec.PerAgent {
-		return p.status.AvailableReplicas
+		return p.status.AvailableReplicas + count(p.members, (*member).onCall)
 	}
 	served := map[string]bool{}
-	for _, m := range filter(p.members, p.available) {
+	for _, m := range filter(p.members, func(m *member) bool { return p.available(m) || m.onCall() }) {
 		served[m.agent] = true
 	}
 	for _, host := range p.machines {

@@ -24,7 +24,7 @@ func (p *plan) shortfall(t *tally) (reason string) {
 func (p *plan) onTrial(m *member) bool {
 	const repeated = 2
 	stop := m.status.LastStop()
-	restarted := stop != nil && agentapi.IsFailure(stop.Reason) && m.status.Starts > repeated
+	restarted := stop != nil && agentapi.IsFailure(stop.Reason) && m.starts() > repeated
 	if m.earlierFailures() < repeated && !restarted || m.claimed() {
 		return false
 	}

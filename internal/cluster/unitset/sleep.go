@@ -13,6 +13,13 @@ func sleeps(s *agent.UnitStatus) bool {
 
 func (m *member) asleep() bool { return m.active() && sleeps(m.status) }
 
+// onCall reports whether a unit sleeps, and could wake. The disruption budget counts it, or a unit in use could never be replaced while the
+// others sleep.
+func (m *member) onCall() bool { return m.asleep() && !m.offline() }
+
+// starts returns how often a unit has started, apart from wake-ups.
+func (m *member) starts() int32 { return m.status.Starts - m.extended().Sleeps }
+
 // provesTemplate reports whether a unit shows that the current template works.
 func (p *plan) provesTemplate(m *member) bool { return p.updated(m) && (p.available(m) || m.asleep()) }
 
