@@ -65,9 +65,12 @@ func (f *Fleet) ControlPlane() *controlplane.ControlPlane { return f.plane.Load(
 // Client returns the administrator's client of the current control plane. Call it again after a restart.
 func (f *Fleet) Client() client.Client { return f.ControlPlane().Client() }
 
-// Dial connects to the address of a unit's TCP or UDP port, as a client on the machines' network would. Units and any other goroutine may
-// call it. Agent.Cut does not affect it.
+// Dial connects to the address of a unit's TCP or UDP port, or to the control plane's URL, as a client on the machines' network would.
+// Units and any other goroutine may call it. Agent.Cut does not affect it.
 func (f *Fleet) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if address == apiAddress {
+		return f.dial(ctx, network, address)
+	}
 	return f.ports.Dial(ctx, network, address)
 }
 
