@@ -86,3 +86,10 @@ func (d *declared) dialConflict(unit kind.Instance, why string) error {
 	conflict.ErrStatus.Message = fmt.Sprintf("cannot dial %s %s: %s", d.Units.Name, unit.GetName(), why)
 	return conflict
 }
+
+// dialUnavailable reports that a unit is out of reach. Its code is not 503, after which a client leaves this member and ends its watches.
+func dialUnavailable(message string) error {
+	failure := apierrors.NewServiceUnavailable(message)
+	failure.ErrStatus.Code = http.StatusBadGateway
+	return failure
+}

@@ -60,7 +60,11 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 		return nil, apierrors.NewBadRequest(u.whyUnbound(unit))
 	}
 	unavailable := func(why any) error {
-		return apierrors.NewServiceUnavailable(fmt.Sprintf("cannot reach %s %s: %v", u.Kind.Name, name, why))
+		message := fmt.Sprintf("cannot reach %s %s: %v", u.Kind.Name, name, why)
+		if subresource == duplex.DialSubresource {
+			return dialUnavailable(message)
+		}
+		return apierrors.NewServiceUnavailable(message)
 	}
 	lease, err := u.pools.leases().Get(ctx, agentapi.LeaseNamespace, u.leaseName(name))
 	switch {

@@ -206,7 +206,7 @@ func (f *follower) wakeIfAsleep(ctx context.Context) error {
 		return nil
 	case apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err):
 		f.denied = true
-		return apierrors.NewServiceUnavailable(fmt.Sprintf("cannot wake %s %s: %v", f.Units.Name, f.unit.GetName(), err))
+		return dialUnavailable(fmt.Sprintf("cannot wake %s %s: %v", f.Units.Name, f.unit.GetName(), err))
 	}
 	return err
 }
