@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -25,7 +26,10 @@ const (
 	refreshAfter = time.Second
 	listingLife  = 3 * time.Second
 
-	maxCandidates = 8 // for one request
+	// refreshAfterFailure replaces refreshAfter for a request that no listed unit has taken.
+	refreshAfterFailure = 100 * time.Millisecond
+
+	maxCandidates = 8 // of one listing, for one request
 )
 
 // listing has the units of a set that could serve a request a moment ago. It only suggests them: each is read again before it is used.
@@ -35,37 +39,65 @@ type listing struct {
 	at       time.Time
 }
 
-// serveSet tries the units of a set until one has received the request.
+// serveSet tries the units of a set until one has received the request. If none has, the set may have others by now, as in a rollout.
 func (g *Gateway) serveSet(e *exchange) error {
 	ctx, cancel := context.WithDeadline(e.request.Context(), e.deadline)
 	defer cancel()
-	l, err := g.listingOf(ctx, &e.target)
-	if err != nil {
-		return &failure{errUnrouted, err}
+	s := &search{result: errEmptySet}
+	if g.tryListing(ctx, e, s, refreshAfter) {
+		return s.result
 	}
-	result, tried := error(errEmptySet), 0
+	maxAge := refreshAfterFailure
+	if s.outdated {
+		maxAge = 0
+	}
+	g.tryListing(ctx, e, s, maxAge)
+	return s.result
+}
+
+// search is the state of a request for a set.
+type search struct {
+	tried    []types.UID
+	outdated bool // a listed unit no longer serves
+	result   error
+}
+
+// tryListing makes attempts with the units of a listing, and reports whether the result is final.
+func (g *Gateway) tryListing(ctx context.Context, e *exchange, s *search, maxAge time.Duration) (final bool) {
+	l, err := g.listingOf(ctx, &e.target, maxAge)
+	if err != nil {
+		s.result = &failure{errUnrouted, err}
+		return true
+	}
+	seen := 0
 	for candidate := range l.candidates() {
-		if tried++; tried > maxCandidates {
+		if slices.Contains(s.tried, candidate.GetUID()) {
+			continue
+		}
+		if seen++; seen > maxCandidates {
 			break
 		}
 		unit, err := g.units.Get(ctx, candidate.GetNamespace(), candidate.GetName(), client.Cached())
 		if client.IgnoreNotFound(err) != nil {
-			return &failure{errUnrouted, err}
+			s.result = &failure{errUnrouted, err}
+			return true
 		}
 		if err != nil || !g.serves(unit, e.target.Set) {
+			s.outdated = true
 			continue
 		}
-		if result = g.serveUnit(e, unit); result == nil || !e.undelivered(result) || errors.Is(result, errNoPort) {
-			break
+		s.tried = append(s.tried, unit.GetUID())
+		if s.result = g.serveUnit(e, unit); s.result == nil || !e.undelivered(s.result) || errors.Is(s.result, errNoPort) {
+			return true
 		}
 	}
-	return result
+	return false
 }
 
-func (g *Gateway) listingOf(ctx context.Context, t *Target) (listing, error) {
+func (g *Gateway) listingOf(ctx context.Context, t *Target, maxAge time.Duration) (listing, error) {
 	key := sha256.Sum256([]byte(t.Namespace + "/" + t.Set))
 	l, known := g.sets.Get(key)
-	if known && time.Since(l.at) < refreshAfter {
+	if known && time.Since(l.at) < maxAge {
 		return l, nil
 	}
 	if l.at = time.Now(); known {
