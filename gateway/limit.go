@@ -60,6 +60,12 @@ func (l *limit) releaseFor(unit types.UID) {
 	}
 }
 
+func (l *limit) takenFor(unit types.UID) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.byUnit[unit]
+}
+
 // takeBoth is take and takeFor. release may be called more than once.
 func (l *limit) takeBoth(unit types.UID) (release func(), err error) {
 	if err := l.takeFor(unit); err != nil {

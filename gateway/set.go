@@ -70,7 +70,7 @@ func (g *Gateway) tryListing(ctx context.Context, e *exchange, s *search, maxAge
 		return true
 	}
 	seen := 0
-	for candidate := range l.candidates() {
+	for candidate := range l.candidates(g.requests) {
 		if slices.Contains(s.tried, candidate.GetUID()) {
 			continue
 		}
@@ -128,10 +128,18 @@ func (g *Gateway) listingOf(ctx context.Context, t *Target, maxAge time.Duration
 	return l, nil
 }
 
-// candidates yields the ready units from a random one on, and then the others.
-func (l *listing) candidates() iter.Seq[kind.Instance] {
+// candidates yields the ready units, and then the others. It begins with the less busy of two random ones, which also avoids a unit whose
+// machine has gone silent, long before that counts as lost.
+func (l *listing) candidates(requests *limit) iter.Seq[kind.Instance] {
 	return func(yield func(kind.Instance) bool) {
-		first := rand.IntN(max(1, len(l.ready)))
+		n := len(l.ready)
+		first := rand.IntN(max(1, n))
+		if n > 1 {
+			other := (first + 1 + rand.IntN(n-1)) % n
+			if requests.takenFor(l.ready[other].GetUID()) < requests.takenFor(l.ready[first].GetUID()) {
+				first = other
+			}
+		}
 		for _, part := range [][]kind.Instance{l.ready[first:], l.ready[:first], l.sleeping} {
 			for _, unit := range part {
 				if !yield(unit) {

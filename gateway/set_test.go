@@ -39,3 +39,32 @@ func TestASetServesThroughARolloutAndAScaleDown(t *testing.T) {
 		steady("a scale-down")
 	})
 }
+
+func TestASetAvoidsASilentMachine(t *testing.T) {
+	for _, idle := range []time.Duration{0, 10 * time.Second} { // with and without kept connections
+		inService(t, func(t *testing.T, s *service) {
+			s.addMachine("b")
+			spec := serving(0)
+			spec.Needs.Resources = agent.Resources{"slot": 1}
+			s.startSet(2, spec)
+			f := s.front(gateway.Config{})
+			for range 20 {
+				require.Contains(t, f.get("pool"), "200 pool-")
+			}
+			s.Advance(idle)
+			s.machine.Cut()
+			delayed := 0
+			for range 100 {
+				result := f.getMany(1, "pool")
+				s.Advance(500 * time.Millisecond)
+				if len(result) == 0 {
+					delayed++
+				} else {
+					require.Contains(t, <-result, "200 pool-")
+				}
+			}
+			require.LessOrEqual(t, delayed, 8, "one at a time")
+			s.Advance(time.Minute)
+		})
+	}
+}
