@@ -27,6 +27,7 @@ type attempt struct {
 	*exchange
 	unit    kind.Instance   // hides that of the exchange, which a dial may not read
 	wanted  context.Context // of its dial
+	header  http.Header     // what the application has set on the response; nil for nothing
 	upgrade io.Closer       // the connection, if the unit has switched protocols
 	err     error
 }
@@ -67,6 +68,9 @@ func (g *Gateway) forward(ctx context.Context, e *exchange, unit kind.Instance) 
 	// A request may be served by a connection that becomes free first. Its dial then continues, or the pool could never grow.
 	wanted, abandon := context.WithCancel(context.WithoutCancel(e.request.Context()))
 	a := &attempt{exchange: e, unit: unit, wanted: wanted}
+	if h := e.response.Header(); len(h) > 0 {
+		a.header = h.Clone()
+	}
 	defer func() {
 		if a.err != nil {
 			abandon()

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"errors"
+	"maps"
 	"net/http"
 	"net/http/httputil"
 	"strconv"
@@ -45,6 +46,7 @@ func (g *Gateway) newProxy(http2 bool) *httputil.ReverseProxy {
 func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	a, out := attemptOf(p.In.Context()), p.Out
 	p.SetXForwarded()
+	out.URL.RawQuery = p.In.URL.RawQuery // the proxy drops the parameters that net/url cannot parse
 	removeCredentials(out.Header)
 	if !upgrades(out.Header) {
 		out.Header.Del("Upgrade")
@@ -66,6 +68,10 @@ func upgrades(h http.Header) bool { return strings.EqualFold(h.Get("Upgrade"), "
 
 // begin sees the unit's response before the client does.
 func (a *attempt) begin(response *http.Response) {
+	a.restoreHeader()
+	if h := a.response.Header(); len(h["Content-Type"]) == 0 {
+		h["Content-Type"] = nil // or net/http would guess one if the unit has sent none, and could turn an upload into HTML
+	}
 	if response.StatusCode == http.StatusSwitchingProtocols {
 		a.upgrade = response.Body
 	} else {
@@ -73,7 +79,11 @@ func (a *attempt) begin(response *http.Response) {
 	}
 }
 
+// restoreHeader undoes that the proxy clears the response's header after it has passed on a 1xx response.
+func (a *attempt) restoreHeader() { maps.Copy(a.response.Header(), a.header) }
+
 func (a *attempt) fail(err error) {
+	a.restoreHeader()
 	if a.err = err; a.upgrade != nil {
 		_ = a.upgrade.Close() // the proxy does not close an upgrade that it rejects
 	}

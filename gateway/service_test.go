@@ -214,7 +214,11 @@ func (s *service) front(cfg gateway.Config) *front { return s.frontWith(s.self.C
 func (s *service) frontWith(c client.Client, route gateway.Route, cfg gateway.Config) *front {
 	g, err := gateway.New(c, apps.Kind(), route, cfg)
 	require.NoError(s.t, err)
-	listener, server := memnet.Listen("gateway:80"), &http.Server{Handler: g, Protocols: bothProtocols()}
+	withPolicy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Security-Policy", "sandbox")
+		g.ServeHTTP(w, r)
+	})
+	listener, server := memnet.Listen("gateway:80"), &http.Server{Handler: withPolicy, Protocols: bothProtocols()}
 	go func() { _ = server.Serve(listener) }()
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return listener.DialContext(ctx, network, "gateway:80")
