@@ -77,7 +77,8 @@ type Config struct {
 	// WaitTimeout limits the wait for a connection, which includes waking the unit. The request then gets 503. 0 means 30 s.
 	WaitTimeout time.Duration
 
-	// IdleTimeout is how long an unused connection is kept. It keeps its unit awake meanwhile. 0 means 5 s.
+	// IdleTimeout is how long an unused connection is kept. It keeps its unit awake meanwhile. It must be shorter than that of the
+	// unit's server, or a request can meet a connection that is being closed. 0 means 4 s, since many servers have 5 s.
 	IdleTimeout time.Duration
 
 	// Logger gets the causes of failed requests, of which clients learn no details. Nil discards them.
@@ -98,13 +99,13 @@ func (c *Config) complete() error {
 		}
 		*field.value = cmp.Or(*field.value, field.fallback)
 	}
-	c.WaitTimeout, c.IdleTimeout = cmp.Or(c.WaitTimeout, 30*time.Second), cmp.Or(c.IdleTimeout, 5*time.Second)
+	c.WaitTimeout, c.IdleTimeout = cmp.Or(c.WaitTimeout, 30*time.Second), cmp.Or(c.IdleTimeout, 4*time.Second)
 	c.Logger = cmp.Or(c.Logger, zap.NewNop())
 	switch {
 	case c.WaitTimeout < time.Millisecond:
 		return fmt.Errorf("gateway: WaitTimeout: %s, want at least 1ms, or 0 for 30s", c.WaitTimeout)
 	case c.IdleTimeout < time.Millisecond:
-		return fmt.Errorf("gateway: IdleTimeout: %s, want at least 1ms, or 0 for 5s", c.IdleTimeout)
+		return fmt.Errorf("gateway: IdleTimeout: %s, want at least 1ms, or 0 for 4s", c.IdleTimeout)
 	}
 	return nil
 }

@@ -70,3 +70,29 @@ func TestAnUpgradedConnectionCanBeHalfClosed(t *testing.T) {
 		require.True(t, s.status("web").Asleep())
 	})
 }
+
+// closeWhenIdle serves like uvicorn, which closes a connection that has been idle for 5 s.
+func closeWhenIdle(w http.ResponseWriter, _ *http.Request) {
+	conn, buffered, _ := http.NewResponseController(w).Hijack()
+	defer func() { _ = conn.Close() }()
+	for err := error(nil); err == nil; _, err = http.ReadRequest(buffered.Reader) {
+		fmt.Fprint(conn, "HTTP/1.1 204 No Content\r\n\r\n")
+		_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
+	}
+}
+
+func TestTheGatewayGivesUpAnIdleConnectionBeforeCommonServersDo(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = closeWhenIdle
+		s.start("web", serving(0))
+		f := s.front(gateway.Config{})
+		require.Equal(t, "204 ", f.post("web", ""))
+		s.Advance(4900 * time.Millisecond)
+		s.machine.Cut() // the request takes 200 ms to arrive
+		result := make(chan string, 1)
+		go func() { result <- f.post("web", "") }()
+		s.Advance(200 * time.Millisecond)
+		s.machine.Heal()
+		require.Equal(t, "204 ", <-result)
+	})
+}

@@ -34,7 +34,7 @@ func TestSleepAndWake(t *testing.T) {
 		require.Contains(t, first.get("web"), "200 web")
 		require.Equal(t, revision, s.revision(), "a request to a unit that is awake writes nothing")
 		for round := range int32(3) {
-			s.Advance(64 * time.Second) // the kept connection counts for 5 s
+			s.Advance(63 * time.Second) // the kept connection counts for 4 s
 			require.True(t, s.status("web").Available())
 			s.Advance(3 * time.Minute)
 			status := s.status("web")
