@@ -86,7 +86,7 @@ func (p *plan) withoutOffline(all rollout.Limits, offline int32) rollout.Limits 
 
 // surplus returns how many of the units that no rollout replaces are too many. A halted rollout keeps its surge.
 func (p *plan) surplus(kept []*member, limits rollout.Limits) int32 {
-	surplus := int32(len(kept)) - limits.Desired
+	surplus := int32(len(kept)) + p.busyBeyondSurge(limits) - limits.Desired
 	if updated := count(kept, p.updated); p.halted && limits.Desired > 0 && updated > 0 && int(updated) < len(kept) {
 		return surplus - min(limits.Surge, max(0, surplus))
 	}

@@ -73,6 +73,16 @@ func (p *plan) delayScaleDown(wanted int32) int32 {
 	return present
 }
 
+// busyBeyondSurge returns how many busy units that a rollout or drain waits for count against the size of a set with Spare. That size
+// includes them, so their places would otherwise be kept for idle units, and the set could not shrink until they are gone.
+func (p *plan) busyBeyondSurge(limits rollout.Limits) int32 {
+	if p.set.Spec.Spare == nil {
+		return 0
+	}
+	awaited := count(p.members, func(m *member) bool { return m.active() && m.busy && (m.departure != stays || p.outdated(m)) })
+	return max(0, awaited-limits.Surge)
+}
+
 // provenInUse reports whether a set with Spare has given work to its current template. Under steady claims, it never has all its units.
 func (p *plan) provenInUse() bool {
 	return p.set.Spec.Spare != nil && slices.ContainsFunc(p.scope, func(m *member) bool { return m.busy && p.updated(m) && p.available(m) })

@@ -106,6 +106,22 @@ func TestSparesAreRolledOutAndReplacedOnLostAgents(t *testing.T) {
 	})
 }
 
+func TestSparesShrinkWhileOldUnitsAreClaimed(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 30)
+		f.create(spareSpec("6", 0, 30))
+		claimed := f.claimMany(6)
+		f.roll("2")
+		f.await("WaitingForBusyUnits")
+		f.change(func(s *setSpec) { s.Spare.Units = *amount("1") })
+		f.Advance(2 * time.Minute)
+		require.Equal(t, map[string]int{"1": 6, "2": 2}, f.tally(version)) // with a surge of one
+		all := f.servers()
+		f.Advance(2 * time.Minute)
+		f.undisturbed(append(all, claimed...)...)
+	})
+}
+
 func TestInvalidSpares(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		all := client.For(f.Client(), sets)
