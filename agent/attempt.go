@@ -128,13 +128,14 @@ func (w *worker) oversee(a *attempt) outcome {
 }
 
 // follow keeps a running attempt and the control plane in agreement, and returns why the attempt must stop. A restore can take the
-// unit back to an earlier spec or phase, which the informer does not tell from a late event, so a difference is confirmed by a read.
+// unit back to an earlier spec, phase or readiness, which the informer does not tell from a late event, so a read confirms a difference.
 func (w *worker) follow(a *attempt) (err error) {
 	if a.offline {
 		_, err = w.write(a.ctx, always, w.claim(a, true))
 	}
 	close(a.reported)
 	outdated := func(unit kind.Instance) bool { return w.mustRestart(a.unit, unit) && w.isPrepared(unit) }
+	shownReady := w.status(a.unit).Ready
 	for err == nil {
 		if seen := w.unit(); seen != a.before && (outdated(seen) || w.status(seen).Phase == Bound) {
 			var since time.Time
@@ -151,6 +152,10 @@ func (w *worker) follow(a *attempt) (err error) {
 		}
 		if s := w.status(w.unit()); err == nil && w.startedByOther(s) && s.Starts >= w.status(a.unit).Starts {
 			err = w.contest(a.ctx, a.ready.Load)
+		}
+		if seen := w.unit(); err == nil && seen != a.before && w.status(seen).Phase == Running && w.status(seen).Ready != shownReady {
+			shownReady = !shownReady
+			err = w.restoreReadiness(a, shownReady)
 		}
 		if err == nil {
 			select {

@@ -195,6 +195,20 @@ func (w *worker) reportReadiness(a *attempt) {
 	}
 }
 
+// restoreReadiness reports the readiness again if the unit's status has changed to another. A unit reports it only when it changes.
+func (w *worker) restoreReadiness(a *attempt, shown bool) error {
+	if shown == a.ready.Load() {
+		return nil
+	}
+	_, err := w.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error {
+		if contested := w.startedByOther(s) && s.Starts >= w.status(a.unit).Starts; s.Phase == Running && !contested {
+			s.Ready = a.ready.Load()
+		}
+		return nil
+	})
+	return err
+}
+
 // warn records an event about the unit.
 func (w *worker) warn(reason, message string) {
 	about := w.kind.Copy(w.unit())
