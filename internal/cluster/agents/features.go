@@ -108,6 +108,15 @@ func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) 
 	return outdatedAgent(s.Agent, state, needs, nil)
 }
 
+// outdatedStart returns why the agent that reports a start would ignore the unit's needs, or "". One that was rolled back starts its
+// units before the unit controller can take them away. It has no features, and is known by the lack of a process.
+func outdatedStart(s *agent.UnitStatus, needs *agent.Needs) string {
+	if extendedOf(s).Process != "" {
+		return ""
+	}
+	return ignoredTerm(s, needs, agentapi.State{})
+}
+
 // setTerms completes the status of a new binding to an agent with a state. s.Keelson may be shared, so it is replaced and not changed.
 func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) error {
 	if err := checkFeatures(needs, nil, d.pools.checkMembers); err != nil {

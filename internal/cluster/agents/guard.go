@@ -160,6 +160,9 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	if needs, _ := d.needs(unit); !adopts && mustLeave(&needs, id.Name) {
 		return "the unit is canceled, suspended or needs another agent", nil
 	} else if !adopts {
+		if denial := outdatedStart(now, &needs); denial != "" {
+			return denial, nil
+		}
 		if denial, err := d.guardDataStart(ctx, unit, &needs); denial != "" || err != nil {
 			return denial, err
 		}
