@@ -1,12 +1,10 @@
 package releases_test
 
 import (
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
@@ -16,10 +14,7 @@ func arraysAreNeverIgnored(c *mixedCluster) {
 	set.Namespace, set.Name, set.Spec.Completions = c.namespace, "array", 3
 	set.Spec.Template.Spec = c.spec(api.Succeed, agent.Needs{Agent: string(oldBuild)})
 	if c.member(oldBuild) != nil {
-		eventually(c.t, func(t *assert.CollectT) {
-			_, err := client.For(c.client(), api.TaskSets).Create(c.t.Context(), set)
-			require.ErrorContains(t, err, earlierMember)
-		})
+		c.requireSetRejected(set, "completions")
 		return
 	}
 	create(c, api.TaskSets, set)
@@ -27,4 +22,5 @@ func arraysAreNeverIgnored(c *mixedCluster) {
 		require.True(t, meta.IsStatusConditionTrue(set.Status.Conditions, "Complete"), "%+v", set.Status)
 	})
 	require.Equal(c.t, "0-2", set.Status.Array.SucceededIndexes)
+	c.requireRewriteRejected(set, "spec.completions")
 }

@@ -41,10 +41,12 @@ func claimsAreNeverIgnored(c *mixedCluster) {
 		_, err := claim(func(task *api.Task) { task.Spec.Needs = string(stays) })
 		require.ErrorContains(t, err, "cannot change a unit's policy to Stay")
 	})
+	var claimed *api.Task
 	eventually(c.t, func(t *assert.CollectT) {
-		_, err := claim(nil)
+		claimed, err = claim(nil)
 		require.NoError(t, err)
 	})
+	c.requireTaskSurvivesRewrite(c.awaitTask(claimed.Name, agent.Running, oldBuild))
 	await(c, api.TaskSets, "pool", func(t require.TestingT, set *api.TaskSet) {
 		require.Equal(t, [2]int32{1, 2}, [2]int32{set.Status.BusyReplicas, set.Status.AvailableReplicas})
 	})

@@ -37,6 +37,12 @@ var mixedCases = []struct {
 	{"arrays", arraysAreNeverIgnored},
 	{"ordered", orderedSetsAreNeverIgnored},
 	{"claims", claimsAreNeverIgnored},
+	{"spare", spareUnitsAreNeverIgnored},
+	{"peers", peersAreNeverIgnored},
+	{"spread", spreadingIsNeverIgnored},
+	{"whole_gang", wholeGangsAreNeverIgnored},
+	{"data", dataIsNeverIgnored},
+	{"data_rollback", dataOutlastsARollback},
 	{"clone", aCloneExits},
 	{"agent_upgrade", agentIsUpgradedAndRolledBack},
 }

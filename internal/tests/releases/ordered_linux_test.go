@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
@@ -17,15 +16,13 @@ func orderedSetsAreNeverIgnored(c *mixedCluster) {
 	set.Namespace, set.Name, set.Spec.Ordered, set.Spec.Replicas = c.namespace, "db", true, new(int32(2))
 	set.Spec.Template.Spec = c.spec("", agent.Needs{Resources: agent.Resources{"slots": api.Slots}})
 	if c.member(oldBuild) != nil {
-		eventually(c.t, func(t *assert.CollectT) {
-			_, err := client.For(c.client(), api.TaskSets).Create(c.t.Context(), set)
-			require.ErrorContains(t, err, earlierMember)
-		})
+		c.requireSetRejected(set, "ordered")
 		return
 	}
 	create(c, api.TaskSets, set)
 	_, names := c.awaitSet("db", 1, "v1")
 	require.Equal(c.t, []string{"db-0", "db-1"}, names)
+	c.requireTaskSurvivesRewrite(await(c, api.Tasks, "db-0", func(require.TestingT, *api.Task) {}))
 
 	// An old client drops the field, which the API cannot tell from an attempt to change it.
 	eventually(c.t, func(t *assert.CollectT) {

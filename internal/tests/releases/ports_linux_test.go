@@ -8,8 +8,7 @@ import (
 
 func portsAreNeverIgnored(c *mixedCluster) {
 	ports := []agent.Port{{Name: "http"}}
-	if c.member(oldBuild) != nil {
-		c.requireRejected(agent.Needs{Ports: ports})
+	if c.waitsForMembers(agent.Needs{Ports: ports}) {
 		return
 	}
 	c.createTask("on-old", "", agent.Needs{Ports: ports, Agent: string(oldBuild)})

@@ -1,0 +1,53 @@
+package releases_test
+
+import (
+	"encoding/json"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
+)
+
+func spareUnitsAreNeverIgnored(c *mixedCluster) {
+	set := &api.TaskSet{}
+	set.Namespace, set.Name, set.Spec.Spare = c.namespace, "pool", &agent.Spare{Units: intstr.FromInt32(2), Max: 3}
+	if c.member(oldBuild) != nil {
+		c.requireSetRejected(set, "spare")
+		return
+	}
+	create(c, api.TaskSets, set)
+	await(c, api.TaskSets, set.Name, func(t require.TestingT, set *api.TaskSet) { require.EqualValues(t, 2, set.Status.AvailableReplicas) })
+	c.requireRewriteRejected(set, "spec.spare")
+}
+
+// requireSetRejected checks what becomes of a set with a new field while a member is old. A new member rejects it. The old one does so
+// only with strict validation, as the command apply and kubectl ask for. Otherwise it drops the field, which the response shows.
+func (c *mixedCluster) requireSetRejected(set *api.TaskSet, field string) {
+	old, k := c.member(oldBuild), api.TaskSets.Kind()
+	set.APIVersion, set.Kind = k.APIVersion(), k.Name
+	manifest, err := json.Marshal(set)
+	require.NoError(c.t, err)
+	eventually(c.t, func(t *assert.CollectT) {
+		_, err := client.For(c.client(), api.TaskSets).Create(c.t.Context(), set)
+		require.ErrorContains(t, err, earlierMember)
+
+		_, err = c.try(newBuild, old, string(manifest), "apply", "-f", "-")
+		require.ErrorContains(t, err, field)
+
+		stored, err := client.For(old.client, api.TaskSets).Create(c.t.Context(), set, client.DryRun())
+		require.NoError(t, err)
+		require.Equal(t, []any{false, int32(0), (*agent.Spare)(nil)}, []any{stored.Spec.Ordered, stored.Spec.Completions, stored.Spec.Spare})
+	})
+}
+
+// requireRewriteRejected checks that an old client cannot drop a field of a set.
+func (c *mixedCluster) requireRewriteRejected(set *api.TaskSet, field string) {
+	eventually(c.t, func(t *assert.CollectT) {
+		_, err := c.try(oldBuild, c.members[0], "", "rewrite", "taskset", set.Name, "--namespace", c.namespace, "--note", "dropped")
+		require.ErrorContains(t, err, field)
+	})
+}
