@@ -74,7 +74,8 @@ func ExampleTask_Listen() {
 		return client.For(c, letters).Dial(ctx, "default", "welcome", "http")
 	}}
 	defer transport.CloseIdleConnections()
-	response := orExit((&http.Client{Transport: transport}).Get("http://welcome/"))
+	response, err := (&http.Client{Transport: transport}).Get("http://welcome/")
+	exitOn(err)
 	defer response.Body.Close()
 	orExit(io.Copy(os.Stdout, response.Body))
 	exitOn(a.Leave(ctx))

@@ -124,7 +124,8 @@ func BenchmarkDial(b *testing.B) {
 			b.SetParallelism(8)
 			b.RunParallel(func(next *testing.PB) {
 				for next.Next() {
-					response := orExit(front.Client().Get(front.URL))
+					response, err := front.Client().Get(front.URL)
+					exitOn(err)
 					if text := orExit(io.ReadAll(response.Body)); response.Body.Close() != nil || string(text) != "hello" {
 						b.Errorf("got %s: %q", response.Status, text)
 					}

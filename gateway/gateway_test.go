@@ -123,7 +123,7 @@ func TestCredentialsNeverReachAUnit(t *testing.T) {
 			"Cookie":        {"a=1; keelson-session-01020304=secret; b=2"}, "X-Forwarded-For": {"secret"}, "Tenant": {"secret"},
 			"Connection": {"Upgrade, Tenant"}, "Upgrade": {"h2c"},
 		}
-		require.Equal(t, "200 ", summarize(f.Do(r))) //nolint:bodyclose // summarize does
+		require.Equal(t, "200 ", summarize(f.Do(r)))
 		require.NotContains(t, fmt.Sprint(seen.Header), "secret")
 		require.Equal(t, "web/a?b=c", seen.Host+seen.RequestURI)
 		require.Equal(t, "a=1; b=2", seen.Header.Get("Cookie"))

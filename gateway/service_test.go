@@ -239,10 +239,10 @@ func (f *front) useHTTP2() {
 }
 
 // get returns the status and the body, or the error.
-func (f *front) get(target string) string { return summarize(f.Get("http://" + target)) } //nolint:bodyclose // summarize does
+func (f *front) get(target string) string { return summarize(f.Get("http://" + target)) }
 
 func (f *front) post(target, body string) string {
-	return summarize(f.Post("http://"+target, "text/plain", strings.NewReader(body))) //nolint:bodyclose // summarize does
+	return summarize(f.Post("http://"+target, "text/plain", strings.NewReader(body)))
 }
 
 func summarize(response *http.Response, err error) string {

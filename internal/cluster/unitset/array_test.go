@@ -39,8 +39,8 @@ func newBatch(f *farm) *batch {
 	return &batch{farm: f, runs: map[int]int{}, behave: func(int, int) (time.Duration, error) { return 10 * time.Second, nil }}
 }
 
-func (b *batch) addWorker(name string, slots int64) *agenttest.Agent {
-	return b.addHostThatRuns(name, slots, func(ctx context.Context, t *agent.Task[*server]) error {
+func (b *batch) addWorker(name string, slots int64) {
+	b.addHostThatRuns(name, slots, func(ctx context.Context, t *agent.Task[*server]) error {
 		index := agent.Index(t.Unit)
 		b.mu.Lock()
 		b.runs[index]++

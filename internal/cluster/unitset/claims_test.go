@@ -152,7 +152,7 @@ func TestInvalidClaims(t *testing.T) {
 			`{"patch":{"status":{"busy":true}}}`:                                   "cannot change the status",
 			`{"patch":{"metadata":{"ownerReferences":null}}}`:                      "only the labels and annotations",
 			`{"patch":{"metadata":{"labels":{"agent.keelson.dev/revision":"x"}}}}`: "belongs to the control plane",
-			`{"patch":{"spec":{"verison":"2"}}}`:                                   "verison",
+			`{"patch":{"spec":{"versiom":"2"}}}`:                                   "versiom",
 			`{"patch":{"spec":{"needs":{"Resources":{"slots":2}}}}}`:               "cannot change while it is bound",
 			`{"patch":{"spec":{"needs":{"Policy":{"onLost":"Exclusive"}}}}}`:       "cannot change while it is bound",
 		} {

@@ -2,6 +2,7 @@ package duplex
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -65,7 +66,7 @@ func sendOutput(ctx context.Context, sender *Sender, unit net.Conn, unwritable <
 			return
 		}
 	}
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		_ = sender.Send(Stdout, nil) // if it fails, so does the next read of the stream
 		select {
 		case err = <-unwritable:
