@@ -23,6 +23,11 @@
 // and checks that each is visible and heals by itself. Units are goroutines here; package agent tests real processes. A wrong clock affects
 // only certificates.
 //
+// TestData runs an ordered set with lasting data and units with their own, beside an array, a warm pool and a whole gang. It adds long
+// losses of machines and outages of the control plane to the faults (datafaults_test.go). It checks each use of a directory against what
+// was ordered and what was really lost (datahistory_test.go), and that no index succeeds and no unit is claimed twice
+// (grouphistory_test.go).
+//
 // TestOperations takes the flags too. It runs members that join by token, and behind their load balancer a node and remote informers
 // (operations_test.go). Its incidents are closed ports, slow disks, changed addresses and concurrent changes of membership
 // (sitemembers_test.go), and restores, recoveries and copied or reverted directories (sitedata_test.go). At the end, every member must have

@@ -56,7 +56,7 @@ func (f *fleet) injectFaults() {
 	defer users.Wait()
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
-	users.Go(func() { f.changeUnits(ctx) })
+	users.Go(func() { f.user(ctx) })
 	inject := func(fault fleetFault) {
 		if f.sleep(upTo(f.rand, 2*time.Second)); f.ctx.Err() == nil {
 			f.notef("FAULT: %s", fault.name)

@@ -78,6 +78,7 @@ func (m *machine) start() {
 	p.mayEnd.Store(true) // see checkExit
 	p.joined.Store(m.current != nil && m.current.joined.Load() && !m.current.replaced.Load())
 	m.current = p
+	f.data.agentStarts(p)
 	object := workers.New()
 	object.Name, object.Status.Capacity = m.name, agent.Resources{"cpu": agentCPUs}
 	cfg := agent.Config{

@@ -114,6 +114,7 @@ func (f *fleet) observeUnits(ctx context.Context, proc *serverProcess, k kind.Ty
 			old := previous[u.UID]
 			previous[u.UID] = u
 			f.history.observe(old, u, event.Type == client.Deleted)
+			f.groups.observe(u)
 			bounds.observe(u, event.Type == client.Deleted)
 			if old != nil && u.Status.Starts > old.Status.Starts {
 				f.startRecorded(u)
@@ -150,6 +151,7 @@ func (f *fleet) addMembers() {
 }
 
 func (f *fleet) takeBackup() {
+	f.data.backupBegins()
 	f.eventually("a backup is taken", startBound, func(ctx context.Context) error {
 		var file bytes.Buffer
 		err := f.servers[0].running.Load().plane.Backup(ctx, &file, controlplane.BackupOptions{})
@@ -166,6 +168,7 @@ func (f *fleet) restore() {
 	}
 	f.crashServers()
 	f.history.restored()
+	f.data.restored()
 	first := &f.servers[0]
 	first.dir, first.join = f.newDir(), &controlplane.JoinConfig{}
 	_, err := controlplane.Restore(f.ctx, bytes.NewReader(f.backup), first.dir, nil, controlplane.BackupOptions{})

@@ -149,6 +149,36 @@ var mutations = []mutation{
 		edits:   []edit{{"internal/cluster/unitset/replicas.go", "|| m.terminating()", "|| false && m.terminating()"}},
 	},
 	{
+		name:    "an outage counts as a loss of data",
+		test:    "TestData",
+		failure: startsEmpty,
+		edits:   []edit{{"internal/cluster/agents/dataloss.go", "heard := r.lifecycle.heartbeats.untilTrusted(now) == 0", "heard := true"}},
+	},
+	{
+		name:    "members give up their data together",
+		test:    "TestData",
+		failure: twoStartEmpty,
+		edits:   []edit{{"internal/cluster/agents/dataloss.go", "if theirs.Recovering {", "if false {"}},
+	},
+	{
+		name:    "a restore removes the data of units that the backup lacks",
+		test:    "TestData",
+		failure: dataVanished,
+		edits:   []edit{{"internal/cluster/agents/datacontroller.go", "record.Existed && !hasUnit", "!hasUnit"}},
+	},
+	{
+		name:    "a restore revives data that was given up",
+		test:    "TestData",
+		failure: outdatedData,
+		edits:   []edit{{"internal/cluster/agents/datareports.go", "Stray: !adopts", "Stray: true"}},
+	},
+	{
+		name:    "a member starts while its earlier unit is stopping",
+		test:    "TestData",
+		failure: sharedData,
+		edits:   []edit{{"agent/datadir.go", "\tw.awaitEarlierDataUsers()", ""}},
+	},
+	{
 		name:    "a leader behind a firewall keeps leading",
 		test:    "TestOperations",
 		failure: noHandover,

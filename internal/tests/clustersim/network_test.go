@@ -93,6 +93,13 @@ func (n *network) unblock(routes ...route) {
 	n.resume()
 }
 
+// passes reports whether packets get from one host to another.
+func (n *network) passes(from, to string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return !route{from, to}.in(n.blocked)
+}
+
 func (n *network) resume() {
 	n.wake()
 	for c := range n.conns {

@@ -51,7 +51,7 @@ func needsNoSubstitute(u *unit) bool {
 }
 
 func (b *setBounds) observe(u *unit, gone bool) {
-	if !inSet(u) {
+	if u.Labels[agent.SetLabel] != setName {
 		return
 	}
 	b.noteWaits()

@@ -84,6 +84,10 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 	}
 	f.history.begin(r)
 	defer func() { f.history.end(r, err) }()
+	f.groups.begin(r)
+	if t.Unit.Spec.Needs.Data.Keep {
+		defer f.data.use(r, t)()
+	}
 	if result := p.machine.result.Load(); result != nil {
 		f.count(exitedAtOnce, 1)
 		return *result

@@ -1,0 +1,319 @@
+package clustersim_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+const (
+	dataVanished   = "data was deleted without an order"
+	startsEmpty    = "a unit starts empty without an order or a loss"
+	twoStartEmpty  = "two members start empty at once"
+	outdatedData   = "outdated data is used again"
+	sharedData     = "two units use one directory at once"
+	wrongInitState = "NewData is wrong"
+
+	dataFound       = "unit found its lasting data"
+	dataInherited   = "member found the data of its earlier unit"
+	emptyByOrder    = "unit started empty by an order"
+	emptyByLoss     = "unit started empty after a loss"
+	memberEmptied   = "member started empty after a loss"
+	dataRediscovery = "data that a backup lacked was used after the restore"
+	dataRemoved     = "data removed by an order"
+
+	// catchUp is how long a unit takes to initialize new data.
+	catchUp = 4 * time.Second
+	// overstay is by how much a member exceeds its grace period, after which only its data holds back its next unit.
+	overstay = 2 * time.Second
+)
+
+var dataEffects = []string{dataFound, dataInherited, emptyByOrder, emptyByLoss, memberEmptied, dataRediscovery, dataRemoved}
+
+// dataHistory is what units have done with lasting data, what was ordered, and what was really lost. It reads none of the control plane's
+// records. The methods that the fleet calls do nothing for nil.
+type dataHistory struct {
+	fleet         *fleet
+	stopMeasuring func()
+
+	mu        sync.Mutex
+	dirs      []*directory
+	deleted   map[string]bool  // owners
+	givenUp   map[string]int64 // the latest generation with an order, by owner
+	removed   map[string]bool  // IDs
+	leastSize int              // of the database
+	backupAt  time.Time
+	agents    map[*machine]*agentState
+	unsettled time.Duration // for how much more of its uptime a restored control plane may be waiting for reports
+}
+
+// directory is one directory of lasting data that a unit has used.
+type directory struct {
+	id, owner  string
+	generation int64
+	machine    *machine
+	first      *unitRun
+
+	user        *unitRun // nil while it is not in use
+	endedFence  int64    // of the latest binding whose end the agent has seen
+	starts      int      // as written to it
+	offered     bool     // a unit has tried to report that it is ready
+	initialized bool     // that has succeeded
+	afterLoss   bool     // it replaces one that was lost, without an order
+
+	lostFor, lostAtBackup time.Duration // in the current loss, while the control plane could have known
+	lost                  bool          // that has once reached giveUpAfter
+	revoked               bool          // its removal was ordered before a restore, which may bring back its owner
+	unrecorded            bool          // a backup that was restored may have lacked it
+	forgotten             bool          // and its machine could not report it in time
+}
+
+func newDataHistory(f *fleet) *dataHistory {
+	return &dataHistory{
+		fleet: f, deleted: map[string]bool{}, givenUp: map[string]int64{}, removed: map[string]bool{}, leastSize: databaseSize,
+		agents: map[*machine]*agentState{},
+	}
+}
+
+func ownerOf(u *unit) string {
+	if isMember(u) {
+		return u.Name
+	}
+	return string(u.UID)
+}
+
+func (d *directory) String() string {
+	return fmt.Sprintf("generation %d of %s on %s (lost for %v)", d.generation, d.first.unit.Name, d.first.process.name, d.lostFor)
+}
+
+// exists is for the main goroutine.
+func (d *directory) exists() bool {
+	return readStarts(filepath.Join(d.machine.dir, "data", d.id, "files")) > 0
+}
+
+// readStarts returns the number that units keep in a directory, or 0.
+func readStarts(dir string) int {
+	text, _ := os.ReadFile(filepath.Join(dir, "starts"))
+	starts, _ := strconv.Atoi(string(text))
+	return starts
+}
+
+func (d *directory) inUse() bool { return d.user != nil && !d.user.process.crashed.Load() }
+
+// use checks a start, writes to its directory, and reports that the unit is ready. The run calls release when it ends.
+func (h *dataHistory) use(r *unitRun, t *agent.Task[*unit]) (release func()) {
+	if r.process.crashed.Load() {
+		return func() {}
+	}
+	d := h.begin(r, t)
+	if t.NewData {
+		sleep(r.ctx, catchUp)
+	}
+	if r.ctx.Err() == nil {
+		h.locked(func() { d.offered = true })
+		err := t.UpdateStatus(r.ctx, func(u *unit) { u.Status.Ready = true })
+		h.locked(func() { d.initialized = d.initialized || err == nil && !r.process.crashed.Load() })
+	}
+	return func() {
+		if isMember(r.unit) && r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive {
+			time.Sleep(overstay)
+		}
+		h.locked(func() {
+			if d.user == r {
+				d.user = nil
+			}
+			if errors.Is(context.Cause(r.ctx), agent.ErrUnbound) && !r.process.crashed.Load() {
+				d.endedFence = r.unit.Status.Fence
+			}
+		})
+	}
+}
+
+func (h *dataHistory) locked(f func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f()
+}
+
+func (h *dataHistory) begin(r *unitRun, t *agent.Task[*unit]) *directory {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f, id := h.fleet, filepath.Base(filepath.Dir(t.DataDir))
+	at := slices.IndexFunc(h.dirs, func(d *directory) bool { return d.id == id && d.machine == r.process.machine })
+	if at < 0 {
+		d := &directory{id: id, owner: ownerOf(r.unit), generation: r.unit.Status.Data().Generation, machine: r.process.machine, first: r}
+		h.checkEmptyStart(d)
+		at, h.dirs = len(h.dirs), append(h.dirs, d)
+	}
+	d := h.dirs[at]
+	f.notef("%s uses %s, new: %t", r.unit.Name, d, t.NewData)
+	switch found := readStarts(t.DataDir); {
+	case d.inUse():
+		f.failf("%s: %s and %s use %s", sharedData, describe(d.user.unit), describe(r.unit), d)
+	case d.owner != ownerOf(r.unit):
+		f.failf("%s uses %s, which is not its own", describe(r.unit), d)
+	case found != d.starts:
+		f.failf("%s: %s finds %d of %d starts in %s", dataVanished, describe(r.unit), found, d.starts, d)
+	case t.NewData && d.initialized, !t.NewData && !d.offered:
+		f.failf("%s: it is %t for %s", wrongInitState, t.NewData, d)
+	case found > 0:
+		h.countReuse(d, r)
+	}
+	h.checkCurrent(d, r)
+	d.user = r
+	d.starts++
+	f.must("write to "+d.String(), os.WriteFile(filepath.Join(t.DataDir, "starts"), []byte(strconv.Itoa(d.starts)), 0o600))
+	return d
+}
+
+func (h *dataHistory) countReuse(d *directory, r *unitRun) {
+	h.fleet.count(dataFound, 1)
+	if d.first.unit.UID != r.unit.UID {
+		h.fleet.count(dataInherited, 1)
+	}
+	if d.unrecorded && !r.offline {
+		h.fleet.count(dataRediscovery, 1)
+	}
+}
+
+// checkEmptyStart checks that the owner of a new directory had a reason to leave each earlier one.
+func (h *dataHistory) checkEmptyStart(next *directory) {
+	f := h.fleet
+	for _, d := range h.dirs {
+		_, nameChangedHands := f.removable.Load(d.machine.name)
+		switch {
+		case d.owner != next.owner || d.generation > next.generation: // see checkCurrent
+		case d.generation <= h.givenUp[d.owner], d.revoked:
+			f.count(emptyByOrder, 1)
+		case d.forgotten && (nameChangedHands || d.machine.name == ephemeralAgent): // a restore waits for all other machines
+		case d.first.unit.Spec.Needs.Data.GiveUpAfter == 0 || !d.lost:
+			f.failf("%s: %s follows %s", startsEmpty, next, d)
+		default:
+			next.afterLoss = true
+			f.count(emptyByLoss, 1)
+		}
+	}
+	if !next.afterLoss || !isMember(next.first.unit) {
+		return
+	}
+	f.count(memberEmptied, 1)
+	for _, d := range h.dirs {
+		kept := isMember(d.first.unit) && max(agent.Index(d.first.unit), agent.Index(next.first.unit)) < h.leastSize
+		if kept && d.owner != next.owner && d.afterLoss && !d.offered && d.inUse() && h.successor(d) == nil && d.first.era == next.first.era {
+			f.failf("%s: %s, while %s is not ready", twoStartEmpty, next, d)
+		}
+	}
+}
+
+// successor returns a later directory of the same owner of which the control plane must know, or nil.
+func (h *dataHistory) successor(d *directory) *directory {
+	for _, other := range h.dirs {
+		if other.owner == d.owner && other.generation > d.generation && !other.forgotten && !other.revoked {
+			return other
+		}
+	}
+	return nil
+}
+
+// checkCurrent checks that a start uses the latest data, unless its agent cannot know better and its policy allows that.
+func (h *dataHistory) checkCurrent(d *directory, r *unitRun) {
+	later := h.successor(d)
+	if later == nil {
+		return
+	}
+	unaware := h.fleet.history.faultySince(time.Now().Add(-offlineDelay)) && (r.offline || revisionOf(r.unit) < revisionOf(later.first.unit))
+	if !unaware || d.endedFence == r.unit.Status.Fence || r.unit.Spec.Needs.Policy.OnLost == agent.Exclusive {
+		h.fleet.failf("%s: %s starts with %s, after %s", outdatedData, describe(r.unit), d, later)
+	}
+	h.fleet.count("outdated data used by an agent that is offline", 1)
+}
+
+func (h *dataHistory) runsAreCurrent() (err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, d := range h.dirs {
+		if later := h.successor(d); d.inUse() && later != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %s is in use, after %s", outdatedData, d, later))
+		}
+	}
+	return err
+}
+
+func (h *dataHistory) mayBeRemoved(d *directory) bool { return h.deleted[d.owner] || h.removed[d.id] }
+
+// checkNothingVanished also looks at the disks of machines that were replaced.
+func (h *dataHistory) checkNothingVanished() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, d := range h.dirs {
+		switch {
+		case d.exists():
+		case h.mayBeRemoved(d):
+			h.fleet.count(dataRemoved, 1)
+		default:
+			h.fleet.failf("%s: %s", dataVanished, d)
+		}
+	}
+}
+
+// isGone reports whether a unit waits for data that no running machine has. It is for the main goroutine, when all agents run.
+func (h *dataHistory) isGone(u *unit) bool {
+	data := u.Status.Data()
+	if data == nil || data.Unavailable == "" {
+		return false
+	}
+	running, _ := h.fleet.machinesOf(data.Agent)
+	return !slices.ContainsFunc(running, func(m *machine) bool {
+		dirs, _ := filepath.Glob(filepath.Join(m.dir, "data", fmt.Sprint("*-", data.Generation), "files"))
+		return len(dirs) > 0
+	})
+}
+
+func (h *dataHistory) usedByOwnUnits() []*directory {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(h.dirs), func(d *directory) bool { return !d.inUse() || isMember(d.first.unit) })
+}
+
+func (h *dataHistory) orderDeletion(u *unit) { h.locked(func() { h.deleted[ownerOf(u)] = true }) }
+
+func (h *dataHistory) orderRemoval(id string) { h.locked(func() { h.removed[id] = true }) }
+
+func (h *dataHistory) orderGivingUp(u *unit) {
+	h.locked(func() { h.givenUp[ownerOf(u)] = max(h.givenUp[ownerOf(u)], u.Status.Data().Generation) })
+}
+
+func (h *dataHistory) scaled(size int) { h.locked(func() { h.leastSize = min(h.leastSize, size) }) }
+
+func (h *dataHistory) backupBegins() {
+	if h == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.backupAt = time.Now()
+	for _, d := range h.dirs {
+		d.lostAtBackup = d.lostFor
+	}
+}
+
+func (h *dataHistory) restored() {
+	if h == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.unsettled = h.fleet.timeout + reconnectBound
+	for _, d := range h.dirs {
+		d.revoked, d.lostFor = h.mayBeRemoved(d), max(d.lostFor, d.lostAtBackup)
+		d.unrecorded = d.unrecorded || !d.first.began.Before(h.backupAt)
+	}
+}
