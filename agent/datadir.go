@@ -143,6 +143,16 @@ func interruptionOf(cause error) error {
 	return &interruption{"Interrupted", cause.Error()}
 }
 
+// mayHaveOutdatedData reports whether a binding that has started before is not one that this machine has kept. A restore has then brought
+// it back, and only the control plane can tell whether its data was given up since.
+func (w *worker) mayHaveOutdatedData() bool {
+	if w.data.dir == "" {
+		return false
+	}
+	_, err := os.Stat(filepath.Join(w.dir, unitFile))
+	return err != nil
+}
+
 // awaitEarlierDataUsers waits for the earlier units of a member, however long they take. One that was deleted by force may still be
 // stopping, and the processes or containers of one may have outlived a crash of the agent.
 func (w *worker) awaitEarlierDataUsers() {
@@ -150,7 +160,7 @@ func (w *worker) awaitEarlierDataUsers() {
 		return // other rules hold back a unit for its own earlier bindings
 	}
 	for _, other := range *w.workers.Load() {
-		if other.data.dir == w.data.dir && w.status(other.unit()).Fence < w.status(w.unit()).Fence {
+		if other != w && other.data.dir == w.data.dir { // after a restore, an earlier user can have the greater fence
 			await(w.wanted, other.finished.done)
 		}
 	}

@@ -45,7 +45,7 @@ func (w *worker) begin(version kind.Instance) (*attempt, error) {
 // stale copy would make claim take the previous start for its own.
 func (w *worker) claimStart(a *attempt, first, restart bool, known *UnitStatus) (kind.Instance, error) {
 	claim := w.claim(a, false)
-	stays := w.stays() && (restart || known.StartedAt != nil)
+	stays := w.stays() && (restart || known.StartedAt != nil && !w.mayHaveOutdatedData())
 	serves := w.policy.OnLost != Exclusive && w.policy.Restart == Always && restart
 	if w.policy.MaxStarts == 0 && (stays || serves) {
 		ctx, cancel := context.WithTimeout(w.wanted, minPatience)
