@@ -177,7 +177,7 @@ func TestAnArrayRestartsAsAWholeGangWithItsData(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.dataHost("a")
 		f.changeCrew(func(s *agent.SetSpec[jobSpec]) {
-			s.Completions, s.Replicas = 2, new(int32(2))
+			s.Completions, s.Replicas = new(int32(2)), new(int32(2))
 			s.Template.Spec.Needs = agent.Needs{Gang: "g", GangSize: 2, WholeGang: true, Peers: true, Data: agent.Data{Keep: true}}
 		})
 		f.changeCrew(func(s *agent.SetSpec[jobSpec]) { s.Suspended = true })
@@ -196,7 +196,7 @@ func TestAnArrayRestartsAsAWholeGangWithItsData(t *testing.T) {
 
 func TestAnArrayWithSpareUnitsIsRejected(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
-		f.changeCrew(func(s *agent.SetSpec[jobSpec]) { s.Completions = 2 })
+		f.changeCrew(func(s *agent.SetSpec[jobSpec]) { s.Completions = new(int32(2)) })
 		_, err := client.For(f.cp.Client(), groupSets).Mutate(t.Context(), "default", "crew", func(set *agent.Set[jobSpec]) error {
 			set.Spec.Replicas, set.Spec.Spare = nil, &agent.Spare{Max: 2}
 			return nil

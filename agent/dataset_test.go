@@ -33,7 +33,7 @@ func TestOrderedSetKeepsTheDataOfItsMembers(t *testing.T) {
 		set := databases.New()
 		set.Namespace, set.Name = "default", "db"
 		set.Spec.Ordered, set.Spec.Template.Spec = true, keeping(agent.Move, time.Minute)
-		set.Spec.Template.Spec.Needs.Resources = oneGPU
+		set.Spec.MinReadySeconds, set.Spec.Template.Spec.Needs.Resources = 1, oneGPU
 		_, err := sets.Create(t.Context(), set)
 		require.NoError(t, err)
 		pass(time.Second)

@@ -45,8 +45,8 @@ type SetSpec[Spec any] struct {
 	Ordered bool `json:"ordered,omitempty"`
 
 	// Completions makes the set an array, which runs each index below that number until it has succeeded or failed, Replicas at a time.
-	// It is at most 1,000,000. It cannot be changed, and neither can an array's template. See docs/arrays.md.
-	Completions int32 `json:"completions,omitempty"`
+	// It is from 1 to 1,000,000, or nil in any other set. It cannot be changed, and neither can an array's template. See docs/arrays.md.
+	Completions *int32 `json:"completions,omitempty"`
 
 	// MaxFailedIndexes is how many indexes of an array may fail before it cancels the rest. 0 means that the first failure stops it.
 	MaxFailedIndexes int32 `json:"maxFailedIndexes,omitempty"`
@@ -72,7 +72,8 @@ type SetSpec[Spec any] struct {
 	// MinAvailable is the disruption budget: no rollout, evacuation or preemption leaves fewer units available. Nil means 0.
 	MinAvailable *intstr.IntOrString `json:"minAvailable,omitempty"`
 
-	// MinReadySeconds is how long a unit must have been ready to count as available.
+	// MinReadySeconds is how long a unit must have been ready to count as available. In an ordered set, 0 means 10 for a
+	// member whose template has changed and is not stable yet.
 	MinReadySeconds int32 `json:"minReadySeconds,omitempty"`
 
 	// Paused stops the rollout. The set still keeps its number of units.

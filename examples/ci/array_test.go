@@ -73,11 +73,11 @@ func TestInvalidSchedulesAreRejected(t *testing.T) {
 			"want five fields":       func(s *Schedule) { s.Spec.Cron = "61 * * * *" },
 			"matches no date":        func(s *Schedule) { s.Spec.Cron = "0 0 30 2 *" },
 			`"Berlin" is unknown`:    func(s *Schedule) { s.Spec.Zone = "Berlin" },
-			"spec.array.completions": func(s *Schedule) { s.Spec.Array.Completions = 0 },
+			"spec.array.completions": func(s *Schedule) { s.Spec.Array.Completions = nil },
 			"metadata.name":          func(s *Schedule) { s.Name = strings.Repeat("n", maxScheduleName+1) },
 		} {
 			s := schedules.New()
-			s.Namespace, s.Name, s.Spec.Cron, s.Spec.Array.Completions = "default", "nightly", "@daily", 1
+			s.Namespace, s.Name, s.Spec.Cron, s.Spec.Array.Completions = "default", "nightly", "@daily", new(int32(1))
 			change(s)
 			_, err := client.For(fleet.Client(), schedules).Create(t.Context(), s)
 			require.ErrorContains(t, err, want)

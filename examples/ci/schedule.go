@@ -40,7 +40,7 @@ func validateSchedule(obj, _ kind.Instance) (errs field.ErrorList) {
 	if _, _, err := cron.Due(s.Spec.Cron, s.Spec.Zone, 0, time.Now(), time.Now()); err != nil {
 		errs = append(errs, field.Invalid(field.NewPath("spec"), field.OmitValueType{}, err.Error()))
 	}
-	if s.Spec.Array.Completions < 1 {
+	if n := s.Spec.Array.Completions; n == nil || *n < 1 {
 		errs = append(errs, field.Required(field.NewPath("spec", "array", "completions"), "without it, each run would never end"))
 	}
 	if len(s.Name) > maxScheduleName {

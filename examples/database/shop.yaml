@@ -12,6 +12,7 @@ metadata:
 spec:
   ordered: true
   replicas: 3
+  minReadySeconds: 1
   template:
     spec:
       secret: shop

@@ -10,7 +10,7 @@ import (
 
 // arrayFailure returns an error for an array that has ended without being complete, and nil for any other set.
 func arrayFailure(set *anySet) error {
-	if c := meta.FindStatusCondition(set.Status.Conditions, agentapi.Failed); c != nil && set.Spec.Completions > 0 {
+	if c := meta.FindStatusCondition(set.Status.Conditions, agentapi.Failed); c != nil && set.Spec.Completions != nil {
 		return fmt.Errorf("the array has ended as %s: %s", c.Reason, printable(c.Message))
 	}
 	return nil
@@ -18,7 +18,7 @@ func arrayFailure(set *anySet) error {
 
 // outcomeOf completes "the set is" for a set whose rollout waits for nothing.
 func outcomeOf(set *anySet) string {
-	if set.Spec.Completions > 0 {
+	if set.Spec.Completions != nil {
 		return "complete"
 	}
 	return "rolled out"
@@ -26,5 +26,5 @@ func outcomeOf(set *anySet) string {
 
 // isRegularArray reports whether a set is an array whose writes succeed. Whatever its result, that is no problem of the cluster.
 func isRegularArray(set *anySet) bool {
-	return set.Spec.Completions > 0 && !meta.IsStatusConditionTrue(set.Status.Conditions, agentapi.ReplicaFailure)
+	return set.Spec.Completions != nil && !meta.IsStatusConditionTrue(set.Status.Conditions, agentapi.ReplicaFailure)
 }

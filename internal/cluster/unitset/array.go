@@ -51,7 +51,7 @@ func planArray(s *snapshot) *plan {
 	p := &plan{snapshot: s, status: s.set.Status}
 	p.status.Conditions = slices.Clone(p.status.Conditions)
 	p.current = &recordRevision(&set{Spec: s.set.Spec}).History[0]
-	a := &array{plan: p, completions: int(s.set.Spec.Completions), was: reasonOf(&s.set.Status)}
+	a := &array{plan: p, completions: int(*s.set.Spec.Completions), was: reasonOf(&s.set.Status)}
 	if stored := s.set.Status.Array; stored != nil {
 		a.stored = record{indexes.Parse(stored.SucceededIndexes, a.completions), indexes.Parse(stored.FailedIndexes, a.completions)}
 	}

@@ -62,7 +62,7 @@ func (b *batch) addWorker(name string, slots int64) {
 }
 
 func (b *batch) start(completions, replicas int32, changes ...func(*setSpec)) {
-	s := newSet(setSpec{Completions: completions, Replicas: &replicas})
+	s := newSet(setSpec{Completions: &completions, Replicas: &replicas})
 	for _, change := range changes {
 		change(&s.Spec)
 	}
@@ -395,13 +395,14 @@ func TestArrayValidation(t *testing.T) {
 			return func(s *setSpec) { s.Template.Spec.Needs.Gang, s.Template.Spec.Needs.GangSize = "g", size }
 		}
 		for want, edit := range map[string]change{
-			"spec.completions: Invalid value: -1":      func(s *setSpec) { s.Completions = -1 },
-			"between 0 and 1000000":                    func(s *setSpec) { s.Completions = 1_000_001 },
+			"spec.completions: Invalid value: 0":       func(s *setSpec) { s.Completions = new(int32(0)) },
+			"spec.completions: Invalid value: -1":      func(s *setSpec) { s.Completions = new(int32(-1)) },
+			"between 1 and 1000000":                    func(s *setSpec) { s.Completions = new(int32(1_000_001)) },
 			"spec.replicas: Invalid value: 10001":      func(s *setSpec) { s.Replicas = new(int32(10_001)) },
 			"spec.maxFailedIndexes: Invalid value: -1": func(s *setSpec) { s.MaxFailedIndexes = -1 },
-			"spec.maxFailedIndexes: Forbidden":         func(s *setSpec) { s.Completions, s.MaxFailedIndexes = 0, 1 },
-			"spec.suspended: Forbidden":                func(s *setSpec) { s.Completions, s.Suspended = 0, true },
-			"spec.canceled: Forbidden":                 func(s *setSpec) { s.Completions, s.Canceled = 0, true },
+			"spec.maxFailedIndexes: Forbidden":         func(s *setSpec) { s.Completions, s.MaxFailedIndexes = nil, 1 },
+			"spec.suspended: Forbidden":                func(s *setSpec) { s.Completions, s.Suspended = nil, true },
+			"spec.canceled: Forbidden":                 func(s *setSpec) { s.Completions, s.Canceled = nil, true },
 			"spec.perAgent":                            func(s *setSpec) { s.PerAgent = true },
 			"spec.ordered":                             func(s *setSpec) { s.Ordered = true },
 			"spec.maxSurge":                            func(s *setSpec) { s.MaxSurge = amount("1") },
@@ -417,7 +418,7 @@ func TestArrayValidation(t *testing.T) {
 			"its gang has the size 2":                  gang(2),
 			"must be 3, since all members":             gang(3),
 		} {
-			s := newSet(setSpec{Completions: 3})
+			s := newSet(setSpec{Completions: new(int32(3))})
 			edit(&s.Spec)
 			_, err := client.For(f.Client(), sets).Create(t.Context(), s)
 			require.True(t, apierrors.IsInvalid(err), "%s: %v", want, err)
@@ -425,7 +426,7 @@ func TestArrayValidation(t *testing.T) {
 		}
 		newBatch(f).start(3, 1, func(s *setSpec) { s.Canceled = true })
 		for want, edit := range map[string]change{
-			"field is immutable":      func(s *setSpec) { s.Completions = 4 },
+			"field is immutable":      func(s *setSpec) { s.Completions = new(int32(4)) },
 			"run the same template":   func(s *setSpec) { s.Template.Spec.Version = "2" },
 			"an array stays canceled": func(s *setSpec) { s.Canceled = false },
 		} {

@@ -36,10 +36,10 @@ func TestExploreArray(t *testing.T) {
 		change := func(edit func(*setSpec)) func() {
 			return func() { controllertest.Mutate(cp, sets, "default", "web", func(s *set) { edit(&s.Spec) }) }
 		}
-		endless := newSet(setSpec{Completions: 3, Replicas: new(int32(2))})
+		endless := newSet(setSpec{Completions: new(int32(3)), Replicas: new(int32(2))})
 		endless.Spec.Template.Spec.Version = "hangs"
 		t.Step("run", func() {
-			controllertest.Create(cp, sets, newSet(setSpec{Completions: 3, Replicas: new(int32(2)), MaxFailedIndexes: 1}))
+			controllertest.Create(cp, sets, newSet(setSpec{Completions: new(int32(3)), Replicas: new(int32(2)), MaxFailedIndexes: 1}))
 		})
 		t.Step("delete", func() { controllertest.Delete(cp, sets, "default", "web") })
 		t.Step("create again", func() { controllertest.Create(cp, sets, endless) })

@@ -52,7 +52,7 @@ func TestArrayModel(t *testing.T) {
 		}
 		m.peaceful = true
 		m.changeSpec(func(s *agent.SetSpec[json.RawMessage]) { s.Suspended, s.Replicas = false, new(m.widest) })
-		for range 40 + 8*m.set.Spec.Completions {
+		for range 40 + 8*(*m.set.Spec.Completions) {
 			m.reconcile()
 		}
 		outcomes[m.checkEnd()]++
@@ -66,7 +66,7 @@ func TestPlansOfALargeArray(t *testing.T) {
 	testenv.Long(t)
 	m := newArrayModel(t, 1)
 	m.peaceful, m.ganged, m.widest = true, false, 50
-	m.set.Spec.Completions, m.set.Spec.Replicas = 100_000, new(m.widest)
+	m.set.Spec.Completions, m.set.Spec.Replicas = new(int32(100_000)), new(m.widest)
 	for !hasEnded(reasonOf(&m.set.Status)) || len(m.units) > 0 {
 		m.reconcile()
 		require.LessOrEqual(t, len(m.units), 250)
@@ -83,9 +83,9 @@ func newArrayModel(t *testing.T, seed uint64) *arrayModel {
 	}
 	m.set.Name, m.set.Generation = "a", 1
 	spec := &m.set.Spec
-	spec.Completions, spec.MaxFailedIndexes, spec.Template.Spec = 1+r.Int32N(12), r.Int32N(3), json.RawMessage("{}")
+	spec.Completions, spec.MaxFailedIndexes, spec.Template.Spec = new(1+r.Int32N(12)), r.Int32N(3), json.RawMessage("{}")
 	if m.ganged {
-		m.widest = spec.Completions
+		m.widest = *spec.Completions
 	}
 	spec.Replicas = new(m.widest)
 	return m
@@ -205,7 +205,7 @@ func (m *arrayModel) reconcile() {
 	}
 	if p.conclude(nil); version == m.version && p.statusChanged() && !m.chance(4) {
 		m.set.Status = p.status
-		if m.version++; set.Spec.Completions < 100 {
+		if m.version++; *set.Spec.Completions < 100 {
 			m.checkStatus()
 		}
 	}
@@ -236,7 +236,7 @@ func (m *arrayModel) record() record {
 func (m *arrayModel) checkStatus() {
 	r, s, ended := m.record(), &m.set.Status, hasEnded(reasonOf(&m.set.Status))
 	var unfinished int32
-	for index := range int(m.set.Spec.Completions) {
+	for index := range int(*m.set.Spec.Completions) {
 		result, u := m.results[index], m.units[index]
 		m.check(!r.succeeded.Has(index) || result == agent.Succeeded, "%d has not succeeded", index)
 		m.check(!r.failed.Has(index) || result == agent.Failed || m.ganged && result == "", "%d has not failed", index)
@@ -246,7 +246,7 @@ func (m *arrayModel) checkStatus() {
 		}
 		m.check(!r.has(index) || unfinished <= m.widest, "%d indexes below %d are unfinished", unfinished, index)
 	}
-	complete := s.Array.Succeeded == m.set.Spec.Completions
+	complete := s.Array.Succeeded == *m.set.Spec.Completions
 	for _, name := range []string{agentapi.Complete, agentapi.Ready, agentapi.Updated} {
 		m.check(meta.IsStatusConditionTrue(s.Conditions, name) == complete, "%s is wrong", name)
 	}

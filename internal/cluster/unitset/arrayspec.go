@@ -18,7 +18,9 @@ const (
 	maxFailedIndexes = 10_000
 )
 
-func isArray(obj kind.Instance) bool { return *fieldOf[int32](obj, "Spec", "Completions") > 0 }
+func completionsOf(obj kind.Instance) *int32 { return *fieldOf[*int32](obj, "Spec", "Completions") }
+
+func isArray(obj kind.Instance) bool { return completionsOf(obj) != nil }
 
 // keepRecord is the Strategy.PrepareStatus of sets. A client of an earlier release omits the record, and all indexes would run again.
 func (s *Sets) keepRecord(obj, old kind.Instance) {
@@ -44,13 +46,16 @@ func (s *Sets) validateArray(now *set, old kind.Instance, path *field.Path) (err
 			errs = append(errs, field.Invalid(path.Child(name), n, fmt.Sprintf("must be between 0 and %d in an array", most)))
 		}
 	}
-	limit("completions", spec.Completions, maxCompletions)
+	if n := spec.Completions; n != nil && (*n < 1 || *n > maxCompletions) {
+		problem := fmt.Sprintf("must be between 1 and %d: if there is no work, create no array", maxCompletions)
+		errs = append(errs, field.Invalid(path.Child("completions"), *n, problem))
+	}
 	_, annotated := spec.Template.Metadata.Annotations[agentapi.ArrayAnnotation]
 	forbid(annotated, "template", "an array itself sets "+agentapi.ArrayAnnotation)
 	if old != nil {
 		errs = append(errs, validateArrayUpdate(now, old, path)...)
 	}
-	if spec.Completions == 0 {
+	if spec.Completions == nil {
 		const why = "only an array has this field: set completions, or omit it"
 		forbid(spec.MaxFailedIndexes != 0, "maxFailedIndexes", why)
 		forbid(spec.Suspended, "suspended", why)
@@ -84,7 +89,7 @@ func validateArrayUpdate(now *set, old kind.Instance, path *field.Path) field.Er
 		return field.ErrorList{field.InternalError(path, err)}
 	}
 	errs := apivalidation.ValidateImmutableField(now.Spec.Completions, before.Spec.Completions, path.Child("completions"))
-	if before.Spec.Completions > 0 && !sameTemplate(&before.Spec.Template, &now.Spec.Template) {
+	if before.Spec.Completions != nil && !sameTemplate(&before.Spec.Template, &now.Spec.Template) {
 		errs = append(errs, field.Forbidden(path.Child("template"), "all indexes of an array run the same template: create another array"))
 	}
 	if before.Spec.Canceled && !now.Spec.Canceled {
@@ -108,10 +113,10 @@ func (s *Sets) validateArrayTemplate(set *set, path *field.Path) (errs field.Err
 	case needs.Suspended:
 		invalid("its units would stay suspended: set spec.suspended instead")
 	case needs.Gang == "":
-	case needs.GangSize != int(spec.Completions):
-		invalid("its gang has the size %d, want the number of completions, %d", needs.GangSize, spec.Completions)
-	case *spec.Replicas < spec.Completions:
-		problem := fmt.Sprintf("must be %d, since all members of a gang run at once", spec.Completions)
+	case needs.GangSize != int(*spec.Completions):
+		invalid("its gang has the size %d, want the number of completions, %d", needs.GangSize, *spec.Completions)
+	case *spec.Replicas < *spec.Completions:
+		problem := fmt.Sprintf("must be %d, since all members of a gang run at once", *spec.Completions)
 		errs = append(errs, field.Invalid(path.Child("replicas"), *spec.Replicas, problem))
 	}
 	return errs

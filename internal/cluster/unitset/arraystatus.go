@@ -126,7 +126,7 @@ func (m *member) describeEnd() string {
 // describeArray returns the cell of an array in the column Rollout, such as "Running (37/100, 2 failed)".
 func describeArray(obj kind.Instance, reason string) string {
 	s := cmp.Or(*fieldOf[*agent.ArrayStatus](obj, "Status", "Array"), &agent.ArrayStatus{})
-	text := fmt.Sprintf("%s (%d/%d", reason, s.Succeeded, *fieldOf[int32](obj, "Spec", "Completions"))
+	text := fmt.Sprintf("%s (%d/%d", reason, s.Succeeded, *completionsOf(obj))
 	if s.Failed > 0 {
 		text += fmt.Sprintf(", %d failed", s.Failed)
 	}

@@ -244,7 +244,7 @@ func (r *reconciler) writeStatus(ctx context.Context, obj kind.Instance, p *plan
 	}
 	c := meta.FindStatusCondition(p.status.Conditions, agentapi.Progressing)
 	switch {
-	case p.set.Spec.Completions > 0:
+	case p.set.Spec.Completions != nil:
 		r.recordEnd(obj, p)
 	case p.status.Revision != p.set.Status.Revision:
 		r.recorder.Event(obj, corev1.EventTypeNormal, "NewRevision", "The template has the revision %d", p.status.Revision)

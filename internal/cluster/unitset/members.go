@@ -54,6 +54,19 @@ func (s *Sets) validateOrdered(set *set, path *field.Path) (errs field.ErrorList
 	return errs
 }
 
+// validateKeptData rejects a template with which the members of an ordered set would start without the data that they have.
+func (s *Sets) validateKeptData(now, before *set, path *field.Path) field.ErrorList {
+	if !now.Spec.Ordered {
+		return nil
+	}
+	had, _ := s.templateNeeds(before) // a template that has become invalid must be replaceable
+	if needs, err := s.templateNeeds(now); err != nil || needs.Data.Keep || !had.Data.Keep {
+		return nil // validateTemplate reports the error
+	}
+	const problem = "the members keep data, and would start without it: leave Needs.Data.Keep set, or create another set"
+	return field.ErrorList{field.Forbidden(path, problem)}
+}
+
 // observeMembers completes the snapshot of an ordered set.
 func (r *reconciler) observeMembers(obj kind.Instance, snap *snapshot) {
 	snap.taken = map[int]string{}

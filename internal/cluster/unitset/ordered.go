@@ -14,6 +14,9 @@ import (
 // startPatience is how long a new member may run without being ready before the next one follows, since its readiness may need that.
 const startPatience = 10 * time.Second
 
+// trialPeriod is the default minReadySeconds of a member whose template is not stable. Without a probe, a unit is ready until it crashes.
+const trialPeriod = 10 * time.Second
+
 // ordering plans an ordered set. It keeps these invariants:
 //
 //   - A member that has been initialized is created again whatever the state of the others. Only its first creation waits.
@@ -41,6 +44,16 @@ func (p *plan) planOrdered() {
 		if step() {
 			return
 		}
+	}
+}
+
+// markUnproven marks the members of an ordered set that trialPeriod applies to. A set's first template replaces nothing, and is exempt.
+func (p *plan) markUnproven() {
+	if !p.set.Spec.Ordered || p.status.Revision == 1 {
+		return
+	}
+	for _, m := range p.members {
+		m.unproven = p.status.StableRevision == 0 || m.hash != p.stable.Hash
 	}
 }
 
@@ -234,21 +247,21 @@ func (o *ordering) shrink() bool {
 	if m.busy {
 		o.waitFor("%s stays while it is busy", m.name())
 	}
-	return (!o.up(m) || o.allUp(m)) && o.stop(m)
+	return (!m.ready() && !o.up(m) || o.allUp(m)) && o.stop(m)
 }
 
-// allUp reports whether all members that the set keeps are up, and otherwise records that next waits for them.
+// allUp reports whether all members that the set keeps, apart from next, are up. Otherwise it records that next waits for them.
 func (o *ordering) allUp(next *member) bool {
-	if at := slices.IndexFunc(o.wanted, func(m *member) bool { return !o.up(m) && !m.offline() }); at >= 0 {
+	if at := slices.IndexFunc(o.wanted, func(m *member) bool { return m != next && !o.up(m) && !m.offline() }); at >= 0 {
 		o.waitFor("%s stays until %s is available", next.name(), memberName(o.set, at))
 		return false
 	}
-	if at := slices.IndexFunc(o.wanted, (*member).offline); at >= 0 {
+	if at := slices.IndexFunc(o.wanted, func(m *member) bool { return m != next && m.offline() }); at >= 0 {
 		o.waitFor("%s stays while the agent of %s is offline", next.name(), memberName(o.set, at))
 		o.awaitsAgent = o.awaitsAgent || !o.updated(next)
 		return false
 	}
-	return true
+	return len(o.wanted) == int(o.status.DesiredReplicas) // fill has recorded what the others wait for
 }
 
 // leaving reports whether a member has to move to another agent.

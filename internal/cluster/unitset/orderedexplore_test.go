@@ -15,7 +15,7 @@ import (
 
 // TestExploreOrdered is TestExplore for an ordered set.
 func TestExploreOrdered(t *testing.T) {
-	e := controllertest.Explorer{Replays: 2, Quiet: 10 * time.Second}
+	e := controllertest.Explorer{Replays: 2, Quiet: 15 * time.Second}
 	if !*allFaults {
 		e.Only, e.Pairs = []string{"restart"}, -1
 	}

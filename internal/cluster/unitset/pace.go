@@ -22,7 +22,7 @@ type pace struct {
 }
 
 func (p *plan) pace() pace {
-	if p.set.Spec.Completions > 0 {
+	if p.set.Spec.Completions != nil {
 		return p.arrayPace()
 	}
 	if len(p.members) <= maxUnpaced || len(p.create) == maxBatch {

@@ -58,7 +58,7 @@ type creation struct {
 const maxBatch = 500
 
 func decide(s *snapshot) *plan {
-	if s.set.Spec.Completions > 0 {
+	if s.set.Spec.Completions != nil {
 		return planArray(s)
 	}
 	p := &plan{snapshot: s, status: recordRevision(s.set)}
@@ -67,6 +67,7 @@ func decide(s *snapshot) *plan {
 	if at := slices.IndexFunc(p.status.History, func(r revision) bool { return r.Number == p.status.StableRevision }); at >= 0 {
 		p.stable = new(p.status.History[at])
 	}
+	p.markUnproven()
 	p.halted = s.set.Spec.Paused || p.exceeded()
 	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, p.provesTemplate)
 	slices.SortFunc(s.members, s.removalOrder)

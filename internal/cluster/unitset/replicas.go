@@ -15,7 +15,7 @@ func (p *plan) planReplicas() {
 	removed := func(m *member) bool { return m.removed }
 	p.scope = filter(p.members, func(m *member) bool { return !offline(m) })
 
-	kept, outgoing := p.divide()
+	kept, outgoing := p.trimToMax(p.divide())
 	kept = p.stopFirst(p.surplus(kept, limits), kept)
 
 	away := count(kept, offline) + count(outgoing, offline)

@@ -163,7 +163,7 @@ func (s *Sets) newUnit(owner *set, c creation) (kind.Instance, error) {
 	if owner.Spec.Ordered {
 		nameMember(unit, owner, c.index)
 	}
-	if owner.Spec.Completions > 0 {
+	if owner.Spec.Completions != nil {
 		nameIndex(unit, owner, c.index)
 	}
 	if err := json.Unmarshal(t.Spec, reflect.ValueOf(unit).Elem().FieldByName("Spec").Addr().Interface()); err != nil {

@@ -73,7 +73,7 @@ func TestASleepingSpareLeavesDataThatIsOutOfReach(t *testing.T) {
 func TestSleepUsesUpNoStartOfAnIndex(t *testing.T) {
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHostThatRuns("a", 5, runListening)
-		spec := setSpec{Completions: 1}
+		spec := setSpec{Completions: new(int32(1))}
 		spec.Template.Spec.Needs.Policy.MaxStarts = 2
 		first := f.createSleepers(spec)[0]
 		f.keepAwake(first)

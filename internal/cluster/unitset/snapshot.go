@@ -52,6 +52,7 @@ type member struct {
 
 	// The plan sets these.
 	successor *member // that waits for it
+	unproven  bool    // see markUnproven
 	removed   bool
 	spared    bool // it would be removed, but is busy or needed for the disruption budget
 	lastIdle  bool // it would be removed, but all other units are busy
@@ -82,11 +83,15 @@ func (m *member) ready() bool { return !m.deleted && m.status.Available() }
 
 // untilAvailable returns how long a ready unit has yet to stay ready.
 func (s *snapshot) untilAvailable(m *member) time.Duration {
-	if s.set.Spec.MinReadySeconds == 0 {
+	wait := seconds(s.set.Spec.MinReadySeconds)
+	if wait == 0 && m.unproven {
+		wait = min(trialPeriod, deadlineOf(s.set)/2)
+	}
+	if wait == 0 {
 		return 0
 	}
 	// A stored time is rounded down to a second.
-	return remaining(cmp.Or(m.status.AvailableAt, m.status.StartedAt), seconds(s.set.Spec.MinReadySeconds)+time.Second, s.now)
+	return remaining(cmp.Or(m.status.AvailableAt, m.status.StartedAt), wait+time.Second, s.now)
 }
 
 func (s *snapshot) available(m *member) bool { return m.ready() && s.untilAvailable(m) == 0 }

@@ -45,7 +45,12 @@ func (p *plan) sizeBySpare() {
 	// A percentage of all units could cover every idle one, and a rollout replaces no others.
 	limits := rollout.Resolve(max(1, size-taken), p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable)
 	released := count(p.members, func(m *member) bool { return m.busy && m.terminating() }) // no spare has to wait until these have stopped
-	surge := limits.Surge + min(released, spare.Max-size)
+
+	// Any unit can be claimed, on any member of the control plane. So only the number of units can keep the claims within the maximum.
+	surge := min(limits.Surge+released, spare.Max-size)
+	if surge == 0 {
+		limits.Unavailable = max(1, limits.Unavailable)
+	}
 
 	p.set = new(*p.set)
 	p.set.Spec.Replicas = &size
@@ -71,6 +76,22 @@ func (p *plan) delayScaleDown(wanted int32) int32 {
 	}
 	p.wake(left)
 	return present
+}
+
+// trimToMax removes the units that are not busy while a set has more than Spare.Max, and returns the others.
+func (p *plan) trimToMax(kept, outgoing []*member) (_, _ []*member) {
+	if p.set.Spec.Spare == nil {
+		return kept, outgoing
+	}
+	excess := int32(len(kept)+len(outgoing)) - p.set.Spec.Spare.Max
+	for _, m := range p.members { // in the order of removal
+		if excess > 0 && m.active() && !m.busy && !m.removed {
+			p.discard(m)
+			excess--
+		}
+	}
+	removed := func(m *member) bool { return m.removed }
+	return slices.DeleteFunc(kept, removed), slices.DeleteFunc(outgoing, removed)
 }
 
 // busyBeyondSurge returns how many busy units that a rollout or drain waits for count against the size of a set with Spare. That size
@@ -121,7 +142,7 @@ func validateSpare(set *set, old kind.Instance, path *field.Path) (errs field.Er
 		errs = append(errs, field.Forbidden(path.Child("replicas"), problem))
 	}
 	path = path.Child("spare")
-	if spec.PerAgent || spec.Ordered || spec.Completions != 0 {
+	if spec.PerAgent || spec.Ordered || spec.Completions != nil {
 		errs = append(errs, field.Forbidden(path, "cannot be combined with perAgent, ordered or completions"))
 	}
 	invalid := func(name string, value any, problem string) {

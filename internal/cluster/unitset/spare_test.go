@@ -140,7 +140,7 @@ func TestInvalidSpares(t *testing.T) {
 			"remove replicas":                    with(func(s *setSpec) { s.Replicas = new(int32(2)) }),
 			"cannot be combined with perAgent":   with(func(s *setSpec) { s.PerAgent = true }),
 			"ordered or":                         with(func(s *setSpec) { s.Ordered = true }),
-			"or completions":                     with(func(s *setSpec) { s.Completions = 3 }),
+			"or completions":                     with(func(s *setSpec) { s.Completions = new(int32(3)) }),
 		} {
 			_, err := all.Create(t.Context(), newSet(spec))
 			require.ErrorContains(t, err, want)

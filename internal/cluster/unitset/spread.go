@@ -10,7 +10,8 @@ import (
 // observeDomains tells the snapshot of a set that is spread where its agents are.
 func (r *reconciler) observeDomains(snap *snapshot) {
 	spec := &snap.set.Spec
-	if spec.Ordered || spec.PerAgent || spec.Completions > 0 || !slices.ContainsFunc(snap.members, func(m *member) bool { return m.spread }) {
+	indexed := spec.Ordered || spec.Completions != nil
+	if indexed || spec.PerAgent || !slices.ContainsFunc(snap.members, func(m *member) bool { return m.spread }) {
 		return
 	}
 	needs, _ := r.templateNeeds(snap.set) // the creation of a unit reports the error

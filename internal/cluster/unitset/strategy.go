@@ -123,6 +123,7 @@ func (s *Sets) validate(obj, old kind.Instance) field.ErrorList {
 		if err == nil && sameTemplate(&before.Spec.Template, &now.Spec.Template) { // a set stays editable after its rules have changed
 			return errs
 		}
+		errs = append(errs, s.validateKeptData(now, before, path.Child("template", "spec"))...)
 	}
 	return append(errs, s.validateTemplate(now, path.Child("template"))...)
 }

@@ -11,7 +11,7 @@ import (
 // arraysAreNeverIgnored runs an array on the old agent, which needs to know nothing of arrays.
 func arraysAreNeverIgnored(c *mixedCluster) {
 	set := &api.TaskSet{}
-	set.Namespace, set.Name, set.Spec.Completions = c.namespace, "array", 3
+	set.Namespace, set.Name, set.Spec.Completions = c.namespace, "array", new(int32(3))
 	set.Spec.Template.Spec = c.spec(api.Succeed, agent.Needs{Agent: string(oldBuild)})
 	if c.member(oldBuild) != nil {
 		c.requireSetRejected(set, "completions")

@@ -40,7 +40,7 @@ func (c *mixedCluster) requireSetRejected(set *api.TaskSet, field string) {
 
 		stored, err := client.For(old.client, api.TaskSets).Create(c.t.Context(), set, client.DryRun())
 		require.NoError(t, err)
-		require.Equal(t, []any{false, int32(0), (*agent.Spare)(nil)}, []any{stored.Spec.Ordered, stored.Spec.Completions, stored.Spec.Spare})
+		require.Equal(t, []any{false, (*int32)(nil), (*agent.Spare)(nil)}, []any{stored.Spec.Ordered, stored.Spec.Completions, stored.Spec.Spare})
 	})
 }
 
