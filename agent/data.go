@@ -41,6 +41,10 @@ type DataStatus struct {
 
 	// Unavailable explains why the unit cannot use its data now, such as a lost machine.
 	Unavailable string `json:"unavailable,omitempty"`
+
+	// Reason is set with Unavailable if a short wait is unlikely to help: MachineLost, MachineReplaced, MachineDrained or DataMissing.
+	// It is empty while an agent restarts.
+	Reason string `json:"reason,omitempty"`
 }
 
 // Data returns where the unit's lasting data is, or nil if it has none. The caller must not change it.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
@@ -66,6 +67,9 @@ func (g *Gateway) openStream(ctx context.Context, a *attempt, input io.Reader) (
 
 // dialResponse returns what a client is told about a failed dial, or nil if that is worth repeating. A set has other units to try.
 func dialResponse(err error, ofSet bool) *Error {
+	if cause, ok := apierrors.StatusCause(err, agentapi.DataUnavailableCause); ok {
+		return dataError(cause.Message)
+	}
 	switch {
 	case apierrors.ReasonForError(err) == duplex.ReasonRefused:
 		return errRefused

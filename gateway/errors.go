@@ -8,6 +8,8 @@ import (
 
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // Error is a response with which a [Route] rejects or redirects a request.
@@ -53,11 +55,29 @@ var (
 	errUnrouted      = temporary(http.StatusServiceUnavailable, "the gateway cannot look up the unit")
 	errUnreachable   = temporary(http.StatusServiceUnavailable, "the unit is not running, or cannot be reached")
 	errEmptySet      = temporary(http.StatusServiceUnavailable, "the set has no ready unit")
+	errNoUnits       = temporary(http.StatusServiceUnavailable, "the set has no units, or does not exist")
+	errNoSet         = &Error{Code: http.StatusNotFound, Message: "the set does not exist"}
 	errStreams       = temporary(http.StatusTooManyRequests, "too many connections to the unit or its machine")
 )
 
 func temporary(code int, message string) *Error {
 	return &Error{Code: code, Message: message, Header: http.Header{"Retry-After": {"1"}}}
+}
+
+// dataError is the response for a unit that has an agent.DataStatus.Reason.
+func dataError(reason string) *Error {
+	message := "the unit's data is unavailable"
+	switch reason {
+	case agentapi.MachineLost:
+		message += ": its machine is lost"
+	case agentapi.MachineReplaced:
+		message += ": its machine was replaced"
+	case agentapi.MachineDrained:
+		message += ": its machine is drained"
+	case agentapi.DataMissing:
+		message += ": it has vanished from its machine"
+	}
+	return &Error{Code: http.StatusServiceUnavailable, Message: message}
 }
 
 // failure is a response with a cause that only the log gets.

@@ -45,6 +45,8 @@ func (g *Gateway) serveUnit(e *exchange, unit kind.Instance) error {
 		return errEnded
 	case s.Reason == "Suspended":
 		return errSuspended
+	case s.AgentLost && stranded(s):
+		return dataError(s.Data().Reason)
 	case s.AgentLost:
 		return errUnreachable
 	}

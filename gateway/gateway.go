@@ -62,8 +62,12 @@ type Target struct {
 	Rewrite func(out *http.Request)
 }
 
-// Config has the limits of a Gateway. The zero value works.
+// Config has the settings of a Gateway. The zero value works.
 type Config struct {
+	// Sets is the kind of the sets that a Target names. With it, a request for a set that does not exist gets 404. Nil means that it
+	// gets 503, as for a set that has no units.
+	Sets *kind.Kind
+
 	// MaxRequests limits the requests in flight, which include streams and WebSockets. Each holds up to about 200 KiB. Further ones get
 	// 503. 0 means 4096.
 	MaxRequests int
@@ -122,6 +126,9 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %s is no kind of units: %w", units, err)
 	}
+	if s := cfg.Sets; s != nil && (s.Is(units) || s.Group != units.Group || s.Namespaced != units.Namespaced) {
+		return nil, fmt.Errorf("gateway: Sets: %s, want the kind that agent.DefineSet has returned for %s", s, units)
+	}
 	g := &Gateway{
 		cfg: cfg, route: route, kind: units, client: c, units: client.For(c, kind.Untyped(units)), status: status,
 		requests: newLimit("requests", cfg.MaxRequests, cfg.MaxRequestsPerUnit),
@@ -179,6 +186,8 @@ func (g *Gateway) check(t *Target) error {
 		problem = "a Set needs a Namespace if, and only if, its kind has namespaces"
 	case t.Unit != nil && (reflect.TypeOf(t.Unit) != g.kind.GoType() || reflect.ValueOf(t.Unit).IsNil() || t.Unit.GetUID() == ""):
 		problem = fmt.Sprintf("its Unit, a %T, must be a %s that was read from the API", t.Unit, g.kind.Name)
+	case t.Unit != nil && !g.isOwnKind(t.Unit):
+		problem = fmt.Sprintf("its Unit is a %s, not a %s", t.Unit.GetObjectKind().GroupVersionKind().GroupKind(), g.kind.Name)
 	case t.Unit != nil && t.Namespace != "" && t.Namespace != t.Unit.GetNamespace():
 		problem = "its Unit is not in its Namespace"
 	case t.Port == "":
@@ -189,4 +198,10 @@ func (g *Gateway) check(t *Target) error {
 		return nil
 	}
 	return &failure{errMisconfigured, errors.New("the route has returned an invalid Target: " + problem)}
+}
+
+// isOwnKind tells apart kinds that share a Go type. An object may lack its apiVersion and kind.
+func (g *Gateway) isOwnKind(unit kind.Instance) bool {
+	gvk := unit.GetObjectKind().GroupVersionKind()
+	return gvk.Kind == "" || gvk.GroupKind() == g.kind.GroupVersionKind().GroupKind()
 }

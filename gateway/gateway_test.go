@@ -183,7 +183,7 @@ func TestRejections(t *testing.T) {
 			{target: gateway.Target{Set: "pool", Port: "http"}, want: "500 the gateway is misconfigured: see its log"},
 			{target: gateway.Target{Unit: web, Port: "ssh"}, want: "404 the unit has no such port"},
 			{target: gateway.Target{Unit: web, Port: "http:80"}, want: "404 the unit has no such port"},
-			{target: gateway.Target{Namespace: "default", Set: "none", Port: "http"}, want: "503 the set has no ready unit"},
+			{target: gateway.Target{Namespace: "default", Set: "none", Port: "http"}, want: "503 the set has no units, or does not exist"},
 			{target: gateway.Target{Unit: s.start("deaf", deaf), Port: "http"}, want: "502 the unit accepts no connection at its port"},
 		} {
 			target, failure = c.target, c.err

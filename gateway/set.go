@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -36,6 +38,7 @@ const (
 type listing struct {
 	ready    []kind.Instance
 	sleeping []kind.Instance // those that are waking first, then by name, so that many requests wake one unit
+	empty    *Error          // the response if neither has a unit
 	at       time.Time
 }
 
@@ -68,6 +71,9 @@ func (g *Gateway) tryListing(ctx context.Context, e *exchange, s *search, maxAge
 	if err != nil {
 		s.result = &failure{errUnrouted, err}
 		return true
+	}
+	if len(s.tried) == 0 {
+		s.result = cmp.Or(l.empty, errEmptySet)
 	}
 	seen := 0
 	for candidate := range l.candidates(g.requests) {
@@ -105,13 +111,16 @@ func (g *Gateway) listingOf(ctx context.Context, t *Target, maxAge time.Duration
 	}
 	selector, err := labels.ValidatedSelectorFromSet(labels.Set{agent.SetLabel: t.Set})
 	if err != nil {
-		return listing{}, nil //nolint:nilerr // no unit has such a label
+		return listing{empty: errNoSet}, nil //nolint:nilerr // no unit has such a label
 	}
 	page, err := g.units.List(ctx, client.InNamespace(t.Namespace), client.Labels(selector), client.Cached())
 	if err != nil {
 		return l, err
 	}
-	l.ready, l.sleeping = nil, nil
+	l.ready, l.sleeping, l.empty = nil, nil, errEmptySet
+	if len(page.Items) == 0 {
+		l.empty = g.responseWithoutUnits(ctx, t)
+	}
 	for _, unit := range page.Items {
 		switch {
 		case !g.serves(unit, t.Set):
@@ -126,6 +135,22 @@ func (g *Gateway) listingOf(ctx context.Context, t *Target, maxAge time.Duration
 	})
 	g.sets.Put(key, l, l.at.Add(listingLife))
 	return l, nil
+}
+
+// responseWithoutUnits tells a set that does not exist from one that has no units at the moment.
+func (g *Gateway) responseWithoutUnits(ctx context.Context, t *Target) *Error {
+	if g.cfg.Sets == nil {
+		return errNoUnits
+	}
+	_, err := client.For(g.client, kind.Untyped(g.cfg.Sets)).Get(ctx, t.Namespace, t.Set, client.Cached())
+	switch {
+	case err == nil:
+		return errEmptySet
+	case apierrors.IsNotFound(err):
+		return errNoSet
+	}
+	g.cfg.Logger.Warn("cannot look up a set", zap.String("namespace", t.Namespace), zap.String("set", t.Set), zap.Error(err))
+	return errNoUnits
 }
 
 // candidates yields the ready units, and then the others. It begins with the less busy of two random ones, which also avoids a unit whose
@@ -168,5 +193,8 @@ func (g *Gateway) stillUnclaimed(ctx context.Context, unit kind.Instance) bool {
 
 // depthOfSleep orders the units that are not ready by how soon they can be.
 func depthOfSleep(s *agent.UnitStatus) int {
-	return slices.Index([]bool{s.Reason == "", s.Reason == agentapi.Waking, true}, true)
+	return slices.Index([]bool{s.Reason == "", s.Reason == agentapi.Waking && !stranded(s), !stranded(s), true}, true)
 }
+
+// stranded reports whether a unit's data is unlikely to be back soon.
+func stranded(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Reason != "" }

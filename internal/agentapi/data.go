@@ -27,6 +27,16 @@ const (
 	MaxReportedData = 4096
 )
 
+// The values of agent.DataStatus.Reason, in addition to DataMissing.
+const (
+	MachineLost     = "MachineLost"
+	MachineReplaced = "MachineReplaced"
+	MachineDrained  = "MachineDrained"
+)
+
+// DataUnavailableCause is in the error of a dial to a unit that waits for its data. Its message is agent.DataStatus.Reason.
+const DataUnavailableCause metav1.CauseType = "DataUnavailable"
+
 // DataOwner is a unit, or a member of an ordered set. A member goes by its unit's name, which ends with the index. So no two units have
 // the same owner at once, and no annotation gives a unit the data of another name or namespace.
 type DataOwner struct {

@@ -86,6 +86,11 @@ func dataObstacle(s *agent.UnitStatus) string {
 	return ""
 }
 
+// stranded reports whether a unit waits for data that is unlikely to be back soon.
+func stranded(s *agent.UnitStatus) bool {
+	return s.Phase == agent.Waiting && s.Data() != nil && s.Data().Reason != ""
+}
+
 // needsLastingAgent reports whether a unit is a member with data, which no ephemeral agent gets.
 func needsLastingAgent(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Set != "" }
 

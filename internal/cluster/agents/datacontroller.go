@@ -195,6 +195,9 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 			return "", true, err
 		}
 		access.why += "; it is not given up yet, because " + why
+		if s.Asleep() { // it is given up when the unit wakes, so a dial waits
+			access.reason = ""
+		}
 	} else if access.lost && needs.Data.GiveUpAfter > 0 {
 		access.why += fmt.Sprintf("; it is given up after %s", needs.Data.GiveUpAfter)
 	} else if access.lost {
@@ -210,7 +213,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 	if err := r.pools.writeData(ctx, record); err != nil {
 		return "", false, err
 	}
-	next := followRecord(*s, record, pins, access.why)
+	next := followRecord(*s, record, pins, access)
 	if err := r.wakeIfStranded(ctx, &next, current, needs); err != nil {
 		return "", false, err
 	}
@@ -224,7 +227,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 }
 
 // followRecord returns the status of a unit that has not ended. A binding keeps its directory, so a unit is stopped to get another.
-func followRecord(s agent.UnitStatus, record *dataRecord, pins bool, unavailable string) agent.UnitStatus {
+func followRecord(s agent.UnitStatus, record *dataRecord, pins bool, access dataAccess) agent.UnitStatus {
 	var data agent.DataStatus
 	current := record.Current()
 	switch {
@@ -244,7 +247,7 @@ func followRecord(s agent.UnitStatus, record *dataRecord, pins bool, unavailable
 	if record.Owner.Member {
 		data.Set = record.Owner.UID
 	}
-	data.Pinned, data.Unavailable = pins && data.Agent != "", unavailable
+	data.Pinned, data.Unavailable, data.Reason = pins && data.Agent != "", access.why, access.reason
 	setData(&s, data)
 	return s
 }
@@ -252,8 +255,9 @@ func followRecord(s agent.UnitStatus, record *dataRecord, pins bool, unavailable
 // dataAccess is why a pinned unit cannot use its directory. The zero value means that it can.
 type dataAccess struct {
 	why     string
-	lost    bool // the time to give up counts
-	recheck bool // the agent may be found to be lost without an event
+	reason  string // see agent.DataStatus.Reason
+	lost    bool   // the time to give up counts
+	recheck bool   // the agent may be found to be lost without an event
 }
 
 func (r *dataController) access(ctx context.Context, c *agentapi.DataCopy, needs *agent.Needs, bound bool) (dataAccess, error) {
@@ -267,18 +271,18 @@ func (r *dataController) access(ctx context.Context, c *agentapi.DataCopy, needs
 	a := dataAccess{recheck: v.presence == present && v.recheck > 0}
 	switch {
 	case v.presence != present:
-		a.why, a.lost = where+", which "+v.why, true
+		a.why, a.reason, a.lost = where+", which "+v.why, agentapi.MachineLost, true
 	case live(lease) && machineOf(lease) != "" && !c.On(c.Agent, machineOf(lease)):
-		a.why, a.lost = where+", whose name another machine has taken", true
+		a.why, a.reason, a.lost = where+", whose name another machine has taken", agentapi.MachineReplaced, true
 	case c.Missing:
-		a.why, a.lost = fmt.Sprintf("its data has vanished from %s %s", r.Kind.Name, c.Agent), true
+		a.why, a.reason, a.lost = fmt.Sprintf("its data has vanished from %s %s", r.Kind.Name, c.Agent), agentapi.DataMissing, true
 	case bound: // the unit controller explains the rest
 	case needs.Agent != "" && needs.Agent != c.Agent:
 		a.why = fmt.Sprintf("%s, but it needs %s", where, needs.Agent)
+	case exists && evacuated(obj):
+		a.why, a.reason = where+", which is being drained", agentapi.MachineDrained
 	case !exists || !agent.Ready(obj):
 		a.why = where + ", which is not ready"
-	case evacuated(obj):
-		a.why = where + ", which is being drained"
 	}
 	return a, nil
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -37,6 +38,11 @@ func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser
 
 func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	s := d.status(call.Object)
+	if stranded(s) {
+		conflict := d.dialConflict(call.Object, s.Data().Unavailable)
+		conflict.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: agentapi.DataUnavailableCause, Message: s.Data().Reason}}
+		return nil, conflict
+	}
 	if s.Phase != agent.Running {
 		return nil, d.dialConflict(call.Object, fmt.Sprintf("the unit is %s, and can be dialed only while it is Running", s.Phase))
 	}
@@ -81,7 +87,7 @@ func (d *declared) checkDial(call *kind.Call) error {
 	return nil
 }
 
-func (d *declared) dialConflict(unit kind.Instance, why string) error {
+func (d *declared) dialConflict(unit kind.Instance, why string) *apierrors.StatusError {
 	conflict := apierrors.NewConflict(d.Units.GroupResource(), unit.GetName(), errors.New(why))
 	conflict.ErrStatus.Message = fmt.Sprintf("cannot dial %s %s: %s", d.Units.Name, unit.GetName(), why)
 	return conflict

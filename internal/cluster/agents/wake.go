@@ -112,6 +112,9 @@ func (d *declared) becomesReady(unit kind.Instance) bool {
 	if s.Available() || s.Ended() || s.AgentLost || unit.GetDeletionTimestamp() != nil {
 		return false
 	}
+	if stranded(s) && !s.Asleep() { // a sleeping one is woken first, so that it starts when its data is back or given up
+		return false
+	}
 	needs, _ := d.needs(unit)
 	return (needs.SleepAfter > 0 || s.Asleep() || s.Reason == agentapi.Waking) && !needs.Suspended && !needs.Canceled
 }
