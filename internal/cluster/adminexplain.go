@@ -97,11 +97,11 @@ func (c *Core) placement(ctx context.Context, user authn.User, k *kind.Kind, obj
 	if targets == nil {
 		return nil
 	}
-	if s := c.agents.OutsideQueue(k, obj); s != nil {
-		if s.Agent != "" || s.Ended() {
+	if why, outside := c.agents.OutsideQueue(k, obj); outside {
+		if why == "" {
 			return nil
 		}
-		return &adminapi.Placement{Message: s.Message}
+		return &adminapi.Placement{Message: why}
 	}
 	e, err := c.Explain(ctx, obj)
 	if err != nil || e.Bound != "" {

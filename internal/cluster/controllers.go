@@ -282,7 +282,11 @@ func (c *Core) Explain(ctx context.Context, unit kind.Instance) (*scheduler.Expl
 	if err != nil {
 		return nil, err
 	}
-	return s.Explain(unit)
+	e, err := s.Explain(unit)
+	if err == nil {
+		c.agents.ExplainGate(unit, e)
+	}
+	return e, err
 }
 
 // Targets returns the targets of all schedulers.

@@ -43,11 +43,11 @@ func awaitsGroup(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) st
 	switch {
 	case s.Agent != "":
 	case needs.Peers && extendedOf(s).Group == "":
-		return "peers"
+		return gatePeers
 	case lacksIndex(unit, needs):
-		return "gang-index"
+		return gateGangIndex
 	case extendedOf(s).GangFence != 0:
-		return "gang-restart"
+		return gateGangRestart
 	}
 	return ""
 }

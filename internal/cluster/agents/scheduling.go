@@ -44,21 +44,29 @@ func (p *Pools) NewSchedulers(c client.Client, log *zap.Logger, traces trace.Tra
 
 // PoolOf returns the resource of the pool that declares a unit's kind, or "".
 func (p *Pools) PoolOf(unit kind.Instance) (resource string) {
+	if d := p.declaredFor(unit); d != nil {
+		return d.resource
+	}
+	return ""
+}
+
+// declaredFor returns the declaration of a unit's kind, or nil.
+func (p *Pools) declaredFor(unit kind.Instance) (found *declared) {
 	for _, d := range p.declared {
 		if reflect.TypeOf(unit) != d.Units.GoType() {
 			continue
 		}
-		if resource == "" || unit.GetObjectKind().GroupVersionKind() == d.Units.GroupVersionKind() { // kinds can share a Go type
-			resource = d.resource
+		if found == nil || unit.GetObjectKind().GroupVersionKind() == d.Units.GroupVersionKind() { // kinds can share a Go type
+			found = d
 		}
 	}
-	return resource
+	return found
 }
 
 func (p *pool) plugins() []scheduler.Plugin {
 	places := p.newDataPlaces()
 	return append([]scheduler.Plugin{
-		readyFilter{declared: true}, plugins.Taints{}, plugins.NodeAffinity{}, resourceFit{}, gangs{}, p.newPreemption(),
+		readyFilter{declared: true}, plugins.Taints{}, affinity{pool: p}, resourceFit{}, gangs{}, p.newPreemption(),
 		closedFilter{&p.failures}, failureScore{&p.failures}, spread{places}, places,
 	}, slices.Concat(p.featurePlugins(), p.Stages)...)
 }

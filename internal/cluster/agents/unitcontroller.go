@@ -126,7 +126,10 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, r.perAgent(unit), &needs))
 	if result.Message == "" && queued(&next) && lacksIndex(unit, &needs) {
-		result.Message = fmt.Sprintf("it gets its index when the gang %s has %d members", needs.Gang, needs.GangSize)
+		result.Message = awaitedIndex(&needs)
+	}
+	if why := dataObstacle(&next); why != "" && holds(&next) {
+		result.Message = strings.TrimPrefix(result.Message+"; "+why, "; ")
 	}
 	if !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
@@ -156,7 +159,7 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 	case backingOff(s):
 		return fmt.Sprintf("it is in a back-off until %s: %s", s.Keelson.RetryAt.UTC().Format(time.RFC3339), s.Message)
 	case !holds(s) && !s.Ended() && extendedOf(s).GangFence != 0:
-		return "it waits until the rest of its gang has stopped"
+		return awaitedGang
 	case s.Asleep():
 		return "it is asleep until a connection wakes it: " + s.Message
 	case !holds(s):
@@ -190,6 +193,8 @@ func awaitedStart(s *agent.UnitStatus) string {
 		return s.Agent + " has failed to prepare it: " + s.Message
 	case s.Reason != "" && s.StartedAt != nil:
 		return fmt.Sprintf("%s has yet to restart it; start %d ended with: %s", s.Agent, s.Starts, cmp.Or(s.Message, s.Reason))
+	case s.Reason != "":
+		return s.Agent + " has yet to start it: " + cmp.Or(s.Message, s.Reason)
 	}
 	return s.Agent + " has yet to start it"
 }

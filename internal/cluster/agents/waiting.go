@@ -171,12 +171,19 @@ func withObstacle(s agent.UnitStatus, obstacle string) agent.UnitStatus {
 	return s
 }
 
-// OutsideQueue returns the status of a declared unit that does not wait for the scheduler, and nil for any other object.
-func (p *Pools) OutsideQueue(k *kind.Kind, obj kind.Instance) *agent.UnitStatus {
-	if d := p.declaredAs(k); d != nil && !queued(d.status(obj)) {
-		return d.status(obj)
+// OutsideQueue reports whether an object is a declared unit that does not wait for the scheduler. why is empty unless it waits for
+// something else.
+func (p *Pools) OutsideQueue(k *kind.Kind, obj kind.Instance) (why string, outside bool) {
+	d := p.declaredAs(k)
+	if d == nil || queued(d.status(obj)) {
+		return "", false
 	}
-	return nil
+	s := d.status(obj)
+	if s.Agent != "" || s.Ended() {
+		return "", true
+	}
+	needs, _ := d.needs(obj) // the scheduler reports a panic
+	return cmp.Or(whyGated(obj, s, &needs), s.Message), true
 }
 
 // whyUnbound describes a unit without an agent, for a request that needs one.

@@ -83,16 +83,10 @@ func podOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) *corev1.
 		pod.Status.Phase = corev1.PodFailed
 	case s.Phase == agent.Stopping || s.Phase == agent.Stopped:
 		pod.DeletionTimestamp = &pod.CreationTimestamp
-	case s.Agent == "" && needs.Suspended:
-		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "suspended"}}
-	case s.Asleep():
-		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "asleep"}}
-	case backingOff(s):
-		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "retrying"}}
-	case s.Agent == "" && awaitsData(s, needs):
-		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "data"}}
-	case awaitsGroup(unit, s, needs) != "":
-		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: awaitsGroup(unit, s, needs)}}
+	default:
+		if gate := gateOf(unit, s, needs); gate != "" {
+			pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: gate}}
+		}
 	}
 	return pod
 }
