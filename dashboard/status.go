@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -104,6 +105,13 @@ func (r *rollout) health() health {
 		return health{}
 	}
 	return health{warning, "Rolling out", fmt.Sprintf("%d of %d updated, and %d with an earlier template.", r.Updated, r.Desired, r.Old)}
+}
+
+// isReadySet reports whether the status is that of a set of units that is Ready although some are not available, as when they
+// sleep or are suspended.
+func (s *wireStatus) isReadySet() bool {
+	ready := func(c condition) bool { return c.Type == agentapi.Ready && c.Status == "True" }
+	return s.AvailableReplicas < s.DesiredReplicas && s.progress() == agentapi.RolloutComplete && slices.ContainsFunc(s.Conditions, ready)
 }
 
 // isUnit reports whether the status is an agent.UnitStatus.

@@ -2,9 +2,11 @@ package dashboard
 
 import (
 	"encoding/json"
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 )
@@ -42,4 +44,15 @@ func TestFactsOfAUnit(t *testing.T) {
 		{Name: "Index", Value: "2"}, {Name: "Data", Value: "pinned to a"},
 		{Name: "Port http", Value: "10.0.0.1:20002"}, {Name: "Port sql", Value: "10.0.0.1:20001"},
 	}, s.unitFacts(map[string]string{agent.IndexLabel: "2"}))
+}
+
+func TestASetWhoseUnitsSleepIsHealthy(t *testing.T) {
+	const sleeping = `{"cells": ["0/4"], "object": {"status": {"desiredReplicas": 4, "replicas": 4, "updatedReplicas": 4, "conditions": [
+		{"type": "Progressing", "status": "True", "reason": "RolloutComplete"}, {"type": "Ready", "status": %q}]}}}`
+	sets := &table{columns: []metav1.TableColumnDefinition{{Name: "Ready"}}}
+	for ready, want := range map[string]tone{"True": good, "False": bad} {
+		r, _, err := sets.decodeRow(newDecoder(fmt.Appendf(nil, sleeping, ready)))
+		require.NoError(t, err)
+		require.Equal(t, want, r.health.Tone)
+	}
 }
