@@ -9,8 +9,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
@@ -35,8 +39,10 @@ func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	admin.until("get task db", "Waiting")
 	drain := admin.run("drain a")
 	drain.await(t, `waiting for task default/db \((its data is on a)\)`)
-	admin.run("drain a --force --yes").fails(t, 1, "can run nowhere else: task default/db (its data is on a)")
+	admin.run("drain a --force --yes").fails(t, 1, `can run nowhere else: task default/db (its data is on a); run "data give-up"`)
 	admin.until("status", "units that wait for their data: tasks default/db (its data is on Box a, which is being drained)")
+	admin.until("explain db", "It waits: the unit was suspended; its data is on Box a, which is being drained")
+	require.Contains(t, admin.do("data list"), "Owned (MachineDrained)")
 	start(t, farm(), "n\n", strings.Fields("data give-up db --kubeconfig "+admin.kubeconfig)...).fails(t, 1, "not confirmed")
 	admin.do("data give-up task/db --yes")
 	require.Equal(t, "box/a is drained\n", drain.succeeds(t))
@@ -62,6 +68,7 @@ func TestDrainNamesTheDataThatHasNoUnit(t *testing.T) {
   spec: {ordered: true, replicas: %d, template: {spec: {cpus: 1}}}}`
 	admin.pipe(fmt.Sprintf(manifest, 1), "apply").succeeds(t)
 	admin.until("logs db-0", "three\n")
+	admin.run("data remove %s --yes", strings.Fields(admin.do("data list"))[4]).fails(t, 1, "scale down or delete its set")
 
 	admin.patch(tasks.Kind(), "db-0", `{"metadata":{"finalizers":["example.com/hold"]}}`) // which delays the member's next unit
 	admin.do("delete task db-0 --wait=false")
@@ -72,5 +79,48 @@ func TestDrainNamesTheDataThatHasNoUnit(t *testing.T) {
 	admin.pipe(fmt.Sprintf(manifest, 0), "apply").succeeds(t)
 	admin.patch(tasks.Kind(), "db-0", `{"metadata":{"finalizers":null}}`)
 	require.Equal(t, "box/a is drained\n", drain.succeeds(t))
-	require.Contains(t, drain.stderr.String(), "Warning: a still has the lasting data of tasks default/db-0 (Unowned)")
+	require.Contains(t, drain.stderr.String(), "Warning: a still has the lasting data of tasks default/db-0 (Retained)")
+
+	knowingSets := func(line string) string {
+		return start(t, withPools(), "", strings.Fields(line+" --kubeconfig "+admin.kubeconfig)...).succeeds(t)
+	}
+	require.NotContains(t, knowingSets("status"), "nothing owns")
+	id := regexp.MustCompile(`(\S+) +a +tasks default/db-0 +Retained`).FindStringSubmatch(knowingSets("data list"))[1]
+	admin.do("delete pool db")
+	require.Eventually(t, func() bool {
+		return strings.Contains(knowingSets("status"), "data that nothing owns: tasks default/db-0 on a ("+id+")")
+	}, patience, patience/600)
+}
+
+func TestDrainNamesAllUnitsAndRemovalSparesAMachineThatIsGone(t *testing.T) {
+	t.Parallel()
+	app := farm()
+	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Needs: func(t *task) agent.Needs {
+		return agent.Needs{Data: agent.Data{Keep: true}, Suspended: t.Spec.CPUs == 0}
+	}}
+	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	machine := run(t, "agent --name a --data-dir "+t.TempDir()+" "+admin.do("token create agent"))
+	const manifest = "{apiVersion: farm.example.com/v1, kind: Task, metadata: {name: %s, namespace: default}, spec: {cpus: %d}}"
+	for _, name := range []string{"db", "web"} {
+		admin.apply(fmt.Sprintf(manifest, name, 1))
+		admin.until("logs "+name, "three\n")
+	}
+	admin.apply(fmt.Sprintf(manifest, "web", 0))
+	admin.until("get task web", "Waiting")
+	drain := admin.run("drain a")
+	drain.await(t, `waiting for task default/db .*(task default/web) \(its data is on a\)`)
+	drain.stop()
+
+	admin.do("data give-up web --yes")
+	admin.until("data list", "GivenUp")
+	id := regexp.MustCompile(`(\S+) +a +tasks default/web`).FindStringSubmatch(admin.do("data list"))[1]
+	machine.stop()
+	admin.do("delete box a")
+	leases, lease := client.For(admin.client(), kind.Lease), agentapi.ID{Resource: boxes.Kind().String(), Name: "a"}.Lease()
+	require.Eventually(t, func() bool {
+		_, err := leases.Get(t.Context(), agentapi.LeaseNamespace, lease)
+		return apierrors.IsNotFound(err)
+	}, patience, patience/600)
+	require.Equal(t, "took "+id+" off the list; its files stay on the machine that was a\n", admin.do("data remove %s --yes", id))
 }

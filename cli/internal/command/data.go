@@ -47,7 +47,7 @@ func (p *Program) dataList() *cobra.Command {
 		return printResult(cmd, adminapi.List[dataDirectory]{Items: dirs}, func(w io.Writer) {
 			fmt.Fprintln(w, "ID\tAGENT\tOWNER\tSTATE")
 			for _, d := range dirs {
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.ID, d.Agent, d.describeOwner(), d.State)
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.ID, d.Agent, d.describeOwner(), d.describeState())
 			}
 		})
 	})
@@ -111,7 +111,15 @@ If the machine's object was deleted, or another machine has its name, the direct
 		if err != nil {
 			return err
 		}
-		if err := r.confirm(ctx, fmt.Sprintf("This permanently removes the data of %s from %s.", d.describeOwner(), d.Agent)); err != nil {
+		gone, err := r.machineIsGone(ctx, d)
+		if err != nil {
+			return err
+		}
+		consequence := fmt.Sprintf("This permanently removes the data of %s from %s.", d.describeOwner(), d.Agent)
+		if gone {
+			consequence = fmt.Sprintf("This takes the data of %s off the list, and no unit gets it again.", d.describeOwner())
+		}
+		if err := r.confirm(ctx, consequence); err != nil {
 			return err
 		}
 		if d, err = r.removableData(ctx, args[0]); err != nil { // its owner may have returned while the user was asked
@@ -125,8 +133,27 @@ If the machine's object was deleted, or another machine has its name, the direct
 		if _, err := client.For(r.client, kind.Lease).Update(ctx, record.InLease(d.lease)); err != nil {
 			return err
 		}
+		if gone {
+			return r.done("took %s off the list; its files stay on the machine that was %s", d.ID, d.Agent)
+		}
 		return r.done("ordered %s to remove %s", d.Agent, d.ID)
 	})
+}
+
+// machineIsGone reports whether the control plane drops an order to remove a directory, since no agent would get it.
+func (r *remote) machineIsGone(ctx context.Context, d dataDirectory) (bool, error) {
+	for _, pool := range *r.Config.Agents {
+		if !d.isIn(pool) {
+			continue
+		}
+		id := agentapi.ID{Resource: pool.Kind.String(), Name: d.Agent}
+		lease, err := client.For(r.client, kind.Lease).Get(ctx, agentapi.LeaseNamespace, id.Lease())
+		if err != nil {
+			return true, client.IgnoreNotFound(err)
+		}
+		return lease.Spec.RenewTime != nil && d.machine != "" && d.machine != lease.Annotations[agentapi.MachineAnnotation], nil
+	}
+	return false, nil
 }
 
 func (r *remote) removableData(ctx context.Context, id string) (dataDirectory, error) {
@@ -138,10 +165,14 @@ func (r *remote) removableData(ctx context.Context, id string) (dataDirectory, e
 	switch {
 	case at < 0:
 		return dataDirectory{}, fmt.Errorf(`no directory has the ID %q: see "data list"`, id)
-	case dirs[at].State == dataOwned || dirs[at].State == dataMissing:
-		return dataDirectory{}, fmt.Errorf(`%s belongs to %s: delete that, or run "data give-up" first`, id, dirs[at].describeOwner())
+	case dirs[at].State != dataOwned && dirs[at].State != dataMissing:
+		return dirs[at], nil
 	}
-	return dirs[at], nil
+	remedy := "delete that"
+	if dirs[at].Owner.Member {
+		remedy = "scale down or delete its set"
+	}
+	return dataDirectory{}, fmt.Errorf(`%s belongs to %s: %s, or run "data give-up" first`, id, dirs[at].describeOwner(), remedy)
 }
 
 // dataProblems returns what the command status says about lasting data. A user who may not list it gets nothing.
@@ -152,7 +183,7 @@ func (r *remote) dataProblems(ctx context.Context) (unowned, unavailable []strin
 	dirs, _ := r.dataDirectories(ctx, client.Cached())
 	for _, d := range dirs {
 		if d.State == dataUnowned || d.State == dataGivenUp {
-			unowned = append(unowned, fmt.Sprintf("%s on %s", d.describeOwner(), d.Agent))
+			unowned = append(unowned, fmt.Sprintf("%s on %s (%s)", d.describeOwner(), d.Agent, d.ID))
 		}
 		if d.Unavailable != "" {
 			why, _, _ := strings.Cut(d.Unavailable, ";")

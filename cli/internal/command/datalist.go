@@ -20,7 +20,8 @@ import (
 // The states of a dataDirectory.
 const (
 	dataOwned    = "Owned"
-	dataMissing  = "Missing" // it is owned, and has vanished
+	dataMissing  = "Missing"  // it is owned, and has vanished
+	dataRetained = "Retained" // its member is scaled down, and gets it again when the set is scaled up
 	dataGivenUp  = "GivenUp"
 	dataUnowned  = "Unowned"
 	dataRemoving = "Removing"
@@ -33,8 +34,10 @@ type dataDirectory struct {
 	Owner       agentapi.DataOwner `json:"owner"`
 	State       string             `json:"state"`
 	Unavailable string             `json:"unavailable,omitempty"`
+	Reason      string             `json:"reason,omitempty"` // see agent.DataStatus
 
 	generation int64
+	machine    string
 	lease      *coordinationv1.Lease
 }
 
@@ -43,10 +46,17 @@ func (d dataDirectory) describeOwner() string {
 	return printable(plural + " " + strings.TrimPrefix(d.Owner.Namespace+"/"+d.Owner.Name, "/"))
 }
 
+func (d dataDirectory) describeState() string {
+	if d.State == dataOwned && d.Reason != "" {
+		return d.State + " (" + printable(d.Reason) + ")"
+	}
+	return d.State
+}
+
 // dataOwners are the owners of one kind that exist.
 type dataOwners struct {
-	units    map[agentapi.DataOwner]string // with agent.DataStatus.Unavailable
-	replicas map[types.UID]int             // of each set
+	units    map[agentapi.DataOwner]agent.DataStatus
+	replicas map[types.UID]int // of each set
 }
 
 // has also counts a member that its set is about to create again.
@@ -54,6 +64,12 @@ func (o *dataOwners) has(owner agentapi.DataOwner) bool {
 	_, exists := o.units[owner]
 	index, err := strconv.Atoi(owner.Name[strings.LastIndex(owner.Name, "-")+1:])
 	return exists || owner.Member && err == nil && index < o.replicas[owner.UID]
+}
+
+// retains reports whether an owner is a member of a set that still exists.
+func (o *dataOwners) retains(owner agentapi.DataOwner) bool {
+	_, exists := o.replicas[owner.UID]
+	return exists && owner.Member
 }
 
 // dataDirectories returns the data of the application's kinds. It fails unless it knows about each whether it is owned.
@@ -90,15 +106,20 @@ func directoriesOf(record *agentapi.DataRecord, lease *coordinationv1.Lease, own
 	for _, c := range record.Copies {
 		id := agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation}.Name()
 		d := dataDirectory{ID: id, Agent: c.Agent, Owner: record.Owner, State: dataUnowned, generation: c.Generation, lease: lease}
+		d.machine = c.Machine
 		switch {
 		case c.Remove:
 			d.State = dataRemoving
 		case c.Generation <= record.GivenUp:
 			d.State = dataGivenUp
-		case current != nil && c == *current && owners.has(record.Owner):
-			if d.State, d.Unavailable = dataOwned, owners.units[record.Owner]; c.Missing {
+		case current == nil || c != *current:
+		case owners.has(record.Owner):
+			data := owners.units[record.Owner]
+			if d.State, d.Unavailable, d.Reason = dataOwned, data.Unavailable, data.Reason; c.Missing {
 				d.State = dataMissing
 			}
+		case owners.retains(record.Owner):
+			d.State = dataRetained
 		}
 		dirs = append(dirs, d)
 	}
@@ -115,10 +136,10 @@ func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Insta
 	if err != nil {
 		return nil, err
 	}
-	o := &dataOwners{units: map[agentapi.DataOwner]string{}, replicas: map[types.UID]int{}}
+	o := &dataOwners{units: map[agentapi.DataOwner]agent.DataStatus{}, replicas: map[types.UID]int{}}
 	for _, unit := range units.Items {
 		data := cmp.Or(statusOf(unit).Data(), &agent.DataStatus{Set: types.UID(unit.GetAnnotations()[agentapi.MemberAnnotation])})
-		o.units[agentapi.DataOwnerOf(k.String(), unit, data.Set)] = data.Unavailable
+		o.units[agentapi.DataOwnerOf(k.String(), unit, data.Set)] = *data
 	}
 	if declared.Sets == nil {
 		return o, nil

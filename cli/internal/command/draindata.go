@@ -21,9 +21,13 @@ func (r *remote) dataOn(ctx context.Context, pool controlplane.Agents, agentName
 		return nil, nil
 	}
 	return slices.DeleteFunc(dirs, func(d dataDirectory) bool {
-		runs := func(units agent.AnyUnits) bool { return units.Untyped().Kind.Kind().String() == d.Owner.Resource }
-		return d.Agent != agentName || d.State == dataRemoving || d.State == dataMissing || !slices.ContainsFunc(pool.Runs, runs)
+		return d.Agent != agentName || d.State == dataRemoving || d.State == dataMissing || !d.isIn(pool)
 	}), err
+}
+
+// isIn reports whether the directory's owner is of a kind that a pool runs.
+func (d dataDirectory) isIn(pool controlplane.Agents) bool {
+	return slices.ContainsFunc(pool.Runs, func(u agent.AnyUnits) bool { return u.Untyped().Kind.Kind().String() == d.Owner.Resource })
 }
 
 // returningMembers describes the members of ordered sets that have their data on an agent. Between two units, nothing else shows that.

@@ -39,23 +39,42 @@ func (r *remote) remainingUnits(ctx context.Context, pool controlplane.Agents, a
 		}
 		left = append(left, u.describe())
 	}
-	return left, nil
+	pinned, err := r.waitingFor(ctx, pool, agentName)
+	for _, u := range pinned {
+		same := func(bound declaredUnit) bool { return bound.object.GetUID() == u.object.GetUID() }
+		if !slices.ContainsFunc(units, same) { // it may have left between the two lists
+			left = append(left, u.describe())
+		}
+	}
+	return left, err
+}
+
+// waitingFor returns the waiting units that can run only on an agent.
+func (r *remote) waitingFor(ctx context.Context, pool controlplane.Agents, agentName string) ([]declaredUnit, error) {
+	waiting, err := r.unfinishedUnits(ctx, pool, "")
+	return slices.DeleteFunc(waiting, func(u declaredUnit) bool {
+		return u.needs().Agent != agentName && u.dataAgent() != agentName || u.perAgent()
+	}), err
 }
 
 // pinnedUnits describes the waiting units that can run only on an agent. Force cannot move them, so they are then an error.
 func (r *remote) pinnedUnits(ctx context.Context, pool controlplane.Agents, agentName string, force bool) (pinned []string, _ error) {
-	waiting, err := r.unfinishedUnits(ctx, pool, "")
+	waiting, err := r.waitingFor(ctx, pool, agentName)
+	hasData := len(waiting) == 0 // as returning members do
 	for _, u := range waiting {
-		if (u.needs().Agent == agentName || u.dataAgent() == agentName) && !u.perAgent() {
-			pinned = append(pinned, u.describe())
-		}
+		pinned = append(pinned, u.describe())
+		hasData = hasData || u.dataAgent() != ""
 	}
 	if len(pinned) == 0 && err == nil {
 		pinned, err = r.returningMembers(ctx, pool, agentName)
 	}
 	if force && len(pinned) > 0 {
-		return nil, fmt.Errorf("nothing runs on %s, but these can run nowhere else: %s; change or delete them before you remove it",
-			agentName, abbreviate(pinned))
+		remedy := "change or delete them"
+		if hasData {
+			remedy = `run "data give-up" for them, or delete them,`
+		}
+		return nil, fmt.Errorf("nothing runs on %s, but these can run nowhere else: %s; %s before you remove it",
+			agentName, abbreviate(pinned), remedy)
 	}
 	return pinned, err
 }
