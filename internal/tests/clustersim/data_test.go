@@ -68,7 +68,7 @@ func (f *fleet) createDatabase() {
 }
 
 func (f *fleet) createGroups() {
-	f.addSet(arrayName, agent.SetSpec[unitSpec]{Completions: 24, Replicas: new(int32(2))}, unitSpec{Seconds: 10})
+	f.addSet(arrayName, agent.SetSpec[unitSpec]{Completions: new(int32(24)), Replicas: new(int32(2))}, unitSpec{Seconds: 10})
 	f.addSet(warmPoolName, agent.SetSpec[unitSpec]{Spare: &agent.Spare{Units: intstr.FromInt32(1), Max: 4}}, unitSpec{})
 	needs := agent.Needs{
 		Gang: gangName, GangSize: 2, WholeGang: true, Spread: []agent.Spread{{Max: 1}},
