@@ -11,6 +11,6 @@ import (
 )
 
 func TestEveryConfigFieldArrives(t *testing.T) {
-	require.Equal(t, reflect.TypeFor[Config]().NumField(), reflect.TypeFor[cluster.Config]().NumField(), "every field is a shared one")
+	require.Equal(t, reflect.TypeFor[Config]().NumField()-1, reflect.TypeFor[cluster.Config]().NumField(), "every field but Self is shared")
 	clustertest.RequireFieldsArrive(t, (*Config).core)
 }
