@@ -59,9 +59,12 @@ func TestBeforeStopPrecedesEachStop(t *testing.T) {
 
 func TestBeforeStopCannotPreventTheStop(t *testing.T) {
 	for want, hook := range map[string]func(context.Context, *task) error{
-		"no successor":                   func(context.Context, *task) error { return errors.New("no successor") },
-		"Runner.BeforeStop panicked":     func(context.Context, *task) error { panic("oops") },
-		"it has not finished within 3s,": func(context.Context, *task) error { time.Sleep(4 * time.Second); return nil }, //nolint:unparam // the type of the hook
+		"no successor":               func(context.Context, *task) error { return errors.New("no successor") },
+		"Runner.BeforeStop panicked": func(context.Context, *task) error { panic("oops") },
+		"it has not finished within 3s,": func(context.Context, *task) error { //nolint:unparam // the type of the hook
+			time.Sleep(4 * time.Second)
+			return nil
+		},
 	} {
 		inFarm(t, func(t *testing.T, f *farm) {
 			f.host("a", f.handingOver(hook))

@@ -26,8 +26,9 @@
 // # Permissions
 //
 // An agent may create its own object, read it and write its status. It may read the units that are bound to it, list and
-// watch them with a field selector, and write their status. It may record events about both. It may change no labels, owner
-// references or bindings. Bind RBAC roles to its group for anything else. Such a role can let it read other agents and
+// watch them with a field selector, and write their status. It may record events about both, and read the peers of a unit that has
+// Needs.Peers. It may change no labels, owner references or bindings.
+// Bind RBAC roles to its group for anything else. Such a role can let it read other agents and
 // units, and call their subresources, but never write them.
 //
 // # Lost agents
