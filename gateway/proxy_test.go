@@ -37,7 +37,7 @@ func TestQueriesAndHeadersPassUnchanged(t *testing.T) {
 			{uri: "/?type=a/b", want: "200 <html>/?type=a/b", types: []string{"a/b"}},
 			{uri: "/abort?hints", want: "502 the unit has not sent a valid response", types: []string{"text/plain; charset=utf-8"}},
 		} {
-			response, err := f.Get("http://web" + c.uri) //nolint:bodyclose // summarize does
+			response, err := f.Get("http://web" + c.uri)
 			require.Equal(t, c.want, summarize(response, err))
 			require.Equal(t, []string{"sandbox"}, response.Header["Content-Security-Policy"], c.uri)
 			require.Equal(t, c.types, response.Header["Content-Type"], c.uri)
