@@ -49,7 +49,7 @@ func (h *dataHistory) measure() {
 		cut := slices.ContainsFunc(memberHosts, func(host string) bool { return !f.net.passes(m.host, host) || !f.net.passes(host, m.host) })
 		// A member also hears an agent that does not get the response.
 		heard = heard || runs && slices.ContainsFunc(memberHosts, func(host string) bool { return f.net.passes(m.host, host) })
-		if !runs || a.ctx.Err() != nil || cut {
+		if !runs || a.ctx.Err() != nil || cut || h.hasLostName(a.agentProcess) {
 			a.absent = reconnectBound
 		}
 	}
@@ -68,4 +68,14 @@ func (h *dataHistory) measure() {
 	for _, a := range h.agents {
 		a.absent -= lossInterval
 	}
+}
+
+// hasLostName reports whether a later machine has joined under the name of a process, which may run for a while before it learns of that.
+func (h *dataHistory) hasLostName(p *agentProcess) bool {
+	for _, other := range h.agents {
+		if other.agent == p.agent && other.began.After(p.began) && other.joined.Load() && !other.exited() {
+			return true
+		}
+	}
+	return false
 }
