@@ -148,7 +148,7 @@ func (m *gangMember) failsGang() bool {
 
 // endedAfter orders two ended members. The version only breaks a tie, since any later write of an ended unit raises it.
 func (m *gangMember) endedAfter(other *gangMember) bool {
-	return cmp.Or(m.status.EndedAt.Compare(other.status.EndedAt.Time), cmp.Compare(versionOf(m.unit), versionOf(other.unit))) > 0
+	return cmp.Or(m.status.EndedAt.Compare(other.status.EndedAt.Time), cmp.Compare(revisionOf(m.unit), revisionOf(other.unit))) > 0
 }
 
 // precedes reports whether a member existed when another one ended. Those that are created later are a new gang under the same name.
@@ -157,12 +157,7 @@ func (m *gangMember) precedes(ended *gangMember) bool {
 	if created != at { // times are stored in whole seconds
 		return created < at
 	}
-	return cmp.Or(m.status.Fence, versionOf(m.unit)) < versionOf(ended.unit)
-}
-
-func versionOf(unit kind.Instance) int64 {
-	version, _ := strconv.ParseInt(unit.GetResourceVersion(), 10, 64) // a stored object has one
-	return version
+	return cmp.Or(m.status.Fence, revisionOf(m.unit)) < revisionOf(ended.unit)
 }
 
 // awaitedByGang reports whether a unit has been placed with a whole gang, and has not ended. Its deletion has to end it first, so that the
