@@ -2,6 +2,9 @@
 #
 # Every case must match kube-apiserver, so none covers a known difference. docs/compatibility.md has those that users meet. The others:
 #
+#   - Validating admission sees a Job's default labels and a claim's phase. kube-apiserver sets them afterwards.
+#   - A call fails if the webhook redirects to another host, port or scheme, or responds in protobuf. kube-apiserver accepts both.
+#   - Except in tests, a MutatingAdmissionPolicy that matches another version of a built-in kind applies. kube-apiserver returns an error.
 #   - If conversion fails, a GET or LIST returns 500 with the reason InternalError. kube-apiserver gives no reason.
 #   - A PUT of a custom resource without a resourceVersion returns 422 before a webhook can add one. kube-apiserver accepts it then.
 #   - If a webhook renames a Binding that is posted to bindings, the original pod is bound. kube-apiserver binds the renamed one.
