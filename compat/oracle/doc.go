@@ -19,4 +19,16 @@
 // Differences that nobody wants and that are there all the same stand in testdata/open.txt. A new one fails the test, and so does one
 // that is gone until -keep has written the file anew. -show REGEXP prints those of some requests. Those of the meant ones that users may notice are in
 // docs/compatibility.md.
+//
+// # Rare differences
+//
+// These are in addition to the ones in differences.go, intended.go and at the top of testdata/admission.yaml.
+// With the first three, a test can pass on Keelson and fail on Kubernetes.
+//
+//   - In CEL, an unchanged map list equals itself. In kube-apiserver it may not, if a key is a reserved word.
+//   - It proxies to a node's loopback address, which kube-apiserver rejects.
+//   - While conversion fails, it deletes a custom resource in a former storage version, and ends watches. kube-apiserver returns 500 for
+//     the deletion, and keeps the watches open.
+//   - It returns 410 as soon as history is compacted. kube-apiserver serves from its cache for a while.
+//   - In the envtest binaries, a v1beta1 PodCertificateRequest needs stubPKCS10Request.
 package oracle
