@@ -29,9 +29,10 @@ type Store struct {
 	root *os.Root
 	dir  string
 
-	lock    chan struct{}  // holds a token while the directory or what follows is in use
-	pulling map[string]int // pulls in progress, by the file of their intent
-	begun   int            // pulls with an intent so far
+	lock        chan struct{}   // holds a token while the directory or what follows is in use
+	pulling     map[string]int  // pulls in progress, by the file of their intent
+	interrupted map[string]bool // intents that also cover a pull without an outcome, which may have stored another version of the tag
+	begun       int             // pulls with an intent so far
 }
 
 // Secret identifies an entry of a pull secret.
@@ -64,7 +65,7 @@ type Lister func(context.Context) ([]*runtimeapi.Image, error)
 
 // New returns the Store in dir below root. The directory is created by the first pull with a secret.
 func New(root *os.Root, dir string) *Store {
-	return &Store{root: root, dir: dir, lock: make(chan struct{}, 1), pulling: map[string]int{}}
+	return &Store{root: root, dir: dir, lock: make(chan struct{}, 1), pulling: map[string]int{}, interrupted: map[string]bool{}}
 }
 
 // Allows reports whether a pod with these secrets may use the image, under the given name, without pulling it.
@@ -98,9 +99,10 @@ func (s *Store) Allows(ctx context.Context, name string, image *runtimeapi.Image
 
 // Pull is a pull in progress.
 type Pull struct {
-	store *Store
-	name  string
-	file  string // of its intent; empty if it has none
+	store   *Store
+	name    string
+	file    string // of its intent; empty if it has none
+	settled bool
 }
 
 // Begin is called before an image is pulled. The caller closes the Pull.
@@ -131,6 +133,8 @@ func (s *Store) Begin(ctx context.Context, name string, withSecret bool, list Li
 		if err := s.write(file, next); err != nil {
 			return nil, err
 		}
+	} else if s.pulling[file] == 0 {
+		s.interrupted[file] = true // perhaps by a crash
 	}
 	s.pulling[file]++
 	s.begun++
@@ -173,7 +177,8 @@ func (p *Pull) settle(ctx context.Context, image *runtimeapi.Image, restricted f
 			return err
 		}
 	}
-	if s.pulling[p.file] == 1 {
+	p.settled = true
+	if s.pulling[p.file] == 1 && !s.interrupted[p.file] {
 		return s.remove(p.file)
 	}
 	return nil
@@ -187,6 +192,9 @@ func (p *Pull) Close() {
 	s := p.store
 	s.lock <- struct{}{}
 	defer s.release()
+	if !p.settled {
+		s.interrupted[p.file] = true
+	}
 	if s.pulling[p.file]--; s.pulling[p.file] == 0 {
 		delete(s.pulling, p.file)
 	}
@@ -231,6 +239,7 @@ func (s *Store) Prune(ctx context.Context, list Lister) error {
 	for file := range intents {
 		errs = append(errs, s.remove(file))
 	}
+	clear(s.interrupted)
 	return errors.Join(errs...)
 }
 

@@ -101,3 +101,35 @@ func TestACrashDuringAPullLeavesTheImageRestricted(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
+
+func TestAnInterruptedPullStaysRestrictedWhenItsTagMoves(t *testing.T) {
+	const name, byDigest = "example.com/app:1", "example.com/app@sha256:9"
+	for _, how := range []string{"crash", "cancellation", "cancellation during the next pull"} {
+		t.Run(how, func(t *testing.T) {
+			n, secret := newNode(t), NewSecret("a", "user", "password")
+			first, err := n.store.Begin(t.Context(), name, true, n.list)
+			require.NoError(t, err)
+			old := n.add("sha256:1", byDigest)
+			switch how {
+			case "crash":
+				n.restart()
+			case "cancellation":
+				first.Close()
+			}
+			next, err := n.store.Begin(t.Context(), name, true, n.list)
+			require.NoError(t, err)
+			if how == "cancellation during the next pull" {
+				first.Close()
+			}
+			current := n.add("sha256:2", name)
+			require.NoError(t, next.Succeeded(t.Context(), current, &secret))
+			next.Close()
+
+			for range 2 {
+				require.False(t, n.allows(byDigest, old))
+				require.True(t, n.allows(name, current, secret))
+				require.NoError(t, n.store.Prune(t.Context(), n.list))
+			}
+		})
+	}
+}
