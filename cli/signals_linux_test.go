@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"context"
+	"errors"
 	"net"
 	"os"
 	"os/exec"
@@ -89,6 +90,9 @@ func TestSignals(t *testing.T) {
 	if args := os.Getenv(argsVariable); args != "" {
 		app := farm()
 		app.Agent.Runners = []agent.AnyRunner{agent.Runner[*task]{Kind: tasks, Run: func(ctx context.Context, t *agent.Task[*task]) error {
+			if t.RunCommand(ctx, exec.Command("sh", "-c", "kill -HUP $$")) == nil {
+				return errors.New("commands ignore SIGHUP")
+			}
 			return t.RunCommand(ctx, exec.Command("sh", "-c", os.Getenv(scriptVariable)))
 		}}}
 		os.Args = strings.Fields(args)

@@ -48,20 +48,22 @@ func withShutdown(ctx context.Context, cfg *agent.Config, out io.Writer) (_ cont
 			s.announce()
 		}
 	})
-	signals, brokenPipes := make(chan os.Signal, 4), make(chan os.Signal, 1)
+	signals, dropped := make(chan os.Signal, 4), make(chan os.Signal, 1)
 	if first, ok := ctx.Value(firstSignalKey{}).(<-chan struct{}); ok {
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-		if !signal.Ignored(syscall.SIGHUP) { // by nohup
+		if signal.Ignored(syscall.SIGHUP) { // by nohup; commands would inherit that, and a shell cannot undo it
+			signal.Notify(dropped, syscall.SIGHUP)
+		} else {
 			signal.Notify(signals, syscall.SIGHUP)
 		}
-		signal.Notify(brokenPipes, syscall.SIGPIPE) // Ctrl-C also ends a tee, and the next line of output would end the agent
+		signal.Notify(dropped, syscall.SIGPIPE) // Ctrl-C also ends a tee, and the next line of output would end the agent
 		running.Go(func() { s.handle(first, signals, done) })
 	}
 	return ctx, func() {
 		close(done)
 		running.Wait()
 		signal.Stop(signals)
-		signal.Stop(brokenPipes)
+		signal.Stop(dropped)
 		s.cancel()
 	}
 }
