@@ -92,6 +92,8 @@ type Agent struct {
 // Join waits until the control plane has issued the agent's certificates. A later Join with the same DataDir loads them,
 // and needs no token, reachable control plane or correct clock. If they have expired, Run starts the Stay units and keeps
 // trying to replace them. Only Join replaces a revoked certificate, with Config.Token.
+//
+// A first Join fails if no server responds at all. The command agent of package cli waits for one, and for a name that is in use.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{
 		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1), tunnelWanted: make(chan struct{}, 1),

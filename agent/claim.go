@@ -20,6 +20,10 @@ import (
 const ClaimLabel = agentapi.ClaimLabel
 
 // ErrNoFreeUnit means that [Claim] has found no unit in time, or that the set can never have one.
+//
+// Its status is 429 if the wait is over, or if 1,000 claims wait for the set on this member of the control plane, or 10,000 for all sets of
+// its kind. It is 400 if the set is scaled to 0 or is being deleted, is an array or is ordered with data, or has a template that is busy or
+// suspended.
 var ErrNoFreeUnit = errors.New("no free unit")
 
 // ClaimRequest specifies what [Claim] takes a unit from.
@@ -41,6 +45,12 @@ type ClaimRequest struct {
 // change is called once, with an empty unit. The labels, annotations and fields of the spec that it sets are merged into the claimed
 // unit, so only a pointer field can be set to zero. Nil means no change. The caller needs the verb create on the set's subresource
 // keelson-claim, and patch on the units.
+//
+// Claim takes updated units first, then old ones, then sleeping ones. Last come those on agents that have missed a heartbeat, are draining
+// or have not been upgraded. SetSpec.MinReadySeconds does not apply. Each member of the control plane serves its waiting claims in order
+// of arrival.
+//
+// A claimed unit that fails or is unavailable causes no back-off and fails no rollout, since its spec is no longer the template's.
 func Claim[U kind.Instance](ctx context.Context, c client.Client, units Units[U], req ClaimRequest, change func(U)) (unit U, err error) {
 	k := units.Kind.Kind()
 	if k == nil || units.Sets == nil || req.Set == "" {

@@ -24,6 +24,9 @@ import (
 // with _KEELSON_UNIT_. Where the agent cannot create a cgroup, a daemon that drops both can escape. On Windows, only the process
 // itself is stopped, and at once.
 //
+// A daemon also hides that variable by changing its user or setting its title. With a cgroup, it escapes only if it also moves itself to
+// another one. A process that survives SIGKILL holds back its unit, and is named in the event ProcessSurvived.
+//
 // RunCommand returns after all of the process's output has been written, however slow cmd.Stdout and cmd.Stderr are. It does not wait for
 // a daemon that has inherited them. Such a daemon can keep writing to Log, but not to other writers.
 func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {

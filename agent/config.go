@@ -57,7 +57,7 @@ type Config struct {
 	MaxTotalLogBytes int64
 
 	// PortRange has the numbers for the ports of units, such as 20000-29999, which is the default. Agents that share a machine need
-	// separate ranges.
+	// separate ranges. Numbers in the kernel's ephemeral range are used last.
 	PortRange string
 
 	// AdvertiseIP is the IP address in the addresses of units. Task.Listen listens there, or on all interfaces if the machine does not

@@ -15,12 +15,22 @@ import (
 )
 
 // Data describes a unit's lasting directory. The zero value means none. See docs/data.md.
+//
+// While a member of an ordered set is replaced, and while a pinned unit waits for its machine, its resources there are kept from units of
+// the same or a lower priority. A suspended or sleeping unit frees them. An ephemeral agent gets no member with data.
+//
+// The pin is to the machine's ID, so it follows Config.DataDir to a new name, once its subdirectory pki is removed. A machine that is
+// offline when its data is to be removed does that when it returns. A directory that has vanished is not created again.
 type Data struct {
-	// Keep gives the unit Task.DataDir. The API rejects a change of it.
+	// Keep gives the unit Task.DataDir. The API rejects a change of it. It cannot be removed from the template of an ordered set, not even
+	// by undoing a rollout.
 	Keep bool
 
 	// GiveUpAfter is how long the unit waits for a lost machine before it starts elsewhere with new data. It counts only while other
 	// agents are heard. 0 means that it waits for [GiveUpData].
+	//
+	// A suspended or sleeping unit keeps its data until it is to run again. An ordered set gives up only while another member is available,
+	// and not again until the last member that gave up is available. So a set of one never does.
 	GiveUpAfter time.Duration
 }
 

@@ -36,6 +36,10 @@
 // An agent sends four heartbeats per timeout, and the control plane keeps the label agent.keelson.dev/ready on its object ([Ready]).
 // When the timeout passes, each unit follows its [LossPolicy].
 //
+// A restart of the control plane or a change of its leader begins every timeout again. If all agents are silent, Move units stay until some
+// agent has been ready for a timeout, and those of ephemeral agents for five further timeouts at most. An agent that returns stops the
+// units that were canceled or deleted meanwhile before it starts new ones.
+//
 // An agent whose Run is canceled gets no new units. Its present ones stay until the timeout has passed since its last heartbeat, so
 // it has at least three quarters of the timeout to restart.
 //

@@ -27,12 +27,16 @@ type Runner[U kind.Instance] struct {
 	// Prepare does what must precede Run, such as a download into Task.Dir. It is called for each binding and each new spec, while the
 	// previous run, or the unit that a set replaces with this one, keeps running. An error fails a unit that is not running, with the
 	// reason PrepareFailed. It uses up no start, and may be repeated after a restart of the agent. Nil means none.
+	//
+	// The unit has the reason Preparing meanwhile. A successor that waits for the unit that it replaces counts against quotas.
 	Prepare func(ctx context.Context, t *Task[U]) error
 
 	// BeforeStop lets a running unit hand over its role. It is called for each stop and restart, before the context of Run is canceled
 	// and the unit's processes are signaled. ctx expires after half of the grace period, which includes this time. An error is recorded
 	// as an event, and does not prevent the stop. It is not called when Run returns by itself, a container outlives the agent, or the
 	// session of an Exclusive unit has expired. Nil means none.
+	//
+	// Probes have ended by the time of the call, and the unit is reported as not ready. The event for an error is BeforeStopFailed.
 	BeforeStop func(ctx context.Context, t *Task[U]) error
 
 	// Probes returns the health checks of a run. It is called repeatedly, also before the run begins. Nil means none.

@@ -15,6 +15,18 @@ const SetLabel = "agent.keelson.dev/set"
 
 // Set keeps units running from a template, and replaces them when the template changes. Spec is the spec of the units.
 // See docs/sets.md.
+//
+// A set backs off for up to five minutes if units fail in their first minute, or succeed in it without having been busy. It records the
+// event UnitFailed, and keeps the last three failed units with their logs and dependents. With Units.ExpireAfter it keeps 100 ended units,
+// or Replicas if that is more, and older ones expire early. At a count/ quota it keeps none.
+//
+// Until a rollout succeeds, old units that end are replaced from the last good template, as far as MaxUnavailable requires. Rollouts and
+// drains keep one idle unit. A unit that waits for a lost agent keeps its place, and the rollout completes without it once an updated unit
+// is available, unless MinAvailable needs it. An agent that drains itself keeps its Stay units, and one that restarts or is unhealthy keeps
+// all.
+//
+// A set does not revert edits of its units. To take a unit out of it, remove the unit's owner reference and its [SetLabel]. The unit keeps
+// running, and the set creates another.
 type Set[Spec any] = kind.Object[SetSpec[Spec], SetStatus[Spec]]
 
 // DefineSet returns a kind of sets, in the API group, version and scope of a kind of units whose field Spec has the type Spec. List it
@@ -38,14 +50,26 @@ type SetSpec[Spec any] struct {
 	Replicas *int32 `json:"replicas,omitempty"`
 
 	// PerAgent keeps one unit on each agent that the template's Needs match. It cannot be changed.
+	//
+	// MaxUnavailable does not limit the removal of units from agents that no longer match. A percentage in MinAvailable refers to the
+	// agents that still match. A number applies however few match, so it can hold up a drain.
 	PerAgent bool `json:"perAgent,omitempty"`
 
 	// Ordered gives the units the names NAME-0, NAME-1 and so on, and creates and replaces one at a time. It cannot be changed,
 	// and excludes PerAgent, MaxSurge and MaxUnavailable. See docs/ordered-sets.md.
+	//
+	// Its units cannot form a gang, and preemption takes only one of them at a time. A rollout passes over a busy member, but not to one
+	// with a higher Needs.DeletionCost. In scaling down, a busy member holds up those below it. A drain proceeds while the set is paused.
+	// With Units.ExpireAfter, a member that has ended is replaced only once Units.Archive has succeeded.
 	Ordered bool `json:"ordered,omitempty"`
 
 	// Completions makes the set an array, which runs each index below that number until it has succeeded or failed, Replicas at a time.
 	// It is from 1 to 1,000,000, or nil in any other set. It cannot be changed, and neither can an array's template. See docs/arrays.md.
+	//
+	// In an array, Replicas and MaxFailedIndexes are at most 10,000. It excludes PerAgent, Ordered, MinAvailable, the fields of rollouts
+	// and the restart policy Always. Deleting an unfinished unit starts its index again, with new retries and starts. The index fails
+	// instead if the unit is in a gang or has used its last start. The members of a gang that have succeeded stay until the array has
+	// ended.
 	Completions *int32 `json:"completions,omitempty"`
 
 	// MaxFailedIndexes is how many indexes of an array may fail before it cancels the rest. 0 means that the first failure stops it.
@@ -60,29 +84,34 @@ type SetSpec[Spec any] struct {
 	// MaxSurge and MaxUnavailable then refer to the idle units.
 	Spare *Spare `json:"spare,omitempty"`
 
-	// Template describes the units. Changing it starts a rollout.
+	// Template describes the units. Changing it starts a rollout. It has at most 128 KiB.
 	Template Template[Spec] `json:"template"`
 
 	// MaxSurge is how many extra units may exist during a rollout or a drain. MaxUnavailable is how many units may be unavailable
 	// if their successors cannot start first. Nil means 25%.
 	// With PerAgent, only one of them may be above zero, and the default is one unavailable unit.
+	//
+	// A percentage in MaxSurge is rounded up. One in MaxUnavailable refers to the units that are online, and is rounded down, or with
+	// PerAgent up.
 	MaxSurge       *intstr.IntOrString `json:"maxSurge,omitempty"`
 	MaxUnavailable *intstr.IntOrString `json:"maxUnavailable,omitempty"`
 
-	// MinAvailable is the disruption budget: no rollout, evacuation or preemption leaves fewer units available. Nil means 0.
+	// MinAvailable is the disruption budget: no rollout, evacuation or preemption leaves fewer units available. Nil means 0. It is at most
+	// Replicas, and a percentage is rounded up.
 	MinAvailable *intstr.IntOrString `json:"minAvailable,omitempty"`
 
 	// MinReadySeconds is how long a unit must have been ready to count as available. In an ordered set, 0 means 10 for a
-	// member whose template has changed and is not stable yet.
+	// member whose template has changed and is not stable yet. That default is at most half of the progress deadline.
 	MinReadySeconds int32 `json:"minReadySeconds,omitempty"`
 
 	// Paused stops the rollout. The set still keeps its number of units.
 	Paused bool `json:"paused,omitempty"`
 
-	// ProgressDeadlineSeconds stops a rollout in which no further unit becomes available for that long. 0 means 600.
+	// ProgressDeadlineSeconds stops a rollout in which no further unit becomes available for that long. 0 means 600. The time does not
+	// count while the set is paused or waits only for busy units or offline agents, and begins again when the control plane restarts.
 	ProgressDeadlineSeconds int32 `json:"progressDeadlineSeconds,omitempty"`
 
-	// RevisionHistoryLimit is how many earlier templates are kept. Nil means 10.
+	// RevisionHistoryLimit is how many earlier templates are kept, within 384 KiB. Nil means 10.
 	RevisionHistoryLimit *int32 `json:"revisionHistoryLimit,omitempty"`
 }
 
@@ -119,8 +148,18 @@ type SetStatus[Spec any] struct {
 	// SurplusSince is since when a set with Spare has had more idle units than it needs, or nil.
 	SurplusSince *metav1.Time `json:"surplusSince,omitempty"`
 
-	// Conditions are Available, Progressing, Updated and ReplicaFailure, and for kstatus Ready, Reconciling and Stalled.
-	// An array lacks Available, and has Complete or Failed once it has ended.
+	// Conditions has these types:
+	//
+	//   - Available: at most MaxUnavailable units are unavailable.
+	//   - Updated: the latest rollout or change of Replicas is complete.
+	//   - Progressing: true with the reason RollingOut, WaitingForBusyUnits, WaitingForAgents, Scaling or RolloutComplete, unknown with
+	//     Paused, and false with ProgressDeadlineExceeded.
+	//   - ReplicaFailure: the API rejects the creation or deletion of a unit.
+	//   - Ready: Updated is true, no unit is failing, and at most MaxUnavailable online ones are unavailable.
+	//   - Reconciling and Stalled: Ready is not true, before and after the deadline. Flux and kstatus read these.
+	//
+	// An array lacks Available, and has Complete or Failed once it has ended. Its reasons are Running and Suspended while it has indexes
+	// left, Failing and Canceling while its units stop, and then Complete, IndexesFailed or Canceled.
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
 	// Revision is the number of the current template. StableRevision is the latest whose rollout has succeeded, or 0.

@@ -50,7 +50,8 @@ func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
 }
 
 // UpdateStatus changes the application's own fields in the unit's status, and UnitStatus.Ready. change gets the current unit, and may
-// be called repeatedly. While the control plane is unreachable, UpdateStatus retries until ctx is canceled.
+// be called repeatedly. While the control plane is unreachable, UpdateStatus retries until ctx is canceled. The fields stay until the
+// application changes them, also when the unit moves.
 func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 	a, w := t.attempt, t.attempt.worker
 	select {

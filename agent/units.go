@@ -66,15 +66,23 @@ type Needs struct {
 	Tolerates []string
 
 	// Gang names a group of units in the namespace, of which none is placed until GangSize can be. All must give the same size.
-	// Members that have run and ended still count, and expire only after the last. Preempting one member evicts all.
+	// Members that have run and ended still count, and expire only after the last. Preempting one member evicts all. Preemption spares a
+	// gang that has a busy member, and an evicted member is placed again only while enough members exist.
 	Gang     string
 	GangSize int
 
 	// WholeGang stops the other members when this one stops without succeeding. If it returns to the queue, after an interruption or by
 	// Retry, all start again together. Otherwise they fail with the reason GangFailed. It cannot be combined with Policy.Restart.
+	//
+	// No member starts again before all of the previous round have stopped, or have lost their agents. A Stay unit keeps its lost agent, so
+	// its gang restarts only if that agent has interrupted it. Units that are created after a failure are a new gang, even under the same
+	// name.
+	//
+	// A set of such units stops all of them before it rolls out a template. It cannot have MaxSurge, MaxUnavailable, Spare or PerAgent.
 	WholeGang bool
 
-	// Spread keeps the members of the unit's set or gang apart. It is checked when the unit is placed.
+	// Spread keeps the members of the unit's set or gang apart. It is checked when the unit is placed. It has at most four entries, of
+	// which earlier ones weigh more.
 	Spread []Spread
 
 	// Peers lets the unit read the members of its set or gang with Task.Peers. A member of a gang then also gets an [Index].
@@ -89,9 +97,18 @@ type Needs struct {
 
 	// SleepAfter stops a ready unit that has had neither a dialed connection nor an exec for that long: see [ErrAsleep]. The next dial
 	// wakes it. It is at least a second, needs a TCP port, and may change at any time. 0 means never.
+	//
+	// An open connection keeps the unit awake, including one that a gateway keeps for reuse. An agent that cannot reach the control plane
+	// keeps its units awake, and one that restarts counts again. A change to 0 wakes the unit, but a suspended one starts only when it is
+	// resumed.
+	//
+	// A sleeping unit frees its resources on the agent, but keeps counting in a ResourceQuota. In its set, it counts as ready for the
+	// conditions, and for MinAvailable in a rollout or drain. Sleep uses up neither Policy.MaxStarts nor a retry. A unit that wakes has the
+	// reason Waking, and goes ahead of all units of its priority in the queue. WaitTimeout counts from then.
 	SleepAfter time.Duration
 
-	// Secrets names Secrets in the unit's namespace that its agent may get until the unit ends.
+	// Secrets names Secrets in the unit's namespace that its agent may get until the unit ends. They may depend on UnitStatus.Agent, for a
+	// Secret on each machine.
 	Secrets []string
 
 	// Suspended evicts the unit and keeps it waiting. Canceled stops it and ends it.
@@ -102,6 +119,9 @@ type Needs struct {
 	Busy bool
 
 	// DeletionCost orders units that are otherwise equal when some must stop. The lowest cost goes first.
+	//
+	// A set removes its unavailable units first, then goes by the cost, then takes those that are least spread, and then the newest.
+	// Preemption takes the lowest priority first, then the lowest cost, and then the latest start.
 	DeletionCost int32
 
 	// Timeout limits each run. The agent stops a unit that exceeds it, which then fails with the reason TimedOut. A change applies to a
@@ -135,11 +155,14 @@ type Resources map[string]int64
 
 // Offer is what an agent provides to the units of all its kinds.
 type Offer struct {
-	// Resources is the agent's capacity. It has none of a resource that is not listed.
+	// Resources is the agent's capacity. It has none of a resource that is not listed. If it shrinks, the present units stay.
 	Resources Resources
 
 	// Devices has the IDs of devices by the name of a resource, such as {"gpu": {"0", "1"}}. The capacity of that resource is their
 	// number. A unit that requests it learns which it holds from UnitStatus.Devices. Removing an ID withdraws that device.
+	//
+	// A unit whose device is still in use, as after a crash, waits with the event DeviceInUse. An agent can offer 1,024 IDs, each of up to
+	// 128 printable bytes without a comma.
 	Devices map[string][]string
 
 	// Labels are matched by Needs.Selector, in addition to the labels of the agent's object, which take precedence.

@@ -10,12 +10,14 @@ import (
 // in that status with the tag `json:",inline"`. The only change that other clients may make is to set Phase to Stopping,
 // which evicts the unit.
 type UnitStatus struct {
+	// Phase is where the unit is in its life. It is also a field selector.
 	Phase Phase `json:"phase,omitempty"`
 
 	// Agent is the name of the agent that the unit is bound to. An ended unit keeps it. It is also a field selector.
 	Agent string `json:"agent,omitempty"`
 
-	// Fence identifies the binding, and is greater for each later one. Pass it to outside systems as a fencing token.
+	// Fence identifies the binding, and is greater for each later one. Pass it to outside systems as a fencing token. The API rejects a
+	// status that is written with an earlier one.
 	Fence int64 `json:"fence,omitempty"`
 
 	// Ready is set when the unit starts, or by the unit itself if its policy has ReportsReady. See Available.
@@ -91,7 +93,8 @@ type Policy struct {
 	// 0 means no limit.
 	MaxStarts int32 `json:"maxStarts,omitempty"`
 
-	// GraceSeconds is how long the unit may take to stop: at most a day, or an hour if it is Exclusive. 0 means 10.
+	// GraceSeconds is how long the unit may take to stop: at most a day, or an hour if it is Exclusive. 0 means 10. The grace period of a
+	// deletion does not change it.
 	GraceSeconds int32 `json:"graceSeconds,omitempty"`
 
 	// ReportsReady means that the unit sets UnitStatus.Ready itself after each start, with Task.UpdateStatus.
@@ -117,7 +120,8 @@ const (
 	Stay LossPolicy = "Stay"
 
 	// Exclusive makes an agent that is cut off stop the unit, and places it again only after that. The unit never runs twice at
-	// once, unless its agent is frozen or it outlives its grace period.
+	// once, unless its agent is frozen or it outlives its grace period. A frozen agent stops it within a second of resuming, if its clock
+	// shows the pause.
 	Exclusive LossPolicy = "Exclusive"
 )
 

@@ -23,6 +23,8 @@ import (
 type Host struct {
 	// Endpoint is the socket of a CRI runtime, such as /run/containerd/containerd.sock. No kubelet may use the same runtime, since that
 	// would remove the containers.
+	//
+	// containerd before 1.6.22 can drop the end of a container's output.
 	Endpoint string
 
 	// Open returns any other runtime, such as one from driver.New. dir is for its state, and exists. The agent calls Open at each start,

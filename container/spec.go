@@ -7,6 +7,9 @@ import (
 // Spec describes the container of a unit. What the runtime cannot provide fails the unit, and is never ignored.
 type Spec struct {
 	// Image is required by runtimes that have images, and must be empty for processes.
+	//
+	// It is pulled if it is missing, or has the tag latest or none. The agent removes the images that it has pulled when they have been
+	// unused for a day, or sooner if their disk is over 85% full.
 	Image string
 
 	// PullSecret names a Secret of the type kubernetes.io/dockerconfigjson in the unit's Needs.Secrets. An image that was pulled with one
@@ -51,7 +54,7 @@ type Spec struct {
 
 	// Outlives keeps the container running while its agent restarts or is upgraded. The next agent with the same DataDir adopts it, with
 	// its readiness, exit code and output. It is still stopped when its agent leaves, as an ephemeral one does. An Exclusive unit needs
-	// Policy.MaxStarts 1 for it.
+	// Policy.MaxStarts 1 for it. Up to 64 MiB of the output that it writes without an agent is kept.
 	Outlives bool
 }
 
@@ -79,7 +82,8 @@ type Mount struct {
 	Dir string
 
 	// Data takes Dir from Task.DataDir instead, and gives it to Spec.User. Path may then be relative to Task.Dir, which also works for a
-	// process without a mount namespace. The container gets KEELSON_NEW_DATA=true while Task.NewData is set.
+	// process without a mount namespace. The container gets KEELSON_NEW_DATA=true while Task.NewData is set. After a change of Spec.User,
+	// the application must change the owner of the files in it.
 	Data bool
 
 	// HostPath is an absolute path on the machine, instead of Dir. Never take it from a tenant.

@@ -146,6 +146,10 @@ type Agents struct {
 
 	// Subresources are added to the kinds of units. GET and POST requests are authorized and then forwarded to the
 	// agent.Config.Handler of the unit's agent, over mutual TLS.
+	//
+	// This is not an HTTP proxy. The query and a body of up to 3 MiB are forwarded. Other methods get 405, and a longer path gets 404.
+	// Headers are dropped in both directions, and the response is text/plain. Every success becomes 200, a redirect or 401 becomes 502, and
+	// other errors keep their code.
 	Subresources []string
 
 	// Timeout is how long an agent may be silent before it is lost, in whole seconds. 0 means 40 s.

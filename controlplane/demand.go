@@ -27,7 +27,7 @@ type Demand struct {
 //
 // It follows resources, devices, selectors, taints, gangs and limits of spreading, but not Stages or preemption. It ignores units that
 // are suspended, asleep, in a back-off or pinned to an agent. It lists the agents, units, sets and Leases with c, so it works in any
-// process.
+// process. It leaves capacity on each new agent for the sets with PerAgent.
 func (a Agents) Demand(ctx context.Context, c client.Client, offer agent.Offer, booting int) (Demand, error) {
 	demand, err := agents.Config(a).Demand(ctx, c, offer, booting)
 	if err != nil {

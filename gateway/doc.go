@@ -5,10 +5,23 @@
 // awake. HTTP/1.1, HTTP/2, streaming in both directions and WebSocket work. See docs/gateway.md.
 //
 // A Gateway has only counters and kept connections. Run any number of them, in a member's process or over HTTPS, and restart them at will.
-// Its client needs the verb create on the subresource keelson-dial, and for sets also get and list on the units.
+// Its client needs the verb create on the subresource keelson-dial, and for sets also get and list on the units, and get on Config.Sets.
 //
 // A connection belongs to one UID and port, and is never used for another. A request is repeated only if no unit has received it, or if
 // net/http counts it as idempotent and a kept connection broke before the response began.
 //
 // The package does not terminate TLS, authenticate or limit rates. Serve it under a host name that neither the API nor the dashboard has.
+//
+// # Responses
+//
+// [Config] has the limits that these refer to, and its Logger gets the details.
+//
+//   - 404: the unit or its port does not exist, or the set, if Config.Sets has its kind.
+//   - 429: the unit has too many requests in flight or waiting, or its machine has too many streams.
+//   - 500: the gateway's user may not dial, or the route has returned an invalid target.
+//   - 502: the unit does not listen, or the connection broke.
+//   - 503: the gateway has too many requests in flight or waiting, the unit was not ready in time, or it is suspended or not running.
+//
+// A request for a unit whose data is on a drained, lost or replaced machine gets 503 at once, and the unit starts when its data is back. A
+// request does wait while the agent restarts, and while the machine is full.
 package gateway

@@ -12,7 +12,8 @@ import (
 	"strings"
 )
 
-// Protocol is the value of the Upgrade header.
+// Protocol is the value of the Upgrade header. For exec, a client sends it in POST .../exec?command=ls&command=-l over HTTP/1.1, with
+// tty=true in the query for a terminal. After the response 101, both sides send frames.
 const Protocol = "keelson-stream"
 
 // Request adds the headers that ask for a stream to those of a POST.
