@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // bareBackend has no runtime. It gives a Run function its agentapi.Run.
@@ -34,7 +35,7 @@ func (e bareEngine) Run(ctx context.Context) error {
 
 // outlivingHost calls run for runs that outlive the agent.
 func (f *farm) outlivingHost(run func(context.Context, *task) error) *host {
-	return f.host("a", withRunner(agent.Runner[*job]{Backend: bareBackend{}, Run: func(ctx context.Context, t *task) error {
+	runner := agent.Runner[*job]{Run: func(ctx context.Context, t *task) error {
 		handle := agentapi.RunOf(ctx)
 		if !handle.Adopted() {
 			if err := handle.Outlive(); err != nil {
@@ -43,7 +44,9 @@ func (f *farm) outlivingHost(run func(context.Context, *task) error) *host {
 		}
 		handle.Started()
 		return run(ctx, t)
-	}}))
+	}}
+	private.Of(&runner).Backend = bareBackend{}
+	return f.host("a", withRunner(runner))
 }
 
 func loseContainer(context.Context, *task) error { return agentapi.ErrLost }
@@ -134,7 +137,7 @@ func TestAnInconclusiveStartupProbeDoesNotFailTheRun(t *testing.T) {
 func TestALostStayUnitStartsItsPreparedVersionOffline(t *testing.T) {
 	inFarm(t, func(_ *testing.T, f *farm) {
 		d, h := f.startDownloader(staysAlways, func(r *agent.Runner[*job]) {
-			r.Backend = bareBackend{}
+			private.Of(r).Backend = bareBackend{}
 			r.Run = func(ctx context.Context, t *task) error {
 				if handle := agentapi.RunOf(ctx); handle.Adopted() {
 					return agentapi.ErrLost

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Runner runs the units of one kind, which the control plane declares with [Units]. The agent starts, stops and restarts
@@ -58,9 +59,12 @@ type Runner[U kind.Instance] struct {
 	// It takes memory there, compressed, until the unit is deleted. 0 means 64 KiB, a negative value none, and the limit is 1 MiB.
 	SavedLogBytes int64
 
-	// Backend is set by container.Runner. Leave it as it is.
-	Backend agentapi.Backend
+	privateRunner
 }
+
+type privateRunner = private.Fields[struct {
+	Backend agentapi.Backend // set by container.Runner
+}]
 
 // AnyRunner is a [Runner] of any kind.
 type AnyRunner interface{ untyped() (*runner, error) }
@@ -98,7 +102,7 @@ func (r Runner[U]) untyped() (*runner, error) {
 	}
 	out := &runner{kind: k, status: status, maxLogBytes: cmp.Or(r.MaxLogBytes, 64<<20), savedLogBytes: cmp.Or(r.SavedLogBytes, 64<<10)}
 	out.run = func(ctx context.Context, a *attempt) error { return r.Run(ctx, newTask[U](a, a.unit)) }
-	out.offlineSecrets, out.backend = r.OfflineSecrets, r.Backend
+	out.offlineSecrets, out.backend = r.OfflineSecrets, private.Of(&r).Backend
 	if r.Probes != nil {
 		out.probes = func(a *attempt, unit kind.Instance) Probes { return r.Probes(newTask[U](a, unit)) }
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 func TestAContainerFallsAsleepAcrossACrashOfItsAgent(t *testing.T) {
@@ -32,7 +33,8 @@ func TestAContainerFallsAsleepAcrossACrashOfItsAgent(t *testing.T) {
 			time.Sleep(time.Second)
 			return nil
 		}
-		m, runner := machines.New(), agent.Runner[*job]{Kind: jobs, Backend: bareBackend{}, Run: run}
+		m, runner := machines.New(), agent.Runner[*job]{Kind: jobs, Run: run}
+		private.Of(&runner).Backend = bareBackend{}
 		m.Name = "a"
 		a := fleet.AddAgent(agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}})
 		spec := withPorts(agent.Policy{MaxStarts: 1})

@@ -126,6 +126,8 @@ type Config struct {
 
 // Server serves kinds over a store. Make one with New, then Run it.
 type Server struct {
+	privateServer
+
 	cfg        Config
 	store      *store.Store
 	served     atomic.Pointer[served]

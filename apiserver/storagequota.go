@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/internal/heapsize"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -32,10 +33,14 @@ type storageQuota struct {
 	used    atomic.Int64
 	pending atomic.Int64 // the growth of writes that were admitted and have not reached the caches
 	warned  atomic.Bool
-	source  atomic.Pointer[string] // what has set the limit; nil or empty if that needs no mention
 
 	others map[string]int64 // the sizes of keys that no cache has; the feed's own
 }
+
+type privateServer = private.Fields[struct {
+	// QuotaSource names what has set the storage quota, such as "the member b", in the message of a 507. Nil or empty names nothing.
+	QuotaSource atomic.Pointer[string]
+}]
 
 // SetStorageQuota limits StorageUsed from now on; 0, the default, means no limit. A write that would exceed it gets 507, unless it is one
 // of those that keep a cluster alive and let it delete objects. See docs/limits.md.
@@ -43,9 +48,6 @@ func (s *Server) SetStorageQuota(bytes int64) {
 	s.quota.limit.Store(max(0, bytes))
 	s.warnOfQuota()
 }
-
-// SetStorageQuotaSource names what has set the quota, such as "the member b", in the message of a 507. Empty, the default, names nothing.
-func (s *Server) SetStorageQuotaSource(source string) { s.quota.source.Store(&source) }
 
 // StorageUsed estimates the bytes of memory that the store's current content takes: each object counts in its encoded and in its decoded
 // form. It is valid once the server is ready.
@@ -96,7 +98,7 @@ func (c *call) reserveSpace(ctx context.Context, old *entry, obj kind.Instance, 
 		return errExists
 	}
 	setBy := ""
-	if source := q.source.Load(); source != nil && *source != "" {
+	if source := private.Of(c.server).QuotaSource.Load(); source != nil && *source != "" {
 		setBy = "; the quota is set by " + *source
 	}
 	return status(http.StatusInsufficientStorage, "InsufficientStorage",

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/internal/private"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
@@ -58,7 +59,9 @@ func behave(p runtimetest.Process) runtimetest.Behavior {
 	case printsEnv:
 		b.Stdout = p.Env["GREETING"] + " " + p.Env["PASSWORD"] + "\n"
 	case ticks:
-		b = runtimetest.Behavior{Tick: "tick", TickEvery: 50 * time.Millisecond, ExitStdout: "stopped\n"}
+		b = runtimetest.Behavior{}
+		output := private.Of(&b)
+		output.Tick, output.TickEvery, output.ExitStdout = "tick", 50*time.Millisecond, "stopped\n"
 	case eatsMemory:
 		b = runtimetest.Behavior{Exits: true, After: time.Second, OOMKilled: true}
 	}

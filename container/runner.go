@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/private"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/cri"
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -39,7 +40,8 @@ type Host struct {
 // replace Restarts, wrap Prepare and Run, and set the fields that Runner leaves zero. With Spec.Outlives, Run is also called to adopt a
 // container, and nothing else may write to Task.Log while it runs.
 func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Spec) agent.Runner[U] {
-	r := agent.Runner[U]{Kind: units, Backend: (*backend)(host)}
+	r := agent.Runner[U]{Kind: units}
+	private.Of(&r).Backend = (*backend)(host)
 	if units.Kind() == nil || describe == nil {
 		return r
 	}

@@ -19,10 +19,6 @@ import (
 	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
-// Group is for the user of a gateway that is no administrator. Since it dials for many clients, its share of the streams to a machine is
-// not that of one user. The group grants no permission.
-const Group = agentapi.GatewayGroup
-
 // Gateway is an http.Handler that passes requests on to units of one kind. It is safe for concurrent use.
 type Gateway struct {
 	cfg    Config

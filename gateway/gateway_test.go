@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
@@ -331,7 +332,7 @@ func TestAGatewayHasMoreThanAUsersShareOfAMachine(t *testing.T) {
 		for _, c := range []struct {
 			groups   []string
 			rejected int
-		}{{nil, 1}, {[]string{gateway.Group}, 0}} {
+		}{{nil, 1}, {[]string{agentapi.GatewayGroup}, 0}} {
 			user := s.self.ClientFor(authn.User{Name: "gateway", Groups: c.groups})
 			results, rejected := s.frontWith(user, s.route, gateway.Config{MaxRequestsPerUnit: requests}).getMany(requests, "web"), 0
 			for range requests {

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
 
@@ -51,7 +52,7 @@ func TestOverHTTPS(t *testing.T) {
 		spec.StartsIn, deaf.Deaf = 20*time.Second, true
 		s.start("web", spec)
 		s.start("deaf", deaf)
-		user := authn.User{Name: "gateway", Groups: []string{gateway.Group}}
+		user := authn.User{Name: "gateway", Groups: []string{agentapi.GatewayGroup}}
 		f := s.frontWith(s.remote(user), s.route, gateway.Config{WaitTimeout: time.Minute})
 		for _, query := range []string{"", "?h2"} {
 			s.Advance(time.Minute)

@@ -7,15 +7,20 @@ import (
 	"strings"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
-// maxObstacles is how many different objections Obstacle lists.
+// maxObstacles is how many different objections findObstacle lists.
 const maxObstacles = 8
 
-// Obstacle returns what would keep a waiting unit from being placed even if all other units ended, or nil if it only waits for its
+type privateScheduler = private.Fields[struct {
+	Obstacle func(kind.Instance) *Verdict // is Scheduler.findObstacle
+}]
+
+// findObstacle returns what would keep a waiting unit from being placed even if all other units ended, or nil if it only waits for its
 // turn. It is much cheaper than [Scheduler.Explain]. Filters see each target without its units, but PreFilter sees the real ones.
 // The reason has no counts, so it seldom changes. Plugin is empty if several plugins object, or there is no target.
-func (s *Scheduler) Obstacle(obj kind.Instance) *Verdict {
+func (s *Scheduler) findObstacle(obj kind.Instance) *Verdict {
 	u, v := s.unit(obj)
 	if v != nil {
 		return v

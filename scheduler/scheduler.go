@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -65,6 +66,8 @@ var ErrAlreadyRun = errors.New("scheduler: Run was called before; make a new Sch
 
 // Scheduler places units on targets. All its methods are safe for concurrent use.
 type Scheduler struct {
+	privateScheduler
+
 	client   client.Client
 	cfg      Config
 	profiles map[string]*profile // by schedulerName
@@ -126,6 +129,7 @@ func New(c client.Client, plugins []Plugin, cfg Config) (*Scheduler, error) {
 		recorder: controller.NewRecorder(c, cfg.Name, ""),
 		permits:  permits{waiting: make(map[unitKey]*waiting)},
 	}
+	private.Of(s).Obstacle = s.findObstacle
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.reservations.units = make(map[unitKey]*Unit)
 	all, err := s.plugins()

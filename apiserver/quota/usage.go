@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/unitquota"
 )
 
 const byStorageClass = ".storageclass.storage.k8s.io/"
@@ -15,12 +16,6 @@ const byStorageClass = ".storageclass.storage.k8s.io/"
 // CountName is what one object of a kind counts for, whatever it is: count/deployments.apps, count/pods.
 func CountName(k *kind.Kind) corev1.ResourceName {
 	return corev1.ResourceName("count/" + k.GroupResource().String())
-}
-
-// Unit is an object of any kind that requests resources, as a pod does. Each counts as requests.NAME, whatever its name.
-type Unit struct {
-	kind.Instance
-	Requests corev1.ResourceList
 }
 
 // Usage is what an object counts for at a time. A pod that has ended, or should have gone by now, counts as an object only.
@@ -31,7 +26,7 @@ func Usage(k *kind.Kind, obj kind.Instance, now time.Time) corev1.ResourceList {
 		if holds(obj, now) {
 			podUsage(out, Requests(&obj.Spec), Limits(&obj.Spec))
 		}
-	case *Unit:
+	case *unitquota.Unit:
 		podUsage(out, obj.Requests, nil) // for the older names
 		delete(out, corev1.ResourcePods)
 		for name, q := range obj.Requests {
@@ -134,10 +129,4 @@ func claimUsage(out corev1.ResourceList, c *corev1.PersistentVolumeClaim) {
 		asked.RoundUp(0)
 		add(corev1.ResourceRequestsStorage, asked)
 	}
-}
-
-// IsRequest reports whether a quota's resource limits requests, such as those of a [Unit].
-func IsRequest(name corev1.ResourceName) bool {
-	return name == corev1.ResourceCPU || name == corev1.ResourceMemory || name == corev1.ResourceEphemeralStorage ||
-		strings.HasPrefix(string(name), corev1.DefaultResourceRequestsPrefix) || strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix)
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unitquota"
 )
 
 // Config adjusts the controller. Kinds is required.
@@ -27,21 +29,20 @@ type Config struct {
 	Server  interface{ Kinds() *kind.Set }
 	Workers int           // how many quotas are reconciled side by side; 0 means 2
 	Resync  time.Duration // how often each quota is counted anew; 0 means five minutes, as upstream
-	Units   Units         // nil means that only pods request resources
+
+	privateConfig
 }
 
-// Units describes the kinds other than pods whose objects request resources. Admission must charge them as a [quota.Unit] too.
-type Units interface {
-	// Requests returns a function that reports what an object of a kind in Config.Kinds requests now, or nil if k is not such a kind.
-	Requests(k *kind.Kind) func(kind.Instance) corev1.ResourceList
-}
+type privateConfig = private.Fields[struct {
+	Units unitquota.Kinds // nil means that only pods request resources
+}]
 
 type reconciler struct {
 	client client.Client
 	quotas *controller.Informer[*corev1.ResourceQuota]
 	now    func() *kind.Set
 	resync time.Duration
-	units  Units
+	units  unitquota.Kinds
 	// watched has the count/ resources of Config.Kinds, which are not polled. Of those, only deleted Events wait for the resync.
 	watched map[corev1.ResourceName]bool
 }
@@ -70,7 +71,7 @@ func New(m *controller.Manager, cfg Config) error {
 		now = cfg.Server.Kinds
 	}
 	r := &reconciler{client: m.Client(), quotas: controller.InformerFor(m, kind.ResourceQuota), now: now, resync: cfg.Resync, watched: map[corev1.ResourceName]bool{}}
-	r.units = cfg.Units
+	r.units = private.Of(&cfg).Units
 	sources := []controller.Source{
 		controller.For(kind.ResourceQuota, controller.Where(func(old, now *corev1.ResourceQuota) bool {
 			return limitsChanged(old, now) || r.polls(now) && !r.polls(old)
@@ -218,7 +219,7 @@ func (r *reconciler) counts(name corev1.ResourceName, k *kind.Kind) bool {
 	case strings.HasPrefix(text, "count/"):
 		return false
 	case r.requests(k) != nil:
-		return quota.IsRequest(name)
+		return unitquota.IsRequest(name)
 	case k.Is(kind.Service.Kind()):
 		return strings.HasPrefix(text, "services")
 	case k.Is(kind.PersistentVolumeClaim.Kind()):
@@ -226,5 +227,5 @@ func (r *reconciler) counts(name corev1.ResourceName, k *kind.Kind) bool {
 	case !k.Is(kind.Pod.Kind()), name == corev1.ResourceRequestsStorage:
 		return false
 	}
-	return quota.IsRequest(name) || strings.HasPrefix(text, "limits.")
+	return unitquota.IsRequest(name) || strings.HasPrefix(text, "limits.")
 }

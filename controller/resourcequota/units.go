@@ -5,8 +5,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/unitquota"
 )
 
 // requests returns nil unless k is a kind of units.
@@ -36,7 +36,7 @@ func (r *reconciler) withRequests(k *kind.Kind, objects []kind.Instance) []kind.
 	}
 	units := make([]kind.Instance, len(objects))
 	for i, obj := range objects {
-		units[i] = &quota.Unit{Instance: obj, Requests: requests(obj)}
+		units[i] = &unitquota.Unit{Instance: obj, Requests: requests(obj)}
 	}
 	return units
 }

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/internal/cluster/storagequota"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -19,7 +21,7 @@ func (c *Core) startQuota(api *rungroup.Group) error {
 	if status, _ := c.Store.Status(context.Background()); status.QuotaBytes > 0 && offer.Bytes == 0 { // the application has chosen a limit
 		offer.Bytes = -1
 	}
-	keeper, err := storagequota.New(c.Store, c.Server, offer, c.log.Named("quota"))
+	keeper, err := storagequota.New(c.Store, quotaServer{c.Server}, offer, c.log.Named("quota"))
 	if err != nil {
 		return err
 	}
@@ -62,4 +64,11 @@ func (c *Core) membersWithoutQuotas() []string {
 func (c *Core) quotaFits(bytes int64) bool {
 	keeper := c.quota.Load()
 	return keeper == nil || keeper.Fits(bytes)
+}
+
+// quotaServer implements storagequota.Server.
+type quotaServer struct{ *apiserver.Server }
+
+func (s quotaServer) SetStorageQuotaSource(source string) {
+	private.Of(s.Server).QuotaSource.Store(&source)
 }

@@ -16,12 +16,16 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller/resourcequota"
+	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/unitquota"
 )
 
 // QuotaController returns the controller of ResourceQuotas, which also counts the resources of units.
 func (c *Core) QuotaController() Controller {
 	return Controller{Name: "resourcequota", For: []string{"resourcequotas"}, Add: func(t *Term) error {
-		return resourcequota.New(t.Manager, resourcequota.Config{Kinds: c.Kinds, Server: c.Server, Units: c.agents})
+		cfg := resourcequota.Config{Kinds: c.Kinds, Server: c.Server}
+		private.Of(&cfg).Units = c.agents
+		return resourcequota.New(t.Manager, cfg)
 	}}
 }
 
@@ -101,7 +105,7 @@ func (c *Core) reviewQuota(r *admission.Request, q *corev1.ResourceQuota) error 
 		if _, kept := stored[name]; kept {
 			continue
 		}
-		units := c.agents.HasNamespacedUnits() && quota.IsRequest(name) && !hasScopes(q)
+		units := c.agents.HasNamespacedUnits() && unitquota.IsRequest(name) && !hasScopes(q)
 		problem := fmt.Sprintf("%s would not be enforced in full by these members: %s; upgrade them, with resourcequotas in APIs",
 			name, strings.Join(lacking, ", "))
 		switch {

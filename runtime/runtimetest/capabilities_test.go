@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
@@ -17,10 +18,10 @@ func TestBehaviorOverTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		rt := runtimetest.New(runtimetest.Config{Behave: func(runtimetest.Process) runtimetest.Behavior {
-			return runtimetest.Behavior{
-				Exits: true, After: 2500 * time.Millisecond, Code: 1, OOMKilled: true,
-				Tick: "tick", TickEvery: time.Second, ExitStdout: "last", CPU: time.Second, PeakMemoryBytes: 7,
-			}
+			b := runtimetest.Behavior{Exits: true, After: 2500 * time.Millisecond, Code: 1, OOMKilled: true, CPU: time.Second, PeakMemoryBytes: 7}
+			output := private.Of(&b)
+			output.Tick, output.TickEvery, output.ExitStdout = "tick", time.Second, "last"
+			return b
 		}})
 		pod := &runtimeapi.PodSandboxConfig{Metadata: &runtimeapi.PodSandboxMetadata{Name: "p"}, LogDirectory: t.TempDir()}
 		sandbox, err := rt.RunPodSandbox(ctx, pod, "")

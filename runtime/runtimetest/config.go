@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/netip"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Config configures a Runtime; the zero value works.
@@ -67,13 +69,6 @@ type Behavior struct {
 	// Stdout and Stderr are written to the log at the start.
 	Stdout, Stderr string
 
-	// Tick is written to the log every TickEvery while the process runs, followed by a space and a number that counts from 1.
-	Tick      string
-	TickEvery time.Duration
-
-	// ExitStdout is written to the log just before the process exits, unless its code is 137.
-	ExitStdout string
-
 	// OOMKilled makes a process that Exits do so with the reason OOMKilled, and with the code 137 if Code is zero.
 	OOMKilled bool
 
@@ -83,7 +78,18 @@ type Behavior struct {
 
 	// LastWords are written at the start to the file that the node agent mounts for the container's termination message.
 	LastWords string
+
+	privateBehavior
 }
+
+type privateBehavior = private.Fields[struct {
+	// Tick is written to the log every TickEvery while the process runs, followed by a space and a number that counts from 1.
+	Tick      string
+	TickEvery time.Duration
+
+	// ExitStdout is written to the log just before the process exits, unless its code is 137.
+	ExitStdout string
+}]
 
 // Call names a call that a Fault may spoil.
 type Call struct {

@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 const (
@@ -67,9 +68,6 @@ type Config struct {
 
 	Insecure bool // do not check the server's certificate: for tests, and for who checks what it says by other means
 
-	// VerifyConnection is as in tls.Config. With Insecure, it replaces the verification of the server's certificate. It may be nil.
-	VerifyConnection func(tls.ConnectionState) error
-
 	// Dial opens connections; nil means the net package's dialer. In one process give it a memory listener's.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
@@ -81,14 +79,22 @@ type Config struct {
 	// code is 0 if there was no response. It may be nil.
 	Observe func(method, host string, code int, took time.Duration)
 
-	// ObserveDate is called concurrently with the server's time, from the Date header of responses. It may be nil.
-	ObserveDate func(time.Time)
-
 	DisableCompression bool // do not ask for compressed responses, which saves CPU time on a fast network
 
 	UserAgent string // empty: keelson
 	JSON      bool   // use JSON for built-in kinds too, for servers without protobuf
+
+	privateConfig
 }
+
+// privateConfig is for nodes and agents, whose clocks may be wrong. Either function may be nil.
+type privateConfig = private.Fields[struct {
+	// VerifyConnection is as in tls.Config. With Insecure, it replaces the verification of the server's certificate.
+	VerifyConnection func(tls.ConnectionState) error
+
+	// ObserveDate is called concurrently with the server's time, from the Date header of responses.
+	ObserveDate func(time.Time)
+}]
 
 // Client is a client.Client, client.Streamer, client.Transactor, client.Historian and client.Explainer over HTTPS.
 type Client struct {
@@ -128,7 +134,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Transport != nil && cfg.DisableCompression {
 		return nil, errors.New("https: Config.Transport cannot be combined with DisableCompression: set it on the transport")
 	}
-	if cfg.Transport != nil && cfg.VerifyConnection != nil {
+	if cfg.Transport != nil && private.Of(&cfg).VerifyConnection != nil {
 		return nil, errors.New("https: Config.Transport cannot be combined with VerifyConnection: set it on the transport")
 	}
 	if cfg.RootCAs != nil && len(cfg.CAData) > 0 {
@@ -146,7 +152,7 @@ func New(cfg Config) (*Client, error) {
 		all = append(all, u)
 	}
 	tlsConfig := &tls.Config{ServerName: cfg.ServerName, InsecureSkipVerify: cfg.Insecure, NextProtos: []string{"h2", "http/1.1"}}
-	tlsConfig.VerifyConnection = cfg.VerifyConnection
+	tlsConfig.VerifyConnection = private.Of(&cfg).VerifyConnection
 	if len(cfg.CAData) > 0 {
 		tlsConfig.RootCAs = x509.NewCertPool()
 		if !tlsConfig.RootCAs.AppendCertsFromPEM(cfg.CAData) {

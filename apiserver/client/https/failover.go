@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -135,9 +136,9 @@ func (c *Client) sendTo(ctx context.Context, sender *http.Client, at *stay, m *m
 		}
 		return nil, fmt.Errorf("https: %w", err)
 	}
-	if c.cfg.ObserveDate != nil {
+	if observe := private.Of(&c.cfg).ObserveDate; observe != nil {
 		if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
-			c.cfg.ObserveDate(date)
+			observe(date)
 		}
 	}
 	if m.detached {

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -217,7 +218,7 @@ func TestDevicesWaitForEveryMember(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, <-stopped) })
 		u := b.create("u")
 		time.Sleep(time.Minute)
-		require.Contains(t, s.Obstacle(u).Reason, "member x is old")
+		require.Contains(t, private.Of(s).Obstacle(u).Reason, "member x is old")
 		close(upgraded)
 		began := time.Now()
 		<-bound

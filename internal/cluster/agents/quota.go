@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/apiserver/quota"
+	"github.com/keelson-dev/keelson/internal/unitquota"
 )
 
 // HasNamespacedUnits reports whether there are declared units for ResourceQuotas to count.
@@ -20,7 +20,7 @@ func (p *Pools) HasNamespacedUnits() bool {
 	return slices.ContainsFunc(p.declared, func(d *declared) bool { return d.Units.Namespaced })
 }
 
-// Requests implements resourcequota.Units.
+// Requests implements unitquota.Kinds.
 func (p *Pools) Requests(k *kind.Kind) func(kind.Instance) corev1.ResourceList {
 	if d := p.declaredAs(k); d != nil {
 		return d.requests
@@ -56,13 +56,13 @@ func (p *Pools) ChargeUnits(plugin admission.Plugin) admission.Plugin {
 		}
 		requests := d.requests(unit)
 		whole := *r
-		whole.Subresource, whole.Object = "", &quota.Unit{Instance: unit, Requests: requests}
+		whole.Subresource, whole.Object = "", &unitquota.Unit{Instance: unit, Requests: requests}
 		if old != nil {
 			before := d.requests(old)
 			if len(requests) == 0 || equality.Semantic.DeepEqual(before, requests) {
 				return nil
 			}
-			whole.Old = &quota.Unit{Instance: old, Requests: before}
+			whole.Old = &unitquota.Unit{Instance: old, Requests: before}
 		}
 		err = charge(ctx, &whole)
 		r.With = whole.With

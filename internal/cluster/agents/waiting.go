@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/ttlcache"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -125,7 +126,7 @@ func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error
 		return err
 	}
 	obstacle := dataObstacle(r.status(unit))
-	if v := r.scheduler.Obstacle(unit); v != nil && obstacle == "" {
+	if v := private.Of(r.scheduler).Obstacle(unit); v != nil && obstacle == "" {
 		if r.queueMoves(unit, v) {
 			return nil
 		}

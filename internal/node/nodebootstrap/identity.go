@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/certrotation"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
 
@@ -180,7 +181,8 @@ func (id *Identity) loadCA(ctx context.Context) error {
 func (id *Identity) connect(cfg https.Config) (*https.Client, error) {
 	all := id.ordered(id.savedServers())
 	cfg.Server, cfg.Servers = all[0], all[1:]
-	cfg.Insecure, cfg.VerifyConnection, cfg.ObserveDate = true, id.verifyServer, id.clock.observe
+	cfg.Insecure, private.Of(&cfg).VerifyConnection = true, id.verifyServer
+	private.Of(&cfg).ObserveDate = id.clock.observe
 	cfg.ServerName, cfg.UserAgent, cfg.Dial = trust.ServerName, "keelson-"+id.cfg.Joiner.Client.Holder, id.dialAPI
 	cfg.DisableCompression = id.cfg.Joiner.DisableCompression
 	return https.New(cfg)

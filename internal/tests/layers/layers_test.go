@@ -28,6 +28,8 @@ var rules = []rule{
 	{"internal/tests/layers", nil, "it checks the others"},
 	{"internal/tests/testenv", nil, "a probe must not use the code under test"},
 	{"internal/conn/memnet", nil, "connections know nothing of what they carry"},
+	{"internal/private", nil, "it holds the fields of any struct"},
+	{"internal/unitquota", []string{"apiserver/kind"}, "admission and the controller of quotas both import it"},
 	{"internal/ttlcache", nil, "what is remembered is the business of who remembers it"},
 	{"internal/kubernetes/featuregates", nil, "a table of Kubernetes' gates"},
 	{"internal/memlimit", nil, "it reads the limits of the process"},
@@ -83,7 +85,7 @@ var rules = []rule{
 	{"internal/cluster/unitset", []string{"internal/cluster/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rollout", "internal/indexes"},
 		"a controller like any other, which links none of those for pods"},
 	{"internal/agentapi", nil, "agents and control planes both import these names"},
-	{"internal/cluster/agents", []string{"internal/cluster/membership", "internal/placement", "internal/cluster/matching", "internal/ttlcache", "internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/cluster/unitset", "agent", "store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate", "controller/clusterinfo", "scheduler", "internal/agentapi"}, "agents are supported through the extension points that applications have"},
+	{"internal/cluster/agents", []string{"internal/unitquota", "internal/cluster/membership", "internal/placement", "internal/cluster/matching", "internal/ttlcache", "internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/cluster/unitset", "agent", "store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission", "controller", "controller/certificate", "controller/clusterinfo", "scheduler", "internal/agentapi"}, "agents are supported through the extension points that applications have"},
 	{"internal/conn/shares", []string{"internal/conn/streamlimit", "apiserver/authn"}, "it limits the clients of any HTTP server"},
 	{"internal/trust", []string{"apiserver/authn"}, "agents import it, and must not link the store"},
 	{"internal/cluster/storagequota", []string{"store"}, "it decides the quota, which the API server enforces"},
@@ -131,7 +133,8 @@ var rules = []rule{
 	{"apiserver/audit", []string{"apiserver/kind", "apiserver/authn", "apiserver/authz"}, "a record of requests, whoever carries them"},
 	{"apiserver/authz/guard", []string{"apiserver/internal/objectmeta", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission"}, "plugins that see to what an authorizer can't"},
 	{"apiserver/admission", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz"}, "plugins see requests, not the server"},
-	{"apiserver/quota", []string{"apiserver/kind"}, "what objects count for is the same for the server and for controllers"},
+	{"apiserver/quota", []string{"apiserver/kind", "internal/unitquota"},
+		"what objects count for is the same for the server and for controllers"},
 	{"apiserver/flow", []string{"internal/conn/shares", "apiserver/internal/gonames", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/admission"}, "who is served first, whatever is served"},
 	{"apiserver/table", []string{"apiserver/kind"}, "columns of an object"},
 	{"apiserver/openapi", []string{"apiserver/kind"}, "schemas of a kind"},
@@ -150,7 +153,7 @@ var rules = []rule{
 	{"apiserver/wire", []string{"apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody", "internal/conn/linger", "internal/conn/shares", "internal/conn/duplex", "internal/tracing", "apiserver/internal/objectmeta", "internal/profiling", "internal/release", "apiserver/internal/apimetrics", "internal/ttlcache", "apiserver/packed", "apiserver/audit", "apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/authz", "apiserver/table", "apiserver/openapi", "apiserver/fieldmanager", "apiserver/flow", "apiserver/nodeproxy", "apiserver/internal/footprint", "apiserver/internal/budget", "internal/memlimit"}, "HTTP over the client contract; it never sees the server"},
 	{"apiserver/builtin", []string{"apiserver/kind", "apiserver/client", "apiserver/admission", "apiserver/authn", "apiserver/authz", "apiserver/expr", "apiserver/expr/device", "apiserver/hook", "apiserver/quota", "internal/crontab", "apiserver/internal/gonames", "internal/kubernetes/jsonpath", "internal/kubernetes/servicecidr", "apiserver/internal/twins"}, "behaviour of kinds; imported only by who assembles a server"},
 	{"apiserver", []string{"internal/conn/shares", "apiserver/internal/mismatch", "internal/conn/dialog", "internal/conn/membody", "internal/memlimit", "apiserver/internal/heapsize", "internal/agentapi", "internal/tracing", "apiserver/internal/jsonvalue", "apiserver/internal/objectmeta", "internal/seeded", "internal/ttlcache", "apiserver/internal/jsonpatch", "apiserver/internal/twins", "apiserver/packed", "apiserver/audit", "watch", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/authn", "apiserver/authz", "apiserver/admission", "apiserver/fieldmanager", "apiserver/flow", "apiserver/wire", "apiserver/nodeproxy", "apiserver/internal/footprint", "apiserver/internal/budget"}, "resources over the store; behaviour of kinds is passed in"},
-	{"controller", []string{"internal/indexes", "internal/rollout", "internal/tracing", "internal/seeded", "watch", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed", "internal/crontab", "internal/kubernetes/servicecidr"}, "all that controllers know of the cluster is a client.Client"},
+	{"controller", []string{"internal/unitquota", "internal/indexes", "internal/rollout", "internal/tracing", "internal/seeded", "watch", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed", "internal/crontab", "internal/kubernetes/servicecidr"}, "all that controllers know of the cluster is a client.Client"},
 	{"controller/volumedriver", []string{"apiserver/kind", "apiserver/client", "controller", "internal/kubernetes/csivolume"}, "it speaks to drivers of volumes, and no other controller links them"},
 	{"controller/controllertest/assets", []string{"internal/kubernetes", "internal/kubernetes/policyquirk", "", "apiserver/...", "controller/...", "store", "store/etcdapi", "store/etcdapi/transport", "internal/conn/memnet", "internal/trust", "internal/kubernetes/featuregates", "internal/release"}, "programs that whole clusters and stores are made of"},
 	{"controller/controllertest/internal/explore", []string{
@@ -260,6 +263,9 @@ func checkOurs(t *testing.T, imp imported) {
 	}
 	if target == "internal/files" && !under(imp.pkg, "examples") {
 		return // the one way to write and remove files
+	}
+	if target == "internal/private" && !under(imp.pkg, "examples") {
+		return // the one way to keep a field out of the API
 	}
 	if target == "internal/yamlfile" && !under(imp.pkg, "examples") {
 		return // the one way to read what people write

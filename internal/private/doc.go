@@ -1,0 +1,15 @@
+// Package private gives an exported struct fields that all packages of this module can reach, and no other module can.
+//
+// The struct embeds [Fields] under an unexported alias, which keeps the fields out of its API and its documentation:
+//
+//	type Config struct {
+//		Server string
+//		privateConfig
+//	}
+//
+//	type privateConfig = private.Fields[struct{ ObserveDate func(time.Time) }]
+//
+// Any package then writes private.Of(&cfg).ObserveDate. The fields are copied and compared with the struct, like any others.
+//
+// Use it only for wiring that no application needs. What a built-in plugin, driver or controller can do, an application's must be able to.
+package private
