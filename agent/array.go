@@ -6,6 +6,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // agent.keelson.dev/record keeps a unit until its result is listed. The record takes a few bytes if indexes finish about in order, and less
 // than 450 KB in the worst case.
 type ArrayStatus struct {
+	// Succeeded and Failed count the indexes with that result.
 	Succeeded int32 `json:"succeeded"`
 	Failed    int32 `json:"failed"`
 

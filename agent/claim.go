@@ -40,7 +40,8 @@ type ClaimRequest struct {
 }
 
 // Claim takes a ready unit of a set that is not busy, changes it and returns it, in one request. The unit stays in its set, and counts
-// as busy until it is deleted. Only Kind and Sets of units are used. See docs/claims.md.
+// as busy until it is deleted. Only Kind and Sets of units are used. Without such a unit, the error matches [ErrNoFreeUnit].
+// See docs/claims.md.
 //
 // change is called once, with an empty unit. The labels, annotations and fields of the spec that it sets are merged into the claimed
 // unit, so only a pointer field can be set to zero. Nil means no change. The caller needs the verb create on the set's subresource

@@ -6,6 +6,9 @@ import (
 )
 
 // ExtendedStatus has further fields of a [UnitStatus], under one JSON name so that none collides with the application's.
+//
+// Applications read Usage, Retries, RetryAt and Sleeps, and the fields for which UnitStatus has a method. The control plane and the
+// agents coordinate through the others.
 type ExtendedStatus struct {
 	// LastStop is why the unit last stopped. Unlike UnitStatus.Reason, it stays when the unit starts again, on any agent.
 	// A unit that ends as Succeeded keeps the stop before that, if it had one.
@@ -61,9 +64,9 @@ type ExtendedStatus struct {
 	SleepAfter *metav1.Duration `json:"sleepAfter,omitempty"`
 }
 
-// Usage is what one run of a unit has used.
+// Usage is what one run of a unit has used. A field is 0 if the runtime has not measured it.
 type Usage struct {
-	CPU             metav1.Duration `json:"cpu"`
+	CPU             metav1.Duration `json:"cpu"` // the CPU time of all its processes, rounded to milliseconds
 	PeakMemoryBytes int64           `json:"peakMemoryBytes,omitempty"`
 }
 

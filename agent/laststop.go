@@ -20,7 +20,7 @@ type Stop struct {
 	At metav1.Time `json:"at,omitempty,omitzero"`
 }
 
-// LastStop returns Keelson.LastStop, or nil.
+// LastStop returns why the unit last stopped, or nil if there is no such stop: see [ExtendedStatus]. The caller must not change it.
 func (s UnitStatus) LastStop() *Stop {
 	if s.Keelson == nil {
 		return nil

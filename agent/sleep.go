@@ -16,7 +16,7 @@ import (
 // connection starts it again, in a new binding.
 var ErrAsleep = errors.New("the unit has fallen asleep")
 
-// Asleep returns Keelson.Asleep, or false.
+// Asleep reports whether the unit has stopped after Needs.SleepAfter, and waits for a connection.
 func (s UnitStatus) Asleep() bool { return s.Keelson != nil && s.Keelson.Asleep }
 
 func sleepAfter(s *UnitStatus) time.Duration {

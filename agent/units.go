@@ -125,11 +125,11 @@ type Needs struct {
 	DeletionCost int32
 
 	// Timeout limits each run. The agent stops a unit that exceeds it, which then fails with the reason TimedOut. A change applies to a
-	// run that is under way. 0 means no limit.
+	// run that is under way. It is at most 365 days. 0 means no limit.
 	Timeout time.Duration
 
 	// WaitTimeout limits the time from entering the queue until the start. A unit that exceeds it fails with the reason WaitTimedOut.
-	// Suspension and the back-off of a retry do not count. 0 means no limit.
+	// Suspension and the back-off of a retry do not count. It is at most 365 days. 0 means no limit.
 	WaitTimeout time.Duration
 
 	// Retry returns a failed unit to the queue. It cannot be combined with Policy.Restart, which restarts a unit on its agent.
@@ -139,13 +139,14 @@ type Needs struct {
 // Retry specifies when a unit that has failed is placed again. It prefers an agent on which the unit has not failed. The zero value
 // means never.
 type Retry struct {
-	// Limit is the number of retries. Interruptions, such as a lost agent, do not count. Policy.MaxStarts still applies.
+	// Limit is the number of retries, at most 10,000. Interruptions, such as a lost agent, do not count. Policy.MaxStarts still applies.
 	Limit int32
 
 	// ExitCodes restricts the retries to runs that end with one of these codes. Nil means any failure of a run, including its Timeout.
 	ExitCodes []int32
 
-	// Backoff is the delay before the first retry. It doubles for each further one, up to 10 minutes or its own value. 0 means 10 s.
+	// Backoff is the delay before the first retry, at most a day. It doubles for each further one, up to 10 minutes or its own value.
+	// 0 means 10 s.
 	Backoff time.Duration
 }
 

@@ -69,7 +69,7 @@ func (r *run) createOnce(ctx context.Context, config *runtimeapi.ContainerConfig
 	if err := r.mapPorts(sandbox); err != nil {
 		return err
 	}
-	if r.sandboxID, err = r.rt.RunPodSandbox(ctx, sandbox, r.Handler); err != nil {
+	if r.sandboxID, err = r.rt.RunPodSandbox(ctx, sandbox, r.RuntimeHandler); err != nil {
 		return err
 	}
 	options := sandbox.Linux.SecurityContext.NamespaceOptions

@@ -129,8 +129,8 @@ func (e *engine) open(ctx context.Context) (err error) {
 	if e.rt, err = e.host.open(ctx, dir, e.Logger); err != nil {
 		return err
 	}
-	if capable, ok := e.rt.(kruntime.Capable); ok {
-		e.can = capable.Capabilities()
+	if reporter, ok := e.rt.(kruntime.CapabilityReporter); ok {
+		e.can = reporter.Capabilities()
 	}
 	if _, processes := e.rt.(*process.Runtime); processes && !e.can.Outlives {
 		e.Logger.Warn("main does not begin with process.Main(), so units can have no mounts or Secret files, " +

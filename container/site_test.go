@@ -174,7 +174,7 @@ func (s *site) setLogin(data map[string]string) {
 // fullRuntime has the optional interfaces that all three runtimes have.
 type fullRuntime interface {
 	kruntime.Runtime
-	kruntime.Capable
+	kruntime.CapabilityReporter
 	kruntime.Meter
 	kruntime.Streamer
 }

@@ -33,12 +33,14 @@ type Spec struct {
 	// image does not know, containerd uses the group 0.
 	User string
 
+	// Secrets and Mounts give the container variables, files and directories. Nil means none.
 	Secrets []Secret
 	Mounts  []Mount
 
 	// Devices are paths on the machine, such as /dev/kvm, or CDI names, such as nvidia.com/gpu=0. See agent.UnitStatus.Devices.
 	Devices []string
 
+	// The zero values mean no limits, and the default network.
 	Limits  Limits
 	Network Network
 
@@ -46,8 +48,8 @@ type Spec struct {
 	// not listed, and in the machine's network, it must listen at agent.UnitStatus.Port.
 	Ports map[string]int
 
-	// Handler is the runtime's name for a configuration, such as runsc for gVisor. Empty means its default.
-	Handler string
+	// RuntimeHandler is the runtime's name for a configuration, such as runsc for gVisor. Empty means its default.
+	RuntimeHandler string
 
 	// These are as in agent.Probes. Without Startup and Readiness, the unit is ready when its container has started.
 	Startup, Readiness, Liveness Probe
@@ -60,6 +62,7 @@ type Spec struct {
 
 // Secret gives a container a Secret of the unit's Needs.Secrets. Its values are masked in the log.
 type Secret struct {
+	// Name is required.
 	Name string
 
 	// Path is a directory in the container, which gets a file for each key. The files follow changes of the Secret, all at once.
@@ -89,6 +92,7 @@ type Mount struct {
 	// HostPath is an absolute path on the machine, instead of Dir. Never take it from a tenant.
 	HostPath string
 
+	// ReadOnly keeps the container from writing there.
 	ReadOnly bool
 }
 

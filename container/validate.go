@@ -133,7 +133,7 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 		return errors.New("the container has PullAlways, but this runtime pulls no images")
 	case policy.ReportsReady && len(s.Readiness.Command) == 0 && s.Readiness.Port == 0:
 		return errors.New("a container cannot report its readiness itself: replace Policy.ReportsReady with a Readiness probe")
-	case s.Limits != Limits{} && !e.can.Limits:
+	case s.Limits != Limits{} && !e.can.EnforcesLimits:
 		return errors.New("the container has limits, which this runtime does not enforce")
 	case s.Outlives && !e.can.Outlives:
 		return errors.New("the container cannot outlive the agent on this runtime: processes need process.Main, and a driver needs Recover")

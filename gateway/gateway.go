@@ -110,7 +110,10 @@ func (c *Config) complete() error {
 	return nil
 }
 
-// New creates a gateway to the units of a kind in controlplane.Agents.Runs. It makes no request.
+// New creates a gateway to the units of a kind in controlplane.Agents.Runs. It makes no request. The error names the invalid argument.
+//
+// Unless the user of c is an administrator, put it in the group keelson:gateways. That grants no permission, but gives it more of the
+// streams to a machine than one user gets.
 func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, error) {
 	if c == nil || units == nil || route == nil {
 		return nil, errors.New("gateway: a client, a kind and a route are required")

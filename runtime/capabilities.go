@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// Capable is an optional interface of a Runtime. One without it has the zero [Capabilities].
-type Capable interface {
+// CapabilityReporter is an optional interface of a Runtime. One without it has the zero [Capabilities].
+type CapabilityReporter interface {
 	Capabilities() Capabilities
 }
 
 // Capabilities says what a runtime does that CRI leaves open.
 type Capabilities struct {
-	// Limits means that the runtime enforces the limits of a container, or fails to create it. Those are CpuQuota, CpuPeriod,
+	// EnforcesLimits means that the runtime enforces the limits of a container, or fails to create it. Those are CpuQuota, CpuPeriod,
 	// MemoryLimitInBytes and Unified["pids.max"] of its LinuxContainerResources.
-	Limits bool
+	EnforcesLimits bool
 
 	// Outlives means that containers keep running after Close and after a crash of this process, and that the next Runtime finds them.
 	Outlives bool

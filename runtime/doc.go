@@ -14,7 +14,7 @@
 //
 // What a runtime can do beyond CRI's methods is a small interface, found by assertion. [Streamer] carries
 // exec, attach and port-forward in this process, where CRI answers with an URL that somebody else serves; [MachineOwner] says whose the machine is.
-// [Capable] reports whether a runtime enforces limits and outlives this process, and [Meter] what a container has used.
+// [CapabilityReporter] reports whether a runtime enforces limits and outlives this process, and [Meter] what a container has used.
 //
 // # Errors
 //

@@ -23,7 +23,8 @@ func Essential() []*kind.Kind {
 	})
 }
 
-// ResourceQuota returns that one of [Kinds], for use with [Essential]. It takes effect with [Quotas] and package controller/resourcequota.
+// ResourceQuota returns the kind ResourceQuota, which [Essential] lacks. It takes effect with [Quotas] and package
+// controller/resourcequota.
 func ResourceQuota() *kind.Kind {
 	return updates([]*kind.Kind{resourceQuotas().of(kind.ResourceQuota)})[0]
 }

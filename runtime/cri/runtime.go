@@ -63,10 +63,10 @@ type Runtime struct {
 }
 
 var (
-	_ kruntime.Runtime      = (*Runtime)(nil)
-	_ kruntime.MachineOwner = (*Runtime)(nil)
-	_ kruntime.Capable      = (*Runtime)(nil)
-	_ kruntime.Meter        = (*Runtime)(nil)
+	_ kruntime.Runtime            = (*Runtime)(nil)
+	_ kruntime.MachineOwner       = (*Runtime)(nil)
+	_ kruntime.CapabilityReporter = (*Runtime)(nil)
+	_ kruntime.Meter              = (*Runtime)(nil)
 )
 
 // OwnsMachine implements runtime.MachineOwner: Config.SharedMachine says otherwise.

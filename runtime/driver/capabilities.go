@@ -2,8 +2,8 @@ package driver
 
 import kruntime "github.com/keelson-dev/keelson/runtime"
 
-// Capabilities implements runtime.Capable. The tasks of a [Recoverer] outlive this process, and all others must end with it.
+// Capabilities implements runtime.CapabilityReporter. The tasks of a [Recoverer] outlive this process, and all others must end with it.
 func (r *Runtime) Capabilities() kruntime.Capabilities {
 	_, recovers := r.driver.(Recoverer)
-	return kruntime.Capabilities{Limits: r.config.EnforcesLimits, Outlives: recovers, Tethers: !recovers}
+	return kruntime.Capabilities{EnforcesLimits: r.config.EnforcesLimits, Outlives: recovers, Tethers: !recovers}
 }

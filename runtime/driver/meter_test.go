@@ -79,5 +79,5 @@ func TestUsageIsTheHighestSample(t *testing.T) {
 func TestCapabilities(t *testing.T) {
 	require.Equal(t, kruntime.Capabilities{Tethers: true}, open(t, startFunc(silent), driver.Config{}).Capabilities())
 	recoverer := open(t, &daemon{}, driver.Config{Dir: t.TempDir(), EnforcesLimits: true})
-	require.Equal(t, kruntime.Capabilities{Limits: true, Outlives: true}, recoverer.Capabilities())
+	require.Equal(t, kruntime.Capabilities{EnforcesLimits: true, Outlives: true}, recoverer.Capabilities())
 }

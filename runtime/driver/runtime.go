@@ -64,10 +64,10 @@ type Runtime struct {
 }
 
 var (
-	_ kruntime.Runtime  = (*Runtime)(nil)
-	_ kruntime.Streamer = (*Runtime)(nil)
-	_ kruntime.Capable  = (*Runtime)(nil)
-	_ kruntime.Meter    = (*Runtime)(nil)
+	_ kruntime.Runtime            = (*Runtime)(nil)
+	_ kruntime.Streamer           = (*Runtime)(nil)
+	_ kruntime.CapabilityReporter = (*Runtime)(nil)
+	_ kruntime.Meter              = (*Runtime)(nil)
 )
 
 // New returns a runtime with the pods that an earlier one left in Config.Dir. ctx limits their recovery. Close the runtime after

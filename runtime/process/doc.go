@@ -1,5 +1,5 @@
 // Package process runs pods as plain operating system processes: the container runtime that needs no root, no images
-// and no other program. It implements runtime.Runtime, runtime.Streamer, runtime.Capable and runtime.Meter.
+// and no other program. It implements runtime.Runtime, runtime.Streamer, runtime.CapabilityReporter and runtime.Meter.
 //
 // # Use
 //

@@ -61,10 +61,10 @@ type Runtime struct {
 }
 
 var (
-	_ kruntime.Runtime  = (*Runtime)(nil)
-	_ kruntime.Streamer = (*Runtime)(nil)
-	_ kruntime.Capable  = (*Runtime)(nil)
-	_ kruntime.Meter    = (*Runtime)(nil)
+	_ kruntime.Runtime            = (*Runtime)(nil)
+	_ kruntime.Streamer           = (*Runtime)(nil)
+	_ kruntime.CapabilityReporter = (*Runtime)(nil)
+	_ kruntime.Meter              = (*Runtime)(nil)
 )
 
 // Why a supervisor could not be started: what this machine forbids is remembered, what only took too long is not.

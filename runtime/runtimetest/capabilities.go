@@ -7,10 +7,10 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// Capabilities implements runtime.Capable. The fake has those of containerd. Close stops it, as if containerd had stopped. To keep it
-// running beyond an agent that closes its runtime, embed it in a type whose Close does nothing.
+// Capabilities implements runtime.CapabilityReporter. The fake has those of containerd. Close stops it, as if containerd had stopped.
+// To keep it running beyond an agent that closes its runtime, embed it in a type whose Close does nothing.
 func (r *Runtime) Capabilities() kruntime.Capabilities {
-	return kruntime.Capabilities{Limits: true, Outlives: true, Images: true, SandboxNetwork: true}
+	return kruntime.Capabilities{EnforcesLimits: true, Outlives: true, Images: true, SandboxNetwork: true}
 }
 
 // ContainerUsage implements runtime.Meter, with the figures of the container's [Behavior].

@@ -58,7 +58,7 @@ type Config struct {
 // Open reads the records. It does not call the runtime.
 func Open(rt kruntime.Runtime, cfg Config) (*Store, error) {
 	s := &Store{rt: rt, logger: cmp.Or(cfg.Logger, zap.NewNop())}
-	if capable, ok := rt.(kruntime.Capable); !ok || !capable.Capabilities().Images {
+	if reporter, ok := rt.(kruntime.CapabilityReporter); !ok || !reporter.Capabilities().Images {
 		return s, nil
 	}
 	if cfg.Dir == "" {
