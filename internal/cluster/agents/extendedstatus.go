@@ -2,10 +2,13 @@ package agents
 
 import (
 	"reflect"
+	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
 // extendedOf returns a copy of UnitStatus.Keelson, or the zero value.
@@ -76,8 +79,53 @@ func (d *declared) applyNeeds(was, now *agent.UnitStatus, needs func() (agent.Ne
 	}
 	d.retryIfDue(was, now, current.Retry)
 	if holds(now) {
-		setTimeout(now, current.Timeout)
-		setPorts(now, current.Ports)
-		setSleepAfter(now, current.SleepAfter)
+		copyNeeds(now, &current)
 	}
+}
+
+// followNeeds does to the status before a write what applyNeeds has done to the one after it, so that guard sees no difference.
+func (d *declared) followNeeds(unit kind.Instance, was, now *agent.UnitStatus) {
+	before, after := extendedOf(was), extendedOf(now)
+	if !holds(now) || hasDurations(was, durationOf(after.Timeout), durationOf(after.SleepAfter)) && samePorts(before.Ports, after.Ports) {
+		return
+	}
+	needs, _ := d.needs(unit)
+	want := agent.UnitStatus{Phase: now.Phase, Keelson: was.Keelson}
+	copyNeeds(&want, &needs)
+	omitIfEmpty(&want)
+	was.Keelson = want.Keelson
+}
+
+// copyNeeds tells a bound unit's agent, which does not know Needs, those that it enforces.
+func copyNeeds(s *agent.UnitStatus, needs *agent.Needs) {
+	setDurations(s, needs)
+	setPorts(s, needs.Ports)
+}
+
+func setDurations(s *agent.UnitStatus, needs *agent.Needs) {
+	if !hasDurations(s, max(0, needs.Timeout), max(0, needs.SleepAfter)) {
+		changeExtended(s, func(e *agent.ExtendedStatus) {
+			e.Timeout, e.SleepAfter = optionalDuration(needs.Timeout), optionalDuration(needs.SleepAfter)
+		})
+	}
+}
+
+func hasDurations(s *agent.UnitStatus, timeout, sleepAfter time.Duration) bool {
+	e := extendedOf(s)
+	return durationOf(e.Timeout) == timeout && durationOf(e.SleepAfter) == sleepAfter
+}
+
+func durationOf(d *metav1.Duration) time.Duration {
+	if d == nil {
+		return 0
+	}
+	return d.Duration
+}
+
+// optionalDuration returns nil unless d is positive.
+func optionalDuration(d time.Duration) *metav1.Duration {
+	if d <= 0 {
+		return nil
+	}
+	return &metav1.Duration{Duration: d}
 }

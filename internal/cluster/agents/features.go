@@ -131,9 +131,7 @@ func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agent
 	if why := outdatedAgent(s.Agent, state, needs, nil); why != "" {
 		return errors.New(why)
 	}
-	setTimeout(s, needs.Timeout)
-	setPorts(s, needs.Ports)
-	setSleepAfter(s, needs.SleepAfter)
+	copyNeeds(s, needs)
 	return nil
 }
 

@@ -55,14 +55,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 	if d.turnsToStay(unit, old) {
 		was.Policy.OnLost = agent.Stay
 	}
-	if timeoutOf(&now) != timeoutOf(&was) && holds(&now) {
-		if needs, _ := d.needs(unit); timeoutOf(&now) == max(0, needs.Timeout) { // see applyNeeds
-			setTimeout(&was, needs.Timeout)
-			omitIfEmpty(&was)
-		}
-	}
-	d.followPorts(unit, &was, &now)
-	d.followSleepAfter(unit, &was, &now)
+	d.followNeeds(unit, &was, &now)
 	// A conversion that was written before the field existed drops it. That is harmless unless it has terms that still apply.
 	if now.Keelson == nil && (was.Ended() || sameTerms(&was, &now)) {
 		was.Keelson = nil

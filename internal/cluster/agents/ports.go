@@ -9,7 +9,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -40,29 +39,14 @@ func samePorts(a, b []agent.Port) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(p agent.Port) bool { return !slices.Contains(b, p) })
 }
 
-// setPorts tells a unit's agent, which does not know Needs, the ports of its next start. No write may change them while the unit is bound,
-// but a new release of the application can.
+// setPorts gives a unit the ports of its next start. No write may change them while the unit is bound, but a new release of the
+// application can.
 func setPorts(s *agent.UnitStatus, ports []agent.Port) {
-	if s.Phase == agent.Bound && !samePorts(extendedOf(s).Ports, ports) && validatePorts(ports) == nil {
-		replacePorts(s, slices.Clone(ports))
-	}
-}
-
-// followPorts applies to the status before a write what setPorts has done to the one after it.
-func (d *declared) followPorts(unit kind.Instance, was, now *agent.UnitStatus) {
-	ports := extendedOf(now).Ports
-	if now.Phase != agent.Bound || samePorts(extendedOf(was).Ports, ports) {
+	if s.Phase != agent.Bound || samePorts(extendedOf(s).Ports, ports) || validatePorts(ports) != nil {
 		return
 	}
-	if needs, _ := d.needs(unit); samePorts(needs.Ports, ports) {
-		replacePorts(was, ports)
-		omitIfEmpty(was)
-	}
-}
-
-func replacePorts(s *agent.UnitStatus, ports []agent.Port) {
 	changeExtended(s, func(e *agent.ExtendedStatus) {
-		e.Ports, e.Addresses = ports, maps.Clone(e.Addresses)
+		e.Ports, e.Addresses = slices.Clone(ports), maps.Clone(e.Addresses)
 		maps.DeleteFunc(e.Addresses, func(name, _ string) bool { return !hasPort(ports, name) })
 		if len(e.Addresses) == 0 {
 			e.Addresses = nil

@@ -10,7 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -35,36 +34,6 @@ func validateSleep(n *agent.Needs) error {
 		return errors.New("it has both SleepAfter and a gang, whose members run together: remove one of them")
 	}
 	return nil
-}
-
-// sleepAfterOf returns the idle time after which a unit's agent stops it, or 0.
-func sleepAfterOf(s *agent.UnitStatus) time.Duration {
-	if s.Keelson == nil || s.Keelson.SleepAfter == nil {
-		return 0
-	}
-	return s.Keelson.SleepAfter.Duration
-}
-
-func setSleepAfter(s *agent.UnitStatus, limit time.Duration) {
-	if sleepAfterOf(s) == max(0, limit) {
-		return
-	}
-	changeExtended(s, func(e *agent.ExtendedStatus) {
-		if e.SleepAfter = nil; limit > 0 {
-			e.SleepAfter = &metav1.Duration{Duration: limit}
-		}
-	})
-}
-
-// followSleepAfter changes was so that guard does not see what applyNeeds has done to SleepAfter.
-func (d *declared) followSleepAfter(unit kind.Instance, was, now *agent.UnitStatus) {
-	if sleepAfterOf(now) == sleepAfterOf(was) || !holds(now) {
-		return
-	}
-	if needs, _ := d.needs(unit); sleepAfterOf(now) == max(0, needs.SleepAfter) {
-		setSleepAfter(was, needs.SleepAfter)
-		omitIfEmpty(was)
-	}
 }
 
 // fallAsleep marks a unit that is being released, if its agent has stopped it for being idle.

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/keelson-dev/keelson/agent"
 )
 
@@ -30,25 +28,6 @@ func validateDuration(name string, d, ceiling time.Duration, zero string) error 
 		return fmt.Errorf("its %s is %s, want between %s and %.0fh, or 0 for %s", name, d, minDuration, ceiling.Hours(), zero)
 	}
 	return nil
-}
-
-// timeoutOf returns the timeout that a unit's agent enforces, or 0.
-func timeoutOf(s *agent.UnitStatus) time.Duration {
-	if s.Keelson == nil || s.Keelson.Timeout == nil {
-		return 0
-	}
-	return s.Keelson.Timeout.Duration
-}
-
-func setTimeout(s *agent.UnitStatus, timeout time.Duration) {
-	if timeoutOf(s) == max(0, timeout) {
-		return
-	}
-	changeExtended(s, func(e *agent.ExtendedStatus) {
-		if e.Timeout = nil; timeout > 0 {
-			e.Timeout = &metav1.Duration{Duration: timeout}
-		}
-	})
 }
 
 // waitDeadline returns when a unit exceeds Needs.WaitTimeout, unless that is not being counted.

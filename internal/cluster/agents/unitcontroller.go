@@ -115,8 +115,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	now := time.Now()
 	next := transition(*s, c, now)
 	if holds(&next) && needsErr == nil { // in case a write has bypassed applyNeeds
-		setTimeout(&next, needs.Timeout)
-		setSleepAfter(&next, needs.SleepAfter)
+		setDurations(&next, &needs)
 	}
 	if needsErr == nil {
 		r.publishGroup(&next, unit, &needs)

@@ -90,7 +90,8 @@ func (d *declared) dialAwake(ctx context.Context, unit kind.Instance, open func(
 		// A conflict for a ready unit comes from its agent, which has most likely stopped it and is about to report that.
 		output, err := open(unit)
 		s := d.status(unit)
-		if !apierrors.IsConflict(err) || !s.Available() || sleepAfterOf(s) == 0 || pause > maxStopPause || !rungroup.Sleep(ctx, pause) {
+		sleeps := extendedOf(s).SleepAfter != nil
+		if !apierrors.IsConflict(err) || !s.Available() || !sleeps || pause > maxStopPause || !rungroup.Sleep(ctx, pause) {
 			return output, err
 		}
 		unit = d.refreshed(ctx, unit)
