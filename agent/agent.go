@@ -73,11 +73,10 @@ type Agent struct {
 	disk      *disk     // set by Run
 	logs      *logStore // likewise
 	processes *proctree.Host
-	leftovers []*leftover // not changed once units run
-	hurried   *latch      // the drain is to be skipped
-	stopping  *latch      // the units were told to stop
-	abandoned atomic.Bool // the agent has stopped waiting for processes that survive SIGKILL
-	unstopped atomic.Bool // likewise for a container
+	leftovers []*leftover           // not changed once units run
+	hurried   *latch                // the drain is to be skipped
+	stopping  *latch                // the units were told to stop
+	abandoned atomic.Pointer[error] // why a unit may still be running, although the agent has stopped waiting for it
 	events    *controller.Recorder
 	engine    engine
 	inputs    *inputs
@@ -280,11 +279,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.runUnits(ctx, heartbeats.Context())
 	awaitLeftovers()
-	if a.stopErr = heartbeats.Stop(); a.stopErr == nil && a.abandoned.Load() { // a report could give their units to others at once
-		a.stopErr = fmt.Errorf("agent: %w: see the events with the reason %s", proctree.ErrAbandoned, survivedReason)
-	}
-	if a.stopErr == nil && a.unstopped.Load() {
-		a.stopErr = fmt.Errorf("agent: the container runtime has not stopped a unit: %w", agentapi.ErrAbandoned)
+	a.stopErr = heartbeats.Stop()
+	if why := a.abandoned.Load(); a.stopErr == nil && why != nil { // a report could give its unit to another agent at once
+		a.stopErr = *why
 	}
 	if a.stopErr != nil || !h.registered && !a.leaves() {
 		return errors.Join(a.stopErr, g.Stop())

@@ -194,7 +194,7 @@ func (w *worker) call(a *attempt) outcome {
 	}
 	if errors.Is(err, agentapi.ErrAbandoned) {
 		w.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err))
-		w.agent.unstopped.Store(true)
+		w.agent.abandoned.CompareAndSwap(nil, &errUnstopped)
 		return outcome{unreported: true}
 	}
 	if a.detached() {

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,11 +11,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/proctree"
 )
 
 // survivedReason is the reason of the event about a process that outlives SIGKILL.
 const survivedReason = "ProcessSurvived"
+
+// The values of Agent.abandoned.
+var (
+	errSurvived  = fmt.Errorf("agent: %w: see the events with the reason %s", proctree.ErrAbandoned, survivedReason)
+	errUnstopped = fmt.Errorf("agent: the container runtime has not stopped a unit: %w", agentapi.ErrAbandoned)
+)
 
 // leftover is the processes that a unit had under an earlier run of the agent.
 type leftover struct {
@@ -43,7 +51,7 @@ func (a *Agent) stopLeftovers() (wait func()) {
 		closing.Go(func() {
 			defer l.closed.set()
 			if l.err = trees[i].Close(); l.err != nil {
-				a.abandoned.Store(true)
+				a.abandoned.Store(&errSurvived)
 			}
 		})
 	}
@@ -95,7 +103,7 @@ func (w *worker) trackProcesses(a *attempt) (stop func()) {
 		if err := a.processes.Close(); err != nil {
 			w.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err))
 			w.abandoned.Store(true)
-			w.agent.abandoned.Store(true)
+			w.agent.abandoned.Store(&errSurvived)
 		}
 	}
 }
