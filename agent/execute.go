@@ -35,12 +35,10 @@ func (w *worker) execute() outcome {
 		switch {
 		case result.unreported:
 			return result
-		case w.wanted.Err() != nil && result.Phase == Stopped && result.Reason == interrupted(context.Cause(w.wanted)).Reason:
-			return result // a request to stop can have any reason, even one of those below
-		case result.Reason == errSpecChanged.reason:
-			if result.Message != errSpecChanged.message { // a unit may call Task.Restart at each start
-				rungroup.Sleep(w.wanted, minRestartDelay-time.Since(began))
-			}
+		case result.Restart == newSpec:
+			continue
+		case result.Restart == unitAsked: // which it may do at each start
+			rungroup.Sleep(w.wanted, minRestartDelay-time.Since(began))
 			continue
 		case !w.repeats(&result) || exhausted(w.status(unit)):
 			return result
@@ -54,7 +52,7 @@ func (w *worker) execute() outcome {
 
 // repeats reports whether this agent starts the unit again after an outcome, if it has a start left.
 func (w *worker) repeats(o *outcome) bool {
-	return o.Phase == Failed && w.policy.Restart != "" || o.Phase == Succeeded && w.policy.Restart == Always || o.Reason == lostReason
+	return o.Phase == Failed && w.policy.Restart != "" || o.Phase == Succeeded && w.policy.Restart == Always || o.Restart == containerLost
 }
 
 // admit waits until the machine has room for the unit.
@@ -73,7 +71,7 @@ func (w *worker) admit() error {
 // container was lost, as in a reboot.
 func (w *worker) restart() (outcome, kind.Instance) {
 	prepared, last := w.prepared.Load(), w.previous
-	if prepared != nil && last != nil && (last.Reason == errSpecChanged.reason || last.Reason == lostReason && w.stays()) {
+	if prepared != nil && last != nil && last.Restart != "" && (last.Restart != containerLost || w.stays()) {
 		return w.start(*prepared)
 	}
 	return w.start(nil)

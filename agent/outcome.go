@@ -11,9 +11,6 @@ import (
 // maxMessageBytes limits the text of an error in a unit's status.
 const maxMessageBytes = 2048
 
-// lostReason is that of a run whose container has gone without a result.
-const lostReason = "ContainerLost"
-
 // interruption is why a unit is stopped, or not started.
 type interruption struct{ reason, message string }
 
@@ -41,8 +38,20 @@ type outcome struct {
 	Sessions []string `json:"sessions,omitempty"` // see worker.sessions
 	Usage    *Usage   `json:"usage,omitempty"`
 
+	// Restart is why the agent starts the unit again whatever its policy is, or empty. Reason cannot tell, since a request to stop
+	// may have any.
+	Restart restartCause `json:"restart,omitempty"`
+
 	unreported bool // the unit may keep running, so nothing is saved or reported
 }
+
+type restartCause string
+
+const (
+	newSpec       restartCause = "NewSpec"
+	unitAsked     restartCause = "UnitAsked"     // with Task.Restart
+	containerLost restartCause = "ContainerLost" // it has gone without a result
+)
 
 // returned is the outcome of a function that has returned by itself.
 func returned(err error) outcome {
@@ -50,7 +59,7 @@ func returned(err error) outcome {
 		return outcome{Phase: Succeeded}
 	}
 	if errors.Is(err, agentapi.ErrLost) {
-		return outcome{Phase: Bound, Reason: lostReason, Message: shorten(err.Error())}
+		return outcome{Phase: Bound, Reason: "ContainerLost", Message: shorten(err.Error()), Restart: containerLost}
 	}
 	o := outcome{Phase: Failed, Reason: "Error", Message: shorten(err.Error())}
 	if failure, ok := errors.AsType[*agentapi.Failure](err); ok {
@@ -74,13 +83,18 @@ func shorten(message string) string {
 func interrupted(cause error) outcome {
 	why := &interruption{"Interrupted", cause.Error()}
 	errors.As(cause, &why)
-	if errors.Is(cause, ErrTimedOut) || errors.Is(cause, ErrUnhealthy) {
-		return outcome{Phase: Failed, Reason: why.reason, Message: why.message}
+	o := outcome{Phase: Stopped, Reason: why.reason, Message: why.message}
+	switch {
+	case errors.Is(cause, ErrTimedOut) || errors.Is(cause, ErrUnhealthy):
+		o.Phase = Failed
+	case why == errAgentStopped:
+		o.Phase = Bound
+	case why == errSpecChanged:
+		o.Restart = newSpec
+	case errors.Is(cause, ErrSpecChanged):
+		o.Restart = unitAsked
 	}
-	if why == errAgentStopped {
-		return outcome{Phase: Bound, Reason: why.reason, Message: why.message}
-	}
-	return outcome{Phase: Stopped, Reason: why.reason, Message: why.message}
+	return o
 }
 
 // apply writes the outcome into a unit's status.
