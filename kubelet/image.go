@@ -95,7 +95,9 @@ func (k *Kubelet) image(ctx context.Context, pod *corev1.Pod, name string, polic
 }
 
 // imageUsable reports whether a pod with these credentials may use the image without a pull.
-func (k *Kubelet) imageUsable(ctx context.Context, name string, policy corev1.PullPolicy, credentials func() []pullsecret.Credential) (bool, error) {
+func (k *Kubelet) imageUsable(
+	ctx context.Context, name string, policy corev1.PullPolicy, credentials func() []pullsecret.Credential,
+) (bool, error) {
 	if policy == corev1.PullAlways {
 		return false, nil
 	}

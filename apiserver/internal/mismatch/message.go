@@ -25,7 +25,8 @@ func (m member) requirement(raw []byte, err error) string {
 		return want + ", in quotes"
 	case raw[0] == '"' && string(raw) != `"null"` && m.decode(raw[1:len(raw)-1]) == nil:
 		return want + ": remove the quotes"
-	case !strings.ContainsRune(`"[{`, rune(raw[0])) && indirect(m.typ).Kind() == reflect.String && m.decode(fmt.Appendf(nil, "%q", raw)) == nil:
+	case !strings.ContainsRune(`"[{`, rune(raw[0])) && indirect(m.typ).Kind() == reflect.String &&
+		m.decode(fmt.Appendf(nil, "%q", raw)) == nil:
 		return want + ": put it in quotes"
 	}
 	return want

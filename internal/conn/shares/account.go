@@ -48,7 +48,8 @@ func AccountOf(user authn.User) Account {
 // WithStream returns the context for a user's stream to the machine that runs an object. It decides the user's share of those streams.
 func WithStream(ctx context.Context, user authn.User, resource, namespace, name string) context.Context {
 	account := AccountOf(user)
-	claim := streamlimit.Claim{User: account.Name, Share: streamlimit.PerUser, Unit: fmt.Sprintf("%s %q", resource, path.Join(namespace, name))}
+	unit := fmt.Sprintf("%s %q", resource, path.Join(namespace, name))
+	claim := streamlimit.Claim{User: account.Name, Share: streamlimit.PerUser, Unit: unit}
 	if account.Class == Administrator {
 		claim.Share = streamlimit.PerAdministrator
 	}

@@ -30,7 +30,8 @@ func TestCredentials(t *testing.T) {
 	} {
 		var all []Credential
 		for _, name := range tc.names {
-			one, err := Parse(&corev1.Secret{Type: corev1.SecretTypeDockercfg, Data: map[string][]byte{".dockercfg": []byte(`{"` + name + `": {"username": "` + name + `"}}`)}})
+			config := []byte(`{"` + name + `": {"username": "` + name + `"}}`)
+			one, err := Parse(&corev1.Secret{Type: corev1.SecretTypeDockercfg, Data: map[string][]byte{".dockercfg": config}})
 			require.NoError(t, err)
 			all = append(all, one...)
 		}
@@ -47,7 +48,8 @@ func TestPullSecrets(t *testing.T) {
 		return &corev1.Secret{Type: kind, Data: map[string][]byte{key: []byte(data)}}
 	}
 	for _, auth := range []string{"dXNlcjpwYTpzcw==", "dXNlcjpwYTpzcw"} { // user:pa:ss
-		got, err := Parse(secret(corev1.SecretTypeDockerConfigJson, ".dockerconfigjson", `{"auths": {"a": {"auth": "`+auth+`", "username": "old"}}}`))
+		config := `{"auths": {"a": {"auth": "` + auth + `", "username": "old"}}}`
+		got, err := Parse(secret(corev1.SecretTypeDockerConfigJson, ".dockerconfigjson", config))
 		require.NoError(t, err)
 		require.Len(t, got, 1)
 		require.Equal(t, []string{"a", "user", "pa:ss"}, []string{got[0].Place, got[0].Auth.Username, got[0].Auth.Password})
