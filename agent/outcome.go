@@ -26,7 +26,11 @@ var (
 )
 
 func exhausted(s *UnitStatus) bool {
-	return s.Policy.MaxStarts > 0 && chargedStarts(s) >= s.Policy.MaxStarts
+	var sleeps int32
+	if s.Keelson != nil {
+		sleeps = s.Keelson.Sleeps
+	}
+	return agentapi.StartsExhausted(s.Policy.MaxStarts, s.Starts, sleeps)
 }
 
 // outcome is how a run ended. The phase Bound means that this agent will start the unit again.

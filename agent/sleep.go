@@ -26,14 +26,6 @@ func sleepAfter(s *UnitStatus) time.Duration {
 	return s.Keelson.SleepAfter.Duration
 }
 
-// chargedStarts returns the starts that count against Policy.MaxStarts.
-func chargedStarts(s *UnitStatus) int32 {
-	if s.Keelson == nil {
-		return s.Starts
-	}
-	return s.Starts - s.Keelson.Sleeps
-}
-
 // idleGate counts the connections and commands that keep a binding awake. It closes only while there is none, and then admits no more.
 // So each connection either keeps the unit awake, or is rejected before it has reached the unit. The zero value is open.
 type idleGate struct {

@@ -26,6 +26,11 @@ const (
 	MaxSavedLogBytes    = 1 << 20
 )
 
+// StartsExhausted reports whether a unit with a Policy.MaxStarts may not start again. Each sleep returns one start.
+func StartsExhausted(maxStarts, starts, sleeps int32) bool {
+	return maxStarts > 0 && starts-sleeps >= maxStarts
+}
+
 // LocateStatus returns a function that finds the S in objects of a Go type. Their field Status must be an S, or embed one.
 func LocateStatus[S any](object reflect.Type) (func(obj any) *S, error) {
 	want := reflect.TypeFor[S]()

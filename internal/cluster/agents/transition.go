@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 const reasonLost = "AgentLost"
@@ -135,7 +136,7 @@ func abandoned(s *agent.UnitStatus, c circumstances) bool {
 }
 
 func exhausted(s *agent.UnitStatus) bool {
-	return s.Policy.MaxStarts > 0 && s.Starts-extendedOf(s).Sleeps >= s.Policy.MaxStarts
+	return agentapi.StartsExhausted(s.Policy.MaxStarts, s.Starts, extendedOf(s).Sleeps)
 }
 
 // release ends a stopped unit, or returns it to the queue.

@@ -113,7 +113,7 @@ func (a *array) withdrawn(m *member) bool {
 		return true
 	}
 	stopped := s.Phase == agent.Canceled || !s.Ended() && s.Agent == ""
-	exhausted := s.Policy.MaxStarts > 0 && m.starts() >= s.Policy.MaxStarts
+	exhausted := agentapi.StartsExhausted(s.Policy.MaxStarts, s.Starts, m.extended().Sleeps)
 	return m.deleted && stopped && !m.canceled && !m.ganged && !exhausted
 }
 
