@@ -34,7 +34,7 @@ spec:
       labels:
         app: web
     spec:
-      terminationGracePeriodSeconds: 5
+      terminationGracePeriodSeconds: 15
       tolerations: # move within a second when a node is lost, instead of the usual five minutes
         - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 1}
         - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 1}
@@ -60,9 +60,11 @@ spec:
           readinessProbe:
             httpGet: {path: /ready, port: http}
             periodSeconds: 1
+            timeoutSeconds: 10 # as long as a client waits: on a busy machine, all servers are slow at once
           livenessProbe:
             httpGet: {path: /live, port: http}
             periodSeconds: 2
+            timeoutSeconds: 10
           resources:
             requests: {cpu: 50m, memory: 32Mi}
       volumes:

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/keelson-dev/keelson"
@@ -16,7 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
-// tearDownLimit bounds the end: pods get their grace, 5 s.
+// tearDownLimit bounds the end: pods get their grace, 15 s.
 const tearDownLimit = 30 * time.Second
 
 // demo is the cluster of the tour. Its nodes talk HTTPS to the control plane, as they would from other machines, and so
@@ -27,6 +28,7 @@ type demo struct {
 	cluster *keelson.Cluster
 	plane   running
 	nodes   map[string]*member
+	live    liveNodes
 	client  *https.Client
 	service string // the Service's address
 	ended   chan error
@@ -42,6 +44,19 @@ type running struct {
 type member struct {
 	running
 	node *keelson.Node
+}
+
+// liveNodes holds the names of the nodes that the tour has not stopped. They share a process and a disk with the control plane, so a busy
+// machine delays all their heartbeats at once. Without these signs of life, both nodes would then count as lost, and the Service would
+// have no endpoint.
+type liveNodes struct{ names sync.Map }
+
+// LastSign implements nodelifecycle.Signs.
+func (l *liveNodes) LastSign(node string) time.Time {
+	if _, ok := l.names.Load(node); ok {
+		return time.Now()
+	}
+	return time.Time{}
 }
 
 // launch runs f until stop. An error before that ends the tour.
@@ -100,7 +115,7 @@ func (d *demo) startPlane(ctx context.Context) error {
 		Listen:          d.listen,
 		EmbeddedNetwork: true,
 		// A node that is silent for two seconds counts as lost: this tour has no time for the usual forty.
-		NodeLifecycle: nodelifecycle.Config{GracePeriod: 2 * time.Second, CheckEvery: 200 * time.Millisecond},
+		NodeLifecycle: nodelifecycle.Config{GracePeriod: 2 * time.Second, CheckEvery: 200 * time.Millisecond, Signs: &d.live},
 	}
 	if ownAddresses {
 		cfg.Proxy = &keelson.ProxyConfig{}
@@ -135,6 +150,7 @@ func (d *demo) startNode(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	d.live.names.Store(name, true)
 	d.nodes[name] = &member{d.launch(name, n.Run), n}
 	return nil
 }
@@ -157,6 +173,7 @@ func image(_ context.Context, name string) (process.Image, error) {
 func (d *demo) stopNode(name string) error {
 	m := d.nodes[name]
 	delete(d.nodes, name)
+	d.live.names.Delete(name)
 	return m.end()
 }
 

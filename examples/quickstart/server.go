@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -21,7 +21,8 @@ const pages = "/etc/quickstart/page.txt"
 // its mounts are below that directory then. It is empty otherwise.
 const mountRoot = "MOUNT_ROOT"
 
-// drain is how long a server that was told to stop still accepts: by then every proxy has heard that it is going.
+// drain is how long a server that was told to stop must go without a request before it stops accepting. The proxy learns of the stop
+// independently, and may take any time to do so.
 const drain = 2 * time.Second
 
 // serve is the workload: what image quickstart/server is for the quickstart's nodes. A pod's process is this program
@@ -34,12 +35,6 @@ func serve() error {
 	if err != nil {
 		return fmt.Errorf("the mounted ConfigMap: %w", err)
 	}
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, "%s %s %s\n%s", os.Getenv("GREETING"), os.Getenv("VERSION"), os.Getenv("POD_NAME"), page)
-	})
-	mux.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {})
-	mux.HandleFunc("GET /live", func(http.ResponseWriter, *http.Request) {})
 
 	port := "8080"
 	if !ownAddresses {
@@ -49,28 +44,57 @@ func serve() error {
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	fmt.Printf("%s %s listens on %s\n", os.Getenv("POD_NAME"), os.Getenv("VERSION"), listener.Addr())
+	return servePage(ctx, listener, fmt.Sprintf("%s %s %s\n%s", os.Getenv("GREETING"), os.Getenv("VERSION"), os.Getenv("POD_NAME"), page))
+}
+
+// servePage serves until ctx is canceled and requests have stopped arriving. The pod's grace period bounds that wait.
+func servePage(ctx context.Context, listener net.Listener, page string) error {
+	requested := make(chan struct{}, 1)
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+		select {
+		case requested <- struct{}{}:
+		default:
+		}
+		fmt.Fprint(w, page)
+	})
+	mux.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc("GET /live", func(http.ResponseWriter, *http.Request) {})
+
+	var open sync.WaitGroup
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, ConnState: func(_ net.Conn, state http.ConnState) {
+		switch state {
+		case http.StateNew:
+			open.Add(1)
+		case http.StateClosed:
+			open.Done()
+		}
+	}}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(listener) }()
-	fmt.Printf("%s %s listens on %s\n", os.Getenv("POD_NAME"), os.Getenv("VERSION"), listener.Addr())
-
 	select {
 	case err := <-ended:
 		return err
 	case <-ctx.Done():
 	}
+
 	fmt.Println("asked to stop: draining")
-	select {
-	case err := <-ended:
-		return err
-	case <-time.After(drain):
+	for quiet := false; !quiet; {
+		select {
+		case err := <-ended:
+			return err
+		case <-requested:
+		case <-time.After(drain):
+			quiet = true
+		}
 	}
-	limit, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	if err := server.Shutdown(limit); err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		return err
-	}
-	return nil
+	// Server.Shutdown would drop the request of a connection that has been accepted but has not sent it yet.
+	server.SetKeepAlivesEnabled(false)
+	err := listener.Close()
+	<-ended
+	open.Wait()
+	return err
 }
 
 // answer is the first line of what a server says.
