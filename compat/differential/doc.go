@@ -1,8 +1,9 @@
-// Command differential sends generated request sequences to Keelson and to kube-apiserver 1.37 and reports where they differ.
+// Command differential sends generated request sequences to Keelson and to kube-apiserver and reports where they differ.
 // Run it in the compat directory:
 //
-//	differential/build /tmp/ref    # builds kube-apiserver and etcd
-//	go run ./differential -kube-apiserver /tmp/ref/kube-apiserver -etcd /tmp/ref/etcd -seed 1 -n 10000 -findings /tmp/found.jsonl
+//	micromamba create -p /tmp/ref -c conda-forge kubernetes-server=1.34 etcd
+//	export ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL=500ms    # for etcd 3.4
+//	go run ./differential -kube-apiserver /tmp/ref/bin/kube-apiserver -etcd /tmp/ref/bin/etcd -seed 1 -n 10000 -findings /tmp/found.jsonl
 //
 // Keelson runs as the kube-apiserver binary that envtest users get, with the same flags as the reference. The command
 // builds that binary unless -keelson names one. It exits with status 3 if it finds a difference that is neither intended
@@ -20,9 +21,15 @@
 // server open a connection, such as a change to a webhook configuration, is sent as a dry run. ComponentStatuses are
 // left out, because reading them makes kube-apiserver probe other programs. To add a family, see the function families.
 //
+// # An older reference
+//
+// Keelson serves Kubernetes 1.37. An older reference is started with those of its feature gates on that 1.37 has on by default,
+// and its discovery and OpenAPI documents limit what is generated. The frequent changes since 1.34 are listed in skew.go,
+// and count as intended. Rarer ones are reported, so check a finding against 1.37 before you fix it, and record only responses of 1.37.
+//
 // # Findings
 //
-// About one sequence in 45,000 finds a new difference.
+// With a reference of 1.37, about one sequence in 45,000 finds a new difference.
 //
 // Every unlisted difference is printed with its seed. Its sequence is run four more times, and a difference that does not
 // recur each time is counted as unstable. The first one that recurs with a signature on a resource is shrunk and added to

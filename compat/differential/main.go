@@ -99,11 +99,11 @@ func run(ctx context.Context, o options) (differences int, err error) {
 	return search(ctx, o, dir)
 }
 
-// startAPIServer starts Keelson or the reference with the flags that both get.
-func startAPIServer(ctx context.Context, program, parent, etcd string) (*oracle.Process, error) {
+// startAPIServer starts Keelson or the reference with the flags that both get, followed by extra.
+func startAPIServer(ctx context.Context, program, parent, etcd string, extra ...string) (*oracle.Process, error) {
 	dir, err := os.MkdirTemp(parent, "apiserver")
 	if err != nil {
 		return nil, err
 	}
-	return oracle.StartAPIServer(ctx, program, dir, oracle.SequenceFlags(etcd)...)
+	return oracle.StartAPIServer(ctx, program, dir, append(oracle.SequenceFlags(etcd), extra...)...)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"sync/atomic"
@@ -19,10 +20,15 @@ import (
 // pair is the two servers under comparison.
 type pair struct {
 	etcd, reference, keelson *oracle.Process
+	release                  string // of the reference, such as 1.37
 	runs                     atomic.Uint32
 }
 
 func startPair(ctx context.Context, o options, parent string) (*pair, error) {
+	help, err := exec.CommandContext(ctx, o.reference, "--help").Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s --help: %w", o.reference, err)
+	}
 	dir, err := os.MkdirTemp(parent, "etcd")
 	if err != nil {
 		return nil, err
@@ -31,11 +37,14 @@ func startPair(ctx context.Context, o options, parent string) (*pair, error) {
 	if p.etcd, err = oracle.StartEtcd(ctx, o.etcd, dir); err != nil {
 		return nil, err
 	}
-	if p.reference, err = startAPIServer(ctx, o.reference, parent, p.etcd.Base); err != nil {
+	if p.reference, err = startAPIServer(ctx, o.reference, parent, p.etcd.Base, gateFlags(string(help))...); err != nil {
 		p.etcd.Close()
 		return nil, err
 	}
-	if p.keelson, err = startAPIServer(ctx, o.keelson, parent, p.etcd.Base); err != nil {
+	if p.release, err = releaseOf(ctx, p.reference.Server); err == nil {
+		p.keelson, err = startAPIServer(ctx, o.keelson, parent, p.etcd.Base)
+	}
+	if err != nil {
 		p.reference.Close()
 		p.etcd.Close()
 		return nil, err
@@ -69,6 +78,9 @@ func (p *pair) compare(ctx context.Context, s oracle.Sequence) ([]oracle.Answer,
 	for i := range s {
 		found, diverged := oracle.Diff(s[:i+1], want[i], got[i])
 		for _, f := range found {
+			if f.Reason == "" {
+				f.Reason = laterChange(p.release, symptomOf(s[i], f.Signature))
+			}
 			out = append(out, stepFinding{f, i})
 		}
 		if diverged {
