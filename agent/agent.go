@@ -62,6 +62,7 @@ type Agent struct {
 
 	supervisors  []*supervisor
 	session      atomic.Pointer[session] // nil until a heartbeat is acknowledged
+	restored     atomic.Uint64           // the last agentapi.Acknowledgment.Restored
 	exclusive    atomic.Int64            // how many Exclusive units are running
 	vacating     atomic.Bool             // it waits for units to end, which those of sets do only if they are given away
 	removed      atomic.Bool             // Run is about to return ErrRemoved

@@ -31,6 +31,7 @@ type attempt struct {
 	id       string
 	unit     kind.Instance
 	before   kind.Instance // the worker's version of the unit before the start was claimed
+	cluster  uint64        // Agent.restored at that time
 	offline  bool          // it starts without the control plane's consent
 	adopted  bool          // an earlier process has started it
 	newData  bool          // see Task.NewData
@@ -60,7 +61,7 @@ func (w *worker) newAttempt(unit kind.Instance) *attempt {
 	return &attempt{
 		worker: w, id: w.binding + runSeparator + rand.Text()[:8], unit: unit, before: w.unit(), cancel: func(error) {},
 		reported: make(chan struct{}), started: newLatch(), changed: make(chan struct{}, 1), recording: make(chan struct{}, 1),
-		newData: w.data.isNew.Load() && w.running.Load() == nil,
+		newData: w.data.isNew.Load() && w.running.Load() == nil, cluster: w.agent.restored.Load(),
 	}
 }
 
@@ -129,15 +130,19 @@ func (w *worker) oversee(a *attempt) outcome {
 
 // follow keeps a running attempt and the control plane in agreement, and returns why the attempt must stop. A restore can take the
 // unit back to an earlier spec, phase or readiness, which the informer does not tell from a late event, so a read confirms a difference.
+// It also follows each restore, of which the informer may show nothing: see noteRestored.
 func (w *worker) follow(a *attempt) (err error) {
 	if a.offline {
 		_, err = w.write(a.ctx, always, w.claim(a, true))
 	}
 	close(a.reported)
 	outdated := func(unit kind.Instance) bool { return w.mustRestart(a.unit, unit) && w.isPrepared(unit) }
-	shownReady := w.status(a.unit).Ready
+	shownReady, cluster := w.status(a.unit).Ready, a.cluster
 	for err == nil {
-		if seen := w.unit(); seen != a.before && (outdated(seen) || w.status(seen).Phase == Bound) {
+		checked := cluster
+		cluster = w.agent.restored.Load()
+		restored := cluster != checked
+		if seen := w.unit(); restored || seen != a.before && (outdated(seen) || w.status(seen).Phase == Bound) {
 			var since time.Time
 			_, err = w.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error {
 				if outdated(unit) {
@@ -156,6 +161,9 @@ func (w *worker) follow(a *attempt) (err error) {
 		if seen := w.unit(); err == nil && seen != a.before && w.status(seen).Phase == Running && w.status(seen).Ready != shownReady {
 			shownReady = !shownReady
 			err = w.restoreReadiness(a, shownReady)
+		}
+		if err == nil && restored {
+			err = w.restoreReadiness(a, !a.ready.Load())
 		}
 		if err == nil {
 			select {

@@ -131,7 +131,8 @@ func (w *worker) prepareChanges(a *attempt) {
 	var wanted kind.Instance
 	needsWork := func(unit kind.Instance) bool {
 		wanted = unit
-		return revisionOf(unit) >= revisionOf(a.unit) && w.mustRestart(a.unit, unit) && !w.isPrepared(unit)
+		current := revisionOf(unit) >= revisionOf(a.unit) || a.cluster != w.agent.restored.Load() // a restore can lower revisions
+		return current && w.mustRestart(a.unit, unit) && !w.isPrepared(unit)
 	}
 	for delay := minRestartDelay; w.awaitUnit(a.ctx, needsWork); {
 		unit := wanted

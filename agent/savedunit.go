@@ -11,6 +11,7 @@ import (
 // until it must no longer start.
 type savedUnit struct {
 	newest    kind.Instance
+	cluster   uint64          // Agent.restored when newest was seen; revisions are in order only within a cluster
 	written   kind.Instance   // nil before the worker's first start
 	peers     []kind.Instance // what peersFile has
 	forgotten bool            // permanently
@@ -35,10 +36,11 @@ func (w *worker) saveUnit(unit kind.Instance) {
 // noteVersion brings the copy up to date. The watch can be behind the agent's own writes, so the order of the calls means nothing.
 func (w *worker) noteVersion(unit kind.Instance) {
 	w.withSaved(func(s *savedUnit) {
-		if s.newest != nil && revisionOf(unit) <= revisionOf(s.newest) {
+		cluster := w.agent.restored.Load()
+		if s.newest != nil && s.cluster == cluster && revisionOf(unit) <= revisionOf(s.newest) {
 			return
 		}
-		s.newest = unit
+		s.newest, s.cluster = unit, cluster
 		if s.written != nil {
 			w.writeNewest(s)
 		}

@@ -102,6 +102,11 @@ func (w *worker) update(unit kind.Instance) {
 	}
 	w.followClaim(unit)
 	w.noteVersion(unit)
+	w.announceChange()
+}
+
+// announceChange wakes everything that waits for another version of the unit.
+func (w *worker) announceChange() {
 	notify(w.changed)
 	w.updated.Swap(newLatch()).set()
 }
