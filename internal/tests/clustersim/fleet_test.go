@@ -110,6 +110,9 @@ type fleet struct {
 	dirs      int
 	processes sync.WaitGroup // including those that have crashed
 
+	backupLacksEphemeral bool
+	mustRejoin           atomic.Bool // such a backup was restored, after which that agent gets ErrRemoved once
+
 	removable    sync.Map                          // the names of the agents that have a reason to get ErrRemoved
 	loseResponse atomic.Pointer[map[string]string] // hosts by agent; the next one to record a start stops receiving
 	calm         atomic.Bool                       // units no longer restart by themselves

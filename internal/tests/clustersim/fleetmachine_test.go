@@ -119,6 +119,7 @@ func (f *fleet) checkExit(p *agentProcess, err error) {
 	case removable && strings.Contains(text, "belongs to a live agent"):
 	case !p.joined.Load() && f.history.faultySince(p.began) && strings.Contains(text, "Servers: none of"): // like a mistyped address
 	case errors.Is(err, agent.ErrRemoved) && removable:
+	case errors.Is(err, agent.ErrRemoved) && p.agent == ephemeralAgent && f.mustRejoin.Swap(false):
 	case errors.Is(err, agent.ErrCloned) && p.machine.original.cloned.Load():
 		f.count(cloneFound, 1)
 	default:

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -154,11 +155,18 @@ func (f *fleet) takeBackup() {
 	f.data.backupBegins()
 	f.eventually("a backup is taken", startBound, func(ctx context.Context) error {
 		var file bytes.Buffer
+		f.backupLacksEphemeral = f.lacksEphemeralAgent(ctx)
 		err := f.servers[0].running.Load().plane.Backup(ctx, &file, controlplane.BackupOptions{})
-		f.backup = file.Bytes()
+		f.backup, f.backupLacksEphemeral = file.Bytes(), f.backupLacksEphemeral || f.lacksEphemeralAgent(ctx)
 		return err
 	})
 	f.notef("a backup was taken")
+}
+
+// lacksEphemeralAgent reports whether the object of that agent was deleted, as it is when the agent is lost.
+func (f *fleet) lacksEphemeralAgent(ctx context.Context) bool {
+	_, err := client.For(f.client(), workers).Get(ctx, "", ephemeralAgent)
+	return apierrors.IsNotFound(err)
 }
 
 // restore replaces the cluster by one from the backup, as the manual describes. The agents' partitions stay.
@@ -169,6 +177,9 @@ func (f *fleet) restore() {
 	f.crashServers()
 	f.history.restored()
 	f.data.restored()
+	if f.backupLacksEphemeral {
+		f.mustRejoin.Store(true)
+	}
 	first := &f.servers[0]
 	first.dir, first.join = f.newDir(), &controlplane.JoinConfig{}
 	_, err := controlplane.Restore(f.ctx, bytes.NewReader(f.backup), first.dir, nil, controlplane.BackupOptions{})
