@@ -91,12 +91,14 @@ func (w *worker) mustRestart(started, unit kind.Instance) (restart bool) {
 //
 // The spec may also suspend, cancel or reassign the unit. Only the control plane knows a unit's Needs, and its request to stop follows in
 // a later write. Meanwhile it denies every start, so a dry run of one tells the cases apart. An admission plugin may deny that too,
-// so the request is awaited only for a while after the first call, which was at since.
+// so the request is awaited only for a while after the first call, which was at since. A unit whose data holds back its next start
+// keeps running for as long as that lasts.
 func (w *worker) specChanged(a *attempt, unit kind.Instance, since time.Time) error {
 	if cause := stopRequest(unit, w.status(unit)); cause != nil {
 		return cause
 	}
-	if time.Since(since) > writeTimeout {
+	late := time.Since(since) > writeTimeout
+	if late && w.data.dir == "" {
 		return errSpecChanged
 	}
 	unit = w.kind.Copy(unit)
@@ -105,7 +107,8 @@ func (w *worker) specChanged(a *attempt, unit kind.Instance, since time.Time) er
 	ctx, cancel := context.WithTimeout(a.ctx, writeTimeout)
 	defer cancel()
 	_, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).UpdateStatus(ctx, unit, client.DryRun())
-	if err != nil && !apierrors.IsInvalid(err) && !apierrors.IsBadRequest(err) { // those come from the application's own validation
+	invalid := apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) // by the application's own validation
+	if awaitsData(err) || err != nil && !invalid && !late {
 		return err
 	}
 	return errSpecChanged

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -151,6 +152,17 @@ func (w *worker) mayHaveOutdatedData() bool {
 	}
 	_, err := os.Stat(filepath.Join(w.dir, unitFile))
 	return err != nil
+}
+
+// awaitsData reports whether a start was denied because a restored control plane does not know yet where the latest data is.
+func awaitsData(err error) bool { return apierrors.HasStatusCause(err, agentapi.DataUnavailableCause) }
+
+// retriesStart accepts every error of a start. The wait for data can be long, so the unit must not seem to serve meanwhile.
+func (w *worker) retriesStart(err error) bool {
+	if awaitsData(err) && w.status(w.unit()).Ready {
+		w.reportNotReady(w.wanted)
+	}
+	return true
 }
 
 // awaitEarlierDataUsers waits for the earlier units of a member, however long they take. One that was deleted by force may still be

@@ -119,7 +119,7 @@ func TestRestoreKeepsDataThatTheBackupLacks(t *testing.T) {
 		restore()
 		f.submitMember(0, keeping(agent.Stay, 0))
 		pass(5 * time.Minute)
-		f.requireWaitsForData("db-0", "its data may be on an agent that has not reported since, such as a")
+		f.requireWaitsForData("db-0", "latest data may be on an agent that has not reported since, such as a")
 		f.submit("fresh", keeping(agent.Stay, 0))
 		f.expect("fresh@b new")
 

@@ -68,7 +68,7 @@ func (w *worker) claimStart(a *attempt, first, restart bool, known *UnitStatus) 
 			claim = w.claim(a, false)
 		}
 	}
-	return w.write(w.wanted, always, claim)
+	return w.write(w.wanted, w.retriesStart, claim)
 }
 
 // claim returns the change that records one start, however often it is written. running means that the attempt has begun.

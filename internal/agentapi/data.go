@@ -35,6 +35,7 @@ const (
 )
 
 // DataUnavailableCause is in the error of a dial to a unit that waits for its data. Its message is agent.DataStatus.Reason.
+// It is also in the denial of a start that must wait for the reports of agents after a restore.
 const DataUnavailableCause metav1.CauseType = "DataUnavailable"
 
 // DataOwner is a unit, or a member of an ordered set. A member goes by its unit's name, which ends with the index. So no two units have

@@ -31,6 +31,9 @@ type DataRecord struct {
 	// GivenUp is the latest generation that must never be used again.
 	GivenUp int64 `json:"givenUp,omitempty"`
 
+	// GivenUpIn is the ID of the cluster that has given it up, if that was restored. A later restore may have lost what followed.
+	GivenUpIn uint64 `json:"givenUpIn,omitempty"`
+
 	// LostFor is how long the current directory has been lost while other agents were heard.
 	LostFor time.Duration `json:"lostFor,omitempty"`
 

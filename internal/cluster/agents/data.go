@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -144,13 +146,15 @@ func (d *declared) guardDataStart(ctx context.Context, unit kind.Instance, needs
 	if data == nil {
 		return "the unit was bound without the lasting data that it needs", nil
 	}
-	// The epoch is read first: once it is settled, the record has what the agents have reported.
+	// The epoch is read first: the record then has the reports of all agents that it no longer waits for.
 	e, err := d.readDataEpoch(ctx)
 	if err != nil {
 		return "", err
 	}
-	if !e.Settled && e.precedes(data.Generation) {
-		return awaitingReports, nil
+	if why := e.holdsBack(data.Generation, d.dataMayHaveMoved(unit)); why != "" {
+		wait := apierrors.NewForbidden(d.Units.GroupResource(), unit.GetName(), errors.New(why)) // after a 503, it could start offline
+		wait.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: agentapi.DataUnavailableCause}}
+		return "", wait
 	}
 	record, err := d.pools.readData(ctx, d.dataOwner(unit))
 	if err != nil {

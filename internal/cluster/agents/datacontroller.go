@@ -209,6 +209,15 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 			return "", false, err
 		}
 		again = access.why != ""
+	} else if access.why == "" && s.Data() != nil && s.Data().Generation > 0 && !s.Available() {
+		e, err := r.readDataEpoch(ctx)
+		if err != nil {
+			return "", false, err
+		}
+		why := e.holdsBack(s.Data().Generation, !s.Data().Created || r.dataMayHaveMoved(unit))
+		if again = again || why != ""; e.Settled { // the wait until then needs no attention
+			access.why = why
+		}
 	}
 	if err := r.pools.writeData(ctx, record); err != nil {
 		return "", false, err

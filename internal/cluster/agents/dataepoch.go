@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -22,6 +23,9 @@ const awaitingReports = "the control plane was restored, and waits until its age
 
 // dataEpoch records what a restored cluster has learned about lasting data. Its records lack the directories that were created after the
 // backup, so they count only once the agents have reported.
+//
+// Any data may have been given up after the backup, and only the machine with its successor knows. No time makes that machine's silence
+// safe, so the wait for an agent ends only with its report or with the deletion of its object.
 type dataEpoch struct {
 	Cluster uint64 `json:"cluster"`
 
@@ -32,11 +36,38 @@ type dataEpoch struct {
 	// Settled means that agents have been heard for a whole timeout. Unheard then has those of the backup that have yet to report.
 	Settled bool     `json:"settled,omitempty"`
 	Unheard []string `json:"unheard,omitempty"`
+
+	newest int64 // the store's revision after the epoch was read
 }
 
-// precedes reports whether a generation may be from before the restore.
+// precedes reports whether a generation may be from before the restore. One that the store has yet to reach is from a cluster that an
+// earlier restore has given higher revisions: see store.RestoreBump.
 func (e *dataEpoch) precedes(generation int64) bool {
-	return e.Cluster != 0 && (e.Revision == 0 || generation <= e.Revision)
+	return e.Cluster != 0 && (e.Revision == 0 || generation <= e.Revision || generation > e.newest)
+}
+
+// holdsBack returns why a unit must not start with a directory yet, or "". mayHaveMoved means that another machine can have a later one.
+func (e *dataEpoch) holdsBack(generation int64, mayHaveMoved bool) string {
+	switch {
+	case !e.precedes(generation):
+		return ""
+	case !e.Settled:
+		return awaitingReports
+	case mayHaveMoved && len(e.Unheard) > 0:
+		return awaitingAgents(e.Unheard)
+	}
+	return ""
+}
+
+func awaitingAgents(unheard []string) string {
+	return fmt.Sprintf("the control plane was restored, and the unit's latest data may be on an agent that has not reported since, "+
+		"such as %s: start those agents, or delete their objects", strings.Join(unheard[:min(len(unheard), 3)], ", "))
+}
+
+// dataMayHaveMoved reports whether a unit must run on its latest data, and can get that on any machine.
+func (d *declared) dataMayHaveMoved(unit kind.Instance) bool {
+	needs, _ := d.needsWithoutData(unit)
+	return needs.Agent == "" && d.dataPins(unit, &needs)
 }
 
 // restoredCluster returns the ID of a cluster that has ever been restored, or 0.
@@ -60,6 +91,7 @@ func (p *pool) readDataEpoch(ctx context.Context) (e dataEpoch, _ error) {
 	if json.Unmarshal(kv.Value, &e) != nil || e.Cluster != cluster {
 		e = dataEpoch{Cluster: cluster}
 	}
+	e.newest = p.pools.store.Position().Revision
 	return e, err
 }
 
@@ -94,6 +126,10 @@ func (r *lifecycle) advanceDataEpoch(ctx context.Context, e dataEpoch) error {
 		unheard, err := r.unheardAgents(ctx, &e)
 		if err != nil || e.Settled && slices.Equal(unheard, e.Unheard) {
 			return err
+		}
+		if !e.Settled && len(unheard) > 0 {
+			r.log.Warn("after a restore, units with lasting data do not start until these agents have reported, or their objects are deleted",
+				zap.String("agents", r.resource), zap.Int("count", len(unheard)), zap.Strings("names", unheard[:min(len(unheard), 20)]))
 		}
 		e.Settled, e.Unheard = true, unheard
 	default:
@@ -133,9 +169,11 @@ func (d *declared) mayHaveUnknownData(ctx context.Context, unit kind.Instance, r
 	if err != nil {
 		return "", err
 	}
-	unheard := slices.DeleteFunc(e.Unheard, func(name string) bool { // the record says what these have
-		return slices.ContainsFunc(record.Copies, func(c agentapi.DataCopy) bool { return c.Agent == name })
-	})
+	abandoned := record.Current() // this cluster gives it up, or has, and so does without its machine
+	if abandoned == nil && record.GivenUpIn == e.Cluster {
+		abandoned = record.Find(record.GivenUp)
+	}
+	unheard := slices.DeleteFunc(e.Unheard, func(name string) bool { return abandoned != nil && abandoned.Agent == name })
 	if e.Settled && len(unheard) == 0 {
 		return "", nil
 	}
@@ -146,8 +184,7 @@ func (d *declared) mayHaveUnknownData(ctx context.Context, unit kind.Instance, r
 	case !e.Settled:
 		return awaitingReports, nil
 	}
-	return fmt.Sprintf("the control plane was restored, and its data may be on an agent that has not reported since, such as %s: "+
-		"start those agents, or delete their objects", strings.Join(unheard[:min(len(unheard), 3)], ", ")), nil
+	return awaitingAgents(unheard), nil
 }
 
 // ownerCreated returns when a unit, or a member's set, was created. It is the zero time if that is unknown.

@@ -103,6 +103,7 @@ func (r *dataController) whySetNeedsData(ctx context.Context, unit kind.Instance
 func (r *dataController) giveUp(ctx context.Context, unit kind.Instance, record *dataRecord, how string) error {
 	where := record.Current().Agent
 	record.GiveUp()
+	record.GivenUpIn = r.pools.restoredCluster()
 	if err := r.pools.writeData(ctx, record); err != nil {
 		return err
 	}

@@ -16,6 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 )
 
+// maxGeneration is above every revision that a restore chooses.
+const maxGeneration = 1 << 53
+
 // dataReporter is the machine that has sent an agentapi.DataRequest.
 type dataReporter struct {
 	*pool
@@ -82,10 +85,10 @@ func (r *dataReporter) open(ctx context.Context, dir agentapi.DataDirectory, abs
 	if known != nil && known.Stray {
 		known = nil
 	}
-	switch {
-	case e.precedes(dir.Generation) && (!e.Settled || known == nil && len(e.Unheard) > 0):
-		return false, apierrors.NewServiceUnavailable(awaitingReports)
-	case absent && known == nil:
+	if why := e.holdsBack(dir.Generation, known == nil || d.dataMayHaveMoved(unit)); why != "" {
+		return false, apierrors.NewForbidden(r.Kind.GroupResource(), r.id.Name, errors.New(why)) // after a 503, the agent changes members
+	}
+	if absent && known == nil {
 		return false, nil
 	}
 	record.put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Missing: absent})
@@ -125,15 +128,21 @@ func (r *dataReporter) found(ctx context.Context, dirs []agentapi.DataDirectory,
 	}
 	awaited := !e.Settled || slices.Contains(e.Unheard, r.id.Name)
 	room := agentapi.MaxReportedData - len(r.indexedData(r.dataByAgent(), r.id.Name))
+	limit := r.pools.store.Position().Revision
+	if e.Cluster != 0 { // see dataEpoch.precedes
+		limit = maxGeneration
+	}
 	for _, dir := range dirs {
-		if !dir.Valid() || r.declaredNamed(dir.Owner.Resource) == nil || dir.Generation > r.pools.store.Position().Revision {
+		if !dir.Valid() || r.declaredNamed(dir.Owner.Resource) == nil || dir.Generation > limit {
 			continue
 		}
 		record, err := r.pools.readData(ctx, dir.Owner, client.Cached()) // a write would conflict, and the agent repeats the report
 		if err != nil {
 			return err
 		}
-		adopts := awaited && e.precedes(dir.Generation)
+		current := record.Current()
+		displacesLater := current != nil && !e.precedes(current.Generation) && dir.Generation > current.Generation
+		adopts := awaited && e.precedes(dir.Generation) && !displacesLater
 		if known := record.Find(dir.Generation); known != nil {
 			err = r.confirm(ctx, known)
 		} else if room > 0 || adopts && dir.Owner.Member && room > -agentapi.MaxReportedData {

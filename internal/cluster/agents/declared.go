@@ -208,7 +208,15 @@ func (d *declared) gracePeriod(unit kind.Instance, requested *int64) int64 {
 }
 
 // needs calls the application's function.
-func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
+func (d *declared) needs(unit kind.Instance) (agent.Needs, error) {
+	needs, err := d.needsWithoutData(unit)
+	if err == nil {
+		d.pinToData(unit, &needs)
+	}
+	return needs, err
+}
+
+func (d *declared) needsWithoutData(unit kind.Instance) (needs agent.Needs, err error) {
 	defer catch("Needs", &err)
 	if d.declaration.Needs != nil {
 		needs = d.declaration.Needs(unit)
@@ -219,7 +227,6 @@ func (d *declared) needs(unit kind.Instance) (needs agent.Needs, err error) {
 		d.pinToPredecessor(unit, &needs)
 		unitset.FollowArray(unit, &needs)
 	}
-	d.pinToData(unit, &needs)
 	return needs, nil
 }
 

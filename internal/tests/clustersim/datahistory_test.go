@@ -188,12 +188,11 @@ func (h *dataHistory) countReuse(d *directory, r *unitRun) {
 func (h *dataHistory) checkEmptyStart(next *directory) {
 	f := h.fleet
 	for _, d := range h.dirs {
-		_, nameChangedHands := f.removable.Load(d.machine.name)
 		switch {
 		case d.owner != next.owner || d.generation > next.generation: // see checkCurrent
 		case d.generation <= h.givenUp[d.owner], d.revoked:
 			f.count(emptyByOrder, 1)
-		case d.forgotten && (nameChangedHands || d.machine.name == ephemeralAgent): // a restore waits for all other machines
+		case h.isForgotten(d):
 		case d.first.unit.Spec.Needs.Data.GiveUpAfter == 0 || !d.lost:
 			f.failf("%s: %s follows %s", startsEmpty, next, d)
 		default:
@@ -213,10 +212,16 @@ func (h *dataHistory) checkEmptyStart(next *directory) {
 	}
 }
 
+// isForgotten reports whether a restored control plane may never learn of a directory. It waits for every machine that keeps its name.
+func (h *dataHistory) isForgotten(d *directory) bool {
+	_, nameChangedHands := h.fleet.removable.Load(d.machine.name)
+	return d.forgotten && (nameChangedHands || d.machine.name == ephemeralAgent)
+}
+
 // successor returns a later directory of the same owner of which the control plane must know, or nil.
 func (h *dataHistory) successor(d *directory) *directory {
 	for _, other := range h.dirs {
-		if other.owner == d.owner && other.generation > d.generation && !other.forgotten && !other.revoked {
+		if other.owner == d.owner && other.generation > d.generation && !h.isForgotten(other) && !other.revoked {
 			return other
 		}
 	}
