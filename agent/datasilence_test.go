@@ -6,10 +6,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -118,6 +122,23 @@ func TestRestoreGivesUpOnASilentMachineOnlyByItself(t *testing.T) {
 			f.expect()
 			f.requireHeldBack("db-0")
 		})
+	})
+}
+
+// A lost agent reports its data as soon as a heartbeat is acknowledged, which is before it has renewed its Lease.
+func TestAnEarlyReportOfDataDoesNotMakeAnAgentLeaveItsMember(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.dataHost("a")
+		leases, id := client.For(f.cp.Client(), kind.Lease), agentapi.ID{Resource: machines.Kind().String(), Name: "a"}
+		_, err := leases.Mutate(t.Context(), agentapi.LeaseNamespace, id.Lease(), func(l *coordinationv1.Lease) error {
+			agentapi.Expire(l)
+			return nil
+		})
+		require.NoError(t, err)
+		_, err = a.Client().Do(t.Context(), &client.Request{
+			Verb: client.Create, Kind: machines.Kind(), Name: "a", Subresource: agentapi.DataSubresource, Call: &kind.Call{Body: []byte("{}")},
+		})
+		require.True(t, apierrors.IsConflict(err), "%v", err)
 	})
 }
 

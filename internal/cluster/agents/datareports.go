@@ -41,7 +41,7 @@ func (p *pool) serveData(ctx context.Context, call kind.Call) (io.ReadCloser, er
 		return nil, err
 	}
 	if holder(lease) != id.Instance || !live(lease) || machineOf(lease) == "" || len(machineOf(lease)) > 64 {
-		return nil, apierrors.NewServiceUnavailable("the agent has not registered its machine's ID")
+		return nil, p.tooEarly(id, "the agent has not registered its machine's ID")
 	}
 	r := &dataReporter{pool: p, id: id, machine: machineOf(lease)}
 	var response agentapi.DataResponse
@@ -62,6 +62,11 @@ func (p *pool) serveData(ctx context.Context, call kind.Call) (io.ReadCloser, er
 	return membody.New(body), err
 }
 
+// tooEarly is the error of a request that the agent is to repeat. After a 503, it would leave this member and end its watches.
+func (p *pool) tooEarly(id agentapi.ID, why string) error {
+	return apierrors.NewConflict(p.Kind.GroupResource(), id.Name, errors.New(why))
+}
+
 // open records the directory of a bound unit, or reports whether an absent one has existed.
 func (r *dataReporter) open(ctx context.Context, dir agentapi.DataDirectory, absent bool) (missing bool, _ error) {
 	unit, d, err := r.userOf(ctx, dir)
@@ -79,14 +84,14 @@ func (r *dataReporter) open(ctx context.Context, dir agentapi.DataDirectory, abs
 	data := d.status(unit).Data()
 	record.recover(data)
 	if why := record.supersedes(data); why != "" {
-		return false, apierrors.NewServiceUnavailable(why) // the unit is about to be stopped
+		return false, r.tooEarly(r.id, why) // the unit is about to be stopped
 	}
 	known := record.Find(dir.Generation)
 	if known != nil && known.Stray {
 		known = nil
 	}
 	if why := e.holdsBack(dir.Generation, known == nil || d.dataMayHaveMoved(unit)); why != "" {
-		return false, apierrors.NewForbidden(r.Kind.GroupResource(), r.id.Name, errors.New(why)) // after a 503, the agent changes members
+		return false, r.tooEarly(r.id, why)
 	}
 	if absent && known == nil {
 		return false, nil
