@@ -30,6 +30,18 @@ func (h *dataHistory) agentStarts(p *agentProcess) {
 	h.agents[p.machine].agentProcess = p
 }
 
+// memberLosesPower counts all agents as absent. One that uses or tries that member waits for it, which can take longer than the timeout.
+func (h *dataHistory) memberLosesPower() {
+	if h == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, a := range h.agents {
+		a.absent = reconnectBound
+	}
+}
+
 // measureLosses adds up for how long each directory is lost, until ctx is canceled. In doubt, it counts.
 func (h *dataHistory) measureLosses(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, lossInterval) {

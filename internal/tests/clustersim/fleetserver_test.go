@@ -96,6 +96,9 @@ func (s *server) stop() {
 func (s *server) crash(powerLoss bool) {
 	if proc := s.running.Swap(nil); proc != nil {
 		s.dir = s.fleet.kill(proc.process, s.dir, powerLoss)
+		if powerLoss {
+			s.fleet.data.memberLosesPower()
+		}
 	}
 }
 
