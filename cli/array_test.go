@@ -24,7 +24,7 @@ func TestRolloutStatusOfArrays(t *testing.T) {
 	}
 	apply("p", "")
 	admin.do("wait pool/p --for=condition=Reconciling --timeout %s", patience)
-	run("rollout", "status", "p", "--timeout", "1s").fails(t, 1, "0 of 2 indexes have succeeded")
+	run("rollout", "status", "p", "--timeout", "1s").fails(t, 1, "waiting for the array: 0 of 2 indexes have succeeded")
 	run("rollout", "pause", "p").fails(t, 1, "scale it to 0")
 	require.Contains(t, run("get", "pools").succeeds(t), "Running (0/2)")
 	require.NotContains(t, run("status").succeeds(t), "sets that are not ready")

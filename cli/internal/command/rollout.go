@@ -149,6 +149,8 @@ func rolloutAwaits(set *anySet) (string, error) {
 			`Run "rollout undo", change the template, or run "rollout pause" and "rollout resume" to try again`, printable(text))
 	case progressing.Reason == agentapi.Paused:
 		return `"rollout resume", at ` + text, nil
+	case set.Status.Array != nil:
+		return "the array: " + text, nil
 	}
 	return text, nil
 }
