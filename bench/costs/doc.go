@@ -1,10 +1,12 @@
 // Command costs measures what a job and a write cost a control plane, and compares that with another commit in the same run:
 //
 //	go -C bench run ./costs -against 81e41234
+//	go -C bench run ./costs -against e733163 -jobs 0
 //
 // It requires Linux, and for -against git and tar. It builds itself a second time with the Keelson of that commit, so it may use only
-// API that both have. The two builds take turns, each with its own agents and clients. The control plane is a process with default
-// settings, and only that process is measured. A figure is the median of the rounds, and a ratio the median of their ratios.
+// API that both have; with -jobs 0, that need not include units. The two builds take turns of 125 operations, each with its own agents
+// and clients, which are the callers. The control plane is a process with default settings, and the figures are its own unless they name
+// the callers. A figure is the median of the rounds, and a ratio the median of their ratios, whose range shows the noise.
 //
 //   - jobs: units with a spec of about 400 bytes are created over HTTPS, bound to one of 20 agents, run and reported, 16 at a time.
 //     One series has no output, and the other 2 kB for each job. Writes are revisions of the store.

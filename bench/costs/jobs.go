@@ -1,3 +1,5 @@
+//go:build !nojobs
+
 package main
 
 import (
@@ -16,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
 )
 
 const agents = 20
@@ -49,6 +52,32 @@ func newJob(lines int) *job {
 		Env:     map[string]string{"CI": "true", "GOFLAGS": "-mod=readonly", "CACHE": "/var/cache/build", "TRACE_ID": rand.Text()},
 	}
 	return j
+}
+
+// OpenFleet starts a control plane for agents in a directory.
+func (s *Server) OpenFleet(dir string, out *Access) error {
+	offer := func(*machine) agent.Offer { return agent.Offer{Resources: agent.Resources{"cpu": 4}} }
+	needs := func(j *job) agent.Needs { return agent.Needs{Resources: agent.Resources{"cpu": j.Spec.CPUs}} }
+	plane, err := controlplane.New(controlplane.Config{
+		DataDir: dir, Listen: freePort, Kinds: []*kind.Kind{machines.Kind(), jobs.Kind()},
+		Agents: []controlplane.Agents{{
+			Kind: machines.Kind(), Offer: agent.Offers(offer), Runs: []agent.AnyUnits{agent.Units[*job]{Kind: jobs, Needs: needs}},
+		}},
+	})
+	if err != nil {
+		return err
+	}
+	background(plane.Run)
+	ctx := context.Background()
+	if err := plane.Ready(ctx); err != nil {
+		return err
+	}
+	var errs [3]error
+	s.client, out.URL = plane.Client(), plane.URL()
+	out.CAHash, errs[0] = plane.CAHash(ctx)
+	out.Token, errs[1] = plane.AgentToken(ctx, machines.Kind(), time.Hour)
+	out.Admin, errs[2] = plane.Kubeconfig(ctx)
+	return errors.Join(errs[:]...)
 }
 
 func (p *plan) measureJobs(ctx context.Context, s *subject) error {

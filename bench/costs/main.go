@@ -38,9 +38,9 @@ func run(ctx context.Context, args []string) error {
 	flags.IntVar(&p.objects, "objects", 2000, "the number of objects of each kind, or 0")
 	flags.StringVar(&p.dir, "dir", os.TempDir(), "the directory for the data")
 	flags.StringVar(&p.profile, "profile", "", "a directory for profiles of this build, which add to its CPU time")
-	rounds := flags.Int("rounds", 3, "the number of rounds")
+	rounds := flags.Int("rounds", 5, "the number of rounds")
 	against := flags.String("against", "", "a commit to compare with, or the path of another build of this command")
-	once := flags.Bool("json", false, "run one round, and print its figures as JSON")
+	once := flags.Bool("json", false, "run one round in turns with the parent process, and print its figures as JSON")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -48,15 +48,17 @@ func run(ctx context.Context, args []string) error {
 		return errors.New("want no arguments, no negative counts and at least one round")
 	}
 	if *once {
-		figures, err := p.round(ctx)
+		parent := turns{os.Stdin, os.Stdout}
+		parent.wait()
+		figures, err := p.round(ctx, parent)
 		return errors.Join(err, json.NewEncoder(os.Stdout).Encode(figures))
 	}
 	return p.compare(ctx, *against, *rounds)
 }
 
-func (p *plan) round(ctx context.Context) (figures []figure, err error) {
+func (p *plan) round(ctx context.Context, t turns) (figures []figure, err error) {
 	for _, part := range []func(context.Context, *subject) error{p.measureJobs, p.measureWrites} {
-		s, err := startSubject(p)
+		s, err := startSubject(p, t)
 		if err != nil {
 			return nil, err
 		}
@@ -76,41 +78,46 @@ func (p *plan) compare(ctx context.Context, against string, rounds int) error {
 			return err
 		}
 		defer os.RemoveAll(dir)
-		if other, err = build(ctx, against, dir); err != nil {
+		if other, err = p.build(ctx, against, dir); err != nil {
 			return fmt.Errorf("build with the commit %s: %w", against, err)
 		}
 	}
-	var ours, theirs [][]figure
-	for range rounds {
-		figures, err := p.round(ctx)
+	ours, theirs := make([][]figure, rounds), make([][]figure, rounds)
+	for i := range rounds {
+		var err error
+		if other == "" {
+			ours[i], err = p.round(ctx, turns{})
+		} else {
+			ours[i], theirs[i], err = p.roundWith(ctx, other)
+		}
 		if err != nil {
 			return err
-		}
-		ours = append(ours, figures)
-		if other != "" {
-			if figures, err = p.roundOf(ctx, other); err != nil {
-				return fmt.Errorf("%s: %w", against, err)
-			}
-			theirs = append(theirs, figures)
 		}
 	}
 	return printTable(ours, theirs, against)
 }
 
-// roundOf runs a round in another build.
-func (p *plan) roundOf(ctx context.Context, program string) (figures []figure, err error) {
+// roundWith runs a round in turns with another build.
+func (p *plan) roundWith(ctx context.Context, program string) (ours, theirs []figure, err error) {
 	cmd := exec.CommandContext(ctx, program, "-json", "-jobs", strconv.Itoa(p.jobs), "-objects", strconv.Itoa(p.objects), "-dir", p.dir)
 	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, err
+	to, toErr := cmd.StdinPipe()
+	from, fromErr := cmd.StdoutPipe()
+	if err := errors.Join(toErr, fromErr); err != nil {
+		return nil, nil, err
 	}
-	err = json.Unmarshal(out, &figures)
-	return figures, err
+	if err := cmd.Start(); err != nil {
+		return nil, nil, err
+	}
+	ours, err = p.round(ctx, turns{from, to})
+	if otherErr := errors.Join(to.Close(), json.NewDecoder(from).Decode(&theirs), cmd.Wait()); otherErr != nil {
+		err = errors.Join(err, fmt.Errorf("the other build: %w", otherErr))
+	}
+	return ours, theirs, err
 }
 
 // build compiles this command in dir with the Keelson of a commit. The working directory must be in the module bench.
-func build(ctx context.Context, commit, dir string) (program string, err error) {
+func (p *plan) build(ctx context.Context, commit, dir string) (program string, err error) {
 	const script = `set -e
 cd "$(dirname "$(go env GOMOD)")"
 git -C .. archive -o "$2/source.tar" "$1"
@@ -118,32 +125,40 @@ mkdir "$2/source"
 tar -xf "$2/source.tar" -C "$2/source"
 cp go.mod go.sum "$2"
 go mod edit -replace "github.com/keelson-dev/keelson=$2/source" "$2/go.mod"
-go build -mod=mod -modfile "$2/go.mod" -o "$2/costs" ./costs`
-	cmd := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, dir)
+go build -tags "$3" -mod=mod -modfile "$2/go.mod" -o "$2/costs" ./costs`
+	tags := ""
+	if p.jobs == 0 {
+		tags = "nojobs"
+	}
+	cmd := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, dir, tags)
 	cmd.Stderr = os.Stderr
 	return dir + "/costs", cmd.Run()
 }
 
 func printTable(ours, theirs [][]figure, against string) error {
-	median := func(value func(round int) float64) float64 {
-		values := make([]float64, len(ours))
-		for round := range values {
-			values[round] = value(round)
-		}
-		slices.Sort(values)
-		return (values[len(values)/2] + values[(len(values)-1)/2]) / 2
-	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	if theirs != nil {
-		fmt.Fprintf(w, "\tthis build\t%s\tratio\n", against)
+	if against != "" {
+		fmt.Fprintf(w, "\tthis build\t%s\tratio\trange\n", against)
 	}
 	for i, f := range ours[0] {
-		fmt.Fprintf(w, "%s\t%.2f", f.Name, median(func(r int) float64 { return ours[r][i].Value }))
-		if theirs != nil {
-			fmt.Fprintf(w, "\t%.2f", median(func(r int) float64 { return theirs[r][i].Value }))
-			fmt.Fprintf(w, "\t%.2f", median(func(r int) float64 { return ours[r][i].Value / theirs[r][i].Value }))
+		var own, other, ratios []float64
+		for round := range ours {
+			own = append(own, ours[round][i].Value)
+			if against != "" {
+				other = append(other, theirs[round][i].Value)
+				ratios = append(ratios, own[round]/other[round])
+			}
+		}
+		fmt.Fprintf(w, "%s\t%.2f", f.Name, median(own))
+		if against != "" {
+			fmt.Fprintf(w, "\t%.2f\t%.2f\t%.2f to %.2f", median(other), median(ratios), slices.Min(ratios), slices.Max(ratios))
 		}
 		fmt.Fprintln(w)
 	}
 	return w.Flush()
+}
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[len(sorted)/2] + sorted[(len(sorted)-1)/2]) / 2
 }

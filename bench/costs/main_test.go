@@ -13,9 +13,9 @@ func TestMain(m *testing.M) { measure.TestMain(m, main) }
 // TestTinyRun takes every step once, and asserts no cost.
 func TestTinyRun(t *testing.T) {
 	p := plan{jobs: 4, objects: 4, dir: t.TempDir()}
-	figures, err := p.round(t.Context())
+	figures, err := p.round(t.Context(), turns{})
 	require.NoError(t, err)
-	require.Len(t, figures, 20)
+	require.Len(t, figures, 26)
 	require.Equal(t, "job without output: CPU time, µs", figures[0].Name)
 	require.Positive(t, figures[0].Value)
 }

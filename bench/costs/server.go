@@ -2,19 +2,15 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"runtime"
-	"time"
 
 	"github.com/keelson-dev/keelson"
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/bench/internal/measure"
-	"github.com/keelson-dev/keelson/controlplane"
 )
 
 const freePort = "127.0.0.1:0"
@@ -29,32 +25,6 @@ type Server struct {
 type Access struct {
 	URL, CAHash, Token string
 	Admin              https.Kubeconfig
-}
-
-// OpenFleet starts a control plane for agents in a directory.
-func (s *Server) OpenFleet(dir string, out *Access) error {
-	offer := func(*machine) agent.Offer { return agent.Offer{Resources: agent.Resources{"cpu": 4}} }
-	needs := func(j *job) agent.Needs { return agent.Needs{Resources: agent.Resources{"cpu": j.Spec.CPUs}} }
-	plane, err := controlplane.New(controlplane.Config{
-		DataDir: dir, Listen: freePort, Kinds: []*kind.Kind{machines.Kind(), jobs.Kind()},
-		Agents: []controlplane.Agents{{
-			Kind: machines.Kind(), Offer: agent.Offers(offer), Runs: []agent.AnyUnits{agent.Units[*job]{Kind: jobs, Needs: needs}},
-		}},
-	})
-	if err != nil {
-		return err
-	}
-	background(plane.Run)
-	ctx := context.Background()
-	if err := plane.Ready(ctx); err != nil {
-		return err
-	}
-	var errs [3]error
-	s.client, out.URL = plane.Client(), plane.URL()
-	out.CAHash, errs[0] = plane.CAHash(ctx)
-	out.Token, errs[1] = plane.AgentToken(ctx, machines.Kind(), time.Hour)
-	out.Admin, errs[2] = plane.Kubeconfig(ctx)
-	return errors.Join(errs[:]...)
 }
 
 // OpenCluster starts a control plane for pods and CRDs in a directory.

@@ -19,10 +19,11 @@ const callers = 16
 type subject struct {
 	process      *measure.Process
 	dir, profile string
+	turns        turns
 	figures      []figure
 }
 
-func startSubject(p *plan) (*subject, error) {
+func startSubject(p *plan, t turns) (*subject, error) {
 	dir, err := os.MkdirTemp(p.dir, "costs-")
 	if err != nil {
 		return nil, err
@@ -31,7 +32,7 @@ func startSubject(p *plan) (*subject, error) {
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	return &subject{process: process, dir: dir, profile: p.profile}, nil
+	return &subject{process: process, dir: dir, profile: p.profile, turns: t}, nil
 }
 
 func (s *subject) stop() error { return errors.Join(s.process.Stop(), os.RemoveAll(s.dir)) }
@@ -49,20 +50,39 @@ func (s *subject) counters(collect bool) (c Counters, err error) {
 // series calls operation n times, and notes what one call has cost.
 func (s *subject) series(name string, n int, operation func(i int) error) error {
 	before, countersErr := s.counters(true)
-	start, err := measure.Of(s.process.PID())
+	s.turns.pass() // the other build may have yet to start its control plane
+	start, ownStart, err := s.cpu()
 	if err := errors.Join(countersErr, err); err != nil {
 		return err
 	}
-	if err := s.profiled(name, func() error { return drive(n, operation) }); err != nil {
+	if err := s.profiled(name, func() error { return s.driveInTurns(n, operation) }); err != nil {
 		return err
 	}
-	end, err := measure.Of(s.process.PID())
+	end, ownEnd, err := s.cpu()
 	after, countersErr := s.counters(false)
 	s.figures = append(s.figures,
-		figure{name + ": CPU time, µs", float64((end.CPU-start.CPU)/time.Microsecond) / float64(n)},
+		figure{name + ": CPU time, µs", float64((end-start)/time.Microsecond) / float64(n)},
+		figure{name + ": CPU time of the callers, µs", float64((ownEnd-ownStart)/time.Microsecond) / float64(n)},
 		figure{name + ": allocations", float64(after.Allocations-before.Allocations) / float64(n)},
 		figure{name + ": writes", float64(after.Revision-before.Revision) / float64(n)})
 	return errors.Join(err, countersErr)
+}
+
+// cpu returns the CPU time of the control plane, and that of this process, which has the agents and the clients.
+func (s *subject) cpu() (server, callers time.Duration, err error) {
+	theirs, err := measure.Of(s.process.PID())
+	own, ownErr := measure.Of(os.Getpid())
+	return theirs.CPU, own.CPU, errors.Join(err, ownErr)
+}
+
+func (s *subject) driveInTurns(n int, operation func(i int) error) error {
+	for first := 0; first < n; first += turnLength {
+		if err := drive(min(turnLength, n-first), func(i int) error { return operation(first + i) }); err != nil {
+			return err
+		}
+		s.turns.pass()
+	}
+	return nil
 }
 
 func (s *subject) profiled(name string, work func() error) error {
@@ -71,10 +91,11 @@ func (s *subject) profiled(name string, work func() error) error {
 	}
 	path := filepath.Join(s.profile, strings.ReplaceAll(name, " ", "-"))
 	call := func(method, file string) error { return s.process.RPC.Call("Server."+method, file, new(struct{})) }
-	if err := call("Profile", path+".cpu"); err != nil {
+	var own measure.Profiles
+	if err := errors.Join(call("Profile", path+".cpu"), own.Profile(path+".callers.cpu", nil)); err != nil {
 		return err
 	}
-	return errors.Join(work(), call("Profile", ""), call("Heap", path+".heap"))
+	return errors.Join(work(), call("Profile", ""), own.Profile("", nil), call("Heap", path+".heap"), own.Heap(path+".callers.heap", nil))
 }
 
 // drive calls operation for each number below n. A caller stops at its first error.
