@@ -3,6 +3,7 @@ package kind
 import (
 	"encoding"
 	"encoding/json"
+	"maps"
 	"net/netip"
 	"reflect"
 	"time"
@@ -52,12 +53,15 @@ func deepCopy(v reflect.Value) reflect.Value {
 			return out
 		}
 		for i := range v.Len() {
-			out.Index(i).Set(deepCopy(v.Index(i)))
+			copyTo(out.Index(i), v.Index(i))
 		}
 		return out
 	case reflect.Map:
 		if v.IsNil() {
 			return v
+		}
+		if texts, ok := v.Interface().(map[string]string); ok {
+			return reflect.ValueOf(maps.Clone(texts))
 		}
 		out := reflect.MakeMapWithSize(v.Type(), v.Len())
 		for it := v.MapRange(); it.Next(); {
@@ -74,6 +78,16 @@ func deepCopy(v reflect.Value) reflect.Value {
 	return v
 }
 
+// copyTo sets dst to a copy of src. Both are addressable, which saves a struct two intermediate copies.
+func copyTo(dst, src reflect.Value) {
+	if src.Kind() != reflect.Struct {
+		dst.Set(deepCopy(src))
+		return
+	}
+	dst.SetZero()
+	copyInto(dst.Addr(), src.Addr())
+}
+
 // copyInto copies *in to *out, both pointers to the same type.
 func copyInto(out, in reflect.Value) {
 	switch in := in.Interface().(type) { // Most objects have these, and finding a method by name costs more than the copy.
@@ -86,6 +100,12 @@ func copyInto(out, in reflect.Value) {
 	case *metav1.Time:
 		in.DeepCopyInto(out.Interface().(*metav1.Time))
 		return
+	case fieldwise:
+		if in.isExactly(out.Interface()) {
+			out.Elem().Set(reflect.ValueOf(in).Elem())
+			copyFields(out.Elem(), reflect.ValueOf(in).Elem())
+			return
+		}
 	}
 	if m := in.MethodByName("DeepCopyInto"); m.IsValid() && m.Type().NumIn() == 1 && m.Type().In(0) == out.Type() {
 		m.Call([]reflect.Value{out})
@@ -107,6 +127,14 @@ func copyInto(out, in reflect.Value) {
 	}
 }
 
+// fieldwise is an Object, or a type that embeds one. An Object is known to have only the DeepCopyInto of its metadata.
+type fieldwise interface{ isExactly(other any) bool }
+
+func (*Object[Spec, Status]) isExactly(other any) bool {
+	_, ok := other.(*Object[Spec, Status])
+	return ok
+}
+
 // copyFields makes the fields of dst, which is a shallow copy of src, deep ones. Those of an embedded struct belong to the object even if
 // its type is unexported.
 func copyFields(dst, src reflect.Value) {
@@ -120,10 +148,9 @@ func copyFields(dst, src reflect.Value) {
 		default:
 			continue
 		}
-		switch f := src.Type().Field(i); {
-		case f.IsExported():
-			dst.Field(i).Set(deepCopy(src.Field(i)))
-		case f.Anonymous && f.Type.Kind() == reflect.Struct:
+		if dst.Field(i).CanSet() { // it is exported
+			copyTo(dst.Field(i), src.Field(i))
+		} else if f := src.Type().Field(i); f.Anonymous && f.Type.Kind() == reflect.Struct {
 			copyFields(dst.Field(i), src.Field(i))
 		}
 	}

@@ -64,6 +64,8 @@ type Kind struct {
 	later func() *laterfields.Finder // the same
 
 	Strategy // how a server treats the kind; the zero Strategy accepts and stores whatever is well-formed
+
+	jsonCopier func() jsonCopier // made when it is first used; nil until Complete
 }
 
 // GroupVersionKind is the identity that manifests carry.
@@ -171,6 +173,7 @@ func (k *Kind) Complete() error {
 		}
 	}
 	k.reread = sync.OnceValue(func() fixer { return fixers{}.of(reflect.TypeOf(sample)) })
+	k.jsonCopier = sync.OnceValue(func() jsonCopier { return jsonCopiers{}.of(reflect.TypeOf(sample).Elem()) })
 	k.later = sync.OnceValue(func() *laterfields.Finder { return laterfields.Of(reflect.TypeOf(sample)) })
 	k.twins = sync.OnceValue(func() []*twins.Type { return twinsOf(reflect.TypeOf(sample).Elem()) })
 	return errors.Join(problems...)

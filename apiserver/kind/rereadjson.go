@@ -1,10 +1,12 @@
 package kind
 
 import (
+	"reflect"
 	"slices"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
 // rereadJSON encodes and decodes an object. Its managed fields are often half of the JSON, and are left out if that would not change them.
@@ -14,14 +16,28 @@ func (k *Kind) rereadJSON(obj Instance) (Instance, error) {
 		obj = Shallow(obj)
 		obj.SetManagedFields(nil)
 	}
+	obj, err := k.roundTrip(obj)
+	if err == nil && omitted {
+		obj.SetManagedFields(entries)
+	}
+	return obj, err
+}
+
+func (k *Kind) roundTrip(obj Instance) (Instance, error) {
+	if k.jsonCopier != nil && reflect.TypeOf(obj) == k.goType {
+		out := k.New()
+		out.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
+		// The decoder would keep what New has set.
+		if dst := reflect.ValueOf(out).Elem(); dst.IsZero() && k.jsonCopier()(dst, reflect.ValueOf(obj).Elem()) {
+			k.Stamp(out)
+			return out, nil
+		}
+	}
 	data, err := k.EncodeJSON(obj)
 	if err != nil {
 		return nil, err
 	}
-	if obj, err = k.DecodeJSON(data, false); err == nil && omitted {
-		obj.SetManagedFields(entries)
-	}
-	return obj, err
+	return k.DecodeJSON(data, false)
 }
 
 // rereadEntries returns the entries as they would be decoded from JSON, or false if that takes a decoder. They share the immutable
