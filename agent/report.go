@@ -222,6 +222,7 @@ func (w *worker) writeUnread(ctx context.Context, change func(kind.Instance, *Un
 	if err := change(unit, w.status(unit)); err != nil {
 		return nil, err
 	}
+	unit.SetManagedFields(nil) // they are half of the JSON, and a write of the status ignores them
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	written, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).UpdateStatus(ctx, unit)

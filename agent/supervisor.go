@@ -6,7 +6,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -33,7 +32,9 @@ type supervisor struct {
 	units    *controller.Informer[kind.Instance]
 	obsolete sync.Map // its keys are the bindings of ended units that were deleted
 	wake     chan struct{}
-	synced   *latch // the workers have been compared with the control plane's units
+	edited   sync.Map      // its keys are the controller.Keys of units that have changed and keep running
+	edit     chan struct{} // is wake for those
+	synced   *latch        // the workers have been compared with the control plane's units
 	group    sync.WaitGroup
 
 	lastToStop context.Context // is to per-agent units what the context of supervise is to the others
@@ -51,7 +52,7 @@ func (a *Agent) addSupervisors() error {
 		if a.supervisorOf(r.kind.String()) != nil {
 			return fmt.Errorf("Runners[%d]: %s has a runner already: list each kind once", i, r.kind)
 		}
-		s := &supervisor{runner: r, agent: a, wake: make(chan struct{}, 1), synced: newLatch()}
+		s := &supervisor{runner: r, agent: a, wake: make(chan struct{}, 1), edit: make(chan struct{}, 1), synced: newLatch()}
 		if s.root, err = filepath.Abs(filepath.Join(a.cfg.DataDir, "units", r.kind.String())); err != nil {
 			return fmt.Errorf("DataDir: %w", err)
 		}
@@ -76,6 +77,11 @@ func (s *supervisor) connect() error {
 		FieldSelector: agentapi.UnitField + "=" + s.agent.id.Name, Logger: s.agent.cfg.Logger,
 	})
 	s.units.OnChange(func(old, now kind.Instance) {
+		if s.isRunning(old) && s.isRunning(now) && s.bindingOf(old) == s.bindingOf(now) {
+			s.edited.Store(controller.KeyOf(now), true)
+			notify(s.edit)
+			return
+		}
 		if old != nil && s.status(old).Ended() && (now == nil || s.bindingOf(now) != s.bindingOf(old)) {
 			s.obsolete.Store(s.bindingOf(old), true)
 		}
@@ -88,27 +94,36 @@ func (s *supervisor) connect() error {
 func (s *supervisor) supervise(ctx context.Context) {
 	defer s.group.Wait()
 	s.group.Go(func() { _ = s.units.Run(ctx) }) // fails only if it runs twice
-	s.sync(ctx, s.savedUnits())
+	s.sync(ctx, s.byBinding(s.savedUnits()))
 	if s.units.Wait(ctx) != nil {
 		return
 	}
-	s.sync(ctx, s.units.List()) // the workers of ended units only clean up
+	s.sync(ctx, s.byBinding(s.units.List())) // the workers of ended units only clean up
 	s.removeLeftovers()
 	s.synced.set()
+	minutes := time.NewTicker(time.Minute)
+	defer minutes.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.wake:
-		case <-time.After(time.Minute): // for a change that arrived just before its worker finished
+		case <-s.edit:
+			if s.updateEdited() {
+				continue
+			}
+		case <-minutes.C: // for a change that arrived just before its worker finished
 		}
-		units := slices.Clone(s.units.ByIndex(byEnded, "false"))
-		for _, w := range *s.workers.Load() {
+		bound := s.byBinding(s.units.ByIndex(byEnded, "false"))
+		for binding, w := range *s.workers.Load() {
+			if bound[binding] != nil {
+				continue
+			}
 			if unit, ok := s.units.Get(w.key.Namespace, w.key.Name); ok {
-				units = append(units, unit)
+				bound[s.bindingOf(unit)] = unit
 			}
 		}
-		s.sync(ctx, units)
+		s.sync(ctx, bound)
 		for binding := range s.obsolete.Range {
 			s.obsolete.Delete(binding)
 			s.removeUnlessUsed(binding.(string))
@@ -116,12 +131,40 @@ func (s *supervisor) supervise(ctx context.Context) {
 	}
 }
 
-// sync makes the workers match the units that are bound to the agent.
-func (s *supervisor) sync(ctx context.Context, units []kind.Instance) {
-	bound := map[string]kind.Instance{}
+// updateEdited gives the edited units to their workers, which saves a claim or a report a pass over all units. It reports false if that
+// pass is needed. Any other change takes one, since a worker that starts must see which others have been superseded.
+func (s *supervisor) updateEdited() bool {
+	done := true
+	for key := range s.edited.Range {
+		s.edited.Delete(key)
+		unit, ok := s.units.Get(key.(controller.Key).Namespace, key.(controller.Key).Name)
+		var w *worker
+		if ok && s.isRunning(unit) {
+			w = (*s.workers.Load())[s.bindingOf(unit)]
+		}
+		if w != nil && !w.finished.isSet() {
+			w.update(unit)
+		} else {
+			done = false
+		}
+	}
+	return done
+}
+
+func (s *supervisor) isRunning(unit kind.Instance) bool {
+	return unit != nil && s.status(unit).Phase == Running
+}
+
+func (s *supervisor) byBinding(units []kind.Instance) map[string]kind.Instance {
+	bound := make(map[string]kind.Instance, len(units))
 	for _, unit := range units {
 		bound[s.bindingOf(unit)] = unit
 	}
+	return bound
+}
+
+// sync makes the workers match the units that are bound to the agent, which are keyed by binding.
+func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 	workers := maps.Clone(*s.workers.Load())
 	for binding, w := range workers {
 		if bound[binding] != nil {
