@@ -130,12 +130,17 @@ func (f *forms) expire() {
 
 // json is an object in compact JSON. Shared objects are not written to.
 func (f *forms) json(k *kind.Kind, obj kind.Instance, of *client.Forms) ([]byte, error) {
-	return f.get(of, client.FormJSON, func() ([]byte, error) {
-		if obj.GetObjectKind().GroupVersionKind() != k.GroupVersionKind() {
-			obj = k.Copy(obj)
-		}
-		return k.EncodeJSON(obj)
-	})
+	return f.get(of, client.FormJSON, func() ([]byte, error) { return encodeJSON(k, obj, of) })
+}
+
+func encodeJSON(k *kind.Kind, obj kind.Instance, of *client.Forms) ([]byte, error) {
+	if data := storedJSON(k, obj, of); data != nil {
+		return data, nil
+	}
+	if obj.GetObjectKind().GroupVersionKind() != k.GroupVersionKind() {
+		obj = k.Copy(obj)
+	}
+	return k.EncodeJSON(obj)
 }
 
 // metadataJSON is an object's metadata alone, in JSON, as version says (of meta.k8s.io).

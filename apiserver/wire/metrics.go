@@ -120,9 +120,8 @@ func (h *Handler) labelsOf(r *http.Request, segments []string) apimetrics.Reques
 	if k, ok := h.served.Load().kinds.ByResource(schema.GroupVersionResource{Group: p.group, Version: p.version, Resource: p.resource}); ok {
 		labels.Group, labels.Version, labels.Resource = k.Group, k.Version, k.Plural
 		if p.subresource != "" {
-			names := subresources(k)
-			if i := slices.Index(names, p.subresource); i >= 0 {
-				labels.Subresource = names[i]
+			if declares(k, p.subresource) {
+				labels.Subresource = strings.Clone(p.subresource) // a label must not keep the URL in memory
 			}
 			if isDialog(r, k.Handlers[p.subresource]) {
 				labels.Verb = "CONNECT"

@@ -92,7 +92,7 @@ func (h *Handler) route(w *response, r *http.Request, user authn.User, p resourc
 		}
 		return notFound()
 	}
-	if p.subresource != "" && p.subresource != subHistory && !slices.Contains(subresources(k), p.subresource) {
+	if p.subresource != "" && p.subresource != subHistory && !declares(k, p.subresource) {
 		if k.IsDynamic() {
 			if k.Deprecation != "" {
 				warn(w, []string{k.Deprecation})
@@ -133,8 +133,10 @@ func (h *Handler) route(w *response, r *http.Request, user authn.User, p resourc
 	return err
 }
 
-// subresources are those that a kind declares, in one list.
-func subresources(k *kind.Kind) []string { return k.SubresourceNames() }
+// declares reports whether a kind has a subresource.
+func declares(k *kind.Kind, subresource string) bool {
+	return subresource == "status" && k.Status || slices.Contains(k.SubresourceNames(), subresource) // the list takes sorting
+}
 
 // methods says what a subresource is used for.
 func methods(subresource string) []string { return kind.SubresourceMethods(subresource) }

@@ -33,7 +33,7 @@ func (f *forms) writtenJSON(k *kind.Kind, obj kind.Instance, of *client.Forms) (
 			return *data, nil
 		}
 	}
-	data, err := f.json(k, obj, nil)
+	data, err := encodeJSON(k, obj, of)
 	if err != nil || at == nil || int64(len(data)) > min(maxOpened, f.limit/recentForms) {
 		return data, err
 	}

@@ -1,6 +1,7 @@
 package https
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -95,9 +96,11 @@ func (c *Client) decode(req *client.Request, resp *http.Response, body []byte) (
 	if err != nil || media != mediaJSON && media != mediaProtobuf {
 		return nil, fmt.Errorf("%s %s: the server answered with %q, want %s or %s", req.Verb, req.Kind, resp.Header.Get("Content-Type"), mediaJSON, mediaProtobuf)
 	}
-	name, err := kindOf(media, body)
-	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w", req.Verb, req.Kind, err)
+	name := req.Kind.Name
+	if !bytes.HasPrefix(body, []byte(`{"kind":"`+name+`",`)) { // which saves most responses a pass of the decoder
+		if name, err = kindOf(media, body); err != nil {
+			return nil, fmt.Errorf("%s %s: %w", req.Verb, req.Kind, err)
+		}
 	}
 	switch {
 	case name == "Status":
