@@ -58,11 +58,7 @@ func (s *Server) done(c *call) {
 // Get finds an object without a request. What it works with is used again.
 func (l *local) Get(ctx context.Context, k *kind.Kind, namespace, name string, opts ...client.Option) (kind.Instance, error) {
 	if l.server.cfg.Audit.InProcess(false) {
-		resp, err := l.recorded(ctx, client.Request{Verb: client.Get, Kind: k, Namespace: namespace, Name: name}, opts)
-		if err != nil {
-			return nil, err
-		}
-		return resp.Object, nil
+		return l.getRecorded(ctx, k, namespace, name, opts)
 	}
 	c := l.server.newCall()
 	defer l.server.done(c)
@@ -90,6 +86,15 @@ func (l *local) Get(ctx context.Context, k *kind.Kind, namespace, name string, o
 		}
 		return c.answerOne(obj)
 	}
+}
+
+// getRecorded keeps its copies of a request out of the frame of Get, which admission plugins call near the end of the stack of stack.Grow.
+func (l *local) getRecorded(ctx context.Context, k *kind.Kind, namespace, name string, opts []client.Option) (kind.Instance, error) {
+	resp, err := l.recorded(ctx, client.Request{Verb: client.Get, Kind: k, Namespace: namespace, Name: name}, opts)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Object, nil
 }
 
 // List finds objects without a request.

@@ -169,7 +169,7 @@ func (c *Controller) work(ctx context.Context) {
 
 func (c *Controller) process(ctx context.Context, key Key, waited time.Duration) {
 	causes := c.takeCauses(key)
-	logger := c.logger.With(zap.String("key", display(key)))
+	logger := c.logger.WithLazy(zap.String("key", display(key)))
 	logger.Debug("reconcile", zap.Stringer("trigger", causes))
 	began := time.Now()
 	history := c.history(key)

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/stack"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -361,7 +362,10 @@ func (s *Scheduler) carryOut(ctx context.Context, e *entry, c *Cycle, d Decision
 			return
 		}
 		s.assumed(u, d.Target.Name)
-		s.binding.Go(func() { a.end(s.bind(ctx, e, c, d.Target)) })
+		s.binding.Go(func() {
+			stack.Grow() // the API server may run on this goroutine
+			a.end(s.bind(ctx, e, c, d.Target))
+		})
 	}
 }
 

@@ -30,6 +30,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
+	"github.com/keelson-dev/keelson/internal/stack"
 	"github.com/keelson-dev/keelson/internal/tracing"
 )
 
@@ -201,7 +202,7 @@ func (h *Handler) Drain() { h.drainer.drain() }
 
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	grow(false)
+	stack.Grow()
 	rw := &response{ResponseWriter: w, start: time.Now(), claim: shares.Take(r.Context())}
 	defer h.measure(rw, r)
 	defer rw.recorded()

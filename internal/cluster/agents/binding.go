@@ -21,7 +21,7 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	}
 	// The scheduler goes by the agent's labels, which follow its Lease unless something rejects their update.
 	lease, err := d.pools.leases().Get(ctx, agentapi.LeaseNamespace, d.leaseName(target), client.Cached())
-	state := agentapi.StateOf(lease)
+	state := d.states.of(lease)
 	if err != nil || !live(lease) || state.Stopped || state.Draining {
 		return fmt.Errorf("%s %s no longer takes units", d.Kind.Name, target)
 	}

@@ -254,7 +254,7 @@ type ownWrite struct{}
 
 // setStatus writes a unit's status, unless the unit has changed.
 func (d *declared) setStatus(ctx context.Context, c client.Client, unit kind.Instance, s agent.UnitStatus) error {
-	unit = d.Units.Copy(unit)
+	unit = kind.Shallow(unit) // a client does not modify what it sends
 	*d.status(unit) = s
 	_, err := client.For(c, kind.Untyped(d.Units)).UpdateStatus(context.WithValue(ctx, ownWrite{}, true), unit)
 	return err

@@ -45,7 +45,8 @@ func termsOf(s *agent.UnitStatus) agent.ExtendedStatus {
 }
 
 func sameTerms(a, b *agent.UnitStatus) bool {
-	return equality.Semantic.DeepEqual(termsOf(a), termsOf(b))
+	x, y := termsOf(a), termsOf(b)
+	return reflect.DeepEqual(&x, &y) || equality.Semantic.DeepEqual(&x, &y) // the second would grow the stack of each report
 }
 
 // dropTerms removes what no longer applies after a write that ends or unbinds a unit. An ended unit keeps its devices as a record.

@@ -150,6 +150,11 @@ func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.In
 	case !adopts && extendedOf(was).Predecessor != "":
 		return "the unit may not start until its predecessor has stopped", nil
 	}
+	return d.guardRun(ctx, id, unit, now, adopts)
+}
+
+// guardRun checks a report that starts or adopts a run.
+func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Instance, now *agent.UnitStatus, adopts bool) (string, error) {
 	if needs, _ := d.needs(unit); !adopts && mustLeave(&needs, id.Name) {
 		return "the unit is canceled, suspended or needs another agent", nil
 	} else if !adopts {

@@ -82,6 +82,7 @@ type pool struct {
 	surge    *surge
 	failures failureTracker
 	devices  deviceGrants
+	states   states
 	dialogs  atomic.Int64              // that are open on this member
 	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
 

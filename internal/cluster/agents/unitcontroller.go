@@ -130,7 +130,7 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if why := dataObstacle(&next); why != "" && holds(&next) {
 		result.Message = strings.TrimPrefix(result.Message+"; "+why, "; ")
 	}
-	if !equality.Semantic.DeepEqual(next, *s) {
+	if next != *s && !equality.Semantic.DeepEqual(next, *s) {
 		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
 		if err == nil && next.Asleep() && !s.Asleep() {
 			r.lifecycle.recorder.Event(unit, corev1.EventTypeNormal, agentapi.Asleep, "On %s: %s", s.Agent, next.Message)
@@ -206,14 +206,14 @@ func (r *unitController) examine(ctx context.Context, key controller.Key, s *age
 		return controller.Result{}, err
 	}
 	lease, _ := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(s.Agent))
-	if live(lease) && !slices.Contains(agentapi.StateOf(lease).Runs, r.Units.String()) {
+	if live(lease) && !slices.Contains(r.states.of(lease).Runs, r.Units.String()) {
 		verdict.presence, verdict.why = gone, "has no runner for "+r.Units.Plural
 	}
 	if live(lease) && boundToPredecessor(lease, s.Fence) {
 		verdict.presence, verdict.why = gone, "was replaced by another machine"
 	}
 	if live(lease) && (matching.FeatureSet(needs) != 0 || len(devicesOf(s)) > 0) {
-		c.outdated = ignoredTerm(s, needs, agentapi.StateOf(lease))
+		c.outdated = ignoredTerm(s, needs, r.states.of(lease))
 	}
 	if c.agent = verdict.presence; c.agent != present {
 		c.why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.why)

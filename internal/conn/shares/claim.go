@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/stack"
 )
 
 // Kind is how long a request lasts, and what it needs meanwhile.
@@ -54,6 +56,7 @@ type claimKey struct{}
 // Handler gives each request a Claim, and releases it when the response has been sent.
 func (b *Budget) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		stack.Grow() // which costs less here than in the API server, with more frames to move
 		ctx, cancel := context.WithCancel(r.Context())
 		c := &Claim{budget: b, cost: costOf(r) + windowOf(r), window: windowOf(r), http2: r.ProtoMajor == 2, writer: w, cancel: cancel}
 		c.conn, _ = ctx.Value(connKey{}).(*conn)

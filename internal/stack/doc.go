@@ -1,0 +1,2 @@
+// Package stack saves a new goroutine the repeated growth of its stack.
+package stack
