@@ -146,7 +146,8 @@ func (w *worker) reportOutcome(stopping context.Context, result *outcome) bool {
 	if err != nil {
 		written, err = w.write(ctx, always, change)
 	}
-	if silent && err == nil && !w.status(written).hasNoOutput() { // the control plane has a member of an earlier release
+	// A member of an earlier release drops NoOutput. After an error the outcome may be stored even so, if a response was lost.
+	if silent && (err != nil || !w.status(written).hasNoOutput()) {
 		w.saveLog(ctx)
 	}
 	return err == nil && !active(w.status(written)) || w.superseded()
