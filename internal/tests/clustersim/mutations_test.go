@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"go/parser"
+	"go/token"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -56,7 +58,7 @@ var mutations = []mutation{
 		name:    "an agent ignores the expiry of its session",
 		test:    "TestAgents",
 		failure: notExclusive,
-		edits:   []edit{{"agent/attempt.go", "cancel(errSessionExpired)", ""}},
+		edits:   []edit{{"agent/attempt.go", "a.cancel(errSessionExpired)", ""}},
 	},
 	{
 		name:    "an Exclusive unit moves within its grace period",
@@ -92,7 +94,10 @@ var mutations = []mutation{
 		name:    "a start does not name its process",
 		test:    "TestMachines",
 		failure: "exceeds MaxStarts",
-		edits:   []edit{{"agent/report.go", "other := w.startedByOther(s)", "other := false && w.startedByOther(s)"}},
+		edits: []edit{
+			{"agent/report.go", "other := w.startedByOther(s)", "other := false && w.startedByOther(s)"},
+			{"agent/report.go", "if apierrors.IsConflict(err) { // after any other error", "if false { // after any other error"},
+		},
 	},
 	{
 		name:    "a successor inherits bindings",
@@ -234,12 +239,14 @@ func (m mutation) overlay(t *testing.T) string {
 	for i, e := range m.edits {
 		original, err := filepath.Abs(filepath.Join("..", "..", "..", e.file))
 		require.NoError(t, err)
-		text, err := os.ReadFile(original)
+		text, err := os.ReadFile(cmp.Or(replace[original], original))
 		require.NoError(t, err)
 		require.Equal(t, 1, strings.Count(string(text), e.old), "%s must contain %q once; update the mutation to match the code", e.file, e.old)
-		require.NotContains(t, replace, original, "a mutation can edit each file only once")
+		edited := strings.Replace(string(text), e.old, e.new, 1)
+		_, err = parser.ParseFile(token.NewFileSet(), e.file, edited, parser.SkipObjectResolution)
+		require.NoError(t, err, "update the mutation to match the code")
 		replace[original] = filepath.Join(dir, fmt.Sprint(i, ".go"))
-		require.NoError(t, os.WriteFile(replace[original], []byte(strings.Replace(string(text), e.old, e.new, 1)), 0o600))
+		require.NoError(t, os.WriteFile(replace[original], []byte(edited), 0o600))
 	}
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	require.NoError(t, err)
