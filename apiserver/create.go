@@ -210,6 +210,9 @@ func undelete(obj kind.Instance) {
 
 // judged reports whether an object like this new one was found to be in order. The object is encoded for that, which is kept for the store.
 func (c *call) judged(obj kind.Instance) (likeness, bool) {
+	if !c.kind.Protobuf() { // JSON gets no verdict, and must be encoded after Reread, which may add defaults.
+		return likeness{}, false
+	}
 	if c.kind.Alike == nil || c.kind != c.cache.kind || obj.GetResourceVersion() != "" || obj.GetSelfLink() != "" { // The store clears those two.
 		return likeness{}, false
 	}
