@@ -38,6 +38,9 @@ type Status struct {
 	CARotation   string        `json:"caRotation,omitempty"` // the last step of one that is in progress
 	Backups      *Backups      `json:"backups,omitempty"`    // nil without scheduled backups
 	Problems     []string      `json:"problems"`             // what Health reports
+
+	// UnreportedAgents, each as KIND/NAME, hold back the units with lasting data after a restore.
+	UnreportedAgents []string `json:"unreportedAgents,omitempty"`
 }
 
 // Member has the fields of controlplane.Member.

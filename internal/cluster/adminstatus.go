@@ -28,7 +28,7 @@ func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.Us
 	}
 	status := adminapi.Status{
 		Member: c.memberName(), Storage: &adminapi.Storage{UsedBytes: c.Server.StorageUsed()},
-		Backups: c.backupStatus(r.Context()), Problems: []string{},
+		Backups: c.backupStatus(r.Context()), Problems: []string{}, UnreportedAgents: c.agents.Unreported(),
 	}
 	for _, m := range members {
 		status.Members = append(status.Members, adminapi.Member(m))

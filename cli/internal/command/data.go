@@ -175,28 +175,37 @@ func (r *remote) removableData(ctx context.Context, id string) (dataDirectory, e
 	return dataDirectory{}, fmt.Errorf(`%s belongs to %s: %s, or run "data give-up" first`, id, dirs[at].describeOwner(), remedy)
 }
 
-// dataProblems returns what the command status says about lasting data. A user who may not list it gets nothing.
-func (r *remote) dataProblems(ctx context.Context) (unowned, unavailable []string) {
-	if len(r.declaredKinds()) == 0 {
-		return nil, nil
-	}
-	dirs, _ := r.dataDirectories(ctx, client.Cached())
+// noteData records what the command status says about directories of lasting data.
+func (s *report) noteData(dirs []dataDirectory) {
 	for _, d := range dirs {
 		if d.State == dataUnowned || d.State == dataGivenUp {
-			unowned = append(unowned, fmt.Sprintf("%s on %s (%s)", d.describeOwner(), d.Agent, d.ID))
+			s.UnownedData = append(s.UnownedData, fmt.Sprintf("%s on %s (%s)", d.describeOwner(), d.Agent, d.ID))
 		}
-		if d.Unavailable != "" {
-			why, _, _ := strings.Cut(d.Unavailable, ";")
-			unavailable = append(unavailable, fmt.Sprintf("%s (%s)", d.describeOwner(), printable(why)))
+		if d.Unavailable == "" {
+			continue
+		}
+		why, _, _ := strings.Cut(d.Unavailable, ";")
+		unit := fmt.Sprintf("%s (%s)", d.describeOwner(), printable(why))
+		s.UnavailableData = append(s.UnavailableData, unit)
+		if d.Reason != "" {
+			s.strandedData = append(s.strandedData, unit)
+		} else {
+			s.delayedData = append(s.delayedData, unit)
 		}
 	}
-	return unowned, unavailable
 }
 
-// diagnoseData only warns, since a tenant can cause both.
+// diagnoseData only warns, since a tenant can cause most of it, and a silent agent is reported as not ready too.
 func (s *report) diagnoseData() {
-	if len(s.UnavailableData) > 0 {
-		s.warn("units that wait for their data: "+abbreviate(s.UnavailableData), `bring their machines back, or run "data give-up"`)
+	if len(s.UnreportedAgents) > 0 {
+		s.warn("after a restore, units with lasting data neither start nor restart until these report: "+abbreviate(s.UnreportedAgents),
+			"start those agents, or delete the objects of those that are permanently gone")
+	}
+	if len(s.strandedData) > 0 {
+		s.warn("units that wait for their data: "+abbreviate(s.strandedData), `bring their machines back, or run "data give-up"`)
+	}
+	if len(s.delayedData) > 0 { // giving up would abandon data that is intact
+		s.warn("units that wait, although their data is not lost: "+abbreviate(s.delayedData), `run "explain" for each`)
 	}
 	if len(s.UnownedData) > 0 {
 		s.warn("data that nothing owns: "+abbreviate(s.UnownedData), `see "data list", and "data remove" what is no longer needed`)

@@ -32,7 +32,9 @@ type report struct {
 	UnownedData     []string `json:"unownedData,omitempty"`
 	UnavailableData []string `json:"unavailableData,omitempty"`
 
-	mayBeElecting bool // there was no time to wait for a quorum
+	strandedData  []string // those of UnavailableData that have an agent.DataStatus.Reason
+	delayedData   []string // the others
+	mayBeElecting bool     // there was no time to wait for a quorum
 }
 
 // machines counts the nodes, or the agents of one kind.
@@ -94,7 +96,10 @@ func (r *remote) report(ctx context.Context) (*report, error) {
 		return s, nil
 	}
 	s.UnreadySets = r.unreadySets(ctx)
-	s.UnownedData, s.UnavailableData = r.dataProblems(ctx)
+	if len(r.declaredKinds()) > 0 {
+		dirs, _ := r.dataDirectories(ctx, client.Cached()) // a user may not be permitted to list them
+		s.noteData(dirs)
+	}
 	kinds := r.agentKinds()
 	if len(kinds) > 0 {
 		held, _ := r.heldEnrollments(ctx) // only administrators see them, and only at a member that knows them

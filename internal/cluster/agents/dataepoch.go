@@ -95,6 +95,24 @@ func (p *pool) readDataEpoch(ctx context.Context) (e dataEpoch, _ error) {
 	return e, err
 }
 
+// Unreported returns the agents whose reports of data a restored cluster still waits for, each as KIND/NAME. It needs no quorum.
+func (p *Pools) Unreported() (agents []string) {
+	for _, each := range p.all {
+		view, err := p.store.SerializableView()
+		if err != nil { // the control plane's health says why
+			return nil
+		}
+		var e dataEpoch
+		if kv, _ := view.Get(each.dataEpochKey()); json.Unmarshal(kv.Value, &e) != nil || e.Cluster != p.restoredCluster() {
+			continue
+		}
+		for _, name := range e.Unheard {
+			agents = append(agents, each.Kind.Singular+"/"+name)
+		}
+	}
+	return agents
+}
+
 func (p *pool) noteDataReport(ctx context.Context, name string) error {
 	cluster := strconv.FormatUint(p.pools.restoredCluster(), 10)
 	return p.put(ctx, store.PutRequest{Key: []byte(p.dataReportsPrefix() + name), Value: []byte(cluster)})
