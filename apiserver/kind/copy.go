@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"reflect"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -100,18 +101,17 @@ func copyInto(out, in reflect.Value) {
 	case *metav1.Time:
 		in.DeepCopyInto(out.Interface().(*metav1.Time))
 		return
-	case fieldwise:
-		if in.isExactly(out.Interface()) {
-			out.Elem().Set(reflect.ValueOf(in).Elem())
-			copyFields(out.Elem(), reflect.ValueOf(in).Elem())
-			return
-		}
+	}
+	src, dst := in.Elem(), out.Elem()
+	if isObject(src.Type()) { // it has only the DeepCopyInto of its metadata
+		dst.Set(src)
+		copyFields(dst, src)
+		return
 	}
 	if m := in.MethodByName("DeepCopyInto"); m.IsValid() && m.Type().NumIn() == 1 && m.Type().In(0) == out.Type() {
 		m.Call([]reflect.Value{out})
 		return
 	}
-	src, dst := in.Elem(), out.Elem()
 	switch src.Kind() {
 	case reflect.Struct:
 		if !recoded(out, in) {
@@ -127,12 +127,9 @@ func copyInto(out, in reflect.Value) {
 	}
 }
 
-// fieldwise is an Object, or a type that embeds one. An Object is known to have only the DeepCopyInto of its metadata.
-type fieldwise interface{ isExactly(other any) bool }
-
-func (*Object[Spec, Status]) isExactly(other any) bool {
-	_, ok := other.(*Object[Spec, Status])
-	return ok
+// isObject reports whether t is an Object. A method could not tell: a call of it panics where it is promoted through a nil pointer.
+func isObject(t reflect.Type) bool {
+	return t.PkgPath() == reflect.TypeFor[Kind]().PkgPath() && strings.HasPrefix(t.Name(), "Object[")
 }
 
 // copyFields makes the fields of dst, which is a shallow copy of src, deep ones. Those of an embedded struct belong to the object even if
