@@ -108,6 +108,9 @@ func FuzzApply(f *testing.F) {
 				if err != nil || c.txn != nil && c.txn.validate(1000) != nil || c.kind == commandRaise && c.version > formatVersion {
 					return
 				}
+				if c.kind == commandNext && c.name == "" { // only tests have this command, and they give it a key
+					return
+				}
 				st.apply(&c, 1)
 			}
 			require.Equal(t, st.visited([]byte{0}, []byte{0}), int64(st.items.Count("", "")))
