@@ -28,8 +28,7 @@ linters:
         path: ^scheduler/(plugins|internal/podsonly)/
         text: podsOnly # a marker, found by a type assertion
       - linters: [unused]
-        path: ^(scheduler|internal/placement)/
-        text: "[aA]ttach(ed|ment)" # reached through the interface of placement.Of, whose type parameter the linter does not follow
+        source: private\.Fields\[|^\t(private[A-Z]\w+|\w+Attachment)\b|Fields\[T # the linter does not follow the type parameter of private.Of
 formatters:
   enable:
     - gofmt

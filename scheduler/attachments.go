@@ -1,10 +1,13 @@
 package scheduler
 
-import "github.com/keelson-dev/keelson/internal/placement"
+import (
+	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
+)
 
 // These aliases keep the embedded fields unexported.
 type (
-	unitAttachment     = placement.Attachment[placement.Unit]
-	targetAttachment   = placement.Attachment[placement.Target]
-	workloadAttachment = placement.Attachment[placement.Reader]
+	unitAttachment     = private.Fields[placement.Unit]
+	targetAttachment   = private.Fields[placement.Target]
+	workloadAttachment = private.Fields[placement.Reader]
 )

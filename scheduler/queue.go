@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // queue holds the units that wait. An entry is in one place: ready in its lane, in woken, parked in a cohort, backing off, or being
@@ -158,7 +158,7 @@ func (q *queue) drop(e *entry) {
 // push makes an entry that is in no heap ready or woken.
 func (q *queue) push(e *entry, to *entryHeap) {
 	e.state, e.woken, e.priority = ready, to == &q.woken, e.unit.Priority()
-	e.urgent = placement.Of(e.unit).Urgent
+	e.urgent = private.Of(e.unit).Urgent
 	heap.Push(to, e)
 	q.signal()
 }

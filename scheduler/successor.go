@@ -3,7 +3,7 @@ package scheduler
 import (
 	"slices"
 
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // A successor is bound to the target of its predecessor, and starts only when that has left. The plugins see the target without the
@@ -14,13 +14,13 @@ import (
 const succession = "Succession"
 
 // waitsToSucceed reports whether a unit has yet to be bound beside a predecessor. No result is shared between it and other units.
-func (u *Unit) waitsToSucceed() bool { return placement.Of(u).Predecessor != "" && u.target() == "" }
+func (u *Unit) waitsToSucceed() bool { return private.Of(u).Predecessor != "" && u.target() == "" }
 
 // predecessorAmong returns the unit that u replaces, or nil. One that was bound again since u was is no longer that.
 func (u *Unit) predecessorAmong(units []*Unit) *Unit {
-	own := placement.Of(u)
+	own := private.Of(u)
 	for _, other := range units {
-		fence := placement.Of(other).Fence
+		fence := private.Of(other).Fence
 		if fence != 0 && (own.Fence == 0 || fence < own.Fence) && other.Object.GetUID() == own.Predecessor {
 			return other
 		}
@@ -44,9 +44,9 @@ func (c *Cycle) preFilterInPlace() *Verdict {
 		return RejectForGood("its predecessor is not there, or has another owner").by(succession)
 	}
 	rival := func(other *Unit) bool {
-		return placement.Of(other).Predecessor == placement.Of(u).Predecessor && other.key != u.key
+		return private.Of(other).Predecessor == private.Of(u).Predecessor && other.key != u.key
 	}
-	if placement.Of(old).Predecessor != "" || slices.ContainsFunc(t.Units, rival) {
+	if private.Of(old).Predecessor != "" || slices.ContainsFunc(t.Units, rival) {
 		return RejectForGood("its predecessor has another successor, or is one itself").by(succession)
 	}
 	vacated := *c.Snapshot
@@ -68,11 +68,11 @@ func (t *Target) recount(before []*Unit) {
 
 // overlaps returns, for each successor that is with its predecessor, the amounts that both request.
 func overlaps(units []*Unit) (all []Resources) {
-	if len(units) == 0 || units[0].key.kind == nil || placement.Of(&units[0].key.kind.Workload).Unit == nil { // which spares pods the loop
+	if len(units) == 0 || units[0].key.kind == nil || private.Of(&units[0].key.kind.Workload).Unit == nil { // which spares pods the loop
 		return nil
 	}
 	for _, u := range units {
-		if placement.Of(u).Predecessor == "" {
+		if private.Of(u).Predecessor == "" {
 			continue
 		}
 		if old := u.predecessorAmong(units); old != nil {

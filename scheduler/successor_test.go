@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // lineage creates units of one declared kind, in one namespace and with one owner, that are pinned to the target a.
@@ -17,7 +18,7 @@ type lineage struct{ kind unitKind }
 
 func newLineage() *lineage {
 	l := &lineage{}
-	placement.Of(&l.kind.Workload).Unit = func(kind.Instance) (*corev1.Pod, placement.Unit, error) { return nil, placement.Unit{}, nil }
+	private.Of(&l.kind.Workload).Unit = func(kind.Instance) (*corev1.Pod, placement.Unit, error) { return nil, placement.Unit{}, nil }
 	return l
 }
 
@@ -33,7 +34,7 @@ func (l *lineage) unit(uid, predecessor types.UID, fence, memory, gpus int64) *U
 	}
 	u := newUnit(pod, pod)
 	u.key.kind, u.Requests = &l.kind, Resources{Memory: memory, Others: map[corev1.ResourceName]int64{"gpu": gpus}}
-	*placement.Of(u) = placement.Unit{Predecessor: predecessor, Fence: fence}
+	*private.Of(u) = placement.Unit{Predecessor: predecessor, Fence: fence}
 	return u
 }
 
@@ -68,7 +69,7 @@ func TestSuccessorIsVerified(t *testing.T) {
 		"another namespace": {func(_, _ *Target, old *Unit) { old.key.Namespace = "other" }, "is not there"},
 		"another kind":      {func(_, _ *Target, old *Unit) { old.key.kind = &unitKind{} }, "is not there"},
 		"another owner":     {func(_, _ *Target, old *Unit) { old.Pod.OwnerReferences[0].UID = "other" }, "another owner"},
-		"a chain":           {func(_, _ *Target, old *Unit) { placement.Of(old).Predecessor = "older" }, "is one itself"},
+		"a chain":           {func(_, _ *Target, old *Unit) { private.Of(old).Predecessor = "older" }, "is one itself"},
 		"a second one":      {func(a, _ *Target, _ *Unit) { *a = *a.With(l.unit("rival", "old", 0, 1, 0)) }, "another successor"},
 	} {
 		old := l.unit("old", "", 1, 5, 0)

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/quota"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Unit is what is placed. It is immutable.
@@ -57,7 +57,7 @@ func (u *Unit) Evictable() bool { return u.hasEvict() && !u.busy() }
 
 func (u *Unit) hasEvict() bool { return u.key.kind == nil || u.key.kind.Evict != nil }
 
-func (u *Unit) busy() bool { return placement.Of(u).Busy }
+func (u *Unit) busy() bool { return private.Of(u).Busy }
 
 // stopping reports whether the unit has been deleted or asked to leave its target.
 func (u *Unit) stopping() bool {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // unitKind is one kind of unit of a scheduler: Config.Workload, or an entry of its More.
@@ -41,7 +41,7 @@ func (s *Scheduler) addKind(w Workload) {
 }
 
 // declared reports whether the control plane manages these units for a pool of agents.
-func (k *unitKind) declared() bool { return placement.Of(&k.Workload).Unit != nil }
+func (k *unitKind) declared() bool { return private.Of(&k.Workload).Unit != nil }
 
 func (k *unitKind) key(obj kind.Instance) unitKey { return unitKey{controller.KeyOf(obj), k} }
 
@@ -51,7 +51,7 @@ func (k *unitKind) unit(obj kind.Instance) (*Unit, error) {
 		return nil, err
 	}
 	u := newUnit(obj, pod)
-	*placement.Of(u) = attached
+	*private.Of(u) = attached
 	u.key.kind, u.alike = k, mix(u.alike, k.index)
 	return u, nil
 }

@@ -3,7 +3,7 @@ package scheduler
 import (
 	"slices"
 
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
 
@@ -16,7 +16,7 @@ type victim struct {
 func newVictim(units ...*Unit) *victim {
 	v := &victim{units: units}
 	for _, u := range units {
-		h := harm.Of(u.Pod, u.Priority(), placement.Of(u).DeletionCost, !u.stopping() || u.key.kind.isPods())
+		h := harm.Of(u.Pod, u.Priority(), private.Of(u).DeletionCost, !u.stopping() || u.key.kind.isPods())
 		v.harm.Add(&h)
 	}
 	return v

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // Workload says what is placed where. The zero value is pods on nodes; [Place] makes one from own kinds.
@@ -97,7 +98,7 @@ func (w *Workload) validate() error {
 	seen := []*kind.Kind{w.Units}
 	for i, m := range w.More {
 		m.Targets, m.Node = cmp.Or(m.Targets, w.Targets), w.Node
-		placement.Of(&m).Target = placement.Of(w).Target
+		private.Of(&m).Target = private.Of(w).Target
 		switch field := m.missing(); {
 		case field != "":
 			return fmt.Errorf("scheduler: Workload.More[%d].%s: required", i, field)
@@ -120,9 +121,9 @@ func (w *Workload) missing() string {
 		return "Units"
 	case w.Targets == nil:
 		return "Targets"
-	case w.Pod == nil && placement.Of(w).Unit == nil:
+	case w.Pod == nil && private.Of(w).Unit == nil:
 		return "Pod"
-	case w.Node == nil && placement.Of(w).Target == nil:
+	case w.Node == nil && private.Of(w).Target == nil:
 		return "Node"
 	case w.Bind == nil:
 		return "Bind"
@@ -134,14 +135,14 @@ func (w *Workload) missing() string {
 func (w *Workload) isPods() bool { return w.Units.Is(kind.Pod.Kind()) }
 
 func (w *Workload) readUnit(obj kind.Instance) (*corev1.Pod, placement.Unit, error) {
-	if read := placement.Of(w).Unit; read != nil {
+	if read := private.Of(w).Unit; read != nil {
 		return read(obj)
 	}
 	return w.Pod(obj), placement.Unit{}, nil
 }
 
 func (w *Workload) readTarget(obj kind.Instance) (*corev1.Node, placement.Target, error) {
-	if read := placement.Of(w).Target; read != nil {
+	if read := private.Of(w).Target; read != nil {
 		return read(obj)
 	}
 	return w.Node(obj), placement.Target{}, nil
@@ -153,7 +154,7 @@ func (w *Workload) target(obj kind.Instance) (*Target, error) {
 		return nil, err
 	}
 	t := &Target{Name: obj.GetName(), Object: obj, Node: node, Allocatable: ResourcesOf(node.Status.Allocatable)}
-	*placement.Of(t) = attached
+	*private.Of(t) = attached
 	if _, limited := node.Status.Allocatable[corev1.ResourcePods]; !limited && !w.Targets.Is(kind.Node.Kind()) { // a node says it once its agent is there
 		t.Allocatable.Pods = math.MaxInt64
 	}

@@ -23,7 +23,7 @@ type (
 		CopiedPart `json:",inline"`
 
 		Skipped  string `json:"-"`
-		Dash     string `json:"-,"`
+		Dash     string `json:"-,"` //nolint:staticcheck // encoding/json names this field "-"
 		hidden   int
 		Big      uint64
 		Kept     []string

@@ -59,11 +59,3 @@ type Reader struct {
 
 // Budgets is attached to a plugins.Preemption, and replaces its PodDisruptionBudgets. It returns how many evictions each budget allows.
 type Budgets func() map[types.UID]int32
-
-// Attachment holds a value for the struct that embeds it. It has no exported field or method that would be promoted.
-type Attachment[T any] struct{ attached T }
-
-func (a *Attachment[T]) attachment() *T { return &a.attached }
-
-// Of returns the value that is attached to a struct.
-func Of[T any](owner interface{ attachment() *T }) *T { return owner.attachment() }

@@ -7,11 +7,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
 // budgetsAttachment is an alias, which keeps the embedded field unexported.
-type budgetsAttachment = placement.Attachment[placement.Budgets]
+type budgetsAttachment = private.Fields[placement.Budgets]
 
 // budgets are disruption budgets by the units that they can select.
 type budgets map[budgetScope][]*budget
@@ -23,7 +24,7 @@ type budgetScope struct {
 }
 
 func scopeOf(u *scheduler.Unit) budgetScope {
-	if key := placement.Of(u).Budget; key != "" {
+	if key := private.Of(u).Budget; key != "" {
 		return budgetScope{key: key}
 	}
 	return budgetScope{namespace: u.Pod.Namespace}

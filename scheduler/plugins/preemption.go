@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/internal/harm"
 )
@@ -120,7 +120,7 @@ func (p *Preemption) CountViolations(plugin scheduler.Preemptor) func(victims []
 }
 
 func (p *Preemption) budgets() budgets {
-	switch attached := *placement.Of(p); {
+	switch attached := *private.Of(p); {
 	case attached != nil:
 		return attachedBudgets(attached())
 	case p.Budgets != nil:
@@ -354,7 +354,7 @@ func byImportance(a, b *victim) int {
 
 func harmOf(units []*scheduler.Unit) (h harm.Harm) {
 	for _, u := range units {
-		one := harm.Of(u.Pod, u.Priority(), placement.Of(u).DeletionCost, !stopping(u))
+		one := harm.Of(u.Pod, u.Priority(), private.Of(u).DeletionCost, !stopping(u))
 		h.Add(&one)
 	}
 	return h

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -23,7 +23,7 @@ type gangs struct{}
 func (gangs) Name() string { return "AgentGangs" }
 
 // GangOf implements scheduler.Ganger.
-func (gangs) GangOf(u *scheduler.Unit) string { return placement.Of(u).Gang }
+func (gangs) GangOf(u *scheduler.Unit) string { return private.Of(u).Gang }
 
 // Gang implements scheduler.Ganger. The scheduler takes the minimum from the members.
 func (gangs) Gang(string) (scheduler.Gang, *scheduler.Verdict) {

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -56,7 +56,7 @@ func (d *declared) setPredecessor(s *agent.UnitStatus, unit kind.Instance, needs
 // successorRequest returns how much of a resource the successor of a unit on a target requests, or 0 if it has none.
 func successorRequest(t *scheduler.Target, u *scheduler.Unit, name string) int64 {
 	for _, other := range t.Units {
-		if placement.Of(other).Predecessor == u.Object.GetUID() {
+		if private.Of(other).Predecessor == u.Object.GetUID() {
 			return requestOf(other, name)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -34,7 +34,7 @@ type preemption struct {
 
 func (p *pool) newPreemption() *preemption {
 	plugin := &preemption{pool: p}
-	*placement.Of(&plugin.inner) = plugin.budgets
+	*private.Of(&plugin.inner) = plugin.budgets
 	return plugin
 }
 
@@ -122,7 +122,7 @@ func (*preemption) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
 	if e.Kind != scheduler.UnitChanged || e.Was == nil {
 		return e.Kind == scheduler.OtherChanged
 	}
-	was, now := placement.Of(e.Was), placement.Of(e.Unit)
+	was, now := private.Of(e.Was), private.Of(e.Unit)
 	exposed := was.Busy || *e.Unit.Pod.Spec.Priority < *e.Was.Pod.Spec.Priority || was.Budget != "" && now.Budget == ""
 	return exposed && !now.Busy && *e.Unit.Pod.Spec.Priority < *u.Pod.Spec.Priority
 }

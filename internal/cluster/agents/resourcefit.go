@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
-	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -19,7 +19,7 @@ type resourceFit struct{ plugins.Resources }
 
 // Filter implements scheduler.Filter.
 func (f resourceFit) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
-	offered := placement.Of(t).Devices
+	offered := private.Of(t).Devices
 	if len(offered) == 0 {
 		return f.Resources.Filter(c, t)
 	}
@@ -28,7 +28,7 @@ func (f resourceFit) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 		var correction int64
 		for _, u := range t.Units {
 			amount := requestOf(u, name)
-			if taken := matching.Taken(ids, placement.Of(u).Devices[name], amount); taken != amount {
+			if taken := matching.Taken(ids, private.Of(u).Devices[name], amount); taken != amount {
 				next := successorRequest(t, u, name) // the two count as the larger
 				correction += max(taken, next) - max(amount, next)
 			}
@@ -46,7 +46,7 @@ func (f resourceFit) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 // Requeue implements scheduler.Requeuer. A device that replaces a withdrawn one adds capacity, although the number stays the same.
 func (f resourceFit) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
 	if e.Kind == scheduler.TargetChanged && needsDevices(u, e.New) {
-		if !maps.EqualFunc(placement.Of(e.Old).Devices, placement.Of(e.New).Devices, slices.Equal) {
+		if !maps.EqualFunc(private.Of(e.Old).Devices, private.Of(e.New).Devices, slices.Equal) {
 			return true
 		}
 	}
@@ -59,7 +59,7 @@ func requestOf(u *scheduler.Unit, name string) int64 {
 }
 
 func needsDevices(u *scheduler.Unit, t *scheduler.Target) bool {
-	for name, ids := range placement.Of(t).Devices {
+	for name, ids := range private.Of(t).Devices {
 		if len(ids) > 0 && requestOf(u, name) > 0 {
 			return true
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -57,12 +58,12 @@ func (p spread) Inform(_ *controller.Manager, changed func()) {
 // membersOn counts the members of a unit's group that are on a target, or will return to their data there.
 func (p spread) membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
 	for _, place := range p.places.vacant(t, u) {
-		if place.group == placement.Of(u).Group {
+		if place.group == private.Of(u).Group {
 			n++
 		}
 	}
 	for _, other := range t.Units {
-		if placement.Of(other).Group == placement.Of(u).Group {
+		if private.Of(other).Group == private.Of(u).Group {
 			n++
 		}
 	}
@@ -72,7 +73,7 @@ func (p spread) membersOn(t *scheduler.Target, u *scheduler.Unit) (n int64) {
 // PreFilter implements scheduler.PreFilter.
 func (p spread) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	var all []*spreadCounts
-	for _, rule := range placement.Of(c.Unit).Spread {
+	for _, rule := range private.Of(c.Unit).Spread {
 		counts := &spreadCounts{Spread: rule, plugin: p}
 		all = append(all, counts)
 		if rule.Label == "" {
@@ -147,7 +148,7 @@ func (spread) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 
 // Group implements scheduler.Grouper.
 func (p spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
-	own := placement.Of(u)
+	own := private.Of(u)
 	if own.Group == "" {
 		return scheduler.Grouping{}, true
 	}
@@ -162,11 +163,11 @@ func (p spread) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 
 // Requeue implements scheduler.Requeuer.
 func (spread) Requeue(u *scheduler.Unit, e scheduler.Event) bool {
-	switch group := placement.Of(u).Group; e.Kind {
+	switch group := private.Of(u).Group; e.Kind {
 	case scheduler.UnitGone:
-		return placement.Of(e.Unit).Group == group
+		return private.Of(e.Unit).Group == group
 	case scheduler.UnitChanged:
-		return e.Was != nil && placement.Of(e.Was).Group == group && placement.Of(e.Unit).Group != group
+		return e.Was != nil && private.Of(e.Was).Group == group && private.Of(e.Unit).Group != group
 	default:
 		return true
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/placement"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -20,7 +21,7 @@ func (p *pool) schedulerConfig() scheduler.Config {
 	for _, u := range p.kinds {
 		d := u.declared
 		w := scheduler.Workload{Units: d.Units, Bind: d.bind, Evict: d.evict}
-		*placement.Of(&w) = placement.Reader{Unit: d.readUnit, Target: p.readAgent}
+		*private.Of(&w) = placement.Reader{Unit: d.readUnit, Target: p.readAgent}
 		all = append(all, w)
 	}
 	w := all[0]
