@@ -149,10 +149,17 @@ func (f *farm) roll(version string) { f.change(func(s *setSpec) { s.Template.Spe
 // await waits until the condition Progressing has a reason, for the current spec.
 func (f *farm) await(reason string) *set {
 	f.t.Helper()
-	return agenttest.WaitFor(f.Fleet, sets, "default", "web", func(s *set) bool {
+	has := func(s *set) bool {
 		c := meta.FindStatusCondition(s.Status.Conditions, "Progressing")
 		return c != nil && c.Reason == reason && c.ObservedGeneration == s.Generation && s.Status.ObservedGeneration == s.Generation
-	})
+	}
+	s := agenttest.WaitFor(f.Fleet, sets, "default", "web", has)
+	if reason != "WaitingForBusyUnits" {
+		return s
+	}
+	// A set cannot tell a unit that is about to be bound from one that waits for capacity, so it may have this reason in passing.
+	synctest.Wait()
+	return agenttest.WaitFor(f.Fleet, sets, "default", "web", has)
 }
 
 func (f *farm) servers() []*server {
