@@ -1,7 +1,6 @@
 package releases_test
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -9,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
@@ -39,10 +39,10 @@ func dataOutlastsARollback(c *mixedCluster) {
 	before, files := map[string]*api.Task{}, map[string]string{}
 	for _, name := range append(kept, "deleted") {
 		before[name] = c.awaitData(name)
-		dirs, err := filepath.Glob(filepath.Join(machine.dataDir(), "data", fmt.Sprint("*-", before[name].Status.Data().Generation), "files"))
-		require.NoError(c.t, err)
-		require.Len(c.t, dirs, 1)
-		files[name] = filepath.Join(dirs[0], name)
+		data := before[name].Status.Data()
+		owner := agentapi.DataOwnerOf(api.Tasks.Kind().String(), before[name], data.Set)
+		dir := agentapi.DataDirectory{Owner: owner, Generation: data.Generation}
+		files[name] = filepath.Join(machine.dataDir(), "data", dir.Name(), "files", name)
 		require.NoError(c.t, os.WriteFile(files[name], nil, 0o600))
 	}
 
