@@ -124,3 +124,30 @@ func TestDrainNamesAllUnitsAndRemovalSparesAMachineThatIsGone(t *testing.T) {
 	}, patience, patience/600)
 	require.Equal(t, "took "+id+" off the list; its files stay on the machine that was a\n", admin.do("data remove %s --yes", id))
 }
+
+func TestDrainKeepsTheDataOfAPerAgentUnit(t *testing.T) {
+	t.Parallel()
+	app := withPools()
+	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Sets: pools.Kind(), Needs: func(*task) agent.Needs {
+		return agent.Needs{Data: agent.Data{Keep: true}}
+	}}
+	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
+	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	dir := t.TempDir()
+	run(t, "agent --name a --data-dir "+dir+" "+admin.do("token create agent"))
+	const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: logs},
+  spec: {perAgent: true, template: {spec: {cpus: 1}}}}`
+	admin.pipe(manifest, "apply").succeeds(t)
+	admin.until("get tasks", "Running")
+	id := strings.Fields(admin.do("data list"))[4]
+
+	for _, line := range []string{"drain a", "drain a --force --yes"} {
+		drain := start(t, withPools(), "", strings.Fields(line+" --kubeconfig "+admin.kubeconfig)...)
+		require.Equal(t, "box/a is drained\n", drain.succeeds(t))
+		require.Contains(t, drain.stderr.String(), "Warning: a still has the lasting data of tasks default/logs-")
+		admin.do("uncordon a")
+		admin.until("get tasks", "Running")
+		require.Equal(t, []string{id}, regexp.MustCompile(`(?m)^\S+`).FindAllString(admin.do("data list"), -1)[1:])
+		require.DirExists(t, filepath.Join(dir, "data", id, "files"))
+	}
+}

@@ -1,6 +1,7 @@
 package agents
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -58,6 +59,11 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 		return nil
 	}
 	pool := unitset.Pool{CheckMembers: d.pools.checkMembers}
+	pool.Evict = func(ctx context.Context, unit kind.Instance) error {
+		s := *d.status(unit)
+		requestEvacuation(&s)
+		return d.setStatus(ctx, m.Client(), unit, s)
+	}
 	if d.declaration.ExpireAfter > 0 {
 		pool.Expire = e.expireEarly
 	}

@@ -56,7 +56,7 @@ func transition(s agent.UnitStatus, c circumstances, now time.Time) agent.UnitSt
 		case c.suspended:
 			requestStop(&s, "Suspended", "the unit was suspended")
 		case c.evacuated:
-			requestStop(&s, "Evacuated", s.Agent+" is being evacuated")
+			requestEvacuation(&s)
 		case c.reassigned:
 			requestStop(&s, "Reassigned", "the unit needs another agent")
 		case c.agent == gone:
@@ -122,6 +122,10 @@ func requestStop(s *agent.UnitStatus, reason, message string) {
 		return
 	}
 	s.Ready, s.Reason, s.Message = false, reason, message
+}
+
+func requestEvacuation(s *agent.UnitStatus) {
+	requestStop(s, "Evacuated", s.Agent+" is being evacuated")
 }
 
 // abandoned reports whether a unit counts as stopped without its agent's confirmation.

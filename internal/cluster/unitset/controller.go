@@ -31,6 +31,9 @@ type Pool struct {
 	// their set deletes them.
 	Expire func(unit kind.Instance)
 
+	// Evict stops a unit on an evacuated agent, so that it waits to be placed again. It returns a conflict if the unit has changed.
+	Evict func(ctx context.Context, unit kind.Instance) error
+
 	// CheckMembers returns an error unless every member of the control plane holds back a successor until its predecessor has stopped.
 	CheckMembers func() error
 }
@@ -143,7 +146,7 @@ func (r *reconciler) carryOut(ctx context.Context, obj kind.Instance, p *plan) (
 	for _, m := range p.expire {
 		r.pool.Expire(m.unit)
 	}
-	err := errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p), r.editUnits(ctx, p.edits))
+	err := errors.Join(r.createUnits(ctx, obj, p), r.removeUnits(ctx, p), r.evictUnits(ctx, p), r.editUnits(ctx, p.edits))
 	if err != nil {
 		r.postpone(key, p.again) // the result is ignored then, and the retry may come later
 	}
@@ -211,14 +214,24 @@ func (r *reconciler) createUnits(ctx context.Context, obj kind.Instance, p *plan
 	return nil
 }
 
-// removeUnits skips the units that have changed since they were read, and has their set planned again.
 func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
 	units := client.For(r.client, kind.Untyped(r.cfg.Units))
+	return r.writeUnits(p.remove, func(unit kind.Instance) error {
+		return units.Delete(ctx, unit.GetNamespace(), unit.GetName(), client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion()))
+	})
+}
+
+func (r *reconciler) evictUnits(ctx context.Context, p *plan) error {
+	return r.writeUnits(p.evict, func(unit kind.Instance) error { return r.pool.Evict(ctx, unit) })
+}
+
+// writeUnits skips the units that have changed since they were read, and has their set planned again.
+func (r *reconciler) writeUnits(members []*member, write func(unit kind.Instance) error) error {
 	var errs []error
-	for batch := range slices.Chunk(p.remove, 64) {
+	for batch := range slices.Chunk(members, 64) {
 		errs = append(errs, controller.SideBySide(len(batch), func(i int) error {
 			unit := batch[i].unit
-			err := units.Delete(ctx, unit.GetNamespace(), unit.GetName(), client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion()))
+			err := write(unit)
 			if apierrors.IsConflict(err) {
 				r.queue.Enqueue(setOf(unit))
 				return nil
@@ -256,7 +269,7 @@ func (r *reconciler) writeStatus(ctx context.Context, obj kind.Instance, p *plan
 
 // onlyCounts reports whether a plan may be carried out although it is based on caches.
 func (p *plan) onlyCounts() bool {
-	return len(p.create)+len(p.remove)+len(p.edits) == 0 && !p.rolloutChanged()
+	return len(p.create)+len(p.remove)+len(p.evict)+len(p.edits) == 0 && !p.rolloutChanged()
 }
 
 // rolloutChanged reports whether the status takes a step that later plans, or a user's scripts, build on.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
@@ -75,11 +76,20 @@ func (p *plan) vacate(host machine, members []*member, keepOld bool) {
 	for _, m := range filter(members, (*member).active) {
 		switch {
 		case host.occupied && m.status.Agent != "": // the others may need it until they have stopped, as they need a proxy or a log shipper
+		case host.evacuated && m.heldByData():
+			p.evictIfSpare(m)
 		case host.evacuated || p.updated(m):
 			p.stop(m)
 		case keepOld || !m.busy && !p.stop(m):
 			p.scope = append(p.scope, m)
 		}
+	}
+}
+
+// evictIfSpare stops a unit without deleting it, unless it is busy or the disruption budget needs it. Its data so outlasts a drain.
+func (p *plan) evictIfSpare(m *member) {
+	if phase := m.status.Phase; (phase == agent.Bound || phase == agent.Running) && p.spend(m) {
+		p.evict = append(p.evict, m)
 	}
 }
 

@@ -17,6 +17,7 @@ type plan struct {
 
 	create []creation
 	remove []*member
+	evict  []*member // only with PerAgent
 	expire []*member // ended units that are to expire early
 	edits  []edit    // only in an array
 	status status
