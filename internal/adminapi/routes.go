@@ -13,7 +13,7 @@ const (
 	StatusPath       = "/keelson/v1/status"        // GET: Status
 	ExplainPath      = "/keelson/v1/explain"       // GET with the parameters resource, namespace and name: Explanation
 	CAPath           = "/keelson/v1/ca"            // GET, or POST a controlplane.CARotation: controlplane.CAStatus
-	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation
+	RevokePath       = "/keelson/v1/revoke"        // POST a Revocation: a metav1.Status, whose message is a warning
 	KubeconfigPath   = "/keelson/v1/kubeconfig"    // POST a KubeconfigRequest: Credentials
 	MemberTokensPath = "/keelson/v1/member-tokens" // GET: List of Token; POST a TokenRequest: Token; DELETE, also with /ID
 	JoinTokensPath   = "/keelson/v1/join-tokens"   // POST a JoinTokenRequest: Token

@@ -175,7 +175,9 @@ func (c *Core) serveRevoke(w http.ResponseWriter, r *http.Request, user authn.Us
 		return nil, err
 	}
 	c.record(r, user, "revoked a user's certificates", "user", revoke.User)
-	return success(), nil
+	status := success()
+	status.Message = c.suspectMisspelling(r.Context(), revoke.User)
+	return status, nil
 }
 
 func (c *Core) serveKubeconfig(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {
@@ -194,6 +196,7 @@ func (c *Core) serveKubeconfig(w http.ResponseWriter, r *http.Request, user auth
 	if err != nil {
 		return nil, err
 	}
+	c.rememberUser(r.Context(), request.User)
 	c.record(r, user, "created a kubeconfig", "user", request.User)
 	audit.Annotate(r.Context(), "keelson.dev/groups", strings.Join(request.Groups, ","))
 	return adminapi.Credentials{CA: string(k.CAData), Certificate: string(k.CertData), Key: string(k.KeyData)}, nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -68,13 +69,17 @@ func (p *Program) revokeCommand(parent string) *cobra.Command {
 		Short: "Revoke every certificate that a user, agent or node has now",
 		Long: `Revoke every certificate that a user, agent or node has now. Later ones work, and tokens are not affected.
 The server's own kubeconfig is for keelson-admin. A node is system:node:NAME, and an agent is system:agent:RESOURCE:NAME.
-The cluster keeps no list of users, so a misspelled name is no error.`,
+A name that the cluster does not know is revoked too, with a warning.`,
 		Example: p.example("$0 " + parent + " revoke alice"),
 		Args:    arguments(1, 1),
 	}
 	return p.quick(cmd, func(ctx context.Context, r *remote, args []string) error {
-		if err := r.call(ctx, http.MethodPost, adminapi.RevokePath, adminapi.Revocation{User: args[0]}, nil); err != nil {
+		var status metav1.Status
+		if err := r.call(ctx, http.MethodPost, adminapi.RevokePath, adminapi.Revocation{User: args[0]}, &status); err != nil {
 			return err
+		}
+		if status.Message != "" {
+			r.note("Warning: %s", status.Message)
 		}
 		r.note("take a backup now, since restoring an earlier one undoes this")
 		return r.done("revoked the certificates of %s", args[0])

@@ -29,7 +29,8 @@ const (
 	// FrontProxyUser is the common name that the API server presents to aggregated API servers.
 	FrontProxyUser = "front-proxy-client"
 
-	adminUser = "keelson-admin"
+	// AdminUser is the user of the administrator's kubeconfig.
+	AdminUser = "keelson-admin"
 )
 
 // Config describes a control plane. Store, Logger and Failures are required.
@@ -274,7 +275,7 @@ func (c *Credentials) Admin() (*pki.Pair, error) {
 	if pair := c.admin.Load(); pair != nil && c.state.Load().fresh(parseCertificate(pair.CertPEM)) {
 		return pair, nil
 	}
-	pair, err := c.Issue(0, adminUser, authn.GroupMasters)
+	pair, err := c.Issue(0, AdminUser, authn.GroupMasters)
 	if err != nil {
 		return nil, err
 	}
