@@ -18,7 +18,7 @@ type Demand struct {
 	Unfit int
 
 	// Empty has the names of the agents that hold no unit and no lasting data, and that no waiting unit needs, in order. The idle units
-	// of sets with PerAgent do not count.
+	// of sets with PerAgent do not count, unless they have lasting data.
 	Empty []string
 }
 

@@ -58,7 +58,7 @@ func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
 
 // Revoke invalidates every certificate that a user has now, on all members, and ends the watches and streams that were opened
 // with one. Certificates that the cluster issues to the user afterwards work; those signed elsewhere with its CA do not.
-// Tokens are not affected. The cluster keeps no list of users, so a misspelled name is no error.
+// Tokens are not affected. An unknown name is no error, since the cluster does not record every certificate.
 //
 // The user is "keelson-admin" for Kubeconfig, the name given to KubeconfigFor, "system:node:NAME" for a joined node, or
 // "system:agent:RESOURCE:NAME" for an agent, such as system:agent:machines.example.com:a. A revoked node or agent gets its

@@ -18,8 +18,11 @@ import (
 // from the Go API and from signing requests, so these records can justify a warning, but no error.
 const kubeconfigUsersPrefix = "/keelson/kubeconfig-users/"
 
-// rememberUser only logs a failure, since an administrator also needs kubeconfigs without a quorum.
+// rememberUser does not fail, since an administrator also needs kubeconfigs without a quorum.
 func (c *Core) rememberUser(ctx context.Context, user string) {
+	if !c.Store.HasLeader() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	put := store.PutRequest{Key: []byte(kubeconfigUsersPrefix + user)}

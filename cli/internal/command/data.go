@@ -202,7 +202,7 @@ func (s *report) diagnoseData() {
 			"start those agents, or delete the objects of those that are permanently gone")
 	}
 	if len(s.strandedData) > 0 {
-		s.warn("units that wait for their data: "+abbreviate(s.strandedData), `bring their machines back, or run "data give-up"`)
+		s.warn("units that wait for their data: "+abbreviate(s.strandedData), `start or uncordon their machines, or run "data give-up"`)
 	}
 	if len(s.delayedData) > 0 { // giving up would abandon data that is intact
 		s.warn("units that wait, although their data is not lost: "+abbreviate(s.delayedData), `run "explain" for each`)

@@ -93,6 +93,12 @@ func stranded(s *agent.UnitStatus) bool {
 	return s.Phase == agent.Waiting && s.Data() != nil && s.Data().Reason != ""
 }
 
+// awaitsUncordon reports whether a per-agent unit waits on a drained agent with its data. As with a suspension, that wait does not count.
+func (d *declared) awaitsUncordon(unit kind.Instance) bool {
+	s := d.status(unit)
+	return stranded(s) && s.Data().Reason == agentapi.MachineDrained && d.perAgent(unit)
+}
+
 // needsLastingAgent reports whether a unit is a member with data, which no ephemeral agent gets.
 func needsLastingAgent(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Set != "" }
 

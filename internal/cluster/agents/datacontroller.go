@@ -12,6 +12,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -40,7 +41,7 @@ func (d *declared) addDataController(m *controller.Manager, units *controller.In
 	})
 	_, err := controller.New(m, "unitdata-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: d.Timeout / 4},
 		controller.From(units, r.keyIfData),
-		controller.From(l.agents, func(obj kind.Instance) []controller.Key { return r.keysOn(obj.GetName()) }, changesAccess),
+		controller.From(l.agents, func(obj kind.Instance) []controller.Key { return r.keysOn(obj.GetName()) }, r.changesAccess),
 		controller.From(l.leases, func(lease *coordinationv1.Lease) []controller.Key {
 			if name, ok := agentapi.NameOfLease(lease.Name, d.resource); ok {
 				return r.keysOn(name)
@@ -50,8 +51,14 @@ func (d *declared) addDataController(m *controller.Manager, units *controller.In
 	return errors.Join(indexErr, err)
 }
 
-func changesAccess(old, now kind.Instance) bool {
-	return old == nil || now == nil || agent.Ready(old) != agent.Ready(now) || evacuated(old) != evacuated(now)
+func (r *dataController) changesAccess(old, now kind.Instance) bool {
+	return old == nil || now == nil || agent.Ready(old) != agent.Ready(now) || r.evacuates(old) != r.evacuates(now)
+}
+
+// evacuates reports whether an agent is drained by an administrator, or by its own offer.
+func (r *dataController) evacuates(obj kind.Instance) bool {
+	offer, _ := r.offer(obj) // the scheduler reports a panic
+	return offer.Evacuate || evacuated(obj)
 }
 
 // changesMachine omits the renewals of agents' Leases.
@@ -181,7 +188,10 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		record.Recovering = false
 	}
 	var access dataAccess
-	if current != nil && pins {
+	if current != nil && r.perAgent(unit) && !holds(s) {
+		access = r.drainedAccess(current) // the machine may be off for maintenance, so the time to give up does not count
+	}
+	if current != nil && pins && access.why == "" {
 		if access, err = r.access(ctx, current, needs, holds(s)); err != nil {
 			return "", false, err
 		}
@@ -223,6 +233,9 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		return "", false, err
 	}
 	next := followRecord(*s, record, pins, access)
+	if r.awaitsUncordon(unit) && access.reason != agentapi.MachineDrained {
+		next.QueuedAt = new(metav1.Now())
+	}
 	if err := r.wakeIfStranded(ctx, &next, current, needs); err != nil {
 		return "", false, err
 	}
@@ -278,7 +291,7 @@ func (r *dataController) access(ctx context.Context, c *agentapi.DataCopy, needs
 	lease, _ := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(c.Agent))
 	obj, exists := r.lifecycle.agents.Get("", c.Agent)
 	a := dataAccess{recheck: v.presence == present && v.recheck > 0}
-	switch {
+	switch drained := r.drainedAccess(c); {
 	case v.presence != present:
 		a.why, a.reason, a.lost = where+", which "+v.why, agentapi.MachineLost, true
 	case live(lease) && machineOf(lease) != "" && !c.On(c.Agent, machineOf(lease)):
@@ -288,10 +301,19 @@ func (r *dataController) access(ctx context.Context, c *agentapi.DataCopy, needs
 	case bound: // the unit controller explains the rest
 	case needs.Agent != "" && needs.Agent != c.Agent:
 		a.why = fmt.Sprintf("%s, but it needs %s", where, needs.Agent)
-	case exists && evacuated(obj):
-		a.why, a.reason = where+", which is being drained", agentapi.MachineDrained
+	case drained.why != "":
+		a.why, a.reason = drained.why, drained.reason
 	case !exists || !agent.Ready(obj):
 		a.why = where + ", which is not ready"
 	}
 	return a, nil
+}
+
+// drainedAccess returns the zero value unless a directory's agent is drained.
+func (r *dataController) drainedAccess(c *agentapi.DataCopy) dataAccess {
+	if obj, exists := r.lifecycle.agents.Get("", c.Agent); !exists || !r.evacuates(obj) {
+		return dataAccess{}
+	}
+	why := fmt.Sprintf("its data is on %s %s, which is being drained", r.Kind.Name, c.Agent)
+	return dataAccess{why: why, reason: agentapi.MachineDrained}
 }

@@ -98,7 +98,7 @@ func (m *metrics) collectUnits(c *unitController, out chan<- prometheus.Metric) 
 	for _, unit := range c.units.List() {
 		phase := cmp.Or(c.status(unit).Phase, agent.Waiting)
 		if phase == agent.Waiting {
-			if needs, _ := c.needs(unit); needs.Suspended {
+			if needs, _ := c.needs(unit); needs.Suspended || c.awaitsUncordon(unit) {
 				phase = "Suspended" // so that it asks no autoscaler for agents
 			} else if c.status(unit).Asleep() {
 				phase = agentapi.Asleep // likewise

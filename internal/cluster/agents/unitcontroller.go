@@ -96,6 +96,9 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 		deleted: unit.GetDeletionTimestamp() != nil, canceled: needs.Canceled, suspended: needs.Suspended, sleeps: needs.SleepAfter > 0,
 		created: unit.GetCreationTimestamp().Time, waitTimeout: needs.WaitTimeout, retryLimit: needs.Retry.Limit,
 	}
+	if r.awaitsUncordon(unit) {
+		c.waitTimeout = 0
+	}
 	if s.Phase == agent.Waiting && needs.Gang != "" {
 		r.lifecycle.checkGangSize(unit, &needs)
 	}

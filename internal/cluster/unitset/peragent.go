@@ -70,8 +70,8 @@ func (p *plan) planPerAgent() {
 	}
 }
 
-// vacate removes the idle units of an agent that is to have none, as far as the budget allows. With keepOld, it keeps the old ones,
-// whose own template may still match.
+// vacate removes or evicts the idle units of an agent that is to run none, as far as the budget allows. With keepOld, it keeps the old
+// ones, whose own template may still match.
 func (p *plan) vacate(host machine, members []*member, keepOld bool) {
 	for _, m := range filter(members, (*member).active) {
 		switch {

@@ -2,6 +2,7 @@ package unitset_test
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -83,5 +84,41 @@ func TestDrainedPerAgentUnitHoldsUpNoRolloutAndGoesWithItsAgent(t *testing.T) {
 		require.NoError(t, client.For(f.Client(), hosts).Delete(t.Context(), "", "a"))
 		f.setEvacuated(false, "b")
 		require.Equal(t, map[string]int{"b/2": 1, "c/2": 1}, f.tally(hostAndVersion))
+	})
+}
+
+func TestDrainedPerAgentUnitOutlastsItsTimeouts(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.addHost("a", 1)
+		f.addHost("witness", 1)
+		needs := agent.Needs{Data: agent.Data{Keep: true, GiveUpAfter: time.Minute}, WaitTimeout: time.Minute}
+		f.createWithNeeds(setSpec{PerAgent: true}, needs)
+		directory := func(s *server) string { return fmt.Sprint(s.UID, s.Status.Data().Generation) }
+		before := f.tally(directory)
+
+		f.setEvacuated(true, "a")
+		a.Crash()
+		f.Advance(5 * time.Minute)
+		a.Restart()
+		f.Advance(10 * time.Second)
+		f.setEvacuated(false, "a")
+		require.Len(t, f.running(), 2)
+		require.Equal(t, before, f.tally(directory))
+	})
+}
+
+func TestSleeperOnADrainedAgentDoesNotCountForTheBudget(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHostThatRuns("a", 1, runListening)
+		needs := keepsData
+		needs.Ports, needs.SleepAfter = []agent.Port{{Name: "web"}}, 5*time.Minute
+		f.createWithNeeds(setSpec{PerAgent: true, MinAvailable: amount("1")}, needs)
+		f.Advance(6 * time.Minute)
+		require.True(t, f.servers()[0].Status.Asleep())
+		f.addHostThatRuns("b", 1, runListening)
+		f.Advance(10 * time.Second)
+
+		f.setEvacuated(true, "a", "b")
+		require.Equal(t, map[string]int{"": 1, "b": 1}, f.tally(hostOf))
 	})
 }

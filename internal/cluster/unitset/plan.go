@@ -225,9 +225,12 @@ func (p *plan) budgeted() (n int32) {
 	if !p.set.Spec.PerAgent {
 		return p.status.AvailableReplicas + count(p.members, (*member).onCall)
 	}
-	served := map[string]bool{}
+	served, evacuated := map[string]bool{}, map[string]bool{}
+	for _, host := range p.machines {
+		evacuated[host.name] = host.evacuated
+	}
 	for _, m := range filter(p.members, func(m *member) bool { return p.available(m) || m.onCall() }) {
-		served[m.agent] = true
+		served[m.agent] = served[m.agent] || p.available(m) || !evacuated[m.agent] // a unit cannot wake there
 	}
 	for _, host := range p.machines {
 		if host.online && served[host.name] {
