@@ -80,11 +80,11 @@ func (g *Gateway) forward(ctx context.Context, e *exchange, unit kind.Instance) 
 	}()
 	r := e.request.WithContext(context.WithValue(ctx, attemptKey{}, a))
 	if e.body == nil && r.ContentLength != 0 && r.Body != nil {
-		e.body = &trackedBody{ReadCloser: r.Body}
+		e.body = &trackedBody{Reader: r.Body}
 		_ = http.NewResponseController(e.response).EnableFullDuplex() // a ResponseWriter without it is passed on as it is
 	}
 	if e.body != nil {
-		r.Body = e.body
+		r.Body = &attemptBody{body: e.body}
 	}
 	if e.target.HTTP2 && !upgrades(r.Header) {
 		g.http2.ServeHTTP(e.response, r)
@@ -111,15 +111,33 @@ func (e *exchange) closeIfUnread(response http.Header) {
 
 // trackedBody notes how far the body of a request has been read.
 type trackedBody struct {
-	io.ReadCloser
+	io.Reader
 	begun, finished atomic.Bool
 }
 
 func (b *trackedBody) Read(p []byte) (int, error) {
 	b.begun.Store(true)
-	n, err := b.ReadCloser.Read(p)
+	n, err := b.Reader.Read(p)
 	if err == io.EOF {
 		b.finished.Store(true)
 	}
 	return n, err
+}
+
+// attemptBody leaves the request's body open for the next attempt. Since Go 1.27, the proxy would close it when a dial fails.
+type attemptBody struct {
+	body   *trackedBody
+	closed atomic.Bool
+}
+
+func (b *attemptBody) Read(p []byte) (int, error) {
+	if b.closed.Load() {
+		return 0, http.ErrBodyReadAfterClose
+	}
+	return b.body.Read(p)
+}
+
+func (b *attemptBody) Close() error {
+	b.closed.Store(true)
+	return nil
 }
