@@ -49,7 +49,8 @@ type cluster struct {
 	DisableCompression bool        `json:"disable-compression,omitempty"`
 	Extensions         []extension `json:"extensions,omitempty"`
 
-	APIVersion string `json:"api-version,omitempty"` // obsolete and without effect in kubectl too, but Rancher's RKE writes it
+	PoolSize   int32  `json:"min-connection-pool-size,omitempty"` // tunes the transport of client-go, since Kubernetes 1.38
+	APIVersion string `json:"api-version,omitempty"`              // obsolete and without effect in kubectl too, but Rancher's RKE writes it
 }
 
 type namedContext struct {

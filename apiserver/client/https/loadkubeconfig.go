@@ -37,7 +37,8 @@ func FromKubeconfig(path string) (*Client, error) {
 // are read once, relative to it.
 //
 // It rejects unknown fields, proxy-url, exec, auth-provider, username and password, except in entries that the current context does
-// not use. The context's namespace has no effect, since each request names its own. Preferences and extensions are for other tools.
+// not use. The context's namespace has no effect, since each request names its own. Preferences, extensions and
+// min-connection-pool-size are for other tools.
 func LoadKubeconfig(path string) (Config, error) {
 	cfg, _, err := loadKubeconfig(path)
 	return cfg, err

@@ -82,6 +82,7 @@ func TestEveryKubeconfigFieldIsObeyedOrRejected(t *testing.T) {
 	forOtherTools := map[string]any{
 		"preferences.colors": true, "contexts.context.namespace": "other", "extensions": extensions, "preferences.extensions": extensions,
 		"clusters.cluster.extensions": extensions, "contexts.context.extensions": extensions, "users.user.extensions": extensions,
+		"clusters.cluster.min-connection-pool-size": 4,
 	}
 
 	known := slices.Clone(selectors)
