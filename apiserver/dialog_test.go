@@ -116,7 +116,7 @@ func TestDialog(t *testing.T) {
 		for _, watch := range watches {
 			require.NoError(t, watch.Close())
 		}
-		synctest.Wait()
+		<-time.After(time.Second) // since Go 1.27, net/http first tries to drain a closed body
 
 		require.Equal(t, "d", send("d"))
 		require.False(t, ended())
