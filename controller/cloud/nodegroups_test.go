@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,17 +129,23 @@ func testGroupsFollowThePods(t *testing.T, lag time.Duration) {
 func TestGroupThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startFleet(t, 0, cloud.NodeGroup{Name: "a", Max: 3}, cloud.NodeGroup{Name: "b", Max: 3})
+		var broken atomic.Bool
+		join := f.cloud.Join
+		f.cloud.Join = func(node *corev1.Node) {
+			if !broken.Load() {
+				join(node)
+			}
+		}
 		f.cloud.Inject(cloudtest.Fault{Call: "ResizeNodeGroup", Count: 1, LoseReply: true, Err: errors.New("connection reset")})
 		f.scale(4)
 		<-time.After(2 * time.Minute)
 		require.Equal(t, "a=1 b=0 nodes=1 pods=4", f.sizes(t), "it came all the same")
 
-		join := f.cloud.Join
-		f.cloud.Join = nil // what starts now never becomes a node
+		broken.Store(true) // what starts now never becomes a node
 		f.scale(8)
 		<-time.After(10 * time.Minute)
 		require.Equal(t, "a=1 b=1 nodes=1 pods=4", f.sizes(t), "a pauses, as far as anybody knows")
-		f.cloud.Join = join
+		broken.Store(false)
 		<-time.After(8 * time.Minute)
 		require.Equal(t, "a=2 b=0 nodes=2 pods=8", f.sizes(t), "the other group steps in")
 	})
