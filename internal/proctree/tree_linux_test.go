@@ -236,12 +236,12 @@ func TestStopSparesACommandThatIsNotCanceled(t *testing.T) {
 }
 
 func TestOneGracePeriodCoversTheWholeStop(t *testing.T) {
-	tree := NewHost(t.TempDir()).NewTree(Config{Grace: time.Millisecond})
+	tree := NewHost(t.TempDir()).NewTree(Config{Grace: time.Hour}) // what follows would hang if it began another period
 	scene := proctreetest.New(t, proctreetest.Stubborn()...)
 	done := background(func() error { return tree.Run(t.Context(), shell("trap '' TERM; "+scene.Script()), Options{}) })
 	scene.AwaitReady()
 	unlock := tree.lock()
-	tree.cfg.Grace, tree.deadline = time.Hour, time.Now() // what follows would hang if it began another period
+	tree.deadline = time.Now()
 	tree.enforce()
 	unlock()
 	require.EqualError(t, <-done, "signal: killed")

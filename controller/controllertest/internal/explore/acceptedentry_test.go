@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,13 +58,15 @@ func losing(calls ...string) func(testing.TB) {
 // asserting is a scenario that asserts that the named calls have not failed.
 func asserting(calls ...string) func(testing.TB) {
 	return func(t testing.TB) {
-		failed := map[string]bool{}
+		failed := map[string]*atomic.Bool{"log": {}, "data": {}} // a fault can end a step while the controller runs
 		calling(func(_ context.Context, _ client.Client, fails func(string) bool) error {
-			failed["log"], failed["data"] = fails("log"), fails("data")
+			lostLog, lostData := fails("log"), fails("data")
+			failed["log"].Store(lostLog)
+			failed["data"].Store(lostData)
 			return nil
 		})(t)
 		for _, call := range calls {
-			require.False(t, failed[call], "the %s is lost: %d calls", call, len(calls))
+			require.False(t, failed[call].Load(), "the %s is lost: %d calls", call, len(calls))
 		}
 	}
 }
