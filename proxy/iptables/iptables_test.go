@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -92,6 +93,31 @@ func TestOutsideAddressesFromInside(t *testing.T) {
 				require.Equal(t, "there", name)
 			}
 		}
+	})
+}
+
+func TestEndpointThatMatchesAClosedPortIsReached(t *testing.T) {
+	onKernel(t, func(t *testing.T) {
+		dp, err := iptables.New(iptables.Config{})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, dp.Remove(context.Background())) }()
+		server := proxytest.NewServer(t, "tcp", "host", loopback(2)(1))
+		web := proxytest.RuleFor("web", corev1.ProtocolTCP, netip.AddrPortFrom(loopback(1)(1), 80), server.Addr)
+		reach := func(rules ...proxy.Rule) {
+			require.NoError(t, dp.Apply(t.Context(), proxy.Table{Rules: rules}))
+			name, err := proxytest.Which(web.ClusterIPs[0])
+			require.NoError(t, err)
+			require.Equal(t, "host", name)
+		}
+
+		closed := proxytest.RuleFor("closed", corev1.ProtocolTCP, netip.AddrPortFrom(loopback(1)(2), 80))
+		closed.ExternalIPs = []netip.AddrPort{server.Addr}
+		reach(closed, web)
+		_, err = proxytest.Which(server.Addr)
+		require.ErrorIs(t, err, syscall.ECONNREFUSED)
+
+		web.NodePort, web.ExternalLocal = server.Addr.Port(), true
+		reach(web)
 	})
 }
 

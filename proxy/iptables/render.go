@@ -131,12 +131,15 @@ func (rs *ruleset) rule(r *proxy.Rule) {
 			}
 			rest = "DROP"
 		}
-		// Table nat refuses nobody. Whoever it let in has another destination by now.
-		local := ""
+		// Table nat cannot reject. A connection that it has accepted has an endpoint as its destination by now. If that is on the host's
+		// network, it can still match a node port or an external IP.
 		if chain == chainNodePorts {
-			local = "-m addrtype --dst-type LOCAL "
+			match = "-m addrtype --dst-type LOCAL " + match
 		}
-		rs.reject = append(rs.reject, "-m conntrack --ctstate NEW "+local+match+" -j "+rest)
+		if external {
+			match = "-m conntrack ! --ctstate DNAT " + match
+		}
+		rs.reject = append(rs.reject, "-m conntrack --ctstate NEW "+match+" -j "+rest)
 	}
 	for _, a := range r.ClusterIPs {
 		lead(chainServices, "-d "+host(a.Addr())+" "+dport(a.Port()), r.Internal, false, false)
