@@ -271,7 +271,7 @@ func TestASurvivorHoldsBackOnlyItsOwnUnit(t *testing.T) {
 	w.await("next", agent.Succeeded)
 	require.True(t, w.holds())
 	release()
-	proctreetest.Await(t, "the unit has stopped", func() bool { return !w.holds() })
+	w.await("j", agent.Succeeded) // at a second start, whose processes look like those of the first
 	scene.RequireGone()
 	require.NoError(t, stop())
 }
