@@ -55,14 +55,19 @@ func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(dir, "data", id))
 }
 
-func TestDrainNamesTheDataThatHasNoUnit(t *testing.T) {
-	t.Parallel()
+// startPoolsWithData starts a server whose tasks have sets and lasting data, and returns its administrator.
+func startPoolsWithData(t *testing.T) user {
 	app := withPools()
 	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Sets: pools.Kind(), Needs: func(*task) agent.Needs {
 		return agent.Needs{Data: agent.Data{Keep: true}}
 	}}
 	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
-	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	return user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+}
+
+func TestDrainNamesTheDataThatHasNoUnit(t *testing.T) {
+	t.Parallel()
+	admin := startPoolsWithData(t)
 	run(t, "agent --name a --data-dir "+t.TempDir()+" "+admin.do("token create agent"))
 	const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: db},
   spec: {ordered: true, replicas: %d, template: {spec: {cpus: 1}}}}`
@@ -127,12 +132,7 @@ func TestDrainNamesAllUnitsAndRemovalSparesAMachineThatIsGone(t *testing.T) {
 
 func TestDrainKeepsTheDataOfAPerAgentUnit(t *testing.T) {
 	t.Parallel()
-	app := withPools()
-	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Sets: pools.Kind(), Needs: func(*task) agent.Needs {
-		return agent.Needs{Data: agent.Data{Keep: true}}
-	}}
-	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
-	admin := user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
+	admin := startPoolsWithData(t)
 	dir := t.TempDir()
 	run(t, "agent --name a --data-dir "+dir+" "+admin.do("token create agent"))
 	const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: logs},

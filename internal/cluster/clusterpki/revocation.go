@@ -50,7 +50,8 @@ func (s *state) issuing(a *authority, user string) *pki.CA {
 // Revoke invalidates every certificate that a user has now.
 func (c *Credentials) Revoke(ctx context.Context, user string) error {
 	if user == "" || user == trust.APIServerUser || user == localKubeletUser {
-		return fmt.Errorf("%w: the user %q: want one such as %s or system:node:NAME, and not the control plane's own", ErrInvalid, user, AdminUser)
+		return fmt.Errorf("%w: the user %q: want one such as %s or system:node:NAME, and not the control plane's own",
+			ErrInvalid, user, AdminUser)
 	}
 	return c.change(ctx, func(*state) ([]store.Op, error) {
 		var random [4]byte

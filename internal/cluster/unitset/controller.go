@@ -217,7 +217,8 @@ func (r *reconciler) createUnits(ctx context.Context, obj kind.Instance, p *plan
 func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
 	units := client.For(r.client, kind.Untyped(r.cfg.Units))
 	return r.writeUnits(p.remove, func(unit kind.Instance) error {
-		return units.Delete(ctx, unit.GetNamespace(), unit.GetName(), client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion()))
+		uid, version := client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion())
+		return units.Delete(ctx, unit.GetNamespace(), unit.GetName(), uid, version)
 	})
 }
 
