@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/scheduler/internal/volumerules"
 )
 
 // bindTimeout is how long a pod waits for its volumes on the chosen node before it is decided anew. Source: kube-scheduler's bindTimeoutSeconds.
@@ -51,7 +52,7 @@ func (p *VolumeBinding) Inform(m *controller.Manager, changed func()) {
 	p.drivers, p.left = controller.InformerFor(m, kind.CSIDriver), controller.InformerFor(m, kind.CSIStorageCapacity)
 	p.drivers.OnChange(func(_, _ *storagev1.CSIDriver) { changed() })
 	p.left.OnChange(func(old, now *storagev1.CSIStorageCapacity) {
-		if now != nil && (old == nil || largest(now).Cmp(*largest(old)) > 0) {
+		if now != nil && (old == nil || volumerules.Largest(now).Cmp(*volumerules.Largest(old)) > 0) {
 			changed()
 		}
 	})
@@ -190,7 +191,7 @@ func choose(s *volumeState, node *corev1.Node) (choice, *scheduler.Verdict) {
 			controller.VolumeReservedFor(c.PersistentVolumeClaim, free) != nil { // which this node does not reach
 			return nil, scheduler.RejectForGood("node(s) didn't find available persistent volumes to bind")
 		}
-		if selected == "" && !hasRoom(c.driver, s.left, c.class.Name, c.Spec.Resources.Requests.Storage(), node) {
+		if selected == "" && !volumerules.HasCapacity(c.driver, s.left, c.class.Name, c.Spec.Resources.Requests.Storage(), node) {
 			return nil, scheduler.RejectForGood("node(s) did not have enough free storage")
 		}
 	}

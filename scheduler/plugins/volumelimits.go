@@ -1,14 +1,13 @@
 package plugins
 
 import (
-	"slices"
-
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/scheduler"
+	"github.com/keelson-dev/keelson/scheduler/internal/volumerules"
 )
 
 // NodeVolumeLimits filters out nodes on which a pod's volumes would exceed the attach limit of a CSI driver
@@ -50,38 +49,35 @@ func (*NodeVolumeLimits) Requeue(_ *scheduler.Unit, e scheduler.Event) bool {
 	return e.Kind == scheduler.TargetAdded || e.Kind == scheduler.UnitGone
 }
 
-// drivenVolume is a volume of a CSI driver: its handle or, before it has one, the claim that it is made for.
-type drivenVolume struct{ driver, id string }
-
 // volumesOf adds a pod's volumes of CSI drivers to a set. Those that stand in the pod itself are not attached, and don't count.
-func (p *NodeVolumeLimits) volumesOf(pod *corev1.Pod, to map[drivenVolume]bool) {
+func (p *NodeVolumeLimits) volumesOf(pod *corev1.Pod, to map[volumerules.Volume]bool) {
 	for i := range pod.Spec.Volumes {
 		name := controller.ClaimOf(pod, &pod.Spec.Volumes[i])
 		if name == "" {
 			continue
 		}
 		if claim, ok := p.claims.Get(pod.Namespace, name); ok {
-			if v := p.volumeOf(claim); v.driver != "" && v.driver != controller.LocalVolumes {
+			if v := p.volumeOf(claim); v.Driver != "" && v.Driver != controller.LocalVolumes {
 				to[v] = true
 			}
 		}
 	}
 }
 
-func (p *NodeVolumeLimits) volumeOf(c *corev1.PersistentVolumeClaim) drivenVolume {
+func (p *NodeVolumeLimits) volumeOf(c *corev1.PersistentVolumeClaim) volumerules.Volume {
 	if c.Spec.VolumeName != "" {
 		if v, ok := p.volumes.Get("", c.Spec.VolumeName); ok {
 			if v.Spec.CSI == nil {
-				return drivenVolume{}
+				return volumerules.Volume{}
 			}
-			return drivenVolume{v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle}
+			return volumerules.Volume{Driver: v.Spec.CSI.Driver, ID: v.Spec.CSI.VolumeHandle}
 		}
 	}
 	class, ok := p.classes.Get("", controller.ClaimClass(c))
 	if !ok {
-		return drivenVolume{}
+		return volumerules.Volume{}
 	}
-	return drivenVolume{class.Provisioner, "claim " + c.Namespace + "/" + c.Name}
+	return volumerules.Volume{Driver: class.Provisioner, ID: "claim " + c.Namespace + "/" + c.Name}
 }
 
 // PreFilter implements scheduler.PreFilter.
@@ -89,7 +85,7 @@ func (p *NodeVolumeLimits) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 	if p.claims == nil || !claimsVolumes(c.Unit.Pod) {
 		return nil
 	}
-	wanted := map[drivenVolume]bool{}
+	wanted := map[volumerules.Volume]bool{}
 	p.volumesOf(c.Unit.Pod, wanted)
 	scheduler.Save(c, wanted)
 	return nil
@@ -97,14 +93,14 @@ func (p *NodeVolumeLimits) PreFilter(c *scheduler.Cycle) *scheduler.Verdict {
 
 // Filter implements scheduler.Filter.
 func (p *NodeVolumeLimits) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.Verdict {
-	wanted, _ := scheduler.Load[map[drivenVolume]bool](c)
+	wanted, _ := scheduler.Load[map[volumerules.Volume]bool](c)
 	if len(wanted) == 0 {
 		return nil
 	}
 	host, ok := p.hosts.Get("", t.Name)
 	for v := range wanted {
-		if d, known := p.drivers.Get("", v.driver); known && isMissing(d, host) {
-			return scheduler.Reject("%s CSI driver is not installed on the node", v.driver)
+		if d, known := p.drivers.Get("", v.Driver); known && volumerules.DriverIsMissing(d, host) {
+			return scheduler.Reject("%s CSI driver is not installed on the node", v.Driver)
 		}
 	}
 	if !ok {
@@ -119,57 +115,25 @@ func (p *NodeVolumeLimits) Filter(c *scheduler.Cycle, t *scheduler.Target) *sche
 	if len(limits) == 0 {
 		return nil
 	}
-	there := map[drivenVolume]bool{}
+	there := map[volumerules.Volume]bool{}
 	for _, u := range t.Units {
 		p.volumesOf(u.Pod, there)
 	}
-	if exceeds(limits, there, p.attached(t.Name), wanted) {
+	if volumerules.ExceedsLimits(limits, there, p.attached(t.Name), wanted) {
 		return scheduler.Reject("node(s) exceed max volume count")
 	}
 	return nil
 }
 
-// isMissing reports whether a node lacks a driver that wants no pods there then. host is nil for a node without any.
-func isMissing(d *storagev1.CSIDriver, host *storagev1.CSINode) bool {
-	if d.Spec.PreventPodSchedulingIfMissing == nil || !*d.Spec.PreventPodSchedulingIfMissing {
-		return false
-	}
-	return host == nil || !slices.ContainsFunc(host.Spec.Drivers, func(on storagev1.CSINodeDriver) bool { return on.Name == d.Name })
-}
-
 // attached are the volumes that a node has or gets, whether a pod there uses them or not.
-func (p *NodeVolumeLimits) attached(node string) map[drivenVolume]bool {
-	out := map[drivenVolume]bool{}
+func (p *NodeVolumeLimits) attached(node string) map[volumerules.Volume]bool {
+	out := map[volumerules.Volume]bool{}
 	for _, a := range p.attachments.ByIndex(attachmentsByNode, node) {
 		if v, ok := p.volumes.Get("", controller.AttachedVolume(a)); ok && v.Spec.CSI != nil {
-			out[drivenVolume{v.Spec.CSI.Driver, v.Spec.CSI.VolumeHandle}] = true
+			out[volumerules.Volume{Driver: v.Spec.CSI.Driver, ID: v.Spec.CSI.VolumeHandle}] = true
 		}
 	}
 	return out
-}
-
-// exceeds reports whether new volumes are too many for a node. What it has is what its pods use, and what is attached and not yet detached. It is pure.
-func exceeds(limits map[string]int, used, attached, wanted map[drivenVolume]bool) bool {
-	count, more := map[string]int{}, map[string]int{}
-	for v := range used {
-		count[v.driver]++
-	}
-	for v := range attached {
-		if !used[v] {
-			count[v.driver]++
-		}
-	}
-	for v := range wanted {
-		if !used[v] && !attached[v] {
-			more[v.driver]++
-		}
-	}
-	for driver, n := range more {
-		if limit, ok := limits[driver]; ok && count[driver]+n > limit {
-			return true
-		}
-	}
-	return false
 }
 
 // Group implements scheduler.Grouper.

@@ -1,4 +1,4 @@
-package plugins
+package volumerules
 
 import (
 	"testing"
@@ -11,15 +11,15 @@ import (
 )
 
 func TestLimitsOfVolumes(t *testing.T) {
-	set := func(ids ...string) map[drivenVolume]bool {
-		out := map[drivenVolume]bool{}
+	set := func(ids ...string) map[Volume]bool {
+		out := map[Volume]bool{}
 		for _, id := range ids {
-			out[drivenVolume{id[:1], id}] = true
+			out[Volume{id[:1], id}] = true
 		}
 		return out
 	}
 	for name, c := range map[string]struct {
-		used, attached, wanted map[drivenVolume]bool
+		used, attached, wanted map[Volume]bool
 		want                   bool
 	}{
 		"room for one more":                   {set("a1"), set("a1"), set("a2"), false},
@@ -33,7 +33,7 @@ func TestLimitsOfVolumes(t *testing.T) {
 		"a driver that can't have any at all": {nil, nil, set("b1", "z1"), true},
 		"more than it may, and nothing new":   {set("a1", "a2", "a3"), nil, nil, false},
 	} {
-		require.Equal(t, c.want, exceeds(map[string]int{"a": 2, "b": 1, "z": 0}, c.used, c.attached, c.wanted), name)
+		require.Equal(t, c.want, ExceedsLimits(map[string]int{"a": 2, "b": 1, "z": 0}, c.used, c.attached, c.wanted), name)
 	}
 }
 
@@ -42,10 +42,10 @@ func TestDriversThatAreMissing(t *testing.T) {
 	on := func(name string) *storagev1.CSINode {
 		return &storagev1.CSINode{Spec: storagev1.CSINodeSpec{Drivers: []storagev1.CSINodeDriver{{Name: name}}}}
 	}
-	require.True(t, isMissing(shy, nil))
-	require.True(t, isMissing(shy, on("e")))
-	require.False(t, isMissing(shy, on("d")))
-	require.False(t, isMissing(&storagev1.CSIDriver{ObjectMeta: shy.ObjectMeta}, nil))
+	require.True(t, DriverIsMissing(shy, nil))
+	require.True(t, DriverIsMissing(shy, on("e")))
+	require.False(t, DriverIsMissing(shy, on("d")))
+	require.False(t, DriverIsMissing(&storagev1.CSIDriver{ObjectMeta: shy.ObjectMeta}, nil))
 }
 
 func TestZonesOfVolumes(t *testing.T) {
@@ -65,7 +65,7 @@ func TestZonesOfVolumes(t *testing.T) {
 		"and another zone":             {map[string]string{oldZone: "a"}, map[string]string{zone: "b"}, false},
 	} {
 		v := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Labels: c.volume}}
-		require.Equal(t, c.want, inZones(zonesOf(v), c.node), name)
+		require.Equal(t, c.want, InZones(ZonesOf(v), c.node), name)
 	}
 }
 
@@ -98,6 +98,6 @@ func TestRoomForVolumes(t *testing.T) {
 		"reached from nowhere":           {tells, []*storagev1.CSIStorageCapacity{{StorageClassName: "fast", Capacity: new(resource.MustParse("10Gi"))}}, false},
 	} {
 		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"zone": "a"}}}
-		require.Equal(t, c.want, hasRoom(c.driver, c.left, "fast", new(resource.MustParse("10Gi")), node), name)
+		require.Equal(t, c.want, HasCapacity(c.driver, c.left, "fast", new(resource.MustParse("10Gi")), node), name)
 	}
 }

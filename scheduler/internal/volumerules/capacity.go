@@ -1,4 +1,4 @@
-package plugins
+package volumerules
 
 import (
 	"slices"
@@ -10,14 +10,16 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// hasRoom reports whether a driver has enough left for a volume near a node, by what it says in CSIStorageCapacity objects. A driver that does not say how
-// much it has (storageCapacity of its CSIDriver) is not judged. It is pure.
-func hasRoom(driver *storagev1.CSIDriver, capacities []*storagev1.CSIStorageCapacity, class string, size *resource.Quantity, node *corev1.Node) bool {
+// HasCapacity reports whether a driver's CSIStorageCapacity objects have space for a volume that the node can reach. It returns true for a
+// driver that does not publish its capacity.
+func HasCapacity(
+	driver *storagev1.CSIDriver, capacities []*storagev1.CSIStorageCapacity, class string, size *resource.Quantity, node *corev1.Node,
+) bool {
 	if driver == nil || driver.Spec.StorageCapacity == nil || !*driver.Spec.StorageCapacity {
 		return true
 	}
 	return slices.ContainsFunc(capacities, func(c *storagev1.CSIStorageCapacity) bool {
-		if c.StorageClassName != class || largest(c).Cmp(*size) < 0 || c.NodeTopology == nil {
+		if c.StorageClassName != class || Largest(c).Cmp(*size) < 0 || c.NodeTopology == nil {
 			return false
 		}
 		selector, err := metav1.LabelSelectorAsSelector(c.NodeTopology)
@@ -25,8 +27,8 @@ func hasRoom(driver *storagev1.CSIDriver, capacities []*storagev1.CSIStorageCapa
 	})
 }
 
-// largest is the size of the largest volume that can be made; zero if none can.
-func largest(c *storagev1.CSIStorageCapacity) *resource.Quantity {
+// Largest is the size of the largest volume that can be made; zero if none can.
+func Largest(c *storagev1.CSIStorageCapacity) *resource.Quantity {
 	switch {
 	case c.MaximumVolumeSize != nil:
 		return c.MaximumVolumeSize

@@ -1,0 +1,42 @@
+package volumerules
+
+import (
+	"slices"
+
+	storagev1 "k8s.io/api/storage/v1"
+)
+
+// Volume is a volume of a CSI driver: its handle or, before it has one, the claim that it is made for.
+type Volume struct{ Driver, ID string }
+
+// DriverIsMissing reports whether a node lacks a driver that wants no pods there then. host is nil for a node without any.
+func DriverIsMissing(d *storagev1.CSIDriver, host *storagev1.CSINode) bool {
+	if d.Spec.PreventPodSchedulingIfMissing == nil || !*d.Spec.PreventPodSchedulingIfMissing {
+		return false
+	}
+	return host == nil || !slices.ContainsFunc(host.Spec.Drivers, func(on storagev1.CSINodeDriver) bool { return on.Name == d.Name })
+}
+
+// ExceedsLimits reports whether the wanted volumes exceed a node's limits, given those that its pods use or that are still attached.
+func ExceedsLimits(limits map[string]int, used, attached, wanted map[Volume]bool) bool {
+	count, more := map[string]int{}, map[string]int{}
+	for v := range used {
+		count[v.Driver]++
+	}
+	for v := range attached {
+		if !used[v] {
+			count[v.Driver]++
+		}
+	}
+	for v := range wanted {
+		if !used[v] && !attached[v] {
+			more[v.Driver]++
+		}
+	}
+	for driver, n := range more {
+		if limit, ok := limits[driver]; ok && count[driver]+n > limit {
+			return true
+		}
+	}
+	return false
+}
