@@ -1,9 +1,7 @@
-// Package controllers holds the tests of the built-in controllers that have only black-box tests. It has no code outside its tests.
+// Package controllers holds black-box tests of package controller and of the built-in controllers. It has no code outside its tests.
 //
-// Each test binary that uses controllertest links an API server and a kubelet, which takes longer than these tests run. So they share one
-// binary. Files and tests are named after their controller:
+// Each test binary that uses controllertest links an API server, which takes longer than most tests run, so they share one binary.
+// In the directory of package controller, which has tests of unexported code, they would also make Go compile every controller again.
 //
-//	go test ./internal/tests/controllers -run ResourceQuota
-//
-// A controller that has an Example, or tests of unexported code, links a binary anyway, and keeps its tests in its own package.
+// A controller whose Example links an API server anyway keeps its tests in its own package.
 package controllers

@@ -72,6 +72,8 @@ var rules = []rule{
 	{"internal/tests/releases", nil, "it has only tests"},
 	{"internal/tests/bugcorpus", nil, "it has only tests"},
 	{"internal/tests/controllers", nil, "it has only tests"},
+	{"internal/tests/sets", nil, "it has only tests"},
+	{"internal/tests/volumes", nil, "it has only tests"},
 	{"internal/release", nil, "it reads only the build information"},
 	{"internal/cluster/membership", []string{"internal/conn/shares", "internal/hostnet", "store", "apiserver/kind", "apiserver/client", "apiserver/authn/...", "apiserver/wire", "internal/cluster/clusterpki", "internal/rungroup", "internal/trust"}, "a control plane joins before its API server exists"},
 	{"internal/rungroup", nil, "it runs components without knowing what they are"},

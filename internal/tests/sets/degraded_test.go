@@ -1,0 +1,187 @@
+package sets_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+)
+
+func (f *farm) set() *set {
+	s, err := client.For(f.Client(), sets).Get(f.t.Context(), "default", "web")
+	require.NoError(f.t, err)
+	return s
+}
+
+func (f *farm) explain(s *server) string {
+	explanation, err := f.ControlPlane().ExplainObject(f.t.Context(), s)
+	require.NoError(f.t, err)
+	return explanation.String()
+}
+
+func TestRolloutKeepsTheLastOnlineUnit(t *testing.T) {
+	for _, unavailable := range []string{"25%", "2"} {
+		t.Run(unavailable, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				away := f.addHost("a", 3)
+				f.addHost("b", 1)
+				spec := setSpec{Replicas: new(int32(4)), MaxUnavailable: amount(unavailable)}
+				spec.Template.Spec.Needs.Policy.OnLost = agent.Stay
+				f.create(spec)
+				f.addHost("c", 1)
+				away.Cut()
+				agenttest.WaitFor(f.Fleet, sets, "default", "web", func(s *set) bool { return s.Status.OfflineReplicas == 3 })
+				bounds := f.observe()
+				f.roll("2")
+				f.await("RolloutComplete")
+				require.Equal(t, extremes{5, 1}, bounds())
+				require.Equal(t, map[string]int{"a/1": 3, "c/2": 1}, f.tally(hostAndVersion))
+			})
+		})
+	}
+}
+
+func TestMistypedSelector(t *testing.T) {
+	for budget, left := range map[string]int{"2": 3, "50%": 3, "0": 0} {
+		t.Run(budget, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				for _, name := range []string{"a", "b", "c"} {
+					f.addHost(name, 1)
+				}
+				f.create(setSpec{PerAgent: true, MinAvailable: amount(budget), ProgressDeadlineSeconds: 20})
+				f.change(func(s *setSpec) { s.Template.Spec.Needs.Selector = map[string]string{"zone": "mistyped"} })
+				s := f.await("ProgressDeadlineExceeded")
+				require.Len(t, f.servers(), left)
+				require.EqualValues(t, 1, s.Status.StableRevision)
+				require.Contains(t, meta.FindStatusCondition(s.Status.Conditions, "Updated").Message, "matches no agent")
+
+				f.change(func(s *setSpec) { s.Template.Spec.Needs.Selector = nil })
+				require.EqualValues(t, 3, f.await("RolloutComplete").Status.AvailableReplicas)
+			})
+		})
+	}
+}
+
+func TestEvacuationKeepsTheBudgetPerAgent(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 1)
+		f.addHost("b", 1)
+		f.create(setSpec{PerAgent: true, MinAvailable: amount("1")})
+		for _, name := range []string{"a", "b"} {
+			f.changeOffer(name, func(o *agent.Offer) { o.Evacuate = true })
+		}
+		f.Advance(10 * time.Second)
+		require.Len(t, f.servers(), 1)
+		last := f.servers()[0]
+		require.Contains(t, f.explain(last), "until the other units have gone and its set can spare it")
+		f.setBusy(true, last)
+		f.Advance(time.Second)
+		require.Contains(t, f.explain(last), "stays while it is busy")
+
+		f.setBusy(false, last)
+		f.addHost("c", 1)
+		f.Advance(10 * time.Second)
+		require.Equal(t, map[string]int{"c": 1}, f.tally(hostOf))
+	})
+}
+
+func TestDisruptCountsAgents(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 2)
+		f.addHost("b", 1) // which has no room for the surge
+		f.create(setSpec{PerAgent: true, MaxSurge: amount("2"), MinAvailable: amount("2")})
+		old := f.servers()
+		f.roll("2")
+		f.Advance(time.Second)
+		f.setBusy(true, old...)
+		f.Advance(10 * time.Second)
+		require.Equal(t, map[string]int{"a/1": 1, "a/2": 1, "b/1": 1, "/2": 1}, f.tally(hostAndVersion))
+
+		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})
+		require.NoError(t, err)
+		for _, s := range old {
+			err := declared.Disrupt(t.Context(), f.Client(), s, func() error { return nil })
+			require.Equal(t, s.Status.Agent == "a", err == nil, "on %s: %v", s.Status.Agent, err)
+		}
+	})
+}
+
+func TestShutdownDoesNotWaitForAPerAgentUnit(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := hosts.New()
+		h.Name, h.Spec.Offer.Resources = "a", oneSlot
+		runners := []agent.AnyRunner{agent.Runner[*server]{Kind: servers, Run: runServer}}
+		a := f.AddAgent(agent.Config{Kind: hosts.Kind(), Object: h, Runners: runners, DrainTimeout: time.Hour})
+		f.create(setSpec{PerAgent: true})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.NoError(t, a.Agent().Drain(ctx))
+		a.Stop()
+		require.NoError(t, a.Wait())
+		require.NoError(t, ctx.Err())
+	})
+}
+
+func TestLosingAnAgentIsNoRollout(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		away := f.addHost("a", 1)
+		f.addHost("b", 1)
+		f.create(setSpec{Replicas: new(int32(2))})
+		away.Cut()
+		f.Advance(3 * time.Minute)
+		require.Equal(t, map[string]int{"": 1, "b": 1}, f.tally(hostOf))
+		conditions := f.set().Status.Conditions
+		require.Equal(t, "RolloutComplete", meta.FindStatusCondition(conditions, "Progressing").Reason)
+		require.True(t, meta.IsStatusConditionTrue(conditions, "Updated"))
+		require.True(t, meta.IsStatusConditionFalse(conditions, "Available"))
+
+		f.change(func(s *setSpec) { s.Replicas = new(int32(3)) })
+		require.True(t, meta.IsStatusConditionFalse(f.await("Scaling").Status.Conditions, "Updated"))
+		f.addHost("c", 2)
+		require.EqualValues(t, 3, f.await("RolloutComplete").Status.AvailableReplicas)
+	})
+}
+
+func TestUnitWithoutItsLabelStaysInTheSet(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 3)
+		f.create(setSpec{})
+		_, err := client.For(f.Client(), servers).Mutate(t.Context(), "default", f.servers()[0].Name, func(s *server) error {
+			delete(s.Labels, agent.SetLabel)
+			return nil
+		})
+		require.NoError(t, err)
+		f.change(func(s *setSpec) { s.Replicas = new(int32(2)) })
+		f.Advance(10 * time.Second)
+		require.Len(t, f.servers(), 2)
+		require.EqualValues(t, 2, f.set().Status.AvailableReplicas)
+	})
+}
+
+func TestExplainUnitsThatDoNotRun(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 1)
+		for name, needs := range map[string]agent.Needs{
+			"once": {}, "looping": {Policy: agent.Policy{Restart: agent.Always}}, "large": {Resources: agent.Resources{"slots": 2}},
+		} {
+			s := &server{Spec: serverSpec{Version: "fails", Needs: needs}}
+			s.Namespace, s.Name = "default", name
+			_, err := client.For(f.Client(), servers).Create(t.Context(), s)
+			require.NoError(t, err)
+		}
+		f.Advance(20 * time.Second)
+		all := f.servers() // by name
+		require.Contains(t, f.explain(all[1]), "ended with: broken")
+		require.Contains(t, f.explain(all[2]), "it has failed: broken")
+		why, err := f.ControlPlane().Explain(t.Context(), all[0])
+		require.NoError(t, err)
+		require.Contains(t, why.String(), "does not preempt others")
+	})
+}
