@@ -4,6 +4,8 @@
 //	s, err := scheduler.New(c, plugins.Default(), scheduler.Config{})
 //	err = s.Run(ctx)
 //
+// A [Plan] runs the same plugins on plain values, without a client.
+//
 // # A cycle
 //
 // One unit at a time is decided. A [Cycle] goes through the stages in this order; a plugin is any value with a Name

@@ -49,7 +49,11 @@ func (s *Scheduler) Explain(obj kind.Instance) (*Explanation, error) {
 	if v != nil {
 		return nil, fmt.Errorf("explain %s/%s: %s", obj.GetNamespace(), obj.GetName(), v.failure())
 	}
-	c := s.cycle(u)
+	return s.explain(s.cycle(u))
+}
+
+func (s *Scheduler) explain(c *Cycle) (*Explanation, error) {
+	u := c.Unit
 	e := &Explanation{Unit: strings.TrimPrefix(u.key.String(), "/"), Bound: u.target(), Requests: u.Requests}
 
 	e.Position = s.queue.position(u.key)

@@ -176,6 +176,10 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	if s.started.Swap(true) {
 		return ErrAlreadyRun
 	}
+	if s.client == nil {
+		s.fail(errors.New("scheduler: the client is nil: to place units without an API server, use NewPlan"))
+		return context.Cause(s.failed)
+	}
 	unregister, err := s.register()
 	if err != nil {
 		s.fail(err)

@@ -19,7 +19,7 @@ type Trial struct {
 	targets []*Target // sorted by name
 }
 
-// Placement is the result of placing a unit in a [Trial].
+// Placement is the result of placing a unit in a [Trial] or a [Plan].
 type Placement struct {
 	Target  string   // chosen target; empty if the unit is unschedulable
 	Victims []string // units preempted to make it fit
@@ -27,7 +27,7 @@ type Placement struct {
 }
 
 // Try returns a [Trial] that starts from the scheduler's current view of the cluster. Call it only after the scheduler
-// is ready.
+// is ready. To place units without a cluster, use a [Plan].
 func (s *Scheduler) Try() *Trial { return &Trial{s, s.cache.take().Targets} }
 
 // Place simulates scheduling unit, and returns the resulting Trial and the placement. The unit need not exist in the
@@ -44,11 +44,25 @@ func (t *Trial) Place(unit kind.Instance) (*Trial, Placement, error) {
 		waiting.Pod = &pod
 		u = &waiting
 	}
+	next, p, v := t.place(u)
+	if v != nil {
+		return t, Placement{}, fmt.Errorf("try %s/%s: %s", unit.GetNamespace(), unit.GetName(), v.failure())
+	}
+	return next, p, nil
+}
+
+func (t *Trial) cycle(u *Unit) *Cycle {
 	c := NewCycle(u, NewSnapshot(t.targets))
 	c.calls = t.s.calls
+	return c
+}
+
+// place returns a verdict only if a stage has failed.
+func (t *Trial) place(u *Unit) (*Trial, Placement, *Verdict) {
+	c := t.cycle(u)
 	d := t.s.profile(u).decide(c)
 	if d.Failed != nil {
-		return t, Placement{}, fmt.Errorf("try %s/%s: %s", unit.GetNamespace(), unit.GetName(), d.Failed.failure())
+		return t, Placement{}, d.Failed
 	}
 	if d.Target != nil {
 		return t.replace(d.Target.With(u)), Placement{Target: d.Target.Name}, nil
@@ -62,7 +76,10 @@ func (t *Trial) Place(unit kind.Instance) (*Trial, Placement, error) {
 	for _, victim := range victims {
 		p.Victims = append(p.Victims, victim.nameFor(u))
 	}
-	room, _ := c.Snapshot.Target(n.Target)
+	room, ok := c.Snapshot.Target(n.Target)
+	if !ok {
+		return t, Placement{}, &Verdict{Code: Failed, Reason: fmt.Sprintf("a Preemptor nominated the unknown target %q", n.Target)}
+	}
 	return t.replace(room.Keep(func(u *Unit) bool { return !slices.Contains(victims, u) }).With(u)), p, nil
 }
 
