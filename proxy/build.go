@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -158,16 +157,9 @@ func sourcesOf(svc *corev1.Service, v6 bool) (sources []netip.Prefix, limited bo
 		if p.Bits() == 0 {
 			return nil, false
 		}
-		all = append(all, p.Masked())
+		all = append(all, p)
 	}
-	// The wider of two that begin alike comes first: what is within another follows it.
-	slices.SortFunc(all, func(a, b netip.Prefix) int { return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits()) })
-	for _, p := range all {
-		if n := len(sources); n == 0 || !sources[n-1].Overlaps(p) {
-			sources = append(sources, p)
-		}
-	}
-	return sources, len(svc.Spec.LoadBalancerSourceRanges) > 0
+	return widestPrefixes(all), len(svc.Spec.LoadBalancerSourceRanges) > 0
 }
 
 // parseIPs skips what is no address: "None", "" and what validation should have refused.

@@ -19,6 +19,9 @@
 // a fake that answers where a connection would go. Packages dns and ingress serve names and HTTP routes from the same
 // objects.
 //
+// A dataplane also works without a Proxy or a client: pass it a hand-made table, as the example of package userspace does.
+// [Table.Normalize] describes the defaults and checks.
+//
 // # What becomes a rule
 //
 // Each port of a Service gives one rule per address family. Headless and ExternalName Services give none, nor do those

@@ -37,16 +37,16 @@ type Backend struct {
 	Local       bool // it is on this node
 }
 
-// Rule says where connections to one service port in one address family go. Slices are sorted by address.
+// Rule says where connections to one service port in one address family go. Its slices can be in any order.
 type Rule struct {
 	Name     ServicePortName
-	Protocol corev1.Protocol // TCP, UDP or SCTP
+	Protocol corev1.Protocol // TCP, UDP or SCTP; empty means TCP
 	IPv6     bool            // which family the addresses are of
 
 	ClusterIPs  []netip.AddrPort // connections to these go to one of Internal
 	ExternalIPs []netip.AddrPort // external and load-balancer addresses: connections go to one of External
 	Guarded     []netip.AddrPort // those of ExternalIPs that only clients in Sources get an answer from; see Admits
-	Sources     []netip.Prefix   // sorted, none within another
+	Sources     []netip.Prefix   // the clients that may connect to Guarded
 	NodePort    uint16           // 0 means none; connections to this port of the node go to one of External
 
 	Affinity time.Duration // how long a client stays with its backend after its last new connection; 0 means no affinity
@@ -56,7 +56,7 @@ type Rule struct {
 	ExternalLocal bool             // External was restricted to this node: kernel dataplanes then keep the client's address
 
 	// Backends is every endpoint that there is, chosen for new connections or not. A connection whose backend is still
-	// listed may go on; one whose backend is not should be drained.
+	// listed may go on; one whose backend is not should be drained. Those of Internal and External count as listed.
 	Backends []Backend
 }
 
@@ -97,7 +97,7 @@ func (r *Rule) Admits(client netip.Addr, to netip.AddrPort) bool {
 	return !slices.Contains(r.Guarded, to) || slices.ContainsFunc(r.Sources, func(p netip.Prefix) bool { return p.Contains(client) })
 }
 
-// Equal reports whether two rules say the same.
+// Equal reports whether two rules have equal fields, with their slices in the same order.
 func (r *Rule) Equal(o *Rule) bool {
 	return r.Name == o.Name && r.Protocol == o.Protocol && r.IPv6 == o.IPv6 && r.NodePort == o.NodePort && r.Affinity == o.Affinity &&
 		r.ExternalLocal == o.ExternalLocal && slices.Equal(r.ClusterIPs, o.ClusterIPs) && slices.Equal(r.ExternalIPs, o.ExternalIPs) &&
@@ -142,27 +142,43 @@ func joined[T fmt.Stringer](addrs []T) string {
 	return strings.Join(s, ",")
 }
 
-// Table is all rules, sorted by name, IPv4 before IPv6. It is a value: whoever has one must not change what it refers
-// to.
+// Table is all rules. [BuildTable] and [Table.Normalize] sort them by name, IPv4 before IPv6, but a hand-made table can have any order.
+// It is a value: whoever has one must not change what it refers to.
 type Table struct{ Rules []Rule }
 
 // Find returns the IPv4 rule of a service port, or its IPv6 rule when that is all there is.
 func (t Table) Find(name ServicePortName) (Rule, bool) {
-	i, ok := slices.BinarySearchFunc(t.Rules, name, func(r Rule, n ServicePortName) int { return r.Name.Compare(n) })
-	if !ok {
-		return Rule{}, false
+	if i, ok := t.search(name); ok && !t.Rules[i].IPv6 {
+		return t.Rules[i], true
 	}
-	return t.Rules[i], true
+	for _, key := range []Key{{name, false}, {name, true}} {
+		for i := range t.Rules {
+			if t.Rules[i].Key() == key {
+				return t.Rules[i], true
+			}
+		}
+	}
+	return Rule{}, false
 }
 
+// search can miss a rule unless the table is sorted.
+func (t Table) search(name ServicePortName) (int, bool) {
+	return slices.BinarySearchFunc(t.Rules, name, func(r Rule, n ServicePortName) int { return r.Name.Compare(n) })
+}
+
+// has needs a sorted table.
 func (t Table) has(name ServicePortName) bool {
-	_, ok := t.Find(name)
+	_, ok := t.search(name)
 	return ok
 }
 
-// Equal reports whether two tables say the same.
+// Equal reports whether two tables say the same, in any order.
 func (t Table) Equal(o Table) bool {
-	return slices.EqualFunc(t.Rules, o.Rules, func(a, b Rule) bool { return a.Equal(&b) })
+	return equalRules(canonicalRules(t.Rules), canonicalRules(o.Rules))
+}
+
+func equalRules(a, b []Rule) bool {
+	return slices.EqualFunc(a, b, func(a, b Rule) bool { return a.Equal(&b) })
 }
 
 // String is one line per rule.
@@ -211,38 +227,39 @@ func (c Changes) Tables() (before, after Table) {
 	for _, ch := range c.Changed {
 		before.Rules, after.Rules = append(before.Rules, ch.Old), append(after.Rules, ch.New)
 	}
-	slices.SortFunc(before.Rules, compareRules)
-	slices.SortFunc(after.Rules, compareRules)
+	slices.SortStableFunc(before.Rules, compareRules)
+	slices.SortStableFunc(after.Rules, compareRules)
 	return before, after
 }
 
-// Diff says what turns one table into another.
+// Diff says what turns one table into another. The order of rules and addresses does not matter. Invalid rules are part of the changes,
+// for the dataplane to report.
 func Diff(from, to Table) Changes {
 	var c Changes
-	i, j := 0, 0
-	for i < len(from.Rules) || j < len(to.Rules) {
-		order := 0
-		switch {
-		case i == len(from.Rules):
-			order = 1
-		case j == len(to.Rules):
-			order = -1
-		default:
-			order = compareRules(from.Rules[i], to.Rules[j])
+	before, after := canonicalRules(from.Rules), canonicalRules(to.Rules)
+	for len(before) > 0 || len(after) > 0 {
+		next := before
+		if len(before) == 0 || len(after) > 0 && compareRules(after[0], before[0]) < 0 {
+			next = after
 		}
+		old, now := leading(before, next[0].Key()), leading(after, next[0].Key())
+		before, after = before[len(old):], after[len(now):]
 		switch {
-		case order < 0:
-			c.Removed = append(c.Removed, from.Rules[i])
-			i++
-		case order > 0:
-			c.Added = append(c.Added, to.Rules[j])
-			j++
-		default:
-			if !from.Rules[i].Equal(&to.Rules[j]) {
-				c.Changed = append(c.Changed, Change{from.Rules[i], to.Rules[j]})
-			}
-			i, j = i+1, j+1
+		case equalRules(old, now):
+		case len(old) == 1 && len(now) == 1:
+			c.Changed = append(c.Changed, Change{old[0], now[0]})
+		default: // rules that share a key stay together, so that the dataplane sees the mistake
+			c.Removed, c.Added = append(c.Removed, old...), append(c.Added, now...)
 		}
 	}
 	return c
+}
+
+// leading returns the rules with a key at the start of a list.
+func leading(rules []Rule, key Key) []Rule {
+	n := 0
+	for n < len(rules) && rules[n].Key() == key {
+		n++
+	}
+	return rules[:n]
 }

@@ -111,7 +111,8 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 		return err
 	}
 	defer d.unlock()
-	var errs []error
+	t, invalid := machine.Normalize(t)
+	errs := []error{invalid}
 	for i, v6 := range []bool{false, true} {
 		rs := render(t, v6, &d.cfg)
 		errs = append(errs, rs.errs...)
@@ -187,8 +188,8 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 		return err
 	}
 	defer d.unlock()
-	before, after := c.Tables()
-	var errs []error
+	before, after, invalid := machine.Tables(c)
+	errs := []error{invalid}
 	for i, v6 := range []bool{false, true} {
 		old, now := render(before, v6, &d.cfg), render(after, v6, &d.cfg)
 		errs = append(errs, now.errs...)
@@ -197,7 +198,7 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 		}
 	}
 	d.machine.Prepare(after.Rules)
-	d.endFlows(d.flows.Update(c))
+	d.endFlows(d.flows.Update(proxy.Changes{Removed: before.Rules, Added: after.Rules}))
 	return errors.Join(errs...)
 }
 

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/keelson-dev/keelson/proxy"
 )
 
@@ -99,10 +97,6 @@ func (rs *ruleset) fail(r *proxy.Rule, format string, args ...any) {
 }
 
 func (rs *ruleset) rule(r *proxy.Rule) {
-	if r.Protocol != corev1.ProtocolTCP && r.Protocol != corev1.ProtocolUDP && r.Protocol != corev1.ProtocolSCTP {
-		rs.fail(r, "protocol %q is not supported, only TCP, UDP and SCTP are", r.Protocol)
-		return
-	}
 	proto := strings.ToLower(string(r.Protocol))
 	dport := func(port uint16) string { return fmt.Sprintf("-p %s -m %s --dport %d", proto, proto, port) }
 	lead := func(chain, match string, chosen []netip.AddrPort, external, guarded bool) {

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/proxy"
+	"github.com/keelson-dev/keelson/proxy/internal/machine"
 )
 
 // ErrUnsupported is the sentinel for a machine that has no IPVS, or does not let us use it.
@@ -90,8 +91,9 @@ func New(cfg Config) (*Dataplane, error) {
 
 // Apply carries a table out, step by step.
 func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
+	t, invalid := machine.Normalize(t)
 	want, errs := Want(t)
-	return errors.Join(append(errs, d.run(ctx, t, want))...)
+	return errors.Join(append(errs, invalid, d.run(ctx, t, want))...)
 }
 
 // Update carries changes out, and does not read what the kernel has.
@@ -103,7 +105,7 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 	if d.asked == nil {
 		return errors.New("ipvs: an update without the table that it changes")
 	}
-	before, after := c.Tables()
+	before, after, invalid := machine.Tables(c)
 	old, _ := Want(before)
 	want, errs := Want(after)
 	mine := map[endpoint]bool{}
@@ -124,7 +126,7 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 	d.note(want.Servers, 1)
 	steps := Plan(old, want)
 	steps.Unbind = slices.DeleteFunc(steps.Unbind, func(a netip.Addr) bool { return d.asked.uses[a] > 0 })
-	return errors.Join(append(errs, d.carryOut(after, steps))...)
+	return errors.Join(append(errs, invalid, d.carryOut(after, steps))...)
 }
 
 // note adds virtual servers to what was asked for, or takes them out.

@@ -21,8 +21,8 @@ import (
 // flagPersistent is IP_VS_SVC_F_PERSISTENT of linux/ip_vs.h.
 const flagPersistent = 1
 
-// machine is the Kernel of this machine.
-type machine struct {
+// netlinkKernel is the Kernel of this machine.
+type netlinkKernel struct {
 	handle *ipvs.Handle
 	dummy  string
 	ready  bool // settings are made
@@ -67,15 +67,15 @@ func open(dummy string) (Kernel, error) {
 		h.Close()
 		return nil, fmt.Errorf("list virtual servers: %w", err)
 	}
-	return &machine{handle: h, dummy: dummy}, nil
+	return &netlinkKernel{handle: h, dummy: dummy}, nil
 }
 
-func (m *machine) Close() error {
+func (m *netlinkKernel) Close() error {
 	m.handle.Close()
 	return nil
 }
 
-func (m *machine) Read() (State, error) {
+func (m *netlinkKernel) Read() (State, error) {
 	var s State
 	link, err := netlink.LinkByName(m.dummy)
 	var missing netlink.LinkNotFoundError
@@ -155,7 +155,7 @@ func toKernel(v VirtualServer) *ipvs.Service {
 }
 
 // link is the dummy interface, made if it is not there.
-func (m *machine) link() (netlink.Link, error) {
+func (m *netlinkKernel) link() (netlink.Link, error) {
 	link, err := netlink.LinkByName(m.dummy)
 	var missing netlink.LinkNotFoundError
 	if errors.As(err, &missing) {
@@ -173,7 +173,7 @@ func hostAddr(ip netip.Addr) *netlink.Addr {
 	return &netlink.Addr{IPNet: &net.IPNet{IP: ip.AsSlice(), Mask: net.CIDRMask(ip.BitLen(), ip.BitLen())}}
 }
 
-func (m *machine) Bind(ip netip.Addr) error {
+func (m *netlinkKernel) Bind(ip netip.Addr) error {
 	if !m.ready {
 		if err := enable("/proc/sys/net/ipv4", settings()); err != nil {
 			return err
@@ -187,7 +187,7 @@ func (m *machine) Bind(ip netip.Addr) error {
 	return netlink.AddrReplace(link, hostAddr(ip))
 }
 
-func (m *machine) Unbind(ip netip.Addr) error {
+func (m *netlinkKernel) Unbind(ip netip.Addr) error {
 	link, err := m.link()
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func (m *machine) Unbind(ip netip.Addr) error {
 	return nil
 }
 
-func (m *machine) Put(v VirtualServer) error {
+func (m *netlinkKernel) Put(v VirtualServer) error {
 	svc := toKernel(v)
 	put := m.handle.NewService
 	if m.handle.IsServicePresent(svc) {
@@ -233,4 +233,4 @@ func same(d *ipvs.Destination, a netip.AddrPort) bool {
 	return ok && ip.Unmap() == a.Addr() && d.Port == a.Port()
 }
 
-func (m *machine) Remove(v VirtualServer) error { return m.handle.DelService(toKernel(v)) }
+func (m *netlinkKernel) Remove(v VirtualServer) error { return m.handle.DelService(toKernel(v)) }

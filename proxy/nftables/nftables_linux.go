@@ -99,6 +99,7 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 		return err
 	}
 	defer d.unlock()
+	t, invalid := machine.Normalize(t)
 	now, errs := render(t, d.cfg)
 	tx := d.nft.NewTransaction()
 	transaction(tx, d.applied, now)
@@ -120,7 +121,7 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 	d.applied = now
 	d.machine.Prepare(t.Rules)
 	d.endFlows(d.flows.Apply(t))
-	return errors.Join(errs...)
+	return errors.Join(append(errs, invalid)...)
 }
 
 // Update writes the changes in one transaction.
@@ -132,7 +133,7 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 	if d.applied == nil {
 		return errors.New("nftables: an update without the table that it changes")
 	}
-	before, after := c.Tables()
+	before, after, invalid := machine.Tables(c)
 	old, _ := render(before, d.cfg)
 	now, errs := render(after, d.cfg)
 	if err := d.applied.replace(old, now); err != nil {
@@ -146,8 +147,8 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 		}
 	}
 	d.machine.Prepare(after.Rules)
-	d.endFlows(d.flows.Update(c))
-	return errors.Join(errs...)
+	d.endFlows(d.flows.Update(proxy.Changes{Removed: before.Rules, Added: after.Rules}))
+	return errors.Join(append(errs, invalid)...)
 }
 
 // Verify looks whether the chain through which every packet comes has its rules: it has not after a flush of the ruleset or of

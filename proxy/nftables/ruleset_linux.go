@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/knftables"
 
 	"github.com/keelson-dev/keelson/proxy"
@@ -128,10 +127,6 @@ func render(t proxy.Table, cfg Config) (*ruleset, []error) {
 	for i := range t.Rules {
 		r := &t.Rules[i]
 		proto := strings.ToLower(string(r.Protocol))
-		if r.Protocol != corev1.ProtocolTCP && r.Protocol != corev1.ProtocolUDP && r.Protocol != corev1.ProtocolSCTP {
-			errs = append(errs, &proxy.RuleError{Rule: r.Name, Err: fmt.Errorf("protocol %q is not supported, only TCP, UDP and SCTP are", r.Protocol)})
-			continue
-		}
 		f := familyOf(r.IPv6)
 		put := func(m, empty, key string, chosen []netip.AddrPort, external, guarded bool) {
 			if rs.has(m, empty, key) {

@@ -116,6 +116,12 @@ func comment(s string) *string {
 	if s == "" {
 		return nil
 	}
+	s = strings.Map(func(r rune) rune {
+		if r < ' ' || r > '~' || r == '"' || r == '\\' { // nft has no escape sequences
+			return '_'
+		}
+		return r
+	}, s)
 	s = s[:min(len(s), knftables.CommentLengthMax)]
 	return &s
 }

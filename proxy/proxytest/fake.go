@@ -35,6 +35,7 @@ type Updating struct{ Fake }
 // Update changes the table. It refuses changes of what the table does not have.
 func (f *Updating) Update(ctx context.Context, c proxy.Changes) error {
 	before, after := c.Tables()
+	before, _ = before.Normalize() // its mistakes were reported when it was new
 	f.mu.Lock()
 	t, found := proxy.Table{Rules: slices.Clone(after.Rules)}, 0
 	for _, r := range f.table.Rules {
@@ -49,12 +50,6 @@ func (f *Updating) Update(ctx context.Context, c proxy.Changes) error {
 	if lost || found != len(before.Rules) {
 		return fmt.Errorf("fake dataplane: it has %d of the %d rules that changed", found, len(before.Rules))
 	}
-	slices.SortFunc(t.Rules, func(a, b proxy.Rule) int {
-		if order := a.Name.Compare(b.Name); order != 0 || !a.IPv6 {
-			return order
-		}
-		return 1
-	})
 	return f.Apply(ctx, t)
 }
 
@@ -75,7 +70,7 @@ var (
 	_ proxy.Verifier  = (*Fake)(nil)
 )
 
-// Apply takes the table, unless FailWith said otherwise.
+// Apply takes the normalized table, unless FailWith said otherwise.
 func (f *Fake) Apply(ctx context.Context, t proxy.Table) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,8 +83,12 @@ func (f *Fake) Apply(ctx context.Context, t proxy.Table) error {
 	if _, rest := proxy.RuleErrors(f.fail); rest != nil {
 		return f.fail
 	}
+	t, invalid := t.Normalize()
 	f.changes = append(f.changes, proxy.Diff(f.table, t))
 	f.table, f.lost = t, false
+	if invalid != nil {
+		return errors.Join(invalid, f.fail)
+	}
 	return f.fail
 }
 

@@ -33,6 +33,8 @@ type Harness struct {
 	// Many is how many Services the largest table has; 0 means 100. In a user namespace the kernel takes short
 	// transactions only.
 	Many int
+	// HandMade adds the tests of unsorted, incomplete and invalid tables, for a dataplane that calls Table.Normalize.
+	HandMade bool
 
 	updates bool // the dataplane is told of changes alone
 }
@@ -58,6 +60,9 @@ func Run(t *testing.T, h Harness) {
 		{"NodePort", !h.Node.IsValid(), testNodePort, true},
 		{"UDP", h.NoUDP, testUDP, true},
 		{"ManyServices", false, testMany, true},
+		{"HandMade", !h.HandMade, testHandMade, true},
+		{"HandMadeUDP", !h.HandMade || h.NoUDP, testHandMadeUDP, true},
+		{"InvalidRules", !h.HandMade, testInvalidRules, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.skip {

@@ -7,12 +7,11 @@ import (
 	"net"
 	"net/netip"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/proxy/userspace"
 )
 
+// This example serves a hand-made table. Call Apply again whenever the backends may have changed.
 func Example() {
 	backend, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -41,8 +40,7 @@ func Example() {
 	vip := netip.MustParseAddrPort(probe.Addr().String())
 	_ = probe.Close()
 	err = dp.Apply(context.Background(), proxy.Table{Rules: []proxy.Rule{{
-		Name:       proxy.ServicePortName{Namespace: "default", Name: "greeter"},
-		Protocol:   corev1.ProtocolTCP,
+		Name:       proxy.ServicePortName{Name: "greeter"},
 		ClusterIPs: []netip.AddrPort{vip},
 		Internal:   []netip.AddrPort{netip.MustParseAddrPort(backend.Addr().String())},
 	}}})

@@ -149,12 +149,13 @@ func New(cfg Config) (*Dataplane, error) {
 	}, nil
 }
 
-// Apply serves what t says. Its error joins a *proxy.RuleError for each address that can't be listened on.
+// Apply serves what t says. Its error joins a *proxy.RuleError for each invalid rule, and each address that can't be listened on.
 func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 	return d.change(ctx, func() error {
+		t, invalid := t.Normalize()
 		wanted, services := d.wanted, d.services
 		d.wanted, d.services = make(map[frontend]*service, len(wanted)), make(map[serviceKey]*service, len(services))
-		return d.serve(t.Rules, wanted, services)
+		return errors.Join(invalid, d.serve(t.Rules, wanted, services))
 	})
 }
 
@@ -162,6 +163,8 @@ func (d *Dataplane) Apply(ctx context.Context, t proxy.Table) error {
 func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 	return d.change(ctx, func() error {
 		before, after := c.Tables()
+		before, _ = before.Normalize() // its mistakes were reported when it was new
+		after, invalid := after.Normalize()
 		wanted, services := map[frontend]*service{}, map[serviceKey]*service{}
 		for i := range before.Rules {
 			r := &before.Rules[i]
@@ -173,7 +176,7 @@ func (d *Dataplane) Update(ctx context.Context, c proxy.Changes) error {
 				}
 			}
 		}
-		return d.serve(after.Rules, wanted, services)
+		return errors.Join(invalid, d.serve(after.Rules, wanted, services))
 	})
 }
 

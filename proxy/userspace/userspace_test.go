@@ -48,10 +48,11 @@ func dataplane(t testing.TB, cfg userspace.Config) *userspace.Dataplane {
 
 func TestSuite(t *testing.T) {
 	proxytest.Run(t, proxytest.Harness{
-		New:     func(t *testing.T) proxy.Dataplane { return dataplane(t, userspace.Config{}) },
-		VIP:     loopback(1),
-		Backend: loopback(2),
-		Node:    netip.AddrFrom4([4]byte{127, 0, 0, 1}),
+		HandMade: true,
+		New:      func(t *testing.T) proxy.Dataplane { return dataplane(t, userspace.Config{Drain: time.Nanosecond}) },
+		VIP:      loopback(1),
+		Backend:  loopback(2),
+		Node:     netip.AddrFrom4([4]byte{127, 0, 0, 1}),
 	})
 }
 
