@@ -16,6 +16,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/confinement"
 	"github.com/keelson-dev/keelson/internal/files"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
@@ -193,7 +194,7 @@ func (l Limits) resources() *runtimeapi.LinuxContainerResources {
 	return resources
 }
 
-// securityContext returns Docker's defaults. A CRI runtime applies neither a seccomp profile nor masks unless it is asked to.
+// securityContext returns the container's user and restrictions.
 func (r *run) securityContext() *runtimeapi.LinuxContainerSecurityContext {
 	security := &runtimeapi.LinuxContainerSecurityContext{}
 	security.RunAsUser, security.RunAsGroup, _ = parseUser(r.User) // it is valid
@@ -203,12 +204,7 @@ func (r *run) securityContext() *runtimeapi.LinuxContainerSecurityContext {
 		}
 	}
 	if r.can.Images {
-		security.Seccomp = &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault}
-		security.ReadonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
-		security.MaskedPaths = []string{
-			"/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/sched_debug",
-			"/proc/scsi", "/proc/timer_list", "/proc/timer_stats", "/sys/devices/virtual/powercap", "/sys/firmware",
-		}
+		confinement.Apply(security)
 	}
 	return security
 }

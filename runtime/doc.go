@@ -5,6 +5,8 @@
 // interchangeable, and whoever knows CRI knows this package. Import it under an alias (kruntime), because Go and
 // apimachinery have a runtime of their own.
 //
+// [RunCommand] runs one command or server on any runtime, without the calls of CRI.
+//
 // Implementations:
 //
 //   - runtime/process: pods as plain OS processes, the embedded default;
@@ -41,6 +43,6 @@
 //
 // # What it does not do
 //
-// It starts nothing, holds no registry of runtimes, and knows nothing about pods of the Kubernetes API: turning those
+// It holds no registry of runtimes, and knows nothing about pods of the Kubernetes API: turning those
 // into sandboxes and containers is the kubelet's work.
 package runtime

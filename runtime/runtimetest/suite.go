@@ -85,6 +85,7 @@ func (s Suite) Run(t *testing.T) {
 		{"Logs", s.Logs, testLogs, "all output is in the log before the container is reported as exited (before a driver's Wait returns), and the log can be reopened"},
 		{"Events", true, testEvents, "each change of a container's state is published in order, once it can be read"},
 		{"Images", s.Images, testImages, "an image is listed from its pull to its removal"},
+		{"RunCommand", true, testRunCommand, "runtime.RunCommand returns the output and the exit code, and leaves no sandbox"},
 		{"Stats", s.Stats, testStats, "running containers report their usage (a driver's Task is a StatsReporter)"},
 		{"Usage", s.Usage, testUsage, "an exited container reports its usage (a driver's Stats works after Wait has returned)"},
 		{"Resize", s.Resize, testResize, "a container's status shows its updated resources"},

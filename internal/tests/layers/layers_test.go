@@ -115,6 +115,7 @@ var rules = []rule{
 	{"agent", []string{"internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
+		"internal/confinement",
 		"kubelet/volume", "internal/agentapi", "internal/files", "internal/rungroup",
 	}, "it runs on an agent's machine, and links neither a server nor the kubelet"},
 	{"controlplane/backuptest", []string{"controlplane"}, "a suite for storages of backups"},
@@ -214,7 +215,10 @@ var rules = []rule{
 		"internal/ttlcache",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
-	{"runtime", []string{"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient"}, "container runtimes know nothing of clusters"},
+	{"runtime", []string{"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient", "internal/confinement", "internal/rungroup"},
+		"container runtimes know nothing of clusters"},
+	{"runtime/internal/crilog", []string{"kubelet/logs"}, "it shares the parser of CRI's log format, and nothing else of the kubelet"},
+	{"internal/confinement", nil, "units and single commands both import it"},
 	{"", []string{
 		"agent", "controlplane", "watch", "store", "store/etcdapi", "store/etcdapi/transport", "apiserver/...", "controller/...",
 		"scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "internal/...",
@@ -236,7 +240,7 @@ var leaves = map[string][]string{
 	"google.golang.org/grpc":                 {"store/etcdapi", "runtime", "kubelet", "controller/volumedriver", "internal/kubernetes/csivolume", "controller/controllertest/assets", "container"},
 	"github.com/container-storage-interface": {"kubelet", "controller/volumedriver", "internal/kubernetes/csivolume"},
 	"k8s.io/client-go":                       {"controller/controllertest/managertest", "apiserver/client/restconfig"},
-	"k8s.io/cri-api":                         {"runtime", "kubelet", "", "container", "internal/image"},
+	"k8s.io/cri-api":                         {"runtime", "kubelet", "", "container", "internal/image", "internal/confinement"},
 	"k8s.io/streaming":                       {"kubelet/streaming"},
 	"github.com/moby/spdystream":             {"internal/conn/spdyclient"},
 	"github.com/godbus/dbus":                 {"kubelet/internal/logind"},

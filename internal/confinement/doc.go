@@ -1,0 +1,2 @@
+// Package confinement has the default restrictions of the containers that run without a pod.
+package confinement
