@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -29,6 +30,11 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	a := attemptOf(ctx)
 	ctx, cancel := context.WithDeadline(a.wanted, a.deadline)
 	defer cancel()
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	if a.target.Set != "" && !g.status(a.unit).Available() {
+		go g.cancelIfOutranked(ctx, a, giveUp)
+	}
 	for pause := minDialPause; ; pause = min(2*pause, maxDialPause) {
 		conn, err := duplex.Dial(ctx, a.unit.GetName(), func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
 			return g.openStream(ctx, a, input)
@@ -43,6 +49,9 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		response := dialResponse(err, a.target.Set != "")
 		if response == nil && !rungroup.Sleep(ctx, pause) {
 			response = temporary(http.StatusServiceUnavailable, fmt.Sprintf("the unit was not ready within %s", g.cfg.WaitTimeout))
+		}
+		if errors.Is(context.Cause(ctx), errOutranked) {
+			response = errOutranked
 		}
 		if response != nil {
 			return nil, &failure{response, err}

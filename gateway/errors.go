@@ -55,6 +55,7 @@ var (
 	errUnrouted      = temporary(http.StatusServiceUnavailable, "the gateway cannot look up the unit")
 	errUnreachable   = temporary(http.StatusServiceUnavailable, "the unit is not running, or cannot be reached")
 	errEmptySet      = temporary(http.StatusServiceUnavailable, "the set has no ready unit")
+	errOutranked     = temporary(http.StatusServiceUnavailable, "no unit of the set was ready in time")
 	errNoUnits       = temporary(http.StatusServiceUnavailable, "the set has no units, or does not exist")
 	errNoSet         = &Error{Code: http.StatusNotFound, Message: "the set does not exist"}
 	errStreams       = temporary(http.StatusTooManyRequests, "too many connections to the unit or its machine")

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"path"
-	"sync/atomic"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -86,13 +85,15 @@ func (g *Gateway) forward(ctx context.Context, e *exchange, unit kind.Instance) 
 	if e.body != nil {
 		r.Body = &attemptBody{body: e.body}
 	}
-	if e.target.HTTP2 && !upgrades(r.Header) {
+	if e.usesHTTP2() {
 		g.http2.ServeHTTP(e.response, r)
 	} else {
 		g.http1.ServeHTTP(e.response, r)
 	}
 	return a.err
 }
+
+func (e *exchange) usesHTTP2() bool { return e.target.HTTP2 && !upgrades(e.request.Header) }
 
 func (e *exchange) unitName() string {
 	if e.unit == nil {
@@ -107,37 +108,4 @@ func (e *exchange) closeIfUnread(response http.Header) {
 	if e.request.ProtoMajor == 1 && e.body != nil && !e.body.finished.Load() {
 		response.Set("Connection", "close")
 	}
-}
-
-// trackedBody notes how far the body of a request has been read.
-type trackedBody struct {
-	io.Reader
-	begun, finished atomic.Bool
-}
-
-func (b *trackedBody) Read(p []byte) (int, error) {
-	b.begun.Store(true)
-	n, err := b.Reader.Read(p)
-	if err == io.EOF {
-		b.finished.Store(true)
-	}
-	return n, err
-}
-
-// attemptBody leaves the request's body open for the next attempt. Since Go 1.27, the proxy would close it when a dial fails.
-type attemptBody struct {
-	body   *trackedBody
-	closed atomic.Bool
-}
-
-func (b *attemptBody) Read(p []byte) (int, error) {
-	if b.closed.Load() {
-		return 0, http.ErrBodyReadAfterClose
-	}
-	return b.body.Read(p)
-}
-
-func (b *attemptBody) Close() error {
-	b.closed.Store(true)
-	return nil
 }

@@ -55,6 +55,9 @@ func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	if a.target.Rewrite != nil {
 		a.target.Rewrite(out)
 	}
+	if out.Body != nil && a.usesHTTP2() {
+		out.Body = interruptible(out.Body, g.http2.BufferPool)
+	}
 	// The transport keeps connections by this host. The fence leaves behind those to an agent that was cut off.
 	out.URL.Host = string(a.unit.GetUID()) + "." + strconv.FormatInt(g.status(a.unit).Fence, 10) + "." + a.target.Port
 	if a.target.Set != "" { // a request that waits must not get a connection that the unit's claimant has opened
@@ -71,6 +74,9 @@ func (a *attempt) begin(response *http.Response) {
 	a.restoreHeader()
 	if h := a.response.Header(); len(h["Content-Type"]) == 0 {
 		h["Content-Type"] = nil // or net/http would guess one if the unit has sent none, and could turn an upload into HTML
+	}
+	if isGRPC(response) {
+		response.Body = grpcBody{response.Body, response}
 	}
 	if response.StatusCode == http.StatusSwitchingProtocols {
 		a.upgrade = response.Body

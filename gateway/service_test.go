@@ -57,6 +57,9 @@ type service struct {
 	machine *agenttest.Agent
 	handler http.HandlerFunc // nil responds with the unit's name and UID
 
+	serve       func(context.Context, net.Listener) // replaces the HTTP server
+	beforeStart func(context.Context, *app) error
+
 	wakes, connections atomic.Int32
 	mu                 sync.Mutex
 	causes             []error
@@ -104,6 +107,11 @@ func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {
 		defer s.mu.Unlock()
 		s.causes = append(s.causes, context.Cause(ctx))
 	}()
+	if s.beforeStart != nil {
+		if err := s.beforeStart(ctx, t.Unit); err != nil {
+			return err
+		}
+	}
 	select {
 	case <-time.After(t.Unit.Spec.StartsIn):
 	case <-ctx.Done():
@@ -118,6 +126,10 @@ func (s *service) run(ctx context.Context, t *agent.Task[*app]) error {
 	}
 	if err != nil {
 		return err
+	}
+	if s.serve != nil {
+		s.serve(ctx, listener)
+		return nil
 	}
 	server := &http.Server{Protocols: bothProtocols(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Unit", t.Unit.Name)

@@ -37,15 +37,24 @@ const (
 // listing has the units of a set that could serve a request a moment ago. It only suggests them: each is read again before it is used.
 type listing struct {
 	ready    []kind.Instance
-	sleeping []kind.Instance // those that are waking first, then by name, so that many requests wake one unit
+	sleeping []kind.Instance // by rank, then by name, so that many requests wake one unit
 	empty    *Error          // the response if neither has a unit
 	at       time.Time
 }
 
-// serveSet tries the units of a set until one has received the request. If none has, the set may have others by now, as in a rollout.
+// serveSet searches again whenever the unit that the request waits for is no longer the best.
 func (g *Gateway) serveSet(e *exchange) error {
 	ctx, cancel := context.WithDeadline(e.request.Context(), e.deadline)
 	defer cancel()
+	for {
+		if err := g.searchSet(ctx, e); !errors.Is(err, errOutranked) || !e.undelivered(err) {
+			return err
+		}
+	}
+}
+
+// searchSet tries the units of a set until one has received the request. If none has, the set may have others by now, as in a rollout.
+func (g *Gateway) searchSet(ctx context.Context, e *exchange) error {
 	s := &search{result: errEmptySet}
 	if g.tryListing(ctx, e, s, refreshAfter) {
 		return s.result
@@ -93,7 +102,8 @@ func (g *Gateway) tryListing(ctx context.Context, e *exchange, s *search, maxAge
 			continue
 		}
 		s.tried = append(s.tried, unit.GetUID())
-		if s.result = g.serveUnit(e, unit); s.result == nil || !e.undelivered(s.result) || errors.Is(s.result, errNoPort) {
+		s.result = g.serveUnit(e, unit)
+		if s.result == nil || !e.undelivered(s.result) || errors.Is(s.result, errNoPort) || errors.Is(s.result, errOutranked) {
 			return true
 		}
 	}
@@ -131,7 +141,7 @@ func (g *Gateway) listingOf(ctx context.Context, t *Target, maxAge time.Duration
 		}
 	}
 	slices.SortFunc(l.sleeping, func(a, b kind.Instance) int {
-		return cmp.Or(cmp.Compare(depthOfSleep(g.status(a)), depthOfSleep(g.status(b))), cmp.Compare(a.GetName(), b.GetName()))
+		return cmp.Or(cmp.Compare(g.rankOf(a, l.at), g.rankOf(b, l.at)), cmp.Compare(a.GetName(), b.GetName()))
 	})
 	g.sets.Put(key, l, l.at.Add(listingLife))
 	return l, nil
@@ -190,11 +200,3 @@ func (g *Gateway) stillUnclaimed(ctx context.Context, unit kind.Instance) bool {
 	now, err := g.units.Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())
 	return err == nil && now.GetUID() == unit.GetUID() && now.GetLabels()[agentapi.ClaimLabel] == ""
 }
-
-// depthOfSleep orders the units that are not ready by how soon they can be.
-func depthOfSleep(s *agent.UnitStatus) int {
-	return slices.Index([]bool{s.Reason == "", s.Reason == agentapi.Waking && !stranded(s), !stranded(s), true}, true)
-}
-
-// stranded reports whether a unit's data is unlikely to be back soon.
-func stranded(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Reason != "" }

@@ -1,0 +1,82 @@
+package gateway_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/gateway"
+)
+
+func TestAVersionThatIsNeverReadyGetsNoRequestsOfASleepingSet(t *testing.T) {
+	for _, idle := range []time.Duration{0, time.Minute} { // the rollout finds the set awake or asleep
+		inService(t, func(t *testing.T, s *service) {
+			s.startSet(1, serving(10*time.Second))
+			s.Advance(idle)
+			s.editSet(func(spec *agent.SetSpec[appSpec]) {
+				spec.MaxUnavailable = new(intstr.FromInt32(0))
+				spec.Template.Spec.StartsIn = 24 * time.Hour
+			})
+			f := s.front(gateway.Config{WaitTimeout: 900 * time.Millisecond})
+			for _, pause := range []time.Duration{time.Second, time.Minute, 11 * time.Minute} {
+				s.Advance(pause)
+				requireAll(t, 8, f.getMany(8, "pool"), "200 pool-")
+			}
+		})
+	}
+}
+
+func TestAUnitThatDoesNotWakeHoldsUpNoOther(t *testing.T) {
+	for name, fault := range map[string]func(context.Context) error{
+		"it hangs": func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
+		"it fails": func(context.Context) error { return errors.New("broken") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inService(t, func(t *testing.T, s *service) {
+				var first sync.Once
+				var broken string
+				s.beforeStart = func(ctx context.Context, a *app) error {
+					if a.Status.LastStop() == nil {
+						return nil
+					}
+					if first.Do(func() { broken = a.Name }); a.Name == broken {
+						return fault(ctx)
+					}
+					return nil
+				}
+				spec := serving(10 * time.Second)
+				spec.Needs.Policy.Restart = agent.Always
+				s.startSet(3, spec)
+				s.Advance(time.Minute)
+				f := s.front(gateway.Config{})
+				others := f.getMany(5, "pool?h2")
+				require.Contains(t, f.post("pool", "body"), "200 pool-")
+				requireAll(t, 5, others, "200 pool-")
+				require.EqualValues(t, 2, s.wakes.Load())
+
+				s.Advance(time.Minute)
+				impatient := s.front(gateway.Config{WaitTimeout: 900 * time.Millisecond})
+				require.Contains(t, impatient.get("pool"), "200 pool-", "a later request does not wait for it")
+			})
+		})
+	}
+}
+
+func TestARequestGetsTheFirstOfSeveralSlowUnits(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		spec := serving(10 * time.Second)
+		spec.StartsIn = 27 * time.Second
+		s.startSet(4, spec)
+		s.Advance(2 * time.Minute)
+		require.Contains(t, s.front(gateway.Config{}).post("pool", "body"), "200 pool-")
+	})
+}
