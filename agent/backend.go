@@ -133,6 +133,5 @@ func (r backendRun) Masked(text string) string {
 	l := r.worker.output
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	m := masker{secrets: l.masker.secrets, first: l.masker.first}
-	return string(append(m.write([]byte(text)), m.flush()...))
+	return l.masker.Replace(text)
 }

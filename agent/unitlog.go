@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/mask"
 )
 
 const (
@@ -43,7 +44,7 @@ type unitLog struct {
 	failing    bool  // output was lost at the end
 	inherited  int64 // end, as an earlier process has left it
 	repeated   int64 // so many of the next bytes are stored already; see replay
-	masker     masker
+	masker     mask.Masker
 	release    *time.Timer // flushes masker; nil unless that holds output back
 }
 
@@ -96,7 +97,7 @@ func (l *unitLog) Write(p []byte) (int, error) {
 func (l *unitLog) mark() (position int64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.end - l.repeated, l.masker.window == "" && l.repeated == 0
+	return l.end - l.repeated, l.masker.Settled() && l.repeated == 0
 }
 
 // replay implements agentapi.Run.ReplayLog.
@@ -206,7 +207,7 @@ func (l *unitLog) close() {
 	defer l.mu.Unlock()
 	l.flushMasker()
 	l.closed = true
-	l.masker, l.log = masker{}, zap.NewNop() // the log stays in memory until its unit is deleted
+	l.masker, l.log = mask.Masker{}, zap.NewNop() // the log stays in memory until its unit is deleted
 	l.closeFile()
 	l.wakeReaders()
 }

@@ -35,6 +35,10 @@ const (
 	// Of a backlog above maxBacklog, only the last half of that is copied. A flood could otherwise fill the disk, and delay a stop.
 	maxBacklog = 64 << 20
 
+	// A run that is being stopped copies for finishTimeout after its container has exited. Then lastBacklog replaces maxBacklog.
+	finishTimeout = 2 * time.Second
+	lastBacklog   = 1 << 20
+
 	batchBytes   = 32 << 10
 	maxHeldBytes = 1 << 20 // of an unfinished line
 )
@@ -55,6 +59,9 @@ type output struct {
 	saved checkpoint
 	held  map[string][]byte // unfinished lines by stream, so that the other stream does not split them, or a secret in them
 	stop  func()            // waits until no goroutine copies
+
+	stopping   context.Context // canceled when the run is told to stop
+	maxBacklog int64
 }
 
 // createLog creates the file for the runtime, which would make it unreadable for an agent that is not root.
@@ -68,7 +75,7 @@ func createLog(dir string) error {
 
 // followOutput copies until stop or finish is called.
 func (r *run) followOutput(ctx context.Context) *output {
-	o := &output{run: r, held: map[string][]byte{}}
+	o := &output{run: r, held: map[string][]byte{}, stopping: ctx, maxBacklog: maxBacklog}
 	if r.handle.Adopted() && loadJSON(filepath.Join(r.dir, checkpointFile), &o.at) == nil {
 		if !o.at.Complete {
 			r.handle.ReplayLog(o.at.Position)
@@ -92,7 +99,7 @@ func (o *output) follow(ctx context.Context) {
 		before := o.at
 		if o.isRotated() {
 			o.completeRotation(ctx)
-		} else if o.copyFile(liveLog); o.at.Offset >= rotateBytes {
+		} else if o.copyFile(ctx, liveLog); o.at.Offset >= rotateBytes {
 			_ = os.Rename(o.path(liveLog), o.path(o.rotatedLog())) // it is tried again
 		}
 		if o.at != before {
@@ -111,11 +118,28 @@ func (o *output) follow(ctx context.Context) {
 // finish copies the rest of the output of a container that has exited.
 func (o *output) finish() {
 	o.stop()
-	if o.isRotated() {
-		o.leaveRotated()
+	unlimited := context.WithoutCancel(o.stopping)
+	ctx, cancel := context.WithCancel(unlimited)
+	defer cancel()
+	unregister := context.AfterFunc(o.stopping, func() {
+		rungroup.Sleep(ctx, finishTimeout)
+		cancel()
+	})
+	defer unregister()
+	if o.copyRest(ctx); ctx.Err() != nil {
+		o.maxBacklog = lastBacklog
+		o.copyRest(unlimited)
 	}
-	o.copyFile(liveLog)
 	o.flush()
+}
+
+func (o *output) copyRest(ctx context.Context) {
+	if o.isRotated() {
+		o.leaveRotated(ctx)
+	}
+	if ctx.Err() == nil {
+		o.copyFile(ctx, liveLog)
+	}
 }
 
 // isSettled reports whether the unit's log has all that was read.
@@ -153,23 +177,25 @@ func (o *output) completeRotation(ctx context.Context) {
 	if err == nil {
 		err = o.run.rt.ReopenContainerLog(ctx, o.run.containerID)
 	}
-	o.copyFile(o.rotatedLog())
+	o.copyFile(ctx, o.rotatedLog())
 	if err == nil && rungroup.Sleep(ctx, reopenDelay) {
-		o.leaveRotated()
+		o.leaveRotated(ctx)
 	}
 }
 
-func (o *output) leaveRotated() {
+func (o *output) leaveRotated(ctx context.Context) {
 	rotated := o.rotatedLog()
-	o.copyFile(rotated)
+	if o.copyFile(ctx, rotated); ctx.Err() != nil {
+		return
+	}
 	o.flush()
 	o.at.File, o.at.Offset = o.at.File+1, 0
 	o.save()
 	_ = os.Remove(o.path(rotated)) // at worst it goes with the directory
 }
 
-// copyFile copies the complete records that a file has now.
-func (o *output) copyFile(name string) {
+// copyFile copies the complete records that a file has now, or fewer if ctx is canceled.
+func (o *output) copyFile(ctx context.Context, name string) {
 	info, err := os.Stat(o.path(name))
 	if err != nil || info.Size() <= o.at.Offset {
 		return
@@ -179,25 +205,26 @@ func (o *output) copyFile(name string) {
 		return
 	}
 	defer func() { _ = f.Close() }()
-	if backlog := info.Size() - o.at.Offset; backlog > maxBacklog {
-		o.skip(backlog - maxBacklog/2)
+	if backlog := info.Size() - o.at.Offset; backlog > o.maxBacklog {
+		o.skip(backlog - o.maxBacklog/2)
 	}
 	records := bufio.NewReaderSize(io.NewSectionReader(f, o.at.Offset, info.Size()-o.at.Offset), batchBytes)
 	var batch []byte
-	for {
+	for ctx.Err() == nil {
 		line, err := records.ReadBytes('\n')
-		if err != nil || len(batch) >= batchBytes {
-			_, _ = o.run.log.Write(batch) // it never fails
-			batch = batch[:0]
-		}
 		if err != nil {
-			return
+			break
 		}
 		o.at.Offset += int64(len(line))
 		if record, err := logs.Parse(line); err == nil {
 			batch = o.appendRecord(batch, &record)
 		}
+		if len(batch) >= batchBytes {
+			_, _ = o.run.log.Write(batch) // it never fails
+			batch = batch[:0]
+		}
 	}
+	_, _ = o.run.log.Write(batch)
 }
 
 func (o *output) appendRecord(batch []byte, record *logs.Record) []byte {

@@ -1,7 +1,6 @@
 package container
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -99,8 +98,13 @@ func (r *run) addSecrets(ctx context.Context, config *runtimeapi.ContainerConfig
 
 // addMasks reports whether any of the values is new.
 func (s *state) addMasks(v values) (added bool) {
+	known := map[string]bool{}
+	for _, mask := range s.Masks {
+		known[string(mask)] = true
+	}
 	for _, value := range v {
-		if !slices.ContainsFunc(s.Masks, func(mask []byte) bool { return bytes.Equal(mask, value) }) {
+		if !known[string(value)] {
+			known[string(value)] = true
 			s.Masks, added = append(s.Masks, value), true
 		}
 	}

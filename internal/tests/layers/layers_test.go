@@ -112,7 +112,8 @@ var rules = []rule{
 	{"internal/kubernetes", []string{"internal/cluster/admissionchain", "apiserver/..."},
 		"controllertest imports it, and must not link a whole cluster"},
 	{"internal/proctree", []string{"internal/rungroup"}, "it knows processes, and nothing of the API"},
-	{"agent", []string{"internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
+	{"internal/mask", nil, "it filters any stream of bytes"},
+	{"agent", []string{"internal/mask", "internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
 		"internal/confinement",

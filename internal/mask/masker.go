@@ -1,0 +1,97 @@
+package mask
+
+import "strings"
+
+const (
+	minBytes = 8 // shorter values occur by chance, and masking them there would reveal them
+
+	// A longer secret is masked as pieces of this length, which bounds a comparison and the output that is held back.
+	pieceBytes = 128
+
+	maskText = "***"
+)
+
+// Masker replaces secrets in a stream with ***. Those that overlap or touch are replaced together. The zero value has none. It is not safe
+// for concurrent use.
+type Masker struct {
+	secrets dictionary
+
+	// window is the end of the stream, from the first byte at which a secret may yet be completed. Its first done bytes have been passed
+	// on or masked. They stay so that the rest of a secret is masked even after its beginning had to be flushed.
+	window  string
+	done    int
+	masking bool // the last output was maskText
+}
+
+// Add masks a secret and each of its lines from now on.
+func (m *Masker) Add(secret string) {
+	for line := range strings.SplitSeq(secret, "\n") {
+		m.addText(line)
+	}
+	m.addText(secret)
+}
+
+func (m *Masker) addText(text string) {
+	if trimmed := strings.TrimSpace(text); trimmed == "" || len(trimmed) >= minBytes { // a shell drops the white space
+		text = trimmed
+	}
+	if len(text) < minBytes {
+		return
+	}
+	for start := 0; start < len(text); start += pieceBytes {
+		end := min(start+pieceBytes, len(text))
+		m.secrets.add(text[max(0, end-pieceBytes):end]) // the last piece overlaps, so that it is not short
+	}
+}
+
+// Feed returns the output that a further part of the stream has decided, which may be p itself.
+func (m *Masker) Feed(p []byte) []byte {
+	if m.secrets.index(); len(m.secrets.words) == 0 {
+		return p
+	}
+	m.window += string(p)
+	return m.scan(false)
+}
+
+// Flush returns the rest of the output, as if the stream had ended.
+func (m *Masker) Flush() []byte { return m.scan(true) }
+
+// Held returns the number of bytes that are held back.
+func (m *Masker) Held() int { return len(m.window) - m.done }
+
+// Settled reports whether no secret can begin in the stream so far and end later.
+func (m *Masker) Settled() bool { return m.window == "" }
+
+// Replace masks a text that is not part of the stream.
+func (m *Masker) Replace(text string) string {
+	m.secrets.index()
+	separate := Masker{secrets: m.secrets, window: text}
+	return string(separate.Flush())
+}
+
+func (m *Masker) scan(flush bool) []byte {
+	m.secrets.index()
+	out := make([]byte, 0, m.Held())
+	keep := len(m.window)
+	for i := range len(m.window) {
+		length, incomplete := m.secrets.match(m.window[i:])
+		if i+length > m.done && length > 0 {
+			if !m.masking {
+				out = append(out, maskText...)
+			}
+			m.done, m.masking = i+length, true
+		}
+		if incomplete {
+			keep = min(keep, i)
+		}
+		if incomplete && !flush {
+			break
+		}
+		if i >= m.done {
+			out = append(out, m.window[i])
+			m.done, m.masking = i+1, false
+		}
+	}
+	m.window, m.done = strings.Clone(m.window[keep:]), m.done-keep
+	return out
+}
