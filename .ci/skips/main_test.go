@@ -60,7 +60,7 @@ func TestList(t *testing.T) {
 	for line := range strings.Lines(string(list)) {
 		if rest, ok := strings.CutPrefix(line, "no-"); ok {
 			feature := strings.Fields(rest)[0]
-			require.True(t, strings.Contains(string(script), "\nprobe "+feature+" "), ".ci/run has no probe for no-%s", feature)
+			require.True(t, strings.Contains(string(script), "\tprobe "+feature+" "), ".ci/run has no probe for no-%s", feature)
 		}
 	}
 }

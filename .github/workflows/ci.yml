@@ -13,28 +13,64 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  ci:
+  parts:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 5
+    outputs:
+      list: ${{ steps.list.outputs.list }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        shell: bash
+        run: bash .ci/run --list | grep -vx skips | jq -Rrn '"list=\([inputs])"' >>"$GITHUB_OUTPUT"
+
+  part:
+    name: ${{ matrix.part }}
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.list) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the API check, lint and TestMixedVersions compare with released commits
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: ./.github/actions/part
         with:
-          go-version-file: go.mod
-          cache: false # .ci/run has its own caches
-      - name: Prepare the runner
-        run: |
-          # Docker's build of containerd conflicts with the distribution's, which .ci/run installs.
-          if dpkg -s containerd.io >/dev/null 2>&1; then sudo apt-get remove -y -qq containerd.io; fi
-          # Ubuntu restricts the unprivileged user namespaces that the process runtime uses.
-          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-          # Most tests run as uid 65534, which has to reach the checkout.
-          chmod o+x "$HOME"
-      - name: Run .ci/run
-        run: sudo env "PATH=$PATH" bash .ci/run
+          part: ${{ matrix.part }}
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: outcomes-${{ matrix.part }}
+          path: /tmp/outcomes
+          overwrite: true
+          retention-days: 7
+
+  # It audits the skipped tests of all parts, and fails if any part has. So it is the one check that a branch needs to require.
+  ci:
+    needs: part
+    if: ${{ always() }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the API check, lint and TestMixedVersions compare with released commits
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: outcomes-*
+          path: /tmp/outcomes
+      - uses: ./.github/actions/part
+        with:
+          part: skips
+      - name: Require all parts
+        run: test "${{ needs.part.result }}" = success
 
   vulnerabilities:
     strategy:
