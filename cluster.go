@@ -231,3 +231,8 @@ func (c *Cluster) DNSAddr(ctx context.Context) (netip.AddrPort, error) {
 		}
 	}
 }
+
+// SoftMemoryLimit is [controlplane.SoftMemoryLimit]. Call it in main, before New:
+//
+//	debug.SetMemoryLimit(keelson.SoftMemoryLimit())
+func SoftMemoryLimit() int64 { return controlplane.SoftMemoryLimit() }

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster"
 )
 
@@ -118,3 +119,19 @@ func (c *Cluster) CAStatus(ctx context.Context) (CAStatus, error) {
 
 // Revoke invalidates the certificates of a user, node or agent; see [controlplane.ControlPlane.Revoke].
 func (c *Cluster) Revoke(ctx context.Context, user string) error { return c.core.Revoke(ctx, user) }
+
+// LimitedAgentToken is AgentToken for one name or a number of machines, or with reserved labels for them.
+func (c *Cluster) LimitedAgentToken(ctx context.Context, k *kind.Kind, valid time.Duration, limits agent.TokenLimits) (string, error) {
+	return c.core.AgentToken(ctx, k, valid, agentapi.TokenLimits(limits))
+}
+
+// HeldEnrollments returns the enrollments that Agents.Enroll holds, oldest first.
+func (c *Cluster) HeldEnrollments(ctx context.Context) ([]agent.HeldEnrollment, error) {
+	return c.core.HeldEnrollments(ctx)
+}
+
+// DecideEnrollment admits or denies the held enrollment with an ID, or returns a NotFound error. Admitting fails if the machine's token
+// has expired or is used up, or if a live agent has the name.
+func (c *Cluster) DecideEnrollment(ctx context.Context, id string, d agent.Decision) error {
+	return c.core.DecideEnrollment(ctx, id, d)
+}

@@ -1,15 +1,19 @@
 package keelson
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/controller/volumedriver"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/hostnet"
@@ -28,6 +33,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet"
+	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/proxy"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -327,4 +333,132 @@ func (a *kubeletListeners) dial(ctx context.Context, node *corev1.Node) (net.Con
 		return nil, fmt.Errorf("node %s has no agent in this process", node.Name)
 	}
 	return l.Dial(ctx)
+}
+
+const (
+	// standardPort is the kubelet's port in the standard layout.
+	standardPort = 10250
+
+	// layoutFile exists in the directory of a node that has the standard layout. It holds Kubelet.Root, which may be empty.
+	layoutFile = "standard-layout"
+)
+
+// openKubelet creates the kubelet of the node whose directory is dir, with the right layout. listen opens the kubelet's server.
+func (n *Node) openKubelet(dir string, kcfg kubelet.Config, preferStandard bool, listen func(*kubelet.Config) error) error {
+	given := n.listener
+	open := func(kcfg kubelet.Config) (err error) {
+		if !kcfg.StandardLayout {
+			kcfg.Root = filepath.Join(dir, "kubelet")
+		} else if kcfg.Port == 0 {
+			kcfg.Port = standardPort
+		}
+		if err := listen(&kcfg); err != nil {
+			return err
+		}
+		if n.kubelet, err = kubelet.New(n.client, n.runtime, kcfg); err != nil {
+			return configError{err}
+		}
+		return nil
+	}
+	standard, root, err := storedLayout(dir)
+	switch {
+	case err == nil:
+		if standard != kcfg.StandardLayout && !preferStandard {
+			n.log.Warn("Kubelet.StandardLayout is ignored: a node keeps the layout that it was created with", zap.Bool("standard", standard))
+		}
+		if kcfg.Root != "" && kcfg.Root != root {
+			n.log.Warn("Kubelet.Root is ignored: a node keeps the directory that it was created with", zap.String("root", cmp.Or(root, "/var/lib/kubelet")))
+		}
+		kcfg.StandardLayout, kcfg.Root = standard, root
+		return open(kcfg)
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	case !kcfg.StandardLayout && !preferStandard:
+		if kcfg.Root != "" {
+			n.log.Warn("Kubelet.Root is ignored without Kubelet.StandardLayout")
+		}
+		return open(kcfg)
+	}
+	kcfg.StandardLayout = true
+	denied := open(kcfg)
+	if denied == nil { // only now, so that a node that was denied the standard layout can still start without it
+		return files.ReplacePath(filepath.Join(dir, layoutFile), []byte(kcfg.Root), 0o600)
+	} else if !preferStandard {
+		return denied
+	}
+	if n.listener != given {
+		_ = n.listener.Close() // nothing has connected
+		n.listener = given
+	}
+	kcfg.StandardLayout = false
+	if err := open(kcfg); err != nil {
+		return err
+	}
+	n.log.Warn("the standard layout is not available, so this node gets its own directory and port", zap.Error(denied))
+	return nil
+}
+
+// storedLayout returns the layout that a node was created with, and its Kubelet.Root, or fs.ErrNotExist for a new node. The layout
+// never changes: running containers refer to its paths, and the node's persistent volumes are there.
+func storedLayout(dir string) (standard bool, root string, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, layoutFile))
+	if !errors.Is(err, fs.ErrNotExist) {
+		return true, string(text), err
+	}
+	root = filepath.Join(dir, "kubelet")
+	_, err = os.Lstat(root)
+	return false, root, err
+}
+
+// listenStandard opens the kubelet's port on all addresses, because collectors with hostNetwork connect to localhost. A node whose
+// own address is a loopback address stays there.
+func listenStandard(kcfg *kubelet.Config) (net.Listener, error) {
+	host := ""
+	if net.ParseIP(kcfg.Address).IsLoopback() {
+		host = kcfg.Address
+	}
+	l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(int(kcfg.Port))))
+	if err != nil {
+		return nil, fmt.Errorf("%w; only one kubelet on a machine can have the standard layout: turn it off for this node, or stop the other one", err)
+	}
+	return l, nil
+}
+
+// CSIDriver is a CSI driver that the application provides as Go values: its controller service and, for nodes in this
+// process, its node service. A joined node takes the node service from JoinConfig.Node.Kubelet.CSIDrivers, by the
+// driver's name; leave Node nil then. For a driver that runs as a separate process without sidecars, set Conn instead of
+// Controller; it registers with kubelets through its socket.
+type CSIDriver struct {
+	volumedriver.Config
+
+	// Node returns the driver's node service for the in-process node of the given name. If it is nil, nodes use their
+	// Kubelet.CSIDrivers and the drivers that register through a socket.
+	Node func(name string) csi.Driver
+}
+
+func (c *Config) checkDrivers() error {
+	names := map[string]bool{}
+	for i := range c.CSIDrivers {
+		d := &c.CSIDrivers[i]
+		if err := d.Validate(); err != nil {
+			return fmt.Errorf("keelson: CSIDrivers[%d]: %w", i, err)
+		}
+		if names[d.Name] {
+			return fmt.Errorf("keelson: CSIDrivers[%d]: name %q is given twice", i, d.Name)
+		}
+		names[d.Name] = true
+	}
+	return nil
+}
+
+// addDrivers gives a node its side of the cluster's drivers. Those that it was given itself stay.
+func (c *Cluster) addDrivers(node string, k *kubelet.Config) {
+	own := map[string]csi.Driver{}
+	for i := range c.cfg.CSIDrivers {
+		if d := &c.cfg.CSIDrivers[i]; d.Node != nil {
+			own[d.Name] = d.Node(node)
+		}
+	}
+	maps.Copy(own, k.CSIDrivers)
+	k.CSIDrivers = own
 }

@@ -1,4 +1,4 @@
-package keelson_test
+package e2e_test
 
 import (
 	"context"
