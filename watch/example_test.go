@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/keelson-dev/keelson/watch"
 )
@@ -53,4 +54,17 @@ func ExampleCompactedError() {
 	var compacted *watch.CompactedError
 	fmt.Println(errors.Is(err, watch.ErrCompacted), errors.As(err, &compacted), compacted.CompactRevision)
 	// Output: true true 1
+}
+
+// A publisher without storage takes its first revision from the clock. A reader from before a restart then gets ErrCompacted and starts
+// over, provided that the clock was not set back.
+func ExampleConfig_restart() {
+	before, _ := watch.New(watch.Config[string]{Start: time.Now().Add(-time.Minute).UnixNano()})
+	before.Append(before.Revision()+1, []watch.Event[string]{{Key: "/a"}})
+	seen := before.Revision()
+
+	restarted, _ := watch.New(watch.Config[string]{Start: time.Now().UnixNano()})
+	_, err := restarted.Open(seen+1, watch.Selector{})
+	fmt.Println(errors.Is(err, watch.ErrCompacted))
+	// Output: true
 }

@@ -32,6 +32,9 @@ const quietBacklog = 32
 type Config[E any] struct {
 	// Start is the revision the log starts after: history up to it is unknown, so that opening at or before it is
 	// ErrCompacted, or only Past knows it. Zero means that the history is known from its beginning.
+	//
+	// A publisher that forgets its revision when it restarts must not reuse revisions, or a reader that resumes would skip events.
+	// Start it from the clock, as in the example.
 	Start int64
 	// MaxBytes bounds the sizes of the events kept. Zero means no bound.
 	MaxBytes int64
