@@ -78,16 +78,17 @@ var knownBugs = []mutant.Edit{
 				_ = (`},
 	{"state.go", "		if prev != nil {\n			st.detach(", `		if prev != nil && !bug("key dies with the lease it had before") {
 			st.detach(`},
-	{"watcher.go", "	if w.cursor, err = ", `	if bug("off by one in watch resume") && req.Revision > 0 {
-		from++
-	}
-	if w.cursor, err = `},
+	{"watcher.go", "		w.cursor, err = s.events().Open(w.start, ", `		from := w.start
+		if bug("off by one in watch resume") && req.Revision > 0 {
+			from++
+		}
+		w.cursor, err = s.events().Open(from, `},
 	{"watcher.go", "	w.store.metrics.gave(len(batch.Events))\n	return batch\n", "	w.store.metrics.gave(len(batch.Events))\n	return w.spoil(batch)\n"},
 	{"watcher.go", "	closed atomic.Bool\n", "	closed atomic.Bool\n	rest   []Event // of the batch before\n"},
-	{"watcher.go", "		events, revision, err := w.cursor.Next(ctx)\n", `		if len(w.rest) > 0 {
+	{"watcher.go", "		events, revision, err := read()\n", `		if len(w.rest) > 0 {
 			return w.split(WatchBatch{}), nil
 		}
-		events, revision, err := w.cursor.Next(ctx)
+		events, revision, err := read()
 `},
 	{"state.go", "	if holds.Tombstone() && ", `	if (holds.Tombstone() || bug("compaction drops a visible version")) && `},
 	{"store.go", "	return v.rangeAt(&req), nil\n", `	res := v.rangeAt(&req)

@@ -84,7 +84,8 @@ type Config struct {
 	// issue those of the members. The connections are TLS 1.3 with certificates on both sides. GetCertificate and
 	// GetClientCertificate are asked for each connection, so that a certificate can be replaced while the member runs;
 	// connections that stand go on with the old one. A new authority takes a restart. Nil means no TLS: only for
-	// connections within one process or machine.
+	// connections within one process or machine. Open rejects a new member whose Certificates no peer could accept, because of their
+	// name or key usage. Store.Health reports other mistakes.
 	TLS *tls.Config
 	// ClientURLs are where clients reach what serves this store, such as package etcdapi: all members tell them, in
 	// Status. The store itself does not listen there.

@@ -21,12 +21,14 @@
 // linearizable unless they ask for Serializable; both are served from an immutable snapshot of a copy-on-write tree,
 // so that they neither block writes nor wait for them. A transaction sees its own changes. When a durable write fails
 // with [ErrUnknownOutcome] it may have been applied or not; after every other error it was certainly not.
+// [Store.Update] retries a read-modify-write until it does not conflict.
 //
 // # Watching
 //
 // [Store.Watch] returns a [Watcher], pulled with Next. Events arrive in revision order, without gap or repeat, and
 // never a part of a transaction. A revision that has been compacted gives [ErrCompacted], a future one waits. A
 // watcher that is so slow that its next event was compacted gets ErrCompacted too; writers never wait for it.
+// WatchRequest.Initial begins with the current values, and RequireLeader fails a watch whose member is cut off.
 //
 // # Leases
 //
@@ -53,7 +55,7 @@
 //
 // The leader makes one change of membership at a time, and checks each against the configuration that it changes. It rejects
 // a removal or a change of address after which too few voters would respond, and promotes a learner only if it responds then.
-// A learner stays until it is removed; see [Store.RemoveAbandonedLearner].
+// A learner stays until it is removed; see [Store.RemoveAbandonedLearner]. [Store.WatchMembership] reports each change.
 //
 // Raft's heartbeats show neither a leader's closed port nor its slow disk, so each member also calls the voters every second, and
 // measures the writes to its log. A leader hands over within ten seconds if at least two voters cannot connect to it, or if most of its

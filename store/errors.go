@@ -42,6 +42,10 @@ var (
 	ErrUnknownOutcome = errors.New("outcome of the write is unknown")
 	// ErrNotLeader says that this member does not lead just now; the write was not applied.
 	ErrNotLeader = errors.New("not the leader")
+	// ErrNoLeader means that this member knows no Raft leader, so its data may be stale. See WatchRequest.RequireLeader.
+	ErrNoLeader = errors.New("this member knows no leader")
+	// ErrGuard means that a guard of Store.Update did not hold; nothing was written.
+	ErrGuard = errors.New("a guard does not hold")
 	// ErrFailed means that the store has stopped permanently: after a disk error, or for the reason that goes with it, such as ErrNotMember.
 	ErrFailed = errors.New("store failed")
 	// ErrDiskTimeout goes with ErrFailed: the disk did not answer within Config.DiskTimeout.

@@ -5,17 +5,19 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 )
 
-// A member says who is in its cluster and who leads. Here it is the only one, in memory; in a program it has a Dir and
-// an address.
+// A member says who is in its cluster and who leads. Here it is the only one, in memory; in a program it has a Dir.
 func ExampleStatus() {
 	ctx := context.Background()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
 	s, err := store.Open(ctx, store.Config{
-		Name: "a", Peers: []store.Peer{{Name: "a", Addr: "a"}}, Listener: memnet.Listen("a"), MemoryDisk: &store.MemoryDisk{},
-		Dial: func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed },
+		Name: "a", Peers: []store.Peer{{Name: "a", Addr: listener.Addr().String()}}, Listener: listener, MemoryDisk: &store.MemoryDisk{},
 	})
 	if err != nil {
 		fmt.Println(err)
@@ -33,9 +35,9 @@ func ExampleStatus() {
 	}
 	fmt.Println(status.Revision, status.Keys, status.Leader, status.ClusterID != 0)
 	for _, m := range status.Members {
-		fmt.Println(m.Name, m.Addr)
+		fmt.Println(m.Name, m.Voter)
 	}
 	// Output:
 	// 2 1 true true
-	// a a
+	// a true
 }

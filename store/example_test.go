@@ -8,7 +8,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -42,6 +41,53 @@ func ExampleStore_Txn() {
 	second, _ := s.Txn(ctx, create)
 	fmt.Println(first.Succeeded, second.Succeeded, string(second.Responses[0].Range.KVs[0].Value))
 	// Output: true false mine
+}
+
+func ExampleStore_Update() {
+	ctx := context.Background()
+	s, _ := store.Open(ctx, store.Config{})
+	defer s.Close()
+	s.Put(ctx, store.PutRequest{Key: []byte("/queued/1"), Value: []byte("reindex")})
+	for range 2 {
+		_, err := s.Update(ctx, func(tx *store.Tx) error {
+			job, found := tx.Get([]byte("/queued/1"))
+			if !found {
+				return errors.New("the job is taken")
+			}
+			tx.Delete([]byte("/queued/1"))
+			tx.Put([]byte("/running/1"), job)
+			return nil
+		})
+		fmt.Println(err)
+	}
+	// Output:
+	// <nil>
+	// the job is taken
+}
+
+// A cache begins with the current values, and then follows the changes.
+func ExampleStore_Watch_initial() {
+	ctx := context.Background()
+	s, _ := store.Open(ctx, store.Config{})
+	defer s.Close()
+	s.Put(ctx, store.PutRequest{Key: []byte("/jobs/1")})
+	prefix := []byte("/jobs/")
+	w, err := s.Watch(ctx, store.WatchRequest{Key: prefix, End: store.PrefixEnd(prefix), Initial: true, RequireLeader: true})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer w.Close()
+	s.Delete(ctx, store.DeleteRequest{Key: []byte("/jobs/1")})
+	for range 2 {
+		batch, _ := w.Next(ctx)
+		for _, e := range batch.Events {
+			fmt.Println(e.Type, string(e.KV.Key), batch.Initial)
+		}
+	}
+	// Output:
+	// PUT /jobs/1 true
+	// DELETE /jobs/1 false
 }
 
 func ExampleStore_Watch() {
@@ -144,18 +190,23 @@ func ExampleStore_Status() {
 	// Output: 3 3 1 false <nil>
 }
 
-// A cluster begins with one member, and another joins it. In a program each has a Dir, TLS, and an address that the
-// other can dial; in a test all of it may be in memory.
+// A cluster begins with one member, and another joins it. In a program each has a Dir and TLS.
 func ExampleStore_AddMember() {
 	ctx := context.Background()
-	network := map[string]*memnet.Listener{"a": memnet.Listen("a"), "b": memnet.Listen("b")}
-	open := func(name string, join bool, peers ...store.Peer) (*store.Store, error) {
-		return store.Open(ctx, store.Config{
-			Name: name, Peers: peers, Join: join, MemoryDisk: &store.MemoryDisk{}, Listener: network[name],
-			Dial: func(ctx context.Context, addr string) (net.Conn, error) { return network[addr].Dial(ctx) },
-		})
+	var peers []store.Peer
+	listeners := map[string]net.Listener{}
+	for _, name := range []string{"a", "b"} {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			fmt.Println(err)
+			return
+		}
+		listeners[name] = listener
+		peers = append(peers, store.Peer{Name: name, Addr: listener.Addr().String()})
 	}
-	peers := []store.Peer{{Name: "a", Addr: "a"}, {Name: "b", Addr: "b"}}
+	open := func(name string, join bool, peers ...store.Peer) (*store.Store, error) {
+		return store.Open(ctx, store.Config{Name: name, Peers: peers, Join: join, MemoryDisk: &store.MemoryDisk{}, Listener: listeners[name]})
+	}
 	a, err := open("a", false, peers[0])
 	if err != nil {
 		fmt.Println(err)
@@ -174,9 +225,16 @@ func ExampleStore_AddMember() {
 		return
 	}
 	defer b.Close()
+	for membership, err := range b.WatchMembership(ctx) {
+		if err != nil || len(membership.Voters) == 2 {
+			fmt.Println(len(membership.Voters), "voters", err)
+			break
+		}
+	}
 	kv, _, err := b.Get(ctx, []byte("greeting"))
 	fmt.Printf("%s %v\n", kv.Value, err)
 	// Output:
 	// 2 <nil>
+	// 2 voters <nil>
 	// hello <nil>
 }

@@ -76,7 +76,8 @@ func (m *machine) ApplyBatch(entries []*raft.Log) []any {
 	answers := make([]any, len(entries))
 	reader := m.read(entries)
 	for i, entry := range entries {
-		if entry.Type != raft.LogCommand {
+		if entry.Type != raft.LogCommand { // a configuration, which Raft already uses
+			m.store.membershipChanged.fire()
 			continue
 		}
 		e := reader.next()

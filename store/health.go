@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 )
 
 // Health is what an operator, or a probe, acts on. Err sums it up.
@@ -12,10 +14,11 @@ type Health struct {
 	// ErrClosed. It does not recover by itself. Nil while it serves.
 	Stopped error
 	// Uncommitted says why a linearizable read could not be served before the context ended: nobody leads, or there is
-	// no majority. It recovers when they are back. Nil if one could.
+	// no majority. It recovers when they are back. It includes why connections to other members fail. Nil if one could.
 	Uncommitted error
 	// Alarms are what does not keep the store from serving now, but needs somebody to look: a quota that is used up,
-	// members that have stopped, differ, have a slow disk, cannot be reached or were not heard. A sentence each.
+	// members that have stopped, differ, have a slow disk, cannot be reached or were not heard, and mistakes in this member's
+	// TLS settings. A sentence each.
 	Alarms []string
 }
 
@@ -45,6 +48,11 @@ func (s *Store) Health(ctx context.Context) Health {
 	if h.Uncommitted != nil && status.LeaderName == "" && !status.Leader {
 		h.Uncommitted = fmt.Errorf("%w: no member leads: %w", ErrNotLeader, h.Uncommitted)
 	}
+	var dialErrors map[string]string
+	if m, ok := s.engine.(*member); ok && !m.lone() && h.Stopped == nil {
+		dialErrors = m.peers.DialErrors()
+		h.explain(status.Name, m.peers.CheckTLS(), dialErrors)
+	}
 	for _, a := range s.allAlarms() {
 		h.Alarms = append(h.Alarms, fmt.Sprintf("member %q: %v", a.Member, a.Kind))
 	}
@@ -61,9 +69,27 @@ func (s *Store) Health(ctx context.Context) Health {
 			h.Alarms = append(h.Alarms, fmt.Sprintf("member %q has stopped: %s", m.Name, m.Failure))
 		case m.Diverged:
 			h.Alarms = append(h.Alarms, fmt.Sprintf("member %q has other data than the leader", m.Name))
+		case !m.Known && dialErrors[m.Name] != "":
+			h.Alarms = append(h.Alarms, fmt.Sprintf("member %q was not heard lately: %s", m.Name, dialErrors[m.Name]))
 		case !m.Known:
 			h.Alarms = append(h.Alarms, fmt.Sprintf("member %q was not heard lately", m.Name))
 		}
 	}
 	return h
+}
+
+// explain adds what a member knows about its own connections.
+func (h *Health) explain(name string, mistake error, dialErrors map[string]string) {
+	if mistake != nil {
+		h.Alarms = append(h.Alarms, fmt.Sprintf("member %q: %v", name, mistake))
+	}
+	if h.Uncommitted == nil {
+		return
+	}
+	if mistake != nil {
+		h.Uncommitted = fmt.Errorf("%w; %w", h.Uncommitted, mistake)
+	}
+	for _, peer := range slices.Sorted(maps.Keys(dialErrors)) {
+		h.Uncommitted = fmt.Errorf("%w; connecting to %q: %s", h.Uncommitted, peer, dialErrors[peer])
+	}
 }

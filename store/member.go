@@ -157,6 +157,11 @@ func openMember(ctx context.Context, s *Store) (_ engine, err error) {
 		return nil, err
 	}
 	m.held.Store(pristine && len(m.founders) > 1)
+	// A new member must dial a peer to be admitted. Any other is of some use without that, so only Health reports its mistakes.
+	if err := m.peers.CheckDialing(); err != nil && m.held.Load() {
+		close(m.done)
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
 	if err := m.start(m.transport, m.self, founders, trailing); err != nil {
 		close(m.done)
 		return nil, err
@@ -294,6 +299,7 @@ func (m *member) watchLeader(changes <-chan raft.Observation) {
 				last = now
 				m.store.metrics.led()
 			}
+			m.store.membershipChanged.fire()
 			m.turn.fire()
 		case <-m.background.Done():
 			return

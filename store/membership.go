@@ -76,7 +76,8 @@ func (s *Store) AddMember(ctx context.Context, p Peer) error {
 }
 
 // RemoveMember removes a member, which may be the one that leads, or is broken, or this one. Close it afterwards; its
-// files are of no use any more. To replace a member, add the new one, wait for its vote, and remove the old one.
+// files are of no use any more. To replace a member, add the new one, wait for its vote, and remove the old one. If the new one
+// needs the same address, remove the old one first.
 //
 // The leader makes one change at a time. It rejects the removal of a voter with ErrMember unless a quorum of the remaining voters
 // respond within two seconds and have caught up.
@@ -214,7 +215,7 @@ func (m *member) changeServers(servers []raft.Server, kind byte, p Peer) error {
 		case len(servers) >= MaxMembers:
 			return fmt.Errorf("%w: there are %d members, and more are not allowed", ErrMember, len(servers))
 		case slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.Address) == p.Addr }):
-			return fmt.Errorf("%w: another member is at %s", ErrMember, p.Addr)
+			return fmt.Errorf("%w: another member is at %s: remove that member first, or use another address", ErrMember, p.Addr)
 		}
 		m.monitor.forget(p.Name)
 		err := m.reconfigure(func() raft.IndexFuture {

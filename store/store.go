@@ -46,6 +46,8 @@ type Store struct {
 	delivered [2]atomic.Pointer[delivered]
 	close     func() error
 
+	membershipChanged signal // the leader or the members may have changed
+
 	stopped     chan struct{} // closed by markStopped
 	markStopped func()
 }

@@ -6,7 +6,7 @@
 //	lock := concurrency.NewMutex(session, "jobs/reindex")
 //	err = lock.Lock(ctx)
 //	defer lock.Unlock(ctx)
-//	reindex(session.Context())
+//	reindex(lock.Context())
 //
 // # Sessions
 //
@@ -15,7 +15,7 @@
 //
 // A session ends permanently if its lease is revoked or cannot be renewed in time, or if the store that it was created
 // with is closed. Its context is then canceled, with the reason as the cause. Run any work that depends on a lock under
-// that context.
+// the lock's own Context, which is also canceled when the lock is released or its key is deleted.
 //
 // # Guarantees and fencing
 //

@@ -66,27 +66,48 @@ func (e *Election) Leader(ctx context.Context) (store.KV, error) {
 	return *kv, nil
 }
 
-// Observe returns an iterator that yields the current leader, in the same form as [Election.Leader], and yields again
-// whenever the leader or its value changes. Changes in quick succession may be coalesced into the last one. The
-// iteration continues after the session has ended. An error, including that of ctx, is the last value yielded.
+// Watch returns an iterator that yields the current leader, in the same form as [Election.Leader], and yields again
+// whenever the leader or its value changes. It yields the zero KV, whose Key is nil, if there is no leader. Changes in quick
+// succession may be coalesced into the last one. The iteration continues after the session has ended. An error, including
+// that of ctx, is the last value yielded.
+//
+// A member that is cut off sees no changes. To end the iteration then, pass a context from [store.Store.WithLeader].
+func (e *Election) Watch(ctx context.Context) iter.Seq2[store.KV, error] {
+	return func(yield func(store.KV, error) bool) {
+		if err := e.watch(ctx, yield); err != nil {
+			yield(store.KV{}, fail(ctx, "observe", e.name, err))
+		}
+	}
+}
+
+func (e *Election) watch(ctx context.Context, yield func(store.KV, error) bool) error {
+	for last := int64(-1); ; {
+		kv, at, err := find(ctx, e.session.store, e.name, store.RangeRequest{})
+		if err != nil {
+			return err
+		}
+		var leader store.KV
+		req := store.WatchRequest{Revision: at + 1}
+		if kv != nil {
+			leader, req.Key = *kv, kv.Key
+		} else {
+			req.Key, req.End = below(e.name)
+		}
+		if leader.ModRevision != last && !yield(leader, nil) {
+			return nil
+		}
+		last = leader.ModRevision
+		if _, err := await(ctx, e.session.store, req); err != nil {
+			return err
+		}
+	}
+}
+
+// Observe is like [Election.Watch], but yields nothing while there is no leader, as in etcd's client.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[store.KV, error] {
 	return func(yield func(store.KV, error) bool) {
-		for last := int64(0); ; {
-			kv, at, err := find(ctx, e.session.store, e.name, store.RangeRequest{})
-			req := store.WatchRequest{Revision: at + 1}
-			if kv != nil {
-				if kv.ModRevision != last && !yield(*kv, nil) {
-					return
-				}
-				req.Key, last = kv.Key, kv.ModRevision
-			} else {
-				req.Key, req.End = below(e.name)
-			}
-			if err == nil {
-				err = await(ctx, e.session.store, req)
-			}
-			if err != nil {
-				yield(store.KV{}, fail(ctx, "observe", e.name, err))
+		for leader, err := range e.Watch(ctx) {
+			if (leader.Key != nil || err != nil) && !yield(leader, err) {
 				return
 			}
 		}

@@ -44,7 +44,7 @@ func ExampleMutex() {
 	// false <nil>
 }
 
-// One of many leads, and all can see who. Work that only the leader does ends with the session.
+// One of many leads, and all can see who. Work that only the leader does ends with its leadership.
 func ExampleElection() {
 	ctx := context.Background()
 	s, err := store.Open(ctx, store.Config{})
@@ -66,9 +66,9 @@ func ExampleElection() {
 		return
 	}
 	lead := func(ctx context.Context) { fmt.Println("leads:", ctx.Err() == nil) }
-	lead(session.Context())
+	lead(election.Context())
 
-	for leader, err := range election.Observe(ctx) {
+	for leader, err := range election.Watch(ctx) {
 		fmt.Println(string(leader.Value), err)
 		break
 	}

@@ -16,8 +16,9 @@ type place struct {
 	name    string
 	key     string // as etcd's clients have it: name, slash, lease in hexadecimal
 
-	mu       sync.Mutex
-	revision int64 // that created the key; 0 while this is not the owner
+	mu        sync.Mutex
+	revision  int64      // that created the key; 0 while this is not the owner
+	ownership *ownership // the current or the last one; nil before the first
 }
 
 func newPlace(s *Session, name string) place {
@@ -29,7 +30,7 @@ func (p *place) Key() string { return p.key }
 
 // Revision returns the fencing token, which is the revision at which the key was created, or 0 if this handle is not
 // the owner. Each owner has a higher token than all earlier owners, so a system that remembers the highest token it has
-// seen can reject requests from a former owner.
+// seen can reject requests from a former owner. An owner that has lost its key may still have its token: Context reports the loss.
 func (p *place) Revision() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -48,14 +49,6 @@ func (p *place) IsOwner() store.Compare {
 
 func (p *place) created(revision int64) store.Compare {
 	return store.Compare{Key: []byte(p.key), Target: store.CompareCreate, Number: revision}
-}
-
-// set changes what Revision returns, and returns what it was.
-func (p *place) set(revision int64) (before int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	before, p.revision = p.revision, revision
-	return before
 }
 
 // enter waits until this is the owner. With try it fails with ErrLocked instead.
@@ -90,7 +83,7 @@ func (p *place) enter(ctx context.Context, value string, try bool) error {
 	}
 	select {
 	case revision := <-won:
-		p.set(revision)
+		p.acquire(revision)
 		return s.Err() // this process may have been stopped since
 	case err := <-failed:
 		return err
@@ -137,7 +130,7 @@ func (p *place) queue(ctx context.Context, value string, try bool) (revision int
 		case try:
 			return revision, ErrLocked
 		}
-		if err := await(ctx, s.store, store.WatchRequest{Key: before.Key, Revision: at + 1, NoPut: true}); err != nil {
+		if _, err := await(ctx, s.store, store.WatchRequest{Key: before.Key, Revision: at + 1, NoPut: true}); err != nil {
 			return revision, err
 		}
 	}
@@ -145,7 +138,7 @@ func (p *place) queue(ctx context.Context, value string, try bool) (revision int
 
 // leave gives up what enter got. It is done even if ctx ends before.
 func (p *place) leave(ctx context.Context) error {
-	if p.set(0) == 0 {
+	if !p.release() {
 		return ErrNotOwner
 	}
 	return p.session.write(ctx, func(ctx context.Context) error {
@@ -164,6 +157,7 @@ func (p *place) lose(revision int64) {
 	defer p.mu.Unlock()
 	if p.revision == revision { // and not left since
 		p.revision = 0
+		p.ownership.end(deleted([]byte(p.key)))
 		p.session.turns.give(p.key)
 	}
 }
@@ -223,15 +217,15 @@ func find(ctx context.Context, s Store, name string, req store.RangeRequest, com
 	return &kvs[0], res.Revision, nil
 }
 
-// await returns after an event. It may return without one: the caller looks again in any case.
-func await(ctx context.Context, s Store, req store.WatchRequest) error {
+// await returns after an event. It may return without one, and then the caller must read again.
+func await(ctx context.Context, s Store, req store.WatchRequest) (event bool, err error) {
 	w, err := s.Watch(ctx, req)
 	if err == nil {
 		_, err = w.Next(ctx)
 		_ = w.Close()
 	}
 	if errors.Is(err, store.ErrCompacted) || errors.Is(err, store.ErrClosed) {
-		return nil // the history is gone, or the store is, which looking again tells
+		return false, nil // the history is gone, or the store is, which looking again tells
 	}
-	return err
+	return err == nil, err
 }

@@ -2,7 +2,6 @@ package etcdapi_test
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"sync"
 	"testing"
@@ -19,62 +18,45 @@ import (
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/store/etcdapi"
+	"github.com/keelson-dev/keelson/store/storetest"
 )
 
 // cluster is members in a bubble, each with its API.
 type cluster struct {
-	t     *testing.T
-	mu    sync.Mutex
-	peers map[string]*memnet.Listener
-	conns map[string]*grpc.ClientConn
-	stops map[string]func()
+	t      *testing.T
+	mu     sync.Mutex
+	stores *storetest.Cluster
+	conns  map[string]*grpc.ClientConn
+	stops  map[string]func()
 	// delays holds back each write to an address.
 	delays map[string]time.Duration
 }
 
 func newCluster(t *testing.T, names ...string) *cluster {
-	c := &cluster{t: t, peers: map[string]*memnet.Listener{}, conns: map[string]*grpc.ClientConn{}, stops: map[string]func(){}}
+	c := &cluster{t: t, conns: map[string]*grpc.ClientConn{}, stops: map[string]func(){}}
+	c.stores = storetest.NewCluster(t, c.configure, names...)
 	for _, name := range names {
-		c.listen(name)
-	}
-	for _, name := range names {
-		c.open(name, names, false)
+		c.serve(c.stores.Member(name))
 	}
 	return c
 }
 
 func addrOf(name string) string { return name + ":2380" }
 
-func (c *cluster) listen(name string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.peers[addrOf(name)] = memnet.Listen(addrOf(name))
+func (c *cluster) configure(cfg *store.Config) {
+	cfg.ClientURLs = []string{"http://" + cfg.Name + ":2379"}
+	direct := cfg.Dial
+	cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := direct(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		return &delayedConn{Conn: conn, cluster: c, to: addr}, nil
+	}
 }
 
-func (c *cluster) dial(ctx context.Context, addr string) (net.Conn, error) {
-	c.mu.Lock()
-	l := c.peers[addr]
-	c.mu.Unlock()
-	if l == nil {
-		return nil, fmt.Errorf("nobody is at %s", addr)
-	}
-	conn, err := l.Dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return &delayedConn{Conn: conn, cluster: c, to: addr}, nil
-}
-
-func (c *cluster) open(name string, names []string, join bool) {
-	var peers []store.Peer
-	for _, n := range names {
-		peers = append(peers, store.Peer{Name: n, Addr: addrOf(n)})
-	}
-	s, err := store.Open(c.t.Context(), store.Config{
-		Name: name, Peers: peers, Join: join, MemoryDisk: &store.MemoryDisk{}, Listener: c.peers[addrOf(name)], Dial: c.dial,
-		ClientURLs: []string{"http://" + name + ":2379"},
-	})
-	require.NoError(c.t, err)
+func (c *cluster) serve(s *store.Store) {
+	name := s.Name()
 	l := memnet.Listen(name)
 	server := grpc.NewServer()
 	api := etcdapi.New(s, etcdapi.Config{})
@@ -165,8 +147,7 @@ func TestMembers(t *testing.T) {
 		require.Len(t, added.Members, 4)
 		_, err = client.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: added.Member.ID})
 		require.Equal(t, rpctypes.ErrGRPCLearnerNotReady.Error(), err.Error(), "it does not run yet")
-		c.listen("d")
-		c.open("d", []string{"a", "b", "c", "d"}, true)
+		c.serve(c.stores.Start("d"))
 		_, err = client.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: added.Member.ID})
 		require.NoError(t, err)
 		require.False(t, c.members("a")["d"].IsLearner)

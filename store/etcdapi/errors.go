@@ -53,6 +53,7 @@ func (s *Server) fail(err error) error {
 		{store.ErrNotMember, rpctypes.ErrGRPCStopped}, // etcd's member stops when it was removed
 		{store.ErrClosed, rpctypes.ErrGRPCStopped},
 		{store.ErrFailed, rpctypes.ErrGRPCStopped},
+		{store.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 		{store.ErrNotLeader, rpctypes.ErrGRPCLeaderChanged},
 		{store.ErrUnknownOutcome, rpctypes.ErrGRPCTimeout},
 		{context.Canceled, rpctypes.ErrGRPCCanceled},

@@ -31,39 +31,6 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func ExampleServer_Register() {
-	ctx := context.Background()
-	s, err := store.Open(ctx, store.Config{})
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	defer s.Close()
-	listener := memnet.Listen("etcd") // or net.Listen
-	server := grpc.NewServer()
-	api := etcdapi.New(s, etcdapi.Config{})
-	api.Register(server)
-	go server.Serve(listener)
-	defer server.GracefulStop()
-	defer api.Close()
-
-	conn, err := dial(listener)
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	defer conn.Close()
-	kv := pb.NewKVClient(conn)
-	put, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("greeting"), Value: []byte("hello")})
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	got, _ := kv.Range(ctx, &pb.RangeRequest{Key: []byte("greeting")})
-	fmt.Println(put.Header.Revision, string(got.Kvs[0].Value))
-	// Output: 2 hello
-}
-
 // dial connects with windows that don't grow: a stream that nobody reads is held up soon, however fast the machine is.
 func dial(l *memnet.Listener) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///etcd", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10),

@@ -50,3 +50,40 @@ func Example() {
 	// greeting=hello at revision 2
 	// served: <nil>
 }
+
+func ExampleServer_Register() {
+	ctx := context.Background()
+	s, err := store.Open(ctx, store.Config{})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer s.Close()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	server := grpc.NewServer()
+	api := etcdapi.New(s, etcdapi.Config{})
+	api.Register(server)
+	go server.Serve(listener)
+	defer server.GracefulStop()
+	defer api.Close()
+
+	conn, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer conn.Close()
+	kv := pb.NewKVClient(conn)
+	put, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("greeting"), Value: []byte("hello")})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	got, _ := kv.Range(ctx, &pb.RangeRequest{Key: []byte("greeting")})
+	fmt.Println(put.Header.Revision, string(got.Kvs[0].Value))
+	// Output: 2 hello
+}

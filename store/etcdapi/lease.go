@@ -59,28 +59,20 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 
 // LeaseKeepAlive implements pb.LeaseServer. For a lease that does not exist the answer has a time to live of 0.
 func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
-	leader, err := s.requireLeader(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leader.stop()
-	ctx, cancel := context.WithCancel(stream.Context())
+	ctx, cancel := s.streamContext(stream.Context())
 	defer cancel()
+	if err := ctx.Err(); err != nil {
+		return s.streamError(ctx, stream, err)
+	}
 	ended := make(chan error, 1)
 	go func() { ended <- s.keepAlive(ctx, stream) }() // ends with ctx, and with the stream
-	for {
-		select {
-		case err := <-ended:
-			return err
-		case <-leader.due():
-			if leader.lost(s.store) {
-				return rpctypes.ErrGRPCNoLeader
-			}
-		case <-ctx.Done():
-			return s.fail(ctx.Err())
-		case <-s.closed:
-			return rpctypes.ErrGRPCStopped
-		}
+	select {
+	case err := <-ended:
+		return s.streamError(ctx, stream, err)
+	case <-ctx.Done():
+		return s.streamError(ctx, stream, ctx.Err())
+	case <-s.closed:
+		return rpctypes.ErrGRPCStopped
 	}
 }
 

@@ -60,10 +60,6 @@ const (
 	minProgressInterval = 100 * time.Millisecond
 	// requestOverhead is what a message may be larger than Config.MaxRequestBytes, as in etcd.
 	requestOverhead = 512 << 10
-	// electionTime is how often a stream that needs a leader looks for one, and noLeader how often in a row it may
-	// find none: new streams are refused at once, but ending those there are costs a client more.
-	electionTime = time.Second
-	noLeader     = 3
 )
 
 // Server is the API over one store. Make it with New.
@@ -192,43 +188,18 @@ func wantsLeader(ctx context.Context) bool {
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }
 
-// leaderCheck is the part of a stream that looks after a leader, if the client wants one.
-type leaderCheck struct {
-	ticker *time.Ticker
-	missed int
+// streamContext returns the context of a stream. If the client requires a leader, it is canceled when there is none.
+func (s *Server) streamContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	if wantsLeader(ctx) {
+		return s.store.WithLeader(ctx)
+	}
+	return context.WithCancel(ctx)
 }
 
-// requireLeader begins a stream. The caller stops what it returns.
-func (s *Server) requireLeader(ctx context.Context) (*leaderCheck, error) {
-	switch {
-	case !wantsLeader(ctx):
-		return &leaderCheck{}, nil
-	case !s.store.HasLeader():
-		return nil, rpctypes.ErrGRPCNoLeader
-	default:
-		return &leaderCheck{ticker: time.NewTicker(electionTime)}, nil
+// streamError converts the error that ends a stream. If the store canceled ctx, which is from streamContext, its reason takes precedence.
+func (s *Server) streamError(ctx context.Context, stream grpc.ServerStream, err error) error {
+	if ctx.Err() != nil && stream.Context().Err() == nil {
+		err = context.Cause(ctx)
 	}
-}
-
-// due tells when to call lost.
-func (c *leaderCheck) due() <-chan time.Time {
-	if c.ticker == nil {
-		return nil
-	}
-	return c.ticker.C
-}
-
-func (c *leaderCheck) stop() {
-	if c.ticker != nil {
-		c.ticker.Stop()
-	}
-}
-
-// lost reports whether there has been no leader for too long.
-func (c *leaderCheck) lost(s *store.Store) bool {
-	c.missed++
-	if s.HasLeader() {
-		c.missed = 0
-	}
-	return c.missed >= noLeader
+	return s.fail(err)
 }

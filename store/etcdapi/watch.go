@@ -32,12 +32,11 @@ const (
 // Watch implements pb.WatchServer. One goroutine receives, one per watch pulls its events, and this one sends. A
 // client that half-closes the stream goes on receiving.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
-	leader, err := s.requireLeader(stream.Context())
-	if err != nil {
-		return err
+	ctx, cancel := s.streamContext(stream.Context())
+	defer cancel()
+	if err := ctx.Err(); err != nil {
+		return watchError(s.streamError(ctx, stream, err))
 	}
-	defer leader.stop()
-	ctx, cancel := context.WithCancel(stream.Context())
 	w := &watchStream{
 		server: s.Server, ctx: ctx, wake: make(chan struct{}, 1), failed: make(chan error, 1), watches: map[int64]*streamWatch{},
 	}
@@ -79,13 +78,9 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 				}
 			}
 		case err := <-w.failed:
-			return watchError(s.fail(err))
+			return watchError(s.streamError(ctx, stream, err))
 		case <-ctx.Done():
-			return watchError(s.fail(ctx.Err()))
-		case <-leader.due():
-			if leader.lost(s.store) {
-				return rpctypes.ErrGRPCNoLeader
-			}
+			return watchError(s.streamError(ctx, stream, ctx.Err()))
 		case <-s.closed:
 			return rpctypes.ErrGRPCStopped
 		}

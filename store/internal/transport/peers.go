@@ -60,6 +60,8 @@ type Peers struct {
 
 	application chan net.Conn // accepted for AcceptApplication
 
+	certificates *certificates // nil without TLS
+
 	handshakes handshakes
 	vouches    vouches // whom other members vouch for
 
@@ -70,12 +72,13 @@ type Peers struct {
 	conns  map[net.Conn]Peer // with whom was dialed; zero for those that were accepted
 	found  map[string]sighting
 	links  map[string]*Link
+	dialed map[string]error // the result of the last attempt to connect to each member
 }
 
 // New accepts connections from now on, and gives an answer to none before admit is called.
 func New(cfg Config) (*Peers, error) {
 	p := &Peers{
-		cfg: cfg, loops: cfg.Loops, silent: map[string]silence{},
+		cfg: cfg, loops: cfg.Loops, silent: map[string]silence{}, dialed: map[string]error{},
 		logger: cfg.Logger.Named("peers").Sugar(), raft: make(chan net.Conn), closed: make(chan struct{}),
 		conns: map[net.Conn]Peer{}, found: map[string]sighting{}, links: map[string]*Link{}, application: make(chan net.Conn),
 	}
@@ -104,14 +107,15 @@ func (p *Peers) Listen(addr string, listener net.Listener, dial func(context.Con
 		p.tls.InsecureSkipVerify = false
 		p.tls.NextProtos = []string{peerProtocol}
 		p.tls.SessionTicketsDisabled = true // each connection shows its certificate
+		p.certificates = inspectCertificates(p.cfg.Self.Name, p.tls)
 	}
 	if p.dialer == nil {
 		p.dialer = func(ctx context.Context, addr string) (net.Conn, error) {
 			return (&net.Dialer{Timeout: handshakeTimeout}).DialContext(ctx, "tcp", addr)
 		}
 	}
-	if p.tls == nil && exposed(p.listen.Addr()) {
-		p.logger.Warnw("peer connections are in plain text, so any client can impersonate a member: set TLS", "at", p.listen.Addr())
+	if err := p.CheckTLS(); err != nil {
+		p.logger.Warn(err)
 	}
 	p.loops.Go(p.accept)
 }
@@ -220,6 +224,7 @@ func (p *Peers) dial(ctx context.Context, to Peer, kind byte) (net.Conn, error) 
 
 // dialAnywhere connects to a member at the first of its Addresses where it is. The error is that of the most likely one.
 func (p *Peers) dialAnywhere(ctx context.Context, to Peer, kind byte) (_ net.Conn, first error) {
+	defer func() { p.recordDial(to.Name, first) }()
 	for _, addr := range p.Addresses(to) {
 		conn, err := p.dialAt(ctx, Peer{to.Name, addr}, kind)
 		if err == nil {

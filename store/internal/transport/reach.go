@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"syscall"
 	"time"
 
 	"github.com/keelson-dev/keelson/store/internal/fault"
@@ -62,6 +63,32 @@ func (p *Peers) reached(to Peer) {
 	if silent {
 		p.logger.Infow("a member is reached again", "member", to.Name, "at", to.Addr)
 	}
+}
+
+func (p *Peers) recordDial(name string, err error) {
+	if errors.Is(err, fault.ErrClosed) || errors.Is(err, context.Canceled) {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dialed[name] = err
+}
+
+// DialErrors describes, by name, the failure of the last attempt to connect to each member. It omits members that were reached.
+func (p *Peers) DialErrors() map[string]string {
+	members := p.cfg.Members()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	reasons := map[string]string{}
+	for _, m := range members {
+		switch err := p.dialed[m.Name]; {
+		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+			reasons[m.Name] = err.Error() + " (it is starting or stopping, it rejects this member's certificate, or only one side uses TLS)"
+		case err != nil:
+			reasons[m.Name] = err.Error()
+		}
+	}
+	return reasons
 }
 
 // silence is since when a member can't be reached, and why.
