@@ -4,17 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/controller/internal/elapsed"
 	"github.com/keelson-dev/keelson/internal/tracing"
+	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
 // Config adjusts a Controller.
@@ -33,25 +35,32 @@ type Config struct {
 type Controller struct {
 	name       string
 	reconciler Reconciler
-	cfg        Config
-	queue      *Queue[Key]
-	logger     *zap.Logger
-	metrics    *metrics
-	tracer     trace.Tracer  // may be nil
-	panics     *atomic.Int64 // the manager's
+	loop       keyLoop
+	tracer     trace.Tracer // may be nil
 	running    atomic.Bool
 	manager    *Manager
 	objects    *informer // of what the keys name; nil: of no one kind
-	journal    journal
 
 	mu        sync.Mutex
-	causes    map[Key]Causes
 	troubles  map[Key]trouble         // of keys that fail
 	histories map[Key]elapsed.History // of keys whose last reconcile used stored timestamps
 }
 
+// keyLoop is a *workloop.Loop[Key, Causes]. With a field of that type, every importing package would compile the loop again.
+type keyLoop interface {
+	Add(key Key, causes Causes)
+	AddAfter(key Key, causes Causes, delay time.Duration)
+	Work(ctx context.Context)
+	Close()
+	Idle(ctx context.Context) (adds uint64, err error)
+	Status(key Key) workloop.Status[Causes]
+	DropRecord(key Key)
+	Panics() int64
+	Collector() prometheus.Collector
+}
+
 // New makes a controller and registers it with m, which runs it once the informers are synced and, with leader
-// election, while m leads. The name is for logs and must be unique in m.
+// election, while m leads. The name is for logs and must be unique in m. A call that fails registers nothing.
 func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (*Controller, error) {
 	switch {
 	case m == nil:
@@ -63,67 +72,58 @@ func New(m *Manager, name string, r Reconciler, cfg Config, sources ...Source) (
 	case cfg.Workers < 0 || cfg.BaseDelay < 0 || cfg.MaxDelay < 0 || cfg.Timeout < 0 || cfg.Resync < 0:
 		return nil, fmt.Errorf("controller %q: Config: Workers, BaseDelay, MaxDelay, Timeout and Resync must not be negative", name)
 	}
+	if err := checkSources(m, cfg, sources); err != nil {
+		return nil, fmt.Errorf("controller %q: %w", name, err)
+	}
 	c := &Controller{
-		name: name, reconciler: r, cfg: cfg,
-		queue:  NewQueue[Key](QueueConfig{BaseDelay: cfg.BaseDelay, MaxDelay: cfg.MaxDelay}),
-		logger: m.logger.With(zap.String("controller", name)), metrics: m.metrics, panics: &m.panics,
-		tracer:  tracing.Tracer(m.cfg.TracerProvider, "controller"),
-		manager: m, causes: map[Key]Causes{}, troubles: map[Key]trouble{}, histories: map[Key]elapsed.History{},
+		name: name, reconciler: r, tracer: tracing.Tracer(m.cfg.TracerProvider, "controller"),
+		manager: m, troubles: map[Key]trouble{}, histories: map[Key]elapsed.History{},
 	}
-	if err := m.adopt(c); err != nil {
-		return nil, err
+	c.loop = workloop.New(workloop.Config[Key, Causes]{
+		Name: name, Workers: cfg.Workers, Timeout: cfg.Timeout, Resync: cfg.Resync, KeepDelays: true,
+		Backoff: workloop.Backoff{Base: cfg.BaseDelay, Max: cfg.MaxDelay},
+		Logger:  m.logger.With(zap.String("controller", name)), Metrics: m.metrics != nil,
+		Begin: c.begin, Reconcile: c.reconcile, Exists: c.exists, Display: display, Merge: mergeCauses,
+		Retried: Causes{{Reason: Retried}}, Requeued: Causes{{Reason: Requeued}}, Resynced: Causes{{Reason: Resynced}},
+		Expected: apierrors.IsConflict, // another writer was first
+	})
+	if err := m.reserve(c); err != nil {
+		return nil, fmt.Errorf("controller %q: %w", name, err)
 	}
-	c.metrics.begin(name)
 	for _, s := range sources {
-		if s.attach == nil {
-			return nil, fmt.Errorf("controller %q: a source is empty: use For, Owns, Watches or From", name)
-		}
-		if err := s.attach(m, c); err != nil {
-			return nil, err
-		}
+		s.attach(m, c)
 	}
-	if cfg.Resync > 0 && c.objects == nil {
-		return nil, fmt.Errorf("controller %q: Config.Resync needs a For source, which says what objects the keys name", name)
-	}
+	m.adopt(c)
 	return c, nil
+}
+
+// checkSources runs before any source is attached, because informers and their handlers cannot be removed.
+func checkSources(m *Manager, cfg Config, sources []Source) error {
+	for _, s := range sources {
+		switch {
+		case s.err != nil:
+			return s.err
+		case s.attach == nil:
+			return errors.New("a source is empty: use For, Owns, Watches or From")
+		case s.needsClient && !m.hasClient():
+			return fmt.Errorf("a source watches a kind, but %w", errNoClient)
+		}
+	}
+	if cfg.Resync > 0 && !slices.ContainsFunc(sources, func(s Source) bool { return s.primary }) {
+		return errors.New("Config.Resync needs a For source, which says what objects the keys name; package reconcile resyncs other keys")
+	}
+	return nil
 }
 
 // Name is the name given to New.
 func (c *Controller) Name() string { return c.name }
 
 // Enqueue asks for a reconcile, from a source that is no kind.
-func (c *Controller) Enqueue(key Key) { c.enqueue(key, Cause{Reason: Enqueued}) }
+func (c *Controller) Enqueue(key Key) { c.loop.Add(key, Causes{{Reason: Enqueued}}) }
 
 // EnqueueAfter asks for a reconcile after a delay.
 func (c *Controller) EnqueueAfter(key Key, delay time.Duration) {
-	c.note(key, Cause{Reason: Enqueued})
-	c.queue.AddAfter(key, delay)
-}
-
-func (c *Controller) enqueue(key Key, cause Cause) {
-	c.note(key, cause)
-	c.queue.Add(key)
-}
-
-func (c *Controller) note(key Key, cause Cause) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	old := c.causes[key]
-	if n := len(old); n > 0 && old[n-1] == cause {
-		return
-	}
-	if len(old) == maxCauses {
-		old = append(Causes(nil), old[1:]...) // a reconciler may hold the present slice
-	}
-	c.causes[key] = append(old, cause)
-}
-
-func (c *Controller) takeCauses(key Key) Causes {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	causes := c.causes[key]
-	delete(c.causes, key)
-	return causes
+	c.loop.AddAfter(key, Causes{{Reason: Enqueued}}, delay)
 }
 
 func (c *Controller) history(key Key) elapsed.History {
@@ -148,111 +148,38 @@ func (c *Controller) Run(ctx context.Context) error {
 	if c.running.Swap(true) {
 		return fmt.Errorf("controller %s: %w", c.name, ErrAlreadyRun)
 	}
-	var workers sync.WaitGroup
-	for range max(1, c.cfg.Workers) {
-		workers.Go(func() { c.work(ctx) })
-	}
-	workers.Wait()
-	return c.queue.Close()
+	c.loop.Work(ctx)
+	c.loop.Close()
+	return nil
 }
 
-func (c *Controller) work(ctx context.Context) {
-	for {
-		key, waited, err := c.queue.get(ctx)
-		if err != nil {
-			return
+// begin adds the trace, the history of timestamps and the trigger to a reconcile's context. The function finishes them, and
+// reports a failure as an event.
+func (c *Controller) begin(ctx context.Context, req workloop.Request[Key, Causes]) (context.Context, func(error)) {
+	history := c.history(req.Key)
+	traced, span := c.startSpan(ctx, req.Key, req.Causes)
+	end := func(err error) {
+		tracing.End(span, err)
+		c.keepHistory(req.Key, &history, err == nil)
+		if err == nil {
+			c.recovered(req.Key)
+		} else if ctx.Err() == nil {
+			c.report(req.Key, err)
 		}
-		c.process(ctx, key, waited)
-		c.queue.Done(key)
 	}
+	return context.WithValue(elapsed.WithHistory(traced, &history), causesKey{}, req.Causes), end
 }
 
-func (c *Controller) process(ctx context.Context, key Key, waited time.Duration) {
-	causes := c.takeCauses(key)
-	logger := c.logger.WithLazy(zap.String("key", display(key)))
-	logger.Debug("reconcile", zap.Stringer("trigger", causes))
-	began := time.Now()
-	history := c.history(key)
-	traced, span := c.startSpan(ctx, key, causes)
-	result, err := c.reconcile(elapsed.WithHistory(traced, &history), key, causes)
-	tracing.End(span, err)
-	c.keepHistory(key, &history, err == nil)
-	took := time.Since(began)
-	if err != nil && ctx.Err() != nil {
-		return // the controller ends; whoever comes next starts from the state of the world
-	}
-	c.metrics.reconciled(c.name, result, err, waited, took)
-	if err != nil {
-		result.MinInterval = 0
-	}
-	c.queue.rest(key, result.MinInterval)
-	r := record{began: began, took: took, trigger: causes}
-	defer func() { c.remember(key, r) }()
-	if err != nil {
-		r.text, r.failed = err.Error(), true
-		c.report(key, err)
-	}
-	switch {
-	case IsTerminal(err):
-		c.queue.Forget(key)
-		logger.Error("reconcile failed for good", zap.Error(err), zap.Stringer("trigger", causes))
-	case err != nil:
-		c.note(key, Cause{Reason: Retried})
-		retry := c.queue.AddRateLimited(key)
-		r.again = retry
-		log := logger.Warn
-		if apierrors.IsConflict(err) { // another writer was first: no news
-			log = logger.Debug
-		}
-		log("reconcile failed", zap.Error(err), zap.Stringer("trigger", causes), zap.Duration("retry", retry), zap.Int("failures", c.queue.Failures(key)))
-	default:
-		c.queue.Forget(key)
-		c.recovered(key)
-		r.text, r.again = result.Message, result.RequeueAfter
-		if result.RequeueAfter > 0 {
-			c.note(key, Cause{Reason: Requeued})
-			c.queue.AddAfter(key, result.RequeueAfter)
-		}
-		logger.Debug("reconciled", zap.Duration("took", took), zap.Duration("requeue", result.RequeueAfter))
-	}
-	if c.cfg.Resync > 0 && c.objects != nil && (r.again == 0 || r.again > c.cfg.Resync) {
-		if _, exists := c.objects.cache.get(key); exists {
-			c.note(key, Cause{Reason: Resynced})
-			c.queue.AddAfter(key, c.cfg.Resync)
-		}
-	}
+func (c *Controller) reconcile(ctx context.Context, req workloop.Request[Key, Causes]) (workloop.Result, error) {
+	result, err := c.reconciler.Reconcile(ctx, req.Key)
+	result.Message = shorten(result.Message)
+	return workloop.Result(result), err
 }
 
-// remember notes a reconcile in the journal. What is gone leaves nothing there.
-func (c *Controller) remember(key Key, r record) {
+func (c *Controller) exists(key Key) bool {
 	if c.objects == nil {
-		return // only objects are explained
+		return false
 	}
-	c.journal.put(key, r) // first, or a deletion could come between the look and this
-	if _, exists := c.objects.cache.get(key); !exists && !r.failed && r.again == 0 {
-		c.journal.drop(key)
-	}
-}
-
-// errTimeout tells the end of Config.Timeout from others.
-var errTimeout = errors.New("the reconcile took longer than its Config.Timeout")
-
-func (c *Controller) reconcile(ctx context.Context, key Key, causes Causes) (result Result, err error) {
-	ctx = context.WithValue(ctx, causesKey{}, causes)
-	if c.cfg.Timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, c.cfg.Timeout, errTimeout)
-		defer cancel()
-	}
-	defer func() {
-		if errors.Is(context.Cause(ctx), errTimeout) {
-			c.metrics.timedOut(c.name)
-		}
-		if p := recover(); p != nil {
-			c.panics.Add(1)
-			c.metrics.panicked(c.name)
-			err = fmt.Errorf("reconcile of %s panicked: %v\n%s", display(key), p, debug.Stack())
-		}
-	}()
-	return c.reconciler.Reconcile(ctx, key)
+	_, exists := c.objects.cache.get(key)
+	return exists
 }

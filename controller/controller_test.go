@@ -17,38 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-func ExampleController() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	var c client.Client = newFake() // keelson's or apiserver's client in a program
-	m, err := NewManager(c, ManagerConfig{})
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	settings := InformerFor(m, kind.ConfigMap)
-	reconciler := ReconcilerFunc(func(ctx context.Context, key Key) (Result, error) {
-		cm, ok := settings.Get(key.Namespace, key.Name)
-		if ok {
-			fmt.Println(key, "is", cm.Data["value"], "because:", Trigger(ctx))
-		}
-		return Result{}, nil
-	})
-	if _, err := New(m, "settings", reconciler, Config{Workers: 2}, For(kind.ConfigMap)); err != nil {
-		fmt.Println(err)
-		return
-	}
-	done := make(chan error)
-	go func() { done <- m.Run(ctx) }()
-	_, _ = client.For(c, kind.ConfigMap).Create(ctx, configMap("default", "colour", "blue"))
-	_ = m.Idle(ctx)
-	cancel()
-	fmt.Println(<-done)
-	// Output:
-	// default/colour is blue because: ConfigMap default/colour added
-	// <nil>
-}
-
 func ExampleManager() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

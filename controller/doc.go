@@ -7,7 +7,7 @@
 // An [Informer] is a typed, always current view of a kind. A [Queue] holds keys that wait to be worked on. A
 // [Controller] connects them: its sources turn changes into keys, its workers call a [Reconciler] for each. A
 // [Manager] owns what they share, runs all of it and elects a leader if asked to. A [Recorder] writes events. Each
-// can be used alone.
+// can be used alone. For keys that are not Kubernetes objects, use package reconcile, which has the same queue and workers.
 //
 //	m, err := controller.NewManager(c, controller.ManagerConfig{})
 //	pods := controller.InformerFor(m, kind.Pod)
@@ -56,8 +56,8 @@
 // election may not use, an unknown index, two indexes of one name, and an owner in another namespace.
 //
 // [Manager.Explain] tells for any object what each controller did last for it, what woke it, how it failed or what it waits for, when it looks again,
-// and the same of what the object owns. Reconcilers say in [Result].Message what they wait for. That costs some 330 bytes for an object and controller,
-// 3.3 MB for 10,000 objects, and never more than twice that. A failure that lasts for more than a second, or is not tried again, also becomes an event about the
+// and the same of what the object owns. Reconcilers say in [Result].Message what they wait for.
+// A failure that lasts for more than a second, or is not tried again, also becomes an event about the
 // object, FailedReconcile, at most one a minute; a reconciler that makes a better event itself returns its error through [Reported].
 //
 // # Metrics

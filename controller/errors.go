@@ -4,11 +4,13 @@ import (
 	"errors"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/internal/workloop"
 )
 
 var (
 	// ErrClosed is returned by [Queue.Get] after Close.
-	ErrClosed = errors.New("queue is closed")
+	ErrClosed = workloop.ErrClosed
 
 	// ErrLeadershipLost is returned by [Manager.Run] when another process took the lease, or it could not be renewed
 	// in time. The controllers have ended by then.
@@ -23,23 +25,10 @@ var (
 
 // Terminal marks an error that trying again can't cure, such as a spec that nobody can satisfy. The key is not retried
 // until one of its sources reports a change. Terminal(nil) is nil.
-func Terminal(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &terminalError{err}
-}
+func Terminal(err error) error { return workloop.Terminal(err) }
 
 // IsTerminal reports whether err, or an error it wraps, came from [Terminal].
-func IsTerminal(err error) bool {
-	var t *terminalError
-	return errors.As(err, &t)
-}
-
-type terminalError struct{ err error }
-
-func (e *terminalError) Error() string { return e.err.Error() }
-func (e *terminalError) Unwrap() error { return e.err }
+func IsTerminal(err error) bool { return workloop.IsTerminal(err) }
 
 // Reported marks an error that the reconciler has made an event of: the framework makes none when it lasts. Reported(nil) is nil.
 func Reported(err error) error {

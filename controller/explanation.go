@@ -152,21 +152,16 @@ func explainOwned(controllers []*Controller, owner types.UID, seen map[types.UID
 
 func (c *Controller) explain(obj kind.Instance) Attempt {
 	key := KeyOf(obj)
-	a := Attempt{Controller: c.name, Kind: c.objects.kind.Name, Object: key, Failures: c.queue.Failures(key)}
-	a.Queued, a.Running = c.queue.since(key)
-	r, ok := c.journal.get(key)
-	if !ok {
-		return a
-	}
-	a.Began, a.Took, a.Trigger = r.began, r.took, r.trigger
-	if r.again > 0 {
-		a.Next = r.began.Add(r.took + r.again)
+	s := c.loop.Status(key)
+	a := Attempt{
+		Controller: c.name, Kind: c.objects.kind.Name, Object: key,
+		Began: s.Began, Took: s.Took, Trigger: slices.Clone(s.Causes), Message: s.Message, Failures: s.Failures, Next: s.Next,
+		Queued: s.Queued, Running: s.Running,
 	}
 	switch {
-	case r.failed:
-		a.Err, a.Failures = r.text, max(1, a.Failures)
-	case r.text != "":
-		a.Message = r.text
+	case s.Err != nil:
+		a.Err = shorten(s.Err.Error())
+	case s.Began.IsZero() || s.Message != "":
 	case obj.GetDeletionTimestamp() != nil && len(obj.GetFinalizers()) > 0:
 		a.Message = "the deletion is waiting for finalizers: " + strings.Join(obj.GetFinalizers(), ", ")
 	}

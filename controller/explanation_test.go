@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -153,47 +152,4 @@ func TestEventsOfLastingFailures(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestJournalIsBounded(t *testing.T) {
-	var j journal
-	for i := range 3 * maxRecords {
-		j.put(Key{Name: fmt.Sprint(i)}, record{text: strings.Repeat("x", 5000)[:i%10]})
-		require.LessOrEqual(t, len(j.recent)+len(j.older), maxRecords)
-	}
-	for i := range maxRecords / 2 {
-		_, ok := j.get(Key{Name: fmt.Sprint(3*maxRecords - 1 - i)})
-		require.True(t, ok, "the last %d are there", maxRecords/2)
-	}
-	j.drop(Key{Name: fmt.Sprint(3*maxRecords - 1)})
-	_, ok := j.get(Key{Name: fmt.Sprint(3*maxRecords - 1)})
-	require.False(t, ok)
-}
-
-// BenchmarkJournal says what remembering 10,000 objects of one controller costs.
-func BenchmarkJournal(b *testing.B) {
-	keys := make([]Key, 10000)
-	for i := range keys {
-		keys[i] = Key{Namespace: "default", Name: fmt.Sprint("object-", i)}
-	}
-	heap := func() uint64 {
-		runtime.GC()
-		var s runtime.MemStats
-		runtime.ReadMemStats(&s)
-		return s.HeapAlloc
-	}
-	before := heap()
-	var j journal
-	n := 0
-	for b.Loop() {
-		key := keys[n%len(keys)]
-		j.put(key, record{began: time.Now(), trigger: Causes{{Updated, "Deployment", key, "12345"}}})
-		n++
-	}
-	for ; n < len(keys); n++ {
-		j.put(keys[n], record{began: time.Now(), trigger: Causes{{Updated, "Deployment", keys[n], "12345"}}})
-	}
-	b.ReportMetric(float64(heap()-before)/float64(len(keys)), "B/object")
-	runtime.KeepAlive(&j)
-	runtime.KeepAlive(keys)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // Idle waits until nothing is left to do: informers show all that the server has, queues are empty, no reconcile runs,
@@ -45,9 +44,9 @@ func (m *Manager) settle(ctx context.Context) (moves, error) {
 	controllers := slices.Clone(m.controllers)
 	m.mu.Unlock()
 	for _, c := range controllers {
-		adds, err := c.idle(ctx)
+		adds, err := c.loop.Idle(ctx)
 		if err != nil {
-			return n, err
+			return n, fmt.Errorf("controller %s is busy: %w", c.name, err)
 		}
 		n.adds += adds
 	}
@@ -62,37 +61,6 @@ func (m *Manager) settle(ctx context.Context) (moves, error) {
 		n.changes += i.cache.changesSoFar()
 	}
 	return n, nil
-}
-
-func (c *Controller) idle(ctx context.Context) (uint64, error) {
-	for {
-		adds, busy := c.queue.idle()
-		if busy == nil {
-			return adds, nil
-		}
-		select {
-		case <-busy:
-		case <-ctx.Done():
-			return adds, fmt.Errorf("controller %s is busy: %s: %w", c.name, c.describe(), ctx.Err())
-		}
-	}
-}
-
-// describe says what a controller is busy with, for an error.
-func (c *Controller) describe() string {
-	ready, processing, retries := c.queue.counts()
-	var b strings.Builder
-	fmt.Fprintf(&b, "%d ready, %d being reconciled, %d about to be retried", ready, processing, retries)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	n := 0
-	for key, causes := range c.causes {
-		if n++; n > 3 {
-			break
-		}
-		fmt.Fprintf(&b, "; %s (%s)", display(key), causes)
-	}
-	return b.String()
 }
 
 // Idle waits until the view shows everything that the server had at the call, and handlers have been told. It implements

@@ -72,7 +72,6 @@ type Manager struct {
 	standby  *group // informers, recorders: run without leadership
 	leader   *group // controllers and runnables
 
-	panics      atomic.Int64 // of reconciles
 	mu          sync.Mutex
 	ran         bool
 	informers   map[informerID]any // *Informer[T]
@@ -81,6 +80,7 @@ type Manager struct {
 	optional    int                // depth of calls to Optionally
 	required    map[*informer]bool // requested outside Optionally
 	essential   []*informer        // of built-in kinds, requested outside Independently
+	names       map[string]bool    // of controllers, including those that New is still setting up
 	controllers []*Controller
 	recorders   map[string]*Recorder
 }
@@ -92,23 +92,29 @@ type informerID struct {
 }
 
 // NewManager makes a manager that talks to a control plane through c. Nothing runs before Run.
+//
+// The client may be nil if the controllers get their keys from [Controller.Enqueue] or [From]. Leader election and other
+// sources are then rejected, and requesting an informer or a recorder makes Run fail.
 func NewManager(c client.Client, cfg ManagerConfig) (*Manager, error) {
 	if c == nil {
-		return nil, errors.New("manager: the client is nil")
+		if cfg.LeaderElection != nil {
+			return nil, fmt.Errorf("manager: LeaderElection needs a Lease, but %w", errNoClient)
+		}
+		c = noClient{}
 	}
 	if cfg.CacheSyncTimeout < 0 {
 		return nil, fmt.Errorf("manager: CacheSyncTimeout is %v, must not be negative", cfg.CacheSyncTimeout)
 	}
 	m := &Manager{
 		client: c, cfg: cfg, logger: cfg.Logger, leading: make(chan struct{}),
-		standby: newGroup(), leader: newGroup(),
+		standby: newGroup(), leader: newGroup(), names: map[string]bool{},
 		informers: map[informerID]any{}, recorders: map[string]*Recorder{}, required: map[*informer]bool{},
 	}
 	if m.logger == nil {
 		m.logger = zap.NewNop()
 	}
 	if cfg.Metrics != nil {
-		m.metrics = newMetrics()
+		m.metrics = newMetrics(m)
 	}
 	if cfg.LeaderElection != nil {
 		e, err := newElection(c, *cfg.LeaderElection, m.logger)
@@ -121,9 +127,17 @@ func NewManager(c client.Client, cfg ManagerConfig) (*Manager, error) {
 }
 
 // Panics is how many reconciles have panicked, which the manager survives: a test wants to know.
-func (m *Manager) Panics() int64 { return m.panics.Load() }
+func (m *Manager) Panics() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var n int64
+	for _, c := range m.controllers {
+		n += c.loop.Panics()
+	}
+	return n
+}
 
-// Client is the client that the manager was made with.
+// Client is the client that the manager was made with. If that was nil, it is a client whose requests fail.
 func (m *Manager) Client() client.Client { return m.client }
 
 // Logger is the manager's logger, never nil.
@@ -157,7 +171,7 @@ func SelectedInformer[T kind.Instance](m *Manager, t kind.Type[T], cfg InformerC
 	m.cores = append(m.cores, i.core)
 	m.note(i.core)
 	m.mu.Unlock()
-	m.standby.add(i.core)
+	m.addClientUser("informer of "+t.Kind().Name, i.core)
 	return i
 }
 
@@ -184,7 +198,7 @@ func (m *Manager) Recorder(component string) *Recorder {
 	}
 	m.mu.Unlock()
 	if !ok {
-		m.standby.add(r)
+		m.addClientUser("recorder of "+component, r)
 	}
 	return r
 }
@@ -225,18 +239,29 @@ func (m *Manager) scoped(add func() error, optional bool) error {
 	return err
 }
 
-func (m *Manager) adopt(c *Controller) error {
+// reserve claims the name and the metrics of a new controller. It is the last step of New that can fail.
+func (m *Manager) reserve(c *Controller) error {
 	m.mu.Lock()
-	for _, o := range m.controllers {
-		if o.name == c.name {
-			m.mu.Unlock()
-			return fmt.Errorf("controller %q: the manager has one of this name already", c.name)
-		}
+	taken := m.names[c.name]
+	m.names[c.name] = true
+	m.mu.Unlock()
+	if taken {
+		return errors.New("the manager has one of this name already")
 	}
+	err := m.metrics.add(c.loop.Collector())
+	if err != nil {
+		m.mu.Lock()
+		delete(m.names, c.name)
+		m.mu.Unlock()
+	}
+	return err
+}
+
+func (m *Manager) adopt(c *Controller) {
+	m.mu.Lock()
 	m.controllers = append(m.controllers, c)
 	m.mu.Unlock()
 	m.leader.add(c)
-	return nil
 }
 
 // Run runs everything until ctx ends, and returns nil then; or until something fails, and returns its error. First the
@@ -250,11 +275,11 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.ran = true
 	m.mu.Unlock()
 
-	unregister, err := m.register()
-	if err != nil {
-		return err
+	defer m.metrics.unregister()
+	if err := m.metrics.register(); err != nil {
+		return fmt.Errorf("manager: Config: Metrics: %w: several managers need a registerer each, "+
+			"or labels (prometheus.WrapRegistererWith)", err)
 	}
-	defer unregister()
 	work, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	base, stop := context.WithCancel(context.WithoutCancel(ctx))

@@ -119,7 +119,7 @@ workqueue_retries_total{controller="c",name="c"} 2
 # HELP workqueue_unfinished_work_seconds Time that has gone into reconciles which have not ended, in all.
 # TYPE workqueue_unfinished_work_seconds gauge
 workqueue_unfinished_work_seconds{controller="c",name="c"} 3
-`), slices.DeleteFunc(metricNames(), func(name string) bool {
+`), slices.DeleteFunc(metricNames(t), func(name string) bool {
 			return regexp.MustCompile("duration|reconcile_time|lag").MatchString(name)
 		})...))
 		families, err := registry.Gather()
@@ -147,11 +147,17 @@ workqueue_unfinished_work_seconds{controller="c",name="c"} 3
 	})
 }
 
-func metricNames() (names []string) {
+func metricNames(t *testing.T) (names []string) {
+	m, err := NewManager(nil, ManagerConfig{Metrics: prometheus.NewRegistry()})
+	require.NoError(t, err)
+	_, err = New(m, "rows", ReconcilerFunc(succeed), Config{})
+	require.NoError(t, err)
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descs)
-		(&managerCollector{&Manager{metrics: newMetrics()}}).Describe(descs)
+		for _, c := range m.metrics.pending {
+			c.Describe(descs)
+		}
 	}()
 	for d := range descs {
 		name, _, _ := strings.Cut(strings.TrimPrefix(d.String(), `Desc{fqName: "`), `"`)
@@ -167,8 +173,8 @@ func TestMetricsAreThere(t *testing.T) {
 	named := regexp.MustCompile("(?:controller_runtime|workqueue|leader_election|keelson_informer)_[a-z_]+").FindAllString(string(text), -1)
 	require.NotEmpty(t, named)
 	beginnings := regexp.MustCompile(`\b[a-z_]+_\b`).FindAllString(string(text), -1)
-	require.Subset(t, metricNames(), named)
-	for _, name := range metricNames() {
+	require.Subset(t, metricNames(t), named)
+	for _, name := range metricNames(t) {
 		require.Regexp(t, "^("+strings.Join(beginnings, "|")+")", name)
 	}
 }

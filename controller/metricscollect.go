@@ -7,46 +7,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// managerCollector collects a manager's metrics.
+// managerCollector collects the metrics of a manager's informers and election. Each controller has its own collector.
 type managerCollector struct{ manager *Manager }
 
 var _ prometheus.Collector = (*managerCollector)(nil)
-
-// queueMetric is read from a controller's queue.
-type queueMetric struct {
-	desc  *prometheus.Desc
-	typ   prometheus.ValueType
-	value func(queueState) float64
-}
-
-// queueState is a queue as metrics show it.
-type queueState struct {
-	ready, processing int
-	adds, delays      uint64
-	unfinished        time.Duration // sum of the times that keys have been worked on until now
-	longest           time.Duration // of them
-}
-
-func queueMetrics() []queueMetric {
-	of := func(name, help string, typ prometheus.ValueType, value func(queueState) float64) queueMetric {
-		return queueMetric{prometheus.NewDesc(queueNames+name, help, []string{"name", "controller"}, nil), typ, value}
-	}
-	return []queueMetric{
-		of("depth", "Keys that are ready and wait for a worker.", prometheus.GaugeValue, func(s queueState) float64 { return float64(s.ready) }),
-		of("adds_total", "Keys that became ready.", prometheus.CounterValue, func(s queueState) float64 { return float64(s.adds) }),
-		of("retries_total", "Keys that were added with a delay: retries and RequeueAfter.", prometheus.CounterValue, func(s queueState) float64 { return float64(s.delays) }),
-		of("unfinished_work_seconds", "Time that has gone into reconciles which have not ended, in all.", prometheus.GaugeValue, func(s queueState) float64 { return s.unfinished.Seconds() }),
-		of("longest_running_processor_seconds", "Time of the reconcile that has run for longest.", prometheus.GaugeValue, func(s queueState) float64 { return s.longest.Seconds() }),
-	}
-}
-
-func workersDesc() *prometheus.Desc {
-	return prometheus.NewDesc(reconcileNames+"max_concurrent_reconciles", "Workers of a controller.", []string{"controller"}, nil)
-}
-
-func activeDesc() *prometheus.Desc {
-	return prometheus.NewDesc(reconcileNames+"active_workers", "Workers that reconcile now.", []string{"controller"}, nil)
-}
 
 func leaderDesc() *prometheus.Desc {
 	return prometheus.NewDesc("leader_election_master_status", "1 if this process leads, by the name of the lease.", []string{"name"}, nil)
@@ -87,39 +51,19 @@ func informerMetrics() []informerMetric {
 
 // Describe implements prometheus.Collector.
 func (c *managerCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, m := range c.manager.metrics.all() {
-		m.Describe(ch)
-	}
-	for _, m := range queueMetrics() {
-		ch <- m.desc
-	}
+	c.manager.metrics.telling.Describe(ch)
 	for _, m := range informerMetrics() {
 		ch <- m.desc
 	}
-	ch <- workersDesc()
-	ch <- activeDesc()
 	ch <- leaderDesc()
 }
 
 // Collect implements prometheus.Collector.
 func (c *managerCollector) Collect(ch chan<- prometheus.Metric) {
 	m := c.manager
-	for _, each := range m.metrics.all() {
-		each.Collect(ch)
-	}
-	m.mu.Lock()
-	controllers, cores := slices.Clone(m.controllers), slices.Clone(m.cores)
-	m.mu.Unlock()
-	for _, of := range controllers {
-		state := of.queue.state()
-		for _, q := range queueMetrics() {
-			ch <- prometheus.MustNewConstMetric(q.desc, q.typ, q.value(state), of.name, of.name)
-		}
-		ch <- prometheus.MustNewConstMetric(workersDesc(), prometheus.GaugeValue, float64(max(1, of.cfg.Workers)), of.name)
-		ch <- prometheus.MustNewConstMetric(activeDesc(), prometheus.GaugeValue, float64(state.processing), of.name)
-	}
+	m.metrics.telling.Collect(ch)
 	informers := map[string][]informerState{}
-	for _, i := range cores {
+	for _, i := range m.known() {
 		informers[i.resource()] = append(informers[i.resource()], i.state())
 	}
 	for resource, all := range informers {

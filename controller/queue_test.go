@@ -229,39 +229,6 @@ func compareQueues(t *testing.T, ops []byte) {
 		require.Equal(t, want, got)
 		q.Done(got)
 	}
-	_, busy := q.idle()
+	_, busy := q.core.Busy()
 	require.Nil(t, busy)
-}
-
-// TestQueueHasKeysRest: of a burst of changes, the first is worked on at once and all others together. Until then the queue is not idle.
-func TestQueueHasKeysRest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := NewQueue[int](QueueConfig{})
-		defer q.Close()
-		began := time.Now()
-		work := func(meanwhile func()) time.Duration {
-			key, err := q.Get(t.Context())
-			require.NoError(t, err)
-			at := time.Since(began)
-			q.rest(key, time.Second)
-			meanwhile()
-			q.Done(key)
-			return at
-		}
-		q.AddAfter(1, 10*time.Millisecond)
-		require.Equal(t, 10*time.Millisecond, work(func() { q.Add(1) }), "it has not rested before")
-		for range 3 {
-			q.Add(1)
-		}
-		q.AddAfter(1, time.Millisecond)
-		_, busy := q.idle()
-		require.NotNil(t, busy)
-		require.Equal(t, 1010*time.Millisecond, work(func() {}), "what came meanwhile and what came afterwards is one")
-		_, busy = q.idle()
-		require.Nil(t, busy)
-		<-time.After(2 * time.Second)
-		q.Add(1)
-		require.Equal(t, 3010*time.Millisecond, work(func() { q.rest(1, 0); q.Add(1) }), "it has rested long enough")
-		require.Equal(t, 1, q.Len())
-	})
 }

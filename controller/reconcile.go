@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 )
@@ -89,10 +90,21 @@ func (c Causes) String() string {
 // maxCauses bounds what is kept for one key.
 const maxCauses = 4
 
+// mergeCauses keeps the latest causes. It changes neither argument, because keys and records share them.
+func mergeCauses(old, next Causes) Causes {
+	switch {
+	case len(old) == 0:
+		return next
+	case len(next) == 0, len(next) == 1 && next[0] == old[len(old)-1]:
+		return old
+	}
+	return slices.Concat(old[max(0, len(old)+len(next)-maxCauses):], next)
+}
+
 type causesKey struct{}
 
 // Trigger tells, inside a reconcile, why it ran. It is for logs and people: decisions belong to the present state.
 func Trigger(ctx context.Context) Causes {
 	c, _ := ctx.Value(causesKey{}).(Causes)
-	return c
+	return slices.Clone(c)
 }

@@ -1,7 +1,7 @@
 package controller
 
 import (
-	"fmt"
+	"errors"
 	"maps"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -11,23 +11,28 @@ import (
 
 // Source tells a controller which keys a change concerns. Make one with [For], [Owns], [Watches] or [From].
 type Source struct {
-	attach func(m *Manager, c *Controller) error
+	attach      func(m *Manager, c *Controller)
+	err         error // why the source is invalid
+	primary     bool  // it is a For source
+	needsClient bool  // it uses an informer of the manager
 }
+
+var errIncompleteSource = errors.New("a source needs an informer and a function from objects to keys")
 
 // For reconciles the objects of a kind when they change. The first kind that a controller is for is what its keys name, in [Manager.Explain] and
 // in events of the framework.
 func For[T kind.Instance](t kind.Type[T], where ...Predicate) Source {
-	return Source{func(m *Manager, c *Controller) error {
+	return Source{primary: true, needsClient: true, attach: func(m *Manager, c *Controller) {
 		i := InformerFor(m, t)
 		if c.objects == nil {
 			c.objects = i.core
 			i.core.onChange(func(old, new kind.Instance) {
 				if new == nil { // a predicate may keep the deletion from being reconciled
-					c.journal.drop(KeyOf(old))
+					c.loop.DropRecord(KeyOf(old))
 				}
 			})
 		}
-		return From(i, func(obj T) []Key { return []Key{KeyOf(obj)} }, where...).attach(m, c)
+		From(i, func(obj T) []Key { return []Key{KeyOf(obj)} }, where...).attach(m, c)
 	}}
 }
 
@@ -51,17 +56,20 @@ func Owns[T, O kind.Instance](t kind.Type[T], owner kind.Type[O], where ...Predi
 // Watches reconciles the keys that keys gives for a changed object: for its state before and after. keys must be quick
 // and must not block; it may read other informers.
 func Watches[T kind.Instance](t kind.Type[T], keys func(obj T) []Key, where ...Predicate) Source {
-	return Source{func(m *Manager, c *Controller) error {
-		return From(InformerFor(m, t), keys, where...).attach(m, c)
+	if keys == nil {
+		return Source{err: errIncompleteSource}
+	}
+	return Source{needsClient: true, attach: func(m *Manager, c *Controller) {
+		From(InformerFor(m, t), keys, where...).attach(m, c)
 	}}
 }
 
 // From is Watches for an informer of the caller's choice, such as one with a selector.
 func From[T kind.Instance](i *Informer[T], keys func(obj T) []Key, where ...Predicate) Source {
-	return Source{func(_ *Manager, c *Controller) error {
-		if i == nil || keys == nil {
-			return fmt.Errorf("controller %s: a source needs an informer and a function from objects to keys", c.name)
-		}
+	if i == nil || keys == nil {
+		return Source{err: errIncompleteSource}
+	}
+	return Source{attach: func(_ *Manager, c *Controller) {
 		name := i.core.kind.Name
 		i.core.onChange(func(old, new kind.Instance) {
 			for _, p := range where {
@@ -86,12 +94,11 @@ func From[T kind.Instance](i *Informer[T], keys func(obj T) []Key, where ...Pred
 				for _, key := range keys(as[T](obj)) {
 					if _, ok := seen[key]; !ok {
 						seen[key] = struct{}{}
-						c.enqueue(key, cause)
+						c.loop.Add(key, Causes{cause})
 					}
 				}
 			}
 		})
-		return nil
 	}}
 }
 

@@ -140,6 +140,9 @@ var rules = []rule{
 	{"store/wal", []string{"store", "store/internal/wal"}, "the face of the log store that the store brings, in the store's terms"},
 	{"store/etcdapi", []string{"store", "store/etcdapi/transport"}, "an API over a Store, whatever the Store is used for"},
 	{"store/etcdapi/transport", nil, "a transport knows nothing of what it carries"},
+	{"internal/workloop", nil, "a queue and its workers know nothing of their keys"},
+	{"reconcile", []string{"internal/workloop"}, "a loop for any keys links neither Kubernetes nor the store"},
+	{"reconcile/storeloop", []string{"reconcile", "store", "store/concurrency"}, "it connects two blocks through their public APIs"},
 	{"store/concurrency", []string{"store"}, "locks know the store, and not who serves it"},
 	{"store/storetest", []string{"store", "watch"}, "a suite for stores"},
 	{"apiserver/packed", nil, "a way to store bytes knows no objects"},
@@ -182,7 +185,7 @@ var rules = []rule{
 	{"controller", []string{
 		"internal/unitquota", "internal/indexes", "internal/rollout", "internal/tracing", "internal/seeded", "watch", "apiserver/kind",
 		"apiserver/client", "apiserver/quota", "apiserver/usage/metrics", "controller", "controller/internal/elapsed", "internal/crontab",
-		"internal/kubernetes/servicecidr",
+		"internal/kubernetes/servicecidr", "internal/workloop",
 	}, "all that controllers know of the cluster is a client.Client"},
 	{"controller/volumedriver", []string{"apiserver/kind", "apiserver/client", "controller", "internal/kubernetes/csivolume"}, "it speaks to drivers of volumes, and no other controller links them"},
 	{"controller/controllertest/assets", []string{"internal/kubernetes", "internal/kubernetes/policyquirk", "", "apiserver/...", "controller/...", "store", "store/etcdapi", "store/etcdapi/transport", "internal/conn/memnet", "internal/trust", "internal/kubernetes/featuregates", "internal/release"}, "programs that whole clusters and stores are made of"},
@@ -226,7 +229,7 @@ var rules = []rule{
 	}, "the root assembles everything"},
 	{"examples", []string{
 		"container", "gateway", "", "agent", "cli", "cli/clustercli", "controlplane", "dashboard", "logging", "watch", "store/...",
-		"apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "examples/...",
+		"apiserver/...", "controller/...", "scheduler/...", "kubelet/...", "proxy/...", "runtime/...", "reconcile/...", "examples/...",
 	}, "examples use only what users can"},
 }
 

@@ -26,6 +26,7 @@ func TestWhatProgramsLink(t *testing.T) {
 		"cli":           pods,
 		"examples/jobs": pods,
 		"examples/vms":  pods,
+		"reconcile":     append([]string{"k8s.io", "sigs.k8s.io"}, database...),
 		"agent":         slices.Concat(pods, database),
 		"container":     append(ours("apiserver/builtin", "proxy"), database...),
 		"controller":    slices.Concat(pods, database),

@@ -1,0 +1,32 @@
+// Package reconcile runs a reconcile loop over anything: the rows of a table, files, or the keys of a store. It imports neither
+// Kubernetes nor Keelson's store. Package controller runs the same queue and workers for Kubernetes objects.
+//
+// A [Source] reports keys of any comparable type. A [Loop] calls a function for each, which compares the desired state with the
+// actual state and removes the difference. [Poll] makes a source of a query, and package storeloop of a prefix of the store.
+//
+// # Ordering and concurrency
+//
+// A key is reconciled by one worker at a time, and once more if it changes meanwhile. Changes to a waiting key are merged, so
+// the function must read the current state. Changes, retries and requeues run in the order in which they became ready, ahead
+// of listings and resyncs. Those get at least every tenth turn. The result of a reconcile replaces the pending retry, requeue or
+// resync of its key.
+//
+// # Removed keys and orphans
+//
+// Workers start once every source has reported all of its keys. A [Request] whose Exists is false therefore means that the key
+// is gone, as far as the sources have seen. To find what was removed while the process was down, pass the keys of the actual
+// state to [Loop.Enqueue].
+//
+// # Leadership
+//
+// With Config.Lead, sources and workers run only during a term of leadership. Each term starts the sources again, and so
+// reconciles every key. The loop campaigns again when a term ends.
+//
+// # Failures
+//
+// A reconcile, a source or a campaign that fails or panics is retried with back-off, unless its error is [Terminal].
+// [Loop.Status] returns the error of a key, and [Loop.Health] the others. While a source fails, the workers continue with its last
+// known keys. Without a logger, panics are printed with the standard one.
+//
+// The loop keeps its state in memory, and runs in a testing/synctest bubble.
+package reconcile

@@ -1,0 +1,209 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/workloop"
+)
+
+// Loop reconciles the keys that its sources report. It is safe for concurrent use. Create it with [New].
+type Loop[K comparable] struct {
+	name     string
+	cfg      Config
+	core     *workloop.Loop[K, Cause]
+	sources  []Source[K]
+	keys     []*Keys[K] // of each source
+	election *part
+	ran      atomic.Bool
+	stopped  chan struct{}
+
+	mu     sync.Mutex
+	synced chan struct{} // closed while the workers run
+}
+
+// New returns a loop that calls f. The name identifies it in errors, logs and metrics.
+func New[K comparable](name string, f Func[K], cfg Config, sources ...Source[K]) (*Loop[K], error) {
+	switch {
+	case name == "" || !utf8.ValidString(name):
+		return nil, fmt.Errorf("loop %q: the name must be UTF-8 and not empty", name)
+	case f == nil:
+		return nil, fmt.Errorf("loop %s: the reconcile function is nil", name)
+	case cfg.Resync > 0 && len(sources) == 0:
+		return nil, fmt.Errorf("loop %s: Config.Resync needs a source, which reports the keys that exist", name)
+	}
+	if err := cfg.validate(); err != nil {
+		return nil, fmt.Errorf("loop %s: %w", name, err)
+	}
+	logger := cmp.Or(cfg.Logger, zap.NewNop()).With(zap.String("controller", name))
+	l := &Loop[K]{
+		name: name, cfg: cfg, sources: slices.Clone(sources), stopped: make(chan struct{}), synced: make(chan struct{}),
+		election: &part{name: "loop " + name + ": election", logger: logger},
+	}
+	l.core = workloop.New(workloop.Config[K, Cause]{
+		Name: name, Workers: cfg.Workers, Timeout: cfg.Timeout, Rate: cfg.Rate, Burst: cfg.Burst,
+		Backoff: workloop.Backoff{Base: cfg.BaseDelay, Max: cfg.MaxDelay},
+		Resync:  cfg.Resync, ResyncPriority: workloop.Background,
+		Logger: logger, Metrics: cfg.Metrics != nil,
+		Merge: latest, Retried: Retried, Requeued: Requeued, Resynced: Resynced,
+		Display: func(key K) string { return fmt.Sprint(key) },
+		Reconcile: func(ctx context.Context, req workloop.Request[K, Cause]) (workloop.Result, error) {
+			result, err := f(ctx, Request[K]{Key: req.Key, Exists: req.Held, Cause: req.Causes})
+			return workloop.Result(result), err
+		},
+	})
+	for i, source := range sources {
+		p := &part{name: fmt.Sprintf("loop %s: source %d", name, i+1), logger: logger}
+		if source == nil {
+			return nil, fmt.Errorf("%s is nil", p.name)
+		}
+		l.keys = append(l.keys, &Keys[K]{queue: l.core.Queue, part: p, seen: map[K]uint64{}})
+	}
+	return l, nil
+}
+
+// Run runs the sources and the workers until ctx is canceled, waits for them and returns nil. It fails if a source or
+// Config.Lead returns a [Terminal] error, if the metrics cannot be registered, or if it was called before.
+func (l *Loop[K]) Run(ctx context.Context) error {
+	if l.ran.Swap(true) {
+		return fmt.Errorf("loop %s: Run was already called: create a new loop", l.name)
+	}
+	defer close(l.stopped)
+	defer l.core.Close()
+	if registry := l.cfg.Metrics; registry != nil {
+		if err := registry.Register(l.core.Collector()); err != nil {
+			return fmt.Errorf("loop %s: Config.Metrics: %w: loops that share a registry need different names", l.name, err)
+		}
+		defer registry.Unregister(l.core.Collector())
+	}
+	if l.cfg.Lead == nil {
+		return l.runTerm(ctx, ctx, nil)
+	}
+	for {
+		term, resign, err := l.campaign(ctx)
+		if term != nil {
+			err = l.runTerm(ctx, term, resign)
+		}
+		if err != nil || !sleep(ctx, minRestart) {
+			return err
+		}
+	}
+}
+
+// campaign returns a nil term if ctx is done or the election has failed permanently.
+func (l *Loop[K]) campaign(ctx context.Context) (term context.Context, resign func(), err error) {
+	defer l.election.set(nil)
+	err = l.election.retry(ctx, func() error {
+		// A healthy follower blocks in Lead indefinitely, so an earlier failure expires.
+		defer time.AfterFunc(maxRestart, func() { l.election.set(nil) }).Stop()
+		won, release, err := l.cfg.Lead(ctx)
+		if err != nil {
+			return err
+		}
+		if won == nil {
+			return Terminal(errors.New("Config.Lead returned neither a context nor an error"))
+		}
+		term, resign = won, release
+		return nil
+	})
+	return term, resign, err
+}
+
+// runTerm runs the sources and then the workers, until ctx or term is done.
+func (l *Loop[K]) runTerm(ctx, term context.Context, resign func()) error {
+	if resign != nil {
+		defer resign()
+	}
+	term, cancel := context.WithCancel(term)
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+
+	var running, listing sync.WaitGroup
+	errs := make([]error, len(l.sources))
+	for i, source := range l.sources {
+		listing.Add(1)
+		listed := sync.OnceFunc(listing.Done)
+		running.Go(func() {
+			defer listed()
+			if errs[i] = l.keys[i].follow(term, source, listed); errs[i] != nil {
+				cancel()
+			}
+		})
+	}
+	listing.Wait()
+	if term.Err() == nil {
+		close(l.synced) // only this goroutine writes the field
+		l.core.Work(term)
+		l.mu.Lock()
+		l.synced = make(chan struct{})
+		l.mu.Unlock()
+	}
+	running.Wait()
+	return errors.Join(errs...)
+}
+
+// Enqueue requests a reconcile. The key waits until the workers run. After Run has returned, Enqueue does nothing.
+func (l *Loop[K]) Enqueue(key K) { l.core.Add(key, Enqueued) }
+
+// WaitSynced waits until the loop leads and every source has reported all of its keys. From then on, [Loop.Status] tells
+// whether a key exists. If ctx is done first, the error says what the loop is waiting for.
+func (l *Loop[K]) WaitSynced(ctx context.Context) error {
+	l.mu.Lock()
+	synced := l.synced
+	l.mu.Unlock()
+	select {
+	case <-synced:
+		return nil
+	case <-l.stopped:
+		return fmt.Errorf("loop %s has stopped", l.name)
+	case <-ctx.Done():
+		reason := cmp.Or(l.Health(), fmt.Errorf("loop %s is not running, or is not the leader", l.name))
+		return fmt.Errorf("%w: %w", reason, ctx.Err())
+	}
+}
+
+// Idle waits until the loop is synced, and no key is ready, being reconciled, or in a back-off of at most 200 ms. It does not
+// wait for later retries, requeues, resyncs, or changes that a source has yet to report.
+func (l *Loop[K]) Idle(ctx context.Context) error {
+	if err := l.WaitSynced(ctx); err != nil {
+		return err
+	}
+	if _, err := l.core.Idle(ctx); err != nil {
+		return fmt.Errorf("loop %s is busy: %w", l.name, err)
+	}
+	return l.WaitSynced(ctx) // stopping also empties the queue
+}
+
+// Status returns the state of a key. The loop keeps it for keys that exist or have pending work, and for the 10,000 others that
+// it reconciled most recently.
+func (l *Loop[K]) Status(key K) Status {
+	s := l.core.Status(key)
+	return Status{
+		Exists: s.Held, Began: s.Began, Took: s.Took, Cause: s.Causes, Message: s.Message, Err: s.Err,
+		Failures: s.Failures, Next: s.Next, Queued: s.Queued, Running: s.Running,
+	}
+}
+
+// Health returns an error if a source is failing or incomplete, the election is failing, or Run has returned. Sources are
+// numbered from 1. Waiting for leadership is healthy, and [Loop.Status] has the errors of keys.
+func (l *Loop[K]) Health() error {
+	select {
+	case <-l.stopped:
+		return fmt.Errorf("loop %s has stopped", l.name)
+	default:
+	}
+	errs := []error{l.election.health()}
+	for _, keys := range l.keys {
+		errs = append(errs, keys.part.health())
+	}
+	return errors.Join(errs...)
+}

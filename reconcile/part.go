@@ -1,0 +1,101 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/workloop"
+)
+
+// part supervises a source or the election: it retries the function and keeps its health.
+type part struct {
+	name   string
+	logger *zap.Logger
+
+	mu  sync.Mutex
+	err error
+}
+
+// The bounds of the pause before a part starts again.
+const (
+	minRestart = 100 * time.Millisecond
+	maxRestart = 10 * time.Second
+)
+
+// retry calls f until it succeeds or ctx is done. It returns only terminal errors.
+func (p *part) retry(ctx context.Context, f func() error) error {
+	backoff := workloop.Backoff{Base: minRestart, Max: maxRestart}
+	for failures := 0; ; failures++ {
+		began := time.Now()
+		err := p.call(f)
+		if err == nil || ctx.Err() != nil {
+			return nil
+		}
+		if workloop.IsTerminal(err) {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+		p.fail(err)
+		if time.Since(began) > maxRestart {
+			failures = 0
+		}
+		if !sleep(ctx, backoff.Delay(failures)) {
+			return nil
+		}
+	}
+}
+
+func (p *part) call(f func() error) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("panic: %v", v)
+			p.alert(fmt.Errorf("%s: %w\n%s", p.name, err, debug.Stack()))
+		}
+	}()
+	return f()
+}
+
+// alert reports a likely mistake in the application, even if there is no logger.
+func (p *part) alert(err error) {
+	switch {
+	case err == nil:
+	case p.logger.Core().Enabled(zap.ErrorLevel):
+		p.logger.Error("the loop is not working", zap.Error(err))
+	default:
+		log.Printf("keelson: %v", err)
+	}
+}
+
+func (p *part) fail(err error) {
+	p.set(err)
+	p.logger.Warn("failed, and will be retried", zap.String("part", p.name), zap.Error(err))
+}
+
+func (p *part) set(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.err = err
+}
+
+func (p *part) health() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", p.name, p.err)
+}
+
+// sleep returns false if ctx is done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
