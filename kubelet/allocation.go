@@ -9,13 +9,15 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // allocation is the CPU and memory that the node has set aside for a pod. It is immutable, and replaced with Kubelet.allocating held.
 type allocation struct {
-	granted *corev1.Pod // the version of the pod whose resources its containers get
-	wanted  *corev1.Pod // a later version whose resize is pending; nil if there is none
-	pending failure     // why it is
+	granted *corev1.Pod      // the version of the pod whose resources its containers get
+	wanted  *corev1.Pod      // a later version whose resize is pending; nil if there is none
+	pending podstate.Failure // why it is
 	since   time.Time
 }
 
@@ -23,7 +25,7 @@ type allocation struct {
 // resize beyond that is decided once all pods are known.
 func allocationOf(pod *corev1.Pod) *allocation {
 	had := withResources(pod, pod.Status.Resources, func(c *corev1.Container) *corev1.ResourceRequirements {
-		if st := statusOf(&pod.Status, c.Name); st != nil {
+		if st := podstate.StatusOf(&pod.Status, c.Name); st != nil {
 			return st.Resources
 		}
 		return nil
@@ -31,10 +33,11 @@ func allocationOf(pod *corev1.Pod) *allocation {
 	if pod.Status.StartTime == nil || !grows(had, pod) {
 		return &allocation{granted: pod}
 	}
-	a := &allocation{granted: had, wanted: pod, pending: failure{corev1.PodReasonDeferred, "The kubelet is starting"}, since: time.Now()}
+	pending := podstate.Failure{Reason: corev1.PodReasonDeferred, Message: "The kubelet is starting"}
+	a := &allocation{granted: had, wanted: pod, pending: pending, since: time.Now()}
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodResizePending {
-			a.pending, a.since = failure{c.Reason, c.Message}, c.LastTransitionTime.Time
+			a.pending, a.since = podstate.Failure{Reason: c.Reason, Message: c.Message}, c.LastTransitionTime.Time
 		}
 	}
 	return a
@@ -46,7 +49,7 @@ func (a *allocation) apply(pod *corev1.Pod) *corev1.Pod {
 		return pod
 	}
 	return withResources(pod, a.granted.Spec.Resources, func(c *corev1.Container) *corev1.ResourceRequirements {
-		if granted := containerNamed(a.granted, c.Name); granted != nil {
+		if granted := podstate.ContainerNamed(a.granted, c.Name); granted != nil {
 			return &granted.Resources
 		}
 		return nil
@@ -82,8 +85,8 @@ func sameResources(a, b *corev1.Pod) bool {
 
 // grows reports whether a resize requests more of anything.
 func grows(from, to *corev1.Pod) bool {
-	had := requests(from)
-	for name, q := range requests(to) {
+	had := podstate.Requests(from)
+	for name, q := range podstate.Requests(to) {
 		if q.Cmp(had[name]) > 0 {
 			return true
 		}
@@ -95,7 +98,8 @@ func grows(from, to *corev1.Pod) bool {
 func (k *Kubelet) occupants() (workers []*worker, pods []*corev1.Pod) {
 	for _, w := range k.all() {
 		w.mu.Lock()
-		out := w.gone || w.failed != nil || terminal(&w.pod.Status) || isStatic(w.pod) && w.latest != nil && terminal(w.latest)
+		out := w.gone || w.failed != nil || podstate.Terminal(&w.pod.Status) ||
+			podstate.IsStatic(w.pod) && w.latest != nil && podstate.Terminal(w.latest)
 		w.mu.Unlock()
 		if !out {
 			workers, pods = append(workers, w), append(pods, w.allocation.Load().granted)
@@ -134,25 +138,28 @@ func (k *Kubelet) decideResize(w *worker, a *allocation) bool {
 	if old := w.allocation.Swap(next); f == nil || old.pending != *f {
 		token1(w.wake)
 	}
-	if f != nil && a.pending.reason != f.reason {
-		k.event(a.wanted, corev1.EventTypeWarning, "Resize"+f.reason, "%s", f.message)
+	if f != nil && a.pending.Reason != f.Reason {
+		k.event(a.wanted, corev1.EventTypeWarning, "Resize"+f.Reason, "%s", f.Message)
 	}
 	return f == nil
 }
 
 // resizeFits returns why a resize has to wait, or nil. Only the requests that grow count, so that a pod on an overcommitted node can shrink.
-func resizeFits(from, to *corev1.Pod, others []*corev1.Pod, allocatable corev1.ResourceList) *failure {
-	had, wants, used := requests(from), requests(to), totalRequests(others)
-	var deferred *failure
+func resizeFits(from, to *corev1.Pod, others []*corev1.Pod, allocatable corev1.ResourceList) *podstate.Failure {
+	had, wants, used := podstate.Requests(from), podstate.Requests(to), totalRequests(others)
+	var deferred *podstate.Failure
 	for _, name := range slices.Sorted(maps.Keys(wants)) {
 		asked, most, total := wants[name], allocatable[name], used[name].DeepCopy()
 		total.Add(asked)
 		switch {
 		case asked.Cmp(had[name]) <= 0:
 		case asked.Cmp(most) > 0:
-			return &failure{corev1.PodReasonInfeasible, fmt.Sprintf("Node didn't have enough capacity: %s, requested: %s, capacity: %s", name, &asked, &most)}
+			return &podstate.Failure{
+				Reason:  corev1.PodReasonInfeasible,
+				Message: fmt.Sprintf("Node didn't have enough capacity: %s, requested: %s, capacity: %s", name, &asked, &most),
+			}
 		case total.Cmp(most) > 0 && deferred == nil:
-			deferred = &failure{corev1.PodReasonDeferred, notEnough(name, asked, used[name], most)}
+			deferred = &podstate.Failure{Reason: corev1.PodReasonDeferred, Message: notEnough(name, asked, used[name], most)}
 		}
 	}
 	return deferred
@@ -181,16 +188,16 @@ func (k *Kubelet) retryResizes() {
 }
 
 // applyAllocation limits what is desired of a pod to what the node has granted.
-func (w *worker) applyAllocation(d *desired) {
+func (w *worker) applyAllocation(d *podstate.Desired) {
 	a := w.allocation.Load()
-	d.pod = a.apply(d.pod)
+	d.Pod = a.apply(d.Pod)
 	if a.wanted != nil {
-		d.resizePending = &a.pending
+		d.ResizePending = &a.pending
 		w.kubelet.resizesPending.Store(true) // allocationOf could not
 	}
-	if w.sizedFor != nil && !sameResources(w.sizedFor, d.pod) { // another resize does not wait for the back-off of the last
-		maps.DeleteFunc(w.observed.retries, func(_ string, r retry) bool { return r.reason == reasonResize })
+	if w.sizedFor != nil && !sameResources(w.sizedFor, d.Pod) { // another resize does not wait for the back-off of the last
+		maps.DeleteFunc(w.observed.Retries, func(_ string, r podstate.Retry) bool { return r.Reason == podstate.ReasonResize })
 	}
-	w.sizedFor = d.pod
-	d.devices = w.kubelet.deviceHealth(d.pod)
+	w.sizedFor = d.Pod
+	d.Devices = w.kubelet.deviceHealth(d.Pod)
 }

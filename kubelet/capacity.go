@@ -12,6 +12,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // capacityOf is what the node offers: as configured, or what the machine has.
@@ -56,7 +58,7 @@ func reservedOf(c *Config) (corev1.ResourceList, error) {
 				return nil, fmt.Errorf("kubelet: Config.%s has %s=%s: want zero or more of cpu, memory, ephemeral-storage or pid", field, name, &q)
 			}
 		}
-		addTo(sum, list)
+		podstate.AddTo(sum, list)
 	}
 	return sum, nil
 }

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/devices"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
@@ -237,9 +238,9 @@ func (c *Config) complete() error {
 		{"PullTimeout", &c.PullTimeout, 0},
 		{"ShutdownGracePeriod", &c.ShutdownGracePeriod, 0},
 		{"ShutdownGracePeriodCriticalPods", &c.ShutdownGracePeriodCriticalPods, 0},
-		{"RestartDelay", &c.RestartDelay, restartDelay},
-		{"RestartDelayMax", &c.RestartDelayMax, restartDelayMax},
-		{"RestartDelayReset", &c.RestartDelayReset, restartDelayReset},
+		{"RestartDelay", &c.RestartDelay, podstate.RestartDelay},
+		{"RestartDelayMax", &c.RestartDelayMax, podstate.RestartDelayMax},
+		{"RestartDelayReset", &c.RestartDelayReset, podstate.RestartDelayReset},
 	} {
 		if *d.value < 0 {
 			return fmt.Errorf("kubelet: Config.%s is %v: want zero or more", d.name, *d.value)
@@ -256,13 +257,6 @@ func (c *Config) complete() error {
 	}
 	return nil
 }
-
-// How restarts of containers are delayed unless Config says otherwise.
-const (
-	restartDelay      = 10 * time.Second
-	restartDelayMax   = 5 * time.Minute
-	restartDelayReset = 10 * time.Minute
-)
 
 // queryTimeout bounds calls that only read.
 func (c *Config) queryTimeout() time.Duration { return min(c.RuntimeTimeout, 15*time.Second) }

@@ -8,7 +8,7 @@
 // # How it works
 //
 // Each pod has one worker. A worker observes (the runtime's lists and statuses, the probes' results), asks a pure function
-// for the next step, next(desired, observed, now), performs that one step and observes again. After a
+// for the next step, Next(desired, observed, now), performs that one step and observes again. After a
 // restart it adopts the containers that the runtime reports. A worker wakes when the
 // API changes its pod, when the runtime reports an event, when a probe changes its mind, when a ConfigMap or Secret that the
 // pod uses changes, when a wait is over, and when the relisting (every 10 s) finds a difference.

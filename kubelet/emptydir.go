@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -71,7 +72,7 @@ func (v *volumes) mountMemory(pod *corev1.Pod, vol *corev1.Volume, f *features) 
 
 // memoryMount says what to mount for an emptyDir in memory. It is no larger than what its pod or, without a limit, the node has.
 func memoryMount(pod *corev1.Pod, e *corev1.EmptyDirVolumeSource, node corev1.ResourceList) (kind, options string, err error) {
-	limits := sumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits })
+	limits := podstate.SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits })
 	if e.Medium == corev1.StorageMediumMemory {
 		size := node.Memory().Value()
 		for i := range pod.Spec.Containers {

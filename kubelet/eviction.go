@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -23,13 +24,8 @@ const reasonEvicted = "Evicted"
 // reclaimWait is how long the next eviction waits for the volumes of an evicted pod to be removed, as in Kubernetes.
 const reclaimWait = 30 * time.Second
 
-// eviction is how a pod is terminated that the kubelet has given up for its resources.
-type eviction struct {
-	grace      time.Duration // at most
-	disruption bool          // the pod is not at fault, and gets the condition DisruptionTarget
-	release    bool          // its disk space is needed
-	preemptor  types.UID     // the pod that it makes way for, if any
-}
+// evictedGrace is all that a pod gets when the machine runs short.
+const evictedGrace = time.Second
 
 // candidate is a pod that may be evicted.
 type candidate struct {
@@ -62,14 +58,14 @@ func critical(pod *corev1.Pod) bool {
 }
 
 // essential reports whether a pod is exempt from eviction, and admitted at the expense of others.
-func essential(pod *corev1.Pod) bool { return critical(pod) || isStatic(pod) }
+func essential(pod *corev1.Pod) bool { return critical(pod) || podstate.IsStatic(pod) }
 
 // message says why a pod is evicted, in upstream's words: people look for them.
 func (s *shortage) message(c *candidate) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "The node was low on resource: %s. Threshold quantity: %s, available: %s. ", s.resource, s.quantity(s.threshold), s.quantity(s.available))
 	for _, name := range slices.Sorted(maps.Keys(c.containers)) {
-		spec := containerNamed(c.pod, name)
+		spec := podstate.ContainerNamed(c.pod, name)
 		if spec == nil || s.resource == resourceInodes || s.resource == resourcePIDs {
 			continue
 		}
@@ -136,13 +132,14 @@ func (k *Kubelet) relieve(ctx context.Context, images *imageKeeper) {
 		return
 	}
 	rank(list)
-	how := eviction{grace: evictedGrace, disruption: true, release: s.condition == corev1.NodeDiskPressure}
+	how := podstate.Eviction{Grace: evictedGrace, Disruption: true, Release: s.condition == corev1.NodeDiskPressure}
 	if s.soft {
-		how.grace = max(k.config.EvictionMaxPodGracePeriod, evictedGrace)
+		how.Grace = max(k.config.EvictionMaxPodGracePeriod, evictedGrace)
 	}
 	for i := range list {
 		c := &list[i]
-		if w := k.worker(c.pod.UID); w != nil && !essential(c.pod) && w.evict(failure{reasonEvicted, s.message(c)}, how) {
+		if w := k.worker(c.pod.UID); w != nil && !essential(c.pod) &&
+			w.evict(podstate.Failure{Reason: reasonEvicted, Message: s.message(c)}, how) {
 			k.pressure.countEviction(s.name)
 			return
 		}
@@ -155,7 +152,8 @@ func (k *Kubelet) evicting(preemptor types.UID) bool {
 	return slices.ContainsFunc(k.all(), func(w *worker) bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		return w.evicted != nil && w.evicted.preemptor == preemptor && slices.ContainsFunc(w.seen.containers, func(c container) bool { return c.live() })
+		return w.evicted != nil && w.evicted.Preemptor == preemptor &&
+			slices.ContainsFunc(w.seen.containers, func(c podstate.Container) bool { return c.Live() })
 	})
 }
 
@@ -205,7 +203,7 @@ func (k *Kubelet) contentsOf(ctx context.Context, s *shortage) diskContents {
 // occupies reports whether a pod runs, or will run again. One whose containers keep crashing still has its volumes and logs.
 func (w *worker) occupies() bool {
 	_, seen, _ := w.snapshot()
-	live := slices.ContainsFunc(seen.containers, func(c container) bool { return c.live() })
+	live := slices.ContainsFunc(seen.containers, func(c podstate.Container) bool { return c.Live() })
 	return live || len(seen.containers) > 0 && !w.ending.Load() && !w.rests()
 }
 
@@ -227,12 +225,12 @@ func (k *Kubelet) candidates(ctx context.Context, s *shortage) ([]candidate, err
 			continue
 		}
 		pod = w.allocation.Load().apply(pod)
-		asked := requests(pod)[s.resource]
+		asked := podstate.Requests(pod)[s.resource]
 		c := candidate{pod: pod, known: true, asked: asked.Value(), containers: map[string]int64{}}
 		i := slices.IndexFunc(all.Pods, func(p podStats) bool { return p.pod.UID == pod.UID })
 		switch {
-		case !slices.ContainsFunc(seen.containers, func(c container) bool { return c.live() }):
-			logsOnly := podStats{pod: pod, Containers: []containerStats{{Logs: k.logUsage(pod, &container{})}}}
+		case !slices.ContainsFunc(seen.containers, func(c podstate.Container) bool { return c.Live() }):
+			logsOnly := podStats{pod: pod, Containers: []containerStats{{Logs: k.logUsage(pod, &podstate.Container{})}}}
 			if c.used = k.usageOf(&logsOnly, s.resource, disk); c.used == 0 {
 				continue
 			}
@@ -337,16 +335,16 @@ func (k *Kubelet) scratch(pod *corev1.Pod, name corev1.ResourceName) int64 {
 }
 
 // evict fails the pod and stops its containers. It returns false if the pod has been evicted before.
-func (w *worker) evict(why failure, how eviction) bool {
+func (w *worker) evict(why podstate.Failure, how podstate.Eviction) bool {
 	w.mu.Lock()
 	pod, first := w.pod, w.evicted == nil
 	if first {
-		w.failed, w.evicted, w.released = cmp.Or(w.failed, &why), &how, w.released || how.release
-		w.reclaimBy = time.Now().Add(how.grace + reclaimWait)
+		w.failed, w.evicted, w.released = cmp.Or(w.failed, &why), &how, w.released || how.Release
+		w.reclaimBy = time.Now().Add(how.Grace + reclaimWait)
 	}
 	w.mu.Unlock()
 	if first {
-		w.kubelet.event(pod, corev1.EventTypeWarning, why.reason, "%s", why.message)
+		w.kubelet.event(pod, corev1.EventTypeWarning, why.Reason, "%s", why.Message)
 		token1(w.wake)
 	}
 	return first

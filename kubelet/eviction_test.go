@@ -11,6 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
+var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
 func TestThresholds(t *testing.T) {
 	soft := Config{
 		EvictionHard: map[string]string{"memory.available": "100", "pid.available": "10%", "nodefs.available": "100%"},
@@ -109,7 +111,7 @@ func TestMachineProblems(t *testing.T) {
 			require.Empty(t, got)
 		} else {
 			require.Len(t, got, 1, want)
-			require.Contains(t, got[0].message, want)
+			require.Contains(t, got[0].Message, want)
 		}
 	}
 }
@@ -133,9 +135,7 @@ func TestRank(t *testing.T) {
 
 func TestEvictionMessage(t *testing.T) {
 	s := shortage{signal: signal{resource: corev1.ResourceMemory}, threshold: 100 << 20, available: 92 << 10}
-	pod := testPod(func(p *corev1.Pod) {
-		p.Spec.Containers[1].Resources.Requests = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("1Gi")}
-	})
+	pod := podWith(t, "containers: [{name: a}, {name: b, resources: {requests: {memory: 1Gi}}}]")
 	require.Equal(t, "The node was low on resource: memory. Threshold quantity: 100Mi, available: 92Ki. Container a was using 120Mi, request is 0, has larger consumption of memory. ",
 		s.message(&candidate{pod: pod, containers: map[string]int64{"a": 120 << 20, "b": 500 << 20}}))
 }
@@ -162,8 +162,8 @@ func TestRefusedUnderPressure(t *testing.T) {
 		}
 		got := ""
 		if f := p.refuse(&tc.pod, epoch.Add(tc.after)); f != nil {
-			require.Equal(t, "Evicted", f.reason)
-			got = f.message
+			require.Equal(t, "Evicted", f.Reason)
+			got = f.Message
 		}
 		require.Equal(t, tc.want, got, name)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/kubelet/logs"
 )
 
-// What tests with a whole control plane need of the inside. They are outside of the package, since controllertest imports it.
+// What tests with a whole control plane need of the inside.
 
 const (
 	PressureHolds = pressureHolds

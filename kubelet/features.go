@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // Cgroup drivers, as Config.CgroupDriver names them.
@@ -17,8 +19,6 @@ const (
 	driverSystemd  = "systemd"
 	driverCgroupfs = "cgroupfs"
 )
-
-var errNetworkNotReady = errors.New("network is not ready")
 
 // features are what the runtime can do for pods. The zero value is a runtime of plain processes, which share the machine's files and network.
 type features struct {
@@ -64,7 +64,8 @@ func (k *Kubelet) features(ctx context.Context) (*features, error) {
 	}
 	for _, c := range st.GetStatus().GetConditions() {
 		if c.GetType() == runtimeapi.NetworkReady && !c.GetStatus() {
-			f.noNetwork = fmt.Errorf("%w: NetworkReady=false reason:%s message:%s", errNetworkNotReady, c.GetReason(), c.GetMessage())
+			f.noNetwork = fmt.Errorf("%w: NetworkReady=false reason:%s message:%s", podstate.ErrNetworkNotReady, c.GetReason(),
+				c.GetMessage())
 		}
 	}
 	switch {

@@ -10,6 +10,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // fieldValue reads what a fieldRef of the downward API names.
@@ -83,7 +85,7 @@ func lines(m map[string]string) string {
 func resourceValue(pod *corev1.Pod, self *corev1.Container, ref *corev1.ResourceFieldSelector, node corev1.ResourceList) (string, error) {
 	c := self
 	if ref.ContainerName != "" {
-		c = containerNamed(pod, ref.ContainerName)
+		c = podstate.ContainerNamed(pod, ref.ContainerName)
 	}
 	if c == nil {
 		return "", fmt.Errorf("resourceFieldRef: the pod has no container %q", ref.ContainerName)
@@ -108,20 +110,4 @@ func resourceValue(pod *corev1.Pod, self *corev1.Container, ref *corev1.Resource
 		return strconv.FormatInt(int64(math.Ceil(float64(q.MilliValue())/float64(divisor.MilliValue()))), 10), nil
 	}
 	return strconv.FormatInt(int64(math.Ceil(float64(q.Value())/float64(divisor.Value()))), 10), nil
-}
-
-func containerNamed(pod *corev1.Pod, name string) *corev1.Container {
-	for _, list := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
-		for i := range list {
-			if list[i].Name == name {
-				return &list[i]
-			}
-		}
-	}
-	for i := range pod.Spec.EphemeralContainers {
-		if e := &pod.Spec.EphemeralContainers[i]; e.Name == name {
-			return specOf(e)
-		}
-	}
-	return nil
 }

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/internal/profiling"
 	"github.com/keelson-dev/keelson/kubelet/logs"
 	"github.com/keelson-dev/keelson/kubelet/streaming"
@@ -67,7 +68,7 @@ func newHandler(k *Kubelet) http.Handler {
 type found struct {
 	worker    *worker
 	pod       *corev1.Pod
-	container container
+	container podstate.Container
 }
 
 // find looks up the container of a request; previous asks for the instance before the newest.
@@ -81,20 +82,20 @@ func (k *Kubelet) find(r *http.Request, previous bool) (found, error) {
 	}
 	pod, seen, st := w.snapshot()
 	want := r.PathValue("container")
-	if containerNamed(pod, want) == nil {
+	if podstate.ContainerNamed(pod, want) == nil {
 		return found{}, fmt.Errorf("pod %s has no container %q", name, want)
 	}
-	o := observed{containers: seen.containers}
-	c := o.latest(want)
+	o := podstate.Observed{Containers: seen.containers}
+	c := o.Latest(want)
 	if c != nil && previous {
-		if c = o.before(c); c == nil {
+		if c = o.Before(c); c == nil {
 			return found{}, unavailable(fmt.Sprintf("previous terminated container %q in pod %s not found", want, name))
 		}
 	}
 	if c == nil {
 		why := "ContainerCreating"
 		if st != nil {
-			if cs := statusOf(st, want); cs != nil && cs.State.Waiting != nil {
+			if cs := podstate.StatusOf(st, want); cs != nil && cs.State.Waiting != nil {
 				why = cs.State.Waiting.Reason
 			}
 		}
@@ -174,11 +175,11 @@ func (k *Kubelet) serveLogs(w http.ResponseWriter, r *http.Request) {
 		notFound(w, err)
 		return
 	}
-	id := f.container.id
+	id := f.container.ID
 	o.Ended = func() bool {
 		_, seen, _ := f.worker.snapshot()
-		i := slices.IndexFunc(seen.containers, func(c container) bool { return c.id == id })
-		return i < 0 || seen.containers[i].state == stateExited || !k.active()
+		i := slices.IndexFunc(seen.containers, func(c podstate.Container) bool { return c.ID == id })
+		return i < 0 || seen.containers[i].State == podstate.StateExited || !k.active()
 	}
 	if streaming.IsWebSocket(r) {
 		streaming.ServeOutput(w, r, func(ctx context.Context, out io.Writer) error {
@@ -276,15 +277,15 @@ func (k *Kubelet) serveStreams(w http.ResponseWriter, r *http.Request, run func(
 		notFound(w, err)
 		return
 	}
-	if f.container.state != stateRunning {
-		http.Error(w, fmt.Sprintf("container %q is not running", f.container.name), http.StatusConflict)
+	if f.container.State != podstate.StateRunning {
+		http.Error(w, fmt.Sprintf("container %q is not running", f.container.Name), http.StatusConflict)
 		return
 	}
 	if r.Method != http.MethodGet && !streaming.IsSPDY(r) {
 		http.Error(w, "streams are carried over WebSocket, or over SPDY/3.1 with an Upgrade header", http.StatusBadRequest)
 		return
 	}
-	streaming.Serve(w, r, o, func(ctx context.Context, s kruntime.Streams) error { return plain(run(ctx, f.container.id, s)) })
+	streaming.Serve(w, r, o, func(ctx context.Context, s kruntime.Streams) error { return plain(run(ctx, f.container.ID, s)) })
 }
 
 // servePorts forwards connections to ports of a pod. Which ports is said by each connection.
@@ -303,13 +304,13 @@ func (k *Kubelet) servePorts(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	_, seen, _ := worker.snapshot()
-	o := observed{sandboxes: seen.sandboxes}
-	sb := o.current()
+	o := podstate.Observed{Sandboxes: seen.sandboxes}
+	sb := o.Current()
 	if sb == nil {
 		http.Error(w, fmt.Sprintf("pod %s is not running", name), http.StatusConflict)
 		return
 	}
-	id := sb.id
+	id := sb.ID
 	streaming.ServePorts(w, r, func(ctx context.Context, port int32, stream io.ReadWriteCloser) error {
 		return plain(streamer.StreamPortForward(ctx, id, port, stream))
 	})
@@ -329,7 +330,7 @@ func (k *Kubelet) servePods(w http.ResponseWriter, _ *http.Request) {
 		pod, _, st := worker.snapshot()
 		p := *pod.DeepCopy()
 		if st != nil {
-			mergeStatus(&p.Status, st)
+			podstate.MergeStatus(&p.Status, st)
 		}
 		list.Items = append(list.Items, p)
 	}

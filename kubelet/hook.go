@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
 
@@ -83,28 +84,29 @@ func (k *Kubelet) postStart(ctx context.Context, pod *corev1.Pod, spec *corev1.C
 			return ctx.Err()
 		}
 		k.event(pod, corev1.EventTypeWarning, "FailedPostStartHook", "PostStartHook of container %s failed: %v", spec.Name, err)
-		g := grace(pod)
+		g := podstate.Grace(pod)
 		kill, cancel := context.WithTimeout(ctx, g+k.config.RuntimeTimeout)
 		defer cancel()
-		return errors.Join(&stepError{reasonPostStart, err}, k.runtime.StopContainer(kill, id, int64(g/time.Second)))
+		return errors.Join(&podstate.StepError{Reason: podstate.ReasonPostStart, Err: err},
+			k.runtime.StopContainer(kill, id, int64(g/time.Second)))
 	}
 	return nil
 }
 
 // startPreStopHooks starts the preStop hooks of the containers to stop, each once however often the stop is retried. When the whole pod ends, the hooks
 // of sidecars start too: only their SIGTERM waits for the other containers.
-func (w *worker) startPreStopHooks(ctx context.Context, pod *corev1.Pod, stops []stop) {
-	k, host := w.kubelet, w.observed.host()
-	for i := range w.observed.containers {
-		c := &w.observed.containers[i]
-		spec := containerNamed(pod, c.name)
-		if c.state != stateRunning || spec == nil || spec.Lifecycle == nil || spec.Lifecycle.PreStop == nil {
+func (w *worker) startPreStopHooks(ctx context.Context, pod *corev1.Pod, stops []podstate.Stop) {
+	k, host := w.kubelet, w.observed.Host()
+	for i := range w.observed.Containers {
+		c := &w.observed.Containers[i]
+		spec := podstate.ContainerNamed(pod, c.Name)
+		if c.State != podstate.StateRunning || spec == nil || spec.Lifecycle == nil || spec.Lifecycle.PreStop == nil {
 			continue
 		}
-		at := slices.IndexFunc(stops, func(s stop) bool { return s.container.id == c.id })
-		limit := stops[max(at, 0)].grace
-		if w.preStops[c.id] == nil && limit > 0 && (at >= 0 || stops[0].podEnds) {
-			id, done := c.id, make(chan struct{})
+		at := slices.IndexFunc(stops, func(s podstate.Stop) bool { return s.Container.ID == c.ID })
+		limit := stops[max(at, 0)].Grace
+		if w.preStops[c.ID] == nil && limit > 0 && (at >= 0 || stops[0].PodEnds) {
+			id, done := c.ID, make(chan struct{})
 			w.preStops[id] = done
 			w.background.Go(func() {
 				defer close(done)
@@ -116,19 +118,19 @@ func (w *worker) startPreStopHooks(ctx context.Context, pod *corev1.Pod, stops [
 			})
 		}
 		if at >= 0 {
-			stops[at].hookDone = w.preStops[c.id]
+			stops[at].HookDone = w.preStops[c.ID]
 		}
 	}
 }
 
 // stop ends one container: it waits for the preStop hook, and has the runtime send SIGTERM, and SIGKILL when the grace period is over.
-func (k *Kubelet) stop(ctx context.Context, pod *corev1.Pod, st *stop) error {
-	k.event(pod, corev1.EventTypeNormal, st.reason, "%s", st.message)
-	end := time.Now().Add(st.grace)
-	if st.hookDone != nil {
+func (k *Kubelet) stop(ctx context.Context, pod *corev1.Pod, st *podstate.Stop) error {
+	k.event(pod, corev1.EventTypeNormal, st.Reason, "%s", st.Message)
+	end := time.Now().Add(st.Grace)
+	if st.HookDone != nil {
 		select {
-		case <-st.hookDone:
-		case <-time.After(st.grace):
+		case <-st.HookDone:
+		case <-time.After(st.Grace):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -136,5 +138,5 @@ func (k *Kubelet) stop(ctx context.Context, pod *corev1.Pod, st *stop) error {
 	seconds := int64((max(time.Until(end), minimumGrace) + time.Second - 1) / time.Second)
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(seconds)*time.Second+k.config.RuntimeTimeout)
 	defer cancel()
-	return k.runtime.StopContainer(ctx, st.container.id, seconds)
+	return k.runtime.StopContainer(ctx, st.Container.ID, seconds)
 }

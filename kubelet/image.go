@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/image/pullrecord"
 	"github.com/keelson-dev/keelson/internal/image/pullsecret"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/internal/credentialprovider"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 )
@@ -77,7 +78,7 @@ func (k *Kubelet) image(ctx context.Context, pod *corev1.Pod, name string, polic
 	}
 	release, err := k.puller.acquire(ctx, name)
 	if err != nil {
-		return &stepError{reasonPull, fmt.Errorf("pull image %q: %w", name, err)}
+		return &podstate.StepError{Reason: podstate.ReasonPull, Err: fmt.Errorf("pull image %q: %w", name, err)}
 	}
 	defer release()
 	if k.puller.slots != nil { // another pod may have pulled it meanwhile
@@ -88,7 +89,7 @@ func (k *Kubelet) image(ctx context.Context, pod *corev1.Pod, name string, polic
 	k.event(pod, corev1.EventTypeNormal, "Pulling", "Pulling image %q", name)
 	began := time.Now()
 	if err := k.pull(ctx, name, slices.Concat(credentials(), k.nodeCredentials(ctx, pod, name)), sandbox); err != nil {
-		return &stepError{reasonPull, fmt.Errorf("pull image %q: %w", name, err)}
+		return &podstate.StepError{Reason: podstate.ReasonPull, Err: fmt.Errorf("pull image %q: %w", name, err)}
 	}
 	k.event(pod, corev1.EventTypeNormal, "Pulled", "Successfully pulled image %q in %v", name, time.Since(began).Round(time.Millisecond))
 	return nil
@@ -115,9 +116,12 @@ func (k *Kubelet) imageUsable(
 	}
 	switch {
 	case err != nil:
-		return false, &stepError{reasonPull, fmt.Errorf("image %q: %w", name, err)}
+		return false, &podstate.StepError{Reason: podstate.ReasonPull, Err: fmt.Errorf("image %q: %w", name, err)}
 	case !ok && policy == corev1.PullNever: // the message does not reveal which
-		return false, &stepError{reasonNeverPull, fmt.Errorf("image %q is not on the node, or needs a pull secret that the pod lacks, and its pull policy is Never", name)}
+		return false, &podstate.StepError{
+			Reason: podstate.ReasonNeverPull,
+			Err:    fmt.Errorf("image %q is not on the node, or needs a pull secret that the pod lacks, and its pull policy is Never", name),
+		}
 	}
 	return ok, nil
 }

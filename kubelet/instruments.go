@@ -8,6 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // instruments are the metrics that the kubelet accumulates, with upstream's names, labels and buckets. Only those of probes
@@ -65,17 +67,17 @@ func (m *instruments) relisted(start time.Time) {
 }
 
 // stepped records a step of a pod's worker.
-func (m *instruments) stepped(v verb, start time.Time) {
+func (m *instruments) stepped(v podstate.Verb, start time.Time) {
 	if m == nil {
 		return
 	}
 	operation := "kill"
 	switch v {
-	case actRunSandbox:
+	case podstate.ActRunSandbox:
 		operation = "create"
-	case actVolumes, actStart:
+	case podstate.ActVolumes, podstate.ActStart:
 		operation = "sync"
-	case actResize, actReport:
+	case podstate.ActResize, podstate.ActReport:
 		operation = "update"
 	default:
 	}
@@ -113,7 +115,7 @@ func (m *instruments) statusChanged(seen time.Time, before, now *corev1.PodStatu
 	count := func(containerType string, statuses []corev1.ContainerStatus) {
 		for i := range statuses {
 			known := map[string]bool{}
-			for _, t := range terminations(statusOf(before, statuses[i].Name)) {
+			for _, t := range terminations(podstate.StatusOf(before, statuses[i].Name)) {
 				known[t.ContainerID] = true
 			}
 			for _, t := range terminations(&statuses[i]) {

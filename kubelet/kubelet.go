@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/image/pullrecord"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/devices"
 	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
@@ -38,7 +39,7 @@ type Kubelet struct {
 	runtime  kruntime.Runtime
 	config   Config
 	logger   *zap.Logger
-	machine  machine
+	machine  podstate.Machine
 	capacity corev1.ResourceList
 	handler  http.Handler
 	metrics  *instruments
@@ -112,7 +113,9 @@ func New(c client.Client, rt kruntime.Runtime, config Config) (*Kubelet, error) 
 	k := &Kubelet{
 		client: c, runtime: measure(rt, metrics), metrics: metrics, config: config, logger: config.Logger.Named("kubelet").With(zap.String("node", config.NodeName)),
 		capacity: capacity, machineUsage: machineUsage, diskOf: diskOf, files: os.DirFS("/"), relists: make(chan struct{}, 1), ended: make(chan struct{}, 1),
-		machine:   machine{base: config.RestartDelay, limit: config.RestartDelayMax, reset: config.RestartDelayReset, hash: hashOf},
+		machine: podstate.Machine{
+			Base: config.RestartDelay, Limit: config.RestartDelayMax, Reset: config.RestartDelayReset, Hash: podstate.HashOf,
+		},
 		nodeStale: make(chan struct{}, 1), mirrorsStale: make(chan struct{}, 1), logindDir: logind.DropInDir,
 		workers: map[types.UID]*worker{}, byName: map[types.NamespacedName]types.UID{},
 	}
@@ -204,7 +207,7 @@ func (k *Kubelet) Handler() http.Handler { return k.handler }
 func (k *Kubelet) halted() bool { return k.halting.Load() }
 
 func (k *Kubelet) event(pod *corev1.Pod, kind, reason, format string, args ...any) {
-	if pod.ResourceVersion != "" || isStatic(pod) {
+	if pod.ResourceVersion != "" || podstate.IsStatic(pod) {
 		k.recorder.Event(pod, kind, reason, format, args...)
 	}
 }
@@ -215,7 +218,7 @@ func (k *Kubelet) lookup(ctx context.Context, pod *corev1.Pod) lookup {
 
 // servicesOf is the Services whose variables a pod gets.
 func (k *Kubelet) servicesOf(ctx context.Context, pod *corev1.Pod) ([]*corev1.Service, error) {
-	if !isStatic(pod) { // a static pod starts without the API server
+	if !podstate.IsStatic(pod) { // a static pod starts without the API server
 		if err := synced(ctx, "services of namespace", pod.Namespace, k.services.Synced()); err != nil {
 			return nil, err
 		}
@@ -315,8 +318,8 @@ func (k *Kubelet) all() []*worker {
 
 // admit tells why a pod can't be run here, or nil: the sum of what pods request must not exceed the node's capacity. A
 // pod that this node has begun already is not asked again.
-func (k *Kubelet) admit(pod *corev1.Pod) *failure {
-	if pod.Status.StartTime != nil || pod.DeletionTimestamp != nil || terminal(&pod.Status) {
+func (k *Kubelet) admit(pod *corev1.Pod) *podstate.Failure {
+	if pod.Status.StartTime != nil || pod.DeletionTimestamp != nil || podstate.Terminal(&pod.Status) {
 		return nil
 	}
 	if f := k.pressure.refuse(pod, time.Now()); f != nil {

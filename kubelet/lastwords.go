@@ -17,16 +17,15 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/logs"
 )
 
-// How long termination messages may be, in bytes, as upstream's: what one container writes, what is taken of its log instead, and all that
-// a pod's status holds, of which each container has an equal share.
+// How long termination messages may be, in bytes, as upstream's: what one container writes, and what is taken of its log instead.
 const (
 	maxMessage    = 4 << 10
 	maxLogMessage = 2 << 10
 	maxLogLines   = 80
-	maxMessages   = 12 << 10
 )
 
 // messageFile is where one instance of a container leaves its termination message, below the agent's root.
@@ -55,19 +54,19 @@ func (k *Kubelet) messageMount(pod *corev1.Pod, spec *corev1.Container, attempt 
 
 // lastWords adds to an ended container's message what it has left in its file or, when that is empty, it failed and the pod asks for it,
 // the end of its log. It reads them once.
-func (w *worker) lastWords(ctx context.Context, c *container) {
+func (w *worker) lastWords(ctx context.Context, c *podstate.Container) {
 	w.mu.Lock()
 	pod := w.pod
 	w.mu.Unlock()
-	spec := containerNamed(pod, c.name)
+	spec := podstate.ContainerNamed(pod, c.Name)
 	if spec == nil {
 		return
 	}
-	text, err := w.kubelet.message(messageFile(pod, c.name, c.attempt))
+	text, err := w.kubelet.message(messageFile(pod, c.Name, c.Attempt))
 	if err != nil {
 		text = fmt.Sprintf("Error on reading termination log %s: %v", spec.TerminationMessagePath, err)
 	}
-	if text == "" && c.exitCode != 0 && spec.TerminationMessagePolicy == corev1.TerminationMessageFallbackToLogsOnError {
+	if text == "" && c.ExitCode != 0 && spec.TerminationMessagePolicy == corev1.TerminationMessageFallbackToLogsOnError {
 		lines, size := int64(maxLogLines), int64(maxLogMessage)
 		var b strings.Builder
 		if logs.Copy(ctx, &b, w.kubelet.opener(pod, c), logs.Options{Tail: &lines, Limit: &size}) == nil {
@@ -77,11 +76,11 @@ func (w *worker) lastWords(ctx context.Context, c *container) {
 	if ctx.Err() != nil {
 		return
 	}
-	c.heard = true
-	if text = strings.ToValidUTF8(text, "?"); text != "" && c.message != "" {
+	c.Heard = true
+	if text = strings.ToValidUTF8(text, "?"); text != "" && c.Message != "" {
 		text = ": " + text
 	}
-	c.message += text
+	c.Message += text
 }
 
 // message is the end of a termination message's file; no file is an empty one.
@@ -116,13 +115,4 @@ func readEnd(root *os.Root, file string, most int64) ([]byte, error) {
 		err = nil
 	}
 	return text[:n], err
-}
-
-// shareOf cuts a message to a container's share of what the pod's status may hold.
-func shareOf(pod *corev1.Pod, message string) string {
-	share := maxMessages / max(len(pod.Spec.Containers)+len(pod.Spec.InitContainers)+len(pod.Spec.EphemeralContainers), 1)
-	if len(message) <= share {
-		return message
-	}
-	return strings.ToValidUTF8(message[:share], "") // half a character may be left at the end
 }

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/logs"
 )
 
@@ -81,8 +82,8 @@ func (k *Kubelet) removePodLogs(match func(types.UID) bool) error {
 //
 // cri-dockerd makes the log a symbolic link to Docker's own file, which is named after the container. No other link is followed:
 // a pod that can write to the log directory could otherwise read any file on the node through its own log.
-func (k *Kubelet) opener(pod *corev1.Pod, c *container) func() (logs.File, error) {
-	name, id := path.Join(podLogDir(pod), logFile(c.name, c.attempt)), c.id
+func (k *Kubelet) opener(pod *corev1.Pod, c *podstate.Container) func() (logs.File, error) {
+	name, id := path.Join(podLogDir(pod), logFile(c.Name, c.Attempt)), c.ID
 	return func() (f logs.File, err error) {
 		err = k.inLogs(func(root *os.Root) error {
 			if to, err := root.Readlink(name); err == nil && filepath.IsAbs(to) && filepath.Base(to) == id+"-json.log" {

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // linkName has the form POD_NAMESPACE_CONTAINER-ID.log, which log collectors parse. It is shortened to fit a directory entry.
@@ -35,8 +36,8 @@ func (k *Kubelet) linkLogs() {
 	for _, w := range k.all() {
 		pod, seen, _ := w.snapshot()
 		for i := range seen.containers {
-			if c := &seen.containers[i]; c.state != stateCreated {
-				want[linkName(pod, c.name, c.id)] = k.logPath(pod, logFile(c.name, c.attempt))
+			if c := &seen.containers[i]; c.State != podstate.StateCreated {
+				want[linkName(pod, c.Name, c.ID)] = k.logPath(pod, logFile(c.Name, c.Attempt))
 			}
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // kubeletScore is the kubelet's oom_score_adj, below that of any container.
@@ -25,9 +27,9 @@ type machineFacts struct {
 }
 
 // problems returns what is wrong with a machine and how to fix it, as Node events.
-func (m machineFacts) problems() []failure {
-	var out []failure
-	add := func(reason, message string) { out = append(out, failure{reason, message}) }
+func (m machineFacts) problems() []podstate.Failure {
+	var out []podstate.Failure
+	add := func(reason, message string) { out = append(out, podstate.Failure{Reason: reason, Message: message}) }
 	const driver = "CgroupDriver"
 	if m.configured != "" && m.configured != m.driver {
 		add(driver, fmt.Sprintf("Config.CgroupDriver is %s, but the runtime uses %s, which the kubelet follows: remove the setting", m.configured, m.driver))
@@ -62,8 +64,8 @@ func (k *Kubelet) checkMachine(ctx context.Context) bool {
 		unified: unified(k.cgroups.root), swap: strings.Contains(strings.TrimSpace(string(swaps)), "\n"), limitsSwap: limitsSwap(k.cgroups.root),
 	}
 	for _, p := range facts.problems() {
-		k.logger.Warn(p.message)
-		k.nodeEvent(corev1.EventTypeWarning, p.reason, p.message)
+		k.logger.Warn(p.Message)
+		k.nodeEvent(corev1.EventTypeWarning, p.Reason, p.Message)
 	}
 	if k.ownsMachine {
 		if err := write(filepath.FromSlash("/proc/self/oom_score_adj"), strconv.Itoa(kubeletScore)); err != nil {

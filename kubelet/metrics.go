@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // kubeletVersion is the version of Kubernetes that the kubelet reports.
@@ -167,7 +169,7 @@ func (k *Kubelet) serveContainerMetrics(w http.ResponseWriter, r *http.Request) 
 				out.some(inodes, c.Rootfs.Time, c.Rootfs.InodesUsed, 1, append([]string{""}, labels...)...)
 			}
 			out.add(started, metav1.Time{}, float64(c.StartTime.Unix()), labels...)
-			if spec := containerNamed(p.pod, c.Name); spec != nil {
+			if spec := podstate.ContainerNamed(p.pod, c.Name); spec != nil {
 				out.add(memoryLimit, metav1.Time{}, float64(spec.Resources.Limits.Memory().Value()), labels...)
 				if limit, ok := spec.Resources.Limits[corev1.ResourceCPU]; ok {
 					out.add(quota, metav1.Time{}, float64(limit.MilliValue()*cpuPeriodMicro/1000), labels...)
@@ -194,22 +196,25 @@ func (k *Kubelet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	var out samples
 	out.add(gauge("kubelet_node_name", "The node's name; always 1", "node"), metav1.Time{}, 1, k.config.NodeName)
 	states := map[string]int{"created": 0, "running": 0, "exited": 0, "unknown": 0}
-	names := map[containerState]string{stateCreated: "created", stateRunning: "running", stateExited: "exited", stateUnknown: "unknown"}
+	names := map[podstate.ContainerState]string{
+		podstate.StateCreated: "created", podstate.StateRunning: "running", podstate.StateExited: "exited",
+		podstate.StateUnknown: "unknown",
+	}
 	pods, wanted, mounted := 0, 0, 0
 	var using []podStats
 	for _, worker := range k.all() {
 		pod, seen, _ := worker.snapshot()
 		using = append(using, podStats{pod: pod})
-		o := observed{sandboxes: seen.sandboxes}
-		if o.current() != nil {
+		o := podstate.Observed{Sandboxes: seen.sandboxes}
+		if o.Current() != nil {
 			pods++
 			mounted += len(pod.Spec.Volumes) // a sandbox is created when they are all there
 		}
-		if o.current() != nil || pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
+		if o.Current() != nil || pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
 			wanted += len(pod.Spec.Volumes)
 		}
 		for i := range seen.containers {
-			states[names[seen.containers[i].state]]++
+			states[names[seen.containers[i].State]]++
 		}
 	}
 	out.add(gauge("kubelet_running_pods", "Pods that have a running sandbox"), metav1.Time{}, float64(pods))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // isMirror reports whether a pod, which may be nil, only represents a static pod in the API. The kubelet never runs it.
@@ -24,7 +25,7 @@ func isMirror(pod *corev1.Pod) bool {
 
 // represents reports whether an object in the API takes the status of a pod that the kubelet runs.
 func represents(object, pod *corev1.Pod) bool {
-	return object.UID == pod.UID || isStatic(pod) && object.Annotations[corev1.MirrorPodAnnotationKey] == string(pod.UID)
+	return object.UID == pod.UID || podstate.IsStatic(pod) && object.Annotations[corev1.MirrorPodAnnotationKey] == string(pod.UID)
 }
 
 // syncMirrors keeps one mirror pod for each static pod, and no other, until ctx ends.
@@ -55,7 +56,7 @@ func (k *Kubelet) reconcileMirrors(ctx context.Context) error {
 	unmirrored := map[types.NamespacedName]*worker{}
 	for _, w := range k.all() {
 		w.mu.Lock()
-		if isStatic(w.pod) && !w.gone {
+		if podstate.IsStatic(w.pod) && !w.gone {
 			unmirrored[types.NamespacedName{Namespace: w.pod.Namespace, Name: w.pod.Name}] = w
 		}
 		w.mu.Unlock()
@@ -87,11 +88,11 @@ func (w *worker) keepMirror(mirror *corev1.Pod) bool {
 	if st == nil {
 		return true
 	}
-	if terminal(&mirror.Status) && !terminal(st) {
+	if podstate.Terminal(&mirror.Status) && !podstate.Terminal(st) {
 		return false // the pod runs again after a shutdown, and a phase cannot go back
 	}
 	merged := mirror.Status.DeepCopy()
-	mergeStatus(merged, st)
+	podstate.MergeStatus(merged, st)
 	if !equality.Semantic.DeepEqual(merged, &mirror.Status) {
 		token1(w.dirty)
 	}

@@ -28,6 +28,7 @@ func TestRuntimeHandlersHaveAStableOrder(t *testing.T) {
 }
 
 func TestImageIDIsTheDigestReference(t *testing.T) {
-	require.Equal(t, "example.com/app@sha256:aa", containerOf("s", &runtimeapi.ContainerStatus{ImageRef: "example.com/app@sha256:aa", ImageId: "sha256:bb"}).imageID)
-	require.Equal(t, "sha256:bb", containerOf("s", &runtimeapi.ContainerStatus{ImageId: "sha256:bb"}).imageID)
+	require.Equal(t, "example.com/app@sha256:aa",
+		containerOf("s", &runtimeapi.ContainerStatus{ImageRef: "example.com/app@sha256:aa", ImageId: "sha256:bb"}).ImageID)
+	require.Equal(t, "sha256:bb", containerOf("s", &runtimeapi.ContainerStatus{ImageId: "sha256:bb"}).ImageID)
 }

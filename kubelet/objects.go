@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // objects keeps the ConfigMaps and Secrets that pods of this node refer to, each with a watch of its own, as the node
@@ -201,11 +202,11 @@ func (p podObjects) TrustBundles() ([]*certificatesv1.ClusterTrustBundle, error)
 }
 
 // watched returns the objects to watch for a pod: none once the kubelet will start no more of its containers.
-func watched(d *desired) map[objectKey]bool {
-	if d.terminating() || d.over() {
+func watched(d *podstate.Desired) map[objectKey]bool {
+	if d.Terminating() || d.Over() {
 		return nil
 	}
-	return references(d.pod)
+	return references(d.Pod)
 }
 
 // references lists the ConfigMaps and Secrets that a pod's containers and volumes name.

@@ -3,15 +3,14 @@ package kubelet
 import (
 	"cmp"
 	"context"
-	"hash/fnv"
 	"slices"
-	"strconv"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // Labels and annotations of sandboxes and containers; the first four are those of every kubelet, and crictl shows them.
@@ -30,17 +29,10 @@ const (
 	annotationMessagePolicy = "io.kubernetes.container.terminationMessagePolicy"
 )
 
-// hashOf stands for what a container is created from and may change while the pod lives: its image.
-func hashOf(c *corev1.Container) string {
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(c.Name + "\x00" + c.Image))
-	return strconv.FormatUint(uint64(h.Sum32()), 16)
-}
-
 // sight is what the runtime says about one pod. Ended containers don't change, so they are asked for once.
 type sight struct {
-	sandboxes  []sandbox
-	containers []container
+	sandboxes  []podstate.Sandbox
+	containers []podstate.Container
 }
 
 // look asks the runtime about one pod. old is the last answer.
@@ -58,28 +50,28 @@ func (k *Kubelet) look(ctx context.Context, uid string, old sight) (sight, error
 	}
 	var out sight
 	for _, s := range sandboxes {
-		sb := sandbox{
-			id: s.Id, attempt: s.GetMetadata().GetAttempt(),
-			ready: s.State == runtimeapi.PodSandboxState_SANDBOX_READY, created: time.Unix(0, s.CreatedAt),
+		sb := podstate.Sandbox{
+			ID: s.Id, Attempt: s.GetMetadata().GetAttempt(),
+			Ready: s.State == runtimeapi.PodSandboxState_SANDBOX_READY, Created: time.Unix(0, s.CreatedAt),
 		}
-		i := slices.IndexFunc(old.sandboxes, func(o sandbox) bool { return o.id == s.Id })
-		sb.dead = !sb.ready && (i < 0 || old.sandboxes[i].ready || old.sandboxes[i].dead)
+		i := slices.IndexFunc(old.sandboxes, func(o podstate.Sandbox) bool { return o.ID == s.Id })
+		sb.Dead = !sb.Ready && (i < 0 || old.sandboxes[i].Ready || old.sandboxes[i].Dead)
 		switch {
-		case i >= 0 && len(old.sandboxes[i].ips) > 0:
-			sb.ips = old.sandboxes[i].ips
-		case sb.ready:
-			if sb.ips, err = k.addresses(ctx, s.Id); err != nil {
+		case i >= 0 && len(old.sandboxes[i].IPs) > 0:
+			sb.IPs = old.sandboxes[i].IPs
+		case sb.Ready:
+			if sb.IPs, err = k.addresses(ctx, s.Id); err != nil {
 				return old, err
 			}
 		}
 		out.sandboxes = append(out.sandboxes, sb)
 	}
-	slices.SortFunc(out.sandboxes, func(a, b sandbox) int {
-		return cmp.Or(cmp.Compare(a.attempt, b.attempt), a.created.Compare(b.created), cmp.Compare(a.id, b.id))
+	slices.SortFunc(out.sandboxes, func(a, b podstate.Sandbox) int {
+		return cmp.Or(cmp.Compare(a.Attempt, b.Attempt), a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
 	})
 	for _, c := range containers {
-		if i := slices.IndexFunc(old.containers, func(o container) bool { return o.id == c.Id }); i >= 0 &&
-			old.containers[i].state == stateExited && !old.containers[i].lost {
+		if i := slices.IndexFunc(old.containers, func(o podstate.Container) bool { return o.ID == c.Id }); i >= 0 &&
+			old.containers[i].State == podstate.StateExited && !old.containers[i].Lost {
 			out.containers = append(out.containers, old.containers[i])
 			continue
 		}
@@ -111,31 +103,32 @@ func (k *Kubelet) addresses(ctx context.Context, sandboxID string) ([]string, er
 	return k.config.podIPs(ips), nil
 }
 
-func containerOf(sandboxID string, st *runtimeapi.ContainerStatus) container {
-	c := container{
-		id: st.GetId(), sandbox: sandboxID, name: st.GetLabels()[labelContainerName], attempt: st.GetMetadata().GetAttempt(),
-		hash: st.GetAnnotations()[annotationHash], size: st.GetAnnotations()[annotationSize], image: st.GetImage().GetImage(), imageID: cmp.Or(st.GetImageRef(), st.GetImageId()),
-		created: time.Unix(0, st.GetCreatedAt()), exitCode: st.GetExitCode(), reason: st.GetReason(), message: st.GetMessage(),
-		logPath: st.GetLogPath(),
+func containerOf(sandboxID string, st *runtimeapi.ContainerStatus) podstate.Container {
+	c := podstate.Container{
+		ID: st.GetId(), Sandbox: sandboxID, Name: st.GetLabels()[labelContainerName], Attempt: st.GetMetadata().GetAttempt(),
+		Hash: st.GetAnnotations()[annotationHash], Size: st.GetAnnotations()[annotationSize], Image: st.GetImage().GetImage(),
+		ImageID: cmp.Or(st.GetImageRef(), st.GetImageId()),
+		Created: time.Unix(0, st.GetCreatedAt()), ExitCode: st.GetExitCode(), Reason: st.GetReason(), Message: st.GetMessage(),
+		LogPath: st.GetLogPath(),
 	}
-	if c.name == "" {
-		c.name = st.GetMetadata().GetName()
+	if c.Name == "" {
+		c.Name = st.GetMetadata().GetName()
 	}
 	if t := st.GetStartedAt(); t != 0 {
-		c.started = time.Unix(0, t)
+		c.Started = time.Unix(0, t)
 	}
 	if t := st.GetFinishedAt(); t != 0 {
-		c.finished = time.Unix(0, t)
+		c.Finished = time.Unix(0, t)
 	}
 	switch st.GetState() {
 	case runtimeapi.ContainerState_CONTAINER_CREATED:
-		c.state = stateCreated
+		c.State = podstate.StateCreated
 	case runtimeapi.ContainerState_CONTAINER_RUNNING:
-		c.state = stateRunning
+		c.State = podstate.StateRunning
 	case runtimeapi.ContainerState_CONTAINER_EXITED:
-		c.state = stateExited
+		c.State = podstate.StateExited
 	default:
-		c.state = stateUnknown
+		c.State = podstate.StateUnknown
 	}
 	return c
 }

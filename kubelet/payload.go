@@ -13,6 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -184,6 +185,6 @@ func (p *payload) token(src *corev1.ServiceAccountTokenProjection, m fs.FileMode
 	if err != nil {
 		return err
 	}
-	p.again = earliest(p.again, t.renewAt)
+	p.again = podstate.Earliest(p.again, t.renewAt)
 	return p.add(src.Path, []byte(t.value), m)
 }

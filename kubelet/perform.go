@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,34 +19,37 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // begin starts a step in a goroutine of its own, so that the worker hears of changes meanwhile. The step sees copies; what
 // it learned comes back as a function that the worker runs.
-func (w *worker) begin(ctx context.Context, d *desired, a action) *step {
-	if a.verb == actStop {
-		w.startPreStopHooks(ctx, d.pod, a.stops)
+func (w *worker) begin(ctx context.Context, d *podstate.Desired, a podstate.Action) *step {
+	if a.Verb == podstate.ActStop {
+		w.startPreStopHooks(ctx, d.Pod, a.Stops)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	s := &step{action: a, deadline: d.deadline, cancel: cancel, done: make(chan func(*worker), 1)}
-	view := observed{
-		sandboxes: slices.Clone(w.observed.sandboxes), containers: slices.Clone(w.observed.containers),
-		retries: maps.Clone(w.observed.retries), attempts: maps.Clone(w.observed.attempts),
+	s := &step{action: a, deadline: d.Deadline, cancel: cancel, done: make(chan func(*worker), 1)}
+	view := podstate.Observed{
+		Sandboxes: slices.Clone(w.observed.Sandboxes), Containers: slices.Clone(w.observed.Containers),
+		Retries: maps.Clone(w.observed.Retries), Attempts: maps.Clone(w.observed.Attempts),
 	}
-	if a.verb == actVolumes {
-		w.observed.stale = false // not when the step ends: a change that arrives meanwhile needs another refresh
+	if a.Verb == podstate.ActVolumes {
+		w.observed.Stale = false // not when the step ends: a change that arrives meanwhile needs another refresh
 	}
-	pod, final := d.pod, w.status
+	pod, final := d.Pod, w.status
 	go func() { s.done <- w.perform(ctx, pod, a, &view, final, &s.starting) }()
 	return s
 }
 
 // perform does one step and returns what the worker has to remember.
-func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *observed, final *corev1.PodStatus, starting *atomic.Bool) func(*worker) {
-	k, host, start := w.kubelet, view.host(), time.Now()
-	defer k.metrics.stepped(a.verb, start)
-	switch a.verb {
-	case actVolumes:
+func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a podstate.Action, view *podstate.Observed, final *corev1.PodStatus,
+	starting *atomic.Bool,
+) func(*worker) {
+	k, host, start := w.kubelet, view.Host(), time.Now()
+	defer k.metrics.stepped(a.Verb, start)
+	switch a.Verb {
+	case podstate.ActVolumes:
 		again, err := k.volumes.prepare(ctx, k.addressed(pod, view))
 		if len(pod.Spec.Volumes) > 0 {
 			k.metrics.mounted(start, err)
@@ -55,39 +57,41 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		return func(w *worker) {
 			if full := (*exceeded)(nil); errors.As(err, &full) {
 				w.mu.Lock()
-				w.failed = &failure{"Evicted", full.Error()}
+				w.failed = &podstate.Failure{Reason: "Evicted", Message: full.Error()}
 				w.mu.Unlock()
 				k.event(pod, corev1.EventTypeWarning, "Evicted", "%s", full.Error())
 				return
 			}
-			w.settle(ctx, pod, stepVolumes, "FailedMount", err)
+			w.settle(ctx, pod, podstate.StepVolumes, "FailedMount", err)
 			if err == nil {
-				w.observed.volumes, w.renewAt = true, again
+				w.observed.Volumes, w.renewAt = true, again
 			} else {
-				w.observed.stale = true
+				w.observed.Stale = true
 			}
 		}
-	case actRunSandbox:
-		err := k.runSandbox(ctx, pod, a.attempt)
+	case podstate.ActRunSandbox:
+		err := k.runSandbox(ctx, pod, a.Attempt)
 		reason := "FailedCreatePodSandBox"
-		if errors.Is(err, errNetworkNotReady) {
+		if errors.Is(err, podstate.ErrNetworkNotReady) {
 			reason = "NetworkNotReady"
-			if view.retries[stepSandbox].message == err.Error() {
+			if view.Retries[podstate.StepSandbox].Message == err.Error() {
 				reason = "" // one event, not one for each of the frequent retries
 			}
 		}
-		return func(w *worker) { w.settle(ctx, pod, stepSandbox, reason, err) }
-	case actStart:
+		return func(w *worker) { w.settle(ctx, pod, podstate.StepSandbox, reason, err) }
+	case podstate.ActStart:
 		var attempt uint32
-		for _, s := range view.sandboxes {
-			if s.id == a.sandbox {
-				attempt = s.attempt
+		for _, s := range view.Sandboxes {
+			if s.ID == a.Sandbox {
+				attempt = s.Attempt
 			}
 		}
 		var begun, recorded bool
 		err := k.start(ctx, k.addressed(pod, view), &a, attempt, func(id string) error {
-			c := container{id: id, sandbox: a.sandbox, name: a.container.Name, attempt: a.attempt, state: stateRunning, started: time.Now()}
-			view.containers = append(view.containers, c)
+			c := podstate.Container{
+				ID: id, Sandbox: a.Sandbox, Name: a.Container.Name, Attempt: a.Attempt, State: podstate.StateRunning, Started: time.Now(),
+			}
+			view.Containers = append(view.Containers, c)
 			if needsRecord(pod, &c) {
 				if err := saveRecord(k.root, string(pod.UID), view); err != nil {
 					return err
@@ -100,120 +104,121 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 		})
 		starting.Store(false)
 		if err == nil {
-			if hooks := a.container.Lifecycle; hooks != nil && hooks.PostStart != nil {
+			if hooks := a.Container.Lifecycle; hooks != nil && hooks.PostStart != nil {
 				token1(w.wake) // an interruption that waited for the start does not wait for the hook
 			}
-			err = k.postStart(ctx, pod, a.container, view.containers[len(view.containers)-1].id, host)
+			err = k.postStart(ctx, pod, a.Container, view.Containers[len(view.Containers)-1].ID, host)
 		}
 		return func(w *worker) {
 			if begun { // it may have run, even if the runtime forgets it before the next observation
-				w.observed.containers = view.containers
+				w.observed.Containers = view.Containers
 			}
 			if recorded {
-				w.recorded = recordKey(pod, view.containers)
+				w.recorded = recordKey(pod, view.Containers)
 			}
-			if a.delay > 0 {
-				w.observed.crashes[a.container.Name] = crash{a.delay}
+			if a.Delay > 0 {
+				w.observed.Crashes[a.Container.Name] = podstate.Crash{Delay: a.Delay}
 			}
-			w.settle(ctx, pod, a.container.Name, "Failed", err)
+			w.settle(ctx, pod, a.Container.Name, "Failed", err)
 		}
-	case actResize:
-		id, size := a.ids[0], resourcesHash(pod, a.container)
-		err := k.setResources(ctx, pod, a.container, id)
+	case podstate.ActResize:
+		id, size := a.IDs[0], podstate.ResourcesHash(pod, a.Container)
+		err := k.setResources(ctx, pod, a.Container, id)
 		return func(w *worker) {
-			w.settle(ctx, pod, a.container.Name, "ResizeError", err)
+			w.settle(ctx, pod, a.Container.Name, "ResizeError", err)
 			if err == nil {
-				w.observed.sizes[id] = size
+				w.observed.Sizes[id] = size
 			}
 		}
-	case actStop:
-		errs := make([]error, len(a.stops))
+	case podstate.ActStop:
+		errs := make([]error, len(a.Stops))
 		var all sync.WaitGroup
-		for i := range a.stops {
-			all.Go(func() { errs[i] = k.stop(ctx, pod, &a.stops[i]) })
+		for i := range a.Stops {
+			all.Go(func() { errs[i] = k.stop(ctx, pod, &a.Stops[i]) })
 		}
 		k.volumes.renewDuring(ctx, k.addressed(pod, view), all.Wait)
 		return func(w *worker) {
-			for i := range a.stops {
-				if errs[i] == nil && a.stops[i].container.state == stateUnknown {
-					w.observed.giveUp(a.stops[i].container.id, time.Now())
+			for i := range a.Stops {
+				if errs[i] == nil && a.Stops[i].Container.State == podstate.StateUnknown {
+					w.observed.GiveUp(a.Stops[i].Container.ID, time.Now())
 				}
 			}
-			w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...))
+			w.settle(ctx, pod, podstate.StepStop, "FailedKillPod", errors.Join(errs...))
 		}
-	case actStopSandbox:
+	case podstate.ActStopSandbox:
 		var errs []error
-		for i := range view.sandboxes {
-			if s := &view.sandboxes[i]; slices.Contains(a.ids, s.id) {
-				if err := k.bounded(ctx, func(ctx context.Context) error { return k.runtime.StopPodSandbox(ctx, s.id) }); err != nil {
+		for i := range view.Sandboxes {
+			if s := &view.Sandboxes[i]; slices.Contains(a.IDs, s.ID) {
+				if err := k.bounded(ctx, func(ctx context.Context) error { return k.runtime.StopPodSandbox(ctx, s.ID) }); err != nil {
 					errs = append(errs, err)
 				} else {
-					s.ready, s.dead = false, false
+					s.Ready, s.Dead = false, false
 				}
 			}
 		}
 		return func(w *worker) {
-			w.observed.sandboxes = view.sandboxes
-			w.settle(ctx, pod, stepStop, "FailedKillPod", errors.Join(errs...))
+			w.observed.Sandboxes = view.Sandboxes
+			w.settle(ctx, pod, podstate.StepStop, "FailedKillPod", errors.Join(errs...))
 		}
-	case actRemove:
+	case podstate.ActRemove:
 		var err error
 		var removed []string
-		for _, id := range a.ids {
+		for _, id := range a.IDs {
 			if err = k.removeContainer(ctx, pod, view, id); err != nil {
 				break // the order matters to restartAll
 			}
 			removed = append(removed, id)
 		}
 		return func(w *worker) {
-			w.observed.containers = slices.DeleteFunc(slices.Clone(view.containers), func(c container) bool { return slices.Contains(removed, c.id) })
-			if a.container != nil {
-				w.observed.crashes[a.container.Name] = crash{a.delay}
-				for _, c := range view.containers {
-					w.observed.attempts[c.name] = c.attempt + 1
+			w.observed.Containers = slices.DeleteFunc(slices.Clone(view.Containers),
+				func(c podstate.Container) bool { return slices.Contains(removed, c.ID) })
+			if a.Container != nil {
+				w.observed.Crashes[a.Container.Name] = podstate.Crash{Delay: a.Delay}
+				for _, c := range view.Containers {
+					w.observed.Attempts[c.Name] = c.Attempt + 1
 				}
 			}
-			w.settle(ctx, pod, stepClean, "", err)
+			w.settle(ctx, pod, podstate.StepClean, "", err)
 		}
-	case actRemoveSandbox:
+	case podstate.ActRemoveSandbox:
 		var errs []error
-		for _, id := range a.ids {
+		for _, id := range a.IDs {
 			errs = append(errs, k.removeSandbox(ctx, id))
 		}
-		return func(w *worker) { w.settle(ctx, pod, stepClean, "", errors.Join(errs...)) }
-	case actReport:
+		return func(w *worker) { w.settle(ctx, pod, podstate.StepClean, "", errors.Join(errs...)) }
+	case podstate.ActReport:
 		bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		_ = k.putStatus(bounded, pod, final) // the writer goes on trying; the pod's end doesn't wait for it
-		return func(w *worker) { w.observed.reported = true }
-	case actClean:
+		return func(w *worker) { w.observed.Reported = true }
+	case podstate.ActClean:
 		err := k.clean(ctx, pod, view)
 		held := slices.Contains(k.csi.Pods(), pod.UID) || slices.Contains(k.devices.Pods(), pod.UID)
 		return func(w *worker) {
-			w.observed.unheld = !held
-			w.settle(ctx, pod, stepClean, "", err)
-			if w.observed.cleaned = err == nil; w.observed.cleaned {
-				w.observed.containers = nil
+			w.observed.Unheld = !held
+			w.settle(ctx, pod, podstate.StepClean, "", err)
+			if w.observed.Cleaned = err == nil; w.observed.Cleaned {
+				w.observed.Containers = nil
 			}
 		}
-	case actFree:
+	case podstate.ActFree:
 		err := k.clean(ctx, pod, view)
 		return func(w *worker) {
-			w.settle(ctx, pod, stepClean, "", err)
-			if w.observed.freed = err == nil; w.observed.freed {
-				w.observed.containers, w.observed.tornDown = nil, true
+			w.settle(ctx, pod, podstate.StepClean, "", err)
+			if w.observed.Freed = err == nil; w.observed.Freed {
+				w.observed.Containers, w.observed.TornDown = nil, true
 				w.reclaimed()
 			}
 		}
-	case actTearDown:
+	case podstate.ActTearDown:
 		err := errors.Join(k.volumes.tearDown(string(pod.UID)), k.removePodCgroup(ctx, string(pod.UID)))
 		return func(w *worker) {
-			w.settle(ctx, pod, stepTearDown, "FailedCleanup", err)
-			if w.observed.tornDown = err == nil; w.observed.tornDown {
+			w.settle(ctx, pod, podstate.StepTearDown, "FailedCleanup", err)
+			if w.observed.TornDown = err == nil; w.observed.TornDown {
 				w.reclaimed()
 			}
 		}
-	case actDelete:
+	case podstate.ActDelete:
 		bounded, cancel := context.WithTimeout(ctx, apiTimeout)
 		defer cancel()
 		err := client.For(k.client, kind.Pod).Delete(bounded, pod.Namespace, pod.Name, client.GracePeriod(0), client.IfUID(pod.UID))
@@ -221,24 +226,24 @@ func (w *worker) perform(ctx context.Context, pod *corev1.Pod, a action, view *o
 			err = nil // gone already, or another pod has the name
 		}
 		return func(w *worker) {
-			w.settle(ctx, pod, stepDelete, "", err)
-			w.observed.deleted = err == nil
+			w.settle(ctx, pod, podstate.StepDelete, "", err)
+			w.observed.Deleted = err == nil
 		}
 	}
 	return func(*worker) {}
 }
 
 // addressed is the pod with the addresses of its sandbox in its status, as the downward API tells them. Without a sandbox it has none.
-func (k *Kubelet) addressed(pod *corev1.Pod, view *observed) *corev1.Pod {
+func (k *Kubelet) addressed(pod *corev1.Pod, view *podstate.Observed) *corev1.Pod {
 	out := *pod
 	out.Status.HostIP, out.Status.HostIPs = k.config.Address, nil
 	for _, ip := range k.config.hostIPs() {
 		out.Status.HostIPs = append(out.Status.HostIPs, corev1.HostIP{IP: ip})
 	}
 	out.Status.PodIP, out.Status.PodIPs = "", nil
-	if s := view.current(); s != nil && len(s.ips) > 0 {
-		out.Status.PodIP = s.ips[0]
-		for _, ip := range s.ips {
+	if s := view.Current(); s != nil && len(s.IPs) > 0 {
+		out.Status.PodIP = s.IPs[0]
+		for _, ip := range s.IPs {
 			out.Status.PodIPs = append(out.Status.PodIPs, corev1.PodIP{IP: ip})
 		}
 	}
@@ -248,7 +253,7 @@ func (k *Kubelet) addressed(pod *corev1.Pod, view *observed) *corev1.Pod {
 // settle remembers how a step went: after a failure when to try again, and an event that says why.
 func (w *worker) settle(ctx context.Context, pod *corev1.Pod, name, eventReason string, err error) {
 	if err == nil {
-		delete(w.observed.retries, name)
+		delete(w.observed.Retries, name)
 		return
 	}
 	if ctx.Err() != nil {
@@ -258,33 +263,7 @@ func (w *worker) settle(ctx context.Context, pod *corev1.Pod, name, eventReason 
 	if eventReason != "" {
 		k.event(pod, corev1.EventTypeWarning, eventReason, "%s", "Error: "+err.Error())
 	}
-	w.observed.retries[name] = k.machine.retry(w.observed.retries[name], name, eventReason, err, time.Now())
-}
-
-// retry is when a step that failed is tried again, and what is said of it until then. last is the same of the failure before, if there was one.
-func (m *machine) retry(last retry, name, eventReason string, err error, now time.Time) retry {
-	r := retry{message: err.Error(), reason: eventReason}
-	base, limit := time.Second, time.Minute
-	var se *stepError
-	if errors.As(err, &se) {
-		r.reason, r.message = se.reason, se.err.Error()
-		if se.reason == reasonPull {
-			base, limit = m.base, m.limit
-		}
-	}
-	if errors.Is(err, errNetworkNotReady) {
-		limit = 5 * time.Second // as often as the upstream kubelet asks the runtime
-	}
-	r.delay = min(max(2*last.delay, base), limit)
-	r.until = now.Add(r.delay)
-	if strings.HasPrefix(name, "step:") {
-		r.reason = ""
-	}
-	if r.reason == reasonPull && last.delay > 0 {
-		r.reason = reasonPullBackOff
-		r.message = "Back-off pulling image: " + r.message
-	}
-	return r
+	w.observed.Retries[name] = k.machine.Retry(w.observed.Retries[name], name, eventReason, err, time.Now())
 }
 
 func (k *Kubelet) bounded(ctx context.Context, call func(context.Context) error) error {
@@ -366,25 +345,25 @@ func (k *Kubelet) runtimeHandler(ctx context.Context, pod *corev1.Pod) (string, 
 	return class.Handler, nil
 }
 
-func (k *Kubelet) removeContainer(ctx context.Context, pod *corev1.Pod, view *observed, id string) error {
-	c := &view.containers[slices.IndexFunc(view.containers, func(c container) bool { return c.id == id })]
-	if err := k.removeFromRuntime(ctx, c); err != nil || c.state != stateExited {
+func (k *Kubelet) removeContainer(ctx context.Context, pod *corev1.Pod, view *podstate.Observed, id string) error {
+	c := &view.Containers[slices.IndexFunc(view.Containers, func(c podstate.Container) bool { return c.ID == id })]
+	if err := k.removeFromRuntime(ctx, c); err != nil || c.State != podstate.StateExited {
 		return err
 	}
 	if err := k.removeLog(pod, c); err != nil {
 		return err
 	}
-	if err := k.root.Remove(messageFile(pod, c.name, c.attempt)); !errors.Is(err, fs.ErrNotExist) {
+	if err := k.root.Remove(messageFile(pod, c.Name, c.Attempt)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-func (k *Kubelet) removeFromRuntime(ctx context.Context, c *container) error {
-	if c.lost {
+func (k *Kubelet) removeFromRuntime(ctx context.Context, c *podstate.Container) error {
+	if c.Lost {
 		return nil
 	}
-	return k.bounded(ctx, func(ctx context.Context) error { return k.runtime.RemoveContainer(ctx, c.id) })
+	return k.bounded(ctx, func(ctx context.Context) error { return k.runtime.RemoveContainer(ctx, c.ID) })
 }
 
 func (k *Kubelet) removeSandbox(ctx context.Context, id string) error {
@@ -396,13 +375,13 @@ func (k *Kubelet) removeSandbox(ctx context.Context, id string) error {
 }
 
 // clean removes everything of a pod from the node.
-func (k *Kubelet) clean(ctx context.Context, pod *corev1.Pod, view *observed) error {
+func (k *Kubelet) clean(ctx context.Context, pod *corev1.Pod, view *podstate.Observed) error {
 	var errs []error
-	for i := range view.containers {
-		errs = append(errs, k.removeFromRuntime(ctx, &view.containers[i]))
+	for i := range view.Containers {
+		errs = append(errs, k.removeFromRuntime(ctx, &view.Containers[i]))
 	}
-	for _, s := range view.sandboxes {
-		errs = append(errs, k.removeSandbox(ctx, s.id))
+	for _, s := range view.Sandboxes {
+		errs = append(errs, k.removeSandbox(ctx, s.ID))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -429,19 +408,14 @@ const apiTimeout = 10 * time.Second
 // errReplaced ends a status write: the name belongs to another pod now.
 var errReplaced = errors.New("replaced by another pod")
 
-// terminal tells whether a pod has ended for good.
-func terminal(st *corev1.PodStatus) bool {
-	return st.Phase == corev1.PodSucceeded || st.Phase == corev1.PodFailed
-}
-
 // putStatus writes a pod's status, whatever else was written meanwhile. A pod that is gone is no error.
 func (k *Kubelet) putStatus(ctx context.Context, pod *corev1.Pod, st *corev1.PodStatus) error {
-	if st == nil || pod.ResourceVersion == "" && !isStatic(pod) {
+	if st == nil || pod.ResourceVersion == "" && !podstate.IsStatic(pod) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
-	if terminal(st) {
+	if podstate.Terminal(st) {
 		if err := k.releaseDevices(ctx, pod); err != nil {
 			return err
 		}
@@ -450,10 +424,10 @@ func (k *Kubelet) putStatus(ctx context.Context, pod *corev1.Pod, st *corev1.Pod
 		if !represents(p, pod) {
 			return errReplaced
 		}
-		mergeStatus(&p.Status, st)
+		podstate.MergeStatus(&p.Status, st)
 		return nil
 	})
-	if terminal(st) {
+	if podstate.Terminal(st) {
 		token1(k.ended)
 	}
 	if apierrors.IsNotFound(err) || errors.Is(err, errReplaced) {

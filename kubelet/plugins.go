@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 	"github.com/keelson-dev/keelson/kubelet/volume"
@@ -153,7 +154,7 @@ func (k *Kubelet) releaseLost(ctx context.Context, suspects map[types.UID]time.T
 // rests tells whether the pod has ended for good, and no process of it is left.
 func (w *worker) rests() bool {
 	_, seen, st := w.snapshot()
-	return st != nil && terminal(st) && !slices.ContainsFunc(seen.containers, func(c container) bool { return c.live() })
+	return st != nil && podstate.Terminal(st) && !slices.ContainsFunc(seen.containers, func(c podstate.Container) bool { return c.Live() })
 }
 
 // releaseVolumes has drivers take their volumes from a pod that runs no more.

@@ -26,6 +26,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // A signer is somebody else's program, and may take its time: the agent looks again after this long.
@@ -63,11 +64,11 @@ func (p *payload) certificate(number int, src *corev1.PodCertificateProjection, 
 			return fmt.Errorf("podCertificate of signer %s: %w", src.SignerName, err)
 		}
 		if err != nil {
-			p.again = earliest(p.again, now.Add(certificateRetry))
+			p.again = podstate.Earliest(p.again, now.Add(certificateRetry))
 		}
 	}
 	if now.Before(c.renewAt) {
-		p.again = earliest(p.again, c.renewAt)
+		p.again = podstate.Earliest(p.again, c.renewAt)
 	}
 	for _, f := range []struct{ path, text string }{
 		{src.CredentialBundlePath, c.key + c.chain}, {src.KeyPath, c.key}, {src.CertificateChainPath, c.chain},

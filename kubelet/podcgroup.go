@@ -14,6 +14,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // limitsOf are a pod's own limits or, where each of its containers has one, their sum. Source: upstream's ResourceConfigForPod.
@@ -24,18 +25,18 @@ func limitsOf(pod *corev1.Pod, pids int64, driver string) cgroupLimits {
 		}
 		return limits
 	}
-	limits := sumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return applied(r.Limits) })
+	limits := podstate.SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return applied(r.Limits) })
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
 		open := func(c corev1.Container) bool { return c.Resources.Limits.Name(name, "").IsZero() }
 		own := pod.Spec.Resources != nil && !pod.Spec.Resources.Limits.Name(name, "").IsZero()
 		if !own && (slices.ContainsFunc(pod.Spec.Containers, open) || slices.ContainsFunc(pod.Spec.InitContainers, open)) {
 			delete(limits, name)
 		} else if more, ok := pod.Spec.Overhead[name]; ok {
-			addTo(limits, corev1.ResourceList{name: more})
+			podstate.AddTo(limits, corev1.ResourceList{name: more})
 		}
 	}
 	out := cgroupLimits{shares: minimumShares, pids: pids}
-	if r := linuxResources(requests(pod), applied(limits)); r != nil {
+	if r := linuxResources(podstate.Requests(pod), applied(limits)); r != nil {
 		out.shares, out.quota, out.memory = r.CpuShares, r.CpuQuota, r.MemoryLimitInBytes
 	}
 	return out

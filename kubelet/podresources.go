@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/internal/deviceplugin"
 	"github.com/keelson-dev/keelson/kubelet/internal/unixsocket"
 )
@@ -71,7 +72,7 @@ func (s *podResourcesServer) resourcesOf(pod *corev1.Pod) *podresources.PodResou
 	out := &podresources.PodResources{Name: pod.Name, Namespace: pod.Namespace}
 	devices := s.kubelet.devicePlugins.Devices(pod.UID)
 	for i, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
-		if i >= len(pod.Spec.InitContainers) || sidecar(&c) {
+		if i >= len(pod.Spec.InitContainers) || podstate.Sidecar(&c) {
 			out.Containers = append(out.Containers, &podresources.ContainerResources{Name: c.Name, Devices: containerDevices(devices[c.Name]), DynamicResources: s.claimsOf(pod, &c)})
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 const (
@@ -15,7 +17,7 @@ const (
 )
 
 // admitResources returns why a new pod does not fit beside the others, or nil. For an essential pod it evicts others, if that makes it fit.
-func (k *Kubelet) admitResources(pod *corev1.Pod) *failure {
+func (k *Kubelet) admitResources(pod *corev1.Pod) *podstate.Failure {
 	k.allocating.Lock()
 	defer k.allocating.Unlock()
 	workers, others := k.occupants()
@@ -29,7 +31,8 @@ func (k *Kubelet) admitResources(pod *corev1.Pod) *failure {
 		return f
 	}
 	for _, v := range victims {
-		workers[slices.Index(others, v)].evict(failure{reasonPreempting, "Preempted in order to admit critical pod"}, eviction{grace: grace(v), disruption: true, preemptor: pod.UID})
+		why := podstate.Failure{Reason: reasonPreempting, Message: "Preempted in order to admit critical pod"}
+		workers[slices.Index(others, v)].evict(why, podstate.Eviction{Grace: podstate.Grace(v), Disruption: true, Preemptor: pod.UID})
 	}
 	return nil
 }
@@ -40,7 +43,7 @@ func victimsFor(pod *corev1.Pod, others []*corev1.Pod, allocatable corev1.Resour
 	stay := []*corev1.Pod{pod}
 	var candidates, victims []*corev1.Pod
 	for _, p := range others {
-		if !essential(p) || !isStatic(p) && priorityOf(p) < priorityOf(pod) {
+		if !essential(p) || !podstate.IsStatic(p) && priorityOf(p) < priorityOf(pod) {
 			candidates = append(candidates, p)
 		} else {
 			stay = append(stay, p)
@@ -50,7 +53,7 @@ func victimsFor(pod *corev1.Pod, others []*corev1.Pod, allocatable corev1.Resour
 		return nil
 	}
 	slices.SortFunc(candidates, func(a, b *corev1.Pod) int {
-		x, y := requests(a), requests(b)
+		x, y := podstate.Requests(a), podstate.Requests(b)
 		return cmp.Or(cmp.Compare(qosRank(b), qosRank(a)), cmp.Compare(priorityOf(b), priorityOf(a)), y.Memory().Cmp(*x.Memory()), y.Cpu().Cmp(*x.Cpu()), cmp.Compare(a.UID, b.UID))
 	})
 	for _, p := range candidates {

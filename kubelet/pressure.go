@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 const (
@@ -104,7 +105,7 @@ func (p *pressure) evicted() map[string]int {
 }
 
 // refuse returns why a new pod is rejected, or nil. Under memory pressure alone only BestEffort pods are; under any other, all but essential ones.
-func (p *pressure) refuse(pod *corev1.Pod, now time.Time) *failure {
+func (p *pressure) refuse(pod *corev1.Pod, now time.Time) *podstate.Failure {
 	var conditions []corev1.NodeConditionType
 	for _, c := range []corev1.NodeConditionType{corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure} {
 		if p.has(c, now) {
@@ -119,7 +120,7 @@ func (p *pressure) refuse(pod *corev1.Pod, now time.Time) *failure {
 	if memoryOnly && (pod.Status.QOSClass != corev1.PodQOSBestEffort || controller.Tolerated(pod.Spec.Tolerations, taint)) {
 		return nil
 	}
-	return &failure{reasonEvicted, fmt.Sprintf("The node had condition: %v. ", conditions)}
+	return &podstate.Failure{Reason: reasonEvicted, Message: fmt.Sprintf("The node had condition: %v. ", conditions)}
 }
 
 // condition is one of the node's conditions about its machine.

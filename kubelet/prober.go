@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
 
@@ -23,11 +24,11 @@ type prober struct {
 	kubelet   *Kubelet
 	pod       *corev1.Pod
 	spec      *corev1.Container
-	container container
+	container podstate.Container
 	host      string                              // the pod's address
-	first     health                              // what was known before
+	first     podstate.Health                     // what was known before
 	ending    func() bool                         // the pod is terminating: only its readiness still matters
-	report    func(id string, h health)           // a verdict changed
+	report    func(id string, h podstate.Health)  // a verdict changed
 	unhealthy func(kind string, out probe.Result) // a probe failed once
 	errored   func(kind string, err error)        // a probe could not be run
 }
@@ -72,18 +73,18 @@ func probed(c *corev1.Container) bool {
 
 // run asks until ctx ends or the container is to be ended.
 func (p *prober) run(ctx context.Context) {
-	from := anchor(p.container.started, time.Now())
+	from := anchor(p.container.Started, time.Now())
 	startup := newCheck("Startup", p.spec.StartupProbe, from)
 	checks := []*check{newCheck("Liveness", p.spec.LivenessProbe, from), newCheck("Readiness", p.spec.ReadinessProbe, from)}
 	h := p.first
-	for !h.failed {
+	for !h.Failed {
 		var next *check
 		if p.ending() {
-			if checks[0] = nil; !h.started {
+			if checks[0] = nil; !h.Started {
 				return
 			}
 		}
-		if startup != nil && !h.started {
+		if startup != nil && !h.Started {
 			next = startup
 		} else {
 			for _, c := range checks {
@@ -127,7 +128,7 @@ func (p *prober) run(ctx context.Context) {
 		if next.counter.Add(result.OK) {
 			if after := p.verdict(h, next, result.OK); after != h {
 				h = after
-				p.report(p.container.id, h)
+				p.report(p.container.ID, h)
 			}
 		}
 	}
@@ -137,17 +138,17 @@ func (p *prober) run(ctx context.Context) {
 func (p *prober) obsolete(c *check) bool { return c.kind != "Readiness" && p.ending() }
 
 // verdict is the health after a probe made up its mind.
-func (p *prober) verdict(h health, c *check, ok bool) health {
+func (p *prober) verdict(h podstate.Health, c *check, ok bool) podstate.Health {
 	switch {
 	case c.kind == "Readiness":
-		h.ready = ok
+		h.Ready = ok
 	case c.kind == "Startup" && ok:
-		h.started = true
-		h.ready = h.ready || p.spec.ReadinessProbe == nil
+		h.Started = true
+		h.Ready = h.Ready || p.spec.ReadinessProbe == nil
 	case !ok:
-		h.failed, h.ready = true, false
-		h.graceful = c.spec.TerminationGracePeriodSeconds
-		h.message = "failed " + map[string]string{"Startup": "startup", "Liveness": "liveness"}[c.kind] + " probe"
+		h.Failed, h.Ready = true, false
+		h.Graceful = c.spec.TerminationGracePeriodSeconds
+		h.Message = "failed " + map[string]string{"Startup": "startup", "Liveness": "liveness"}[c.kind] + " probe"
 	}
 	return h
 }
@@ -155,7 +156,7 @@ func (p *prober) verdict(h health, c *check, ok bool) health {
 // ask runs a probe once. An error means that there is no result, which counts neither as a success nor as a failure.
 func (p *prober) ask(ctx context.Context, c *check) (probe.Result, error) {
 	if c.spec.Exec != nil {
-		return p.kubelet.execProbe(ctx, p.container.id, probeCommand(c.spec.Exec.Command, p.spec), c.timeout())
+		return p.kubelet.execProbe(ctx, p.container.ID, probeCommand(c.spec.Exec.Command, p.spec), c.timeout())
 	}
 	return p.networkProbe(ctx, c), nil
 }

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
 
@@ -70,22 +71,22 @@ func TestProberThresholds(t *testing.T) {
 		}
 		type verdict struct {
 			at int
-			h  health
+			h  podstate.Health
 		}
 		var got []verdict
 		p := &prober{
-			kubelet: k, host: "10.0.0.7", container: container{id: "c", started: began}, ending: func() bool { return false },
+			kubelet: k, host: "10.0.0.7", container: podstate.Container{ID: "c", Started: began}, ending: func() bool { return false },
 			spec:      &corev1.Container{StartupProbe: tcp(1, 10, 1, 5), LivenessProbe: tcp(2, 10, 1, 3), ReadinessProbe: tcp(3, 5, 2, 2)},
-			report:    func(_ string, h health) { got = append(got, verdict{second(), h}) },
+			report:    func(_ string, h podstate.Health) { got = append(got, verdict{second(), h}) },
 			unhealthy: func(string, probe.Result) {},
 		}
 		p.run(t.Context())
 		require.Equal(t, []verdict{
-			{30, health{started: true}},
-			{35, health{started: true, ready: true}},
-			{55, health{started: true}},
-			{75, health{started: true, ready: true}},
-			{122, health{started: true, failed: true, message: "failed liveness probe"}},
+			{30, podstate.Health{Started: true}},
+			{35, podstate.Health{Started: true, Ready: true}},
+			{55, podstate.Health{Started: true}},
+			{75, podstate.Health{Started: true, Ready: true}},
+			{122, podstate.Health{Started: true, Failed: true, Message: "failed liveness probe"}},
 		}, got)
 	})
 }

@@ -8,46 +8,49 @@ import (
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // publish computes the status and hands it to the writer if it is new.
-func (w *worker) publish(d *desired, now time.Time) {
-	if d.gone || d.pod.ResourceVersion == "" && !isStatic(d.pod) {
+func (w *worker) publish(d *podstate.Desired, now time.Time) {
+	if d.Gone || d.Pod.ResourceVersion == "" && !podstate.IsStatic(d.Pod) {
 		return // the API doesn't want to hear about it
 	}
 	previous := w.status
 	if previous == nil {
-		previous = &d.pod.Status
+		previous = &d.Pod.Status
 	} else {
 		p := *previous
 		p.Conditions = slices.Clone(p.Conditions)
-		for _, c := range d.pod.Status.Conditions {
-			if !agentOwned(c.Type) && !slices.ContainsFunc(p.Conditions, func(o corev1.PodCondition) bool { return o.Type == c.Type }) {
+		for _, c := range d.Pod.Status.Conditions {
+			if !podstate.AgentOwned(c.Type) &&
+				!slices.ContainsFunc(p.Conditions, func(o corev1.PodCondition) bool { return o.Type == c.Type }) {
 				p.Conditions = append(p.Conditions, c)
 			}
 		}
 		previous = &p
 	}
-	in := statusInput{
-		desired: d, observed: &w.observed, previous: previous,
-		hostIPs: w.kubelet.config.hostIPs(), prefix: w.kubelet.prefix(), machine: &w.kubelet.machine,
+	in := podstate.StatusInput{
+		Desired: d, Observed: &w.observed, Previous: previous,
+		HostIPs: w.kubelet.config.hostIPs(), Prefix: w.kubelet.prefix(), Machine: &w.kubelet.machine,
 	}
-	st := in.status(now)
+	st := in.Status(now)
 	if w.status != nil && equality.Semantic.DeepEqual(w.status, &st) {
 		// Another client may have overwritten the status: the pods of an unreachable node are marked not ready, for example.
 		// One check for each version of the object is enough; the writer writes only what differs.
-		if w.compared != d.pod.ResourceVersion && !shows(d.pod, &st) {
+		if w.compared != d.Pod.ResourceVersion && !shows(d.Pod, &st) {
 			token1(w.dirty)
 		}
-		w.compared = d.pod.ResourceVersion
+		w.compared = d.Pod.ResourceVersion
 		return
 	}
-	if w.status == nil && isStatic(d.pod) {
+	if w.status == nil && podstate.IsStatic(d.Pod) {
 		defer token1(w.kubelet.mirrorsStale) // the mirror pod may have finished before this kubelet started
 	}
 	w.status = &st
 	w.kubelet.metrics.statusChanged(w.created, previous, &st)
-	w.tellBackOff(d.pod, previous, &st)
+	w.tellBackOff(d.Pod, previous, &st)
 	w.mu.Lock()
 	w.latest = &st
 	w.mu.Unlock()
@@ -57,17 +60,17 @@ func (w *worker) publish(d *desired, now time.Time) {
 // shows reports whether a pod has all of the status that the kubelet owns.
 func shows(pod *corev1.Pod, st *corev1.PodStatus) bool {
 	merged := pod.Status.DeepCopy()
-	mergeStatus(merged, st)
+	podstate.MergeStatus(merged, st)
 	return equality.Semantic.DeepEqual(merged, &pod.Status)
 }
 
 // tellBackOff has an event for each container that began to wait for its next start.
 func (w *worker) tellBackOff(pod *corev1.Pod, before, now *corev1.PodStatus) {
 	waits := func(c *corev1.ContainerStatus) bool {
-		return c != nil && c.State.Waiting != nil && c.State.Waiting.Reason == reasonCrashLoop
+		return c != nil && c.State.Waiting != nil && c.State.Waiting.Reason == podstate.ReasonCrashLoop
 	}
 	for _, c := range slices.Concat(now.InitContainerStatuses, now.ContainerStatuses) {
-		if waits(&c) && !waits(statusOf(before, c.Name)) {
+		if waits(&c) && !waits(podstate.StatusOf(before, c.Name)) {
 			w.kubelet.event(pod, corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container %s in pod %s_%s(%s)", c.Name, pod.Name, pod.Namespace, pod.UID)
 		}
 	}
@@ -94,7 +97,7 @@ func (w *worker) write(ctx context.Context) {
 			case <-ctx.Done():
 			case <-w.dirty:
 			case <-confirm:
-				if pod, _, st := w.snapshot(); st == nil || isStatic(pod) || shows(pod, st) {
+				if pod, _, st := w.snapshot(); st == nil || podstate.IsStatic(pod) || shows(pod, st) {
 					continue
 				}
 			}

@@ -7,12 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // recordsDir, below the kubelet's root, holds one file per pod, named after its UID.
@@ -46,14 +48,15 @@ type recordedContainer struct {
 func recordFile(uid string) string { return path.Join(recordsDir, uid) }
 
 // saveRecord durably stores the containers that have been started.
-func saveRecord(root *os.Root, uid string, o *observed) error {
-	r := record{Attempts: o.attempts}
-	for i := range o.containers {
-		if c := &o.containers[i]; c.state != stateCreated {
+func saveRecord(root *os.Root, uid string, o *podstate.Observed) error {
+	r := record{Attempts: o.Attempts}
+	for i := range o.Containers {
+		if c := &o.Containers[i]; c.State != podstate.StateCreated {
 			r.Containers = append(r.Containers, recordedContainer{
-				ID: c.id, Sandbox: c.sandbox, Name: c.name, Attempt: c.attempt, Image: c.image, ImageID: c.imageID, Started: c.started, Finished: c.finished,
-				Exited: c.state == stateExited, ExitCode: c.exitCode, Reason: c.reason, Message: c.message, MessageRead: c.heard, Interrupted: c.interrupted,
-				Replaced: c.replaced,
+				ID: c.ID, Sandbox: c.Sandbox, Name: c.Name, Attempt: c.Attempt, Image: c.Image, ImageID: c.ImageID,
+				Started: c.Started, Finished: c.Finished,
+				Exited: c.State == podstate.StateExited, ExitCode: c.ExitCode, Reason: c.Reason, Message: c.Message, MessageRead: c.Heard,
+				Interrupted: c.Interrupted, Replaced: c.Replaced,
 			})
 		}
 	}
@@ -68,30 +71,31 @@ func saveRecord(root *os.Root, uid string, o *observed) error {
 }
 
 // loadRecord returns the containers and attempts that saveRecord stored. A pod without a record has none.
-func loadRecord(root *os.Root, uid string) (observed, error) {
+func loadRecord(root *os.Root, uid string) (podstate.Observed, error) {
 	data, err := root.ReadFile(recordFile(uid))
 	if errors.Is(err, fs.ErrNotExist) {
-		return observed{}, nil
+		return podstate.Observed{}, nil
 	}
 	var r record
 	if err == nil {
 		err = json.Unmarshal(data, &r)
 	}
 	if err != nil {
-		return observed{}, fmt.Errorf("read %s in %s: %w", recordFile(uid), root.Name(), err)
+		return podstate.Observed{}, fmt.Errorf("read %s in %s: %w", recordFile(uid), root.Name(), err)
 	}
-	o := observed{attempts: r.Attempts}
+	o := podstate.Observed{Attempts: r.Attempts}
 	for i := range r.Containers {
 		rc := &r.Containers[i]
-		c := container{
-			id: rc.ID, sandbox: rc.Sandbox, name: rc.Name, attempt: rc.Attempt, state: stateRunning, image: rc.Image, imageID: rc.ImageID,
-			started: rc.Started, finished: rc.Finished, exitCode: rc.ExitCode, reason: rc.Reason, message: rc.Message, heard: rc.MessageRead, interrupted: rc.Interrupted,
-			replaced: rc.Replaced,
+		c := podstate.Container{
+			ID: rc.ID, Sandbox: rc.Sandbox, Name: rc.Name, Attempt: rc.Attempt, State: podstate.StateRunning,
+			Image: rc.Image, ImageID: rc.ImageID,
+			Started: rc.Started, Finished: rc.Finished, ExitCode: rc.ExitCode, Reason: rc.Reason, Message: rc.Message,
+			Heard: rc.MessageRead, Interrupted: rc.Interrupted, Replaced: rc.Replaced,
 		}
 		if rc.Exited {
-			c.state = stateExited
+			c.State = podstate.StateExited
 		}
-		o.containers = append(o.containers, c)
+		o.Containers = append(o.Containers, c)
 	}
 	return o, nil
 }
@@ -104,30 +108,34 @@ func removeRecord(root *os.Root, uid string) error {
 }
 
 // needsRecord reports whether forgetting a container's present state would change whether it runs again.
-func needsRecord(pod *corev1.Pod, c *container) bool {
-	spec := containerNamed(pod, c.name)
+func needsRecord(pod *corev1.Pod, c *podstate.Container) bool {
+	spec := podstate.ContainerNamed(pod, c.Name)
 	switch {
-	case spec == nil || sidecar(spec) || c.state == stateCreated:
+	case spec == nil || podstate.Sidecar(spec) || c.State == podstate.StateCreated:
 		return false
-	case isEphemeral(pod, c.name):
+	case podstate.IsEphemeral(pod, c.Name):
 		return true
-	case isInit(pod, c.name): // a new sandbox runs init containers again, unless the pod gets none
-		return runsOnce(pod)
-	case c.interrupted:
-		return !restartsContainer(pod, spec, 0)
-	case c.state == stateExited:
-		return !restartsContainer(pod, spec, c.exitCode)
+	case isInit(pod, c.Name): // a new sandbox runs init containers again, unless the pod gets none
+		return podstate.RunsOnce(pod)
+	case c.Interrupted:
+		return !podstate.RestartsContainer(pod, spec, 0)
+	case c.State == podstate.StateExited:
+		return !podstate.RestartsContainer(pod, spec, c.ExitCode)
 	}
-	return !restartsContainer(pod, spec, exitLost)
+	return !podstate.RestartsContainer(pod, spec, podstate.ExitLost)
 }
 
 // recordKey changes whenever a pod's record has to be written again. It is empty for a pod that needs none.
-func recordKey(pod *corev1.Pod, containers []container) string {
+func recordKey(pod *corev1.Pod, containers []podstate.Container) string {
 	var key strings.Builder
 	for i := range containers {
 		if c := &containers[i]; needsRecord(pod, c) {
-			fmt.Fprintln(&key, c.id, c.state == stateExited, c.exitCode, c.interrupted, c.replaced)
+			fmt.Fprintln(&key, c.ID, c.State == podstate.StateExited, c.ExitCode, c.Interrupted, c.Replaced)
 		}
 	}
 	return key.String()
+}
+
+func isInit(pod *corev1.Pod, name string) bool {
+	return slices.ContainsFunc(pod.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == name })
 }

@@ -15,6 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // followEvents wakes the workers of pods that the runtime reports about.
@@ -142,8 +144,8 @@ func strangerOf(s *runtimeapi.PodSandbox) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		Namespace: s.GetLabels()[labelPodNamespace], Name: s.GetLabels()[labelPodName], UID: types.UID(s.GetLabels()[labelPodUID]),
 	}}
-	if hash, ok := s.GetAnnotations()[annotationConfigHash]; ok {
-		pod.Annotations = map[string]string{annotationConfigHash: hash}
+	if hash, ok := s.GetAnnotations()[podstate.AnnotationConfigHash]; ok {
+		pod.Annotations = map[string]string{podstate.AnnotationConfigHash: hash}
 	}
 	if seconds, err := strconv.ParseInt(s.GetAnnotations()[annotationGrace], 10, 64); err == nil {
 		pod.Spec.TerminationGracePeriodSeconds = &seconds
@@ -157,7 +159,7 @@ func (k *Kubelet) compare(ctx context.Context, last, now map[types.UID]string, p
 		switch {
 		case w != nil && print != last[uid]:
 			token1(w.wake)
-		case w == nil && pods[uid] != nil && (k.synced() || isStatic(pods[uid])):
+		case w == nil && pods[uid] != nil && (k.synced() || podstate.IsStatic(pods[uid])):
 			k.logger.Info("terminating a pod that no longer exists", zap.String("pod", pods[uid].Namespace+"/"+pods[uid].Name))
 			stranger := newWorker(k, pods[uid])
 			stranger.gone = true
@@ -217,7 +219,7 @@ func (k *Kubelet) stopDirectly(ctx context.Context) error {
 	errs := make([]error, len(sandboxes))
 	var all sync.WaitGroup
 	for i, s := range sandboxes {
-		seconds := int64(grace(strangerOf(s)) / time.Second)
+		seconds := int64(podstate.Grace(strangerOf(s)) / time.Second)
 		all.Go(func() {
 			failed := make([]error, len(containers))
 			var some sync.WaitGroup

@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 const (
@@ -127,8 +129,8 @@ func sharesLimits(pod *corev1.Pod) bool {
 
 // sandboxResources is what the containers of a pod may use together. Runtimes that run a pod in a virtual machine make it that large.
 func sandboxResources(pod *corev1.Pod) *runtimeapi.LinuxContainerResources {
-	return linuxResources(sumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Requests }),
-		sumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits }))
+	return linuxResources(podstate.SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Requests }),
+		podstate.SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits }))
 }
 
 // limitsPages tells whether cgroups limit huge pages here. CRI-O fails containers with such a limit, be it zero, where they don't.
@@ -178,7 +180,7 @@ func oomScore(pod *corev1.Pod, spec *corev1.Container, node corev1.ResourceList)
 		return worstScore
 	}
 	asked := spec.Resources.Requests.Memory().Value()
-	if sidecar(spec) && len(pod.Spec.Containers) > 0 { // it is not ended before those that it serves
+	if podstate.Sidecar(spec) && len(pod.Spec.Containers) > 0 { // it is not ended before those that it serves
 		least := pod.Spec.Containers[0].Resources.Requests.Memory().Value()
 		for i := range pod.Spec.Containers {
 			least = min(least, pod.Spec.Containers[i].Resources.Requests.Memory().Value())

@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 var machineOf1Gi = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("1Gi")}
@@ -74,7 +76,7 @@ func TestOOMScore(t *testing.T) {
 
 func TestPodRequests(t *testing.T) {
 	pod := podWith(t, `{resources: {requests: {cpu: 3}}, overhead: {cpu: 1}, containers: [{name: a, resources: {requests: {cpu: 1, memory: 1Ki}}}]}`)
-	asked := requests(pod)
+	asked := podstate.Requests(pod)
 	require.Equal(t, []string{"4", "1Ki"}, []string{asked.Cpu().String(), asked.Memory().String()})
 	require.False(t, sharesLimits(pod))
 	require.False(t, sharesLimits(podWith(t, `{resources: {limits: {cpu: 3}}, containers: [{name: a}, {name: b, resources: {limits: {cpu: 1}}}]}`)))

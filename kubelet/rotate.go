@@ -15,6 +15,8 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // A log's earlier files have its name and the time of their end, as upstream's: 0.log.20260102-150405, and .gz once they are compressed.
@@ -32,12 +34,13 @@ func (k *Kubelet) rotateLogs(ctx context.Context) {
 			pod, seen, _ := w.snapshot()
 			for i := range seen.containers {
 				c := &seen.containers[i]
-				if c.state != stateRunning || ctx.Err() != nil {
+				if c.State != podstate.StateRunning || ctx.Err() != nil {
 					continue
 				}
-				log := path.Join(podLogDir(pod), logFile(c.name, c.attempt))
-				if err := k.inLogs(func(root *os.Root) error { return k.rotate(ctx, root, log, c.id) }); err != nil && ctx.Err() == nil {
-					k.logger.Warn("rotate a log", zap.String("pod", pod.Namespace+"/"+pod.Name), zap.String("container", c.name), zap.Error(err))
+				log := path.Join(podLogDir(pod), logFile(c.Name, c.Attempt))
+				if err := k.inLogs(func(root *os.Root) error { return k.rotate(ctx, root, log, c.ID) }); err != nil && ctx.Err() == nil {
+					k.logger.Warn("rotate a log", zap.String("pod", pod.Namespace+"/"+pod.Name), zap.String("container", c.Name),
+						zap.Error(err))
 				}
 			}
 		}
@@ -169,8 +172,8 @@ func compress(root *os.Root, name string) error {
 }
 
 // removeLog removes the files of a container's log.
-func (k *Kubelet) removeLog(pod *corev1.Pod, c *container) error {
-	log := path.Join(podLogDir(pod), logFile(c.name, c.attempt))
+func (k *Kubelet) removeLog(pod *corev1.Pod, c *podstate.Container) error {
+	log := path.Join(podLogDir(pod), logFile(c.Name, c.Attempt))
 	var errs []error
 	err := k.inLogs(func(root *os.Root) error {
 		files, err := rotated(root, log)

@@ -5,6 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // domainOf is the domain of a pod with a subdomain; others have none.
@@ -49,7 +51,7 @@ func privileged(pod *corev1.Pod) bool {
 		return c.SecurityContext != nil && optional(c.SecurityContext.Privileged)
 	}
 	return slices.ContainsFunc(pod.Spec.Containers, is) || slices.ContainsFunc(pod.Spec.InitContainers, is) ||
-		slices.ContainsFunc(pod.Spec.EphemeralContainers, func(e corev1.EphemeralContainer) bool { return is(*specOf(&e)) })
+		slices.ContainsFunc(pod.Spec.EphemeralContainers, func(e corev1.EphemeralContainer) bool { return is(*podstate.SpecOf(&e)) })
 }
 
 func int64Value(v *int64) *runtimeapi.Int64Value {

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/internal/logind"
 )
 
@@ -133,9 +134,9 @@ func (k *Kubelet) awaitShutdown(ctx context.Context, group []*worker, limit time
 // shutDown fails the pod, unless it has finished, and gives it at most period to terminate.
 func (w *worker) shutDown(period time.Duration) {
 	w.mu.Lock()
-	if w.failed == nil && !terminal(&w.pod.Status) && (w.latest == nil || !terminal(w.latest)) {
-		w.failed = &failure{"Terminated", "Pod was terminated in response to imminent node shutdown."}
-		w.shutdownBy = time.Now().Add(min(period, grace(w.pod)))
+	if w.failed == nil && !podstate.Terminal(&w.pod.Status) && (w.latest == nil || !podstate.Terminal(w.latest)) {
+		w.failed = &podstate.Failure{Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown."}
+		w.shutdownBy = time.Now().Add(min(period, podstate.Grace(w.pod)))
 	}
 	w.mu.Unlock()
 	token1(w.wake)
@@ -145,5 +146,5 @@ func (w *worker) shutDown(period time.Duration) {
 func (w *worker) finished() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.latest != nil && terminal(w.latest) && w.sent == w.latest
+	return w.latest != nil && podstate.Terminal(w.latest) && w.sent == w.latest
 }

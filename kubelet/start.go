@@ -13,27 +13,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/controller"
-)
-
-// stepError is why a step failed, in the words that a container's waiting state and an event use.
-type stepError struct {
-	reason string
-	err    error
-}
-
-func (e *stepError) Error() string { return e.reason + ": " + e.err.Error() }
-func (e *stepError) Unwrap() error { return e.err }
-
-// Reasons of waiting containers, as upstream's.
-const (
-	reasonConfig      = "CreateContainerConfigError"
-	reasonCreate      = "CreateContainerError"
-	reasonRun         = "RunContainerError"
-	reasonPull        = "ErrImagePull"
-	reasonPullBackOff = "ImagePullBackOff"
-	reasonCrashLoop   = "CrashLoopBackOff"
-	reasonNeverPull   = "ErrImageNeverPull"
-	reasonPostStart   = "PostStartHookError"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // hostnameOf is what a pod calls itself.
@@ -67,7 +47,7 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32, f *features) *r
 		Hostname:     hostnameOf(pod, k.config.ClusterDomain),
 		LogDirectory: k.logPath(pod, ""),
 		Labels:       labels,
-		Annotations:  map[string]string{annotationGrace: strconv.Itoa(int(grace(pod) / time.Second))},
+		Annotations:  map[string]string{annotationGrace: strconv.Itoa(int(podstate.Grace(pod) / time.Second))},
 		Linux:        linuxSandbox(pod, f),
 	}
 	if pod.Spec.HostNetwork && f.containers { // they have the machine's name, and runc refuses another
@@ -93,16 +73,16 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 	in := envInput{pod: pod, container: spec, objects: k.lookup(ctx, pod), node: k.allocatable, file: k.volumes.file}
 	services, err := k.servicesOf(ctx, pod)
 	if err != nil {
-		return nil, &stepError{reasonConfig, err}
+		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	in.services = services
 	env, err := in.render()
 	if err != nil {
-		return nil, &stepError{reasonConfig, err}
+		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	devices, err := k.devicePlugins.Prepare(ctx, pod.UID, spec.Name)
 	if err != nil {
-		return nil, &stepError{reasonConfig, err}
+		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	values := map[string]string{}
 	config := &runtimeapi.ContainerConfig{
@@ -115,8 +95,9 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 			labelPodName: pod.Name, labelPodNamespace: pod.Namespace, labelPodUID: string(pod.UID), labelContainerName: spec.Name,
 		},
 		Annotations: map[string]string{
-			annotationHash: hashOf(spec), annotationSize: resourcesHash(pod, spec), annotationRestart: strconv.Itoa(int(attempt)),
-			annotationGrace: strconv.Itoa(int(grace(pod) / time.Second)),
+			annotationHash: podstate.HashOf(spec), annotationSize: podstate.ResourcesHash(pod, spec),
+			annotationRestart: strconv.Itoa(int(attempt)),
+			annotationGrace:   strconv.Itoa(int(podstate.Grace(pod) / time.Second)),
 
 			annotationMessagePath: spec.TerminationMessagePath, annotationMessagePolicy: string(spec.TerminationMessagePolicy),
 		},
@@ -143,24 +124,26 @@ func (k *Kubelet) containerConfig(ctx context.Context, pod *corev1.Pod, spec *co
 		config.Args = append(config.Args, expand(a, find))
 	}
 	if err := k.addDevices(pod, spec, config, f); err != nil {
-		return nil, &stepError{reasonConfig, err}
+		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	if config.Mounts, err = k.mounts(ctx, pod, spec, attempt, f, find); err != nil {
-		return nil, &stepError{reasonConfig, err}
+		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	if err := k.addBlockDevices(ctx, pod, spec, config, f); err != nil {
-		return nil, &stepError{reasonConfig, err}
+		return nil, &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	k.addPluginDevices(pod, config, devices, f)
 	return config, nil
 }
 
 // start pulls, creates and starts one container. The container does not start unless created returns nil.
-func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandboxAttempt uint32, created func(id string) error) error {
-	spec := a.container
+func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *podstate.Action, sandboxAttempt uint32,
+	created func(id string) error,
+) error {
+	spec := a.Container
 	f, err := k.features(ctx)
 	if err != nil {
-		return &stepError{reasonConfig, err}
+		return &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	sandboxConfig := k.sandboxConfig(pod, sandboxAttempt, f)
 	if err := k.image(ctx, pod, spec.Image, spec.ImagePullPolicy, sandboxConfig); err != nil {
@@ -175,19 +158,19 @@ func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandbox
 		err = k.confine(ctx, pod, f, sandboxConfig)
 	}
 	if err != nil {
-		return &stepError{reasonConfig, err}
+		return &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	user, err := k.userOf(ctx, pod, spec)
 	if sc := securityOf(pod, spec); err == nil {
 		err = checkUser(&sc, user)
 	}
 	if err != nil {
-		return &stepError{reasonConfig, err}
+		return &podstate.StepError{Reason: podstate.ReasonConfig, Err: err}
 	}
 	if f.containers {
 		defer k.volumes.loose(pod, spec.Name)
 	}
-	config, err := k.containerConfig(ctx, pod, spec, a.attempt, f, user)
+	config, err := k.containerConfig(ctx, pod, spec, a.Attempt, f, user)
 	if err != nil {
 		return err
 	}
@@ -195,37 +178,37 @@ func (k *Kubelet) start(ctx context.Context, pod *corev1.Pod, a *action, sandbox
 	for _, m := range config.Mounts { // files belong to the same numbers inside and outside
 		m.UidMappings, m.GidMappings = users.GetUids(), users.GetGids()
 	}
-	if a.target != "" {
+	if a.Target != "" {
 		n := config.Linux.SecurityContext.NamespaceOptions
-		n.Pid, n.TargetId = runtimeapi.NamespaceMode_TARGET, a.target
+		n.Pid, n.TargetId = runtimeapi.NamespaceMode_TARGET, a.Target
 	}
 	if admit := k.config.AdmitPod; admit != nil {
 		bounded, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
 		defer cancel()
 		if err := admit(bounded, pod); err != nil {
-			return &stepError{reasonCreate, err}
+			return &podstate.StepError{Reason: podstate.ReasonCreate, Err: err}
 		}
 	}
 	if err := k.makeLogDir(pod, spec.Name); err != nil {
-		return &stepError{reasonCreate, err}
+		return &podstate.StepError{Reason: podstate.ReasonCreate, Err: err}
 	}
 	bounded, cancel := context.WithTimeout(ctx, k.config.RuntimeTimeout)
 	defer cancel()
-	id, err := k.runtime.CreateContainer(bounded, a.sandbox, config, sandboxConfig)
+	id, err := k.runtime.CreateContainer(bounded, a.Sandbox, config, sandboxConfig)
 	if err != nil {
 		if slices.ContainsFunc(config.Mounts, func(m *runtimeapi.Mount) bool { return m.Image != nil }) {
 			err = fmt.Errorf("%w (image volumes need containerd 2.1 or CRI-O 1.31)", err)
 		}
-		return &stepError{reasonCreate, err}
+		return &podstate.StepError{Reason: podstate.ReasonCreate, Err: err}
 	}
 	k.event(pod, corev1.EventTypeNormal, "Created", "Created container: %s", spec.Name)
 	if err := created(id); err != nil {
-		return &stepError{reasonRun, err}
+		return &podstate.StepError{Reason: podstate.ReasonRun, Err: err}
 	}
 	if err := k.runtime.StartContainer(bounded, id); err != nil {
-		return &stepError{reasonRun, err}
+		return &podstate.StepError{Reason: podstate.ReasonRun, Err: err}
 	}
-	k.linkLog(pod, spec.Name, a.attempt, id)
+	k.linkLog(pod, spec.Name, a.Attempt, id)
 	k.event(pod, corev1.EventTypeNormal, "Started", "Started container %s", spec.Name)
 	return nil
 }

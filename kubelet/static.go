@@ -12,22 +12,18 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // Annotations of static pods, their sandboxes and their mirror pods, as in Kubernetes.
 const (
-	annotationSource     = "kubernetes.io/config.source"
-	annotationConfigHash = "kubernetes.io/config.hash" // the static pod's UID
-	annotationSeen       = "kubernetes.io/config.seen"
+	annotationSource = "kubernetes.io/config.source"
+	annotationSeen   = "kubernetes.io/config.seen"
 )
 
 // staticPodInterval is how often Config.StaticPods is called.
 const staticPodInterval = 2 * time.Second
-
-// isStatic reports whether a pod is, or was, one of Config.StaticPods.
-func isStatic(pod *corev1.Pod) bool {
-	return pod.ResourceVersion == "" && pod.UID != "" && pod.Annotations[annotationConfigHash] == string(pod.UID)
-}
 
 // startStaticPods starts the workers of the static pods, and then keeps them up to date in the background.
 func (k *Kubelet) startStaticPods(ctx context.Context) {
@@ -64,7 +60,8 @@ func (k *Kubelet) syncStaticPods(ctx context.Context, reported []string) []strin
 	})
 	for _, w := range k.all() {
 		w.mu.Lock()
-		remove := isStatic(w.pod) && !w.gone && (!wanted[w.uid] || !w.shutdownBy.IsZero() && !k.shuttingDown.Load()) // after a canceled shutdown it starts again
+		// After a canceled shutdown it starts again.
+		remove := podstate.IsStatic(w.pod) && !w.gone && (!wanted[w.uid] || !w.shutdownBy.IsZero() && !k.shuttingDown.Load())
 		w.mu.Unlock()
 		if remove {
 			w.update(nil, nil)
@@ -117,7 +114,7 @@ func (k *Kubelet) staticPod(from *corev1.Pod) *corev1.Pod {
 	pod.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}
 	pod.ObjectMeta = metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, Labels: pod.Labels, Annotations: pod.Annotations}
 	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, annotationSource, "file")
-	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, annotationConfigHash, string(pod.UID))
+	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, podstate.AnnotationConfigHash, string(pod.UID))
 	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, annotationSeen, time.Now().Format(time.RFC3339Nano))
 	delete(pod.Annotations, corev1.MirrorPodAnnotationKey)
 	pod.Spec.NodeName = k.config.NodeName
@@ -130,13 +127,14 @@ func (k *Kubelet) staticPod(from *corev1.Pod) *corev1.Pod {
 
 // awaitPredecessor waits until no other version of a static pod has a sandbox: the two would use the same host ports and host paths.
 func (k *Kubelet) awaitPredecessor(ctx context.Context, pod *corev1.Pod) error {
-	for isStatic(pod) {
+	for podstate.IsStatic(pod) {
 		query, cancel := context.WithTimeout(ctx, k.config.queryTimeout())
 		sandboxes, err := k.Sandboxes(query)
 		cancel()
 		if err != nil || !slices.ContainsFunc(sandboxes, func(s *runtimeapi.PodSandbox) bool {
 			other := strangerOf(s)
-			return isStatic(other) && other.UID != pod.UID && other.Namespace == pod.Namespace && other.Name == pod.Name && s.State == runtimeapi.PodSandboxState_SANDBOX_READY
+			return podstate.IsStatic(other) && other.UID != pod.UID && other.Namespace == pod.Namespace && other.Name == pod.Name &&
+				s.State == runtimeapi.PodSandboxState_SANDBOX_READY
 		}) {
 			return err
 		}
@@ -153,7 +151,7 @@ func (k *Kubelet) awaitPredecessor(ctx context.Context, pod *corev1.Pod) error {
 // other pods in the API, where this one may have no mirror pod.
 func (w *worker) readmit(ctx context.Context, pod *corev1.Pod) {
 	k := w.kubelet
-	if k.config.AdmitPod == nil || !isStatic(pod) || len(pod.Spec.Containers) == 0 || w.observed.current() == nil {
+	if k.config.AdmitPod == nil || !podstate.IsStatic(pod) || len(pod.Spec.Containers) == 0 || w.observed.Current() == nil {
 		return
 	}
 	pod = k.addressed(pod, &w.observed)

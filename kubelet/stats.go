@@ -17,6 +17,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // summary is the kubelet's stats API (stats/v1alpha1), as far as the machine and the runtime tell it.
@@ -173,7 +174,7 @@ func (k *Kubelet) summarize(ctx context.Context) (*summary, error) {
 	}
 	out := &summary{Node: k.nodeUsage(ctx), Pods: []podStats{}}
 	byUID := map[types.UID]int{}
-	containers := map[string]*container{}
+	containers := map[string]*podstate.Container{}
 	for _, w := range k.all() {
 		pod, seen, st := w.snapshot()
 		p := podStats{PodRef: podReference{pod.Name, pod.Namespace, string(pod.UID)}, Containers: []containerStats{}, pod: pod}
@@ -182,7 +183,7 @@ func (k *Kubelet) summarize(ctx context.Context) (*summary, error) {
 		}
 		out.Pods = append(out.Pods, p)
 		for i := range seen.containers {
-			containers[seen.containers[i].id] = &seen.containers[i]
+			containers[seen.containers[i].ID] = &seen.containers[i]
 		}
 	}
 	slices.SortFunc(out.Pods, func(a, b podStats) int {
@@ -194,13 +195,13 @@ func (k *Kubelet) summarize(ctx context.Context) (*summary, error) {
 	for _, s := range list {
 		c := containers[s.GetAttributes().GetId()]
 		i, ok := byUID[types.UID(s.GetAttributes().GetLabels()[labelPodUID])]
-		if !ok || c == nil || !c.live() {
+		if !ok || c == nil || !c.Live() {
 			continue
 		}
 		p := &out.Pods[i]
 		p.Containers = append(p.Containers, containerStats{
-			Name: c.name, StartTime: metav1.NewTime(c.started), CPU: cpuOf(s.GetCpu()), Memory: memoryOf(s.GetMemory()),
-			Rootfs: layerOf(s.GetWritableLayer()), Logs: k.logUsage(p.pod, c), id: c.id, image: c.image,
+			Name: c.Name, StartTime: metav1.NewTime(c.Started), CPU: cpuOf(s.GetCpu()), Memory: memoryOf(s.GetMemory()),
+			Rootfs: layerOf(s.GetWritableLayer()), Logs: k.logUsage(p.pod, c), id: c.ID, image: c.Image,
 		})
 	}
 	k.addSandboxes(ctx, out, byUID)
@@ -268,11 +269,11 @@ func layerOf(l *runtimeapi.FilesystemUsage) *fsStats {
 }
 
 // logUsage is the room that the logs of a container take, those of its earlier instances too.
-func (k *Kubelet) logUsage(pod *corev1.Pod, c *container) *fsStats {
+func (k *Kubelet) logUsage(pod *corev1.Pod, c *podstate.Container) *fsStats {
 	if !k.active() {
 		return nil
 	}
-	size, files := k.logRoom(pod, c.name)
+	size, files := k.logRoom(pod, c.Name)
 	return &fsStats{Time: metav1.Now(), UsedBytes: &size, InodesUsed: &files}
 }
 

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // enforceStorageLimits evicts the pods that use more ephemeral storage than their limits allow. Pods without such a limit are not measured.
@@ -28,16 +30,16 @@ func (k *Kubelet) enforceStorageLimits(ctx context.Context) {
 		}
 		used := map[string]int64{}
 		for _, c := range seen.containers {
-			if _, counted := used[c.name]; !counted {
-				logs, _ := k.logRoom(pod, c.name)
-				used[c.name] = int64(logs)
+			if _, counted := used[c.Name]; !counted {
+				logs, _ := k.logRoom(pod, c.Name)
+				used[c.Name] = int64(logs)
 			}
-			if c.live() {
-				used[c.name] += int64(stats[c.id].GetWritableLayer().GetUsedBytes().GetValue())
+			if c.Live() {
+				used[c.Name] += int64(stats[c.ID].GetWritableLayer().GetUsedBytes().GetValue())
 			}
 		}
 		if signal, message := overStorageLimit(pod, used, k.scratch(pod, corev1.ResourceEphemeralStorage)); signal != "" {
-			if w.evict(failure{reasonEvicted, message}, eviction{grace: evictedGrace, release: true}) {
+			if w.evict(podstate.Failure{Reason: reasonEvicted, Message: message}, podstate.Eviction{Grace: evictedGrace, Release: true}) {
 				k.pressure.countEviction(signal)
 			}
 		}
@@ -56,14 +58,15 @@ func overStorageLimit(pod *corev1.Pod, containers map[string]int64, volumes int6
 	for _, used := range containers {
 		total += used
 	}
-	limits := sumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits })
-	addTo(limits, pod.Spec.Overhead)
+	limits := podstate.SumOf(pod, func(r *corev1.ResourceRequirements) corev1.ResourceList { return r.Limits })
+	podstate.AddTo(limits, pod.Spec.Overhead)
 	if limit := limits.StorageEphemeral(); !limit.IsZero() && total > limit.Value() {
 		return "ephemeralpodfs.limit", fmt.Sprintf("Pod ephemeral local storage usage exceeds the total limit of containers %s. ", limit)
 	}
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		limit := c.Resources.Limits.StorageEphemeral()
-		running := sidecar(&c) || slices.ContainsFunc(pod.Spec.Containers, func(o corev1.Container) bool { return o.Name == c.Name })
+		running := podstate.Sidecar(&c) ||
+			slices.ContainsFunc(pod.Spec.Containers, func(o corev1.Container) bool { return o.Name == c.Name })
 		if running && !limit.IsZero() && containers[c.Name] > limit.Value() {
 			return "ephemeralcontainerfs.limit", fmt.Sprintf("Container %s exceeded its local ephemeral storage limit %q. ", c.Name, limit)
 		}

@@ -9,6 +9,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/version"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // safeSysctls are the kernel's parameters that every pod may set, and the kernel from which on a pod sets them for itself alone. Source: upstream's
@@ -68,7 +70,7 @@ func sysctlNamespace(name string) string {
 
 // forbiddenSysctl tells which parameter of the kernel a pod may not set, or nil. Beside the safe ones it may set what is allowed, as in
 // Config.AllowedUnsafeSysctls, and none of a namespace that it shares with the machine.
-func forbiddenSysctl(pod *corev1.Pod, allowed []string, kernel string) *failure {
+func forbiddenSysctl(pod *corev1.Pod, allowed []string, kernel string) *podstate.Failure {
 	sc := pod.Spec.SecurityContext
 	if sc == nil {
 		return nil
@@ -79,9 +81,11 @@ func forbiddenSysctl(pod *corev1.Pod, allowed []string, kernel string) *failure 
 		ns := sysctlNamespace(name)
 		switch {
 		case ns == "" || !safeSysctl(name, kernel) && !allowedSysctl(name, allowed):
-			return &failure{"SysctlForbidden", fmt.Sprintf("forbidden sysctl: %q not allowlisted", name)}
+			return &podstate.Failure{Reason: "SysctlForbidden", Message: fmt.Sprintf("forbidden sysctl: %q not allowlisted", name)}
 		case shared[ns]:
-			return &failure{"SysctlForbidden", fmt.Sprintf("forbidden sysctl: %q not allowed with host %s enabled", name, ns)}
+			return &podstate.Failure{
+				Reason: "SysctlForbidden", Message: fmt.Sprintf("forbidden sysctl: %q not allowed with host %s enabled", name, ns),
+			}
 		}
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 func TestForbiddenSysctl(t *testing.T) {
@@ -35,7 +37,7 @@ func TestForbiddenSysctl(t *testing.T) {
 		if tc.want == "" {
 			require.Nil(t, got, tc.name)
 		} else {
-			require.Equal(t, &failure{"SysctlForbidden", "forbidden sysctl: " + tc.want}, got, tc.name)
+			require.Equal(t, &podstate.Failure{Reason: "SysctlForbidden", Message: "forbidden sysctl: " + tc.want}, got, tc.name)
 		}
 	}
 	require.Nil(t, forbiddenSysctl(podWith(t, `{}`), nil, ""))

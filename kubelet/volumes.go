@@ -20,6 +20,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 	"github.com/keelson-dev/keelson/kubelet/volume"
@@ -80,7 +81,7 @@ func (v *volumes) prepare(ctx context.Context, pod *corev1.Pod) (again time.Time
 	}
 	mounting.Wait()
 	for _, at := range due {
-		again = earliest(again, at)
+		again = podstate.Earliest(again, at)
 	}
 	return again, errors.Join(errs...)
 }

@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
 
@@ -28,13 +29,13 @@ type worker struct {
 	mu         sync.Mutex // held for moments only
 	pod        *corev1.Pod
 	gone       bool
-	failed     *failure
-	evicted    *eviction // as in desired
-	released   bool      // as in desired
-	reclaimBy  time.Time // until when the next eviction waits for this pod's resources; zero once they are free
-	shutdownBy time.Time // when its containers are killed because the machine shuts down; zero otherwise
-	fresh      bool      // an object that the pod refers to has changed
-	results    map[string]health
+	failed     *podstate.Failure
+	evicted    *podstate.Eviction // as in desired
+	released   bool               // as in desired
+	reclaimBy  time.Time          // until when the next eviction waits for this pod's resources; zero once they are free
+	shutdownBy time.Time          // when its containers are killed because the machine shuts down; zero otherwise
+	fresh      bool               // an object that the pod refers to has changed
+	results    map[string]podstate.Health
 	seen       sight             // for readers outside
 	latest     *corev1.PodStatus // to be written
 	sent       *corev1.PodStatus // the last that the writer has tried
@@ -44,7 +45,7 @@ type worker struct {
 	allocation atomic.Pointer[allocation] // never nil
 
 	// The worker's goroutine alone uses what follows.
-	observed   observed
+	observed   podstate.Observed
 	started    time.Time // as in desired
 	deadline   time.Time
 	graceFor   int64 // the grace that deadline was computed from
@@ -62,7 +63,7 @@ type worker struct {
 
 // step is an action under way.
 type step struct {
-	action   action
+	action   podstate.Action
 	deadline time.Time // the pod's, when it began
 	cancel   context.CancelFunc
 	done     chan func(*worker)
@@ -74,8 +75,11 @@ func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 	w := &worker{
 		kubelet: k, uid: pod.UID, pod: pod, created: time.Now(),
 		wake: make(chan struct{}, 1), dirty: make(chan struct{}, 1), resting: make(chan struct{}),
-		results: map[string]health{}, probers: map[string]context.CancelFunc{}, preStops: map[string]chan struct{}{},
-		observed: observed{sizes: map[string]string{}, attempts: map[string]uint32{}, crashes: map[string]crash{}, retries: map[string]retry{}, stale: true},
+		results: map[string]podstate.Health{}, probers: map[string]context.CancelFunc{}, preStops: map[string]chan struct{}{},
+		observed: podstate.Observed{
+			Sizes: map[string]string{}, Attempts: map[string]uint32{}, Crashes: map[string]podstate.Crash{},
+			Retries: map[string]podstate.Retry{}, Stale: true,
+		},
 	}
 	w.allocation.Store(allocationOf(pod))
 	return w
@@ -120,43 +124,44 @@ func (w *worker) snapshot() (*corev1.Pod, sight, *corev1.PodStatus) {
 
 // desire gathers what is wanted now, and the time of the end of a terminating pod. Changed objects are noted only when no step is in
 // progress, since the step may have read them before the change.
-func (w *worker) desire(now time.Time, idle bool) desired {
+func (w *worker) desire(now time.Time, idle bool) podstate.Desired {
 	w.mu.Lock()
-	d := desired{pod: w.pod, gone: w.gone, failed: w.failed, evicted: w.evicted, released: w.released, halt: w.kubelet.halted()}
+	d := podstate.Desired{Pod: w.pod, Gone: w.gone, Failed: w.failed, Evicted: w.evicted, Released: w.released, Halt: w.kubelet.halted()}
 	shutdownBy := w.shutdownBy
 	if w.fresh && idle {
 		w.fresh = false
-		w.observed.stale = true
-		delete(w.observed.retries, stepVolumes)
-		for name, r := range w.observed.retries {
-			if slices.Contains([]string{reasonConfig, reasonPull, reasonPullBackOff}, r.reason) { // it may be a pull secret
-				delete(w.observed.retries, name)
+		w.observed.Stale = true
+		delete(w.observed.Retries, podstate.StepVolumes)
+		for name, r := range w.observed.Retries {
+			// It may be a pull secret.
+			if slices.Contains([]string{podstate.ReasonConfig, podstate.ReasonPull, podstate.ReasonPullBackOff}, r.Reason) {
+				delete(w.observed.Retries, name)
 			}
 		}
 	}
-	maps.Copy(w.observed.health, w.results)
+	maps.Copy(w.observed.Health, w.results)
 	w.mu.Unlock()
 	w.applyAllocation(&d)
 	if !w.renewAt.IsZero() && !now.Before(w.renewAt) {
-		w.observed.stale, w.renewAt = true, time.Time{}
+		w.observed.Stale, w.renewAt = true, time.Time{}
 	}
-	if start := cmp.Or(w.status, &d.pod.Status).StartTime; w.started.IsZero() && start != nil {
+	if start := cmp.Or(w.status, &d.Pod.Status).StartTime; w.started.IsZero() && start != nil {
 		w.started = anchor(start.Time, now)
 	}
-	d.started = w.started
-	if f := overdue(&d, now); f != nil {
-		d.failed = f
+	d.Started = w.started
+	if f := podstate.Overdue(&d, now); f != nil {
+		d.Failed = f
 		w.mu.Lock()
 		w.failed = f
 		w.mu.Unlock()
-		w.kubelet.event(d.pod, corev1.EventTypeNormal, f.reason, "%s", f.message)
+		w.kubelet.event(d.Pod, corev1.EventTypeNormal, f.Reason, "%s", f.Message)
 	}
-	w.deadline, w.graceFor = killing(&d, w.deadline, w.graceFor, now)
-	d.deadline, d.shutdown = earliest(w.deadline, shutdownBy), !shutdownBy.IsZero()
+	w.deadline, w.graceFor = podstate.Killing(&d, w.deadline, w.graceFor, now)
+	d.Deadline, d.Shutdown = podstate.Earliest(w.deadline, shutdownBy), !shutdownBy.IsZero()
 	if idle {
-		w.resetBackOffs(&d.pod.Spec)
+		w.resetBackOffs(&d.Pod.Spec)
 	}
-	w.ending.Store(d.terminating() || d.over())
+	w.ending.Store(d.Terminating() || d.Over())
 	return d
 }
 
@@ -166,60 +171,21 @@ func (w *worker) resetBackOffs(spec *corev1.PodSpec) {
 		before := slices.Concat(old.InitContainers, old.Containers)
 		for i, c := range slices.Concat(spec.InitContainers, spec.Containers) {
 			if i < len(before) && before[i].Image != c.Image {
-				delete(w.observed.retries, c.Name)
-				delete(w.observed.crashes, c.Name)
+				delete(w.observed.Retries, c.Name)
+				delete(w.observed.Crashes, c.Name)
 			}
 		}
 	}
 	w.spec = spec
 }
 
-// overdue is the failure of a pod that has run for longer than it may; nil: it may go on.
-func overdue(d *desired, now time.Time) *failure {
-	if until := d.activeUntil(); until.IsZero() || d.over() || now.Before(until) {
-		return nil
-	}
-	return &failure{"DeadlineExceeded", "Pod was active on the node longer than the specified deadline"}
-}
-
-// killing is when a terminating pod's containers are killed, and the grace in seconds that this comes from: what was decided before, unless the
-// grace has become shorter.
-func killing(d *desired, deadline time.Time, graceFor int64, now time.Time) (time.Time, int64) {
-	if !d.terminating() {
-		return deadline, graceFor
-	}
-	seconds := int64(grace(d.pod) / time.Second)
-	if g := d.pod.DeletionGracePeriodSeconds; g != nil {
-		seconds = *g
-	}
-	if d.gone && !isStatic(d.pod) {
-		seconds = min(seconds, forcedGrace) // nobody waits for it any more
-	}
-	seconds = max(seconds, 1)
-	at := now.Add(time.Duration(seconds) * time.Second)
-	if deadline.IsZero() {
-		return at, seconds
-	}
-	if seconds < graceFor {
-		graceFor = seconds
-		if at.Before(deadline) {
-			deadline = at
-		}
-	}
-	return deadline, graceFor
-}
-
-// forcedGrace is the most that a pod gets whose object has gone before its containers, such as by a forced deletion, in
-// seconds. Kubernetes promises such pods "a small grace period" (Pod Lifecycle, forced Pod termination).
-const forcedGrace = 2
-
 // interrupted tells whether a step has lost its purpose.
-func (s *step) interrupted(d *desired) bool {
-	switch s.action.verb {
-	case actVolumes, actRunSandbox, actStart:
-		return d.terminating() || d.over()
-	case actStop:
-		return !d.deadline.IsZero() && (s.deadline.IsZero() || d.deadline.Before(s.deadline))
+func (s *step) interrupted(d *podstate.Desired) bool {
+	switch s.action.Verb {
+	case podstate.ActVolumes, podstate.ActRunSandbox, podstate.ActStart:
+		return d.Terminating() || d.Over()
+	case podstate.ActStop:
+		return !d.Deadline.IsZero() && (s.deadline.IsZero() || d.Deadline.Before(s.deadline))
 	}
 	return false
 }
@@ -243,7 +209,7 @@ func (s *step) interrupt(now time.Time) time.Time {
 // run is the shell around next: observe, decide, act, until nothing of the pod is left or ctx ends.
 func (w *worker) run(ctx context.Context) {
 	k := w.kubelet
-	w.observed.health = map[string]health{}
+	w.observed.Health = map[string]podstate.Health{}
 	var writer sync.WaitGroup
 	writeCtx, stopWriter := context.WithCancel(ctx)
 	writer.Go(func() { w.write(writeCtx) })
@@ -279,26 +245,26 @@ func (w *worker) run(ctx context.Context) {
 			}
 			failures++
 			until = now.Add(min(time.Second<<min(failures-1, 5), 30*time.Second))
-			k.logger.Warn("observe pod", zap.String("pod", d.pod.Namespace+"/"+d.pod.Name), zap.Error(err))
+			k.logger.Warn("observe pod", zap.String("pod", d.Pod.Namespace+"/"+d.Pod.Name), zap.Error(err))
 		} else {
 			failures = 0
 			if first {
 				first = false
 				w.adopt(&d)
-				w.readmit(ctx, d.pod)
+				w.readmit(ctx, d.Pod)
 			}
-			a := k.machine.next(&d, &w.observed, now)
-			w.observed.beginReplacements(a.stops)
+			a := k.machine.Next(&d, &w.observed, now)
+			w.observed.BeginReplacements(a.Stops)
 			w.publish(&d, now)
 			w.remember(&d)
 			w.syncProbers(ctx, &d)
-			switch a.verb {
-			case actWait:
-				until = earliest(a.until, w.renewAt)
-				if d.halt && d.terminating() && len(standing(&w.observed)) == 0 && !w.isResting() {
+			switch a.Verb {
+			case podstate.ActWait:
+				until = podstate.Earliest(a.Until, w.renewAt)
+				if d.Halt && d.Terminating() && len(podstate.Standing(&w.observed)) == 0 && !w.isResting() {
 					close(w.resting)
 				}
-			case actDone:
+			case podstate.ActDone:
 				return
 			default:
 				current = w.begin(ctx, &d, a)
@@ -341,17 +307,17 @@ func (w *worker) isResting() bool {
 }
 
 // observe refreshes what the runtime says.
-func (w *worker) observe(ctx context.Context, d *desired) error {
+func (w *worker) observe(ctx context.Context, d *podstate.Desired) error {
 	if w.kubelet.idPrefix.Load() == nil { // container IDs in the status need it
 		if _, err := w.kubelet.runtimeVersion(ctx); err != nil {
 			return err
 		}
 	}
-	s, err := w.kubelet.look(ctx, string(w.uid), sight{w.observed.sandboxes, w.observed.containers})
+	s, err := w.kubelet.look(ctx, string(w.uid), sight{w.observed.Sandboxes, w.observed.Containers})
 	if err != nil {
 		return err
 	}
-	known := w.observed.containers
+	known := w.observed.Containers
 	if !w.restored {
 		known, w.restored = w.restore(d, s), true
 	}
@@ -359,15 +325,15 @@ func (w *worker) observe(ctx context.Context, d *desired) error {
 	noteInterruptions(d, s.containers)
 	for i := range s.containers {
 		c := &s.containers[i]
-		if c.state == stateExited && c.exited.IsZero() {
-			c.exited = anchor(c.finished, time.Now())
+		if c.State == podstate.StateExited && c.Exited.IsZero() {
+			c.Exited = anchor(c.Finished, time.Now())
 		}
-		if c.state == stateExited && !c.heard {
+		if c.State == podstate.StateExited && !c.Heard {
 			w.lastWords(ctx, c)
 		}
 	}
-	w.observed.sandboxes, w.observed.containers = s.sandboxes, s.containers
-	w.observed.cancelReplacements(d)
+	w.observed.Sandboxes, w.observed.Containers = s.sandboxes, s.containers
+	w.observed.CancelReplacements(d)
 	w.mu.Lock()
 	w.seen = s
 	w.mu.Unlock()
@@ -376,52 +342,52 @@ func (w *worker) observe(ctx context.Context, d *desired) error {
 
 // adopt takes over what the API remembers about containers that ran before this agent: they keep their readiness until
 // their probes say otherwise.
-func (w *worker) adopt(d *desired) {
-	if isStatic(d.pod) && len(w.observed.sandboxes) > 0 { // it has no status that tells its start
-		w.started = anchor(w.observed.sandboxes[0].created, time.Now())
+func (w *worker) adopt(d *podstate.Desired) {
+	if podstate.IsStatic(d.Pod) && len(w.observed.Sandboxes) > 0 { // it has no status that tells its start
+		w.started = anchor(w.observed.Sandboxes[0].Created, time.Now())
 	}
-	if w.observed.current() != nil { // after a restart of the machine, volumes in memory are gone
-		w.observed.volumes = true // they were there when the sandbox was made; stale has them refreshed
+	if w.observed.Current() != nil { // after a restart of the machine, volumes in memory are gone
+		w.observed.Volumes = true // they were there when the sandbox was made; stale has them refreshed
 	}
-	for i := range w.observed.containers {
-		c := &w.observed.containers[i]
-		st, spec := statusOf(&d.pod.Status, c.name), containerNamed(d.pod, c.name)
-		if c.state != stateRunning || spec == nil || !probed(spec) || st == nil || !strings.HasSuffix(st.ContainerID, "://"+c.id) {
+	for i := range w.observed.Containers {
+		c := &w.observed.Containers[i]
+		st, spec := podstate.StatusOf(&d.Pod.Status, c.Name), podstate.ContainerNamed(d.Pod, c.Name)
+		if c.State != podstate.StateRunning || spec == nil || !probed(spec) || st == nil || !strings.HasSuffix(st.ContainerID, "://"+c.ID) {
 			continue
 		}
-		h := w.observed.healthOf(c, spec)
+		h := w.observed.HealthOf(c, spec)
 		if spec.StartupProbe != nil {
-			h.started = optional(st.Started)
-			h.ready = h.started && spec.ReadinessProbe == nil
+			h.Started = optional(st.Started)
+			h.Ready = h.Started && spec.ReadinessProbe == nil
 		}
 		if spec.ReadinessProbe != nil {
-			h.ready = h.started && st.Ready
+			h.Ready = h.Started && st.Ready
 		}
-		w.observed.health[c.id] = h
+		w.observed.Health[c.ID] = h
 		w.mu.Lock()
-		w.results[c.id] = h
+		w.results[c.ID] = h
 		w.mu.Unlock()
 	}
 }
 
 // syncProbers has a prober for each running container that has probes, and for no other.
-func (w *worker) syncProbers(ctx context.Context, d *desired) {
+func (w *worker) syncProbers(ctx context.Context, d *podstate.Desired) {
 	want := map[string]bool{}
-	s := w.observed.current()
+	s := w.observed.Current()
 	if s != nil {
-		for i := range w.observed.containers {
-			c := &w.observed.containers[i]
-			spec := containerNamed(d.pod, c.name)
-			if c.state != stateRunning || c.sandbox != s.id || spec == nil || !probed(spec) {
+		for i := range w.observed.Containers {
+			c := &w.observed.Containers[i]
+			spec := podstate.ContainerNamed(d.Pod, c.Name)
+			if c.State != podstate.StateRunning || c.Sandbox != s.ID || spec == nil || !probed(spec) {
 				continue
 			}
-			want[c.id] = true
-			if w.probers[c.id] != nil {
+			want[c.ID] = true
+			if w.probers[c.ID] != nil {
 				continue
 			}
 			p := &prober{
-				kubelet: w.kubelet, pod: d.pod, spec: spec, container: *c, first: w.observed.healthOf(c, spec), ending: w.ending.Load,
-				report: func(id string, h health) {
+				kubelet: w.kubelet, pod: d.Pod, spec: spec, container: *c, first: w.observed.HealthOf(c, spec), ending: w.ending.Load,
+				report: func(id string, h podstate.Health) {
 					w.mu.Lock()
 					w.results[id] = h
 					w.mu.Unlock()
@@ -434,26 +400,26 @@ func (w *worker) syncProbers(ctx context.Context, d *desired) {
 			p.errored = func(kind string, err error) {
 				w.kubelet.event(p.pod, corev1.EventTypeWarning, "Unhealthy", "%s probe errored and has no result: %v", kind, err)
 			}
-			if len(s.ips) > 0 {
-				p.host = s.ips[0]
+			if len(s.IPs) > 0 {
+				p.host = s.IPs[0]
 			}
 			probeCtx, cancel := context.WithCancel(ctx)
-			w.probers[c.id] = cancel
+			w.probers[c.ID] = cancel
 			w.background.Go(func() { p.run(probeCtx) })
 		}
 	}
 	w.stopProbers(want)
 	maps.DeleteFunc(w.preStops, func(id string, _ chan struct{}) bool {
-		return !slices.ContainsFunc(w.observed.containers, func(c container) bool { return c.id == id })
+		return !slices.ContainsFunc(w.observed.Containers, func(c podstate.Container) bool { return c.ID == id })
 	})
-	maps.DeleteFunc(w.observed.sizes, func(id, _ string) bool {
-		return !slices.ContainsFunc(w.observed.containers, func(c container) bool { return c.id == id })
+	maps.DeleteFunc(w.observed.Sizes, func(id, _ string) bool {
+		return !slices.ContainsFunc(w.observed.Containers, func(c podstate.Container) bool { return c.ID == id })
 	})
 	w.mu.Lock()
 	for id := range w.results {
-		if !slices.ContainsFunc(w.observed.containers, func(c container) bool { return c.id == id }) {
+		if !slices.ContainsFunc(w.observed.Containers, func(c podstate.Container) bool { return c.ID == id }) {
 			delete(w.results, id)
-			delete(w.observed.health, id)
+			delete(w.observed.Health, id)
 		}
 	}
 	w.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/runtime/runtimetest"
+	"github.com/keelson-dev/keelson/internal/node/fakeprocess"
 )
 
 // NodeAgent adjusts [AddNodeAgent] and [NewNodes]. Its functions are called from other goroutines; Ready and Gone again each second (of virtual
@@ -23,7 +23,8 @@ type NodeAgent struct {
 
 	// Behave says what a container does, as for the fake runtime: runtimetest.Script understands what pods of tests are made of. Nil means that
 	// each runs until it is stopped.
-	Behave func(runtimetest.Process) runtimetest.Behavior
+	// Write the two types as runtimetest.Process and runtimetest.Behavior.
+	Behave func(fakeprocess.Process) fakeprocess.Behavior
 
 	// Usage says what a pod uses now, for [Nodes.Metrics]. Nil means what it requests.
 	Usage func(p *corev1.Pod) corev1.ResourceList

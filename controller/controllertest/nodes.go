@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
-	"github.com/keelson-dev/keelson/kubelet"
-	"github.com/keelson-dev/keelson/runtime/runtimetest"
+	"github.com/keelson-dev/keelson/internal/node/fakeprocess"
+	"github.com/keelson-dev/keelson/internal/node/podstate"
 )
 
 // workers is how many agents write side by side. With few of them, controllers that look at thousands of pods after each write would take most of the
@@ -43,7 +43,7 @@ type Nodes struct {
 
 // player is one pod that a node has.
 type player struct {
-	pod  *kubelet.HollowPod
+	pod  *podstate.HollowPod
 	ip   string
 	logs map[string][]string // by container name, one text for each attempt
 
@@ -206,9 +206,10 @@ func (n *Nodes) player(ctx context.Context, p *corev1.Pod) *player {
 	}
 	n.ips += 1 + uint32(explore.Variant(ctx))
 	pl := &player{ip: fmt.Sprintf("10.%d.%d.%d", 64+n.ips>>16&63, n.ips>>8&255, n.ips&255), logs: map[string][]string{}}
-	pl.pod = kubelet.NewHollowPod(kubelet.HollowConfig{HostIP: n.addressOf(p.Spec.NodeName), PodIP: pl.ip, Process: func(p *corev1.Pod, c *corev1.Container, attempt int) kubelet.HollowProcess {
+	process := func(p *corev1.Pod, c *corev1.Container, attempt int) podstate.HollowProcess {
 		return n.process(pl, p, c, attempt)
-	}})
+	}
+	pl.pod = podstate.NewHollowPod(podstate.HollowConfig{HostIP: n.addressOf(p.Spec.NodeName), PodIP: pl.ip, Process: process})
 	n.playing[p.UID] = pl
 	return pl
 }
@@ -228,8 +229,8 @@ func (n *Nodes) addressOf(node string) string {
 }
 
 // process is what a container does that is about to start.
-func (n *Nodes) process(pl *player, p *corev1.Pod, c *corev1.Container, attempt int) kubelet.HollowProcess {
-	out := kubelet.HollowProcess{TermCode: 143}
+func (n *Nodes) process(pl *player, p *corev1.Pod, c *corev1.Container, attempt int) podstate.HollowProcess {
+	out := podstate.HollowProcess{TermCode: 143}
 	if n.agent.Pull != nil && attempt == 0 {
 		took, err := n.agent.Pull(p, c.Image)
 		if out.StartTime = took; err != nil {
@@ -237,13 +238,13 @@ func (n *Nodes) process(pl *player, p *corev1.Pod, c *corev1.Container, attempt 
 			return out
 		}
 	}
-	var b runtimetest.Behavior // nil: it runs in silence
+	var b fakeprocess.Behavior // nil: it runs in silence
 	if n.agent.Behave != nil {
 		env := map[string]string{}
 		for _, e := range c.Env {
 			env[e.Name] = e.Value
 		}
-		b = n.agent.Behave(runtimetest.Process{
+		b = n.agent.Behave(fakeprocess.Process{
 			Pod: p.Namespace + "/" + p.Name, Container: c.Name, Attempt: uint32(attempt), Image: c.Image, Command: slices.Concat(c.Command, c.Args), Env: env,
 		})
 		out.Exits, out.After, out.Code = b.Exits, b.After, b.Code

@@ -123,6 +123,8 @@ var rules = []rule{
 	{"controlplane", []string{"agent", "store", "apiserver/...", "controller/...", "scheduler/...", "internal/..."}, "it runs no pods: the root package adds those"},
 	{"internal/image", []string{"internal/image/..."}, "the kubelet and the containers of units both import it"},
 	{"container/internal/images", []string{"internal/image/...", "runtime"}, "it knows a runtime and a Secret, and no units"},
+	{"internal/node/podstate", nil, "pure decisions, which the kubelet and simulated nodes share"},
+	{"internal/node/fakeprocess", nil, "the fake runtime and simulated nodes both import these types"},
 	{"kubelet/internal/logind", nil, "a client of systemd-logind knows no pods"},
 	{"internal/node/staticpod", []string{"apiserver/kind", "apiserver/authz", "apiserver/builtin"}, "it validates manifests as the API server does, which the kubelet must not link"},
 	{"internal/kubernetes/schedsim", []string{"controller", "controller/cloud", "scheduler"}, "it connects two packages that must not import each other"},
@@ -205,7 +207,7 @@ var rules = []rule{
 	{"apiserver/usage", []string{"apiserver/kind", "apiserver/client", "apiserver/authn", "apiserver/wire", "apiserver/usage/metrics"}, "an API server of its own, over what node agents say"},
 	{"scheduler", []string{"internal/stack", "internal/placement", "internal/tracing", "controller", "apiserver/kind", "apiserver/client", "apiserver/quota", "apiserver/expr/device", "scheduler/..."}, "the scheduler runs on any machine, over any client"},
 	{"scheduler/devices", []string{"controller", "apiserver/expr/device"}, "a choice among objects, by their selectors; it asks nobody"},
-	{"kubelet", []string{"internal/image/...", "internal/conn/linger", "internal/memlimit", "internal/profiling", "controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/netsysctl", "internal/certrotation", "internal/kubernetes/csivolume", "kubelet/internal/logind", "internal/conn/memnet"}, "the node agent runs on any machine, over any client"},
+	{"kubelet", []string{"internal/node/podstate", "internal/image/...", "internal/conn/linger", "internal/memlimit", "internal/profiling", "controller", "apiserver/kind", "apiserver/client", "runtime", "kubelet/...", "internal/netsysctl", "internal/certrotation", "internal/kubernetes/csivolume", "kubelet/internal/logind", "internal/conn/memnet"}, "the node agent runs on any machine, over any client"},
 	{"proxy", []string{"internal/conn/linger", "controller", "apiserver/kind", "apiserver/client", "proxy/...", "internal/hostnet", "internal/netsysctl"}, "the proxy runs on any machine, over any client"},
 	{"proxy/unitproxy", []string{
 		"agent", "apiserver/kind", "apiserver/client", "controller", "proxy", "internal/agentapi", "internal/rungroup",

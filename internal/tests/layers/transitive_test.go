@@ -31,6 +31,9 @@ func TestWhatProgramsLink(t *testing.T) {
 		"container":     append(ours("apiserver/builtin", "proxy"), database...),
 		"controller":    slices.Concat(pods, database),
 		"scheduler":     slices.Concat(pods, database),
+
+		"controller/controllertest": append(ours("kubelet", "runtime"),
+			"google.golang.org/grpc", "k8s.io/cri-api", "k8s.io/kubelet", "github.com/container-storage-interface", "go.etcd.io/etcd"),
 	} {
 		for reached, chain := range reachable(direct, path.Join(module, pkg)) {
 			if slices.ContainsFunc(banned, func(b string) bool { return under(reached, b) }) {

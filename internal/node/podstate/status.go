@@ -1,4 +1,4 @@
-package kubelet
+package podstate
 
 import (
 	"fmt"
@@ -10,38 +10,38 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// statusInput is what a pod's status is computed from.
-type statusInput struct {
-	desired  *desired
-	observed *observed
-	previous *corev1.PodStatus // the last status known: computed earlier, or the API's
-	hostIPs  []string
-	prefix   string // of container ids, such as containerd://
-	machine  *machine
+// StatusInput is what a pod's status is computed from.
+type StatusInput struct {
+	Desired  *Desired
+	Observed *Observed
+	Previous *corev1.PodStatus // the last status known: computed earlier, or the API's
+	HostIPs  []string
+	Prefix   string // of container ids, such as containerd://
+	Machine  *Machine
 
 	simulated bool // PodScheduled is left to the scheduler: users' recorded transcripts list the conditions that a simulated node writes
 }
 
-// status computes what the API is told about a pod. It is pure. Conditions and fields that are not the agent's own
+// Status computes what the API is told about a pod. It is pure. Conditions and fields that are not the agent's own
 // (nominatedNodeName, qosClass, ...) are taken from the previous status.
-func (in *statusInput) status(now time.Time) corev1.PodStatus {
-	d, o, pod := in.desired, in.observed, in.desired.pod
-	st := *in.previous.DeepCopy()
+func (in *StatusInput) Status(now time.Time) corev1.PodStatus {
+	d, o, pod := in.Desired, in.Observed, in.Desired.Pod
+	st := *in.Previous.DeepCopy()
 	if st.StartTime == nil {
 		t := metav1.NewTime(now.Truncate(time.Second))
 		st.StartTime = &t
 	}
 	st.ObservedGeneration = pod.Generation
-	if len(in.hostIPs) > 0 {
-		st.HostIP, st.HostIPs = in.hostIPs[0], nil
-		for _, ip := range in.hostIPs {
+	if len(in.HostIPs) > 0 {
+		st.HostIP, st.HostIPs = in.HostIPs[0], nil
+		for _, ip := range in.HostIPs {
 			st.HostIPs = append(st.HostIPs, corev1.HostIP{IP: ip})
 		}
 	}
-	s := o.current()
-	if s != nil && len(s.ips) > 0 {
-		st.PodIP, st.PodIPs = s.ips[0], nil
-		for _, ip := range s.ips {
+	s := o.Current()
+	if s != nil && len(s.IPs) > 0 {
+		st.PodIP, st.PodIPs = s.IPs[0], nil
+		for _, ip := range s.IPs {
 			st.PodIPs = append(st.PodIPs, corev1.PodIP{IP: ip})
 		}
 	}
@@ -56,8 +56,8 @@ func (in *statusInput) status(now time.Time) corev1.PodStatus {
 		setCondition(&st, kind, ok, reason, message, pod.Generation, now)
 	}
 	set(corev1.PodReadyToStartContainers, s != nil, "", "")
-	if (d.evicted != nil && d.evicted.disruption || d.shutdown) && d.failed != nil {
-		set(corev1.DisruptionTarget, true, corev1.PodReasonTerminationByKubelet, d.failed.message)
+	if (d.Evicted != nil && d.Evicted.Disruption || d.Shutdown) && d.Failed != nil {
+		set(corev1.DisruptionTarget, true, corev1.PodReasonTerminationByKubelet, d.Failed.Message)
 	}
 	in.resizeStatus(&st, now)
 	switch {
@@ -74,10 +74,10 @@ func (in *statusInput) status(now time.Time) corev1.PodStatus {
 	case ended && st.Phase == corev1.PodSucceeded:
 		set(corev1.ContainersReady, false, "PodCompleted", "")
 		set(corev1.PodReady, false, "PodCompleted", "")
-	case ended || d.failed != nil:
+	case ended || d.Failed != nil:
 		set(corev1.ContainersReady, false, "PodFailed", "")
 		set(corev1.PodReady, false, "PodFailed", "")
-	case d.gone || d.halt:
+	case d.Gone || d.Halt:
 		set(corev1.ContainersReady, false, "Terminating", "the node agent is stopping the pod")
 		set(corev1.PodReady, false, "Terminating", "the node agent is stopping the pod")
 	case unready != "":
@@ -98,26 +98,26 @@ func (in *statusInput) status(now time.Time) corev1.PodStatus {
 }
 
 // initializedBefore: a pod whose runtime state is gone while it ends stays as initialized as it was.
-func (in *statusInput) initializedBefore() bool {
-	return (in.desired.terminating() || in.desired.over()) && conditionTrue(in.previous, corev1.PodInitialized)
+func (in *StatusInput) initializedBefore() bool {
+	return (in.Desired.Terminating() || in.Desired.Over()) && conditionTrue(in.Previous, corev1.PodInitialized)
 }
 
 // phase sets the pod's phase, which says that the pod has ended only when all of its containers have, sidecars too: whoever reads it may delete the
 // pod, or give to others what it held.
-func (in *statusInput) phase(st *corev1.PodStatus, initialized bool) {
-	d, o, pod := in.desired, in.observed, in.desired.pod
-	alive := slices.ContainsFunc(o.containers, func(c container) bool { return c.live() })
+func (in *StatusInput) phase(st *corev1.PodStatus, initialized bool) {
+	d, o, pod := in.Desired, in.Observed, in.Desired.Pod
+	alive := slices.ContainsFunc(o.Containers, func(c Container) bool { return c.Live() })
 	switch {
 	case pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed:
 		st.Phase = pod.Status.Phase
 		return
-	case terminal(in.previous):
+	case Terminal(in.Previous):
 		return
-	case d.failed != nil && !alive:
-		st.Phase, st.Reason, st.Message = corev1.PodFailed, d.failed.reason, d.failed.message
+	case d.Failed != nil && !alive:
+		st.Phase, st.Reason, st.Message = corev1.PodFailed, d.Failed.Reason, d.Failed.Message
 		return
 	}
-	if phase, ok := o.outcome(pod); ok && !d.halt && !alive {
+	if phase, ok := o.outcome(pod); ok && !d.Halt && !alive {
 		st.Phase = phase
 		if _, completed := o.completed(pod); !completed && pod.DeletionTimestamp == nil {
 			st.Reason, st.Message = "SandboxLost", "The pod's sandbox stopped before all its containers had run, and its restartPolicy is Never"
@@ -134,7 +134,7 @@ func (in *statusInput) phase(st *corev1.PodStatus, initialized bool) {
 		return
 	}
 	st.Phase = corev1.PodRunning
-	if in.previous.Phase == corev1.PodRunning {
+	if in.Previous.Phase == corev1.PodRunning {
 		return // even while its init containers run again in a new sandbox
 	}
 	if !initialized {
@@ -148,12 +148,12 @@ func (in *statusInput) phase(st *corev1.PodStatus, initialized bool) {
 }
 
 // allEnded tells whether a terminating pod has come to rest.
-func (in *statusInput) allEnded(st *corev1.PodStatus) bool {
-	if in.observed.current() != nil {
+func (in *StatusInput) allEnded(st *corev1.PodStatus) bool {
+	if in.Observed.Current() != nil {
 		return false
 	}
-	for i := range in.observed.containers {
-		if in.observed.containers[i].live() {
+	for i := range in.Observed.Containers {
+		if in.Observed.Containers[i].Live() {
 			return false
 		}
 	}
@@ -165,7 +165,7 @@ func (in *statusInput) allEnded(st *corev1.PodStatus) bool {
 	return true
 }
 
-func (in *statusInput) containers(specs []corev1.Container, init, initialized bool, now time.Time) []corev1.ContainerStatus {
+func (in *StatusInput) containers(specs []corev1.Container, init, initialized bool, now time.Time) []corev1.ContainerStatus {
 	if len(specs) == 0 {
 		return nil
 	}
@@ -176,24 +176,24 @@ func (in *statusInput) containers(specs []corev1.Container, init, initialized bo
 	return out
 }
 
-func (in *statusInput) container(spec *corev1.Container, init, initialized bool, now time.Time) corev1.ContainerStatus {
-	o := in.observed
+func (in *StatusInput) container(spec *corev1.Container, init, initialized bool, now time.Time) corev1.ContainerStatus {
+	o := in.Observed
 	st := corev1.ContainerStatus{Name: spec.Name, Image: spec.Image, Started: new(bool)}
-	previous := statusOf(in.previous, spec.Name)
-	c := o.latest(spec.Name)
+	previous := StatusOf(in.Previous, spec.Name)
+	c := o.Latest(spec.Name)
 	if c == nil {
 		in.unobserved(&st, spec, previous, init, initialized)
 		return st
 	}
-	st.RestartCount = int32(c.attempt)
+	st.RestartCount = int32(c.Attempt)
 	if previous != nil { // it may have counted an instance that was created, and removed without having started
 		st.RestartCount = max(st.RestartCount, previous.RestartCount)
 	}
-	st.ContainerID, st.ImageID = in.prefix+c.id, c.imageID
-	if c.image != "" {
-		st.Image = c.image
+	st.ContainerID, st.ImageID = in.Prefix+c.ID, c.ImageID
+	if c.Image != "" {
+		st.Image = c.Image
 	}
-	if b := o.before(c); b != nil && b.state == stateExited {
+	if b := o.Before(c); b != nil && b.State == StateExited {
 		st.LastTerminationState.Terminated = in.terminated(b)
 	} else if previous != nil && previous.ContainerID != st.ContainerID && previous.State.Terminated != nil {
 		st.LastTerminationState.Terminated = previous.State.Terminated
@@ -201,21 +201,21 @@ func (in *statusInput) container(spec *corev1.Container, init, initialized bool,
 		st.LastTerminationState = previous.LastTerminationState
 	}
 	in.resources(&st, spec, c, previous)
-	switch c.state {
-	case stateUnknown: // not terminated before it has been stopped: it may still run
-		st.State.Waiting = &corev1.ContainerStateWaiting{Reason: reasonLost, Message: "the container runtime cannot determine the container's state"}
-	case stateRunning:
-		h := o.healthOf(c, spec)
-		st.State.Running = &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(c.started.Truncate(time.Second))}
-		*st.Started = h.started
-		st.Ready = h.started && h.ready
-		if init && !sidecar(spec) {
+	switch c.State {
+	case StateUnknown: // not terminated before it has been stopped: it may still run
+		st.State.Waiting = &corev1.ContainerStateWaiting{Reason: ReasonLost, Message: "the container runtime cannot determine the container's state"}
+	case StateRunning:
+		h := o.HealthOf(c, spec)
+		st.State.Running = &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(c.Started.Truncate(time.Second))}
+		*st.Started = h.Started
+		st.Ready = h.Started && h.Ready
+		if init && !Sidecar(spec) {
 			st.Ready = false
 		}
-	case stateExited:
+	case StateExited:
 		st.State.Terminated = in.terminated(c)
-		if init && !sidecar(spec) {
-			st.Ready = c.exitCode == 0
+		if init && !Sidecar(spec) {
+			st.Ready = c.ExitCode == 0
 		}
 		in.waitsForRestart(&st, spec, c, init, now)
 	default:
@@ -226,15 +226,15 @@ func (in *statusInput) container(spec *corev1.Container, init, initialized bool,
 
 // unobserved is the status of a container that the runtime does not have: it has not been made yet, or the kubelet
 // removed it.
-func (in *statusInput) unobserved(st *corev1.ContainerStatus, spec *corev1.Container, previous *corev1.ContainerStatus, init, initialized bool) {
-	d := in.desired
+func (in *StatusInput) unobserved(st *corev1.ContainerStatus, spec *corev1.Container, previous *corev1.ContainerStatus, init, initialized bool) {
+	d := in.Desired
 	if previous != nil {
-		if previous.ContainerID != "" && (d.terminating() || d.over() || previous.State.Terminated != nil && init) {
+		if previous.ContainerID != "" && (d.Terminating() || d.Over() || previous.State.Terminated != nil && init) {
 			*st = *previous.DeepCopy()
-			st.Ready = init && previous.Ready && !sidecar(spec)
+			st.Ready = init && previous.Ready && !Sidecar(spec)
 			if st.State.Running != nil {
 				st.State = corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{
-					ExitCode: exitLost, Reason: reasonLost, ContainerID: previous.ContainerID,
+					ExitCode: ExitLost, Reason: ReasonLost, ContainerID: previous.ContainerID,
 					Message: "the container was not found in the runtime when the pod ended",
 				}}
 				st.Started = new(bool)
@@ -247,7 +247,7 @@ func (in *statusInput) unobserved(st *corev1.ContainerStatus, spec *corev1.Conta
 			st.LastTerminationState.Terminated = previous.State.Terminated
 		case previous.State.Running != nil:
 			st.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{
-				ExitCode: exitLost, Reason: reasonLost, ContainerID: previous.ContainerID,
+				ExitCode: ExitLost, Reason: ReasonLost, ContainerID: previous.ContainerID,
 				Message: "the container was not found in the runtime any more",
 			}
 		default:
@@ -257,34 +257,34 @@ func (in *statusInput) unobserved(st *corev1.ContainerStatus, spec *corev1.Conta
 	in.waiting(st, spec, init, initialized)
 }
 
-func (in *statusInput) waiting(st *corev1.ContainerStatus, spec *corev1.Container, init, initialized bool) {
+func (in *StatusInput) waiting(st *corev1.ContainerStatus, spec *corev1.Container, init, initialized bool) {
 	w := &corev1.ContainerStateWaiting{Reason: "ContainerCreating"}
-	if init || len(in.desired.pod.Spec.InitContainers) > 0 && !initialized {
+	if init || len(in.Desired.Pod.Spec.InitContainers) > 0 && !initialized {
 		w.Reason = "PodInitializing"
 	}
-	if r, ok := in.observed.retries[spec.Name]; ok && r.reason != "" {
-		w.Reason, w.Message = r.reason, r.message
+	if r, ok := in.Observed.Retries[spec.Name]; ok && r.Reason != "" {
+		w.Reason, w.Message = r.Reason, r.Message
 	}
 	st.State.Waiting = w
 }
 
 // waitsForRestart turns the status of an ended container into that of one that waits for its next start.
-func (in *statusInput) waitsForRestart(st *corev1.ContainerStatus, spec *corev1.Container, c *container, init bool, now time.Time) {
-	d := in.desired
-	if _, done := in.observed.outcome(d.pod); done || d.terminating() || d.over() {
+func (in *StatusInput) waitsForRestart(st *corev1.ContainerStatus, spec *corev1.Container, c *Container, init bool, now time.Time) {
+	d := in.Desired
+	if _, done := in.Observed.outcome(d.Pod); done || d.Terminating() || d.Over() {
 		return
 	}
-	if init && !sidecar(spec) && c.exitCode == 0 || !sidecar(spec) && !c.restarts(d.pod, spec) {
+	if init && !Sidecar(spec) && c.ExitCode == 0 || !Sidecar(spec) && !c.restarts(d.Pod, spec) {
 		return
 	}
 	var w corev1.ContainerStateWaiting
-	if r, ok := in.observed.retries[spec.Name]; ok && r.reason != "" {
-		w.Reason, w.Message = r.reason, r.message
-	} else if delay := in.machine.delay(in.observed, c); delay > 0 && c.restartAt(delay).After(now) {
-		w.Reason = reasonCrashLoop
+	if r, ok := in.Observed.Retries[spec.Name]; ok && r.Reason != "" {
+		w.Reason, w.Message = r.Reason, r.Message
+	} else if delay := in.Machine.delay(in.Observed, c); delay > 0 && c.restartAt(delay).After(now) {
+		w.Reason = ReasonCrashLoop
 		w.Message = fmt.Sprintf("back-off %v restarting failed container=%s pod=%s_%s(%s)",
-			delay, spec.Name, d.pod.Name, d.pod.Namespace, d.pod.UID)
-	} else if c.replaced { // the API server lets no container leave a terminated state that its restart policy makes final
+			delay, spec.Name, d.Pod.Name, d.Pod.Namespace, d.Pod.UID)
+	} else if c.Replaced { // the API server lets no container leave a terminated state that its restart policy makes final
 		w.Reason = "ContainerCreating"
 	} else {
 		return
@@ -293,17 +293,17 @@ func (in *statusInput) waitsForRestart(st *corev1.ContainerStatus, spec *corev1.
 	st.State = corev1.ContainerState{Waiting: &w}
 }
 
-func (in *statusInput) terminated(c *container) *corev1.ContainerStateTerminated {
+func (in *StatusInput) terminated(c *Container) *corev1.ContainerStateTerminated {
 	t := &corev1.ContainerStateTerminated{
-		ExitCode: c.exitCode, Reason: c.reason, Message: shareOf(in.desired.pod, c.message), ContainerID: in.prefix + c.id,
-		FinishedAt: metav1.NewTime(c.finished.Truncate(time.Second)),
+		ExitCode: c.ExitCode, Reason: c.Reason, Message: shareOf(in.Desired.Pod, c.Message), ContainerID: in.Prefix + c.ID,
+		FinishedAt: metav1.NewTime(c.Finished.Truncate(time.Second)),
 	}
-	if !c.started.IsZero() {
-		t.StartedAt = metav1.NewTime(c.started.Truncate(time.Second))
+	if !c.Started.IsZero() {
+		t.StartedAt = metav1.NewTime(c.Started.Truncate(time.Second))
 	}
 	if t.Reason == "" {
 		t.Reason = "Completed"
-		if c.exitCode != 0 {
+		if c.ExitCode != 0 {
 			t.Reason = "Error"
 		}
 	}
@@ -350,7 +350,7 @@ func closedGate(pod *corev1.Pod) string {
 func sidecarStatuses(pod *corev1.Pod, list []corev1.ContainerStatus) []corev1.ContainerStatus {
 	var out []corev1.ContainerStatus
 	for i := range pod.Spec.InitContainers {
-		if sidecar(&pod.Spec.InitContainers[i]) {
+		if Sidecar(&pod.Spec.InitContainers[i]) {
 			out = append(out, list[i])
 		}
 	}
@@ -370,8 +370,8 @@ func names(list []corev1.ContainerStatus, with func(*corev1.ContainerStatus) boo
 	return "[" + strings.Join(out, " ") + "]"
 }
 
-// agentOwned are the conditions that the agent writes; others in the API are kept as they are.
-func agentOwned(kind corev1.PodConditionType) bool {
+// AgentOwned are the conditions that the agent writes; others in the API are kept as they are.
+func AgentOwned(kind corev1.PodConditionType) bool {
 	switch kind {
 	case corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady, corev1.PodReadyToStartContainers, corev1.PodResizeInProgress, corev1.PodResizePending, corev1.PodScheduled:
 		return true
@@ -381,16 +381,16 @@ func agentOwned(kind corev1.PodConditionType) bool {
 
 // ours tells whether the agent has written a condition.
 func ours(c *corev1.PodCondition) bool {
-	return agentOwned(c.Type) || c.Type == corev1.DisruptionTarget && c.Reason == corev1.PodReasonTerminationByKubelet
+	return AgentOwned(c.Type) || c.Type == corev1.DisruptionTarget && c.Reason == corev1.PodReasonTerminationByKubelet
 }
 
-// mergeStatus puts the agent's status into the API's current one: what others own there stays, and the phase never goes backwards.
-func mergeStatus(into, from *corev1.PodStatus) {
-	if terminal(into) && !terminal(from) {
+// MergeStatus puts the agent's status into the API's current one: what others own there stays, and the phase never goes backwards.
+func MergeStatus(into, from *corev1.PodStatus) {
+	if Terminal(into) && !Terminal(from) {
 		return // from was computed before the kubelet saw the pod finish
 	}
 	merged := *from.DeepCopy()
-	if terminal(into) || into.Phase == corev1.PodRunning && from.Phase == corev1.PodPending {
+	if Terminal(into) || into.Phase == corev1.PodRunning && from.Phase == corev1.PodPending {
 		merged.Phase = into.Phase
 	}
 	merged.Conditions = nil
@@ -418,4 +418,16 @@ func mergeStatus(into, from *corev1.PodStatus) {
 		merged.StartTime = into.StartTime
 	}
 	*into = merged
+}
+
+// maxMessages is the most bytes of termination messages that a pod's status holds, as in Kubernetes.
+const maxMessages = 12 << 10
+
+// shareOf cuts a message to a container's share of what the pod's status may hold.
+func shareOf(pod *corev1.Pod, message string) string {
+	share := maxMessages / max(len(pod.Spec.Containers)+len(pod.Spec.InitContainers)+len(pod.Spec.EphemeralContainers), 1)
+	if len(message) <= share {
+		return message
+	}
+	return strings.ToValidUTF8(message[:share], "") // half a character may be left at the end
 }

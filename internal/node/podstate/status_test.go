@@ -1,4 +1,4 @@
-package kubelet
+package podstate
 
 import (
 	"slices"
@@ -10,13 +10,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func statusFor(pod *corev1.Pod, o *observed, change func(*desired)) corev1.PodStatus {
-	d := &desired{pod: pod}
+func statusFor(pod *corev1.Pod, o *Observed, change func(*Desired)) corev1.PodStatus {
+	d := &Desired{Pod: pod}
 	if change != nil {
 		change(d)
 	}
-	in := statusInput{desired: d, observed: o, previous: &pod.Status, hostIPs: []string{"10.0.0.1"}, prefix: "fake://", machine: testMachine()}
-	return in.status(epoch)
+	in := StatusInput{Desired: d, Observed: o, Previous: &pod.Status, HostIPs: []string{"10.0.0.1"}, Prefix: "fake://", Machine: testMachine()}
+	return in.Status(epoch)
 }
 
 // states is a status in short: phase, ready, and each container's state.
@@ -53,60 +53,60 @@ func TestStatus(t *testing.T) {
 	wasRunning := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
 	for name, tc := range map[string]struct {
 		pod     func(*corev1.Pod)
-		desired func(*desired)
-		observe func(*observed)
+		desired func(*Desired)
+		observe func(*Observed)
 		want    string
 	}{
 		"new":          {want: "Pending a=PodInitializing b=PodInitializing"},
 		"new, no init": {pod: plain, want: "Pending a=ContainerCreating b=ContainerCreating"},
-		"one runs": {pod: plain, observe: func(o *observed) { o.containers = []container{running("a", 0)} },
+		"one runs": {pod: plain, observe: func(o *Observed) { o.Containers = []Container{running("a", 0)} },
 			want: "Pending a=running b=ContainerCreating"},
-		"both run": {pod: plain, observe: func(o *observed) { o.containers = []container{running("a", 0), running("b", 0)} },
+		"both run": {pod: plain, observe: func(o *Observed) { o.Containers = []Container{running("a", 0), running("b", 0)} },
 			want: "Running ready a=running b=running"},
-		"not ready": {pod: plain, observe: func(o *observed) {
-			o.containers = []container{running("a", 0), running("b", 0)}
-			o.health["a-0"] = health{started: true}
+		"not ready": {pod: plain, observe: func(o *Observed) {
+			o.Containers = []Container{running("a", 0), running("b", 0)}
+			o.Health["a-0"] = Health{Started: true}
 		}, want: "Running a=running b=running"},
 		"closed gate": {pod: func(p *corev1.Pod) {
 			plain(p)
 			p.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: "x/y"}}
-		}, observe: func(o *observed) { o.containers = []container{running("a", 0), running("b", 0)} }, want: "Running a=running b=running"},
-		"pull failed": {pod: plain, observe: func(o *observed) { o.retries["a"] = retry{reason: reasonPull, message: "m"} },
+		}, observe: func(o *Observed) { o.Containers = []Container{running("a", 0), running("b", 0)} }, want: "Running a=running b=running"},
+		"pull failed": {pod: plain, observe: func(o *Observed) { o.Retries["a"] = Retry{Reason: ReasonPull, Message: "m"} },
 			want: "Pending a=ErrImagePull b=ContainerCreating"},
-		"crash loop": {pod: plain, observe: func(o *observed) {
-			o.containers = []container{ended("a", 1, 1), running("b", 0)}
-			o.crashes["a"] = crash{10 * time.Second}
+		"crash loop": {pod: plain, observe: func(o *Observed) {
+			o.Containers = []Container{ended("a", 1, 1), running("b", 0)}
+			o.Crashes["a"] = Crash{10 * time.Second}
 		}, want: "Running a=CrashLoopBackOff<Error b=running"},
-		"restarted": {pod: plain, observe: func(o *observed) { o.containers = []container{ended("a", 0, 1), running("a", 1), running("b", 0)} },
+		"restarted": {pod: plain, observe: func(o *Observed) { o.Containers = []Container{ended("a", 0, 1), running("a", 1), running("b", 0)} },
 			want: "Running ready a=running<Error b=running"},
 		"succeeded": {pod: func(p *corev1.Pod) { plain(p); p.Spec.RestartPolicy = corev1.RestartPolicyNever },
-			observe: func(o *observed) { o.containers = []container{ended("a", 0, 0), ended("b", 0, 0)} }, want: "Succeeded a=Completed b=Completed"},
+			observe: func(o *Observed) { o.Containers = []Container{ended("a", 0, 0), ended("b", 0, 0)} }, want: "Succeeded a=Completed b=Completed"},
 		"failed": {pod: func(p *corev1.Pod) { plain(p); p.Spec.RestartPolicy = corev1.RestartPolicyNever },
-			observe: func(o *observed) { o.containers = []container{ended("a", 0, 0), ended("b", 0, 2)} }, want: "Failed a=Completed b=Error"},
+			observe: func(o *Observed) { o.Containers = []Container{ended("a", 0, 0), ended("b", 0, 2)} }, want: "Failed a=Completed b=Error"},
 		"succeeded, but for its sidecar": {pod: func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever },
-			observe: func(o *observed) {
-				o.containers = []container{ended("init", 0, 0), running("side", 0), ended("a", 0, 0), ended("b", 0, 0)}
+			observe: func(o *Observed) {
+				o.Containers = []Container{ended("init", 0, 0), running("side", 0), ended("a", 0, 0), ended("b", 0, 0)}
 			}, want: "Running a=Completed b=Completed"},
 		"succeeded with a sidecar that was killed": {pod: func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever },
-			observe: func(o *observed) {
-				o.containers = []container{ended("init", 0, 0), ended("side", 0, 137), ended("a", 0, 0), ended("b", 0, 0)}
+			observe: func(o *Observed) {
+				o.Containers = []Container{ended("init", 0, 0), ended("side", 0, 137), ended("a", 0, 0), ended("b", 0, 0)}
 			}, want: "Succeeded a=Completed b=Completed"},
-		"given up, but it still runs": {pod: plain, desired: func(d *desired) { d.failed = &failure{reason: "DeadlineExceeded"} },
-			observe: func(o *observed) { o.containers = []container{running("a", 0), ended("b", 0, 137)} }, want: "Running a=running b=Error"},
-		"refused":                  {pod: plain, desired: func(d *desired) { d.failed = &failure{reason: "OutOfcpu"} }, want: "Failed a=ContainerCreating b=ContainerCreating"},
+		"given up, but it still runs": {pod: plain, desired: func(d *Desired) { d.Failed = &Failure{Reason: "DeadlineExceeded"} },
+			observe: func(o *Observed) { o.Containers = []Container{running("a", 0), ended("b", 0, 137)} }, want: "Running a=running b=Error"},
+		"refused":                  {pod: plain, desired: func(d *Desired) { d.Failed = &Failure{Reason: "OutOfcpu"} }, want: "Failed a=ContainerCreating b=ContainerCreating"},
 		"forgotten by the runtime": {pod: before(wasRunning), want: "Pending a=ContainerCreating<ContainerStatusUnknown b=ContainerCreating"},
 		"forgotten, deleted": {pod: func(p *corev1.Pod) { before(wasRunning)(p); p.DeletionTimestamp = &metav1.Time{Time: epoch} },
 			want: "Failed a=ContainerStatusUnknown b=ContainerCreating"},
-		"halted": {pod: plain, desired: func(d *desired) { d.halt = true },
-			observe: func(o *observed) { o.containers = []container{running("a", 0), running("b", 0)} }, want: "Running a=running b=running"},
+		"halted": {pod: plain, desired: func(d *Desired) { d.Halt = true },
+			observe: func(o *Observed) { o.Containers = []Container{running("a", 0), running("b", 0)} }, want: "Running a=running b=running"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := emptyObserved()
-			o.sandboxes = oneSandbox
+			o.Sandboxes = oneSandbox
 			if tc.observe != nil {
 				tc.observe(o)
 			} else {
-				o.sandboxes = nil
+				o.Sandboxes = nil
 			}
 			require.Equal(t, tc.want, states(statusFor(testPod(tc.pod), o, tc.desired)))
 		})
@@ -114,17 +114,17 @@ func TestStatus(t *testing.T) {
 }
 
 func TestInitialized(t *testing.T) {
-	old := []sandbox{{id: "old"}, {id: "s0", ready: true}}
+	old := []Sandbox{{ID: "old"}, {ID: "s0", Ready: true}}
 	for name, tc := range map[string]struct {
 		pod  func(*corev1.Pod)
-		o    observed
+		o    Observed
 		want string // the message; empty: the condition is true
 	}{
 		"no init containers, nothing there yet": {pod: func(p *corev1.Pod) { p.Spec.InitContainers = nil }},
 		"nothing there yet":                     {want: "containers with incomplete status: [init side]"},
-		"the first is done":                     {o: observed{sandboxes: oneSandbox, containers: []container{ended("init", 0, 0)}}, want: "containers with incomplete status: [side]"},
-		"all are done":                          {o: observed{sandboxes: oneSandbox, containers: []container{ended("init", 0, 0), running("side", 0)}}},
-		"done in a sandbox that is gone": {o: observed{sandboxes: old, containers: []container{{id: "i", sandbox: "old", name: "init", state: stateExited}}},
+		"the first is done":                     {o: Observed{Sandboxes: oneSandbox, Containers: []Container{ended("init", 0, 0)}}, want: "containers with incomplete status: [side]"},
+		"all are done":                          {o: Observed{Sandboxes: oneSandbox, Containers: []Container{ended("init", 0, 0), running("side", 0)}}},
+		"done in a sandbox that is gone": {o: Observed{Sandboxes: old, Containers: []Container{{ID: "i", Sandbox: "old", Name: "init", State: StateExited}}},
 			want: "containers with incomplete status: [init side]"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -139,17 +139,17 @@ func TestInitialized(t *testing.T) {
 func TestStatusIsStable(t *testing.T) {
 	pod := testPod(nil)
 	o := emptyObserved()
-	o.sandboxes = []sandbox{{id: "s0", ready: true, ips: []string{"10.88.0.2"}}}
-	o.containers = []container{ended("init", 0, 0), running("side", 0), running("a", 0), running("b", 0)}
+	o.Sandboxes = []Sandbox{{ID: "s0", Ready: true, IPs: []string{"10.88.0.2"}}}
+	o.Containers = []Container{ended("init", 0, 0), running("side", 0), running("a", 0), running("b", 0)}
 	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionTrue}}
 	first := statusFor(pod, o, nil)
 	require.Equal(t, "Running ready a=running b=running", states(first))
 	require.True(t, conditionTrue(&first, corev1.PodScheduled), "another's condition is kept")
-	in := statusInput{desired: &desired{pod: pod}, observed: o, previous: &first, hostIPs: []string{"10.0.0.1"}, prefix: "fake://", machine: testMachine()}
-	require.Equal(t, first, in.status(epoch.Add(time.Hour)), "nothing changed, so nothing is written")
+	in := StatusInput{Desired: &Desired{Pod: pod}, Observed: o, Previous: &first, HostIPs: []string{"10.0.0.1"}, Prefix: "fake://", Machine: testMachine()}
+	require.Equal(t, first, in.Status(epoch.Add(time.Hour)), "nothing changed, so nothing is written")
 
-	o.health["a-0"] = health{started: true}
-	later := in.status(epoch.Add(time.Hour))
+	o.Health["a-0"] = Health{Started: true}
+	later := in.Status(epoch.Add(time.Hour))
 	for _, c := range later.Conditions {
 		want := epoch
 		if c.Type == corev1.PodReady || c.Type == corev1.ContainersReady {
@@ -171,7 +171,7 @@ func TestMergeStatusKeepsWhatOthersOwn(t *testing.T) {
 		Phase:      corev1.PodRunning,
 		Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(epoch.Add(time.Hour))}},
 	}
-	mergeStatus(&into, &from)
+	MergeStatus(&into, &from)
 	require.Equal(t, corev1.PodQOSBurstable, into.QOSClass)
 	require.Equal(t, "n2", into.NominatedNodeName)
 	require.Equal(t, &at, into.StartTime)
@@ -181,9 +181,9 @@ func TestMergeStatusKeepsWhatOthersOwn(t *testing.T) {
 
 func TestRestartCountOutlivesAnInstanceThatNeverStarted(t *testing.T) {
 	o := emptyObserved()
-	o.sandboxes, o.containers = oneSandbox, []container{ended("a", 0, 1)}
+	o.Sandboxes, o.Containers = oneSandbox, []Container{ended("a", 0, 1)}
 	previous := corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{Name: "a", RestartCount: 1}}}
 	pod := &corev1.Pod{Spec: corev1.PodSpec{RestartPolicy: corev1.RestartPolicyAlways, Containers: []corev1.Container{{Name: "a"}}}}
-	in := statusInput{desired: &desired{pod: pod}, observed: o, previous: &previous, machine: testMachine()}
-	require.EqualValues(t, 1, in.status(epoch).ContainerStatuses[0].RestartCount)
+	in := StatusInput{Desired: &Desired{Pod: pod}, Observed: o, Previous: &previous, Machine: testMachine()}
+	require.EqualValues(t, 1, in.Status(epoch).ContainerStatuses[0].RestartCount)
 }

@@ -1,4 +1,4 @@
-package kubelet
+package podstate
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
 )
 
 // TestRestartRules has the container a of a pod end, with rules of its own. The other one runs.
@@ -36,22 +37,28 @@ func TestRestartRules(t *testing.T) {
 		pod := podWith(t, "terminationGracePeriodSeconds: 30\ncontainers: [{name: a, "+tc.container+"}, {name: b}]")
 		pod.Spec.RestartPolicy = tc.policy
 		o := emptyObserved()
-		o.sandboxes, o.containers = oneSandbox, []container{ended("a", 0, tc.code), running("b", 0)}
-		got := testMachine().next(&desired{pod: pod}, o, epoch)
+		o.Sandboxes, o.Containers = oneSandbox, []Container{ended("a", 0, tc.code), running("b", 0)}
+		got := testMachine().Next(&Desired{Pod: pod}, o, epoch)
 		require.Equal(t, tc.want, brief(got), "%s %s %d", tc.container, tc.policy, tc.code)
 	}
 
 	// The others have ended, and neither that nor their own policy ends the pod.
 	pod := podWith(t, "restartPolicy: Never\ninitContainers: [{name: i}]\ncontainers: [{name: a, "+all+"}, {name: b}]")
 	o := emptyObserved()
-	o.sandboxes, o.containers = oneSandbox, []container{ended("i", 0, 0), ended("a", 0, 42), ended("b", 0, 143)}
-	step := testMachine().next(&desired{pod: pod}, o, epoch)
+	o.Sandboxes, o.Containers = oneSandbox, []Container{ended("i", 0, 0), ended("a", 0, 42), ended("b", 0, 143)}
+	step := testMachine().Next(&Desired{Pod: pod}, o, epoch)
 	require.Equal(t, "remove [i-0 b-0 a-0]", brief(step))
-	require.Equal(t, 10*time.Second, step.delay)
-	o.crashes["a"] = crash{step.delay}
-	require.Equal(t, "wait 10s", brief(testMachine().next(&desired{pod: pod}, o, epoch)), "the next time it waits")
+	require.Equal(t, 10*time.Second, step.Delay)
+	o.Crashes["a"] = Crash{step.Delay}
+	require.Equal(t, "wait 10s", brief(testMachine().Next(&Desired{Pod: pod}, o, epoch)), "the next time it waits")
 	_, over := o.outcome(pod)
 	require.False(t, over)
-	o.containers = nil
-	require.Equal(t, "start i/0", brief(testMachine().next(&desired{pod: pod}, o, epoch)))
+	o.Containers = nil
+	require.Equal(t, "start i/0", brief(testMachine().Next(&Desired{Pod: pod}, o, epoch)))
+}
+
+func podWith(t *testing.T, spec string) *corev1.Pod {
+	pod := &corev1.Pod{}
+	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &pod.Spec), spec)
+	return pod
 }
