@@ -141,7 +141,7 @@ func (s *source) fetch(ctx context.Context) (revision int64, followed bool, err 
 	return revision, followed, nil
 }
 
-func (s *source) objects() client.Typed[kind.Instance] {
+func objectsOf(s *source) client.Typed[kind.Instance] {
 	return client.For(s.inputs.agent.Client(), kind.Untyped(s.key.kind))
 }
 
@@ -152,7 +152,7 @@ func (s *source) selectObject(r *client.Request) {
 
 // list is like get, and also returns a revision, even with NotFound.
 func (s *source) list(ctx context.Context) (kind.Instance, int64, error) {
-	page, err := s.objects().List(ctx, s.selectObject)
+	page, err := objectsOf(s).List(ctx, s.selectObject)
 	switch {
 	case err != nil:
 		return nil, 0, err
@@ -165,7 +165,7 @@ func (s *source) list(ctx context.Context) (kind.Instance, int64, error) {
 // get reads the object. The API server also responds with Forbidden if its authorizer fails, as when it loses quorum. That must not take
 // a Secret from a unit, so a new denial counts only if it is repeated after another request has succeeded.
 func (s *source) get(ctx context.Context) (kind.Instance, error) {
-	obj, err := s.objects().Get(ctx, s.key.namespace, s.key.name)
+	obj, err := objectsOf(s).Get(ctx, s.key.namespace, s.key.name)
 	if !apierrors.IsForbidden(err) || s.latest != nil && apierrors.IsForbidden(s.latest.err) {
 		return obj, err
 	}
@@ -173,7 +173,7 @@ func (s *source) get(ctx context.Context) (kind.Instance, error) {
 	if _, err := client.For(a.Client(), kind.Untyped(a.cfg.Kind)).Get(ctx, "", a.id.Name); err != nil && a.disconnected(err) {
 		return nil, err
 	}
-	return s.objects().Get(ctx, s.key.namespace, s.key.name)
+	return objectsOf(s).Get(ctx, s.key.namespace, s.key.name)
 }
 
 func (k inputKey) notFound() error { return apierrors.NewNotFound(k.kind.GroupResource(), k.name) }
@@ -211,7 +211,7 @@ func (s *source) watch(ctx context.Context, revision int64) {
 func (s *source) receive(ctx context.Context, from int64, events chan<- client.Event) {
 	defer close(events)
 	bookmarks := func(r *client.Request) { r.List.AllowWatchBookmarks = true }
-	watcher, err := s.objects().Watch(ctx, s.selectObject, client.FromRevision(from), bookmarks)
+	watcher, err := objectsOf(s).Watch(ctx, s.selectObject, client.FromRevision(from), bookmarks)
 	if err != nil {
 		return
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // byEnded indexes units by whether they have ended.
@@ -30,9 +31,9 @@ type supervisor struct {
 	root     string                             // has a directory for each binding
 	workers  atomic.Pointer[map[string]*worker] // by binding; only supervise replaces the map, and never changes it
 	units    *controller.Informer[kind.Instance]
-	obsolete sync.Map // its keys are the bindings of ended units that were deleted
+	obsolete syncmap.Map // its keys are the bindings of ended units that were deleted
 	wake     chan struct{}
-	edited   sync.Map      // its keys are the controller.Keys of units that have changed and keep running
+	edited   syncmap.Map   // its keys are the controller.Keys of units that have changed and keep running
 	edit     chan struct{} // is wake for those
 	synced   *latch        // the workers have been compared with the control plane's units
 	group    sync.WaitGroup

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 
 	"go.uber.org/zap"
@@ -11,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // worker runs one binding of a unit, one attempt at a time, and reports how it ended.
@@ -58,7 +58,7 @@ type worker struct {
 	started atomic.Bool                   // this worker has started the unit, or is claiming a start
 
 	// sessions are those under which this worker has claimed an Exclusive unit. Under any other, a different process may be running it.
-	sessions sync.Map
+	sessions syncmap.Map
 }
 
 func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker {

@@ -9,12 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/btree"
-
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/fieldmanager"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/packed"
+	"github.com/keelson-dev/keelson/internal/ordered"
 	"github.com/keelson-dev/keelson/store"
 	"github.com/keelson-dev/keelson/watch"
 )
@@ -70,18 +69,18 @@ type cache struct {
 
 	mu       sync.Mutex
 	objects  map[string]*entry // the same as the tree has, for who asks for one
-	tree     *btree.BTreeG[*entry]
-	snapshot *btree.BTreeG[*entry] // what readers share until the next write; nil when there is none yet
-	unread   map[string]*entry     // what the store has and could not be read. Views share it: it is replaced, never changed
-	revision int64                 // newest change of this kind; the tree is exact from there up to the feed's position
-	log      *watch.Log[change]
+	tree     ordered.Tree[*entry]
+	snapshot ordered.Tree[*entry] // what readers share until the next write; nil when there is none yet
+	unread   map[string]*entry    // what the store has and could not be read. Views share it: it is replaced, never changed
+	revision int64                // newest change of this kind; the tree is exact from there up to the feed's position
+	log      changeLog
 
 	index         *index // of tree
 	snapshotIndex *index // of snapshot
 }
 
 func newCache(s *Server, k *kind.Kind) *cache {
-	c := &cache{kind: k, prefix: prefixOf(k), server: s, tree: btree.NewG(treeDegree, byKey)}
+	c := &cache{kind: k, prefix: prefixOf(k), server: s, tree: ordered.New(treeDegree, byKey)}
 	c.fields = fieldmanager.New(func() []*kind.Kind { return s.served.Load().versions(k) })
 	if k.Scale != nil || k.Custom != nil { // Any version of a CRD may have the subresource.
 		c.scale = fieldmanager.NewScale(c.fields, k)
@@ -100,7 +99,7 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 	if err != nil {
 		return err
 	}
-	tree, all := btree.NewG(treeDegree, byKey), make(map[string]*entry, len(entries))
+	tree, all := ordered.New(treeDegree, byKey), make(map[string]*entry, len(entries))
 	unread := map[string]*entry{}
 	var bytes int64
 	for _, e := range entries {
@@ -129,7 +128,7 @@ func (c *cache) reset(entries []*entry, revision int64) error {
 func (c *cache) takeOver(old *cache) {
 	old.mu.Lock()
 	defer old.mu.Unlock()
-	c.objects, c.tree, c.unread, c.revision, c.log = maps.Clone(old.objects), old.tree.Clone(), old.unread, old.revision, old.log
+	c.objects, c.tree, c.unread, c.revision, c.log = maps.Clone(old.objects), ordered.Clone(old.tree), old.unread, old.revision, old.log
 	c.index = old.index.clone()
 	c.bytes.Store(old.bytes.Load())
 }
@@ -211,11 +210,11 @@ func atRevision(obj kind.Instance, revision int64) kind.Instance {
 
 // view is a kind at a moment: nothing of the kind happened between the snapshot's last change and revision.
 type view struct {
-	tree       *btree.BTreeG[*entry]
+	tree       ordered.Tree[*entry]
 	index      *index
 	lastChange int64
 	revision   int64
-	log        *watch.Log[change]
+	log        changeLog
 	unread     map[string]*entry
 	remembered bool // for lists in pages
 }
@@ -226,7 +225,7 @@ func (c *cache) view() view {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.snapshot == nil {
-		c.snapshot, c.snapshotIndex = c.tree.Clone(), c.index.clone()
+		c.snapshot, c.snapshotIndex = ordered.Clone(c.tree), c.index.clone()
 	}
 	return view{
 		tree: c.snapshot, index: c.snapshotIndex, lastChange: c.revision, revision: max(position, c.revision), log: c.log, unread: c.unread,
@@ -262,7 +261,7 @@ func (v view) ascend(prefix, from string, visit func(*entry) bool) {
 	if v.tree.Len() == 0 { // as of most kinds that admission plugins ask for
 		return
 	}
-	v.tree.AscendGreaterOrEqual(&entry{key: max(prefix, from)}, func(e *entry) bool {
+	ordered.AscendFrom(v.tree, &entry{key: max(prefix, from)}, func(e *entry) bool {
 		return strings.HasPrefix(e.key, prefix) && visit(e)
 	})
 }

@@ -4,16 +4,15 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/google/btree"
-
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/ordered"
 	"github.com/keelson-dev/keelson/watch"
 )
 
 // index holds the entries of a cache's tree, sorted by the kind's indexed field and then by key. It is nil if there is no such field.
 type index struct {
 	value func(kind.Instance) string
-	tree  *btree.BTreeG[indexItem]
+	tree  ordered.Tree[indexItem]
 }
 
 type indexItem struct {
@@ -28,7 +27,7 @@ func newIndex(k *kind.Kind) *index {
 	if value == nil {
 		return nil
 	}
-	return &index{value, btree.NewG(treeDegree, func(a, b indexItem) bool {
+	return &index{value, ordered.New(treeDegree, func(a, b indexItem) bool {
 		if order := strings.Compare(a.value, b.value); order != 0 {
 			return order < 0
 		}
@@ -55,7 +54,7 @@ func (x *index) clone() *index {
 	if x == nil {
 		return nil
 	}
-	return &index{x.value, x.tree.Clone()}
+	return &index{x.value, ordered.Clone(x.tree)}
 }
 
 // terms returns the values of the indexed field whose watches an event concerns.
@@ -90,7 +89,7 @@ func (c *call) candidates(v view, sel *selector, from string, visit func(*entry)
 		v.ascend(scope, from, visit)
 		return
 	}
-	v.index.tree.AscendGreaterOrEqual(indexItem{r.value, &entry{key: max(scope, from)}}, func(item indexItem) bool {
+	ordered.AscendFrom(v.index.tree, indexItem{r.value, &entry{key: max(scope, from)}}, func(item indexItem) bool {
 		return item.value == r.value && strings.HasPrefix(item.entry.key, scope) && visit(item.entry)
 	})
 }

@@ -38,8 +38,8 @@ var errClosed = errors.New("the watch was closed")
 type watcher struct {
 	call   *call
 	sel    *selector
-	log    *watch.Log[change]
-	cursor *watch.Cursor[change]
+	log    changeLog
+	cursor changeCursor
 	ctx    context.Context // bounds the stream, as client.Client promises
 	period context.Context // ends the stream when the quorum is lost
 
@@ -186,7 +186,7 @@ func (c *call) open(ctx context.Context) (*client.View, error) {
 
 // follow opens a watcher for what happens after a revision.
 func (c *call) follow(ctx, period context.Context, sel *selector, v view, revision int64) (*watcher, error) {
-	cursor, err := v.log.Open(revision+1, sel.events(c))
+	cursor, err := openCursor(v.log, revision+1, sel.events(c))
 	if err != nil {
 		if errors.Is(err, watch.ErrCompacted) {
 			return nil, expired("too old resource version: %d (%d)", revision, v.log.CompactRevision())

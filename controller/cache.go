@@ -6,10 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/btree"
-
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // cache holds objects by key and by index, and what handlers have not been told yet. The informer's stream fills it. In the server's process
@@ -20,7 +19,7 @@ type cache struct {
 	wake  chan struct{}                                  // holds a token when there may be something to tell
 
 	mu       sync.RWMutex
-	objects  *btree.BTreeG[entry]
+	objects  ordered.Tree[entry]
 	indices  map[string]*index
 	revision int64 // everything up to here is in objects
 	complete bool  // it was filled once
@@ -42,7 +41,7 @@ type entry struct {
 
 type index struct {
 	values  func(kind.Instance) []string
-	entries *btree.BTreeG[entry]
+	entries ordered.Tree[entry]
 }
 
 type revisionWaiter struct {
@@ -61,7 +60,7 @@ func newCache(check func(client.Event) (int64, error)) *cache {
 	return &cache{
 		check:   check,
 		wake:    make(chan struct{}, 1),
-		objects: btree.NewG(16, entryLess),
+		objects: ordered.New(16, entryLess),
 		indices: map[string]*index{},
 		waiters: map[Key][]chan struct{}{},
 	}
@@ -74,7 +73,7 @@ func (c *cache) addIndex(name string, values func(kind.Instance) []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.indices[name]; !ok {
-		c.indices[name] = &index{values, btree.NewG(16, entryLess)}
+		c.indices[name] = &index{values, ordered.New(16, entryLess)}
 	}
 }
 
@@ -113,7 +112,7 @@ func (c *cache) list() []kind.Instance {
 
 func (c *cache) everything() []kind.Instance {
 	out := make([]kind.Instance, 0, c.objects.Len())
-	c.objects.Ascend(func(e entry) bool {
+	ordered.Ascend(c.objects, func(e entry) bool {
 		out = append(out, e.obj)
 		return true
 	})
@@ -124,7 +123,7 @@ func (c *cache) inNamespace(namespace string) []kind.Instance {
 	c.read()
 	defer c.mu.RUnlock()
 	var out []kind.Instance
-	c.objects.AscendGreaterOrEqual(entry{key: Key{Namespace: namespace}}, func(e entry) bool {
+	ordered.AscendFrom(c.objects, entry{key: Key{Namespace: namespace}}, func(e entry) bool {
 		if e.key.Namespace != namespace {
 			return false
 		}
@@ -142,7 +141,7 @@ func (c *cache) byIndex(name, value string) (_ []kind.Instance, indexed bool) {
 		return nil, false
 	}
 	var out []kind.Instance
-	ix.entries.AscendGreaterOrEqual(entry{value: value}, func(e entry) bool {
+	ordered.AscendFrom(ix.entries, entry{value: value}, func(e entry) bool {
 		if e.value != value {
 			return false
 		}

@@ -44,7 +44,7 @@ const livenessInterval = 250 * time.Millisecond
 // in the lease are never compared with this machine's clock: only how long ago a change of it was seen counts.
 type election struct {
 	cfg    LeaderElection
-	leases client.Typed[*coordinationv1.Lease]
+	client client.Client
 	logger *zap.Logger
 
 	seen    *coordinationv1.Lease // the last state that was read or written
@@ -83,7 +83,7 @@ func newElection(c client.Client, cfg LeaderElection, logger *zap.Logger) (*elec
 		return nil, fmt.Errorf("leader election: RetryPeriod %v must be more than 0 and less than RenewDeadline %v", cfg.RetryPeriod, cfg.RenewDeadline)
 	}
 	return &election{
-		cfg: cfg, leases: client.For(c, kind.Lease),
+		cfg: cfg, client: c,
 		logger: logger.With(zap.String("lease", cfg.Namespace+"/"+cfg.Name), zap.String("identity", cfg.Identity)),
 	}, nil
 }
@@ -179,13 +179,13 @@ func (e *election) renew(ctx context.Context) error {
 // somebody else holds it.
 func (e *election) attempt(ctx context.Context) (bool, error) {
 	began := time.Now()
-	lease, err := e.leases.Get(ctx, e.cfg.Namespace, e.cfg.Name)
+	lease, err := client.For(e.client, kind.Lease).Get(ctx, e.cfg.Namespace, e.cfg.Name)
 	if apierrors.IsNotFound(err) {
 		return e.write(began, func() (*coordinationv1.Lease, error) {
 			lease := kind.Lease.New()
 			lease.Namespace, lease.Name = e.cfg.Namespace, e.cfg.Name
 			e.claim(lease)
-			return e.leases.Create(ctx, lease)
+			return client.For(e.client, kind.Lease).Create(ctx, lease)
 		})
 	}
 	if err != nil {
@@ -198,7 +198,7 @@ func (e *election) attempt(ctx context.Context) (bool, error) {
 	return e.write(began, func() (*coordinationv1.Lease, error) {
 		next := kind.Lease.Copy(lease)
 		e.claim(next)
-		return e.leases.Update(ctx, next)
+		return client.For(e.client, kind.Lease).Update(ctx, next)
 	})
 }
 
@@ -247,7 +247,7 @@ func (e *election) release(ctx context.Context) {
 	defer cancel()
 	none, second := "", int32(1)
 	notOurs := errors.New("not the holder")
-	_, err := e.leases.Mutate(ctx, e.cfg.Namespace, e.cfg.Name, func(lease *coordinationv1.Lease) error {
+	_, err := client.For(e.client, kind.Lease).Mutate(ctx, e.cfg.Namespace, e.cfg.Name, func(lease *coordinationv1.Lease) error {
 		if holder(lease) != e.cfg.Identity {
 			return notOurs
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/seeded"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 const (
@@ -43,7 +44,7 @@ type informer struct {
 	synced  chan struct{}
 	running atomic.Bool
 	told    atomic.Int64 // handlers know everything up to here
-	unknown sync.Map     // the names of missing indexes that have been reported
+	unknown syncmap.Map  // the names of missing indexes that have been reported
 
 	emptyIfUnserved bool        // see ManagerConfig.EmptyIfUnserved
 	absent          atomic.Bool // the view is empty because the server lacks the kind

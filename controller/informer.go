@@ -103,13 +103,17 @@ const ViewTimeout = 10 * time.Second
 // most. In the server's process it does at once: only code that shall also run elsewhere needs the call. To count expected events
 // instead would take a time-out for those that never come, and be wrong after a new list.
 func (i *Informer[T]) WaitWrite(ctx context.Context, written T) error {
+	return i.core.waitWrite(ctx, written)
+}
+
+func (i *informer) waitWrite(ctx context.Context, written kind.Instance) error {
 	revision, err := client.ParseRevision(written.GetResourceVersion())
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, ViewTimeout)
 	defer cancel()
-	return i.WaitRevision(ctx, revision)
+	return i.waitRevision(ctx, revision)
 }
 
 // WaitFor waits until cond holds for an object, which need not exist, and returns the object. cond sees the state at

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // polled is a stream that can be read without waiting.
@@ -94,7 +95,7 @@ func (c *cache) replace(objs []kind.Instance, revision int64, live polled) {
 	}
 	var out []change
 	var edits []edit
-	c.objects.Ascend(func(old entry) bool {
+	ordered.Ascend(c.objects, func(old entry) bool {
 		if _, ok := fresh[old.key]; !ok {
 			edits = append(edits, c.edit(old.key, old.obj, nil))
 			out = append(out, change{old: old.obj})

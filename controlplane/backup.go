@@ -73,7 +73,7 @@ type BackupSchedule struct {
 // Backup writes a consistent backup with every write that was acknowledged before the call. It holds all that [Restore] needs on a new
 // machine, but no volume data. The control plane keeps serving meanwhile. A member needs quorum.
 func (c *ControlPlane) Backup(ctx context.Context, w io.Writer, options BackupOptions) error {
-	return c.core.Backup(ctx, w, backup.Options(options))
+	return coreOf(c).Backup(ctx, w, backup.Options(options))
 }
 
 // VerifyBackup reads a whole backup, as a restore would, and writes nothing. It needs as much memory as the cluster's store.

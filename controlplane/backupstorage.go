@@ -55,6 +55,6 @@ func ListBackups(ctx context.Context, storage BackupStorage) ([]StoredBackup, er
 // SaveBackup takes a backup now, into the Dir or Storage of Config.Backups and with its Passphrase. The backup then counts as a
 // scheduled one: the next is due Every after it, and it is deleted when Keep newer ones exist.
 func (c *ControlPlane) SaveBackup(ctx context.Context) (StoredBackup, error) {
-	b, err := c.core.SaveBackup(ctx)
+	b, err := coreOf(c).SaveBackup(ctx)
 	return StoredBackup(b), err
 }

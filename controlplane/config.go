@@ -177,8 +177,8 @@ type Agents struct {
 	Enroll func(ctx context.Context, e agent.Enrollment) (agent.Decision, error)
 }
 
-// core returns the configuration of the shared implementation, which validates it.
-func (c *Config) core() cluster.Config {
+// coreConfig returns the configuration of the shared implementation, which validates it.
+func coreConfig(c *Config) cluster.Config {
 	cfg := cluster.Config{
 		DataDir: c.DataDir, Keys: c.Keys, Backups: cluster.BackupSchedule(c.Backups), Store: c.Store, APIServer: c.APIServer,
 		StorageQuota: c.StorageQuota,

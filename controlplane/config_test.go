@@ -12,5 +12,5 @@ import (
 
 func TestEveryConfigFieldArrives(t *testing.T) {
 	require.Equal(t, reflect.TypeFor[Config]().NumField()-1, reflect.TypeFor[cluster.Config]().NumField(), "every field but Self is shared")
-	clustertest.RequireFieldsArrive(t, (*Config).core)
+	clustertest.RequireFieldsArrive(t, coreConfig)
 }

@@ -28,7 +28,7 @@ var ErrStopped = cluster.ErrStopped
 
 // ControlPlane is a store, an API server and their controllers. Create it with New and run it with Run.
 type ControlPlane struct {
-	core   *cluster.Core
+	core   any  // see coreOf
 	quotas bool // it enforces ResourceQuotas
 }
 
@@ -39,7 +39,7 @@ func New(cfg Config) (*ControlPlane, error) {
 	if !ownQuotas { // an application that brings the kind also brings its plugin and controller
 		offered = append(offered, builtin.ResourceQuota())
 	}
-	core, err := cluster.New(cfg.core(), cluster.Builtins{Kinds: offered, Partial: true})
+	core, err := cluster.New(coreConfig(&cfg), cluster.Builtins{Kinds: offered, Partial: true})
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func defaultPlugins() []scheduler.Plugin {
 // It returns an error if a key or CA is missing, the API cannot listen, the store fails, this member is removed, or one of
 // Config.Controllers fails. Nothing stored through the API makes it fail.
 func (c *ControlPlane) Run(ctx context.Context) (err error) {
-	core := c.core
+	core := coreOf(c)
 	if ctx, err = core.Begin(ctx); err != nil {
 		return err
 	}
@@ -120,59 +120,62 @@ func (c *ControlPlane) admissionPlugins(self client.Client) []admission.Plugin {
 }
 
 // Kinds returns the kinds that are served, for client.Apply.
-func (c *ControlPlane) Kinds() *kind.Set { return c.core.ServedKinds() }
+func (c *ControlPlane) Kinds() *kind.Set { return coreOf(c).ServedKinds() }
 
 // Ready waits until the API server serves requests and the system namespaces and default roles have been reconciled once. It
 // returns ctx's error, or ErrStopped with the reason if Run has returned.
-func (c *ControlPlane) Ready(ctx context.Context) error { return c.core.Ready(ctx) }
+func (c *ControlPlane) Ready(ctx context.Context) error { return coreOf(c).Ready(ctx) }
 
 // Health reports what is wrong with a running control plane: a store without a leader or out of space, and built-in objects
 // that cannot be written. It returns nil if there is nothing, and ErrStopped once Run has returned. It does not wait.
-func (c *ControlPlane) Health() error { return c.core.Health() }
+func (c *ControlPlane) Health() error { return coreOf(c).Health() }
 
 // Client returns the administrator's client, in this process. Requests wait until the control plane is ready.
-func (c *ControlPlane) Client() client.Client { return c.core.Client() }
+func (c *ControlPlane) Client() client.Client { return coreOf(c).Client() }
 
 // ClientFor returns a client that acts as a user.
-func (c *ControlPlane) ClientFor(user authn.User) client.Client { return c.core.ClientFor(user) }
+func (c *ControlPlane) ClientFor(user authn.User) client.Client { return coreOf(c).ClientFor(user) }
 
 // Store waits until the store is open and returns it, for membership changes and for the application's locks and elections.
 // Keys below /registry/ and /keelson/ are the control plane's. The store is closed when Run returns.
 func (c *ControlPlane) Store(ctx context.Context) (*store.Store, error) {
-	return c.core.AwaitStore(ctx)
+	return coreOf(c).AwaitStore(ctx)
 }
 
 // URL returns the address of the HTTPS API once the control plane is ready, or "" if it does not listen.
-func (c *ControlPlane) URL() string { return c.core.URL() }
+func (c *ControlPlane) URL() string { return coreOf(c).URL() }
 
 // ServeHTTP serves the HTTPS API from the application's own HTTP server. The control plane still needs Listen or Listener,
 // and authenticates users in the same way. A request waits until it is ready.
-func (c *ControlPlane) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.core.ServeHTTP(w, r) }
+func (c *ControlPlane) ServeHTTP(w http.ResponseWriter, r *http.Request) { coreOf(c).ServeHTTP(w, r) }
 
 // HandlerFor serves the API as user, without checking credentials and without Config.Listen. It is for callers in this
 // process, such as package restconfig, and for a server with its own login; see docs/embedding.md. A request waits until it is ready.
-func (c *ControlPlane) HandlerFor(user authn.User) http.Handler { return c.core.HandlerFor(user) }
+func (c *ControlPlane) HandlerFor(user authn.User) http.Handler { return coreOf(c).HandlerFor(user) }
 
 // Explain returns the scheduler's verdict and score of each target for a unit, which need not exist; see
 // scheduler.Scheduler.Explain. It waits until the scheduler has synced.
 func (c *ControlPlane) Explain(ctx context.Context, unit kind.Instance) (*scheduler.Explanation, error) {
-	return c.core.Explain(ctx, unit)
+	return coreOf(c).Explain(ctx, unit)
 }
 
 // Targets returns the nodes and agents that units can be placed on, with what each offers and what its units request. Do not modify
 // them. It fails on a member that does not run the scheduler.
 func (c *ControlPlane) Targets(ctx context.Context) ([]*scheduler.Target, error) {
-	return c.core.Targets(ctx)
+	return coreOf(c).Targets(ctx)
 }
 
 // ExplainObject returns what each controller last did for an object, and what it waits for; see controller.Manager.Explain.
 func (c *ControlPlane) ExplainObject(ctx context.Context, obj kind.Instance) (controller.Explanation, error) {
-	return c.core.ExplainObject(ctx, obj)
+	return coreOf(c).ExplainObject(ctx, obj)
 }
 
 // Migrate rewrites all objects of a kind in the current storage version, so that earlier versions can be dropped; see
 // [apiserver.Server.Migrate]. The next call resumes an interrupted migration. It also re-encrypts this control plane's files
 // if they need a key other than the current one.
 func (c *ControlPlane) Migrate(ctx context.Context, k *kind.Kind, report ...func(apiserver.Migration)) (apiserver.Migration, error) {
-	return c.core.Migrate(ctx, k, func() (apiserver.Migration, error) { return c.core.Server.Migrate(ctx, k, report...) })
+	return coreOf(c).Migrate(ctx, k, func() (apiserver.Migration, error) { return coreOf(c).Server.Migrate(ctx, k, report...) })
 }
+
+// coreOf returns the implementation. No field or method names its type, because every importer would then compile the generic types in it.
+func coreOf(c *ControlPlane) *cluster.Core { return c.core.(*cluster.Core) }

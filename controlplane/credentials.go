@@ -14,29 +14,29 @@ import (
 // has at least a third of Config.CertificateLifetime left. Kubeconfig waits until the control plane is ready. Save the result
 // with its Write method.
 func (c *ControlPlane) Kubeconfig(ctx context.Context) (https.Kubeconfig, error) {
-	return c.core.Kubeconfig(ctx)
+	return coreOf(c).Kubeconfig(ctx)
 }
 
 // KubeconfigFor returns a kubeconfig with a new client certificate for a user, valid for Config.CertificateLifetime. The user
 // has the permissions that RBAC grants.
 func (c *ControlPlane) KubeconfigFor(ctx context.Context, user authn.User) (https.Kubeconfig, error) {
-	return c.core.KubeconfigFor(ctx, user)
+	return coreOf(c).KubeconfigFor(ctx, user)
 }
 
 // KubeconfigValidFor is KubeconfigFor with a chosen lifetime. A certificate ends with its CA's at the latest. For an
 // administrator, give the user the group system:masters.
 func (c *ControlPlane) KubeconfigValidFor(ctx context.Context, user authn.User, valid time.Duration) (https.Kubeconfig, error) {
-	return c.core.KubeconfigValidFor(ctx, user, valid)
+	return coreOf(c).KubeconfigValidFor(ctx, user, valid)
 }
 
 // CAHash returns the hash of the cluster CA's public key, as "sha256:HEX", for agent.Config.CAHash.
 // It is not a secret. CAHash waits until the control plane is ready.
-func (c *ControlPlane) CAHash(ctx context.Context) (string, error) { return c.core.CAHash(ctx) }
+func (c *ControlPlane) CAHash(ctx context.Context) (string, error) { return coreOf(c).CAHash(ctx) }
 
 // Servers returns the URLs of the running control planes, for agent.Config.Servers. Those that listen on a loopback address are not
 // published, so agents do not discover them. If none is published, Servers returns this URL and those of such members. It waits
 // until the control plane is ready.
-func (c *ControlPlane) Servers(ctx context.Context) ([]string, error) { return c.core.Servers(ctx) }
+func (c *ControlPlane) Servers(ctx context.Context) ([]string, error) { return coreOf(c).Servers(ctx) }
 
 // AgentToken creates a bootstrap token with which agents of a kind in Config.Agents can join for the given time; see package
 // agent. Any number can join with one token, under names that no live agent has, so keep its lifetime short. To revoke it,

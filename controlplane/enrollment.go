@@ -11,16 +11,16 @@ import (
 
 // LimitedAgentToken is AgentToken for one name or a number of machines, or with reserved labels for them.
 func (c *ControlPlane) LimitedAgentToken(ctx context.Context, k *kind.Kind, valid time.Duration, limits agent.TokenLimits) (string, error) {
-	return c.core.AgentToken(ctx, k, valid, agentapi.TokenLimits(limits))
+	return coreOf(c).AgentToken(ctx, k, valid, agentapi.TokenLimits(limits))
 }
 
 // HeldEnrollments returns the enrollments that Agents.Enroll holds, oldest first.
 func (c *ControlPlane) HeldEnrollments(ctx context.Context) ([]agent.HeldEnrollment, error) {
-	return c.core.HeldEnrollments(ctx)
+	return coreOf(c).HeldEnrollments(ctx)
 }
 
 // DecideEnrollment admits or denies the held enrollment with an ID, or returns a NotFound error. Admitting fails if the machine's token
 // has expired or is used up, or if a live agent has the name.
 func (c *ControlPlane) DecideEnrollment(ctx context.Context, id string, d agent.Decision) error {
-	return c.core.DecideEnrollment(ctx, id, d)
+	return coreOf(c).DecideEnrollment(ctx, id, d)
 }

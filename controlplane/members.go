@@ -75,7 +75,7 @@ type Member struct {
 // Members asks all control planes for their state, and returns them sorted by name. It also works without quorum, and takes up to two
 // seconds if a member does not respond.
 func (c *ControlPlane) Members(ctx context.Context) ([]Member, error) {
-	found, err := c.core.Members(ctx)
+	found, err := coreOf(c).Members(ctx)
 	var all []Member
 	for _, m := range found {
 		all = append(all, Member(m))
@@ -87,14 +87,14 @@ func (c *ControlPlane) Members(ctx context.Context) ([]Member, error) {
 // and have every acknowledged write. Otherwise the error says which do not. It also fails for up to a minute while all of them have only
 // just joined, since agents and nodes may not know them yet.
 func (c *ControlPlane) CheckStop(ctx context.Context, name string) error {
-	return c.core.CheckStop(ctx, name)
+	return coreOf(c).CheckStop(ctx, name)
 }
 
 // RemoveMember permanently removes a control plane from the cluster, whether it runs or not. Its Run returns store.ErrNotMember; delete its
 // DataDir then. RemoveMember refuses, with the reason, if the remaining voters would have no quorum. Concurrent calls are safe.
 // If all of them have only just joined, it waits up to a minute, until agents and nodes know one.
 func (c *ControlPlane) RemoveMember(ctx context.Context, name string) error {
-	return c.core.RemoveMember(ctx, name)
+	return coreOf(c).RemoveMember(ctx, name)
 }
 
 // MemberToken creates a token with which any number of control planes can join for the given time; see JoinConfig. Its holder gets all
@@ -103,16 +103,16 @@ func (c *ControlPlane) RemoveMember(ctx context.Context, name string) error {
 // A single control plane becomes the first member when another one joins. It keeps serving, and restarts its controllers, so the
 // functions in Config.Controllers are called again. MemberToken waits until the control plane is ready.
 func (c *ControlPlane) MemberToken(ctx context.Context, valid time.Duration) (string, error) {
-	return c.core.MemberToken(ctx, valid)
+	return coreOf(c).MemberToken(ctx, valid)
 }
 
 // MemberTokenExpiry returns when a token of MemberToken expires, or the zero time if it is unknown, revoked or has expired.
 func (c *ControlPlane) MemberTokenExpiry(ctx context.Context, token string) (time.Time, error) {
-	return c.core.MemberTokenExpiry(ctx, token)
+	return coreOf(c).MemberTokenExpiry(ctx, token)
 }
 
 // RevokeMemberTokens invalidates all tokens that MemberToken has returned, as retiring a CA does. Members that have joined are not
 // affected.
 func (c *ControlPlane) RevokeMemberTokens(ctx context.Context) error {
-	return c.core.RevokeMemberTokens(ctx)
+	return coreOf(c).RevokeMemberTokens(ctx)
 }

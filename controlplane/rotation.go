@@ -47,12 +47,12 @@ type CAStatus struct {
 //
 // Over HTTPS, a cluster administrator can POST the step as JSON to /keelson/v1/ca, and GET the status there.
 func (c *ControlPlane) RotateCA(ctx context.Context, step CARotation) error {
-	return c.core.RotateCA(ctx, cluster.CARotation(step))
+	return coreOf(c).RotateCA(ctx, cluster.CARotation(step))
 }
 
 // CAStatus returns the state of the cluster CA. A member needs quorum.
 func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
-	status, err := c.core.CAStatus(ctx)
+	status, err := coreOf(c).CAStatus(ctx)
 	return CAStatus(status), err
 }
 
@@ -66,5 +66,5 @@ func (c *ControlPlane) CAStatus(ctx context.Context) (CAStatus, error) {
 //
 // Over HTTPS, a cluster administrator can POST {"user": NAME} to /keelson/v1/revoke.
 func (c *ControlPlane) Revoke(ctx context.Context, user string) error {
-	return c.core.Revoke(ctx, user)
+	return coreOf(c).Revoke(ctx, user)
 }

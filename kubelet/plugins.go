@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -21,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/node/podstate"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 	"github.com/keelson-dev/keelson/kubelet/csi"
 	"github.com/keelson-dev/keelson/kubelet/plugins"
 	"github.com/keelson-dev/keelson/kubelet/volume"
@@ -77,7 +77,7 @@ func (k *Kubelet) openCSI(root *os.Root, w *plugins.Watcher) (*csi.Drivers, *csi
 // keepPlugins looks for drivers, tells the API of them, and takes from pods that have ended, or went while no agent ran, what drivers gave them.
 func (k *Kubelet) keepPlugins(ctx context.Context) {
 	suspects := map[types.UID]time.Time{}
-	var busy sync.Map // pods whose release is under way
+	var busy syncmap.Map // pods whose release is under way
 	var told []csi.Info
 	var toldAt time.Time
 	for {
@@ -113,7 +113,7 @@ func (k *Kubelet) keepPlugins(ctx context.Context) {
 
 // releaseLost takes volumes from pods that have ended, and everything from pods that are gone. It returns since when pods seem to be:
 // their processes may not have been found yet. Each pod has a job of its own, so that a driver that hangs holds up no other's.
-func (k *Kubelet) releaseLost(ctx context.Context, suspects map[types.UID]time.Time, busy *sync.Map) map[types.UID]time.Time {
+func (k *Kubelet) releaseLost(ctx context.Context, suspects map[types.UID]time.Time, busy *syncmap.Map) map[types.UID]time.Time {
 	next, now := map[types.UID]time.Time{}, time.Now()
 	pods := slices.Concat(k.devices.Pods(), k.devicePlugins.Pods(), k.csi.Pods())
 	slices.Sort(pods)

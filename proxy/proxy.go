@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/btree"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
@@ -19,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // ErrAlreadyRun is the sentinel for a second call of Run.
@@ -86,14 +86,14 @@ type Proxy struct {
 	dirty        map[types.NamespacedName]struct{}
 	pending      bool // something was touched and the dataplane does not know it yet
 	pendingSince time.Time
-	wake         chan struct{}        // holds a token when dirty is not empty
-	told         *btree.BTreeG[*Rule] // what the dataplane was told
-	table        *Table               // the same, made when somebody asks; nil before
+	wake         chan struct{}       // holds a token when dirty is not empty
+	told         ordered.Tree[*Rule] // what the dataplane was told
+	table        *Table              // the same, made when somebody asks; nil before
 	revision     int64
 	applied      chan struct{} // closed, and replaced, when told or revision change
 
 	// Owned by Run.
-	rules      *btree.BTreeG[*Rule]
+	rules      ordered.Tree[*Rule]
 	whole      bool         // the dataplane has to be told everything
 	failing    []*RuleError // of the dataplane
 	delay      time.Duration
@@ -137,7 +137,7 @@ func New(c client.Client, dp Dataplane, cfg Config) (*Proxy, error) {
 		dirty:    map[types.NamespacedName]struct{}{},
 		wake:     make(chan struct{}, 1),
 		applied:  make(chan struct{}),
-		rules:    btree.NewG(16, func(a, b *Rule) bool { return compareRules(*a, *b) < 0 }),
+		rules:    ordered.New(16, func(a, b *Rule) bool { return compareRules(*a, *b) < 0 }),
 		whole:    true,
 		delay:    cfg.RetryDelay,
 		checks:   map[types.NamespacedName]healthCheck{},
@@ -146,7 +146,7 @@ func New(c client.Client, dp Dataplane, cfg Config) (*Proxy, error) {
 	if cfg.Metrics != nil {
 		p.metrics = newMetrics()
 	}
-	p.told = p.rules.Clone()
+	p.told = ordered.Clone(p.rules)
 	p.health = healthServers{cfg.HealthAddress, p.healthy, cfg.Logger, map[types.NamespacedName]*healthServer{}}
 	if cfg.HealthzAddress.IsValid() && cfg.NodeName != "" {
 		p.nodes = controller.NewInformer(c, kind.Node, controller.InformerConfig{FieldSelector: "metadata.name=" + cfg.NodeName, Logger: cfg.Logger})

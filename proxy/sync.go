@@ -5,9 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/btree"
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // loop applies tables until ctx ends.
@@ -85,7 +86,7 @@ func (p *Proxy) sync(ctx context.Context) bool {
 	}
 	failed := slices.Concat(p.failing, p.unanswered)
 	p.mu.Lock()
-	p.told, p.table, p.revision = p.rules.Clone(), nil, max(revision, 1)
+	p.told, p.table, p.revision = ordered.Clone(p.rules), nil, max(revision, 1)
 	if p.pending = false; len(p.dirty) > 0 {
 		p.behind()
 	}
@@ -155,7 +156,7 @@ func (p *Proxy) tell(ctx context.Context, c Changes) error {
 
 // rebuild makes the rules of a Service anew, and returns what they were and what they are.
 func (p *Proxy) rebuild(name types.NamespacedName) (before, after []Rule) {
-	p.rules.AscendGreaterOrEqual(&Rule{Name: ServicePortName{Namespace: name.Namespace, Name: name.Name}}, func(r *Rule) bool {
+	ordered.AscendFrom(p.rules, &Rule{Name: ServicePortName{Namespace: name.Namespace, Name: name.Name}}, func(r *Rule) bool {
 		if r.Name.Namespace != name.Namespace || r.Name.Name != name.Name {
 			return false
 		}
@@ -183,9 +184,9 @@ func (p *Proxy) rebuild(name types.NamespacedName) (before, after []Rule) {
 	return before, after
 }
 
-func tableOf(rules *btree.BTreeG[*Rule]) Table {
+func tableOf(rules ordered.Tree[*Rule]) Table {
 	t := Table{Rules: make([]Rule, 0, rules.Len())}
-	rules.Ascend(func(r *Rule) bool {
+	ordered.Ascend(rules, func(r *Rule) bool {
 		t.Rules = append(t.Rules, *r)
 		return true
 	})

@@ -78,11 +78,11 @@ var knownBugs = []mutant.Edit{
 				_ = (`},
 	{"state.go", "		if prev != nil {\n			st.detach(", `		if prev != nil && !bug("key dies with the lease it had before") {
 			st.detach(`},
-	{"watcher.go", "		w.cursor, err = s.events().Open(w.start, ", `		from := w.start
+	{"watcher.go", "		w.cursor, err = logOf(s).Open(w.start, ", `		from := w.start
 		if bug("off by one in watch resume") && req.Revision > 0 {
 			from++
 		}
-		w.cursor, err = s.events().Open(from, `},
+		w.cursor, err = logOf(s).Open(from, `},
 	{"watcher.go", "	w.store.metrics.gave(len(batch.Events))\n	return batch\n", "	w.store.metrics.gave(len(batch.Events))\n	return w.spoil(batch)\n"},
 	{"watcher.go", "	closed atomic.Bool\n", "	closed atomic.Bool\n	rest   []Event // of the batch before\n"},
 	{"watcher.go", "		events, revision, err := read()\n", `		if len(w.rest) > 0 {

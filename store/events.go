@@ -1,6 +1,10 @@
 package store
 
-import "github.com/keelson-dev/keelson/watch"
+import (
+	"context"
+
+	"github.com/keelson-dev/keelson/watch"
+)
 
 const (
 	// readyEvents is how many events the watch log holds ready. Older ones are made from the versions, which are kept
@@ -10,8 +14,19 @@ const (
 	pastRevisions = 256
 )
 
+// eventCursor is a *watch.Cursor[Event], hidden for the reason given at logOf.
+type eventCursor interface {
+	Next(ctx context.Context) ([]watch.Event[Event], int64, error)
+	TryNext() ([]watch.Event[Event], int64, error)
+	Progress()
+	Close() error
+}
+
+// logOf returns the current watch log. No field or method names its type, because every importer would then compile the log again.
+func logOf(s *Store) *watch.Log[Event] { return s.log.Load().(*watch.Log[Event]) }
+
 // newLog returns a watch log for what comes after a revision, which finds what is before in the newest view.
-func (s *Store) newLog(revision int64) (*watch.Log[Event], error) {
+func newLog(s *Store, revision int64) (*watch.Log[Event], error) {
 	var log *watch.Log[Event]
 	var err error
 	log, err = watch.New(watch.Config[Event]{Start: revision, MaxEvents: readyEvents, Past: func(from, to int64) ([]watch.Transaction[Event], int64, bool) {

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/google/btree"
 	"github.com/hashicorp/raft"
 
+	"github.com/keelson-dev/keelson/internal/ordered"
 	"github.com/keelson-dev/keelson/store/internal/raftlog"
 )
 
@@ -210,7 +210,7 @@ func (m *machine) Restore(in io.ReadCloser) (err error) {
 
 type machineSnapshot struct {
 	view     *view
-	sessions *btree.BTreeG[*session]
+	sessions ordered.Tree[*session]
 	failure  func() error
 	metrics  *metrics
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // MaxLeaseTTL bounds a lease's time to live, as etcd does.
@@ -114,7 +116,7 @@ func (s *Store) TimeToLive(ctx context.Context, id int64) (LeaseStatus, error) {
 	if remaining, ok := s.leaseRemaining(ctx, id, false); ok {
 		status.Remaining = remaining
 	}
-	v.attached.AscendGreaterOrEqual(attachment{lease: id}, func(a attachment) bool {
+	ordered.AscendFrom(v.attached, attachment{lease: id}, func(a attachment) bool {
 		if a.lease != id {
 			return false
 		}
@@ -131,7 +133,7 @@ func (s *Store) Leases(ctx context.Context) ([]int64, error) {
 		return nil, err
 	}
 	ids := make([]int64, 0, v.leases.Len())
-	v.leases.Ascend(func(rec leaseRecord) bool {
+	ordered.Ascend(v.leases, func(rec leaseRecord) bool {
 		ids = append(ids, rec.id)
 		return true
 	})

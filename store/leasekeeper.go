@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/btree"
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // leaseKeeper keeps the time of leases: it proposes their expiry, and the state machine decides.
@@ -63,11 +63,11 @@ func (k *leaseKeeper) note(notes []leaseNote) {
 }
 
 // reset forgets everything and gives each lease its full time.
-func (k *leaseKeeper) reset(leases *btree.BTreeG[leaseRecord]) {
+func (k *leaseKeeper) reset(leases ordered.Tree[leaseRecord]) {
 	now := time.Now()
 	k.mu.Lock()
 	k.leases, k.queue = map[int64]leaseDeadline{}, nil
-	leases.Ascend(func(rec leaseRecord) bool {
+	ordered.Ascend(leases, func(rec leaseRecord) bool {
 		k.set(leaseNote{rec: rec}, now)
 		return true
 	})

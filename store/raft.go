@@ -257,7 +257,7 @@ func (d *durable) fail(err error) {
 	d.mu.Unlock()
 	if first {
 		d.store.cfg.Logger.Sugar().Errorf("the store has stopped: %v", err)
-		d.store.events().Close(failed)
+		logOf(d.store).Close(failed)
 		d.store.markStopped()
 	}
 	if first && d.failing != nil {

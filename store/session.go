@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/google/btree"
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // A member numbers what it proposes, under a session it chose when it was opened, so that it may propose the same
@@ -76,9 +76,9 @@ func (st *state) session(id uint64) *session {
 }
 
 // sharedSessions returns the sessions as they are now.
-func (st *state) sharedSessions() *btree.BTreeG[*session] {
+func (st *state) sharedSessions() ordered.Tree[*session] {
 	st.age++
-	return st.sessions.Clone()
+	return ordered.Clone(st.sessions)
 }
 
 // sweep forgets sessions that nobody can use any more.
@@ -87,7 +87,7 @@ func (st *state) sweep() {
 		return
 	}
 	var old []*session
-	st.sessions.Ascend(func(s *session) bool {
+	ordered.Ascend(st.sessions, func(s *session) bool {
 		if st.applied-s.used > sessionLife {
 			old = append(old, s)
 		}
@@ -109,4 +109,4 @@ func (st *state) ran(id, seq uint64) bool {
 	return done || seq < s.low
 }
 
-func newSessions() *btree.BTreeG[*session] { return btree.NewG(degree, sessionLess) }
+func newSessions() ordered.Tree[*session] { return ordered.New(degree, sessionLess) }

@@ -10,8 +10,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/google/btree"
-
+	"github.com/keelson-dev/keelson/internal/ordered"
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 )
 
@@ -61,7 +60,7 @@ func (v *view) encode(out io.Writer) error {
 	return bare.encodeWith(out, newSessions())
 }
 
-func (v *view) encodeWith(out io.Writer, sessions *btree.BTreeG[*session]) error {
+func (v *view) encodeWith(out io.Writer, sessions ordered.Tree[*session]) error {
 	w := &snapshotWriter{w: bufio.NewWriterSize(out, 64<<10), sum: crc32.New(castagnoli)}
 	w.write([]byte(snapshotMagic))
 	w.write([]byte{snapshotFormat(v.version)})
@@ -71,7 +70,7 @@ func (v *view) encodeWith(out io.Writer, sessions *btree.BTreeG[*session]) error
 	w.uint(v.applied)
 	w.uint(v.hash)
 	w.int(int64(v.leases.Len()))
-	v.leases.Ascend(func(rec leaseRecord) bool {
+	ordered.Ascend(v.leases, func(rec leaseRecord) bool {
 		w.int(rec.id)
 		w.int(int64(rec.ttl))
 		w.uint(rec.renewals)
@@ -96,7 +95,7 @@ func (v *view) encodeWith(out io.Writer, sessions *btree.BTreeG[*session]) error
 		return w.err == nil
 	})
 	w.int(int64(sessions.Len()))
-	sessions.Ascend(func(s *session) bool {
+	ordered.Ascend(sessions, func(s *session) bool {
 		w.uint(s.id)
 		w.uint(s.low)
 		w.uint(s.used)

@@ -7,8 +7,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/google/btree"
-
+	"github.com/keelson-dev/keelson/internal/ordered"
 	"github.com/keelson-dev/keelson/store/internal/mvcc"
 	"github.com/keelson-dev/keelson/watch"
 )
@@ -42,8 +41,8 @@ func attachmentLess(a, b attachment) bool {
 // view is the state at one moment: immutable, and read without a lock.
 type view struct {
 	items     mvcc.Tree
-	leases    *btree.BTreeG[leaseRecord]
-	attached  *btree.BTreeG[attachment]
+	leases    ordered.Tree[leaseRecord]
+	attached  ordered.Tree[attachment]
 	revision  int64
 	compacted int64
 	cluster   uint64
@@ -56,14 +55,14 @@ type view struct {
 	// touched are all versions whose revision is not compacted, in the order in which they were made; only the newest
 	// view appends to the array.
 	touched []*mvcc.Version
-	log     *watch.Log[Event] // that has the state's events
+	log     any // identifies the watch log that has the state's events
 }
 
 // state is the state machine: apply is a pure function of the state, the command and its Raft term. One goroutine
 // uses it.
 type state struct {
 	view
-	sessions *btree.BTreeG[*session]
+	sessions ordered.Tree[*session]
 	proposer *session // the one used last; nil means none
 	age      uint64   // how often the sessions have been shared
 	events   []change
@@ -89,8 +88,8 @@ type change struct {
 
 func newState() *state {
 	return &state{sessions: newSessions(), view: view{
-		leases:   btree.NewG(degree, leaseLess),
-		attached: btree.NewG(degree, attachmentLess),
+		leases:   ordered.New(degree, leaseLess),
+		attached: ordered.New(degree, attachmentLess),
 		revision: firstRevision,
 		version:  1,
 	}}
@@ -105,12 +104,12 @@ func (st *state) snapshot() *view {
 		v.items = st.last.items
 	}
 	if st.last == nil || st.dirty.leases {
-		v.leases = st.leases.Clone()
+		v.leases = ordered.Clone(st.leases)
 	} else {
 		v.leases = st.last.leases
 	}
 	if st.last == nil || st.dirty.attached {
-		v.attached = st.attached.Clone()
+		v.attached = ordered.Clone(st.attached)
 	} else {
 		v.attached = st.last.attached
 	}
@@ -337,7 +336,7 @@ func (st *state) revoke(id int64) result {
 	st.dirty.leases = true
 	st.notes = append(st.notes, leaseNote{rec: leaseRecord{id: id}, gone: true})
 	var keys []string
-	st.attached.AscendGreaterOrEqual(attachment{lease: id}, func(a attachment) bool {
+	ordered.AscendFrom(st.attached, attachment{lease: id}, func(a attachment) bool {
 		if a.lease != id {
 			return false
 		}

@@ -32,7 +32,7 @@ type engine interface {
 type Store struct {
 	cfg         Config
 	current     atomic.Pointer[view]
-	log         atomic.Pointer[watch.Log[Event]]
+	log         atomic.Value // see logOf
 	engine      engine
 	leaseKeeper *leaseKeeper
 	metrics     *metrics
@@ -98,7 +98,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		err := s.engine.close()
 		s.markStopped()
 		loops.Wait()
-		s.events().Close(ErrClosed)
+		logOf(s).Close(ErrClosed)
 		return err
 	})
 	return s, nil
@@ -333,7 +333,7 @@ func (s *Store) status() Status {
 		Leases: v.leases.Len(), Applied: v.applied, Hash: v.hash, MemberID: MemberID(s.Name()), RestoredRevision: s.restored.Load(),
 		QuotaBytes: s.cfg.QuotaBytes, DiskFree: s.space.left.Load(), Alarms: s.allAlarms(),
 	}
-	_, status.EventBytes = s.events().Len()
+	_, status.EventBytes = logOf(s).Len()
 	status.Events = len(v.touched)
 	s.engine.status(&status)
 	if status.Name == "" {
@@ -422,8 +422,6 @@ func (s *Store) propose(ctx context.Context, op string, cmd command) (result, er
 	return r, nil
 }
 
-func (s *Store) events() *watch.Log[Event] { return s.log.Load() }
-
 // publish makes what the state machine did visible: first to reads, then to watchers, so that who learns of a
 // revision can read it. The state machine's goroutine calls it.
 func (s *Store) publish(st *state) {
@@ -432,7 +430,7 @@ func (s *Store) publish(st *state) {
 	s.current.Store(v)
 	s.noteGrowth(before, v)
 	s.metrics.published(changes, v.compacted > before.compacted)
-	log := s.events()
+	log := logOf(s)
 	if len(changes) > 0 {
 		// Revisions rise by construction, and after Close there is nobody to tell.
 		_ = log.AppendAll(transactions(changes))
@@ -450,7 +448,7 @@ func (s *Store) install(st *state) error {
 	if done, err := s.catchUp(st); done || err != nil {
 		return err
 	}
-	log, err := s.newLog(st.revision)
+	log, err := newLog(s, st.revision)
 	if err != nil {
 		return err
 	}
@@ -458,7 +456,7 @@ func (s *Store) install(st *state) error {
 	st.log = log
 	st.drain()
 	before := s.current.Swap(st.snapshot())
-	if old := s.log.Swap(log); old != nil {
+	if old, ok := s.log.Swap(log).(*watch.Log[Event]); ok {
 		if before.cluster == st.cluster {
 			old.Close(&watch.CompactedError{Requested: before.revision + 1, CompactRevision: st.compacted - 1})
 		} else {
@@ -475,7 +473,7 @@ func (s *Store) catchUp(st *state) (done bool, err error) {
 	if before == nil || before.cluster == 0 || before.cluster != st.cluster || st.revision < before.revision || st.compacted > before.revision+1 {
 		return false, nil
 	}
-	log := s.events()
+	log := logOf(s)
 	st.drain()
 	st.log = log
 	s.current.Store(st.snapshot())

@@ -104,7 +104,7 @@ type Watcher struct {
 	store  *Store
 	req    WatchRequest
 	start  int64
-	cursor *watch.Cursor[Event]
+	cursor eventCursor
 	closed atomic.Bool
 	seen   int64 // the revision up to which everything was delivered
 
@@ -148,7 +148,7 @@ func (w *Watcher) open(ctx context.Context) error {
 			return err
 		}
 		w.start = cmp.Or(req.Revision, v.revision+1)
-		w.cursor, err = s.events().Open(w.start, req.selector())
+		w.cursor, err = logOf(s).Open(w.start, req.selector())
 		if req.Revision == 0 && errors.Is(err, ErrCompacted) {
 			continue // a compaction has overtaken the view
 		}

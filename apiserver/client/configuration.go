@@ -24,23 +24,22 @@ import (
 // would have. A resourceVersion or uid that is set must be the stored one. To apply 0 or false in a field that is not a pointer,
 // name it in [WithZero].
 func (t Typed[T]) Apply(ctx context.Context, obj T, opts ...Option) (T, error) {
-	return t.apply(ctx, "", obj, opts)
+	return as[T](coreOf(t).apply(ctx, "", obj, opts))
 }
 
 // ApplyStatus is Apply for the status, which is all of obj that counts.
 func (t Typed[T]) ApplyStatus(ctx context.Context, obj T, opts ...Option) (T, error) {
-	return t.apply(ctx, "status", obj, opts)
+	return as[T](coreOf(t).apply(ctx, "status", obj, opts))
 }
 
-func (t Typed[T]) apply(ctx context.Context, subresource string, obj T, opts []Option) (T, error) {
-	req := t.request(Patch, obj.GetNamespace(), obj.GetName(), opts)
-	data, err := configuration(t.typ.Kind(), subresource, obj, req.zeros...)
+func (u untyped) apply(ctx context.Context, subresource string, obj kind.Instance, opts []Option) (kind.Instance, error) {
+	req := u.request(Patch, obj.GetNamespace(), obj.GetName(), opts)
+	data, err := configuration(u.kind, subresource, obj, req.zeros...)
 	if err != nil {
-		var zero T
-		return zero, err
+		return nil, err
 	}
 	req.Subresource, req.PatchType, req.PatchData = subresource, types.ApplyYAMLPatchType, data
-	return t.one(ctx, req)
+	return u.one(ctx, req)
 }
 
 // configuration is what an object says, as JSON.

@@ -24,8 +24,12 @@ import (
 // The connection has deadlines, and a method CloseWrite() error. Read returns io.EOF only if the unit has closed its side. Close delivers
 // what was written in the background, so a process that is about to exit should call CloseWrite and read to the end.
 func (t Typed[T]) Dial(ctx context.Context, namespace, name, port string) (net.Conn, error) {
+	return coreOf(t).dial(ctx, namespace, name, port)
+}
+
+func (u untyped) dial(ctx context.Context, namespace, name, port string) (net.Conn, error) {
 	conn, err := duplex.Dial(ctx, path.Join(namespace, name)+":"+port, func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
-		return t.call(ctx, Create, namespace, name, duplex.DialSubresource, kind.Call{Query: url.Values{"port": {port}}, Input: input})
+		return u.call(ctx, Create, namespace, name, duplex.DialSubresource, kind.Call{Query: url.Values{"port": {port}}, Input: input})
 	})
 	switch {
 	case err == nil:
@@ -33,7 +37,7 @@ func (t Typed[T]) Dial(ctx context.Context, namespace, name, port string) (net.C
 	case apierrors.ReasonForError(err) == duplex.ReasonRefused:
 		return nil, refusedError{err}
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("dial %s %s: %w", t.typ.Kind().Name, name, err)
+		return nil, fmt.Errorf("dial %s %s: %w", u.kind.Name, name, err)
 	}
 	return nil, err
 }

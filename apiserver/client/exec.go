@@ -22,7 +22,7 @@ type TerminalSize struct{ Width, Height uint16 }
 // It returns when the command has exited and its output is written. A non-zero exit code is an [*ExitError], and a broken connection is
 // another error. Exec does not wait for a pending Read of streams.Stdin, and discards its result.
 func (t Typed[T]) Exec(ctx context.Context, namespace, name string, command []string, streams Streams) error {
-	return t.exec(ctx, namespace, name, url.Values{"command": command}, streams, nil)
+	return coreOf(t).exec(ctx, namespace, name, command, false, streams, nil)
 }
 
 // ExecTTY is like Exec, but asks the agent for a terminal. Unless nextSize is nil, it is called until it returns an error. It should
@@ -30,23 +30,27 @@ func (t Typed[T]) Exec(ctx context.Context, namespace, name string, command []st
 func (t Typed[T]) ExecTTY(ctx context.Context, namespace, name string, command []string, streams Streams,
 	nextSize func(context.Context) (TerminalSize, error),
 ) error {
-	return t.exec(ctx, namespace, name, url.Values{"command": command, "tty": {"true"}}, streams, nextSize)
+	return coreOf(t).exec(ctx, namespace, name, command, true, streams, nextSize)
 }
 
-func (t Typed[T]) exec(ctx context.Context, namespace, name string, query url.Values, streams Streams,
+func (u untyped) exec(ctx context.Context, namespace, name string, command []string, tty bool, streams Streams,
 	nextSize func(context.Context) (TerminalSize, error),
 ) error {
-	switch k := t.typ.Kind(); {
+	switch k := u.kind; {
 	case k.Is(kind.Pod.Kind()):
 		return errors.New("exec in a pod: use the client's own Exec method: see client.Streamer")
-	case len(query["command"]) == 0:
+	case len(command) == 0:
 		return fmt.Errorf("exec in %s %s: the command is empty, want a program and its arguments", k.Name, name)
+	}
+	query := url.Values{"command": command}
+	if tty {
+		query.Set("tty", "true")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	input, frames := io.Pipe()
 	defer func() { _ = frames.Close() }()
-	output, err := t.call(ctx, Create, namespace, name, "exec", kind.Call{Query: query, Input: input})
+	output, err := u.call(ctx, Create, namespace, name, "exec", kind.Call{Query: query, Input: input})
 	if err != nil {
 		return err
 	}

@@ -30,11 +30,15 @@ type Historian interface {
 // fewer where much is written (store.Config.Retention and RetainBytes), and the one before them. An object that was deleted meanwhile has a history too. It needs the
 // right to get the subresource history. A client that is no [Historian] gives ErrNotHere.
 func (t Typed[T]) History(ctx context.Context, namespace, name string) ([]Version, error) {
-	h, ok := t.client.(Historian)
+	return coreOf(t).history(ctx, namespace, name)
+}
+
+func (u untyped) history(ctx context.Context, namespace, name string) ([]Version, error) {
+	h, ok := u.client.(Historian)
 	if !ok {
 		return nil, ErrNotHere
 	}
-	return h.History(ctx, t.request(Get, namespace, name, nil))
+	return h.History(ctx, u.request(Get, namespace, name, nil))
 }
 
 // Change is a field that differs between two versions of an object.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
 // ErrNotHere says that a client, such as a wrapper around another one, cannot do something which those of a Keelson server can.
@@ -67,28 +69,32 @@ type PartAnswer struct {
 
 // CreateRequest is what Create sends, for Transact.
 func (t Typed[T]) CreateRequest(obj T, opts ...Option) *Request {
-	req := t.request(Create, obj.GetNamespace(), obj.GetName(), opts)
+	return coreOf(t).createRequest(obj, opts)
+}
+
+func (u untyped) createRequest(obj kind.Instance, opts []Option) *Request {
+	req := u.request(Create, obj.GetNamespace(), obj.GetName(), opts)
 	req.Object = obj
 	return req
 }
 
 // UpdateRequest is what Update sends, for Transact.
 func (t Typed[T]) UpdateRequest(obj T, opts ...Option) *Request {
-	return t.updateRequest("", obj, opts)
+	return coreOf(t).updateRequest("", obj, opts)
 }
 
 // UpdateStatusRequest is what UpdateStatus sends, for Transact.
 func (t Typed[T]) UpdateStatusRequest(obj T, opts ...Option) *Request {
-	return t.updateRequest("status", obj, opts)
+	return coreOf(t).updateRequest("status", obj, opts)
 }
 
-func (t Typed[T]) updateRequest(subresource string, obj T, opts []Option) *Request {
-	req := t.request(Update, obj.GetNamespace(), obj.GetName(), opts)
+func (u untyped) updateRequest(subresource string, obj kind.Instance, opts []Option) *Request {
+	req := u.request(Update, obj.GetNamespace(), obj.GetName(), opts)
 	req.Subresource, req.Object = subresource, obj
 	return req
 }
 
 // DeleteRequest is what Delete sends, for Transact.
 func (t Typed[T]) DeleteRequest(namespace, name string, opts ...Option) *Request {
-	return t.request(Delete, namespace, name, opts)
+	return coreOf(t).request(Delete, namespace, name, opts)
 }

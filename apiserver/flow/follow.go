@@ -33,7 +33,7 @@ func (g *Gate) Run(ctx context.Context, c client.Client) error {
 func (g *Gate) follow(ctx context.Context, c client.Client) error {
 	levels, schemas := client.For(c, kind.PriorityLevelConfiguration), client.For(c, kind.FlowSchema)
 	if err := ensureAll(ctx, levels, schemas, func(string) bool { return true }); err != nil {
-		return errors.Join(err, g.read(ctx, levels, schemas)) // what is stored applies even if the defaults are rejected
+		return errors.Join(err, g.read(ctx, c)) // what is stored applies even if the defaults are rejected
 	}
 	changed := make(chan error, 2)
 	ctx, cancel := context.WithCancel(ctx)
@@ -56,9 +56,9 @@ func (g *Gate) follow(ctx context.Context, c client.Client) error {
 	}
 	for {
 		if err := ensureAll(ctx, levels, schemas, mandatory); err != nil {
-			return errors.Join(err, g.read(ctx, levels, schemas))
+			return errors.Join(err, g.read(ctx, c))
 		}
-		if err := g.read(ctx, levels, schemas); err != nil {
+		if err := g.read(ctx, c); err != nil {
 			return err
 		}
 		select {
@@ -89,7 +89,8 @@ func tell(ctx context.Context, w client.Watcher, notify chan<- struct{}) error {
 }
 
 // read configures the gate with what there is.
-func (g *Gate) read(ctx context.Context, levels client.Typed[*flowcontrolv1.PriorityLevelConfiguration], schemas client.Typed[*flowcontrolv1.FlowSchema]) error {
+func (g *Gate) read(ctx context.Context, c client.Client) error {
+	levels, schemas := client.For(c, kind.PriorityLevelConfiguration), client.For(c, kind.FlowSchema)
 	l, err := levels.List(ctx)
 	if err != nil {
 		return err

@@ -39,14 +39,15 @@ func copiesItself(obj Instance) bool {
 
 // AddToScheme registers T and [List] of T in a scheme, for client-go and controller-runtime. Types made by [Define]
 // need nothing else. Other types need a DeepCopyObject method.
-func (t Type[T]) AddToScheme(s *runtime.Scheme) error {
-	k := t.kind
+func (t Type[T]) AddToScheme(s *runtime.Scheme) error { return t.kind.addToScheme(s, &List[T]{}) }
+
+func (k *Kind) addToScheme(s *runtime.Scheme, list runtime.Object) error {
 	obj := k.New()
 	if !copiesItself(obj) {
 		return fmt.Errorf("kind %q: %T needs its own DeepCopyObject method to be added to a scheme", k.Name, obj)
 	}
 	gv := k.GroupVersionKind().GroupVersion()
-	types := map[string]runtime.Object{k.Name: obj.(runtime.Object), k.ListName: &List[T]{}}
+	types := map[string]runtime.Object{k.Name: obj.(runtime.Object), k.ListName: list}
 	for name, o := range types {
 		if known, ok := s.AllKnownTypes()[gv.WithKind(name)]; ok && known != reflect.TypeOf(o).Elem() {
 			return fmt.Errorf("kind %q: the scheme already has %s as the Go type %v", k.Name, gv.WithKind(name), known)

@@ -24,18 +24,27 @@ func (t Type[T]) Copy(obj T) T { return t.kind.Copy(obj).(T) }
 func (t Type[T]) With(s Strategy) Type[T] { return Type[T]{t.kind.With(s)} }
 
 // ClusterScoped returns the type with objects that have no namespace, like Nodes; t stays as it is.
-func (t Type[T]) ClusterScoped() Type[T] {
-	k := *t.kind
-	k.Namespaced = false
-	return Type[T]{&k}
+func (t Type[T]) ClusterScoped() Type[T] { return Type[T]{t.kind.clusterScoped()} }
+
+// clusterScoped is not inlined, because each instantiation of Type would get a copy of it.
+//
+//go:noinline
+func (k *Kind) clusterScoped() *Kind {
+	scoped := *k
+	scoped.Namespaced = false
+	return &scoped
 }
 
 // Describe makes a kind from any struct that embeds metav1.TypeMeta and metav1.ObjectMeta; T is the pointer to it.
 // k gives the identity and the behaviour; its New and Copy may be left nil.
 func Describe[T Instance](k Kind) (Type[T], error) {
-	rt := reflect.TypeFor[T]()
+	described, err := describe(k, reflect.TypeFor[T]())
+	return Type[T]{described}, err
+}
+
+func describe(k Kind, rt reflect.Type) (*Kind, error) {
 	if rt.Kind() != reflect.Pointer || rt.Elem().Kind() != reflect.Struct {
-		return Type[T]{}, fmt.Errorf("kind %q: the Go type must be a pointer to a struct, got %v", k.Name, rt)
+		return nil, fmt.Errorf("kind %q: the Go type must be a pointer to a struct, got %v", k.Name, rt)
 	}
 	if k.New == nil {
 		gvk := k.GroupVersionKind()
@@ -46,9 +55,9 @@ func Describe[T Instance](k Kind) (Type[T], error) {
 		}
 	}
 	if err := k.Complete(); err != nil {
-		return Type[T]{}, err
+		return nil, err
 	}
-	return Type[T]{&k}, nil
+	return &k, nil
 }
 
 // Define makes a namespaced kind of Object[Spec, Status] with a status subresource. apiVersion is "group/version". The error names each

@@ -58,10 +58,15 @@ func each[A, B Instance](convert func(A) (B, error)) func(context.Context, []Ins
 }
 
 // Version returns t as a further version of the kind that hub names. t stays as it is.
-func (t Type[T]) Version(hub *Hub) Type[T] {
-	k := *t.kind
-	k.Hub = hub
-	return Type[T]{&k}
+func (t Type[T]) Version(hub *Hub) Type[T] { return Type[T]{t.kind.withHub(hub)} }
+
+// withHub is not inlined, because each instantiation of Type would get a copy of it.
+//
+//go:noinline
+func (k *Kind) withHub(hub *Hub) *Kind {
+	version := *k
+	version.Hub = hub
+	return &version
 }
 
 // Stored is the version of the kind in which objects are stored: often k itself.

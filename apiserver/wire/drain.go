@@ -3,7 +3,8 @@ package wire
 import (
 	"context"
 	"net/http"
-	"sync"
+
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // drainer ends the requests that last as long as their clients want: all of them on Drain, and those that an http.Server has accepted when
@@ -11,7 +12,7 @@ import (
 type drainer struct {
 	all      context.Context
 	drain    context.CancelFunc
-	byServer sync.Map // *http.Server to a child of all
+	byServer syncmap.Map // *http.Server to a child of all
 }
 
 // stream returns the context of a stream, given that of its request.

@@ -2,15 +2,15 @@ package wire
 
 import (
 	"reflect"
-	"sync"
 	"unicode/utf8"
 
 	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // goTypes are what the checks of bodies want to know of Go types, found out once for each. The zero value knows none.
 type goTypes struct {
-	known sync.Map // reflect.Type to *goType
+	known syncmap.Map // reflect.Type to *goType
 	sizes footprint.Types
 }
 

@@ -13,7 +13,7 @@ import (
 
 // Self implements controlplane.Self.
 type Self struct {
-	core atomic.Pointer[Core]
+	core atomic.Value // a *Core; naming that type would make importers of controlplane compile the generic types in it
 
 	mu       sync.Mutex
 	attached chan struct{} // closed by the next Attach; nil while no caller waits
@@ -34,7 +34,7 @@ func (s *Self) Attach(c *Core) {
 }
 
 func (s *Self) await(ctx context.Context) (*Core, error) {
-	if c := s.core.Load(); c != nil {
+	if c, ok := s.core.Load().(*Core); ok {
 		return c, nil
 	}
 	s.mu.Lock()
@@ -50,7 +50,7 @@ func (s *Self) await(ctx context.Context) (*Core, error) {
 			return nil, fmt.Errorf("keelson: no control plane has been created with this Config.Self: %w", ctx.Err())
 		}
 	}
-	return s.core.Load(), nil
+	return s.core.Load().(*Core), nil
 }
 
 // ClientFor returns a client that acts as a user.

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // Host is what the trees of one agent share.
@@ -14,7 +16,7 @@ type Host struct {
 	self   func() owner
 	cgroup func() cgroup // the agent's own
 	usable atomic.Bool   // a process was started in a cgroup below it
-	trees  sync.Map      // its keys are the trees that may have processes
+	trees  syncmap.Map   // its keys are the trees that may have processes
 
 	listing chan struct{} // locks what follows
 	last    *snapshot

@@ -6,19 +6,20 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/btree"
 	"github.com/miekg/dns"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // builder keeps records current Service by Service, so that the cost of a change does not grow with their number: what it hands
 // out shares all that did not change.
 type builder struct {
 	zone       Zone
-	names      *btree.BTreeG[named]
-	reverse    *btree.BTreeG[pointer]
+	names      ordered.Tree[named]
+	reverse    ordered.Tree[pointer]
 	parts      map[types.NamespacedName]*part
 	namespaces map[string]int // how many Services have names there
 }
@@ -27,8 +28,8 @@ func newBuilder(zone Zone) *builder {
 	zone.complete()
 	b := &builder{
 		zone:  zone,
-		names: btree.NewG(32, func(a, b named) bool { return a.name < b.name }),
-		reverse: btree.NewG(32, func(a, b pointer) bool {
+		names: ordered.New(32, func(a, b named) bool { return a.name < b.name }),
+		reverse: ordered.New(32, func(a, b pointer) bool {
 			return cmp.Or(a.addr.Compare(b.addr), strings.Compare(a.name, b.name)) < 0
 		}),
 		parts:      map[types.NamespacedName]*part{},
@@ -44,7 +45,7 @@ func newBuilder(zone Zone) *builder {
 func (b *builder) records(serial uint32) *Records {
 	zone := b.zone
 	zone.Serial = serial
-	return &Records{zone: zone, names: b.names.Clone(), reverse: b.reverse.Clone()}
+	return &Records{zone: zone, names: ordered.Clone(b.names), reverse: ordered.Clone(b.reverse)}
 }
 
 // set makes the names of a Service anew; a nil svc is one that is gone.

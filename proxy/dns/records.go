@@ -8,11 +8,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/google/btree"
 	"github.com/miekg/dns"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/internal/ordered"
 )
 
 // Zone is what Build needs to know beside objects. The zero values are those of Config.
@@ -35,8 +36,8 @@ func normal(name string) string { return strings.ToLower(dns.Fqdn(name)) }
 // Records is everything the zone says at one time. It is immutable and safe for concurrent use.
 type Records struct {
 	zone    Zone
-	names   *btree.BTreeG[named]   // every existing name, the empty ones between them too
-	reverse *btree.BTreeG[pointer] // names of addresses
+	names   ordered.Tree[named]   // every existing name, the empty ones between them too
+	reverse ordered.Tree[pointer] // names of addresses
 }
 
 type named struct {
@@ -89,7 +90,7 @@ func (r *Records) find(of string) *node {
 // namesOf are the names of an address, sorted.
 func (r *Records) namesOf(ip netip.Addr) []string {
 	var out []string
-	r.reverse.AscendGreaterOrEqual(pointer{addr: ip}, func(p pointer) bool {
+	ordered.AscendFrom(r.reverse, pointer{addr: ip}, func(p pointer) bool {
 		if p.addr == ip {
 			out = append(out, p.name)
 		}
@@ -151,7 +152,7 @@ func (r *Records) Size() int { return r.names.Len() }
 // String lists what the zone says, one record per line, sorted: for tests and people.
 func (r *Records) String() string {
 	var lines []string
-	r.names.Ascend(func(of named) bool {
+	ordered.Ascend(r.names, func(of named) bool {
 		name, n := of.name, of.node
 		for _, a := range n.addrs {
 			lines = append(lines, name+" "+dns.TypeToString[addrType(a)]+" "+a.String())
@@ -164,7 +165,7 @@ func (r *Records) String() string {
 		}
 		return true
 	})
-	r.reverse.Ascend(func(p pointer) bool {
+	ordered.Ascend(r.reverse, func(p pointer) bool {
 		lines = append(lines, p.addr.String()+" PTR "+p.name)
 		return true
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/expr/device"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // ID identifies a device.
@@ -47,7 +48,7 @@ type stocked struct {
 	taints []resourcev1.DeviceTaint
 	value  func() device.Value
 
-	selections sync.Map // *device.Selector to selection
+	selections syncmap.Map // *device.Selector to selection
 }
 
 // NewInventory returns an inventory of the devices in the given ResourceSlices, including the taints that rules add. It

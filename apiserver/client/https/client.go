@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client/stream"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 const (
@@ -104,7 +105,7 @@ type Client struct {
 	stream   *http.Client // HTTP/1.1, for connections that are upgraded
 	upgrades *http.Transport
 
-	handshakes sync.Map // *handshakes by address
+	handshakes syncmap.Map // *handshakes by address
 
 	tokenFile *tokenFile // takes precedence over Config.Token; may be nil
 

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // How long a server may take to accept a connection: the only one, and one that has others beside it.
@@ -28,7 +30,7 @@ type servers struct {
 	at   int        // the one to connect to
 	stay *stay      // at that one
 
-	detours sync.Map // by IP address and port: where Config.Dial last connected instead, such as to a load balancer
+	detours syncmap.Map // by IP address and port: where Config.Dial last connected instead, such as to a load balancer
 }
 
 // stay is the time for which the client uses one server.

@@ -6,18 +6,19 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
-	"sync"
 	"unicode/utf8"
 
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // Types scans documents, and remembers what it has learned about Go types. The zero value is ready for concurrent use.
 type Types struct {
-	shapes sync.Map // reflect.Type to *shape
+	shapes syncmap.Map // reflect.Type to *shape
 }
 
 // form is how a Go type is decoded.

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 const (
@@ -32,7 +33,7 @@ type Fleet struct {
 	plane   atomic.Pointer[controlplane.ControlPlane]
 	stop    func() error // nil while the control plane is stopped
 	agents  atomic.Int64
-	dialers sync.Map // a dialFunc by address
+	dialers syncmap.Map // a dialFunc by address
 	ports   memnet.Network
 }
 

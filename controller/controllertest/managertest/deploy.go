@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // Process has what a manager needs at one start.
@@ -73,7 +74,7 @@ func (cp *ControlPlane) explored(main func(context.Context, Process) error) func
 
 // processes routes requests to and from the deployed managers.
 type processes struct {
-	byToken sync.Map // *explore.Process
+	byToken syncmap.Map // *explore.Process
 
 	mu       sync.Mutex
 	webhooks []*http.ServeMux // of each start; the latest one that has a path serves it

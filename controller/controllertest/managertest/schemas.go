@@ -3,7 +3,6 @@ package managertest
 import (
 	"maps"
 	"slices"
-	"sync"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/crd"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/explore"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // schemas spares the runs of an exploration the decoding, validation and storing of large CRDs. The first run installs them as they are.
@@ -18,7 +18,7 @@ import (
 // as they are from then on.
 type schemas struct {
 	run      *explore.Run
-	stripped sync.Map // the names of the CRDs that this run has stored without schemas
+	stripped syncmap.Map // the names of the CRDs that this run has stored without schemas
 }
 
 // installed is what the first run has made of a CRD. The kinds have compiled their schemas and rules by the end of that run.

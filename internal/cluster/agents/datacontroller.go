@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -19,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // dataController keeps the records of one kind's lasting data, and makes the units' status follow them. Its keys are those of units,
@@ -27,7 +27,7 @@ type dataController struct {
 	*declared
 	lifecycle *lifecycle
 	units     *controller.Informer[kind.Instance]
-	losses    sync.Map      // a lossTimer by controller.Key
+	losses    syncmap.Map   // a lossTimer by controller.Key
 	givingUp  chan struct{} // has a value while a member's set is checked and its data is given up
 }
 

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -17,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // expiry archives and deletes ended units, and deletes the saved logs of deleted ones. It is a controller of its own, so that a slow
@@ -27,7 +27,7 @@ type expiry struct {
 	units     *controller.Informer[kind.Instance]
 	lifecycle *lifecycle
 	queue     *controller.Controller
-	early     sync.Map // by controller.Key, the UIDs of the units that exceed the bound of their set
+	early     syncmap.Map // by controller.Key, the UIDs of the units that exceed the bound of their set
 }
 
 func (d *declared) addExpiry(m *controller.Manager, units *controller.Informer[kind.Instance], l *lifecycle) (_ *expiry, err error) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -20,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // unitController applies transition to the units of one declared kind, and completes their deletion.
@@ -28,7 +28,7 @@ type unitController struct {
 	lifecycle *lifecycle
 	units     *controller.Informer[kind.Instance]
 	queue     *controller.Controller
-	expired   sync.Map // a sessionEnd by controller.Key
+	expired   syncmap.Map // a sessionEnd by controller.Key
 }
 
 // sessionEnd is when the controller found that a unit's session had expired.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-dev/keelson/internal/syncmap"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -46,7 +47,7 @@ type holders struct {
 
 	mu             sync.Mutex
 	known, unsaved map[string]holder
-	local          sync.Map // the users in this process, which always trust the CA of their own certificate
+	local          syncmap.Map // the users in this process, which always trust the CA of their own certificate
 }
 
 func (hs *holders) note(s *state, leaf *x509.Certificate, trusts string) {

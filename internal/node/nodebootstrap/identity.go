@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
 
@@ -60,7 +60,7 @@ type Identity struct {
 	own, serving     *certrotation.Certificate
 	clock            clusterClock
 	announcedServers atomic.Pointer[string] // the version that was last announced
-	bypassed         sync.Map               // its keys are the addresses that are dialed directly before HTTPS_PROXY is tried
+	bypassed         syncmap.Map            // its keys are the addresses that are dialed directly before HTTPS_PROXY is tried
 
 	joined                 chan<- string // from WithRetries; nil without
 	accepted               bool          // a control plane has accepted the client certificate; only Open and then Run use it

@@ -29,6 +29,8 @@ var rules = []rule{
 	{"internal/tests/testenv", nil, "a probe must not use the code under test"},
 	{"internal/conn/memnet", nil, "connections know nothing of what they carry"},
 	{"internal/private", nil, "it holds the fields of any struct"},
+	{"internal/ordered", nil, "a container for any values"},
+	{"internal/syncmap", nil, "a container for any values"},
 	{"internal/unitquota", []string{"apiserver/kind"}, "admission and the controller of quotas both import it"},
 	{"internal/stack", nil, "it concerns the Go runtime alone"},
 	{"internal/ttlcache", nil, "what is remembered is the business of who remembers it"},
@@ -314,6 +316,9 @@ func checkOurs(t *testing.T, imp imported) {
 	}
 	if target == "internal/private" && !under(imp.pkg, "examples") {
 		return // the one way to keep a field out of the API
+	}
+	if (target == "internal/ordered" || target == "internal/syncmap") && !under(imp.pkg, "examples") {
+		return // the one way to keep these containers from being compiled in every importer
 	}
 	if target == "internal/yamlfile" && !under(imp.pkg, "examples") {
 		return // the one way to read what people write

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/internal/role"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // trial says how to make a run.
@@ -48,11 +49,11 @@ const (
 type Run struct {
 	trial
 	cfg     Config
-	shared  *sync.Map                     // by all runs of a search
+	shared  *syncmap.Map                  // by all runs of a search
 	ungated bool                          // requests and events do not wait for the driver
 	written map[schema.GroupResource]bool // by anyone, in earlier runs; nil in the first
 
-	omitted  sync.Map     // the resources for which Uses has returned false
+	omitted  syncmap.Map  // the resources for which Uses has returned false
 	overdue  atomic.Bool  // the deadline has passed
 	progress atomic.Int64 // for the watchdog, like bubble
 	bubble   atomic.Value
@@ -214,7 +215,7 @@ func (r *Run) Misuse(err error) {
 func (r *Run) finished() bool { return len(r.problems) == 0 && !r.inconclusive }
 
 // Shared returns a map that all runs of the search share, for what is costly to prepare.
-func (r *Run) Shared() *sync.Map { return r.shared }
+func (r *Run) Shared() *syncmap.Map { return r.shared }
 
 // Attach tells the run that its control plane is ready. The control plane must have the run's Plugin.
 func (r *Run) Attach(clientFor func(authn.User) client.Client) error {

@@ -8,13 +8,13 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/keelson-dev/keelson/internal/seeded"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // Config has the fields of controllertest.Explorer.
@@ -69,7 +69,7 @@ type search struct {
 	accepted *accepted
 	broken   bool // the scenario fails without faults, so nothing else was tried
 
-	shared   sync.Map
+	shared   syncmap.Map
 	written  map[schema.GroupResource]bool // by anyone, in any run; nil before the first has ended
 	kinds    map[string]bool               // the names of those, and of the external state
 	ungated  bool
