@@ -27,7 +27,7 @@ import (
 )
 
 // releasedFleet writes and opens the parts of a fixture that store addresses and need valid certificates: members that
-// joined by token, their backups, an agent, and releasedUnits. It runs in a synctest bubble, whose clock always starts on the same day,
+// joined by token, their backups, an agent, and units. It runs in a synctest bubble, whose clock always starts on the same day,
 // so the certificates never expire. Its addresses exist only in memory.
 type releasedFleet struct {
 	t         *testing.T
@@ -42,6 +42,8 @@ type voyageSpec struct {
 }
 
 func withReleasedFleet(t *testing.T, dir string, part func(*releasedFleet)) {
+	dir, err := filepath.EvalSymlinks(dir) // as an agent does for the labels of its containers
+	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) {
 		part(&releasedFleet{
 			t: t, dir: dir,
@@ -55,10 +57,11 @@ func withReleasedFleet(t *testing.T, dir string, part func(*releasedFleet)) {
 func openReleasedFleet(t *testing.T, commit, dir string) {
 	parts := map[string]func(*releasedFleet){
 		"joined": (*releasedFleet).openJoined, "backups": (*releasedFleet).openBackups, "agent": (*releasedFleet).openAgent,
-		"units": (*releasedFleet).openUnits,
+		"units": (*releasedFleet).openUnits, "lasting": (*releasedFleet).openLasting, "outliving": (*releasedFleet).openOutliving,
 	}
-	if commit == "e733163" { // its fixture predates releasedUnits
-		delete(parts, "units")
+	predates := map[string][]string{"e733163": {"units", "lasting", "outliving"}, "81e41234": {"lasting", "outliving"}}
+	for _, part := range predates[commit] {
+		delete(parts, part)
 	}
 	for name, open := range parts {
 		t.Run(name, func(t *testing.T) {
@@ -75,6 +78,8 @@ func writeReleasedFleet(t *testing.T, dir string) {
 	withReleasedFleet(t, dir, (*releasedFleet).writeJoined)
 	withReleasedFleet(t, dir, (*releasedFleet).writeAgent)
 	withReleasedFleet(t, dir, (*releasedFleet).writeUnits)
+	withReleasedFleet(t, dir, (*releasedFleet).writeLasting)
+	withReleasedFleet(t, dir, (*releasedFleet).writeOutliving)
 }
 
 func (f *releasedFleet) writeJoined() {

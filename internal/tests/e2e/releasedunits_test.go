@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,12 +23,15 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 // releasedUnits is the part of a releasedFleet with declared units: one in each phase, sets with a history, a saved log, and the DataDir
 // of their agent. The control plane stopped before the agent did, so the agent has outcomes that it could not report.
 type releasedUnits struct {
 	*releasedFleet
+	part    string // its directory in the fixture
 	duties  kind.Type[*duty]
 	rosters kind.Type[*roster]
 
@@ -46,6 +50,8 @@ type (
 		Restart   agent.RestartPolicy `json:"restart,omitempty"`
 		Suspended bool                `json:"suspended,omitempty"`
 		Canceled  bool                `json:"canceled,omitempty"`
+		Data      bool                `json:"data,omitempty"`
+		Sleeps    bool                `json:"sleeps,omitempty"`
 	}
 	dutyStatus struct {
 		agent.UnitStatus `json:",inline"`
@@ -55,33 +61,35 @@ type (
 	roster = agent.Set[dutySpec]
 )
 
-// unitsSnapshot is what the file units.json holds.
+// unitsSnapshot is what the file PART.json holds.
 type unitsSnapshot struct {
 	Duties  []*duty   `json:"duties"`
 	Rosters []*roster `json:"rosters"`
 }
 
-const unitsHost = 1
+const (
+	unitsHost = 1
+	hailPort  = "hail"
+)
 
-func (f *releasedFleet) units() *releasedUnits {
+func (f *releasedFleet) units(part string) *releasedUnits {
 	duties := kind.Must(kind.Define[dutySpec, dutyStatus]("games.example.com/v1", "Duty"))
 	rosters := kind.Must(agent.DefineSet[dutySpec](duties.Kind(), "Roster"))
-	return &releasedUnits{releasedFleet: f, duties: duties, rosters: rosters, offline: make(chan struct{})}
+	return &releasedUnits{releasedFleet: f, part: part, duties: duties, rosters: rosters, offline: make(chan struct{})}
 }
 
 func (f *releasedFleet) writeUnits() {
-	u, t := f.units(), f.t
+	u := f.units("units")
 	// Some phases pass at once, so a duty that is named after a phase is held when it gets there.
 	stopControlPlane := u.startControlPlane(func(old kind.Instance) bool {
 		d, ok := old.(*duty)
 		return ok && strings.EqualFold(d.Name, string(d.Status.Phase))
 	})
-	token, err := u.cp.AgentToken(t.Context(), u.ships.Kind(), time.Hour)
-	require.NoError(t, err)
-	stopAgent := u.startAgent(token)
+	stopAgent := u.startAgent(u.agentToken())
 
-	u.createRoster("replicas", agent.SetSpec[dutySpec]{Replicas: new(int32(2))})
-	u.createRoster("per-agent", agent.SetSpec[dutySpec]{PerAgent: true})
+	template := agent.Template[dutySpec]{Spec: dutySpec{Orders: "first orders", Restart: agent.Always}}
+	u.createRoster("replicas", agent.SetSpec[dutySpec]{Template: template, Replicas: new(int32(2))})
+	u.createRoster("per-agent", agent.SetSpec[dutySpec]{Template: template, PerAgent: true})
 	for _, name := range []string{"bound", "running", "stopping", "stopped", "succeeded", "failed", "canceled"} {
 		u.createDuty(name, dutySpec{})
 	}
@@ -96,9 +104,7 @@ func (f *releasedFleet) writeUnits() {
 	u.rollOut("second orders")
 	u.requireWrittenState()
 
-	data, err := json.Marshal(u.snapshot())
-	require.NoError(t, err)
-	u.writeFile("units.json", data)
+	u.saveSnapshot()
 	stopControlPlane()
 	close(u.offline)
 	<-time.After(time.Second)
@@ -106,14 +112,11 @@ func (f *releasedFleet) writeUnits() {
 }
 
 func (f *releasedFleet) openUnits() {
-	u, t := f.units(), f.t
+	u, t := f.units("units"), f.t
 
 	// The control plane alone has every object, and the saved logs.
-	stop := u.startControlPlane(func(kind.Instance) bool { return true })
-	before := u.snapshot()
-	data, err := json.Marshal(before)
-	require.NoError(t, err)
-	require.JSONEq(t, string(u.readFile("units.json")), string(data))
+	stop := u.startControlPlane(holdAll)
+	before := u.requireSavedSnapshot()
 	u.requireWrittenState()
 	require.Equal(t, "start 1 of succeeded\n", u.log("succeeded"))
 	require.Equal(t, "start 1 of failed\n", u.log("failed"))
@@ -125,7 +128,7 @@ func (f *releasedFleet) openUnits() {
 	require.Equal(t, []string{"stay"}, u.startedDuties())
 
 	// Together they resume, which the agent can do only with its stored certificate.
-	u.startControlPlane(func(kind.Instance) bool { return false })
+	u.startControlPlane(holdNone)
 	<-time.After(5 * time.Minute)
 	require.True(t, u.agentReady(u.cp))
 	u.requirePhases(map[string]agent.Phase{
@@ -192,7 +195,7 @@ func (u *releasedUnits) requirePhases(want map[string]agent.Phase) {
 
 // startControlPlane starts a control plane that rejects changes to the duties and rosters that are held.
 func (u *releasedUnits) startControlPlane(held func(old kind.Instance) bool) (stop func()) {
-	cfg := u.config("units/controlplane", unitsHost)
+	cfg := u.config(u.part+"/controlplane", unitsHost)
 	cfg.Kinds = []*kind.Kind{u.ships.Kind(), u.duties.Kind(), u.rosters.Kind()}
 	cfg.Agents = []controlplane.Agents{{
 		Kind:  u.ships.Kind(),
@@ -218,31 +221,49 @@ func (u *releasedUnits) startControlPlane(held func(old kind.Instance) bool) (st
 	return stop
 }
 
+func holdAll(kind.Instance) bool  { return true }
+func holdNone(kind.Instance) bool { return false }
+
 func dutyNeeds(d *duty) agent.Needs {
-	return agent.Needs{
+	needs := agent.Needs{
 		Resources: agent.Resources{"hands": 1}, Policy: agent.Policy{OnLost: d.Spec.OnLost, Restart: d.Spec.Restart},
-		Suspended: d.Spec.Suspended, Canceled: d.Spec.Canceled,
+		Suspended: d.Spec.Suspended, Canceled: d.Spec.Canceled, Data: agent.Data{Keep: d.Spec.Data},
 	}
+	if d.Spec.Sleeps {
+		needs.Ports, needs.SleepAfter = []agent.Port{{Name: hailPort}}, time.Minute
+	}
+	return needs
+}
+
+func (u *releasedUnits) agentToken() string {
+	token, err := u.cp.AgentToken(u.t.Context(), u.ships.Kind(), time.Hour)
+	require.NoError(u.t, err)
+	return token
 }
 
 func (u *releasedUnits) startAgent(token string) (stop func()) {
+	return u.startShip("fram", "agent", token, agent.Runner[*duty]{Kind: u.duties, Run: u.runDuty})
+}
+
+func (u *releasedUnits) startShip(name, dataDir, token string, runner agent.Runner[*duty]) (stop func()) {
 	ship := u.ships.New()
-	ship.Name = "fram"
+	ship.Name = name
 	a, err := agent.Join(u.t.Context(), agent.Config{
 		Servers: []string{fmt.Sprintf("https://192.0.2.%d:6443", unitsHost)}, CAHash: u.caHash, Token: token, Dial: u.dial,
-		DataDir: filepath.Join(u.dir, "units/agent"), Kind: u.ships.Kind(), Object: ship,
-		Runners: []agent.AnyRunner{agent.Runner[*duty]{Kind: u.duties, Run: u.runDuty}},
+		DataDir: filepath.Join(u.dir, u.part, dataDir), Kind: u.ships.Kind(), Object: ship,
+		Runners: []agent.AnyRunner{runner},
 	})
 	require.NoError(u.t, err)
-	return u.run(func(ctx context.Context) error { return errors.Join(a.Run(ctx), a.Close()) })
+	return u.run(func(ctx context.Context) error {
+		ctx = agentapi.WithNetwork(ctx, &memnet.Network{}, netip.MustParseAddr("192.0.2.100")) // for the ports of its units
+		return errors.Join(a.Run(ctx), a.Close())
+	})
 }
 
 // runDuty acts by the duty's name. It counts its starts in its directory, because the status lacks one that happens offline.
 func (u *releasedUnits) runDuty(ctx context.Context, task *agent.Task[*duty]) error {
 	name := task.Unit.Name
-	u.mu.Lock()
-	u.started = append(u.started, name)
-	u.mu.Unlock()
+	u.noteStart(name)
 	earlier, err := os.ReadDir(task.Dir)
 	if err != nil {
 		return err
@@ -274,6 +295,12 @@ func (u *releasedUnits) runDuty(ctx context.Context, task *agent.Task[*duty]) er
 	}
 	<-ctx.Done()
 	return nil
+}
+
+func (u *releasedUnits) noteStart(name string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.started = append(u.started, name)
 }
 
 func (u *releasedUnits) startedDuties() []string {
@@ -312,23 +339,49 @@ func (u *releasedUnits) log(name string) string {
 
 func (u *releasedUnits) createRoster(name string, spec agent.SetSpec[dutySpec]) {
 	spec.Template.Metadata.Labels = map[string]string{"deck": "upper"}
-	spec.Template.Spec = dutySpec{Orders: "first orders", Restart: agent.Always}
 	r := &roster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}, Spec: spec}
 	_, err := client.For(u.cp.Client(), u.rosters).Create(u.t.Context(), r)
 	require.NoError(u.t, err)
 }
 
+func (u *releasedUnits) changeRoster(name string, change func(*roster)) {
+	_, err := client.For(u.cp.Client(), u.rosters).Mutate(u.t.Context(), "default", name, func(r *roster) error {
+		change(r)
+		return nil
+	})
+	require.NoError(u.t, err)
+}
+
+func (u *releasedUnits) roster(name string) *roster {
+	r, err := client.For(u.cp.Client(), u.rosters).Get(u.t.Context(), "default", name)
+	require.NoError(u.t, err)
+	return r
+}
+
 // rollOut changes the template of each set, and gives the rollouts time to complete.
 func (u *releasedUnits) rollOut(orders string) {
 	for _, r := range u.snapshot().Rosters {
-		_, err := client.For(u.cp.Client(), u.rosters).Mutate(u.t.Context(), "default", r.Name, func(r *roster) error {
+		u.changeRoster(r.Name, func(r *roster) {
 			metav1.SetMetaDataAnnotation(&r.ObjectMeta, "kubernetes.io/change-cause", orders)
 			r.Spec.Template.Spec.Orders = orders
-			return nil
 		})
-		require.NoError(u.t, err)
 	}
 	<-time.After(time.Minute)
+}
+
+func (u *releasedUnits) saveSnapshot() {
+	data, err := json.Marshal(u.snapshot())
+	require.NoError(u.t, err)
+	u.writeFile(u.part+".json", data)
+}
+
+// requireSavedSnapshot checks that the control plane has the objects of saveSnapshot, and returns them.
+func (u *releasedUnits) requireSavedSnapshot() unitsSnapshot {
+	snapshot := u.snapshot()
+	data, err := json.Marshal(snapshot)
+	require.NoError(u.t, err)
+	require.JSONEq(u.t, string(u.readFile(u.part+".json")), string(data))
+	return snapshot
 }
 
 func (u *releasedUnits) snapshot() unitsSnapshot {
