@@ -13,7 +13,7 @@ func arraysAreNeverIgnored(c *mixedCluster) {
 	set := &api.TaskSet{}
 	set.Namespace, set.Name, set.Spec.Completions = c.namespace, "array", new(int32(3))
 	set.Spec.Template.Spec = c.spec(api.Succeed, agent.Needs{Agent: string(oldBuild)})
-	if c.member(oldBuild) != nil {
+	if c.memberLacksFeature() {
 		c.requireSetRejected(set, "completions")
 		return
 	}
@@ -22,5 +22,5 @@ func arraysAreNeverIgnored(c *mixedCluster) {
 		require.True(t, meta.IsStatusConditionTrue(set.Status.Conditions, "Complete"), "%+v", set.Status)
 	})
 	require.Equal(c.t, "0-2", set.Status.Array.SucceededIndexes)
-	c.requireRewriteRejected(set, "spec.completions")
+	c.requireSpecSurvivesRewrite(set.Name, "spec.completions")
 }

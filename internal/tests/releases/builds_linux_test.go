@@ -5,41 +5,45 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // build is a binary of the application in testdata/app. The application reports the name of its binary.
 type build string
 
 const (
-	oldBuild build = "old" // with the library of oldCommit
+	oldBuild build = "old" // with the library of a release
 	newBuild build = "new" // with the library of the checkout
 )
 
 const (
-	oldCommit = "81e41234"
-	checkout  = "../../.."
-	appDir    = "internal/tests/releases/testdata/app"
+	checkout = "../../.."
+	appDir   = "internal/tests/releases/testdata/app"
 )
 
-// buildApps returns a directory that has both builds.
-func buildApps(t *testing.T) string {
-	testenv.Need(t, "a git checkout with commit "+oldCommit+" (git fetch --unshallow)",
-		"git", "-C", checkout, "cat-file", "-e", oldCommit+"^{commit}")
+// buildCheckout returns the path of the new build.
+func buildCheckout(t *testing.T) string {
 	dependOnSources(t)
+	app := filepath.Join(t.TempDir(), string(newBuild))
+	runIn(t, checkout, "go", "build", "-buildvcs=false", "-o", app, "./"+appDir)
+	return app
+}
+
+// buildRelease returns a directory that has a release as the old build, and newApp as the new one.
+func buildRelease(t *testing.T, release, newApp string) string {
 	bin, old := t.TempDir(), t.TempDir()
+	require.NoError(t, os.Link(newApp, filepath.Join(bin, string(newBuild))))
 	archive := filepath.Join(bin, "old.tar")
-	runIn(t, checkout, "git", "archive", "--output", archive, oldCommit)
-	runIn(t, old, "tar", "-x", "--no-same-owner", "-f", archive)
+	runIn(t, checkout, "git", "archive", "--output", archive, release)
+	runIn(t, old, "tar", "-x", "--no-same-owner", "--exclude", appDir, "-f", archive)
 	// The release is compiled with today's dependencies: that is what its users get, and those are compiled already.
 	runIn(t, checkout, "cp", "go.mod", "go.sum", old)
 	require.NoError(t, os.CopyFS(filepath.Join(old, appDir), os.DirFS(filepath.Join(checkout, appDir))))
-	runIn(t, old, "go", "build", "-buildvcs=false", "-mod=mod", "-o", filepath.Join(bin, string(oldBuild)), "./"+appDir)
-	runIn(t, checkout, "go", "build", "-buildvcs=false", "-o", filepath.Join(bin, string(newBuild)), "./"+appDir)
+	tags := "before_" + strings.Join(versionsAfter(release), ",before_")
+	runIn(t, old, "go", "build", "-buildvcs=false", "-mod=mod", "-tags", tags, "-o", filepath.Join(bin, string(oldBuild)), "./"+appDir)
 	return bin
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
-// tokenLimitsAreNeverIgnored has old agents use a limited token. An old leader denies it, and a new one applies its limits.
+// tokenLimitsAreNeverIgnored has old agents use a limited token. A leader applies its limits, or denies it if it lacks the feature.
 func tokenLimitsAreNeverIgnored(c *mixedCluster) {
 	const label = agent.ReservedLabelPrefix + "trust"
 	join := strings.Fields(c.run(newBuild, c.member(newBuild), "token", "create", "agent", "--name", "limited", "--labels", label+"=prod"))
@@ -24,7 +24,7 @@ func tokenLimitsAreNeverIgnored(c *mixedCluster) {
 		require.NoError(t, err)
 		require.Regexp(t, "joining takes an agent token|only for the name limited", string(log))
 	})
-	if c.member(oldBuild) != nil {
+	if c.memberLacksFeature() {
 		return
 	}
 	limited := newDaemon(c.t, c.bin, "agent limited", "agent", "--name", "limited", "--ephemeral")

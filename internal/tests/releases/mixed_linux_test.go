@@ -2,6 +2,10 @@ package releases_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -15,43 +19,80 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// mixedCases run three times: while an old member leads, while a new one leads, and when all members are new, which a case can tell from
-// c.member(oldBuild) == nil. There is always an agent named "old" and one named "new".
-//
-// A feature adds a case here, which shows that old members, agents and clients never ignore it. The fields of agent.Needs and agent.SetSpec
-// need no change to the application.
-var mixedCases = []struct {
-	name string
-	run  func(*mixedCluster)
-}{
-	{"units", unitsRunOnEachAgent},
-	{"rollout", setsRollOut},
-	{"old_client", oldClientLosesNothing},
-	{"last_stop", lastStopSurvivesOldWriters},
-	{"limited_token", tokenLimitsAreNeverIgnored},
-	{"timeouts", timeoutsAreNeverIgnored},
-	{"retries", retriesAreNeverIgnored},
-	{"devices", devicesAreNeverIgnored},
-	{"ports", portsAreNeverIgnored},
-	{"sleep", sleepIsNeverIgnored},
-	{"arrays", arraysAreNeverIgnored},
-	{"ordered", orderedSetsAreNeverIgnored},
-	{"claims", claimsAreNeverIgnored},
-	{"spare", spareUnitsAreNeverIgnored},
-	{"peers", peersAreNeverIgnored},
-	{"spread", spreadingIsNeverIgnored},
-	{"whole_gang", wholeGangsAreNeverIgnored},
-	{"data", dataIsNeverIgnored},
-	{"data_rollback", dataOutlastsARollback},
-	{"clone", aCloneExits},
-	{"agent_upgrade", agentIsUpgradedAndRolledBack},
+// mixedReleases each form a cluster with the checkout. The oldest is first.
+var mixedReleases = []string{"81e41234", "2ca0ad0b"}
+
+// unreleased is the version of the checkout.
+const unreleased = "unreleased"
+
+func versionsAfter(release string) []string {
+	return slices.Concat(mixedReleases[slices.Index(mixedReleases, release)+1:], []string{unreleased})
 }
 
-// TestMixedVersions runs members, agents and clients of oldCommit together with those of the checkout.
+// mixedCases run while an old member leads, while a new one leads, and when all members are new. There is always an agent named "old" and
+// one named "new".
+//
+// A feature adds a case here. With a release that has the feature, the case shows that it works. With an earlier one, it shows that old
+// members, agents and clients never ignore it: see mixedCluster.oldLacksFeature. The fields of agent.Needs and agent.SetSpec need no change
+// to the application.
+var mixedCases = []struct {
+	name  string
+	since string // the first of mixedReleases that has the feature, or unreleased
+	run   func(*mixedCluster)
+}{
+	{"units", "81e41234", unitsRunOnEachAgent},
+	{"rollout", "81e41234", setsRollOut},
+	{"old_client", "81e41234", oldClientLosesNothing},
+	{"last_stop", "2ca0ad0b", lastStopSurvivesOldWriters},
+	{"limited_token", "2ca0ad0b", tokenLimitsAreNeverIgnored},
+	{"timeouts", "2ca0ad0b", timeoutsAreNeverIgnored},
+	{"retries", "2ca0ad0b", retriesAreNeverIgnored},
+	{"devices", "2ca0ad0b", devicesAreNeverIgnored},
+	{"ports", "2ca0ad0b", portsAreNeverIgnored},
+	{"sleep", "2ca0ad0b", sleepIsNeverIgnored},
+	{"arrays", "2ca0ad0b", arraysAreNeverIgnored},
+	{"ordered", "2ca0ad0b", orderedSetsAreNeverIgnored},
+	{"claims", "2ca0ad0b", claimsAreNeverIgnored},
+	{"spare", "2ca0ad0b", spareUnitsAreNeverIgnored},
+	{"peers", "2ca0ad0b", peersAreNeverIgnored},
+	{"spread", "2ca0ad0b", spreadingIsNeverIgnored},
+	{"whole_gang", "2ca0ad0b", wholeGangsAreNeverIgnored},
+	{"data", "2ca0ad0b", dataIsNeverIgnored},
+	{"data_rollback", "2ca0ad0b", dataOutlastsARollback},
+	{"clone", "2ca0ad0b", aCloneExits},
+	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
+	{"adoption", "2ca0ad0b", containersAreAdopted},
+}
+
+// TestMixedVersions runs members, agents and clients of a release together with those of the checkout.
 func TestMixedVersions(t *testing.T) {
 	testenv.Long(t)
-	c := startMixedCluster(t)
+	for _, release := range mixedReleases {
+		testenv.Need(t, "a git checkout with commit "+release+" (git fetch --unshallow)",
+			"git", "-C", checkout, "cat-file", "-e", release+"^{commit}")
+	}
+	newApp := buildCheckout(t)
+	for _, release := range mixedReleases {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel() // a cluster mostly waits
+			upgradeInStages(startMixedCluster(t, release, buildRelease(t, release, newApp)))
+		})
+	}
+}
 
+func TestMixedReleasesAreCurrent(t *testing.T) {
+	released, err := os.ReadFile(filepath.Join(checkout, ".ci/released"))
+	require.NoError(t, err)
+	commits := strings.Fields(string(released))
+	require.Equal(t, commits[len(commits)-len(mixedReleases):], mixedReleases, "want the latest releases of .ci/released")
+	for _, each := range mixedCases {
+		if each.since != unreleased {
+			require.Contains(t, commits, each.since, "the case %s", each.name)
+		}
+	}
+}
+
+func upgradeInStages(c *mixedCluster) {
 	// Nothing that follows may replace the units of this set.
 	c.lead(c.member(oldBuild))
 	c.createSet("steady", agent.SetSpec[api.TaskSpec]{PerAgent: true}, agent.Needs{Policy: agent.Policy{OnLost: agent.Stay}})
@@ -59,10 +100,10 @@ func TestMixedVersions(t *testing.T) {
 	runCases := func(stage string, leader *member) {
 		for _, each := range mixedCases {
 			c.lead(leader) // for each case, because a loaded machine can cause a failover
-			c.runCase(stage+"/"+each.name, each.run)
+			c.runCase(stage+"/"+each.name, each.since, each.run)
 		}
 		_, now := c.awaitSet("steady", 1, "v1")
-		require.Equal(t, steady, now)
+		require.Equal(c.t, steady, now)
 	}
 
 	runCases("old_leader", c.member(oldBuild))
@@ -75,7 +116,7 @@ func TestMixedVersions(t *testing.T) {
 	// A member can go back until a new feature is used.
 	c.restartMember(first, oldBuild)
 	c.lead(first)
-	c.runCase("member_rollback", setsRollOut)
+	c.runCase("member_rollback", c.release, setsRollOut)
 	c.restartMember(first, newBuild)
 	runCases("new_members", first)
 }
@@ -93,10 +134,10 @@ func unitsRunOnEachAgent(c *mixedCluster) {
 		require.Contains(c.t, failed.Status.Message, "failed as specified")
 
 		c.awaitTask(name, agent.Running, b)
-		c.requireLog(name, "v1 on "+name+"\n")
+		c.requireLog("task/"+name, "v1 on "+name+"\n")
 		c.eachRoute(func(caller build, through *member) {
 			eventually(c.t, func(t *assert.CollectT) {
-				out, err := c.try(caller, through, "input", "exec", name, "--namespace", c.namespace, "--", "echo", "this")
+				out, err := c.try(caller, through, "input", "exec", "task/"+name, "--namespace", c.namespace, "--", "echo", "this")
 				require.NoError(t, err)
 				require.Equal(t, "echo this on "+name+"\ninput", out, "the %s client through %s", caller, through.name)
 			})
@@ -146,7 +187,7 @@ func oldClientLosesNothing(c *mixedCluster) {
 
 // lastStopSurvivesOldWriters has the old agent restart a task and report that it runs, and an old client rewrite it.
 func lastStopSurvivesOldWriters(c *mixedCluster) {
-	if c.member(oldBuild) != nil { // which drops the field
+	if c.memberLacksFeature() { // which drops the field
 		return
 	}
 	needs := agent.Needs{Agent: string(oldBuild), Policy: agent.Policy{Restart: agent.OnFailure}}
@@ -212,12 +253,12 @@ func agentIsUpgradedAndRolledBack(c *mixedCluster) {
 		c.awaitTask(job, agent.Succeeded, previous)
 
 		machine.stop(c.t)
-		c.requireLog(job, fmt.Sprintf("v1 on %s\n", previous)) // as saved by the control plane
+		c.requireLog("task/"+job, fmt.Sprintf("v1 on %s\n", previous)) // as saved by the control plane
 		machine.start(c.t, next)
 
 		require.Equal(c.t, fence, c.awaitTask("stays", agent.Running, next).Status.Fence, "the unit keeps its binding")
 		log += fmt.Sprintf("v1 on %s\n", next)
-		c.requireLog("stays", log)
+		c.requireLog("task/stays", log)
 		require.EqualValues(c.t, 1, c.awaitTask(job, agent.Succeeded, previous).Status.Starts)
 	}
 }

@@ -10,11 +10,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
 
-// waitsForMembers reports whether a member is old, and then checks that no task with some needs runs. A new member rejects one, and holds
-// back what the old one has accepted, if it leads.
+// waitsForMembers reports whether a member lacks the feature, and then checks that no task with some needs runs. A new member rejects one,
+// and holds back what the old one has accepted, if it leads.
 func (c *mixedCluster) waitsForMembers(needs agent.Needs) bool {
-	old := c.member(oldBuild)
-	if old == nil {
+	if !c.memberLacksFeature() {
 		return false
 	}
 	c.requireRejected(needs)
@@ -22,7 +21,7 @@ func (c *mixedCluster) waitsForMembers(needs agent.Needs) bool {
 		task := &api.Task{Spec: c.spec("", needs)}
 		task.Namespace, task.Name = c.namespace, "held"
 		eventually(c.t, func(t *assert.CollectT) {
-			_, err := client.For(old.client, api.Tasks).Create(c.t.Context(), task)
+			_, err := client.For(c.member(oldBuild).client, api.Tasks).Create(c.t.Context(), task)
 			require.True(t, err == nil || apierrors.IsAlreadyExists(err), "%v", err)
 		})
 		c.awaitWaiting("held", earlierMember)
@@ -30,25 +29,35 @@ func (c *mixedCluster) waitsForMembers(needs agent.Needs) bool {
 	return true
 }
 
-// requireAvoidsOldAgent checks that a task with some needs waits if it asks for the old agent.
-func (c *mixedCluster) requireAvoidsOldAgent(needs agent.Needs, lack string) {
-	needs.Agent = string(oldBuild)
-	c.createTask("on-old", "", needs)
-	c.awaitWaiting("on-old", lack)
+// runOnEachAgent creates a task with some needs for each agent, named after it, and returns those that run. If the old agent lacks the
+// feature, its task must wait with a message that contains lack.
+func (c *mixedCluster) runOnEachAgent(needs agent.Needs, lack string) (running []*api.Task) {
+	for b := range c.agents {
+		needs.Agent = string(b)
+		if needs.GangSize > 0 {
+			needs.Gang = string(b)
+		}
+		c.createTask(string(b), "", needs)
+	}
+	if c.oldLacksFeature() {
+		c.awaitWaiting(string(oldBuild), lack)
+	}
+	for _, b := range c.buildsWithFeature() {
+		running = append(running, c.awaitTask(string(b), agent.Running, b))
+	}
+	return running
 }
 
 func peersAreNeverIgnored(c *mixedCluster) {
-	needs := agent.Needs{Gang: "first", GangSize: 1, Peers: true}
+	needs := agent.Needs{Gang: "gang", GangSize: 1, Peers: true}
 	if c.waitsForMembers(needs) {
 		return
 	}
-	c.requireAvoidsOldAgent(needs, "shows a unit no peers")
-	needs.Gang = "second"
-	c.createTask("runs", "", needs)
-	running := c.awaitTask("runs", agent.Running, newBuild)
-	require.Zero(c.t, agent.Index(running))
-	require.NotEmpty(c.t, running.Status.Keelson.Group)
-	c.requireTaskSurvivesRewrite(running)
+	for _, running := range c.runOnEachAgent(needs, "shows a unit no peers") {
+		require.Zero(c.t, agent.Index(running))
+		require.NotEmpty(c.t, running.Status.Keelson.Group)
+		c.requireTaskSurvivesRewrite(running)
+	}
 }
 
 // spreadingIsNeverIgnored also uses the old agent, which needs to know nothing of that.

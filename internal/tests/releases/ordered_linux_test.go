@@ -1,9 +1,6 @@
 package releases_test
 
 import (
-	"fmt"
-
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -15,7 +12,7 @@ func orderedSetsAreNeverIgnored(c *mixedCluster) {
 	set := &api.TaskSet{}
 	set.Namespace, set.Name, set.Spec.Ordered, set.Spec.Replicas = c.namespace, "db", true, new(int32(2))
 	set.Spec.Template.Spec = c.spec("", agent.Needs{Resources: agent.Resources{"slots": api.Slots}})
-	if c.member(oldBuild) != nil {
+	if c.memberLacksFeature() {
 		c.requireSetRejected(set, "ordered")
 		return
 	}
@@ -24,9 +21,6 @@ func orderedSetsAreNeverIgnored(c *mixedCluster) {
 	require.Equal(c.t, []string{"db-0", "db-1"}, names)
 	c.requireTaskSurvivesRewrite(await(c, api.Tasks, "db-0", func(require.TestingT, *api.Task) {}))
 
-	// An old client drops the field, which the API cannot tell from an attempt to change it.
-	eventually(c.t, func(t *assert.CollectT) {
-		out, err := c.try(oldBuild, c.members[0], "", "rewrite", "taskset", "db", "--namespace", c.namespace)
-		require.Contains(t, fmt.Sprint(out, err), "spec.ordered: Invalid value: false: field is immutable")
-	})
+	// The API cannot tell a client that drops the field from an attempt to change it.
+	c.requireSpecSurvivesRewrite("db", "spec.ordered: Invalid value: false: field is immutable")
 }

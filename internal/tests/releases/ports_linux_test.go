@@ -11,10 +11,8 @@ func portsAreNeverIgnored(c *mixedCluster) {
 	if c.waitsForMembers(agent.Needs{Ports: ports}) {
 		return
 	}
-	c.createTask("on-old", "", agent.Needs{Ports: ports, Agent: string(oldBuild)})
-	c.createTask("runs", "", agent.Needs{Ports: ports})
-	c.awaitWaiting("on-old", "gives a unit no ports")
-	running := c.awaitTask("runs", agent.Running, newBuild)
-	require.NotEmpty(c.t, running.Status.Address("http"))
-	c.requireTaskSurvivesRewrite(running)
+	for _, running := range c.runOnEachAgent(agent.Needs{Ports: ports}, "gives a unit no ports") {
+		require.NotEmpty(c.t, running.Status.Address("http"))
+		c.requireTaskSurvivesRewrite(running)
+	}
 }

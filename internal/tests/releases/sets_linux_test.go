@@ -15,13 +15,13 @@ import (
 func spareUnitsAreNeverIgnored(c *mixedCluster) {
 	set := &api.TaskSet{}
 	set.Namespace, set.Name, set.Spec.Spare = c.namespace, "pool", &agent.Spare{Units: intstr.FromInt32(2), Max: 3}
-	if c.member(oldBuild) != nil {
+	if c.memberLacksFeature() {
 		c.requireSetRejected(set, "spare")
 		return
 	}
 	create(c, api.TaskSets, set)
 	await(c, api.TaskSets, set.Name, func(t require.TestingT, set *api.TaskSet) { require.EqualValues(t, 2, set.Status.AvailableReplicas) })
-	c.requireRewriteRejected(set, "spec.spare")
+	c.requireSpecSurvivesRewrite(set.Name, "spec.spare")
 }
 
 // requireSetRejected checks what becomes of a set with a new field while a member is old. A new member rejects it. The old one does so
@@ -44,10 +44,18 @@ func (c *mixedCluster) requireSetRejected(set *api.TaskSet, field string) {
 	})
 }
 
-// requireRewriteRejected checks that an old client cannot drop a field of a set.
-func (c *mixedCluster) requireRewriteRejected(set *api.TaskSet, field string) {
+// requireSpecSurvivesRewrite checks that an old client cannot drop a field of a set. If it lacks the field, its update must fail with an
+// error that contains rejection.
+func (c *mixedCluster) requireSpecSurvivesRewrite(name, rejection string) {
+	before := await(c, api.TaskSets, name, func(require.TestingT, *api.TaskSet) {})
 	eventually(c.t, func(t *assert.CollectT) {
-		_, err := c.try(oldBuild, c.members[0], "", "rewrite", "taskset", set.Name, "--namespace", c.namespace, "--note", "dropped")
-		require.ErrorContains(t, err, field)
+		_, err := c.try(oldBuild, c.members[0], "", "rewrite", "taskset", name, "--namespace", c.namespace, "--note", "rewritten")
+		if c.oldLacksFeature() {
+			require.ErrorContains(t, err, rejection)
+		} else {
+			require.NoError(t, err)
+		}
 	})
+	after := await(c, api.TaskSets, name, func(require.TestingT, *api.TaskSet) {})
+	require.Equal(c.t, before.Spec, after.Spec)
 }

@@ -14,14 +14,17 @@ func sleepIsNeverIgnored(c *mixedCluster) {
 	if c.waitsForMembers(needs) {
 		return
 	}
-	c.createTask("runs", "", needs)
-	running := c.awaitTask("runs", agent.Running, newBuild)
-	require.Equal(c.t, time.Hour, running.Status.Keelson.SleepAfter.Duration)
-	c.requireTaskSurvivesRewrite(running)
+	for _, running := range c.runOnEachAgent(needs, "gives a unit no ports") { // without which none can sleep
+		require.Equal(c.t, time.Hour, running.Status.Keelson.SleepAfter.Duration)
+		c.requireTaskSurvivesRewrite(running)
+	}
 
 	needs.SleepAfter = time.Second
-	c.requireAvoidsOldAgent(needs, "gives a unit no ports") // without which none can sleep
-	c.createTask("sleeps", "", needs)
-	asleep := await(c, api.Tasks, "sleeps", func(t require.TestingT, task *api.Task) { require.True(t, task.Status.Asleep()) })
-	c.requireTaskSurvivesRewrite(asleep)
+	for _, b := range c.buildsWithFeature() {
+		needs.Agent = string(b)
+		name := "sleeps-" + needs.Agent
+		c.createTask(name, "", needs)
+		asleep := await(c, api.Tasks, name, func(t require.TestingT, task *api.Task) { require.True(t, task.Status.Asleep()) })
+		c.requireTaskSurvivesRewrite(asleep)
+	}
 }

@@ -17,39 +17,33 @@ const earlierMember = "runs an earlier release"
 
 func timeoutsAreNeverIgnored(c *mixedCluster) {
 	timed := agent.Needs{Timeout: time.Hour}
-	if old := c.member(oldBuild); old != nil {
-		c.requireRejected(timed)
+	if c.waitsForMembers(timed) {
 		c.requireRejected(agent.Needs{WaitTimeout: time.Hour})
-		if c.newMemberLeads() {
-			task := &api.Task{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "held"}, Spec: c.spec("", timed)}
-			eventually(c.t, func(t *assert.CollectT) {
-				_, err := client.For(old.client, api.Tasks).Create(c.t.Context(), task)
-				require.NoError(t, err)
-			})
-			c.awaitWaiting("held", earlierMember)
-		}
 		return
 	}
-	c.createTask("on-old", "", agent.Needs{Timeout: time.Hour, Agent: string(oldBuild)})
-	c.createTask("expires", "", agent.Needs{Timeout: 2 * time.Second})
 	c.createTask("starves", "", agent.Needs{WaitTimeout: time.Second, Agent: "absent"})
-	c.createTask("runs", "", timed)
-	c.awaitWaiting("on-old", "does not enforce timeouts")
-	for name, reason := range map[string]string{"expires": "TimedOut", "starves": "WaitTimedOut"} {
+	reasons := map[string]string{"starves": "WaitTimedOut"}
+	for _, b := range c.buildsWithFeature() {
+		name := "expires-" + string(b)
+		c.createTask(name, "", agent.Needs{Timeout: 2 * time.Second, Agent: string(b)})
+		reasons[name] = "TimedOut"
+	}
+	for _, running := range c.runOnEachAgent(timed, "does not enforce timeouts") {
+		require.Equal(c.t, time.Hour, running.Status.Keelson.Timeout.Duration)
+		c.requireTaskSurvivesRewrite(running)
+	}
+	for name, reason := range reasons {
 		await(c, api.Tasks, name, func(t require.TestingT, task *api.Task) {
 			require.Equal(t, agent.Failed, task.Status.Phase)
 			require.Equal(t, reason, task.Status.Reason)
 		})
 	}
-	running := c.awaitTask("runs", agent.Running, newBuild)
-	require.Equal(c.t, time.Hour, running.Status.Keelson.Timeout.Duration)
-	c.requireTaskSurvivesRewrite(running)
 }
 
 // retriesAreNeverIgnored has the old agent fail a task, of whose retries it knows nothing.
 func retriesAreNeverIgnored(c *mixedCluster) {
 	needs := agent.Needs{Agent: string(oldBuild), Retry: agent.Retry{Limit: 2, Backoff: time.Millisecond}}
-	if c.member(oldBuild) != nil {
+	if c.memberLacksFeature() {
 		c.requireRejected(needs)
 		return
 	}
@@ -62,19 +56,17 @@ func retriesAreNeverIgnored(c *mixedCluster) {
 
 func devicesAreNeverIgnored(c *mixedCluster) {
 	gpu := agent.Resources{"gpu": 1}
-	if c.member(oldBuild) != nil {
+	if c.memberLacksFeature() {
 		if c.newMemberLeads() { // an old one sees no such offer
 			c.createTask("held", "", agent.Needs{Resources: gpu})
 			c.awaitWaiting("held", earlierMember)
 		}
 		return
 	}
-	c.createTask("on-old", "", agent.Needs{Resources: gpu, Agent: string(oldBuild)})
-	c.createTask("runs", "", agent.Needs{Resources: gpu})
-	c.awaitWaiting("on-old", "needed an upgrade to support named devices")
-	running := c.awaitTask("runs", agent.Running, newBuild)
-	require.Equal(c.t, []string{"GPU-0"}, running.Status.Devices("gpu"))
-	c.requireTaskSurvivesRewrite(running)
+	for _, running := range c.runOnEachAgent(agent.Needs{Resources: gpu}, "needed an upgrade to support named devices") {
+		require.Equal(c.t, []string{"GPU-0"}, running.Status.Devices("gpu"))
+		c.requireTaskSurvivesRewrite(running)
+	}
 }
 
 // requireRejected checks that a new member accepts neither a task nor a set with some needs.

@@ -1,4 +1,5 @@
-// App is the application that TestMixedVersions builds with two versions of Keelson. It may use only the API of commit 81e41234.
+// App is the application that TestMixedVersions builds with several versions of Keelson. It may use only the API of commit 81e41234, except
+// in files with a build constraint: a release is built with the tag before_RELEASE for each later one, and with before_unreleased.
 package main
 
 import (
@@ -23,19 +24,23 @@ import (
 var build = filepath.Base(os.Args[0])
 
 func main() {
+	supervise()
 	server := controlplane.Config{
-		Kinds: []*kind.Kind{api.Machines.Kind(), api.Tasks.Kind(), api.TaskSets.Kind()},
+		Kinds: []*kind.Kind{api.Machines.Kind(), api.Tasks.Kind(), api.TaskSets.Kind(), api.Scripts.Kind()},
 		Agents: []controlplane.Agents{{
-			Kind:    api.Machines.Kind(),
-			Offer:   agent.Offers(offer),
-			Runs:    []agent.AnyUnits{agent.Units[*api.Task]{Kind: api.Tasks, Needs: needs, Sets: api.TaskSets.Kind()}},
+			Kind:  api.Machines.Kind(),
+			Offer: agent.Offers(offer),
+			Runs: []agent.AnyUnits{
+				agent.Units[*api.Task]{Kind: api.Tasks, Needs: needs, Sets: api.TaskSets.Kind()},
+				agent.Units[*api.Script]{Kind: api.Scripts, Needs: func(s *api.Script) agent.Needs { return agent.Needs{Agent: s.Spec.Agent} }},
+			},
 			Timeout: 10 * time.Minute, // so that a loaded machine loses no agent
 		}},
 	}
 	machine := agent.Config{
 		Kind:    api.Machines.Kind(),
 		Object:  api.Machines.New(),
-		Runners: []agent.AnyRunner{agent.Runner[*api.Task]{Kind: api.Tasks, Run: run, Exec: echo}},
+		Runners: append(containerRunners(), agent.Runner[*api.Task]{Kind: api.Tasks, Run: run, Exec: echo}),
 	}
 	commands := cli.New(cli.App{Name: "app", Config: &server, Agent: &machine})
 	commands.Root.AddCommand(rewriteCommand())

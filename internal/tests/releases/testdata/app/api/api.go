@@ -35,11 +35,23 @@ type TaskStatus struct {
 	Note string `json:"note,omitempty"`
 }
 
+// ScriptSpec describes a unit that runs as a container and outlives its agent.
+type ScriptSpec struct {
+	Agent string `json:"agent"`
+	Text  string `json:"text"`
+}
+
+// ScriptStatus is the state of such a unit.
+type ScriptStatus struct {
+	agent.UnitStatus `json:",inline"`
+}
+
 // The objects of the kinds.
 type (
 	Machine = kind.Object[struct{}, struct{}]
 	Task    = kind.Object[TaskSpec, TaskStatus]
 	TaskSet = agent.Set[TaskSpec]
+	Script  = kind.Object[ScriptSpec, ScriptStatus]
 )
 
 // The kinds.
@@ -47,6 +59,7 @@ var (
 	Machines = kind.Must(kind.Define[struct{}, struct{}]("mixed.example.com/v1", "Machine")).ClusterScoped()
 	Tasks    = kind.Must(kind.Define[TaskSpec, TaskStatus]("mixed.example.com/v1", "Task"))
 	TaskSets = kind.Must(agent.DefineSet[TaskSpec](Tasks.Kind(), "TaskSet"))
+	Scripts  = kind.Must(kind.Define[ScriptSpec, ScriptStatus]("mixed.example.com/v1", "Script"))
 )
 
 // Slots is how much each agent offers of the resource "slots".
