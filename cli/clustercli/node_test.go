@@ -4,10 +4,13 @@ import (
 	"context"
 	"io"
 	"net/netip"
+	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
@@ -17,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/cli/internal/command"
 	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/tests/supervisortest"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -58,6 +62,12 @@ func TestNode(t *testing.T) {
 	here, leave := context.WithCancel(ctx)
 	left := make(chan error, 1)
 	go func() { left <- root.ExecuteContext(here) }()
+	stopNode := sync.OnceValue(func() (sandboxes int) {
+		leave()
+		assert.NoError(t, <-left)
+		return supervisortest.RemoveSandboxes(t, filepath.Join(dir, "nodes", "rack-1", "runtime"))
+	})
+	defer stopNode()
 
 	pod := kind.Pod.New()
 	pod.Namespace, pod.Name = "default", "hello"
@@ -75,8 +85,7 @@ func TestNode(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, logs.Close())
 	require.Equal(t, "hello\n", string(text))
-	leave()
-	require.NoError(t, <-left)
+	require.Equal(t, 1, stopNode(), "the command leaves its pods for the next start")
 
 	again, err := parse([]string{"--data-dir", dir})
 	require.NoError(t, err)

@@ -2,8 +2,6 @@ package main
 
 import (
 	"bufio"
-	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/internal/tests/supervisortest"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
@@ -189,15 +188,8 @@ func (s *site) killRedis(agents ...string) {
 
 // removeContainers stops the servers, which have outlived their agents.
 func (s *site) removeContainers() {
-	ctx := context.Background()
 	for name := range s.agents {
-		rt, err := process.New(process.Config{Root: filepath.Join(s.dir, name, "containers", "runtime"), EnforceLimits: true})
-		require.NoError(s.t, err)
-		sandboxes, err := rt.ListPodSandbox(ctx, nil)
-		for _, sandbox := range sandboxes {
-			err = errors.Join(err, rt.StopPodSandbox(ctx, sandbox.Id), rt.RemovePodSandbox(ctx, sandbox.Id))
-		}
-		assert.NoError(s.t, errors.Join(err, rt.Close(ctx)))
+		supervisortest.RemoveSandboxes(s.t, filepath.Join(s.dir, name, "containers", "runtime"))
 	}
 }
 
