@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -25,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/container"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	kruntime "github.com/keelson-dev/keelson/runtime"
 	"github.com/keelson-dev/keelson/runtime/cri"
 	"github.com/keelson-dev/keelson/runtime/process"
@@ -290,10 +290,7 @@ func testNetworkProbes(t *testing.T, s *site) {
 	host, port := "0.0.0.0", 8080
 	if s.image == "" {
 		testenv.Need(t, "busybox", "busybox", "true")
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		host, port = "127.0.0.1", l.Addr().(*net.TCPAddr).Port
-		require.NoError(t, l.Close())
+		host, port = "127.0.0.1", int(testport.Reserve(t).Port())
 	}
 	s.start("")
 	spec := s.script(fmt.Sprintf("touch ready; exec busybox httpd -f -p %s:%d", host, port))

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -89,7 +90,8 @@ func TestJavaScript(t *testing.T) {
 func runScript(t *testing.T, command ...string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	cfg := keelson.Config{Listen: "127.0.0.1:0", DataDir: t.TempDir(), Nodes: []keelson.NodeConfig{{Name: "n1"}}, StopPods: true}
+	address := testport.Reserve(t).String()
+	cfg := keelson.Config{Listen: address, DataDir: t.TempDir(), Nodes: []keelson.NodeConfig{{Name: "n1"}}, StopPods: true}
 	cluster, stop := start(t, cfg)
 	self, err := os.Executable()
 	require.NoError(t, err)
@@ -125,12 +127,13 @@ func runScript(t *testing.T, command ...string) {
 			continue
 		}
 		stop()
+		cfg.Listen = testport.Reserve(t).String()
 		cluster, stop = start(t, cfg) // on another port
 		require.NoError(t, client.For(cluster.Client(), kind.ConfigMap).Delete(ctx, "default", "before"))
 		_, err = client.Apply(ctx, cluster.Client(), cluster.Kinds(), []byte(`{apiVersion: v1, kind: ConfigMap, metadata: {name: after, labels: {watched: "yes"}}}`))
 		require.NoError(t, err)
 		stop()
-		cfg.Listen = strings.TrimPrefix(kubeconfig.Server, "https://")
+		cfg.Listen = address
 		start(t, cfg)
 		restarted = true
 	}

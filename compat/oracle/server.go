@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/internal/files"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 // Server is an API server and the client of its administrator.
@@ -71,12 +73,13 @@ func StartAPIServer(ctx context.Context, program, dir string, flags ...string) (
 		return nil, err
 	}
 	accounts := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
-	address, err := freeAddress(ctx)
+	address, release, err := testport.Hold(netip.MustParseAddr("127.0.0.1"))
 	if err != nil {
 		return nil, err
 	}
+	defer release()
 	args := []string{
-		"--bind-address=127.0.0.1", fmt.Sprint("--secure-port=", address.Port), "--cert-dir=" + dir, "--allow-privileged=true",
+		"--bind-address=127.0.0.1", fmt.Sprint("--secure-port=", address.Port()), "--cert-dir=" + dir, "--allow-privileged=true",
 		"--service-cluster-ip-range=10.96.0.0/16", "--service-account-issuer=https://kubernetes.default.svc", "--disable-admission-plugins=ServiceAccount",
 	}
 	for flag, data := range map[string][]byte{
@@ -100,10 +103,11 @@ func StartAPIServer(ctx context.Context, program, dir string, flags ...string) (
 
 // StartEtcd starts an etcd that never syncs its data in dir, and waits until it listens.
 func StartEtcd(ctx context.Context, program, dir string) (*Process, error) {
-	address, err := freeAddress(ctx)
+	address, release, err := testport.Hold(netip.MustParseAddr("127.0.0.1"))
 	if err != nil {
 		return nil, err
 	}
+	defer release()
 	base := "http://" + address.String()
 	args := []string{
 		"--data-dir=" + filepath.Join(dir, "data"), "--unsafe-no-fsync", "--log-level=error",
@@ -113,14 +117,6 @@ func StartEtcd(ctx context.Context, program, dir string) (*Process, error) {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address.String())
 		return err == nil && conn.Close() == nil
 	})
-}
-
-func freeAddress(ctx context.Context) (*net.TCPAddr, error) {
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	return l.Addr().(*net.TCPAddr), l.Close()
 }
 
 func start(ctx context.Context, s Server, program, dir string, args []string, ready func(Server) bool) (*Process, error) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/controlplane/backuptest"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/s3backup"
 )
 
@@ -62,9 +62,8 @@ func testMistakes(t *testing.T, s *server) {
 	_, err := open(t, "mistyped/prod", s.endpoint).List(t.Context())
 	require.ErrorContains(t, err, "NoSuchBucket")
 
-	closed := httptest.NewServer(nil)
-	closed.Close()
-	_, err = open(t, bucket, closed.URL).List(t.Context())
+	closed := "http://" + testport.Reserve(t).String()
+	_, err = open(t, bucket, closed).List(t.Context())
 	require.ErrorContains(t, err, "s3://"+bucket)
 
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")

@@ -3,12 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 // members are processes of examples/kvstore.
@@ -22,11 +24,11 @@ func startMembers(program, dir string) (*members, error) {
 	m := &members{program: program, dir: dir}
 	for range 3 {
 		for _, to := range []*[]string{&m.peers, &m.clients} {
-			addr, err := freeAddress()
+			addr, _, err := testport.Hold(netip.MustParseAddr("127.0.0.1")) // until this process exits
 			if err != nil {
 				return nil, err
 			}
-			*to = append(*to, addr)
+			*to = append(*to, addr.String())
 		}
 	}
 	for i := range m.peers {
@@ -38,14 +40,6 @@ func startMembers(program, dir string) (*members, error) {
 		m.running = append(m.running, cmd)
 	}
 	return m, nil
-}
-
-func freeAddress() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return l.Addr().String(), l.Close()
 }
 
 func (m *members) start(i int) (*exec.Cmd, error) {

@@ -18,6 +18,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -85,14 +86,6 @@ func run(t *testing.T, args ...string) string {
 	return out.String()
 }
 
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	return l.Addr().String()
-}
-
 func TestMistakes(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -135,7 +128,7 @@ func TestMistakes(t *testing.T) {
 		{"member frobnicate", "want member list"},
 		{"member add a nowhere", "want HOST:PORT"},
 		{"snapshot restore nothing", "--data-dir is missing"},
-		{"status --endpoints " + freePort(t) + " surplus", `unknown argument "surplus"`},
+		{"status --endpoints " + testport.Reserve(t).String() + " surplus", `unknown argument "surplus"`},
 	} {
 		var out bytes.Buffer
 		err := dispatch(t.Context(), strings.Fields(c.args), &out)
@@ -220,7 +213,7 @@ func TestCluster(t *testing.T) {
 	names := []string{"a", "b", "c", "d"}
 	addrs, peers := map[string]string{}, []string{}
 	for _, name := range names {
-		addrs[name] = freePort(t)
+		addrs[name] = testport.Reserve(t).String()
 		peers = append(peers, name+"="+addrs[name])
 	}
 	member := func(name string, peers []string, more ...string) *program {
@@ -258,7 +251,8 @@ func TestCluster(t *testing.T) {
 	require.NotContains(t, command("member", "list"), addrs["c"])
 
 	command("snapshot", "save", file("backup"))
-	require.Contains(t, run(t, "snapshot", "restore", file("backup"), "--data-dir", file("new"), "--name", "n", "--peers", "n="+freePort(t)), "1 keys")
+	onlyPeer := "n=" + testport.Reserve(t).String()
+	require.Contains(t, run(t, "snapshot", "restore", file("backup"), "--data-dir", file("new"), "--name", "n", "--peers", onlyPeer), "1 keys")
 	damaged, err := os.ReadFile(file("backup"))
 	require.NoError(t, err)
 	damaged[len(damaged)/2] ^= 1

@@ -6,10 +6,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 func TestDefaultHealthzAddressGivesWay(t *testing.T) {
-	other, err := net.Listen("tcp", "127.0.0.1:0")
+	other, err := net.Listen("tcp", testport.Reserve(t).String())
 	require.NoError(t, err)
 	at := other.Addr().(*net.TCPAddr).AddrPort()
 	require.Zero(t, healthzAddress(at, false, zap.NewNop()))

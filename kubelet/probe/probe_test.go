@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/kubelet/probe"
 )
 
@@ -84,7 +85,7 @@ func TestHTTP(t *testing.T) {
 }
 
 func TestTCP(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testport.Reserve(t).String())
 	require.NoError(t, err)
 	at := netip.MustParseAddrPort(l.Addr().String())
 	to := probe.Target{Host: at.Addr().String(), Port: int(at.Port())}

@@ -20,6 +20,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/proxy/dns"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
 )
@@ -201,10 +202,10 @@ func TestForwarding(t *testing.T) {
 	up := proxytest.NewCluster()
 	proxytest.Set(up, kind.Service, proxytest.Service("far", "192.0.2.7", nil))
 	_, upstream := start(t, up, dns.Config{Domain: "up.example"})
-	dead, err := net.ListenPacket("udp", "127.0.0.1:0")
+	dead, err := net.Dial("udp", upstream) // a connected socket keeps its port, and refuses datagrams from others
 	require.NoError(t, err)
+	defer func() { require.NoError(t, dead.Close()) }()
 	deadAddr := dead.LocalAddr().String()
-	require.NoError(t, dead.Close())
 
 	_, addr := start(t, filled(), dns.Config{Upstreams: []string{deadAddr, upstream}})
 	resp, err := mdns.Exchange(query("far.default.svc.up.example.", mdns.TypeA), addr)
@@ -375,10 +376,13 @@ func TestDeadUpstreamIsSkipped(t *testing.T) {
 }
 
 func TestAddressInUse(t *testing.T) {
-	taken, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.2:0")
+	address, release, err := testport.Hold(netip.MustParseAddr("127.0.0.2"))
 	if err != nil {
 		t.Skipf("this system has one loopback address: %v", err)
 	}
+	defer release()
+	taken, err := new(net.ListenConfig).Listen(t.Context(), "tcp", address.String())
+	require.NoError(t, err)
 	s, err := dns.New(filled(), dns.Config{Addr: taken.Addr().String()})
 	require.NoError(t, err)
 	err = s.Run(t.Context())

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/proxy"
 )
 
@@ -117,15 +118,16 @@ func (h Harness) servers(t *testing.T, network string, n int) []*Server {
 	return out
 }
 
-// FreePort is a port that nobody has at an address; where the address is not the machine's own, any port is free.
+// FreePort returns a free port at an address. If the address is not the machine's own, any port is free. On Linux, the TCP port is
+// reserved until the test ends: the kernel assigns it to no other socket, and a listener needs SO_REUSEADDR, which net.Listen sets.
 func FreePort(t testing.TB, ip netip.Addr) netip.AddrPort {
 	t.Helper()
-	ln, err := net.Listen("tcp", netip.AddrPortFrom(ip, 0).String())
+	address, release, err := testport.Hold(ip)
 	if err != nil {
 		return netip.AddrPortFrom(ip, 30080)
 	}
-	defer func() { _ = ln.Close() }()
-	return ln.Addr().(*net.TCPAddr).AddrPort()
+	t.Cleanup(release)
+	return address
 }
 
 // RuleFor is the rule for one cluster IP in front of backends.

@@ -72,7 +72,7 @@ func web(vip netip.AddrPort, backends ...netip.AddrPort) proxy.Table {
 func TestTakenAddressIsARuleError(t *testing.T) {
 	dp := dataplane(t, userspace.Config{})
 	backend := proxytest.NewServer(t, "tcp", "b", loopback(2)(1))
-	other, err := net.Listen("tcp", netip.AddrPortFrom(loopback(1)(1), 0).String())
+	other, err := net.Listen("tcp", proxytest.FreePort(t, loopback(1)(1)).String())
 	require.NoError(t, err)
 	taken := other.Addr().(*net.TCPAddr).AddrPort()
 	free := proxytest.FreePort(t, loopback(1)(2))

@@ -13,16 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
-
-// freeAddr is an address of the node where no other test looks, with a port that was free a moment ago.
-func freeAddr(t *testing.T) netip.AddrPort {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close()) }()
-	return netip.MustParseAddrPort(l.Addr().String())
-}
 
 // A port of the node leads to the pod while its sandbox is ready, however the pod's program listens.
 func TestHostPort(t *testing.T) {
@@ -31,7 +24,9 @@ func TestHostPort(t *testing.T) {
 			r := open(t, config)
 			for name, listen := range map[string]string{"at the pod's address": "pod", "everywhere": ""} {
 				t.Run(name, func(t *testing.T) {
-					node, other := freeAddr(t), freeAddr(t)
+					everywhere := testport.ReserveAt(t, netip.IPv4Unspecified()) // the pod uses the number too
+					node := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), everywhere.Port())
+					other := testport.ReserveAt(t, netip.MustParseAddr("127.0.0.2"))
 					port := int32(node.Port())
 					config := podConfig("pod")
 					config.PortMappings = []*runtimeapi.PortMapping{
@@ -62,7 +57,7 @@ func TestHostPort(t *testing.T) {
 					c.Envs = []*runtimeapi.KeyValue{{Key: echoEnv, Value: []byte(net.JoinHostPort(listen, strconv.Itoa(int(port))))}}
 					p.start(c)
 					for _, network := range []string{"tcp", "udp"} {
-						for _, at := range []string{node.String(), netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), other.Port()).String()} {
+						for _, at := range []string{node.String(), other.String()} {
 							require.Equal(t, "hello", ask(t, network, at))
 						}
 					}
@@ -120,7 +115,7 @@ func try(ctx context.Context, network, addr string) (string, error) {
 
 func TestHostPortTaken(t *testing.T) {
 	r := open(t, process.Config{})
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testport.Reserve(t).String())
 	require.NoError(t, err)
 	port := int32(l.Addr().(*net.TCPAddr).Port)
 	config := podConfig("pod")

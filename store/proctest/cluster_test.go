@@ -5,12 +5,8 @@ package proctest
 import (
 	"context"
 	"encoding/base64"
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"sync"
 	"syscall"
@@ -24,19 +20,18 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/store"
 )
 
 // cluster is a number of members, each a process with a directory, and what clients need to reach them.
 type cluster struct {
-	t    *testing.T
-	dir  string
-	host string
-	ca   *pki.CA
+	t   *testing.T
+	dir string
+	ca  *pki.CA
 
 	mu      sync.Mutex
 	members map[string]*node
-	given   map[string]bool // addresses that port has returned
 }
 
 // node is a member, whether it runs or not.
@@ -52,11 +47,7 @@ func newCluster(t *testing.T) *cluster {
 	testenv.Long(t)
 	ca, err := pki.NewCA("proctest", 0)
 	require.NoError(t, err)
-	c := &cluster{t: t, dir: t.TempDir(), host: "127.0.0.1", ca: ca, members: map[string]*node{}, given: map[string]bool{}}
-	if runtime.GOOS == "linux" {
-		// An address of its own: no connection of another program takes a port while its member is down.
-		c.host = fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), 1+rand.IntN(254), 1+rand.IntN(254))
-	}
+	c := &cluster{t: t, dir: t.TempDir(), ca: ca, members: map[string]*node{}}
 	require.NoError(t, os.WriteFile(filepath.Join(c.dir, "ca.crt"), ca.CertPEM(), 0o600))
 	t.Cleanup(c.end)
 	return c
@@ -125,22 +116,8 @@ func (c *cluster) certify(name string, ca *pki.CA, r pki.Request) {
 	}
 }
 
-// port returns an address that nobody listens at, and each one once: whom it is for may listen there later.
-func (c *cluster) port() string {
-	c.t.Helper()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for {
-		l, err := net.Listen("tcp", net.JoinHostPort(c.host, "0"))
-		require.NoError(c.t, err)
-		addr := l.Addr().String()
-		require.NoError(c.t, l.Close())
-		if !c.given[addr] {
-			c.given[addr] = true
-			return addr
-		}
-	}
-}
+// port returns an address that stays free while its member is down.
+func (c *cluster) port() string { return testport.Reserve(c.t).String() }
 
 func (c *cluster) node(name string) *node {
 	c.mu.Lock()

@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 // Program is a process of Kubernetes' own.
@@ -100,11 +102,8 @@ func (p *Program) memory(ctx context.Context, c *Credentials) (m Memory, err err
 	return m, nil
 }
 
-// FreeAddr returns an address of loopback that is free now.
+// FreeAddr returns an address on loopback that is reserved until this process exits.
 func FreeAddr() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return l.Addr().String(), l.Close()
+	address, _, err := testport.Hold(netip.MustParseAddr("127.0.0.1"))
+	return address.String(), err
 }

@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 // startEtcd runs the etcd binary's server until the test ends, and returns the flag that names it.
 func startEtcd(t *testing.T) string {
-	address := "127.0.0.1:" + freePort(t)
+	address := testport.Reserve(t).String()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	exited := make(chan error, 1)
 	go func() {
@@ -62,7 +64,8 @@ func TestRestart(t *testing.T) {
 		serve(t, etcd).check(t, step{Do: "GET " + things + "/large"}, step{Do: "GET " + configMaps + "/a", Code: http.StatusNotFound})
 	})
 	for name, flags := range map[string][]string{
-		"another prefix": {etcd, "--etcd-prefix=/other"}, "another etcd": {startEtcd(t)}, "etcd is down": {"--etcd-servers=http://127.0.0.1:" + freePort(t)},
+		"another prefix": {etcd, "--etcd-prefix=/other"}, "another etcd": {startEtcd(t)},
+		"etcd is down": {"--etcd-servers=http://" + testport.Reserve(t).String()},
 	} {
 		t.Run(name, func(t *testing.T) { serve(t, flags...).check(t, step{Do: "GET " + things, Code: http.StatusNotFound}) })
 	}

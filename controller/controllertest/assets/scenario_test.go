@@ -9,7 +9,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -23,6 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/keelson-dev/keelson/apiserver/authn/pki"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 var reference = flag.String("reference", "", "a directory with the upstream kube-apiserver and etcd: test them instead, to check the expected values")
@@ -69,7 +69,7 @@ type server struct {
 
 // serve starts a server with envtest's flags. Like envtest, it lets flags replace those of the same name.
 func serve(t *testing.T, flags ...string) *server {
-	dir, port := t.TempDir(), freePort(t)
+	dir, port := t.TempDir(), fmt.Sprint(testport.Reserve(t).Port())
 	ca, err := pki.NewCA("accounts", 0)
 	require.NoError(t, err)
 	pair, err := ca.Issue(pki.Request{Hosts: []string{"localhost"}})
@@ -106,10 +106,10 @@ func httpClient(t *testing.T, certificates ...tls.Certificate) *http.Client {
 }
 
 func runReference(t *testing.T, dir string, flags []string) error {
-	url, peerPort := "http://127.0.0.1:"+freePort(t), freePort(t)
+	url := "http://" + testport.Reserve(t).String()
 	ctx, cancel := context.WithCancel(t.Context())
 	etcd := exec.CommandContext(ctx, filepath.Join(*reference, "etcd"), "--unsafe-no-fsync", "--data-dir="+filepath.Join(dir, "etcd"),
-		"--listen-client-urls="+url, "--advertise-client-urls="+url, "--listen-peer-urls=http://127.0.0.1:"+peerPort)
+		"--listen-client-urls="+url, "--advertise-client-urls="+url, "--listen-peer-urls=http://127.0.0.1:0")
 	defer func() { cancel(); _ = etcd.Wait() }()
 	if err := etcd.Start(); err != nil {
 		return err
@@ -120,15 +120,6 @@ func runReference(t *testing.T, dir string, flags []string) error {
 		return nil
 	}
 	return err
-}
-
-func freePort(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if !assert.NoError(t, err) {
-		return ""
-	}
-	assert.NoError(t, l.Close())
-	return fmt.Sprint(l.Addr().(*net.TCPAddr).Port)
 }
 
 // file returns the name of a new file with the data.

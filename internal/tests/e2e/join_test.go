@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/nodeipam"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/proxy/proxytest"
@@ -152,13 +152,11 @@ func TestJoin(t *testing.T) {
 func TestJoinErrorsSayWhatToDo(t *testing.T) {
 	cluster := start(t, keelson.Config{Listen: "127.0.0.1:0"})
 	good := joinable(t, cluster, "rack-1")
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, closed.Close())
+	closed := testport.Reserve(t).String()
 	defer joined(t, good)()
 	nodes := controller.NewInformer(cluster.Client(), kind.Node, controller.InformerConfig{})
 	go func() { _ = nodes.Run(t.Context()) }()
-	_, err = nodes.WaitFor(t.Context(), "", "rack-1", func(n *corev1.Node, ok bool) bool { return ok && controller.NodeReady(n) })
+	_, err := nodes.WaitFor(t.Context(), "", "rack-1", func(n *corev1.Node, ok bool) bool { return ok && controller.NodeReady(n) })
 	require.NoError(t, err)
 	for _, tt := range []struct {
 		change func(*keelson.JoinConfig)
@@ -167,7 +165,7 @@ func TestJoinErrorsSayWhatToDo(t *testing.T) {
 		{func(c *keelson.JoinConfig) { c.Node.Name = "" }, []string{"Node: Name: required"}},
 		{func(c *keelson.JoinConfig) { c.Servers = nil }, []string{"Servers: empty"}},
 		{func(c *keelson.JoinConfig) { c.Servers = []string{"10.0.0.1"} }, []string{`Servers[0]: "10.0.0.1", want a URL such as`}},
-		{func(c *keelson.JoinConfig) { c.Servers = []string{"https://" + closed.Addr().String()} }, []string{"none of https://127.0.0.1:", "answers", "refused"}},
+		{func(c *keelson.JoinConfig) { c.Servers = []string{"https://" + closed} }, []string{"none of https://127.0.0.1:", "answers", "refused"}},
 		{func(c *keelson.JoinConfig) { c.CAHash = "sha256:12" }, []string{"CAHash", "Cluster.CAHash"}},
 		{func(c *keelson.JoinConfig) { c.CAHash = "sha256:" + string(bytes.Repeat([]byte("0"), 64)) }, []string{"does not match this cluster's CA", good.CAHash}},
 		{func(c *keelson.JoinConfig) { c.Token = "" }, []string{"Token is empty", "Cluster.JoinToken"}},

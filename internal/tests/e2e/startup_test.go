@@ -27,6 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/nodeipam"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/kubelet"
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 	"github.com/keelson-dev/keelson/store"
@@ -276,7 +277,7 @@ func TestBrokenNodeIsRetried(t *testing.T) {
 
 func TestDNSServerIsRetried(t *testing.T) {
 	testenv.Long(t)
-	taken, err := net.ListenPacket("udp", "127.0.0.1:0")
+	taken, err := net.ListenPacket("udp", testport.Reserve(t).String())
 	require.NoError(t, err)
 	cluster := start(t, keelson.Config{DNS: taken.LocalAddr().String(), DNSUpstreams: []string{}})
 	_, err = cluster.DNSAddr(t.Context())

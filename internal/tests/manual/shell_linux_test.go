@@ -4,8 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 )
 
 // useCheckout makes the reader's module build with this checkout, which needs no download and reuses the build cache.
@@ -51,7 +50,7 @@ func startShell(t *testing.T) *shell {
 	testenv.Need(t, "a Go build cache that it can write to", "bash", "-c", `mkdir -p "$(go env GOCACHE)" && test -w "$(go env GOCACHE)"`)
 	checkout, err := filepath.Abs("../../..")
 	require.NoError(t, err)
-	sh := &shell{t: t, dir: t.TempDir(), outputs: t.TempDir(), address: freeAddress(t)}
+	sh := &shell{t: t, dir: t.TempDir(), outputs: t.TempDir(), address: testport.Reserve(t).String()}
 	bash := exec.Command("bash")
 	bash.Dir = sh.dir
 	bash.Env = append(os.Environ(), "CHECKOUT="+checkout, "KEELSON_LISTEN="+sh.address, "KUBECONFIG=", "GOWORK=")
@@ -70,14 +69,6 @@ func startShell(t *testing.T) *shell {
 		fmt.Fprintln(sh.input, useCheckout)
 	}
 	return sh
-}
-
-// freeAddress returns an address that stays free while the server restarts, since other tests use only 127.0.0.1 of that /16.
-func freeAddress(t *testing.T) string {
-	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.%d.%d:0", 1+rand.N(250), 1+rand.N(250)))
-	require.NoError(t, err)
-	require.NoError(t, listener.Close())
-	return listener.Addr().String()
 }
 
 // replay enters the commands of a transcript, each of which begins with "$ " and is followed by its output. Of the go command and of

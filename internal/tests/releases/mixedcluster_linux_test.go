@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
+	"github.com/keelson-dev/keelson/internal/tests/testport"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -59,7 +60,7 @@ func (c *mixedCluster) joinFlags(through build, joiner string) []string {
 }
 
 func (c *mixedCluster) addMember(name string, b build, join ...string) {
-	m := &member{daemon: newDaemon(c.t, c.bin, name, "server", "--listen", reserveAddress(c.t))}
+	m := &member{daemon: newDaemon(c.t, c.bin, name, "server", "--listen", testport.Reserve(c.t).String())}
 	m.start(c.t, b, join...)
 	eventually(c.t, func(t *assert.CollectT) {
 		var err error

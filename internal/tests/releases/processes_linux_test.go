@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/internal/tests/supervisortest"
 )
 
 // patience limits each wait. It is reached only if the test fails.
@@ -51,6 +53,7 @@ func newDaemon(t *testing.T, bin, name string, args ...string) *daemon {
 			log, _ := os.ReadFile(d.logFile())
 			t.Logf("the end of the log of %s, whose build is %s:\n%s", d.name, d.build, log[max(0, len(log)-8<<10):])
 		}
+		supervisortest.RemoveSandboxes(t, filepath.Join(d.dataDir(), "containers", "runtime"))
 	})
 	return d
 }
@@ -101,17 +104,4 @@ func runApp(ctx context.Context, bin string, b build, stdin string, args []strin
 		return "", fmt.Errorf("%s %q: %w: %s", b, args, err, &stderr)
 	}
 	return string(out), nil
-}
-
-// reserveAddress returns an address on loopback that stays free while a member restarts. The kernel assigns the port of a bound socket
-// to no other, and SO_REUSEADDR lets the member listen on it.
-func reserveAddress(t *testing.T) string {
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, syscall.Close(fd)) })
-	require.NoError(t, syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
-	require.NoError(t, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	address, err := syscall.Getsockname(fd)
-	require.NoError(t, err)
-	return fmt.Sprint("127.0.0.1:", address.(*syscall.SockaddrInet4).Port)
 }
