@@ -54,7 +54,7 @@ func TestInvalidSets(t *testing.T) {
 
 func TestInvalidDeclarations(t *testing.T) {
 	_, err := agent.DefineSet[hostSpec](servers.Kind(), "Fleet")
-	require.ErrorContains(t, err, "has the type unitset_test.serverSpec, not unitset_test.hostSpec")
+	require.ErrorContains(t, err, "has the type sets_test.serverSpec, not sets_test.hostSpec")
 
 	others := kind.Must(agent.DefineSet[hostSpec](hosts.Kind(), "Other")).Kind()
 	for want, c := range map[string]struct{ listed, declared *kind.Kind }{
