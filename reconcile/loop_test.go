@@ -119,7 +119,8 @@ func TestTimeoutAndBackoff(t *testing.T) {
 			<-ctx.Done()
 			return result{}, ctx.Err()
 		}, reconcile.Config{Timeout: time.Second, BaseDelay: time.Second, MaxDelay: 3 * time.Second}, fixed("a"))
-		require.Equal(t, []string{"0s a listed true", "2s a retried true", "5s a retried true", "9s a retried true"}, r.after(10*time.Second))
+		want := []string{"0s a listed true", "2s a retried true", "5s a retried true", "9s a retried true"}
+		require.Equal(t, want, r.after(10*time.Second))
 		status := r.Status("a")
 		require.ErrorIs(t, status.Err, context.DeadlineExceeded)
 		require.Equal(t, reconcile.Retried, status.Cause)
