@@ -183,8 +183,8 @@ func (l *Loop[K]) Idle(ctx context.Context) error {
 	return l.WaitSynced(ctx) // stopping also empties the queue
 }
 
-// Status returns the state of a key. The loop keeps it for keys that exist or have pending work, and for the 10,000 others that
-// it reconciled most recently.
+// Status returns the state of a key. The loop remembers the last reconcile of keys that exist or await a retry or requeue. Of
+// other keys, it remembers the latest 10,000 that ended with an error or a message.
 func (l *Loop[K]) Status(key K) Status {
 	s := l.core.Status(key)
 	return Status{

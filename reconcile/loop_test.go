@@ -211,17 +211,21 @@ func TestPanicsArePrintedAndRetried(t *testing.T) {
 func TestStatusOfOtherKeysIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(_ context.Context, req request) (result, error) {
-			if req.Key == "resting" {
-				return result{MinInterval: time.Hour}, nil
+			switch req.Key {
+			case "resting":
+				return result{MinInterval: time.Hour, Message: "waiting"}, nil
+			case "held", "done":
+				return result{}, nil
 			}
-			return result{}, nil
+			return result{}, reconcile.Terminal(errDown)
 		}, reconcile.Config{}, fixed("held"))
 		r.Enqueue("resting")
 		for i := range 10_100 {
 			r.Enqueue(fmt.Sprint(i))
 		}
+		r.Enqueue("done")
 		r.after(0)
-		for key, kept := range map[string]bool{"held": true, "resting": true, "99": false, "101": true, "10099": true} {
+		for key, kept := range map[string]bool{"held": true, "resting": true, "done": false, "99": false, "101": true, "10099": true} {
 			require.Equal(t, kept, !r.Status(key).Began.IsZero(), key)
 		}
 	})

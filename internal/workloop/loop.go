@@ -46,7 +46,7 @@ type Config[K comparable, C any] struct {
 
 	// Begin, if set, returns the context for a reconcile, and a function that receives its error, even after a panic.
 	Begin func(context.Context, Request[K, C]) (context.Context, func(error))
-	// Exists, if set, replaces the count of Report in deciding which keys are resynced. Other keys then leave no record.
+	// Exists, if set, replaces the count of Report in deciding which keys are resynced, and keep the record of a success.
 	Exists func(K) bool
 	// Expected, if set, selects errors that are only logged at debug level.
 	Expected func(error) bool
@@ -216,7 +216,11 @@ func (l *Loop[K, C]) plan(t *task[K, C], o *outcome) {
 	if resync := l.cfg.Resync; resync > 0 && (o.exists || it.holders > 0) && (again == 0 || again > resync) {
 		l.schedule(it, delay[K, C]{at: o.ended.add(resync), cause: l.cfg.Resynced, priority: l.cfg.ResyncPriority})
 	}
-	if gone := it.dropped || l.cfg.Exists != nil && !o.exists; gone && o.err == nil && again == 0 {
+	keep := it.holders > 0 || o.Message != ""
+	if l.cfg.Exists != nil {
+		keep = o.exists && !it.dropped
+	}
+	if !keep && o.err == nil && again == 0 {
 		it.last = record[C]{}
 		return
 	}

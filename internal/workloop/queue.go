@@ -14,7 +14,6 @@ type Queue[K comparable, C any] struct {
 	backoff Backoff
 	merge   func(old, next C) C
 	epoch   time.Time
-	spare   sync.Pool // of zeroed items
 
 	mu         sync.Mutex
 	wake       sync.Cond // a key may be available, or a waiter has to stop
@@ -22,7 +21,8 @@ type Queue[K comparable, C any] struct {
 	ready      list[K, C]
 	background list[K, C] // ready, with priority Background
 	running    list[K, C]
-	retired    list[K, C] // kept only for their record or their rest; oldest first
+	retired    list[K, C]    // kept only for their record or their rest; oldest first
+	spare      []*item[K, C] // discarded, for reuse
 	delayed    delayHeap[K, C]
 	near       int // the number of near delays
 	overtaken  int // how often the first background key was passed over
@@ -51,7 +51,6 @@ func NewQueue[K comparable, C any](backoff Backoff, merge func(old, next C) C) *
 	q := &Queue[K, C]{backoff: backoff, merge: merge, items: map[K]*item[K, C]{}}
 	q.epoch = time.Now().Add(-time.Nanosecond) // so that no instant is zero, even in virtual time
 	q.wake.L = &q.mu
-	q.spare.New = func() any { return new(item[K, C]) }
 	return q
 }
 
@@ -76,7 +75,7 @@ func (q *Queue[K, C]) Report(key K, cause C, priority Priority, holders int32) {
 func (q *Queue[K, C]) item(key K) *item[K, C] {
 	it := q.items[key]
 	if it == nil {
-		it = q.spare.Get().(*item[K, C])
+		it = q.newItem()
 		it.key = key
 		q.items[key] = it
 	} else if it.list == &q.retired {

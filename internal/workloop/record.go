@@ -90,9 +90,24 @@ func (q *Queue[K, C]) retire(it *item[K, C]) {
 	}
 }
 
+// maxSpare bounds the memory that a burst of keys leaves behind for reuse to about 2 MB.
+const maxSpare = 10000
+
 func (q *Queue[K, C]) discard(it *item[K, C]) {
 	it.unlink()
 	delete(q.items, it.key)
 	*it = item[K, C]{}
-	q.spare.Put(it)
+	if len(q.spare) < maxSpare {
+		q.spare = append(q.spare, it)
+	}
+}
+
+func (q *Queue[K, C]) newItem() *item[K, C] {
+	last := len(q.spare) - 1
+	if last < 0 {
+		return new(item[K, C])
+	}
+	it := q.spare[last]
+	q.spare[last], q.spare = nil, q.spare[:last]
+	return it
 }

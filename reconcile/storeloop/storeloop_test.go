@@ -16,8 +16,9 @@ import (
 	"github.com/keelson-dev/keelson/store/storetest"
 )
 
+// succeed returns a message, so that the loop also remembers the status of removed keys.
 func succeed(context.Context, reconcile.Request[string]) (reconcile.Result, error) {
-	return reconcile.Result{}, nil
+	return reconcile.Result{Message: "done"}, nil
 }
 
 func open(t *testing.T) *store.Store {
