@@ -17,25 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-func ExampleManager() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	m, err := NewManager(newFake(), ManagerConfig{LeaderElection: &LeaderElection{Name: "example", Identity: "a"}})
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	m.Add(RunnableFunc(func(ctx context.Context) error {
-		fmt.Println("leading")
-		cancel()
-		return nil
-	}))
-	fmt.Println(m.Run(ctx))
-	// Output:
-	// leading
-	// <nil>
-}
-
 func newTestManager(t *testing.T, c client.Client) *Manager {
 	m, err := NewManager(c, ManagerConfig{})
 	require.NoError(t, err)

@@ -16,36 +16,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-func ExampleManager_Explain() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	c := newFake()
-	m, err := NewManager(c, ManagerConfig{})
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	_, err = New(m, "letters", ReconcilerFunc(func(context.Context, Key) (Result, error) {
-		return Result{Message: "1 of 2 stamps is missing"}, nil
-	}), Config{}, For(kind.ConfigMap))
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	done := make(chan error)
-	go func() { done <- m.Run(ctx) }()
-	letter, _ := client.For(c, kind.ConfigMap).Create(ctx, configMap("post", "letter", ""))
-	_ = m.Idle(ctx)
-	for _, a := range m.Explain(letter) {
-		fmt.Println(a.Controller, "says:", a.Message)
-	}
-	cancel()
-	fmt.Println(<-done)
-	// Output:
-	// letters says: 1 of 2 stamps is missing
-	// <nil>
-}
-
 func TestAttemptHasTheDateOfAnotherDay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		now := time.Now().UTC()

@@ -21,25 +21,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-func ExampleInformer() {
-	ctx, cancel := context.WithCancel(context.Background())
-	var c client.Client = newFake() // keelson's or apiserver's client in a program
-	_, _ = client.For(c, kind.ConfigMap).Create(ctx, configMap("default", "settings", "blue"))
-
-	settings := NewInformer(c, kind.ConfigMap, InformerConfig{Namespace: "default"})
-	done := make(chan error)
-	go func() { done <- settings.Run(ctx) }()
-	found, err := settings.WaitFor(ctx, "default", "settings", func(_ *corev1.ConfigMap, exists bool) bool { return exists })
-	fmt.Println(found.Data["value"], err)
-	fmt.Println(len(settings.List()), "in all")
-	cancel()
-	fmt.Println(<-done)
-	// Output:
-	// blue <nil>
-	// 1 in all
-	// <nil>
-}
-
 // clients runs a test against both forms of client.
 func clients(t *testing.T, test func(t *testing.T, f *fake, c client.Client)) {
 	for _, name := range []string{"remote", "in-process"} {

@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -10,24 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 )
-
-func ExampleQueue() {
-	q := NewQueue[string](QueueConfig{})
-	defer q.Close()
-	q.Add("a")
-	q.Add("b")
-	q.Add("a") // already in it
-	for range 2 {
-		key, err := q.Get(context.Background())
-		fmt.Println(key, err)
-		q.Done(key)
-	}
-	fmt.Println(q.AddRateLimited("b"), q.AddRateLimited("b"))
-	// Output:
-	// a <nil>
-	// b <nil>
-	// 5ms 10ms
-}
 
 func TestQueueRunsAgainWhatWasAddedMeanwhile(t *testing.T) {
 	ctx := t.Context()

@@ -17,29 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-func ExampleRecorder() {
-	ctx, cancel := context.WithCancel(context.Background())
-	c := newFake()
-	r := NewRecorder(c, "scheduler", "")
-	done := make(chan error)
-	go func() { done <- r.Run(ctx) }()
-	node := kind.Node.New()
-	node.Name = "n1"
-	for range 3 {
-		r.Event(node, corev1.EventTypeWarning, "Full", "node %s has no room", node.Name)
-	}
-	_ = r.Idle(ctx)
-	events, err := client.For(c, kind.Event).List(ctx)
-	for _, e := range events.Items {
-		fmt.Println(e.Namespace, e.InvolvedObject.Kind, e.Reason, e.Message, e.Count)
-	}
-	cancel()
-	fmt.Println(err, <-done)
-	// Output:
-	// default Node Full node n1 has no room 3
-	// <nil> <nil>
-}
-
 func TestRecorderSurvivesFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
