@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"github.com/keelson-dev/keelson"
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -31,6 +32,8 @@ func ExampleNew() {
 }
 
 func ExampleNewWithConfig() {
+	type task = kind.Object[struct{}, agent.UnitStatus]
+	tasks := kind.Must(kind.Define[struct{}, agent.UnitStatus]("example.com/v1", "Task"))
 	cp, err := controlplane.New(controlplane.Config{Listen: "127.0.0.1:6443", Kinds: []*kind.Kind{tasks.Kind()}})
 	if err != nil {
 		log.Fatal(err)

@@ -7,13 +7,16 @@ import (
 	"net/http/httptest"
 	"strings"
 
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/gateway"
 )
 
 // This gateway serves each unit under its own host name, to the user in its label "owner".
 func Example() {
+	apps := kind.Must(kind.Define[struct{}, agent.UnitStatus]("example.com/v1", "App"))
 	var self controlplane.Self // also set Config.Self to &self
 	route := func(r *http.Request) (gateway.Target, error) {
 		name, ok := strings.CutSuffix(r.Host, ".apps.example.com")

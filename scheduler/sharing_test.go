@@ -46,8 +46,9 @@ func Example_sharing() {
 		fmt.Println(err)
 	}
 
-	pod := newPod("train", "3")
-	pod.Namespace = "interns"
+	pod := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}}}
+	pod.Namespace, pod.Name = "interns", "train"
+	pod.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("3")}
 	why, err := s.Explain(pod)
 	fmt.Println(why.HeldBy, why.Message, err)
 	// Output: Quota namespace interns would exceed its quota of 2 cpu <nil>

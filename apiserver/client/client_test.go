@@ -15,48 +15,11 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver"
 	"github.com/keelson-dev/keelson/apiserver/authn"
-	"github.com/keelson-dev/keelson/apiserver/builtin"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/store"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-type fleetSpec struct {
-	Size   int32             `json:"size"`
-	Extras map[string]string `json:"extras,omitempty"`
-}
-
-type fleetStatus struct {
-	Ready int32 `json:"ready"`
-}
-
-type fleet = kind.Object[fleetSpec, fleetStatus]
-
-var fleets = kind.Must(kind.Define[fleetSpec, fleetStatus]("games.example.com/v1", "Fleet")).With(kind.Strategy{Status: true})
-
-// serve runs an API server in memory, and ends it when stop is called.
-func serve(ctx context.Context) (s *apiserver.Server, stop func() error, err error) {
-	st, err := store.Open(ctx, store.Config{})
-	if err != nil {
-		return nil, nil, err
-	}
-	s, err = apiserver.New(st, apiserver.Config{Kinds: append(builtin.Kinds(), fleets.Kind())})
-	if err != nil {
-		return nil, nil, err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan error, 1)
-	go func() { done <- s.Run(ctx) }()
-	return s, func() error {
-		cancel()
-		if err := <-done; err != nil {
-			return err
-		}
-		return st.Close()
-	}, nil
-}
 
 // server is serve for the time of a test.
 func server(t *testing.T) *apiserver.Server {
@@ -65,26 +28,6 @@ func server(t *testing.T) *apiserver.Server {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, stop()) })
 	return s
-}
-
-// plain hides all that a client can do beyond the contract, and shows a test each request before it is sent. before
-// may refuse it.
-type plain struct {
-	to     client.Client
-	before func(*client.Request) error
-}
-
-func (p plain) Do(ctx context.Context, req *client.Request) (*client.Response, error) {
-	if p.before != nil {
-		if err := p.before(req); err != nil {
-			return nil, err
-		}
-	}
-	return p.to.Do(ctx, req)
-}
-
-func (p plain) Watch(ctx context.Context, req *client.Request) (client.Watcher, error) {
-	return p.to.Watch(ctx, req)
 }
 
 func configMap(name string) *corev1.ConfigMap {
@@ -212,10 +155,4 @@ func names(items []kind.Instance) []string {
 	}
 	slices.Sort(out)
 	return out
-}
-
-func newFleet(name string, size int32) *fleet {
-	f := fleets.New()
-	f.Namespace, f.Name, f.Spec.Size = "default", name, size
-	return f
 }

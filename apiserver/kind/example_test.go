@@ -1,11 +1,13 @@
 package kind_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -90,4 +92,70 @@ func ExampleStrictError() {
 	// Output:
 	// true
 	// manifest document 1: pods: strict decoding: unknown field "spec.nodename" (it begins at line 1)
+}
+
+func ExampleConversions() {
+	fleets := kind.Must(kind.Define[fleetSpec, fleetStatus]("games.example.com/v1", "Fleet"))
+	squads := kind.Must(kind.Define[squadSpec, fleetStatus]("games.example.com/v1alpha1", "Fleet")).Version(kind.Conversions(fleets,
+		func(s *squad) (*fleet, error) {
+			return &fleet{ObjectMeta: s.ObjectMeta, Spec: fleetSpec{Size: s.Spec.Count}, Status: s.Status}, nil
+		},
+		func(f *fleet) (*squad, error) {
+			return &squad{ObjectMeta: f.ObjectMeta, Spec: squadSpec{Count: f.Spec.Size}, Status: f.Status}, nil
+		}))
+	kinds, err := kind.NewSet(fleets.Kind(), squads.Kind()) // what apiserver.Config.Kinds takes
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	old, _ := kinds.Find(squads.Kind())
+	s := squads.New()
+	s.Name, s.Spec.Count = "lobby", 3
+	stored, err := old.ToStored(context.Background(), s)
+	fmt.Println(stored.(*fleet).APIVersion, stored.(*fleet).Spec.Size, err)
+	// Output:
+	// games.example.com/v1 3 <nil>
+}
+
+type fleetSpec struct {
+	Size  int32             `json:"size"`
+	Ports []int32           `json:"ports,omitempty"`
+	Extra map[string]*int32 `json:"extra,omitempty"`
+	Since *metav1.Time      `json:"since,omitempty"`
+}
+
+type fleetStatus struct {
+	Ready int32 `json:"ready"`
+}
+
+type squadSpec struct {
+	Count int32 `json:"count"`
+}
+
+type (
+	fleet = kind.Object[fleetSpec, fleetStatus]
+	squad = kind.Object[squadSpec, fleetStatus]
+)
+
+// bare has no DeepCopyObject and no generic base.
+type bare struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata"`
+	Words             [][]string `json:"words"`
+}
+
+func ExampleDefine() {
+	fleets, err := kind.Define[fleetSpec, fleetStatus]("games.example.com/v1", "Fleet")
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	f := fleets.New()
+	f.Name, f.Spec.Size = "lobby", 3
+	data, err := fleets.Kind().EncodeJSON(f)
+	fmt.Println(fleets.Kind(), err)
+	fmt.Println(string(data))
+	// Output:
+	// fleets.games.example.com <nil>
+	// {"kind":"Fleet","apiVersion":"games.example.com/v1","metadata":{"name":"lobby"},"spec":{"size":3},"status":{"ready":0}}
 }

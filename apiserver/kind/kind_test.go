@@ -16,40 +16,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-type fleetSpec struct {
-	Size  int32             `json:"size"`
-	Ports []int32           `json:"ports,omitempty"`
-	Extra map[string]*int32 `json:"extra,omitempty"`
-	Since *metav1.Time      `json:"since,omitempty"`
-}
-
-type fleetStatus struct {
-	Ready int32 `json:"ready"`
-}
-
-// bare has no DeepCopyObject and no generic base.
-type bare struct {
-	metav1.TypeMeta   `json:",inline"`
-	metav1.ObjectMeta `json:"metadata"`
-	Words             [][]string `json:"words"`
-}
-
-func ExampleDefine() {
-	fleets, err := kind.Define[fleetSpec, fleetStatus]("games.example.com/v1", "Fleet")
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	f := fleets.New()
-	f.Name, f.Spec.Size = "lobby", 3
-	data, err := fleets.Kind().EncodeJSON(f)
-	fmt.Println(fleets.Kind(), err)
-	fmt.Println(string(data))
-	// Output:
-	// fleets.games.example.com <nil>
-	// {"kind":"Fleet","apiVersion":"games.example.com/v1","metadata":{"name":"lobby"},"spec":{"size":3},"status":{"ready":0}}
-}
-
 func ExampleNewSet() {
 	kinds, err := kind.NewSet(kind.Pod.Kind(), kind.Deployment.Kind())
 	if err != nil {

@@ -3,7 +3,6 @@ package kind_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,38 +11,6 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
-
-type squadSpec struct {
-	Count int32 `json:"count"`
-}
-
-type (
-	fleet = kind.Object[fleetSpec, fleetStatus]
-	squad = kind.Object[squadSpec, fleetStatus]
-)
-
-func ExampleConversions() {
-	fleets := kind.Must(kind.Define[fleetSpec, fleetStatus]("games.example.com/v1", "Fleet"))
-	squads := kind.Must(kind.Define[squadSpec, fleetStatus]("games.example.com/v1alpha1", "Fleet")).Version(kind.Conversions(fleets,
-		func(s *squad) (*fleet, error) {
-			return &fleet{ObjectMeta: s.ObjectMeta, Spec: fleetSpec{Size: s.Spec.Count}, Status: s.Status}, nil
-		},
-		func(f *fleet) (*squad, error) {
-			return &squad{ObjectMeta: f.ObjectMeta, Spec: squadSpec{Count: f.Spec.Size}, Status: f.Status}, nil
-		}))
-	kinds, err := kind.NewSet(fleets.Kind(), squads.Kind()) // what apiserver.Config.Kinds takes
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	old, _ := kinds.Find(squads.Kind())
-	s := squads.New()
-	s.Name, s.Spec.Count = "lobby", 3
-	stored, err := old.ToStored(context.Background(), s)
-	fmt.Println(stored.(*fleet).APIVersion, stored.(*fleet).Spec.Size, err)
-	// Output:
-	// games.example.com/v1 3 <nil>
-}
 
 func TestConversionsAreChecked(t *testing.T) {
 	fleets := kind.Must(kind.Define[fleetSpec, fleetStatus]("games.example.com/v1", "Fleet"))

@@ -24,54 +24,6 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-type greetingSpec struct {
-	Name string `json:"name"`
-}
-
-type greetingStatus struct {
-	Words string `json:"words,omitempty"`
-}
-
-var greetings = kind.Must(kind.Define[greetingSpec, greetingStatus]("example.com/v1", "Greeting"))
-
-type greeting = kind.Object[greetingSpec, greetingStatus]
-
-// addGreeter adds a small controller: each Greeting gets a ConfigMap with the words, which its status repeats.
-func addGreeter(t testing.TB, m *controller.Manager) {
-	all := controller.InformerFor(m, greetings)
-	reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
-		g, ok := all.Get(key.Namespace, key.Name)
-		if !ok {
-			return controller.Result{}, nil
-		}
-		words := "hello " + g.Spec.Name
-		maps := client.For(m.Client(), kind.ConfigMap)
-		_, err := maps.Get(ctx, key.Namespace, key.Name)
-		if apierrors.IsNotFound(err) {
-			cm := kind.ConfigMap.New()
-			cm.Namespace, cm.Name, cm.Data = key.Namespace, key.Name, map[string]string{"words": words}
-			controller.SetOwner(g, cm, greetings.Kind())
-			_, err = maps.Create(ctx, cm)
-		} else if err == nil {
-			_, err = maps.Mutate(ctx, key.Namespace, key.Name, func(cm *corev1.ConfigMap) error {
-				cm.Data["words"] = words
-				return nil
-			})
-		}
-		if err != nil || g.Status.Words == words {
-			return controller.Result{}, err
-		}
-		next := greetings.Copy(g)
-		next.Status.Words = words
-		_, err = client.For(m.Client(), greetings).UpdateStatus(ctx, next)
-		m.Recorder("greeter").Event(g, corev1.EventTypeNormal, "Greeted", "said %q", words)
-		return controller.Result{}, err
-	}
-	_, err := controller.New(m, "greeter", controller.ReconcilerFunc(reconcile), controller.Config{},
-		controller.For(greetings), controller.Owns(kind.ConfigMap, greetings))
-	require.NoError(t, err)
-}
-
 const manifest = `
 apiVersion: example.com/v1
 kind: Greeting

@@ -21,33 +21,6 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// Nodes of a simulation: images take time, programs end, and a node can fall silent.
-func ExampleNewNodes() {
-	t := newT()
-	defer t.end()
-
-	nodes := controllertest.NewNodes(controllertest.NodeAgent{Behave: runtimetest.Script})
-	cp := controllertest.New(t)
-	if err := nodes.Add(cp.Manager); err != nil { // or keelson.Config{Controllers: ...{nodes.Add}}
-		panic(err)
-	}
-	cp.Start()
-	cp.Apply(`
-apiVersion: v1
-kind: Pod
-metadata: {name: greeter}
-spec: {nodeName: rack-1, restartPolicy: Never, containers: [{name: main, image: any, command: [echo, hello]}]}
-`)
-	pod := controllertest.WaitFor(cp, kind.Pod, "default", "greeter", controller.PodEnded)
-	logs, err := nodes.Logs(cp.Context(), "default", "greeter", corev1.PodLogOptions{})
-	if err != nil {
-		panic(err)
-	}
-	said, _ := io.ReadAll(logs)
-	fmt.Printf("%s: %s", pod.Status.Phase, said)
-	// Output: Succeeded: hello
-}
-
 func TestNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := controllertest.NewNodes(controllertest.NodeAgent{

@@ -362,7 +362,12 @@ func ExampleServer() {
 	c := proxytest.NewCluster()
 	proxytest.Set(c, kind.Service, proxytest.Service("shop", "10.96.0.1", []string{"http:80"}))
 	proxytest.Set(c, kind.EndpointSlice, slice("shop", "a", shop.Listener.Addr().(*net.TCPAddr).AddrPort()))
-	proxytest.Set(c, kind.Ingress, object("web", 1, classless, [4]string{"shop.example", "Prefix", "/", "shop"}))
+	web := kind.Ingress.New()
+	web.Namespace, web.Name = "default", "web"
+	web.Spec.DefaultBackend = &networkingv1.IngressBackend{
+		Service: &networkingv1.IngressServiceBackend{Name: "shop", Port: networkingv1.ServiceBackendPort{Number: 80}},
+	}
+	proxytest.Set(c, kind.Ingress, web)
 	s, err := ingress.New(c, ingress.Config{WithoutClass: true})
 	if err != nil {
 		fmt.Println(err)

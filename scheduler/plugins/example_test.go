@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
@@ -106,4 +108,104 @@ func ExamplePodAffinity() {
 	// Output:
 	// a: Unschedulable: node(s) didn't match pod anti-affinity rules
 	// b: fits
+}
+
+func ExamplePreemption() {
+	priority := func(n int32) func(*corev1.Pod) { return func(p *corev1.Pod) { p.Spec.Priority = &n } }
+	busy := scheduler.NewTarget(node("a"), pod("batch", requests("3", "1Gi")), pod("web", requests("1", "1Gi"), priority(5)))
+	urgent := scheduler.NewTarget(busy.Node, pod("urgent", requests("2", "1Gi"), priority(100))).Units[0]
+	cycle := scheduler.NewCycle(urgent, scheduler.NewSnapshot([]*scheduler.Target{busy})).With(plugins.Resources{})
+	room := (&plugins.Preemption{}).Preempt(cycle, map[string]*scheduler.Verdict{"a": cycle.Fits(busy)})
+	for _, victim := range room.Options[room.Target].Units {
+		fmt.Println(room.Target, "without", victim.Key())
+	}
+	fmt.Println(room)
+	// Output:
+	// a without default/batch
+	// preemption: making room on node a, preempting 1 victim(s).
+}
+
+func node(name string, change ...func(*corev1.Node)) *corev1.Node {
+	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelHostname: name}}}
+	n.Status.Allocatable = corev1.ResourceList{
+		corev1.ResourceCPU:    resource.MustParse("4"),
+		corev1.ResourceMemory: resource.MustParse("8Gi"),
+		corev1.ResourcePods:   resource.MustParse("3"),
+	}
+	for _, c := range change {
+		c(n)
+	}
+	return n
+}
+
+func zone(z string) func(*corev1.Node) { return func(n *corev1.Node) { n.Labels["zone"] = z } }
+
+func taint(key, value string, effect corev1.TaintEffect) func(*corev1.Node) {
+	return func(n *corev1.Node) {
+		n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: key, Value: value, Effect: effect})
+	}
+}
+
+func agent(version string, features ...string) func(*corev1.Node) {
+	return func(n *corev1.Node) {
+		n.Status.NodeInfo.KubeletVersion, n.Status.DeclaredFeatures = version, features
+	}
+}
+
+func pod(name string, change ...func(*corev1.Pod)) *corev1.Pod {
+	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "default", UID: "uid-1"}}
+	p.Spec.Containers = []corev1.Container{{Name: "c"}}
+	for _, c := range change {
+		c(p)
+	}
+	return p
+}
+
+func requests(cpu, memory string) func(*corev1.Pod) {
+	return func(p *corev1.Pod) {
+		p.Spec.Containers[0].Resources.Requests = corev1.ResourceList{
+			corev1.ResourceCPU: resource.MustParse(cpu), corev1.ResourceMemory: resource.MustParse(memory),
+		}
+	}
+}
+
+func labelled(kv ...string) func(*corev1.Pod) {
+	return func(p *corev1.Pod) {
+		p.Labels = map[string]string{}
+		for i := 0; i < len(kv); i += 2 {
+			p.Labels[kv[i]] = kv[i+1]
+		}
+	}
+}
+
+func hostPort(port int32, ip string) func(*corev1.Pod) {
+	return func(p *corev1.Pod) {
+		p.Spec.Containers[0].Ports = []corev1.ContainerPort{{HostPort: port, HostIP: ip, Protocol: corev1.ProtocolTCP}}
+	}
+}
+
+func antiAffinity(key string, match map[string]string) func(*corev1.Pod) {
+	return func(p *corev1.Pod) {
+		p.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
+			RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{
+				{TopologyKey: key, LabelSelector: &metav1.LabelSelector{MatchLabels: match}},
+			},
+		}}
+	}
+}
+
+func spread(key string, skew int32) func(*corev1.Pod) {
+	return func(p *corev1.Pod) {
+		labelled("app", "web")(p)
+		p.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{
+			MaxSkew: skew, TopologyKey: key, WhenUnsatisfiable: corev1.DoNotSchedule,
+			LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}},
+		}}
+	}
+}
+
+func restartsAll(p *corev1.Pod) {
+	p.Spec.InitContainers = []corev1.Container{{Name: "s", RestartPolicyRules: []corev1.ContainerRestartRule{
+		{Action: corev1.ContainerRestartRuleActionRestartAllContainers},
+	}}}
 }

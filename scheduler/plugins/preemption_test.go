@@ -216,20 +216,6 @@ func TestFiltersAllowForChanges(t *testing.T) {
 	}
 }
 
-func ExamplePreemption() {
-	busy := scheduler.NewTarget(node("a"), pod("batch", requests("3", "1Gi")), pod("web", requests("1", "1Gi"), func(p *corev1.Pod) { p.Spec.Priority = new(int32(5)) }))
-	urgent := scheduler.NewTarget(busy.Node, pod("urgent", requests("2", "1Gi"), func(p *corev1.Pod) { p.Spec.Priority = new(int32(100)) })).Units[0]
-	cycle := scheduler.NewCycle(urgent, scheduler.NewSnapshot([]*scheduler.Target{busy})).With(plugins.Resources{})
-	room := (&plugins.Preemption{}).Preempt(cycle, map[string]*scheduler.Verdict{"a": cycle.Fits(busy)})
-	for _, victim := range room.Options[room.Target].Units {
-		fmt.Println(room.Target, "without", victim.Key())
-	}
-	fmt.Println(room)
-	// Output:
-	// a without default/batch
-	// preemption: making room on node a, preempting 1 victim(s).
-}
-
 // BenchmarkPreemption is a pod that fits on none of 5,000 full nodes: the filters, and who would have to leave.
 func BenchmarkPreemption(b *testing.B) {
 	for _, spreads := range []bool{false, true} {

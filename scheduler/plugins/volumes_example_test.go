@@ -34,9 +34,10 @@ func explain(manifest string) {
 		if err := s.Ready(ctx); err != nil {
 			return err
 		}
-		why, err := s.Explain(pod("web", func(p *corev1.Pod) {
-			p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
-		}))
+		web := &corev1.Pod{Spec: corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v"}}}}
+		web.Namespace, web.Name = "default", "web"
+		web.Spec.Volumes[0].PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}
+		why, err := s.Explain(web)
 		if err != nil {
 			return err
 		}
