@@ -29,7 +29,7 @@ type Command struct {
 	// Name appears in errors and in the runtime's lists, and need not be unique. Empty means "command".
 	Name string
 
-	// Image is pulled, without credentials, if the runtime lacks it. A process needs none.
+	// Image is pulled, without credentials, if the runtime lacks it. Only a runtime with Capabilities.Images requires it.
 	Image string
 
 	// Command replaces the image's entrypoint, and Args its arguments.
@@ -43,7 +43,7 @@ type Command struct {
 
 	// Stdout and Stderr get the output while the command runs, from the goroutine that called RunCommand. Nil discards it. The output
 	// passes line by line through a log in os.TempDir, so its last line may gain a newline, and it piles up there if a writer is slow.
-	// A failed write stops the command.
+	// A failed write stops the command. containerd 1.6 can drop the end of a burst of output just before the exit.
 	Stdout, Stderr io.Writer
 
 	// StopGrace is the time between the request to stop and the kill, rounded up to seconds. 0 means 10 s.
@@ -122,6 +122,8 @@ func (r *commandRun) validate() error {
 		return status.Error(codes.InvalidArgument, "the runtime is nil")
 	case r.cmd.Image == "" && len(r.cmd.Command) == 0:
 		return status.Error(codes.InvalidArgument, "nothing to run: set Command or Image")
+	case r.cmd.Image == "" && r.hasImages: // containerd would run its only image
+		return status.Error(codes.InvalidArgument, "this runtime runs images: set Image")
 	case r.cmd.StopGrace < 0:
 		return status.Errorf(codes.InvalidArgument, "StopGrace is %s: want a positive duration, or 0 for 10s", r.cmd.StopGrace)
 	}
@@ -163,7 +165,7 @@ func (r *commandRun) start(ctx context.Context, image string) error {
 	}
 	r.container, err = r.rt.CreateContainer(calls, id, container, sandbox)
 	if err := cmp.Or(ctx.Err(), err); err != nil {
-		return fmt.Errorf("create a container with Image %q: %w", r.cmd.Image, err)
+		return fmt.Errorf("create the container: %w", err)
 	}
 	if err := r.rt.StartContainer(calls, r.container); err != nil {
 		return cmp.Or(ctx.Err(), err)

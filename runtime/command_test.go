@@ -157,7 +157,8 @@ func TestCommandErrors(t *testing.T) {
 		"Env[1]: want KEY=value": {Image: "a", Env: []string{"A=", "B"}},
 		"StopGrace is -1ns":      {Image: "a", StopGrace: -1},
 		"pull missing":           {Image: "missing"},
-		"no such file":           {Command: []string{runtimetest.NoSuchCommand}},
+		"no such file":           {Image: "a", Command: []string{runtimetest.NoSuchCommand}},
+		"runs images: set Image": {Command: []string{"true"}},
 		"closed pipe":            unwritable,
 	} {
 		rt := runtimetest.New(runtimetest.Config{MissingImages: []string{"missing"}})
