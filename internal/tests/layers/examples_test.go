@@ -32,9 +32,6 @@ func TestExamplesCompileForUsers(t *testing.T) {
 		if d.Name() == "internal" || d.Name() == "testdata" || dir != "." && strings.HasPrefix(d.Name(), ".") {
 			return fs.SkipDir
 		}
-		if dir == "controller" { // some of its Examples are still inside the package
-			return nil
-		}
 		for _, problem := range exampleProblems(t, root, dir) {
 			t.Error(problem)
 		}
