@@ -45,11 +45,12 @@ func (b *attemptBody) Close() error {
 // a broken connection before that. Closing the client's own body would not do, since with HTTP/1 that waits for the Read too.
 type interruptibleBody struct {
 	*io.PipeReader
-	begin func()
+	source io.Closer
+	begin  func()
 }
 
 // interruptible reads from body only after the first Read. Its goroutine exits at the latest when the server ends the request.
-func interruptible(body io.Reader, buffers httputil.BufferPool) interruptibleBody {
+func interruptible(body io.ReadCloser, buffers httputil.BufferPool) interruptibleBody {
 	r, w := io.Pipe()
 	fill := func() {
 		buffer := buffers.Get()
@@ -57,10 +58,15 @@ func interruptible(body io.Reader, buffers httputil.BufferPool) interruptibleBod
 		_, err := io.CopyBuffer(w, body, buffer)
 		_ = w.CloseWithError(err) // never fails
 	}
-	return interruptibleBody{PipeReader: r, begin: sync.OnceFunc(func() { go fill() })}
+	return interruptibleBody{PipeReader: r, source: body, begin: sync.OnceFunc(func() { go fill() })}
 }
 
 func (b interruptibleBody) Read(p []byte) (int, error) {
 	b.begin()
 	return b.PipeReader.Read(p)
+}
+
+func (b interruptibleBody) Close() error {
+	_ = b.PipeReader.Close() // never fails
+	return b.source.Close()
 }

@@ -33,12 +33,10 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	if a.target.Set != "" && !g.status(a.unit).Available() {
-		go g.cancelIfOutranked(ctx, a, giveUp)
+		go g.watchOthers(ctx, a, giveUp)
 	}
 	for pause := minDialPause; ; pause = min(2*pause, maxDialPause) {
-		conn, err := duplex.Dial(ctx, a.unit.GetName(), func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
-			return g.openStream(ctx, a, input)
-		})
+		conn, err := g.dialOnce(ctx, a.unit, a.target.Port)
 		if err == nil && a.target.Set != "" && !g.stillUnclaimed(ctx, a.unit) {
 			_ = conn.Close() // never fails
 			return nil, errUnreachable
@@ -59,11 +57,17 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 }
 
+func (g *Gateway) dialOnce(ctx context.Context, unit kind.Instance, port string) (net.Conn, error) {
+	return duplex.Dial(ctx, unit.GetName(), func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
+		return g.openStream(ctx, unit, port, input)
+	})
+}
+
 // openStream is the request of client.Typed.Dial, with the unit's UID as a precondition.
-func (g *Gateway) openStream(ctx context.Context, a *attempt, input io.Reader) (io.ReadCloser, error) {
+func (g *Gateway) openStream(ctx context.Context, unit kind.Instance, port string, input io.Reader) (io.ReadCloser, error) {
 	response, err := g.client.Do(ctx, &client.Request{
-		Verb: client.Create, Kind: g.kind, Namespace: a.unit.GetNamespace(), Name: a.unit.GetName(), Subresource: duplex.DialSubresource,
-		Call: &kind.Call{Query: url.Values{"port": {a.target.Port}, "uid": {string(a.unit.GetUID())}}, Input: input},
+		Verb: client.Create, Kind: g.kind, Namespace: unit.GetNamespace(), Name: unit.GetName(), Subresource: duplex.DialSubresource,
+		Call: &kind.Call{Query: url.Values{"port": {port}, "uid": {string(unit.GetUID())}}, Input: input},
 	})
 	switch {
 	case err != nil:

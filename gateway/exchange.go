@@ -28,6 +28,7 @@ type attempt struct {
 	wanted  context.Context // of its dial
 	header  http.Header     // what the application has set on the response; nil for nothing
 	upgrade io.Closer       // the connection, if the unit has switched protocols
+	began   time.Time
 	err     error
 }
 
@@ -68,7 +69,7 @@ func (g *Gateway) serveUnit(e *exchange, unit kind.Instance) error {
 func (g *Gateway) forward(ctx context.Context, e *exchange, unit kind.Instance) error {
 	// A request may be served by a connection that becomes free first. Its dial then continues, or the pool could never grow.
 	wanted, abandon := context.WithCancel(context.WithoutCancel(e.request.Context()))
-	a := &attempt{exchange: e, unit: unit, wanted: wanted}
+	a := &attempt{exchange: e, unit: unit, wanted: wanted, began: time.Now()}
 	if h := e.response.Header(); len(h) > 0 {
 		a.header = h.Clone()
 	}

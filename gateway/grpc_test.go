@@ -106,3 +106,17 @@ func TestAnHTTP2UnitEndsTheResponseToASilentHTTP1Client(t *testing.T) {
 		require.Equal(t, "409 enough", summarize(f.Post("http://web?h2", "text/plain", body)))
 	})
 }
+
+func TestAResetOfAGRPCStreamDoesNotInviteARetry(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/grpc")
+			_ = http.NewResponseController(w).Flush()
+			time.Sleep(time.Second)
+			panic(http.ErrAbortHandler)
+		}
+		conn := s.grpcClient(s.start("web", serving(0)), gateway.Config{})
+		err := conn.Invoke(t.Context(), "/test.Service/Obey", wrapperspb.String("echo"), new(wrapperspb.StringValue))
+		require.Equal(t, codes.Internal, status.Code(err), "%v", err)
+	})
+}

@@ -42,7 +42,7 @@ type listing struct {
 	at       time.Time
 }
 
-// serveSet searches again whenever the unit that the request waits for is no longer the best.
+// serveSet searches again whenever the unit that the request waits for has failed or was overtaken.
 func (g *Gateway) serveSet(e *exchange) error {
 	ctx, cancel := context.WithDeadline(e.request.Context(), e.deadline)
 	defer cancel()

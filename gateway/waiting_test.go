@@ -58,9 +58,9 @@ func TestAUnitThatDoesNotWakeHoldsUpNoOther(t *testing.T) {
 				s.startSet(3, spec)
 				s.Advance(time.Minute)
 				f := s.front(gateway.Config{})
-				others := f.getMany(5, "pool?h2")
+				others := f.getMany(40, "pool?h2")
 				require.Contains(t, f.post("pool", "body"), "200 pool-")
-				requireAll(t, 5, others, "200 pool-")
+				requireAll(t, 40, others, "200 pool-")
 				require.EqualValues(t, 2, s.wakes.Load())
 
 				s.Advance(time.Minute)
@@ -74,7 +74,7 @@ func TestAUnitThatDoesNotWakeHoldsUpNoOther(t *testing.T) {
 func TestARequestGetsTheFirstOfSeveralSlowUnits(t *testing.T) {
 	inService(t, func(t *testing.T, s *service) {
 		spec := serving(10 * time.Second)
-		spec.StartsIn = 27 * time.Second
+		spec.StartsIn = 29500 * time.Millisecond
 		s.startSet(4, spec)
 		s.Advance(2 * time.Minute)
 		require.Contains(t, s.front(gateway.Config{}).post("pool", "body"), "200 pool-")
