@@ -2,10 +2,11 @@ package mask
 
 import (
 	"slices"
+	"sort"
 	"strings"
 )
 
-// dictionary finds the words with which a text begins. The zero value has none.
+// dictionary finds the words with which a text begins. Each has from minBytes to pieceBytes. The zero value has none.
 type dictionary struct {
 	words []string  // sorted and distinct
 	added []string  // since the last call of index
@@ -58,7 +59,12 @@ func (d *dictionary) match(text string) (length int, incomplete bool) {
 // longestPrefix returns the index of the longest word up to last with which text begins, or -1. The word at last must not sort after text.
 // It then lies between any such word and text, and so begins with that word too.
 func (d *dictionary) longestPrefix(text string, last int) int {
-	for last >= 0 && !strings.HasPrefix(text, d.words[last]) {
+	if last < 0 || !strings.HasPrefix(text, d.words[last][:minBytes]) {
+		return -1
+	}
+	word := d.words[last]
+	common := sort.Search(len(word), func(i int) bool { return !strings.HasPrefix(text, word[:i+1]) })
+	for last >= 0 && len(d.words[last]) > common {
 		last = int(d.prefix[last])
 	}
 	return last
