@@ -6,21 +6,39 @@ import (
 	"net/http/httputil"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // trackedBody notes how far the body of a request has been read.
 type trackedBody struct {
-	io.Reader
+	io.ReadCloser
 	begun, finished atomic.Bool
+	reading         chan struct{} // has a value during a Read
 }
 
 func (b *trackedBody) Read(p []byte) (int, error) {
 	b.begun.Store(true)
-	n, err := b.Reader.Read(p)
+	b.reading <- struct{}{}
+	n, err := b.ReadCloser.Read(p)
+	<-b.reading
 	if err == io.EOF {
 		b.finished.Store(true)
 	}
 	return n, err
+}
+
+// stopReading ends the reads of an HTTP/2 request's body. One that outlasts the handler can queue a WINDOW_UPDATE behind the end of the
+// stream, at which net/http panics and drops the client's whole connection.
+func (e *exchange) stopReading() {
+	if e.body == nil || e.body.finished.Load() || e.request.ProtoMajor != 2 {
+		return
+	}
+	_ = e.body.Close()
+	select {
+	case e.body.reading <- struct{}{}:
+		<-e.body.reading
+	case <-time.After(time.Second): // the application has wrapped the body without its Close
+	}
 }
 
 // attemptBody leaves the request's body open for the next attempt. Since Go 1.27, the proxy would close it when a dial fails.

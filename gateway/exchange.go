@@ -80,7 +80,7 @@ func (g *Gateway) forward(ctx context.Context, e *exchange, unit kind.Instance) 
 	}()
 	r := e.request.WithContext(context.WithValue(ctx, attemptKey{}, a))
 	if e.body == nil && r.ContentLength != 0 && r.Body != nil {
-		e.body = &trackedBody{Reader: r.Body}
+		e.body = &trackedBody{ReadCloser: r.Body, reading: make(chan struct{}, 1)}
 		_ = http.NewResponseController(e.response).EnableFullDuplex() // a ResponseWriter without it is passed on as it is
 	}
 	if e.body != nil {

@@ -141,6 +141,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 // ServeHTTP implements http.Handler.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e := &exchange{response: w, request: r}
+	defer e.stopReading()
 	if err := g.serve(e); err != nil {
 		g.reject(e, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,11 +40,13 @@ func obey(_ any, stream grpc.ServerStream) error {
 	}
 }
 
-func serveGRPC(ctx context.Context, listener net.Listener) {
-	server := grpc.NewServer(grpc.UnknownServiceHandler(obey))
-	defer server.Stop()
-	_ = server.Serve(listener)
-	<-ctx.Done()
+func serveGRPC(options ...grpc.ServerOption) func(context.Context, net.Listener) {
+	return func(ctx context.Context, listener net.Listener) {
+		server := grpc.NewServer(options...)
+		defer server.Stop()
+		_ = server.Serve(listener)
+		<-ctx.Done()
+	}
 }
 
 func (s *service) grpcClient(unit *app, cfg gateway.Config) *grpc.ClientConn {
@@ -61,7 +64,7 @@ func (s *service) grpcClient(unit *app, cfg gateway.Config) *grpc.ClientConn {
 func TestAGRPCStreamEndsWhileItsClientIsSilent(t *testing.T) {
 	for _, echoes := range []int{0, 2} { // before and after the response has begun
 		inService(t, func(t *testing.T, s *service) {
-			s.serve = serveGRPC
+			s.serve = serveGRPC(grpc.UnknownServiceHandler(obey))
 			conn := s.grpcClient(s.start("web", serving(0)), gateway.Config{MaxRequestsPerUnit: 1})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -118,5 +121,17 @@ func TestAResetOfAGRPCStreamDoesNotInviteARetry(t *testing.T) {
 		conn := s.grpcClient(s.start("web", serving(0)), gateway.Config{})
 		err := conn.Invoke(t.Context(), "/test.Service/Obey", wrapperspb.String("echo"), new(wrapperspb.StringValue))
 		require.Equal(t, codes.Internal, status.Code(err), "%v", err)
+	})
+}
+
+func TestAGRPCCallIsRejectedWhileItIsBeingSent(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.serve = serveGRPC()
+		conn := s.grpcClient(s.start("web", serving(0)), gateway.Config{})
+		for i := range 300 {
+			large := wrapperspb.String(strings.Repeat("x", 70_000+i%100*1000))
+			err := conn.Invoke(t.Context(), "/test.Service/Unknown", large, new(wrapperspb.StringValue))
+			require.Equal(t, codes.Unimplemented, status.Code(err), "call %d: %v", i, err)
+		}
 	})
 }
