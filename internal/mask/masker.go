@@ -26,9 +26,12 @@ type Masker struct {
 // Add masks a secret and each of its lines from now on.
 func (m *Masker) Add(secret string) {
 	for line := range strings.SplitSeq(secret, "\n") {
-		m.addText(line)
+		m.addText(strings.TrimSpace(line)) // indentation does not make a brace a secret
 	}
 	m.addText(secret)
+	if strings.Contains(strings.TrimSpace(secret), "\n") {
+		m.addText(strings.ReplaceAll(secret, "\n", "\r\n")) // as a terminal prints it, including its short lines
+	}
 }
 
 func (m *Masker) addText(text string) {

@@ -96,7 +96,15 @@ func TestARepeatedSecretIsKeptOnce(t *testing.T) {
 	for range 1000 {
 		m.Add("first line\nsecond line")
 	}
-	require.Len(t, slices.Concat(m.secrets.words, m.secrets.added), 3)
+	require.Len(t, slices.Concat(m.secrets.words, m.secrets.added), 4)
+}
+
+func TestShortLinesAreMaskedOnlyWithTheRest(t *testing.T) {
+	var m Masker
+	m.Add("admin\nZm9v123\n")
+	m.Add("{\n          key: value\n        }\n")
+	require.Equal(t, "***\r\n", m.Replace("admin\r\nZm9v123\r\n"))
+	require.Equal(t, "admin        }", m.Replace("admin        }"))
 }
 
 // nearMisses returns secrets that almost match at every byte of a run of the letter b.
