@@ -74,6 +74,9 @@ func (q *Queue[K, C]) schedule(it *item[K, C], want delay[K, C]) {
 		q.near++
 	}
 	if !fresh && want.at >= d.at {
+		if want.near { // a change that joins a resync keeps its priority
+			d.priority = min(d.priority, want.priority)
+		}
 		return
 	}
 	d.at, d.cause, d.priority, d.seq = want.at, want.cause, want.priority, q.delays

@@ -103,7 +103,7 @@ func (q *Queue[K, C]) makeReady(it *item[K, C], priority Priority) bool {
 	switch {
 	case it.restUntil != 0 && it.restUntil > q.now():
 		it.queued = 0
-		q.schedule(it, delay[K, C]{at: it.restUntil, near: true})
+		q.schedule(it, delay[K, C]{at: it.restUntil, priority: priority, near: true})
 		return false
 	case priority == Background:
 		q.background.push(it)
