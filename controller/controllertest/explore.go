@@ -96,7 +96,7 @@ type Explorer struct {
 	// Shards splits the faults and inputs into parts for separate processes, and Shard, from 0 to Shards-1, selects one. 0 means one part.
 	Shard, Shards int
 
-	// Runs limits the number of runs, so that the search covers the same cases on every machine. The case under way is finished, and the
+	// Runs limits the number of runs, so that coverage does not depend on the machine's speed. The case under way is finished, and the
 	// replays of findings do not count. 0 or less means no limit. If Budget is 0, time is only a guard: the search ends when it has used
 	// half of what was left of go test -timeout.
 	Runs int
@@ -104,6 +104,9 @@ type Explorer struct {
 	// Accepted is the path of a file of accepted findings, which do not fail the test. With the environment variable KEELSON_ACCEPT=1,
 	// the search writes its findings there, and removes those that no longer occur. A file that does not exist accepts nothing. Each
 	// test needs its own file.
+	//
+	// Once the file exists, a new finding fails the test only if it occurs in each of 20 replays, or if Replays is negative. Otherwise
+	// it is printed. Those replays may exceed Budget. An update exceeds Budget, Runs and Pairs, to cover what later searches may reach.
 	//
 	// Empty means that there is no such file. The newer checks then only print their findings: these are the check rejected, and
 	// the classes foreign-label and foreign-finalizer just before a write.
@@ -149,7 +152,7 @@ func (e Explorer) search(t *testing.T, scenario func(t *T), announce func(text s
 	}
 	report := &Report{
 		Runs: result.Runs, Inputs: result.Inputs, Singles: result.Singles, Pairs: result.Pairs, Inconclusive: result.Inconclusive,
-		Incomplete: result.Incomplete, summary: result.Summary,
+		Incomplete: result.Incomplete, accepted: result.Accepted, summary: result.Summary,
 	}
 	for _, f := range result.Findings {
 		report.Findings = append(report.Findings, newFinding(t, f))

@@ -20,6 +20,7 @@ type Report struct {
 	Inconclusive int       // of those, the runs in which a fault or a step was not possible
 	Incomplete   bool      // the search has ended before it had tried all inputs and single faults
 
+	accepted          int // findings
 	summary, warnings string
 }
 
@@ -29,7 +30,11 @@ func (r *Report) String() string {
 	for i, f := range r.Findings {
 		fmt.Fprintf(&out, "finding %d of %d: %s\n", i+1, len(r.Findings), f)
 	}
-	if len(r.Findings) == 0 {
+	switch {
+	case len(r.Findings) > 0:
+	case r.accepted > 0:
+		out.WriteString("only accepted findings in ")
+	default:
 		out.WriteString("no findings in ")
 	}
 	fmt.Fprintf(&out, "%d runs: %s%s", r.Runs, r.summary, r.warnings)

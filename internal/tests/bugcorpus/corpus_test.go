@@ -3,6 +3,7 @@ package bugcorpus
 import (
 	"context"
 	"flag"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -100,14 +101,17 @@ func add(process op, name string, reconcile, gone func(*op), sources []controlle
 
 func corpus() []bug { return slices.Concat(staleBugs(), crashBugs(), missedBugs(), loopBugs()) }
 
+// TestEveryBugIsFound has an empty file of accepted findings, so that a bug counts only if it replays every time.
 func TestEveryBugIsFound(t *testing.T) {
 	testenv.Long(t)
+	accepted := filepath.Join(t.TempDir(), "accepted.txt")
+	require.NoError(t, os.WriteFile(accepted, nil, 0o600))
 	for i, b := range corpus() {
 		if !*all && i%3 != 0 {
 			continue
 		}
 		t.Run(b.name, func(t *testing.T) {
-			report := controllertest.Explorer{Pairs: -1}.Search(t, b.scenario(false))
+			report := controllertest.Explorer{Pairs: -1, Accepted: accepted}.Search(t, b.scenario(false))
 			require.NotEmpty(t, report.Findings, "Explore missed this bug %s\n%s", b.report, report)
 			t.Log(report)
 		})

@@ -5,11 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/keelson-dev/keelson/internal/files"
 )
 
 // AcceptVariable is the environment variable that has a search write its findings to the file of accepted ones.
@@ -21,7 +18,7 @@ const (
 )
 
 // accepted is a file of accepted findings. An entry is a line with a check, what it is about, and its cause. A comment begins with #.
-// Empty lines separate the findings.
+// Empty lines separate the blocks, each of which has one comment.
 //
 // The file decides only which findings fail the test. It must not change which runs are made: with the runs that it saved, a search
 // would reach further cases as soon as the file was written.
@@ -31,10 +28,12 @@ type accepted struct {
 	misplaced bool // an update is asked for, but there is no path
 	blocks    [][]string
 	entries   map[string]bool // true once it has occurred
+	exists    bool
+	comments  map[string][]string // of the entries that an update has found
 }
 
 func loadAccepted(path string) (*accepted, error) {
-	a := &accepted{path: path, entries: map[string]bool{}}
+	a := &accepted{path: path, entries: map[string]bool{}, comments: map[string][]string{}}
 	value := os.Getenv(AcceptVariable)
 	if path == "" {
 		a.misplaced = value == "1"
@@ -47,6 +46,7 @@ func loadAccepted(path string) (*accepted, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("Explorer.Accepted: %w", err)
 	}
+	a.exists = err == nil
 	var block []string
 	for i, line := range strings.Split(strings.TrimPrefix(string(data), "\ufeff")+"\n", "\n") {
 		line = strings.TrimSpace(line)
@@ -58,7 +58,7 @@ func loadAccepted(path string) (*accepted, error) {
 		case line == "":
 		case entry == "":
 			block = append(block, line)
-		case headline(check) == "":
+		case headline(check) == "" && !isMask(entry):
 			return nil, fmt.Errorf("%s:%d: there is no check %q: want a line that %s=1 has written, or a comment after #",
 				path, i+1, check, AcceptVariable)
 		default:
@@ -70,20 +70,55 @@ func loadAccepted(path string) (*accepted, error) {
 
 func isEntry(line string) bool { return entryIn(line) != "" }
 
-// covers reports whether all of the entries are accepted.
-func (a *accepted) covers(entries []string) bool {
-	return a.updating || !slices.ContainsFunc(entries, func(entry string) bool {
-		_, ok := a.entries[entry]
-		return !ok
+// covers reports whether an entry is accepted.
+func (a *accepted) covers(entry string) bool {
+	for own := range a.entries {
+		if implies(own, entry) {
+			return true
+		}
+	}
+	return false
+}
+
+// masks reports whether a problem is a difference in something that varied by itself during the update, and by chance does not in ref.
+func (a *accepted) masks(p problem, ref *reference) bool {
+	if !slices.Contains([]string{checkState, checkHistory, checkOrphaned, checkDeleted}, p.check) {
+		return false
+	}
+	for entry := range a.entries {
+		_, what, _ := strings.Cut(entry, " ")
+		if isMask(entry) && !ref.masks[entry] && (p.object == what || within(kindIn(p.object)+" "+p.aspect, what)) {
+			return true
+		}
+	}
+	return false
+}
+
+// lacking returns the problems of the evidence for which the file lacks an entry.
+func (a *accepted) lacking(e evidence) []problem {
+	e.problems = slices.DeleteFunc(slices.Clone(e.problems), func(p problem) bool { return a.masks(p, e.run.ref) })
+	return slices.DeleteFunc(e.leading(), func(p problem) bool {
+		return a.covers(e.entry(e.run.anonymous(p), true)) || a.covers(e.entry(p, true)) // earlier releases wrote the names of samples
 	})
 }
 
-// note records that entries have occurred.
-func (a *accepted) note(entries []string) {
-	for _, entry := range entries {
-		if _, ok := a.entries[entry]; ok {
-			a.entries[entry] = true
+// note records that the entries of the evidence have occurred.
+func (a *accepted) note(e evidence) {
+	for _, p := range e.leading() {
+		entry := e.entry(e.run.anonymous(p), true)
+		a.mark(entry)
+		a.mark(blockOf(entry))
+		if a.updating {
+			a.propose(entry, e.comment(p))
+		} else {
+			a.mark(e.entry(p, true))
 		}
+	}
+}
+
+func (a *accepted) mark(entry string) {
+	if _, ok := a.entries[entry]; ok {
+		a.entries[entry] = true
 	}
 }
 
@@ -94,58 +129,10 @@ func (a *accepted) unseen(selects func(entry string) bool) []string {
 	})
 }
 
-// claim records that the file belongs to a test. An update by another test would remove the entries of this one.
-func (a *accepted) claim(test string) error {
-	for _, line := range slices.Concat(a.blocks...) {
-		owner, ok := strings.CutPrefix(line, ownerMark)
-		if ok && owner != test {
-			return fmt.Errorf("%s belongs to %s: give %s a file of its own, or correct the line %q", a.path, owner, test, line)
-		}
-		if ok {
-			return nil
-		}
-	}
-	if len(a.blocks) == 0 || a.blocks[0][0] != acceptedHeader {
-		a.blocks = slices.Insert(a.blocks, 0, []string{acceptedHeader})
-	}
-	a.blocks[0] = slices.Insert(a.blocks[0], 1, ownerMark+test)
-	return nil
-}
-
-// write adds the entries of findings that the file lacks, and removes the stale lines.
-func (a *accepted) write(findings []*Finding, stale []string) error {
-	var blocks []string
-	if len(a.blocks) == 0 {
-		blocks = []string{acceptedHeader}
-	}
-	for _, block := range a.blocks {
-		kept := slices.DeleteFunc(slices.Clone(block), func(line string) bool { return slices.Contains(stale, line) })
-		if len(kept) == len(block) || slices.ContainsFunc(kept, isEntry) {
-			blocks = append(blocks, strings.Join(kept, "\n"))
-		}
-	}
-	for _, f := range findings {
-		lines := slices.Clone(f.abstract)
-		for _, entry := range slices.Sorted(slices.Values(f.entries)) {
-			if _, ok := a.entries[entry]; !ok {
-				lines, a.entries[entry] = append(lines, entry), true
-			}
-		}
-		if len(lines) > len(f.abstract) {
-			blocks = append(blocks, strings.Join(lines, "\n"))
-		}
-	}
-	if err := files.MkdirAll(filepath.Dir(a.path), 0o755); err != nil {
-		return err
-	}
-	return files.ReplacePath(a.path, []byte(strings.Join(blocks, "\n\n")+"\n"), 0o644)
-}
-
 // conclude sorts the findings by their standing, and updates the file of accepted ones if that is asked for.
 func (s *search) conclude() {
 	all := merged(s.Findings)
 	s.Findings = nil
-	accepted := 0
 	for _, f := range all {
 		f.Text += f.otherResults() + f.ignoreCalls()
 		switch {
@@ -154,14 +141,14 @@ func (s *search) conclude() {
 		case f.standing == advisory || s.cfg.Replay != "":
 			s.Advisories = append(s.Advisories, f)
 		default:
-			accepted++
+			s.Accepted++
 		}
 	}
 	if s.err != nil {
 		return
 	}
 	a := s.accepted
-	whole := s.cfg.Replay == "" && s.cfg.Shards < 2 && !passed(s.budget.end) && !s.spinning && !s.broken
+	whole := s.cfg.Replay == "" && s.cfg.Shards < 2 && !s.budget.timedOut() && !s.spinning && !s.broken
 	var stale []string
 	if whole {
 		stale = a.unseen(s.selectsEntry)
@@ -178,27 +165,32 @@ func (s *search) conclude() {
 			s.err = a.claim(s.t.Name())
 		}
 		if s.err == nil {
-			s.err = a.write(all, stale)
+			s.err = a.write(stale)
 		}
 		s.notice("wrote %s; accepted findings: %d", a.path, len(all))
 	case a.path == "" && len(s.Advisories) > 0:
 		s.notice("findings of newer checks fail the test only if Explorer.Accepted names a file of accepted findings")
 	case a.path != "" && len(s.Findings) > 0:
 		s.notice("to accept these findings, run the test with %s=1, and review %s", AcceptVariable, a.path)
+	case len(s.intermittent) > 0:
+		s.notice("new findings that do not occur in every replay do not fail the test, because %s exists", a.path)
 	}
 	if a.updating {
 		return
 	}
-	if accepted > 0 {
-		s.Summary += fmt.Sprintf("\nfindings that %s accepts: %d", a.path, accepted)
+	if s.Accepted > 0 {
+		s.Summary += fmt.Sprintf("\nfindings that %s accepts: %d", a.path, s.Accepted)
 	}
-	if len(stale) > 0 {
-		scope := ""
+	if stale = slices.DeleteFunc(stale, isMask); len(stale) > 0 {
+		scope, condition := "", ""
 		if s.Incomplete { // their bugs may only be out of reach
 			scope = " in this incomplete search"
 		}
-		const text = "these entries of %s did not occur%s, and %s=1 removes them:\n  %s"
-		s.notice(text, a.path, scope, AcceptVariable, strings.Join(stale, "\n  "))
+		if s.Incomplete || s.Pairs > 0 {
+			condition = " unless its additional runs find them"
+		}
+		const text = "these entries of %s did not occur%s, and %s=1 removes them%s:\n  %s"
+		s.notice(text, a.path, scope, AcceptVariable, condition, strings.Join(stale, "\n  "))
 	}
 }
 
@@ -207,18 +199,23 @@ type standing int
 
 const (
 	failing  standing = iota
-	advisory          // it is only printed, so that a test that passed before its check existed still does
+	advisory          // it is only printed, because it is intermittent, or because the test may be older than its check
 	excused           // the file accepts it
 )
 
 func (s *search) standingOf(e evidence) standing {
 	switch {
-	case s.accepted.path != "" && s.accepted.covers(e.entries(true)):
+	case s.accepted.updating || s.accepted.exists && len(s.accepted.lacking(e)) == 0:
 		return excused
 	case s.accepted.path == "" && e.isNewer():
 		return advisory
 	}
 	return failing
+}
+
+// fails reports whether a finding so far fails the test.
+func (s *search) fails() bool {
+	return slices.ContainsFunc(s.Findings, func(f *Finding) bool { return f.standing == failing })
 }
 
 // isNewer reports whether the evidence comes from a check or fault that the first release of Explore with inputs did not have.

@@ -169,3 +169,34 @@ func TestPrintedIgnoreOfAMissingObjectIsNarrow(t *testing.T) {
 		losing()(t)
 	}).Findings)
 }
+
+func TestEachKindAndFieldHasOneComment(t *testing.T) {
+	cfg := acceptedConfig(t)
+	acceptedSearch(t, "1", cfg, losing("first"))
+	cfg.Only = []string{"error", "outage"}
+	_, file := acceptedSearch(t, "1", cfg, losing("first"))
+	blocks := strings.Split(strings.TrimSpace(file), "\n\n")[1:]
+	require.Len(t, blocks, 2, file)
+	for i, name := range []string{"Secret", "ServiceAccount"} {
+		const want = `# an object is missing if call first fails
+#   KIND default/a: is missing; without faults it exists
+#   replay: seed=0;error@1:call first#1
+state KIND after error
+state KIND after outage`
+		require.Equal(t, strings.ReplaceAll(want, "KIND", name), blocks[i])
+	}
+}
+
+func TestEntryHasNoNameOfASample(t *testing.T) {
+	const old = "state Secret metadata.annotations.a.example.com/ready-a after error\n"
+	cfg, scenario := replayingConfig(t, old), recording("", "a.example.com/ready-a")
+	result, _ := acceptedSearch(t, "", cfg, scenario)
+	require.Empty(t, result.Findings, "the entry of an earlier release still applies")
+	require.Empty(t, result.Notices)
+
+	_, file := acceptedSearch(t, "1", cfg, scenario)
+	require.Contains(t, file, "\nstate Secret metadata.annotations.a.example.com/ready-<name> after error\n")
+	require.NotContains(t, file, old)
+	result, _ = acceptedSearch(t, "", cfg, scenario)
+	require.Empty(t, result.Findings)
+}

@@ -7,6 +7,19 @@ import (
 	"slices"
 )
 
+// firstReference prepares the scenario as it is. It tries again after a failure that does not fail the test, which may be a rare race.
+func (s *search) firstReference() *reference {
+	s.t.Helper()
+	const attempts = 5
+	for n := 1; ; n++ {
+		s.budget.spent = 0
+		ref := s.prepare(plan{seed: s.cfg.Seed}, nil)
+		if ref != nil || n == attempts || s.fails() || s.interrupted() {
+			return ref
+		}
+	}
+}
+
 // prepare makes the fault-free runs, reports what is wrong with them, and learns a reference. It returns nil if the scenario is too
 // broken for comparisons. script is nil for the user's own steps and for the first script of a derived scenario.
 func (s *search) prepare(p plan, script *script) *reference {

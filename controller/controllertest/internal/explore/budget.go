@@ -20,7 +20,8 @@ type budget struct {
 	limit time.Time // shortly before the test's deadline
 	guard bool      // the time only ends the search, and decides nothing else
 	runs  int
-	spent int // runs so far, without the replays of findings
+	spent int  // runs so far, without the replays of findings
+	late  bool // the time had run out before the budget was extended
 }
 
 func newBudget(t *testing.T, cfg Config) budget {
@@ -57,6 +58,14 @@ func (b *budget) portion(part float64) func() bool {
 }
 
 func (b *budget) exhausted() bool { return passed(b.end) || b.spent >= b.runs }
+
+// extend allows a number of further runs, which only the deadline of the test cuts short.
+func (b *budget) extend(runs int) {
+	b.late = b.timedOut()
+	b.end, b.runs = b.limit, b.spent+runs
+}
+
+func (b *budget) timedOut() bool { return b.late || passed(b.end) }
 
 // advice says which limit an exhausted budget has reached.
 func (b *budget) advice() string {

@@ -63,8 +63,7 @@ func (c comparison) refusal() (reason string, refused bool) {
 	subjects := subjectsOf(c.after, c.fresh)
 	old, got, want := c.before.state(subjects), c.after.state(subjects), c.fresh.state(subjects)
 	for name, w := range want {
-		// Defaults that a webhook or the controller derives from other fields stay, so the inputs are not the same.
-		if g := got[name]; w.creator == byTest && (g == nil || slices.ContainsFunc(differing(g.fields, w.fields), isSpec)) {
+		if g := got[name]; w.creator == byTest && (g == nil || c.inputDiffers(name, g, w)) {
 			return "the stored spec is not the same as if created that way, for example because of a default", true
 		}
 		if o := old[name]; o != nil && shrinks(o, w) {
@@ -80,6 +79,27 @@ func (c comparison) refusal() (reason string, refused bool) {
 		return reason, true
 	}
 	return "", false
+}
+
+// inputDiffers reports whether the spec of a sample differs in more than the controller's results, such as a taint. Defaults that a
+// webhook or the controller derives from other fields stay, so the inputs are then not the same.
+func (c comparison) inputDiffers(name string, got, want *group) bool {
+	return slices.ContainsFunc(differing(got.fields, want.fields), func(path string) bool {
+		return isSpec(path) && (c.mayDefault(name) || !c.after.hasWritten(name, path) && !c.fresh.hasWritten(name, path))
+	})
+}
+
+// mayDefault reports whether the controller's writes to the spec of a sample may be defaults. They may if it reconciles the sample, and
+// either reports its status or responds to an edit of the same spec.
+func (c comparison) mayDefault(name string) bool {
+	r := c.after.run
+	reconciled := slices.ContainsFunc(r.samples.of(primary, referenced), func(o *sample) bool { return r.nameOf(o.id) == name })
+	return reconciled && slices.ContainsFunc(r.writes(), func(w *write) bool {
+		if r.nameOf(w.id) != name || w.old == nil || w.new == nil {
+			return false
+		}
+		return w.actor == byProcess && w.subresource == "status" || w.actor == byTest && slices.ContainsFunc(r.changedFields(w), isSpec)
+	})
 }
 
 // keepsPod reports whether pods that the controller manages itself differ from fresh ones, and it shows no intention of replacing them:

@@ -16,6 +16,10 @@
 // A false alarm costs more than a missed bug. The rules that excuse a difference are in comparison.go for edits, and in
 // judge.go for faults.
 //
+// The gate does not order what goroutines do between requests, so the searches of a controller with a race differ. To keep a test with
+// accepted findings from failing by chance, an update covers more than a search (margin.go), and a new finding must replay every time
+// (repetition.go).
+//
 // The fault patterns follow those described for Sieve (Sun et al., OSDI 2022): intermediate, stale and unobserved states,
 // judged by comparison with a fault-free run.
 package explore

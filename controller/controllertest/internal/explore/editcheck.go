@@ -170,8 +170,8 @@ func (s *inputSearch) verify(c comparison, changed, fresh *script, result *creat
 		s.excuse(s.current, "creating the result did not come to rest")
 		return false
 	}
-	check := func(r *Run) []problem {
-		c.before, c.after, c.fresh = r.stage(0), r.stage(1), result.settled
+	check := func(r *Run, created stage) []problem {
+		c.before, c.after, c.fresh = r.stage(0), r.stage(1), created
 		if reason, refused := c.refusal(); refused {
 			s.excuse(s.current, reason)
 			return nil
@@ -182,9 +182,14 @@ func (s *inputSearch) verify(c comparison, changed, fresh *script, result *creat
 	if !s.completes(r) {
 		return false
 	}
-	if problems := check(r); len(problems) > 0 {
+	if problems := check(r, result.settled); len(problems) > 0 {
 		e := s.historyEvidence(r, problems, changed.clause, topic)
-		e.check = check
+		e.check = func(r *Run) []problem { // either side may have had the rare result of a race, so both are repeated
+			if created := s.rerun(result.settled.run.trial, r.deadline); created.finished() {
+				return check(r, created.stage(0))
+			}
+			return check(r, result.settled)
+		}
 		s.report(e)
 	}
 	return false

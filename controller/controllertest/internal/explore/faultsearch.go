@@ -18,6 +18,10 @@ type faultSearch struct {
 	possible int      // pairs
 	judged   []string // the classes of the single faults that were conclusive
 	failed   bool     // a run with faults has had problems, so pairs are not needed
+
+	usual    map[fault]bool // that can be placed in the fault-free run
+	tried    map[pair]bool
+	suspects []suspect // that an update has yet to replay
 }
 
 type pair struct {
@@ -34,9 +38,9 @@ func (s *faultSearch) try(faults ...fault) *Run {
 
 func (s *faultSearch) trySingles() {
 	s.t.Helper()
-	usual := map[fault]bool{}
+	s.usual, s.tried = map[fault]bool{}, map[pair]bool{}
 	for _, f := range s.ref.base.candidates() {
-		usual[f] = true
+		s.usual[f] = true
 		if s.wants(f.class) && s.inShard(f.String()) {
 			s.singles = append(s.singles, f)
 		}
@@ -44,7 +48,12 @@ func (s *faultSearch) trySingles() {
 	if interleave(s.singles); len(s.singles) > 0 {
 		s.calibrate(s.ref)
 	}
-	for _, f := range s.singles {
+	s.continueSingles()
+}
+
+func (s *faultSearch) continueSingles() {
+	s.t.Helper()
+	for _, f := range s.singles[s.Singles:] {
 		if s.stopped() {
 			return
 		}
@@ -56,8 +65,8 @@ func (s *faultSearch) trySingles() {
 		if !r.inconclusive && len(r.fired) > 0 || len(r.problems) > 0 {
 			s.judged = append(s.judged, f.class)
 		}
-		if s.judge(r) && s.cfg.Pairs > 0 && !s.failed && !f.surrounds() {
-			s.collectPairs(r, usual)
+		if s.judge(r) {
+			s.collectPairs(r)
 		}
 		s.progress("single faults", s.Singles, len(s.singles))
 	}
@@ -83,24 +92,32 @@ func interleave(faults []fault) {
 	rank(func(f fault) string { return fmt.Sprint(f.class, f.races()) })
 }
 
-// tryPairs tries pairs of faults until one has problems, unless a single fault had.
-func (s *faultSearch) tryPairs() {
+// tryPairs tries the n most promising pairs of faults until one has problems, unless a single fault had.
+func (s *faultSearch) tryPairs(n int) {
 	s.t.Helper()
 	s.trimPairs()
-	for _, p := range s.pairs {
+	pairs := s.pairs[:min(len(s.pairs), max(n, 0))]
+	for _, p := range pairs {
 		if s.failed || s.stopped() {
 			return
 		}
+		if s.tried[p] {
+			continue
+		}
+		s.tried[p] = true
 		s.Pairs++
 		s.judge(s.try(p.faults[:]...))
-		s.progress("pairs of faults", s.Pairs, len(s.pairs))
+		s.progress("pairs of faults", s.Pairs, len(pairs))
 	}
 }
 
 // collectPairs adds the faults that can follow the one of a finished run. Those at requests that only the recovery makes
 // rank first, then those in the same step.
-func (s *faultSearch) collectPairs(r *Run, usual map[fault]bool) {
+func (s *faultSearch) collectPairs(r *Run) {
 	first := r.fired[0]
+	if s.cfg.Pairs <= 0 || s.failed || first.surrounds() {
+		return
+	}
 	earlier := map[string]bool{}
 	if requests := r.steps[first.step].requests; first.atRequest() {
 		for _, q := range requests[:slices.IndexFunc(requests, func(q *request) bool { return q.address == first.target })+1] {
@@ -110,11 +127,11 @@ func (s *faultSearch) collectPairs(r *Run, usual map[fault]bool) {
 	for _, f := range r.candidates() {
 		same := f.step == first.step
 		if !s.wants(f.class) || f.surrounds() || f.step < first.step || f.reorders() && first.reorders() ||
-			same && (earlier[f.target] || first.atRest() && (usual[f] || !f.atRequest())) {
+			same && (earlier[f.target] || first.atRest() && (s.usual[f] || !f.atRequest())) {
 			continue
 		}
 		p := pair{seeded.Number(s.cfg.Seed, first.String()+f.String()) >> 8, [2]fault{first, f}}
-		if usual[f] {
+		if s.usual[f] {
 			p.rank <<= 2
 		}
 		if f.step > first.last {
@@ -128,9 +145,13 @@ func (s *faultSearch) collectPairs(r *Run, usual map[fault]bool) {
 	}
 }
 
+// trimPairs keeps twice as many pairs as a search tries, for the margin of an update.
 func (s *faultSearch) trimPairs() {
 	slices.SortFunc(s.pairs, func(a, b pair) int { return cmp.Compare(a.rank, b.rank) })
-	s.pairs = s.pairs[:min(len(s.pairs), max(s.cfg.Pairs, 0))]
+	s.pairs = slices.Compact(s.pairs)
+	if n := max(s.cfg.Pairs, 0); len(s.pairs)/2 >= n {
+		s.pairs = s.pairs[:2*n]
+	}
 }
 
 // judge counts a run, and shrinks and reports it if it has problems. It returns whether the run met its faults and passed.
@@ -150,7 +171,11 @@ func (s *faultSearch) judge(r *Run) bool {
 			r, i = fewer, -1
 		}
 	}
-	s.report(evidence{run: r, problems: r.problems})
+	e := evidence{run: r, problems: r.problems}
+	s.report(e)
+	if s.accepted.updating {
+		s.suspects = append(s.suspects, newSuspect(e))
+	}
 	return false
 }
 

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
 
 // Finding is the simplest of the runs that show one problem.
@@ -27,7 +26,6 @@ type Finding struct {
 	shown    []problem // of its own run
 	problems []problem // of all its cases
 	entries  []string  // that accept all its cases
-	abstract []string  // the comment above them
 }
 
 // evidence is a run that has problems.
@@ -73,7 +71,9 @@ func (s *search) add(f *Finding, e evidence, entries []string) {
 		problems[i].object = e.run.script.abbreviate(problems[i].object)
 	}
 	f.add(problems, entries)
-	s.accepted.note(entries)
+	if len(entries) > 0 {
+		s.accepted.note(e)
+	}
 	for _, entry := range entries {
 		s.occurred[entry] = true
 	}
@@ -108,29 +108,24 @@ func (s *search) report(e evidence) {
 		Check: e.problems[0].check, Replay: e.run.plan.String(), Text: e.explain(),
 		standing: s.standingOf(e), damage: e.problems[0].damage(), trigger: e.trigger(), shown: e.problems,
 	}
-	title, _, _ := strings.Cut(f.Text, "\n")
-	result, _, _ := strings.Cut(e.run.script.abbreviate(results(e.problems)[0]), "\n")
-	f.abstract = []string{"# " + title, "#   " + shorten(result, 300), "#   replay: " + f.Replay}
 	if faults := e.faults(); len(faults) == 1 && faults[0].atRequest() {
 		f.request = fmt.Sprint(faults[0].step, faults[0].target)
 	}
 	for _, fault := range e.faults() {
 		f.Faults = append(f.Faults, fault.String())
 	}
-	// A controller may choose at random, for example which pod to delete. A difference that a fault causes occurs again.
-	mayBeChance := len(f.Faults) > 0 && f.Check == checkState && e.problems[0].aspect != ""
-	end := s.budget.share(replayShare)
-	affordable := func() bool { return s.cfg.Budget <= 0 || time.Now().Add(e.run.took).Before(end) }
-	wanted := func() bool {
-		doubtful := mayBeChance && f.Replayed == 0
-		return (f.standing != excused || doubtful) && (affordable() || doubtful && f.Replays < 2)
-	}
-	for f.Replays < s.cfg.Replays && !s.interrupted() && wanted() {
-		s.repeat(e, f)
-	}
-	if mayBeChance && f.Replayed == 0 && f.Replays > 0 {
+	reliable := s.measure(e, f)
+	if f.mayBeChance() && f.Replays > 0 {
 		p := e.problems[0]
 		s.doubts = append(s.doubts, fmt.Sprintf("seen once with %s, but in no replay: %s: %s", f.Replay, p.object, p.text))
+		return
+	}
+	if !reliable { // it does not become known, because another case may show the same problem every time
+		if !s.intermittent[e.signature()] {
+			s.intermittent[e.signature()], f.standing = true, advisory
+			s.Findings = append(s.Findings, f)
+			s.add(f, e, nil)
+		}
 		return
 	}
 	s.found[e.signature()] = f
@@ -138,26 +133,6 @@ func (s *search) report(e evidence) {
 	s.add(f, e, e.entries(true))
 	if f.standing == failing {
 		s.announce(f)
-	}
-}
-
-// repeat replays a finding once.
-func (s *search) repeat(e evidence, f *Finding) {
-	again := e.run.trial
-	again.deadline = s.budget.end
-	spent := s.budget.spent
-	r := s.execute(again)
-	s.budget.spent = spent
-	if r.overdue.Load() {
-		return
-	}
-	problems := r.problems
-	if e.check != nil && (r.finished() || f.Check == checkRBAC || f.Check == checkDeleted) {
-		problems = e.check(r)
-	}
-	f.Replays++
-	if slices.ContainsFunc(problems, func(p problem) bool { return p.signature() == e.problems[0].signature() }) {
-		f.Replayed++
 	}
 }
 
@@ -180,19 +155,22 @@ func (e evidence) faults() []fault {
 // generatedKey matches the end of a path that only a generated value has.
 var generatedKey = regexp.MustCompile(`(?i)[.[]vary[_-]?[a-d]\b.*`)
 
-// explain returns the text of the finding.
-func (e evidence) explain() string {
-	var out strings.Builder
+// headline names one of the problems and its cause.
+func (e evidence) headline(p problem) string {
 	var faults []string
 	for _, f := range e.faults() {
 		faults = append(faults, f.describe())
 	}
-	title := e.problems[0].title()
-	if cause := cmp.Or(e.input, strings.Join(faults, ", and then ")); cause == "" {
-		fmt.Fprintf(&out, "%s, even without faults\n", title)
-	} else {
-		fmt.Fprintf(&out, "%s if %s\n", title, cause)
+	if cause := cmp.Or(e.input, strings.Join(faults, ", and then ")); cause != "" {
+		return p.title() + " if " + cause
 	}
+	return p.title() + ", even without faults"
+}
+
+// explain returns the text of the finding.
+func (e evidence) explain() string {
+	var out strings.Builder
+	fmt.Fprintln(&out, e.headline(e.problems[0]))
 	for _, line := range e.run.history(e.problems) {
 		fmt.Fprintf(&out, "  %s\n", line)
 	}

@@ -23,6 +23,7 @@ type reference struct {
 	unstable map[string]bool     // objects that exist in only some fault-free runs
 	varies   map[field]bool      // fields whose value differs between fault-free runs
 	dropped  map[field]bool      // prefixes of paths that are not compared at all
+	masks    map[string]bool     // what differs between fault-free runs, as entries of the file of accepted findings
 }
 
 type field struct{ kind, path string }
@@ -31,6 +32,7 @@ func newReference() *reference {
 	return &reference{
 		subjects: map[string]bool{}, subjectKinds: map[string]bool{}, prefixes: map[string][]string{}, stable: map[id]bool{},
 		unstable: map[string]bool{}, varies: map[field]bool{}, dropped: map[field]bool{}, orphans: map[string]bool{},
+		masks: map[string]bool{},
 	}
 }
 
@@ -139,6 +141,7 @@ func (ref *reference) learnValues(base *Run, others ...*Run) {
 					}
 					if a[name] == nil || b[name] == nil || a[name].count != b[name].count {
 						ref.unstable[name] = true
+						ref.noteMask(unstableMark, name)
 						continue
 					}
 					ref.learnFields(a[name], b[name], masked, varies)
@@ -161,8 +164,10 @@ func (ref *reference) learnFields(a, b *group, masked bool, varies map[field]boo
 			onlyB = append(onlyB, path)
 		case masked:
 			ref.dropped[field{a.kind, path}] = true
+			ref.noteMask(unstableMark, a.kind+" "+path)
 		default:
 			varies[field{a.kind, path}] = true
+			ref.noteMask(variesMark, a.kind+" "+path)
 		}
 	}
 	for _, pair := range [][2][]string{{onlyA, onlyB}, {onlyB, onlyA}} {
@@ -171,6 +176,9 @@ func (ref *reference) learnFields(a, b *group, masked bool, varies map[field]boo
 				path = prefix + "*"
 			}
 			ref.dropped[field{a.kind, path}] = true
+			ref.noteMask(unstableMark, a.kind+" "+path)
 		}
 	}
 }
+
+func (ref *reference) noteMask(mark, what string) { ref.masks[entryOf(mark+" "+what, "")] = true }

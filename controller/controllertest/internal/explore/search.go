@@ -53,6 +53,7 @@ type Result struct {
 	Advisories                                 []*Finding // that are only printed
 	Notices                                    []string   // what the user must see even if the test passes
 	Runs, Inputs, Singles, Pairs, Inconclusive int
+	Accepted                                   int // findings
 	Incomplete                                 bool
 	Summary                                    string
 }
@@ -82,6 +83,8 @@ type search struct {
 	rechecks map[string]int      // by kind
 	doubts   []string            // for the summary
 	reported time.Time
+
+	intermittent map[string]bool // the signatures of new findings that did not replay every time
 }
 
 // Search explores a scenario, and calls announce with each finding that fails the test as soon as it is known. An error means that the
@@ -105,7 +108,7 @@ func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*
 	s := &search{
 		t: t, cfg: cfg, scenario: scenario, announce: announce, budget: newBudget(t, cfg), accepted: accepted,
 		found: map[string]*Finding{}, denied: map[string]bool{}, kinds: map[string]bool{},
-		occurred: map[string]bool{}, rechecks: map[string]int{}, reported: time.Now(),
+		occurred: map[string]bool{}, rechecks: map[string]int{}, reported: time.Now(), intermittent: map[string]bool{},
 	}
 	if cfg.Replay == "" {
 		s.explore()
@@ -119,7 +122,7 @@ func Search(t *testing.T, cfg Config, scenario func(testing.TB), announce func(*
 // explore varies the input, if the scenario is derived from samples, and tries faults.
 func (s *search) explore() {
 	s.t.Helper()
-	ref := s.prepare(plan{seed: s.cfg.Seed}, nil)
+	ref := s.firstReference()
 	if ref == nil {
 		s.Summary, s.broken = "no faults were tried, because the scenario fails without them", true
 		return
@@ -136,10 +139,10 @@ func (s *search) explore() {
 	if inputs != nil {
 		inputs.explore(s.budget.exhausted)
 	}
-	faults.tryPairs()
+	faults.tryPairs(s.cfg.Pairs)
 	s.summarize(faults, inputs)
 	switch {
-	case s.err != nil || slices.ContainsFunc(s.Findings, func(f *Finding) bool { return f.standing == failing }):
+	case s.err != nil || s.fails():
 	case s.Inputs+s.Singles+s.Pairs > s.Inconclusive:
 	case s.budget.exhausted():
 		s.err = fmt.Errorf("no fault was tried, because %s", s.budget.advice())
@@ -148,6 +151,9 @@ func (s *search) explore() {
 	case s.cfg.Shards < 2:
 		s.err = errors.New("no fault of the selected classes can be placed in this scenario: check Explorer.Only and Explorer.Skip; " +
 			"failover needs leader election, upgrade needs a previous version, and inputs are varied only by managertest.Operator")
+	}
+	if s.accepted.updating {
+		s.addMargin(faults, inputs)
 	}
 }
 
@@ -187,13 +193,18 @@ func (s *search) run(t trial) *Run {
 	s.t.Helper()
 	r := s.execute(t)
 	var missing []problem
+	seen := maps.Clone(s.denied)
 	for _, p := range r.missingPermissions() {
-		if !s.denied[p.signature()] {
-			s.denied[p.signature()] = true
+		if !seen[p.signature()] {
+			seen[p.signature()] = true
 			missing = append(missing, p)
 		}
 	}
-	s.report(evidence{run: r, problems: missing, input: r.clause(), check: (*Run).missingPermissions})
+	e := evidence{run: r, problems: missing, input: r.clause(), check: (*Run).missingPermissions}
+	s.report(e)
+	if len(missing) > 0 && s.found[e.signature()] != nil { // otherwise it is intermittent, and another run may always need them
+		s.denied = seen
+	}
 	return r
 }
 

@@ -46,12 +46,33 @@ func (s stage) children() (n int) {
 // differsFrom reports whether the controller's results differ. A mere record of the input's hash does not count.
 func (s stage) differsFrom(other stage) bool {
 	subjects := subjectsOf(s, other)
-	return !maps.EqualFunc(s.state(subjects), other.state(subjects), func(a, b *group) bool {
-		return a.count == b.count && !slices.ContainsFunc(differing(a.fields, b.fields), func(path string) bool {
-			isDigest := digestWords.MatchString(path) && !within(path, "spec")
-			return (a.creator != byTest || within(path, "status")) && !isDigest
-		})
-	})
+	mine, theirs := s.state(subjects), other.state(subjects)
+	for name, a := range mine {
+		isResult := func(path string) bool {
+			if isSpec(path) {
+				return a.creator != byTest || s.hasWritten(name, path) || other.hasWritten(name, path)
+			}
+			return (a.creator != byTest || within(path, "status")) && !digestWords.MatchString(path)
+		}
+		if b := theirs[name]; b == nil || a.count != b.count || slices.ContainsFunc(differing(a.fields, b.fields), isResult) {
+			return true
+		}
+	}
+	return len(mine) != len(theirs)
+}
+
+// hasWritten reports whether the process has changed a field of an object, in this step or an earlier one.
+func (s stage) hasWritten(name, path string) bool {
+	changes := func(w *write) bool {
+		switch {
+		case w.actor != byProcess || s.run.nameOf(w.id) != name:
+			return false
+		case w.subresource == "scale":
+			return path == "spec.replicas"
+		}
+		return w.old != nil && w.new != nil && slices.Contains(s.run.changedFields(w), path)
+	}
+	return slices.ContainsFunc(s.run.steps[:s.step+1], func(step *step) bool { return slices.ContainsFunc(step.writes, changes) })
 }
 
 // hasFinished reports whether a sample has run to completion.
