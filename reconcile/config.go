@@ -28,7 +28,8 @@ type Config struct {
 	// Lead restricts the loop to the terms in which this process is the leader. Nil means that it always runs.
 	Lead LeadFunc
 
-	// Logger receives failures, and each reconcile at debug level. Nil means none.
+	// Logger receives failures, and each reconcile at debug level. If it is nil, the standard logger prints only panics and
+	// sources that keep the workers waiting for a minute.
 	Logger *zap.Logger
 
 	// Metrics has the loop's metrics while it runs. They are those of a controller (docs/metrics.md), so loops and controllers

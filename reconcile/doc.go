@@ -14,8 +14,8 @@
 // # Removed keys and orphans
 //
 // Workers start once every source has reported all of its keys. A [Request] whose Exists is false therefore means that the key
-// is gone, as far as the sources have seen. To find what was removed while the process was down, pass the keys of the actual
-// state to [Loop.Enqueue].
+// is gone, as far as the sources have seen. To find what was removed during a restart or a failover, add a source that passes
+// the keys of the actual state to [Keys.Enqueue] and returns nil, as the example does. It runs at the start of every term.
 //
 // # Leadership
 //
@@ -26,7 +26,7 @@
 //
 // A reconcile, a source or a campaign that fails or panics is retried with back-off, unless its error is [Terminal].
 // [Loop.Status] returns the error of a key, and [Loop.Health] the others. While a source fails, the workers continue with its last
-// known keys. Without a logger, panics are printed with the standard one.
+// known keys.
 //
 // The loop keeps its state in memory, and runs in a testing/synctest bubble.
 package reconcile

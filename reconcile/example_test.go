@@ -18,6 +18,12 @@ func Example() {
 	users := reconcile.Poll(time.Minute, func(context.Context) (map[int]string, error) {
 		return map[int]string{1: "v1", 2: "v4"}, nil // SELECT id, version FROM users
 	})
+	actual := func(_ context.Context, keys *reconcile.Keys[int]) error {
+		for id := range mailboxes {
+			keys.Enqueue(id) // it may be an orphan
+		}
+		return nil
+	}
 	loop, err := reconcile.New("mailboxes", func(_ context.Context, req reconcile.Request[int]) (reconcile.Result, error) {
 		if req.Exists {
 			mailboxes[req.Key] = true
@@ -25,12 +31,9 @@ func Example() {
 			delete(mailboxes, req.Key)
 		}
 		return reconcile.Result{}, nil
-	}, reconcile.Config{Resync: time.Hour}, users)
+	}, reconcile.Config{Resync: time.Hour}, users, actual)
 	if err != nil {
 		log.Fatal(err)
-	}
-	for id := range mailboxes {
-		loop.Enqueue(id) // it may be an orphan
 	}
 
 	done := make(chan error)

@@ -60,6 +60,22 @@ func (p *part) call(f func() error) (err error) {
 	return f()
 }
 
+// failIfSlow calls f, and marks the part as failing once f has run for slowListing.
+func (p *part) failIfSlow(f func()) {
+	marked := make(chan struct{})
+	slow := time.AfterFunc(slowListing, func() {
+		defer close(marked)
+		p.set(fmt.Errorf("listing its keys has taken more than %v", slowListing))
+		p.logger.Warn("a source is slow", zap.Error(p.health()))
+	})
+	defer func() {
+		if !slow.Stop() {
+			<-marked // or it could overwrite the result of f
+		}
+	}()
+	f()
+}
+
 // alert reports a likely mistake in the application, even if there is no logger.
 func (p *part) alert(err error) {
 	switch {

@@ -80,7 +80,7 @@ func (k *Keys[K]) Complete() {
 
 var errIncomplete = errors.New("waiting for it to list its keys and call Complete")
 
-// slowListing is how long a source may keep the workers waiting before that is logged.
+// slowListing is how long a source may take to list its keys before that is reported.
 const slowListing = time.Minute
 
 // follow runs a source for one term, and returns only terminal errors.
@@ -108,6 +108,8 @@ func (k *Keys[K]) follow(ctx context.Context, source Source[K], complete func())
 
 // Poll returns a source that calls list at once, and then an interval after each call. It reports the keys that have appeared,
 // have vanished, or have another value, such as a row's version. A call that fails changes no keys. The interval must be positive.
+//
+// [Loop.Health] reports a call that has run for a minute. The call is not canceled, so list should set its own deadline.
 func Poll[K, V comparable](interval time.Duration, list func(context.Context) (map[K]V, error)) Source[K] {
 	return func(ctx context.Context, keys *Keys[K]) error {
 		if interval <= 0 {
@@ -122,7 +124,8 @@ func Poll[K, V comparable](interval time.Duration, list func(context.Context) (m
 		}
 		known = reportDifference(keys, nil, known)
 		for sleep(ctx, interval) {
-			current, err := list(ctx)
+			var current map[K]V
+			keys.part.failIfSlow(func() { current, err = list(ctx) })
 			switch {
 			case ctx.Err() != nil || workloop.IsTerminal(err):
 				return err

@@ -92,3 +92,19 @@ func TestTerminalErrorsStopTheLoop(t *testing.T) {
 		require.ErrorContains(t, loop.Run(t.Context()), "already called")
 	}
 }
+
+func TestHealthReportsAHangingPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := 0
+		r := start(t, succeed, reconcile.Config{}, reconcile.Poll(time.Second, func(context.Context) (map[string]int, error) {
+			if calls++; calls == 2 {
+				time.Sleep(3 * time.Minute)
+			}
+			return nil, nil
+		}))
+		r.after(2 * time.Minute)
+		require.ErrorContains(t, r.Health(), "source 1: listing its keys has taken more than 1m0s")
+		r.after(2 * time.Minute)
+		require.NoError(t, r.Health())
+	})
+}

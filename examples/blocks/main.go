@@ -15,9 +15,11 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/keelson-dev/keelson/store"
 )
@@ -57,9 +59,8 @@ func run(dir string, front netip.AddrPort, input io.Reader) error {
 		peers = append(peers, store.Peer{Name: name, Addr: l.Addr().String()})
 	}
 
-	ctx := context.Background()
-	var running sync.WaitGroup
-	defer running.Wait()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	members := map[string]*store.Store{}
 	for _, peer := range peers {
 		cfg := store.Config{Name: peer.Name, Dir: filepath.Join(dir, peer.Name), Peers: peers, Listener: listeners[peer.Name]}
@@ -67,13 +68,34 @@ func run(dir string, front netip.AddrPort, input io.Reader) error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = s.Close() }() // this also stops the member's loops
+		defer func() { _ = s.Close() }()
 		members[peer.Name] = s
-		m := &member{name: peer.Name, store: s, front: front, processes: map[string]*task{}}
-		running.Go(func() { log.Printf("%s stopped: %v", m.name, m.run(ctx, dir)) })
+	}
+
+	var running sync.WaitGroup
+	for _, peer := range peers {
+		m := &member{name: peer.Name, store: members[peer.Name], front: front, processes: map[string]*task{}}
+		running.Go(func() {
+			if err := m.run(ctx, dir); err != nil {
+				log.Printf("%s stopped: %v", m.name, err)
+			}
+		})
 		front = netip.AddrPortFrom(front.Addr().Next(), front.Port())
 	}
 
+	defer running.Wait() // the members release their leases before the stores close
+	defer stop()
+	done := make(chan error, 1)
+	go func() { done <- readCommands(ctx, members, input) }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+func readCommands(ctx context.Context, members map[string]*store.Store, input io.Reader) error {
 	lines := bufio.NewScanner(input)
 	for lines.Scan() {
 		if err := execute(ctx, members, lines.Text()); err != nil {
@@ -91,12 +113,17 @@ func execute(ctx context.Context, members map[string]*store.Store, line string) 
 	case verb == "add":
 		_, err = s.Put(ctx, store.PutRequest{Key: []byte("/tasks/" + name)})
 	case verb == "remove":
-		_, err = s.Delete(ctx, store.DeleteRequest{Key: []byte("/tasks/" + name)})
-	case verb == "kill" && members[name] != nil && len(members) == 3:
+		var result store.DeleteResult
+		if result, err = s.Delete(ctx, store.DeleteRequest{Key: []byte("/tasks/" + name)}); err == nil && result.Deleted == 0 {
+			err = errors.New("no such task")
+		}
+	case verb == "kill" && len(members) == 2:
+		err = errors.New("one member is already dead, and quorum needs the other two")
+	case verb == "kill" && members[name] != nil:
 		err = members[name].Close() // as after a crash, its leases are left to expire
 		delete(members, name)
 	default:
-		err = errors.New("want add, remove or kill; one of a, b and c can be killed, since quorum needs two")
+		err = errors.New("want add, remove or kill; the members are a, b and c")
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
+	"github.com/keelson-dev/keelson/store"
 )
 
 func TestMain(m *testing.M) {
@@ -32,6 +34,12 @@ func TestBadCommands(t *testing.T) {
 	for _, line := range []string{"", "add", "add a/b", "kill d", "start web"} {
 		require.ErrorContains(t, execute(t.Context(), nil, line), "want add, remove or kill")
 	}
+	s, err := store.Open(t.Context(), store.Config{})
+	require.NoError(t, err)
+	defer func() { _ = s.Close() }()
+	members := map[string]*store.Store{"a": s, "b": s}
+	require.EqualError(t, execute(t.Context(), members, "remove nope"), "no such task")
+	require.ErrorContains(t, execute(t.Context(), members, "kill a"), "already dead")
 }
 
 func TestTasksSurviveTheLeader(t *testing.T) {
@@ -54,7 +62,10 @@ func TestTasksSurviveTheLeader(t *testing.T) {
 	}
 	input, commands := io.Pipe()
 	done, first := make(chan error), netip.MustParseAddrPort(fronts["a"])
-	go func() { done <- run(t.TempDir(), first, input) }()
+	go func() {
+		defer close(done)
+		done <- run(t.TempDir(), first, input)
+	}()
 	defer func() {
 		_ = commands.Close()
 		require.NoError(t, <-done)
@@ -79,6 +90,10 @@ func TestTasksSurviveTheLeader(t *testing.T) {
 
 	send("remove two")
 	requireServing(t, fronts, "one", "three", "four")
+
+	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
+	require.NoError(t, <-done)
+	require.Equal(t, 1, logs.FilterMessageSnippet(" stopped: ").Len(), "only the killed member loses its store")
 }
 
 // requireServing waits until each proxy reaches exactly these tasks, and they run on members that have a proxy.

@@ -40,7 +40,7 @@ func (m *member) run(ctx context.Context, dir string) (err error) {
 	if m.runtime, err = process.New(process.Config{Root: filepath.Join(dir, m.name+"-processes")}); err != nil {
 		return err
 	}
-	defer func() { _ = m.runtime.Close(ctx) }()
+	defer func() { _ = m.runtime.Close(context.WithoutCancel(ctx)) }()
 	defer m.running.Wait()
 	if m.proxy, err = userspace.New(userspace.Config{}); err != nil {
 		return err
@@ -48,8 +48,8 @@ func (m *member) run(ctx context.Context, dir string) (err error) {
 	defer func() { _ = m.proxy.Close() }()
 
 	logger := zap.NewExample(zap.IncreaseLevel(zap.WarnLevel)).Named(m.name)
-	tasks := storeloop.Prefix(m.store, "/tasks/", path.Base)
-	placed := storeloop.Prefix(m.store, "/placed/", path.Base)
+	tasks := storeloop.Prefix(m.store, "/tasks/", func(task string) string { return task })
+	placed := storeloop.Prefix(m.store, "/placed/", path.Base) // merges a/one and b/one
 	onLeader := reconcile.Config{Lead: storeloop.Election(m.store, "/leader", m.name, ttl), MaxDelay: ttl, Logger: logger}
 	placer, placerErr := reconcile.New("place", m.place, onLeader, tasks, placed)
 
@@ -75,6 +75,9 @@ func (m *member) announce(ctx context.Context) error {
 	for ctx.Err() == nil {
 		session, err := concurrency.NewSession(ctx, m.store, concurrency.SessionConfig{TTL: ttl})
 		if err != nil {
+			if ctx.Err() != nil {
+				break
+			}
 			log.Printf("%s cannot join: %v", m.name, err)
 			time.Sleep(time.Second)
 			continue
@@ -88,7 +91,7 @@ func (m *member) announce(ctx context.Context) error {
 		}
 		_ = session.Close()
 	}
-	return ctx.Err()
+	return nil
 }
 
 // route points this member's proxy at all tasks that are ready.

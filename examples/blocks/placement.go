@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 	"github.com/keelson-dev/keelson/store"
+	"github.com/keelson-dev/keelson/store/concurrency"
 )
 
 // fewestTasks is a scheduler plugin that spreads tasks over the members.
@@ -66,6 +67,13 @@ func (m *member) place(ctx context.Context, req reconcile.Request[string]) (reco
 	default:
 		return reconcile.Result{}, nil
 	}
-	_, err = m.store.Txn(ctx, store.Txn{Compares: []store.Compare{storeloop.Fence(ctx)}, Then: []store.Op{op}})
+	fence, err := storeloop.Fence(ctx)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	result, err := m.store.Txn(ctx, store.Txn{Compares: []store.Compare{fence}, Then: []store.Op{op}})
+	if err == nil && !result.Succeeded {
+		err = concurrency.ErrNotOwner
+	}
 	return reconcile.Result{}, err
 }

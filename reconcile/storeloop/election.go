@@ -1,8 +1,10 @@
 package storeloop
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/keelson-dev/keelson/reconcile"
@@ -11,36 +13,135 @@ import (
 )
 
 // Election returns a function for reconcile.Config.Lead that campaigns in the named [concurrency.Election], and publishes
-// candidate as the leader's value. Each campaign has a new session. The ttl is that of [concurrency.SessionConfig]: how long a
-// crashed leader delays its successor, where 0 means one minute. A loop that stops hands over at once.
+// candidate as the leader's value. The ttl is that of [concurrency.SessionConfig]: how long a crashed or partitioned leader delays
+// its successor, where 0 means one minute.
+//
+// Each call of Election creates one candidate. Loops that share the result lead together, and the last to stop hands over at once.
 func Election(s *store.Store, name, candidate string, ttl time.Duration) reconcile.LeadFunc {
-	return func(ctx context.Context) (context.Context, func(), error) {
-		if s == nil || name == "" {
-			return nil, nil, reconcile.Terminal(errors.New("storeloop.Election needs a store and a name that is not empty"))
-		}
-		limited, cancel := context.WithTimeout(ctx, quorumTimeout)
-		session, err := concurrency.NewSession(limited, s, concurrency.SessionConfig{TTL: ttl})
-		cancel()
+	e := &elector{store: s, name: name, candidate: candidate, ttl: ttl, turn: make(chan struct{}, 1)}
+	return e.lead
+}
+
+// elector campaigns for the loops that share it.
+type elector struct {
+	store           *store.Store
+	name, candidate string
+	ttl             time.Duration
+
+	turn  chan struct{} // full while a loop is in lead; it guards the fields below
+	term  *term         // the latest; nil before the first
+	lease int64         // of the latest campaign; 0 before the first
+}
+
+func (e *elector) lead(ctx context.Context) (context.Context, func(), error) {
+	if e.store == nil || e.name == "" {
+		return nil, nil, reconcile.Terminal(errors.New("storeloop.Election needs a store and a name that is not empty"))
+	}
+	select {
+	case e.turn <- struct{}{}:
+		defer func() { <-e.turn }()
+	case <-ctx.Done():
+		return nil, nil, ctx.Err()
+	}
+	if e.term == nil || !e.term.join() {
+		won, err := e.campaign(ctx)
 		if err != nil {
 			return nil, nil, classify(err)
 		}
-		resign := func() { _ = session.Close() } // a lease that cannot be revoked expires
-		election := concurrency.NewElection(session, name)
-		if err := election.Campaign(ctx, candidate); err != nil {
-			resign()
-			return nil, nil, classify(err)
-		}
-		return context.WithValue(election.Context(), fenceKey{}, election.IsOwner()), resign, nil
+		e.term = won
 	}
+	t := e.term
+	return t.ctx, sync.OnceFunc(func() {
+		if t.leave() {
+			e.withdraw(ctx, t.session)
+		}
+	}), nil
+}
+
+func (e *elector) campaign(ctx context.Context) (*term, error) {
+	session, err := e.newSession(ctx)
+	if err != nil {
+		return nil, err
+	}
+	connected, cancel := e.store.WithLeader(ctx) // a standby without quorum is not healthy
+	defer cancel()
+	election := concurrency.NewElection(session, e.name)
+	if err := election.Campaign(connected, e.candidate); err != nil {
+		e.withdraw(ctx, session)
+		return nil, cmp.Or(context.Cause(connected), err)
+	}
+	return &term{ctx: context.WithValue(election.Context(), fenceKey{}, election.IsOwner()), session: session, loops: 1}, nil
+}
+
+// newSession first revokes the previous lease. Leases do not expire without quorum, so it could block all candidates for another TTL.
+func (e *elector) newSession(ctx context.Context) (*concurrency.Session, error) {
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
+	if e.lease != 0 {
+		connected, cancel := e.store.WithLeader(ctx)
+		defer cancel()
+		if _, err := e.store.Revoke(connected, e.lease); err != nil && !errors.Is(err, store.ErrLeaseNotFound) {
+			return nil, cmp.Or(context.Cause(connected), err)
+		}
+	}
+	session, err := concurrency.NewSession(ctx, noRevoke{e.store}, concurrency.SessionConfig{TTL: e.ttl})
+	if err == nil {
+		e.lease = session.Lease()
+	}
+	return session, err
+}
+
+// withdraw ends the session of a loop that runs under ctx.
+func (e *elector) withdraw(ctx context.Context, session *concurrency.Session) {
+	_ = session.Close()
+	if ctx.Err() == nil && !e.store.HasLeader() {
+		return // the next campaign revokes the lease, and waiting here would hide the outage from Health
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quorumTimeout)
+	defer cancel()
+	_, _ = e.store.Revoke(ctx, session.Lease()) // a lease that cannot be revoked expires
+}
+
+// noRevoke leaves revoking to the elector, so that closing a session never waits for quorum. Session.Orphan would wait for its writes.
+type noRevoke struct{ *store.Store }
+
+func (noRevoke) Revoke(context.Context, int64) (int64, error) { return 0, nil }
+
+// term is one period of leadership.
+type term struct {
+	ctx     context.Context
+	session *concurrency.Session
+
+	mu    sync.Mutex
+	loops int // that have yet to resign; it never rises from 0
+}
+
+// join returns false if the term is over.
+func (t *term) join() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.loops == 0 || t.ctx.Err() != nil {
+		return false
+	}
+	t.loops++
+	return true
+}
+
+func (t *term) leave() (last bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.loops--
+	return t.loops == 0
 }
 
 type fenceKey struct{}
 
 // Fence returns a comparison that holds only during the term of [Election] that ctx belongs to. Add it to the transactions of
-// a reconcile, so that a former leader cannot write before it has noticed its loss. For any other context it never holds.
-func Fence(ctx context.Context) store.Compare {
-	if fence, ok := ctx.Value(fenceKey{}).(store.Compare); ok {
-		return fence
+// a reconcile, so that a former leader cannot write before it has noticed its loss. It fails for any other context.
+func Fence(ctx context.Context) (store.Compare, error) {
+	fence, ok := ctx.Value(fenceKey{}).(store.Compare)
+	if !ok {
+		return fence, errors.New("storeloop.Fence needs the context of a reconcile whose Config.Lead is a storeloop.Election")
 	}
-	return store.Compare{Key: []byte{0}, Target: store.CompareCreate, Number: -1} // no key has this revision
+	return fence, nil
 }

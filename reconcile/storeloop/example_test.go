@@ -25,12 +25,16 @@ func Example() {
 	}
 
 	bill := func(ctx context.Context, req reconcile.Request[string]) (reconcile.Result, error) {
-		_, err := s.Update(ctx, func(tx *store.Tx) error {
+		fence, err := storeloop.Fence(ctx)
+		if err != nil {
+			return reconcile.Result{}, err
+		}
+		_, err = s.Update(ctx, func(tx *store.Tx) error {
 			if order, found := tx.Get([]byte("/orders/" + req.Key)); found {
 				tx.Put([]byte("/invoices/"+req.Key), order)
 			}
 			return nil
-		}, storeloop.Fence(ctx))
+		}, fence)
 		return reconcile.Result{}, err
 	}
 	orders := storeloop.Prefix(s, "/orders/", func(id string) string { return id })

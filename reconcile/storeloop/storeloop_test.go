@@ -28,8 +28,8 @@ func open(t *testing.T) *store.Store {
 	return s
 }
 
-func start(t *testing.T, lead reconcile.LeadFunc, source reconcile.Source[string]) *reconcile.Loop[string] {
-	loop, err := reconcile.New("test", succeed, reconcile.Config{Lead: lead}, source)
+func start(t *testing.T, lead reconcile.LeadFunc, sources ...reconcile.Source[string]) *reconcile.Loop[string] {
+	loop, err := reconcile.New("test", succeed, reconcile.Config{Lead: lead}, sources...)
 	require.NoError(t, err)
 	done := make(chan error)
 	go func() { done <- loop.Run(t.Context()) }()
@@ -134,7 +134,9 @@ func TestElectionSurvivesALostSession(t *testing.T) {
 			}, storeloop.Prefix(s, "/p/", path.Base))
 		}
 		holds := func(term context.Context) bool {
-			result, err := other.Txn(t.Context(), store.Txn{Compares: []store.Compare{storeloop.Fence(term)}})
+			fence, err := storeloop.Fence(term)
+			require.NoError(t, err)
+			result, err := other.Txn(t.Context(), store.Txn{Compares: []store.Compare{fence}})
 			require.NoError(t, err)
 			return result.Succeeded
 		}
@@ -145,7 +147,8 @@ func TestElectionSurvivesALostSession(t *testing.T) {
 		require.Equal(t, "listed true", state(a, "x"))
 		require.Zero(t, b.Status("x"))
 		require.True(t, holds(first))
-		require.False(t, holds(t.Context()))
+		_, err := storeloop.Fence(t.Context())
+		require.ErrorContains(t, err, "Config.Lead")
 
 		cluster.Isolate("a")
 		require.True(t, holds(<-terms))
@@ -184,5 +187,103 @@ func TestPermanentErrorsStopTheLoop(t *testing.T) {
 		time.AfterFunc(time.Second, func() { _ = s.Close() })
 		require.ErrorIs(t, run(nil, storeloop.Prefix(s, "/p/", path.Base)), store.ErrClosed)
 		require.ErrorIs(t, run(storeloop.Election(s, "/leader", "a", 0)), store.ErrClosed)
+	})
+}
+
+func TestLoopsShareATerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t)
+		put(t, s, "/p/x")
+		lead, source := storeloop.Election(s, "/leader", "a", 0), storeloop.Prefix(s, "/p/", path.Base)
+		first, second := start(t, lead, source), start(t, lead, source)
+		for range 2 {
+			began := time.Now()
+			time.Sleep(time.Second)
+			require.WithinRange(t, first.Status("x").Began, began, time.Now())
+			require.WithinRange(t, second.Status("x").Began, began, time.Now())
+			leases, err := s.Leases(t.Context())
+			require.NoError(t, err)
+			require.Len(t, leases, 1)
+			_, err = s.Revoke(t.Context(), leases[0])
+			require.NoError(t, err)
+		}
+	})
+}
+
+func TestTheLastLoopHandsOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t)
+		lead := storeloop.Election(s, "/leader", "a", 0)
+		ctx, stopFirst := context.WithCancel(t.Context())
+		_, resignFirst, err := lead(ctx)
+		require.NoError(t, err)
+		term, resignSecond, err := lead(t.Context())
+		require.NoError(t, err)
+		rival := start(t, storeloop.Election(s, "/leader", "b", 0))
+		rival.Enqueue("x")
+		stopFirst()
+		resignFirst()
+		time.Sleep(2 * time.Minute)
+		require.NoError(t, term.Err())
+		require.Zero(t, rival.Status("x").Began)
+		resignSecond()
+		synctest.Wait()
+		require.NotZero(t, rival.Status("x").Began)
+	})
+}
+
+func TestQuorumLoss(t *testing.T) {
+	for _, ttl := range []time.Duration{0, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := storetest.NewCluster(t, nil, "a", "b", "c")
+			var loops []*reconcile.Loop[string]
+			for _, name := range []string{"a", "b", "c"} {
+				s := cluster.Member(name)
+				loops = append(loops, start(t, storeloop.Election(s, "/leader", name, ttl), storeloop.Prefix(s, "/p/", path.Base)))
+			}
+			time.Sleep(5 * time.Second)
+			cluster.Isolate("a")
+			cluster.Isolate("b")
+			for range 12 {
+				time.Sleep(9 * time.Second)
+				for _, loop := range loops {
+					require.Error(t, loop.Health(), "TTL %v", ttl)
+				}
+			}
+			cluster.Heal()
+			put(t, cluster.Member(cluster.Leader()), "/p/x")
+			time.Sleep(15 * time.Second)
+			var states []string
+			for _, loop := range loops {
+				states = append(states, state(loop, "x"))
+			}
+			require.Regexp(t, "(listed|changed) true", states, "old leases must not delay the election")
+			time.Sleep(10 * time.Second)
+			for _, loop := range loops {
+				require.NoError(t, loop.Health())
+			}
+		})
+	}
+}
+
+func TestANewLeaderFindsOrphans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t)
+		_, resign, err := storeloop.Election(s, "/leader", "a", 0)(t.Context())
+		require.NoError(t, err)
+		actual := func(ctx context.Context, keys *reconcile.Keys[string]) error {
+			_, found, err := s.Get(ctx, []byte("/actual/x"))
+			if found {
+				keys.Enqueue("x")
+			}
+			return err
+		}
+		standby := start(t, storeloop.Election(s, "/leader", "b", 0), storeloop.Prefix(s, "/p/", path.Base), actual)
+		put(t, s, "/p/x")
+		put(t, s, "/actual/x")
+		remove(t, s, "/p/x")
+		resign()
+		require.NoError(t, standby.Idle(t.Context()))
+		require.Equal(t, "enqueued false", state(standby, "x"))
 	})
 }
