@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -19,7 +19,6 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/internal/confinement"
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/runtime/internal/crilog"
 )
@@ -38,7 +37,7 @@ type Command struct {
 	// Env adds to the environment, as KEY=value.
 	Env []string
 
-	// Dir is the working directory. Empty means that of the image or the runtime.
+	// Dir is the working directory, as an absolute path. Empty means that of the image or the runtime, which is / for processes.
 	Dir string
 
 	// Stdout and Stderr get the output while the command runs, from the goroutine that called RunCommand. Nil discards it. The output
@@ -65,8 +64,8 @@ const (
 // RunCommand runs a command until it exits, in a sandbox of its own in the host's network, and then removes the sandbox. For an exit
 // code other than 0, the error wraps an [*ExitError]. If ctx is canceled first, the command is stopped, and the error wraps ctx.Err().
 //
-// If this process dies, the command ends only on a runtime with Capabilities.Tethers. Its sandbox remains either way, and has the label
-// runtime.keelson.dev/command.
+// If this process dies, the command ends only on a runtime with Capabilities.Tethers. Its sandbox, which has the label
+// runtime.keelson.dev/command, is removed by the next RunCommand on that runtime, if the command's directory in os.TempDir still exists.
 func RunCommand(ctx context.Context, rt Runtime, cmd Command) error {
 	cmd.Name = cmp.Or(cmd.Name, "command")
 	cmd.StopGrace = cmp.Or(cmd.StopGrace, 10*time.Second)
@@ -86,7 +85,7 @@ type commandRun struct {
 	rt        Runtime
 	hasImages bool
 	uid       string
-	logDir    string
+	dir       *commandDir
 	log       *crilog.Reader // nil if all output is discarded
 	container string
 }
@@ -99,17 +98,19 @@ func (r *commandRun) run(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("pull %s: %w", r.cmd.Image, cmp.Or(ctx.Err(), err))
 	}
+	if err := removeAbandoned(ctx, r.rt); err != nil {
+		return cmp.Or(ctx.Err(), err)
+	}
+	if r.dir, err = newCommandDir(r.uid); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.dir.remove(context.WithoutCancel(ctx), r.rt)) }()
 	if r.cmd.Stdout != nil || r.cmd.Stderr != nil {
-		if r.logDir, err = os.MkdirTemp("", "keelson-command-"); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, files.RemoveAll(r.logDir)) }()
-		if r.log, err = crilog.NewReader(filepath.Join(r.logDir, commandLog), r.cmd.Stdout, r.cmd.Stderr); err != nil {
+		if r.log, err = crilog.NewReader(filepath.Join(r.dir.path, commandLog), r.cmd.Stdout, r.cmd.Stderr); err != nil {
 			return err
 		}
 		defer r.log.Close()
 	}
-	defer func() { err = errors.Join(err, r.remove(context.WithoutCancel(ctx))) }()
 	if err := r.start(ctx, image); err != nil {
 		return err
 	}
@@ -119,17 +120,19 @@ func (r *commandRun) run(ctx context.Context) (err error) {
 func (r *commandRun) validate() error {
 	switch {
 	case r.rt == nil:
-		return status.Error(codes.InvalidArgument, "the runtime is nil")
+		return errors.New("the runtime is nil")
 	case r.cmd.Image == "" && len(r.cmd.Command) == 0:
-		return status.Error(codes.InvalidArgument, "nothing to run: set Command or Image")
+		return errors.New("nothing to run: set Command or Image")
 	case r.cmd.Image == "" && r.hasImages: // containerd would run its only image
-		return status.Error(codes.InvalidArgument, "this runtime runs images: set Image")
+		return errors.New("this runtime runs images: set Image")
+	case r.cmd.Dir != "" && !path.IsAbs(r.cmd.Dir) && !filepath.IsAbs(r.cmd.Dir):
+		return fmt.Errorf("its Dir is %q: want an absolute path", r.cmd.Dir)
 	case r.cmd.StopGrace < 0:
-		return status.Errorf(codes.InvalidArgument, "StopGrace is %s: want a positive duration, or 0 for 10s", r.cmd.StopGrace)
+		return fmt.Errorf("StopGrace is %s: want a positive duration, or 0 for 10s", r.cmd.StopGrace)
 	}
 	for i, entry := range r.cmd.Env {
 		if strings.Index(entry, "=") < 1 {
-			return status.Errorf(codes.InvalidArgument, "Env[%d]: want KEY=value", i) // the entry may be a secret
+			return fmt.Errorf("Env[%d]: want KEY=value", i) // the entry may be a secret
 		}
 	}
 	return nil
@@ -178,8 +181,8 @@ func (r *commandRun) configs(image string) (*runtimeapi.PodSandboxConfig, *runti
 	sandbox := &runtimeapi.PodSandboxConfig{
 		Metadata:     &runtimeapi.PodSandboxMetadata{Name: r.cmd.Name, Namespace: "commands", Uid: r.uid},
 		Labels:       map[string]string{commandLabel: r.uid},
-		Annotations:  map[string]string{TetherAnnotation: "true"},
-		LogDirectory: r.logDir,
+		Annotations:  map[string]string{TetherAnnotation: "true", commandDirAnnotation: r.dir.path},
+		LogDirectory: r.dir.path,
 		Linux: &runtimeapi.LinuxPodSandboxConfig{
 			SecurityContext: &runtimeapi.LinuxSandboxSecurityContext{NamespaceOptions: namespaces},
 		},
@@ -242,6 +245,8 @@ func (r *commandRun) wait(ctx context.Context) error {
 		switch code := status.Code(err); {
 		case canceled:
 			return ctx.Err()
+		case errors.Is(err, errClosed()): // Unavailable too, but permanently
+			return err
 		case (code == codes.Unavailable || code == codes.DeadlineExceeded) && outage < patience: // containers outlive a runtime's restart
 			outage += pause
 		case err != nil:
@@ -265,13 +270,13 @@ func exitError(s *runtimeapi.ContainerStatus) error {
 	return err
 }
 
-// remove finds the sandbox by its label, because the response with its ID may have been lost.
-func (r *commandRun) remove(ctx context.Context) error {
+// removeSandbox finds the sandbox by its label, because the response with its ID may have been lost.
+func removeSandbox(ctx context.Context, rt Runtime, uid string) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	sandboxes, err := r.rt.ListPodSandbox(ctx, &runtimeapi.PodSandboxFilter{LabelSelector: map[string]string{commandLabel: r.uid}})
+	sandboxes, err := rt.ListPodSandbox(ctx, &runtimeapi.PodSandboxFilter{LabelSelector: map[string]string{commandLabel: uid}})
 	for _, s := range sandboxes {
-		err = errors.Join(err, r.rt.StopPodSandbox(ctx, s.Id), r.rt.RemovePodSandbox(ctx, s.Id))
+		err = errors.Join(err, rt.StopPodSandbox(ctx, s.Id), rt.RemovePodSandbox(ctx, s.Id))
 	}
 	if err != nil {
 		return fmt.Errorf("remove the sandbox: %w", err)

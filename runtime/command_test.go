@@ -153,16 +153,82 @@ func TestCommandErrors(t *testing.T) {
 	unwritable := script("echo up; sleep 1000")
 	unwritable.Stdout = writerFunc(func([]byte) error { return io.ErrClosedPipe })
 	for want, cmd := range map[string]kruntime.Command{
-		"set Command or Image":   {},
-		"Env[1]: want KEY=value": {Image: "a", Env: []string{"A=", "B"}},
-		"StopGrace is -1ns":      {Image: "a", StopGrace: -1},
-		"pull missing":           {Image: "missing"},
-		"no such file":           {Image: "a", Command: []string{runtimetest.NoSuchCommand}},
-		"runs images: set Image": {Command: []string{"true"}},
-		"closed pipe":            unwritable,
+		"set Command or Image":    {},
+		"Env[1]: want KEY=value":  {Image: "a", Env: []string{"A=", "B"}},
+		"StopGrace is -1ns":       {Image: "a", StopGrace: -1},
+		`command: its Dir is "."`: {Image: "a", Dir: "."},
+		"pull missing":            {Image: "missing"},
+		"no such file":            {Image: "a", Command: []string{runtimetest.NoSuchCommand}},
+		"runs images: set Image":  {Command: []string{"true"}},
+		"closed pipe":             unwritable,
 	} {
 		rt := runtimetest.New(runtimetest.Config{MissingImages: []string{"missing"}})
 		require.ErrorContains(t, runAndClose(t.Context(), t, rt, cmd), want)
 	}
-	require.ErrorContains(t, kruntime.RunCommand(t.Context(), nil, script("true")), "the runtime is nil")
+	require.EqualError(t, kruntime.RunCommand(t.Context(), nil, script("true")), "run command: the runtime is nil")
+}
+
+// countingRuntime counts the requests for a status that failed.
+type countingRuntime struct {
+	kruntime.Runtime
+	failed int
+}
+
+func (r *countingRuntime) ContainerStatus(ctx context.Context, id string, verbose bool) (*runtimeapi.ContainerStatusResponse, error) {
+	response, err := r.Runtime.ContainerStatus(ctx, id, verbose)
+	if err != nil {
+		r.failed++
+	}
+	return response, err
+}
+
+func TestCommandReturnsWhenRuntimeCloses(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	processes, err := process.New(process.Config{Root: t.TempDir()})
+	require.NoError(t, err)
+	for _, inner := range []kruntime.Runtime{processes, runtimetest.New(runtimetest.Config{})} {
+		rt := &countingRuntime{Runtime: inner}
+		cmd := script("echo up; sleep 1000")
+		cmd.Stdout = writerFunc(func([]byte) error { return rt.Close(t.Context()) })
+		require.ErrorContains(t, kruntime.RunCommand(t.Context(), rt, cmd), "the runtime is closed")
+		require.Equal(t, 1, rt.failed)
+	}
+}
+
+func TestCommandRemovesOnlyAbandonedSandboxes(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		faults := map[string]runtimetest.Fault{}
+		rt := runtimetest.New(runtimetest.Config{Fault: func(c runtimetest.Call) runtimetest.Fault { return faults[c.Method] }})
+		remaining := func(want int) []string {
+			synctest.Wait()
+			sandboxes, err := rt.ListPodSandbox(t.Context(), nil)
+			require.NoError(t, err)
+			require.Len(t, sandboxes, want)
+			dirs, err := filepath.Glob(filepath.Join(os.TempDir(), "*"))
+			require.NoError(t, err)
+			require.Len(t, dirs, want)
+			return dirs
+		}
+		faults["RemovePodSandbox"] = runtimetest.Fault{Err: io.ErrClosedPipe}
+		for range 3 {
+			require.ErrorIs(t, kruntime.RunCommand(t.Context(), rt, script("true")), io.ErrClosedPipe)
+		}
+		remaining(3)
+		clear(faults)
+
+		const live = 20
+		results := make(chan error, live)
+		for range live {
+			go func() { results <- kruntime.RunCommand(t.Context(), rt, script("sleep 2")) }()
+		}
+		require.NoError(t, os.Remove(filepath.Join(remaining(live)[0], "lock")))
+		require.NoError(t, kruntime.RunCommand(t.Context(), rt, script("true")))
+		remaining(live)
+		for range live {
+			require.NoError(t, <-results)
+		}
+		remaining(0)
+		require.NoError(t, rt.Close(t.Context()))
+	})
 }

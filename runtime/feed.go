@@ -70,7 +70,7 @@ func (f *Feed) Stream(ctx context.Context, ch chan<- *runtimeapi.ContainerEventR
 	f.mu.Lock()
 	if f.closed {
 		f.mu.Unlock()
-		return errFeedClosed()
+		return errClosed()
 	}
 	if f.readers == nil {
 		f.readers = map[*feedReader]struct{}{}
@@ -115,11 +115,12 @@ func (f *Feed) Close() {
 	defer f.mu.Unlock()
 	f.closed = true
 	for r := range f.readers {
-		r.end(errFeedClosed())
+		r.end(errClosed())
 		delete(f.readers, r)
 	}
 }
 
-func errFeedClosed() error {
+// errClosed matches, with errors.Is, the error of every closed runtime that runs in this process.
+func errClosed() error {
 	return status.Error(codes.Unavailable, "the runtime is closed")
 }
