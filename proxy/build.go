@@ -94,8 +94,9 @@ func buildRules(svc *corev1.Service, endpointSlices []*discoveryv1.EndpointSlice
 			if len(r.ClusterIPs) == 0 {
 				continue
 			}
-			if sources, limited := sourcesOf(svc, v6); limited {
-				r.Guarded, r.Sources = withPort(balanced, v6, port.Port), sources
+			guarded := withPort(balanced, v6, port.Port)
+			if sources, limited := sourcesOf(svc, v6); limited && len(guarded) > 0 {
+				r.Guarded, r.Sources = guarded, sources
 			}
 			if r.Protocol == "" {
 				r.Protocol = corev1.ProtocolTCP

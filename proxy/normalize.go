@@ -17,19 +17,21 @@ import (
 // all of Internal and External as serving in Backends.
 //
 // The error joins a [*RuleError] for each mistake, and the table has all that is still usable. An invalid address is left out of its
-// rule. Other mistakes leave out the rule. Of several rules with one [Key], only the first counts.
+// rule. Other mistakes leave out the rule. Rules with one [Key] and Protocol must agree on their backends, Affinity and Sources.
 func (t Table) Normalize() (Table, error) {
 	rules := canonicalRules(t.Rules)
 	valid := rules[:0]
 	var errs []error
-	var previous Key
+	first := 0 // valid[first:] has the rules with the current key
 	for i := range rules {
 		r := &rules[i]
 		err := r.validate()
-		if i > 0 && r.Key() == previous {
-			err = errors.New("an earlier rule has the same name and address family: give each rule its own name")
+		if first < len(valid) && valid[first].Key() != r.Key() {
+			first = len(valid)
 		}
-		previous = r.Key()
+		if slices.ContainsFunc(valid[first:], r.conflicts) {
+			err = errors.New("an earlier rule has the same name and protocol, but other backends, Affinity or Sources: rename one")
+		}
 		if err == nil {
 			err = r.dropInvalidAddresses()
 			valid = append(valid, *r)
@@ -129,9 +131,24 @@ func widestPrefixes(prefixes []netip.Prefix) (widest []netip.Prefix) {
 	return widest
 }
 
+func (r *Rule) hasExternal() bool { return len(r.ExternalIPs) > 0 || r.NodePort != 0 }
+
+// conflicts reports whether two canonical rules treat one kind of address differently. A dataplane keeps that state once
+// for each key and protocol.
+func (r *Rule) conflicts(o Rule) bool {
+	if r.Protocol != o.Protocol {
+		return false
+	}
+	internal, external := len(r.ClusterIPs) > 0 && len(o.ClusterIPs) > 0, r.hasExternal() && o.hasExternal()
+	return internal && !slices.Equal(r.Internal, o.Internal) ||
+		external && (!slices.Equal(r.External, o.External) || r.ExternalLocal != o.ExternalLocal) ||
+		(internal || external) && r.Affinity != o.Affinity ||
+		len(r.Guarded) > 0 && len(o.Guarded) > 0 && !slices.Equal(r.Sources, o.Sources)
+}
+
 // validate returns a mistake that makes a whole canonical rule unusable.
 func (r *Rule) validate() error {
-	internal, external := len(r.ClusterIPs) > 0, len(r.ExternalIPs) > 0 || r.NodePort != 0
+	internal, external := len(r.ClusterIPs) > 0, r.hasExternal()
 	switch {
 	case r.Protocol != corev1.ProtocolTCP && r.Protocol != corev1.ProtocolUDP && r.Protocol != corev1.ProtocolSCTP:
 		return fmt.Errorf("protocol %q is not supported, only TCP, UDP and SCTP are", r.Protocol)
@@ -145,6 +162,8 @@ func (r *Rule) validate() error {
 		return fmt.Errorf("its Affinity is %s: want a positive duration, or 0 for none", r.Affinity)
 	case slices.Contains(r.Sources, netip.Prefix{}):
 		return errors.New("one of its Sources is invalid: want a CIDR such as 192.0.2.0/24")
+	case len(r.Sources) > 0 && len(r.Guarded) == 0:
+		return errors.New("its Sources restrict no address: list the ExternalIPs that they apply to in Guarded")
 	}
 	for _, a := range r.Guarded {
 		if !slices.Contains(r.ExternalIPs, a) {

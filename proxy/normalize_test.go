@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/proxy"
 	"github.com/keelson-dev/keelson/proxy/internal/machine"
@@ -60,6 +61,7 @@ func TestInvalidRulesAreLeftOut(t *testing.T) {
 		{"leads to External", false, func(r *proxy.Rule) { r.Internal, r.External = nil, r.Internal }},
 		{"Affinity is -1ns", false, func(r *proxy.Rule) { r.Affinity = -1 }},
 		{"Sources is invalid", false, func(r *proxy.Rule) { r.Sources = []netip.Prefix{{}} }},
+		{"restrict no address", false, func(r *proxy.Rule) { r.Sources = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }},
 		{"is in Guarded", false, func(r *proxy.Rule) { r.Guarded = r.ClusterIPs }},
 		{"IPv6 is false", true, func(r *proxy.Rule) { r.Internal = addrPorts("[::1]:80") }},
 		{"wildcard", true, func(r *proxy.Rule) { r.ClusterIPs = addrPorts("0.0.0.0:80") }},
@@ -74,4 +76,14 @@ func TestInvalidRulesAreLeftOut(t *testing.T) {
 		require.ErrorContains(t, err, test.want)
 		require.True(t, valid.Equal(proxy.Table{Rules: table.Rules[:1]}), test.want)
 	}
+}
+
+func TestPendingLoadBalancerWithSourcesIsValid(t *testing.T) {
+	svc := &corev1.Service{Spec: corev1.ServiceSpec{
+		Type: corev1.ServiceTypeLoadBalancer, ClusterIP: "192.0.2.1", Ports: []corev1.ServicePort{{Port: 80}},
+		LoadBalancerSourceRanges: []string{"10.0.0.0/8"},
+	}}
+	table, err := proxy.BuildTable([]*corev1.Service{svc}, nil, proxy.Node{}).Normalize()
+	require.NoError(t, err)
+	require.Len(t, table.Rules, 1)
 }

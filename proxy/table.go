@@ -57,6 +57,7 @@ type Rule struct {
 
 	// Backends is every endpoint that there is, chosen for new connections or not. A connection whose backend is still
 	// listed may go on; one whose backend is not should be drained. Those of Internal and External count as listed.
+	// It selects nothing: even a ready backend gets new connections only if it is in Internal or External.
 	Backends []Backend
 }
 
@@ -248,7 +249,7 @@ func Diff(from, to Table) Changes {
 		case equalRules(old, now):
 		case len(old) == 1 && len(now) == 1:
 			c.Changed = append(c.Changed, Change{old[0], now[0]})
-		default: // rules that share a key stay together, so that the dataplane sees the mistake
+		default: // rules that share a key stay together, so that the dataplane can compare them
 			c.Removed, c.Added = append(c.Removed, old...), append(c.Added, now...)
 		}
 	}

@@ -56,10 +56,12 @@ func testHandMade(t *testing.T, h Harness) {
 func testHandMadeUDP(t *testing.T, h Harness) {
 	dp, servers := h.dataplane(t), h.servers(t, "udp", 6)
 	vip := FreePort(t, h.VIP(1))
+	tcp := bareRule("dns", vip, h.servers(t, "tcp", 1)[0].Addr)
 	apply := func(servers []*Server) {
 		rule := bareRule("dns", vip, addrs(servers)...)
 		rule.Protocol = corev1.ProtocolUDP
-		require.NoError(t, dp.Apply(t.Context(), table(rule)))
+		require.NoError(t, dp.Apply(t.Context(), table(tcp, rule)))
+		require.Equal(t, map[string]int{"b1": 1}, answers(t, vip, 1), "TCP and UDP can share a name")
 	}
 	apply(servers[:1])
 	client := DialUDP(t, vip)

@@ -93,6 +93,12 @@ type frontend struct {
 	addr     netip.AddrPort
 }
 
+// receives reports whether connections to a backend would come back to f.
+func (f frontend) receives(backend netip.AddrPort) bool {
+	own, to := f.addr.Addr(), backend.Addr()
+	return f.addr.Port() == backend.Port() && (own == to || own.IsUnspecified() && to.IsLoopback())
+}
+
 // Dataplane forwards in this process. Create it with [New].
 type Dataplane struct {
 	cfg         Config
@@ -120,6 +126,7 @@ var (
 // serviceKey tells the sorts of traffic of a rule apart: they may have different backends and clients.
 type serviceKey struct {
 	rule     proxy.Key
+	protocol corev1.Protocol
 	external bool
 	guarded  bool // external, for the rule's Sources only
 }
@@ -201,10 +208,16 @@ func (d *Dataplane) serve(rules []proxy.Rule, wanted map[frontend]*service, serv
 	for i := range rules {
 		r := &rules[i]
 		for _, f := range d.frontends(r) {
-			key := serviceKey{r.Key(), f.external, slices.Contains(r.Guarded, f.addr)}
+			key := serviceKey{r.Key(), r.Protocol, f.external, slices.Contains(r.Guarded, f.addr)}
 			if r.Protocol != corev1.ProtocolTCP && r.Protocol != corev1.ProtocolUDP {
 				errs = append(errs, &proxy.RuleError{Rule: r.Name, Err: fmt.Errorf("protocol %s is not supported in userspace, only TCP and UDP are", r.Protocol)})
 				break
+			}
+			// The backend stays, because it may be a server on this machine that the rule's other addresses lead to.
+			if slices.ContainsFunc(r.Internal, f.receives) || slices.ContainsFunc(r.External, f.receives) {
+				err := fmt.Errorf("%s is also one of its backends, so connections would loop: use another address or port", f.addr)
+				errs = append(errs, &proxy.RuleError{Rule: r.Name, Err: err})
+				continue
 			}
 			if other, taken := d.wanted[f.frontend]; taken {
 				errs = append(errs, &proxy.RuleError{Rule: r.Name, Err: fmt.Errorf("%s %s belongs to service port %s already", r.Protocol, f.addr, other.key.rule.Name)})

@@ -396,3 +396,40 @@ func BenchmarkConnection(b *testing.B) {
 		}
 	}
 }
+
+func TestRulesShareAName(t *testing.T) {
+	backend := proxytest.NewServer(t, "tcp", "b", loopback(2)(1))
+	for protocol, network := range map[corev1.Protocol]string{"TCP": "tcp/", "UDP": "udp/"} {
+		dp := dataplane(t, userspace.Config{})
+		a, b := proxytest.FreePort(t, loopback(1)(1)), proxytest.FreePort(t, loopback(1)(2))
+		both, second := web(a, backend.Addr), web(b, backend.Addr)
+		both.Rules[0].Protocol = protocol
+		if protocol == corev1.ProtocolUDP { // each protocol has its own backends
+			both.Rules[0].Internal = nil
+		}
+		both.Rules = append(both.Rules, second.Rules...)
+		require.NoError(t, dp.Apply(t.Context(), both))
+		require.ElementsMatch(t, []string{network + a.String(), "tcp/" + b.String()}, dp.Listening())
+		conn, err := proxytest.Dial(b)
+		require.NoError(t, err)
+		require.NoError(t, dp.Update(t.Context(), proxy.Diff(both, second)))
+		require.Equal(t, []string{"tcp/" + b.String()}, dp.Listening())
+		_, err = conn.Ask("open")
+		require.NoError(t, err)
+		require.NoError(t, conn.Close())
+	}
+}
+
+func TestOwnAddressAsBackendIsARuleError(t *testing.T) {
+	dp := dataplane(t, userspace.Config{})
+	vip, own := proxytest.FreePort(t, loopback(1)(1)), proxytest.FreePort(t, loopback(1)(2))
+	for _, address := range []netip.AddrPort{own, netip.AddrPortFrom(netip.IPv4Unspecified(), own.Port())} {
+		table := web(vip, own)
+		table.Rules[0].ClusterIPs = []netip.AddrPort{vip, address}
+		failed, rest := proxy.RuleErrors(dp.Apply(t.Context(), table))
+		require.NoError(t, rest)
+		require.Len(t, failed, 1)
+		require.ErrorContains(t, failed[0], "would loop")
+		require.Equal(t, []string{"tcp/" + vip.String()}, dp.Listening())
+	}
+}

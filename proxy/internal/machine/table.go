@@ -17,6 +17,7 @@ func Normalize(t proxy.Table) (proxy.Table, error) {
 	t, err := t.Normalize()
 	errs := []error{err}
 	valid := t.Rules[:0]
+	var first proxy.Rule // of those with the current key
 	for _, r := range t.Rules {
 		if err := validate(&r); err != nil {
 			errs = append(errs, &proxy.RuleError{Rule: r.Name, Err: err})
@@ -24,6 +25,11 @@ func Normalize(t proxy.Table) (proxy.Table, error) {
 		}
 		if r.Affinity > 0 {
 			r.Affinity = max(r.Affinity, time.Second) // the kernel is given whole seconds
+		}
+		if len(valid) == 0 || r.Key() != first.Key() {
+			first = r
+		} else if r.Protocol != first.Protocol { // a chain is named after its rule, and serves one protocol
+			r.Name.Port += " (" + string(r.Protocol) + ")"
 		}
 		valid = append(valid, r)
 	}
