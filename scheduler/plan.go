@@ -28,11 +28,9 @@ type PlanConfig struct {
 }
 
 // NewPlan returns a Plan without targets. Its plugins are usually plugins.Default() and your own. It rejects a plugin of yours
-// that has a stage which a Plan does not run.
+// that has a stage which a Plan does not run. It needs plugins.Resources, plugins.NodeAffinity and plugins.Unschedulable, or
+// replacements with the same Name.
 func NewPlan(plugins []Plugin, cfg PlanConfig) (*Plan, error) {
-	if len(plugins) == 0 {
-		return nil, errors.New("scheduler: a Plan without plugins would ignore resources: pass plugins.Default()")
-	}
 	for _, p := range plugins {
 		if p == nil || podsonly.Is(p) { // New reports the former, and the latter need their other stages only for pods
 			continue
@@ -47,6 +45,13 @@ func NewPlan(plugins []Plugin, cfg PlanConfig) (*Plan, error) {
 	s, err := New(nil, plugins, Config{Workload: specWorkload(), Weights: cfg.Weights})
 	if err != nil {
 		return nil, err
+	}
+	for _, need := range []struct{ plugin, field string }{
+		{"NodeResourcesFit", "Resources"}, {"NodeAffinity", "Selector"}, {"NodeUnschedulable", "Unschedulable"},
+	} {
+		if !slices.ContainsFunc(plugins, func(p Plugin) bool { return p.Name() == need.plugin }) {
+			return nil, fmt.Errorf("scheduler: a Plan without plugin %s would ignore %s: include plugins.Default()", need.plugin, need.field)
+		}
 	}
 	return &Plan{trial: &Trial{s: s}, placed: map[string]string{}}, nil
 }

@@ -157,7 +157,10 @@ func TestPlanRunsOwnStages(t *testing.T) {
 
 func TestPlanRejectsBadInput(t *testing.T) {
 	for want, list := range map[string][]scheduler.Plugin{
-		"without plugins":      nil,
+		"plugins.Default()":    nil,
+		"ignore Resources":     {valueStages{}},
+		"ignore Selector":      {plugins.Resources{}},
+		"ignore Unschedulable": {plugins.Resources{}, plugins.NodeAffinity{}},
 		"want one with a name": {nil},
 		"Own has no stage":     {stageless{}},
 		"implements PostBind":  {withPostBind{}},
