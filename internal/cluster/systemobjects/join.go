@@ -86,13 +86,30 @@ func (r *Reconciler) refreshClusterInfo(ctx context.Context) error {
 	if err != nil || !found {
 		return err
 	}
-	if info, err := https.ParseKubeconfig([]byte(m.Data[clusterinfo.Kubeconfig])); err == nil && bytes.Equal(info.CAData, r.cfg.API.CA()) {
+	if info, err := r.clusterInfo.parse(m.Data[clusterinfo.Kubeconfig]); err == nil && bytes.Equal(info.CAData, r.cfg.API.CA()) {
 		if gone, err := r.isGone(ctx, info.Server); err != nil || !gone {
 			return err
 		}
 	}
 	_, err = client.For(r.client, kind.ConfigMap).Mutate(ctx, m.Namespace, m.Name, r.setClusterInfo)
 	return client.IgnoreNotFound(err)
+}
+
+// parsedKubeconfig caches the last valid kubeconfig, because parsing YAML is the most expensive part of a resync that changes nothing.
+type parsedKubeconfig struct {
+	text   string
+	config *https.Config
+}
+
+func (p *parsedKubeconfig) parse(text string) (*https.Config, error) {
+	if p.config == nil || text != p.text {
+		config, err := https.ParseKubeconfig([]byte(text))
+		if err != nil {
+			return nil, err
+		}
+		p.text, p.config = text, &config
+	}
+	return p.config, nil
 }
 
 // isGone reports whether a URL has an IP address at which no control plane is known.

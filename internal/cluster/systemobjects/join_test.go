@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/apiserver/client/https"
 )
 
 func TestKubeletDNS(t *testing.T) {
@@ -23,4 +25,25 @@ func TestKubeletDNS(t *testing.T) {
 		require.Equal(t, want, kubeletDNS(at, machine), at)
 	}
 	require.Empty(t, kubeletDNS("0.0.0.0:53", netip.Addr{}), "no other machine reaches this one")
+}
+
+func TestKubeconfigIsParsedOnlyWhenItChanges(t *testing.T) {
+	kubeconfig := func(server string) string {
+		data, err := https.Kubeconfig{Server: server}.Encode()
+		require.NoError(t, err)
+		return string(data)
+	}
+	var cache parsedKubeconfig
+	for _, server := range []string{"https://192.0.2.1", "https://192.0.2.2"} {
+		first, err := cache.parse(kubeconfig(server))
+		require.NoError(t, err)
+		require.Equal(t, server, first.Server)
+
+		again, err := cache.parse(kubeconfig(server))
+		require.NoError(t, err)
+		require.Same(t, first, again)
+
+		_, err = cache.parse("{")
+		require.Error(t, err)
+	}
 }

@@ -74,6 +74,8 @@ type Reconciler struct {
 	silentSince map[string]time.Time // members that the leader does not hear from; only the endpoints task uses it
 
 	targetPortSet bool // only ensureService uses it
+
+	clusterInfo parsedKubeconfig // only refreshClusterInfo uses it
 }
 
 // task is a group of objects that is reconciled independently of the others.
