@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/private"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // bareBackend has no runtime. It gives a Run function its agentapi.Run.
@@ -52,6 +53,7 @@ func (f *farm) outlivingHost(run func(context.Context, *task) error) *host {
 func loseContainer(context.Context, *task) error { return agentapi.ErrLost }
 
 func TestALostContainerWithoutAStartLeftFailsItsUnit(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.outlivingHost(loseContainer)
 		f.submit("j", withPolicy(agent.Policy{MaxStarts: 1}))
@@ -62,6 +64,7 @@ func TestALostContainerWithoutAStartLeftFailsItsUnit(t *testing.T) {
 }
 
 func TestARecordedRunThatTheAgentHasStoppedStartsAgain(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		h := f.outlivingHost(f.runVersion)
 		f.submit("j", jobSpec{})
@@ -87,6 +90,7 @@ func TestARecordedRunThatTheAgentHasStoppedStartsAgain(t *testing.T) {
 }
 
 func TestAnEvictionWithAReasonOfTheAgentStopsTheUnit(t *testing.T) {
+	testenv.Long(t)
 	for _, reason := range []string{"SpecChanged", "ContainerLost"} {
 		inFarm(t, func(t *testing.T, f *farm) {
 			f.host("a")
@@ -99,6 +103,7 @@ func TestAnEvictionWithAReasonOfTheAgentStopsTheUnit(t *testing.T) {
 }
 
 func TestAnIncompleteReplayTakesNoOutputFromTheNextRun(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		h := f.outlivingHost(func(ctx context.Context, t *task) error {
 			if handle := agentapi.RunOf(ctx); handle.Adopted() { // the runtime's log has not survived a reboot
@@ -117,6 +122,7 @@ func TestAnIncompleteReplayTakesNoOutputFromTheNextRun(t *testing.T) {
 }
 
 func TestAnInconclusiveStartupProbeDoesNotFailTheRun(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		var up atomic.Bool
 		f.probedHost(agent.Probes{Startup: agent.Probe{Period: time.Second, Check: func(context.Context) error {
@@ -135,6 +141,7 @@ func TestAnInconclusiveStartupProbeDoesNotFailTheRun(t *testing.T) {
 }
 
 func TestALostStayUnitStartsItsPreparedVersionOffline(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(_ *testing.T, f *farm) {
 		d, h := f.startDownloader(staysAlways, func(r *agent.Runner[*job]) {
 			private.Of(r).Backend = bareBackend{}
@@ -157,6 +164,7 @@ func TestALostStayUnitStartsItsPreparedVersionOffline(t *testing.T) {
 }
 
 func TestAnAgentWithAnInvalidObjectLeavesItsRunsAlone(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		h := f.outlivingHost(func(ctx context.Context, _ *task) error {
 			<-ctx.Done()

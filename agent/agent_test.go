@@ -54,6 +54,7 @@ func TestUnitsOfALostAgentMove(t *testing.T) {
 }
 
 func TestNothingIsScheduledOnALostAgent(t *testing.T) {
+	testenv.Long(t)
 	inFleet(t, func(t *testing.T, f *fleet) {
 		a := f.join("a")
 		require.NoError(t, a.stop())
@@ -70,6 +71,7 @@ func TestNothingIsScheduledOnALostAgent(t *testing.T) {
 }
 
 func TestDeletingTheObjectRemovesTheAgent(t *testing.T) {
+	testenv.Long(t)
 	inFleet(t, func(t *testing.T, f *fleet) {
 		a, _ := f.join("a"), f.join("b")
 		f.addVM("web", "a")
@@ -109,6 +111,7 @@ func TestAnInvalidStatusEndsRun(t *testing.T) {
 }
 
 func TestUnitsStayWhileTheControlPlaneIsDown(t *testing.T) {
+	testenv.Long(t)
 	inFleet(t, func(t *testing.T, f *fleet) {
 		a, _, c := f.join("a"), f.join("b"), f.join("c")
 		f.addVM("web", "a")
@@ -134,6 +137,7 @@ func TestUnitsStayWhileTheControlPlaneIsDown(t *testing.T) {
 }
 
 func TestUnitsStayWhileTheControlPlaneIsUnreachable(t *testing.T) {
+	testenv.Long(t)
 	inFleet(t, func(t *testing.T, f *fleet) {
 		a, b := f.join("a"), f.join("b")
 		f.addVM("web", "a")
@@ -152,6 +156,7 @@ func TestUnitsStayWhileTheControlPlaneIsUnreachable(t *testing.T) {
 }
 
 func TestATokenTakesOnlyTheNameOfALostAgent(t *testing.T) {
+	testenv.Long(t)
 	inFleet(t, func(t *testing.T, f *fleet) {
 		old := f.join("a")
 		f.addVM("web", "a")

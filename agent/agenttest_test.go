@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // kit is an agenttest.Fleet with the jobs of a farm.
@@ -64,6 +65,7 @@ func TestKitCutsAndFreezes(t *testing.T) {
 }
 
 func TestKitCrashesAndRestarts(t *testing.T) {
+	testenv.Long(t)
 	inKit(t, func(t *testing.T, k kit) {
 		a := k.AddAgent(k.machineConfig("a"))
 		k.submit("j", withPolicy(agent.Policy{OnLost: agent.Stay}))
@@ -85,6 +87,7 @@ func TestKitCrashesAndRestarts(t *testing.T) {
 }
 
 func TestKitRunsHandlersAndLoops(t *testing.T) {
+	testenv.Long(t)
 	inKit(t, func(t *testing.T, k kit) {
 		cfg, starts := k.machineConfig("a"), 0
 		cfg.Ephemeral = true
@@ -122,6 +125,7 @@ func failureOf(call func()) (message string) {
 }
 
 func TestKitReportsMistakes(t *testing.T) {
+	testenv.Long(t)
 	require.Contains(t, failureOf(func() { agenttest.New(panickingT{t}, farmConfig()) }), "inside synctest.Test")
 	synctest.Test(t, func(t *testing.T) {
 		member := controlplane.Config{Member: &controlplane.MemberConfig{}}

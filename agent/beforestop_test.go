@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // handingOver returns a runner whose BeforeStop is recorded, and then calls hook.
@@ -58,6 +59,7 @@ func TestBeforeStopPrecedesEachStop(t *testing.T) {
 }
 
 func TestBeforeStopCannotPreventTheStop(t *testing.T) {
+	testenv.Long(t)
 	for want, hook := range map[string]func(context.Context, *task) error{
 		"no successor":               func(context.Context, *task) error { return errors.New("no successor") },
 		"Runner.BeforeStop panicked": func(context.Context, *task) error { panic("oops") },
@@ -80,6 +82,7 @@ func TestBeforeStopCannotPreventTheStop(t *testing.T) {
 }
 
 func TestBeforeStopAndExclusiveUnits(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.host("a", f.handingOver(func(context.Context, *task) error { return nil }))
 		f.submit("j", withPolicy(agent.Policy{OnLost: agent.Exclusive, Restart: agent.Always}))

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // sizedHost starts an agent. A job fails after 20 ms if its spec says so, or if the agent's name is "broken".
@@ -60,6 +61,7 @@ func (f *farm) brokenClosure() agentapi.Closure {
 }
 
 func TestBrokenAgentIsClosedForAGrowingTime(t *testing.T) {
+	testenv.Long(t)
 	for _, varied := range []bool{false, true} {
 		inFarm(t, func(t *testing.T, f *farm) {
 			f.sizedHost("good", 3)
@@ -88,6 +90,7 @@ func TestBrokenAgentIsClosedForAGrowingTime(t *testing.T) {
 }
 
 func TestClosedAgentTakesWhatNoOtherMatches(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		good := []*host{f.sizedHost("a", 1), f.sizedHost("b", 1)}
 		f.sizedHost("broken", 2)
@@ -120,6 +123,7 @@ func TestClosedAgentTakesWhatNoOtherMatches(t *testing.T) {
 }
 
 func TestMetricsOfAgentHealth(t *testing.T) {
+	testenv.Long(t)
 	registry := prometheus.NewRegistry()
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.crash(f.host("lost"))
@@ -145,6 +149,7 @@ func TestMetricsOfAgentHealth(t *testing.T) {
 }
 
 func TestFailingJobsCloseNoGoodAgent(t *testing.T) {
+	testenv.Long(t)
 	for name, submit := range map[string]func(*farm){
 		"a bad template while the other agent is busy": func(f *farm) {
 			f.enqueue("good", 3, jobSpec{}, true)
@@ -208,6 +213,7 @@ func TestReplicasLeaveABrokenAgent(t *testing.T) {
 }
 
 func TestWhichFailingUnitsMove(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.sizedHost("broken", 4)
 		always := agent.Policy{Restart: agent.Always}

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // recordCauses returns a runner whose units run until they are stopped, and a function that checks why the one that has stopped did.
@@ -48,6 +49,7 @@ func delayStopRequests(cfg *controlplane.Config) {
 }
 
 func TestCausesOfCancellation(t *testing.T) {
+	testenv.Long(t)
 	edit := func(change func(*jobSpec)) func(*farm, *host) error {
 		return func(f *farm, _ *host) error { return f.edit(change) }
 	}
@@ -83,6 +85,7 @@ func TestCausesOfCancellation(t *testing.T) {
 }
 
 func TestANewSpecRestartsAUnitIfDryRunsAreDenied(t *testing.T) {
+	testenv.Long(t)
 	denyDryRuns := func(cfg *controlplane.Config) {
 		cfg.Admission = []admission.Plugin{{Name: "SideEffects", Validate: func(_ context.Context, r *admission.Request) error {
 			if _, ok := r.Object.(*job); ok && r.DryRun {

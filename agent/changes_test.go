@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // vault is a fleet with one agent, whose units read the Secret "key" and the agent's object.
@@ -168,6 +169,7 @@ func keyUser(passive bool) jobSpec {
 }
 
 func TestChangesFollowsTheUnitItsSecretAndItsAgent(t *testing.T) {
+	testenv.Long(t)
 	inVault(t, false, func(t *testing.T, v *vault) {
 		ctx := t.Context()
 		v.submit("j", keyUser(false))
@@ -274,6 +276,7 @@ func TestChangesReportsWhatChangedBeforeTheLoop(t *testing.T) {
 }
 
 func TestSecretWithoutChangesCostsOneGet(t *testing.T) {
+	testenv.Long(t)
 	inVault(t, false, func(t *testing.T, v *vault) {
 		v.submit("j", keyUser(true))
 		require.Zero(t, v.gets.Load())
@@ -340,6 +343,7 @@ func TestSecretFollowsTheNeeds(t *testing.T) {
 }
 
 func TestSecretIsPolledIfTheWatchIsDenied(t *testing.T) {
+	testenv.Long(t)
 	inVault(t, false, func(t *testing.T, v *vault) {
 		v.getOnly.Store(true)
 		v.submit("j", keyUser(false))
@@ -357,6 +361,7 @@ func TestSecretIsPolledIfTheWatchIsDenied(t *testing.T) {
 }
 
 func TestInputsOutlastOutages(t *testing.T) {
+	testenv.Long(t)
 	inVault(t, false, func(t *testing.T, v *vault) {
 		v.submit("once", keyUser(true))
 		v.submit("never", keyUser(true))

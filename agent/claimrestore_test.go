@@ -7,9 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestARestoreGivesNoUnitToASecondClaim(t *testing.T) {
+	testenv.Long(t)
 	for name, spec := range map[string]jobSpec{"with data": keeping(agent.Move, 0), "without": {}} {
 		t.Run(name, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {

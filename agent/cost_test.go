@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // requestMeter lists the requests about jobs that reach a control plane over the network.
@@ -122,6 +123,7 @@ func TestLogThatWasNotSavedIsNotShownAsEmpty(t *testing.T) {
 
 // The unit changes while the agent's first write is under way.
 func TestStartFromAStaleCopy(t *testing.T) {
+	testenv.Long(t)
 	for name, c := range map[string]struct {
 		change func(*jobSpec)
 		starts int32

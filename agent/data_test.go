@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // keeping returns the spec of a service with lasting data, which prefers no agent.
@@ -112,6 +113,7 @@ func TestDataLastsUntilItsUnitIsDeleted(t *testing.T) {
 }
 
 func TestDataOfAUnitThatWasDeletedMeanwhileIsRemoved(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.dataHost("a")
 		f.submit("j", keeping(agent.Stay, 0))
@@ -131,6 +133,7 @@ func TestDataOfAUnitThatWasDeletedMeanwhileIsRemoved(t *testing.T) {
 }
 
 func TestDataPinsUnderEveryPolicy(t *testing.T) {
+	testenv.Long(t)
 	for _, policy := range []agent.LossPolicy{agent.Move, agent.Stay, agent.Exclusive} {
 		t.Run(string(policy), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -212,6 +215,7 @@ func TestDataIsNewUntilTheUnitHasBeenReady(t *testing.T) {
 }
 
 func TestDataOfAMemberOutlastsItsUnits(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.dataHost("spot", func(cfg *agent.Config) { cfg.Ephemeral = true })
 		slow := keeping(agent.Move, 0)

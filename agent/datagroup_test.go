@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // changeCrew creates or changes the set crew.
@@ -49,6 +50,7 @@ func (f *farm) startSpreadCrew() {
 }
 
 func TestAMemberReturnsToItsDataWhateverItsSpreading(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.dataHost("a")
 		f.startSpreadCrew()
@@ -91,6 +93,7 @@ func TestOnlyItsSetMakesAUnitAMember(t *testing.T) {
 }
 
 func TestRestoreKeepsTheDataOfAUnitThatWasClaimedSince(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.dataHost("a")
 		f.applyCrew(2, keeping(agent.Move, 0))
@@ -122,6 +125,7 @@ func TestRestoreKeepsTheDataOfAUnitThatWasClaimedSince(t *testing.T) {
 }
 
 func TestAWholeGangWaitsForTheDataOfOneMember(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		hosts := map[string]*host{"a": f.dataHost("a"), "b": f.dataHost("b")}
 		spec := jobSpec{Needs: agent.Needs{Data: agent.Data{Keep: true, GiveUpAfter: 5 * time.Minute}}}
@@ -139,6 +143,7 @@ func TestAWholeGangWaitsForTheDataOfOneMember(t *testing.T) {
 }
 
 func TestDeletingAWaitingMemberFailsAWholeGang(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.hostsInZones("a", "b")
 		retry := agent.Needs{Retry: agent.Retry{Limit: 1, Backoff: time.Minute}}
@@ -153,6 +158,7 @@ func TestDeletingAWaitingMemberFailsAWholeGang(t *testing.T) {
 }
 
 func TestASetRollsOutAWholeGang(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.hostsInZones("a", "b", "c", "d")
 		spec := jobSpec{Lingers: 3, Needs: agent.Needs{Gang: "g", GangSize: 3, WholeGang: true, Resources: oneGPU}}
@@ -174,6 +180,7 @@ func TestASetRollsOutAWholeGang(t *testing.T) {
 }
 
 func TestAnArrayRestartsAsAWholeGangWithItsData(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.dataHost("a")
 		f.changeCrew(func(s *agent.SetSpec[jobSpec]) {

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // backupForData takes a backup, and returns a function that restores it.
@@ -42,6 +43,7 @@ func (f *farm) closeToData(name string, closed bool) {
 }
 
 func TestTimeToGiveUpDataCountsOnlyWhileAgentsAreHeard(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.dataHost("a")
 		f.submit("j", keeping(agent.Stay, 10*time.Minute))
@@ -72,6 +74,7 @@ func TestTimeToGiveUpDataCountsOnlyWhileAgentsAreHeard(t *testing.T) {
 }
 
 func TestSetGivesUpTheDataOfOneMemberAtATime(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		var hosts []*host
 		for i, name := range []string{"a", "b", "c"} {
@@ -105,6 +108,7 @@ func TestSetGivesUpTheDataOfOneMemberAtATime(t *testing.T) {
 }
 
 func TestRestoreKeepsDataThatTheBackupLacks(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a, b := f.dataHost("a"), f.dataHost("b")
 		f.closeToData("a", true)
@@ -135,6 +139,7 @@ func TestRestoreKeepsDataThatTheBackupLacks(t *testing.T) {
 }
 
 func TestRestoreDoesNotReviveDataThatWasGivenUp(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.dataHost("a")
 		f.submitMember(0, keeping(agent.Stay, 0))
@@ -168,6 +173,7 @@ func TestDataSurvivesTheLossOfItsRecord(t *testing.T) {
 }
 
 func TestDataFollowsAMachineWithANewName(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.dataHost("a")
 		f.submit("j", keeping(agent.Move, 0))
@@ -180,6 +186,7 @@ func TestDataFollowsAMachineWithANewName(t *testing.T) {
 }
 
 func TestDataPinsOnlyTheClaimedUnitsOfAPool(t *testing.T) {
+	testenv.Long(t)
 	pools := kind.Must(agent.DefineSet[jobSpec](jobs.Kind(), "Pool"))
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.dataHost("a")

@@ -15,9 +15,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestRestoredMemberWaitsForItsLaterUnit(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.dataHost("a")
 		spec := keeping(agent.Move, 0)
@@ -37,6 +39,7 @@ func TestRestoredMemberWaitsForItsLaterUnit(t *testing.T) {
 }
 
 func TestRestoredUnitDoesNotStartOfflineOnOutdatedData(t *testing.T) {
+	testenv.Long(t)
 	var failing atomic.Bool
 	failReports := admission.Plugin{Name: "Failing", Mutate: func(_ context.Context, r *admission.Request) error {
 		_, isJob := r.Object.(*job)

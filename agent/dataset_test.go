@@ -18,6 +18,7 @@ import (
 )
 
 func TestOrderedSetKeepsTheDataOfItsMembers(t *testing.T) {
+	testenv.Long(t)
 	databases := kind.Must(agent.DefineSet[jobSpec](jobs.Kind(), "Database"))
 	inFarm(t, func(t *testing.T, f *farm) {
 		sets := client.For(f.cp.Client(), databases)

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -34,6 +35,7 @@ func (f *farm) requireHeldBack(name string) {
 }
 
 func TestRestoreWaitsForTheSilentMachineWithTheLatestData(t *testing.T) {
+	testenv.Long(t)
 	for _, policy := range []agent.LossPolicy{agent.Move, agent.Stay, agent.Exclusive} {
 		t.Run(string(policy), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -92,6 +94,7 @@ func TestDeletingASilentAgentEndsTheWaitAfterARestore(t *testing.T) {
 }
 
 func TestRestoreGivesUpOnASilentMachineOnlyByItself(t *testing.T) {
+	testenv.Long(t)
 	t.Run("after the restore", func(t *testing.T) {
 		inFarm(t, func(t *testing.T, f *farm) {
 			b := f.dataHost("b")
@@ -159,6 +162,7 @@ func (f *farm) restoreUntil(backup []byte, acceptable func(revision int64) bool)
 }
 
 func TestRestoreFindsDataFromAClusterWithHigherRevisions(t *testing.T) {
+	testenv.Long(t)
 	const middle = 35 * store.RestoreBump
 	for name, givesUp := range map[string]bool{"it is used": false, "it does not displace newer data": true} {
 		t.Run(name, func(t *testing.T) {

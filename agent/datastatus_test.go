@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // unreportedAgents returns those that the cluster's status names.
@@ -38,6 +39,7 @@ func (f *farm) unreportedAgents() []string {
 }
 
 func TestStatusNamesTheAgentsThatARestoreWaitsFor(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.dataHost("a")
 		f.submit("j", keeping(agent.Move, 0))

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // gpuIDsAnnotation holds the IDs that a machine offers, separated by semicolons.
@@ -313,6 +314,7 @@ func TestInvalidDevicesAreRejected(t *testing.T) {
 }
 
 func TestAnAgentWithoutTheFeatureGetsNoDevices(t *testing.T) {
+	testenv.Long(t)
 	var upgraded atomic.Bool
 	dropFeatures := admission.Plugin{Name: "EarlierRelease", Mutate: func(_ context.Context, r *admission.Request) error {
 		if lease, ok := r.Object.(*coordinationv1.Lease); ok && !upgraded.Load() && len(agentapi.StateOf(lease).Features) > 0 {
@@ -337,6 +339,7 @@ func TestAnAgentWithoutTheFeatureGetsNoDevices(t *testing.T) {
 }
 
 func TestAnOverdueUnitKeepsOnlyItsOwnDevice(t *testing.T) {
+	testenv.Long(t)
 	inGPURack(t, func(t *testing.T, r *gpuRack) {
 		r.addMachine("a", "0;1")
 		stuck := gpuJobSpec(1)
@@ -355,6 +358,7 @@ func TestAnOverdueUnitKeepsOnlyItsOwnDevice(t *testing.T) {
 }
 
 func TestAStayUnitKeepsItsDevicesAfterAnOfflineCrash(t *testing.T) {
+	testenv.Long(t)
 	inGPURack(t, func(t *testing.T, r *gpuRack) {
 		a := r.addMachine("a", "0;1")
 		r.submit("first", gpuJobSpec(1))
@@ -370,6 +374,7 @@ func TestAStayUnitKeepsItsDevicesAfterAnOfflineCrash(t *testing.T) {
 }
 
 func TestDevicesAreKeptAcrossAChangeOfLeader(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, func(s *site, i int, cfg *controlplane.Config) {
 			listener := cfg.Listener
@@ -427,6 +432,7 @@ func (r *gpuRack) requireDistinctHolders() (unfinished int) {
 }
 
 func TestNoDeviceIsUsedTwice(t *testing.T) {
+	testenv.Long(t)
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inGPURack(t, func(t *testing.T, r *gpuRack) { r.shake(rand.New(rand.NewPCG(seed, 0))) })

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func (f *farm) dialWeb() net.Conn {
@@ -56,6 +57,7 @@ func TestDialHalfCloseAndDeadlines(t *testing.T) {
 }
 
 func TestDialTellsACloseFromABreak(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		type input struct {
 			length int64

@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
 
@@ -58,6 +59,7 @@ func inPortSite(t *testing.T, members int, handle func(net.Conn), test func(*tes
 }
 
 func TestDialOverHTTPSAcrossMembers(t *testing.T) {
+	testenv.Long(t)
 	inPortSite(t, 3, shout, func(t *testing.T, s *site, audited *auditLines) {
 		alice := client.For(s.remote(dialAdmin), jobs)
 		dial := func() net.Conn {
@@ -82,6 +84,7 @@ func TestDialOverHTTPSAcrossMembers(t *testing.T) {
 }
 
 func TestDialsShareTheStreamsOfAMachine(t *testing.T) {
+	testenv.Long(t)
 	inPortSite(t, 1, shout, func(t *testing.T, s *site, _ *auditLines) {
 		roles, err := kind.NewSet(kind.ClusterRole.Kind(), kind.ClusterRoleBinding.Kind())
 		require.NoError(t, err)
@@ -168,6 +171,7 @@ func TestWebSocketFromAnotherOriginNeedsAToken(t *testing.T) {
 }
 
 func TestWebSocketTellsACloseFromABreak(t *testing.T) {
+	testenv.Long(t)
 	var inputs chan error
 	count := func(conn net.Conn) {
 		_, err := io.CopyN(io.Discard, conn, 1<<20)

@@ -9,9 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestAReplacedMachineWithAnExpiredCertificateExits(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		h := f.hostWithStayUnit()
 		f.setCut(true, "a")
@@ -30,6 +32,7 @@ func TestAReplacedMachineWithAnExpiredCertificateExits(t *testing.T) {
 }
 
 func TestACloneWithAnExpiredCertificateExits(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		image := f.otherMachine(f.hostWithStayUnit(), ".")
 		pass(2 * briefLifetime)
@@ -67,6 +70,7 @@ func TestAFormerCloneStartsIfItsMarkCannotBeRemoved(t *testing.T) {
 }
 
 func TestARevertedDiskIsNotAClone(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		h := f.hostWithStayUnit()
 		snapshot := f.otherMachine(h, ".")

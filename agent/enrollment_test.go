@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 const trustLabel = agent.ReservedLabelPrefix + "trust"
@@ -153,6 +154,7 @@ func TestEnrollmentIsHeldUntilDecided(t *testing.T) {
 }
 
 func TestEnrollmentIsHeldAcrossAFailover(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		var leader atomic.Int64
 		s := newSite(t, 3, func(s *site, i int, cfg *controlplane.Config) {
@@ -188,6 +190,7 @@ func TestEnrollmentIsHeldAcrossAFailover(t *testing.T) {
 }
 
 func TestEnrollmentIsHeldWhileTheApplicationFails(t *testing.T) {
+	testenv.Long(t)
 	var repaired atomic.Bool
 	inDepot(t, func(ctx context.Context, e agent.Enrollment) (agent.Decision, error) {
 		switch {
@@ -248,6 +251,7 @@ func TestTokenLimits(t *testing.T) {
 }
 
 func TestTokenUsesAreExactUnderConcurrentApprovals(t *testing.T) {
+	testenv.Long(t)
 	inDepot(t, enroll, func(t *testing.T, d *depot) {
 		token := d.token(agent.TokenLimits{Uses: 3})
 		var all []*agenttest.Agent
@@ -287,6 +291,7 @@ func TestTokenUsesAreExactUnderConcurrentApprovals(t *testing.T) {
 }
 
 func TestTokenCountsARepeatedRequestOnce(t *testing.T) {
+	testenv.Long(t)
 	inDepot(t, enroll, func(t *testing.T, d *depot) {
 		a := d.enroll("a", d.token(agent.TokenLimits{Uses: 1}))
 		a.Crash()
@@ -335,6 +340,7 @@ func TestReservedLabelsCannotBeClaimed(t *testing.T) {
 }
 
 func TestReservedLabelsAreNotInherited(t *testing.T) {
+	testenv.Long(t)
 	inDepot(t, nil, func(t *testing.T, d *depot) {
 		ctx, first := t.Context(), d.enroll("a", "")
 		d.label("a", trustLabel, "prod")
@@ -379,6 +385,7 @@ func TestReservedLabelsAreNotInherited(t *testing.T) {
 }
 
 func TestReservedLabelsBelongToTheMachineThatGotThem(t *testing.T) {
+	testenv.Long(t)
 	inDepot(t, nil, func(t *testing.T, d *depot) {
 		a, b := d.enroll("a", ""), d.enroll("b", "")
 		require.NoError(t, errOf(client.For(d.Client(), machines).Mutate(t.Context(), "", "a", func(m *machine) error {
@@ -402,6 +409,7 @@ func TestReservedLabelsBelongToTheMachineThatGotThem(t *testing.T) {
 }
 
 func TestReservedLabelsOutlastAnEphemeralObject(t *testing.T) {
+	testenv.Long(t)
 	inDepot(t, nil, func(t *testing.T, d *depot) {
 		cfg := d.config("a", d.token(agent.TokenLimits{Labels: prodTrust}))
 		cfg.Ephemeral = true

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -59,6 +60,7 @@ func TestOtherVersionsAndScaleAreGuarded(t *testing.T) {
 }
 
 func TestUnitsMoveWhileTheStoreIsFull(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.host("a")
 		f.submit("j", withPolicy(agent.Policy{OnLost: agent.Exclusive}))
@@ -185,6 +187,7 @@ func TestGangMemberReturnsAfterAnotherHasFailed(t *testing.T) {
 }
 
 func TestIncompleteGangKeepsNoCapacity(t *testing.T) {
+	testenv.Long(t)
 	for name, withdraw := range map[string]func(*farm) error{
 		"deleted":   func(f *farm) error { return f.jobs().Delete(f.t.Context(), "default", "j") },
 		"suspended": func(f *farm) error { return f.edit(func(s *jobSpec) { s.Needs.Suspended = true }) },

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var groupSets = orExit(agent.DefineSet[jobSpec](jobs.Kind(), "Crew"))
@@ -71,6 +72,7 @@ func TestASetIsSpreadOverZonesAndThenOverAgents(t *testing.T) {
 }
 
 func TestRequiredSpreadingHoldsBackMembersButNoRollout(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.hostsInZones("a1", "a2", "b1")
 		f.host("unlabeled")
@@ -107,6 +109,7 @@ func TestAMemberTakesThePlaceOfOneThatHasEnded(t *testing.T) {
 }
 
 func TestAGangThatCannotBeSpreadWaitsAsAWhole(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.hostsInZones("a", "b")
 		for _, name := range []string{"x", "y", "z"} {
@@ -189,6 +192,7 @@ func TestMembersOfAGangLearnTheirIndexesAndFollowEachOther(t *testing.T) {
 }
 
 func TestAnAgentReadsOnlyThePeersOfItsUnits(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a, b := f.host("a"), f.host("b")
 		f.submit("j", jobSpec{Needs: agent.Needs{Gang: "g", GangSize: 1, Peers: true, Agent: "a"}})
@@ -221,6 +225,7 @@ func TestAnAgentReadsOnlyThePeersOfItsUnits(t *testing.T) {
 }
 
 func TestAStayUnitKnowsItsPeersWhenItStartsOffline(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		var views peerViews
 		a := f.host("a", views.runner())
@@ -262,6 +267,7 @@ func (f *farm) requireWholeRounds(want string) {
 }
 
 func TestAWholeGangIsRetriedAndThenFailsTogether(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.hostsInZones("a", "b", "c", "d")
 		retry := agent.Needs{Retry: agent.Retry{Limit: 1, Backoff: time.Second}}
@@ -287,6 +293,7 @@ func TestAWholeGangIsRetriedAndThenFailsTogether(t *testing.T) {
 }
 
 func TestAWholeGangRestartsAfterAnInterruption(t *testing.T) {
+	testenv.Long(t)
 	for name, interrupt := range map[string]func(*farm, *host){
 		"lost agent":      func(f *farm, h *host) { f.crash(h) },
 		"restarted agent": func(f *farm, h *host) { require.NoError(f.t, h.stop()); f.boot(h.cfg) },

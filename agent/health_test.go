@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // machineEvents returns the reasons of the events about an agent.
@@ -41,6 +42,7 @@ func (f *farm) restartWithDisk(h *host, full *atomic.Bool) {
 }
 
 func TestAgentReportsWhyItDrains(t *testing.T) {
+	testenv.Long(t)
 	for name, tt := range map[string]struct {
 		drainTimeout time.Duration
 		ephemeral    bool
@@ -100,6 +102,7 @@ func TestFullDiskTakesNoUnitsAndKeepsItsOwn(t *testing.T) {
 }
 
 func TestReplicasOutlastARestartAndAFullDisk(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.host("a")
 		f.replicate("web", 2, jobSpec{Lingers: 2, Needs: agent.Needs{Policy: agent.Policy{Restart: agent.Always}}})
@@ -121,6 +124,7 @@ func TestReplicasOutlastARestartAndAFullDisk(t *testing.T) {
 }
 
 func TestLogResumesAfterAFullDiskAndAnOutage(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		var full atomic.Bool
 		f.restartWithDisk(f.host("a"), &full)

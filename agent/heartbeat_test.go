@@ -86,6 +86,7 @@ func TestAnIdleAgentHasOneConnectionAndSendsNoRequests(t *testing.T) {
 }
 
 func TestAQuietStreamKeepsItsTunnel(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, (*site).byMemberConfig)
 		s.joinFromNAT("a", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestJoinOutlastsANetworkOutage(t *testing.T) {
@@ -40,6 +41,7 @@ func TestJoinOutlastsANetworkOutage(t *testing.T) {
 }
 
 func TestJoinWaitsForQuorum(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, (*site).byMemberConfig)
 		links := []string{"x>y", "x>z", "y>x", "z>x"}

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // Programs compare both with ==.
@@ -146,6 +147,7 @@ func TestWritesThatOmitTheLastStopKeepIt(t *testing.T) {
 }
 
 func TestStopsCostFewWrites(t *testing.T) {
+	testenv.Long(t)
 	var unitWrites, eventWrites atomic.Int32
 	count := admission.Plugin{Name: "Count", Validate: func(_ context.Context, r *admission.Request) error {
 		if _, ok := r.Object.(*job); ok {

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func patchStatus(t *testing.T, c client.Client, k *kind.Kind, namespace, name, status string) {
@@ -53,6 +54,7 @@ func TestAnEndedUnitKeepsItsBinding(t *testing.T) {
 }
 
 func TestAStoppedAgentKeepsItsUnitsAndGetsNoNewOnes(t *testing.T) {
+	testenv.Long(t)
 	inFleet(t, func(t *testing.T, f *fleet) {
 		a := f.join("a")
 		f.addVM("web", "")

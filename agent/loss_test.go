@@ -116,6 +116,7 @@ func TestNothingHastensAnExclusiveUnit(t *testing.T) {
 }
 
 func TestExclusiveUnitAfterARestore(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.submit("j", exclusive())
 		var backup bytes.Buffer
@@ -136,6 +137,7 @@ func TestExclusiveUnitAfterARestore(t *testing.T) {
 }
 
 func TestRestoreDoesNotReviveAFence(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.host("a")
 		f.submit("j", withPolicy(agent.Policy{OnLost: agent.Exclusive}))
@@ -200,6 +202,7 @@ func TestAgentRestartsOffline(t *testing.T) {
 }
 
 func TestCleanRestartKeepsUnits(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.host("a")
 		f.submit("j", exclusive())

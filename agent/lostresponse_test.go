@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // responseLoss makes an agent miss the response to its report of a phase, although the control plane stores the report.
@@ -71,6 +72,7 @@ func (c *lossyConn) Read(p []byte) (int, error) {
 }
 
 func TestLostResponseNeitherRepeatsNorLosesAJob(t *testing.T) {
+	testenv.Long(t)
 	for name, c := range map[string]struct {
 		phase         agent.Phase
 		output        string

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // otherMachine returns the configuration of a machine with the same name, its own connections and a copy of one part of the DataDir.
@@ -66,6 +67,7 @@ func TestTheLaterClonesExit(t *testing.T) {
 }
 
 func TestACloneLeavesRunningUnitsToTheOriginal(t *testing.T) {
+	testenv.Long(t)
 	for name, c := range map[string]struct {
 		policy agent.Policy
 		runs   []string
@@ -89,6 +91,7 @@ func TestACloneLeavesRunningUnitsToTheOriginal(t *testing.T) {
 }
 
 func TestClonesDoNotShareAStart(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		_, clones := f.startImage(1)
 		clone := f.boot(clones[0])
@@ -108,6 +111,7 @@ func TestClonesDoNotShareAStart(t *testing.T) {
 }
 
 func TestRestartsAreNotClones(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.host("a")
 		f.submit("j", withPolicy(agent.Policy{Restart: agent.Always}))
@@ -128,6 +132,7 @@ func TestRestartsAreNotClones(t *testing.T) {
 }
 
 func TestASuccessorMakesNewBindings(t *testing.T) {
+	testenv.Long(t)
 	for name, c := range map[string]struct {
 		policy agent.LossPolicy
 		copied string
@@ -158,6 +163,7 @@ func TestASuccessorMakesNewBindings(t *testing.T) {
 }
 
 func TestAMachineKeepsItsBindingsWhenItEnrollsAgain(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.host("a")
 		f.submit("j", withPolicy(agent.Policy{OnLost: agent.Stay}))
@@ -179,6 +185,7 @@ func TestAMachineKeepsItsBindingsWhenItEnrollsAgain(t *testing.T) {
 }
 
 func TestALostEphemeralAgentRegistersAgain(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.host("a", ephemeralHost)
 		f.host("b")
@@ -205,6 +212,7 @@ func (f *farm) markDrained(value string) {
 }
 
 func TestADrainBelongsToTheName(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.host("a", ephemeralHost)
 		restartAfter := func(d time.Duration) {
@@ -235,6 +243,7 @@ func TestADrainBelongsToTheName(t *testing.T) {
 }
 
 func TestADrainDoesNotEvictAUnitThatNeedsTheAgent(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.host("a")
 		f.host("b")

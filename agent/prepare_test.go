@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestEachFailureToPrepareIsAStop(t *testing.T) {
@@ -32,6 +33,7 @@ func TestEachFailureToPrepareIsAStop(t *testing.T) {
 }
 
 func TestStayUnitStartsOfflineAfterAChangeThatDidNotRestartIt(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		d, h := f.startDownloader(staysAlways, func(r *agent.Runner[*job]) { r.Restarts = func(_, _ *job) bool { return false } })
 		f.setVersion(1)

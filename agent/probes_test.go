@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // checkup is the check of a probe, whose result a test sets. The zero value fails.
@@ -289,6 +290,7 @@ func TestPrepareRunsBesideThePreviousSpec(t *testing.T) {
 }
 
 func TestStayUnitStartsItsPreparedVersionOffline(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		d, h := f.startDownloader(staysAlways, nil)
 		f.setVersion(1)

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -54,6 +55,7 @@ func (f *farm) requireRecovered() {
 }
 
 func TestRecoveryFromExpiryWhileRunning(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		h := f.hostWithStayUnit()
 		f.setCut(true, "a")
@@ -72,6 +74,7 @@ func TestRecoveryFromExpiryWhileRunning(t *testing.T) {
 }
 
 func TestRecoveryAfterAnOfflineStart(t *testing.T) {
+	testenv.Long(t)
 	for _, corrupt := range []string{"servers", "client.pem", "server.pem", "ca.crt"} {
 		t.Run(corrupt, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -90,6 +93,7 @@ func TestRecoveryAfterAnOfflineStart(t *testing.T) {
 }
 
 func TestRecoveryWaitsForAValidToken(t *testing.T) {
+	testenv.Long(t)
 	for token, want := range map[string]string{"": "AgentToken", "abcdef.0123456789abcdef": "does not accept the token"} {
 		inFarm(t, func(t *testing.T, f *farm) {
 			h := f.hostWithStayUnit()
@@ -116,6 +120,7 @@ func TestRecoveryWaitsForAValidToken(t *testing.T) {
 }
 
 func TestRecoveryNeverUndoesARevocation(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		h := f.hostWithStayUnit()
 		f.setCut(true, "a")
@@ -131,6 +136,7 @@ func TestRecoveryNeverUndoesARevocation(t *testing.T) {
 }
 
 func TestRecoveryFromWrongClocks(t *testing.T) {
+	testenv.Long(t)
 	const year = 365 * 24 * time.Hour
 	for _, wrong := range []time.Duration{-5 * time.Hour, -30 * year, 60 * year} { // a bubble begins in 2000
 		t.Run(wrong.String(), func(t *testing.T) {
@@ -209,6 +215,7 @@ func TestOfflineStartHasTheLatestUnit(t *testing.T) {
 }
 
 func TestAgentsFollowReplacedMembers(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s, ctx := newSite(t, 1, (*site).byToken), t.Context()
 		a := s.join("a")

@@ -8,9 +8,11 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestARepairedTemplateReplacesFailingUnits(t *testing.T) {
+	testenv.Long(t)
 	for name, tt := range map[string]struct {
 		restart agent.RestartPolicy
 		gpus    int64

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // blindAgents keeps new watches of jobs by agents from starting while it is set.
@@ -47,6 +48,7 @@ func (f *farm) restoreUnseenWrites(blind *blindAgents, proceed chan struct{}, wr
 }
 
 func TestWritesThatTheInformerMissedAreRepeatedAfterARestore(t *testing.T) {
+	testenv.Long(t)
 	addPredecessor := admission.Plugin{Name: "Predecessor", Mutate: func(_ context.Context, r *admission.Request) error {
 		if j, ok := r.Object.(*job); ok && j.Spec.Fails && j.Status.Agent != "" && r.Old.(*job).Status.Agent == "" {
 			j.Status.Keelson = &agent.ExtendedStatus{Predecessor: "other"}
@@ -95,6 +97,7 @@ func TestWritesThatTheInformerMissedAreRepeatedAfterARestore(t *testing.T) {
 }
 
 func TestAUnitReturnsToItsRestoredSpec(t *testing.T) {
+	testenv.Long(t)
 	for name, prepare := range map[string]func(context.Context, *task) error{
 		"with Prepare": func(context.Context, *task) error { return nil },
 		"without":      nil,

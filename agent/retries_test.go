@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func withRetry(r agent.Retry) jobSpec {
@@ -73,6 +74,7 @@ func TestRetriesBackOffAndEndAtTheirLimit(t *testing.T) {
 }
 
 func TestRetryPrefersAnotherAgentAfterARestart(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.host("a", func(cfg *agent.Config) { cfg.Object.(*machine).Status.GPUs = 100 }) // which the other scores prefer
 		f.submit("j", withRetry(agent.Retry{Limit: 1, Backoff: time.Hour}))
@@ -136,6 +138,7 @@ func TestAFailedPreparationIsRetriedOnlyWithoutExitCodes(t *testing.T) {
 }
 
 func TestAUnitThatCannotBePreparedMovesToAnotherAgent(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		prepare := func(context.Context, *task) error {
 			<-time.After(2 * time.Second)
@@ -179,6 +182,7 @@ func TestGangsAndSetsRetryTheirMembers(t *testing.T) {
 }
 
 func TestUnitsWithUsageAreRetriedAtAFullStorageQuota(t *testing.T) {
+	testenv.Long(t)
 	withSmallQuota(t, func(t *testing.T, f *farm, used func() float64) {
 		usage := agent.Usage{CPU: metav1.Duration{Duration: 100*time.Hour - time.Millisecond}, PeakMemoryBytes: 1 << 40}
 		tenants := f.adjust

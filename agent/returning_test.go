@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func holdReturning(_ context.Context, e agent.Enrollment) (agent.Decision, error) {
@@ -61,6 +62,7 @@ func TestReturningWithItsToken(t *testing.T) {
 }
 
 func TestReturningByDecision(t *testing.T) {
+	testenv.Long(t)
 	inDepot(t, holdReturning, func(t *testing.T, d *depot) {
 		token := d.token(agent.TokenLimits{})
 		a, b := d.enroll("a", token), d.enroll("b", token)
@@ -90,6 +92,7 @@ func TestReturningByDecision(t *testing.T) {
 }
 
 func TestReturningTakesTheAgentsOwnCertificate(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		ctx, h := t.Context(), f.host("a")
 		connect := func(pair tls.Certificate) client.Client {

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // slowRequest is a request with a Content-Length whose body the test sends in parts.
@@ -119,6 +120,7 @@ func TestRevocationEndsRequestsWithALength(t *testing.T) {
 }
 
 func TestRevokedAdministratorCannotFinishARequest(t *testing.T) {
+	testenv.Long(t)
 	inEachProtocol(t, func(t *testing.T, f *fleet, begin beginFunc) {
 		admin, err := f.cp.Kubeconfig(t.Context())
 		require.NoError(t, err)

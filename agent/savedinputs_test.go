@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // filesWith returns the files of the units that contain a value of a Secret.
@@ -76,6 +77,7 @@ func TestStayUnitHasItsInputsAfterAnOfflineReboot(t *testing.T) {
 }
 
 func TestSavedSecretStaysCurrentWithoutAnotherRead(t *testing.T) {
+	testenv.Long(t)
 	inVault(t, true, func(t *testing.T, v *vault) {
 		v.submit("j", keyUser(true))
 		require.Equal(t, "value-one", v.read("j"))
@@ -93,6 +95,7 @@ func TestSavedSecretStaysCurrentWithoutAnotherRead(t *testing.T) {
 }
 
 func TestSavedSecretIsRemoved(t *testing.T) {
+	testenv.Long(t)
 	for name, event := range map[string]func(*testing.T, *vault){
 		"the unit ends": func(_ *testing.T, v *vault) { v.cancel("j") },
 		"it is no longer needed": func(t *testing.T, v *vault) {
@@ -152,6 +155,7 @@ func TestOnlyAStayUnitSavesSecrets(t *testing.T) {
 }
 
 func TestWithoutOfflineSecretsOnlyTheAgentsObjectIsSaved(t *testing.T) {
+	testenv.Long(t)
 	inVault(t, false, func(t *testing.T, v *vault) {
 		v.submit("j", keyUser(false))
 		v.editDevice(func(m *machine) { m.Spec.State = "blue" })

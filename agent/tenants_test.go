@@ -25,6 +25,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 const smallQuota = 1 << 20
@@ -89,6 +90,7 @@ func fillQuota(t *testing.T, create func(name string) error) (names []string) {
 }
 
 func TestHistoryOfSetsCountsAgainstTheStorageQuota(t *testing.T) {
+	testenv.Long(t)
 	withSmallQuota(t, func(t *testing.T, f *farm, used func() float64) {
 		sets := client.For(f.cp.ClientFor(tenant("alice")), crews)
 		large := func(letter string) jobSpec {
@@ -124,6 +126,7 @@ func TestHistoryOfSetsCountsAgainstTheStorageQuota(t *testing.T) {
 }
 
 func TestANewAgentWorksOffTheQueueAtAFullStorageQuota(t *testing.T) {
+	testenv.Long(t)
 	withSmallQuota(t, func(t *testing.T, f *farm, used func() float64) {
 		names := fillQuota(t, func(name string) error { // with the administrator's reserve
 			_, err := f.jobs().Create(t.Context(), newJob(name, withPolicy(agent.Policy{})))
@@ -173,6 +176,7 @@ func withoutNeeds(cfg *controlplane.Config) {
 }
 
 func TestStoredGracePeriodsAboveTheCeilingKeepWorking(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		long := jobSpec{Needs: agent.Needs{Policy: agent.Policy{GraceSeconds: 1e6}}}
 		f.submit("j", long)
@@ -200,6 +204,7 @@ func TestStoredGracePeriodsAboveTheCeilingKeepWorking(t *testing.T) {
 }
 
 func TestAfterARestoreEachNamespaceWaitsForItsOwnGracePeriods(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.submit("j", withPolicy(agent.Policy{OnLost: agent.Exclusive}))
 		slow := newJob("slow", jobSpec{Needs: agent.Needs{Policy: agent.Policy{OnLost: agent.Exclusive, GraceSeconds: 200}}})
@@ -229,6 +234,7 @@ func TestAfterARestoreEachNamespaceWaitsForItsOwnGracePeriods(t *testing.T) {
 }
 
 func TestAUserHasOneShareOfStreamsOnAllMembers(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, func(s *site, i int, cfg *controlplane.Config) {
 			s.byMemberConfig(i, cfg)

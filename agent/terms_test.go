@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -49,6 +50,7 @@ func TestTimeoutsAndRetriesAreValidated(t *testing.T) {
 }
 
 func TestTheTimeoutInTheStatusFollowsTheNeeds(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.host("a")
 		f.submit("j", jobSpec{Needs: agent.Needs{Timeout: time.Hour, Retry: agent.Retry{Limit: 1}}})
@@ -219,6 +221,7 @@ func TestTimeoutsGoOnlyToAgentsThatEnforceThem(t *testing.T) {
 }
 
 func TestWaitTimeoutSurvivesARestartAndKeepsTheObstacle(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.host("a")
 		needs := agent.Needs{WaitTimeout: time.Minute, Resources: agent.Resources{"gpu": 2}, Retry: agent.Retry{Limit: 1}}
@@ -238,6 +241,7 @@ func TestWaitTimeoutSurvivesARestartAndKeepsTheObstacle(t *testing.T) {
 }
 
 func TestWaitTimeoutCoversPreparingButNoSuspensionOrBackoff(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		var preparing atomic.Bool
 		prepare := func(ctx context.Context, t *task) error {
@@ -272,6 +276,7 @@ func TestWaitTimeoutCoversPreparingButNoSuspensionOrBackoff(t *testing.T) {
 
 // A member without Agents reports no level and checks no needs, like one of release 81e41234.
 func TestNewNeedsWaitForTheLastMember(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := &farm{fleet: newFleet(t)}
 		peers := []store.Peer{{Name: "x", Addr: "x"}, {Name: "y", Addr: "y"}, {Name: "z", Addr: "z"}}

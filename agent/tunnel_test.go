@@ -22,10 +22,12 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 func TestTunnelsOutlastABalancerRestartAndAMember(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, (*site).byToken)
 		a := s.joinFromNAT("a", nil)
@@ -51,6 +53,7 @@ func TestTunnelsOutlastABalancerRestartAndAMember(t *testing.T) {
 }
 
 func TestATunnelLeavesAnIsolatedMember(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, (*site).byMemberConfig)
 		s.joinFromNAT("a", nil)
@@ -94,6 +97,7 @@ func TestABrokenLogIsAnError(t *testing.T) {
 }
 
 func TestSlowReadersLoseNothingAndDelayNobody(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, (*site).byMemberConfig)
 		want := bytes.Repeat([]byte("0123456789"), 200_000)
@@ -169,6 +173,7 @@ func (s *site) holdTunnel(cert tls.Certificate) (closed *atomic.Bool) {
 }
 
 func TestOnlyTheNewestTunnelOfTheCurrentAgentIsUsed(t *testing.T) {
+	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, (*site).byMemberConfig)
 		_, err := s.openTunnel(0)

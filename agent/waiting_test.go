@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
 )
@@ -75,6 +76,7 @@ func TestABusyQueueCostsNoStatusWrites(t *testing.T) {
 }
 
 func TestObstaclesAreWrittenAtALimitedRate(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		for i := range 110 {
 			_, err := f.jobs().Create(t.Context(), newJob(fmt.Sprint("j", i), jobSpec{}))

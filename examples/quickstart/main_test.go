@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -65,7 +66,7 @@ func TestTour(t *testing.T) {
 
 // TestInterruption ends the tour at the moment a step begins, and while things are under way in it.
 func TestInterruption(t *testing.T) {
-	for _, until := range []string{"1. ", "2. ", "3. ", "4. ", "6. ", "8. "} {
+	for _, until := range testenv.Size(t, []string{"1. ", "4. "}, []string{"1. ", "2. ", "3. ", "4. ", "6. ", "8. "}) {
 		t.Run("at step "+until[:1], func(t *testing.T) {
 			parallelWithPods(t)
 			ctx, cancel := context.WithCancel(t.Context())

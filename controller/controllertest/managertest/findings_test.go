@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // keepChild creates or updates the child of a form that has the given name.
@@ -40,6 +41,7 @@ func ignoring(f controllertest.Finding) func(*controllertest.T, *managertest.Con
 }
 
 func TestSymptomsOfOneFieldAreOneFinding(t *testing.T) {
+	testenv.Long(t)
 	operator := formOperator(t, func(ctx context.Context, c client.Client, f *form) (err error) {
 		if f.Spec.A == 6 {
 			err = keepChild(ctx, c, kind.Secret, f, f.Name, func(*corev1.Secret) {})
@@ -77,6 +79,7 @@ func TestEditThatSwitchesAnotherOffDoesNotHideIt(t *testing.T) {
 }
 
 func TestKnownInvalidWriteDoesNotSplitEdits(t *testing.T) {
+	testenv.Long(t)
 	operator := formOperator(t, func(ctx context.Context, c client.Client, f *form) error {
 		_ = keepChild(ctx, c, kind.Secret, f, "Invalid", func(*corev1.Secret) {})
 		return copyForm()(ctx, c, f)

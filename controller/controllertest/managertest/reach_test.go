@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/controllertest/managertest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 type formSpec struct {
@@ -70,6 +71,7 @@ func copyForm(overlooked ...string) func(context.Context, client.Client, *form) 
 }
 
 func TestEditsShareARunWithoutHidingEachOther(t *testing.T) {
+	testenv.Long(t)
 	report := formOperator(t, copyForm()).Search(t)
 	require.Empty(t, report.Findings)
 	require.GreaterOrEqual(t, report.Inputs, 4)
@@ -84,6 +86,7 @@ func TestEditsShareARunWithoutHidingEachOther(t *testing.T) {
 }
 
 func TestAcceptingOneFieldDoesNotAcceptAnother(t *testing.T) {
+	testenv.Long(t)
 	path := filepath.Join(t.TempDir(), "accepted.txt")
 	search := func(accept string, overlooked ...string) []controllertest.Finding {
 		t.Setenv("KEELSON_ACCEPT", accept)
@@ -99,6 +102,7 @@ func TestAcceptingOneFieldDoesNotAcceptAnother(t *testing.T) {
 }
 
 func TestSearchWithFewRunsRepeats(t *testing.T) {
+	testenv.Long(t)
 	operator := formOperator(t, copyForm("b"))
 	operator.Explorer = controllertest.Explorer{Runs: 30, Replays: -1}
 	report := operator.Search(t)

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // batch is a farm whose set is an array. A run takes ten seconds, unless behave says otherwise.
@@ -192,6 +193,7 @@ func TestArrayStopsAtItsLimitOfFailures(t *testing.T) {
 }
 
 func TestArrayIsSuspendedAndCanceled(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		b := newBatch(f)
 		b.addWorker("a", 8)

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // claimMembers are three members and an agent, on a network in memory.
@@ -74,6 +75,7 @@ func startClaimMembers(t *testing.T) *claimMembers {
 
 // There are as many units as claims, and each claim is sent to every member at once, so a claim that got two units would starve another.
 func TestClaimsOnThreeMembersAcrossAFailover(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const claims = 24

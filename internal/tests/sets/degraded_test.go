@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func (f *farm) set() *set {
@@ -70,6 +71,7 @@ func TestMistypedSelector(t *testing.T) {
 }
 
 func TestEvacuationKeepsTheBudgetPerAgent(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 1)
 		f.addHost("b", 1)
@@ -130,6 +132,7 @@ func TestShutdownDoesNotWaitForAPerAgentUnit(t *testing.T) {
 }
 
 func TestLosingAnAgentIsNoRollout(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		away := f.addHost("a", 1)
 		f.addHost("b", 1)

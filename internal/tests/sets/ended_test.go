@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func (f *farm) submit(spec setSpec) *set {
@@ -40,6 +41,7 @@ func message(s *set, condition string) string {
 }
 
 func TestUnitsThatSucceedAtOnceBackOff(t *testing.T) {
+	testenv.Long(t)
 	for _, expire := range []time.Duration{0, time.Second, time.Hour} {
 		t.Run(fmt.Sprint(expire), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -60,6 +62,7 @@ func TestUnitsThatSucceedAtOnceBackOff(t *testing.T) {
 }
 
 func TestEndedUnitsAreBoundedAndArchived(t *testing.T) {
+	testenv.Long(t)
 	var archived sync.Map
 	var up atomic.Bool
 	archive := func(_ context.Context, s *server, _ io.Reader) error {

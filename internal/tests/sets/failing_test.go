@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // readyReasons returns the reasons that the set's condition Ready has during some time.
@@ -27,6 +28,7 @@ func (f *farm) readyReasons(d time.Duration) map[string]bool {
 }
 
 func TestSetNoticesACrashLoopOfAnyFailure(t *testing.T) {
+	testenv.Long(t)
 	restarts := agent.Policy{Restart: agent.Always}
 	killed := &agentapi.Failure{Reason: agentapi.OOMKilled, Err: errors.New("no memory")}
 	for name, test := range map[string]struct {

@@ -19,11 +19,13 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func (f *farm) evacuateA() { f.changeOffer("a", func(o *agent.Offer) { o.Evacuate = true }) }
 
 func TestDrainStartsSuccessorsFirst(t *testing.T) {
+	testenv.Long(t)
 	for _, c := range []struct {
 		surge, unavailable string
 		slots              int64
@@ -119,6 +121,7 @@ func TestDrainLeavesPinnedReplicas(t *testing.T) {
 }
 
 func TestReplacementWithoutRoomForTheSurge(t *testing.T) {
+	testenv.Long(t)
 	for _, name := range []string{"capacity", "quota", "quota and drain"} {
 		t.Run(name, func(t *testing.T) {
 			var limited atomic.Pointer[farm]
@@ -187,6 +190,7 @@ func TestLastIdleUnitOutlastsABusySuccessor(t *testing.T) {
 }
 
 func TestExclusiveSingletonNeverOverlaps(t *testing.T) {
+	testenv.Long(t)
 	for name, replace := range map[string]func(*farm){
 		"rollout": func(f *farm) { f.roll("2") },
 		"drain":   func(f *farm) { f.evacuateA() },
@@ -234,6 +238,7 @@ func (f *farm) suspend(all ...*server) {
 }
 
 func TestSuspendedUnitsDoNotBlockARollout(t *testing.T) {
+	testenv.Long(t)
 	for name, spec := range map[string]setSpec{
 		"surge": {Replicas: new(int32(4))}, "no surge": {Replicas: new(int32(4)), MaxSurge: amount("0")}, "perAgent": {PerAgent: true},
 	} {

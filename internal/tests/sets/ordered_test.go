@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func orderedSpec(replicas int32) setSpec { return setSpec{Ordered: true, Replicas: &replicas} }
@@ -127,6 +128,7 @@ func TestOrderedLifecycle(t *testing.T) {
 }
 
 func TestOrderedCostIsReadBeforeEachStep(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		e := newEnsemble(f, "a", "b", "c")
 		f.create(orderedSpec(3))
@@ -143,6 +145,7 @@ func TestOrderedCostIsReadBeforeEachStep(t *testing.T) {
 }
 
 func TestOrderedBusyMembers(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		e := newEnsemble(f, "a", "b", "c")
 		spec := orderedSpec(3)
@@ -170,6 +173,7 @@ func TestOrderedBusyMembers(t *testing.T) {
 }
 
 func TestOrderedBrokenTemplate(t *testing.T) {
+	testenv.Long(t)
 	for _, broken := range []string{"hangs", "fails"} {
 		for _, remedy := range []string{"1", "2"} {
 			t.Run(broken+" then "+remedy, func(t *testing.T) {
@@ -197,6 +201,7 @@ func TestOrderedBrokenTemplate(t *testing.T) {
 }
 
 func TestOrderedQuorum(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		e := newEnsemble(f, "a", "b", "c")
 		e.quorum.Store(2)
@@ -230,6 +235,7 @@ func TestOrderedQuorum(t *testing.T) {
 }
 
 func TestOrderedOfflineMember(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		e := newEnsemble(f, "a", "b", "c", "d")
 		s := newSet(orderedSpec(3))

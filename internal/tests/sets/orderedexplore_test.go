@@ -11,10 +11,12 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // TestExploreOrdered is TestExplore for an ordered set.
 func TestExploreOrdered(t *testing.T) {
+	testenv.Long(t)
 	e := controllertest.Explorer{Replays: 2, Quiet: 15 * time.Second}
 	if !*allFaults {
 		e.Only, e.Pairs = []string{"restart"}, -1

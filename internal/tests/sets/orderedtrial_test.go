@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // runUntilCrash is ready at once. If its version is a duration, it fails after that.
@@ -25,6 +26,7 @@ func runUntilCrash(ctx context.Context, t *agent.Task[*server]) error {
 }
 
 func TestOrderedTemplateThatCrashesWhenReady(t *testing.T) {
+	testenv.Long(t)
 	for _, lifetime := range []string{"0s", "300ms", "9s"} {
 		t.Run(lifetime, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 var keepsData = agent.Needs{Data: agent.Data{Keep: true}}
@@ -72,6 +73,7 @@ func TestDrainOfPerAgentDataKeepsTheBudgetAndBusyUnits(t *testing.T) {
 }
 
 func TestDrainedPerAgentUnitHoldsUpNoRolloutAndGoesWithItsAgent(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		added := f.addZonedHosts(1, "a", "b", "c")
 		f.createWithNeeds(setSpec{PerAgent: true}, keepsData)

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // addZonedHosts adds hosts whose zone is the first letter of their name.
@@ -75,6 +76,7 @@ func TestScalingDownKeepsASetSpread(t *testing.T) {
 
 // See https://github.com/kubernetes/kubernetes/issues/105661 and https://github.com/openkruise/kruise/issues/1162.
 func TestARolloutKeepsASetSpread(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addZonedHosts(4, "a1", "b1", "c1")
 		spec := setSpec{Replicas: new(int32(3)), MaxSurge: amount("1"), MaxUnavailable: amount("0")}
@@ -114,6 +116,7 @@ func TestAMemberWithDataKeepsItsPlaceDuringARollout(t *testing.T) {
 }
 
 func TestAUnitWithDataKeepsItsPlaceDuringAnOutage(t *testing.T) {
+	testenv.Long(t)
 	for priority, winner := range []string{"owner", "stranger"} {
 		t.Run(winner, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {

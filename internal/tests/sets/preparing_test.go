@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -178,6 +179,7 @@ func TestSlowPreparationCausesNoDowntime(t *testing.T) {
 }
 
 func TestFailingPreparationCausesNoDowntime(t *testing.T) {
+	testenv.Long(t)
 	for name, change := range map[string]func(*agent.Needs){
 		"ends":     func(*agent.Needs) {},
 		"restarts": func(n *agent.Needs) { n.Policy.Restart = agent.Always },
@@ -213,6 +215,7 @@ func TestFailingPreparationCausesNoDowntime(t *testing.T) {
 }
 
 func TestRollbackDuringPreparation(t *testing.T) {
+	testenv.Long(t)
 	inEachStopFirstSet(t, func(t *testing.T, f *farm, _ ...*depot) {
 		old := f.running()
 		f.roll("2")
@@ -227,6 +230,7 @@ func TestRollbackDuringPreparation(t *testing.T) {
 }
 
 func TestPreparationAcrossRestartsOfTheControlPlane(t *testing.T) {
+	testenv.Long(t)
 	inEachStopFirstSet(t, func(t *testing.T, f *farm, depots ...*depot) {
 		f.roll("2")
 		next := f.awaitSuccessor()
@@ -243,6 +247,7 @@ func TestPreparationAcrossRestartsOfTheControlPlane(t *testing.T) {
 }
 
 func TestOutageOfTheAgentDuringPreparation(t *testing.T) {
+	testenv.Long(t)
 	for name, c := range map[string]struct {
 		begin, end func(*agenttest.Agent)
 	}{
@@ -315,6 +320,7 @@ func TestPreparedSuccessorWaitsForABusyPredecessor(t *testing.T) {
 }
 
 func TestSuccessorHoldsTheLargerRequest(t *testing.T) {
+	testenv.Long(t)
 	for _, ids := range [][]string{nil, {"0", "1", "2"}} {
 		t.Run(fmt.Sprint(ids), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -356,6 +362,7 @@ func TestPreemptionDuringPreparation(t *testing.T) {
 }
 
 func TestDrainDuringPreparation(t *testing.T) {
+	testenv.Long(t)
 	inEachStopFirstSet(t, func(t *testing.T, f *farm, _ ...*depot) {
 		f.roll("2")
 		drained := f.awaitSuccessor().Status.Agent

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // kstatus judges a set by the rules that sigs.k8s.io/cli-utils/pkg/kstatus has for unknown kinds.
@@ -63,6 +64,7 @@ func TestKstatus(t *testing.T) {
 }
 
 func TestASetInACrashLoopIsNeverReady(t *testing.T) {
+	testenv.Long(t)
 	for _, restart := range []agent.RestartPolicy{"", agent.Always} {
 		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -95,6 +97,7 @@ func TestASetInACrashLoopIsNeverReady(t *testing.T) {
 }
 
 func TestRolloutNeedsOneAvailableUnit(t *testing.T) {
+	testenv.Long(t)
 	for _, perAgent := range []bool{false, true} {
 		t.Run(fmt.Sprint("perAgent=", perAgent), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestScaleAndDelete(t *testing.T) {
@@ -119,6 +120,7 @@ func TestDeadlineStopsABadRollout(t *testing.T) {
 }
 
 func TestFailingUnitsBackOff(t *testing.T) {
+	testenv.Long(t)
 	for _, expire := range []time.Duration{0, time.Hour} {
 		t.Run(fmt.Sprint(expire), func(t *testing.T) {
 			var created atomic.Int32
@@ -168,6 +170,7 @@ func TestRejectedUnitsAreReported(t *testing.T) {
 }
 
 func TestOfflineAgentDoesNotBlockARollout(t *testing.T) {
+	testenv.Long(t)
 	for _, spec := range []setSpec{{Replicas: new(int32(3)), MaxSurge: amount("0"), MaxUnavailable: amount("1")}, {PerAgent: true}} {
 		t.Run(fmt.Sprint("perAgent=", spec.PerAgent), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {

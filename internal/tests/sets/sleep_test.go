@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // runListening is runServer with a port that holds its connections open.
@@ -59,6 +60,7 @@ func TestSleepingUnitsCountTowardsTheBudget(t *testing.T) {
 }
 
 func TestASleepingSpareLeavesDataThatIsOutOfReach(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a, spec := f.addHostThatRuns("a", 5, runListening), spareSpec("1", 0, 5)
 		spec.Template.Spec.Needs.Data.Keep = true

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func spareSpec(units string, least, most int32) setSpec {
@@ -53,6 +54,7 @@ func TestSpareNumber(t *testing.T) {
 }
 
 func TestSpareShareDoesNotFlap(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 20)
 		f.create(spareSpec("50%", 0, 20))
@@ -78,6 +80,7 @@ func TestSpareShareDoesNotFlap(t *testing.T) {
 }
 
 func TestSparesAreRolledOutAndReplacedOnLostAgents(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		a := f.addHost("a", 30)
 		spec := spareSpec("2", 0, 30)
@@ -107,6 +110,7 @@ func TestSparesAreRolledOutAndReplacedOnLostAgents(t *testing.T) {
 }
 
 func TestSparesShrinkWhileOldUnitsAreClaimed(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 30)
 		f.create(spareSpec("6", 0, 30))
@@ -158,6 +162,7 @@ func TestInvalidSpares(t *testing.T) {
 }
 
 func TestALargeSetIsRefilledWithoutAList(t *testing.T) {
+	testenv.Long(t)
 	var lists atomic.Int32
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHostThatRuns("a", 100, func(ctx context.Context, task *agent.Task[*server]) error {

@@ -8,9 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestClaimsStayWithinMaxDuringARollout(t *testing.T) {
+	testenv.Long(t)
 	for _, early := range []int{0, 2, 3} {
 		t.Run(fmt.Sprint(early, " claims before it"), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -35,6 +37,7 @@ func TestClaimsStayWithinMaxDuringARollout(t *testing.T) {
 }
 
 func TestIdleSetAtMaxIsRolledOutAndDrained(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 10)
 		spec := spareSpec("3", 0, 3)
@@ -52,6 +55,7 @@ func TestIdleSetAtMaxIsRolledOutAndDrained(t *testing.T) {
 }
 
 func TestLoweringMaxDuringARolloutRemovesIdleUnits(t *testing.T) {
+	testenv.Long(t)
 	for _, next := range []string{"2", "hangs"} {
 		t.Run(next, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {

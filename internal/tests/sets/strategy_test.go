@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 func TestInvalidSets(t *testing.T) {
@@ -73,6 +74,7 @@ func TestInvalidDeclarations(t *testing.T) {
 }
 
 func TestHistoryIsBounded(t *testing.T) {
+	testenv.Long(t)
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHost("a", 2)
 		f.create(setSpec{RevisionHistoryLimit: new(int32(2))})

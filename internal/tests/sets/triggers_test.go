@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
 // rig is the set controller alone, with the agents a and b. The test writes the status of agents and units.
@@ -135,6 +136,7 @@ func TestAgentsWakeOnlyTheSetsThatTheyConcern(t *testing.T) {
 }
 
 func TestCostOfAChangeDoesNotGrowWithTheSet(t *testing.T) {
+	testenv.Long(t)
 	cost := func(size int32) (calls int64) {
 		inRig(t, func(t *testing.T, r *rig) {
 			all := r.fill(newSet(setSpec{Replicas: &size}))
