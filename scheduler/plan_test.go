@@ -17,9 +17,9 @@ import (
 
 func gigabytes(n int64) map[string]int64 { return map[string]int64{"GB": n} }
 
-func planWithDisks(t *testing.T, sizes map[string]int64, own ...scheduler.Plugin) *scheduler.Plan {
+func planWithDisks(t *testing.T, sizes map[string]int64) *scheduler.Plan {
 	t.Helper()
-	plan, err := scheduler.NewPlan(append(plugins.Default(), own...), scheduler.PlanConfig{})
+	plan, err := scheduler.NewPlan(plugins.Default(), scheduler.PlanConfig{})
 	require.NoError(t, err)
 	for name, size := range sizes {
 		require.NoError(t, plan.SetTarget(scheduler.TargetSpec{Name: name, Resources: gigabytes(size)}))

@@ -47,7 +47,9 @@ func ExampleStore_Update() {
 	ctx := context.Background()
 	s, _ := store.Open(ctx, store.Config{})
 	defer s.Close()
-	s.Put(ctx, store.PutRequest{Key: []byte("/queued/1"), Value: []byte("reindex")})
+	if _, err := s.Put(ctx, store.PutRequest{Key: []byte("/queued/1"), Value: []byte("reindex")}); err != nil {
+		panic(err)
+	}
 	for range 2 {
 		_, err := s.Update(ctx, func(tx *store.Tx) error {
 			job, found := tx.Get([]byte("/queued/1"))
@@ -70,7 +72,9 @@ func ExampleStore_Watch_initial() {
 	ctx := context.Background()
 	s, _ := store.Open(ctx, store.Config{})
 	defer s.Close()
-	s.Put(ctx, store.PutRequest{Key: []byte("/jobs/1")})
+	if _, err := s.Put(ctx, store.PutRequest{Key: []byte("/jobs/1")}); err != nil {
+		panic(err)
+	}
 	prefix := []byte("/jobs/")
 	w, err := s.Watch(ctx, store.WatchRequest{Key: prefix, End: store.PrefixEnd(prefix), Initial: true, RequireLeader: true})
 	if err != nil {
@@ -78,7 +82,9 @@ func ExampleStore_Watch_initial() {
 		return
 	}
 	defer w.Close()
-	s.Delete(ctx, store.DeleteRequest{Key: []byte("/jobs/1")})
+	if _, err := s.Delete(ctx, store.DeleteRequest{Key: []byte("/jobs/1")}); err != nil {
+		panic(err)
+	}
 	for range 2 {
 		batch, _ := w.Next(ctx)
 		for _, e := range batch.Events {

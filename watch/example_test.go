@@ -60,7 +60,9 @@ func ExampleCompactedError() {
 // over, provided that the clock was not set back.
 func ExampleConfig_restart() {
 	before, _ := watch.New(watch.Config[string]{Start: time.Now().Add(-time.Minute).UnixNano()})
-	before.Append(before.Revision()+1, []watch.Event[string]{{Key: "/a"}})
+	if err := before.Append(before.Revision()+1, []watch.Event[string]{{Key: "/a"}}); err != nil {
+		fmt.Println(err)
+	}
 	seen := before.Revision()
 
 	restarted, _ := watch.New(watch.Config[string]{Start: time.Now().UnixNano()})

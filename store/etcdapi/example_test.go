@@ -67,7 +67,7 @@ func ExampleServer_Register() {
 	server := grpc.NewServer()
 	api := etcdapi.New(s, etcdapi.Config{})
 	api.Register(server)
-	go server.Serve(listener)
+	go func() { _ = server.Serve(listener) }()
 	defer server.GracefulStop()
 	defer api.Close()
 

@@ -112,7 +112,7 @@ func unavailable(program *ast.File, pkg string, tests []*ast.File) []string {
 			missing[imported] = true
 		}
 	}
-	for _, id := range program.Unresolved { //nolint:staticcheck // it is exact enough, and go/types would need a build
+	for _, id := range program.Unresolved { // it is exact enough, and go/types would need a build
 		if imports[id.Name] == "" && types.Universe.Lookup(id.Name) == nil {
 			missing[id.Name] = true
 		}
@@ -148,7 +148,7 @@ func unavailable(program *ast.File, pkg string, tests []*ast.File) []string {
 // declarations returns the top-level names of a file, and its methods as Type.Method.
 func declarations(file *ast.File) map[string]bool {
 	names := map[string]bool{}
-	for name := range file.Scope.Objects { //nolint:staticcheck // it is exact for top-level names
+	for name := range file.Scope.Objects { // it is exact for top-level names
 		names[name] = true
 	}
 	for _, decl := range file.Decls {
