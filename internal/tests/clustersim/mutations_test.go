@@ -51,7 +51,7 @@ var mutations = []mutation{
 		failure: "kubelet.(*objects).open",
 		edits: []edit{
 			{"kubelet/worker.go", "defer k.objects.use(w.uid, nil)", ""},
-			{"kubelet/objects.go", "if d.terminating() || d.over() {", "if false {"},
+			{"kubelet/objects.go", "if d.Terminating() || d.Over() {", "if false {"},
 		},
 	},
 	{
