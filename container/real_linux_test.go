@@ -204,15 +204,17 @@ func (m *realMachine) eachSandbox(visit func(rt kruntime.Runtime, id string)) {
 }
 
 func (m *realMachine) cleanUp() {
+	defer func() { // the stop may be what fails
+		if m.t.Failed() {
+			m.t.Logf("the agent's log:\n%s", m.log.String())
+		}
+	}()
 	if m.cmd != nil {
 		m.stop()
 	}
 	m.eachSandbox(func(rt kruntime.Runtime, id string) {
 		require.NoError(m.t, errors.Join(rt.StopPodSandbox(context.Background(), id), rt.RemovePodSandbox(context.Background(), id)))
 	})
-	if m.t.Failed() {
-		m.t.Logf("the agent's log:\n%s", m.log.String())
-	}
 }
 
 // realSuite has the tests that need real processes.

@@ -145,7 +145,7 @@ func (r *Runtime) ExecSync(ctx context.Context, id string, cmd []string, timeout
 		ctx, own = context.WithTimeout(ctx, timeout)
 	}
 	defer own()
-	answer, err := call(ctx, r, "ExecSync", limit, r.rt.ExecSync, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: cmd, Timeout: seconds})
+	answer, err := r.execSync(ctx, limit, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: cmd, Timeout: seconds})
 	if err != nil {
 		return nil, nil, err
 	}
