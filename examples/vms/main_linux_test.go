@@ -49,6 +49,16 @@ func TestVMsMoveWhenTheirAgentIsKilled(t *testing.T) {
 	}
 }
 
+// webManifest copies web.yaml with a command that exits after its agent. Only Linux would end the VM of a killed agent by itself.
+func webManifest(t *testing.T, dir string) string {
+	manifest, err := os.ReadFile("web.yaml")
+	require.NoError(t, err)
+	changed := strings.Replace(string(manifest), "exec sleep 86400", "while kill -0 $PPID; do sleep 1; done", 1)
+	file := filepath.Join(dir, "web.yaml")
+	require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
+	return file
+}
+
 func testVMsMove(t *testing.T, serverBinary, agentBinary string) {
 	dir := t.TempDir()
 	kubeconfig := filepath.Join(dir, "kubeconfig")
@@ -92,7 +102,7 @@ func testVMsMove(t *testing.T, serverBinary, agentBinary string) {
 	require.NotRegexp(t, "pods|nodes|deployments", resources)
 	join("m3", "b")
 	await("get machines", `m3 +true`)
-	require.Equal(t, "vm.vms.example.com/web created\n", kubectl("apply -f web.yaml"))
+	require.Equal(t, "vm.vms.example.com/web created\n", kubectl("apply -f "+webManifest(t, dir)))
 	await("describe vm web", `FailedScheduling .* 0/1 machines are available: 1 machine\(s\) were not in rack a`)
 
 	first := join("m1", "a")
