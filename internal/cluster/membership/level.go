@@ -16,8 +16,9 @@ type Level int
 // A release that adds such a feature adds a level, and makes it the current one.
 const (
 	UnitTermsLevel Level = 1 // timeouts, retries, devices and predecessors of units
+	ServingLevel   Level = 2 // what units, sets and tunnels have gained since release 2ca0ad0b
 
-	currentLevel = UnitTermsLevel
+	currentLevel = ServingLevel
 )
 
 // levelPrefix begins the entry of store.Config.ClientURLs that has a member's level. That list is the one thing that members of every
