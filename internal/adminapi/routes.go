@@ -123,6 +123,9 @@ type Credentials struct {
 	CA          string `json:"ca"`
 	Certificate string `json:"certificate"`
 	Key         string `json:"key"`
+
+	// Servers has the members' URLs, if the user is a gateway.
+	Servers []string `json:"servers,omitempty"`
 }
 
 // TokenRequest asks for a member token.

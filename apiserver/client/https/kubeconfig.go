@@ -21,21 +21,41 @@ type Kubeconfig struct {
 	KeyData    []byte
 	Token      string
 	Namespace  string // that commands use by default; empty means default
+
+	// Servers are the URLs of further members, as in Config. They are written as an extension, which kubectl ignores. So does
+	// LoadKubeconfig once the file's server has been changed to a URL that is not among them.
+	Servers []string
+}
+
+// serversExtension is the name of a cluster's extension that holds a serverList.
+const serversExtension = "keelson.dev/servers"
+
+type serverList struct {
+	Servers []string `json:"servers"` // including the cluster's own
 }
 
 // file is the format. Source: k8s.io/client-go/tools/clientcmd/api/v1.
 type file struct {
-	APIVersion     string         `json:"apiVersion"`
-	Kind           string         `json:"kind"`
-	Clusters       []namedCluster `json:"clusters"`
-	Contexts       []namedContext `json:"contexts"`
-	CurrentContext string         `json:"current-context"`
-	Users          []namedUser    `json:"users"`
+	APIVersion     string           `json:"apiVersion"`
+	Kind           string           `json:"kind"`
+	Clusters       []writtenCluster `json:"clusters"`
+	Contexts       []namedContext   `json:"contexts"`
+	CurrentContext string           `json:"current-context"`
+	Users          []namedUser      `json:"users"`
 }
 
 type namedCluster struct {
 	Name    string  `json:"name"`
 	Cluster cluster `json:"cluster"`
+}
+
+// writtenCluster is a namedCluster whose extensions can be encoded.
+type writtenCluster struct {
+	Name    string `json:"name"`
+	Cluster struct {
+		cluster
+		Extensions []map[string]any `json:"extensions,omitempty"`
+	} `json:"cluster"`
 }
 
 type cluster struct {
@@ -106,9 +126,15 @@ func (k Kubeconfig) Encode() ([]byte, error) {
 	if name == "" {
 		name = "keelson"
 	}
+	written := writtenCluster{Name: name}
+	written.Cluster.cluster = cluster{Server: k.Server, ServerName: k.ServerName, CAData: k.CAData}
+	if len(k.Servers) > 0 {
+		all := serverList{append([]string{k.Server}, k.Servers...)}
+		written.Cluster.Extensions = []map[string]any{{"name": serversExtension, "extension": all}}
+	}
 	data, err := yaml.Marshal(file{
 		APIVersion: "v1", Kind: "Config", CurrentContext: name,
-		Clusters: []namedCluster{{name, cluster{Server: k.Server, ServerName: k.ServerName, CAData: k.CAData}}},
+		Clusters: []writtenCluster{written},
 		Contexts: []namedContext{{name, userContext{Cluster: name, User: name, Namespace: k.Namespace}}},
 		Users:    []namedUser{{name, user{CertData: k.CertData, KeyData: k.KeyData, Token: k.Token}}},
 	})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -38,7 +39,7 @@ func FromKubeconfig(path string) (*Client, error) {
 //
 // It rejects unknown fields, proxy-url, exec, auth-provider, username and password, except in entries that the current context does
 // not use. The context's namespace has no effect, since each request names its own. Preferences, extensions and
-// min-connection-pool-size are for other tools.
+// min-connection-pool-size are for other tools, except for the extension that holds [Kubeconfig].Servers.
 func LoadKubeconfig(path string) (Config, error) {
 	cfg, _, err := loadKubeconfig(path)
 	return cfg, err
@@ -163,6 +164,18 @@ func (c cluster) into(cfg *Config, read func(string) ([]byte, error)) (err error
 		return fmt.Errorf("certificate-authority: %w", err)
 	}
 	cfg.Server, cfg.ServerName, cfg.Insecure, cfg.DisableCompression = c.Server, c.ServerName, c.Insecure, c.DisableCompression
+	for _, e := range c.Extensions {
+		if e.Name != serversExtension {
+			continue
+		}
+		var all serverList
+		if err := e.Extension.Decode(&all); err != nil {
+			return err
+		}
+		if at := slices.Index(all.Servers, c.Server); at >= 0 {
+			cfg.Servers = slices.Delete(all.Servers, at, at+1)
+		}
+	}
 	return nil
 }
 
