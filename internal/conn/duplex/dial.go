@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -32,7 +33,13 @@ const (
 
 	// closeTimeout is how long a closed Conn keeps its stream for the output that is still on its way.
 	closeTimeout = 30 * time.Second
+
+	// maxSilence is for Dialer.DetectSilence.
+	maxSilence = 3 * keepAlive
 )
+
+// ErrBroken is in the errors of a Conn that has failed between the client and the agent, and not at the unit.
+var ErrBroken = errors.New("the stream to the unit's agent broke")
 
 // Conn is the client's end of a dial.
 type Conn struct {
@@ -49,13 +56,33 @@ type Conn struct {
 	unread   []byte
 	deadline deadline
 
+	guarded   atomic.Bool
+	longLived atomic.Bool // that frame is yet to be sent
+
 	delivered chan struct{} // closed when the agent has confirmed the half-close
 	closed    chan struct{}
 	closing   sync.Once
 }
 
+// Dialer has the options of the client's end of a dial. The zero value works.
+type Dialer struct {
+	// Draining is called for the frame of that name, possibly before Dial has returned. It must not block, and may be nil.
+	Draining func()
+
+	// DetectSilence breaks a connection on which the agent's KeepAlive frames no longer arrive, as when the member between them is frozen.
+	DetectSilence bool
+}
+
+// OpenFunc starts the stream of a dial.
+type OpenFunc = func(ctx context.Context, input io.Reader) (io.ReadCloser, error)
+
+// Dial calls Dialer.Dial without options.
+func Dial(ctx context.Context, name string, open OpenFunc) (*Conn, error) {
+	return Dialer{}.Dial(ctx, name, open)
+}
+
 // Dial returns a connection over the stream that open starts. ctx limits only the call. name is the connection's remote address.
-func Dial(ctx context.Context, name string, open func(ctx context.Context, input io.Reader) (io.ReadCloser, error)) (*Conn, error) {
+func (d Dialer) Dial(ctx context.Context, name string, open OpenFunc) (*Conn, error) {
 	c := &Conn{
 		address: addr(name), writing: make(chan struct{}, 1), frames: make(chan []byte, readAhead), reading: make(chan struct{}, 1),
 		delivered: make(chan struct{}), closed: make(chan struct{}),
@@ -65,7 +92,7 @@ func Dial(ctx context.Context, name string, open func(ctx context.Context, input
 	c.output, input = net.Pipe()
 	context.AfterFunc(c.lifetime, func() { _ = input.Close() })
 	detach := context.AfterFunc(ctx, func() { c.end(ctx.Err()) })
-	stream, err := open(c.lifetime, &framer{from: input, done: c.lifetime.Done()})
+	stream, err := open(c.lifetime, &framer{from: input, longLived: &c.longLived, done: c.lifetime.Done()})
 	if !detach() {
 		if err == nil {
 			_ = stream.Close()
@@ -76,15 +103,16 @@ func Dial(ctx context.Context, name string, open func(ctx context.Context, input
 		c.end(err)
 		return nil, err
 	}
-	go c.receive(stream)
+	go c.receive(stream, d)
 	return c, nil
 }
 
 // framer turns the bytes from a pipe into Stdin frames. It ends only with the stream, since the end of the input would close that.
 type framer struct {
-	from  io.Reader
-	ended bool
-	done  <-chan struct{}
+	from      io.Reader
+	longLived *atomic.Bool
+	ended     bool
+	done      <-chan struct{}
 }
 
 func (f *framer) Read(p []byte) (n int, err error) {
@@ -92,6 +120,9 @@ func (f *framer) Read(p []byte) (n int, err error) {
 		return 0, io.ErrShortBuffer
 	}
 	for n == 0 && err == nil && !f.ended {
+		if f.longLived.CompareAndSwap(true, false) {
+			return copy(p, []byte{LongLived, 0, 0}), nil
+		}
 		n, err = f.from.Read(p[headLength:min(len(p), headLength+math.MaxUint16)])
 	}
 	if f.ended || isClosed(f.done) || err != nil && err != io.EOF {
@@ -105,20 +136,30 @@ func (f *framer) Read(p []byte) (n int, err error) {
 }
 
 // receive handles the agent's frames until the stream ends.
-func (c *Conn) receive(stream io.ReadCloser) {
+func (c *Conn) receive(stream io.ReadCloser, d Dialer) {
 	defer CloseOnCancel(c.lifetime, stream)()
 	confirm := sync.OnceFunc(func() { close(c.delivered) })
+	silence := time.AfterFunc(maxSilence, func() { c.end(fmt.Errorf("%w: nothing has arrived for %s", ErrBroken, maxSilence)) })
+	silence.Stop()
 	for c.lifetime.Err() == nil {
+		if d.DetectSilence {
+			silence.Reset(maxSilence)
+		}
 		channel, data, err := ReadFrame(stream)
+		silence.Stop() // the wait for a slow reader does not count
 		switch {
 		case err != nil:
-			c.end(fmt.Errorf("the stream to the unit's agent broke: %w", err))
+			c.end(fmt.Errorf("%w: %w", ErrBroken, err))
 		case channel == Exit:
 			var result Result
 			_ = json.Unmarshal(data, &result) // it is a reset in any case
 			c.end(fmt.Errorf("the unit's connection was reset: %s", result.Error))
 		case channel == Stdin:
 			confirm()
+		case channel == Guarded:
+			c.guarded.Store(true)
+		case channel == Draining && d.Draining != nil:
+			d.Draining()
 		case channel != Stdout || c.readErr != nil:
 		case len(data) == 0:
 			c.readErr = io.EOF
@@ -197,6 +238,15 @@ func (c *Conn) Write(p []byte) (int, error) {
 		return n, c.fail("write", context.Cause(c.lifetime))
 	}
 	return n, c.fail("write", net.ErrClosed)
+}
+
+// Guarded reports whether the frame of that name has arrived. It precedes all of the unit's bytes.
+func (c *Conn) Guarded() bool { return c.guarded.Load() }
+
+// MarkLongLived sends the frame LongLived. It blocks as Write does, and has no effect after CloseWrite.
+func (c *Conn) MarkLongLived() {
+	c.longLived.Store(true)
+	_, _ = c.Write(nil) // wakes the framer; a connection that has failed delays no stop
 }
 
 // CloseWrite lets the unit read to the end.

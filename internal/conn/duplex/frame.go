@@ -19,6 +19,13 @@ const (
 	KeepAlive             // empty, from the agent
 )
 
+// The channels that only a dial has. Their frames are empty, and release 2ca0ad0b skips them.
+const (
+	Guarded   byte = 16 + iota // the agent's first frame, if it ends the stream when the unit is claimed
+	Draining                   // from the agent: the unit is about to stop, so close the connection once it is idle
+	LongLived                  // from the client: a planned stop need not wait for this connection
+)
+
 // Result is how a command has ended.
 type Result struct {
 	Code  int    `json:"code"`

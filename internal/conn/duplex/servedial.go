@@ -19,9 +19,24 @@ const (
 	dialBuffer = 16<<10 - headLength
 )
 
-// ServeDial is the agent's end of a dial. It accepts the stream and joins it with a unit's connection, until the client ends it or the
+// DialServer has the options of the agent's end of one dial. The zero value works.
+type DialServer struct {
+	// Guarded sends the frame of that name. The caller must then cancel the request when the unit is claimed.
+	Guarded bool
+
+	// Draining is closed to send the frame of that name. It may be nil.
+	Draining <-chan struct{}
+
+	// LongLived is called for the first frame of that name, on the goroutine of Serve. It may be nil.
+	LongLived func()
+}
+
+// ServeDial calls DialServer.Serve without options.
+func ServeDial(w http.ResponseWriter, r *http.Request, unit net.Conn) { DialServer{}.Serve(w, r, unit) }
+
+// Serve is the agent's end of a dial. It accepts the stream and joins it with a unit's connection, until the client ends it or the
 // request is canceled. It closes unit, with a reset unless the client has closed its side.
-func ServeDial(w http.ResponseWriter, r *http.Request, unit net.Conn) {
+func (s DialServer) Serve(w http.ResponseWriter, r *http.Request, unit net.Conn) {
 	stream, err := Accept(w)
 	if err != nil {
 		reset(unit)
@@ -35,24 +50,35 @@ func ServeDial(w http.ResponseWriter, r *http.Request, unit net.Conn) {
 	defer CloseOnCancel(ctx, stream)()
 	context.AfterFunc(ctx, func() { _ = unit.SetDeadline(time.Unix(1, 0)) })
 	sender, unwritable := NewSender(stream), make(chan error, 1)
+	if s.Guarded {
+		_ = sender.Send(Guarded, nil) // if it fails, so does the first read of the stream
+	}
 	running.Go(func() { sendOutput(ctx, sender, unit, unwritable) })
 	running.Go(func() {
 		defer cancel()
-		for ticks := time.Tick(keepAlive); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ticks:
-			}
-			if sender.Send(KeepAlive, nil) != nil {
-				return
-			}
-		}
+		sendSignals(ctx, sender, s.Draining)
 	})
-	if receiveInput(stream, sender, unit, unwritable) {
+	if s.receiveInput(stream, sender, unit, unwritable) {
 		_ = unit.Close()
 	} else {
 		reset(unit) // the unit must not take part of its input for all of it
+	}
+}
+
+// sendSignals sends the frames KeepAlive and Draining, until that fails or ctx is canceled.
+func sendSignals(ctx context.Context, sender *Sender, draining <-chan struct{}) {
+	for ticks := time.Tick(keepAlive); ; {
+		channel := KeepAlive
+		select {
+		case <-ctx.Done():
+			return
+		case <-draining:
+			channel, draining = Draining, nil
+		case <-ticks:
+		}
+		if sender.Send(channel, nil) != nil {
+			return
+		}
 	}
 }
 
@@ -79,12 +105,15 @@ func sendOutput(ctx context.Context, sender *Sender, unit net.Conn, unwritable <
 }
 
 // receiveInput passes the client's bytes to the unit until the stream ends, and reports whether they were complete.
-func receiveInput(stream io.Reader, sender *Sender, unit net.Conn, unwritable chan<- error) (complete bool) {
+func (s DialServer) receiveInput(stream io.Reader, sender *Sender, unit net.Conn, unwritable chan<- error) (complete bool) {
 	for failed := false; ; {
 		channel, data, err := ReadFrame(stream)
 		switch {
 		case err != nil:
 			return complete && !failed
+		case channel == LongLived && s.LongLived != nil:
+			s.LongLived()
+			s.LongLived = nil
 		case channel != Stdin || complete:
 		case len(data) == 0:
 			complete = true

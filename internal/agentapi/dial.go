@@ -1,0 +1,46 @@
+package agentapi
+
+import (
+	"net/http"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// The parameters of a dial that release 2ca0ad0b ignores. Package duplex has the frames that belong to them.
+const (
+	// DialSetParameter names the set for which a gateway dials. The member passes it on, and both it and the agent refuse such a dial
+	// for a claimed unit.
+	DialSetParameter = "set"
+
+	// DialRepeatsParameter is "true" if the client repeats a dial that is refused with DrainingCause, so that the member need not.
+	DialRepeatsParameter = "repeats"
+)
+
+// The causes in the status of a failed dial.
+const (
+	// DrainingCause means that the unit finishes its connections before a planned stop.
+	DrainingCause metav1.CauseType = "UnitDraining"
+
+	// ClaimedCause means that a dial with DialSetParameter has met a claimed unit.
+	ClaimedCause metav1.CauseType = "UnitClaimed"
+
+	// NoQuorumCause means that the member would need a quorum for this dial.
+	NoQuorumCause metav1.CauseType = "NoQuorum"
+)
+
+const refusalHeader = "Keelson-Refusal"
+
+// RefuseDial is an agent's response to a dial, with DrainingCause or ClaimedCause. Release 2ca0ad0b takes it for a unit that has stopped.
+func RefuseDial(w http.ResponseWriter, cause metav1.CauseType, message string) {
+	w.Header().Set(refusalHeader, string(cause))
+	http.Error(w, message, http.StatusConflict)
+}
+
+// RefusalDetails returns the cause in the header of a response from RefuseDial, or nil for any other response.
+func RefusalDetails(h http.Header) *metav1.StatusDetails {
+	cause := metav1.CauseType(h.Get(refusalHeader))
+	if cause != DrainingCause && cause != ClaimedCause {
+		return nil
+	}
+	return &metav1.StatusDetails{Causes: []metav1.StatusCause{{Type: cause}}}
+}
