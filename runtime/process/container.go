@@ -109,6 +109,9 @@ func (r *Runtime) resolve(ctx context.Context, s *sandbox, i isolation, config *
 			return nil, status.Errorf(codes.InvalidArgument, "container %q: argument %q contains a zero byte", name, arg)
 		}
 	}
+	if signal := config.StopSignal; isUnit(s.config) && signal != 0 && signalNumber(signal) == 0 {
+		return nil, status.Errorf(codes.InvalidArgument, "container %q: the stop signal %s does not exist on this system", name, signal)
+	}
 	cmd.Credential = credentialOf(i, config.GetLinux().GetSecurityContext())
 	env := slices.Concat(r.baseEnv(cmd.Credential), image.Env)
 	if hostname := s.config.Hostname; hostname != "" {

@@ -74,6 +74,11 @@
 // to every process of the container. When the main process ends, however it does, so do its descendants, as in a
 // container. The sandbox calls give Config.StopGrace.
 //
+// # Units
+//
+// In a sandbox with [UnitAnnotation], the stop signal goes to the main process alone. The processes that are left when it exits get
+// SIGTERM and the rest of the grace period.
+//
 // # Limits
 //
 // With Config.EnforceLimits, a container with a CPU, memory or process limit gets a cgroup below the agent's own, with cgroup v2 or v1.

@@ -111,6 +111,10 @@ func (h *host) signal(p *launched, sig syscall.Signal) {
 	}
 }
 
+func (h *host) signalAll(_ string, main *launched, sig syscall.Signal) bool {
+	return syscall.Kill(-main.pid, sig) == nil
+}
+
 func (h *host) killAll(container string, main *launched, only bool) {
 	if main != nil {
 		syscall.Kill(-main.pid, syscall.SIGKILL)

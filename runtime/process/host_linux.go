@@ -353,6 +353,15 @@ func (h *host) signal(p *launched, sig syscall.Signal) {
 	}
 }
 
+// signalAll signals all processes of a container, and reports whether it has any.
+func (h *host) signalAll(container string, main *launched, sig syscall.Signal) bool {
+	found := h.processes(container, main, false)
+	for _, pid := range found {
+		_ = syscall.Kill(pid, sig) // it may have exited since
+	}
+	return len(found) > 0
+}
+
 // killAll kills all processes of a container, and what they start meanwhile; with only, just that process's session.
 func (h *host) killAll(container string, main *launched, only bool) {
 	none := 0

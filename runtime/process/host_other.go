@@ -39,6 +39,12 @@ func killLeftover(processID)                            {}
 
 func spawn(string, string, isolation, *os.File, *os.File) error { return errors.ErrUnsupported }
 
+func (h *host) signalAll(string, *launched, syscall.Signal) bool { return false }
+
+func (p *launched) signal(runtimeapi.Signal) {}
+
+func signalNumber(runtimeapi.Signal) syscall.Signal { return 0 }
+
 func stopSignal(runtimeapi.Signal) syscall.Signal { return syscall.SIGTERM }
 
 // listeners is not asked here: pods share an address.

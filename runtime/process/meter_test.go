@@ -30,16 +30,20 @@ type unit struct {
 	Script   string
 	Limits   *resources
 	Tethered bool
+
+	StopSignal runtimeapi.Signal
 }
 
 func (u unit) create(ctx context.Context, r *process.Runtime) (sandbox, container string, err error) {
 	pod := podConfig(fmt.Sprint("unit", time.Now().UnixNano()))
 	pod.LogDirectory = u.Logs
 	pod.Annotations = map[string]string{kruntime.MeterAnnotation: "true", kruntime.TetherAnnotation: fmt.Sprint(u.Tethered)}
+	pod.Annotations[process.UnitAnnotation] = "true"
 	if sandbox, err = r.RunPodSandbox(ctx, pod, ""); err != nil {
 		return "", "", err
 	}
 	config := containerConfig("c", "sh", "-c", u.Script)
+	config.StopSignal = u.StopSignal
 	config.Linux = &runtimeapi.LinuxContainerConfig{Resources: u.Limits}
 	container, err = r.CreateContainer(ctx, sandbox, config, pod)
 	return sandbox, container, err

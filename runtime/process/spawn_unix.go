@@ -3,6 +3,7 @@
 package process
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,12 +11,14 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
@@ -225,6 +228,24 @@ func killLeftover(id processID) {
 		syscall.Kill(-id.PID, syscall.SIGKILL)
 		syscall.Kill(id.PID, syscall.SIGKILL)
 	}
+}
+
+// signal sends a signal to this process alone. The default is SIGTERM.
+func (p *launched) signal(s runtimeapi.Signal) {
+	if !p.exited() {
+		_ = syscall.Kill(p.pid, cmp.Or(signalNumber(s), syscall.SIGTERM)) // it may have exited since
+	}
+}
+
+// signalNumber returns 0 for a signal that this system lacks.
+func signalNumber(s runtimeapi.Signal) syscall.Signal {
+	const firstRealTime = 34 // as in glibc and containerd
+	if runtime.GOOS == "linux" && s >= runtimeapi.Signal_SIGNAL_SIGRTMIN && s <= runtimeapi.Signal_SIGNAL_SIGRTMAX {
+		return firstRealTime + syscall.Signal(s-runtimeapi.Signal_SIGNAL_SIGRTMIN)
+	}
+	aliases := map[string]string{"SIGCLD": "SIGCHLD", "SIGIOT": "SIGABRT", "SIGPOLL": "SIGIO"}
+	name := strings.TrimPrefix(s.String(), "SIGNAL_")
+	return unix.SignalNum(cmp.Or(aliases[name], name))
 }
 
 // stopSignal is the signal that asks a container to end. Those nobody stops a program with count as the default.

@@ -189,6 +189,7 @@ func (c *container) watch(p *launched, io *stdio, log *crilog.File) {
 		copying.Go(func() { log.Copy("stderr", io.stderr, c.tap(frameStderr)) })
 	}
 	<-p.done
+	c.stopRemaining(p)
 	finished := time.Now()
 	c.command.Cgroup.Kill()
 	c.s.host.killAll(c.id, p, false)
@@ -261,7 +262,7 @@ func (c *container) stop(grace time.Duration) {
 	c.mu.Unlock()
 	if first && grace > 0 {
 		c.sample(p)
-		c.s.host.signal(p, stopSignal(c.config.StopSignal))
+		c.sendStopSignal(p)
 	}
 	<-c.exited
 }
