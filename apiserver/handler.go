@@ -19,7 +19,9 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
+	"github.com/keelson-dev/keelson/internal/private"
 )
 
 // handle serves a request to a kind.Handler.
@@ -69,7 +71,7 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 	case c.req.DryRun:
 		return nil, badRequest("%s/%s does not support dry runs", c.kind, c.req.Subresource)
 	}
-	current, err := c.current(ctx)
+	current, err := c.subject(ctx, h)
 	if err != nil {
 		return nil, err
 	}
@@ -107,6 +109,23 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 	out := &handlerBody{ctx: own, cancel: cancel, reader: body, close: sync.OnceValue(body.Close)}
 	context.AfterFunc(own, func() { _ = out.close() }) // ends a Read that is waiting
 	return &client.Response{Body: out}, nil
+}
+
+// subject returns the object that a handler is called for. Streams and dialogs fail without a quorum, instead of waiting for it.
+func (c *call) subject(ctx context.Context, h kind.Handler) (e *entry, err error) {
+	if c.req.Call.Input == nil && h.ContentType != dialog.MediaType {
+		return c.current(ctx)
+	}
+	if _, fenced := client.FenceOf(ctx); !fenced && c.req.Subresource == duplex.DialSubresource && private.Of(c.server).CachedDials {
+		if e, err := c.lastKnown(ctx); err == nil {
+			return e, nil
+		}
+	}
+	err = during(ctx, c.server.quorum.current(), func(ctx context.Context) (err error) {
+		e, err = c.current(ctx)
+		return err
+	})
+	return e, err
 }
 
 // invoke calls a handler, and gives a caller in this process the errors that one on the network gets.

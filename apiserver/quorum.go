@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -73,7 +74,7 @@ func (q *quorum) run(ctx context.Context, end context.CancelCauseFunc, st *store
 func noQuorum(member string) error {
 	err := status(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable,
 		"member %q has no quorum, or has fallen behind it: retry, or use another control plane", member)
-	err.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1}
+	err.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1, Causes: []metav1.StatusCause{{Type: agentapi.NoQuorumCause}}}
 	return err
 }
 

@@ -420,6 +420,11 @@ func (c *call) current(ctx context.Context) (*entry, error) {
 	if _, err := c.server.feed.current(ctx); err != nil {
 		return nil, err
 	}
+	return c.lastKnown(ctx)
+}
+
+// lastKnown is current without waiting for the cache to catch up.
+func (c *call) lastKnown(ctx context.Context) (*entry, error) {
 	if c.cache.retired.Load() {
 		return nil, errRetired
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/memlimit"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/tracing"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -195,6 +196,7 @@ func New(st *store.Store, cfg Config) (*Server, error) {
 	if cfg.FormBytes == 0 {
 		cfg.FormBytes = min(wire.DefaultFormBytes, s.memory/cacheShare)
 	}
+	private.Of(s).Quorum = s.quorum.current
 	s.warnUnhandled(kinds)
 	if s.feed, err = newFeed(s, kinds); err != nil {
 		return nil, fmt.Errorf("apiserver: Config.Kinds: %w", err)

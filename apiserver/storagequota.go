@@ -40,6 +40,12 @@ type storageQuota struct {
 type privateServer = private.Fields[struct {
 	// QuotaSource names what has set the storage quota, such as "the member b", in the message of a 507. Nil or empty names nothing.
 	QuotaSource atomic.Pointer[string]
+
+	// Quorum returns a context that is canceled when the quorum is lost, or already is. Its cause is a 503 status.
+	Quorum func() context.Context
+
+	// CachedDials gives the handlers of dials a cached object, even without a quorum. Set it before Run.
+	CachedDials bool
 }]
 
 // SetStorageQuota limits StorageUsed from now on; 0, the default, means no limit. A write that would exceed it gets 507, unless it is one

@@ -29,6 +29,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/nodeproxy"
 	"github.com/keelson-dev/keelson/apiserver/openapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/stack"
 	"github.com/keelson-dev/keelson/internal/tracing"
@@ -414,6 +415,9 @@ func (h *Handler) available(w *response, r *http.Request, segments []string) err
 		return nil
 	}
 	if q := r.URL.Query(); resource && r.Method == http.MethodGet && q.Get("resourceVersion") == "0" && !q.Has("watch") {
+		return nil
+	}
+	if resource && p.subresource == duplex.DialSubresource && duplex.Requested(r) { // the server decides, since a gateway's needs no quorum
 		return nil
 	}
 	w.Header().Set("Connection", "close")

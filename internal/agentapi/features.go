@@ -17,11 +17,14 @@ const (
 	SleepFeature   = "sleep"
 	PeersFeature   = "peers"
 	StayFeature    = "stay" // it follows a claim that turns Move into Stay
+
+	// TunnelsFeature means that it keeps tunnels to several members, and knows StaleHeader and QuorumPath.
+	TunnelsFeature = "tunnels"
 )
 
 // Features returns those that every agent of this release has.
 func Features() []string {
-	return []string{TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature}
+	return []string{TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature}
 }
 
 // PrepareFeature returns the feature of an agent whose runner of a resource has a step that prepares units.

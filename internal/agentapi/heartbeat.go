@@ -11,6 +11,8 @@ type Heartbeat struct {
 	InUse   bool   `json:"inUse,omitempty"`   // units depend on the session, so a changed timeout must not replace it
 	Renewed int64  `json:"renewed,omitempty"` // the renewTime that the agent last wrote to its Lease, in Unix microseconds
 	Late    bool   `json:"late,omitempty"`    // it has had no acknowledgment for half of the timeout
+	Notices bool   `json:"notices,omitempty"` // it reads the notices of package tunnel
+	Serving bool   `json:"serving,omitempty"` // it runs a unit with ports, and so asks for that package's pulses
 }
 
 // Acknowledgment promises that a session lasts for TimeoutSeconds after the heartbeat was sent.
@@ -24,6 +26,9 @@ type Acknowledgment struct {
 
 	// Reasons means that the member reads State.Reason. Release 81e41234 does not.
 	Reasons bool `json:"reasons,omitempty"`
+
+	// Pulses means that the member sends the pulses that Heartbeat.Serving asks for.
+	Pulses bool `json:"pulses,omitempty"`
 
 	// RemoveData means that there are orders for the agent at DataSubresource. Restored is the ID of a cluster that has ever been restored,
 	// which needs a report of lasting data even from an agent that has none.

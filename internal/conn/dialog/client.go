@@ -23,6 +23,9 @@ type Client struct {
 	// OnSignal is called on another goroutine, and must not block.
 	OnSignal func()
 
+	// OnNotice is like OnSignal, and must not keep its argument. It may be nil if the client does not ask for notices.
+	OnNotice func(notice []byte)
+
 	current *conversation // nil without a dialog
 }
 
@@ -92,6 +95,10 @@ func (c *Client) receive(ctx context.Context, d *conversation) error {
 	for lines.Scan() {
 		if len(lines.Bytes()) == 0 {
 			c.OnSignal()
+			continue
+		}
+		if notice, ok := bytes.CutPrefix(lines.Bytes(), []byte(noticePrefix)); ok && c.OnNotice != nil {
+			c.OnNotice(notice)
 			continue
 		}
 		select {

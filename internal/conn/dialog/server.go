@@ -7,7 +7,8 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"sync/atomic"
+	"slices"
+	"sync"
 	"time"
 )
 
@@ -15,6 +16,7 @@ import (
 const MediaType = "application/vnd.keelson.dialog"
 
 const (
+	noticePrefix = "!"
 	maxLine      = 4 << 10
 	closeTimeout = time.Second // for the client to take the rest of a dialog that has ended
 )
@@ -36,11 +38,13 @@ type Server struct {
 	// Once ends the dialog after its first response, without calling Opened.
 	Once bool
 
-	writer    http.ResponseWriter
-	writing   chan struct{} // has a token during a write, and permanently after Serve
-	signaling atomic.Bool
-	done      <-chan struct{}
-	cancel    context.CancelFunc
+	writer  http.ResponseWriter
+	writing chan struct{} // has a token during a write, and permanently after Serve
+	done    <-chan struct{}
+	cancel  context.CancelFunc
+
+	mu      sync.Mutex
+	pending []string // the signals and notices that are being sent
 }
 
 // Read fails. It exists so that a kind.Handler can return a Server as its response.
@@ -100,13 +104,24 @@ func interruptOnCancel(ctx context.Context, w http.ResponseWriter) <-chan struct
 }
 
 // Signal sends a signal in the background, unless one is being sent. It may be called once Opened has been.
-func (s *Server) Signal() {
-	if !s.signaling.Swap(true) {
-		go func() {
-			defer s.signaling.Store(false)
-			s.write(nil)
-		}()
+func (s *Server) Signal() { s.post("") }
+
+// Notify is Signal for a notice, which must not contain a newline. Different notices may arrive in any order.
+func (s *Server) Notify(notice string) { s.post(noticePrefix + notice) }
+
+func (s *Server) post(line string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slices.Contains(s.pending, line) {
+		return
 	}
+	s.pending = append(s.pending, line)
+	go func() {
+		s.write([]byte(line))
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.pending = slices.DeleteFunc(s.pending, func(other string) bool { return other == line })
+	}()
 }
 
 // End makes Serve return. It may be called once Opened has been.
