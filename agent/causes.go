@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // The causes with which the context of Runner.Run is canceled, in addition to [ErrUnbound]. Test context.Cause with errors.Is.
@@ -61,10 +62,14 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 		return nil
 	}
 	why := &interruption{cmp.Or(s.Reason, "Evicted"), cmp.Or(s.Message, "the unit was asked to stop")}
+	cause := StopCause(s.Reason) // a member of release 2ca0ad0b stores no other
+	if s.Keelson != nil {
+		cause = cmp.Or(s.Keelson.Cause, cause)
+	}
 	switch {
-	case s.Reason == "Canceled" || s.Phase == Canceled:
+	case cause == StopCause(Canceled) || s.Phase == Canceled:
 		return classified{why, ErrCanceled}
-	case s.Reason == "Suspended":
+	case cause == agentapi.Suspended:
 		return classified{why, ErrSuspended}
 	}
 	return classified{why, ErrEvicted}

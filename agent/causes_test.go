@@ -129,3 +129,20 @@ func TestCausesInTheKit(t *testing.T) {
 		expect(agenttest.ErrCrashed, "AgentCrashed: ")
 	})
 }
+
+func TestAnEvictionIsAnEvictionWhateverItsReason(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		runner, expect := recordCauses(t)
+		f.host("a", withRunner(runner))
+		f.submit("j", jobSpec{})
+		for _, reason := range []string{"Canceled", "Suspended", "GangFailed", "WaitTimedOut", "Deleted", "Unschedulable", "Error"} {
+			require.NoError(t, f.writeUnitStatus(f.cp.Client(), func(s *agent.UnitStatus) { s.Phase, s.Reason = agent.Stopping, reason }))
+			pass(10 * time.Second)
+			expect(agent.ErrEvicted, reason+": ")
+			f.requireState("j", agent.Running, "a")
+		}
+		require.Equal(t, "Evicted", f.job("j").Status.LastStop().Reason, "it has not failed")
+		err := f.writeUnitStatus(f.cp.Client(), func(s *agent.UnitStatus) { s.Phase, s.Keelson.Cause = agent.Stopping, "Canceled" })
+		require.ErrorContains(t, err, "the control plane maintains")
+	})
+}

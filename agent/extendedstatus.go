@@ -7,8 +7,12 @@ import (
 
 // ExtendedStatus has further fields of a [UnitStatus], under one JSON name so that none collides with the application's.
 //
-// Applications read Usage, Retries, RetryAt and Sleeps, and the fields for which UnitStatus has a method. The control plane and the
-// agents coordinate through the others.
+// Applications read Usage, Retries, RetryAt and Sleeps, and through the methods of UnitStatus also LastStop, Devices, Addresses, Data and
+// Asleep. The other fields are the protocol between the control plane and its agents:
+//
+//   - Needs that the agent enforces: Timeout, Ports and SleepAfter.
+//   - The run: Process, NoOutput and Cause.
+//   - Sets and gangs: Group, GangStarts, GangFence, Predecessor and Prepared.
 type ExtendedStatus struct {
 	// LastStop is why the unit last stopped. Unlike UnitStatus.Reason, it stays when the unit starts again, on any agent.
 	// A unit that ends as Succeeded keeps the stop before that, if it had one.
@@ -62,7 +66,13 @@ type ExtendedStatus struct {
 
 	// SleepAfter is Needs.SleepAfter while the unit is bound.
 	SleepAfter *metav1.Duration `json:"sleepAfter,omitempty"`
+
+	// Cause decides what follows a stop, whatever UnitStatus.Reason says. It stays until the unit is placed again.
+	Cause StopCause `json:"cause,omitempty"`
 }
+
+// StopCause is why the control plane has stopped a unit or keeps it waiting, such as Evicted, Suspended or Canceled. No client can set it.
+type StopCause string
 
 // Usage is what one run of a unit has used. A field is 0 if the runtime has not measured it.
 type Usage struct {

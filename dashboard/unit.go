@@ -7,10 +7,12 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // wireExtendedStatus is the part of agent.ExtendedStatus that the dashboard shows.
 type wireExtendedStatus struct {
+	Cause     agent.StopCause
 	Asleep    bool
 	GangFence int64
 	Addresses map[string]string
@@ -19,15 +21,17 @@ type wireExtendedStatus struct {
 
 // obstacle returns what keeps a waiting unit out of the queue, and false if nothing does.
 func (s *wireStatus) obstacle() (health, bool) {
-	switch e := &s.Keelson; {
+	e := &s.Keelson
+	known := agent.ExtendedStatus{Cause: e.Cause, Asleep: e.Asleep, GangFence: e.GangFence}
+	switch state := unitstate.Of(&agent.UnitStatus{Reason: s.Reason, Keelson: &known}); {
 	case s.Phase != "Waiting":
-	case s.Reason == "Suspended":
-		return health{State: s.Reason}, true
+	case state == unitstate.Suspended:
+		return health{State: "Suspended"}, true
 	case e.Data.Unavailable != "": // also if it sleeps, since it could not wake
 		return health{bad, "Data unavailable", e.Data.Unavailable}, true
-	case e.Asleep:
+	case state == unitstate.Asleep:
 		return health{State: "Asleep"}, true
-	case e.GangFence != 0:
+	case state == unitstate.AwaitingGang:
 		return health{warning, "Gang restarts", cmp.Or(s.Message, "It waits until the rest of its gang has stopped.")}, true
 	}
 	return health{}, false

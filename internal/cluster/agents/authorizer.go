@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/clusterinfo"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // Authorize implements authz.Authorizer. It allows what agents and their tokens need, and denies everything to an agent
@@ -98,7 +99,7 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 		for _, unit := range page.Items {
 			s := u.declared.status(unit)
 			needs, _ := u.declared.needs(unit)
-			if !holds(s) || !slices.Contains(needs.Secrets, name) {
+			if !unitstate.Holds(s) || !slices.Contains(needs.Secrets, name) {
 				continue
 			}
 			own, err := p.ownsBinding(ctx, id, s.Fence)

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // bind gives a unit an agent, and the store's revision as its fence. The write fails if the unit has changed, so that revision is
@@ -25,19 +25,18 @@ func (d *declared) bind(ctx context.Context, c client.Client, unit kind.Instance
 	if err != nil || !live(lease) || state.Stopped || state.Draining {
 		return fmt.Errorf("%s %s no longer takes units", d.Kind.Name, target)
 	}
-	s := *d.status(unit)
-	s.Phase, s.Agent, s.Fence, s.Policy = agent.Bound, target, d.pools.store.Position().Revision, needs.Policy
-	s.Reason, s.Message = "", ""
-	if err := cmp.Or(d.setTerms(&s, &needs, state), d.setPredecessor(&s, unit, &needs)); err != nil {
+	event := unitstate.Bind{Agent: target, Fence: d.pools.store.Position().Revision, Needs: &needs}
+	event.Predecessor = d.predecessor(unit, &needs).UID
+	if err := d.checkBinding(&event, state); err != nil {
 		return err
 	}
-	if err := d.bindData(ctx, &s, unit, &needs, lease); err != nil {
+	if event.Data, err = d.bindData(ctx, unit, &event, lease); err != nil {
 		return err
 	}
-	if d.devices.offered.Load() {
-		err = d.grantDevices(ctx, c, unit, s)
+	if d.devices.offered.Load() && event.Predecessor == "" {
+		err = d.grantDevices(ctx, c, unit, target, event)
 	} else { // the scheduler has read the target's offer, so there is nothing to look up
-		err = d.setStatus(ctx, c, unit, withDevices(s, nil))
+		err = d.send(ctx, c, unit, event)
 	}
 	if err != nil {
 		return err
@@ -61,7 +60,9 @@ func (d *declared) stop(ctx context.Context, c client.Client, victim kind.Instan
 			if err := check(unit); err != nil {
 				return err
 			}
-			requestStop(s, reason, message)
+			next, err := unitstate.Apply(*s, time.Now(), unitstate.Evict{Reason: reason, Message: message})
+			*s = next
+			return err
 		}
 		return nil
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // claimLabel returns "" for nil, and for a unit that is not claimed.
@@ -52,7 +53,7 @@ func (d *declared) withClaimNames(k *kind.Kind) *kind.Kind {
 
 // turnsToStay reports whether a write claims a bound unit, and changes nothing in its policy but Move to Stay. old may be nil.
 func (d *declared) turnsToStay(unit, old kind.Instance) bool {
-	if d.sets == nil || old == nil || claimLabel(unit) == "" || claimLabel(old) != "" || !holds(d.status(old)) {
+	if d.sets == nil || old == nil || claimLabel(unit) == "" || claimLabel(old) != "" || !unitstate.Holds(d.status(old)) {
 		return false
 	}
 	needs, _ := d.needs(unit) // guard reports a panic

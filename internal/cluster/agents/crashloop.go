@@ -16,7 +16,7 @@ const maxDestinations = 256
 // because it resets the back-off and discards the log.
 func (d *declared) keepsFailing(unit kind.Instance) bool {
 	s := d.status(unit)
-	if s.Phase != agent.Bound || !suggestsBrokenAgent(s.Reason) || s.Policy.OnLost == agent.Stay {
+	if s.Phase != agent.Bound || !suggestsBrokenAgent(s) || s.Policy.OnLost == agent.Stay {
 		return false
 	}
 	loop := d.failures.lock(unit.GetNamespace()).loops[unit.GetUID()]

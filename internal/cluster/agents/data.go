@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // Lasting data has one source of truth, its owner's agentapi.DataRecord. A unit's status follows that record, for the scheduler and for
@@ -80,67 +81,49 @@ func awaitsData(s *agent.UnitStatus, needs *agent.Needs) bool {
 	return data == nil && needs.Data.Keep || data != nil && data.Unavailable != ""
 }
 
-// dataObstacle returns why a unit waits for its data, or "".
-func dataObstacle(s *agent.UnitStatus) string {
-	if data := s.Data(); data != nil {
-		return data.Unavailable
-	}
-	return ""
-}
-
-// stranded reports whether a unit waits for data that is unlikely to be back soon.
-func stranded(s *agent.UnitStatus) bool {
-	return s.Phase == agent.Waiting && s.Data() != nil && s.Data().Reason != ""
-}
-
 // awaitsUncordon reports whether a per-agent unit waits on a drained agent with its data. As with a suspension, that wait does not count.
 func (d *declared) awaitsUncordon(unit kind.Instance) bool {
 	s := d.status(unit)
-	return stranded(s) && s.Data().Reason == agentapi.MachineDrained && d.perAgent(unit)
+	return unitstate.Stranded(s) && s.Data().Reason == agentapi.MachineDrained && d.perAgent(unit)
 }
 
 // needsLastingAgent reports whether a unit is a member with data, which no ephemeral agent gets.
 func needsLastingAgent(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Set != "" }
 
-func setData(s *agent.UnitStatus, data agent.DataStatus) {
-	changeExtended(s, func(e *agent.ExtendedStatus) { e.Data = &data })
-}
-
-// bindData completes the status of a new binding to the agent of a Lease.
-func (d *declared) bindData(ctx context.Context, s *agent.UnitStatus, unit kind.Instance, needs *agent.Needs, lease *coordinationv1.Lease,
-) error {
+// bindData returns the data of a new binding to the agent of a Lease.
+func (d *declared) bindData(ctx context.Context, unit kind.Instance, b *unitstate.Bind, lease *coordinationv1.Lease,
+) (*agent.DataStatus, error) {
+	s, needs := d.status(unit), b.Needs
 	switch {
 	case awaitsData(s, needs):
-		return errors.New("it waits for its data")
+		return nil, errors.New("it waits for its data")
 	case s.Data() == nil:
-		return nil
+		return nil, nil
 	case machineOf(lease) == "":
-		return fmt.Errorf("%s %s has no machine ID, which lasting data needs: see its log", d.Kind.Name, s.Agent)
+		return nil, fmt.Errorf("%s %s has no machine ID, which lasting data needs: see its log", d.Kind.Name, b.Agent)
 	}
 	record, err := d.pools.readData(ctx, d.dataOwner(unit))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	record.recover(s.Data())
-	next := agent.DataStatus{Set: s.Data().Set, Agent: s.Agent, Pinned: d.dataPins(unit, needs)}
+	next := agent.DataStatus{Set: s.Data().Set, Agent: b.Agent, Pinned: d.dataPins(unit, needs)}
 	switch current := record.Current(); {
-	case current != nil && current.On(s.Agent, machineOf(lease)) && !current.Missing:
+	case current != nil && current.On(b.Agent, machineOf(lease)) && !current.Missing:
 		next.Generation, next.Created = current.Generation, true
-		setData(s, next)
-		return nil
+		return &next, nil
 	case current != nil && next.Pinned:
-		return fmt.Errorf("its data is not on %s", s.Agent)
+		return nil, fmt.Errorf("its data is not on %s", b.Agent)
 	case next.Pinned:
 		if why, err := d.mayHaveUnknownData(ctx, unit, record); why != "" || err != nil {
-			return cmp.Or(err, errors.New(why))
+			return nil, cmp.Or(err, errors.New(why))
 		}
 	}
-	next.Generation = max(s.Fence, record.GivenUp+1)
+	next.Generation = max(b.Fence, record.GivenUp+1)
 	for _, c := range slices.DeleteFunc(record.Copies, func(c agentapi.DataCopy) bool { return c.Stray }) {
 		next.Generation = max(next.Generation, c.Generation+1)
 	}
-	setData(s, next)
-	return nil
+	return &next, nil
 }
 
 // guardDataStart returns why a unit may not start with the data in its status, or "".
@@ -158,9 +141,9 @@ func (d *declared) guardDataStart(ctx context.Context, unit kind.Instance, needs
 		return "", err
 	}
 	if why := e.holdsBack(data.Generation, d.dataMayHaveMoved(unit)); why != "" {
-		wait := apierrors.NewForbidden(d.Units.GroupResource(), unit.GetName(), errors.New(why)) // after a 503, it could start offline
-		wait.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: agentapi.DataUnavailableCause}}
-		return "", wait
+		held := apierrors.NewForbidden(d.Units.GroupResource(), unit.GetName(), errors.New(why)) // after a 503, it could start offline
+		held.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: agentapi.DataUnavailableCause}}
+		return "", held
 	}
 	record, err := d.pools.readData(ctx, d.dataOwner(unit))
 	if err != nil {

@@ -9,15 +9,14 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
@@ -188,11 +187,11 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		record.Recovering = false
 	}
 	var access dataAccess
-	if current != nil && r.perAgent(unit) && !holds(s) {
+	if current != nil && r.perAgent(unit) && !unitstate.Holds(s) {
 		access = r.drainedAccess(current) // the machine may be off for maintenance, so the time to give up does not count
 	}
 	if current != nil && pins && access.why == "" {
-		if access, err = r.access(ctx, current, needs, holds(s)); err != nil {
+		if access, err = r.access(ctx, current, needs, unitstate.Holds(s)); err != nil {
 			return "", false, err
 		}
 	}
@@ -214,7 +213,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		access.why += `; the unit waits for it, or for "data give-up"`
 	}
 	again = access.recheck || access.lost && needs.Data.GiveUpAfter > 0
-	if current == nil && !holds(s) && pins {
+	if current == nil && !unitstate.Holds(s) && pins {
 		if access.why, err = r.mayHaveUnknownData(ctx, unit, record); err != nil {
 			return "", false, err
 		}
@@ -232,35 +231,34 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 	if err := r.pools.writeData(ctx, record); err != nil {
 		return "", false, err
 	}
-	next := followRecord(*s, record, pins, access)
-	if r.awaitsUncordon(unit) && access.reason != agentapi.MachineDrained {
-		next.QueuedAt = new(metav1.Now())
+	events := []unitstate.Event{r.followRecord(unit, record, pins, access)}
+	if s.Asleep() && current != nil && !pins {
+		// An idle unit of a pool gets new data elsewhere. A claim would otherwise pin it to an agent on which it cannot start.
+		if idle, err := r.access(ctx, current, needs, false); err != nil {
+			return "", false, err
+		} else if idle.why != "" {
+			events = append(events, unitstate.Wake{Why: idle.why})
+		}
 	}
-	if err := r.wakeIfStranded(ctx, &next, current, needs); err != nil {
-		return "", false, err
-	}
-	if !equality.Semantic.DeepEqual(next, *s) {
-		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
-	}
+	err = r.send(ctx, r.lifecycle.client, unit, events...)
 	if apierrors.IsConflict(err) { // the unit's next event continues
 		err = nil
 	}
 	return access.why, again, err
 }
 
-// followRecord returns the status of a unit that has not ended. A binding keeps its directory, so a unit is stopped to get another.
-func followRecord(s agent.UnitStatus, record *dataRecord, pins bool, access dataAccess) agent.UnitStatus {
+// followRecord returns the event for a unit that has not ended. A binding keeps its directory, so a unit is stopped to get another.
+func (r *dataController) followRecord(unit kind.Instance, record *dataRecord, pins bool, access dataAccess) unitstate.Event {
+	s := r.status(unit)
 	var data agent.DataStatus
 	current := record.Current()
 	switch {
-	case holds(&s) && s.Data() == nil:
-		requestStop(&s, "DataChanged", "the unit now needs lasting data")
-		return s
-	case holds(&s):
+	case unitstate.Holds(s) && s.Data() == nil:
+		return unitstate.Evict{Reason: "DataChanged", Message: "the unit now needs lasting data"}
+	case unitstate.Holds(s):
 		data = *s.Data()
 		if why := record.supersedes(&data); why != "" {
-			requestStop(&s, "DataChanged", why)
-			return s
+			return unitstate.Evict{Reason: "DataChanged", Message: why}
 		}
 		data.Created = current != nil && current.Generation == data.Generation
 	case current != nil:
@@ -270,8 +268,7 @@ func followRecord(s agent.UnitStatus, record *dataRecord, pins bool, access data
 		data.Set = record.Owner.UID
 	}
 	data.Pinned, data.Unavailable, data.Reason = pins && data.Agent != "", access.why, access.reason
-	setData(&s, data)
-	return s
+	return unitstate.LocateData{Data: data, RestartWait: r.awaitsUncordon(unit) && access.reason != agentapi.MachineDrained}
 }
 
 // dataAccess is why a pinned unit cannot use its directory. The zero value means that it can.
@@ -290,9 +287,9 @@ func (r *dataController) access(ctx context.Context, c *agentapi.DataCopy, needs
 	where := fmt.Sprintf("its data is on %s %s", r.Kind.Name, c.Agent)
 	lease, _ := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(c.Agent))
 	obj, exists := r.lifecycle.agents.Get("", c.Agent)
-	a := dataAccess{recheck: v.presence == present && v.recheck > 0}
+	a := dataAccess{recheck: v.presence == unitstate.Present && v.recheck > 0}
 	switch drained := r.drainedAccess(c); {
-	case v.presence != present:
+	case v.presence != unitstate.Present:
 		a.why, a.reason, a.lost = where+", which "+v.why, agentapi.MachineLost, true
 	case live(lease) && machineOf(lease) != "" && !c.On(c.Agent, machineOf(lease)):
 		a.why, a.reason, a.lost = where+", whose name another machine has taken", agentapi.MachineReplaced, true

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -91,9 +92,9 @@ func (p *dataPlaces) follow(d *declared, unit kind.Instance) {
 		switch {
 		case needs.Suspended || s.Asleep():
 			return nil
-		case !member && (s.Agent != "" || s.Ended() || had == nil && dataObstacle(s) == ""):
+		case !member && (s.Agent != "" || s.Ended() || had == nil && unitstate.DataObstacle(s) == ""):
 			return nil
-		case had != nil && had.agent == place.agent && !holds(s): // a template that asks for more gets no more than the unit has left
+		case had != nil && had.agent == place.agent && !unitstate.Holds(s): // a template that asks for more gets no more than the unit has left
 			place.resources = had.resources
 		}
 		return place

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 )
 
@@ -115,7 +116,7 @@ func (r *dataReporter) userOf(ctx context.Context, dir agentapi.DataDirectory) (
 		return nil, nil, err
 	}
 	s := d.status(unit)
-	if !holds(s) || s.Agent != r.id.Name || s.Data() == nil || s.Data().Generation != dir.Generation || d.dataOwner(unit) != dir.Owner {
+	if !unitstate.Holds(s) || s.Agent != r.id.Name || s.Data() == nil || s.Data().Generation != dir.Generation || d.dataOwner(unit) != dir.Owner {
 		return nil, nil, denial
 	}
 	own, err := r.ownsBinding(ctx, r.id, s.Fence)

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
@@ -131,24 +132,21 @@ func (d *declared) strategy(k *kind.Kind) kind.Strategy {
 			if own != nil {
 				own(unit, old)
 			}
-			if old != nil && !d.status(old).Ended() {
-				d.status(unit).EndedAt = nil // expiry goes by the control plane's clock
+			if old == nil {
+				unitstate.Complete(nil, d.status(unit), d.write(unit, nil))
+				return
 			}
-			d.status(unit).AvailableAt = nil
-			if old != nil && d.status(old).Starts == d.status(unit).Starts {
-				d.status(unit).AvailableAt = d.status(old).AvailableAt
-			}
-			if old != nil {
-				d.extend(d.status(old), d.status(unit), func() (agent.Needs, error) { return d.needs(unit) })
-				d.shortenMessages(d.status(old), d.status(unit))
-			}
-			if d.turnsToStay(unit, old) {
-				d.status(unit).Policy.OnLost = agent.Stay
-			}
-			complete(d.status(unit), time.Now()) // after extend, which may keep the unit from ending
+			unitstate.Complete(d.status(old), d.status(unit), d.write(unit, old))
+			unitstate.ShortenMessages(d.status(old), d.status(unit), d.pools.fits)
 		}
 	}
 	return kind.Strategy{Prepare: then(k.Prepare), PrepareStatus: then(k.PrepareStatus), GracePeriod: d.gracePeriod}
+}
+
+// write describes a write of a unit. old may be nil.
+func (d *declared) write(unit, old kind.Instance) unitstate.Write {
+	needs := func() (agent.Needs, error) { return d.needs(unit) }
+	return unitstate.Write{Time: time.Now(), Needs: needs, CheckMembers: d.pools.checkMembers, TurnsToStay: d.turnsToStay(unit, old)}
 }
 
 func (d *declared) columns() []kind.Column {
@@ -159,7 +157,7 @@ func (d *declared) columns() []kind.Column {
 		{Name: "Starts", Type: "integer", Cell: func(unit kind.Instance, _ time.Time) any { return int64(d.status(unit).Starts) }},
 		{Name: "Reason", Cell: func(unit kind.Instance, _ time.Time) any {
 			if d.status(unit).AgentLost {
-				return reasonLost
+				return unitstate.ReasonLost
 			}
 			if queued(d.status(unit)) {
 				return cmp.Or(d.status(unit).Reason, "Queued")
@@ -185,23 +183,10 @@ func ageColumn() kind.Column {
 	}}
 }
 
-// complete fills in what follows from a status.
-func complete(s *agent.UnitStatus, now time.Time) {
-	s.Phase = cmp.Or(s.Phase, agent.Waiting)
-	if s.Ended() && s.EndedAt == nil {
-		s.EndedAt, s.AgentLost = new(metav1.NewTime(now)), false
-	}
-	if s.Available() {
-		s.AvailableAt = cmp.Or(s.AvailableAt, new(metav1.NewTime(now)))
-	} else {
-		s.AvailableAt = nil
-	}
-}
-
 // gracePeriod keeps a deleted unit until it has stopped. A client can skip that, but not for an Exclusive unit that may be running.
 func (d *declared) gracePeriod(unit kind.Instance, requested *int64) int64 {
 	s := d.status(unit)
-	if !holds(s) && !d.awaitedByGang(unit) || requested != nil && *requested == 0 && s.Session == "" {
+	if !unitstate.Holds(s) && !d.awaitedByGang(unit) || requested != nil && *requested == 0 && s.Session == "" {
 		return 0
 	}
 	return int64(s.Policy.GracePeriod() / time.Second)
@@ -252,10 +237,21 @@ func catch(function string, err *error) {
 // ownWrite marks the context of this package's writes. The application's controllers act as the same user.
 type ownWrite struct{}
 
-// setStatus writes a unit's status, unless the unit has changed.
-func (d *declared) setStatus(ctx context.Context, c client.Client, unit kind.Instance, s agent.UnitStatus) error {
+// advance applies events to a unit, and writes its status if they change that. It fails if the unit has changed meanwhile.
+func (d *declared) advance(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstate.Event) (agent.UnitStatus, error) {
+	s := d.status(unit)
+	next, err := unitstate.Apply(*s, time.Now(), events...)
+	if err != nil || unitstate.Equal(s, &next) {
+		return next, err
+	}
 	unit = kind.Shallow(unit) // a client does not modify what it sends
-	*d.status(unit) = s
-	_, err := client.For(c, kind.Untyped(d.Units)).UpdateStatus(context.WithValue(ctx, ownWrite{}, true), unit)
+	*d.status(unit) = next
+	_, err = client.For(c, kind.Untyped(d.Units)).UpdateStatus(context.WithValue(ctx, ownWrite{}, true), unit)
+	return next, err
+}
+
+// send is advance for a caller that does not need the new status.
+func (d *declared) send(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstate.Event) error {
+	_, err := d.advance(ctx, c, unit, events...)
 	return err
 }

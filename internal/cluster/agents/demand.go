@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -164,10 +165,10 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	case err != nil || pod.DeletionTimestamp != nil: // it never runs, or is about to free its resources
 	case status.Agent != "":
 		s.packing.Placed[item.Gang]++
-		if a != nil && holds(status) {
+		if a != nil && unitstate.Holds(status) {
 			a.bin.Hold(item, &a.offer, devicesOf(status))
 		}
-	case pod.Status.Phase != "" || len(pod.Spec.SchedulingGates) > 0 || extendedOf(status).Asleep:
+	case pod.Status.Phase != "" || len(pod.Spec.SchedulingGates) > 0 || unitstate.Extended(status).Asleep:
 	case needs.Agent != "":
 		s.packing.Placed[item.Gang]++
 		if a := s.agents[needs.Agent]; a != nil { // as a unit of a set with perAgent on an agent that has just joined

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -30,36 +31,32 @@ const (
 // errNoDevices means that an agent cannot give a unit its devices now.
 var errNoDevices = errors.New("the unit cannot get its devices")
 
-// grantDevices is setStatus for a status in which a unit is bound. It adds the IDs of the devices that the unit requests from the offer
-// of s.Agent, unless the unit still has a predecessor. It is the only way in which a unit gets devices, and only the leader may call it.
-func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.Instance, s agent.UnitStatus) error {
+// grantDevices sends the event after which a unit may start on an agent, together with the IDs of the devices that it requests.
+// It is the only way in which a unit gets devices, and only the leader may call it.
+func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.Instance, agentName string, event unitstate.Event) error {
 	needs, err := d.needs(unit)
 	if err != nil {
 		return err
 	}
-	s = withDevices(s, nil)
-	if hasPredecessor(&s) {
-		return d.setStatus(ctx, c, unit, s)
-	}
-	if offer, err := d.readOffer(ctx, s.Agent, &needs, client.Cached()); err != nil {
+	if offer, err := d.readOffer(ctx, agentName, &needs, client.Cached()); err != nil {
 		return err
 	} else if !matching.NeedsDevices(&offer, &needs) {
-		return d.setStatus(ctx, c, unit, s)
+		return d.send(ctx, c, unit, event)
 	}
-	if err := d.checkDeviceSupport(ctx, s.Agent); err != nil {
+	if err := d.checkDeviceSupport(ctx, agentName); err != nil {
 		return err
 	}
-	grants, unlock, err := d.devices.lock(ctx, s.Agent)
+	grants, unlock, err := d.devices.lock(ctx, agentName)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	unconfirmed := grants.settle(ctx, c, unit) // first, so that the next read shows the outcome of all that are settled
-	others, err := d.readHoldings(ctx, s.Agent, unit)
+	others, err := d.readHoldings(ctx, agentName, unit)
 	if err != nil {
 		return err
 	}
-	offer, err := d.readOffer(ctx, s.Agent, &needs)
+	offer, err := d.readOffer(ctx, agentName, &needs)
 	if err != nil {
 		return err
 	}
@@ -67,7 +64,7 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 	if err != nil {
 		return err
 	}
-	err = d.setStatus(ctx, c, unit, withDevices(s, devices))
+	err = d.send(ctx, c, unit, event, unitstate.GrantDevices{IDs: devices})
 	grants.record(grant{kind: d, unit: unit, devices: devices}, err)
 	return err
 }
@@ -124,7 +121,7 @@ func (p *pool) readHoldings(ctx context.Context, agentName string, except kind.I
 			return nil, err
 		}
 		for _, unit := range page.Items {
-			if unit.GetUID() != except.GetUID() && !hasPredecessor(k.declared.status(unit)) {
+			if unit.GetUID() != except.GetUID() && !unitstate.HasPredecessor(k.declared.status(unit)) {
 				all = append(all, k.declared.holding(unit))
 			}
 		}
@@ -163,16 +160,6 @@ func devicesOf(s *agent.UnitStatus) map[string][]string {
 	}
 	return s.Keelson.Devices
 }
-
-// withDevices replaces s.Keelson, which may be shared.
-func withDevices(s agent.UnitStatus, devices map[string][]string) agent.UnitStatus {
-	if len(devices) > 0 || len(devicesOf(&s)) > 0 {
-		changeExtended(&s, func(e *agent.ExtendedStatus) { e.Devices = devices })
-	}
-	return s
-}
-
-func hasPredecessor(s *agent.UnitStatus) bool { return s.Keelson != nil && s.Keelson.Predecessor != "" }
 
 // validOffer returns an agent's offer, or why no unit can be placed by it.
 func (p *pool) validOffer(obj kind.Instance) (agent.Offer, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
@@ -38,7 +39,7 @@ func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser
 
 func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
 	s := d.status(call.Object)
-	if stranded(s) {
+	if unitstate.Stranded(s) {
 		conflict := d.dialConflict(call.Object, s.Data().Unavailable)
 		conflict.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: agentapi.DataUnavailableCause, Message: s.Data().Reason}}
 		return nil, conflict
@@ -63,8 +64,8 @@ func (d *declared) checkDial(call *kind.Call) error {
 	if uid := call.Query.Get("uid"); uid != "" && uid != string(unit.GetUID()) {
 		return d.dialConflict(unit, fmt.Sprintf("the unit's UID is %s, not %s", unit.GetUID(), uid))
 	}
-	ports := extendedOf(s).Ports
-	if !holds(s) {
+	ports := unitstate.Extended(s).Ports
+	if !unitstate.Holds(s) {
 		needs, err := d.needs(unit)
 		if err != nil {
 			return err

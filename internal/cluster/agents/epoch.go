@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
 )
@@ -119,7 +120,7 @@ func (r *lifecycle) evictExclusive(ctx context.Context, e *epoch) error {
 			return err
 		}
 		for _, unit := range page.Items {
-			if s := c.status(unit); !holds(s) || s.Policy.OnLost != agent.Exclusive || !e.waits(cluster, unit.GetNamespace()) {
+			if s := c.status(unit); !unitstate.Holds(s) || s.Policy.OnLost != agent.Exclusive || !e.waits(cluster, unit.GetNamespace()) {
 				continue
 			}
 			always := func(kind.Instance) error { return nil }

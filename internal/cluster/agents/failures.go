@@ -13,12 +13,14 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
-// suggestsBrokenAgent reports whether a unit's reason is a failure that its machine may have caused. A unit that exceeds its own limit of
+// suggestsBrokenAgent reports whether a unit shows a failure that its machine may have caused. A unit that exceeds its own limit of
 // time or memory would do so on any.
-func suggestsBrokenAgent(reason string) bool {
-	return agentapi.IsFailure(reason) && reason != agentapi.TimedOut && reason != agentapi.OOMKilled
+func suggestsBrokenAgent(s *agent.UnitStatus) bool {
+	reason := unitstate.Failure(s)
+	return reason != "" && reason != agentapi.TimedOut && reason != agentapi.OOMKilled
 }
 
 // failureTracker has a pool's runHistory for each namespace. Every member derives it from the changes of units, so it costs no writes and
@@ -66,7 +68,7 @@ func (d *declared) trackRuns(old, unit kind.Instance) (changed string) {
 	}
 	continues := was.Phase == now.Phase && was.Starts == now.Starts && was.Fence == now.Fence
 	stops := was.Phase == agent.Running && !continues
-	if failsToPrepare(was, now) { // which counts as a run that fails at once
+	if unitstate.FailsToPrepare(was, now) { // which counts as a run that fails at once
 		stops = true
 		d.trackStart(old, false)
 	}
@@ -83,7 +85,7 @@ func (d *declared) trackRuns(old, unit kind.Instance) (changed string) {
 			r.available = now.Available()
 		}
 	case old != nil || metav1.GetControllerOfNoCopy(unit) == nil:
-	case suggestsBrokenAgent(now.Reason) && now.EndedAt != nil && time.Since(now.EndedAt.Time) < failureMemory:
+	case suggestsBrokenAgent(now) && now.EndedAt != nil && time.Since(now.EndedAt.Time) < failureMemory:
 		// It failed before this member started.
 		h := d.failures.lock(unit.GetNamespace())
 		defer d.failures.unlock()
@@ -123,7 +125,7 @@ func (d *declared) trackStop(unit kind.Instance, next *agent.UnitStatus) bool {
 	switch {
 	case next.Phase == agent.Succeeded:
 		h.succeed(r, familyOf(unit))
-	case suggestsBrokenAgent(next.Reason) && (next.Phase == agent.Failed || next.Phase == agent.Bound || backingOff(next)):
+	case suggestsBrokenAgent(next) && (next.Phase == agent.Failed || next.Phase == agent.Bound || unitstate.AwaitsRetry(next)):
 		if !next.Ended() || metav1.GetControllerOfNoCopy(unit) != nil {
 			h.avoid(familyOf(unit), r.agent, r.ended)
 		}

@@ -19,21 +19,24 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
-	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
 // checkMembers returns an error that names a member which does not support the features since release 81e41234, or nil.
 // It reads only memory.
-func (p *Pools) checkMembers() error {
-	return membership.CheckLevel(p.store, membership.UnitTermsLevel)
+func (p *Pools) checkMembers() error { return p.checkLevel(membership.UnitTermsLevel) }
+
+func (p *Pools) checkLevel(level membership.Level) error {
+	return membership.CheckLevel(p.store, level)
 }
 
 // checkFeatures rejects needs that have gained a feature which a member would ignore. before is nil for a new object.
-func checkFeatures(now, before *agent.Needs, checkMembers func() error) error {
+func checkFeatures(now, before *agent.Needs, checkLevel func(membership.Level) error) error {
 	for feature := range matching.NewFeatures(now, before) {
-		if err := checkMembers(); err != nil {
+		if err := checkLevel(feature.Level); err != nil {
 			return fmt.Errorf("it needs %s, but %w: upgrade or remove that member first", feature.Name, err)
 		}
 	}
@@ -44,18 +47,22 @@ func checkFeatures(now, before *agent.Needs, checkMembers func() error) error {
 func (d *declared) withTemplateFeatures(s kind.Strategy) kind.Strategy {
 	validate := s.Validate
 	s.Validate = func(set, old kind.Instance) field.ErrorList {
-		if errs := validate(set, old); len(errs) > 0 || d.pools.checkMembers() == nil {
+		if errs := validate(set, old); len(errs) > 0 {
 			return errs
 		}
-		if name := unitset.NewField(set, old); name != "" {
-			problem := fmt.Sprintf("%v: upgrade or remove that member first", d.pools.checkMembers())
-			return field.ErrorList{field.Forbidden(field.NewPath("spec", name), problem)}
+		for name, level := range matching.NewSetFields(set, old) {
+			if err := d.pools.checkLevel(level); err != nil {
+				return field.ErrorList{field.Forbidden(field.NewPath("spec", name), err.Error()+": upgrade or remove that member first")}
+			}
 		}
 		var before agent.Needs
 		if old != nil {
+			if d.sets.Kind().SameSpec(set, old) {
+				return nil
+			}
 			before = d.sets.TemplateNeeds(old)
 		}
-		if err := checkFeatures(new(d.sets.TemplateNeeds(set)), &before, d.pools.checkMembers); err != nil {
+		if err := checkFeatures(new(d.sets.TemplateNeeds(set)), &before, d.pools.checkLevel); err != nil {
 			return field.ErrorList{field.Invalid(field.NewPath("spec", "template", "spec"), field.OmitValueType{}, err.Error())}
 		}
 		return nil
@@ -75,11 +82,11 @@ func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now 
 	case d.createdBySet(user, unit):
 		return nil // the unit waits, with a message
 	}
-	if err := checkFeatures(now, &before, d.pools.checkMembers); err != nil {
+	if err := checkFeatures(now, &before, d.pools.checkLevel); err != nil {
 		return err
 	}
 	s := d.status(unit)
-	if matching.Lacks(nil, now, &before) == "" || !holds(s) || mustLeave(now, s.Agent) {
+	if matching.Lacks(nil, now, &before) == "" || !unitstate.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
 	lease, err := d.pools.leases().Get(ctx, agentapi.LeaseNamespace, d.leaseName(s.Agent), client.Cached())
@@ -111,27 +118,23 @@ func ignoredTerm(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) 
 // outdatedStart returns why the agent that reports a start would ignore the unit's needs, or "". One that was rolled back starts its
 // units before the unit controller can take them away. It has no features, and is known by the lack of a process.
 func outdatedStart(s *agent.UnitStatus, needs *agent.Needs) string {
-	if extendedOf(s).Process != "" {
+	if unitstate.Extended(s).Process != "" {
 		return ""
 	}
 	return ignoredTerm(s, needs, agentapi.State{})
 }
 
-// setTerms completes the status of a new binding to an agent with a state. s.Keelson may be shared, so it is replaced and not changed.
-func (d *declared) setTerms(s *agent.UnitStatus, needs *agent.Needs, state agentapi.State) error {
-	if err := checkFeatures(needs, nil, d.pools.checkMembers); err != nil {
+// checkBinding fails if a member, or an agent with a state, would ignore a part of a new binding.
+func (d *declared) checkBinding(b *unitstate.Bind, state agentapi.State) error {
+	if err := checkFeatures(b.Needs, nil, d.pools.checkLevel); err != nil {
 		return err
 	}
-	if s.Asleep() {
-		return errors.New("it is asleep")
-	}
-	if backingOff(s) {
-		return errors.New("the back-off of its retry has not ended")
-	}
-	if why := outdatedAgent(s.Agent, state, needs, nil); why != "" {
+	if why := outdatedAgent(b.Agent, state, b.Needs, nil); why != "" {
 		return errors.New(why)
 	}
-	copyNeeds(s, needs)
+	if b.Predecessor != "" {
+		return d.pools.checkMembers()
+	}
 	return nil
 }
 
@@ -151,11 +154,12 @@ func (p *pool) declaredOf(u *scheduler.Unit) *declared {
 // featureFilter keeps a unit off the agents that would ignore its needs, and off all while a member would. The API rejects such a unit,
 // unless it is written through that member. Likewise, it keeps units from named devices whose IDs an agent or a member would drop.
 type featureFilter struct {
-	pool         *pool
-	checkMembers func() error
-	holding      chan struct{} // has a value after a member was found to hold back units
-	changed      func()
-	current      string // the features of an agent of this release
+	pool       *pool
+	checkLevel func(membership.Level) error
+	holding    chan struct{} // has a value after a member was found to hold back units
+	awaited    syncmap.Map   // the levels that they wait for
+	changed    func()
+	current    string // the features of an agent of this release
 }
 
 // memberPollInterval is how often featureFilter looks for the end of an upgrade that it waits for.
@@ -163,7 +167,7 @@ const memberPollInterval = time.Second
 
 func (p *pool) newFeatureFilter() *featureFilter {
 	return &featureFilter{
-		pool: p, checkMembers: p.pools.checkMembers, holding: make(chan struct{}, 1), current: strings.Join(agentapi.Features(), ","),
+		pool: p, checkLevel: p.pools.checkLevel, holding: make(chan struct{}, 1), current: strings.Join(agentapi.Features(), ","),
 	}
 }
 
@@ -184,12 +188,16 @@ func (f *featureFilter) Run(ctx context.Context) error {
 			return nil
 		case <-f.holding:
 		}
-		for upgraded := false; !upgraded; upgraded = f.checkMembers() == nil {
-			if !rungroup.Sleep(ctx, memberPollInterval) {
-				return nil
-			}
+		if !rungroup.Sleep(ctx, memberPollInterval) {
+			return nil
 		}
-		f.changed()
+		f.awaited.Range(func(level, _ any) bool {
+			if f.watchMembers(level.(membership.Level)) == nil {
+				f.awaited.Delete(level)
+				f.changed()
+			}
+			return true
+		})
 	}
 }
 
@@ -198,10 +206,11 @@ func (f *featureFilter) needs(u *scheduler.Unit) *agent.Needs {
 	return &needs
 }
 
-// watchMembers is checkMembers, and has Run report the end of the error that it returns.
-func (f *featureFilter) watchMembers() error {
-	err := f.checkMembers()
+// watchMembers is checkLevel, and has Run report the end of the error that it returns.
+func (f *featureFilter) watchMembers(level membership.Level) error {
+	err := f.checkLevel(level)
 	if err != nil {
+		f.awaited.Store(level, true)
 		select {
 		case f.holding <- struct{}{}:
 		default:
@@ -234,7 +243,7 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 	case !agentapi.HasFeature(annotations, agentapi.DevicesFeature):
 		return scheduler.RejectForGood("node(s) needed an upgrade to support named devices")
 	}
-	if err := f.watchMembers(); err != nil {
+	if err := f.watchMembers(membership.UnitTermsLevel); err != nil {
 		return scheduler.RejectForGood("node(s) had named devices, which the control plane does not support yet: %v", err)
 	}
 	return nil
@@ -246,7 +255,7 @@ func (f *featureFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	if needsLastingAgent(f.pool.declaredOf(u).status(u.Object)) {
 		key += ", member"
 	}
-	if f.pool.devices.offered.Load() && f.watchMembers() != nil {
+	if f.pool.devices.offered.Load() && f.watchMembers(membership.UnitTermsLevel) != nil {
 		key += ", awaits members"
 	}
 	return scheduler.Grouping{Unit: key}, true

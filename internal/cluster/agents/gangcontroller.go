@@ -15,16 +15,11 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
-const (
-	reasonGangFailed   = agentapi.GangFailed
-	reasonGangRestarts = "GangRestarts"
-
-	// byWholeGang is the name of the index of units by gang that, unlike byGang, has the ended ones.
-	byWholeGang = "agents.wholegang"
-)
+// byWholeGang is the name of the index of units by gang that, unlike byGang, has the ended ones.
+const byWholeGang = "agents.wholegang"
 
 // gangController numbers the members of gangs, and fails or restarts them together. Its keys are namespaces and gangs.
 //
@@ -61,7 +56,7 @@ func (r *lifecycle) addGangController(m *controller.Manager) error {
 			return err
 		}
 		sources = append(sources, controller.From(c.units, func(unit kind.Instance) []controller.Key {
-			if needs, _ := c.needs(unit); needs.Gang != "" && (needs.Peers || needs.WholeGang || extendedOf(c.status(unit)).GangFence != 0) {
+			if needs, _ := c.needs(unit); needs.Gang != "" && (needs.Peers || needs.WholeGang || unitstate.Extended(c.status(unit)).GangFence != 0) {
 				return []controller.Key{{Namespace: unit.GetNamespace(), Name: needs.Gang}}
 			}
 			return nil
@@ -86,7 +81,7 @@ func (r gangController) Reconcile(ctx context.Context, key controller.Key) (cont
 	var errs []error
 	for batch := range slices.Chunk(planGang(members), 64) {
 		errs = append(errs, controller.SideBySide(len(batch), func(i int) error {
-			return client.IgnoreNotFound(batch[i].kind.setStatus(ctx, r.client, batch[i].unit, *batch[i].status))
+			return client.IgnoreNotFound(batch[i].kind.send(ctx, r.client, batch[i].unit, batch[i].event))
 		}))
 	}
 	if len(assignIndexes(members)) > 0 {
@@ -95,8 +90,13 @@ func (r gangController) Reconcile(ctx context.Context, key controller.Key) (cont
 	return controller.Result{}, errors.Join(errs...)
 }
 
-// planGang returns the members whose status changes, with the new one.
-func planGang(members []gangMember) (changed []gangMember) {
+// gangChange is an event for a member.
+type gangChange struct {
+	gangMember
+	event unitstate.Event
+}
+
+func planGang(members []gangMember) (changed []gangChange) {
 	var failed, restarted *gangMember // the latest of each
 	var oldest int64                  // the lowest fence of a bound member
 	for i, m := range members {
@@ -106,29 +106,27 @@ func planGang(members []gangMember) (changed []gangMember) {
 		if m.gangFence() != 0 && (restarted == nil || m.gangFence() > restarted.gangFence()) {
 			restarted = &members[i]
 		}
-		if holds(m.status) {
+		if unitstate.Holds(m.status) {
 			oldest = min(m.status.Fence, cmp.Or(oldest, m.status.Fence))
 		}
 	}
 	for _, m := range members {
-		s := *m.status
-		switch {
-		case s.Ended() || s.Phase == agent.Stopping || s.Phase == agent.Stopped:
+		var event unitstate.Event
+		switch s := m.status; {
+		case unitstate.Is(s, unitstate.Leaving|unitstate.Ended):
 			continue
 		case failed != nil && m.precedes(failed):
 			why := fmt.Sprintf("its gang's member %s has ended: %s", failed.unit.GetName(), cmp.Or(failed.status.Message, failed.status.Reason))
-			if requestStop(&s, reasonGangFailed, why); !holds(&s) {
-				s.Phase, s.Reason, s.Message = agent.Failed, reasonGangFailed, why
-			}
-		case holds(&s) && restarted != nil && s.Fence <= restarted.gangFence():
-			requestStop(&s, reasonGangRestarts, fmt.Sprintf("its gang's member %s has stopped, so all start again", restarted.unit.GetName()))
+			event = unitstate.FailGang{Why: why}
+		case unitstate.Holds(s) && restarted != nil && s.Fence <= restarted.gangFence():
+			why := fmt.Sprintf("its gang's member %s has stopped, so all start again", restarted.unit.GetName())
+			event = unitstate.Evict{Reason: unitstate.ReasonGangRestarts, Message: why}
 		case m.gangFence() != 0 && (oldest == 0 || oldest > m.gangFence()):
-			changeExtended(&s, func(e *agent.ExtendedStatus) { e.GangFence = 0 })
+			event = unitstate.ReleaseGang{}
 		default:
 			continue
 		}
-		m.status = &s
-		changed = append(changed, m)
+		changed = append(changed, gangChange{m, event})
 	}
 	return changed
 }
@@ -137,13 +135,17 @@ func (m *gangMember) gangFence() int64 {
 	if m.status.Ended() {
 		return 0
 	}
-	return extendedOf(m.status).GangFence
+	return unitstate.Extended(m.status).GangFence
 }
 
 // failsGang reports whether a member has ended the rest of its gang. One that was only ended by another has not.
 func (m *gangMember) failsGang() bool {
 	s := m.status
-	return m.needs.WholeGang && s.Ended() && s.Phase != agent.Succeeded && s.Reason != reasonGangFailed && s.EndedAt != nil
+	return m.needs.WholeGang && unitstate.Is(s, unitstate.Failed|unitstate.Canceled) && !m.failsWithGang() && s.EndedAt != nil
+}
+
+func (m *gangMember) failsWithGang() bool {
+	return unitstate.CauseOf(m.status) == unitstate.CauseGangFailed
 }
 
 // endedAfter orders two ended members. The version only breaks a tie, since any later write of an ended unit raises it.
@@ -176,13 +178,8 @@ func (r *lifecycle) gangMustLearnOf(deleted gangMember) bool {
 	}
 	return slices.ContainsFunc(r.gangMembers(controller.Key{Namespace: deleted.unit.GetNamespace(), Name: deleted.needs.Gang}),
 		func(m gangMember) bool {
-			return !m.status.Ended() && m.status.Reason != reasonGangFailed && m.unit.GetDeletionTimestamp() == nil && m.precedes(&deleted)
+			return !m.status.Ended() && !m.failsWithGang() && m.unit.GetDeletionTimestamp() == nil && m.precedes(&deleted)
 		})
-}
-
-// restartsAlone reports whether a member's agent has started it again by itself, or is about to, as after a restart of that agent.
-func restartsAlone(s *agent.UnitStatus) bool {
-	return s.Phase == agent.Bound && s.StartedAt != nil || s.Starts > extendedOf(s).GangStarts+1
 }
 
 func lacksIndex(unit kind.Instance, needs *agent.Needs) bool {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
@@ -33,7 +34,7 @@ func gateOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) string 
 		return gateSuspended
 	case s.Asleep():
 		return gateAsleep
-	case backingOff(s):
+	case unitstate.AwaitsRetry(s):
 		return gateRetrying
 	case s.Agent == "" && awaitsData(s, needs):
 		return gateData
@@ -51,7 +52,7 @@ func whyGated(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) (why 
 	case gateRetrying:
 		why = cmp.Or(s.Message, "it is in a back-off")
 	case gateData:
-		return cmp.Or(dataObstacle(s), "the control plane has yet to look up its data")
+		return cmp.Or(unitstate.DataObstacle(s), "the control plane has yet to look up its data")
 	case gatePeers:
 		why = "the control plane has yet to assign it to its peers"
 	case gateGangIndex:
@@ -59,7 +60,7 @@ func whyGated(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) (why 
 	case gateGangRestart:
 		why = awaitedGang
 	}
-	if obstacle := dataObstacle(s); why != "" && obstacle != "" {
+	if obstacle := unitstate.DataObstacle(s); why != "" && obstacle != "" {
 		why += "; " + obstacle
 	}
 	return why
@@ -78,7 +79,7 @@ func (p *Pools) ExplainGate(unit kind.Instance, e *scheduler.Explanation) {
 		return
 	}
 	*e = scheduler.Explanation{Unit: e.Unit, Message: why, Requests: e.Requests, Targets: e.Targets}
-	if dataObstacle(s) != "" { // the scheduler knows machines only by name, so one that lacks the data may seem to fit
+	if unitstate.DataObstacle(s) != "" { // the scheduler knows machines only by name, so one that lacks the data may seem to fit
 		e.Targets = nil
 	}
 }

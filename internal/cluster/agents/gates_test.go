@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 )
@@ -18,7 +19,7 @@ func TestEachGateIsExplained(t *testing.T) {
 	}{
 		"":                       {},
 		"the unit was suspended": {needs: agent.Needs{Suspended: true}},
-		"it is in a back-off":    {status: extended{RetryAt: atSecond(1)}},
+		"it is in a back-off":    {status: extended{RetryAt: new(metav1.Now())}},
 		"its data is lost":       {status: extended{Data: lost}},
 		awaitedGang:              {status: extended{GangFence: 1}},
 
@@ -33,9 +34,4 @@ func TestEachGateIsExplained(t *testing.T) {
 		require.Equal(t, want, whyGated(unit, s, &c.needs))
 		require.Equal(t, want == "", len(podOf(unit, s, &c.needs).Spec.SchedulingGates) == 0, want)
 	}
-}
-
-func TestAnAwaitedStartHasItsCause(t *testing.T) {
-	s := &agent.UnitStatus{Phase: agent.Bound, Agent: "a", Reason: "NoFreePort", Message: "all ports are in use"}
-	require.Equal(t, "a has yet to start it: all ports are in use", awaitedStart(s))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // deviceGrants keeps two units from getting one device. The zero value is ready for use.
@@ -117,9 +118,8 @@ func (g grant) isFor(unit kind.Instance) bool {
 // revoke changes the unit, and reports whether the grant has now either succeeded or never will. The version in the message ensures
 // that the write is a change.
 func (g grant) revoke(ctx context.Context, c client.Client) bool {
-	s := *g.kind.status(g.unit)
-	s.Message = "a write of the unit's devices was not confirmed at resourceVersion " + g.unit.GetResourceVersion()
-	return versionIsGone(g.kind.setStatus(ctx, c, g.unit, s))
+	message := "a write of the unit's devices was not confirmed at resourceVersion " + g.unit.GetResourceVersion()
+	return versionIsGone(g.kind.send(ctx, c, g.unit, unitstate.Note{Message: message}))
 }
 
 // versionIsGone reports whether the result of an update proves that the object no longer has the version that was given.

@@ -17,6 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/placement"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -74,7 +76,11 @@ func (b grantBench) create(name string) *gpuTask {
 }
 
 func (b grantBench) grant(c client.Client, u *gpuTask) error {
-	return b.grantDevices(b.t.Context(), c, u, agent.UnitStatus{Phase: agent.Bound, Agent: "a"})
+	var event unitstate.Event = unitstate.Bind{Agent: "a", Needs: &u.Spec}
+	if unitstate.HasPredecessor(&u.Status) {
+		event = unitstate.TakeOver{}
+	}
+	return b.grantDevices(b.t.Context(), c, u, "a", event)
 }
 
 func (b grantBench) get(name string) *gpuTask {
@@ -145,11 +151,11 @@ func TestASuccessorGetsDevicesOnceItsPredecessorHasGone(t *testing.T) {
 	onGrantBench(t, []string{"0"}, func(t *testing.T, b grantBench) {
 		old := b.create("old")
 		require.NoError(t, b.grant(b.c, old))
-		preparing := agent.UnitStatus{Phase: agent.Bound, Agent: "a", Keelson: &agent.ExtendedStatus{Predecessor: old.UID}}
-		require.NoError(t, b.grantDevices(t.Context(), b.c, b.create("new"), preparing))
+		preparing := unitstate.Bind{Agent: "a", Needs: &old.Spec, Predecessor: old.UID}
+		require.NoError(t, b.send(t.Context(), b.c, b.create("new"), preparing))
 		require.Empty(t, b.get("new").Status.Devices("gpu"))
 		require.ErrorIs(t, b.grant(b.c, b.get("new")), errNoDevices)
-		require.NoError(t, b.setStatus(t.Context(), b.c, b.get("old"), agent.UnitStatus{Phase: agent.Waiting}))
+		require.NoError(t, b.send(t.Context(), b.c, b.get("old"), unitstate.Evacuate{}, &unitstate.Observe{}))
 		require.NoError(t, b.grant(b.c, b.get("new")))
 		require.Equal(t, []string{"0"}, b.get("new").Status.Devices("gpu"))
 	})
@@ -198,7 +204,7 @@ func TestDevicesWaitForEveryMember(t *testing.T) {
 		require.NoError(t, err)
 		upgraded, bound := make(chan struct{}), make(chan struct{})
 		filter := b.newFeatureFilter()
-		filter.checkMembers = func() error {
+		filter.checkLevel = func(membership.Level) error {
 			select {
 			case <-upgraded:
 				return nil

@@ -8,10 +8,8 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"time"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -20,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // guard returns why a write of a declared unit is denied, or "". It applies to every user, administrators included.
@@ -46,41 +45,23 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 	if old == nil {
 		return "", d.checkNeeds(ctx, r, unit, nil)
 	}
-	was, now := *d.status(old), *d.status(unit)
-	was.Phase, now.Phase = cmp.Or(was.Phase, agent.Waiting), cmp.Or(now.Phase, agent.Waiting)
-	if was.Ended() && was.EndedAt == nil {
-		was.EndedAt, was.AgentLost = now.EndedAt, now.AgentLost // see complete
-	}
-	was.AvailableAt = now.AvailableAt // see strategy
-	if d.turnsToStay(unit, old) {
-		was.Policy.OnLost = agent.Stay
-	}
-	d.followNeeds(unit, &was, &now)
-	// A conversion that was written before the field existed drops it. That is harmless unless it has terms that still apply.
-	if now.Keelson == nil && (was.Ended() || sameTerms(&was, &now)) {
-		was.Keelson = nil
-	}
-	// A running unit may change Ready together with its own fields. The agent's other reports must get through.
-	own := was
-	own.Ready = now.Ready
-	if equality.Semantic.DeepEqual(own, now) && d.becomesBusyTooLate(unit, old) {
+	was, now := d.status(old), d.status(unit)
+	changes := unitstate.Changes(was, now, d.write(unit, old))
+	if changes.Beyond(unitstate.Application) == "" && d.becomesBusyTooLate(unit, old) { // the agent's other reports must get through
 		return "the unit has been asked to stop or has ended, so it cannot become busy", nil
 	}
-	if equality.Semantic.DeepEqual(was, now) {
+	if changes == 0 {
 		return "", d.checkNeeds(ctx, r, unit, old)
 	}
 	if id, ok := agentapi.Parse(r.User.Name, r.User.Groups); ok && r.Subresource == "status" && id.Resource == d.resource {
-		return d.guardReport(ctx, id, unit, &was, &now)
+		return d.guardReport(ctx, id, unit, was, changes)
 	}
-	if was.Phase == agent.Bound || was.Phase == agent.Running {
-		if now.Reason == agentapi.Asleep || now.Reason == agentapi.Waking { // which would return a start, or jump the queue
-			return "the reason " + now.Reason + " is only for units that sleep: choose another", nil
-		}
-		was.Phase, was.Reason, was.Message = agent.Stopping, now.Reason, now.Message
-	}
-	if !equality.Semantic.DeepEqual(was, now) {
+	if changes.Beyond(unitstate.Client) != "" || !unitstate.Allows(unitstate.Client, unitstate.Of(was), unitstate.Of(now)) {
 		return "the control plane maintains the fields of agent.UnitStatus, so writes and conversions must keep them; " +
 			"to evict a unit that is Bound or Running, set status.phase to Stopping", nil
+	}
+	if unitstate.Misleads(now) {
+		return "the reason " + now.Reason + " is reserved: choose another", nil
 	}
 	return "", d.checkNeeds(ctx, r, unit, old)
 }
@@ -88,7 +69,7 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 // becomesBusyTooLate reports whether a write would give work to a unit that being busy can no longer protect.
 func (d *declared) becomesBusyTooLate(unit, old kind.Instance) bool {
 	s := d.status(old)
-	if old.GetDeletionTimestamp() == nil && s.Phase != agent.Stopping && s.Phase != agent.Stopped && !s.Ended() {
+	if old.GetDeletionTimestamp() == nil && !unitstate.Is(s, unitstate.Leaving|unitstate.Ended) {
 		return false
 	}
 	before, _ := d.needs(old)
@@ -120,34 +101,33 @@ func (d *declared) change(ctx context.Context, r *admission.Request) (old, unit 
 }
 
 // guardReport checks the status that a unit's agent writes.
-func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.Instance, was, now *agent.UnitStatus) (string, error) {
+func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.Instance, was *agent.UnitStatus, changes unitstate.Fields,
+) (string, error) {
 	if own, err := d.ownsBinding(ctx, id, was.Fence); err != nil {
 		return "", err
 	} else if !own {
 		return "the unit was bound to an earlier machine with the name " + id.Name, nil
 	}
-	allowed := []agent.Phase{was.Phase, agent.Stopped, agent.Succeeded, agent.Failed}
-	if was.Phase != agent.Stopping {
-		allowed = append(allowed, agent.Bound, agent.Running)
-	}
+	now := d.status(unit)
+	from, to := unitstate.Of(was), unitstate.Of(now)
 	starts := now.Phase == agent.Running && (was.Phase != agent.Running || now.Starts != was.Starts || now.Session != was.Session)
 	adopts := adoptsExclusive(was, now)
 	switch {
 	case now.Fence != was.Fence:
 		return fmt.Sprintf("status.fence is %d, but the unit's binding is %d", now.Fence, was.Fence), nil
-	case was.Ended() || was.Phase == agent.Stopped || !slices.Contains(allowed, now.Phase):
+	case (from != to || !unitstate.MayRun(was)) && !unitstate.Allows(unitstate.Agent, from, to):
 		return fmt.Sprintf("an agent may not report the phase %q of a unit that is %s", now.Phase, was.Phase), nil
-	case now.Policy != was.Policy || now.Starts < was.Starts:
-		return "an agent may not change status.policy or lower status.starts", nil
-	case !d.keepsTerms(unit, was, now):
-		return "an agent may not change the fields of status.keelson that the control plane maintains", nil
-	case !validAddresses(now):
+	case now.Starts < was.Starts:
+		return "an agent may not lower status.starts", nil
+	case changes.Beyond(unitstate.Agent) != "":
+		return "an agent may not change the fields that the control plane maintains, such as " + changes.Beyond(unitstate.Agent), nil
+	case !unitstate.ValidAddresses(now):
 		return "status.keelson.addresses may have only an IP address and a number for each of the unit's ports", nil
-	case !mayRun(now) && now.Session != "" || mayRun(now) && !starts && !adopts && now.Session != was.Session:
+	case !unitstate.MayRun(now) && now.Session != "" || unitstate.MayRun(now) && !starts && !adopts && now.Session != was.Session:
 		return "status.session must be set when the unit starts, and cleared when it has stopped", nil
 	case !starts && !adopts:
 		return "", nil
-	case !adopts && extendedOf(was).Predecessor != "":
+	case !adopts && unitstate.Extended(was).Predecessor != "":
 		return "the unit may not start until its predecessor has stopped", nil
 	}
 	return d.guardRun(ctx, id, unit, now, adopts)
@@ -182,26 +162,8 @@ func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Insta
 // adoptsExclusive reports whether a new process of an agent takes over a run, and moves it to its own session. That is no start, so it is
 // also allowed for a unit that is about to stop.
 func adoptsExclusive(was, now *agent.UnitStatus) bool {
-	continues := mayRun(was) && now.Phase == was.Phase && now.Starts == was.Starts
-	return continues && was.Session != "" && now.Session != was.Session && extendedOf(now).Process != extendedOf(was).Process
-}
-
-// keepsTerms reports whether an agent's report differs in the control plane's fields only by what extend has done to them.
-func (d *declared) keepsTerms(unit kind.Instance, was, now *agent.UnitStatus) bool {
-	want := *now
-	want.Keelson = was.Keelson
-	dropTerms(was, &want)
-	if now.Phase == agent.Stopped && backingOff(now) {
-		needs, _ := d.needs(unit)
-		if !retryDue(was, now, needs.Retry) {
-			return false
-		}
-		beginRetry(&want, needs.Retry, time.Now().Add(time.Minute)) // the clock may have been set back since
-		if now.Keelson.RetryAt.Before(want.Keelson.RetryAt) {
-			want.Keelson.RetryAt = now.Keelson.RetryAt
-		}
-	}
-	return sameTerms(&want, now)
+	continues := unitstate.MayRun(was) && now.Phase == was.Phase && now.Starts == was.Starts
+	return continues && was.Session != "" && now.Session != was.Session && unitstate.Extended(now).Process != unitstate.Extended(was).Process
 }
 
 // mustLeave reports whether a unit's needs make the control plane take it off an agent.
@@ -224,11 +186,11 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 		case (errBefore != nil || d.validate(&before) != nil) && reflect.DeepEqual(needs, before): // so that it can lose its finalizers
 			return nil
 		case err != nil:
-		case holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy && !d.turnsToStay(unit, old)):
+		case unitstate.Holds(s) && (!maps.Equal(needs.Resources, before.Resources) || needs.Policy != before.Policy && !d.turnsToStay(unit, old)):
 			err = fmt.Errorf("its resources and policy cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case needs.Data.Keep != before.Data.Keep && errBefore == nil:
 			err = errors.New("whether it keeps data cannot change: replace it")
-		case holds(s) && !samePorts(needs.Ports, before.Ports):
+		case unitstate.Holds(s) && !unitstate.SamePorts(needs.Ports, before.Ports):
 			err = fmt.Errorf("its ports cannot change while it is bound to %s: suspend or replace it first", s.Agent)
 		case !d.Units.SameSpec(unit, old):
 			r.Warnings = append(r.Warnings, deferredChanges(s, &before, &needs)...)
@@ -243,7 +205,7 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 
 // deferredChanges returns warnings about the parts of a changed spec that do not apply at once.
 func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
-	if !holds(s) || mustLeave(now, s.Agent) {
+	if !unitstate.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
 	if !maps.Equal(now.Selector, before.Selector) || !slices.Equal(now.Tolerates, before.Tolerates) {
@@ -278,7 +240,7 @@ func (d *declared) validate(n *agent.Needs) error {
 	}
 	return cmp.Or(
 		validateResources("requests", n.Resources), validateTimeouts(n), validateRetry(n.Retry, n.Policy), validateData(n.Data),
-		validateGroup(n), validatePorts(n.Ports),
+		validateGroup(n), unitstate.ValidatePorts(n.Ports),
 	)
 }
 

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -14,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -28,7 +27,7 @@ import (
 // predecessor returns the unit beside which a unit is bound, or asks to be. Once it is bound, the annotation no longer matters.
 func (d *declared) predecessor(unit kind.Instance, needs *agent.Needs) (none agentapi.Predecessor) {
 	switch s := d.status(unit); {
-	case holds(s) && hasPredecessor(s):
+	case unitstate.Holds(s) && unitstate.HasPredecessor(s):
 		return agentapi.Predecessor{Agent: s.Agent, UID: s.Keelson.Predecessor}
 	case s.Agent == "" && s.Starts == 0 && needs.Gang == "" && d.inSet(unit):
 		return agentapi.PredecessorOf(unit.GetAnnotations())
@@ -41,16 +40,6 @@ func (d *declared) pinToPredecessor(unit kind.Instance, needs *agent.Needs) {
 	if old := d.predecessor(unit, needs); old.UID != "" {
 		needs.Agent, needs.Preempts = cmp.Or(needs.Agent, old.Agent), false
 	}
-}
-
-// setPredecessor completes the status of a new binding of a unit.
-func (d *declared) setPredecessor(s *agent.UnitStatus, unit kind.Instance, needs *agent.Needs) error {
-	old := d.predecessor(unit, needs)
-	if old.UID == "" {
-		return nil
-	}
-	changeExtended(s, func(e *agent.ExtendedStatus) { e.Predecessor = old.UID })
-	return d.pools.checkMembers()
 }
 
 // successorRequest returns how much of a resource the successor of a unit on a target requests, or 0 if it has none.
@@ -75,7 +64,7 @@ func (d *declared) addHandovers(m *controller.Manager) error {
 	r := &handovers{declared: d, client: m.Client(), units: controller.InformerFor(m, kind.Untyped(d.Units))}
 	queue, err := controller.New(m, "unithandover-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: d.Timeout / 4},
 		controller.From(r.units, func(unit kind.Instance) []controller.Key {
-			if !hasPredecessor(d.status(unit)) {
+			if !unitstate.HasPredecessor(d.status(unit)) {
 				return nil
 			}
 			return []controller.Key{controller.KeyOf(unit)}
@@ -84,14 +73,14 @@ func (d *declared) addHandovers(m *controller.Manager) error {
 		return err
 	}
 	r.units.OnChange(func(old, now kind.Instance) {
-		if old == nil || !holds(d.status(old)) {
+		if old == nil || !unitstate.Holds(d.status(old)) {
 			return
 		}
-		if now != nil && holds(d.status(now)) && d.status(now).Fence == d.status(old).Fence && d.setUID(now) == d.setUID(old) {
+		if now != nil && unitstate.Holds(d.status(now)) && d.status(now).Fence == d.status(old).Fence && d.setUID(now) == d.setUID(old) {
 			return
 		}
 		for _, unit := range r.units.ByIndex(d.byAgent(), d.agentOf(old)) {
-			if extendedOf(d.status(unit)).Predecessor == old.GetUID() {
+			if unitstate.Extended(d.status(unit)).Predecessor == old.GetUID() {
 				queue.Enqueue(controller.KeyOf(unit))
 			}
 		}
@@ -102,13 +91,14 @@ func (d *declared) addHandovers(m *controller.Manager) error {
 // Reconcile implements controller.Reconciler.
 func (r *handovers) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
 	unit, exists := r.units.Get(key.Namespace, key.Name)
-	if !exists || r.status(unit).Phase != agent.Bound || !hasPredecessor(r.status(unit)) {
+	if !exists || r.status(unit).Phase != agent.Bound || !unitstate.HasPredecessor(r.status(unit)) {
 		return controller.Result{}, nil
 	}
 	var err error
 	switch old := r.findPredecessor(r.status(unit)); {
 	case old == nil:
-		if err = r.release(ctx, unit); errors.Is(err, errNoDevices) { // one was withdrawn
+		err = r.grantDevices(ctx, r.client, unit, r.agentOf(unit), unitstate.TakeOver{})
+		if errors.Is(err, errNoDevices) { // one was withdrawn
 			err = r.cancel(ctx, unit, err.Error())
 		}
 	case r.setUID(unit) == "" || r.setUID(unit) != r.setUID(old): // nothing would stop the predecessor
@@ -127,21 +117,9 @@ func (r *handovers) findPredecessor(successor *agent.UnitStatus) kind.Instance {
 	return nil
 }
 
-// release lets a successor start, and gives it its devices.
-func (r *handovers) release(ctx context.Context, unit kind.Instance) error {
-	s := *r.status(unit)
-	changeExtended(&s, func(e *agent.ExtendedStatus) { e.Predecessor = "" })
-	if s.Keelson.Prepared { // see waitDeadline
-		s.QueuedAt = new(metav1.NewTime(time.Now()))
-	}
-	return r.grantDevices(ctx, r.client, unit, s)
-}
-
 // cancel returns a successor to the queue, where its set replaces it by an ordinary unit.
 func (r *handovers) cancel(ctx context.Context, unit kind.Instance, why string) error {
-	s := *r.status(unit)
-	requestStop(&s, "HandoverCanceled", why)
-	return r.setStatus(ctx, r.client, unit, s)
+	return r.send(ctx, r.client, unit, unitstate.Evict{Reason: "HandoverCanceled", Message: why})
 }
 
 // setUID returns the UID of the set that controls a unit, or "".

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // ephemeralPatience is the number of timeouts after which a silent ephemeral agent is lost even though no other agent is heard. A
@@ -113,11 +114,11 @@ func (r *lifecycle) Reconcile(ctx context.Context, key controller.Key) (controll
 	switch {
 	case err != nil:
 		return controller.Result{}, err
-	case v.presence == present:
+	case v.presence == unitstate.Present:
 		return controller.Result{RequeueAfter: max(0, left)}, nil
-	case v.presence == silent && !ephemeral(obj) && len(r.unfinished(key.Name)) == 0:
+	case v.presence == unitstate.Silent && !ephemeral(obj) && len(r.unfinished(key.Name)) == 0:
 		return controller.Result{}, nil
-	case v.presence == silent:
+	case v.presence == unitstate.Silent:
 		message := fmt.Sprintf("its units stay until other agents have been ready for %s", r.Timeout)
 		return controller.Result{RequeueAfter: v.recheck, Message: message}, nil
 	case ephemeral(obj) && obj.GetDeletionTimestamp() == nil:
@@ -142,7 +143,7 @@ func (r *lifecycle) expire(ctx context.Context, obj kind.Instance, lease *coordi
 	agentapi.Expire(lease)
 	_, err := client.For(r.client, kind.Lease).Update(ctx, lease)
 	if err == nil && !hasLeft {
-		r.recorder.Event(obj, corev1.EventTypeWarning, reasonLost, "No heartbeat for %s", r.Timeout)
+		r.recorder.Event(obj, corev1.EventTypeWarning, unitstate.ReasonLost, "No heartbeat for %s", r.Timeout)
 		r.log.Info("an agent is lost", zap.String("resource", r.resource), zap.String("name", obj.GetName()), zap.Duration("timeout", r.Timeout))
 	}
 	return err == nil, err
@@ -166,7 +167,7 @@ func (r *lifecycle) collect(ctx context.Context, obj kind.Instance, lease *coord
 
 // verdict is an agent's presence, why it is not present, and when that may change without an event.
 type verdict struct {
-	presence presence
+	presence unitstate.Presence
 	why      string
 	recheck  time.Duration
 }
@@ -177,24 +178,24 @@ func (r *lifecycle) judge(ctx context.Context, name string) (verdict, error) {
 		if missing, err := r.isMissing(ctx, name); !missing {
 			return verdict{}, err
 		}
-		return verdict{presence: gone, why: "does not exist"}, nil
+		return verdict{presence: unitstate.Gone, why: "does not exist"}, nil
 	}
 	lease, _ := r.leases.Get(agentapi.LeaseNamespace, r.leaseName(name))
 	unchanged := r.heartbeats.unchanged(name, lease, time.Now())
 	switch {
 	case obj.GetDeletionTimestamp() != nil:
-		return verdict{presence: gone, why: "is being deleted"}, nil
+		return verdict{presence: unitstate.Gone, why: "is being deleted"}, nil
 	case held(lease):
 		return verdict{}, nil
 	case lease == nil && unchanged < r.Timeout:
 		return verdict{recheck: r.Timeout - unchanged}, nil
 	case agentapi.StateOf(lease).Left:
-		return verdict{presence: gone, why: "has left"}, nil
+		return verdict{presence: unitstate.Gone, why: "has left"}, nil
 	}
 	if wait := r.heartbeats.untilTrusted(time.Now()); wait > 0 && (!ephemeral(obj) || unchanged < ephemeralPatience*r.Timeout) {
-		return verdict{presence: silent, why: "is lost", recheck: wait}, nil
+		return verdict{presence: unitstate.Silent, why: "is lost", recheck: wait}, nil
 	}
-	return verdict{presence: lost, why: "is lost"}, nil
+	return verdict{presence: unitstate.Lost, why: "is lost"}, nil
 }
 
 // isMissing confirms that an agent has no object. Otherwise the informer is about to report it.

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
@@ -44,23 +45,16 @@ func (d *declared) serveLog(ctx context.Context, call kind.Call) (io.ReadCloser,
 	if saved, savedErr := d.savedLog(ctx, call.Object, options.TailBytes); saved != nil || savedErr != nil {
 		return saved, savedErr
 	}
-	if s.Ended() && s.StartedAt == nil || extendedOf(s).NoOutput {
+	if s.Ended() && s.StartedAt == nil || unitstate.Extended(s).NoOutput {
 		return http.NoBody, nil
 	}
 	return nil, err
 }
 
-// noOutput returns ExtendedStatus.NoOutput after a write. A member of an earlier release cannot serve the log of such a unit, so the field
-// is dropped while there is one, and the agent then saves the empty log.
-func (d *declared) noOutput(was, now *agent.UnitStatus) bool {
-	if was.Ended() && now.Phase == was.Phase {
-		return extendedOf(was).NoOutput
-	}
-	return now.Phase == agent.Succeeded && extendedOf(now).NoOutput && d.pools.checkMembers() == nil
-}
-
 // unboundAfterRetry reports whether a unit has no agent, and so its log is that of its last binding, from before a retry.
-func unboundAfterRetry(s *agent.UnitStatus) bool { return s.Agent == "" && extendedOf(s).Retries > 0 }
+func unboundAfterRetry(s *agent.UnitStatus) bool {
+	return s.Agent == "" && unitstate.Extended(s).Retries > 0
+}
 
 // awaitStart returns a unit once it has started or ended.
 func (d *declared) awaitStart(ctx context.Context, unit kind.Instance) (kind.Instance, error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // metrics counts agents and units when it is scraped, on the member that runs the controllers.
@@ -102,8 +103,8 @@ func (m *metrics) collectUnits(c *unitController, out chan<- prometheus.Metric) 
 				phase = "Suspended" // so that it asks no autoscaler for agents
 			} else if c.status(unit).Asleep() {
 				phase = agentapi.Asleep // likewise
-			} else if backingOff(c.status(unit)) {
-				phase = reasonRetrying // likewise
+			} else if unitstate.AwaitsRetry(c.status(unit)) {
+				phase = "Retrying" // likewise
 			} else {
 				longest = max(longest, c.waited(unit))
 			}
@@ -112,7 +113,7 @@ func (m *metrics) collectUnits(c *unitController, out chan<- prometheus.Metric) 
 	}
 	for _, phase := range []agent.Phase{
 		"Suspended", agent.Waiting, agent.Bound, agent.Running, agent.Stopping, agent.Stopped, agent.Succeeded, agent.Failed, agent.Canceled,
-		reasonRetrying, agentapi.Asleep,
+		"Retrying", agentapi.Asleep,
 	} {
 		out <- prometheus.MustNewConstMetric(m.units, prometheus.GaugeValue, counts[phase], c.Units.String(), string(phase))
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // groupOf identifies a unit's gang, or else its set, within its namespace. A unit that has neither is a group of its own.
@@ -27,26 +28,15 @@ func (d *declared) groupOf(unit kind.Instance, needs *agent.Needs) string {
 	return "unit-" + string(unit.GetUID())
 }
 
-// publishGroup sets ExtendedStatus.Group, by which agents select the peers of their units.
-func (d *declared) publishGroup(s *agent.UnitStatus, unit kind.Instance, needs *agent.Needs) {
-	group := ""
-	if needs.Peers {
-		group = d.groupOf(unit, needs)
-	}
-	if group != extendedOf(s).Group && !s.Ended() {
-		changeExtended(s, func(e *agent.ExtendedStatus) { e.Group = group })
-	}
-}
-
 // awaitsGroup returns what a unit that has no agent lacks before it may be placed with its group, or "".
 func awaitsGroup(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) string {
 	switch {
 	case s.Agent != "":
-	case needs.Peers && extendedOf(s).Group == "":
+	case needs.Peers && unitstate.Extended(s).Group == "":
 		return gatePeers
 	case lacksIndex(unit, needs):
 		return gateGangIndex
-	case extendedOf(s).GangFence != 0:
+	case unitstate.Extended(s).GangFence != 0:
 		return gateGangRestart
 	}
 	return ""
@@ -67,7 +57,7 @@ func (u *unitKind) selectsPeers(ctx context.Context, r *request, agentName strin
 		return false, err
 	}
 	for _, unit := range page.Items {
-		if s := u.declared.status(unit); holds(s) && extendedOf(s).Group == r.Fields[at].Value {
+		if s := u.declared.status(unit); unitstate.Holds(s) && unitstate.Extended(s).Group == r.Fields[at].Value {
 			if owns, err := u.ownsBinding(ctx, id, s.Fence); owns || err != nil {
 				return err == nil, err
 			}

@@ -3,15 +3,14 @@ package agents
 import (
 	"context"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/unitquota"
 )
 
@@ -36,7 +35,7 @@ func (d *declared) requests(unit kind.Instance) corev1.ResourceList {
 		return nil
 	}
 	needs, _ := d.needs(unit) // the scheduler reports a panic, and does not place the unit
-	if needs.Suspended && !holds(s) {
+	if needs.Suspended && !unitstate.Holds(s) {
 		return nil
 	}
 	return resourceList(needs.Resources)
@@ -69,24 +68,4 @@ func (p *Pools) ChargeUnits(plugin admission.Plugin) admission.Plugin {
 		return err
 	}
 	return plugin
-}
-
-// shortMessageBytes is what a unit has paid the storage quota for in advance; see unitAdvance in package apiserver.
-const shortMessageBytes = 80
-
-// shortenMessages cuts the new messages of a unit that has an agent, if the storage quota has no room for them. Call it after extend,
-// which leaves a new LastStop unshared.
-func (d *declared) shortenMessages(was, now *agent.UnitStatus) {
-	shorten := func(message *string) {
-		// It is stored in two fields, and each counts encoded and decoded.
-		if len(*message) > shortMessageBytes && !d.pools.fits(4*int64(len(*message))) {
-			*message = strings.ToValidUTF8((*message)[:shortMessageBytes-3], "") + "..."
-		}
-	}
-	if holds(was) && now.Message != was.Message {
-		shorten(&now.Message)
-	}
-	if stop := now.LastStop(); stop != nil && stop != was.LastStop() {
-		shorten(&stop.Message)
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // conferLabels gives the object that an agent creates the labels of its enrollment.
@@ -124,7 +125,7 @@ func (p *pool) evictReserved(ctx context.Context, successor agentapi.ID) error {
 			return err
 		}
 		for _, unit := range page.Items {
-			if needs, _ := d.needs(unit); !holds(d.status(unit)) || matchesReserved(needs.Selector, successor.Conferred()) {
+			if needs, _ := d.needs(unit); !unitstate.Holds(d.status(unit)) || matchesReserved(needs.Selector, successor.Conferred()) {
 				continue
 			}
 			const message = "a machine without the reserved labels of its selector has taken over the agent's name"

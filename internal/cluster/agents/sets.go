@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // addSets gives a declared kind the set kind of its declaration, if it has one.
@@ -60,9 +61,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 	}
 	pool := unitset.Pool{CheckMembers: d.pools.checkMembers}
 	pool.Evict = func(ctx context.Context, unit kind.Instance) error {
-		s := *d.status(unit)
-		requestEvacuation(&s)
-		return d.setStatus(ctx, m.Client(), unit, s)
+		return d.send(ctx, m.Client(), unit, unitstate.Evacuate{})
 	}
 	if d.declaration.ExpireAfter > 0 {
 		pool.Expire = e.expireEarly
@@ -76,7 +75,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 
 // occupiedAgent returns the agent whose resources a unit holds, unless the unit is one of those that leave it last.
 func (d *declared) occupiedAgent(unit kind.Instance) string {
-	if !holds(d.status(unit)) {
+	if !unitstate.Holds(d.status(unit)) {
 		return ""
 	}
 	if d.perAgent(unit) {

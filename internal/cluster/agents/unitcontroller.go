@@ -11,7 +11,6 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -19,10 +18,11 @@ import (
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
-// unitController applies transition to the units of one declared kind, and completes their deletion.
+// unitController sends unitstate.Observe to the units of one declared kind, and completes their deletion.
 type unitController struct {
 	*declared
 	lifecycle *lifecycle
@@ -92,56 +92,50 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	s := r.status(unit)
 	needs, needsErr := r.needs(unit) // which the scheduler reports
-	c := circumstances{
-		deleted: unit.GetDeletionTimestamp() != nil, canceled: needs.Canceled, suspended: needs.Suspended, sleeps: needs.SleepAfter > 0,
-		created: unit.GetCreationTimestamp().Time, waitTimeout: needs.WaitTimeout, retryLimit: needs.Retry.Limit,
+	c := &unitstate.Observe{
+		Needs: needs, NeedsUnknown: needsErr != nil, Created: unit.GetCreationTimestamp().Time, Deleted: unit.GetDeletionTimestamp() != nil,
+	}
+	if needs.Peers {
+		c.Group = r.groupOf(unit, &needs)
 	}
 	if r.awaitsUncordon(unit) {
-		c.waitTimeout = 0
+		c.Needs.WaitTimeout = 0
 	}
 	if s.Phase == agent.Waiting && needs.Gang != "" {
 		r.lifecycle.checkGangSize(unit, &needs)
 	}
 	if needs.WholeGang {
-		c.gangFence = r.pools.store.Position().Revision
+		c.GangFence = r.pools.store.Position().Revision
 	}
-	if holds(s) {
-		c.reassigned = needs.Agent != "" && needs.Agent != s.Agent
-		c.keepsFailing = r.shouldMove(unit, &needs)
-		if result, err = r.examine(ctx, key, s, &needs, &c); err != nil {
+	if unitstate.Holds(s) {
+		c.KeepsFailing = r.shouldMove(unit, &needs)
+		if result, err = r.examine(ctx, key, s, &needs, c); err != nil {
 			return result, err
 		}
 	}
-	evacuated := c.evacuated
+	evacuated := c.Evacuated
 	// A set replaces its units, within its budget. A unit that needs this agent could run nowhere else.
-	c.evacuated = evacuated && !needs.Busy && !r.replacedBySet(unit) && needs.Agent == ""
+	c.Evacuated = evacuated && !needs.Busy && !r.replacedBySet(unit) && needs.Agent == ""
 	now := time.Now()
-	next := transition(*s, c, now)
-	if holds(&next) && needsErr == nil { // in case a write has bypassed applyNeeds
-		setDurations(&next, &needs)
-	}
-	if needsErr == nil {
-		r.publishGroup(&next, unit, &needs)
-	}
-	if due := untilDue(&next, c, now); due > 0 {
+	next, err := r.advance(ctx, r.lifecycle.client, unit, c)
+	if due := unitstate.UntilDue(&next, c, now); due > 0 {
 		result.RequeueAfter = min(due, cmp.Or(result.RequeueAfter, due))
 	}
 	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, r.perAgent(unit), &needs))
 	if result.Message == "" && queued(&next) && lacksIndex(unit, &needs) {
 		result.Message = awaitedIndex(&needs)
 	}
-	if why := dataObstacle(&next); why != "" && holds(&next) {
+	if why := unitstate.DataObstacle(&next); why != "" && unitstate.Holds(&next) {
 		result.Message = strings.TrimPrefix(result.Message+"; "+why, "; ")
 	}
-	if next != *s && !equality.Semantic.DeepEqual(next, *s) {
-		err = r.setStatus(ctx, r.lifecycle.client, unit, next)
+	if !unitstate.Equal(s, &next) {
 		if err == nil && next.Asleep() && !s.Asleep() {
 			r.lifecycle.recorder.Event(unit, corev1.EventTypeNormal, agentapi.Asleep, "On %s: %s", s.Agent, next.Message)
 		} else if err == nil && next.Agent != s.Agent {
 			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, next.Message)
 		}
-		if err == nil && next.Reason == reasonWaitTimedOut && !s.Ended() {
-			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, reasonWaitTimedOut, "%s", next.Message)
+		if err == nil && unitstate.CauseOf(&next) == unitstate.CauseWaitTimedOut && !s.Ended() {
+			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, next.Reason, "%s", next.Message)
 		}
 	} else if grace := unit.GetDeletionGracePeriodSeconds(); grace != nil && *grace > 0 && s.Ended() {
 		if r.lifecycle.gangMustLearnOf(gangMember{r.declared, unit, s, needs}) {
@@ -158,13 +152,13 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 	switch {
 	case s.Phase == agent.Failed:
 		return "it has failed: " + cmp.Or(s.Message, s.Reason)
-	case backingOff(s):
+	case unitstate.AwaitsRetry(s):
 		return fmt.Sprintf("it is in a back-off until %s: %s", s.Keelson.RetryAt.UTC().Format(time.RFC3339), s.Message)
-	case !holds(s) && !s.Ended() && extendedOf(s).GangFence != 0:
+	case !unitstate.Holds(s) && !s.Ended() && unitstate.Extended(s).GangFence != 0:
 		return awaitedGang
 	case s.Asleep():
 		return "it is asleep until a connection wakes it: " + s.Message
-	case !holds(s):
+	case !unitstate.Holds(s):
 		return ""
 	case s.Phase == agent.Stopping:
 		return fmt.Sprintf("%s has yet to stop it: %s", s.Agent, cmp.Or(s.Message, "the unit was evicted"))
@@ -177,32 +171,15 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 	case evacuated:
 		return s.Agent + " is being drained, and the unit stays until its set can spare it"
 	case s.Phase == agent.Bound:
-		return awaitedStart(s)
+		return unitstate.AwaitedStart(s)
 	case !s.Ready:
 		return fmt.Sprintf("it is not ready yet after start %d", s.Starts)
 	}
 	return ""
 }
 
-// awaitedStart returns what a unit in the phase Bound waits for.
-func awaitedStart(s *agent.UnitStatus) string {
-	switch e := extendedOf(s); {
-	case e.Prepared && e.Predecessor != "":
-		return "it is prepared, and waits until its predecessor on " + s.Agent + " has stopped"
-	case s.Reason == agentapi.Preparing:
-		return strings.TrimSuffix(s.Agent+" is preparing it: "+s.Message, ": ")
-	case s.Reason == agentapi.PrepareFailed:
-		return s.Agent + " has failed to prepare it: " + s.Message
-	case s.Reason != "" && s.StartedAt != nil:
-		return fmt.Sprintf("%s has yet to restart it; start %d ended with: %s", s.Agent, s.Starts, cmp.Or(s.Message, s.Reason))
-	case s.Reason != "":
-		return s.Agent + " has yet to start it: " + cmp.Or(s.Message, s.Reason)
-	}
-	return s.Agent + " has yet to start it"
-}
-
 // examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
-func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, needs *agent.Needs, c *circumstances,
+func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, needs *agent.Needs, c *unitstate.Observe,
 ) (controller.Result, error) {
 	verdict, err := r.lifecycle.judge(ctx, s.Agent)
 	if err != nil {
@@ -210,22 +187,22 @@ func (r *unitController) examine(ctx context.Context, key controller.Key, s *age
 	}
 	lease, _ := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(s.Agent))
 	if live(lease) && !slices.Contains(r.states.of(lease).Runs, r.Units.String()) {
-		verdict.presence, verdict.why = gone, "has no runner for "+r.Units.Plural
+		verdict.presence, verdict.why = unitstate.Gone, "has no runner for "+r.Units.Plural
 	}
 	if live(lease) && boundToPredecessor(lease, s.Fence) {
-		verdict.presence, verdict.why = gone, "was replaced by another machine"
+		verdict.presence, verdict.why = unitstate.Gone, "was replaced by another machine"
 	}
 	if live(lease) && (matching.FeatureSet(needs) != 0 || len(devicesOf(s)) > 0) {
-		c.outdated = ignoredTerm(s, needs, r.states.of(lease))
+		c.Outdated = ignoredTerm(s, needs, r.states.of(lease))
 	}
-	if c.agent = verdict.presence; c.agent != present {
-		c.why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.why)
+	if c.Agent = verdict.presence; c.Agent != unitstate.Present {
+		c.Why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.why)
 	}
 	if obj, ok := r.lifecycle.agents.Get("", s.Agent); ok {
 		offer, _ := r.offer(obj) // the scheduler reports a panic
-		c.evacuated = offer.Evacuate
+		c.Evacuated = offer.Evacuate
 	}
-	result := controller.Result{RequeueAfter: verdict.recheck, Message: c.why}
+	result := controller.Result{RequeueAfter: verdict.recheck, Message: c.Why}
 	if s.Session == "" {
 		return result, nil
 	}
@@ -239,6 +216,6 @@ func (r *unitController) examine(ctx context.Context, key controller.Key, s *age
 		r.expired.Store(key, end)
 	}
 	left := s.Policy.GracePeriod() - time.Since(end.seen)
-	c.fenced = left <= 0
+	c.Fenced = left <= 0
 	return controller.Result{RequeueAfter: max(0, left), Message: "its session has expired, and it may still be stopping"}, nil
 }

@@ -15,18 +15,13 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/ttlcache"
 	"github.com/keelson-dev/keelson/scheduler"
 )
 
 const (
-	reasonUnschedulable = "Unschedulable"
-
-	// obstacleSeparator follows the message of a unit's latest stop, which stays until the unit is placed again.
-	obstacleSeparator = "; it cannot be placed: "
-	maxObstacleBytes  = 1024
-
 	// A waiting unit is first checked after minCheckDelay, when the scheduler has had its chance, and then ever less often.
 	minCheckDelay = 3 * time.Second
 	maxCheckDelay = time.Minute
@@ -93,10 +88,7 @@ func (r *obstacleReporter) keyIfQueued(unit kind.Instance) []controller.Key {
 	return []controller.Key{controller.KeyOf(unit)}
 }
 
-// queued reports whether a unit waits for the scheduler.
-func queued(s *agent.UnitStatus) bool {
-	return s.Phase == agent.Waiting && s.Reason != "Suspended" && !backingOff(s) && !s.Asleep()
-}
+func queued(s *agent.UnitStatus) bool { return unitstate.Is(s, unitstate.InQueue) }
 
 // Reconcile implements controller.Reconciler.
 func (r *obstacleReporter) Reconcile(ctx context.Context, key controller.Key) (controller.Result, error) {
@@ -125,19 +117,18 @@ func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error
 	if err := r.scheduler.Ready(ctx); err != nil {
 		return err
 	}
-	obstacle := dataObstacle(r.status(unit))
+	obstacle := unitstate.DataObstacle(r.status(unit))
 	if v := private.Of(r.scheduler).Obstacle(unit); v != nil && obstacle == "" {
 		if r.queueMoves(unit, v) {
 			return nil
 		}
 		obstacle = v.Why()
 	}
-	s := r.status(unit)
-	next := withObstacle(*s, obstacle)
-	if next == *s || obstacle != "" && !r.mayReport(unit.GetNamespace()) {
-		return nil
+	s, event := r.status(unit), unitstate.Obstruct{Why: obstacle}
+	if next, err := unitstate.Apply(*s, time.Now(), event); err != nil || next == *s || obstacle != "" && !r.mayReport(unit.GetNamespace()) {
+		return err
 	}
-	return r.setStatus(ctx, r.client, unit, next)
+	return r.send(ctx, r.client, unit, event)
 }
 
 // queueMoves reports whether units like this one are being placed despite an obstacle, as on agents that come and go with each job.
@@ -153,23 +144,6 @@ func (r *obstacleReporter) mayReport(namespace string) bool {
 	}
 	r.reports[namespace]++
 	return r.reports[namespace] <= reportsPerMinute
-}
-
-// withObstacle returns a waiting unit's status with an obstacle, which may be empty, in place of the previous one.
-func withObstacle(s agent.UnitStatus, obstacle string) agent.UnitStatus {
-	if s.Reason == reasonUnschedulable {
-		s.Reason, s.Message = "", ""
-	}
-	s.Message, _, _ = strings.Cut(s.Message, obstacleSeparator)
-	obstacle = strings.ToValidUTF8(obstacle[:min(len(obstacle), maxObstacleBytes)], "")
-	switch {
-	case obstacle == "":
-	case s.Reason == "":
-		s.Reason, s.Message = reasonUnschedulable, obstacle
-	default:
-		s.Message += obstacleSeparator + obstacle
-	}
-	return s
 }
 
 // OutsideQueue reports whether an object is a declared unit that does not wait for the scheduler. why is empty unless it waits for
@@ -199,9 +173,9 @@ func (u *unitKind) whyUnbound(unit kind.Instance) string {
 		state = "has ended without a " + u.Kind.Name + ": " + cmp.Or(s.Message, string(s.Phase))
 	case s.Asleep():
 		state = "is asleep, and has no " + u.Kind.Name + " until a connection to one of its ports wakes it"
-	case s.Reason == "Suspended":
+	case unitstate.Is(s, unitstate.Suspended):
 		state = "is suspended, and has no " + u.Kind.Name + " until it is resumed"
-	case s.QueuedAt != nil && s.Reason != "" && s.Reason != reasonUnschedulable: // otherwise it was resumed
+	case s.QueuedAt != nil && s.Reason != "" && s.Reason != unitstate.ReasonUnschedulable: // otherwise it was resumed
 		state = strings.TrimSuffix("has left its "+u.Kind.Name+" and waits to be placed again: "+s.Message, ": ")
 	case s.Message != "":
 		state += ": " + s.Message

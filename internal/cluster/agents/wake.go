@@ -16,7 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -90,7 +90,7 @@ func (d *declared) dialAwake(ctx context.Context, unit kind.Instance, open func(
 		// A conflict for a ready unit comes from its agent, which has most likely stopped it and is about to report that.
 		output, err := open(unit)
 		s := d.status(unit)
-		sleeps := extendedOf(s).SleepAfter != nil
+		sleeps := unitstate.Extended(s).SleepAfter != nil
 		if !apierrors.IsConflict(err) || !s.Available() || !sleeps || pause > maxStopPause || !rungroup.Sleep(ctx, pause) {
 			return output, err
 		}
@@ -113,11 +113,11 @@ func (d *declared) becomesReady(unit kind.Instance) bool {
 	if s.Available() || s.Ended() || s.AgentLost || unit.GetDeletionTimestamp() != nil {
 		return false
 	}
-	if stranded(s) && !s.Asleep() { // a sleeping one is woken first, so that it starts when its data is back or given up
+	if unitstate.Stranded(s) && !s.Asleep() { // a sleeping one is woken first, so that it starts when its data is back or given up
 		return false
 	}
 	needs, _ := d.needs(unit)
-	return (needs.SleepAfter > 0 || s.Asleep() || s.Reason == agentapi.Waking) && !needs.Suspended && !needs.Canceled
+	return (needs.SleepAfter > 0 || s.Asleep() || unitstate.CauseOf(s) == unitstate.CauseWaking) && !needs.Suspended && !needs.Canceled
 }
 
 // awaitReady returns a version of a unit for which a dial need not wait.
@@ -199,12 +199,10 @@ func (f *follower) follow(ctx context.Context) error {
 }
 
 func (f *follower) wakeIfAsleep(ctx context.Context) error {
-	s := *f.status(f.unit)
-	if !s.Asleep() {
+	if !unitstate.Is(f.status(f.unit), unitstate.Asleep) {
 		return nil
 	}
-	wake(&s, "a connection has woken the unit", time.Now())
-	err := f.setStatus(ctx, f.pools.client, f.unit, s)
+	err := f.send(ctx, f.pools.client, f.unit, unitstate.Wake{Why: "a connection has woken the unit"})
 	switch {
 	case apierrors.IsConflict(err): // the watch brings the later version
 		return nil

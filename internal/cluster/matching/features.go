@@ -2,16 +2,23 @@ package matching
 
 import (
 	"iter"
+	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
 )
 
-// Feature is a part of agent.Needs that release 81e41234 ignores.
+// Feature is a part of agent.Needs that an earlier release ignores.
 type Feature struct {
 	// Name completes "it needs".
 	Name string
+
+	// Level is what every member must have.
+	Level membership.Level
 
 	// Agent is the feature that the unit's agent must report, or "" if only the control plane's members matter. Lack then completes
 	// "an earlier release, which".
@@ -21,15 +28,51 @@ type Feature struct {
 }
 
 var features = [...]Feature{
-	{"a timeout", agentapi.TimeoutFeature, "does not enforce timeouts", func(n *agent.Needs) bool { return n.Timeout != 0 }},
-	{"a timeout for waiting", "", "", func(n *agent.Needs) bool { return n.WaitTimeout != 0 }},
-	{"retries", "", "", func(n *agent.Needs) bool { return n.Retry.Limit != 0 }},
-	{"lasting data", agentapi.DataFeature, "keeps no lasting data", func(n *agent.Needs) bool { return n.Data.Keep }},
-	{"ports", agentapi.PortsFeature, "gives a unit no ports", func(n *agent.Needs) bool { return len(n.Ports) > 0 }},
-	{"sleep", agentapi.SleepFeature, "lets no unit sleep", func(n *agent.Needs) bool { return n.SleepAfter != 0 }},
-	{"its peers", agentapi.PeersFeature, "shows a unit no peers", func(n *agent.Needs) bool { return n.Peers }},
-	{"spreading", "", "", func(n *agent.Needs) bool { return len(n.Spread) > 0 }},
-	{"its whole gang", "", "", func(n *agent.Needs) bool { return n.WholeGang }},
+	{"a timeout", membership.UnitTermsLevel, agentapi.TimeoutFeature, "does not enforce timeouts",
+		func(n *agent.Needs) bool { return n.Timeout != 0 }},
+	{"a timeout for waiting", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return n.WaitTimeout != 0 }},
+	{"retries", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return n.Retry.Limit != 0 }},
+	{"lasting data", membership.UnitTermsLevel, agentapi.DataFeature, "keeps no lasting data",
+		func(n *agent.Needs) bool { return n.Data.Keep }},
+	{"ports", membership.UnitTermsLevel, agentapi.PortsFeature, "gives a unit no ports",
+		func(n *agent.Needs) bool { return len(n.Ports) > 0 }},
+	{"sleep", membership.UnitTermsLevel, agentapi.SleepFeature, "lets no unit sleep",
+		func(n *agent.Needs) bool { return n.SleepAfter != 0 }},
+	{"its peers", membership.UnitTermsLevel, agentapi.PeersFeature, "shows a unit no peers",
+		func(n *agent.Needs) bool { return n.Peers }},
+	{"spreading", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return len(n.Spread) > 0 }},
+	{"its whole gang", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return n.WholeGang }},
+}
+
+// setFields has the fields of agent.SetSpec that an earlier release ignores. A dot leads into a nested struct.
+var setFields = [...]struct {
+	goPath, jsonPath string
+	level            membership.Level
+}{
+	{"Completions", "completions", membership.UnitTermsLevel},
+	{"Ordered", "ordered", membership.UnitTermsLevel},
+	{"Spare", "spare", membership.UnitTermsLevel},
+}
+
+// NewSetFields yields the JSON path and the level of each such field that a set has and its earlier version lacks. old may be nil.
+func NewSetFields(set, old kind.Instance) iter.Seq2[string, membership.Level] {
+	return func(yield func(string, membership.Level) bool) {
+		for _, f := range setFields {
+			if hasField(set, f.goPath) && (old == nil || !hasField(old, f.goPath)) && !yield(f.jsonPath, f.level) {
+				return
+			}
+		}
+	}
+}
+
+func hasField(set kind.Instance, path string) bool {
+	v := reflect.ValueOf(set)
+	for name := range strings.SplitSeq("Spec."+path, ".") {
+		if v = reflect.Indirect(v).FieldByName(name); v.IsZero() {
+			return false
+		}
+	}
+	return true
 }
 
 // NewFeatures yields the features that now needs and before does not. before may be nil.

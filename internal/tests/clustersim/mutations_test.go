@@ -64,7 +64,7 @@ var mutations = []mutation{
 		name:    "an Exclusive unit moves within its grace period",
 		test:    "TestAgents",
 		failure: notExclusive,
-		edits:   []edit{{"internal/cluster/agents/unitcontroller.go", "c.fenced = left <= 0", "c.fenced = true"}},
+		edits:   []edit{{"internal/cluster/agents/unitcontroller.go", "c.Fenced = left <= 0", "c.Fenced = true"}},
 	},
 	{
 		name:    "Exclusive units start at once after a restore",

@@ -89,8 +89,9 @@ var rules = []rule{
 		"certificates are requested through any client"},
 	{"internal/rollout", nil, "arithmetic that knows neither pods nor units"},
 	{"internal/placement", []string{"apiserver/kind"}, "the scheduler and the pools of agents both import these types"},
-	{"internal/cluster/matching", []string{"agent", "apiserver/kind", "internal/agentapi"},
+	{"internal/cluster/matching", []string{"internal/cluster/membership", "agent", "apiserver/kind", "internal/agentapi"},
 		"it compares needs with offers, and reads nothing"},
+	{"internal/cluster/unitstate", []string{"agent", "internal/agentapi"}, "clients read states too, without linking the server"},
 	{"internal/cluster/unitset", []string{
 		"internal/cluster/matching", "agent", "apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rollout",
 		"internal/indexes",
@@ -314,6 +315,9 @@ func checkOurs(t *testing.T, imp imported) {
 	}
 	if target == "internal/files" && !under(imp.pkg, "examples") {
 		return // the one way to write and remove files
+	}
+	if target == "internal/cluster/unitstate" && r.allows("agent") && !under(imp.pkg, "examples") {
+		return // the one way to read the state of a unit
 	}
 	if target == "internal/private" && !under(imp.pkg, "examples") {
 		return // the one way to keep a field out of the API

@@ -1,4 +1,4 @@
-package agents
+package unitstate
 
 import (
 	"testing"
@@ -26,7 +26,7 @@ func TestTransitionOfWaitsAndRetries(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		from status
-		c    circumstances
+		c    Observe
 		want status // the zero value means no change
 		due  time.Duration
 	}{
@@ -43,7 +43,7 @@ func TestTransitionOfWaitsAndRetries(t *testing.T) {
 			want: timedOut("a", "a is preparing it: pulling"),
 		},
 		"suspended": {
-			from: status{Phase: agent.Waiting}, c: circumstances{suspended: true},
+			from: status{Phase: agent.Waiting}, c: Observe{Needs: agent.Needs{Suspended: true}},
 			want: status{Phase: agent.Waiting, Reason: "Suspended", Message: "the unit was suspended"},
 		},
 		"resumed": {
@@ -71,20 +71,21 @@ func TestTransitionOfWaitsAndRetries(t *testing.T) {
 			due: 5 * time.Second,
 		},
 		"agent rolled back": {
-			from: status{Phase: agent.Running, Agent: "a", StartedAt: atSecond(1)}, c: circumstances{outdated: "a is outdated"},
+			from: status{Phase: agent.Running, Agent: "a", StartedAt: atSecond(1)}, c: Observe{Outdated: "a is outdated"},
 			want: status{Phase: agent.Stopping, Agent: "a", StartedAt: atSecond(1), Reason: "AgentOutdated", Message: "a is outdated"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			test.c.created, test.c.waitTimeout, test.c.retryLimit = atSecond(0).Time, time.Minute, 3
+			test.c.Created, test.c.Needs.WaitTimeout, test.c.Needs.Retry.Limit = atSecond(0).Time, time.Minute, 3
 			if test.want == (status{}) {
 				test.want = test.from
 			}
-			shared := extendedOf(&test.from)
-			got := transition(test.from, test.c, atSecond(now).Time)
-			require.Equal(t, test.want, got)
-			require.Equal(t, test.due, untilDue(&got, test.c, atSecond(now).Time))
-			require.Equal(t, shared, extendedOf(&test.from))
+			shared := Extended(&test.from)
+			got, err := Apply(test.from, atSecond(now).Time, &test.c)
+			require.NoError(t, err)
+			require.Equal(t, test.want, asReleased(got))
+			require.Equal(t, test.due, UntilDue(&got, &test.c, atSecond(now).Time))
+			require.Equal(t, shared, Extended(&test.from))
 		})
 	}
 }
@@ -95,7 +96,7 @@ func TestRetryBackoffDoublesUpToItsLimit(t *testing.T) {
 		number int32
 		want   time.Duration
 	}{
-		{0, 1, 10 * time.Second}, {0, 3, 40 * time.Second}, {0, 7, 10 * time.Minute}, {time.Millisecond, maxRetries, 10 * time.Minute},
+		{0, 1, 10 * time.Second}, {0, 3, 40 * time.Second}, {0, 7, 10 * time.Minute}, {time.Millisecond, 10_000, 10 * time.Minute},
 		{time.Hour, 1, time.Hour}, {time.Hour, 5, time.Hour},
 	} {
 		require.Equal(t, test.want, backoff(agent.Retry{Backoff: test.first}, test.number), "%+v", test)
@@ -117,8 +118,13 @@ func TestExtendKeepsAndDropsTerms(t *testing.T) {
 	} {
 		shared := all
 		was := agent.UnitStatus{Phase: agent.Bound, Agent: "a", Keelson: &shared}
-		new(declared).extend(&was, &test.now, func() (agent.Needs, error) { return agent.Needs{Timeout: time.Minute}, nil })
+		Complete(&was, &test.now, writeWith(agent.Needs{Timeout: time.Minute}))
 		require.Equal(t, test.want, *test.now.Keelson, name)
 		require.Equal(t, all, shared, name)
 	}
+}
+
+func TestAnAwaitedStartHasItsCause(t *testing.T) {
+	s := &agent.UnitStatus{Phase: agent.Bound, Agent: "a", Reason: "NoFreePort", Message: "all ports are in use"}
+	require.Equal(t, "a has yet to start it: all ports are in use", AwaitedStart(s))
 }

@@ -1,4 +1,4 @@
-package agents
+package unitstate
 
 import (
 	"fmt"
@@ -15,7 +15,8 @@ import (
 // maxPorts keeps one unit from taking all numbers of a machine.
 const maxPorts = 32
 
-func validatePorts(ports []agent.Port) error {
+// ValidatePorts checks Needs.Ports.
+func ValidatePorts(ports []agent.Port) error {
 	if len(ports) > maxPorts {
 		return fmt.Errorf("it has %d ports, want at most %d", len(ports), maxPorts)
 	}
@@ -34,15 +35,15 @@ func hasPort(ports []agent.Port, name string) bool {
 	return slices.ContainsFunc(ports, func(p agent.Port) bool { return p.Name == name })
 }
 
-// samePorts reports whether two valid lists differ at most in their order.
-func samePorts(a, b []agent.Port) bool {
+// SamePorts reports whether two valid lists differ at most in their order.
+func SamePorts(a, b []agent.Port) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(p agent.Port) bool { return !slices.Contains(b, p) })
 }
 
 // setPorts gives a unit the ports of its next start. No write may change them while the unit is bound, but a new release of the
 // application can.
 func setPorts(s *agent.UnitStatus, ports []agent.Port) {
-	if s.Phase != agent.Bound || samePorts(extendedOf(s).Ports, ports) || validatePorts(ports) != nil {
+	if s.Phase != agent.Bound || SamePorts(Extended(s).Ports, ports) || ValidatePorts(ports) != nil {
 		return
 	}
 	changeExtended(s, func(e *agent.ExtendedStatus) {
@@ -54,9 +55,9 @@ func setPorts(s *agent.UnitStatus, ports []agent.Port) {
 	})
 }
 
-// validAddresses reports whether an agent's report has only addresses of the unit's ports.
-func validAddresses(s *agent.UnitStatus) bool {
-	e := extendedOf(s)
+// ValidAddresses reports whether an agent's report has only addresses of the unit's ports.
+func ValidAddresses(s *agent.UnitStatus) bool {
+	e := Extended(s)
 	for name, text := range e.Addresses {
 		address, err := netip.ParseAddrPort(text)
 		if err != nil || address.Port() == 0 || !agentapi.IsUnitIP(address.Addr()) || !hasPort(e.Ports, name) {

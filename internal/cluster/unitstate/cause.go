@@ -1,0 +1,73 @@
+package unitstate
+
+import (
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// The causes. Each but CauseResumed is also the reason by which release 2ca0ad0b knows it.
+const (
+	CauseEvicted      agent.StopCause = "Evicted" // by the control plane or a client, with any reason
+	CauseCanceled     agent.StopCause = "Canceled"
+	CauseSuspended    agent.StopCause = agentapi.Suspended
+	CauseResumed      agent.StopCause = "Resumed"
+	CauseAsleep       agent.StopCause = agentapi.Asleep
+	CauseWaking       agent.StopCause = agentapi.Waking
+	CauseGangFailed   agent.StopCause = agentapi.GangFailed
+	CauseWaitTimedOut agent.StopCause = "WaitTimedOut"
+)
+
+// CauseOf returns why a unit stops, waits or has ended. It is empty if the unit is new or active, or if its run has ended by itself.
+func CauseOf(s *agent.UnitStatus) agent.StopCause {
+	if s.Keelson != nil && s.Keelson.Cause != "" {
+		return s.Keelson.Cause
+	}
+	return impliedCause(s)
+}
+
+// impliedCause reads a status as release 2ca0ad0b does, whose members store no cause.
+func impliedCause(s *agent.UnitStatus) agent.StopCause {
+	switch cause := agent.StopCause(s.Reason); cause {
+	case CauseCanceled, CauseSuspended, CauseAsleep, CauseWaking, CauseGangFailed, CauseWaitTimedOut:
+		return cause
+	}
+	if s.Phase == agent.Stopping {
+		return CauseEvicted
+	}
+	return ""
+}
+
+// Failure returns the reason with which the agent has reported a failure of the latest run or preparation, or "".
+func Failure(s *agent.UnitStatus) string {
+	if CauseOf(s) != "" || !agentapi.IsFailure(s.Reason) {
+		return ""
+	}
+	return s.Reason
+}
+
+// causeAfter returns ExtendedStatus.Cause after a write. Events bring their own, and agents and clients have none.
+func causeAfter(was, now *agent.UnitStatus) agent.StopCause {
+	switch given := Extended(now).Cause; {
+	case Is(now, Active|Succeeded):
+		return ""
+	case given != "" || now.Phase == was.Phase:
+		return given
+	case now.Phase == agent.Stopping:
+		return CauseEvicted
+	}
+	return impliedCause(now)
+}
+
+// setCause gives a status a cause, and the reason of the same name.
+func setCause(s *agent.UnitStatus, cause agent.StopCause, message string) {
+	s.Reason, s.Message = string(cause), message
+	if Extended(s).Cause != cause {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Cause = cause })
+	}
+}
+
+// Misleads reports whether a client's eviction would pass for something else. A conversion may have dropped its cause, and for the
+// reasons of sleep, a member of release 2ca0ad0b would return a start or let the unit jump the queue.
+func Misleads(s *agent.UnitStatus) bool {
+	return CauseOf(s) != CauseEvicted || impliedCause(s) == CauseAsleep || impliedCause(s) == CauseWaking
+}

@@ -1,0 +1,58 @@
+package unitstate
+
+import (
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+// applyNeeds makes the status of a bound unit follow its needs.
+func applyNeeds(was, now *agent.UnitStatus, w Write) {
+	if !Holds(was) || now.Agent == "" || now.Phase == agent.Succeeded {
+		return
+	}
+	current, err := w.Needs()
+	if err != nil { // guard and the scheduler report it
+		return
+	}
+	retryIfDue(was, now, current.Retry, w)
+	if Holds(now) {
+		copyNeeds(now, &current)
+	}
+}
+
+// copyNeeds tells a bound unit's agent, which does not know Needs, those that it enforces.
+func copyNeeds(s *agent.UnitStatus, needs *agent.Needs) {
+	setDurations(s, needs)
+	setPorts(s, needs.Ports)
+}
+
+func setDurations(s *agent.UnitStatus, needs *agent.Needs) {
+	if !hasDurations(s, max(0, needs.Timeout), max(0, needs.SleepAfter)) {
+		changeExtended(s, func(e *agent.ExtendedStatus) {
+			e.Timeout, e.SleepAfter = optionalDuration(needs.Timeout), optionalDuration(needs.SleepAfter)
+		})
+	}
+}
+
+func hasDurations(s *agent.UnitStatus, timeout, sleepAfter time.Duration) bool {
+	e := Extended(s)
+	return durationOf(e.Timeout) == timeout && durationOf(e.SleepAfter) == sleepAfter
+}
+
+func durationOf(d *metav1.Duration) time.Duration {
+	if d == nil {
+		return 0
+	}
+	return d.Duration
+}
+
+// optionalDuration returns nil unless d is positive.
+func optionalDuration(d time.Duration) *metav1.Duration {
+	if d <= 0 {
+		return nil
+	}
+	return &metav1.Duration{Duration: d}
+}

@@ -1,0 +1,43 @@
+package unitstate
+
+import (
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+// Sleep has three steps:
+//
+//  1. The agent stops an idle unit, and reports the phase Stopped with the reason Asleep.
+//  2. The unit controller unbinds it, and sets Asleep in the same write, which hides it from the scheduler.
+//  3. A dial sends Wake.
+
+// fallAsleep marks a unit that is being released, if its agent has stopped it for being idle.
+func fallAsleep(s *agent.UnitStatus) {
+	if Is(s, FallingAsleep) && s.StartedAt != nil {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep, e.Sleeps = true, e.Sleeps+1 })
+	}
+}
+
+// reviewSleep ends a sleep that the unit's needs no longer allow. A suspension replaces it, so the unit starts when it is resumed.
+func reviewSleep(s *agent.UnitStatus, c *Observe, now time.Time) {
+	switch {
+	case !s.Asleep():
+	case s.Ended():
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep = false })
+	case c.Needs.Suspended:
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep = false })
+		setCause(s, CauseSuspended, "the unit was suspended")
+	case c.Needs.SleepAfter <= 0:
+		wake(s, "the unit may no longer sleep", now)
+	}
+}
+
+// wake returns a sleeping unit to the queue. Its wait counts from now.
+func wake(s *agent.UnitStatus, why string, now time.Time) {
+	changeExtended(s, func(e *agent.ExtendedStatus) { e.Asleep = false })
+	setCause(s, CauseWaking, why)
+	s.QueuedAt = new(metav1.NewTime(now))
+}

@@ -1,0 +1,96 @@
+package unitstate
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+)
+
+func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
+
+// randomWrite returns what some writer sends for a unit. Agents and clients are those of release 2ca0ad0b.
+func randomWrite(r *rand.Rand, s agent.UnitStatus, needs agent.Needs, now time.Time) (agent.UnitStatus, Writer, error) {
+	switch n := r.IntN(10); {
+	case n == 0 && Is(&s, Active):
+		s.Phase, s.Reason = agent.Stopping, oneOf(r, "", "Canceled", "Suspended", "GangFailed", "WaitTimedOut", "Error")
+		return asReleased(s), Client, nil
+	case n < 3 && Is(&s, Stopping):
+		s.Phase = agent.Stopped
+		return asReleased(s), Agent, nil
+	case n < 4 && Is(&s, Bound):
+		s.Phase, s.Reason, s.Starts, s.StartedAt = agent.Running, "", s.Starts+1, atSecond(0)
+		return asReleased(s), Agent, nil
+	case n < 6 && Is(&s, Running):
+		reports := [][2]string{{"Bound", "Error"}, {"Bound", "Preparing"}, {"Failed", "Error"}, {"Succeeded", ""}}
+		if needs.SleepAfter > 0 {
+			reports = append(reports, [2]string{"Stopped", "Asleep"})
+		}
+		report := oneOf(r, reports...)
+		s.Phase, s.Reason = agent.Phase(report[0]), report[1]
+		return asReleased(s), Agent, nil
+	}
+	c := &Observe{Needs: needs, Created: atSecond(0).Time, Agent: oneOf(r, Present, Present, Present, Silent, Lost, Gone)}
+	c.Needs.Suspended, c.Needs.Canceled = r.IntN(8) == 0, r.IntN(40) == 0
+	bind, data := Bind{Agent: "a", Fence: now.Unix(), Needs: &needs}, agent.DataStatus{Unavailable: oneOf(r, "", "", "lost")}
+	events := []Event{c, c, c, bind, bind, Evacuate{}, Wake{}, TakeOver{}, LocateData{Data: data}, Obstruct{Why: "full"}}
+	if needs.WholeGang {
+		c.GangFence, events = now.Unix(), append(events, FailGang{}, ReleaseGang{})
+	}
+	s, err := Apply(s, now, oneOf(r, events...))
+	return s, ControlPlane, err
+}
+
+func TestRandomLivesFollowTheTables(t *testing.T) {
+	r, used, seen := rand.New(rand.NewPCG(1, 2)), map[int]bool{}, State(0)
+	for range 2000 {
+		needs := oneOf(r, agent.Needs{SleepAfter: time.Minute}, agent.Needs{WholeGang: true}, agent.Needs{WaitTimeout: 20 * time.Second})
+		needs.Retry.Limit, needs.Policy.MaxStarts = r.Int32N(3), r.Int32N(4)
+		for was, w := (agent.UnitStatus{Phase: agent.Waiting}), writeWith(needs); !was.Ended(); w.Time = w.Time.Add(time.Second) {
+			shared := Extended(&was)
+			now, by, err := randomWrite(r, was, needs, w.Time)
+			if err != nil {
+				continue
+			}
+			Complete(&was, &now, w)
+			from, to := Of(&was), Of(&now)
+			require.NoError(t, Check(&was, &now))
+			require.True(t, from == to || Allows(by, from, to), "%s to %s", from, to)
+			if by != ControlPlane {
+				require.Empty(t, Changes(&was, &now, w).Beyond(by), "%s to %s", from, to)
+			}
+			if by == Client || by == Agent && CauseOf(&was) == CauseEvicted {
+				require.Equal(t, CauseEvicted, CauseOf(&now))
+			} else if CauseOf(&now) != CauseEvicted {
+				require.Equal(t, to, Of(new(asReleased(now))), "a released member sees the same state")
+			}
+			require.Equal(t, shared, Extended(&was))
+			for i, row := range transitions {
+				used[i] = used[i] || from != to && row.by&by != 0 && row.from&from != 0 && row.to&to != 0
+			}
+			was, seen = now, seen|to
+		}
+	}
+	require.Equal(t, State(1<<len(names)-1), seen)
+	for i, row := range transitions {
+		require.True(t, used[i], row.label)
+	}
+}
+
+func TestCheckRejects(t *testing.T) {
+	running := agent.UnitStatus{Phase: agent.Running, Agent: "a", Fence: 1, Starts: 1}
+	for want, was := range map[string]agent.UnitStatus{
+		"Queued cannot become Running":   {},
+		"Stopping cannot become Running": {Phase: agent.Stopping, Agent: "a", Fence: 1},
+		"Failed cannot become Running":   {Phase: agent.Failed, Agent: "a", Fence: 1},
+		"without a wait":                 {Phase: agent.Running, Agent: "b", Fence: 1},
+		"the starts fell":                {Phase: agent.Running, Agent: "a", Fence: 1, Starts: 2},
+	} {
+		require.ErrorContains(t, Check(&was, &running), want)
+	}
+	_, err := Apply(running, time.Time{}, Wake{})
+	require.ErrorContains(t, err, "does not apply to a unit that is Running")
+}
