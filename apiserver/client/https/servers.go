@@ -23,6 +23,9 @@ const (
 	nextTimeout = 5 * time.Second
 )
 
+// avoidFor is how long upgrades pass over a server to which a connection has failed.
+const avoidFor = 30 * time.Second
+
 // servers are the control planes of one cluster. All connections go to one of them, as long as it answers.
 type servers struct {
 	mu   sync.Mutex
@@ -30,7 +33,8 @@ type servers struct {
 	at   int        // the one to connect to
 	stay *stay      // at that one
 
-	detours syncmap.Map // by IP address and port: where Config.Dial last connected instead, such as to a load balancer
+	failedAt syncmap.Map // by address: the time of the latest connection, if that has failed
+	detours  syncmap.Map // by IP address and port: where Config.Dial last connected instead, such as to a load balancer
 }
 
 // stay is the time for which the client uses one server.
@@ -114,15 +118,38 @@ func (s *servers) replace(urls []*url.URL) {
 	}
 }
 
+// reachable returns the address of the first server, from the current one on, that has not just failed to connect. Without a quorum, each
+// 503 moves the client on to members that may be silent, although the one that it has left still serves the dials of gateways.
+func (s *servers) reachable() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	oldest, oldestAt := "", time.Time{}
+	for i := range s.urls {
+		address := addressOf(s.urls[(s.at+i)%len(s.urls)])
+		failed, _ := s.failedAt.Load(address)
+		switch at, _ := failed.(time.Time); {
+		case time.Since(at) >= avoidFor:
+			return address
+		case i == 0 || at.Before(oldestAt):
+			oldest, oldestAt = address, at
+		}
+	}
+	return oldest
+}
+
+func addressOf(server *url.URL) string {
+	if server.Port() != "" {
+		return server.Host
+	}
+	return net.JoinHostPort(server.Hostname(), map[string]string{"http": "80", "https": "443"}[server.Scheme])
+}
+
 // dialAny connects to the current server, or to the next one that accepts.
 func (c *Client) dialAny(ctx context.Context, secured *tls.Config) (net.Conn, error) {
 	var errs []error
 	for {
 		at, of := c.servers.current()
-		address := at.url.Host
-		if at.url.Port() == "" {
-			address = net.JoinHostPort(at.url.Hostname(), map[string]string{"http": "80", "https": "443"}[at.url.Scheme])
-		}
+		address := c.servers.reachable()
 		conn, err := c.dial(ctx, address, secured)
 		if err == nil {
 			return conn, nil
@@ -147,6 +174,11 @@ func (c *Client) dial(ctx context.Context, address string, secured *tls.Config) 
 		return nil, err
 	}
 	defer func() {
+		if err == nil {
+			c.servers.failedAt.Delete(address)
+		} else if !errors.Is(err, errConnected) && !errors.Is(err, context.Canceled) {
+			c.servers.failedAt.Store(address, time.Now())
+		}
 		if err != nil {
 			err = &dialError{fmt.Errorf("connect to port %s of %s: %w", port, host, err)}
 		}
