@@ -1,9 +1,12 @@
 package gateway
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httputil"
+	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,8 +19,14 @@ type trackedBody struct {
 	reading         chan struct{} // has a value during a Read
 }
 
+func (e *exchange) trackBody() {
+	if r := e.request; e.body == nil && r.ContentLength != 0 && r.Body != nil {
+		e.body = &trackedBody{ReadCloser: r.Body, reading: make(chan struct{}, 1)}
+		_ = http.NewResponseController(e.response).EnableFullDuplex() // a ResponseWriter without it is passed on as it is
+	}
+}
+
 func (b *trackedBody) Read(p []byte) (int, error) {
-	b.begun.Store(true)
 	b.reading <- struct{}{}
 	n, err := b.ReadCloser.Read(p)
 	<-b.reading
@@ -41,26 +50,68 @@ func (e *exchange) stopReading() {
 	}
 }
 
-// attemptBody leaves the request's body open for the next attempt. Since Go 1.27, the proxy would close it when a dial fails.
+// setBody gives an outgoing request its body. The transport may start over as long as nothing has been read.
+func (e *exchange) setBody(out *http.Request, buffers httputil.BufferPool) {
+	if len(out.Trailer) > 0 {
+		out.ContentLength, out.TransferEncoding = -1, []string{"chunked"}
+	}
+	out.Body = e.newBody(out.Trailer, buffers)
+	out.GetBody = func() (io.ReadCloser, error) {
+		if e.body.begun.Load() {
+			return nil, errors.New("the unit has refused or dropped a request whose body was already being sent")
+		}
+		return e.newBody(out.Trailer, buffers), nil
+	}
+}
+
+// newBody returns a body whose Close, for HTTP/2, ends a Read that waits for the client. That transport does not finish a response or
+// report a broken connection before.
+func (e *exchange) newBody(trailer http.Header, buffers httputil.BufferPool) io.ReadCloser {
+	body := &attemptBody{body: e.body, received: e.request.Trailer, trailer: trailer}
+	switch {
+	case !e.http2:
+	case e.request.ProtoMajor == 2 && strings.HasSuffix(reflect.TypeOf(e.request.Body).String(), "requestBody"):
+		body.interrupts = true // it is the server's own; the application's wrapper might not pass Close on
+	default:
+		return interruptible(body, buffers)
+	}
+	return body
+}
+
+// attemptBody leaves a request's body open for the next attempt, unless it has been read from.
 type attemptBody struct {
-	body   *trackedBody
-	closed atomic.Bool
+	body              *trackedBody
+	received, trailer http.Header // the trailers of the incoming and the outgoing request
+	interrupts        bool        // closing body ends a Read
+
+	used, closed atomic.Bool
 }
 
 func (b *attemptBody) Read(p []byte) (int, error) {
 	if b.closed.Load() {
 		return 0, http.ErrBodyReadAfterClose
 	}
-	return b.body.Read(p)
+	b.body.begun.Store(true)
+	if b.used.Store(true); b.closed.Load() { // Close may have missed that
+		return 0, http.ErrBodyReadAfterClose
+	}
+	n, err := b.body.Read(p)
+	if err == io.EOF {
+		for name := range b.trailer {
+			b.trailer[name] = b.received[name]
+		}
+	}
+	return n, err
 }
 
 func (b *attemptBody) Close() error {
-	b.closed.Store(true)
+	if b.closed.Store(true); b.interrupts && b.used.Load() {
+		return b.body.Close()
+	}
 	return nil
 }
 
-// interruptibleBody is a body whose Close ends a Read that waits for the client. The HTTP/2 transport does not finish a response or report
-// a broken connection before that. Closing the client's own body would not do, since with HTTP/1 that waits for the Read too.
+// interruptibleBody reads through a pipe, for a body whose Close does not end a Read. That of HTTP/1 waits for the Read instead.
 type interruptibleBody struct {
 	*io.PipeReader
 	source io.Closer
@@ -68,7 +119,7 @@ type interruptibleBody struct {
 }
 
 // interruptible reads from body only after the first Read. Its goroutine exits at the latest when the server ends the request.
-func interruptible(body io.ReadCloser, buffers httputil.BufferPool) interruptibleBody {
+func interruptible(body io.ReadCloser, buffers httputil.BufferPool) *interruptibleBody {
 	r, w := io.Pipe()
 	fill := func() {
 		buffer := buffers.Get()
@@ -76,15 +127,15 @@ func interruptible(body io.ReadCloser, buffers httputil.BufferPool) interruptibl
 		_, err := io.CopyBuffer(w, body, buffer)
 		_ = w.CloseWithError(err) // never fails
 	}
-	return interruptibleBody{PipeReader: r, source: body, begin: sync.OnceFunc(func() { go fill() })}
+	return &interruptibleBody{PipeReader: r, source: body, begin: sync.OnceFunc(func() { go fill() })}
 }
 
-func (b interruptibleBody) Read(p []byte) (int, error) {
+func (b *interruptibleBody) Read(p []byte) (int, error) {
 	b.begin()
 	return b.PipeReader.Read(p)
 }
 
-func (b interruptibleBody) Close() error {
+func (b *interruptibleBody) Close() error {
 	_ = b.PipeReader.Close() // never fails
 	return b.source.Close()
 }

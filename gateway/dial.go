@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -16,86 +15,113 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// A dial is repeated after a pause that doubles.
-const (
-	minDialPause = 50 * time.Millisecond
-	maxDialPause = time.Second
-)
-
-// dial opens a connection for the attempt in ctx. Nothing has been sent yet, so it may try again, as during a failover.
+// dial opens a connection for the attempt in ctx, which it may outlast.
 func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	a := attemptOf(ctx)
 	ctx, cancel := context.WithDeadline(a.wanted, a.deadline)
 	defer cancel()
-	ctx, giveUp := context.WithCancelCause(ctx)
-	defer giveUp(nil)
-	if a.target.Set != "" && !g.status(a.unit).Available() {
-		go g.watchOthers(ctx, a, giveUp)
+	if a.overtaken != nil {
+		go func() {
+			if a.overtaken(ctx) {
+				cancel()
+			}
+		}()
 	}
-	for pause := minDialPause; ; pause = min(2*pause, maxDialPause) {
-		conn, err := g.dialOnce(ctx, a.unit, a.target.Port)
-		if err == nil && a.target.Set != "" && !g.stillUnclaimed(ctx, a.unit) {
-			_ = conn.Close() // never fails
-			return nil, errUnreachable
-		}
-		if err == nil {
-			return conn, nil
-		}
-		response := dialResponse(err, a.target.Set != "")
-		if response == nil && !rungroup.Sleep(ctx, pause) {
-			response = temporary(http.StatusServiceUnavailable, fmt.Sprintf("the unit was not ready within %s", g.cfg.WaitTimeout))
-		}
-		if errors.Is(context.Cause(ctx), errOutranked) {
-			response = errOutranked
-		}
-		if response != nil {
-			return nil, &failure{response, err}
-		}
-	}
-}
-
-func (g *Gateway) dialOnce(ctx context.Context, unit kind.Instance, port string) (net.Conn, error) {
-	return duplex.Dial(ctx, unit.GetName(), func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
-		return g.openStream(ctx, unit, port, input)
-	})
-}
-
-// openStream is the request of client.Typed.Dial, with the unit's UID as a precondition.
-func (g *Gateway) openStream(ctx context.Context, unit kind.Instance, port string, input io.Reader) (io.ReadCloser, error) {
-	response, err := g.client.Do(ctx, &client.Request{
-		Verb: client.Create, Kind: g.kind, Namespace: unit.GetNamespace(), Name: unit.GetName(), Subresource: duplex.DialSubresource,
-		Call: &kind.Call{Query: url.Values{"port": {port}, "uid": {string(unit.GetUID())}}, Input: input},
-	})
-	switch {
-	case err != nil:
+	stream, err := g.open(ctx, a.unit, &a.target, a.endpoint.retire)
+	if err != nil {
 		return nil, err
-	case response.Body == nil:
-		return nil, apierrors.NewMethodNotSupported(g.kind.GroupResource(), fmt.Sprintf("dial with a %T", g.client))
 	}
-	return response.Body, nil
+	if a.target.Set != "" && !stream.Guarded() { // the dial may have waited for the same moment as a claim
+		if err := g.checkUnclaimed(ctx, a.unit); err != nil && !stream.Guarded() {
+			_ = stream.Close() // never fails
+			return nil, err
+		}
+	}
+	return newConn(stream, a.endpoint, a.http2), nil
 }
 
-// dialResponse returns what a client is told about a failed dial, or nil if that is worth repeating. A set has other units to try.
-func dialResponse(err error, ofSet bool) *Error {
-	if cause, ok := apierrors.StatusCause(err, agentapi.DataUnavailableCause); ok {
-		return dataError(cause.Message)
+// open is client.Typed.Dial with the unit's UID as a precondition. Its error is a failure. draining may be nil.
+func (g *Gateway) open(ctx context.Context, unit kind.Instance, t *Target, draining func()) (*duplex.Conn, error) {
+	query := url.Values{"port": {t.Port}, "uid": {string(unit.GetUID())}, agentapi.DialRepeatsParameter: {"true"}}
+	if t.Set != "" {
+		query.Set(agentapi.DialSetParameter, t.Set)
 	}
+	dialer := duplex.Dialer{Draining: draining, DetectSilence: true}
+	stream, err := dialer.Dial(ctx, unit.GetName(), func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
+		response, err := g.client.Do(ctx, &client.Request{
+			Verb: client.Create, Kind: g.kind, Namespace: unit.GetNamespace(), Name: unit.GetName(), Subresource: duplex.DialSubresource,
+			Call: &kind.Call{Query: query, Input: input},
+		})
+		switch {
+		case err != nil:
+			return nil, err
+		case response.Body == nil:
+			return nil, apierrors.NewMethodNotSupported(g.kind.GroupResource(), fmt.Sprintf("dial with a %T", g.client))
+		}
+		return response.Body, nil
+	})
+	if err == nil {
+		return stream, nil
+	}
+	stage := stageOf(g.status(unit))
 	switch {
+	case ctx.Err() == nil:
+		return nil, dialFailure(err, stage, t.Set != "")
+	case stage == ready:
+		return nil, transient(errSlowDial, err)
+	}
+	return nil, transient(temporary(http.StatusServiceUnavailable, fmt.Sprintf("the unit was not ready within %s", g.cfg.WaitTimeout)), err)
+}
+
+// dialFailure returns what a client is told about a failed dial, and whether it is worth repeating.
+func dialFailure(err error, stage stage, ofSet bool) error {
+	if cause, ok := apierrors.StatusCause(err, agentapi.DataUnavailableCause); ok {
+		return final(dataError(cause.Message), err)
+	}
+	status, responded := errors.AsType[*apierrors.StatusError](err)
+	switch {
+	case apierrors.HasStatusCause(err, agentapi.DrainingCause):
+		return transient(errDraining, err)
+	case apierrors.HasStatusCause(err, agentapi.NoQuorumCause):
+		return transient(errNoQuorum, err)
 	case apierrors.ReasonForError(err) == duplex.ReasonRefused:
-		return errRefused
+		return final(errRefused, err)
 	case apierrors.IsTooManyRequests(err):
-		return errStreams
-	case apierrors.IsNotFound(err):
-		return errNoUnit
+		return final(errStreams, err)
 	case apierrors.IsBadRequest(err):
-		return errNoPort
-	case apierrors.IsForbidden(err), apierrors.IsUnauthorized(err), apierrors.IsMethodNotSupported(err):
-		return errMisconfigured
-	case apierrors.IsConflict(err), apierrors.IsServiceUnavailable(err) && ofSet:
-		return errUnreachable
+		return final(errNoPort, err)
+	case isDenied(err):
+		return final(errMisconfigured, err)
+	case ofSet && (apierrors.IsNotFound(err) || apierrors.IsConflict(err)): // the view is about to show why
+		return transient(errUnreachable, err)
+	case apierrors.IsNotFound(err):
+		return final(errNoUnit, err)
+	case apierrors.IsConflict(err): // the member has waited if the unit will be back
+		return final(errUnreachable, err)
+	case !responded || status.ErrStatus.Code != http.StatusBadGateway:
+		return transient(errNoAPI, err)
+	case stage == asleep:
+		return transient(errNotWoken, err)
+	}
+	return transient(errNoMachine, err)
+}
+
+func isDenied(err error) bool {
+	return apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) || apierrors.IsMethodNotSupported(err)
+}
+
+// checkUnclaimed reads a unit of a set again. That is for members and agents of release 2ca0ad0b, which guard no connection.
+func (g *Gateway) checkUnclaimed(ctx context.Context, unit kind.Instance) error {
+	now, err := g.units.Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())
+	switch {
+	case isDenied(err):
+		return final(errMisconfigured, err)
+	case client.IgnoreNotFound(err) != nil:
+		return transient(errNoAPI, err)
+	case err != nil || now.GetUID() != unit.GetUID() || stageInSet(now, g.status(now)) != ready:
+		return transient(errUnreachable, errors.New("the unit no longer serves its set"))
 	}
 	return nil
 }

@@ -4,8 +4,12 @@
 // The connection goes through the control plane to the unit's agent, so it works behind NAT, wakes a unit that sleeps, and keeps it
 // awake. HTTP/1.1, HTTP/2, streaming in both directions and WebSocket work. See docs/gateway.md.
 //
-// A Gateway has only counters and kept connections. Run any number of them, in a member's process or over HTTPS, and restart them at will.
-// Its client needs the verb create on the subresource keelson-dial, and for sets also get and list on the units, and get on Config.Sets.
+// A Gateway stores nothing. Run any number of them, in a member's process or over HTTPS, and restart them at will. Its client needs the
+// verb create on the subresource keelson-dial, and for sets also get, list and watch on the units, and get on Config.Sets.
+//
+// It watches up to 256 sets that have had a request in the last minute, and keeps what it last knew while the API is away. It lists any
+// other set, or one that it may not watch, once a second while that has requests, and ten times as often while they wait. A request on a
+// kept connection needs no request to the API, unless the member or the agent is of release 2ca0ad0b.
 //
 // A connection belongs to one UID and port, and is never used for another. A request is repeated only if no unit has received it, or if
 // net/http counts it as idempotent and a kept connection broke before the response began.
@@ -18,10 +22,11 @@
 //
 //   - 404: the unit or its port does not exist, or the set, if Config.Sets has its kind.
 //   - 429: the unit has too many requests in flight or waiting, or its machine has too many streams.
-//   - 500: the gateway's user may not dial, or the route has returned an invalid target.
+//   - 500: the gateway's user lacks a permission, or the route has returned an invalid target.
 //   - 502: the unit does not listen, or the connection broke.
-//   - 503: the gateway has too many requests in flight or waiting, the unit was not ready in time, or it is suspended or not running.
+//   - 503: the gateway has too many requests in flight or waiting, or the unit is suspended or not running. After
+//     Config.WaitTimeout, the text says what was missing: a ready unit, its machine, the control plane or a quorum.
 //
 // A request for a unit whose data is on a drained, lost or replaced machine gets 503 at once, and the unit starts when its data is back. A
-// request does wait while the agent restarts, and while the machine is full.
+// request does wait while the unit, its agent or the control plane restarts, and while the machine is full.
 package gateway

@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 )
 
 // Error is a response with which a [Route] rejects or redirects a request.
@@ -55,10 +56,25 @@ var (
 	errUnrouted      = temporary(http.StatusServiceUnavailable, "the gateway cannot look up the unit")
 	errUnreachable   = temporary(http.StatusServiceUnavailable, "the unit is not running, or cannot be reached")
 	errEmptySet      = temporary(http.StatusServiceUnavailable, "the set has no ready unit")
-	errOutranked     = temporary(http.StatusServiceUnavailable, "no unit of the set was ready in time")
 	errNoUnits       = temporary(http.StatusServiceUnavailable, "the set has no units, or does not exist")
 	errNoSet         = &Error{Code: http.StatusNotFound, Message: "the set does not exist"}
 	errStreams       = temporary(http.StatusTooManyRequests, "too many connections to the unit or its machine")
+	errCut           = &Error{Code: http.StatusBadGateway, Message: "the connection to the unit's machine has broken"}
+	errDraining      = temporary(http.StatusServiceUnavailable, "the unit is stopping")
+	errNoAPI         = temporary(http.StatusServiceUnavailable, "the gateway cannot reach the control plane")
+	errNoQuorum      = temporary(http.StatusServiceUnavailable, "the control plane has no quorum")
+	errNoMachine     = temporary(http.StatusServiceUnavailable, "the unit's machine cannot be reached")
+	errNotWoken      = temporary(http.StatusServiceUnavailable, "the unit cannot be woken")
+	errSlowDial      = temporary(http.StatusServiceUnavailable, "no connection to the unit was established in time")
+	errSlowSet       = temporary(http.StatusServiceUnavailable, "no unit of the set was ready in time")
+)
+
+// What a request for a set waits for.
+var (
+	errNotListed   = transient(errNoAPI, errors.New("it has not listed the set's units"))
+	errNoSuccessor = transient(errEmptySet, errors.New("it has yet to create one"))
+	errSetStarting = transient(errSlowSet, errors.New("its units are starting, failing or waiting for a machine"))
+	errSetDraining = transient(errDraining, errors.New("the set has no successor that is ready"))
 )
 
 func temporary(code int, message string) *Error {
@@ -83,8 +99,20 @@ func dataError(reason string) *Error {
 
 // failure is a response with a cause that only the log gets.
 type failure struct {
-	response *Error
-	cause    error
+	response  *Error
+	cause     error
+	transient bool // the request waits, and gets the response only when its time is up
+}
+
+func final(response *Error, cause error) error { return &failure{response: response, cause: cause} }
+
+func transient(response *Error, cause error) error {
+	return &failure{response: response, cause: cause, transient: true}
+}
+
+func isTransient(err error) bool {
+	f, ok := errors.AsType[*failure](err)
+	return ok && f.transient
 }
 
 func (f *failure) Error() string   { return f.response.text() + ": " + f.cause.Error() }
@@ -97,13 +125,19 @@ func routeError(err error) error {
 	case apierrors.IsNotFound(err):
 		return errNoUnit
 	}
-	return &failure{errUnrouted, err}
+	return final(errUnrouted, err)
 }
 
 func (g *Gateway) reject(e *exchange, err error) {
 	response, ok := errors.AsType[*Error](err)
-	if !ok {
-		response, err = errBroken, &failure{errBroken, err}
+	switch {
+	case ok:
+	case errors.Is(err, duplex.ErrBroken):
+		response, err = errCut, final(errCut, err)
+	case e.passGRPCReset(err):
+		return
+	default:
+		response, err = errBroken, final(errBroken, err)
 	}
 	if errors.As(err, new(*failure)) && e.request.Context().Err() == nil {
 		g.cfg.Logger.Warn("cannot serve a request", zap.String("host", e.request.Host), zap.String("unit", e.unitName()), zap.Error(err))

@@ -1,14 +1,21 @@
 package gateway
 
 import (
-	"context"
-	"io"
+	"errors"
 	"net/http"
-	"net/http/httptrace"
 	"path"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+const (
+	// A request is tried again after a pause that doubles.
+	minPause = 50 * time.Millisecond
+	maxPause = 500 * time.Millisecond
+
+	// maxDrainWait limits what draining units add to Config.WaitTimeout, in case one never stops.
+	maxDrainWait = 5 * time.Minute
 )
 
 // exchange is a request and its response.
@@ -16,85 +23,75 @@ type exchange struct {
 	response http.ResponseWriter
 	request  *http.Request
 	target   Target
-	deadline time.Time     // for getting a connection
+	http2    bool          // to the unit
 	body     *trackedBody  // nil before the first attempt, and for a request without a body
 	unit     kind.Instance // of the latest attempt
+
+	deadline  time.Time // for getting a connection
+	pause     time.Duration
+	drainWait time.Duration // what was added to the deadline
 }
 
-// attempt passes an exchange on to one unit. The proxy's callbacks find it in the request's context.
-type attempt struct {
-	*exchange
-	unit    kind.Instance   // hides that of the exchange, which a dial may not read
-	wanted  context.Context // of its dial
-	header  http.Header     // what the application has set on the response; nil for nothing
-	upgrade io.Closer       // the connection, if the unit has switched protocols
-	began   time.Time
-	err     error
-}
-
-type attemptKey struct{}
-
-func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*attempt) }
-
-// serveUnit makes one attempt.
-func (g *Gateway) serveUnit(e *exchange, unit kind.Instance) error {
-	e.unit = unit
-	s := g.status(unit)
-	switch {
-	case s.Ended():
-		return errEnded
-	case s.Reason == "Suspended":
-		return errSuspended
-	case s.AgentLost && stranded(s):
-		return dataError(s.Data().Reason)
-	case s.AgentLost:
-		return errUnreachable
+// serveUnit serves a request for Target.Unit. While that unit starts, the request waits in its dial.
+func (g *Gateway) serveUnit(e *exchange) (err error) {
+	unit := e.target.Unit
+	status := g.status(unit)
+	stage := stageOf(status)
+	if stage == ended || stage == suspended || stage == lost {
+		return unavailability(stage, status)
 	}
 	if err := g.requests.takeFor(unit.GetUID()); err != nil {
 		return err
 	}
 	defer g.requests.releaseFor(unit.GetUID())
-	ctx := e.request.Context()
-	if !s.Available() {
-		release, err := g.waiting.takeBoth(unit.GetUID())
-		if err != nil {
+	var stopWaiting func()
+	if stage != ready {
+		if stopWaiting, err = g.waiting.takeBoth(unit.GetUID()); err != nil {
 			return err
 		}
-		defer release()
-		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { release() }})
+		defer stopWaiting()
 	}
-	return g.forward(ctx, e, unit)
-}
-
-func (g *Gateway) forward(ctx context.Context, e *exchange, unit kind.Instance) error {
-	// A request may be served by a connection that becomes free first. Its dial then continues, or the pool could never grow.
-	wanted, abandon := context.WithCancel(context.WithoutCancel(e.request.Context()))
-	a := &attempt{exchange: e, unit: unit, wanted: wanted, began: time.Now()}
-	if h := e.response.Header(); len(h) > 0 {
-		a.header = h.Clone()
-	}
-	defer func() {
-		if a.err != nil {
-			abandon()
+	for {
+		previous := err
+		err = g.forward(&attempt{exchange: e, unit: unit, connected: stopWaiting})
+		if previous != nil && errors.Is(err, errSlowDial) { // the deadline has only cut the last dial short
+			return previous
 		}
-	}()
-	r := e.request.WithContext(context.WithValue(ctx, attemptKey{}, a))
-	if e.body == nil && r.ContentLength != 0 && r.Body != nil {
-		e.body = &trackedBody{ReadCloser: r.Body, reading: make(chan struct{}, 1)}
-		_ = http.NewResponseController(e.response).EnableFullDuplex() // a ResponseWriter without it is passed on as it is
+		if !isTransient(err) || !e.undelivered(err) || unit.GetDeletionTimestamp() != nil || !e.wait(err, nil) {
+			return err
+		}
 	}
-	if e.body != nil {
-		r.Body = &attemptBody{body: e.body}
-	}
-	if e.usesHTTP2() {
-		g.http2.ServeHTTP(e.response, r)
-	} else {
-		g.http1.ServeHTTP(e.response, r)
-	}
-	return a.err
 }
 
-func (e *exchange) usesHTTP2() bool { return e.target.HTTP2 && !upgrades(e.request.Header) }
+// undelivered reports whether a request may have another attempt after an error.
+func (e *exchange) undelivered(err error) bool {
+	_, rejected := errors.AsType[*Error](err) // before or by a dial; a broken connection gives another error
+	return rejected && (e.body == nil || !e.body.begun.Load()) && e.hasTime()
+}
+
+func (e *exchange) hasTime() bool {
+	return e.request.Context().Err() == nil && time.Now().Before(e.deadline)
+}
+
+// wait pauses a request after a transient failure, at most until changed is closed. It reports whether to try again.
+func (e *exchange) wait(why error, changed <-chan struct{}) bool {
+	began := time.Now()
+	e.pause = min(max(minPause, 2*e.pause), maxPause)
+	pause, free := e.pause, errors.Is(why, errDraining) && e.drainWait < maxDrainWait
+	if !free {
+		pause = min(pause, time.Until(e.deadline))
+	}
+	select {
+	case <-time.After(pause):
+	case <-changed:
+	case <-e.request.Context().Done():
+	}
+	if free {
+		waited := time.Since(began)
+		e.deadline, e.drainWait = e.deadline.Add(waited), e.drainWait+waited
+	}
+	return e.hasTime()
+}
 
 func (e *exchange) unitName() string {
 	if e.unit == nil {
@@ -108,5 +105,24 @@ func (e *exchange) unitName() string {
 func (e *exchange) closeIfUnread(response http.Header) {
 	if e.request.ProtoMajor == 1 && e.body != nil && !e.body.finished.Load() {
 		response.Set("Connection", "close")
+	}
+}
+
+// writer returns where the unit's response goes.
+func (e *exchange) writer() http.ResponseWriter {
+	if e.request.ProtoAtLeast(1, 1) {
+		return e.response
+	}
+	return finalOnly{e.response}
+}
+
+// finalOnly drops 1xx responses, which an HTTP/1.0 client must not get: see RFC 9110, section 15.2.
+type finalOnly struct{ http.ResponseWriter }
+
+func (w finalOnly) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w finalOnly) WriteHeader(code int) {
+	if code >= http.StatusOK {
+		w.ResponseWriter.WriteHeader(code)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"reflect"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -16,7 +17,6 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/ttlcache"
 )
 
 // Gateway is an http.Handler that passes requests on to units of one kind. It is safe for concurrent use.
@@ -30,7 +30,9 @@ type Gateway struct {
 
 	http1, http2      *httputil.ReverseProxy
 	requests, waiting *limit
-	sets              *ttlcache.Cache[listing]
+	views             *views
+	endpoints         *endpoints
+	heldBytes         atomic.Int64 // see grpcBody
 }
 
 // Route decides where a request goes, and whether its sender may make it. It is called for each request, also on a kept connection, and
@@ -56,6 +58,11 @@ type Target struct {
 	// Rewrite changes the path, query, Host or headers of the outgoing request, after credentials have been removed. It may be called
 	// again for another attempt. Nil changes nothing.
 	Rewrite func(out *http.Request)
+
+	// Concurrency is how many of this gateway's requests a unit of the Set should have at once. Units are filled in order, and load beyond
+	// that wakes further ones, so a surplus falls asleep again. It is not a limit: while all ready units are full, the least busy one gets
+	// the request. 0 spreads requests over the ready units, and wakes another only at Config.MaxRequestsPerUnit.
+	Concurrency int
 }
 
 // Config has the settings of a Gateway. The zero value works.
@@ -72,9 +79,11 @@ type Config struct {
 	MaxRequestsPerUnit int
 
 	// MaxWaiting and MaxWaitingPerUnit are the same for those of the requests that wait for a unit to become ready. 0 means 1024 and 64.
+	// A set may have MaxWaitingPerUnit for each of its units.
 	MaxWaiting, MaxWaitingPerUnit int
 
 	// WaitTimeout limits the wait for a connection, which includes waking the unit. The request then gets 503. 0 means 30 s.
+	// Up to five minutes do not count while a unit that is being replaced or restarted finishes its requests.
 	WaitTimeout time.Duration
 
 	// IdleTimeout is how long an unused connection is kept. It keeps its unit awake meanwhile. It must be shorter than that of the
@@ -112,8 +121,8 @@ func (c *Config) complete() error {
 
 // New creates a gateway to the units of a kind in controlplane.Agents.Runs. It makes no request. The error names the invalid argument.
 //
-// Unless the user of c is an administrator, put it in the group keelson:gateways. That grants no permission, but gives it more of the
-// streams to a machine than one user gets.
+// Unless the user of c is an administrator, put it in the group keelson:gateways. That gives it more of the streams to a machine than
+// one user gets, and no permission but to read the members' addresses.
 func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, error) {
 	if c == nil || units == nil || route == nil {
 		return nil, errors.New("gateway: a client, a kind and a route are required")
@@ -130,10 +139,11 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	}
 	g := &Gateway{
 		cfg: cfg, route: route, kind: units, client: c, units: client.For(c, kind.Untyped(units)), status: status,
-		requests: newLimit("requests", cfg.MaxRequests, cfg.MaxRequestsPerUnit),
-		waiting:  newLimit("waiting requests", cfg.MaxWaiting, cfg.MaxWaitingPerUnit),
-		sets:     ttlcache.New[listing](maxListings),
+		requests:  newLimit("requests", cfg.MaxRequests, cfg.MaxRequestsPerUnit),
+		waiting:   newLimit("waiting requests", cfg.MaxWaiting, cfg.MaxWaitingPerUnit),
+		endpoints: &endpoints{current: map[endpointKey]*endpoint{}},
 	}
+	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
 	g.http1, g.http2 = g.newProxy(false), g.newProxy(true)
 	return g, nil
 }
@@ -147,8 +157,9 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Close closes the connections that are not in use. Requests are not interrupted.
+// Close closes the connections and watches that are not in use, which otherwise expire. Requests are not interrupted.
 func (g *Gateway) Close() error {
+	g.views.close()
 	for _, proxy := range []*httputil.ReverseProxy{g.http1, g.http2} {
 		proxy.Transport.(*http.Transport).CloseIdleConnections()
 	}
@@ -170,11 +181,12 @@ func (g *Gateway) serve(e *exchange) (err error) {
 	if err := g.check(&e.target); err != nil {
 		return err
 	}
+	e.http2 = e.target.HTTP2 && !upgrades(e.request.Header)
 	e.deadline = time.Now().Add(g.cfg.WaitTimeout)
 	if e.target.Set != "" {
 		return g.serveSet(e)
 	}
-	return g.serveUnit(e, e.target.Unit)
+	return g.serveUnit(e)
 }
 
 func (g *Gateway) check(t *Target) error {
@@ -190,6 +202,8 @@ func (g *Gateway) check(t *Target) error {
 		problem = fmt.Sprintf("its Unit is a %s, not a %s", t.Unit.GetObjectKind().GroupVersionKind().GroupKind(), g.kind.Name)
 	case t.Unit != nil && t.Namespace != "" && t.Namespace != t.Unit.GetNamespace():
 		problem = "its Unit is not in its Namespace"
+	case t.Concurrency < 0 || t.Concurrency > 0 && t.Set == "":
+		problem = fmt.Sprintf("its Concurrency is %d, want 0, or a positive number with a Set", t.Concurrency)
 	case t.Port == "":
 		problem = "it needs a Port"
 	case len(validation.IsDNS1123Label(t.Port)) > 0: // it may come from the client
@@ -197,7 +211,7 @@ func (g *Gateway) check(t *Target) error {
 	default:
 		return nil
 	}
-	return &failure{errMisconfigured, errors.New("the route has returned an invalid Target: " + problem)}
+	return final(errMisconfigured, errors.New("the route has returned an invalid Target: "+problem))
 }
 
 // isOwnKind tells apart kinds that share a Go type. An object may lack its apiVersion and kind.

@@ -113,6 +113,8 @@ func TestCredentialsNeverReachAUnit(t *testing.T) {
 			target.Rewrite = func(out *http.Request) {
 				out.URL.Path = strings.TrimPrefix(out.URL.Path, "/prefix")
 				out.Header.Set("Tenant", "alice")
+				out.Header.Set("Tenant-Plan", "free")
+				out.Header.Del("Tenant-Role")
 			}
 			return target, err
 		}, gateway.Config{})
@@ -123,12 +125,16 @@ func TestCredentialsNeverReachAUnit(t *testing.T) {
 			"X-Remote-User": {"secret"},
 			"Cookie":        {"a=1; keelson-session-01020304=secret; b=2"}, "X-Forwarded-For": {"secret"}, "Tenant": {"secret"},
 			"Connection": {"Upgrade, Tenant"}, "Upgrade": {"h2c"},
+			"X-Forwarded-Prefix": {"secret"}, "X_Forwarded_For": {"secret"}, "X-Real-Ip": {"secret"}, "X_Remote_User": {"secret"},
+			"Tenant_Plan": {"secret"}, "Tenant_Role": {"secret"}, "Trace_id": {"7"},
 		}
 		require.Equal(t, "200 ", summarize(f.Do(r)))
 		require.NotContains(t, fmt.Sprint(seen.Header), "secret")
 		require.Equal(t, "web/a?b=c", seen.Host+seen.RequestURI)
 		require.Equal(t, "a=1; b=2", seen.Header.Get("Cookie"))
 		require.Equal(t, "alice", seen.Header.Get("Tenant"))
+		require.Equal(t, "7", seen.Header.Get("Trace_id"))
+		require.NotContains(t, seen.Header, "Trace-Id")
 		require.NotContains(t, seen.Header, "Upgrade")
 	})
 }
@@ -182,6 +188,7 @@ func TestRejections(t *testing.T) {
 			{target: gateway.Target{Unit: (*app)(nil), Port: "http"}, want: "500 the gateway is misconfigured: see its log"},
 			{target: gateway.Target{Unit: machines.New(), Port: "http"}, want: "500 the gateway is misconfigured: see its log"},
 			{target: gateway.Target{Set: "pool", Port: "http"}, want: "500 the gateway is misconfigured: see its log"},
+			{target: gateway.Target{Unit: web, Port: "http", Concurrency: 1}, want: "500 the gateway is misconfigured: see its log"},
 			{target: gateway.Target{Unit: web, Port: "ssh"}, want: "404 the unit has no such port"},
 			{target: gateway.Target{Unit: web, Port: "http:80"}, want: "404 the unit has no such port"},
 			{target: gateway.Target{Namespace: "default", Set: "none", Port: "http"}, want: "503 the set has no units, or does not exist"},
@@ -278,6 +285,7 @@ func TestASetServesFromItsReachableUnclaimedUnits(t *testing.T) {
 		require.Len(t, spread(""), 3)
 		claimed, err := agent.Claim(t.Context(), s.Client(), appUnits, agent.ClaimRequest{Namespace: "default", Set: "pool"}, nil)
 		require.NoError(t, err)
+		s.Advance(time.Millisecond)
 		responses := spread("")
 		require.Len(t, responses, 2)
 		require.NotContains(t, responses, "200 "+claimed.Name)

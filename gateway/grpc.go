@@ -1,32 +1,151 @@
 package gateway
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 
 	"golang.org/x/net/http2"
 )
 
-// grpcBody ends a gRPC response whose connection has broken with the status Unavailable, which a direct client would see, and retry.
-// The proxy would reset the stream instead, which a client reports as Internal. So it does a break in the middle of a message.
-type grpcBody struct {
-	io.ReadCloser
-	response *http.Response
-}
+const (
+	prefixBytes = 5 // of a gRPC message: a flag and the length
+
+	// A message is held back until it is complete if it has at most maxHeldMessage, which is what clients accept by default. Those above
+	// bufferBytes share maxHeldBytes in one gateway. Any other passes as it arrives.
+	maxHeldMessage = 4<<20 + prefixBytes
+	maxHeldBytes   = 16 << 20
+)
 
 // isGRPC is false for gRPC-Web, which has its status in the body.
-func isGRPC(response *http.Response) bool {
-	format, ok := strings.CutPrefix(response.Header.Get("Content-Type"), "application/grpc")
-	return ok && response.ProtoMajor == 2 && !strings.HasPrefix(format, "-")
+func isGRPC(h http.Header) bool {
+	format, ok := strings.CutPrefix(h.Get("Content-Type"), "application/grpc")
+	return ok && !strings.HasPrefix(format, "-")
 }
 
-func (b grpcBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	if err == nil || err == io.EOF || errors.As(err, new(http2.StreamError)) { // a unit's own reset stays one
-		return n, err
+// setGRPCStatus sets the status that a direct client would derive from the failure of its stream. A handler can reset a stream only with
+// the code that means Internal.
+func setGRPCStatus(h http.Header, err error) {
+	const canceled, permissionDenied, resourceExhausted, internal, unavailable = "1", "7", "8", "13", "14"
+	status, message := unavailable, "the connection to the unit has broken"
+	if reset, ok := errors.AsType[http2.StreamError](err); ok {
+		message = "the unit has reset the stream with " + reset.Code.String()
+		switch reset.Code {
+		case http2.ErrCodeRefusedStream:
+		case http2.ErrCodeCancel:
+			status = canceled
+		case http2.ErrCodeEnhanceYourCalm, http2.ErrCodeFlowControl:
+			status = resourceExhausted
+		case http2.ErrCodeInadequateSecurity:
+			status = permissionDenied
+		default:
+			status = internal
+		}
 	}
-	b.response.Trailer = http.Header{"Grpc-Status": {"14"}, "Grpc-Message": {"the connection to the unit has broken"}}
-	return n, io.EOF
+	h.Set("Grpc-Status", status)
+	h.Set("Grpc-Message", message)
+}
+
+// passGRPCReset responds to a call that the unit has reset before its response began, and reports whether err is such a reset.
+func (e *exchange) passGRPCReset(err error) bool {
+	if e.request.ProtoMajor != 2 || !isGRPC(e.request.Header) || !errors.As(err, new(http2.StreamError)) {
+		return false
+	}
+	e.response.Header().Set("Content-Type", "application/grpc")
+	setGRPCStatus(e.response.Header(), err)
+	e.response.WriteHeader(http.StatusOK)
+	return true
+}
+
+// grpcBody ends a gRPC response that fails with a status. It passes on whole messages, since a client ignores a status inside of one.
+type grpcBody struct {
+	source   io.ReadCloser
+	response *http.Response
+	allHeld  *atomic.Int64 // the sum of reserved in the gateway
+
+	held     bytes.Buffer
+	passable int64 // how many of the next bytes may pass; they end a message, and exceed held if that is too large to hold
+	reserved int64
+	err      error // of source
+}
+
+func (b *grpcBody) Read(p []byte) (int, error) {
+	for b.err == nil && (b.passable == 0 || b.held.Len() == 0) {
+		var n int
+		n, b.err = b.source.Read(p)
+		if whole, _ := splitMessages(p[:n]); n > 0 && whole == int64(n) && b.passable == 0 && b.held.Len() == 0 {
+			return n, nil
+		}
+		b.hold(p[:n])
+	}
+	if errors.Is(b.err, io.EOF) { // the client is to see if the unit has ended inside a message
+		b.passable = int64(b.held.Len())
+	}
+	if n := copy(p, b.held.Next(int(min(b.passable, int64(len(p)))))); n > 0 {
+		if b.passable -= int64(n); b.passable == 0 && b.reserved > 0 {
+			b.release()
+		}
+		return n, nil
+	}
+	if !errors.Is(b.err, io.EOF) {
+		if b.response.Trailer == nil {
+			b.response.Trailer = http.Header{}
+		}
+		setGRPCStatus(b.response.Trailer, b.err)
+	}
+	return 0, io.EOF
+}
+
+func (b *grpcBody) Close() error {
+	b.held.Reset()
+	b.release()
+	return b.source.Close()
+}
+
+func (b *grpcBody) hold(data []byte) {
+	b.held.Write(data)
+	if b.passable >= int64(b.held.Len()) {
+		return
+	}
+	whole, next := splitMessages(b.held.Bytes()[b.passable:])
+	if b.passable += whole; b.passable == 0 && !b.reserve(next) {
+		b.passable = next
+	}
+}
+
+// reserve reports whether the message at the beginning of held may be held back.
+func (b *grpcBody) reserve(size int64) bool {
+	switch {
+	case size <= bufferBytes, b.reserved > 0:
+		return true
+	case size > maxHeldMessage:
+		return false
+	case b.allHeld.Add(size) > maxHeldBytes:
+		b.allHeld.Add(-size)
+		return false
+	}
+	b.reserved = size
+	b.held.Grow(int(size) + bufferBytes - b.held.Len())
+	return true
+}
+
+func (b *grpcBody) release() {
+	b.allHeld.Add(-b.reserved)
+	b.held, b.reserved = *bytes.NewBuffer(bytes.Clone(b.held.Bytes())), 0
+}
+
+// splitMessages returns the size of the whole messages with which data begins, and that of the next one, or 0 if that is not known.
+func splitMessages(data []byte) (whole, next int64) {
+	for len(data) >= prefixBytes {
+		size := prefixBytes + int64(binary.BigEndian.Uint32(data[1:]))
+		if size > int64(len(data)) {
+			return whole, size
+		}
+		whole, data = whole+size, data[size:]
+	}
+	return whole, 0
 }

@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -132,6 +135,85 @@ func TestAGRPCCallIsRejectedWhileItIsBeingSent(t *testing.T) {
 			large := wrapperspb.String(strings.Repeat("x", 70_000+i%100*1000))
 			err := conn.Invoke(t.Context(), "/test.Service/Unknown", large, new(wrapperspb.StringValue))
 			require.Equal(t, codes.Unimplemented, status.Code(err), "call %d: %v", i, err)
+		}
+	})
+}
+
+func TestAGRPCServerWithALowStreamLimit(t *testing.T) {
+	echoSlowly := func(_ any, stream grpc.ServerStream) error {
+		var message wrapperspb.StringValue
+		if err := stream.RecvMsg(&message); err != nil {
+			return err
+		}
+		time.Sleep(100 * time.Millisecond)
+		return stream.SendMsg(&message)
+	}
+	for _, limit := range []uint32{1, 10} {
+		inService(t, func(t *testing.T, s *service) {
+			s.serve = serveGRPC(grpc.MaxConcurrentStreams(limit), grpc.UnknownServiceHandler(echoSlowly))
+			conn := s.grpcClient(s.start("web", serving(0)), gateway.Config{})
+			errs := make(chan error, 60)
+			for i := range cap(errs) {
+				go func() {
+					sent, got := wrapperspb.String(strings.Repeat(fmt.Sprint(i), i*500)), new(wrapperspb.StringValue)
+					err := conn.Invoke(t.Context(), "/test.Service/Echo", sent, got)
+					if err == nil && got.Value != sent.Value {
+						err = fmt.Errorf("call %d has got another message", i)
+					}
+					errs <- err
+				}()
+			}
+			for range cap(errs) {
+				require.NoError(t, <-errs)
+			}
+		})
+	}
+}
+
+// failCall serves one gRPC call by hand. It sends the beginning of a response, if there is one, and then resets the stream. ErrCodeNo
+// closes the connection instead.
+func failCall(conn net.Conn, beginning []byte, code http2.ErrCode) {
+	defer func() { _ = conn.Close() }()
+	_, _ = io.CopyN(io.Discard, conn, int64(len(http2.ClientPreface)))
+	framer := http2.NewFramer(conn, conn)
+	_ = framer.WriteSettings()
+	go func() { _, _ = io.Copy(io.Discard, conn) }()
+	time.Sleep(time.Second)
+	if beginning != nil {
+		var block bytes.Buffer
+		encoder := hpack.NewEncoder(&block)
+		_ = encoder.WriteField(hpack.HeaderField{Name: ":status", Value: "200"})
+		_ = encoder.WriteField(hpack.HeaderField{Name: "content-type", Value: "application/grpc"})
+		_ = framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: block.Bytes(), EndHeaders: true})
+		_ = framer.WriteData(1, false, beginning)
+		time.Sleep(time.Second)
+	}
+	if code != http2.ErrCodeNo {
+		_ = framer.WriteRSTStream(1, code)
+		time.Sleep(time.Second)
+	}
+}
+
+func TestAFailedGRPCCallHasTheStatusOfADirectOne(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		accepted := make(chan net.Conn)
+		s.serve = func(_ context.Context, listener net.Listener) {
+			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+				accepted <- conn
+			}
+		}
+		conn := s.grpcClient(s.start("web", serving(0)), gateway.Config{})
+		for code, want := range map[http2.ErrCode]codes.Code{
+			http2.ErrCodeNo: codes.Unavailable, http2.ErrCodeRefusedStream: codes.Unavailable, http2.ErrCodeCancel: codes.Canceled,
+			http2.ErrCodeEnhanceYourCalm: codes.ResourceExhausted, http2.ErrCodeInadequateSecurity: codes.PermissionDenied,
+			http2.ErrCodeInternal: codes.Internal,
+		} {
+			for _, beginning := range [][]byte{nil, {}, {0, 0}, {0, 0, 0, 0, 9, 1}, {0, 0, 0x30, 0, 0, 1}} {
+				go func() { failCall(<-accepted, beginning, code) }()
+				err := conn.Invoke(t.Context(), "/test.Service/Fail", wrapperspb.String(""), new(wrapperspb.StringValue))
+				require.Equal(t, want, status.Code(err), "%s after %v: %v", code, beginning, err)
+				s.Advance(2 * time.Second)
+			}
 		}
 	})
 }

@@ -16,16 +16,21 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
 
-// remote returns an HTTPS client. All its servers lead to the one control plane.
+// remote returns an HTTPS client. All its servers lead to the one control plane, except those named "silent".
 func (s *service) remote(user authn.User, servers ...string) *https.Client {
 	k, err := s.ControlPlane().KubeconfigFor(s.t.Context(), user)
 	require.NoError(s.t, err)
-	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		if strings.HasPrefix(address, "silent") {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
 		return s.Dial(ctx, network, strings.TrimPrefix(k.Server, "https://"))
 	}
 	c, err := https.New(https.Config{
@@ -120,9 +125,27 @@ func TestAnUnreachableMachineDoesNotMoveTheClientToAnotherMember(t *testing.T) {
 		_, err = client.For(c, apps).Dial(t.Context(), "default", "web", "http")
 		require.True(t, apierrors.IsServiceUnavailable(err), err)
 		f := s.frontWith(c, s.route, gateway.Config{WaitTimeout: 20 * time.Second})
-		require.Equal(t, "503 the unit was not ready within 20s", f.get("web"))
+		require.Equal(t, "503 the unit's machine cannot be reached", f.get("web"))
 		s.startSet(0, serving(0))
 		_, err = view.Watcher.Next(t.Context())
 		require.NoError(t, err)
+	})
+}
+
+func TestDialsPassOverASilentMember(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.start("web", serving(0))
+		c := s.remote(authn.User{Name: "gateway", Groups: []string{agentapi.GatewayGroup}})
+		_, err := client.For(c, kind.Endpoints).Get(t.Context(), "default", "kubernetes")
+		require.NoError(t, client.IgnoreNotFound(err), "a gateway may discover the members")
+		f, member := s.frontWith(c, s.route, gateway.Config{}), c.Server()
+		for _, want := range []time.Duration{5 * time.Second, 0} {
+			require.NoError(t, c.SetServers("https://silent")) // as a 503 would move it there
+			require.NoError(t, c.SetServers("https://silent", member))
+			began := time.Now()
+			require.Contains(t, f.post("web", "body"), "200")
+			require.Equal(t, want, time.Since(began).Truncate(time.Second))
+			s.Advance(10 * time.Second)
+		}
 	})
 }

@@ -1,11 +1,10 @@
 package gateway
 
 import (
-	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httputil"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -35,54 +34,62 @@ func (g *Gateway) newProxy(http2 bool) *httputil.ReverseProxy {
 	log, _ := zap.NewStdLogAt(g.cfg.Logger, zap.DebugLevel) // fails only for an unknown level
 	return &httputil.ReverseProxy{
 		Transport: t, Rewrite: g.rewrite, BufferPool: &buffers{}, ErrorLog: log,
-		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { attemptOf(r.Context()).fail(err) },
-		ModifyResponse: func(response *http.Response) error {
-			attemptOf(response.Request.Context()).begin(response)
-			return nil
-		},
+		ErrorHandler:   func(_ http.ResponseWriter, r *http.Request, err error) { attemptOf(r.Context()).fail(err) },
+		ModifyResponse: g.begin,
 	}
 }
 
 func (g *Gateway) rewrite(p *httputil.ProxyRequest) {
 	a, out := attemptOf(p.In.Context()), p.Out
+	removeUntrusted(out.Header)
+	removeUntrusted(out.Trailer)
 	p.SetXForwarded()
 	out.URL.RawQuery = p.In.URL.RawQuery // the proxy drops the parameters that net/url cannot parse
-	removeCredentials(out.Header)
 	if !upgrades(out.Header) {
 		out.Header.Del("Upgrade")
 		out.Header.Del("Connection")
 	}
-	if a.target.Rewrite != nil {
-		a.target.Rewrite(out)
+	if a.body != nil {
+		a.setBody(out, g.http2.BufferPool)
 	}
-	if out.Body != nil && a.usesHTTP2() {
-		out.Body = interruptible(out.Body, g.http2.BufferPool)
+	if body := out.Body; a.target.Rewrite != nil {
+		applyRewrite(out, a.target.Rewrite)
+		if out.Body != body && out.Body != nil { // the application has wrapped it
+			if out.GetBody = nil; a.http2 {
+				out.Body = interruptible(out.Body, g.http2.BufferPool)
+			}
+		}
 	}
-	// The transport keeps connections by this host. The fence leaves behind those to an agent that was cut off.
-	out.URL.Host = string(a.unit.GetUID()) + "." + strconv.FormatInt(g.status(a.unit).Fence, 10) + "." + a.target.Port
-	if a.target.Set != "" { // a request that waits must not get a connection that the unit's claimant has opened
-		out.URL.Host += ".set"
-	}
-	out.URL.Scheme, out.URL.User = "http", nil // which would become an Authorization header
+	out.URL.Scheme, out.URL.Host = "http", a.endpoint.host
+	out.URL.User = nil // which would become an Authorization header
+	p.Out = a.traced(out)
 }
 
 // upgrades reports whether a request asks for a WebSocket. Other upgrades are ignored, since h2c would carry requests past the route.
 func upgrades(h http.Header) bool { return strings.EqualFold(h.Get("Upgrade"), "websocket") }
 
 // begin sees the unit's response before the client does.
-func (a *attempt) begin(response *http.Response) {
+func (g *Gateway) begin(response *http.Response) error {
+	if response.StatusCode < 100 || response.StatusCode > 999 { // at which net/http would panic
+		return fmt.Errorf("its status is %d", response.StatusCode)
+	}
+	a := attemptOf(response.Request.Context())
 	a.restoreHeader()
 	if h := a.response.Header(); len(h["Content-Type"]) == 0 {
 		h["Content-Type"] = nil // or net/http would guess one if the unit has sent none, and could turn an upload into HTML
 	}
-	if isGRPC(response) {
-		response.Body = grpcBody{response.Body, response}
+	if response.ProtoMajor == 2 && isGRPC(response.Header) {
+		response.Body = &grpcBody{source: response.Body, response: response, allHeld: &g.heldBytes}
 	}
-	if response.StatusCode == http.StatusSwitchingProtocols {
-		a.upgrade = response.Body
-	} else {
+	if response.StatusCode != http.StatusSwitchingProtocols {
 		a.closeIfUnread(response.Header)
+		return nil
 	}
+	if a.upgrade = response.Body; a.conn != nil {
+		a.conn.upgrade()
+		a.leaveEndpoint()
+	}
+	return nil
 }
 
 // restoreHeader undoes that the proxy clears the response's header after it has passed on a 1xx response.
@@ -93,12 +100,6 @@ func (a *attempt) fail(err error) {
 	if a.err = err; a.upgrade != nil {
 		_ = a.upgrade.Close() // the proxy does not close an upgrade that it rejects
 	}
-}
-
-// undelivered reports whether another unit may get a request after an error.
-func (e *exchange) undelivered(err error) bool {
-	_, rejected := errors.AsType[*Error](err) // before or by a dial; a broken connection gives another error
-	return rejected && (e.body == nil || !e.body.begun.Load()) && e.request.Context().Err() == nil && time.Now().Before(e.deadline)
 }
 
 // buffers implements httputil.BufferPool.

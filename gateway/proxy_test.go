@@ -1,9 +1,11 @@
 package gateway_test
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -94,5 +96,58 @@ func TestTheGatewayGivesUpAnIdleConnectionBeforeCommonServersDo(t *testing.T) {
 		s.Advance(200 * time.Millisecond)
 		s.machine.Heal()
 		require.Equal(t, "204 ", <-result)
+	})
+}
+
+// respondRaw sends the parameter "status" without reading the request's body, and closes the connection.
+func respondRaw(w http.ResponseWriter, r *http.Request) {
+	conn, _, _ := http.NewResponseController(w).Hijack()
+	fmt.Fprintf(conn, "HTTP/1.1 %s Text\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno", r.URL.Query().Get("status"))
+	_ = conn.Close()
+}
+
+func TestEarlyAndInvalidResponses(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = respondRaw
+		s.start("web", serving(0))
+		f := s.front(gateway.Config{})
+		for _, status := range []string{"099", "000"} {
+			require.Equal(t, "502 the unit has not sent a valid response", f.get("web?status="+status))
+		}
+		g, err := gateway.New(s.Client(), apps.Kind(), s.route, gateway.Config{})
+		require.NoError(t, err)
+		upload := strings.Repeat("x", 20<<20)
+		for range 40 {
+			w := httptest.NewRecorder()
+			g.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "http://web?status=413", strings.NewReader(upload)))
+			require.Equal(t, "413 no", fmt.Sprint(w.Code, " ", w.Body))
+		}
+		s.Advance(time.Minute)
+	})
+}
+
+func TestTrailersOfRequestsAndHintsForOldClients(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			w.WriteHeader(http.StatusEarlyHints)
+			fmt.Fprint(w, r.Trailer)
+		}
+		s.start("web", serving(0))
+		f := s.front(gateway.Config{})
+		for range 2 {
+			for _, url := range []string{"http://web", "http://web?h2"} {
+				r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, io.MultiReader(strings.NewReader("body")))
+				require.NoError(t, err)
+				r.Trailer = http.Header{"Checksum": {"42"}, "X-Remote-User": {"admin"}}
+				require.Equal(t, "200 map[Checksum:[42]]", summarize(f.Do(r)), url)
+			}
+			f.useHTTP2()
+		}
+		conn, err := f.dial(t.Context(), "tcp", "")
+		require.NoError(t, err)
+		fmt.Fprint(conn, "GET / HTTP/1.0\r\nHost: web\r\n\r\n")
+		require.Equal(t, "200 map[]", summarize(http.ReadResponse(bufio.NewReader(conn), nil)))
+		require.NoError(t, conn.Close())
 	})
 }

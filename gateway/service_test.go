@@ -1,12 +1,14 @@
 package gateway_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -206,6 +208,8 @@ func (s *service) route(r *http.Request) (gateway.Target, error) {
 	target := gateway.Target{Port: "http", HTTP2: r.URL.Query().Has("h2")}
 	if r.Host == "pool" {
 		target.Namespace, target.Set = "default", r.Host
+		target.Concurrency, _ = strconv.Atoi(r.URL.Query().Get("concurrency"))
+		target.Port = cmp.Or(r.URL.Query().Get("port"), target.Port)
 		return target, nil
 	}
 	var err error

@@ -3,200 +3,198 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
-	"iter"
-	"math/rand/v2"
-	"slices"
 	"time"
 
-	"go.uber.org/zap"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 const (
-	maxListings = 1024
+	// maxAttempts is how many units a request tries without a pause.
+	maxAttempts = 8
 
-	// One request renews a listing after refreshAfter, while the others keep using it. After listingLife none does.
-	refreshAfter = time.Second
-	listingLife  = 3 * time.Second
-
-	// refreshAfterFailure replaces refreshAfter for a request that no listed unit has taken.
-	refreshAfterFailure = 100 * time.Millisecond
-
-	maxCandidates = 8 // of one listing, for one request
+	// slowDial is how long a request's first dial may take if the set has another unit.
+	slowDial = 2 * time.Second
 )
 
-// listing has the units of a set that could serve a request a moment ago. It only suggests them: each is read again before it is used.
-type listing struct {
-	ready    []kind.Instance
-	sleeping []kind.Instance // by rank, then by name, so that many requests wake one unit
-	empty    *Error          // the response if neither has a unit
-	at       time.Time
+// search finds a unit of a set for one request. The request waits for the view, not for a unit, so it gets whichever is ready first.
+type search struct {
+	demand
+	gateway  *Gateway
+	view     *view
+	attempts int
+	waiting  bool // it counts against the limits on waiting requests
 }
 
-// serveSet searches again whenever the unit that the request waits for has failed or was overtaken.
+// choice is a unit to try, which counts the request already, or else the reason why there is none.
+type choice struct {
+	replica *replica
+	unit    kind.Instance
+
+	err     error
+	changed <-chan struct{}
+}
+
 func (g *Gateway) serveSet(e *exchange) error {
-	ctx, cancel := context.WithDeadline(e.request.Context(), e.deadline)
-	defer cancel()
+	t := &e.target
+	if len(validation.IsValidLabelValue(t.Set)) > 0 { // it may come from the client
+		return errNoSet
+	}
+	s := &search{gateway: g, view: g.views.enter(types.NamespacedName{Namespace: t.Namespace, Name: t.Set})}
+	defer s.view.leave()
+	defer s.stopWaiting()
+	s.demand = demand{
+		port: t.Port, concurrency: min(cmp.Or(t.Concurrency, g.cfg.MaxRequestsPerUnit), g.cfg.MaxRequestsPerUnit), fills: t.Concurrency > 0,
+		wakeTime: g.cfg.WaitTimeout / 3, // which leaves a request the time to wake two more
+	}
 	for {
-		if err := g.searchSet(ctx, e); !errors.Is(err, errOutranked) || !e.undelivered(err) {
+		c := s.choose(time.Now())
+		if c.unit == nil {
+			if !isTransient(c.err) || !e.wait(c.err, c.changed) {
+				return c.err
+			}
+			clear(s.tried)
+			continue
+		}
+		err := s.try(e, c)
+		if !e.undelivered(err) || errors.Is(err, errNoPort) || errors.Is(err, errMisconfigured) {
+			return err
+		}
+		s.noteFailure(c, err)
+		if len(s.tried)%maxAttempts == 0 && (!isTransient(err) || !e.wait(err, nil)) {
 			return err
 		}
 	}
 }
 
-// searchSet tries the units of a set until one has received the request. If none has, the set may have others by now, as in a rollout.
-func (g *Gateway) searchSet(ctx context.Context, e *exchange) error {
-	s := &search{result: errEmptySet}
-	if g.tryListing(ctx, e, s, refreshAfter) {
-		return s.result
+// choose also wakes the units that the set's requests need.
+func (s *search) choose(now time.Time) choice {
+	g, v := s.gateway, s.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.refreshLocked(now, refreshAfter) && now.Sub(v.currentAt) > staleAfter {
+		return choice{err: errNotListed, changed: v.changed}
 	}
-	maxAge := refreshAfterFailure
-	if s.outdated {
-		maxAge = 0
+	r, hasCapacity := v.replicas.pick(&s.demand, g.requests, now)
+	if !hasCapacity {
+		for _, sleeper := range v.replicas.toWake(&s.demand, v.requests, now) {
+			sleeper.wokenAt = now
+			go s.wake(sleeper, sleeper.unit)
+		}
 	}
-	g.tryListing(ctx, e, s, maxAge)
-	return s.result
+	var full error
+	if r != nil {
+		if full = g.requests.takeFor(r.unit.GetUID()); full == nil {
+			return choice{replica: r, unit: r.unit}
+		}
+	}
+	err := s.explainLocked(full, now)
+	if isTransient(err) && !errors.Is(err, errNotListed) {
+		err = cmp.Or(s.startWaitingLocked(), err)
+	}
+	return choice{err: err, changed: v.changed}
 }
 
-// search is the state of a request for a set.
-type search struct {
-	tried    []types.UID
-	outdated bool // a listed unit no longer serves
-	result   error
-}
-
-// tryListing makes attempts with the units of a listing, and reports whether the result is final.
-func (g *Gateway) tryListing(ctx context.Context, e *exchange, s *search, maxAge time.Duration) (final bool) {
-	l, err := g.listingOf(ctx, &e.target, maxAge)
-	if err != nil {
-		s.result = &failure{errUnrouted, err}
-		return true
+// explainLocked returns why the view has no unit for the request. Only a recent view can tell that waiting is useless.
+func (s *search) explainLocked(full error, now time.Time) error {
+	v := s.view
+	pending := v.refreshLocked(now, urgentRefreshAfter)
+	err := v.vacancyLocked(now)
+	if len(v.replicas.all) > 0 {
+		err = v.replicas.outlook(&s.demand, full, now)
 	}
-	if len(s.tried) == 0 {
-		s.result = cmp.Or(l.empty, errEmptySet)
-	}
-	seen := 0
-	for candidate := range l.candidates(g.requests) {
-		if slices.Contains(s.tried, candidate.GetUID()) {
-			continue
-		}
-		if seen++; seen > maxCandidates {
-			break
-		}
-		unit, err := g.units.Get(ctx, candidate.GetNamespace(), candidate.GetName(), client.Cached())
-		if client.IgnoreNotFound(err) != nil {
-			s.result = &failure{errUnrouted, err}
-			return true
-		}
-		if err != nil || !g.serves(unit, e.target.Set) {
-			s.outdated = true
-			continue
-		}
-		s.tried = append(s.tried, unit.GetUID())
-		s.result = g.serveUnit(e, unit)
-		if s.result == nil || !e.undelivered(s.result) || errors.Is(s.result, errNoPort) || errors.Is(s.result, errOutranked) {
-			return true
-		}
-	}
-	return false
-}
-
-func (g *Gateway) listingOf(ctx context.Context, t *Target, maxAge time.Duration) (listing, error) {
-	key := sha256.Sum256([]byte(t.Namespace + "/" + t.Set))
-	l, known := g.sets.Get(key)
-	if known && time.Since(l.at) < maxAge {
-		return l, nil
-	}
-	if l.at = time.Now(); known {
-		g.sets.Put(key, l, l.at.Add(listingLife))
-	}
-	selector, err := labels.ValidatedSelectorFromSet(labels.Set{agent.SetLabel: t.Set})
-	if err != nil {
-		return listing{empty: errNoSet}, nil //nolint:nilerr // no unit has such a label
-	}
-	page, err := g.units.List(ctx, client.InNamespace(t.Namespace), client.Labels(selector), client.Cached())
-	if err != nil {
-		return l, err
-	}
-	l.ready, l.sleeping, l.empty = nil, nil, errEmptySet
-	if len(page.Items) == 0 {
-		l.empty = g.responseWithoutUnits(ctx, t)
-	}
-	for _, unit := range page.Items {
-		switch {
-		case !g.serves(unit, t.Set):
-		case g.status(unit).Available():
-			l.ready = append(l.ready, unit)
-		default:
-			l.sleeping = append(l.sleeping, unit)
-		}
-	}
-	slices.SortFunc(l.sleeping, func(a, b kind.Instance) int {
-		return cmp.Or(cmp.Compare(g.rankOf(a, l.at), g.rankOf(b, l.at)), cmp.Compare(a.GetName(), b.GetName()))
-	})
-	g.sets.Put(key, l, l.at.Add(listingLife))
-	return l, nil
-}
-
-// responseWithoutUnits tells a set that does not exist from one that has no units at the moment.
-func (g *Gateway) responseWithoutUnits(ctx context.Context, t *Target) *Error {
-	if g.cfg.Sets == nil {
-		return errNoUnits
-	}
-	_, err := client.For(g.client, kind.Untyped(g.cfg.Sets)).Get(ctx, t.Namespace, t.Set, client.Cached())
 	switch {
-	case err == nil:
-		return errEmptySet
-	case apierrors.IsNotFound(err):
-		return errNoSet
+	case len(s.tried) > 0, full != nil:
+	case v.err != nil:
+		return v.err
+	case pending && !isTransient(err):
+		return errNotListed
 	}
-	g.cfg.Logger.Warn("cannot look up a set", zap.String("namespace", t.Namespace), zap.String("set", t.Set), zap.Error(err))
-	return errNoUnits
+	return err
 }
 
-// candidates yields the ready units, and then the others. It begins with the less busy of two random ones, which also avoids a unit whose
-// machine has gone silent, long before that counts as lost.
-func (l *listing) candidates(requests *limit) iter.Seq[kind.Instance] {
-	return func(yield func(kind.Instance) bool) {
-		n := len(l.ready)
-		first := rand.IntN(max(1, n))
-		if n > 1 {
-			other := (first + 1 + rand.IntN(n-1)) % n
-			if requests.takenFor(l.ready[other].GetUID()) < requests.takenFor(l.ready[first].GetUID()) {
-				first = other
+func (s *search) startWaitingLocked() error {
+	limit, v := s.gateway.waiting, s.view
+	switch {
+	case s.waiting:
+		return nil
+	case v.waiting/max(1, len(v.replicas.all)) >= limit.maxPerUnit:
+		return limit.unitsError
+	}
+	if err := limit.take(); err != nil {
+		return err
+	}
+	s.waiting = true
+	v.waiting++
+	return nil
+}
+
+func (s *search) stopWaiting() {
+	if !s.waiting {
+		return
+	}
+	s.waiting = false
+	s.gateway.waiting.release()
+	s.view.mu.Lock()
+	defer s.view.mu.Unlock()
+	s.view.waiting--
+}
+
+func (s *search) try(e *exchange, c choice) error {
+	defer s.gateway.requests.releaseFor(c.unit.GetUID())
+	s.stopWaiting()
+	s.attempts++
+	first, began := s.attempts == 1, time.Now()
+	return s.gateway.forward(&attempt{exchange: e, unit: c.unit, overtaken: func(ctx context.Context) bool {
+		for !s.hasBetter(c.replica, first && time.Since(began) >= slowDial) { // only once, since all dials may be slow
+			if !rungroup.Sleep(ctx, slowDial/8) {
+				return false
 			}
 		}
-		for _, part := range [][]kind.Instance{l.ready[first:], l.ready[:first], l.sleeping} {
-			for _, unit := range part {
-				if !yield(unit) {
-					return
-				}
-			}
+		return true
+	}})
+}
+
+// hasBetter reports whether a dial should be given up.
+func (s *search) hasBetter(r *replica, slow bool) bool {
+	v := s.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.refreshLocked(time.Now(), refreshAfter)
+	return r.stage != ready || slow && v.replicas.hasOther()
+}
+
+func (s *search) noteFailure(c choice, err error) {
+	if s.tried == nil {
+		s.tried = map[types.UID]error{}
+	}
+	s.tried[c.unit.GetUID()] = err
+	s.view.mu.Lock()
+	defer s.view.mu.Unlock()
+	if c.replica.stage == ready {
+		c.replica.fail(err, s.port, time.Now())
+	}
+}
+
+// wake dials a unit, which is the only way to wake it that the gateway's user is sure to have. The unit keeps waking without the dial.
+func (s *search) wake(r *replica, unit kind.Instance) {
+	v := s.view
+	ctx, cancel := context.WithTimeout(v.ctx, s.gateway.cfg.WaitTimeout)
+	defer cancel()
+	conn, err := s.gateway.open(ctx, unit, &Target{Set: v.set.Name, Port: s.port}, nil)
+	if err == nil {
+		_ = conn.Close() // never fails
+	}
+	v.update(func() {
+		if err != nil && ctx.Err() == nil && r.stage == asleep {
+			r.fail(err, s.port, time.Now())
 		}
-	}
-}
-
-// serves reports whether a unit may get a request for a set. A claimed one belongs to its claimant.
-func (g *Gateway) serves(unit kind.Instance, set string) bool {
-	if l := unit.GetLabels(); l[agent.SetLabel] != set || l[agentapi.ClaimLabel] != "" || unit.GetDeletionTimestamp() != nil {
-		return false
-	}
-	s := g.status(unit)
-	starting := (s.Phase == agent.Bound || s.Phase == agent.Running) && !s.AgentLost && s.Keelson != nil && s.Keelson.SleepAfter != nil
-	return s.Available() || starting && !agentapi.IsFailure(s.Reason) || s.Reason == agentapi.Waking || s.Reason == agentapi.Asleep
-}
-
-// stillUnclaimed reads a unit again after a dial, which may have waited for the same moment as a claim.
-func (g *Gateway) stillUnclaimed(ctx context.Context, unit kind.Instance) bool {
-	now, err := g.units.Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())
-	return err == nil && now.GetUID() == unit.GetUID() && now.GetLabels()[agentapi.ClaimLabel] == ""
+		if err == nil {
+			v.refreshLocked(time.Now(), 0)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"net/http"
 	"testing"
 	"time"
 
@@ -67,4 +68,55 @@ func TestASetAvoidsASilentMachine(t *testing.T) {
 			s.Advance(time.Minute)
 		})
 	}
+}
+
+func (s *service) awake() (n int) {
+	page, err := s.apps().List(s.t.Context())
+	require.NoError(s.t, err)
+	for _, unit := range page.Items {
+		if !unit.Status.Asleep() {
+			n++
+		}
+	}
+	return n
+}
+
+func TestLoadWakesUnitsAndTheSurplusSleepsAgain(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }
+		spec := serving(10 * time.Second)
+		spec.StartsIn = 2 * time.Second
+		s.startSet(5, spec)
+		s.Advance(time.Minute)
+		f := s.front(gateway.Config{})
+		require.Equal(t, "404 the unit has no such port", f.get("pool?port=ssh"))
+		require.Zero(t, s.awake())
+		requireAll(t, 100, f.getMany(100, "pool?concurrency=30"), "200")
+		require.Equal(t, 4, s.awake())
+		for _, c := range []struct{ requests, want int }{{4, 2}, {7, 3}, {3, 1}} {
+			for range 20 {
+				requireAll(t, c.requests, f.getMany(c.requests, "pool?concurrency=3"), "200")
+				s.Advance(time.Millisecond)
+			}
+			require.Equal(t, c.want, s.awake(), "with %d requests", c.requests)
+		}
+	})
+}
+
+func TestLimitsOfASet(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.handler = func(http.ResponseWriter, *http.Request) { time.Sleep(5 * time.Second) }
+		spec := serving(10 * time.Second)
+		spec.StartsIn = time.Second
+		s.startSet(2, spec)
+		f := s.front(gateway.Config{MaxRequestsPerUnit: 2, MaxWaitingPerUnit: 2, MaxWaiting: 4})
+		for range 2 { // everything is released
+			s.Advance(time.Minute)
+			results := f.getMany(4, "pool")
+			require.Contains(t, f.get("pool"), "429 too many waiting requests")
+			s.Advance(2 * time.Second)
+			require.Contains(t, f.get("pool"), "429 too many requests")
+			requireAll(t, 4, results, "200")
+		}
+	})
 }

@@ -80,3 +80,44 @@ func TestARequestGetsTheFirstOfSeveralSlowUnits(t *testing.T) {
 		require.Contains(t, s.front(gateway.Config{}).post("pool", "body"), "200 pool-")
 	})
 }
+
+func TestARequestWaitsForTheOnlyUnitOfASet(t *testing.T) {
+	for _, sleepAfter := range []time.Duration{0, time.Hour} {
+		inService(t, func(t *testing.T, s *service) {
+			spec := serving(sleepAfter)
+			spec.StartsIn, spec.Needs.Policy.Restart, spec.Needs.Policy.OnLost = 2*time.Second, agent.Always, agent.Stay
+			s.startSet(1, spec)
+			watching := s.front(gateway.Config{Sets: appSets.Kind()})
+			listing := s.frontWith(&observedClient{Client: s.self.Client(), mayNotWatch: true}, s.route, gateway.Config{})
+			replace := func() {
+				s.editSet(func(spec *agent.SetSpec[appSpec]) {
+					spec.MaxSurge, spec.MaxUnavailable = new(intstr.FromInt32(0)), new(intstr.FromInt32(1))
+					spec.Template.Spec.StartsIn = 8 * time.Second
+				})
+			}
+			for _, c := range []struct {
+				name       string
+				begin, end func()
+			}{
+				{"the agent stops", s.machine.Stop, s.machine.Restart},
+				{"the agent crashes", s.machine.Crash, s.machine.Restart},
+				{"the server restarts", s.StopControlPlane, s.RestartControlPlane},
+				{"the unit is replaced", replace, func() {}},
+			} {
+				t.Log(c.name)
+				fronts := []*front{watching, listing, s.front(gateway.Config{})}
+				require.Contains(t, watching.get("pool"), "200")
+				require.Contains(t, listing.get("pool"), "200")
+				c.begin()
+				results := make(chan string, 5*len(fronts))
+				for i := range cap(results) {
+					s.Advance(300 * time.Millisecond)
+					go func() { results <- fronts[i%len(fronts)].post("pool", "body") }()
+				}
+				c.end()
+				requireAll(t, cap(results), results, "200 pool-")
+				s.Advance(20 * time.Second)
+			}
+		})
+	}
+}

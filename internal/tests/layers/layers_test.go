@@ -222,7 +222,7 @@ var rules = []rule{
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
-		"internal/ttlcache",
+		"internal/cluster/unitstate", "internal/syncmap",
 	}, "it runs on any machine, over any client"},
 	{"logging", nil, "an adapter between two loggers"},
 	{"runtime", []string{"internal/conn/duplex", "runtime/...", "internal/conn/spdyclient", "internal/confinement", "internal/rungroup"},

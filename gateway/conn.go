@@ -1,0 +1,76 @@
+package gateway
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/net/http2"
+
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+)
+
+// conn is a connection to a unit, as a transport uses it.
+type conn struct {
+	*duplex.Conn
+	endpoint *endpoint
+	http2    bool
+
+	upgraded   atomic.Bool
+	negotiated atomic.Bool
+	settings   chan struct{} // is closed when the transport has applied the unit's first HTTP/2 SETTINGS
+	closed     chan struct{}
+	closing    sync.Once
+}
+
+func newConn(stream *duplex.Conn, e *endpoint, http2 bool) *conn {
+	c := &conn{Conn: stream, endpoint: e, http2: http2, settings: make(chan struct{}), closed: make(chan struct{})}
+	e.add(c)
+	return c
+}
+
+func (c *conn) Write(p []byte) (int, error) {
+	if c.http2 && acknowledgesSettings(p) && !c.negotiated.Swap(true) {
+		close(c.settings)
+	}
+	n, err := c.Conn.Write(p)
+	if err != nil && !c.http2 && !c.upgraded.Load() {
+		// The error must not overtake a response that the unit has sent before it closed, such as a 413. The transport closes the
+		// connection when it has read that, or has failed to.
+		<-c.closed
+	}
+	return n, err
+}
+
+func (c *conn) Close() error {
+	c.closing.Do(func() { close(c.closed) })
+	c.endpoint.remove(c)
+	return c.Conn.Close()
+}
+
+// upgrade takes the connection out of its endpoint, and tells the agent that a planned stop need not wait for it.
+func (c *conn) upgrade() {
+	c.upgraded.Store(true)
+	c.endpoint.remove(c)
+	c.MarkLongLived()
+}
+
+// awaitSettings holds back a request on a new HTTP/2 connection. The transport assumes 100 streams until it knows the unit's limit, and a
+// request that the unit refuses has lost its body.
+func (c *conn) awaitSettings(ctx context.Context, deadline time.Time) {
+	if !c.http2 || c.negotiated.Load() {
+		return
+	}
+	select {
+	case <-c.settings:
+	case <-c.closed:
+	case <-ctx.Done():
+	case <-time.After(time.Until(deadline)):
+	}
+}
+
+// acknowledgesSettings looks at the header of a frame: see RFC 9113, section 4.1.
+func acknowledgesSettings(p []byte) bool {
+	return len(p) > 4 && http2.FrameType(p[3]) == http2.FrameSettings && http2.Flags(p[4]).Has(http2.FlagSettingsAck)
+}

@@ -1,0 +1,217 @@
+package gateway
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+// How long other units are preferred to one whose dial has failed, or has hung, which the next request would pay for again.
+const (
+	avoidFor     = time.Second
+	avoidSlowFor = 5 * time.Second
+)
+
+// replicas has the units of a set that have not ended, and chooses among them. It does no I/O, and all its times are of one clock.
+type replicas struct {
+	status     func(unit any) *agent.UnitStatus
+	all, ready []*replica // by name, so that all gateways wake and fill the same units
+}
+
+type replica struct {
+	unit    kind.Instance
+	stage   stage
+	wokenAt time.Time // zero unless it is waking, and the gateway has caused or seen the beginning of that
+	failed  failedDial
+}
+
+type failedDial struct {
+	err   error
+	port  string
+	until time.Time
+}
+
+// demand is what one request asks of a set.
+type demand struct {
+	port        string
+	concurrency int                 // above 0
+	fills       bool                // units are filled in order, so that the last ones fall asleep
+	wakeTime    time.Duration       // a unit that takes longer to wake may never become ready
+	tried       map[types.UID]error // the attempts since the request last waited
+}
+
+// replace takes over a listing. What has changed has happened after since.
+func (rs *replicas) replace(units []kind.Instance, since time.Time) {
+	all := make([]*replica, 0, len(units))
+	for _, unit := range units {
+		if r := rs.follow(unit, since); r.stage != ended {
+			all = append(all, r)
+		}
+	}
+	slices.SortFunc(all, func(a, b *replica) int { return cmp.Compare(a.unit.GetName(), b.unit.GetName()) })
+	rs.all = all
+	rs.ready = slices.DeleteFunc(slices.Clone(all), func(r *replica) bool { return r.stage != ready })
+}
+
+// apply takes over the event of a watch.
+func (rs *replicas) apply(event client.Event, now time.Time) {
+	if event.Type == client.Bookmark {
+		return
+	}
+	r := rs.follow(event.Object, now)
+	if event.Type == client.Deleted {
+		r.stage = ended
+	}
+	rs.all = place(rs.all, r, r.stage != ended)
+	rs.ready = place(rs.ready, r, r.stage == ready)
+}
+
+// follow updates and returns the replica of a unit, which is new if the unit is.
+func (rs *replicas) follow(unit kind.Instance, since time.Time) *replica {
+	next := stageInSet(unit, rs.status(unit))
+	at, found := find(rs.all, unit)
+	if !found || rs.all[at].unit.GetUID() != unit.GetUID() {
+		return &replica{unit: unit, stage: next}
+	}
+	r := rs.all[at]
+	switch {
+	case r.stage == asleep && next == starting && r.wokenAt.IsZero(): // another client has woken it
+		r.wokenAt = since
+	case next == starting:
+	case next == asleep && rs.status(unit).Starts == rs.status(r.unit).Starts: // the dial that wakes it may be on its way
+	default:
+		r.wokenAt = time.Time{}
+	}
+	if next == ready && r.stage != ready {
+		r.failed = failedDial{}
+	}
+	r.unit, r.stage = unit, next
+	return r
+}
+
+func find(sorted []*replica, unit kind.Instance) (at int, found bool) {
+	return slices.BinarySearchFunc(sorted, unit.GetName(), func(r *replica, name string) int { return cmp.Compare(r.unit.GetName(), name) })
+}
+
+// place puts a replica into a list if it belongs there, and removes any other of its name.
+func place(sorted []*replica, r *replica, belongs bool) []*replica {
+	switch at, found := find(sorted, r.unit); {
+	case found && belongs:
+		sorted[at] = r
+	case found:
+		return slices.Delete(sorted, at, at+1)
+	case belongs:
+		return slices.Insert(sorted, at, r)
+	}
+	return sorted
+}
+
+// pick returns the first ready unit that is below the concurrency, or else the least busy one, or nil.
+func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *replica, hasCapacity bool) {
+	load := func(r *replica) int {
+		if r.failure(d, now) != nil { // it is the last resort, since its kept connections may still work
+			return math.MaxInt
+		}
+		return requests.takenFor(r.unit.GetUID())
+	}
+	n, first := len(rs.ready), 0
+	if n > 1 && !d.fills { // the less busy of two also avoids a machine that has gone silent, long before that counts as lost
+		first = rand.IntN(n)
+		if other := (first + 1 + rand.IntN(n-1)) % n; load(rs.ready[other]) < load(rs.ready[first]) {
+			first = other
+		}
+	}
+	least := 0
+	for i := range n {
+		r := rs.ready[(first+i)%n]
+		switch current := load(r); {
+		case d.tried[r.unit.GetUID()] != nil:
+		case current < d.concurrency:
+			return r, true
+		case best == nil || current < least:
+			best, least = r, current
+		}
+	}
+	return best, false
+}
+
+// toWake returns the sleeping units that a number of requests need. A unit that starts for any other reason does not count, since it may
+// never become ready, whereas one that sleeps has been.
+func (rs *replicas) toWake(d *demand, requests int, now time.Time) []*replica {
+	missing := (requests + d.concurrency - 1) / d.concurrency
+	var sleeping, stranded []*replica
+	for _, r := range rs.all {
+		switch {
+		case r.failure(d, now) != nil, d.tried[r.unit.GetUID()] != nil && r.stage == ready:
+		case r.stage == ready, r.waking(d, now):
+			missing--
+		case r.stage == asleep && unitstate.Stranded(rs.status(r.unit)): // once woken, it starts when its data is back
+			stranded = append(stranded, r)
+		case r.stage == asleep:
+			sleeping = append(sleeping, r)
+		}
+	}
+	sleeping = append(sleeping, stranded...)
+	return sleeping[:max(0, min(missing, len(sleeping)))]
+}
+
+// outlook returns why no unit has taken a request, which is transient if the request should wait. full is the error of the limit that has
+// kept it from the ready units, or nil.
+func (rs *replicas) outlook(d *demand, full error, now time.Time) error {
+	var passing, waking, rejection, stopping, returning, lasting error
+	for _, r := range rs.all {
+		err := r.failure(d, now)
+		if r.stage == ready {
+			err = cmp.Or(d.tried[r.unit.GetUID()], full)
+		}
+		switch {
+		case r.stage == draining, r.stage == ready && errors.Is(err, errDraining):
+			stopping = errSetDraining
+		case r.stage == asleep && r.waking(d, now) && isTransient(r.failed.err): // it is being tried again
+			passing = r.failed.err
+		case r.waking(d, now):
+			waking = errSetStarting
+		case r.stage == starting, r.stage == failing:
+			returning = errSetStarting
+		case r.stage != ready && r.stage != asleep:
+			lasting = cmp.Or(lasting, unavailability(r.stage, rs.status(r.unit)))
+		case isTransient(err):
+			passing = err
+		case err != nil:
+			rejection = err
+		}
+	}
+	return cmp.Or[error](passing, waking, rejection, stopping, returning, lasting, errEmptySet)
+}
+
+// hasOther reports whether a request has an alternative to a ready unit.
+func (rs *replicas) hasOther() bool {
+	return len(rs.ready) > 1 || slices.ContainsFunc(rs.all, func(r *replica) bool { return r.stage == asleep })
+}
+
+func (r *replica) waking(d *demand, now time.Time) bool { return now.Sub(r.wokenAt) < d.wakeTime }
+
+func (r *replica) fail(err error, port string, now time.Time) {
+	r.wokenAt, r.failed = time.Time{}, failedDial{err, port, now.Add(avoidFor)}
+	if errors.Is(err, errSlowDial) {
+		r.failed.until = now.Add(avoidSlowFor)
+	}
+}
+
+// failure returns the error of a recent dial to the same port, or nil.
+func (r *replica) failure(d *demand, now time.Time) error {
+	if r.failed.port != d.port || !now.Before(r.failed.until) {
+		return nil
+	}
+	return r.failed.err
+}

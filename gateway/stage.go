@@ -1,0 +1,78 @@
+package gateway
+
+import (
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+// stage is what a unit's state means for a request.
+type stage int
+
+const (
+	ready    stage = iota
+	asleep         // a dial wakes it
+	starting       // it is on its way to being ready, or to being replaced
+	failing        // the same, after a run that has ended or failed
+	draining       // it may be finishing its requests
+
+	// No request waits for these.
+	suspended
+	lost // it waits for its agent
+	withoutData
+	claimed
+	ended
+)
+
+func stageOf(s *agent.UnitStatus) stage {
+	switch {
+	case s.Available():
+		return ready
+	case unitstate.Is(s, unitstate.Ended):
+		return ended
+	case unitstate.CauseOf(s) == unitstate.CauseSuspended:
+		return suspended
+	case s.AgentLost:
+		return lost
+	case unitstate.Is(s, unitstate.Asleep|unitstate.FallingAsleep):
+		return asleep
+	case unitstate.Stranded(s):
+		return withoutData
+	case unitstate.Is(s, unitstate.Stopping):
+		return draining
+	case unitstate.Is(s, unitstate.Restarting|unitstate.BackingOff|unitstate.Stopped), unitstate.Failure(s) != "":
+		return failing
+	}
+	return starting
+}
+
+// stageInSet is stageOf for a set's request. A claimed unit belongs to its claimant.
+func stageInSet(unit kind.Instance, s *agent.UnitStatus) stage {
+	deleted := unit.GetDeletionTimestamp() != nil
+	switch stage := stageOf(s); {
+	case stage == ended, deleted && (stage == lost || !unitstate.MayRun(s)):
+		return ended
+	case unit.GetLabels()[agentapi.ClaimLabel] != "":
+		return claimed
+	case deleted:
+		return draining
+	default:
+		return stage
+	}
+}
+
+// unavailability returns the response for a stage for which no request waits.
+func unavailability(stage stage, s *agent.UnitStatus) error {
+	switch data := s.Data(); {
+	case stage == ended:
+		return errEnded
+	case stage == suspended:
+		return errSuspended
+	case stage == claimed:
+		return errEmptySet
+	case data != nil && data.Reason != "":
+		return dataError(data.Reason)
+	}
+	return errNoMachine
+}

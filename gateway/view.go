@@ -1,0 +1,281 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/syncmap"
+)
+
+const (
+	// maxWatches leaves most of what a user may have to dials. Further sets are listed.
+	maxWatches = 256
+
+	// A view without a watch is listed again after refreshAfter, or after urgentRefreshAfter for a request that has found no unit.
+	refreshAfter       = time.Second
+	urgentRefreshAfter = 100 * time.Millisecond
+
+	// A request waits up to refreshAfter for the renewal of a view that is older than staleAfter.
+	staleAfter = 3 * time.Second
+
+	listTimeout      = 15 * time.Second // which lets a client pass two silent members
+	deniedWatchPause = time.Minute
+
+	// viewLife is how long a view outlasts its last request. One without units gets only staleAfter, since clients can invent names.
+	viewLife = time.Minute
+
+	// successorWait is how long a set is expected to replace its last unit, if the gateway cannot read the set.
+	successorWait = 5 * time.Second
+)
+
+// views has a view of each set that has had a request lately.
+type views struct {
+	client      client.Client
+	units, sets *kind.Kind // sets may be nil
+	status      func(unit any) *agent.UnitStatus
+	log         *zap.Logger
+
+	watches chan struct{} // has a value for each
+	bySet   syncmap.Map   // *view by types.NamespacedName
+}
+
+// view is what the gateway last knew of a set. Only requests start the goroutine that feeds it, which exits at its first failure. So a
+// gateway that is never closed leaves nothing behind.
+type view struct {
+	source *views
+	set    types.NamespacedName
+	ctx    context.Context // is canceled, under mu, when the view is dropped
+	cancel context.CancelFunc
+
+	deniedAt time.Time // of a watch; the feeding goroutine owns it
+
+	mu                sync.Mutex
+	replicas          replicas
+	requests, waiting int
+	usedAt            time.Time
+	closing           bool          // it is dropped with its last request
+	changed           chan struct{} // is closed and replaced at each change
+
+	feeding, watching bool
+	askedAt, fedAt    time.Time // when the feeding last began and ended
+	currentAt         time.Time // when the view was last known to be current
+	occupiedAt        time.Time // when it last had a unit
+	err               error     // of the latest listing
+	vacancy           error     // the response while it has no unit
+}
+
+// enter adds a request to the view of a set. The caller then calls leave.
+func (vs *views) enter(set types.NamespacedName) *view {
+	for {
+		found, ok := vs.bySet.Load(set)
+		if !ok {
+			v := &view{source: vs, set: set, replicas: replicas{status: vs.status}, changed: make(chan struct{})}
+			v.ctx, v.cancel = context.WithCancel(context.Background())
+			if found, ok = vs.bySet.LoadOrStore(set, v); !ok {
+				time.AfterFunc(staleAfter, v.expire)
+			}
+		}
+		if v := found.(*view); v.enter() {
+			return v
+		}
+	}
+}
+
+// close drops each view once it has no request.
+func (vs *views) close() {
+	vs.bySet.Range(func(_, found any) bool {
+		if v := found.(*view); v.enter() {
+			v.update(func() { v.closing = true })
+			v.leave()
+		}
+		return true
+	})
+}
+
+func (v *view) enter() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.requests++
+	return v.ctx.Err() == nil
+}
+
+func (v *view) leave() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.usedAt = time.Now()
+	if v.requests--; v.requests == 0 && v.closing {
+		v.dropLocked()
+	}
+}
+
+func (v *view) expire() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	switch {
+	case v.ctx.Err() != nil:
+	case v.requests == 0 && (len(v.replicas.all) == 0 || time.Since(v.usedAt) >= viewLife):
+		v.dropLocked()
+	default:
+		time.AfterFunc(staleAfter, v.expire)
+	}
+}
+
+func (v *view) dropLocked() {
+	v.cancel()
+	v.source.bySet.Delete(v.set)
+}
+
+// update makes a change under the lock, and tells the requests that wait.
+func (v *view) update(change func()) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.watching {
+		v.currentAt = time.Now()
+	}
+	if len(v.replicas.all) > 0 {
+		v.occupiedAt = v.currentAt
+	}
+	change()
+	close(v.changed)
+	v.changed = make(chan struct{})
+}
+
+// refreshLocked starts a listing if the last one is older than maxAge. It reports whether one is under way that is worth waiting for.
+func (v *view) refreshLocked(now time.Time, maxAge time.Duration) (pending bool) {
+	if !v.feeding && now.Sub(v.fedAt) >= maxAge {
+		v.feeding, v.askedAt = true, now
+		go v.feed()
+	}
+	return v.feeding && !v.watching && v.err == nil && now.Sub(v.askedAt) < refreshAfter
+}
+
+// feed lists the set's units, and then follows them for as long as it can.
+func (v *view) feed() {
+	defer v.update(func() { v.feeding, v.watching, v.fedAt = false, false, time.Now() })
+	revision, occupied := v.list()
+	if !occupied || time.Since(v.deniedAt) < deniedWatchPause {
+		return
+	}
+	select {
+	case v.source.watches <- struct{}{}:
+		defer func() { <-v.source.watches }()
+	default:
+		return
+	}
+	err := v.watch(revision)
+	if isDenied(err) || apierrors.IsTooManyRequests(err) {
+		v.deniedAt = time.Now()
+	}
+	if err != nil && v.ctx.Err() == nil {
+		v.source.log.Debug("cannot watch the units of a set, so they are listed", zap.Stringer("set", v.set), zap.Error(err))
+	}
+}
+
+func (v *view) request(verb client.Verb, revision string) *client.Request {
+	options := metav1.ListOptions{LabelSelector: agent.SetLabel + "=" + v.set.Name, ResourceVersion: revision}
+	return &client.Request{Verb: verb, Kind: v.source.units, Namespace: v.set.Namespace, List: options}
+}
+
+// list reads from the member's cache, which needs no quorum. A failure leaves the units as they were, unless it is a denial.
+func (v *view) list() (revision int64, occupied bool) {
+	ctx, cancel := context.WithTimeout(v.ctx, listTimeout)
+	defer cancel()
+	page, err := v.source.client.Do(ctx, v.request(client.List, "0"))
+	switch {
+	case isDenied(err):
+		v.update(func() {
+			v.replicas.replace(nil, v.currentAt)
+			v.err = final(errMisconfigured, err)
+		})
+		return 0, false
+	case err != nil:
+		v.update(func() { v.err = transient(errNoAPI, err) })
+		return 0, false
+	}
+	v.update(func() {
+		v.replicas.replace(page.Items, v.currentAt)
+		v.currentAt, v.err, v.vacancy = time.Now(), nil, nil
+		occupied = len(v.replicas.all) > 0
+	})
+	if !occupied {
+		vacancy := v.readVacancy(ctx)
+		v.update(func() { v.vacancy = vacancy })
+	}
+	return page.Revision, occupied
+}
+
+// watch returns nil when the last unit has gone, so that the next listing finds out why.
+func (v *view) watch(revision int64) error {
+	ctx, cancel := context.WithCancel(v.ctx)
+	defer cancel()
+	opening := time.AfterFunc(staleAfter, cancel) // a client repeats a watch that gets 429, and nothing lists meanwhile
+	watcher, err := v.source.client.Watch(ctx, v.request(client.Watch, client.FormatRevision(revision)))
+	opening.Stop()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = watcher.Close() }()
+	v.update(func() { v.watching = true })
+	for occupied := true; occupied; {
+		event, err := watcher.Next(ctx)
+		if err != nil {
+			return err
+		}
+		v.update(func() {
+			v.replicas.apply(event, v.currentAt)
+			occupied = len(v.replicas.all) > 0
+		})
+	}
+	return nil
+}
+
+// readVacancy tells a set that does not exist from one that wants no units, and from one that is about to create some.
+func (v *view) readVacancy(ctx context.Context) error {
+	if v.source.sets == nil {
+		return errNoUnits
+	}
+	set, err := client.For(v.source.client, kind.Untyped(v.source.sets)).Get(ctx, v.set.Namespace, v.set.Name, client.Cached())
+	switch {
+	case apierrors.IsNotFound(err):
+		return errNoSet
+	case err != nil:
+		return final(errNoUnits, err)
+	case wantsUnits(set):
+		return errNoSuccessor
+	}
+	return errEmptySet
+}
+
+// wantsUnits reads an agent.Set, whose type argument the gateway does not know.
+func wantsUnits(set kind.Instance) bool {
+	status := reflect.ValueOf(set).Elem().FieldByName("Status")
+	if status.Kind() != reflect.Struct || set.GetDeletionTimestamp() != nil {
+		return false
+	}
+	desired, observed := status.FieldByName("DesiredReplicas"), status.FieldByName("ObservedGeneration")
+	return desired.CanInt() && observed.CanInt() && (desired.Int() > 0 || observed.Int() < set.GetGeneration())
+}
+
+// vacancyLocked returns why the view has no unit.
+func (v *view) vacancyLocked(now time.Time) error {
+	switch {
+	case v.err != nil:
+		return v.err
+	case v.feeding && now.Sub(v.askedAt) >= refreshAfter && !v.watching:
+		return errNotListed
+	case v.vacancy == nil, errors.Is(v.vacancy, errNoUnits) && now.Sub(v.occupiedAt) < successorWait:
+		return errNoSuccessor
+	}
+	return v.vacancy
+}

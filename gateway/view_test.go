@@ -1,0 +1,114 @@
+package gateway_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// observedClient counts a gateway's requests, and can fail them.
+type observedClient struct {
+	client.Client
+	mayNotWatch bool
+	oldMember   bool // it does not pass on that a dial is a set's
+
+	failure           atomic.Pointer[apierrors.StatusError]
+	requests, watches atomic.Int32 // all so far, and the open ones
+}
+
+func (c *observedClient) Do(ctx context.Context, r *client.Request) (*client.Response, error) {
+	c.requests.Add(1)
+	if err := c.failure.Load(); err != nil {
+		return nil, err
+	}
+	if r.Call != nil && c.oldMember {
+		r.Call.Query.Del(agentapi.DialSetParameter)
+	}
+	return c.Client.Do(ctx, r)
+}
+
+func (c *observedClient) Watch(ctx context.Context, r *client.Request) (client.Watcher, error) {
+	c.requests.Add(1)
+	if c.mayNotWatch {
+		return nil, apierrors.NewForbidden(r.Kind.GroupResource(), "", errors.New("it may not watch"))
+	}
+	c.watches.Add(1)
+	context.AfterFunc(ctx, func() { c.watches.Add(-1) })
+	return c.Client.Watch(ctx, r)
+}
+
+func TestWatchesEndWithOrWithoutClose(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.startSet(1, serving(0))
+		c := &observedClient{Client: s.self.Client()}
+		g, err := gateway.New(c, apps.Kind(), s.route, gateway.Config{})
+		require.NoError(t, err)
+		for _, end := range []func(){func() { s.Advance(time.Minute) }, func() { _ = g.Close() }, s.StopControlPlane} {
+			w := httptest.NewRecorder()
+			g.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://pool", nil))
+			require.Equal(t, http.StatusOK, w.Code)
+			s.Advance(5 * time.Second)
+			require.EqualValues(t, 1, c.watches.Load())
+			end()
+			s.Advance(time.Millisecond)
+			require.Zero(t, c.watches.Load())
+		}
+	})
+}
+
+func TestErrorsOfTheAPINameTheirCause(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.startSet(1, serving(10*time.Second))
+		s.start("web", serving(10*time.Second))
+		s.Advance(time.Minute)
+		c := &observedClient{Client: s.self.Client()}
+		f := s.frontWith(c, s.route, gateway.Config{Sets: appSets.Kind(), WaitTimeout: 3 * time.Second})
+		noQuorum := apierrors.NewServiceUnavailable("alone")
+		noQuorum.ErrStatus.Details = &metav1.StatusDetails{Causes: []metav1.StatusCause{{Type: agentapi.NoQuorumCause}}}
+
+		c.failure.Store(apierrors.NewNotFound(apps.Kind().GroupResource(), ""))
+		require.Equal(t, "503 the gateway cannot reach the control plane", f.get("pool"), "without a view")
+		c.failure.Store(nil)
+		require.Contains(t, f.get("pool"), "200")
+		s.Advance(30 * time.Second)
+		for _, host := range []string{"pool", "web"} {
+			c.failure.Store(noQuorum)
+			require.Equal(t, "503 the control plane has no quorum", f.get(host))
+			c.failure.Store(apierrors.NewServiceUnavailable("stopping"))
+			require.Equal(t, "503 the gateway cannot reach the control plane", f.get(host))
+		}
+		eve := s.frontWith(s.self.ClientFor(authn.User{Name: "eve"}), s.route, gateway.Config{})
+		require.Equal(t, "500 the gateway is misconfigured: see its log", eve.get("pool"))
+	})
+}
+
+func TestAnUnguardedConnectionGetsNoRequestAfterAClaim(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.startSet(2, serving(0))
+		f := s.frontWith(&observedClient{Client: s.self.Client(), mayNotWatch: true, oldMember: true}, s.route, gateway.Config{})
+		for range 30 {
+			require.Contains(t, f.get("pool"), "200")
+		}
+		claimed, err := agent.Claim(t.Context(), s.Client(), appUnits, agent.ClaimRequest{Namespace: "default", Set: "pool"}, nil)
+		require.NoError(t, err)
+		for range 30 {
+			response := f.post("pool", "body")
+			require.Contains(t, response, "200")
+			require.NotContains(t, response, claimed.Name)
+		}
+	})
+}
