@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/adminapi"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/trust"
@@ -199,7 +200,11 @@ func (c *Core) serveKubeconfig(w http.ResponseWriter, r *http.Request, user auth
 	c.rememberUser(r.Context(), request.User)
 	c.record(r, user, "created a kubeconfig", "user", request.User)
 	audit.Annotate(r.Context(), "keelson.dev/groups", strings.Join(request.Groups, ","))
-	return adminapi.Credentials{CA: string(k.CAData), Certificate: string(k.CertData), Key: string(k.KeyData)}, nil
+	issued := adminapi.Credentials{CA: string(k.CAData), Certificate: string(k.CertData), Key: string(k.KeyData)}
+	if slices.Contains(request.Groups, agentapi.GatewayGroup) && c.Store.HasLeader() {
+		issued.Servers, err = c.Servers(r.Context())
+	}
+	return issued, err
 }
 
 func (c *Core) serveLeader(w http.ResponseWriter, r *http.Request, user authn.User) (any, error) {

@@ -28,10 +28,11 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 		return authz.Decision{Allowed: true}, nil // the CA, which a joining agent reads before it sends its token
 	}
 	requestsCertificate := r.is(kind.CertificateSigningRequest.Kind(), "", "create", "get")
+	readsMembers := r.is(kind.Endpoints.Kind(), "", "get") && a.Namespace == metav1.NamespaceDefault && a.Name == "kubernetes"
 	id, ok := agentapi.Parse(a.User.Name, a.User.Groups)
 	pool := p.of(id.Resource)
 	if !ok || pool == nil {
-		return authz.Decision{Allowed: requestsCertificate && hasToken(&a.User)}, nil
+		return authz.Decision{Allowed: requestsCertificate && hasToken(&a.User) || readsMembers && a.User.In(agentapi.GatewayGroup)}, nil
 	}
 	ownLease := a.Namespace == agentapi.LeaseNamespace && a.Name == id.Lease()
 	if ownLease && r.is(kind.Lease.Kind(), "", "get") { // from which a replaced agent learns that it is
@@ -47,7 +48,7 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 		r.is(kind.Event.Kind(), "", "create", "update", "patch"),
 		r.is(kind.Lease.Kind(), "", "update") && ownLease,
 		r.is(kind.Lease.Kind(), "", "create") && a.Namespace == agentapi.LeaseNamespace,
-		r.is(kind.Endpoints.Kind(), "", "get") && a.Namespace == metav1.NamespaceDefault && a.Name == "kubernetes",
+		readsMembers,
 		r.is(pool.Kind, "", "create"):
 		return authz.Decision{Allowed: true}, nil
 	case r.is(pool.Kind, "", "get", "list", "watch"), r.is(pool.Kind, "status", "get", "update", "patch"),
