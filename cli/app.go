@@ -92,6 +92,9 @@ func New(app App) Commands {
 // built-in commands do, and gets their flags: --kubeconfig, --server, --certificate-authority, --token, --token-file and --namespace.
 //
 // The client is closed when run returns. The namespace is never empty. If cmd.Args is nil, the command takes no arguments.
+//
+// Without --server, the client moves between the members that the kubeconfig names. If it names one, and the user is an administrator or
+// in the group keelson:gateways, the client also discovers the others.
 func (c Commands) WithClient(
 	cmd *cobra.Command, run func(ctx context.Context, c client.Client, namespace string, args []string) error,
 ) *cobra.Command {

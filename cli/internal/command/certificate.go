@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/apiserver/client/https"
 	"github.com/keelson-dev/keelson/controlplane"
@@ -42,14 +44,21 @@ func (p *Program) kubeconfigCreate() *cobra.Command {
 	f.StringSliceVar(&request.Groups, "group", nil, "the user's `groups`")
 	f.DurationVar(&request.TTL.Duration, "ttl", 0, "how long the certificate is valid; 0 means the server's --certificate-lifetime")
 	file := f.String("file", "", "`file` to write with mode 0600, instead of standard output")
+	var namespace string
+	LaterFlags(cmd, func(f *pflag.FlagSet) {
+		f.StringVarP(&namespace, "namespace", "n", "", "default `namespace` of the user's commands")
+	})
 	return p.quick(cmd, func(ctx context.Context, r *remote, args []string) error {
+		if namespace != "" && len(validation.IsDNS1123Label(namespace)) > 0 {
+			return usagef("--namespace %q: want the name of a namespace, such as team-a", namespace)
+		}
 		request.User = args[0]
 		var issued adminapi.Credentials
 		if err := r.call(ctx, http.MethodPost, adminapi.KubeconfigPath, request, &issued); err != nil {
 			return err
 		}
 		kubeconfig := https.Kubeconfig{
-			Server: r.config.Server, ServerName: r.config.ServerName,
+			Server: r.config.Server, ServerName: r.config.ServerName, Servers: r.otherMembers(issued.Servers), Namespace: namespace,
 			CAData: []byte(issued.CA), CertData: []byte(issued.Certificate), KeyData: []byte(issued.Key),
 		}
 		if *file != "" {

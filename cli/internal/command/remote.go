@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -111,6 +112,13 @@ func (c Commands) WithClient(cmd *cobra.Command, run ClientFunc) *cobra.Command 
 		return cmd
 	}
 	return p.connected(withNamespace(cmd), func(ctx context.Context, r *remote, args []string) error {
+		if flagValue(cmd, "server") == "" {
+			var following sync.WaitGroup
+			defer following.Wait()
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			following.Go(func() { r.followMembers(ctx) })
+		}
 		return run(ctx, r.client, r.namespace, args)
 	})
 }
@@ -214,6 +222,9 @@ func (r *remote) connect(flags remoteFlags) (err error) {
 	}
 	cfg := &r.config
 	cfg.Server, cfg.UserAgent = cmp.Or(flags.server, cfg.Server), r.Name
+	if flags.server != "" {
+		cfg.Servers = nil
+	}
 	if flags.token != "" {
 		cfg.Token, cfg.CertData, cfg.KeyData = flags.token, nil, nil
 	}
