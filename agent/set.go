@@ -88,7 +88,8 @@ type SetSpec[Spec any] struct {
 	Template Template[Spec] `json:"template"`
 
 	// MaxSurge is how many extra units may exist during a rollout or a drain. MaxUnavailable is how many units may be unavailable
-	// if their successors cannot start first. Nil means 25%.
+	// if their successors cannot start first. Nil means 25%, but a drain whose successors find no agent keeps only to a MaxUnavailable
+	// that is set. A single Exclusive replica has no surge by default, unless MaxUnavailable or MinAvailable requires one.
 	// With PerAgent, only one of them may be above zero, and the default is one unavailable unit.
 	//
 	// A percentage in MaxSurge is rounded up. One in MaxUnavailable refers to the units that are online, and is rounded down, or with
@@ -100,8 +101,9 @@ type SetSpec[Spec any] struct {
 	// Replicas, and a percentage is rounded up.
 	MinAvailable *intstr.IntOrString `json:"minAvailable,omitempty"`
 
-	// MinReadySeconds is how long a unit must have been ready to count as available. In an ordered set, 0 means 10 for a
-	// member whose template has changed and is not stable yet. That default is at most half of the progress deadline.
+	// MinReadySeconds is how long a unit must have been ready to count as available. 0 means 10 for the first units of a
+	// new template, and in an ordered set for all members until it is stable. That default is at most half of the progress deadline, and
+	// does not apply to a set's first template.
 	MinReadySeconds int32 `json:"minReadySeconds,omitempty"`
 
 	// Paused stops the rollout. The set still keeps its number of units.
@@ -142,6 +144,10 @@ type SetStatus[Spec any] struct {
 	// InitializedReplicas is how many members of an ordered set have passed their first start. The set creates these again at once.
 	InitializedReplicas int32 `json:"initializedReplicas,omitempty"`
 
+	// UnavailableSince has since when the members of an ordered set have been unavailable, by name. With PerAgent it has the agents whose
+	// units are, unless that began with the template that is being rolled out. It has at most 500 entries.
+	UnavailableSince map[string]metav1.Time `json:"unavailableSince,omitempty"`
+
 	// Array is nil unless the set has Completions.
 	Array *ArrayStatus `json:"array,omitempty"`
 
@@ -179,6 +185,9 @@ type Revision[Spec any] struct {
 	Hash     string         `json:"hash"`            // the label agent.keelson.dev/revision of its units
 	Cause    string         `json:"cause,omitempty"` // the set's annotation kubernetes.io/change-cause
 	Template Template[Spec] `json:"template"`
+
+	// Proven means that the template was stable and working when it was last replaced, so that a return to it needs no proof.
+	Proven bool `json:"proven,omitempty"`
 }
 
 // Progress is how far a rollout has come.
@@ -188,6 +197,10 @@ type Progress struct {
 
 	// UnavailableReplicas is the fewest members of an ordered set that have been unavailable at once.
 	UnavailableReplicas int32 `json:"unavailableReplicas,omitempty"`
+
+	// FailedAgent has gone offline or become unhealthy after it got the template, and before any unit had proved that. The rollout waits
+	// until it recovers, and the deadline keeps running.
+	FailedAgent string `json:"failedAgent,omitempty"`
 
 	// Time is when the progress deadline began. It is nil while the rollout is paused or has nothing to do.
 	Time *metav1.Time `json:"time,omitempty"`

@@ -1,6 +1,11 @@
 package agentapi
 
-import "strings"
+import (
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
 
 const (
 	// RevisionLabel is on each unit of a set, and holds the hash of its template.
@@ -18,6 +23,12 @@ const (
 
 	// FailuresAnnotation is on a unit of a set, and counts the units that have failed in a row before it.
 	FailuresAnnotation = "agent.keelson.dev/failures"
+
+	// ProofAnnotation is on a unit that was created from an unproven template, and holds for how long it has to stay ready.
+	ProofAnnotation = "agent.keelson.dev/proof"
+
+	// PlannedAnnotation is on a unit with ports that its set is about to delete. See PlannedDeletion.
+	PlannedAnnotation = "agent.keelson.dev/planned-deletion"
 )
 
 // The types of a set's conditions.
@@ -50,3 +61,18 @@ const (
 
 // SetOfName returns the set in the name of a member or of an array's unit, which is SET-INDEX. It returns "" if there is none.
 func SetOfName(unit string) string { return unit[:max(0, strings.LastIndexByte(unit, '-'))] }
+
+// ProofOf returns the value of a unit's ProofAnnotation, or 0 if that is absent or malformed.
+func ProofOf(unit metav1.Object) time.Duration {
+	text := unit.GetAnnotations()[ProofAnnotation]
+	if text == "" {
+		return 0
+	}
+	period, _ := time.ParseDuration(text)
+	return max(0, period)
+}
+
+// PlannedDeletion reports whether a unit was deleted by its set, so that its connections may finish before it stops.
+func PlannedDeletion(unit metav1.Object) bool {
+	return unit.GetDeletionTimestamp() != nil && unit.GetAnnotations()[PlannedAnnotation] != ""
+}

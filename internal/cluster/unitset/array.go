@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/indexes"
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
@@ -39,11 +39,12 @@ type record struct{ succeeded, failed indexes.Set }
 
 func (r record) has(index int) bool { return r.succeeded.Has(index) || r.failed.Has(index) }
 
-// edit is a change of the metadata of an array's unit.
+// edit is a change of the metadata of a unit.
 type edit struct {
 	*member
 	want    string // the new value of agentapi.ArrayAnnotation, or "" to keep it
 	release bool   // remove agentapi.RecordFinalizer
+	unmark  bool   // remove agentapi.PlannedAnnotation
 }
 
 // planArray is decide for an array, which has no rollouts.
@@ -94,7 +95,7 @@ func (a *array) collectResults() {
 			a.failures = append(a.failures, m)
 		case a.stored.succeeded.Has(index):
 			a.backlog = append(a.backlog, m)
-		case m.status.Phase == agent.Succeeded:
+		case m.is(unitstate.Succeeded):
 			succeeded, a.backlog = append(succeeded, index), append(a.backlog, m)
 		case m.status.Ended() && !a.withdrawn(m):
 			failed, a.failures = append(failed, index), append(a.failures, m)
@@ -109,10 +110,10 @@ func (a *array) collectResults() {
 // again. That is not so for a member of a gang, which cannot start alone, nor after the last of Policy.MaxStarts.
 func (a *array) withdrawn(m *member) bool {
 	s := m.status
-	if s.Phase == agent.Canceled && stops(a.was) {
+	if m.is(unitstate.Canceled) && stops(a.was) {
 		return true
 	}
-	stopped := s.Phase == agent.Canceled || !s.Ended() && s.Agent == ""
+	stopped := m.is(unitstate.Canceled | unitstate.Waiting)
 	exhausted := agentapi.StartsExhausted(s.Policy.MaxStarts, s.Starts, m.extended().Sleeps)
 	return m.deleted && stopped && !m.canceled && !m.ganged && !exhausted
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // The counts of an array are written at most once in recordInterval, plus recordDelayPerByte for the size of its record.
@@ -111,13 +112,15 @@ func (a *array) describe(reason string) string {
 
 // byCause sorts first the unit whose failure may have caused the others.
 func byCause(a, b *member) int {
-	rank := func(m *member) int { return slices.Index([]bool{m.status.Reason != agentapi.GangFailed, true}, true) }
+	rank := func(m *member) int {
+		return slices.Index([]bool{unitstate.CauseOf(m.status) != unitstate.CauseGangFailed, true}, true)
+	}
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), a.endedAt().Compare(b.endedAt()), cmp.Compare(a.unit.GetName(), b.unit.GetName()))
 }
 
 // describeEnd is describeFailure for a unit that may never have had an agent.
 func (m *member) describeEnd() string {
-	if m.status.Phase == agent.Failed && m.status.Agent != "" {
+	if m.is(unitstate.Failed) && m.status.Agent != "" {
 		return m.describeFailure()
 	}
 	return m.unit.GetName() + " has ended: " + abbreviate(cmp.Or(m.status.Message, m.status.Reason))

@@ -110,6 +110,9 @@ func (e edit) applyTo(unit kind.Instance) kind.Instance {
 	if e.release {
 		unit.SetFinalizers(slices.DeleteFunc(unit.GetFinalizers(), func(name string) bool { return name == agentapi.RecordFinalizer }))
 	}
+	if e.unmark {
+		delete(unit.GetAnnotations(), agentapi.PlannedAnnotation)
+	}
 	if e.want != "" {
 		annotations := unit.GetAnnotations()
 		if annotations == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // Disruptions returns how many available units a set's budget lets go, according to its status. limited is false if it has no budget.
@@ -41,7 +42,8 @@ func (s *Sets) Disrupt(ctx context.Context, c client.Client, unit kind.Instance,
 	}
 	snap := &snapshot{set: set, now: time.Now()}
 	units = slices.DeleteFunc(units, func(other kind.Instance) bool {
-		return !snap.available(&member{status: s.unitStatus(other), deleted: other.GetDeletionTimestamp() != nil})
+		unproven := set.Status.Progress != nil && agentapi.ProofOf(other) > 0
+		return !snap.available(&member{status: s.unitStatus(other), deleted: other.GetDeletionTimestamp() != nil, unproven: unproven})
 	})
 	counts := slices.ContainsFunc(units, func(other kind.Instance) bool { return other.GetUID() == unit.GetUID() })
 	available := len(units)

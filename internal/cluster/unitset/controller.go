@@ -109,7 +109,7 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{}, nil
 	}
 	cached := r.owned.By(obj)
-	p, err := r.plan(obj, cached)
+	p, err := r.plan(ctx, obj, cached)
 	if err != nil {
 		return controller.Result{}, err
 	}
@@ -125,17 +125,18 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if err != nil || obj.GetDeletionTimestamp() != nil {
 		return controller.Result{}, client.IgnoreNotFound(err)
 	}
-	if p, err = r.plan(obj, units); err != nil {
+	if p, err = r.plan(ctx, obj, units); err != nil {
 		return controller.Result{}, err
 	}
 	return r.carryOut(ctx, obj, p)
 }
 
-func (r *reconciler) plan(obj kind.Instance, units []kind.Instance) (*plan, error) {
+func (r *reconciler) plan(ctx context.Context, obj kind.Instance, units []kind.Instance) (*plan, error) {
 	snap, err := r.observe(obj, units)
 	if err != nil {
 		return nil, err
 	}
+	snap.atCountQuota = r.atCountQuota(ctx, snap.set)
 	return decide(snap), nil
 }
 
@@ -212,14 +213,6 @@ func (r *reconciler) createUnits(ctx context.Context, obj kind.Instance, p *plan
 		}
 	}
 	return nil
-}
-
-func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
-	units := client.For(r.client, kind.Untyped(r.cfg.Units))
-	return r.writeUnits(p.remove, func(unit kind.Instance) error {
-		uid, version := client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion())
-		return units.Delete(ctx, unit.GetNamespace(), unit.GetName(), uid, version)
-	})
 }
 
 func (r *reconciler) evictUnits(ctx context.Context, p *plan) error {

@@ -4,6 +4,7 @@
 // Deciding is pure: a plan depends only on a snapshot. decide does what all sets share, and calls the set's policy, such as
 // planReplicas, to choose the units to create and to stop. triggers.go and pace.go decide when to plan. successor.go postpones a
 // stop until the unit's successor is prepared.
+// proof.go decides when a new template may cost further units, and outages.go which units it cannot make worse.
 // An array has no rollouts, so decide leaves all of its plan to planArray.
 //
 // spare.go works out the replicas of a set that keeps idle units, and refill.go replaces those of a large one between plans.

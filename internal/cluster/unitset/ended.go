@@ -2,17 +2,21 @@ package unitset
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // The back-off before an ended unit is replaced doubles with each failure in a row.
@@ -35,7 +39,7 @@ func (p *plan) collectEnded() {
 	p.ended = filter(p.members, func(m *member) bool { return !m.deleted && m.status.Ended() })
 	slices.SortStableFunc(p.ended, func(a, b *member) int { return b.endedAt().Compare(a.endedAt()) })
 	failures, expiring := keptFailures, max(keptExpiring, p.status.DesiredReplicas)
-	if p.exceedsCountQuota() { // ended units count against it, and would keep their replacements out
+	if p.atCountQuota { // ended units count against it, and would keep their replacements out
 		failures, expiring = 0, 0
 	}
 	for _, m := range p.ended {
@@ -43,6 +47,7 @@ func (p *plan) collectEnded() {
 		case left > 0:
 			p.backingOff = append(p.backingOff, m)
 			p.wake(left)
+		case m.casualty(): // it is the record of what has happened to its agent
 		case m.failed() && failures > 0:
 			failures--
 		case !p.unitsExpire:
@@ -55,13 +60,28 @@ func (p *plan) collectEnded() {
 	}
 }
 
-// exceedsCountQuota reports whether a ResourceQuota on the number of units has rejected the latest creation.
-func (p *plan) exceedsCountQuota() bool {
-	c := meta.FindStatusCondition(p.set.Status.Conditions, agentapi.ReplicaFailure)
-	return c != nil && namesCountQuota(c.Message)
+// retire has an ended unit deleted now, after it has been archived if its kind does that.
+func (p *plan) retire(m *member) {
+	if p.unitsExpire {
+		p.expire = append(p.expire, m)
+	} else {
+		p.discard(m)
+	}
 }
 
-func namesCountQuota(message string) bool { return strings.Contains(message, "requested: count/") }
+// atCountQuota reports whether a set's writes fail, and a ResourceQuota allows no further unit in its namespace.
+func (r *reconciler) atCountQuota(ctx context.Context, set *set) bool {
+	if set.Namespace == "" || meta.FindStatusCondition(set.Status.Conditions, agentapi.ReplicaFailure) == nil {
+		return false
+	}
+	// The control plane may not serve quotas. After any other error, the next attempt to write asks again.
+	page, _ := client.For(r.client, kind.ResourceQuota).List(ctx, client.InNamespace(set.Namespace), client.Cached())
+	name := corev1.ResourceName("count/" + r.cfg.Units.GroupResource().String())
+	return slices.ContainsFunc(page.Items, func(q *corev1.ResourceQuota) bool {
+		limit, limited := q.Status.Hard[name]
+		return limited && limit.Cmp(q.Status.Used[name]) <= 0
+	})
+}
 
 func (m *member) endedAt() time.Time {
 	if m.status.EndedAt == nil {
@@ -77,17 +97,23 @@ func (m *member) endedEarly() bool {
 // failed also holds for a unit that has succeeded early without doing any work, like a program that prints its usage.
 func (m *member) failed() bool {
 	if agentapi.InArray(m.unit.GetAnnotations()) {
-		return m.status.Phase == agent.Failed
+		return m.is(unitstate.Failed)
 	}
-	return m.status.Phase == agent.Failed || m.status.Phase == agent.Succeeded && m.endedEarly() && !m.busy && !m.wasBusy
+	return m.is(unitstate.Failed) || m.is(unitstate.Succeeded) && m.endedEarly() && !m.busy && !m.wasBusy
 }
 
 // crashed reports whether a unit waits after a failure: for its agent to restart it or to prepare it again, or for its retry.
 func (m *member) crashed() bool {
-	return !m.deleted && !m.claimed() && (m.status.Phase == agent.Bound && agentapi.IsFailure(m.status.Reason) || m.awaitsRetry())
+	return !m.deleted && !m.claimed() && (m.is(unitstate.Bound) && unitstate.Failure(m.status) != "" || m.awaitsRetry())
 }
 
-func (m *member) awaitsRetry() bool { return m.extended().RetryAt != nil && !m.suspended }
+// stoppedByFailure reports whether a unit's latest stop was a failure. It may run again by now.
+func (m *member) stoppedByFailure() bool {
+	stop := m.status.LastStop()
+	return stop != nil && agentapi.IsFailure(stop.Reason)
+}
+
+func (m *member) awaitsRetry() bool { return unitstate.AwaitsRetry(m.status) && !m.suspended }
 
 // failures returns how many units have failed in a row, up to and including an ended one.
 func (m *member) failures() int {
@@ -130,7 +156,7 @@ func (m *member) describeFailure() string {
 	if stop := s.LastStop(); stop != nil && m.awaitsRetry() { // it has left its agent
 		s = &agent.UnitStatus{Agent: stop.Agent, Reason: stop.Reason, Message: stop.Message, ExitCode: stop.ExitCode}
 	}
-	if s.Phase == agent.Succeeded {
+	if m.is(unitstate.Succeeded) {
 		return fmt.Sprintf("%s exited on %s in its first minute, without an error and without having been busy", m.unit.GetName(), s.Agent)
 	}
 	text := fmt.Sprintf("%s failed on %s", m.unit.GetName(), s.Agent)

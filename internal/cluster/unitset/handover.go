@@ -129,6 +129,8 @@ func (h *handover) allows(m *member) bool {
 		return true
 	case !drained && !h.outdated(m): // its agent may only be restarting or unhealthy
 		return false
+	case drained && h.limitsDrains && (h.rejected || stuck):
+		return h.serving > h.limits.Desired-h.limits.Unavailable
 	case drained && h.unplaced && stuck && !h.suspect: // waiting would not help, and the agent has to be emptied
 		return true
 	case drained && h.rejected: // the unit may hold the quota that its successor needs

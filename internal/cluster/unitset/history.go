@@ -42,6 +42,7 @@ func recordRevision(set *set) status {
 	next.Cause = strings.ToValidUTF8(cause[:min(len(cause), maxCauseBytes)], "")
 	if at >= 0 {
 		next.Hash = s.History[at].Hash // its units may still run, and the encoding may have changed since
+		next.Proven = s.History[at].Proven
 		if s.StableRevision == s.History[at].Number {
 			s.StableRevision = next.Number
 		}

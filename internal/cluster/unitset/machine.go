@@ -1,6 +1,8 @@
 package unitset
 
 import (
+	"slices"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -17,6 +19,28 @@ const (
 	evacuates                  // which also applies to units with the policy Stay
 )
 
+// health is whether an agent works, as far as a template could have harmed it.
+type health int
+
+const (
+	healthy   health = iota
+	unhealthy        // it reports a problem of its machine
+	absent           // it is offline, is about to be, or does not exist
+)
+
+// healthOf reads an agent's object.
+func healthOf(obj kind.Instance) health {
+	switch reason := agentapi.DrainingReason(obj.GetAnnotations()[agentapi.DrainingReasonAnnotation]); {
+	case !agent.Ready(obj):
+		return absent
+	case !draining(obj):
+		return healthy
+	case reason == agentapi.Unhealthy:
+		return unhealthy
+	}
+	return absent
+}
+
 // host is what all sets read from an agent's object. The zero value stands for an agent that does not exist.
 type host struct {
 	name        string
@@ -24,6 +48,7 @@ type host struct {
 	online      bool
 	schedulable bool
 	departure   departure
+	health      health
 }
 
 // hostOf reads an agent's object, which may be nil.
@@ -33,7 +58,7 @@ func (s *Sets) hostOf(obj kind.Instance) host {
 	}
 	offer, err := s.cfg.Offer(obj)
 	return host{
-		name: obj.GetName(), traits: matching.Read(obj, &offer, s.cfg.Units),
+		name: obj.GetName(), traits: matching.Read(obj, &offer, s.cfg.Units), health: healthOf(obj),
 		online: agent.Ready(obj) && err == nil, schedulable: !offer.Unschedulable && !draining(obj), departure: departureOf(obj, &offer),
 	}
 }
@@ -71,6 +96,14 @@ func (h *host) machine(needs *agent.Needs) machine {
 }
 
 func (m machine) usable() bool { return m.online && !m.evacuated }
+
+// anySuits reports whether one of some agents could run a unit, if it were online and had the capacity.
+func (s *Sets) anySuits(agents []kind.Instance, needs *agent.Needs) bool {
+	return slices.ContainsFunc(agents, func(obj kind.Instance) bool {
+		h := s.hostOf(obj)
+		return h.traits.Suits(needs)
+	})
+}
 
 // templateNeeds returns the needs of a unit with a set's current template.
 func (s *Sets) templateNeeds(set *set) (agent.Needs, error) {

@@ -7,22 +7,20 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
 // startPatience is how long a new member may run without being ready before the next one follows, since its readiness may need that.
 const startPatience = 10 * time.Second
 
-// trialPeriod is the default minReadySeconds of a member whose template is not stable. Without a probe, a unit is ready until it crashes.
-const trialPeriod = 10 * time.Second
-
 // ordering plans an ordered set. It keeps these invariants:
 //
 //   - A member that has been initialized is created again whatever the state of the others. Only its first creation waits.
 //   - One member stops at a time, and an available one only while all members that the set keeps are up.
 //   - A template that has yet to prove itself replaces no further member while one is down on it, unless as many have been down since
-//     the rollout began. So it neither spreads through members that are briefly unready, nor has to repair a quorum with one member.
+//     the rollout began, and that member is broken. So it neither spreads through members that are briefly unready, nor has to repair
+//     a quorum with one member.
 type ordering struct {
 	*plan
 	wanted  []*member // by index, up to the first that is not initialized; nil if it has no unit
@@ -40,20 +38,10 @@ func (p *plan) planOrdered() {
 		o.waitFor("%s is stopping", p.members[at].name())
 		return
 	}
-	for _, step := range []func() bool{o.shrink, o.repair, o.replaceNext} {
+	for _, step := range []func() bool{o.withdraw, o.shrink, o.repair, o.replaceNext} {
 		if step() {
 			return
 		}
-	}
-}
-
-// markUnproven marks the members of an ordered set that trialPeriod applies to. A set's first template replaces nothing, and is exempt.
-func (p *plan) markUnproven() {
-	if !p.set.Spec.Ordered || p.status.Revision == 1 {
-		return
-	}
-	for _, m := range p.members {
-		m.unproven = p.status.StableRevision == 0 || m.hash != p.stable.Hash
 	}
 }
 
@@ -66,7 +54,7 @@ func (m *member) stopping() bool {
 
 // offline reports whether a member waits for a lost agent, or for its data. m may be nil.
 func (m *member) offline() bool {
-	return m != nil && (m.status.AgentLost || m.status.Data() != nil && m.status.Data().Unavailable != "")
+	return m != nil && (m.status.AgentLost || unitstate.DataObstacle(m.status) != "")
 }
 
 func (p *plan) indexOf(m *member) int { return rollout.Ordinal(p.set.Name, m.name()) }
@@ -125,7 +113,7 @@ func (o *ordering) initialized(m *member) bool {
 	switch {
 	case o.up(m), m.active() && (m.offline() || m.suspended):
 		return true
-	case m.deleted || m.status.Phase != agent.Running || m.ready():
+	case m.deleted || !m.is(unitstate.Running) || m.ready():
 		return false
 	}
 	left := max(remaining(m.status.StartedAt, startPatience, o.now), o.untilSettled(m)) // the agent's clock may be behind
@@ -141,10 +129,15 @@ func (o *ordering) untilSettled(m *member) time.Duration {
 // countDown counts the members that are not up.
 func (o *ordering) countDown() {
 	o.trials = count(o.wanted, o.isTrial)
+	for index, m := range o.wanted {
+		if name := memberName(o.set, index); o.isDown(name, m) && !m.offline() {
+			o.noteOutage(name)
+		}
+	}
 	if o.status.Progress == nil {
 		return
 	}
-	progress := *o.status.Progress
+	progress := o.status.Progress
 	down := o.status.DesiredReplicas // a quorum may need those that have yet to be created
 	if up := count(o.wanted, o.up); up > 0 {
 		down = int32(len(o.wanted)) - up
@@ -152,23 +145,25 @@ func (o *ordering) countDown() {
 	if o.status.Revision != o.set.Status.Revision || down < progress.UnavailableReplicas {
 		progress.UnavailableReplicas = down
 	}
-	o.status.Progress = &progress
 }
 
 func (o *ordering) isTrial(m *member) bool { return m != nil && o.updated(m) && !o.up(m) }
 
 // mayTry reports whether a further member may get the current template while some are down on it.
-func (o *ordering) mayTry(trials int32) bool {
-	return o.stable.Hash == o.current.Hash || o.status.Progress == nil || trials < max(1, o.status.Progress.UnavailableReplicas)
+func (o *ordering) mayTry(name string, trials int32) bool {
+	if trials == 0 || o.status.Progress == nil || o.status.StableRevision == 0 || o.trusts(o.current.Hash) {
+		return true
+	}
+	return o.broken(name) && trials < o.status.Progress.UnavailableReplicas
 }
 
 // revisionFor returns the template of a member that is created while others are down on the current one.
-func (o *ordering) revisionFor(trials int32) *revision {
-	worked := o.status.Progress == nil || o.status.Progress.AvailableReplicas > 0
+func (o *ordering) revisionFor(name string, trials int32) *revision {
+	worked := o.hasPassed()
 	switch {
 	case o.halted && worked:
 		return o.fallback()
-	case !o.halted && (worked || o.mayTry(trials)):
+	case !o.halted && (worked || o.mayTry(name, trials)):
 		return o.current
 	}
 	return o.stable
@@ -200,7 +195,7 @@ func (o *ordering) createMember(index int) {
 	if len(o.create) == maxBatch {
 		return
 	}
-	c := creation{revision: o.revisionFor(o.trials), index: index}
+	c := creation{revision: o.revisionFor(memberName(o.set, index), o.trials), index: index}
 	if c.revision.Hash == o.current.Hash {
 		o.trials++
 	}
@@ -219,7 +214,7 @@ func (o *ordering) replaceEnded(m *member) {
 	if o.isTrial(m) {
 		others--
 	}
-	if left := m.untilReplaced(o.now); left > 0 && o.revisionFor(others).Hash == m.hash {
+	if left := m.untilReplaced(o.now); left > 0 && o.revisionFor(m.name(), others).Hash == m.hash {
 		o.backingOff = append(o.backingOff, m)
 		o.wake(left)
 		return
@@ -230,12 +225,10 @@ func (o *ordering) replaceEnded(m *member) {
 	}
 }
 
-func (o *ordering) retire(m *member) {
-	if o.unitsExpire {
-		o.expire = append(o.expire, m)
-	} else {
-		o.discard(m)
-	}
+// withdraw stops a member that would take a harmful template to another agent, and reports whether it has.
+func (o *ordering) withdraw() bool {
+	harmful := filter(o.casualties, o.spreadsHarm)
+	return len(o.stopFirst(1, harmful)) < len(harmful)
 }
 
 // shrink stops the highest member beyond the set's size, and reports whether it has.
@@ -278,7 +271,13 @@ func (o *ordering) outgoing() []*member {
 // repair replaces a member that does not serve anyway, and reports whether it has. No other could stop before it recovers, which it may
 // never do.
 func (o *ordering) repair() bool {
-	broken := filter(o.outgoing(), func(m *member) bool { return !m.ready() && !o.up(m) && (m.leaving() || o.mayTry(o.trials)) })
+	broken := filter(o.outgoing(), func(m *member) bool {
+		return !m.ready() && !o.up(m) && !o.lacksAgents(m) && (m.leaving() || o.mayTry(m.name(), o.trials))
+	})
+	hopeless := func(m *member) bool {
+		return m.leaving() || m.unproven || o.status.StableRevision != 0 && o.broken(m.name())
+	}
+	broken = slices.Concat(filter(broken, hopeless), filter(broken, func(m *member) bool { return !hopeless(m) }))
 	if len(broken) == 0 || len(o.create) > 0 && !o.writesRejected() {
 		return false
 	}
@@ -309,7 +308,7 @@ func (o *ordering) replaceNext() bool {
 			o.waitFor("%s stays until %s, which is busy, has been replaced", m.name(), busy.name())
 			return false
 		default:
-			return o.allUp(m) && o.stop(m)
+			return !o.lacksAgents(m) && o.allUp(m) && o.stop(m)
 		}
 	}
 	return false

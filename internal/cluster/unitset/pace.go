@@ -52,7 +52,8 @@ func (p pace) delayFor(was, m *member, now time.Time) time.Duration {
 	case was.busy && !m.busy && p.awaited[m.unit.GetUID()]:
 		urgent = true
 	default:
-		urgent = p.replacing && (m.ready() != was.ready() || m.suspended != was.suspended || m.prepared() != was.prepared())
+		urgent = p.replacing &&
+			(m.ready() != was.ready() || m.confirmed != was.confirmed || m.suspended != was.suspended || m.prepared() != was.prepared())
 	}
 	if urgent {
 		return 0

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
@@ -21,38 +21,60 @@ func (p *plan) planPerAgent() {
 	for _, m := range p.members {
 		byAgent[m.agent] = append(byAgent[m.agent], m)
 	}
-	// An untried template may exclude agents by mistake. A percentage would not limit that, since it refers to the agents that match.
-	keepOld := p.set.Spec.Paused || p.untried && rollout.Share(p.set.Spec.MinAvailable, 1) > 0
+	harmed := map[string]bool{}
+	for _, m := range p.casualties {
+		harmed[m.agent] = true
+	}
+	keepOld := p.set.Spec.Paused || p.untried // such a template may exclude agents by mistake
 	var places []place
 	for _, host := range p.machines {
 		members := byAgent[host.name]
 		delete(byAgent, host.name)
-		if host.open {
-			places = append(places, p.fill(host.name, members))
+		switch {
+		case host.open:
+			places = append(places, p.placeOf(host.name, members))
 			p.scope = append(p.scope, members...)
-		} else if !host.matches && host.online || host.evacuated {
+		case !host.matches && host.online || host.evacuated:
 			p.vacate(host, members, keepOld)
+		case harmed[host.name]:
+			places = append(places, place{name: host.name, harmed: true})
+		case host.matches && p.broken(host.name):
+			p.noteOutage(host.name)
 		}
 	}
 	for _, m := range p.members {
-		if byAgent[m.agent] != nil && m.active() && (!m.busy || m.status.Agent == "") { // its agent was deleted
+		switch {
+		case byAgent[m.agent] == nil: // its agent exists
+		case m.active() && (!m.busy || m.status.Agent == ""):
 			p.discard(m)
+		case m.casualty() && m.status.Ended():
+			p.retire(m)
 		}
 	}
-	p.target, p.tolerated = int32(len(places)), int32(unavailable)
-	if p.halted {
-		return
+	chooseCanary(places)
+	for _, pl := range places {
+		p.fill(pl)
 	}
+	p.target, p.tolerated = int32(len(places)), int32(unavailable)
+	if !p.halted {
+		p.rollOver(places, surge, rollout.Share(p.set.Spec.MaxUnavailable, desired-int(p.status.OfflineReplicas)))
+	}
+}
+
+// rollOver takes the next steps of the rollout on the agents.
+func (p *plan) rollOver(places []place, surge, unavailable int) {
 	room := surge // unlike for a DaemonSet, an old unit takes up the surge until it has stopped
 	slices.SortStableFunc(places, func(a, b place) int { return byPreparation(a.old, b.old) })
 	var slots []rollout.Slot
 	for _, pl := range places {
-		slots = append(slots, rollout.Slot{Old: p.state(pl.old), New: p.state(pl.new), Wanted: true, Pinned: pl.old != nil && pl.old.busy})
-		if pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
+		slots = append(slots, rollout.Slot{
+			Old: p.state(pl.old), New: p.state(pl.new), Pinned: pl.held || pl.old != nil && pl.old.busy,
+			Wanted: surge > 0 || !pl.broken, // which keeps a broken place from taking up maxUnavailable
+		})
+		if pl.harmed || pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
 			room--
 		}
 	}
-	unavailable = rollout.Share(p.set.Spec.MaxUnavailable, desired-int(p.status.OfflineReplicas))
 	for i, step := range rollout.Replace(slots, surge, unavailable) {
 		switch pl := places[i]; {
 		case step == rollout.AddNew && slots[i].Old == rollout.Unavailable:
@@ -88,7 +110,7 @@ func (p *plan) vacate(host machine, members []*member, keepOld bool) {
 
 // evictIfSpare stops a unit without deleting it, unless it is busy or the disruption budget needs it. Its data so outlasts a drain.
 func (p *plan) evictIfSpare(m *member) {
-	if phase := m.status.Phase; (phase == agent.Bound || phase == agent.Running) && p.spend(m) {
+	if m.is(unitstate.Active) && p.spend(m) {
 		p.evict = append(p.evict, m)
 	}
 }
@@ -103,10 +125,14 @@ type place struct {
 	name        string
 	old, new    *member
 	terminating bool // it has a deleted unit that may still be running
+
+	harmed bool // it has a casualty, and gets no other unit
+	broken bool // it has been down for long, and not because of the current template
+	held   bool // it is down but may recover, so it does not get an untried template
 }
 
-// fill gives an agent a unit if it has none, and removes those beyond one old and one updated unit.
-func (p *plan) fill(name string, members []*member) place {
+// placeOf sorts the units of an agent, and removes those beyond one old and one updated unit.
+func (p *plan) placeOf(name string, members []*member) place {
 	pl := place{name: name, terminating: slices.ContainsFunc(members, (*member).terminating)}
 	for _, m := range slices.Backward(filter(members, (*member).active)) {
 		slot := &pl.old
@@ -118,21 +144,67 @@ func (p *plan) fill(name string, members []*member) place {
 		}
 		*slot = cmp.Or(*slot, m)
 	}
-	switch {
-	case pl.old != nil || pl.new != nil || pl.terminating:
-	case p.halted:
-		p.add(1, p.fallback(), name)
-	default:
-		p.add(1, p.current, name)
+	if p.isDown(name, pl.old) && p.isDown(name, pl.new) && p.failedEarlier(name, members) {
+		p.noteOutage(name)
+		pl.broken = p.broken(name)
+		pl.held = p.untried && !p.trusts(p.current.Hash) && (!pl.broken || p.up(pl.old))
+	}
+	if pl.broken && !p.untried && pl.old == nil && p.state(pl.new) != rollout.Available {
+		p.excuse(filter(members, p.updated))
 	}
 	return pl
+}
+
+// failedEarlier reports whether the outage of an agent's units is not the doing of a rollout.
+func (p *plan) failedEarlier(name string, members []*member) bool {
+	if p.broken(name) || p.inOutage(name) && !p.untried {
+		return true
+	}
+	rolled := func(m *member) bool { return m.terminating() || p.updated(m) && p.status.Progress != nil }
+	return !slices.ContainsFunc(members, rolled) && slices.ContainsFunc(members, func(m *member) bool {
+		return !m.deleted && !m.unproven && (m.active() || p.inOutage(name) || m.failed() && m.untilReplaced(p.now) > 0)
+	})
+}
+
+// excuse lets the rollout complete without a broken place, once its updated units have had their chance to repair it.
+func (p *plan) excuse(updated []*member) {
+	tried := slices.ContainsFunc(updated, func(m *member) bool {
+		left := p.untilBroken(m.unit.GetCreationTimestamp())
+		p.wake(left)
+		return m.failed() || m.stoppedByFailure() || m.earlierFailures() > 0 || left == 0 && !m.ready()
+	})
+	if !tried {
+		return
+	}
+	p.excused++
+	for _, m := range updated {
+		m.excused = true
+	}
+}
+
+// chooseCanary lets one place try the template if all are held, since it may be what ends their outage.
+func chooseCanary(places []place) {
+	if len(places) > 0 && !slices.ContainsFunc(places, func(pl place) bool { return !pl.held }) {
+		places[0].held = false
+	}
+}
+
+// fill gives an agent a unit if it has none.
+func (p *plan) fill(pl place) {
+	switch {
+	case pl.old != nil || pl.new != nil || pl.terminating || pl.harmed:
+	case p.halted || pl.held:
+		p.add(1, p.fallback(), pl.name)
+	default:
+		p.add(1, p.current, pl.name)
+	}
 }
 
 func (p *plan) state(m *member) rollout.State {
 	switch {
 	case m == nil:
 		return rollout.Absent
-	case p.serves(m):
+	case p.serves(m), m.onCall() && p.untried:
 		return rollout.Available
 	}
 	return rollout.Unavailable

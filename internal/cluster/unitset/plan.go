@@ -19,16 +19,18 @@ type plan struct {
 	remove []*member
 	evict  []*member // only with PerAgent
 	expire []*member // ended units that are to expire early
-	edits  []edit    // only in an array
+	edits  []edit
 	status status
 	again  time.Duration // until something changes without an event; 0 means never
 
 	current, stable *revision // stable is current unless the rollout of that has yet to succeed
-	halted          bool      // the rollout is paused, or has exceeded its deadline
+	halted          bool      // the rollout is paused, has exceeded its deadline, or waits for Progress.FailedAgent
 	untried         bool      // the rollout has yet to succeed, and no updated unit is available
 	ended           []*member // the latest first
 	backingOff      []*member // ended units that are not replaced yet
 	successors      []*member // units that wait for a predecessor in service; they are not among members
+	casualties      []*member // see blame
+	limitsDrains    bool      // the user has set maxUnavailable
 	spare           int32     // how many available units the disruption budget lets go
 
 	degraded string // see shortfall
@@ -40,6 +42,7 @@ type plan struct {
 	scope     []*member // the units that a complete rollout must have updated
 
 	// These too, if they apply to it.
+	excused     int32  // how many of target fail as they did before the rollout
 	awaited     string // what the next step waits for
 	obstacle    string // why a unit cannot be created
 	awaitsAgent bool   // the rollout cannot proceed until an offline agent returns
@@ -53,6 +56,7 @@ type creation struct {
 	index    int    // with Ordered or Completions
 	replaces agentapi.Predecessor
 	failures int
+	proof    time.Duration
 }
 
 // maxBatch limits the creations of one reconcile, so that a set that was scaled up by mistake can be scaled down again.
@@ -62,15 +66,14 @@ func decide(s *snapshot) *plan {
 	if s.set.Spec.Completions != nil {
 		return planArray(s)
 	}
-	p := &plan{snapshot: s, status: recordRevision(s.set)}
+	p := &plan{snapshot: s, status: recordRevision(s.set), limitsDrains: s.set.Spec.MaxUnavailable != nil}
 	p.current = new(p.status.History[len(p.status.History)-1])
 	p.stable = p.current
 	if at := slices.IndexFunc(p.status.History, func(r revision) bool { return r.Number == p.status.StableRevision }); at >= 0 {
 		p.stable = new(p.status.History[at])
 	}
-	p.markUnproven()
-	p.halted = s.set.Spec.Paused || p.exceeded()
-	p.untried = p.status.Progress != nil && !slices.ContainsFunc(p.members, p.provesTemplate)
+	p.status.UnavailableSince = nil // see noteOutage
+	p.judgeTemplate()
 	slices.SortFunc(s.members, s.removalOrder)
 	p.spreadRemovals()
 	p.pairSuccessors()
@@ -86,11 +89,17 @@ func decide(s *snapshot) *plan {
 	case p.isWholeGang():
 		p.collectEnded()
 		p.planWholeGang()
+	case p.isExclusiveSingleton():
+		p.collectEnded()
+		p.planWithoutSurge()
 	default:
 		p.collectEnded()
 		p.planReplicas()
 	}
+	p.requestProofs()
+	p.withdrawMarks()
 	p.report()
+	pruneOutages(p.status.UnavailableSince)
 	pruneHistory(&p.status, s.set.Spec.RevisionHistoryLimit)
 	return p
 }
@@ -105,6 +114,15 @@ func (p *plan) updated(m *member) bool { return m.hash == p.current.Hash }
 
 // outdated reports whether the rollout is to replace a unit now.
 func (p *plan) outdated(m *member) bool { return !p.halted && !p.updated(m) && !m.status.AgentLost }
+
+// lacksAgents reports whether stopping an old unit for the rollout would be in vain, because no agent could run its successor.
+func (p *plan) lacksAgents(m *member) bool {
+	if !p.matchesNoAgent || p.updated(m) || m.departure >= leaves {
+		return false
+	}
+	p.wake(agentPoll)
+	return true
+}
 
 // resting reports whether a unit is suspended, or is claimed and unavailable, and keeps its place. Units of an untried template do not, or
 // one that suspends all its units would take over.

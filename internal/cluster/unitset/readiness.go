@@ -23,8 +23,7 @@ func (p *plan) shortfall(t *tally) (reason string) {
 // loop would otherwise be ready at each attempt.
 func (p *plan) onTrial(m *member) bool {
 	const repeated = 2
-	stop := m.status.LastStop()
-	restarted := stop != nil && agentapi.IsFailure(stop.Reason) && m.starts() > repeated
+	restarted := m.stoppedByFailure() && m.starts() > repeated
 	if m.earlierFailures() < repeated && !restarted || m.claimed() {
 		return false
 	}

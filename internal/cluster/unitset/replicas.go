@@ -3,15 +3,18 @@ package unitset
 import (
 	"slices"
 
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
 
 // planReplicas plans a set that has a number of replicas. A unit that waits for a lost agent keeps its place, and the rollout proceeds as
-// if the set were that much smaller.
+// if the set were that much smaller, unless it is a casualty.
 func (p *plan) planReplicas() {
 	limits := rollout.Resolve(p.status.DesiredReplicas, p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable)
 	p.minimum = limits.Desired - limits.Unavailable
-	offline := func(m *member) bool { return m.status.AgentLost }
+	offline := func(m *member) bool { return m.status.AgentLost && !m.casualty() }
 	removed := func(m *member) bool { return m.removed }
 	p.scope = filter(p.members, func(m *member) bool { return !offline(m) })
 
@@ -40,13 +43,36 @@ func (p *plan) planReplicas() {
 	p.handOver(limits, kept, slices.DeleteFunc(outgoing, removed))
 }
 
+// isExclusiveSingleton reports whether a set has one replica that must not run twice, and does not ask for a surge. Limits that forbid
+// stopping that replica first do so too.
+func (p *plan) isExclusiveSingleton() bool {
+	spec := &p.set.Spec
+	if p.status.DesiredReplicas != 1 || spec.MaxSurge != nil || rollout.Share(spec.MinAvailable, 1) > 0 {
+		return false
+	}
+	if spec.MaxUnavailable != nil && rollout.Resolve(1, nil, spec.MaxUnavailable).Unavailable == 0 {
+		return false
+	}
+	return p.exclusive || slices.ContainsFunc(p.members, func(m *member) bool {
+		return !m.status.Ended() && m.status.Policy.OnLost == agent.Exclusive
+	})
+}
+
+// planWithoutSurge is planReplicas for a set that stops its units before it replaces them, and is available only with all of them.
+func (p *plan) planWithoutSurge() {
+	p.set = new(*p.set)
+	p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable = new(intstr.FromInt32(0)), new(intstr.FromString("100%"))
+	p.planReplicas()
+	p.minimum, p.tolerated = p.status.DesiredReplicas, 0
+}
+
 // divide returns the units that stay, and those that a rollout or a drain replaces. It stops those that a drain need not wait for.
 func (p *plan) divide() (kept, outgoing []*member) {
 	// A drain needs the surge that a halted rollout has spent on units that are not available.
 	reclaim := p.halted && p.fallback().Hash != p.current.Hash &&
 		slices.ContainsFunc(p.members, func(m *member) bool { return m.departure >= leaves && p.idle(m) })
 	for _, m := range filter(p.members, (*member).active) {
-		dispensable := m.departure >= leaves && !p.available(m) || reclaim && p.updated(m) && !p.serves(m)
+		dispensable := m.departure >= leaves && !p.available(m) || reclaim && p.updated(m) && !p.serves(m) || p.spreadsHarm(m)
 		switch {
 		case dispensable && p.stop(m):
 		case m.departure != stays || p.outdated(m):
@@ -62,7 +88,7 @@ func (p *plan) divide() (kept, outgoing []*member) {
 func (p *plan) addReplicas(limits rollout.Limits, kept, existing, missing int32) {
 	fallback := p.fallback()
 	var refill int32 // replaces old units that end, so that a template that never becomes available does not take over
-	if fallback.Hash != p.current.Hash {
+	if fallback.Hash != p.current.Hash && !p.refillsWithCurrent() {
 		refill = max(0, min(missing, limits.Room(existing)))
 	}
 	if p.halted {

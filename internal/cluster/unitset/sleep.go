@@ -2,13 +2,13 @@ package unitset
 
 import (
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // sleeps reports whether a unit is asleep, or is about to be unbound for that. A plan treats it as suspended, except that it has been
 // ready and serves the next connection.
 func sleeps(s *agent.UnitStatus) bool {
-	return s.Asleep() || s.Phase == agent.Stopped && s.Reason == agentapi.Asleep
+	return unitstate.Is(s, unitstate.Asleep|unitstate.FallingAsleep)
 }
 
 func (m *member) asleep() bool { return m.active() && sleeps(m.status) }
@@ -19,9 +19,6 @@ func (m *member) onCall() bool { return m.asleep() && !m.offline() }
 
 // starts returns how often a unit has started, apart from wake-ups.
 func (m *member) starts() int32 { return m.status.Starts - m.extended().Sleeps }
-
-// provesTemplate reports whether a unit shows that the current template works.
-func (p *plan) provesTemplate(m *member) bool { return p.updated(m) && (p.available(m) || m.asleep()) }
 
 // sleeping returns how many of tally.resting are asleep.
 func (p *plan) sleeping() int32 {

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // snapshot is what a plan depends on.
@@ -18,6 +19,13 @@ type snapshot struct {
 	members     []*member
 	machines    []machine // only with PerAgent, ordered by name
 	unitsExpire bool      // see Pool.Expire
+
+	exclusive    bool // the template has the policy Exclusive
+	atCountQuota bool // see reconciler.atCountQuota
+
+	// Only during a rollout.
+	health         map[string]health // of the agents that have or had its units
+	matchesNoAgent bool              // the template suits no agent, online or not
 
 	mixedVersions bool // a member of the control plane would start a successor beside its predecessor
 
@@ -50,12 +58,18 @@ type member struct {
 	replaces agentapi.Predecessor // for which it was created
 	site     machine              // its agent, if that prepares units; otherwise zero
 
+	proof     time.Duration // see agentapi.ProofAnnotation
+	confirms  bool          // its agent can confirm a proof, and all members of the control plane would store that
+	confirmed bool
+
 	// The plan sets these.
-	successor *member // that waits for it
-	unproven  bool    // see markUnproven
-	removed   bool
-	spared    bool // it would be removed, but is busy or needed for the disruption budget
-	lastIdle  bool // it would be removed, but all other units are busy
+	successor   *member // that waits for it
+	unproven    bool    // it is available only after a proof
+	failedAgent string  // see blame
+	excused     bool    // see plan.excused
+	removed     bool
+	spared      bool // it would be removed, but is busy or needed for the disruption budget
+	lastIdle    bool // it would be removed, but all other units are busy
 }
 
 // maxSkew is how far ahead a timestamp can be and still come from a working clock.
@@ -71,21 +85,23 @@ func remaining(since *metav1.Time, wait time.Duration, now time.Time) time.Durat
 	return max(0, since.Add(wait).Sub(now))
 }
 
+func (m *member) is(states unitstate.State) bool { return unitstate.Is(m.status, states) }
+
 func (m *member) active() bool { return !m.deleted && !m.status.Ended() }
 
 // heldByData reports whether replacing a unit would take it from its lasting data.
 func (m *member) heldByData() bool { return m.pinned && m.status.Data() != nil }
 
 // terminating reports whether a deleted unit may still be running.
-func (m *member) terminating() bool { return m.deleted && m.status.Agent != "" && !m.status.Ended() }
+func (m *member) terminating() bool { return m.deleted && unitstate.Holds(m.status) }
 
 func (m *member) ready() bool { return !m.deleted && m.status.Available() }
 
 // untilAvailable returns how long a ready unit has yet to stay ready.
 func (s *snapshot) untilAvailable(m *member) time.Duration {
 	wait := seconds(s.set.Spec.MinReadySeconds)
-	if wait == 0 && m.unproven {
-		wait = min(trialPeriod, deadlineOf(s.set)/2)
+	if m.unproven && m.extended().Sleeps == 0 {
+		wait = proofPeriod(s.set)
 	}
 	if wait == 0 {
 		return 0
@@ -94,7 +110,9 @@ func (s *snapshot) untilAvailable(m *member) time.Duration {
 	return remaining(cmp.Or(m.status.AvailableAt, m.status.StartedAt), wait+time.Second, s.now)
 }
 
-func (s *snapshot) available(m *member) bool { return m.ready() && s.untilAvailable(m) == 0 }
+func (s *snapshot) available(m *member) bool {
+	return m.ready() && s.untilAvailable(m) == 0 && !s.awaitsAgentOf(m)
+}
 
 // idle reports whether a unit could be given work.
 func (s *snapshot) idle(m *member) bool { return s.available(m) && !m.busy }
@@ -111,7 +129,8 @@ func (s *snapshot) removalOrder(a, b *member) int {
 // byLoss is removalOrder without the age and the name, which only break ties.
 func (s *snapshot) byLoss(a, b *member) int {
 	rank := func(m *member) int {
-		return slices.Index([]bool{m.status.Agent == "", !m.ready(), !s.available(m), true}, true)
+		awake := !m.onCall() // one that sleeps is known to work
+		return slices.Index([]bool{awake && m.status.Agent == "", awake && !m.ready(), awake && !s.available(m), !awake, true}, true)
 	}
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.cost, b.cost))
 }
@@ -125,13 +144,14 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
 		suspended: needs.Suspended || sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
 		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
+		proof: agentapi.ProofOf(unit),
 	}
 }
 
 // recall is memberOf with what the controller has seen of the unit earlier.
 func (r *reconciler) recall(unit kind.Instance) member {
 	m := r.memberOf(unit)
-	if m.status.Phase == agent.Succeeded {
+	if m.is(unitstate.Succeeded) {
 		_, m.wasBusy = r.wasBusy.Load(unit.GetUID())
 	}
 	return m
@@ -160,6 +180,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		}
 		snap.members[i] = m
 	}
+	r.observeRollout(snap)
 	r.observeSites(snap)
 	r.observeDomains(snap)
 	if set.Spec.Ordered {
@@ -169,6 +190,42 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		snap.machines, err = r.machines(set)
 	}
 	return snap, err
+}
+
+// observeRollout adds what decides whether a new template may replace units.
+func (r *reconciler) observeRollout(snap *snapshot) {
+	set := snap.set
+	if set.Spec.Completions != nil {
+		return
+	}
+	rolling := set.Status.Progress != nil || set.Status.ObservedGeneration != set.Generation
+	if !rolling && set.Status.DesiredReplicas != 1 {
+		return
+	}
+	needs, err := r.templateNeeds(set) // the creation of a unit reports the error
+	if snap.exclusive = needs.Policy.OnLost == agent.Exclusive; !rolling {
+		return
+	}
+	snap.matchesNoAgent = err == nil && len(snap.members) > 0 && !r.anySuits(r.agents.List(), &needs)
+	snap.health = map[string]health{"": healthy}
+	observe := func(name string) {
+		if _, known := snap.health[name]; known {
+			return
+		}
+		snap.health[name] = absent
+		if obj, exists := r.agents.Get("", name); exists {
+			snap.health[name] = healthOf(obj)
+		}
+	}
+	if set.Status.Progress != nil {
+		observe(set.Status.Progress.FailedAgent)
+	}
+	for _, m := range snap.members {
+		observe(m.status.Agent)
+		if stop := m.status.LastStop(); stop != nil {
+			observe(stop.Agent)
+		}
+	}
 }
 
 func (r *reconciler) departureFrom(agentName string) departure {

@@ -109,6 +109,12 @@ func (p *plan) provenInUse() bool {
 	return p.set.Spec.Spare != nil && slices.ContainsFunc(p.scope, func(m *member) bool { return m.busy && p.updated(m) && p.available(m) })
 }
 
+// refillsWithCurrent reports whether a set with Spare replaces the units that are taken from the template that it rolls out. Steady
+// claims would otherwise keep it creating old units until its deadline.
+func (p *plan) refillsWithCurrent() bool {
+	return p.set.Spec.Spare != nil && !p.halted && p.hasPassed() && !slices.ContainsFunc(p.members, p.raisesDoubt)
+}
+
 // describeSpare returns what keeps a set from the number of idle units that it is to have, or "".
 func (p *plan) describeSpare() string {
 	spare := p.set.Spec.Spare

@@ -119,6 +119,7 @@ type tally struct {
 	failed                       []*member // units that wait to be replaced or restarted
 
 	complete    bool
+	harmed      bool // an agent has failed during a proof
 	unreachable bool // no agent could try the template
 	waiting     bool // nothing is left to do until an old unit is no longer busy
 }
@@ -146,15 +147,18 @@ func (p *plan) tally() (t tally) {
 			t.idle++
 		}
 	}
-	settled := t.idle == 0 && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
-	done := settled && t.busy+t.lastIdle == 0 && t.available+t.resting >= p.target && !p.unmatched() && !p.shrinking
-	t.unreachable = done && p.untried && (p.set.Spec.PerAgent || p.status.DesiredReplicas > 0) || p.awaitsAgent
+	t.harmed = len(p.casualties) > 0 || p.failedAgent() != ""
+	settled := t.idle == 0 && !t.harmed && len(p.create) == 0 && !slices.ContainsFunc(p.remove, (*member).active)
+	done := settled && t.busy+t.lastIdle == 0 && t.available+t.resting+p.excused >= p.target && !p.unmatched() && !p.shrinking
+	t.unreachable = done && p.untried && (p.set.Spec.PerAgent || p.status.DesiredReplicas > 0) || p.awaitsAgent && !t.harmed
 	t.complete = done && !t.unreachable
 	var unplaced int32
 	if t.busy+t.available+t.resting >= p.target { // the set has its size, and its busy units may hold the capacity that its surge waits for
 		unplaced = count(p.scope, func(m *member) bool { return m.active() && p.updated(m) && m.status.Agent == "" })
 	}
-	t.waiting = settled && t.busy+t.lastIdle > 0 && t.starting == unplaced && !slices.ContainsFunc(p.backingOff, p.updated)
+	excused := count(p.scope, func(m *member) bool { return m.active() && m.excused })
+	backsOff := slices.ContainsFunc(p.backingOff, func(m *member) bool { return p.updated(m) && !m.excused })
+	t.waiting = settled && t.busy+t.lastIdle > 0 && t.starting <= unplaced+excused && !backsOff
 	return t
 }
 
@@ -165,12 +169,12 @@ func (p *plan) trackProgress(t *tally) (overdue bool) {
 		return false
 	}
 	// A template has proven itself when it serves wherever it can. A set that is scaled to zero has no use for an earlier one.
-	proven := t.available+p.sleeping() > 0 && t.idle == 0 && (t.waiting || t.available+t.resting+t.busy >= p.target || p.provenInUse())
+	everywhere := t.waiting || t.available+t.resting+t.busy+p.excused >= p.target || p.provenInUse()
+	proven := t.available+p.sleeping() > 0 && t.idle == 0 && !t.harmed && everywhere
 	if proven || !p.set.Spec.PerAgent && s.DesiredReplicas == 0 && s.Replicas == 0 {
 		s.Progress, s.StableRevision = nil, s.Revision
 		return false
 	}
-	s.Progress = new(*s.Progress)
 	switch {
 	case p.set.Spec.Paused:
 		s.Progress.Time = nil
@@ -225,7 +229,7 @@ func (p *plan) describe(t *tally) string {
 	if p.set.Spec.PerAgent {
 		note(s.DesiredReplicas-s.OfflineReplicas-p.target, "on agents that take no new units")
 	}
-	if p.set.Spec.PerAgent && s.DesiredReplicas == 0 {
+	if p.set.Spec.PerAgent && s.DesiredReplicas == 0 || p.matchesNoAgent && t.idle > 0 {
 		text += "; the template matches no agent"
 	}
 	if p.spare <= 0 && p.set.Spec.MinAvailable != nil && t.idle > 0 {
@@ -239,7 +243,7 @@ func (p *plan) describe(t *tally) string {
 	} else if at := slices.IndexFunc(p.ended, func(m *member) bool { return m.failed() && p.updated(m) }); at >= 0 && s.Progress != nil {
 		text += "; " + p.ended[at].describeFailure() // a halted rollout starts no further unit, and still tells why
 	}
-	return text + p.describeSpare() + describePreparation(p.successors)
+	return text + p.describeProof() + p.describeSpare() + describePreparation(p.successors)
 }
 
 func (p *plan) setCondition(name string, value metav1.ConditionStatus, reason, message string) {
@@ -267,8 +271,7 @@ func (p *plan) noteFailure(err error) {
 	// A message with the generated name of a unit would change the status, and so cause the next attempt at once.
 	message := err.Error()
 	c := meta.FindStatusCondition(p.status.Conditions, agentapi.ReplicaFailure)
-	repeated := c != nil && c.Reason == "FailedWrite" && c.ObservedGeneration == p.set.Generation
-	if repeated && namesCountQuota(c.Message) == namesCountQuota(message) { // see collectEnded
+	if c != nil && c.Reason == "FailedWrite" && c.ObservedGeneration == p.set.Generation {
 		message = c.Message
 	}
 	p.setCondition(agentapi.ReplicaFailure, metav1.ConditionTrue, "FailedWrite", message)

@@ -195,7 +195,7 @@ func (s *Sets) validateTemplate(set *set, path *field.Path) field.ErrorList {
 	errs = append(errs, apivalidation.ValidateAnnotations(metadata.Annotations, metadataPath.Child("annotations"))...)
 	own := []string{
 		agent.SetLabel, agentapi.RevisionLabel, agentapi.AgentAnnotation, agentapi.FailuresAnnotation, agentapi.ReplacesAnnotation,
-		agentapi.MemberAnnotation, agentapi.ClaimLabel,
+		agentapi.MemberAnnotation, agentapi.ClaimLabel, agentapi.ProofAnnotation, agentapi.PlannedAnnotation,
 	}
 	for _, key := range own {
 		_, isLabel := metadata.Labels[key]

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // A rollout that has to stop a unit before its successor can start first has the successor prepared on the same agent, if that agent
@@ -20,18 +21,13 @@ import (
 // and the limits are those of the moment of the stop.
 
 // extended returns a unit's ExtendedStatus, which is zero if it has none.
-func (m *member) extended() agent.ExtendedStatus {
-	if m.status.Keelson == nil {
-		return agent.ExtendedStatus{}
-	}
-	return *m.status.Keelson
-}
+func (m *member) extended() agent.ExtendedStatus { return unitstate.Extended(m.status) }
 
 func (m *member) prepared() bool { return m.extended().Prepared }
 
 // inService reports whether a unit has started on its agent, and has not been asked to stop. It may be waiting for a restart.
 func (m *member) inService() bool {
-	return !m.deleted && (m.status.Phase == agent.Running || m.status.Phase == agent.Bound && m.status.StartedAt != nil)
+	return !m.deleted && (m.is(unitstate.Running) || m.is(unitstate.Bound) && m.status.StartedAt != nil)
 }
 
 // awaits returns the unit that must stop before this one can start, or "".
@@ -80,6 +76,9 @@ func (p *plan) canPrepareBeside(m *member) bool {
 // replace is stop for a unit that has to make room for its successor. It also returns true if the unit is to stop once its successor is
 // prepared, so that it takes up the limits of the rollout meanwhile.
 func (p *plan) replace(m *member) bool {
+	if p.lacksAgents(m) {
+		return false
+	}
 	if !p.awaitsPreparation(m) {
 		return p.stop(m)
 	}
@@ -111,7 +110,7 @@ func (p *plan) awaitsPreparation(m *member) bool {
 
 // unplaceable reports whether a waiting unit has had its time to find an agent. The back-off of a retry does not count.
 func (p *plan) unplaceable(m *member) bool {
-	return m.extended().RetryAt == nil && p.overdue(cmp.Or(m.status.QueuedAt, new(m.unit.GetCreationTimestamp())))
+	return !unitstate.AwaitsRetry(m.status) && p.overdue(cmp.Or(m.status.QueuedAt, new(m.unit.GetCreationTimestamp())))
 }
 
 // writesRejected reports whether the API has rejected the set's writes for longer than placementPatience.
@@ -141,7 +140,7 @@ func describePreparation(successors []*member) string {
 		case m.prepared() || m.crashed(): // which describe reports
 		case stop != nil && stop.Reason == agentapi.PrepareFailed: // it is being tried again
 			return fmt.Sprintf("; %s failed on %s: %s", m.unit.GetName(), stop.Agent, abbreviate(stop.Message))
-		case m.status.Reason == agentapi.Preparing:
+		case m.is(unitstate.Preparing):
 			return fmt.Sprintf("; %s is being prepared on %s: %s", m.unit.GetName(), m.status.Agent, abbreviate(m.status.Message))
 		}
 	}

@@ -124,41 +124,39 @@ func TestPlanWithSuccessors(t *testing.T) {
 	rollBack := func(s *snapshot) { s.set.Spec.Template = s.set.Status.History[0].Template }
 	failOver := func(s *snapshot) { s.started = s.now }
 	for name, c := range map[string]successorCase{
-		"the successor comes first":        {create: "new+a"},
-		"as many as could be stopped":      {change: twoAtOnce, create: "new+a new+b"},
-		"an agent that does not prepare":   {units: units{"a": "plain"}, remove: "a"},
-		"an old member":                    {change: func(s *snapshot) { s.mixedVersions = true }, remove: "a"},
-		"a busy unit gets none":            {units: units{"a": "busy"}, create: "new+b"},
-		"the budget allows no stop":        {change: needAll},
-		"an unready unit gets one":         {units: units{"b": "unready"}, create: "new+b"},
-		"what has begun comes first":       {units: units{"b+": "slow"}, message: "1 being prepared, 2 old; b+ is being prepared on b: down"},
-		"prepared":                         {units: units{"a+": "", "b+": "prepared"}, remove: "b"},
-		"prepared, and now busy":           {units: units{"a": "busy", "a+": "prepared"}, create: "new+b", message: "1 prepared"},
-		"prepared, and now needed":         {units: units{"a+": "prepared"}, change: needAll},
-		"prepared, and another is unready": {units: units{"a+": "prepared", "b": "unready"}, create: "new+b"},
-		"prepared, and now offline":        {units: units{"a": "offline", "a+": "prepared"}},
-		"prepared, and now cordoned":       {units: units{"a": "cordoned", "a+": "prepared"}, remove: "a"},
-		"prepared, and paused":             {units: units{"a+": "prepared"}, change: pause},
-		"the predecessor stops":            {units: units{"a": "deleted", "a+": "prepared"}},
-		"it stops, and the set is paused":  {units: units{"a": "deleted", "a+": "prepared"}, change: pause},
-		"the predecessor has ended":        {units: units{"a": "ended", "a+": "released slow"}},
-		"failing":                          {units: units{"a+": "failing"}, message: "1 failed, 2 old; a+ failed on a: no route"},
-		"failing, and unready":             {units: units{"a": "unready", "a+": "failing"}},
-		"failing past the deadline":        {units: units{"a+": "failing"}, change: exceed, message: "a+ failed on a: no route"},
-		"failing without a predecessor":    {units: units{"a": "ended", "a+": "released failing"}, change: exceed, create: "old", remove: "a+"},
-		"failed, and in its back-off":      {units: units{"a+": "backs-off"}, message: "a+ failed on a: no route"},
-		"failed, and past its back-off":    {units: units{"a+": "ended"}, create: "new+a"},
-		"in the back-off of a retry":       {units: units{"a+": "unplaced retries"}},
-		"not placed yet":                   {units: units{"a+": "queued"}},
-		"not placed in time":               {units: units{"a+": "unplaced"}, remove: "a"},
-		"not placed during an outage":      {units: units{"a+": "unplaced"}, change: failOver},
-		"not placed, and no predecessor":   {units: units{"a": "deleted", "a+": "unplaced"}, remove: "a+"},
-		"not placed on an offline agent":   {units: units{"a": "offline", "a+": "unplaced"}, remove: "a+"},
-		"just rejected by the API":         {change: withCondition(agentapi.ReplicaFailure, "FailedWrite", 1), create: "new+a"},
-		"rejected for long":                {change: withCondition(agentapi.ReplicaFailure, "FailedWrite", 6), remove: "a"},
-		"rolled back":                      {units: units{"a+": "prepared"}, change: rollBack, remove: "a+"},
-		"a further template":               {units: units{"a+": "prepared stale"}, create: "new+a", remove: "a+"},
-		"the agent leaves":                 {units: units{"a": "leaving", "a+": "slow"}, remove: "a a+"},
+		"the successor comes first":       {create: "new+a"},
+		"as many as could be stopped":     {change: twoAtOnce, create: "new+a new+b"},
+		"an agent that does not prepare":  {units: units{"a": "plain"}, remove: "a"},
+		"an old member":                   {change: func(s *snapshot) { s.mixedVersions = true }, remove: "a"},
+		"a busy unit gets none":           {units: units{"a": "busy"}, create: "new+b"},
+		"the budget allows no stop":       {change: needAll},
+		"what has begun comes first":      {units: units{"b+": "slow"}, message: "1 being prepared, 2 old; b+ is being prepared on b: down"},
+		"prepared":                        {units: units{"a+": "", "b+": "prepared"}, remove: "b"},
+		"prepared, and now busy":          {units: units{"a": "busy", "a+": "prepared"}, create: "new+b", message: "1 prepared"},
+		"prepared, and now needed":        {units: units{"a+": "prepared"}, change: needAll},
+		"prepared, and now offline":       {units: units{"a": "offline", "a+": "prepared"}},
+		"prepared, and now cordoned":      {units: units{"a": "cordoned", "a+": "prepared"}, remove: "a"},
+		"prepared, and paused":            {units: units{"a+": "prepared"}, change: pause},
+		"the predecessor stops":           {units: units{"a": "deleted", "a+": "prepared"}},
+		"it stops, and the set is paused": {units: units{"a": "deleted", "a+": "prepared"}, change: pause},
+		"the predecessor has ended":       {units: units{"a": "ended", "a+": "released slow"}},
+		"failing":                         {units: units{"a+": "failing"}, message: "1 failed, 2 old; a+ failed on a: no route"},
+		"failing, and unready":            {units: units{"a": "unready", "a+": "failing"}},
+		"failing past the deadline":       {units: units{"a+": "failing"}, change: exceed, message: "a+ failed on a: no route"},
+		"failing without a predecessor":   {units: units{"a": "ended", "a+": "released failing"}, change: exceed, create: "old", remove: "a+"},
+		"failed, and in its back-off":     {units: units{"a+": "backs-off"}, message: "a+ failed on a: no route"},
+		"failed, and past its back-off":   {units: units{"a+": "ended"}, create: "new+a"},
+		"in the back-off of a retry":      {units: units{"a+": "unplaced retries"}},
+		"not placed yet":                  {units: units{"a+": "queued"}},
+		"not placed in time":              {units: units{"a+": "unplaced"}, remove: "a"},
+		"not placed during an outage":     {units: units{"a+": "unplaced"}, change: failOver},
+		"not placed, and no predecessor":  {units: units{"a": "deleted", "a+": "unplaced"}, remove: "a+"},
+		"not placed on an offline agent":  {units: units{"a": "offline", "a+": "unplaced"}, remove: "a+"},
+		"just rejected by the API":        {change: withCondition(agentapi.ReplicaFailure, "FailedWrite", 1), create: "new+a"},
+		"rejected for long":               {change: withCondition(agentapi.ReplicaFailure, "FailedWrite", 6), remove: "a"},
+		"rolled back":                     {units: units{"a+": "prepared"}, change: rollBack, remove: "a+"},
+		"a further template":              {units: units{"a+": "prepared stale"}, create: "new+a", remove: "a+"},
+		"the agent leaves":                {units: units{"a": "leaving", "a+": "slow"}, remove: "a a+"},
 	} {
 		t.Run(name+"/replicas", func(t *testing.T) { c.check(t, false) })
 		t.Run(name+"/perAgent", func(t *testing.T) { c.check(t, true) })
@@ -175,12 +173,32 @@ func TestPlanOfReplicasWithSuccessors(t *testing.T) {
 		"the fleet is full":        {units: units{"extra": "unplaced"}, change: surge, create: "new+a"},
 		"full, and being prepared": {units: units{"extra": "unplaced", "b+": ""}, change: surge},
 		"full, and prepared":       {units: units{"extra": "unplaced", "b+": "prepared"}, change: surge, remove: "b"},
+		"an unready unit gets one": {units: units{"b": "unready"}, create: "new+b"},
+		"another is unready":       {units: units{"a+": "prepared", "b": "unready"}, create: "new+b"},
 		"a cordoned agent":         {units: units{"a": "cordoned"}, remove: "a"},
 		"scaled up":                {units: units{"a+": ""}, change: scale(3), create: "new"},
 		"scaled down":              {units: units{"a+": ""}, change: scale(1), create: "new+b", remove: "a"},
 		"scaled to zero":           {units: units{"a+": ""}, change: scale(0), remove: "a b"},
 	} {
 		t.Run(name, func(t *testing.T) { c.check(t, false) })
+	}
+}
+
+func TestPlanPerAgentWithAnUnreadyUnit(t *testing.T) {
+	type units = map[string]string
+	downFor := func(n int32) func(*snapshot) {
+		return func(s *snapshot) { s.set.Status.UnavailableSince = map[string]metav1.Time{"b": *secondsAgo(n)} }
+	}
+	for name, c := range map[string]successorCase{
+		"it may recover":         {units: units{"b": "unready"}, change: downFor(59)},
+		"it takes up the limit":  {units: units{"a+": "prepared", "b": "unready"}},
+		"all may recover":        {units: units{"a": "unready", "b": "unready"}, create: "new+a"},
+		"it is broken":           {units: units{"b": "unready"}, change: downFor(60), create: "new+a new+b"},
+		"it takes up no limit":   {units: units{"a+": "prepared", "b": "unready"}, change: downFor(60), create: "new+b", remove: "a"},
+		"it has recovered":       {change: downFor(60), create: "new+a"},
+		"the clock was set back": {units: units{"b": "unready"}, change: downFor(-3600)},
+	} {
+		t.Run(name, func(t *testing.T) { c.check(t, true) })
 	}
 }
 

@@ -139,7 +139,7 @@ func (r *reconciler) agentChanged(old, now kind.Instance) {
 	if reflect.DeepEqual(before, after) {
 		return
 	}
-	if before.name != after.name || before.departure != after.departure || before.online != after.online {
+	if before.name != after.name || before.departure != after.departure || before.online != after.online || before.health != after.health {
 		r.enqueueSetsOn(cmp.Or(after.name, before.name))
 	}
 	for key, value := range r.interests.Range {

@@ -3,7 +3,6 @@ package unitset
 import (
 	"slices"
 
-	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
@@ -15,10 +14,7 @@ func (p *plan) isWholeGang() bool {
 // planWholeGang is planReplicas with the strategy Recreate of Deployments. A rollout in steps would never end: each removal fails the
 // updated units too, and the set refills with the stable template.
 func (p *plan) planWholeGang() {
-	p.set = new(*p.set)
-	p.set.Spec.MaxSurge, p.set.Spec.MaxUnavailable = new(intstr.FromInt32(0)), new(intstr.FromString("100%"))
-	p.planReplicas()
-	p.minimum, p.tolerated = p.status.DesiredReplicas, 0
+	p.planWithoutSurge()
 	if slices.ContainsFunc(p.members, func(m *member) bool { return m.terminating() || m.removed && m.active() }) {
 		p.create = nil // the end of that unit would fail them
 	}

@@ -50,16 +50,20 @@ func TestRolloutKeepsTheLastOnlineUnit(t *testing.T) {
 }
 
 func TestMistypedSelector(t *testing.T) {
-	for budget, left := range map[string]int{"2": 3, "50%": 3, "0": 0} {
-		t.Run(budget, func(t *testing.T) {
+	for name, spec := range map[string]setSpec{
+		"perAgent": {PerAgent: true}, "ordered": orderedSpec(3), "replicas": {Replicas: new(int32(3)), MaxSurge: amount("0")},
+	} {
+		t.Run(name, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
 				for _, name := range []string{"a", "b", "c"} {
 					f.addHost(name, 1)
 				}
-				f.create(setSpec{PerAgent: true, MinAvailable: amount(budget), ProgressDeadlineSeconds: 20})
+				spec.ProgressDeadlineSeconds = 20
+				f.create(spec)
+				all := f.servers()
 				f.change(func(s *setSpec) { s.Template.Spec.Needs.Selector = map[string]string{"zone": "mistyped"} })
 				s := f.await("ProgressDeadlineExceeded")
-				require.Len(t, f.servers(), left)
+				f.undisturbed(all...)
 				require.EqualValues(t, 1, s.Status.StableRevision)
 				require.Contains(t, meta.FindStatusCondition(s.Status.Conditions, "Updated").Message, "matches no agent")
 
@@ -103,7 +107,7 @@ func TestDisruptCountsAgents(t *testing.T) {
 		f.roll("2")
 		f.Advance(time.Second)
 		f.setBusy(true, old...)
-		f.Advance(10 * time.Second)
+		f.Advance(15 * time.Second)
 		require.Equal(t, map[string]int{"a/1": 1, "a/2": 1, "b/1": 1, "/2": 1}, f.tally(hostAndVersion))
 
 		declared, err := unitset.New(unitset.Config{Kind: sets.Kind(), Units: servers.Kind(), Agents: hosts.Kind()})

@@ -150,6 +150,7 @@ func TestPausedSetKeepsUnitsThatItsNewSelectorExcludes(t *testing.T) {
 		require.EqualValues(t, 1, paused.Status.StableRevision)
 		require.True(t, meta.IsStatusConditionFalse(paused.Status.Conditions, "Updated"))
 
+		f.changeOffer("a", func(o *agent.Offer) { o.Labels = map[string]string{"zone": "mistyped"} })
 		f.change(func(s *setSpec) { s.Paused = false })
 		for _, s := range all {
 			agenttest.WaitGone(f.Fleet, servers, "default", s.Name)

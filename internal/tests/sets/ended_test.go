@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/admission"
@@ -142,14 +143,20 @@ func TestCountQuotaIsNoticedAfterAnotherRejection(t *testing.T) {
 	}}
 	inFarm(t, func(t *testing.T, f *farm) {
 		f.addHostThatRuns("a", 1, func(context.Context, *agent.Task[*server]) error {
-			rejection.Store(new("the webhook is down"))
+			rejection.Store(new("requested: count/ is only a text"))
 			return errors.New("crashed")
 		})
 		f.submit(setSpec{})
 		f.Advance(10 * time.Second)
 		require.Len(t, f.servers(), 1)
-		rejection.Store(new("exceeded quota: q, requested: count/servers=1"))
+		quota := kind.ResourceQuota.New()
+		quota.Namespace, quota.Name = "default", "q"
+		quota.Spec.Hard = corev1.ResourceList{"count/servers.example.com": resource.MustParse("1")}
+		_, err := client.For(f.Client(), kind.ResourceQuota).Create(t.Context(), quota)
+		require.NoError(t, err)
 		f.Advance(time.Minute)
 		require.Empty(t, f.servers(), "the failed unit makes room")
-	}, func(cfg *controlplane.Config) { cfg.Admission = []admission.Plugin{reject} })
+	}, func(cfg *controlplane.Config) {
+		cfg.Admission, cfg.APIs = []admission.Plugin{reject}, []string{"resourcequotas"}
+	})
 }

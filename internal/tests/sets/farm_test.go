@@ -119,7 +119,13 @@ func (f *farm) changeOffer(name string, change func(*agent.Offer)) {
 	require.NoError(f.t, err)
 }
 
-func amount(text string) *intstr.IntOrString { return new(intstr.Parse(text)) }
+// amount returns nil for "".
+func amount(text string) *intstr.IntOrString {
+	if text == "" {
+		return nil
+	}
+	return new(intstr.Parse(text))
+}
 
 func newSet(spec setSpec) *set {
 	s := &set{Spec: spec}

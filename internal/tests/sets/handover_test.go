@@ -30,9 +30,11 @@ func TestDrainStartsSuccessorsFirst(t *testing.T) {
 		surge, unavailable string
 		slots              int64
 		want               extremes
+		left               int
 	}{
-		{"1", "0", 4, extremes{5, 4}}, {"25%", "25%", 4, extremes{5, 4}}, {"0", "1", 4, extremes{4, 3}},
-		{"100%", "0", 2, extremes{8, 2}}, {"1", "0", 0, extremes{5, 0}}, {"0", "1", 0, extremes{4, 0}},
+		{"1", "0", 4, extremes{5, 4}, 0}, {"25%", "25%", 4, extremes{5, 4}, 0}, {"0", "1", 4, extremes{4, 3}, 0},
+		{"100%", "", 2, extremes{8, 2}, 0}, {"1", "", 0, extremes{5, 0}, 0}, {"0", "", 0, extremes{4, 0}, 0},
+		{"100%", "0", 2, extremes{8, 4}, 2}, {"1", "50%", 0, extremes{5, 2}, 2}, {"0", "1", 0, extremes{4, 3}, 3},
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
@@ -43,7 +45,7 @@ func TestDrainStartsSuccessorsFirst(t *testing.T) {
 				f.evacuateA()
 				f.Advance(30 * time.Second)
 				require.Equal(t, c.want, bounds())
-				require.Zero(t, f.tally(hostOf)["a"])
+				require.Equal(t, c.left, f.tally(hostOf)["a"])
 			})
 		})
 	}
@@ -213,7 +215,7 @@ func TestExclusiveSingletonNeverOverlaps(t *testing.T) {
 					return runServer(ctx, task)
 				}
 				a := f.addHostThatRuns("a", 2, run)
-				spec := setSpec{MaxSurge: amount("0")}
+				var spec setSpec
 				spec.Template.Spec.Needs.Policy = agent.Policy{OnLost: agent.Exclusive, GraceSeconds: 30}
 				f.create(spec)
 				f.addHostThatRuns("b", 2, run)

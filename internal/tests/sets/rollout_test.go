@@ -224,7 +224,7 @@ func TestPerAgent(t *testing.T) {
 
 		f.changeOffer("c", func(o *agent.Offer) { o.Labels = map[string]string{"zone": "east"} })
 		f.change(func(s *setSpec) { s.Template.Spec.Needs.Selector = map[string]string{"zone": "east"} })
-		f.Advance(10 * time.Second)
+		f.Advance(20 * time.Second)
 		require.Equal(t, map[string]int{"c": 1}, f.tally(hostOf))
 	})
 }

@@ -96,7 +96,7 @@ func (r *rig) fill(s *set) []*server {
 func TestOnlyLeavingGivesUnitsAway(t *testing.T) {
 	// How many of three units, of which one is not ready, are left without a successor, and after each of two.
 	for reason, want := range map[agentapi.DrainingReason][]int{
-		agentapi.Leaving: {0, 0, 0}, agentapi.Restarting: {3, 3, 3}, agentapi.Unhealthy: {3, 3, 3}, "": {3, 2, 1},
+		agentapi.Leaving: {1, 0, 0}, agentapi.Restarting: {3, 3, 3}, agentapi.Unhealthy: {3, 3, 3}, "": {3, 2, 1},
 	} {
 		inRig(t, func(t *testing.T, r *rig) {
 			all := r.fill(newSet(setSpec{Replicas: new(int32(3)), MaxUnavailable: amount("2")}))
@@ -169,7 +169,11 @@ func TestLargeSetDelaysNoReplacement(t *testing.T) {
 		r.place("a")
 
 		controllertest.Mutate(r.ControlPlane, sets, "default", "web", func(s *set) { s.Spec.Template.Spec.Version = "2" })
-		for range 6 {
+		r.place("b")
+		require.Zero(t, time.Since(start))
+		time.Sleep(11 * time.Second) // only the first units prove the template
+		start = time.Now()
+		for range 5 {
 			r.place("b")
 		}
 		require.Len(t, r.on("a"), 2, "the busy unit, and the one that has left the set")

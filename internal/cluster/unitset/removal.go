@@ -1,0 +1,52 @@
+package unitset
+
+import (
+	"context"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+func (r *reconciler) removeUnits(ctx context.Context, p *plan) error {
+	units := client.For(r.client, kind.Untyped(r.cfg.Units))
+	return r.writeUnits(p.remove, func(unit kind.Instance) error {
+		unit, err := r.markPlanned(ctx, unit)
+		if err != nil {
+			return err
+		}
+		uid, version := client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion())
+		return units.Delete(ctx, unit.GetNamespace(), unit.GetName(), uid, version)
+	})
+}
+
+// markPlanned asks the agent of a unit that may have connections to drain it when it is deleted. It returns the version to delete.
+func (r *reconciler) markPlanned(ctx context.Context, unit kind.Instance) (kind.Instance, error) {
+	if s := r.unitStatus(unit); !unitstate.Is(s, unitstate.Running) || len(unitstate.Extended(s).Ports) == 0 || markedPlanned(unit) {
+		return unit, nil
+	}
+	marked := r.cfg.Units.Copy(unit)
+	marked.SetAnnotations(labels.Merge(unit.GetAnnotations(), labels.Set{agentapi.PlannedAnnotation: "true"}))
+	marked, err := client.For(r.client, kind.Untyped(r.cfg.Units)).Update(ctx, marked)
+	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
+		return unit, nil // a unit that the application's rules no longer accept must still be replaceable
+	}
+	return marked, err
+}
+
+func markedPlanned(unit kind.Instance) bool {
+	return unit.GetAnnotations()[agentapi.PlannedAnnotation] != ""
+}
+
+// withdrawMarks removes the mark from the units that stay after all, such as one that was claimed just before its deletion.
+func (p *plan) withdrawMarks() {
+	for _, m := range p.members {
+		if m.active() && !m.removed && markedPlanned(m.unit) {
+			p.edits = append(p.edits, edit{member: m, unmark: true})
+		}
+	}
+}

@@ -1,0 +1,222 @@
+package sets_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/tests/testenv"
+)
+
+// kindsOfSets returns sets that have three units on three agents.
+func kindsOfSets() map[string]setSpec {
+	return map[string]setSpec{
+		"replicas": {Replicas: new(int32(3))}, "spare": spareSpec("3", 0, 9), "ordered": orderedSpec(3),
+		"perAgent": {PerAgent: true}, "perAgent with a surge": {PerAgent: true, MaxSurge: amount("1")},
+	}
+}
+
+func (f *farm) addThreeHosts(run func(context.Context, *agent.Task[*server]) error) map[string]*agenttest.Agent {
+	added := map[string]*agenttest.Agent{}
+	for _, name := range []string{"a", "b", "c"} {
+		added[name] = f.addHostThatRuns(name, 4, run)
+	}
+	return added
+}
+
+// serving counts the available units of a version.
+func (f *farm) serving(version string) int {
+	return f.tally(func(s *server) string { return fmt.Sprint(s.Spec.Version, s.Status.Available()) })[version+"true"]
+}
+
+func TestTemplateThatCrashesWhenReady(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range kindsOfSets() {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addThreeHosts(runUntilCrash)
+				spec.ProgressDeadlineSeconds = 30
+				f.create(spec)
+				f.roll("9s")
+				f.Advance(5 * time.Second)
+				require.Contains(t, message(f.set(), "Progressing"), "has to stay ready for 10s")
+				f.RestartControlPlane()
+				require.EqualValues(t, 1, f.await("ProgressDeadlineExceeded").Status.StableRevision)
+				require.GreaterOrEqual(t, f.serving("1"), 2)
+			})
+		})
+	}
+}
+
+func TestWhichTemplatesNeedAProof(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHostThatRuns("a", 9, runUntilCrash)
+		proofs := func(version string) int {
+			start := time.Now()
+			f.roll(version)
+			f.await("RolloutComplete")
+			return int(time.Since(start) / (10 * time.Second))
+		}
+		f.create(setSpec{Replicas: new(int32(4))})
+		require.Equal(t, 1, proofs("2"), "only the first unit waits")
+		require.Equal(t, 1, proofs("3"))
+		require.Equal(t, 0, proofs("2"))
+		require.Equal(t, 1, proofs("1"), "it was replaced before any unit had lasted")
+	})
+}
+
+func TestTemplateThatTakesItsAgentDown(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range kindsOfSets() {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				victims := make(chan string, 100)
+				agents := f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+					if version(task.Unit) == "harms" {
+						defer time.AfterFunc(2*time.Second, func() { victims <- hostOf(task.Unit) }).Stop()
+					}
+					return runUntilCrash(ctx, task)
+				})
+				spec.ProgressDeadlineSeconds = 120
+				spec.MinReadySeconds = 60
+				f.create(spec)
+				f.roll("harms")
+				victim := <-victims
+				agents[victim].Cut()
+				f.Advance(70 * time.Second)
+				f.RestartControlPlane()
+				s := f.await("ProgressDeadlineExceeded")
+				require.Empty(t, victims)
+				require.Contains(t, message(s, "Stalled"), "the agent "+victim+" has failed since it got this template")
+				require.GreaterOrEqual(t, f.serving("1"), 2)
+			})
+		})
+	}
+}
+
+func TestRolloutContinuesWhenTheFailedAgentReturns(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		a := f.addThreeHosts(runUntilCrash)["a"]
+		f.create(setSpec{PerAgent: true})
+		f.roll("2")
+		f.Advance(2 * time.Second)
+		a.Stop()
+		require.NoError(t, a.Wait())
+		f.Advance(20 * time.Second)
+		require.Equal(t, 2, f.serving("1"))
+		a.Restart()
+		f.await("RolloutComplete")
+		require.Equal(t, 3, f.serving("2"))
+	})
+}
+
+func TestBrokenDeviceStallsNoRollout(t *testing.T) {
+	testenv.Long(t)
+	for _, restart := range []agent.RestartPolicy{"", agent.Always} {
+		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+					if hostOf(task.Unit) != "b" {
+						return runUntilCrash(ctx, task)
+					}
+					ctx, cancel := context.WithTimeout(ctx, time.Second)
+					defer cancel()
+					return errors.Join(runUntilCrash(ctx, task), errors.New("no camera"))
+				})
+				spec := setSpec{PerAgent: true, ProgressDeadlineSeconds: 60}
+				spec.Template.Spec.Needs.Policy.Restart = restart
+				f.create(spec)
+				f.Advance(time.Minute)
+				f.RestartControlPlane()
+				f.roll("2")
+				require.EqualValues(t, 2, f.await("RolloutComplete").Status.StableRevision)
+				for _, bad := range []string{"1s", "2s"} { // the device that the first has cost does not count as broken for the second
+					f.roll(bad)
+					f.await("ProgressDeadlineExceeded")
+					require.Equal(t, 1, f.tally(hostAndVersion)["c/2"])
+				}
+			})
+		})
+	}
+}
+
+func TestBadTemplateDuringAShortOutage(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range kindsOfSets() {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				var outage atomic.Bool
+				f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+					for ready := false; rungroup.Sleep(ctx, time.Second); {
+						if want := version(task.Unit) == "1" && !outage.Load(); want != ready {
+							ready = want
+							_ = task.UpdateStatus(ctx, func(s *server) { s.Status.Ready = want }) // fails only if the unit is stopped
+						}
+					}
+					return nil
+				})
+				spec.ProgressDeadlineSeconds = 90
+				f.create(spec)
+				outage.Store(true)
+				f.Advance(2 * time.Second)
+				f.roll("hangs")
+				f.Advance(30 * time.Second)
+				outage.Store(false)
+				f.await("ProgressDeadlineExceeded")
+				require.GreaterOrEqual(t, f.serving("1"), 2)
+			})
+		})
+	}
+}
+
+func TestPoolUnderLoadProvesATemplate(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 9)
+		f.create(spareSpec("1", 0, 9))
+		f.roll("2")
+		for range 15 { // no unit lives for as long as a proof takes
+			claimed := f.claimMany(2)
+			f.Advance(time.Second)
+			for _, s := range claimed {
+				f.releaseClaim(s)
+			}
+		}
+		require.EqualValues(t, 2, f.set().Status.StableRevision)
+	})
+}
+
+func TestSurgeOfAnExclusiveSingleton(t *testing.T) {
+	for name, c := range map[string]struct {
+		spec setSpec
+		want extremes
+	}{
+		"default":          {setSpec{}, extremes{1, 0}},
+		"maxUnavailable 1": {setSpec{MaxUnavailable: amount("1")}, extremes{1, 0}},
+		"maxUnavailable 0": {setSpec{MaxUnavailable: amount("0")}, extremes{2, 1}},
+		"minAvailable":     {setSpec{MinAvailable: amount("1")}, extremes{2, 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addHost("a", 2)
+				c.spec.Template.Spec.Needs.Policy.OnLost = agent.Exclusive
+				f.create(c.spec)
+				bounds := f.observe()
+				f.roll("2")
+				f.Advance(2 * time.Second)
+				require.Equal(t, c.want.fewestAvailable > 0, meta.IsStatusConditionTrue(f.set().Status.Conditions, "Available"))
+				f.await("RolloutComplete")
+				require.Equal(t, c.want, bounds())
+			})
+		})
+	}
+}
