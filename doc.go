@@ -1,64 +1,65 @@
-// Package keelson assembles a whole control plane, and nodes if it is to have some, inside one process.
+// Package keelson is the root of a library for building your own orchestrator on an embedded control plane that speaks the Kubernetes API.
+// In this one, a server queues shell scripts, and agents on any number of machines run them:
+//
+//	type JobSpec struct {
+//		Script string `json:"script"`
+//	}
+//
+//	type Job = kind.Object[JobSpec, agent.UnitStatus]
+//
+//	var jobs = kind.Must(kind.Define[JobSpec, agent.UnitStatus]("example.com/v1", "Job"))
+//	var workers = kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Worker")).ClusterScoped()
+//
+//	var server = controlplane.Config{
+//		Kinds: []*kind.Kind{jobs.Kind(), workers.Kind()},
+//		Agents: []controlplane.Agents{{
+//			Kind: workers.Kind(),
+//			Runs: []agent.AnyUnits{agent.Units[*Job]{Kind: jobs}},
+//		}},
+//	}
+//
+//	func run(ctx context.Context, t *agent.Task[*Job]) error {
+//		return t.RunCommand(ctx, exec.Command("sh", "-c", t.Unit.Spec.Script))
+//	}
+//
+//	func main() {
+//		runner := agent.Runner[*Job]{Kind: jobs, Run: run}
+//		worker := agent.Config{Kind: workers.Kind(), Object: workers.New(), Runners: []agent.AnyRunner{runner}}
+//		commands := cli.New(cli.App{Config: &server, Agent: &worker, Kubeconfig: "kubeconfig"})
+//		cli.Main(commands.Root)
+//	}
+//
+// It imports [github.com/keelson-dev/keelson/apiserver/kind] to define kinds, [github.com/keelson-dev/keelson/controlplane] to serve them,
+// [github.com/keelson-dev/keelson/agent] to run them and [github.com/keelson-dev/keelson/cli] for its commands. The manual begins with
+// docs/getting-started.md. To test in virtual time, see [github.com/keelson-dev/keelson/controller/controllertest] and its subpackages.
+//
+// # A cluster with pods
+//
+// This package adds pods, nodes and Services to that control plane, and [github.com/keelson-dev/keelson/cli/clustercli] has its commands.
 //
 //	cluster, err := keelson.New(keelson.Config{})       // in memory, no socket, nothing to install
 //	go cluster.Run(ctx)
 //	pods := client.For(cluster.Client(), kind.Pod)      // a request waits until the cluster is ready
 //
-// The zero [Config] is what a unit test wants: store, API server, built-in controllers and scheduler in memory. Data
-// on disk (DataDir), an HTTPS address (Listen), nodes (Nodes), a Service proxy (Proxy) and DNS are a field each, and
-// APIs, BuiltinControllers and Without leave parts out. Package controlplane is the same control plane without pods, for a smaller
-// binary. For another shape, import the packages that these two assemble.
-//
-// # Where to start
-//
-// Each of these packages has examples:
-//
-//   - To run your own kinds on machines, without pods: [github.com/keelson-dev/keelson/agent], with
-//     [github.com/keelson-dev/keelson/controlplane].
-//   - To give your program a command line: [github.com/keelson-dev/keelson/cli], or [github.com/keelson-dev/keelson/cli/clustercli] for
-//     this package's [Config].
-//   - To test in virtual time: [github.com/keelson-dev/keelson/controller/controllertest] for Keelson's controllers,
-//     [github.com/keelson-dev/keelson/controller/controllertest/managertest] for controller-runtime and client-go, and
-//     [github.com/keelson-dev/keelson/controller/controllertest/agenttest] for agents.
-//
-// The manual is in the directory docs, and begins with docs/getting-started.md.
+// The zero [Config] suits a unit test. Data on disk (DataDir), an HTTPS address (Listen), nodes (Nodes), a Service proxy (Proxy) and DNS
+// are a field each, and APIs, BuiltinControllers and Without leave parts out.
 //
 // # Lifetime
 //
-// New checks the configuration and starts nothing. [Cluster.Run] opens the store, starts everything in order, and
-// returns when ctx ends and all of it has stopped, in the reverse order: nodes, proxy and controllers first, then the
-// API server, then the store. Run fails only if the API cannot be served or the application's own controllers fail. A
-// broken node, DNS server or proxy, and built-in objects that a quota, policy or webhook rejects, are retried in the
-// background and reported by [Cluster.Health].
+// New checks the configuration and starts nothing. [Cluster.Run] starts everything in order, and stops it in the reverse order when ctx is
+// canceled. It fails only if the API cannot be served or the application's own controllers fail. A broken node, DNS server or proxy, and
+// built-in objects that a quota, policy or webhook rejects, are retried in the background and reported by [Cluster.Health].
 //
-// Pods go on, so that
-// the next Run adopts them, unless Config.StopPods is set; those that are processes do so if main begins with
-// process.Main() of runtime/process, and end with the program otherwise. A Cluster runs once; for a restart make another
-// with the same Config.
+// Pods keep running for the next Run to adopt, unless Config.StopPods is set. For process pods, main must begin with process.Main() of
+// runtime/process. A Cluster runs once; to restart it, create another with the same Config.
 //
 // # Data
 //
 // Removing DataDir removes the cluster, and a copy needs all of it. It may be moved within its file system while the application is
-// stopped: running pods are found as before. These entries cannot be rebuilt if they are lost:
+// stopped. docs/architecture.md lists its entries, and what the loss of each means.
 //
-//   - store/ holds all objects, the CAs and the signing keys. Without it, Run fails.
-//   - keys holds the key that encrypts store/, unless Config.Keys is set. Without it, the store is unreadable and Run fails.
-//   - member.json, in a cluster that has grown by token, holds the member's name and address, and the CA and key of the peer
-//     certificates. Without it, the member does not start and must be replaced.
-//   - nodes/NAME/ holds the data of a node's local persistent volumes, unless it has the standard layout, and its records of running
-//     pods. A backup contains neither. Without it, the volumes are lost, and process pods that still run are started a second time.
-//
-// These are written again:
-//
-//   - pki/ holds the cluster CA and the administrator's certificate. The CA is restored from the store; Run fails if it
-//     is in neither place.
-//   - network holds the CIDR of the embedded network. The same one is reserved again if it is free.
-//   - initialized marks a directory that has held a store. If both it and store/ are missing, Run starts an empty cluster.
-//
-// A directory named restoring exists until a [Restore] has finished.
-//
-// Persistent volumes of the StorageClass "standard" are directories of the nodes. A cluster gets that class, as the default, with its first node, unless it has
-// another one. To do without, take the annotation from it that makes it the default.
+// With its first node, a cluster without a StorageClass gets the default class "standard", whose volumes are directories of the nodes.
+// To do without it, remove the annotation that makes it the default.
 //
 // # Nodes on other machines
 //

@@ -4,13 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // runRecord is the runFile of a run that outlives the agent. It is written before the unit starts, gets its Outcome before the Backend
@@ -34,22 +32,22 @@ type runRecord struct {
 
 // stoppedWithAgent reports whether the run was stopped instead of detached, so that the unit must start again.
 func (r *runRecord) stoppedWithAgent() bool {
-	return r.Outcome != nil && r.Outcome.Phase == Bound && r.Outcome.Reason == errAgentStopped.reason
+	return r.Outcome != nil && r.Outcome.Phase == Bound && r.Outcome.Restart == ""
 }
 
 // loadRecord returns the record in the directory of a binding, or nil.
 func (s *supervisor) loadRecord(binding string) *runRecord {
 	var r runRecord
-	if s.backend == nil || !s.load(filepath.Join(s.root, binding, runFile), &r) {
+	if s.backend == nil || !s.dirOf(binding).Load(runFile, &r) {
 		return nil
 	}
 	return &r
 }
 
-// recordedUnit returns the unit of a record, or nil if the runner now has another version of the kind.
-func (s *supervisor) recordedUnit(r *runRecord) kind.Instance {
-	unit := s.kind.New()
-	if json.Unmarshal(r.Unit, unit) != nil || unit.GetObjectKind().GroupVersionKind() != s.kind.GroupVersionKind() {
+// unit returns the unit of a record, or nil if the runner now has another version of the kind.
+func (r *runRecord) unit(k *kind.Kind) kind.Instance {
+	unit := k.New()
+	if json.Unmarshal(r.Unit, unit) != nil || unit.GetObjectKind().GroupVersionKind() != k.GroupVersionKind() {
 		return nil
 	}
 	return unit
@@ -68,18 +66,16 @@ func (a *Agent) isRecorded(runID string) bool {
 
 // createRecord implements agentapi.Run.Outlive.
 func (a *attempt) createRecord() error {
-	w := a.worker
-	unit := w.kind.Copy(a.unit)
-	w.kind.Stamp(unit)
-	data, err := json.Marshal(unit)
+	b := a.binding
+	data, err := json.Marshal(stamped(b.kind, a.unit))
 	if err != nil {
 		return err
 	}
-	r := &runRecord{ID: a.id, Unit: data, Began: time.Now(), Sessions: w.ownSessions()}
-	if s := w.agent.session.Load(); s != nil {
+	r := &runRecord{ID: a.id, Unit: data, Began: time.Now(), Sessions: b.ownSessions()}
+	if s := b.link.session.Load(); s != nil {
 		r.SessionTimeout = s.timeout
 	}
-	if err := w.trySave(runFile, r); err != nil {
+	if err := b.dir.Save(runFile, r); err != nil {
 		return err
 	}
 	a.record.Store(r)
@@ -94,78 +90,16 @@ func (a *attempt) updateRecord(change func(*runRecord)) {
 		next := *current
 		change(&next)
 		a.record.Store(&next)
-		a.worker.save(runFile, &next)
+		a.binding.dir.saveOrWarn(runFile, &next)
 	}
 }
 
 // detached reports whether the attempt is over for this process, but not for the unit.
 func (a *attempt) detached() bool {
-	if a.worker.backend == nil || a.ctx.Err() == nil {
+	if a.runner.backend == nil || a.ctx.Err() == nil {
 		return false
 	}
-	stays := a.record.Load() != nil && a.worker.agent.restarting.Load() && errors.Is(context.Cause(a.ctx), errAgentStopped)
-	return stays || agentapi.Crashed(a.ctx) != nil
-}
-
-// outlives reports whether the unit would keep running if the agent stopped now.
-func (w *worker) outlives() bool {
-	a := w.running.Load()
-	return a != nil && a.record.Load() != nil && !w.agent.leaves()
-}
-
-// adopt continues the run of an earlier process, and returns its outcome and the version with which it was started.
-func (w *worker) adopt() (outcome, kind.Instance) {
-	r := w.record
-	for _, id := range r.Sessions {
-		w.sessions.Store(id, true)
-	}
-	unit := w.recordedUnit(r)
-	if unit == nil {
-		unit = w.unit()
-	}
-	if r.Outcome != nil {
-		w.previous = r.Outcome
-		return *r.Outcome, unit
-	}
-	if r.IdleFor > 0 {
-		w.fallAsleep(r.IdleFor)
-	}
-	w.resumeDevices()
-	w.prepared.CompareAndSwap(nil, &unit)
-	a := w.newAttempt(unit)
-	a.id, a.adopted, a.before = r.ID, true, nil
-	a.record.Store(r)
-	return w.runAttempt(a), unit
-}
-
-// adoptSession moves an adopted Exclusive unit to this process's session, and returns that. It returns "" if the earlier session must
-// have expired. Such a unit has only one start, so nothing depends on stopping it in time.
-func (w *worker) adoptSession(a *attempt) (id string) {
-	w.agent.exclusive.Add(1)
-	defer w.agent.exclusive.Add(-1)
-	ctx, cancel := context.WithTimeout(a.ctx, a.record.Load().SessionTimeout)
-	defer cancel()
-	for w.agent.session.Load() == nil {
-		if !rungroup.Sleep(ctx, 100*time.Millisecond) {
-			return ""
-		}
-	}
-	id = w.agent.session.Load().id
-	w.sessions.Store(id, true)
-	a.updateRecord(func(r *runRecord) { r.Sessions = w.ownSessions() })
-	_, err := w.write(ctx, always, func(unit kind.Instance, s *UnitStatus) error {
-		s.Session = id
-		return stopRequest(unit, s)
-	})
-	if err != nil {
-		return ""
-	}
-	return id
-}
-
-func (w *worker) ownSessions() (ids []string) {
-	for id := range w.sessions.Range {
-		ids = append(ids, id.(string))
-	}
-	return ids
+	cause := context.Cause(a.ctx)
+	restarts := errors.Is(cause, errAgentStopped) && !errors.Is(cause, ErrRevoked) && !errors.Is(cause, ErrCloned)
+	return restarts && a.record.Load() != nil || agentapi.Crashed(a.ctx) != nil
 }

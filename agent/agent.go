@@ -9,16 +9,16 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"sync/atomic"
 
 	"go.uber.org/zap"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/keelson-dev/keelson/agent/internal/inputs"
+	"github.com/keelson-dev/keelson/agent/internal/unitlog"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
@@ -44,49 +44,28 @@ func Ready(obj kind.Instance) bool { return obj.GetLabels()[agentapi.ReadyLabel]
 
 // Agent is a joined agent. Create it with Join, Run it, and Close it.
 type Agent struct {
-	cfg      Config
-	id       agentapi.ID // without the instance, which can change
-	identity *nodebootstrap.Identity
-	handler  http.Handler // nil if the agent serves nothing
-	listener net.Listener // nil without a Handler
-	address  string       // of listener, as control planes reach it
-	unlock   func()       // releases DataDir; it may be called repeatedly
-	ran      atomic.Bool
-
-	machine      string                // see machineFile
-	process      string                // see ExtendedStatus.Process
-	cloned       atomic.Bool           // Run is about to return ErrCloned, so nothing is reported
-	announced    *latch                // this process has written its Lease
-	leaseWanted  atomic.Pointer[latch] // see confirmLease
+	link
+	cfg          Config
+	machine      string // see machineFile
 	displacement displacement
-
+	handler      http.Handler  // nil if the agent serves nothing
+	listener     net.Listener  // nil without a Handler
+	address      string        // of listener, as control planes reach it
+	tunnelWanted chan struct{} // the control plane has a request for handler
+	unlock       func()        // releases DataDir; it may be called repeatedly
+	ran          atomic.Bool
 	supervisors  []*supervisor
-	session      atomic.Pointer[session] // nil until a heartbeat is acknowledged
-	restored     atomic.Uint64           // the last agentapi.Acknowledgment.Restored
-	exclusive    atomic.Int64            // how many Exclusive units are running
-	vacating     atomic.Bool             // it waits for units to end, which those of sets do only if they are given away
-	removed      atomic.Bool             // Run is about to return ErrRemoved
-	revoked      atomic.Bool             // likewise ErrRevoked
-	restarting   atomic.Bool             // it stops and keeps its units, so those that outlive it keep running
-	stateChanged chan struct{}           // asks for a heartbeat
-	tunnelWanted chan struct{}           // the control plane has a request for handler
 
-	disk      *disk     // set by Run
-	logs      *logStore // likewise
+	// The units share these. None is replaced once they run.
+	disk      *disk
+	logs      *unitlog.Store
 	processes *proctree.Host
-	leftovers []*leftover           // not changed once units run
-	hurried   *latch                // the drain is to be skipped
-	stopping  *latch                // the units were told to stop
-	abandoned atomic.Pointer[error] // why a unit may still be running, although the agent has stopped waiting for it
-	events    *controller.Recorder
+	leftovers []*leftover
 	engine    engine
-	inputs    *inputs
+	inputs    *inputs.Cache
 	devices   *deviceUsers
 	data      *dataStore
 	ports     *machinePorts
-
-	draining, drainReported, leaving, stopped *latch
-	stopErr                                   error // why the stop was not reported; set before stopped
 }
 
 // Join waits until the control plane has issued the agent's certificates. A later Join with the same DataDir loads them,
@@ -95,11 +74,9 @@ type Agent struct {
 //
 // A first Join fails if no server responds at all. The command agent of package cli waits for one, and for a name that is in use.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
-	a := &Agent{
-		cfg: cfg, listener: cfg.Listener, unlock: func() {}, stateChanged: make(chan struct{}, 1), tunnelWanted: make(chan struct{}, 1),
-		draining: newLatch(), drainReported: newLatch(), leaving: newLatch(), stopped: newLatch(),
-		hurried: newLatch(), stopping: newLatch(), announced: newLatch(),
-	}
+	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}, tunnelWanted: make(chan struct{}, 1)}
+	a.link = link{kind: cfg.Kind, announced: newLatch(), drainReported: newLatch(), stateChanged: make(chan struct{}, 1)}
+	a.shutdown.init(cfg.Ephemeral)
 	if err := a.join(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())
 	}
@@ -150,8 +127,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 		return err
 	}
 	a.events = controller.NewRecorder(a.Client(), "agent", a.id.Name)
-	a.inputs = newInputs(a)
-	a.devices = newDeviceUsers()
+	a.inputs = inputs.NewCache(a.Client(), cfg.Kind, a.id.Name, a.disconnected, cfg.Logger)
 	for _, s := range a.supervisors {
 		if err := s.connect(); err != nil {
 			return err
@@ -203,39 +179,6 @@ func (a *Agent) joiner() nodebootstrap.Joiner {
 	}
 }
 
-// listen opens the listener and finds the address to advertise.
-func (a *Agent) listen(ctx context.Context) (err error) {
-	if a.listener == nil {
-		address := a.cfg.Listen
-		if address == "" {
-			if address, err = a.sourceAddress(ctx, 0); err != nil {
-				return err
-			}
-		}
-		var lc net.ListenConfig
-		if a.listener, err = lc.Listen(ctx, "tcp", address); err != nil {
-			return err
-		}
-	}
-	a.address = a.listener.Addr().String()
-	at, err := netip.ParseAddrPort(a.address)
-	if err == nil && at.Addr().IsUnspecified() {
-		a.address, err = a.sourceAddress(ctx, at.Port())
-	}
-	if err != nil {
-		return err
-	}
-	return agentapi.ValidateAddress(a.address)
-}
-
-func (a *Agent) sourceAddress(ctx context.Context, port uint16) (string, error) {
-	ip, err := nodebootstrap.SourceIP(ctx, a.cfg.Servers[0])
-	if err != nil {
-		return "", fmt.Errorf("%w: %w", errNoAddress, err)
-	}
-	return net.JoinHostPort(ip, strconv.Itoa(int(port))), nil
-}
-
 // Client returns a client that acts as the agent. It switches to another control plane when one fails.
 func (a *Agent) Client() client.Client { return a.identity.Client }
 
@@ -250,9 +193,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.ran.Swap(true) {
 		return errors.New("agent: Run was called before; call Join again")
 	}
-	defer a.stopped.set()
+	stop := &a.shutdown
+	defer stop.advance(returnedFromRun)
 	defer a.unlock()
-	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.hurried.set, Kill: a.processes.Kill})()
+	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.skipDrain, Kill: a.processes.Kill})()
 	a.openDisk(ctx)
 	a.ports.open(ctx, &a.cfg)
 	h := a.newHeartbeat()
@@ -260,12 +204,13 @@ func (a *Agent) Run(ctx context.Context) error {
 	g.Go("identity", a.identity.Run)
 	g.Go("events", a.events.Run)
 	g.Go("disk", a.disk.run)
-	g.Go("inputs", a.inputs.run)
+	defer a.inputs.Wait()
+	a.removeDisallowedSecrets()
 	awaitLeftovers := a.stopLeftovers()
-	if a.stopErr = a.checkKnownClone(ctx); a.stopErr != nil {
-		a.stopping.set()
+	if stop.err = a.checkKnownClone(ctx); stop.err != nil {
+		stop.advance(stoppingUnits)
 		awaitLeftovers()
-		return errors.Join(a.stopErr, g.Stop())
+		return errors.Join(stop.err, g.Stop())
 	}
 	if a.engine.Engine != nil {
 		g.Go("containers", a.engine.Run)
@@ -280,15 +225,15 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.runUnits(ctx, heartbeats.Context())
 	awaitLeftovers()
-	a.stopErr = heartbeats.Stop()
-	if why := a.abandoned.Load(); a.stopErr == nil && why != nil { // a report could give its unit to another agent at once
-		a.stopErr = *why
+	stop.err = heartbeats.Stop()
+	if why := stop.abandoned.Load(); stop.err == nil && why != nil { // a report could give its unit to another agent at once
+		stop.err = *why
 	}
-	if a.stopErr != nil || !h.registered && !a.leaves() {
-		return errors.Join(a.stopErr, g.Stop())
+	if stop.err != nil || !h.registered && !stop.is(leaving) {
+		return errors.Join(stop.err, g.Stop())
 	}
-	if a.stopErr = h.reportStop(ctx); a.stopErr != nil {
-		a.cfg.Logger.Info("cannot report that the agent stops; it may get new units until its timeout", zap.Error(a.stopErr))
+	if stop.err = h.reportStop(ctx); stop.err != nil {
+		a.cfg.Logger.Info("cannot report that the agent stops; it may get new units until its timeout", zap.Error(stop.err))
 	}
 	return g.Stop() // which waits for slow readers of logs
 }

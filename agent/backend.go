@@ -84,30 +84,22 @@ func (e *engine) currentProblem() string {
 	return problem
 }
 
-// awaitSweep waits until a unit that was running before this process started has no container left, unless that is to be adopted.
-// It reports false if the agent stops before.
-func (w *worker) awaitSweep() bool {
-	if w.backend == nil || !w.mayHaveRun || w.record != nil {
-		return true
-	}
-	return w.agent.engine.awaitSwept(w.binding+runSeparator, w.agent.stopping.done)
-}
-
 // backendRun implements agentapi.Run.
 type backendRun struct{ *attempt }
 
-func (r backendRun) ID() string               { return r.id }
-func (r backendRun) Engine() agentapi.Engine  { return r.worker.agent.engine.Engine }
-func (r backendRun) Adopted() bool            { return r.adopted }
-func (r backendRun) Started()                 { r.started.set() }
-func (r backendRun) Detached() bool           { return r.detached() }
-func (r backendRun) Abandon() <-chan struct{} { return r.worker.agent.stopping.done }
-func (r backendRun) Defer(cleanup func())     { r.cleanup.Store(&cleanup) }
-func (r backendRun) MarkLog() (int64, bool)   { return r.worker.output.mark() }
-func (r backendRun) ReplayLog(position int64) { r.worker.output.replay(position) }
+func (r backendRun) ID() string                { return r.id }
+func (r backendRun) Engine() agentapi.Engine   { return r.engine }
+func (r backendRun) Adopted() bool             { return r.adopted }
+func (r backendRun) Started()                  { r.started.set() }
+func (r backendRun) Detached() bool            { return r.detached() }
+func (r backendRun) Abandon() <-chan struct{}  { return r.binding.link.shutdown.at(stoppingUnits).done }
+func (r backendRun) Defer(cleanup func())      { r.cleanup.Store(&cleanup) }
+func (r backendRun) MarkLog() (int64, bool)    { return r.output.Mark() }
+func (r backendRun) ReplayLog(position int64)  { r.output.Replay(position) }
+func (r backendRun) Masked(text string) string { return r.output.Masked(text) }
 
 func (r backendRun) BindIP() string {
-	if assigned := r.worker.ports.Load(); assigned != nil {
+	if assigned := r.ports.assigned.Load(); assigned != nil {
 		return assigned.host.bindIP()
 	}
 	return ""
@@ -127,11 +119,4 @@ func (r backendRun) SetActivity(message string) {
 
 func (r backendRun) SetUsage(cpu time.Duration, peakMemoryBytes int64) {
 	r.usage.Store(&Usage{CPU: metav1.Duration{Duration: cpu.Round(time.Millisecond)}, PeakMemoryBytes: peakMemoryBytes})
-}
-
-func (r backendRun) Masked(text string) string {
-	l := r.worker.output
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.masker.Replace(text)
 }

@@ -17,8 +17,8 @@ const beforeStopFailed = "BeforeStopFailed"
 
 // runContext returns the context of Runner.Run, which follows that of the attempt once Runner.BeforeStop has had its turn. The unit's
 // processes are stopped at the same moment. Call finish when Run has returned.
-func (w *worker) runContext(a *attempt) (_ context.Context, finish func()) {
-	if w.beforeStop == nil {
+func (a *attempt) runContext() (_ context.Context, finish func()) {
+	if a.runner.beforeStop == nil {
 		release := context.AfterFunc(a.ctx, a.processes.Stop)
 		return a.ctx, func() { release() }
 	}
@@ -28,16 +28,16 @@ func (w *worker) runContext(a *attempt) (_ context.Context, finish func()) {
 		if !await(ctx, a.ctx.Done()) {
 			return
 		}
-		grace := w.policy.GracePeriod()
+		grace := a.binding.policy.GracePeriod()
 		deadline := time.Now().Add(grace)
-		if w.mayHandOver(a) {
+		if a.mayHandOver() {
 			a.graceEnd.Store(&deadline)
 			turn, endTurn := context.WithTimeout(ctx, grace/2)
 			calls.Go(func() {
 				defer endTurn()
-				w.callBeforeStop(turn, a)
+				a.callBeforeStop(turn)
 			})
-			w.awaitTurn(turn)
+			a.awaitTurn(turn)
 		}
 		cancel(context.Cause(a.ctx))
 		a.processes.StopBy(deadline)
@@ -49,14 +49,14 @@ func (w *worker) runContext(a *attempt) (_ context.Context, finish func()) {
 }
 
 // mayHandOver reports whether an attempt that has to stop may keep running for Runner.BeforeStop.
-func (w *worker) mayHandOver(a *attempt) bool {
+func (a *attempt) mayHandOver() bool {
 	cause := context.Cause(a.ctx)
 	if a.detached() || agentapi.Crashed(a.ctx) != nil || errors.Is(cause, ErrCloned) || errors.Is(cause, ErrSessionExpired) {
 		return false
 	}
-	if w.policy.OnLost == Exclusive { // its session may have expired besides, as while no agent ran
+	if a.binding.policy.OnLost == Exclusive { // its session may have expired besides, as while no agent ran
 		unit, _ := a.newestUnit()
-		if w.agent.session.Load().remaining(w.status(unit).Session) <= 0 {
+		if a.binding.link.session.Load().remaining(a.binding.status(unit).Session) <= 0 {
 			return false
 		}
 	}
@@ -64,27 +64,27 @@ func (w *worker) mayHandOver(a *attempt) bool {
 }
 
 // awaitTurn waits until the turn of Runner.BeforeStop is over, or a test crashes the agent.
-func (w *worker) awaitTurn(turn context.Context) {
-	if await(turn, w.agent.stopping.done) && agentapi.Crashed(turn) == nil {
+func (a *attempt) awaitTurn(turn context.Context) {
+	if await(turn, a.binding.link.shutdown.at(stoppingUnits).done) && agentapi.Crashed(turn) == nil {
 		<-turn.Done()
 	}
 }
 
-func (w *worker) callBeforeStop(ctx context.Context, a *attempt) {
+func (a *attempt) callBeforeStop(ctx context.Context) {
 	if !await(ctx, a.started.done) || ctx.Err() != nil { // an adopted container has to be found first
 		return
 	}
 	err := func() (err error) {
 		defer catch("Runner.BeforeStop", &err)
-		return w.beforeStop(w.contextFor(ctx, a), a)
+		return a.runner.beforeStop(a.contextFor(ctx), a)
 	}()
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		late := fmt.Errorf("it has not finished within %s, which is half of the grace period", w.policy.GracePeriod()/2)
+		late := fmt.Errorf("it has not finished within %s, which is half of the grace period", a.binding.policy.GracePeriod()/2)
 		err = errors.Join(late, err)
 	}
 	if err != nil {
-		w.log.Warn("Runner.BeforeStop has failed; stopping the unit", zap.Error(err))
-		w.warn(beforeStopFailed, "The unit is stopped although BeforeStop has failed: "+shorten(err.Error()))
+		a.binding.log.Warn("Runner.BeforeStop has failed; stopping the unit", zap.Error(err))
+		a.binding.warn(beforeStopFailed, "The unit is stopped although BeforeStop has failed: "+shorten(err.Error()))
 	}
 }
 
@@ -94,5 +94,5 @@ func (r backendRun) GraceLeft() time.Duration {
 	if end := r.graceEnd.Load(); end != nil {
 		return max(0, (time.Until(*end) + negligible).Truncate(time.Second))
 	}
-	return r.worker.policy.GracePeriod()
+	return r.binding.policy.GracePeriod()
 }

@@ -2,14 +2,8 @@ package agent
 
 import (
 	"cmp"
-	"context"
 	"errors"
-	"time"
 
-	"go.uber.org/zap"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
@@ -73,48 +67,4 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 		return classified{why, ErrSuspended}
 	}
 	return classified{why, ErrEvicted}
-}
-
-// mustRestart reports whether a version of the unit has a spec that replaces the one with which it was started.
-func (w *worker) mustRestart(started, unit kind.Instance) (restart bool) {
-	if w.restarts == nil && w.policy.Restart != Always || w.kind.SameSpec(unit, started) {
-		return false
-	}
-	if w.restarts == nil {
-		return true
-	}
-	defer func() {
-		if v := recover(); v != nil {
-			w.log.Error("Runner.Restarts panicked", zap.Any("panic", v))
-			restart = w.policy.Restart == Always
-		}
-	}()
-	return w.restarts(w.withAddresses(started), w.withAddresses(unit))
-}
-
-// specChanged returns why an attempt must stop whose unit has a new spec, or an error that is not final if that is not known yet.
-//
-// The spec may also suspend, cancel or reassign the unit. Only the control plane knows a unit's Needs, and its request to stop follows in
-// a later write. Meanwhile it denies every start, so a dry run of one tells the cases apart. An admission plugin may deny that too,
-// so the request is awaited only for a while after the first call, which was at since. A unit whose data holds back its next start
-// keeps running for as long as that lasts.
-func (w *worker) specChanged(a *attempt, unit kind.Instance, since time.Time) error {
-	if cause := stopRequest(unit, w.status(unit)); cause != nil {
-		return cause
-	}
-	late := time.Since(since) > writeTimeout
-	if late && w.data.dir == "" {
-		return errSpecChanged
-	}
-	unit = w.kind.Copy(unit)
-	s := w.status(unit)
-	s.Phase, s.Starts, s.Session = Running, s.Starts+1, w.status(a.unit).Session
-	ctx, cancel := context.WithTimeout(a.ctx, writeTimeout)
-	defer cancel()
-	_, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).UpdateStatus(ctx, unit, client.DryRun())
-	invalid := apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) // by the application's own validation
-	if awaitsData(err) || err != nil && !invalid && !late {
-		return err
-	}
-	return errSpecChanged
 }

@@ -1,17 +1,20 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"maps"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
@@ -22,12 +25,12 @@ import (
 // Changes that happen while the loop's body runs cause one more iteration. No unit is older than Task.Unit. The loop ends when ctx is
 // canceled, and several may run at once.
 func (t *Task[U]) Changes(ctx context.Context) iter.Seq[U] {
-	a, w := t.attempt, t.attempt.worker
+	a, b := t.attempt, t.attempt.binding
 	return func(yield func(U) bool) {
-		for ctx.Err() == nil && !w.finished.isSet() {
-			changed := w.agent.inputs.follow(w) // before the body reads anything
+		for ctx.Err() == nil && !b.finished.isSet() {
+			changed := a.inputs.Follow() // before the body reads anything
 			unit, _ := a.newestUnit()
-			if !yield(w.kind.Copy(unit).(U)) {
+			if !yield(b.kind.Copy(unit).(U)) {
 				return
 			}
 			a.awaitChange(ctx, unit, changed)
@@ -35,9 +38,9 @@ func (t *Task[U]) Changes(ctx context.Context) iter.Seq[U] {
 	}
 }
 
-// newestUnit is worker.watchUnit, except that the watch may not have reached the version with which the attempt started.
+// newestUnit is binding.watchUnit, except that the watch may not have reached the version with which the attempt started.
 func (a *attempt) newestUnit() (kind.Instance, <-chan struct{}) {
-	unit, updated := a.worker.watchUnit()
+	unit, updated := a.binding.watchUnit()
 	restored := a.before != nil && revisionOf(unit) < revisionOf(a.before) // only a restore takes the watch itself back
 	if revisionOf(unit) < revisionOf(a.unit) && !restored {
 		unit = a.unit
@@ -49,7 +52,7 @@ func (a *attempt) newestUnit() (kind.Instance, <-chan struct{}) {
 func (a *attempt) awaitChange(ctx context.Context, seen kind.Instance, inputChanged <-chan struct{}) {
 	for {
 		unit, updated := a.newestUnit()
-		if !sameSpecAndLabels(a.worker.kind, seen, unit) || !maps.Equal(seen.GetAnnotations(), unit.GetAnnotations()) {
+		if !inputs.SameSpecAndLabels(a.binding.kind, seen, unit) || !maps.Equal(seen.GetAnnotations(), unit.GetAnnotations()) {
 			return
 		}
 		select {
@@ -57,14 +60,10 @@ func (a *attempt) awaitChange(ctx context.Context, seen kind.Instance, inputChan
 			continue
 		case <-inputChanged:
 		case <-ctx.Done():
-		case <-a.worker.finished.done:
+		case <-a.binding.finished.done:
 		}
 		return
 	}
-}
-
-func sameSpecAndLabels(k *kind.Kind, a, b kind.Instance) bool {
-	return a.GetUID() == b.GetUID() && k.SameSpec(a, b) && maps.Equal(a.GetLabels(), b.GetLabels())
 }
 
 // Secret returns a copy of a Secret of the unit's Needs, and masks its values in Log as [Task.Mask] does. The error is NotFound if the
@@ -73,7 +72,7 @@ func sameSpecAndLabels(k *kind.Kind, a, b kind.Instance) bool {
 // If the control plane does not respond within two seconds, or ctx is canceled, Secret returns the last result that the agent has for
 // this unit. Without one, it retries until ctx is canceled. Results survive a restart of the agent only with Runner.OfflineSecrets.
 func (t *Task[U]) Secret(ctx context.Context, name string) (*corev1.Secret, error) {
-	obj, err := t.attempt.worker.readSecret(ctx, name)
+	obj, err := t.attempt.readSecret(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("agent: Secret %q: %w", name, err)
 	}
@@ -84,23 +83,62 @@ func (t *Task[U]) Secret(ctx context.Context, name string) (*corev1.Secret, erro
 	return secret, nil
 }
 
-func (w *worker) readSecret(ctx context.Context, name string) (kind.Instance, error) {
+func (a *attempt) readSecret(ctx context.Context, name string) (kind.Instance, error) {
 	if problems := validation.IsDNS1123Subdomain(name); len(problems) > 0 {
 		return nil, apierrors.NewBadRequest("want the name of a Secret in the unit's Needs: " + strings.Join(problems, "; "))
 	}
-	if w.key.Namespace == "" {
+	if a.binding.key.Namespace == "" {
 		return nil, apierrors.NewForbidden(kind.Secret.Kind().GroupResource(), name, errors.New("a cluster-scoped unit has no Secrets"))
 	}
-	return w.agent.inputs.read(ctx, w, w.secretKey(name))
+	return a.inputs.Secret(ctx, name, a.binding.unit().GetGeneration())
 }
 
 // Agent returns a copy of the agent's own object, which has the type of Config.Object. It outlasts an outage as [Task.Secret] does.
 // A Stay unit that has read the object also has it when it starts offline, although possibly with an earlier status.
 func (t *Task[U]) Agent(ctx context.Context) (kind.Instance, error) {
-	w := t.attempt.worker
-	obj, err := w.agent.inputs.read(ctx, w, w.agentKey())
+	obj, err := t.attempt.inputs.Agent(ctx, t.attempt.binding.unit().GetGeneration())
 	if err != nil {
 		return nil, fmt.Errorf("agent: Agent: %w", err)
 	}
-	return w.agent.cfg.Kind.Copy(obj), nil
+	return t.attempt.binding.link.kind.Copy(obj), nil
+}
+
+// Peers returns copies of the members of the unit's set or gang, this unit included, ordered by [Index] and then by name. Those are the
+// units of its kind that have Needs.Peers, also if they wait, are being deleted or have ended. After the first call, any change of
+// another member continues [Task.Changes].
+//
+// While the control plane is unreachable, Peers returns the last result, which a Stay unit also has after a restart of its agent.
+// Without one, it waits until ctx is canceled.
+func (t *Task[U]) Peers(ctx context.Context) ([]U, error) {
+	own, _ := t.attempt.newestUnit()
+	extended := t.attempt.binding.status(own).Keelson
+	if extended == nil || extended.Group == "" {
+		return nil, errors.New("agent: Peers: the unit may not read its peers: set Needs.Peers")
+	}
+	members, err := t.attempt.inputs.Peers(ctx, extended.Group, func(all []kind.Instance) []kind.Instance { return withOwn(all, own) })
+	if err != nil {
+		return nil, fmt.Errorf("agent: Peers: %w", err)
+	}
+	peers := make([]U, len(members))
+	for i, member := range members {
+		peers[i] = t.attempt.binding.kind.Copy(member).(U)
+	}
+	return peers, nil
+}
+
+// withOwn returns the members in their order, with the newer version of the unit itself. The two come from different watches.
+func withOwn(members []kind.Instance, own kind.Instance) []kind.Instance {
+	sorted := make([]kind.Instance, 0, len(members)+1)
+	for _, member := range members {
+		if member.GetName() != own.GetName() {
+			sorted = append(sorted, member)
+		} else if member.GetUID() == own.GetUID() && revisionOf(member) > revisionOf(own) {
+			own = member
+		}
+	}
+	sorted = append(sorted, own)
+	slices.SortFunc(sorted, func(a, b kind.Instance) int {
+		return cmp.Or(cmp.Compare(Index(a), Index(b)), cmp.Compare(a.GetName(), b.GetName()))
+	})
+	return sorted
 }

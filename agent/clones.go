@@ -2,14 +2,16 @@ package agent
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -44,7 +46,7 @@ func (h *heartbeat) checkWriter(lease *coordinationv1.Lease) error {
 	switch last := agentapi.WriterOf(lease); {
 	case h.writer == 0:
 	case last.Outranks(h.writer) && inUse(lease):
-		h.cloned.Store(true)
+		h.shutdown.escalate(yielding)
 		return ErrCloned
 	case last.Number > h.writer:
 		h.overwritten = true
@@ -54,7 +56,7 @@ func (h *heartbeat) checkWriter(lease *coordinationv1.Lease) error {
 
 // markAsClone keeps this process from reporting units, and the next one from starting them.
 func (h *heartbeat) markAsClone() {
-	h.cloned.Store(true)
+	h.shutdown.escalate(yielding)
 	if err := files.ReplacePath(filepath.Join(h.cfg.DataDir, clonedFile), nil, 0o600); err != nil {
 		h.cfg.Logger.Warn("cannot record that the agent is a clone; a restart may briefly run units twice", zap.Error(err))
 	}
@@ -64,8 +66,7 @@ func (h *heartbeat) markAsClone() {
 func (h *heartbeat) reportClone(stored kind.Instance) {
 	h.overwritten = false
 	h.cfg.Logger.Warn("another machine has started this agent with a copy of its data directory; that copy exits")
-	h.cfg.Kind.Stamp(stored)
-	h.events.Event(stored, corev1.EventTypeWarning, "AgentCloned",
+	h.warn(h.kind, stored, "AgentCloned",
 		"Another machine has started this agent with a copy of its data directory, and exits. Give each its own name and directory")
 }
 
@@ -106,37 +107,43 @@ func (a *Agent) checkKnownClone(ctx context.Context) error {
 	}
 }
 
-// confirmLease waits for a renewal of the Lease that begins after the call. In a clone that fails, which cancels the units' contexts.
-func (a *Agent) confirmLease(ctx context.Context) {
-	var renewed *latch
-	for renewed == nil {
-		a.leaseWanted.CompareAndSwap(nil, newLatch())
-		renewed = a.leaseWanted.Load()
-	}
-	notify(a.stateChanged)
-	select {
-	case <-renewed.done:
-	case <-ctx.Done():
-	}
-}
-
 // startedByOther reports whether a unit's status shows a run of another process, which has crashed or is a copy.
-func (w *worker) startedByOther(s *UnitStatus) bool {
-	return s.Keelson != nil && s.Keelson.Process != "" && s.Keelson.Process != w.agent.process
+func (b *binding) startedByOther(s *UnitStatus) bool {
+	return s.Keelson != nil && s.Keelson.Process != "" && s.Keelson.Process != b.link.process
 }
 
 // contest puts this process into the status of a unit that another has started. If that one is still running, it does the same, and the
 // later of the two finds that it is a clone. ready is whether this process serves the unit.
-func (w *worker) contest(ctx context.Context, ready func() bool) error {
-	w.agent.confirmLease(ctx)
-	_, err := w.write(ctx, always, func(_ kind.Instance, s *UnitStatus) error {
-		if w.startedByOther(s) && s.Phase == Running {
-			s.Keelson.Process, s.Ready = w.agent.process, ready()
+func (b *binding) contest(ctx context.Context, ready func() bool) error {
+	b.link.confirmLease(ctx)
+	_, err := b.write(ctx, always, func(_ kind.Instance, s *UnitStatus) error {
+		if b.startedByOther(s) && s.Phase == Running {
+			s.Keelson.Process, s.Ready = b.link.process, ready()
 		}
 		return nil
 	})
 	if err == nil && rungroup.Sleep(ctx, contestDelay) {
-		w.agent.confirmLease(ctx)
+		b.link.confirmLease(ctx)
 	}
 	return err
+}
+
+// machineFile in DataDir has the machine's ID. It is outside pki, so that the machine keeps its bindings when it enrolls again.
+const machineFile = "machine-id"
+
+// loadMachineID returns the machine's ID, and creates it the first time. A disk fault must not keep units from starting, so the result is
+// then empty, and the control plane goes by the certificate.
+func (a *Agent) loadMachineID() string {
+	path := filepath.Join(a.cfg.DataDir, machineFile)
+	data, err := os.ReadFile(path)
+	id := strings.TrimSpace(string(data))
+	if errors.Is(err, fs.ErrNotExist) || err == nil && id == "" {
+		id = rand.Text()
+		err = files.ReplacePath(path, []byte(id+"\n"), 0o600)
+	}
+	if err != nil {
+		a.cfg.Logger.Warn("cannot read or create the machine's ID; if the agent enrolls again, its units are placed again", zap.Error(err))
+		return ""
+	}
+	return id
 }

@@ -50,7 +50,7 @@ func (t *Task[U]) RunCommand(ctx context.Context, cmd *exec.Cmd) error {
 		}
 	}
 	outputs := newOutputs()
-	err := outputs.redirect(cmd, t.Log)
+	err := outputs.redirect(cmd)
 	if err == nil {
 		err = t.attempt.processes.Run(ctx, cmd, proctree.Options{})
 	}

@@ -28,58 +28,60 @@ const (
 	dataFilesDir  = "files"      // Task.DataDir
 )
 
-// workerData is the lasting data of a binding. The zero value means none.
-type workerData struct {
-	agentapi.DataDirectory
-	dir      string
-	recorded bool        // the control plane has it; it changes only between attempts
-	isNew    atomic.Bool // see Task.NewData
+// unitData is the lasting data of a binding.
+type unitData struct {
+	*binding
+	store     *dataStore
+	directory agentapi.DataDirectory
+	root      string      // empty if the unit has no data
+	recorded  bool        // the control plane has it; the worker's goroutine owns this field
+	isNew     atomic.Bool // see Task.NewData
 }
 
-// locateData finds the data of a new worker, which never changes within a binding.
-func (w *worker) locateData(unit kind.Instance) {
-	s := w.status(unit)
+// locate finds the data of a unit, which never changes within a binding.
+func (d *dataStore) locate(b *binding, unit kind.Instance) *unitData {
+	own, s := &unitData{binding: b, store: d}, b.status(unit)
 	if data := s.Data(); data != nil && data.Generation > 0 {
-		w.data.Owner, w.data.Generation = agentapi.DataOwnerOf(w.kind.String(), unit, data.Set), data.Generation
-		w.data.dir, w.data.recorded = filepath.Join(w.agent.data.root, w.data.Name()), s.StartedAt != nil
+		own.directory.Owner, own.directory.Generation = agentapi.DataOwnerOf(b.kind.String(), unit, data.Set), data.Generation
+		own.root, own.recorded = filepath.Join(d.root, own.directory.Name()), s.StartedAt != nil
 	}
+	return own
 }
 
 // path returns Task.DataDir.
-func (d *workerData) path() string {
-	if d.dir == "" {
+func (d *unitData) path() string {
+	if d.root == "" {
 		return ""
 	}
-	return filepath.Join(d.dir, dataFilesDir)
+	return filepath.Join(d.root, dataFilesDir)
 }
 
-// openData precedes each preparation and start. It returns nil once the directory exists, the control plane has recorded it, and nothing
+// open precedes each preparation and start. It returns nil once the directory exists, the control plane has recorded it, and nothing
 // else uses it.
-func (w *worker) openData() error {
-	d := &w.data
-	if d.dir == "" {
+func (d *unitData) open(*start) error {
+	if d.root == "" {
 		return nil
 	}
-	w.awaitEarlierDataUsers()
-	if w.wanted.Err() != nil {
-		return context.Cause(w.wanted)
+	d.store.awaitEarlierUsers(d)
+	if d.wanted.Err() != nil {
+		return context.Cause(d.wanted)
 	}
 	empty, err := isEmptyDir(d.path())
 	if errors.Is(err, fs.ErrNotExist) {
-		empty, err = true, w.createData()
+		empty, err = true, d.create()
 	}
 	if err == nil && !d.recorded {
-		_, err = w.reportOpenData(false)
+		_, err = d.reportOpen(false)
 	}
 	if err != nil && !final(err) {
-		w.log.Warn("cannot open the unit's lasting data; returning it to the queue", zap.Error(err))
-		rungroup.Sleep(w.wanted, diskInterval)
+		d.log.Warn("cannot open the unit's lasting data; returning it to the queue", zap.Error(err))
+		rungroup.Sleep(d.wanted, diskInterval)
 		return &interruption{"AgentDiskError", err.Error()}
 	}
 	if err != nil {
 		return err
 	}
-	_, err = os.Lstat(filepath.Join(d.dir, dataNewFile))
+	_, err = os.Lstat(filepath.Join(d.root, dataNewFile))
 	d.recorded = true
 	d.isNew.Store(empty || err == nil)
 	return nil
@@ -99,39 +101,38 @@ func isEmptyDir(path string) (bool, error) {
 	return errors.Is(err, io.EOF), nil
 }
 
-// createData creates the directory, unless it has existed before.
-func (w *worker) createData() error {
-	d := &w.data
-	response, err := w.reportOpenData(true)
+// create creates the directory, unless it has existed before.
+func (d *unitData) create() error {
+	response, err := d.reportOpen(true)
 	if err != nil {
 		return err
 	}
 	if response.Missing || d.recorded {
-		w.log.Error("the unit's lasting data has vanished", zap.String("dir", d.path()))
+		d.log.Error("the unit's lasting data has vanished", zap.String("dir", d.path()))
 		return &interruption{agentapi.DataMissing, d.path() + " has vanished"}
 	}
-	owner, _ := json.Marshal(d.DataDirectory) // cannot fail
-	return w.agent.disk.write(func() error {
-		if err := files.MkdirAll(d.dir, 0o700); err != nil {
+	owner, _ := json.Marshal(d.directory) // cannot fail
+	return d.dir.disk.Write(func() error {
+		if err := files.MkdirAll(d.root, 0o700); err != nil {
 			return err
 		}
-		if err := files.ReplacePath(filepath.Join(d.dir, dataOwnerFile), owner, 0o600); err != nil {
+		if err := files.ReplacePath(filepath.Join(d.root, dataOwnerFile), owner, 0o600); err != nil {
 			return err
 		}
-		if err := files.ReplacePath(filepath.Join(d.dir, dataNewFile), nil, 0o600); err != nil {
+		if err := files.ReplacePath(filepath.Join(d.root, dataNewFile), nil, 0o600); err != nil {
 			return err
 		}
 		return files.MkdirAll(d.path(), 0o700)
 	})
 }
 
-func (w *worker) reportOpenData(absent bool) (response agentapi.DataResponse, err error) {
-	err = w.retry(w.wanted, always, func(ctx context.Context) (err error) {
-		response, err = w.agent.callData(ctx, agentapi.DataRequest{Open: &w.data.DataDirectory, Absent: absent})
+func (d *unitData) reportOpen(absent bool) (response agentapi.DataResponse, err error) {
+	err = d.retry(d.wanted, always, func(ctx context.Context) (err error) {
+		response, err = d.store.call(ctx, agentapi.DataRequest{Open: &d.directory, Absent: absent})
 		return err
 	})
 	if err != nil && !final(err) { // it was canceled
-		err = interruptionOf(cmp.Or(context.Cause(w.wanted), err))
+		err = interruptionOf(cmp.Or(context.Cause(d.wanted), err))
 	}
 	return response, err
 }
@@ -144,56 +145,21 @@ func interruptionOf(cause error) error {
 	return &interruption{"Interrupted", cause.Error()}
 }
 
-// mayHaveOutdatedData reports whether a binding that has started before is not one that this machine has kept. A restore has then brought
+// mayBeOutdated reports whether a binding that has started before is not one that this machine has kept. A restore has then brought
 // it back, and only the control plane can tell whether its data was given up since.
-func (w *worker) mayHaveOutdatedData() bool {
-	if w.data.dir == "" {
-		return false
-	}
-	_, err := os.Stat(filepath.Join(w.dir, unitFile))
-	return err != nil
-}
+func (d *unitData) mayBeOutdated() bool { return d.root != "" && !d.dir.has(unitFile) }
 
 // awaitsData reports whether a start was denied because a restored control plane does not know yet where the latest data is.
 func awaitsData(err error) bool { return apierrors.HasStatusCause(err, agentapi.DataUnavailableCause) }
 
-// retriesStart accepts every error of a start. The wait for data can be long, so the unit must not seem to serve meanwhile.
-func (w *worker) retriesStart(err error) bool {
-	if awaitsData(err) && w.status(w.unit()).Ready {
-		w.reportNotReady(w.wanted)
-	}
-	return true
-}
-
-// awaitEarlierDataUsers waits for the earlier units of a member, however long they take. One that was deleted by force may still be
-// stopping, and the processes or containers of one may have outlived a crash of the agent.
-func (w *worker) awaitEarlierDataUsers() {
-	if !w.data.Owner.Member {
-		return // other rules hold back a unit for its own earlier bindings
-	}
-	for _, other := range *w.workers.Load() {
-		if other != w && other.data.dir == w.data.dir { // after a restore, an earlier user can have the greater fence
-			await(w.wanted, other.finished.done)
-		}
-	}
-	for _, l := range w.agent.leftovers {
-		if l.unit.Name == w.name() {
-			await(w.wanted, l.closed.done)
-		}
-	}
-	if w.backend != nil && !w.data.recorded {
-		w.agent.engine.awaitSwept("", w.wanted.Done()) // the ID of a run does not tell its member
-	}
-}
-
 // noteReady ends Task.NewData. It precedes the report of readiness, so that data which clients may have used is never new again.
 func (a *attempt) noteReady(ready bool) {
-	d := &a.worker.data
-	if !ready || d.dir == "" || !a.newData && !a.adopted {
+	d := a.data
+	if !ready || d.root == "" || !a.newData && !a.adopted {
 		return
 	}
 	d.isNew.Store(false)
-	if err := removeDurably(d.dir, dataNewFile); err != nil {
+	if err := removeDurably(d.root, dataNewFile); err != nil {
 		a.cancel(unhealthy("cannot record that the unit's data is initialized: %v", err))
 	}
 }

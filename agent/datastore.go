@@ -70,7 +70,7 @@ func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) er
 	for more := len(found) > 0 || ack.Restored != 0; more && err == nil; {
 		n := min(len(found), agentapi.MaxDataBatch)
 		more = n < len(found)
-		_, err = d.agent.callData(ctx, agentapi.DataRequest{Found: found[:n], Complete: !more})
+		_, err = d.call(ctx, agentapi.DataRequest{Found: found[:n], Complete: !more})
 		found = found[n:]
 	}
 	if err == nil {
@@ -107,7 +107,7 @@ func (d *dataStore) scan() (found []agentapi.DataDirectory, _ error) {
 
 // removeOrdered carries out the orders whose directories are not in use. The others are repeated.
 func (d *dataStore) removeOrdered(ctx context.Context) error {
-	response, err := d.agent.callData(ctx, agentapi.DataRequest{})
+	response, err := d.call(ctx, agentapi.DataRequest{})
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (d *dataStore) removeOrdered(ctx context.Context) error {
 		removed = append(removed, dir)
 	}
 	if len(removed) > 0 {
-		_, err = d.agent.callData(ctx, agentapi.DataRequest{Removed: removed})
+		_, err = d.call(ctx, agentapi.DataRequest{Removed: removed})
 	}
 	return errors.Join(errors.Join(errs...), err)
 }
@@ -141,8 +141,30 @@ func (d *dataStore) inUse(dir agentapi.DataDirectory) bool {
 		return false
 	}
 	name := s.kind.Singular + " " + controller.Key{Namespace: dir.Owner.Namespace, Name: dir.Owner.Name}.String()
-	return !s.synced.isSet() || s.find(func(w *worker) bool { return w.data.DataDirectory == dir && !w.finished.isSet() }) != nil ||
+	return !s.synced.isSet() || s.find(func(w *worker) bool { return w.data.directory == dir && !w.finished.isSet() }) != nil ||
 		slices.ContainsFunc(a.leftovers, func(l *leftover) bool { return l.unit.Name == name && !l.closed.isSet() })
+}
+
+// awaitEarlierUsers waits for the earlier units of a member, however long they take. One that was deleted by force may still be
+// stopping, and the processes or containers of one may have outlived a crash of the agent.
+func (d *dataStore) awaitEarlierUsers(own *unitData) {
+	if !own.directory.Owner.Member {
+		return // other rules hold back a unit for its own earlier bindings
+	}
+	s := d.agent.supervisorOf(own.kind.String())
+	for _, other := range *s.workers.Load() {
+		if other.data != own && other.data.root == own.root { // after a restore, an earlier user can have the greater fence
+			await(own.wanted, other.finished.done)
+		}
+	}
+	for _, l := range d.agent.leftovers {
+		if l.unit.Name == own.name() {
+			await(own.wanted, l.closed.done)
+		}
+	}
+	if s.backend != nil && !own.recorded {
+		d.agent.engine.awaitSwept("", own.wanted.Done()) // the ID of a run does not tell its member
+	}
 }
 
 func (d *dataStore) remove(dir agentapi.DataDirectory) error {
@@ -166,12 +188,12 @@ func retireData(path string) error {
 	return files.SyncDir(root, ".")
 }
 
-func (a *Agent) callData(ctx context.Context, request agentapi.DataRequest) (response agentapi.DataResponse, _ error) {
+func (d *dataStore) call(ctx context.Context, request agentapi.DataRequest) (response agentapi.DataResponse, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	body, _ := json.Marshal(request) // cannot fail
-	result, err := a.Client().Do(ctx, &client.Request{
-		Verb: client.Create, Kind: a.cfg.Kind, Name: a.id.Name, Subresource: agentapi.DataSubresource, Call: &kind.Call{Body: body},
+	result, err := d.agent.Client().Do(ctx, &client.Request{
+		Verb: client.Create, Kind: d.agent.kind, Name: d.agent.id.Name, Subresource: agentapi.DataSubresource, Call: &kind.Call{Body: body},
 	})
 	if err != nil {
 		return response, err

@@ -16,17 +16,16 @@ import (
 func TestLeftoverProcessesKeepTheirDevices(t *testing.T) {
 	dir := t.TempDir()
 	boot := func(leftovers ...*leftover) *Agent {
-		a := &Agent{cfg: Config{DataDir: dir, Logger: zap.NewNop()}, devices: newDeviceUsers(), leftovers: leftovers}
+		a := &Agent{cfg: Config{DataDir: dir, Logger: zap.NewNop()}, leftovers: leftovers}
 		a.openDisk(t.Context())
 		return a
 	}
 	take := func(a *Agent, uid types.UID, device string) bool {
-		s := &supervisor{runner: &runner{kind: kind.Pod.Kind()}, agent: a}
-		w := &worker{supervisor: s, finished: newLatch(), log: zap.NewNop()}
+		b := &binding{unitKind: unitKind{kind: kind.Pod.Kind()}, finished: newLatch(), log: zap.NewNop()}
 		var unit kind.Instance = &corev1.Pod{}
 		unit.SetUID(uid)
-		w.latest.Store(&unit)
-		_, other := w.takeDevices([]string{device})
+		b.latest.Store(&unit)
+		_, other := unitDevices{binding: b, machine: a.devices, leftovers: a.leftovers}.take([]string{device})
 		return other == nil
 	}
 	survivor := func() *leftover { return &leftover{unit: proctree.Unit{UID: "stuck"}, closed: newLatch()} }

@@ -23,12 +23,12 @@ var errNotStarted = errors.New("the unit is not running")
 func (s *supervisor) serveDial(out http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	w := (*s.workers.Load())[string(CallOf(r).UID)+"."+query.Get("fence")]
-	if w == nil || !w.idle.enter() {
+	if w == nil || !w.sleeper.idle.enter() {
 		http.Error(out, errNotStarted.Error(), http.StatusConflict)
 		return
 	}
-	defer w.idle.leave()
-	conn, err := w.connectTo(r.Context(), query.Get("port"))
+	defer w.sleeper.idle.leave()
+	conn, err := connectTo(r.Context(), w.binding, query.Get("port"))
 	switch {
 	case errors.Is(err, errNotStarted):
 		http.Error(out, err.Error(), http.StatusConflict)
@@ -41,20 +41,20 @@ func (s *supervisor) serveDial(out http.ResponseWriter, r *http.Request) {
 
 // connectTo opens a connection to a port. A unit is reported as Running just before it starts, and may be ready before it listens, so
 // this keeps trying for the first seconds of an attempt.
-func (w *worker) connectTo(ctx context.Context, name string) (net.Conn, error) {
+func connectTo(ctx context.Context, b *binding, name string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	began := time.Now()
 	for delay := 250 * time.Microsecond; ; delay = min(2*delay, 50*time.Millisecond) {
 		err, since := errNotStarted, began
-		if a := w.running.Load(); a != nil && a.ctx.Err() == nil {
+		if a := b.running.Load(); a != nil && a.ctx.Err() == nil {
 			var conn net.Conn
 			if conn, err = a.connectTo(ctx, name); err == nil {
 				return conn, nil
 			}
 			since = a.sockets.since
 		}
-		if w.wanted.Err() != nil {
+		if b.wanted.Err() != nil {
 			return nil, errNotStarted
 		}
 		if time.Since(since) >= minPatience || !rungroup.Sleep(ctx, delay) {
@@ -70,7 +70,7 @@ func (a *attempt) connectTo(ctx context.Context, name string) (net.Conn, error) 
 	}
 	for _, address := range addresses {
 		var conn net.Conn
-		if conn, err = a.worker.agent.ports.network.Dial(ctx, "tcp", address); err == nil {
+		if conn, err = a.ports.machine.network.Dial(ctx, "tcp", address); err == nil {
 			return conn, nil
 		}
 	}
@@ -83,11 +83,11 @@ func (a *attempt) addressesOf(name string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.worker.backend != nil {
+	if a.runner.backend != nil {
 		if !a.started.isSet() {
 			return nil, errNotStarted
 		}
-		if address, own := a.worker.agent.engine.PortAddress(a.id, name); own {
+		if address, own := a.engine.PortAddress(a.id, name); own {
 			return []string{address}, nil
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -13,15 +14,17 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"github.com/keelson-dev/keelson/agent/internal/unitlog"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
 const (
-	defaultMinFreeBytes = 64 << 20
-	minFreeInodes       = 256
-	diskInterval        = 10 * time.Second
-	probeBytes          = 64 << 10 // more than a file system stores with its metadata
+	defaultMinFreeBytes  = 64 << 20
+	defaultTotalLogBytes = 1 << 30
+	minFreeInodes        = 256
+	diskInterval         = 10 * time.Second
+	probeBytes           = 64 << 10 // more than a file system stores with its metadata
 )
 
 // disk decides whether the file system of the units can take new ones. It writes only after another write has failed. That failure alone
@@ -38,10 +41,21 @@ type disk struct {
 	reasonsRead atomic.Bool // see agentapi.Acknowledgment.Reasons
 }
 
-// openDisk prepares the checks of the disk and the units' logs, before the first heartbeat.
+// openDisk prepares the checks of the disk and what is kept on it, before the first heartbeat.
 func (a *Agent) openDisk(ctx context.Context) {
 	a.disk = &disk{agent: a, simulatedFull: agentapi.FullDisk(ctx), checking: make(chan struct{}, 1), wake: make(chan struct{}, 1)}
-	a.logs = a.loadLogs()
+	limit := int64(defaultTotalLogBytes)
+	for _, s := range a.supervisors {
+		limit = max(limit, 2*min(s.maxLogBytes, math.MaxInt64/2))
+	}
+	a.logs = unitlog.NewStore(a.disk, cmp.Or(a.cfg.MaxTotalLogBytes, limit))
+	for _, s := range a.supervisors {
+		for _, id := range s.savedBindings() { // their logs count too
+			a.logs.Open(s.dirOf(id).path, s.maxLogBytes, a.cfg.Logger).Close()
+		}
+	}
+	a.logs.Trim()
+	a.devices = &deviceUsers{dir: stateDir{a.cfg.DataDir, a.disk, a.cfg.Logger}, locked: make(chan struct{}, 1)}
 	a.disk.check()
 }
 
@@ -58,8 +72,11 @@ func (d *disk) run(ctx context.Context) error {
 	}
 }
 
-// write calls a function that writes to the disk, and has the disk checked if it fails.
-func (d *disk) write(write func() error) error {
+// Full implements unitlog.Disk.
+func (d *disk) Full() bool { return d.simulatedFull() }
+
+// Write calls a function that writes to the disk, and has the disk checked if it fails.
+func (d *disk) Write(write func() error) error {
 	var err error = syscall.ENOSPC
 	if !d.simulatedFull() {
 		err = write()
@@ -169,16 +186,4 @@ func (s space) shortage(minFree int64) string {
 		return "its disk has almost no free inodes"
 	}
 	return ""
-}
-
-// createWorkDir returns an error if the disk cannot take the unit. One that has started here before needs only its directory.
-func (w *worker) createWorkDir() error {
-	create := func() error { return files.MkdirAll(w.workDir(), 0o700) }
-	if w.status(w.unit()).StartedAt != nil && create() == nil {
-		return nil
-	}
-	if problem := w.agent.disk.check(); problem != "" {
-		return errors.New("the agent takes no new units: " + problem)
-	}
-	return w.agent.disk.write(create)
 }

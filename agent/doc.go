@@ -1,17 +1,24 @@
-// Package agent connects a process on any machine to a control plane as the agent of a custom kind, as a kubelet is the
-// agent of a Node. The control plane lists the kind in its Config.Agents.
+// Package agent runs the objects of your own kinds on machines. Such an object is a unit: a job, a server or a VM. A control plane queues
+// units and binds them to agents, which run a Go function for each. The example is a whole program, as is docs/getting-started.md.
 //
-//	a, err := agent.Join(ctx, agent.Config{
-//		Servers: servers, CAHash: hash, Token: token, DataDir: "/var/lib/vms",
-//		Kind: machines.Kind(), Object: machine,
-//		Runners: []agent.AnyRunner{agent.Runner[*VM]{Kind: vms, Run: runVM}},
-//	})
-//	defer a.Close()
-//	err = a.Run(ctx)
+// # Declare units
 //
-// The control plane declares the kinds that agents run with [Units], [Needs] and [Offer]. The agent runs each with a [Runner], and
-// [UnitStatus] is the state that they share. docs/getting-started.md builds a whole program, docs/agents.md describes a unit's life, and
-// [github.com/keelson-dev/keelson/controller/controllertest/agenttest] tests agents in virtual time.
+//   - [Units] declares a kind of units to the control plane, and [Offer] what each agent provides.
+//   - [Needs] is what a unit asks for: [Resources], a [Policy] for restarts and lost agents, a [Retry], a [Port], lasting [Data] or sleep.
+//   - [DefineSet] adds a kind of [Set], for replicas and rollouts, a unit on each agent, ordered members, arrays or [Spare] units.
+//
+// # Run them
+//
+//   - [Join] with a [Config] returns an [Agent], whose Run runs the machine's units.
+//   - A [Runner] has the functions for one kind, including [Probes]. Package container provides one that runs containers.
+//   - A [Task] gives a run its log, directories, processes, ports, Secrets and peers. [ErrCanceled] lists why a run is stopped.
+//   - [github.com/keelson-dev/keelson/controller/controllertest/agenttest] tests all of it in virtual time.
+//
+// # Use them from a client
+//
+//   - [UnitStatus] has a unit's [Phase], addresses and last [Stop], and [SetStatus] the progress of a rollout.
+//   - [Claim] takes a ready unit from a set, and [GiveUpData] frees a unit from a lost machine.
+//   - [client.Typed] has Stream for logs, Exec and Dial. Package gateway sends HTTP requests to units.
 //
 // # Identity
 //
@@ -27,9 +34,9 @@
 //
 // An agent may create its own object, read it and write its status. It may read the units that are bound to it, list and
 // watch them with a field selector, and write their status. It may record events about both, and read the peers of a unit that has
-// Needs.Peers. It may change no labels, owner references or bindings.
-// Bind RBAC roles to its group for anything else. Such a role can let it read other agents and
-// units, and call their subresources, but never write them.
+// Needs.Peers. It may read the Secrets in Needs.Secrets of its units, so it needs no role for them. It may change no labels, owner
+// references or bindings. An RBAC role for its group applies to every machine. It can let them read other objects, and call the
+// subresources of other agents and units, but never write those.
 //
 // # Lost agents
 //

@@ -41,7 +41,7 @@ type heartbeat struct {
 
 	writer      int64  // this process's agentapi.Writer.Number; 0 until it has written the Lease
 	overwritten bool   // a later process has written the Lease, and so the object's status
-	awaited     *latch // was Agent.leaseWanted, and is set by the next write of the Lease
+	awaited     *latch // was link.leaseWanted, and is set by the next write of the Lease
 }
 
 func (a *Agent) newHeartbeat() *heartbeat {
@@ -62,7 +62,6 @@ func (a *Agent) newHeartbeat() *heartbeat {
 func (h *heartbeat) run(ctx context.Context) error {
 	defer h.dialog.Close()
 	failures := rungroup.NewFailures(h.cfg.Logger)
-	draining := h.draining.done
 	for {
 		next := time.Now()
 		err := h.send(ctx)
@@ -71,13 +70,13 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, ErrRemoved):
-			h.removed.Store(true)
+			h.shutdown.escalate(leaving)
 			return err
 		case errors.Is(err, ErrCloned):
 			h.markAsClone()
 			return err
 		case apierrors.IsUnauthorized(err) && h.identity.Rejected(ctx):
-			h.revoked.Store(true)
+			h.shutdown.escalate(shutOut)
 			return ErrRevoked
 		case !h.registered && (apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)):
 			return fmt.Errorf("register Config.Object: %w", err)
@@ -91,8 +90,6 @@ func (h *heartbeat) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-h.stateChanged:
-		case <-draining:
-			draining = nil
 		case <-h.dialog.Ended(): // until the next heartbeat, the control plane cannot ask for a tunnel
 			select {
 			case <-ctx.Done():
@@ -261,7 +258,7 @@ func (h *heartbeat) reportStop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	current := h.state()
-	state := agentapi.State{Runs: current.Runs, Features: current.Features, Stopped: true, Left: h.leaves()}
+	state := agentapi.State{Runs: current.Runs, Features: current.Features, Stopped: true, Left: h.shutdown.is(leaving)}
 	_, err := client.For(h.Client(), kind.Lease).Mutate(ctx, agentapi.LeaseNamespace, h.id.Lease(), func(l *coordinationv1.Lease) error {
 		if h.writer != 0 && inUse(l) && agentapi.WriterOf(l).Outranks(h.writer) {
 			return ErrCloned // the other copy has not stopped

@@ -30,8 +30,7 @@ func (s UnitStatus) LastStop() *Stop {
 
 // noteUnreportedStop adds to the claim of a start why the previous run ended, unless the status has that already. The control plane
 // derives every other stop from the phases.
-func (w *worker) noteUnreportedStop(s *UnitStatus) {
-	o := w.previous
+func noteUnreportedStop(s *UnitStatus, o *outcome) {
 	switch {
 	case o == nil && s.Phase == Running:
 		o = &outcome{Reason: "AgentRestarted", Message: "the agent exited without reporting how the run ended"}

@@ -39,14 +39,14 @@ func (t *Task[U]) ListenPacket(name string) (net.PacketConn, error) {
 var errNotRunning = errors.New("only Runner.Run may listen, until it returns")
 
 func (a *attempt) bind(port Port) (io.Closer, error) {
-	if a.worker.running.Load() != a {
+	if a.binding.running.Load() != a {
 		return nil, errNotRunning
 	}
 	host, number, err := a.find(port)
 	if err != nil {
 		return nil, err
 	}
-	socket, err := a.worker.agent.ports.bind(host.bindAddress(number), port.UDP)
+	socket, err := a.ports.machine.bind(host.bindAddress(number), port.UDP)
 	if err != nil {
 		return nil, err
 	}
@@ -58,8 +58,7 @@ func (a *attempt) bind(port Port) (io.Closer, error) {
 
 // find returns where a port of the attempt is.
 func (a *attempt) find(port Port) (portHost, uint16, error) {
-	w := a.worker
-	s := w.status(a.unit)
+	s := a.binding.status(a.unit)
 	if !slices.Contains(portsOf(s), port) {
 		protocol := "TCP"
 		if port.UDP {
@@ -67,14 +66,14 @@ func (a *attempt) find(port Port) (portHost, uint16, error) {
 		}
 		return portHost{}, 0, fmt.Errorf("the unit has no %s port %q: declare it in Needs.Ports", protocol, port.Name)
 	}
-	if assigned := w.ports.Load(); assigned != nil && assigned.numbers[port.Name] != 0 {
+	if assigned := a.ports.assigned.Load(); assigned != nil && assigned.numbers[port.Name] != 0 {
 		return assigned.host, assigned.numbers[port.Name], nil
 	}
 	address, err := netip.ParseAddrPort(s.Address(port.Name)) // the attempt is adopted
 	if err != nil {
 		return portHost{}, 0, fmt.Errorf("the port %s has no address: %w", port.Name, err)
 	}
-	return w.agent.ports.hostAt(address.Addr()), address.Port(), nil
+	return a.ports.machine.hostAt(address.Addr()), address.Port(), nil
 }
 
 // openSockets has the sockets of an attempt. They are closed at its end, as those of a process are when it exits.

@@ -19,9 +19,9 @@ func TestChangesDoesNotGoBehindTheStart(t *testing.T) {
 		"300": "300",
 		"7":   "7", // after a restore
 	} {
-		a := &attempt{worker: &worker{}, before: version("100"), unit: version("200")}
-		a.worker.latest.Store(new(version(watched)))
-		a.worker.updated.Store(newLatch())
+		a := &attempt{taskEnv: &taskEnv{binding: &binding{}}, before: version("100"), unit: version("200")}
+		a.binding.latest.Store(new(version(watched)))
+		a.binding.updated.Store(newLatch())
 		unit, _ := a.newestUnit()
 		require.Equal(t, want, unit.GetResourceVersion(), watched)
 	}

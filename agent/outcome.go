@@ -39,7 +39,7 @@ type outcome struct {
 	Reason   string   `json:"reason,omitempty"`
 	Message  string   `json:"message,omitempty"`
 	ExitCode int32    `json:"exitCode,omitempty"`
-	Sessions []string `json:"sessions,omitempty"` // see worker.sessions
+	Sessions []string `json:"sessions,omitempty"` // see binding.sessions
 	Usage    *Usage   `json:"usage,omitempty"`
 
 	// Restart is why the agent starts the unit again whatever its policy is, or empty. Reason cannot tell, since a request to stop

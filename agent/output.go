@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"sync"
 	"time"
+
+	"github.com/keelson-dev/keelson/internal/proctree"
 )
 
 // After a process has exited, a daemon that has left its group may still hold the pipe. What the process wrote is then in the pipe's
@@ -34,26 +36,23 @@ func newOutputs() *outputs {
 	return o
 }
 
-// redirect replaces cmd.Stdout and cmd.Stderr with files. Those that are nil go to log.
-func (o *outputs) redirect(cmd *exec.Cmd, log io.Writer) (err error) {
-	shared := cmd.Stdout == nil && cmd.Stderr == nil || reflect.ValueOf(cmd.Stdout).Comparable() && cmd.Stdout == cmd.Stderr
-	if cmd.Stdout, err = o.file(cmd.Stdout, log); err != nil {
+// redirect replaces cmd.Stdout and cmd.Stderr with files.
+func (o *outputs) redirect(cmd *exec.Cmd) (err error) {
+	shared := reflect.ValueOf(cmd.Stdout).Comparable() && cmd.Stdout == cmd.Stderr
+	if cmd.Stdout, err = o.file(cmd.Stdout); err != nil {
 		return err
 	}
 	if shared { // one pipe keeps the order, and the writer is not called concurrently
 		cmd.Stderr = cmd.Stdout
 		return nil
 	}
-	cmd.Stderr, err = o.file(cmd.Stderr, log)
+	cmd.Stderr, err = o.file(cmd.Stderr)
 	return err
 }
 
-func (o *outputs) file(to, log io.Writer) (*os.File, error) {
-	switch file := to.(type) {
-	case *os.File:
+func (o *outputs) file(to io.Writer) (*os.File, error) {
+	if file, ok := to.(*os.File); ok {
 		return file, nil
-	case nil:
-		to = lossyWriter{log}
 	}
 	pipe, input, err := os.Pipe()
 	if err != nil {
@@ -125,4 +124,31 @@ func readOutput(exited context.Context, pipe *os.File, buffer []byte) (int, erro
 		_ = pipe.SetReadDeadline(time.Time{})
 	}
 	return n, err
+}
+
+// pipeTo returns a file for a command's output, and ignores the errors of the writers. flush waits for the output of the command, which
+// must have exited. The pipe stays open while the unit has processes, or a daemon would die of SIGPIPE, and what follows goes to rest.
+func pipeTo(to, rest io.Writer, processes *proctree.Tree) (input *os.File, flush func(), err error) {
+	pipe, input, err := os.Pipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	exited, exit := context.WithCancel(context.Background())
+	flushed := make(chan struct{})
+	go func() {
+		defer close(flushed)
+		copyUntil(exited, lossyWriter{to}, pipe)
+	}()
+	return input, func() {
+		_ = input.Close()
+		exit()
+		<-flushed
+		lingers := processes.Linger(func(gone context.Context) {
+			copyUntil(gone, lossyWriter{rest}, pipe)
+			_ = pipe.Close()
+		})
+		if !lingers {
+			_ = pipe.Close()
+		}
+	}, nil
 }

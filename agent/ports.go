@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -50,6 +51,15 @@ func portsOf(s *UnitStatus) []Port {
 	return s.Keelson.Ports
 }
 
+// unitPorts is the ports of a binding. It is safe for concurrent use.
+type unitPorts struct {
+	*binding
+	machine  *machinePorts
+	inUse    func(own *unitPorts) map[uint16]bool
+	prepared func() kind.Instance       // the version that was last prepared, or nil
+	assigned atomic.Pointer[assignment] // nil until a start of a unit that has ports
+}
+
 // assignment is the addresses of a binding. It is never changed. Nothing stores it: the unit's status has it, and so have the copies of
 // the unit with which a later process starts it offline or adopts it.
 type assignment struct {
@@ -57,38 +67,38 @@ type assignment struct {
 	numbers map[string]uint16
 }
 
-// assignPorts gives the unit's ports their numbers. If none becomes free within portPatience, the unit must return to the queue.
-func (w *worker) assignPorts() error {
-	err := w.pickPorts(w.status(w.unit()))
+// assign gives the unit's ports their numbers. If none becomes free within portPatience, the unit must return to the queue.
+func (u *unitPorts) assign(*start) error {
+	err := u.pick(u.status(u.unit()))
 	if err == nil {
 		return nil
 	}
-	w.log.Warn("waiting for a free port", zap.Error(err))
-	ctx, cancel := context.WithTimeout(w.wanted, portPatience)
+	u.log.Warn("waiting for a free port", zap.Error(err))
+	ctx, cancel := context.WithTimeout(u.wanted, portPatience)
 	defer cancel()
-	w.reportReason(ctx, err.reason, err.message)
+	u.reportReason(ctx, err.reason, err.message)
 	for rungroup.Sleep(ctx, retryDelay) {
-		if w.pickPorts(w.status(w.unit())) == nil {
+		if u.pick(u.status(u.unit())) == nil {
 			return nil
 		}
 	}
 	return err
 }
 
-// pickPorts gives a number to each port in a status that has none yet. It prefers those that an earlier process has picked.
-func (w *worker) pickPorts(s *UnitStatus) *interruption {
+// pick gives a number to each port in a status that has none yet. It prefers those that an earlier process has picked.
+func (u *unitPorts) pick(s *UnitStatus) *interruption {
 	ports, known := portsOf(s), []*UnitStatus{s}
 	if len(ports) == 0 {
 		return nil
 	}
-	if prepared := w.prepared.Load(); prepared != nil {
-		known = append(known, w.status(*prepared))
+	if prepared := u.prepared(); prepared != nil {
+		known = append(known, u.status(prepared))
 	}
-	p := w.agent.ports
-	next := &assignment{host: p.host(w.wanted, s.Address(ports[0].Name)), numbers: map[string]uint16{}}
+	p := u.machine
+	next := &assignment{host: p.host(u.wanted, s.Address(ports[0].Name)), numbers: map[string]uint16{}}
 	p.picking <- struct{}{}
 	defer func() { <-p.picking }()
-	if current := w.ports.Load(); current != nil {
+	if current := u.assigned.Load(); current != nil {
 		maps.Copy(next.numbers, current.numbers)
 	}
 	var used map[uint16]bool
@@ -97,37 +107,35 @@ func (w *worker) pickPorts(s *UnitStatus) *interruption {
 			continue
 		}
 		if used == nil {
-			used = w.portsInUse()
+			used = u.inUse(u)
 		}
 		at := slices.IndexFunc(known, func(s *UnitStatus) bool { return s.Port(port.Name) != 0 && !used[uint16(s.Port(port.Name))] })
 		if at >= 0 {
 			next.numbers[port.Name] = uint16(known[at].Port(port.Name))
 		} else if next.numbers[port.Name] = p.free(next.host, port, used); next.numbers[port.Name] == 0 {
-			message := fmt.Sprintf("no number from %d to %d is free for the port %s on %s", p.first, p.last, port.Name, w.agent.id.Name)
+			message := fmt.Sprintf("no number from %d to %d is free for the port %s on %s", p.first, p.last, port.Name, u.link.id.Name)
 			return &interruption{"NoFreePort", message}
 		}
 		used[next.numbers[port.Name]] = true
 	}
-	w.ports.Store(next)
+	u.assigned.Store(next)
 	return nil
 }
 
-// portsInUse returns the numbers that this worker has picked, and those of the agent's other units. TCP and UDP share them.
-func (w *worker) portsInUse() map[uint16]bool {
+// portsInUse returns the numbers that a binding has picked, and those of the agent's other units. TCP and UDP share them.
+func (a *Agent) portsInUse(own *unitPorts) map[uint16]bool {
 	used := map[uint16]bool{}
-	for _, s := range w.agent.supervisors {
-		for _, other := range *s.workers.Load() {
-			switch assigned := other.ports.Load(); {
-			case other.finished.isSet():
-			case assigned != nil:
-				for _, number := range assigned.numbers {
-					used[number] = true
-				}
-			case other != w: // it is adopted, or has yet to start again
-				status := s.status(other.unit())
-				for _, port := range portsOf(status) {
-					used[uint16(status.Port(port.Name))] = true
-				}
+	for other := range a.workers {
+		switch assigned := other.ports.assigned.Load(); {
+		case other.finished.isSet():
+		case assigned != nil:
+			for _, number := range assigned.numbers {
+				used[number] = true
+			}
+		case other.ports != own: // it is adopted, or has yet to start again
+			status := other.status(other.unit())
+			for _, port := range portsOf(status) {
+				used[uint16(status.Port(port.Name))] = true
 			}
 		}
 	}
@@ -157,30 +165,30 @@ func (p *machinePorts) free(host portHost, port Port, used map[uint16]bool) uint
 	return 0
 }
 
-// reportPorts adds the addresses to the status of a start.
-func (w *worker) reportPorts(s *UnitStatus) error {
-	assigned := w.ports.Load()
+// report adds the addresses to the status of a start.
+func (u *unitPorts) report(s *UnitStatus) error {
+	assigned := u.assigned.Load()
 	lacksNumber := func(p Port) bool { return assigned == nil || assigned.numbers[p.Name] == 0 }
 	if slices.ContainsFunc(portsOf(s), lacksNumber) { // the watch is behind
-		if err := w.pickPorts(s); err != nil {
+		if err := u.pick(s); err != nil {
 			return err
 		}
 	}
-	w.setAddresses(s)
+	u.setAddresses(s)
 	return nil
 }
 
 // withAddresses returns a version of the unit with the addresses that this worker has picked, if it has. It may be the argument.
-func (w *worker) withAddresses(unit kind.Instance) kind.Instance {
-	if w.ports.Load() != nil {
-		unit = w.kind.Copy(unit)
-		w.setAddresses(w.status(unit))
+func (u *unitPorts) withAddresses(unit kind.Instance) kind.Instance {
+	if u.assigned.Load() != nil {
+		unit = u.kind.Copy(unit)
+		u.setAddresses(u.status(unit))
 	}
 	return unit
 }
 
-func (w *worker) setAddresses(s *UnitStatus) {
-	assigned := w.ports.Load()
+func (u *unitPorts) setAddresses(s *UnitStatus) {
+	assigned := u.assigned.Load()
 	if assigned == nil || len(portsOf(s)) == 0 {
 		return
 	}

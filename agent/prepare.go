@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -20,67 +22,126 @@ const preparingMessage = "the agent is preparing the unit"
 // errUnprepared means that the unit's spec is no longer the one that was prepared.
 var errUnprepared = errors.New("the unit's spec has changed")
 
-// isPrepared reports whether a version of the unit may start.
-func (w *worker) isPrepared(unit kind.Instance) bool {
-	prepared := w.prepared.Load()
-	return w.prepare == nil || prepared != nil && w.kind.SameSpec(*prepared, unit)
+// preparation calls Runner.Prepare: as a step for the version that is to start, and as a watcher for one that is to restart the run.
+type preparation struct {
+	*binding
+	env      *taskEnv
+	saved    *savedUnit
+	synced   *latch // the supervisor has heard from the control plane
+	prepared atomic.Pointer[kind.Instance]
 }
 
-// loadPrepared returns the version of a Stay unit that an earlier process has prepared, or nil.
-func (w *worker) loadPrepared() kind.Instance {
-	unit := w.kind.New()
-	if w.prepare == nil || w.policy.OnLost != Stay || !w.load(filepath.Join(w.dir, preparedFile), unit) ||
-		unit.GetObjectKind().GroupVersionKind() != w.kind.GroupVersionKind() {
-		return nil
+// version returns the version for which Runner.Prepare has last succeeded, or nil.
+func (p *preparation) version() kind.Instance {
+	if prepared := p.prepared.Load(); prepared != nil {
+		return *prepared
 	}
-	w.prepared.Store(&unit)
-	return unit
+	return nil
+}
+
+// isPrepared reports whether a version of the unit may start.
+func (p *preparation) isPrepared(unit kind.Instance) bool {
+	prepared := p.version()
+	return p.env.runner.prepare == nil || prepared != nil && p.kind.SameSpec(prepared, unit)
+}
+
+// load finds the version of a Stay unit that an earlier process has prepared.
+func (p *preparation) load() {
+	if p.env.runner.prepare != nil && p.policy.OnLost == Stay {
+		if unit := p.dir.loadUnit(preparedFile, p.kind); unit != nil {
+			p.prepared.Store(&unit)
+		}
+	}
+}
+
+// save follows each change of the prepared version or of the policy.
+func (p *preparation) save() {
+	p.saved.locked(func() {
+		if prepared := p.version(); prepared != nil {
+			p.dir.saveOrWarn(preparedFile, stamped(p.kind, p.env.ports.withAddresses(prepared)))
+		}
+	})
+}
+
+// chooseVersion lets a prepared version start instead of the latest, so that a machine which reboots does not stay without its
+// application. After a run, that is only for a unit that has asked for the restart, or a Stay unit whose container was lost.
+func (p *preparation) chooseVersion(s *start) error {
+	switch prepared, unit := p.version(), p.unit(); {
+	case prepared == nil || p.status(unit).StartedAt == nil || p.kind.SameSpec(prepared, unit):
+	case !s.first && (s.previous == nil || s.previous.Restart == "" || s.previous.Restart == containerLost && !p.saved.stays()):
+	case p.mustRestart(prepared, unit): // so it runs until the latest is prepared too
+		s.version = prepared
+	default: // nothing would replace it, so it starts only without a control plane
+		ctx, cancel := context.WithTimeout(p.wanted, minPatience)
+		defer cancel()
+		if !await(ctx, p.synced.done) {
+			s.version = prepared
+		}
+	}
+	return nil
+}
+
+// mustRestart reports whether a version of the unit has a spec that replaces the one with which it was started.
+func (p *preparation) mustRestart(started, unit kind.Instance) (restart bool) {
+	if p.env.runner.restarts == nil && p.policy.Restart != Always || p.kind.SameSpec(unit, started) {
+		return false
+	}
+	if p.env.runner.restarts == nil {
+		return true
+	}
+	defer func() {
+		if v := recover(); v != nil {
+			p.log.Error("Runner.Restarts panicked", zap.Any("panic", v))
+			restart = p.policy.Restart == Always
+		}
+	}()
+	return p.env.runner.restarts(p.env.ports.withAddresses(started), p.env.ports.withAddresses(unit))
 }
 
 // prepareLatest returns nil once the latest version of the unit is prepared. Otherwise it returns an agentapi.Failure, or why the unit
 // must stop.
-func (w *worker) prepareLatest() error {
+func (p *preparation) prepareLatest(s *start) error {
 	for {
-		unit := w.unit()
-		if w.isPrepared(unit) {
+		unit := p.unit()
+		if s.version != nil || p.isPrepared(unit) {
 			return nil
 		}
-		w.announceRetry(unit)
-		if err := w.prepareVersion(w.wanted, unit); !errors.Is(err, errUnprepared) {
+		p.announceRetry(unit)
+		if err := p.prepareVersion(p.wanted, unit); !errors.Is(err, errUnprepared) {
 			return err
 		}
 	}
 }
 
 // announceRetry replaces the reason PrepareFailed, since the control plane cannot tell a repeated failure from the previous one otherwise.
-func (w *worker) announceRetry(unit kind.Instance) {
-	if w.status(unit).Reason == agentapi.PrepareFailed {
-		ctx, cancel := context.WithTimeout(w.wanted, minPatience)
+func (p *preparation) announceRetry(unit kind.Instance) {
+	if p.status(unit).Reason == agentapi.PrepareFailed {
+		ctx, cancel := context.WithTimeout(p.wanted, minPatience)
 		defer cancel()
-		w.reportReason(ctx, agentapi.Preparing, preparingMessage)
+		p.reportReason(ctx, agentapi.Preparing, preparingMessage)
 	}
 }
 
 // prepareVersion calls the application's function, and cancels it with errUnprepared if the spec changes.
-func (w *worker) prepareVersion(ctx context.Context, unit kind.Instance) error {
-	a := w.newAttempt(unit)
+func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) error {
+	a := p.env.newAttempt(unit)
 	close(a.reported)
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
 	a.ctx, a.cancel = context.WithCancelCause(ctx)
 	defer a.cancel(nil)
-	helpers.Go(func() { w.reportPreparing(a) })
+	helpers.Go(func() { p.reportPreparing(a) })
 	helpers.Go(func() {
-		if w.awaitUnit(a.ctx, func(now kind.Instance) bool { return !w.kind.SameSpec(now, unit) }) {
+		if p.awaitUnit(a.ctx, func(now kind.Instance) bool { return !p.kind.SameSpec(now, unit) }) {
 			a.cancel(errUnprepared)
 		}
 	})
-	stop := w.trackProcesses(a)
+	stop := a.trackProcesses()
 	defer context.AfterFunc(a.ctx, a.processes.Stop)()
-	err := <-w.callAsync(a.ctx, a, "Runner.Prepare", w.prepare)
+	err := <-a.callAsync(a.ctx, "Runner.Prepare", a.runner.prepare)
 	stop()
 	if err == nil { // or a run would be stopped for a spec that cannot start
-		_, err = w.probesOf(a, unit)
+		_, err = a.probesOf(unit)
 	}
 	switch {
 	case ctx.Err() == nil && errors.Is(context.Cause(a.ctx), ErrSpecChanged):
@@ -90,13 +151,13 @@ func (w *worker) prepareVersion(ctx context.Context, unit kind.Instance) error {
 	case err != nil:
 		return &agentapi.Failure{Reason: agentapi.PrepareFailed, Err: err}
 	}
-	w.prepared.Store(&unit)
-	w.savePrepared()
+	p.prepared.Store(&unit)
+	p.save()
 	return nil
 }
 
 // reportPreparing shows in the status what a slow call of Runner.Prepare is doing.
-func (w *worker) reportPreparing(a *attempt) {
+func (p *preparation) reportPreparing(a *attempt) {
 	slow := time.After(slowPrepare)
 	for {
 		select {
@@ -110,78 +171,78 @@ func (w *worker) reportPreparing(a *attempt) {
 		if activity := a.activity.Load(); activity != nil {
 			message = shorten(*activity)
 		}
-		w.reportReason(a.ctx, agentapi.Preparing, message)
+		p.reportReason(a.ctx, agentapi.Preparing, message)
 	}
 }
 
-// reportReason writes the reason of a unit that is being prepared. The next start or stop replaces it.
-func (w *worker) reportReason(ctx context.Context, reason, message string) {
-	_, _ = w.write(ctx, w.agent.disconnected, func(unit kind.Instance, s *UnitStatus) error {
-		s.Reason, s.Message = reason, message
-		s.Ready = s.Ready && w.running.Load() != nil
-		if s.Keelson != nil {
-			s.Keelson.Prepared = false
-		}
-		return stopRequest(unit, s)
-	})
-}
-
-// prepareChanges prepares the specs that are to restart a running attempt. Until that has succeeded, the attempt keeps running.
-func (w *worker) prepareChanges(a *attempt) {
+// watch prepares the specs that are to restart a running attempt. Until that has succeeded, the attempt keeps running.
+func (p *preparation) watch(a *attempt) {
 	var wanted kind.Instance
 	needsWork := func(unit kind.Instance) bool {
 		wanted = unit
-		current := revisionOf(unit) >= revisionOf(a.unit) || a.cluster != w.agent.restored.Load() // a restore can lower revisions
-		return current && w.mustRestart(a.unit, unit) && !w.isPrepared(unit)
+		current := revisionOf(unit) >= revisionOf(a.unit) || a.cluster != p.link.restored.Load() // a restore can lower revisions
+		return current && p.mustRestart(a.unit, unit) && !p.isPrepared(unit)
 	}
-	for delay := minRestartDelay; w.awaitUnit(a.ctx, needsWork); {
+	for delay := minRestartDelay; p.awaitUnit(a.ctx, needsWork); {
 		unit := wanted
-		err := w.prepareVersion(a.ctx, unit)
+		err := p.prepareVersion(a.ctx, unit)
 		if err == nil {
-			notify(w.changed)
+			p.announceChange()
 			continue
 		}
 		if errors.As(err, new(*agentapi.Failure)) {
 			message := shorten(fmt.Sprintf("the unit keeps running with its previous spec: %v", err))
-			w.warn(agentapi.PrepareFailed, message)
+			p.warn(agentapi.PrepareFailed, message)
 			pause, cancel := context.WithTimeout(a.ctx, delay)
-			w.reportReason(pause, agentapi.PrepareFailed, message)
-			w.awaitUnit(pause, func(now kind.Instance) bool { return !w.kind.SameSpec(now, unit) })
+			p.reportReason(pause, agentapi.PrepareFailed, message)
+			p.awaitUnit(pause, func(now kind.Instance) bool { return !p.kind.SameSpec(now, unit) })
 			cancel()
 			delay = min(2*delay, maxRestartDelay)
 		}
-		if a.ctx.Err() == nil && !needsWork(w.unit()) { // the change was undone
-			w.reportReason(a.ctx, "", "")
+		if a.ctx.Err() == nil && !needsWork(p.unit()) { // the change was undone
+			p.reportReason(a.ctx, "", "")
 		}
 	}
 }
 
-// awaitHandover reports a prepared unit that replaces another on this agent, and waits until the control plane lets it start.
-func (w *worker) awaitHandover() error {
-	if !hasPredecessor(w.status(w.unit())) {
+// awaitWatch gives the watch a moment to show what a write has found.
+func (p *preparation) awaitWatch() {
+	ctx, cancel := context.WithTimeout(p.wanted, retryDelay)
+	defer cancel()
+	p.awaitUnit(ctx, func(unit kind.Instance) bool { return !p.isPrepared(unit) || hasPredecessor(p.status(unit)) })
+}
+
+// handover is the step of a unit that replaces another on this agent.
+type handover struct {
+	admission
+	isPrepared func(kind.Instance) bool
+}
+
+// await reports a prepared unit that replaces another on this agent, and waits until the control plane lets it start.
+func (h handover) await(next *start) error {
+	if !hasPredecessor(h.status(h.unit())) {
 		return nil
 	}
 	for {
-		unit, changed := w.watchUnit()
-		switch s := w.status(unit); {
-		case !w.isPrepared(unit):
+		unit, changed := h.watchUnit()
+		switch s := h.status(unit); {
+		case !h.isPrepared(unit):
 			return errUnprepared
 		case !hasPredecessor(s):
-			w.awaitPredecessors()
-			return nil
+			return h.awaitPredecessors(next)
 		case !s.Keelson.Prepared:
-			if _, err := w.write(w.wanted, always, w.markPrepared); err != nil {
+			if _, err := h.write(h.wanted, always, h.markPrepared); err != nil {
 				return err
 			}
 		}
-		if !await(w.wanted, changed) {
-			return context.Cause(w.wanted)
+		if !await(h.wanted, changed) {
+			return context.Cause(h.wanted)
 		}
 	}
 }
 
-func (w *worker) markPrepared(unit kind.Instance, s *UnitStatus) error {
-	if hasPredecessor(s) && w.isPrepared(unit) {
+func (h handover) markPrepared(unit kind.Instance, s *UnitStatus) error {
+	if hasPredecessor(s) && h.isPrepared(unit) {
 		s.Reason, s.Message, s.Keelson.Prepared = "", "", true
 	}
 	return stopRequest(unit, s)

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -81,28 +79,34 @@ func (p *Probe) eagerPause(waited time.Duration) time.Duration {
 }
 
 // probesOf calls the application's function for an attempt that runs a version of the unit.
-func (w *worker) probesOf(a *attempt, unit kind.Instance) (p Probes, err error) {
-	if w.probes == nil {
+func (a *attempt) probesOf(unit kind.Instance) (p Probes, err error) {
+	if a.runner.probes == nil {
 		return p, nil
 	}
 	defer catch("Runner.Probes", &err)
-	p = w.probes(a, unit)
+	p = a.runner.probes(a, unit)
 	return p, p.complete()
 }
 
 // readyAtStart reports whether a unit is ready as soon as its start is claimed.
-func (w *worker) readyAtStart(p *Probes) bool {
-	return !w.policy.ReportsReady && w.backend == nil && p.Startup.Check == nil && p.Readiness.Check == nil
+func (a *attempt) readyAtStart(p *Probes) bool {
+	return !a.binding.policy.ReportsReady && a.runner.backend == nil && p.Startup.Check == nil && p.Readiness.Check == nil
 }
 
-// probe checks an attempt from its start until it ends, and cancels it if it is unhealthy.
-func (w *worker) probe(a *attempt, p *Probes) {
+// prober is the watcher that performs the probes of one run.
+type prober struct {
+	*binding
+	probes Probes
+}
+
+// watch checks an attempt from its start until it ends, and cancels it if it is unhealthy.
+func (r prober) watch(a *attempt) {
 	if !await(a.ctx, a.started.done) {
 		return
 	}
-	ctx := w.contextFor(a.ctx, a)
-	if r := a.record.Load(); p.Startup.Check != nil && (r == nil || !r.StartedUp) {
-		if !a.awaitStartup(ctx, &p.Startup) {
+	ctx, p := a.contextFor(a.ctx), &r.probes
+	if record := a.record.Load(); p.Startup.Check != nil && (record == nil || !record.StartedUp) {
+		if !r.awaitStartup(ctx, a, &p.Startup) {
 			return
 		}
 		a.updateRecord(func(r *runRecord) { r.StartedUp = true })
@@ -110,16 +114,16 @@ func (w *worker) probe(a *attempt, p *Probes) {
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	if p.Liveness.Check != nil {
-		probing.Go(func() { a.checkLiveness(ctx, &p.Liveness) })
+		probing.Go(func() { r.checkLiveness(ctx, a, &p.Liveness) })
 	}
 	if p.Readiness.Check != nil {
-		a.checkReadiness(ctx, &p.Readiness)
-	} else if !w.policy.ReportsReady || w.backend != nil {
+		r.checkReadiness(ctx, a, &p.Readiness)
+	} else if !r.policy.ReportsReady || a.runner.backend != nil {
 		a.setReady(true)
 	}
 }
 
-func (a *attempt) awaitStartup(ctx context.Context, p *Probe) bool {
+func (prober) awaitStartup(ctx context.Context, a *attempt, p *Probe) bool {
 	for began := time.Now(); ; {
 		err := p.check(ctx)
 		waited := time.Since(began)
@@ -135,7 +139,7 @@ func (a *attempt) awaitStartup(ctx context.Context, p *Probe) bool {
 	}
 }
 
-func (a *attempt) checkLiveness(ctx context.Context, p *Probe) {
+func (prober) checkLiveness(ctx context.Context, a *attempt, p *Probe) {
 	for failures := 0; rungroup.Sleep(ctx, p.Period); {
 		switch err := p.check(ctx); {
 		case err == nil:
@@ -149,7 +153,7 @@ func (a *attempt) checkLiveness(ctx context.Context, p *Probe) {
 	}
 }
 
-func (a *attempt) checkReadiness(ctx context.Context, p *Probe) {
+func (r prober) checkReadiness(ctx context.Context, a *attempt, p *Probe) {
 	began, failures, wasReady, warned := time.Now(), 0, a.ready.Load(), false
 	for pause := time.Duration(0); rungroup.Sleep(ctx, pause); {
 		err := p.check(ctx)
@@ -164,7 +168,7 @@ func (a *attempt) checkReadiness(ctx context.Context, p *Probe) {
 			if failures >= p.Failures && overdue && !warned {
 				warned = true
 				a.setReady(false)
-				a.worker.warn(agentapi.ProbeFailed, "The readiness probe fails: "+shorten(err.Error()))
+				r.warn(agentapi.ProbeFailed, "The readiness probe fails: "+shorten(err.Error()))
 			}
 		}
 		if pause = p.Period; !wasReady {
@@ -186,32 +190,11 @@ func (a *attempt) setReady(ready bool) {
 }
 
 // reportReadiness writes the results of setReady, so that no probe waits for the control plane.
-func (w *worker) reportReadiness(a *attempt) {
+func (r prober) reportReadiness(a *attempt) {
 	for await(a.ctx, a.changed) && await(a.ctx, a.reported) { // the report of the start would undo this one
-		_, _ = w.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error { // it fails only if the attempt is to stop
+		_, _ = r.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error { // it fails only if the attempt is to stop
 			s.Ready = s.Phase == Running && a.ready.Load()
 			return nil
 		})
 	}
-}
-
-// restoreReadiness reports the readiness again if the unit's status has changed to another. A unit reports it only when it changes.
-func (w *worker) restoreReadiness(a *attempt, shown bool) error {
-	if shown == a.ready.Load() {
-		return nil
-	}
-	_, err := w.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error {
-		if contested := w.startedByOther(s) && s.Starts >= w.status(a.unit).Starts; s.Phase == Running && !contested {
-			s.Ready = a.ready.Load()
-		}
-		return nil
-	})
-	return err
-}
-
-// warn records an event about the unit.
-func (w *worker) warn(reason, message string) {
-	about := w.kind.Copy(w.unit())
-	w.kind.Stamp(about)
-	w.agent.events.Event(about, corev1.EventTypeWarning, reason, "%s", message)
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -18,7 +17,7 @@ import (
 // survivedReason is the reason of the event about a process that outlives SIGKILL.
 const survivedReason = "ProcessSurvived"
 
-// The values of Agent.abandoned.
+// The values of shutdown.abandoned.
 var (
 	errSurvived  = fmt.Errorf("agent: %w: see the events with the reason %s", proctree.ErrAbandoned, survivedReason)
 	errUnstopped = fmt.Errorf("agent: the container runtime has not stopped a unit: %w", agentapi.ErrAbandoned)
@@ -39,8 +38,8 @@ func (a *Agent) stopLeftovers() (wait func()) {
 	trees := a.processes.Recover(func(unit proctree.Unit) proctree.Config {
 		l := &leftover{unit: unit, overdue: newLatch(), closed: newLatch()}
 		a.leftovers = append(a.leftovers, l)
-		return proctree.Config{Unit: unit, Abandon: a.stopping.done, Survived: func(processes string) {
-			a.reportSurvivors(a.cfg.Kind, a.cfg.Object, unit.Name, processes) // the unit may no longer exist
+		return proctree.Config{Unit: unit, Abandon: a.shutdown.at(stoppingUnits).done, Survived: func(processes string) {
+			a.reportSurvivors(a.cfg.Logger, a.cfg.Kind, a.cfg.Object, unit.Name, processes) // the unit may no longer exist
 			l.survivors.Store(&processes)
 			l.overdue.set()
 		}}
@@ -51,7 +50,7 @@ func (a *Agent) stopLeftovers() (wait func()) {
 		closing.Go(func() {
 			defer l.closed.set()
 			if l.err = trees[i].Close(); l.err != nil {
-				a.abandoned.Store(&errSurvived)
+				a.shutdown.abandoned.Store(&errSurvived)
 			}
 		})
 	}
@@ -64,63 +63,74 @@ func (a *Agent) stopLeftovers() (wait func()) {
 	return closing.Wait
 }
 
-// awaitLeftovers waits until the unit has no processes of an earlier run of the agent. It reports false if the agent stops before.
-func (w *worker) awaitLeftovers() bool {
-	for _, l := range w.agent.leftovers {
-		if l.unit.UID != string(w.unit().GetUID()) {
+// earlierRuns is what an earlier process of the agent may have left of a unit.
+type earlierRuns struct {
+	*binding
+	leftovers  []*leftover
+	engine     *engine // nil unless the unit runs in a container
+	mayHaveRun bool    // it was running, stopping or starting offline, and has no run to adopt
+}
+
+// awaitGone waits until the unit has no such processes, and the binding no such container. It reports false if the agent stops before.
+func (e earlierRuns) awaitGone() bool {
+	for _, l := range e.leftovers {
+		if l.unit.UID != string(e.unit().GetUID()) {
 			continue
 		}
 		if !l.closed.isSet() {
-			w.survived(*l.survivors.Load())
+			e.survived(*l.survivors.Load())
 		}
 		if <-l.closed.done; l.err != nil {
 			return false
 		}
 	}
-	return true
+	return e.engine == nil || !e.mayHaveRun || e.engine.awaitSwept(e.id+runSeparator, e.link.shutdown.at(stoppingUnits).done)
+}
+
+// awaitContainers also waits for the containers of the unit's other bindings.
+func (e earlierRuns) awaitContainers(*start) error {
+	if e.engine != nil {
+		e.engine.awaitSwept(string(e.unit().GetUID()), e.wanted.Done())
+	}
+	return nil
 }
 
 // trackProcesses gives an attempt its tree of processes. stop waits until they have gone. If that is slow, the unit is reported as not
 // ready meanwhile.
-func (w *worker) trackProcesses(a *attempt) (stop func()) {
+func (a *attempt) trackProcesses() (stop func()) {
+	b := a.binding
 	cfg := proctree.Config{
-		Unit:  proctree.Unit{UID: string(a.unit.GetUID()), Name: w.name()},
-		Grace: w.policy.GracePeriod(), Survived: w.survived, Abandon: w.agent.stopping.done,
+		Unit:  proctree.Unit{UID: string(a.unit.GetUID()), Name: b.name()},
+		Grace: b.policy.GracePeriod(), Survived: b.survived, Abandon: b.link.shutdown.at(stoppingUnits).done,
 		Unrecorded: func(err error) {
-			w.log.Warn("cannot record the unit's processes; if the agent crashes, its next start will not stop them", zap.Error(err))
+			b.log.Warn("cannot record the unit's processes; if the agent crashes, its next start will not stop them", zap.Error(err))
 		},
 	}
-	if w.policy.OnLost != Exclusive { // whose time may have run out while the agent was down
+	if b.policy.OnLost != Exclusive { // whose time may have run out while the agent was down
 		cfg.GraceAfterCrash = cfg.Grace
 	}
-	a.processes = w.agent.processes.NewTree(cfg)
+	a.processes = a.host.NewTree(cfg)
 	return func() {
 		closing, closed := context.WithCancel(context.WithoutCancel(a.ctx))
 		defer closed()
 		if a.started.isSet() && !a.detached() {
-			defer time.AfterFunc(slowStop, func() { w.reportNotReady(closing) }).Stop()
+			defer time.AfterFunc(slowStop, func() { b.reportNotReady(closing) }).Stop()
 		}
 		if err := a.processes.Close(); err != nil {
-			w.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err))
-			w.abandoned.Store(true)
-			w.agent.abandoned.Store(&errSurvived)
+			b.log.Error("the agent stops without reporting the unit as stopped", zap.Error(err))
+			b.abandoned.Store(true)
+			b.link.shutdown.abandoned.Store(&errSurvived)
 		}
 	}
 }
 
-// name names the unit for people.
-func (w *worker) name() string { return w.kind.Singular + " " + w.key.String() }
-
-func (w *worker) survived(processes string) {
-	w.agent.reportSurvivors(w.kind, w.unit(), w.name(), processes)
-	w.overdue.set()
+func (b *binding) survived(processes string) {
+	b.link.reportSurvivors(b.log, b.kind, b.unit(), b.name(), processes)
+	b.overdue.set()
 }
 
 // reportSurvivors records an event about an object of the kind k.
-func (a *Agent) reportSurvivors(k *kind.Kind, about kind.Instance, unit, processes string) {
-	a.cfg.Logger.Error("processes have survived SIGKILL", zap.String("unit", unit), zap.String("processes", processes))
-	about = k.Copy(about)
-	k.Stamp(about)
-	a.events.Event(about, corev1.EventTypeWarning, survivedReason,
-		"%s cannot stop or start until these processes, which have survived SIGKILL, exit: %s", unit, processes)
+func (l *link) reportSurvivors(log *zap.Logger, k *kind.Kind, about kind.Instance, unit, processes string) {
+	log.Error("processes have survived SIGKILL", zap.String("unit", unit), zap.String("processes", processes))
+	l.warn(k, about, survivedReason, unit+" cannot stop or start until these processes, which have survived SIGKILL, exit: "+processes)
 }

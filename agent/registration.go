@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -64,4 +66,34 @@ func (h *heartbeat) writeLease(ctx context.Context, lease *coordinationv1.Lease,
 		return nil, err
 	}
 	return responses[0].Object.(*coordinationv1.Lease), nil
+}
+
+// warnOfIgnoredLabels reports the labels of Config.Object that the stored object lacks. An agent may not change its labels.
+func (a *Agent) warnOfIgnoredLabels(stored kind.Instance) {
+	ignored := labels.Set{}
+	for key, value := range a.cfg.Object.GetLabels() {
+		if current, ok := stored.GetLabels()[key]; !ok || current != value {
+			ignored[key] = value
+		}
+	}
+	if len(ignored) > 0 {
+		a.cfg.Logger.Warn("the agent's labels differ from its object's, and apply only to the first registration: "+
+			"change the object's with kubectl label", zap.String("ignored", ignored.String()))
+	}
+}
+
+// instance returns the instance in the current certificate. It can change when the agent replaces an expired one.
+func (a *Agent) instance() string {
+	id, _ := agentapi.Parse(a.id.User(), a.identity.Groups())
+	return id.Instance
+}
+
+// followIdentity makes the heartbeats follow the client certificate.
+func (h *heartbeat) followIdentity() {
+	if h.identity.Expired() {
+		h.dialog.Close() // it would keep the name in use, which a new enrollment needs
+	}
+	if instance := h.instance(); instance != h.holder {
+		h.holder, h.renewed, h.writer = instance, 0, 0 // the enrollment has reset the Lease
+	}
 }

@@ -71,8 +71,7 @@ type AnyRunner interface{ untyped() (*runner, error) }
 
 // runner is a checked Runner without its type parameter.
 type runner struct {
-	kind                       *kind.Kind
-	status                     func(unit any) *UnitStatus
+	unitKind
 	run                        func(context.Context, *attempt) error
 	exec                       func(context.Context, *attempt, *Exec) error // may be nil
 	prepare                    func(context.Context, *attempt) error        // likewise
@@ -100,9 +99,9 @@ func (r Runner[U]) untyped() (*runner, error) {
 	if err != nil {
 		return nil, fmt.Errorf("Kind: %s: %w", k, err)
 	}
-	out := &runner{kind: k, status: status, maxLogBytes: cmp.Or(r.MaxLogBytes, 64<<20), savedLogBytes: cmp.Or(r.SavedLogBytes, 64<<10)}
+	out := &runner{unitKind: unitKind{k, status}, offlineSecrets: r.OfflineSecrets, backend: private.Of(&r).Backend}
 	out.run = func(ctx context.Context, a *attempt) error { return r.Run(ctx, newTask[U](a, a.unit)) }
-	out.offlineSecrets, out.backend = r.OfflineSecrets, private.Of(&r).Backend
+	out.maxLogBytes, out.savedLogBytes = cmp.Or(r.MaxLogBytes, 64<<20), cmp.Or(r.SavedLogBytes, 64<<10)
 	if r.Probes != nil {
 		out.probes = func(a *attempt, unit kind.Instance) Probes { return r.Probes(newTask[U](a, unit)) }
 	}

@@ -1,79 +1,94 @@
 package agent
 
 import (
-	"path/filepath"
-	"strconv"
+	"sync/atomic"
 
+	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
-// savedUnit is the state of a Stay unit's unitFile. The file has the newest version that the agent has seen, from the unit's first start
-// until it must no longer start.
+// savedUnit keeps what a Stay unit needs to start offline. unitFile has the newest version that the agent has seen, from the unit's first
+// start until it must no longer start. It is safe for concurrent use.
 type savedUnit struct {
+	*binding
+	inputs        *inputs.Reader
+	claimedToStay atomic.Bool
+
+	saving    chan struct{} // has a value while the files and the following fields are in use
 	newest    kind.Instance
-	cluster   uint64          // Agent.restored when newest was seen; revisions are in order only within a cluster
-	written   kind.Instance   // nil before the worker's first start
-	peers     []kind.Instance // what peersFile has
-	forgotten bool            // permanently
+	cluster   uint64        // link.restored when newest was seen; revisions are in order only within a cluster
+	onDisk    kind.Instance // nil before the worker's first start
+	forgotten bool          // permanently
 }
 
-// withSaved calls use with exclusive access to the state and the file, if this is a Stay unit.
-func (w *worker) withSaved(use func(*savedUnit)) {
-	if w.stays() {
-		w.saving <- struct{}{}
-		defer func() { <-w.saving }()
-		use(&w.saved)
+// stays reports whether the unit's policy is Stay. That is the only part of binding.policy that can change, by a claim.
+func (s *savedUnit) stays() bool { return s.policy.OnLost == Stay || s.claimedToStay.Load() }
+
+// locked calls use with exclusive access to the state and the files, if this is a Stay unit.
+func (s *savedUnit) locked(use func()) {
+	if s.stays() {
+		s.saving <- struct{}{}
+		defer func() { <-s.saving }()
+		use()
 	}
 }
 
-// saveUnit begins to keep a copy of a Stay unit that is about to start.
-func (w *worker) saveUnit(unit kind.Instance) {
-	w.noteVersion(unit)
-	w.withSaved(w.writeNewest)
-	w.resumeInputs()
+// begin begins to keep a copy of a unit that is about to start.
+func (s *savedUnit) begin(unit kind.Instance) {
+	s.noteVersion(unit)
+	s.locked(s.writeNewest)
+	s.inputs.Resume()
+}
+
+// followClaim saves the unit if a version has turned its policy into Stay. unitFile lets it start offline, so that comes last.
+func (s *savedUnit) followClaim(unit kind.Instance, savePrepared func()) {
+	if status := s.status(unit); s.stays() || status.Policy.OnLost != Stay || stopRequest(unit, status) != nil {
+		return
+	}
+	s.saving <- struct{}{}
+	s.newest = unit
+	s.claimedToStay.Store(true)
+	<-s.saving
+	savePrepared()
+	s.inputs.Keep()
+	if s.started.Load() { // otherwise its start does this
+		s.locked(s.writeNewest)
+	}
 }
 
 // noteVersion brings the copy up to date. The watch can be behind the agent's own writes, so the order of the calls means nothing.
-func (w *worker) noteVersion(unit kind.Instance) {
-	w.withSaved(func(s *savedUnit) {
-		cluster := w.agent.restored.Load()
+func (s *savedUnit) noteVersion(unit kind.Instance) {
+	s.locked(func() {
+		cluster := s.link.restored.Load()
 		if s.newest != nil && s.cluster == cluster && revisionOf(unit) <= revisionOf(s.newest) {
 			return
 		}
 		s.newest, s.cluster = unit, cluster
-		if s.written != nil {
-			w.writeNewest(s)
+		if s.onDisk != nil {
+			s.writeNewest()
 		}
 	})
 }
 
-func (w *worker) writeNewest(s *savedUnit) {
-	if s.forgotten || s.written == s.newest {
-		return
+func (s *savedUnit) writeNewest() {
+	if !s.forgotten && s.onDisk != s.newest {
+		s.onDisk = s.newest
+		s.dir.saveOrWarn(unitFile, stamped(s.kind, s.newest))
 	}
-	s.written = s.newest
-	unit := w.kind.Copy(s.newest)
-	w.kind.Stamp(unit)
-	w.save(unitFile, unit)
 }
 
 // offlineUnit returns the version with which the unit starts while the control plane cannot be asked.
-func (w *worker) offlineUnit() kind.Instance {
-	unit := w.unit()
-	w.withSaved(func(s *savedUnit) { unit = s.newest })
+func (s *savedUnit) offlineUnit() kind.Instance {
+	unit := s.unit()
+	s.locked(func() { unit = s.newest })
 	return unit
 }
 
-// forgetUnit keeps a Stay unit from being started offline.
-func (w *worker) forgetUnit() {
-	w.withSaved(func(s *savedUnit) {
+// forget keeps the unit from being started offline.
+func (s *savedUnit) forget() {
+	s.locked(func() {
 		s.forgotten = true
-		w.remove(filepath.Join(w.dir, unitFile))
-		w.removeSavedInputs()
+		s.dir.Remove(unitFile)
+		s.inputs.Forget()
 	})
-}
-
-func revisionOf(unit kind.Instance) int64 {
-	revision, _ := strconv.ParseInt(unit.GetResourceVersion(), 10, 64) // without one, it is the oldest
-	return revision
 }

@@ -2,14 +2,22 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"net"
 	"net/http"
+	"net/netip"
+	"path/filepath"
+	"strconv"
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/trust"
 )
@@ -60,4 +68,49 @@ func (s *server) awaitHandlers() {
 	for deadline := time.Now().Add(time.Second); s.active.Load() > 0 && time.Now().Before(deadline); {
 		<-time.After(10 * time.Millisecond)
 	}
+}
+
+var errNoAddress = errors.New("cannot detect this machine's address, so specify it")
+
+// listenIfRoutable is listen, except that an agent that must start before its network does is reachable only through its tunnel.
+func (a *Agent) listenIfRoutable(ctx context.Context) error {
+	err := a.listen(ctx)
+	if errors.Is(err, errNoAddress) && (nodebootstrap.Retries(ctx) || nodebootstrap.Joined(filepath.Join(a.cfg.DataDir, "pki"))) {
+		a.cfg.Logger.Warn("the agent advertises no address; the control plane reaches it through its tunnel", zap.Error(err))
+		return nil
+	}
+	return err
+}
+
+// listen opens the listener and finds the address to advertise.
+func (a *Agent) listen(ctx context.Context) (err error) {
+	if a.listener == nil {
+		address := a.cfg.Listen
+		if address == "" {
+			if address, err = a.sourceAddress(ctx, 0); err != nil {
+				return err
+			}
+		}
+		var lc net.ListenConfig
+		if a.listener, err = lc.Listen(ctx, "tcp", address); err != nil {
+			return err
+		}
+	}
+	a.address = a.listener.Addr().String()
+	at, err := netip.ParseAddrPort(a.address)
+	if err == nil && at.Addr().IsUnspecified() {
+		a.address, err = a.sourceAddress(ctx, at.Port())
+	}
+	if err != nil {
+		return err
+	}
+	return agentapi.ValidateAddress(a.address)
+}
+
+func (a *Agent) sourceAddress(ctx context.Context, port uint16) (string, error) {
+	ip, err := nodebootstrap.SourceIP(ctx, a.cfg.Servers[0])
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", errNoAddress, err)
+	}
+	return net.JoinHostPort(ip, strconv.Itoa(int(port))), nil
 }

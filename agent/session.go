@@ -1,6 +1,13 @@
 package agent
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
 
 // session is the control plane's promise not to give this agent's Exclusive units to another. It is immutable, and each acknowledged
 // heartbeat replaces it.
@@ -18,4 +25,47 @@ func (s *session) remaining(id string) time.Duration {
 		return 0
 	}
 	return s.timeout*9/10 - time.Since(s.sent) - max(0, suspended(s.sent)-s.suspended)
+}
+
+// sessionGuard is the watcher that stops an Exclusive unit when it may no longer run under its session.
+type sessionGuard struct{ *binding }
+
+func (g sessionGuard) watch(a *attempt) {
+	g.link.exclusive.Add(1)
+	defer g.link.exclusive.Add(-1)
+	id := g.status(a.unit).Session
+	if a.adopted {
+		id = g.adoptSession(a)
+	}
+	for {
+		agentapi.WaitWhileFrozen(a.ctx)
+		left := g.link.session.Load().remaining(id)
+		if left <= 0 || !rungroup.Sleep(a.ctx, min(left, time.Second)) { // no timer notices a suspend
+			break
+		}
+	}
+	a.cancel(errSessionExpired)
+}
+
+// adoptSession moves an adopted Exclusive unit to this process's session, and returns that. It returns "" if the earlier session must
+// have expired. Such a unit has only one start, so nothing depends on stopping it in time.
+func (g sessionGuard) adoptSession(a *attempt) (id string) {
+	ctx, cancel := context.WithTimeout(a.ctx, a.record.Load().SessionTimeout)
+	defer cancel()
+	for g.link.session.Load() == nil {
+		if !rungroup.Sleep(ctx, 100*time.Millisecond) {
+			return ""
+		}
+	}
+	id = g.link.session.Load().id
+	g.sessions.Store(id, true)
+	a.updateRecord(func(r *runRecord) { r.Sessions = g.ownSessions() })
+	_, err := g.write(ctx, always, func(unit kind.Instance, s *UnitStatus) error {
+		s.Session = id
+		return stopRequest(unit, s)
+	})
+	if err != nil {
+		return ""
+	}
+	return id
 }

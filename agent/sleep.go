@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-dev/keelson/apiserver/client"
-	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -75,23 +73,29 @@ func (g *idleGate) closeIfIdleFor(limit time.Duration) bool {
 	return g.closed
 }
 
-// sleepWhenIdle stops the unit once it has been idle for ExtendedStatus.SleepAfter, which can change meanwhile. The time counts only
+// sleeper is the watcher for Needs.SleepAfter.
+type sleeper struct {
+	*binding
+	idle idleGate
+}
+
+// watch stops the unit once it has been idle for ExtendedStatus.SleepAfter, which can change meanwhile. The time counts only
 // while the status shows the unit as ready, since the connection that has woken it waits for that.
-func (w *worker) sleepWhenIdle(a *attempt) {
+func (s *sleeper) watch(a *attempt) {
 	for counting := false; a.ctx.Err() == nil; {
-		unit, changed := w.watchUnit()
-		s := w.status(unit)
-		limit := sleepAfter(s)
+		unit, changed := s.watchUnit()
+		status := s.status(unit)
+		limit := sleepAfter(status)
 		if !counting {
-			w.idle.reset()
+			s.idle.reset()
 		}
 		var due <-chan time.Time
-		if counting = limit > 0 && s.Available(); counting {
-			due = time.After(limit - w.idle.idleFor())
+		if counting = limit > 0 && status.Available(); counting {
+			due = time.After(limit - s.idle.idleFor())
 		}
 		select {
 		case <-due:
-			w.tryToSleep(a, limit)
+			s.tryToSleep(a, limit)
 		case <-changed:
 		case <-a.ctx.Done():
 		}
@@ -99,24 +103,24 @@ func (w *worker) sleepWhenIdle(a *attempt) {
 }
 
 // tryToSleep stops an idle unit, but only after a consistent read has shown that the control plane is there to wake it.
-func (w *worker) tryToSleep(a *attempt, limit time.Duration) {
-	if w.idle.idleFor() < limit {
+func (s *sleeper) tryToSleep(a *attempt, limit time.Duration) {
+	if s.idle.idleFor() < limit {
 		return
 	}
 	agentapi.WaitWhileFrozen(a.ctx)
 	ctx, cancel := context.WithTimeout(a.ctx, minPatience)
 	defer cancel()
-	unit, err := client.For(w.agent.Client(), kind.Untyped(w.kind)).Get(ctx, w.key.Namespace, w.key.Name)
-	if err != nil || !w.owns(unit) || !w.status(unit).Available() || sleepAfter(w.status(unit)) != limit {
-		w.idle.reset()
+	unit, err := s.units().Get(ctx, s.key.Namespace, s.key.Name)
+	if err != nil || !s.owns(unit) || !s.status(unit).Available() || sleepAfter(s.status(unit)) != limit {
+		s.idle.reset()
 		return
 	}
-	if w.idle.closeIfIdleFor(limit) {
+	if s.idle.closeIfIdleFor(limit) {
 		a.updateRecord(func(r *runRecord) { r.IdleFor = limit })
-		w.fallAsleep(limit)
+		s.fallAsleep(limit)
 	}
 }
 
-func (w *worker) fallAsleep(idleFor time.Duration) {
-	w.stop(classified{&interruption{agentapi.Asleep, fmt.Sprintf("the unit had no connection for %s", idleFor)}, ErrAsleep})
+func (s *sleeper) fallAsleep(idleFor time.Duration) {
+	s.stop(classified{&interruption{agentapi.Asleep, fmt.Sprintf("the unit had no connection for %s", idleFor)}, ErrAsleep})
 }

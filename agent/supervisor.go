@@ -4,19 +4,16 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"go.uber.org/zap"
-
+	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
@@ -72,6 +69,15 @@ func (a *Agent) supervisorOf(resource string) *supervisor {
 	return nil
 }
 
+// workers yields the workers of all kinds.
+func (a *Agent) workers(yield func(*worker) bool) {
+	for _, s := range a.supervisors {
+		if s.find(func(w *worker) bool { return !yield(w) }) != nil {
+			return
+		}
+	}
+}
+
 // connect prepares the informer, once the agent has joined.
 func (s *supervisor) connect() error {
 	s.units = controller.NewInformer(s.agent.Client(), kind.Untyped(s.kind), controller.InformerConfig{
@@ -99,8 +105,10 @@ func (s *supervisor) supervise(ctx context.Context) {
 	if s.units.Wait(ctx) != nil {
 		return
 	}
-	s.sync(ctx, s.byBinding(s.units.List())) // the workers of ended units only clean up
-	s.removeLeftovers()
+	s.sync(ctx, s.byBinding(s.units.List()))    // the workers of ended units only clean up
+	for _, binding := range s.savedBindings() { // it may have ended while the agent was not running
+		s.removeUnlessUsed(binding)
+	}
 	s.synced.set()
 	minutes := time.NewTicker(time.Minute)
 	defer minutes.Stop()
@@ -181,7 +189,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 	for binding, unit := range bound {
 		w := workers[binding]
 		if w != nil && w.finished.isSet() && s.status(unit).Ended() && s.synced.isSet() {
-			s.remove(w.workDir())
+			w.dir.Remove(workDir)
 			delete(workers, binding)
 			continue
 		}
@@ -195,17 +203,12 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 	s.workers.Store(&workers)
 	for _, w := range added {
 		s.group.Go(func() {
-			w.work(w.lifetime(ctx))
+			w.work()
 			if w.unbound.isSet() {
 				notify(s.wake)
 			}
 		})
 	}
-}
-
-// bindingOf returns the name of a unit's current binding.
-func (s *supervisor) bindingOf(unit kind.Instance) string {
-	return filepath.Base(string(unit.GetUID())) + "." + strconv.FormatInt(s.status(unit).Fence, 10)
 }
 
 func (s *supervisor) find(match func(*worker) bool) *worker {
@@ -217,43 +220,47 @@ func (s *supervisor) find(match func(*worker) bool) *worker {
 	return nil
 }
 
-// removeLeftovers removes the files of units that were unbound while the agent was not running.
-func (s *supervisor) removeLeftovers() {
-	entries, _ := os.ReadDir(s.root) // it need not exist
-	for _, e := range entries {
-		s.removeUnlessUsed(e.Name())
-	}
-}
-
 func (s *supervisor) removeUnlessUsed(binding string) {
 	if (*s.workers.Load())[binding] == nil {
-		s.remove(filepath.Join(s.root, binding))
+		s.remove(s.dirOf(binding))
 	}
 }
 
-func (s *supervisor) remove(dir string) {
-	s.agent.logs.forget(dir)
-	if err := files.RemoveAll(dir); err != nil {
-		s.agent.cfg.Logger.Warn("cannot remove a unit's files", zap.Error(err))
+func (s *supervisor) remove(dir stateDir) {
+	s.agent.logs.Forget(dir.path)
+	dir.Remove("")
+}
+
+func (s *supervisor) dirOf(binding string) stateDir {
+	return stateDir{s.root, s.agent.disk, s.agent.cfg.Logger}.sub(binding)
+}
+func (s *supervisor) savedBindings() []string { return s.dirOf("").List("") }
+
+// savedUnits returns the Stay units that an earlier run of the agent had, and the units that have outlived it.
+func (s *supervisor) savedUnits() (units []kind.Instance) {
+	for _, binding := range s.savedBindings() {
+		if unit := s.dirOf(binding).loadUnit(unitFile, s.kind); unit != nil && s.bindingOf(unit) == binding {
+			units = append(units, unit)
+		} else if r := s.loadRecord(binding); r != nil && r.Outcome == nil {
+			if unit := r.unit(s.kind); unit != nil {
+				units = append(units, unit)
+			}
+		}
+	}
+	return units
+}
+
+// removeDisallowedSecrets removes the saved Secrets of each kind that no longer has a runner with OfflineSecrets.
+func (a *Agent) removeDisallowedSecrets() {
+	root := stateDir{a.cfg.DataDir, a.disk, a.cfg.Logger}.sub("units")
+	for _, resource := range root.List("") {
+		if s := a.supervisorOf(resource); s == nil || !s.offlineSecrets {
+			for _, binding := range root.List(resource) {
+				inputs.RemoveSecrets(root.sub(binding))
+			}
+		}
 	}
 }
 
 // active reports whether the control plane expects something from a unit's agent.
 func active(s *UnitStatus) bool { return s.Phase == Bound || s.Phase == Running || s.Phase == Stopping }
-
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// await waits for a channel, and reports false if ctx is canceled first.
-func await(ctx context.Context, c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

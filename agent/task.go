@@ -2,19 +2,19 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 )
 
 // ErrUnbound is returned by [Task.UpdateStatus] when the unit was deleted, has ended or has a later binding.
-var ErrUnbound = errors.New("the unit is no longer bound to this agent")
+var ErrUnbound = inputs.ErrClosed
 
 // Task is one run of a unit. It is safe for concurrent use.
 type Task[U kind.Instance] struct {
@@ -42,10 +42,10 @@ type Task[U kind.Instance] struct {
 }
 
 func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
-	w := a.worker
+	b := a.binding
 	return &Task[U]{
-		Unit: w.kind.Copy(w.withAddresses(unit)).(U), Log: w.output, Dir: w.workDir(), Client: w.agent.Client(), attempt: a,
-		DataDir: w.data.path(), NewData: a.newData,
+		Unit: b.kind.Copy(a.ports.withAddresses(unit)).(U), Log: a.output, Dir: b.dir.join(workDir), Client: b.link.client(),
+		attempt: a, DataDir: a.data.path(), NewData: a.newData,
 	}
 }
 
@@ -53,17 +53,15 @@ func newTask[U kind.Instance](a *attempt, unit kind.Instance) *Task[U] {
 // be called repeatedly. While the control plane is unreachable, UpdateStatus retries until ctx is canceled. The fields stay until the
 // application changes them, also when the unit moves.
 func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
-	a, w := t.attempt, t.attempt.worker
-	select {
-	case <-a.reported: // or that report would undo this one
-	case <-ctx.Done():
+	a, b := t.attempt, t.attempt.binding
+	if !await(ctx, a.reported) { // or that report would undo this one
 		return ctx.Err()
 	}
-	_, err := w.write(ctx, w.agent.disconnected, func(unit kind.Instance, s *UnitStatus) error {
+	_, err := b.write(ctx, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error {
 		if !a.calling.Load() {
 			return ErrUnbound
 		}
-		want := w.status(w.kind.Copy(unit))
+		want := b.status(b.kind.Copy(unit))
 		was := s.Ready
 		change(unit.(U))
 		if want.Ready = s.Ready; !equality.Semantic.DeepEqual(want, s) {
@@ -87,3 +85,10 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 func (t *Task[U]) Restart(why string) {
 	t.attempt.cancel(classified{&interruption{errSpecChanged.reason, shorten(why)}, ErrSpecChanged})
 }
+
+// Mask makes Log replace a secret with *** from now on, also in later runs while the unit stays bound to this process. It applies to the
+// value and to each of its lines, if they have at least 8 bytes. Output that may be the beginning of one is held back for up to 100 ms,
+// so a secret that is written more slowly is masked only in part. Long parts of a secret may also be masked where they occur alone.
+//
+// Masking prevents accidents. It covers neither an encoded secret, nor the output of exec, nor the error that Run returns.
+func (t *Task[U]) Mask(secret string) { t.attempt.output.Mask(secret) }

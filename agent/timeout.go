@@ -7,9 +7,12 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
-// enforceTimeout cancels an attempt that exceeds ExtendedStatus.Timeout, which can change meanwhile. It waits for the start even if the
+// timeLimit is the watcher for Needs.Timeout.
+type timeLimit struct{ *binding }
+
+// watch cancels an attempt that exceeds ExtendedStatus.Timeout, which can change meanwhile. It waits for the start even if the
 // attempt was adopted after its deadline, because the unit may have ended in time.
-func (w *worker) enforceTimeout(a *attempt) {
+func (l timeLimit) watch(a *attempt) {
 	if !await(a.ctx, a.started.done) {
 		return
 	}
@@ -18,13 +21,13 @@ func (w *worker) enforceTimeout(a *attempt) {
 		began = began.Add(-began.Sub(r.Began)) // so that later changes of the wall clock do not count
 	}
 	for a.ctx.Err() == nil {
-		unit, changed := w.watchUnit()
+		unit, changed := l.watchUnit()
 		if revisionOf(unit) < revisionOf(a.unit) { // the watch is behind the claim
 			unit = a.unit
 		}
 		var expired <-chan time.Time
 		var limit time.Duration
-		if extended := w.status(unit).Keelson; extended != nil && extended.Timeout != nil {
+		if extended := l.status(unit).Keelson; extended != nil && extended.Timeout != nil {
 			limit = extended.Timeout.Duration
 			expired = time.After(limit - time.Since(began))
 		}

@@ -4,13 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/keelson-dev/keelson/agent/internal/unitlog"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -54,12 +53,12 @@ func (s *supervisor) serveClosedLog(w http.ResponseWriter, r *http.Request, uid 
 		if unit.GetUID() != uid {
 			continue
 		}
-		dir := filepath.Join(s.root, s.bindingOf(unit))
-		log := s.agent.logs.find(dir)
-		if _, err := os.Stat(dir); err != nil || log == nil { // a machine that took over the name does not have it
+		dir := s.dirOf(s.bindingOf(unit))
+		log := s.agent.logs.Find(dir.path)
+		if !dir.has("") || log == nil { // a machine that took over the name does not have it
 			break
 		}
-		if start, end, _ := log.extent(); end == 0 || start < end || s.savedLogBytes < 0 { // otherwise the control plane has more
+		if start, end, _ := log.Extent(); end == 0 || start < end || s.savedLogBytes < 0 { // otherwise the control plane has more
 			serveLog(w, r, log)
 			return
 		}
@@ -67,13 +66,13 @@ func (s *supervisor) serveClosedLog(w http.ResponseWriter, r *http.Request, uid 
 	http.Error(w, "the agent has no output of the unit", http.StatusNotFound)
 }
 
-func serveLog(out http.ResponseWriter, r *http.Request, log *unitLog) {
+func serveLog(out http.ResponseWriter, r *http.Request, log *unitlog.Log) {
 	options, err := agentapi.ParseLogOptions(r.URL.Query())
 	if err != nil {
 		http.Error(out, err.Error(), http.StatusBadRequest)
 		return
 	}
-	if log.copyTo(r.Context(), out, options, http.NewResponseController(out).Flush) != nil {
+	if log.CopyTo(r.Context(), out, options, http.NewResponseController(out).Flush) != nil {
 		panic(http.ErrAbortHandler) // so that the client does not take what it got for the whole log
 	}
 }
@@ -81,9 +80,9 @@ func serveLog(out http.ResponseWriter, r *http.Request, log *unitLog) {
 // serveExec runs a command for the unit of w, which may be nil.
 func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
 	var a *attempt
-	if w != nil && w.idle.enter() {
-		defer w.idle.leave()
-		a = w.awaitAttempt(r.Context())
+	if w != nil && w.sleeper.idle.enter() {
+		defer w.sleeper.idle.leave()
+		a = awaitAttempt(r.Context(), w.binding)
 	}
 	if a == nil {
 		http.Error(out, "the unit is not running", http.StatusBadRequest)
@@ -94,16 +93,16 @@ func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
 		defer cancel()
 		defer context.AfterFunc(a.ctx, cancel)()
 		e.lifetime, e.processes = ctx, a.processes
-		return w.exec(w.contextFor(ctx, a), a, e)
+		return a.runner.exec(a.contextFor(ctx), a, e)
 	}).ServeHTTP(out, r)
 }
 
 // awaitAttempt returns the running attempt, or nil. It waits briefly, because a unit is reported as Running just before it starts.
-func (w *worker) awaitAttempt(ctx context.Context) *attempt {
+func awaitAttempt(ctx context.Context, b *binding) *attempt {
 	ctx, cancel := context.WithTimeout(ctx, minPatience)
 	defer cancel()
 	for {
-		if a := w.running.Load(); a != nil || w.wanted.Err() != nil || !rungroup.Sleep(ctx, 20*time.Millisecond) {
+		if a := b.running.Load(); a != nil || b.wanted.Err() != nil || !rungroup.Sleep(ctx, 20*time.Millisecond) {
 			return a
 		}
 	}

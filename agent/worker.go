@@ -2,92 +2,67 @@ package agent
 
 import (
 	"context"
-	"path/filepath"
-	"sync/atomic"
+	"sync"
+	"time"
 
-	"go.uber.org/zap"
-
+	"github.com/keelson-dev/keelson/agent/internal/inputs"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/syncmap"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
-// worker runs one binding of a unit, one attempt at a time, and reports how it ended.
+// worker runs one binding of a unit, one attempt at a time, and reports how it ended. It only connects the features, and calls them in the
+// order of lifecycle.go. No feature refers to it.
+//
+// The supervisor's goroutine calls update and unbind. The worker's own goroutine runs work, and so every step. Each watcher has a
+// goroutine, which returns before the next step begins. Requests and other workers use only what is constant or synchronized.
 type worker struct {
-	*supervisor
-	key     controller.Key
-	binding string
-	policy  Policy
-	dir     string
-	output  *unitLog
-	log     *zap.Logger
+	*binding
+	*taskEnv
+	lifetime   context.Context // canceled when the agent stops this unit
+	background *sync.WaitGroup // of the supervisor, for what may outlast the worker
+	perAgent   bool            // its set has one unit on each agent, so it neither ends nor moves during a drain
 
-	// These change only between attempts.
+	earlier     earlierRuns
+	admission   admission
+	devices     unitDevices
+	saved       *savedUnit
+	preparation *preparation
+	starter     *starter
+	sleeper     *sleeper
+
+	// The worker's goroutine owns these.
 	previous *outcome   // of the last attempt
 	record   *runRecord // the last content of runFile, or nil
-
-	perAgent   bool // its set has one unit on each agent, so it neither ends nor moves during a drain
-	inherited  bool // it was running before this process started
-	mayHaveRun bool // likewise, or it may have been stopping or starting offline
-
-	claimedToStay atomic.Bool // see stays
-
-	abandoned atomic.Bool                   // the agent stops, and processes of the unit have survived SIGKILL
-	prepared  atomic.Pointer[kind.Instance] // the version for which Runner.Prepare has last succeeded
-
-	wanted   context.Context // canceled when the unit must stop, with an interruption as the cause
-	stop     context.CancelCauseFunc
-	changed  chan struct{}
-	unbound  *latch // the control plane no longer has the binding
-	overdue  *latch // the unit has outlived a grace period
-	finished *latch // work has returned
-
-	ports atomic.Pointer[assignment] // nil until a start of a unit that has ports
-
-	saved  savedUnit
-	saving chan struct{} // has a value while saved is in use
-	inputs workerInputs
-	data   workerData
-	idle   idleGate
-
-	updated atomic.Pointer[latch] // is set and replaced after each change of latest
-	latest  atomic.Pointer[kind.Instance]
-	written atomic.Pointer[kind.Instance] // the response to a recent write, or nil
-	running atomic.Pointer[attempt]       // nil between attempts
-	started atomic.Bool                   // this worker has started the unit, or is claiming a start
-
-	// sessions are those under which this worker has claimed an Exclusive unit. Under any other, a different process may be running it.
-	sessions syncmap.Map
 }
 
 func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker {
-	w := &worker{
-		supervisor: s, key: controller.KeyOf(unit), binding: s.bindingOf(unit), policy: s.status(unit).Policy,
-		changed: make(chan struct{}, 1), unbound: newLatch(), overdue: newLatch(), finished: newLatch(),
-		saving: make(chan struct{}, 1),
+	a, status, synced := s.agent, s.status(unit), s.synced.isSet()
+	perAgent := unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
+	if perAgent {
+		ctx = s.lastToStop
 	}
-	w.perAgent = unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
-	w.inherited = !s.synced.isSet() && s.status(unit).Phase == Running
-	w.mayHaveRun = !s.synced.isSet() && active(s.status(unit)) && s.status(unit).StartedAt != nil
-	if w.record = s.loadRecord(w.binding); w.record != nil {
-		w.started.Store(true)
+	b := s.newBinding(ctx, unit)
+	env := &taskEnv{binding: b, runner: s.runner, data: a.data.locate(b, unit), host: a.processes, engine: a.engine.Engine}
+	w := &worker{binding: b, taskEnv: env, lifetime: ctx, background: &s.group, perAgent: perAgent, record: s.loadRecord(b.id)}
+	w.started.Store(w.record != nil)
+	w.output = a.logs.Open(b.dir.path, s.maxLogBytes, b.log)
+	w.inputs = a.inputs.NewReader(inputs.Unit{
+		Kind: s.kind, Key: b.key, Dir: b.dir, Stays: b.policy.OnLost == Stay, OfflineSecrets: s.offlineSecrets, Log: b.log,
+	})
+	w.earlier = earlierRuns{binding: b, leftovers: a.leftovers}
+	if s.backend != nil {
+		w.earlier.engine, w.earlier.mayHaveRun = &a.engine, !synced && active(status) && status.StartedAt != nil && w.record == nil
 	}
-	w.updated.Store(newLatch())
-	w.locateData(unit)
-	w.dir = filepath.Join(s.root, w.binding)
-	w.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, w.key))
-	w.output = s.agent.logs.open(w.dir, s.maxLogBytes, w.log)
-	w.wanted, w.stop = context.WithCancelCause(w.lifetime(ctx))
+	w.admission = admission{b, a.supervisors}
+	w.devices = unitDevices{b, a.devices, a.leftovers, &a.engine}
+	w.saved = &savedUnit{binding: b, inputs: w.inputs, saving: make(chan struct{}, 1)}
+	w.onWritten = w.saved.noteVersion
+	w.preparation = &preparation{binding: b, env: env, saved: w.saved, synced: s.synced}
+	w.ports = &unitPorts{binding: b, machine: a.ports, inUse: a.portsInUse, prepared: w.preparation.version}
+	w.starter = &starter{b, env, w.saved, w.preparation.isPrepared, !synced && status.Phase == Running}
+	w.sleeper = &sleeper{binding: b}
 	return w
-}
-
-// lifetime returns the context that is canceled when the agent stops this unit, given that of the supervisor.
-func (w *worker) lifetime(ctx context.Context) context.Context {
-	if w.perAgent {
-		return w.lastToStop
-	}
-	return ctx
 }
 
 // update gives the worker the control plane's current version of its unit.
@@ -98,77 +73,99 @@ func (w *worker) update(unit kind.Instance) {
 	w.latest.Store(&unit)
 	if cause := stopRequest(unit, w.status(unit)); cause != nil {
 		w.stop(cause)
-		w.forgetUnit()
+		w.saved.forget()
 	}
-	w.followClaim(unit)
-	w.noteVersion(unit)
+	w.saved.followClaim(unit, w.preparation.save)
+	w.saved.noteVersion(unit)
 	w.announceChange()
 }
-
-// announceChange wakes everything that waits for another version of the unit.
-func (w *worker) announceChange() {
-	notify(w.changed)
-	w.updated.Swap(newLatch()).set()
-}
-
-// watchUnit returns the latest version of the unit, and a channel that is closed when there is another.
-func (w *worker) watchUnit() (kind.Instance, <-chan struct{}) {
-	updated := w.updated.Load().done
-	return w.unit(), updated
-}
-
-// awaitUnit waits for a version of the unit that matches, and reports false if ctx is canceled first.
-func (w *worker) awaitUnit(ctx context.Context, match func(kind.Instance) bool) bool {
-	for ctx.Err() == nil {
-		unit, changed := w.watchUnit()
-		if match(unit) {
-			return true
-		}
-		await(ctx, changed)
-	}
-	return false
-}
-
-func (w *worker) unit() kind.Instance { return *w.latest.Load() }
 
 func (w *worker) unbind() {
 	w.unbound.set()
 	w.stop(ErrUnbound)
-	w.forgetUnit()
+	w.saved.forget()
 }
 
-// superseded reports whether the control plane has freed the unit's resources.
-func (w *worker) superseded() bool { return w.unbound.isSet() || !active(w.status(w.unit())) }
-
-// work runs the unit and reports its outcome. ctx is canceled when the agent stops.
-func (w *worker) work(ctx context.Context) {
+// work runs the unit and reports its outcome.
+func (w *worker) work() {
 	defer w.finished.set()
-	defer w.output.close()
-	defer w.agent.inputs.release(w)
+	defer w.output.Close()
+	defer w.inputs.Close()
+	defer func() {
+		if w.superseded() { // it may have ended while the agent was not running
+			w.saved.forget()
+		}
+	}()
 	defer w.stop(ErrUnbound)
-	if !w.awaitLeftovers() || !w.awaitSweep() {
+	if !w.earlier.awaitGone() { // even a unit that does not start must not be reported as stopped before
 		return
 	}
 	if w.superseded() && (w.record == nil || w.record.Outcome != nil) {
-		w.remove(w.workDir())
+		w.dir.Remove(workDir)
 		return
 	}
 	var result outcome
-	if !w.load(filepath.Join(w.dir, outcomeFile), &result) {
+	if !w.dir.Load(outcomeFile, &result) {
 		if result = w.execute(); result.unreported {
 			return
 		}
 		result.Sessions = w.ownSessions()
 		if result.Phase != Bound {
-			w.save(outcomeFile, result)
-			w.forgetUnit()
+			w.dir.saveOrWarn(outcomeFile, result)
+			w.saved.forget()
 		}
 	}
 	for _, id := range result.Sessions {
 		w.sessions.Store(id, true)
 	}
-	if !w.abandoned.Load() && w.reportOutcome(ctx, &result) {
-		w.forgetUnit()
-		w.remove(w.workDir())
+	if !w.abandoned.Load() && (reporter{w.binding, w.output, w.runner.savedLogBytes}).reportOutcome(w.lifetime, &result) {
+		w.saved.forget()
+		w.dir.Remove(workDir)
 	}
+}
+
+// The back-off between restarts. A run that lasts as long as the maximum resets it.
+const (
+	minRestartDelay = time.Second
+	maxRestartDelay = time.Minute
+)
+
+// execute runs and restarts the unit until it ends or is interrupted.
+func (w *worker) execute() outcome {
+	w.preparation.load()
+	for delay, first := minRestartDelay, true; ; first = false {
+		began := time.Now()
+		result, unit := w.start(first)
+		switch {
+		case result.unreported:
+			return result
+		case result.Restart == newSpec:
+			continue
+		case result.Restart == unitAsked: // which it may do at each start
+			rungroup.Sleep(w.wanted, minRestartDelay-time.Since(began))
+			continue
+		case !w.repeats(&result) || exhausted(w.status(unit)):
+			return result
+		case time.Since(began) >= maxRestartDelay:
+			delay = minRestartDelay
+		}
+		w.backOff(&result, delay, unit.GetGeneration())
+		delay = min(2*delay, maxRestartDelay)
+	}
+}
+
+// repeats reports whether this agent starts the unit again after an outcome, if it has a start left.
+func (w *worker) repeats(o *outcome) bool {
+	return o.Phase == Failed && w.policy.Restart != "" || o.Phase == Succeeded && w.policy.Restart == Always || o.Restart == containerLost
+}
+
+// backOff reports a run that is to be repeated, and waits for the delay or a new spec.
+func (w *worker) backOff(result *outcome, delay time.Duration, generation int64) {
+	ctx, cancel := context.WithTimeout(w.wanted, delay)
+	defer cancel()
+	result.Phase = Bound
+	report, cancelReport := context.WithTimeout(w.wanted, minPatience)
+	defer cancelReport()
+	_, _ = w.write(report, func(error) bool { return ctx.Err() == nil }, result.apply) // the next start replaces it
+	w.awaitUnit(ctx, func(unit kind.Instance) bool { return unit.GetGeneration() > generation })
 }

@@ -58,7 +58,7 @@ var mutations = []mutation{
 		name:    "an agent ignores the expiry of its session",
 		test:    "TestAgents",
 		failure: notExclusive,
-		edits:   []edit{{"agent/attempt.go", "a.cancel(errSessionExpired)", ""}},
+		edits:   []edit{{"agent/session.go", "a.cancel(errSessionExpired)", ""}},
 	},
 	{
 		name:    "an Exclusive unit moves within its grace period",
@@ -82,7 +82,7 @@ var mutations = []mutation{
 		name:    "a unit starts before its predecessor has stopped",
 		test:    "TestAgents",
 		failure: "is overcommitted",
-		edits:   []edit{{"agent/execute.go", "w.awaitPredecessors()", ""}},
+		edits:   []edit{{"agent/lifecycle.go", "{admits, w.admission.awaitPredecessors},", ""}},
 	},
 	{
 		name:    "a clone keeps running",
@@ -95,8 +95,8 @@ var mutations = []mutation{
 		test:    "TestMachines",
 		failure: "exceeds MaxStarts",
 		edits: []edit{
-			{"agent/report.go", "other := w.startedByOther(s)", "other := false && w.startedByOther(s)"},
-			{"agent/report.go", "if apierrors.IsConflict(err) { // after any other error", "if false { // after any other error"},
+			{"agent/starter.go", "other := r.startedByOther(s)", "other := false && r.startedByOther(s)"},
+			{"agent/starter.go", "if apierrors.IsConflict(err) { // after any other error", "if false { // after any other error"},
 		},
 	},
 	{
@@ -181,7 +181,7 @@ var mutations = []mutation{
 		name:    "a member starts while its earlier unit is stopping",
 		test:    "TestData",
 		failure: sharedData,
-		edits:   []edit{{"agent/datadir.go", "\tw.awaitEarlierDataUsers()", ""}},
+		edits:   []edit{{"agent/datadir.go", "\td.store.awaitEarlierUsers(d)", ""}},
 	},
 	{
 		name:    "a leader behind a firewall keeps leading",

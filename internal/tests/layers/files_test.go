@@ -19,7 +19,7 @@ import (
 var directAccess = map[string][]string{
 	"it implements durable writes itself":         {"internal/files", "store", "internal/cluster/backup:publish", "agent:retireData"},
 	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/netsysctl"},
-	"logs: readers skip damaged lines":            {"agent:openLogFile", "container:createLog", "container:follow", "cli/internal/command:openAuditLog", "kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
+	"logs: readers skip damaged lines":            {"agent/internal/unitlog:openLogFile", "container:createLog", "container:follow", "cli/internal/command:openAuditLog", "kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
 	"empty files: locks and mount points":         {"agent:lockDataDir", "kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir", "runtime:lockCommandDir"},
 	"in a container's own mount namespace":        {"runtime/process:target", "runtime/process:mirrorEntry"},
 	"written again at every start":                {"examples/orchestrator:writeJoinFlags", "cli/internal/command:serveDashboard"},

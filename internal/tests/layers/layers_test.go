@@ -117,7 +117,10 @@ var rules = []rule{
 		"controllertest imports it, and must not link a whole cluster"},
 	{"internal/proctree", []string{"internal/rungroup"}, "it knows processes, and nothing of the API"},
 	{"internal/mask", nil, "it filters any stream of bytes"},
-	{"agent", []string{"internal/mask", "internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
+	{"agent/internal/unitlog", []string{"internal/agentapi", "internal/mask"}, "a log knows only its directory"},
+	{"agent/internal/inputs", []string{"apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rungroup"},
+		"what a unit reads does not depend on how it is run"},
+	{"agent", []string{"agent/internal/...", "internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
 		"internal/confinement",

@@ -1,4 +1,4 @@
-package agent
+package inputs
 
 import (
 	"context"
@@ -20,6 +20,7 @@ import (
 const (
 	// inputPatience is how long a read waits for the control plane if there is an earlier value.
 	inputPatience = 2 * time.Second
+	fetchTimeout  = 15 * time.Second
 
 	// The pause between two fetches doubles from minFetchDelay up to a limit that depends on why there is no watch.
 	minFetchDelay  = 100 * time.Millisecond
@@ -28,29 +29,32 @@ const (
 	deniedInterval = 10 * time.Minute // the object is denied, which can end without a change of the unit
 )
 
-// source reads one object for all workers. It fetches the object on request, and watches it once it is followed. One goroutine sends all
+// source reads one object for all Readers. It fetches the object on request, and watches it once it is followed. One goroutine sends all
 // requests and publishes all values, so a value never replaces a newer one.
 type source struct {
-	inputs *inputs
-	key    inputKey
-	stop   context.CancelFunc
-	wake   chan struct{} // asks for a fetch
+	cache *Cache
+	key   inputKey
+	stop  context.CancelFunc
+	wake  chan struct{} // asks for a fetch
 
 	latest *inputValue // only run uses it
 
 	subscriptions map[*subscription]bool
-	followed      bool   // permanently
-	watching      bool   // the subscriptions get each change
-	offline       bool   // the last fetch has failed, or is slow
-	failure       error  // of the last fetch
-	started       int    // the number of the last fetch
-	answered      int    // the number of the last fetch that has published a value
-	progress      *latch // is set and replaced when answered or offline changes
+	followed      bool          // permanently
+	watching      bool          // the subscriptions get each change
+	offline       bool          // the last fetch has failed, or is slow
+	failure       error         // of the last fetch
+	started       int           // the number of the last fetch
+	answered      int           // the number of the last fetch that has published a value
+	progress      chan struct{} // is closed and replaced when answered or offline changes
 }
 
 // request asks for a fetch that starts after the call, and returns its number. The caller holds the mutex.
 func (s *source) request() int {
-	notify(s.wake)
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
 	return s.started + 1
 }
 
@@ -64,11 +68,11 @@ func (s *source) follow() {
 
 // change changes the source's state, and wakes the reads that wait.
 func (s *source) change(apply func()) {
-	s.inputs.mu.Lock()
-	defer s.inputs.mu.Unlock()
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
 	apply()
-	s.progress.set()
-	s.progress = newLatch()
+	close(s.progress)
+	s.progress = make(chan struct{})
 }
 
 func (s *source) run(ctx context.Context) {
@@ -122,7 +126,7 @@ func (s *source) fetch(ctx context.Context) (revision int64, followed bool, err 
 		s.change(func() { s.offline = s.offline || s.answered < number })
 	})
 	defer slow.Stop()
-	one, cancel := context.WithTimeout(ctx, writeTimeout)
+	one, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	var obj kind.Instance
 	if followed {
@@ -131,8 +135,8 @@ func (s *source) fetch(ctx context.Context) (revision int64, followed bool, err 
 	if !followed || apierrors.IsForbidden(err) {
 		obj, err = s.get(one)
 	}
-	if err != nil && s.inputs.agent.disconnected(err) {
-		s.inputs.agent.cfg.Logger.Debug("cannot read an object for a unit; retrying", zap.String("name", s.key.name), zap.Error(err))
+	if err != nil && s.cache.disconnected(err) {
+		s.cache.log.Debug("cannot read an object for a unit; retrying", zap.String("name", s.key.name), zap.Error(err))
 		s.change(func() { s.offline, s.failure = true, err })
 		return 0, followed, err
 	}
@@ -142,7 +146,7 @@ func (s *source) fetch(ctx context.Context) (revision int64, followed bool, err 
 }
 
 func objectsOf(s *source) client.Typed[kind.Instance] {
-	return client.For(s.inputs.agent.Client(), kind.Untyped(s.key.kind))
+	return client.For(s.cache.client, kind.Untyped(s.key.kind))
 }
 
 // selectObject is the client.Option that restricts a list or a watch to the object.
@@ -169,8 +173,8 @@ func (s *source) get(ctx context.Context) (kind.Instance, error) {
 	if !apierrors.IsForbidden(err) || s.latest != nil && apierrors.IsForbidden(s.latest.err) {
 		return obj, err
 	}
-	a := s.inputs.agent
-	if _, err := client.For(a.Client(), kind.Untyped(a.cfg.Kind)).Get(ctx, "", a.id.Name); err != nil && a.disconnected(err) {
+	c := s.cache
+	if _, err := client.For(c.client, kind.Untyped(c.own.kind)).Get(ctx, "", c.own.name); err != nil && c.disconnected(err) {
 		return nil, err
 	}
 	return objectsOf(s).Get(ctx, s.key.namespace, s.key.name)
@@ -232,14 +236,14 @@ func (s *source) receive(ctx context.Context, from int64, events chan<- client.E
 // publish gives a value to the subscriptions. It is on the disk before a unit can act on it.
 func (s *source) publish(value *inputValue) {
 	s.latest = value
-	s.inputs.mu.Lock()
+	s.cache.mu.Lock()
 	subscriptions := slices.Collect(maps.Keys(s.subscriptions))
-	s.inputs.mu.Unlock()
+	s.cache.mu.Unlock()
 	for _, sub := range subscriptions {
 		sub.save(value)
 	}
-	s.inputs.mu.Lock()
-	defer s.inputs.mu.Unlock()
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
 	for _, sub := range subscriptions {
 		sub.update(value)
 	}

@@ -1,10 +1,7 @@
-package agent
+package unitlog
 
 import (
 	"cmp"
-	"math"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,38 +10,31 @@ import (
 	"go.uber.org/zap"
 )
 
-const defaultTotalLogBytes = 1 << 30
-
-// logStore has the logs of all bindings, and keeps their total size within a limit. Its mutex is taken before that of a log.
-type logStore struct {
-	disk  *disk
+// Store has the logs of all bindings, and keeps their total size within a limit. Its mutex is taken before that of a log.
+type Store struct {
+	disk  Disk
 	limit int64
 	used  atomic.Int64 // the sum of what the logs keep
 
 	mu   sync.Mutex
-	logs map[string]*unitLog // by directory
+	logs map[string]*Log // by directory
 }
 
-// loadLogs finds the logs that earlier runs of the agent have left.
-func (a *Agent) loadLogs() *logStore {
-	store := &logStore{disk: a.disk, limit: a.cfg.MaxTotalLogBytes, logs: map[string]*unitLog{}}
-	for _, s := range a.supervisors {
-		if a.cfg.MaxTotalLogBytes == 0 {
-			store.limit = max(store.limit, defaultTotalLogBytes, 2*min(s.maxLogBytes, math.MaxInt64/2))
-		}
-		entries, _ := os.ReadDir(s.root) // it need not exist
-		for _, e := range entries {
-			store.open(filepath.Join(s.root, e.Name()), s.maxLogBytes, a.cfg.Logger).close()
-		}
-	}
-	store.trim()
-	return store
+// Disk is the file system of the logs.
+type Disk interface {
+	Write(write func() error) error // calls write, and takes note of a failure
+	Full() bool                     // a test makes all writes fail
 }
 
-// open returns the log in a directory for writing. An earlier one of that directory must be closed.
-func (s *logStore) open(dir string, limit int64, log *zap.Logger) *unitLog {
-	s.forget(dir)
-	l := &unitLog{all: s, dir: dir, limit: limit, log: log}
+// NewStore returns a store without logs. limit is in bytes.
+func NewStore(disk Disk, limit int64) *Store {
+	return &Store{disk: disk, limit: limit, logs: map[string]*Log{}}
+}
+
+// Open returns the log in a directory for writing. An earlier one of that directory must be closed.
+func (s *Store) Open(dir string, limit int64, log *zap.Logger) *Log {
+	s.Forget(dir)
+	l := &Log{all: s, dir: dir, limit: limit, log: log}
 	l.load()
 	l.inherited = l.end
 	s.mu.Lock()
@@ -54,15 +44,15 @@ func (s *logStore) open(dir string, limit int64, log *zap.Logger) *unitLog {
 	return l
 }
 
-// find returns the log in a directory, or nil.
-func (s *logStore) find(dir string) *unitLog {
+// Find returns the log in a directory, or nil.
+func (s *Store) Find(dir string) *Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.logs[dir]
 }
 
-// forget stops counting the closed log in a directory, if there is one.
-func (s *logStore) forget(dir string) {
+// Forget stops counting the closed log in a directory, if there is one.
+func (s *Store) Forget(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l := s.logs[dir]; l != nil {
@@ -71,9 +61,9 @@ func (s *logStore) forget(dir string) {
 	}
 }
 
-// trim discards output if the limit is exceeded, and a tenth more so that it is seldom needed. The logs of ended units go first, oldest
+// Trim discards output if the limit is exceeded, and a tenth more so that it is seldom needed. The logs of ended units go first, oldest
 // first, since the control plane has their ends. Then the largest of the others lose their beginnings.
-func (s *logStore) trim() {
+func (s *Store) Trim() {
 	if s.used.Load() <= s.limit {
 		return
 	}
@@ -106,20 +96,20 @@ func (s *logStore) trim() {
 
 // logUsage is the state of a log at one moment.
 type logUsage struct {
-	log     *unitLog
+	log     *Log
 	bytes   int64
 	written time.Time
 	closed  bool
 }
 
-func (l *unitLog) usage() logUsage {
+func (l *Log) usage() logUsage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return logUsage{l, l.end - l.start, l.written, l.closed}
 }
 
 // shorten discards the log's oldest file, and returns how many bytes remain.
-func (l *unitLog) shorten() int64 {
+func (l *Log) shorten() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.discardSegment()

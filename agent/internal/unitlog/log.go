@@ -1,4 +1,4 @@
-package agent
+package unitlog
 
 import (
 	"bytes"
@@ -28,9 +28,9 @@ const (
 	lostFile   = "log.lost"
 )
 
-// unitLog is the output of one binding. Readers use the files, so that they never delay the writer.
-type unitLog struct {
-	all   *logStore
+// Log is the output of one binding. Readers use the files, so that they never delay the writer.
+type Log struct {
+	all   *Store
 	dir   string
 	limit int64
 	log   *zap.Logger
@@ -43,13 +43,13 @@ type unitLog struct {
 	written    time.Time
 	failing    bool  // output was lost at the end
 	inherited  int64 // end, as an earlier process has left it
-	repeated   int64 // so many of the next bytes are stored already; see replay
+	repeated   int64 // so many of the next bytes are stored already; see Replay
 	masker     mask.Masker
 	release    *time.Timer // flushes masker; nil unless that holds output back
 }
 
 // load finds the log's files.
-func (l *unitLog) load() {
+func (l *Log) load() {
 	entries, _ := os.ReadDir(l.dir) // it need not exist
 	found := false
 	for _, e := range entries {
@@ -73,7 +73,7 @@ func (l *unitLog) load() {
 }
 
 // segment returns the file that has an offset, and the offset of its first byte, if the log is kept from start on.
-func (l *unitLog) segment(start, offset int64) (path string, first int64) {
+func (l *Log) segment(start, offset int64) (path string, first int64) {
 	name := fmt.Sprint("log.", offset/segmentBytes)
 	if first = max(start, offset-offset%segmentBytes); first%segmentBytes != 0 {
 		name = fmt.Sprint(name, ".", first%segmentBytes)
@@ -82,8 +82,8 @@ func (l *unitLog) segment(start, offset int64) (path string, first int64) {
 }
 
 // Write implements io.Writer. A full disk loses output, but does not fail the unit.
-func (l *unitLog) Write(p []byte) (int, error) {
-	defer l.all.trim()
+func (l *Log) Write(p []byte) (int, error) {
+	defer l.all.Trim()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -93,49 +93,49 @@ func (l *unitLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// mark implements agentapi.Run.MarkLog.
-func (l *unitLog) mark() (position int64, ok bool) {
+// Mark implements agentapi.Run.MarkLog.
+func (l *Log) Mark() (position int64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.end - l.repeated, l.masker.Settled() && l.repeated == 0
 }
 
-// replay implements agentapi.Run.ReplayLog.
-func (l *unitLog) replay(position int64) {
+// Replay implements agentapi.Run.ReplayLog.
+func (l *Log) Replay(position int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.repeated = max(0, l.inherited-position)
 }
 
-// endReplay keeps the next run from losing output if less was replayed than the log has.
-func (l *unitLog) endReplay() {
+// EndReplay keeps the next run from losing output if less was replayed than the log has.
+func (l *Log) EndReplay() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.flushMasker()
 	l.repeated = 0
 }
 
-func (l *unitLog) store(p []byte) {
+func (l *Log) store(p []byte) {
 	skipped := min(l.repeated, int64(len(p)))
 	if p, l.repeated = p[skipped:], l.repeated-skipped; len(p) == 0 {
 		return
 	}
 	defer l.wakeReaders()
 	if l.failing { // the disk was checked at the first failure
-		if l.all.disk.simulatedFull() || l.appendBytes([]byte(lostNotice)) != nil {
+		if l.all.disk.Full() || l.appendBytes([]byte(lostNotice)) != nil {
 			return
 		}
 		l.failing = false
 		_ = os.Remove(filepath.Join(l.dir, lostFile)) // at worst the notice is repeated
 	}
-	if err := l.all.disk.write(func() error { return l.appendBytes(p) }); err != nil {
+	if err := l.all.disk.Write(func() error { return l.appendBytes(p) }); err != nil {
 		l.log.Warn("cannot write the unit's log; its output is lost", zap.Error(err))
 		l.failing = true
 		touch(filepath.Join(l.dir, lostFile))
 	}
 }
 
-func (l *unitLog) appendBytes(p []byte) (err error) {
+func (l *Log) appendBytes(p []byte) (err error) {
 	l.written = time.Now()
 	for len(p) > 0 {
 		if l.file == nil {
@@ -161,7 +161,7 @@ func (l *unitLog) appendBytes(p []byte) (err error) {
 }
 
 // discardSegment removes the oldest file. If that is also the last, an empty one records where the log ends.
-func (l *unitLog) discardSegment() {
+func (l *Log) discardSegment() {
 	oldest, _ := l.segment(l.start, l.start)
 	next := min(l.end, nextSegment(l.start))
 	l.all.used.Add(l.start - next)
@@ -187,22 +187,22 @@ func touch(path string) {
 	}
 }
 
-func (l *unitLog) closeFile() {
+func (l *Log) closeFile() {
 	if l.file != nil {
 		_ = l.file.Close() // writes have reported their errors
 		l.file = nil
 	}
 }
 
-func (l *unitLog) wakeReaders() {
+func (l *Log) wakeReaders() {
 	if l.grown != nil {
 		close(l.grown)
 		l.grown = nil
 	}
 }
 
-// close ends the log for those who follow it. It can still be read.
-func (l *unitLog) close() {
+// Close ends the log for those who follow it. It can still be read.
+func (l *Log) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.flushMasker()
@@ -212,8 +212,8 @@ func (l *unitLog) close() {
 	l.wakeReaders()
 }
 
-// extent returns the offsets of what is kept, and a channel that is closed when they change. That is nil once the log is closed.
-func (l *unitLog) extent() (start, end int64, grown <-chan struct{}) {
+// Extent returns the offsets of what is kept, and a channel that is closed when they change. That is nil once the log is closed.
+func (l *Log) Extent() (start, end int64, grown <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.grown == nil && !l.closed {
@@ -222,10 +222,10 @@ func (l *unitLog) extent() (start, end int64, grown <-chan struct{}) {
 	return l.start, l.end, l.grown
 }
 
-// copyTo writes the log to w, and calls flush before it waits for more. A line stands for any part that is no longer kept.
-func (l *unitLog) copyTo(ctx context.Context, w io.Writer, o agentapi.LogOptions, flush func() error) error {
+// CopyTo writes the log to w, and calls flush before it waits for more. A line stands for any part that is no longer kept.
+func (l *Log) CopyTo(ctx context.Context, w io.Writer, o agentapi.LogOptions, flush func() error) error {
 	var at int64
-	start, end, grown := l.extent()
+	start, end, grown := l.Extent()
 	if o.TailBytes >= 0 {
 		at = max(0, end-o.TailBytes)
 	}
@@ -257,11 +257,11 @@ func (l *unitLog) copyTo(ctx context.Context, w io.Writer, o agentapi.LogOptions
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		start, end, grown = l.extent()
+		start, end, grown = l.Extent()
 	}
 }
 
-func (l *unitLog) copyLostNotice(w io.Writer) (err error) {
+func (l *Log) copyLostNotice(w io.Writer) (err error) {
 	l.mu.Lock()
 	failing := l.failing
 	l.mu.Unlock()
@@ -271,7 +271,7 @@ func (l *unitLog) copyLostNotice(w io.Writer) (err error) {
 	return err
 }
 
-func (l *unitLog) copySegment(w io.Writer, start, from, to int64) (int64, error) {
+func (l *Log) copySegment(w io.Writer, start, from, to int64) (int64, error) {
 	path, first := l.segment(start, from)
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -283,14 +283,64 @@ func (l *unitLog) copySegment(w io.Writer, start, from, to int64) (int64, error)
 	return io.Copy(w, io.NewSectionReader(f, from-first, to-from))
 }
 
-// tail returns up to n bytes from the end of the log, and the number of bytes before them.
-func (l *unitLog) tail(ctx context.Context, n int64) (data []byte, omitted int64, err error) {
+// Tail returns up to n bytes from the end of the log, and the number of bytes before them.
+func (l *Log) Tail(ctx context.Context, n int64) (data []byte, omitted int64, err error) {
 	l.mu.Lock()
 	l.flushMasker()
 	l.mu.Unlock()
 	var b bytes.Buffer
-	_, end, _ := l.extent()
-	err = l.copyTo(ctx, &b, agentapi.LogOptions{TailBytes: n}, nil)
+	_, end, _ := l.Extent()
+	err = l.CopyTo(ctx, &b, agentapi.LogOptions{TailBytes: n}, nil)
 	excess := max(0, int64(b.Len())-agentapi.MaxSavedLogBytes) // because of notices
 	return b.Bytes()[excess:], max(0, end-n) + excess, err
+}
+
+// Mask hides a secret in all later output.
+func (l *Log) Mask(secret string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.masker.Add(secret)
+}
+
+// Masked returns a text without the secrets.
+func (l *Log) Masked(text string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.masker.Replace(text)
+}
+
+const maxHoldBack = 100 * time.Millisecond
+
+// mask returns what can be stored after a write. The caller holds the mutex.
+func (l *Log) mask(p []byte) []byte {
+	out := l.masker.Feed(p)
+	held := l.masker.Held()
+	if held <= len(p) { // nothing is left of earlier writes
+		l.cancelRelease()
+	}
+	if held > 0 && l.release == nil {
+		var timer *time.Timer
+		timer = time.AfterFunc(maxHoldBack, func() {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			if l.release == timer {
+				l.flushMasker()
+			}
+		})
+		l.release = timer
+	}
+	return out
+}
+
+// flushMasker stores the output that is held back. The caller holds the mutex.
+func (l *Log) flushMasker() {
+	l.cancelRelease()
+	l.store(l.masker.Flush())
+}
+
+func (l *Log) cancelRelease() {
+	if l.release != nil {
+		l.release.Stop()
+		l.release = nil
+	}
 }

@@ -1,0 +1,242 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/syncmap"
+)
+
+// binding is one placement of a unit on this agent, as its steps and watchers see it: the unit's versions, whether it is still wanted, its
+// directory, and the writes of its status. It knows no feature, and is safe for concurrent use.
+type binding struct {
+	unitKind
+	link      *link
+	key       controller.Key
+	id        string
+	policy    Policy // as it was bound; see savedUnit.stays
+	dir       stateDir
+	log       *zap.Logger
+	onWritten func(kind.Instance) // gets the result of each write
+
+	wanted    context.Context // canceled when the unit must stop, with an interruption as the cause
+	stop      context.CancelCauseFunc
+	overdue   *latch      // the unit has outlived a grace period
+	abandoned atomic.Bool // the agent stops, and processes of the unit have survived SIGKILL
+	unbound   *latch      // the control plane no longer has the binding
+
+	latest  atomic.Pointer[kind.Instance] // only the supervisor's goroutine sets it
+	updated atomic.Pointer[latch]         // is set and replaced after each change of latest
+	written atomic.Pointer[kind.Instance] // the response to a recent write, or nil
+
+	// Only the worker's goroutine sets these.
+	started  atomic.Bool             // it has started the unit, or is claiming a start
+	running  atomic.Pointer[attempt] // nil between attempts
+	finished *latch                  // it has returned
+
+	// sessions are those under which the worker has claimed an Exclusive unit. Under any other, a different process may be running it.
+	sessions syncmap.Map
+}
+
+func (s *supervisor) newBinding(ctx context.Context, unit kind.Instance) *binding {
+	b := &binding{
+		unitKind: s.unitKind, link: &s.agent.link, key: controller.KeyOf(unit), id: s.bindingOf(unit), policy: s.status(unit).Policy,
+		unbound: newLatch(), overdue: newLatch(), finished: newLatch(),
+	}
+	b.log = s.agent.cfg.Logger.With(zap.Stringer(s.kind.Singular, b.key))
+	b.dir = stateDir{s.root, s.agent.disk, b.log}.sub(b.id)
+	b.wanted, b.stop = context.WithCancelCause(ctx)
+	b.updated.Store(newLatch())
+	return b
+}
+
+// unitKind is a kind of units.
+type unitKind struct {
+	kind   *kind.Kind
+	status func(unit any) *UnitStatus
+}
+
+// bindingOf returns the ID of a unit's current binding.
+func (k unitKind) bindingOf(unit kind.Instance) string {
+	return filepath.Base(string(unit.GetUID())) + "." + strconv.FormatInt(k.status(unit).Fence, 10)
+}
+
+// name names the unit for people.
+func (b *binding) name() string { return b.kind.Singular + " " + b.key.String() }
+
+func (b *binding) unit() kind.Instance { return *b.latest.Load() }
+
+// watchUnit returns the latest version of the unit, and a channel that is closed when there is another.
+func (b *binding) watchUnit() (kind.Instance, <-chan struct{}) {
+	updated := b.updated.Load().done
+	return b.unit(), updated
+}
+
+// awaitUnit waits for a version of the unit that matches, and reports false if ctx is canceled first.
+func (b *binding) awaitUnit(ctx context.Context, match func(kind.Instance) bool) bool {
+	for ctx.Err() == nil {
+		unit, changed := b.watchUnit()
+		if match(unit) {
+			return true
+		}
+		await(ctx, changed)
+	}
+	return false
+}
+
+// announceChange wakes everything that waits for another version of the unit.
+func (b *binding) announceChange() { b.updated.Swap(newLatch()).set() }
+
+// superseded reports whether the control plane has freed the unit's resources.
+func (b *binding) superseded() bool { return b.unbound.isSet() || !active(b.status(b.unit())) }
+
+// warn records an event about the unit.
+func (b *binding) warn(reason, message string) { b.link.warn(b.kind, b.unit(), reason, message) }
+
+func (b *binding) units() client.Typed[kind.Instance] {
+	return client.For(b.link.client(), kind.Untyped(b.kind))
+}
+
+// writeTimeout bounds one attempt to write a unit's status.
+const writeTimeout = 15 * time.Second
+
+// statusChange changes the status of a version of the unit. It may be called repeatedly.
+type statusChange func(kind.Instance, *UnitStatus) error
+
+// write changes the unit's status if the binding is still current, and returns the result.
+func (b *binding) write(ctx context.Context, again func(error) bool, change statusChange) (kind.Instance, error) {
+	var written kind.Instance
+	err := b.retry(ctx, again, func(ctx context.Context) (err error) {
+		written, err = b.units().MutateStatus(ctx, b.key.Namespace, b.key.Name, func(unit kind.Instance) error {
+			if !b.owns(unit) {
+				return ErrUnbound
+			}
+			return change(unit, b.status(unit))
+		})
+		return err
+	})
+	if err == nil {
+		b.noteWritten(written)
+	}
+	return written, err
+}
+
+// writeUnread tries once to change the status without reading the unit first. It fails with a conflict if the agent's copy is stale, so no
+// error of it is final.
+func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.Instance, error) {
+	unit := b.unit()
+	if own := b.written.Load(); own != nil && revisionOf(*own) > revisionOf(unit) { // a short run ends before the watch shows its start
+		unit = *own
+	}
+	if !b.owns(unit) || unit.GetResourceVersion() == "" {
+		return nil, ErrUnbound
+	}
+	unit = b.kind.Copy(unit)
+	if err := change(unit, b.status(unit)); err != nil {
+		return nil, err
+	}
+	unit.SetManagedFields(nil) // they are half of the JSON, and a write of the status ignores them
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	written, err := b.units().UpdateStatus(ctx, unit)
+	if err == nil {
+		b.noteWritten(written)
+	}
+	return written, err
+}
+
+func (b *binding) noteWritten(unit kind.Instance) {
+	b.written.Store(&unit)
+	b.onWritten(unit)
+}
+
+func (b *binding) reportNotReady(ctx context.Context) {
+	_, _ = b.write(ctx, unreachable, func(_ kind.Instance, s *UnitStatus) error { // the outcome replaces it
+		s.Ready = false
+		return nil
+	})
+}
+
+// reportReason writes the reason of a unit that is being prepared. The next start or stop replaces it.
+func (b *binding) reportReason(ctx context.Context, reason, message string) {
+	_, _ = b.write(ctx, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error {
+		s.Reason, s.Message = reason, message
+		s.Ready = s.Ready && b.running.Load() != nil
+		if s.Keelson != nil {
+			s.Keelson.Prepared = false
+		}
+		return stopRequest(unit, s)
+	})
+}
+
+// owns reports whether this worker may change the status of a version of its unit.
+func (b *binding) owns(unit kind.Instance) bool {
+	s := b.status(unit)
+	_, own := b.sessions.Load(s.Session)
+	return b.bindingOf(unit) == b.id && active(s) && (s.Session == "" || own) && !b.link.shutdown.is(yielding)
+}
+
+func (b *binding) ownSessions() (ids []string) {
+	for id := range b.sessions.Range {
+		ids = append(ids, id.(string))
+	}
+	return ids
+}
+
+// retry repeats a request while again accepts its error.
+func (b *binding) retry(ctx context.Context, again func(error) bool, request func(context.Context) error) error {
+	warned := false
+	for delay := 50 * time.Millisecond; ; delay = min(2*delay, retryDelay) {
+		one, cancel := context.WithTimeout(ctx, writeTimeout)
+		err := request(one)
+		cancel()
+		if apierrors.IsForbidden(err) && b.isUnbound(ctx) {
+			err = ErrUnbound
+		}
+		if err == nil || final(err) || !again(err) {
+			return err
+		}
+		if delay == retryDelay && !warned {
+			warned = true
+			b.log.Warn("cannot report the unit's state; retrying", zap.Error(err))
+		}
+		if !rungroup.Sleep(ctx, delay) {
+			return errors.Join(ctx.Err(), err)
+		}
+	}
+}
+
+// isUnbound reports whether the control plane confirms that the binding is gone. An agent is denied access to such a unit, but other
+// authorizers and admission plugins deny requests too.
+func (b *binding) isUnbound(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	selector := fields.SelectorFromSet(fields.Set{agentapi.UnitField: b.link.id.Name, "metadata.name": b.key.Name})
+	page, err := b.units().List(ctx, client.InNamespace(b.key.Namespace), client.Fields(selector))
+	return err == nil && (len(page.Items) == 0 || b.bindingOf(page.Items[0]) != b.id)
+}
+
+func always(error) bool { return true }
+
+// final reports whether an error means that the unit must not run, or not yet.
+func final(err error) bool {
+	return errors.Is(err, ErrUnbound) || errors.Is(err, errContested) || errors.Is(err, errUnprepared) || errors.As(err, new(*interruption))
+}
+
+func revisionOf(unit kind.Instance) int64 {
+	revision, _ := strconv.ParseInt(unit.GetResourceVersion(), 10, 64) // without one, it is the oldest
+	return revision
+}

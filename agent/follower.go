@@ -1,0 +1,109 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// follower is the watcher that compares a run with the control plane's version of its unit.
+type follower struct {
+	*binding
+	preparation *preparation
+	claim       func(a *attempt, running bool) statusChange
+}
+
+func (f follower) watch(a *attempt) { a.cancel(f.follow(a)) }
+
+// follow keeps a running attempt and the control plane in agreement, and returns why the attempt must stop. A restore can take the
+// unit back to an earlier spec, phase or readiness, which the informer does not tell from a late event, so a read confirms a difference.
+// It also follows each restore, of which the informer may show nothing: see noteRestored.
+func (f follower) follow(a *attempt) (err error) {
+	if a.offline {
+		_, err = f.write(a.ctx, always, f.claim(a, true))
+	}
+	close(a.reported)
+	outdated := func(unit kind.Instance) bool {
+		return f.preparation.mustRestart(a.unit, unit) && f.preparation.isPrepared(unit)
+	}
+	shownReady, cluster := f.status(a.unit).Ready, a.cluster
+	for err == nil {
+		_, changed := f.watchUnit()
+		checked := cluster
+		cluster = f.link.restored.Load()
+		restored := cluster != checked
+		if seen := f.unit(); restored || seen != a.before && (outdated(seen) || f.status(seen).Phase == Bound) {
+			var since time.Time
+			_, err = f.write(a.ctx, always, func(unit kind.Instance, s *UnitStatus) error {
+				if outdated(unit) {
+					since = cmp.Or(since, time.Now())
+					return f.specChanged(a, unit, since)
+				}
+				if s.Phase != Bound {
+					return nil
+				}
+				return f.claim(a, true)(unit, s)
+			})
+		}
+		if s := f.status(f.unit()); err == nil && f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts {
+			err = f.contest(a.ctx, a.ready.Load)
+		}
+		if seen := f.unit(); err == nil && seen != a.before && f.status(seen).Phase == Running && f.status(seen).Ready != shownReady {
+			shownReady = !shownReady
+			err = f.restoreReadiness(a, shownReady)
+		}
+		if err == nil && restored {
+			err = f.restoreReadiness(a, !a.ready.Load())
+		}
+		if err == nil && !await(a.ctx, changed) {
+			err = a.ctx.Err()
+		}
+	}
+	return err
+}
+
+// specChanged returns why an attempt must stop whose unit has a new spec, or an error that is not final if that is not known yet.
+//
+// The spec may also suspend, cancel or reassign the unit. Only the control plane knows a unit's Needs, and its request to stop follows in
+// a later write. Meanwhile it denies every start, so a dry run of one tells the cases apart. An admission plugin may deny that too,
+// so the request is awaited only for a while after the first call, which was at since. A unit whose data holds back its next start
+// keeps running for as long as that lasts.
+func (f follower) specChanged(a *attempt, unit kind.Instance, since time.Time) error {
+	if cause := stopRequest(unit, f.status(unit)); cause != nil {
+		return cause
+	}
+	late := time.Since(since) > writeTimeout
+	if late && a.data.root == "" {
+		return errSpecChanged
+	}
+	unit = f.kind.Copy(unit)
+	s := f.status(unit)
+	s.Phase, s.Starts, s.Session = Running, s.Starts+1, f.status(a.unit).Session
+	ctx, cancel := context.WithTimeout(a.ctx, writeTimeout)
+	defer cancel()
+	_, err := f.units().UpdateStatus(ctx, unit, client.DryRun())
+	invalid := apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) // by the application's own validation
+	if awaitsData(err) || err != nil && !invalid && !late {
+		return err
+	}
+	return errSpecChanged
+}
+
+// restoreReadiness reports the readiness again if the unit's status has changed to another. A unit reports it only when it changes.
+func (f follower) restoreReadiness(a *attempt, shown bool) error {
+	if shown == a.ready.Load() {
+		return nil
+	}
+	_, err := f.write(a.ctx, always, func(_ kind.Instance, s *UnitStatus) error {
+		if contested := f.startedByOther(s) && s.Starts >= f.status(a.unit).Starts; s.Phase == Running && !contested {
+			s.Ready = a.ready.Load()
+		}
+		return nil
+	})
+	return err
+}

@@ -1,0 +1,72 @@
+package agent
+
+import (
+	"context"
+	"sync/atomic"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
+)
+
+// link is the agent's standing with the control plane, which is all that a binding sees of the agent. Join sets the plain fields.
+type link struct {
+	kind     *kind.Kind  // Config.Kind
+	id       agentapi.ID // without the instance, which can change
+	process  string      // see ExtendedStatus.Process
+	identity *nodebootstrap.Identity
+	events   *controller.Recorder
+	shutdown shutdown
+
+	// Only the goroutine of the heartbeats sets these.
+	session       atomic.Pointer[session] // nil until a heartbeat is acknowledged
+	restored      atomic.Uint64           // the last agentapi.Acknowledgment.Restored
+	announced     *latch                  // this process has written its Lease
+	drainReported *latch                  // the Lease says that the agent gives its units away
+
+	// Any goroutine passes these to the heartbeats.
+	exclusive    atomic.Int64          // how many Exclusive units are running
+	leaseWanted  atomic.Pointer[latch] // see confirmLease
+	stateChanged chan struct{}         // asks for a heartbeat
+}
+
+func (l *link) client() client.Client { return l.identity.Client }
+
+// disconnected is like unreachable, and also holds while the agent waits for a new certificate.
+func (l *link) disconnected(err error) bool {
+	return unreachable(err) || apierrors.IsUnauthorized(err) && !l.identity.Rejected(context.Background())
+}
+
+// confirmLease waits for a renewal of the Lease that begins after the call. In a clone that fails, which cancels the units' contexts.
+func (l *link) confirmLease(ctx context.Context) {
+	var renewed *latch
+	for renewed == nil {
+		l.leaseWanted.CompareAndSwap(nil, newLatch())
+		renewed = l.leaseWanted.Load()
+	}
+	notify(l.stateChanged)
+	await(ctx, renewed.done)
+}
+
+// warn records an event about an object of the kind k.
+func (l *link) warn(k *kind.Kind, about kind.Instance, reason, message string) {
+	l.events.Event(stamped(k, about), corev1.EventTypeWarning, reason, "%s", message)
+}
+
+// noteRestored follows each heartbeat, and makes the workers compare their units with a cluster that has just been restored.
+//
+// An informer does not suffice for that. If it was behind, the restore can undo a worker's write and return the unit to the very version
+// that the informer has, so that there is no event.
+func (a *Agent) noteRestored(cluster uint64) {
+	if a.restored.Swap(cluster) == cluster {
+		return
+	}
+	for w := range a.workers {
+		w.announceChange()
+	}
+}

@@ -1,0 +1,127 @@
+package agent
+
+import (
+	"context"
+	"errors"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+)
+
+// starter records the starts of a binding in the unit's status.
+type starter struct {
+	*binding
+	env        *taskEnv
+	saved      *savedUnit
+	isPrepared func(kind.Instance) bool
+	inherited  bool // the unit was running before this process started
+}
+
+// begin records a start with the control plane, which makes sure that the binding is still current. Where the policy allows it, the
+// unit also starts if the control plane is unreachable. The attempt gets the latest version of the unit, unless s has another.
+func (r *starter) begin(s *start) error {
+	a, restart := r.env.newAttempt(s.version), s.previous != nil
+	s.attempt, a.previous = a, s.previous
+	known := r.status(r.unit())
+	first := !r.started.Swap(true) && known.Phase == Bound && known.StartedAt == nil
+	if !restart && known.StartedAt == nil && r.link.shutdown.at(draining).isSet() {
+		return errDraining
+	}
+	unit, err := r.claimStart(a, first, restart, known)
+	if err != nil || s.version == nil {
+		a.unit = unit
+		return err
+	}
+	a.unit, a.before = r.kind.Copy(s.version), nil
+	*r.status(a.unit) = *r.status(unit)
+	return nil
+}
+
+// claimStart returns the unit as the start has left it. Only the first start of a binding is tried without a read: for a later one, a
+// stale copy would make claim take the previous start for its own.
+func (r *starter) claimStart(a *attempt, first, restart bool, known *UnitStatus) (kind.Instance, error) {
+	claim := r.claim(a, false)
+	stays := r.saved.stays() && (restart || known.StartedAt != nil && !a.data.mayBeOutdated())
+	serves := r.policy.OnLost != Exclusive && r.policy.Restart == Always && restart
+	if r.policy.MaxStarts == 0 && (stays || serves) {
+		ctx, cancel := context.WithTimeout(r.wanted, minPatience)
+		defer cancel()
+		unit, err := r.write(ctx, func(error) bool { return false }, claim)
+		if err == nil || final(err) {
+			return unit, err
+		}
+		if r.link.disconnected(err) {
+			a.offline = true
+			return r.saved.offlineUnit(), r.wanted.Err()
+		}
+	}
+	if first {
+		unit, err := r.writeUnread(r.wanted, claim)
+		if err == nil {
+			return unit, nil
+		}
+		if apierrors.IsConflict(err) { // after any other error the start may be recorded, and must not count twice
+			claim = r.claim(a, false)
+		}
+	}
+	return r.write(r.wanted, r.retriesStart, claim)
+}
+
+// retriesStart accepts every error of a start. The wait for data can be long, so the unit must not seem to serve meanwhile.
+func (r *starter) retriesStart(err error) bool {
+	if awaitsData(err) && r.status(r.unit()).Ready {
+		r.reportNotReady(r.wanted)
+	}
+	return true
+}
+
+// claim returns the change that records one start, however often it is written. running means that the attempt has begun.
+func (r *starter) claim(a *attempt, running bool) statusChange {
+	var number int32
+	return func(unit kind.Instance, s *UnitStatus) error {
+		if cause := stopRequest(unit, s); cause != nil {
+			return cause
+		}
+		started := a.unit
+		if started == nil {
+			if started = unit; !r.isPrepared(unit) || hasPredecessor(s) {
+				return errUnprepared
+			}
+		}
+		// A run from before this process most likely ended with a crash, so it is contested only if the unit would otherwise fail.
+		other := r.startedByOther(s)
+		if other && !running && (!r.inherited || exhausted(s)) {
+			return errContested
+		}
+		// Otherwise an earlier write succeeded, and its response was lost.
+		if number == 0 || s.Starts != number || s.Phase != Running || other {
+			if exhausted(s) {
+				return errExhausted
+			}
+			number = s.Starts + 1
+			noteUnreportedStop(s, a.previous)
+		}
+		if r.policy.OnLost == Exclusive {
+			current := r.link.session.Load()
+			if current == nil || current.remaining(current.id) <= 0 {
+				return errors.New("an Exclusive unit waits until a heartbeat is acknowledged")
+			}
+			r.sessions.Store(current.id, true)
+			s.Session = current.id
+		}
+		if err := a.ports.report(s); err != nil {
+			return err
+		}
+		s.Phase, s.Ready = Running, a.ready.Load()
+		if !running {
+			probes, err := a.probesOf(started) // if that fails, so does the attempt
+			s.Ready = err == nil && a.readyAtStart(&probes)
+		}
+		s.Reason, s.Message, s.ExitCode = "", "", 0
+		s.Starts, s.StartedAt, s.StartedGeneration = number, new(metav1.Now()), started.GetGeneration()
+		s.extended().Process = r.link.process
+		return nil
+	}
+}
