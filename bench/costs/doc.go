@@ -12,4 +12,7 @@
 //     One series has no output, and the other 2 kB for each job. Writes are revisions of the store.
 //   - writes: 16 clients create and then update pods in protobuf, and objects of 2 kB of a CRD. The live heap is read after the creates,
 //     and divided by the JSON of the objects as the client has built them.
+//   - commands: two agents, each in a process of its own, take turns at jobs that run "sh -c 'echo done'", one with RunCommand and one
+//     as containers on the process runtime. The figures are those of the agent and all its descendants. The memory is what each of 50
+//     jobs that run sleep adds, without the kernel's.
 package main

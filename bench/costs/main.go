@@ -13,16 +13,18 @@ import (
 	"text/tabwriter"
 
 	"github.com/keelson-dev/keelson/bench/internal/measure"
+	"github.com/keelson-dev/keelson/runtime/process"
 )
 
 func main() {
+	process.Main()
 	measure.Main(run, func() error { return measure.Serve(&Server{}, os.Stdin, os.Stdout) })
 }
 
 // plan is what one round measures.
 type plan struct {
-	jobs, objects int
-	dir, profile  string
+	jobs, commands, objects int
+	dir, profile            string
 }
 
 // figure is one result of a round.
@@ -35,6 +37,7 @@ func run(ctx context.Context, args []string) error {
 	var p plan
 	flags := flag.NewFlagSet("costs", flag.ContinueOnError)
 	flags.IntVar(&p.jobs, "jobs", 1000, "the number of jobs in each series, or 0")
+	flags.IntVar(&p.commands, "commands", 300, "the number of jobs that run a command in each series, or 0; -jobs 0 implies 0")
 	flags.IntVar(&p.objects, "objects", 2000, "the number of objects of each kind, or 0")
 	flags.StringVar(&p.dir, "dir", os.TempDir(), "the directory for the data")
 	flags.StringVar(&p.profile, "profile", "", "a directory for profiles of this build, which add to its CPU time")
@@ -44,7 +47,7 @@ func run(ctx context.Context, args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if p.jobs < 0 || p.objects < 0 || *rounds < 1 || flags.NArg() > 0 {
+	if p.jobs < 0 || p.commands < 0 || p.objects < 0 || *rounds < 1 || flags.NArg() > 0 {
 		return errors.New("want no arguments, no negative counts and at least one round")
 	}
 	if *once {
@@ -57,7 +60,7 @@ func run(ctx context.Context, args []string) error {
 }
 
 func (p *plan) round(ctx context.Context, t turns) (figures []figure, err error) {
-	for _, part := range []func(context.Context, *subject) error{p.measureJobs, p.measureWrites} {
+	for _, part := range []func(context.Context, *subject) error{p.measureJobs, p.measureWrites, p.measureCommands} {
 		s, err := startSubject(p, t)
 		if err != nil {
 			return nil, err
@@ -100,6 +103,7 @@ func (p *plan) compare(ctx context.Context, against string, rounds int) error {
 // roundWith runs a round in turns with another build.
 func (p *plan) roundWith(ctx context.Context, program string) (ours, theirs []figure, err error) {
 	cmd := exec.CommandContext(ctx, program, "-json", "-jobs", strconv.Itoa(p.jobs), "-objects", strconv.Itoa(p.objects), "-dir", p.dir)
+	cmd.Args = append(cmd.Args, "-commands", strconv.Itoa(p.commands))
 	cmd.Stderr = os.Stderr
 	to, toErr := cmd.StdinPipe()
 	from, fromErr := cmd.StdoutPipe()
@@ -129,6 +133,9 @@ go build -tags "$3" -mod=mod -modfile "$2/go.mod" -o "$2/costs" ./costs`
 	tags := ""
 	if p.jobs == 0 {
 		tags = "nojobs"
+	} else if exec.CommandContext(ctx, "git", "cat-file", "-e", commit+":container").Run() != nil {
+		fmt.Fprintf(os.Stderr, "costs: %s has no package container, so no commands are measured\n", commit)
+		tags, p.commands = "nocommands", 0
 	}
 	cmd := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, dir, tags)
 	cmd.Stderr = os.Stderr

@@ -15,10 +15,11 @@ import (
 
 const freePort = "127.0.0.1:0"
 
-// Server is what the measured process serves over net/rpc. It runs one control plane until it exits.
+// Server is what the measured process serves over net/rpc. It runs control planes or an agent until it exits.
 type Server struct {
 	measure.Profiles
-	client client.Client
+	client    client.Client
+	stopAgent func() error
 }
 
 // Access admits agents and the administrator.
