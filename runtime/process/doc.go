@@ -79,6 +79,12 @@
 // In a sandbox with [UnitAnnotation], the stop signal goes to the main process alone. The processes that are left when it exits get
 // SIGTERM and the rest of the grace period.
 //
+// With PID namespaces and Linux 5.8, up to 64 such sandboxes share a supervisor process; otherwise each has its own, like a pod. Each
+// container then has a PID namespace of its own, whose process 1 is keelson-init: this program again, stopped before most of its packages
+// are initialized. That ignores signals from the container. If a shared supervisor dies, all its containers are killed and reported as
+// a pod's are, and the next sandbox starts another. It takes sandboxes only from the Runtime that has started it, and exits when that is
+// gone and its last sandbox is removed. A crash is recorded in Root/supervisor.log.
+//
 // # Limits
 //
 // With Config.EnforceLimits, a container with a CPU, memory or process limit gets a cgroup below the agent's own, with cgroup v2 or v1.

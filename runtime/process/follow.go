@@ -15,6 +15,9 @@ import (
 // pollTime is how often the end of a supervisor that is about to end is looked for.
 const pollTime = 5 * time.Millisecond
 
+// killTimeout limits the wait for killed processes, which may be stuck in the kernel.
+const killTimeout = 4 * time.Second
+
 // follow keeps the sandbox's state as its supervisor tells it, until the runtime closes or the supervisor ends. l is nil if
 // the supervisor has not answered yet.
 func (r *Runtime) follow(s *sandbox, l *link, state *podState) {
@@ -115,7 +118,11 @@ func (r *Runtime) bury(s *sandbox) {
 			continue
 		}
 		killLeftover(c.Process)
-		if tethered(s.config) {
+		// The init process is reaped after all others of the container.
+		for end := time.Now().Add(killTimeout); c.Init.PID > 0 && identify(c.Init.PID) == c.Init && time.Now().Before(end); {
+			time.Sleep(pollTime)
+		}
+		if tethered(s.config) && !state.Isolation.Shared {
 			new(host).killAll(c.ID, nil, false)
 		}
 		changed = true

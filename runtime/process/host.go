@@ -39,6 +39,12 @@ type launched struct {
 	mountNS string   // names its mount namespace; empty without one
 	nsFile  *os.File // holds it
 
+	// These are set only by a shared supervisor.
+	namespace *namespace
+	pidfd     *os.File
+	innerPID  int       // as the container sees it
+	initID    processID // of the container's process 1
+
 	done chan struct{}
 	code int
 	cpu  uint64 // nanoseconds, with the descendants it waited for

@@ -1,7 +1,6 @@
 package process
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -21,6 +19,7 @@ import (
 // host starts, finds and ends the processes of one pod.
 type host struct {
 	dir       string
+	hostname  string
 	isolation isolation
 	procs     *os.File    // the agent's /proc when ours is the pod's own; nil means /proc
 	output    *initOutput // nil unless we are process 1
@@ -47,7 +46,7 @@ func isolations() []isolation {
 // capabilities there have to be ambient to survive execve.
 func supervisorAttr(i isolation) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true}
-	if i.Mount {
+	if i.Mount && !i.Shared { // a copy would lack what the machine mounts later
 		attr.Cloneflags |= unix.CLONE_NEWNS | unix.CLONE_NEWUTS
 	}
 	if i.PID {
@@ -69,7 +68,7 @@ func supervisorPath() (string, error) { return "/proc/self/exe", nil }
 
 // newHost prepares the calling process for a pod. In a supervisor (own) that means its namespaces, and reaping.
 func newHost(dir string, i isolation, own bool, hostname string) (*host, error) {
-	h := &host{dir: dir, isolation: i, ours: map[int]bool{}}
+	h := &host{dir: dir, hostname: hostname, isolation: i, ours: map[int]bool{}}
 	if !own {
 		return h, nil
 	}
@@ -103,7 +102,7 @@ func newHost(dir string, i isolation, own bool, hostname string) (*host, error) 
 		probe := make(chan error, 1)
 		go func() {
 			runtime.LockOSThread() // never unlocked: the thread is in another namespace from now on
-			_, err := newRoot(filepath.Join(dir, rootDir), nil, false)
+			_, err := newRoot(filepath.Join(dir, rootDir), nil, false, nil)
 			probe <- err
 		}()
 		if err := <-probe; err != nil {
@@ -123,6 +122,9 @@ func newHost(dir string, i isolation, own bool, hostname string) (*host, error) 
 // start starts a process on a thread of its own, which stays until the process has ended: its namespaces and its
 // parent-death signal hang on the thread.
 func (h *host) start(l *launch) (*launched, error) {
+	if h.isolation.Shared {
+		return h.startShared(l, h.startOnThread)
+	}
 	p := &launched{done: make(chan struct{})}
 	started := make(chan error)
 	go onOwnThread(l.Cgroup == nil, func() {
@@ -136,31 +138,11 @@ func (h *host) start(l *launch) (*launched, error) {
 			release()
 			return
 		}
-		inherited := ownPeakMemory()
-		var ws unix.WaitStatus
-		var ru unix.Rusage
-		for {
-			_, err = unix.Wait4(p.pid, &ws, 0, &ru)
-			if !errors.Is(err, unix.EINTR) {
-				break
-			}
-		}
+		p.reap(ownPeakMemory())
 		h.mu.Lock()
 		delete(h.ours, p.pid)
 		h.mu.Unlock()
 		release()
-		switch {
-		case err != nil:
-			p.code = 255
-		case ws.Signaled():
-			p.code = 128 + int(ws.Signal())
-		default:
-			p.code = ws.ExitStatus()
-		}
-		p.cpu = uint64(ru.Utime.Nano() + ru.Stime.Nano())
-		if peak := int64(ru.Maxrss) << 10; peak > inherited { //nolint:unconvert // it has 32 bits on some architectures
-			p.peakMemory = peak
-		}
 		close(p.done)
 	})
 	if err := <-started; err != nil {
@@ -170,6 +152,28 @@ func (h *host) start(l *launch) (*launched, error) {
 		return nil, err
 	}
 	return p, nil
+}
+
+// reap waits for the process, and notes its exit code and usage. inherited is the supervisor's peak memory at its start.
+func (p *launched) reap(inherited int64) {
+	var ws unix.WaitStatus
+	var ru unix.Rusage
+	_, err := unix.Wait4(p.pid, &ws, 0, &ru)
+	for errors.Is(err, unix.EINTR) {
+		_, err = unix.Wait4(p.pid, &ws, 0, &ru)
+	}
+	switch {
+	case err != nil:
+		p.code = 255
+	case ws.Signaled():
+		p.code = 128 + int(ws.Signal())
+	default:
+		p.code = ws.ExitStatus()
+	}
+	p.cpu = uint64(ru.Utime.Nano() + ru.Stime.Nano())
+	if peak := int64(ru.Maxrss) << 10; peak > inherited { //nolint:unconvert // it has 32 bits on some architectures
+		p.peakMemory = peak
+	}
 }
 
 // onOwnThread runs f on a locked thread, which ends with it. That is not the main thread unless mainAllowed is set.
@@ -200,13 +204,17 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 	}
 	unix.Umask(containerUmask)
 	switch {
+	case h.isolation.Shared:
+		if err := h.enterNamespace(l, p); err != nil {
+			return err
+		}
 	case h.isolation.Mount && l.Join != nil:
 		if err := unix.Setns(int(l.Join.nsFile.Fd()), unix.CLONE_NEWNS); err != nil {
 			return fmt.Errorf("enter the container's mounts: %w", err)
 		}
 		p.mountNS, p.nsFile = l.Join.mountNS, l.Join.nsFile
 	case h.isolation.Mount:
-		ns, err := newRoot(filepath.Join(h.dir, rootDir), l.Mounts, l.ReadonlyRoot)
+		ns, err := newRoot(filepath.Join(h.dir, rootDir), l.Mounts, l.ReadonlyRoot, nil)
 		if err != nil {
 			return err
 		}
@@ -240,6 +248,10 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 		Env: append(l.Env[:len(l.Env):len(l.Env)], markerEnv+"="+l.Container),
 		Sys: &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL, Setctty: l.TTY},
 	}
+	pidfd := -1
+	if h.isolation.Shared {
+		attr.Sys.Pdeathsig, attr.Sys.PidFD = 0, &pidfd
+	}
 	for _, f := range l.Files {
 		attr.Files = append(attr.Files, f.Fd())
 	}
@@ -257,11 +269,17 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 		pid, err = syscall.ForkExec(path, l.Args, attr)
 		return err
 	})
-	if err == nil {
-		h.ours[pid] = true
-	} else if pid > 0 {
+	switch {
+	case err != nil && pid > 0:
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 		collect(pid)
+		_ = unix.Close(pidfd)
+	case err != nil:
+	case h.isolation.Shared:
+		p.pid, p.pidfd = pid, pollable(pidfd)
+	default:
+		h.ours[pid] = true
+		p.pid, p.id = pid, h.identify(pid)
 	}
 	h.mu.Unlock()
 	runtime.KeepAlive(l.Files)
@@ -271,8 +289,6 @@ func (h *host) startOnThread(l *launch, p *launched) error {
 	if err != nil {
 		return &launchError{reason: "execute " + l.Args[0], err: err}
 	}
-	p.pid = pid
-	p.id = h.identify(pid)
 	return nil
 }
 
@@ -342,83 +358,6 @@ func (h *host) identify(pid int) processID {
 	}
 	id.Start, _ = startTime(pid)
 	return id
-}
-
-// signal signals the process group of a process.
-func (h *host) signal(p *launched, sig syscall.Signal) {
-	select {
-	case <-p.done:
-	default:
-		syscall.Kill(-p.pid, sig)
-	}
-}
-
-// signalAll signals all processes of a container, and reports whether it has any.
-func (h *host) signalAll(container string, main *launched, sig syscall.Signal) bool {
-	found := h.processes(container, main, false)
-	for _, pid := range found {
-		_ = syscall.Kill(pid, sig) // it may have exited since
-	}
-	return len(found) > 0
-}
-
-// killAll kills all processes of a container, and what they start meanwhile; with only, just that process's session.
-func (h *host) killAll(container string, main *launched, only bool) {
-	none := 0
-	for round := range 200 {
-		found := h.processes(container, main, only)
-		if len(found) > 0 {
-			none = 0
-		} else if none++; none == 2 { // one look misses a child that was born after it began and whose parent ended before it was read
-			return
-		}
-		for _, pid := range found {
-			syscall.Kill(pid, syscall.SIGKILL)
-		}
-		time.Sleep(min(time.Duration(round)*time.Millisecond, 20*time.Millisecond))
-	}
-}
-
-// processes finds the living processes of a container: those in its mount namespace, its session, or with its marker.
-func (h *host) processes(container string, main *launched, only bool) []int {
-	var found []int
-	marker := []byte(markerEnv + "=" + container + "\x00")
-	for _, pid := range pids() {
-		stat, err := readStat(pid)
-		if err != nil || stat.state == 'Z' || stat.state == 'X' || pid == os.Getpid() {
-			continue
-		}
-		same := main != nil && stat.session == main.pid && stat.start >= main.id.Start
-		if !same && !only {
-			if main != nil && main.mountNS != "" {
-				ns, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/ns/mnt")
-				same = err == nil && ns == main.mountNS
-			} else {
-				same = bytes.Contains(environ(pid), marker)
-			}
-		}
-		if same {
-			found = append(found, pid)
-		}
-	}
-	return found
-}
-
-// usage adds up what a container's living processes use.
-func (h *host) usage(container string, main *launched) usage {
-	u := usage{Known: true}
-	for _, pid := range h.processes(container, main, false) {
-		if stat, err := readStat(pid); err == nil {
-			u.Processes++
-			u.CPU += (stat.utime + stat.stime) * (uint64(time.Second) / clockTicks)
-			u.RSS += stat.rss * uint64(os.Getpagesize())
-			u.Faults += stat.faults
-			if main != nil && pid == main.pid {
-				u.CPU += (stat.cutime + stat.cstime) * (uint64(time.Second) / clockTicks)
-			}
-		}
-	}
-	return u
 }
 
 // reapOrphans waits for children that others left to us.

@@ -37,7 +37,11 @@ func collectEnded(processID)                            {}
 func alive(processID) bool                              { return false }
 func killLeftover(processID)                            {}
 
-func spawn(string, string, isolation, *os.File, *os.File) error { return errors.ErrUnsupported }
+func spawn(string, string, isolation, *os.File, *os.File) (processID, error) {
+	return processID{}, errors.ErrUnsupported
+}
+
+func identify(int) processID { return processID{} }
 
 func (h *host) signalAll(string, *launched, syscall.Signal) bool { return false }
 

@@ -232,8 +232,8 @@ func TestAsOrdinaryUser(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, out.Close())
 
-	cmd := exec.Command(binary, "-test.run=^(TestMounts|TestReadonlyRoot|TestRecovery|TestSupervisorKilled)$/^(namespaces|no pid namespace|supervised)?$",
-		"-test.v", "-test.timeout=120s")
+	const tests = "TestMounts|TestReadonlyRoot|TestRecovery|TestSupervisorKilled|TestShared.*|TestUnitStops.*|TestTetherOf.*"
+	cmd := exec.Command(binary, "-test.run=^("+tests+")$/^(namespaces|no pid namespace|supervised)?$", "-test.v", "-test.timeout=120s")
 	cmd.Dir = home
 	cmd.Env = append(os.Environ(), "TMPDIR="+home, "HOME="+home)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}

@@ -57,6 +57,9 @@ type podState struct {
 	Stopped    bool             `json:"stopped,omitempty"`
 	Cgroups    bool             `json:"cgroups,omitempty"` // the supervisor knows command.Cgroup, which earlier releases ignore
 	Containers []containerState `json:"containers,omitempty"`
+
+	// Shared is set instead of Supervisor if the process has other sandboxes. No agent may kill that, or wait for it to exit.
+	Shared processID `json:"shared,omitzero"`
 }
 
 type containerState struct {
@@ -70,6 +73,7 @@ type containerState struct {
 	Reason     string                    `json:"reason,omitempty"`
 	Message    string                    `json:"message,omitempty"`
 	Process    processID                 `json:"process"`
+	Init       processID                 `json:"init,omitzero"`        // its process 1, if the supervisor is shared
 	CPU        uint64                    `json:"cpu,omitempty"`        // nanoseconds, of the ended process and what it waited for
 	PeakMemory int64                     `json:"peakMemory,omitempty"` // bytes, once it has exited
 	Cgroup     *cgroup.Group             `json:"cgroup,omitempty"`
@@ -95,6 +99,8 @@ type isolation struct {
 	User  bool `json:"user,omitempty"`  // a user namespace of its own, needed for the others by ordinary users
 	Mount bool `json:"mount,omitempty"` // a mount namespace per container
 	PID   bool `json:"pid,omitempty"`   // a pid namespace of the pod's own: killing the supervisor kills all of it
+
+	Shared bool `json:"shared,omitempty"` // the supervisor shares its process, and each container has a PID namespace
 }
 
 func (i isolation) String() string {

@@ -69,6 +69,7 @@ func (r *Runtime) adopt(dir string) error {
 		}
 		s.state = state
 	}
+	r.sharing.adopt(state.Shared)
 	r.mu.Lock()
 	r.sandboxes[s.id] = s
 	r.names[sandboxName(s.config.Metadata)] = s.id
@@ -142,6 +143,7 @@ func (r *Runtime) discard(dir string) error {
 		collectEnded(state.Supervisor)
 	}
 	for _, c := range state.Containers {
+		killLeftover(c.Init)
 		killLeftover(c.Process)
 	}
 	r.removeCgroups(state)

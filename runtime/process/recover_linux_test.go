@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -50,10 +51,11 @@ func (a *agent) kill() {
 
 // supervisors counts the supervisors that live for a root.
 func supervisors(root string) (n int) {
+	variable := regexp.MustCompile("KEELSON_SUPERVISOR=" + regexp.QuoteMeta(root) + "[/\x00]")
 	entries, _ := os.ReadDir("/proc")
 	for _, entry := range entries {
 		env, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "environ"))
-		if err == nil && strings.Contains("\x00"+string(env), "\x00KEELSON_SUPERVISOR="+root+"/") {
+		if err == nil && variable.Match(env) {
 			n++
 		}
 	}

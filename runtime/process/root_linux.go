@@ -28,13 +28,21 @@ func (r *root) inVolume(at string) bool {
 }
 
 // newRoot moves the calling thread, which must be locked, into a new mount namespace with such a root. The file that it
-// returns holds the namespace.
-func newRoot(path string, mounts []*runtimeapi.Mount, readonly bool) (ns *os.File, err error) {
+// returns holds the namespace. prepare, unless it is nil, is called when path has the machine's files and none of the mounts.
+func newRoot(path string, mounts []*runtimeapi.Mount, readonly bool, prepare func() error) (ns *os.File, err error) {
 	if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
 		return nil, fmt.Errorf("make a mount namespace: %w", err)
 	}
+	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
+		return nil, fmt.Errorf("detach mounts: %w", err)
+	}
 	if err := unix.Mount("/", path, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 		return nil, fmt.Errorf("bind / to %s: %w", path, err)
+	}
+	if prepare != nil {
+		if err := prepare(); err != nil {
+			return nil, err
+		}
 	}
 	r := &root{path: path, made: map[string]bool{}}
 	mounts = slices.Clone(mounts)

@@ -43,6 +43,7 @@ type Runtime struct {
 	addresses *addresspool.Pool
 	lock      *os.File
 	images    *images
+	sharing   *sharing
 	feed      kruntime.Feed
 
 	delegation cgroup.Delegation
@@ -126,7 +127,7 @@ func New(config Config) (*Runtime, error) {
 	r := &Runtime{
 		config: config, log: config.Logger, addresses: pool, lock: lock, levels: isolations(), inherited: inheritedEnv(),
 		sandboxes: map[string]*sandbox{}, names: map[string]string{}, local: map[string]*supervisor{},
-		tethers: map[*sandbox]*os.File{}, closing: make(chan struct{}),
+		tethers: map[*sandbox]*os.File{}, closing: make(chan struct{}), sharing: newSharing(root, config.Logger),
 	}
 	if config.NoNamespaces || r.inProcess() {
 		r.levels = []isolation{{}}
@@ -152,7 +153,11 @@ func (r *Runtime) Close(ctx context.Context) error {
 	r.closed = true
 	close(r.closing)
 	var links []*link
+	busy := map[processID]bool{} // the shared supervisors that keep running
 	for _, s := range r.sandboxes {
+		if state, _ := s.snapshot(); !s.isDead() && !tethered(s.config) {
+			busy[state.Shared] = true
+		}
 		if l := s.current(); l != nil {
 			links = append(links, l)
 		}
@@ -181,6 +186,7 @@ func (r *Runtime) Close(ctx context.Context) error {
 		l.conn.close()
 	}
 	r.wait.Wait()
+	r.sharing.close(ctx, busy)
 	return errors.Join(err, r.lock.Close())
 }
 

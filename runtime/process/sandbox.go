@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -251,8 +252,13 @@ func (r *Runtime) supervise(s *sandbox) error {
 	r.mu.Lock()
 	levels := r.levels
 	r.mu.Unlock()
+	if isUnit(s.config) {
+		if shared, err := r.sharing.add(s.id, levels[0], lock, tether); shared || err != nil {
+			return err
+		}
+	}
 	for n, level := range levels {
-		err := spawn(s.dir, name, level, lock, tether)
+		_, err := spawn(s.dir, name, level, lock, tether)
 		switch {
 		case err == nil:
 			return nil
@@ -360,7 +366,8 @@ func (r *Runtime) PodSandboxStatus(ctx context.Context, id string, verbose bool)
 	out := &runtimeapi.PodSandboxStatusResponse{Status: s.status(), Timestamp: time.Now().UnixNano()}
 	out.ContainersStatuses = s.containerStatuses()
 	if verbose {
-		out.Info = map[string]string{"pid": strconv.Itoa(state.Supervisor.PID), "isolation": state.Isolation.String(), "directory": s.dir}
+		pid := cmp.Or(state.Supervisor, state.Shared).PID
+		out.Info = map[string]string{"pid": strconv.Itoa(pid), "isolation": state.Isolation.String(), "directory": s.dir}
 	}
 	return out, nil
 }

@@ -4,6 +4,7 @@ package process
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -58,8 +59,18 @@ type readiness struct {
 	Port  bool   `json:"port,omitempty"` // a port of the node can't be had, whatever the isolation
 }
 
+func encodeReadiness(err error) []byte {
+	var answer readiness
+	if err != nil {
+		answer.Error, answer.Port = err.Error(), errors.Is(err, errPort)
+	}
+	content, _ := json.Marshal(answer)
+	return content
+}
+
 // supervise is the supervisor's main. Descriptor 3 is the lock, 4 the pipe for readiness, 5 the tether if any; the working directory is the
-// sandbox's, and the only name it has for it: the directory may be moved while the pod runs.
+// sandbox's, and the only name it has for it: the directory may be moved while the pod runs. A sharedSupervisor gets its socket in place
+// of the lock.
 func supervise() int {
 	lock, ready := os.NewFile(3, "lock"), os.NewFile(4, "ready")
 	syscall.CloseOnExec(3)
@@ -69,32 +80,30 @@ func supervise() int {
 	err := json.Unmarshal([]byte(os.Getenv(isolationEnv)), &i)
 	// Caught and dropped, not ignored: what is ignored would stay so in the containers.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT)
-	term := make(chan os.Signal, 1)
-	signal.Notify(term, syscall.SIGTERM)
-	debug.SetGCPercent(50)
+	term, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
 	syscall.Umask(containerUmask)
+	report := func(err error) {
+		_, _ = ready.Write(encodeReadiness(err)) // the agent may have died
+		ready.Close()
+	}
+	if i.Shared {
+		return superviseShared(term, i, lock, report)
+	}
 
+	debug.SetGCPercent(50)
 	var s *supervisor
 	if err == nil {
 		s, err = newSupervisor(".", i, true)
 	}
-	var answer readiness
-	if err != nil {
-		answer.Error, answer.Port = err.Error(), errors.Is(err, errPort)
-	}
-	content, _ := json.Marshal(answer)
-	ready.Write(content)
-	ready.Close()
-	if err != nil {
+	if report(err); err != nil {
 		return 1
 	}
 	if tethered(s.config) {
 		go s.watchTether(os.NewFile(5, "tether"))
 	}
-	go func() {
-		<-term
-		s.end()
-	}()
+	unregister := context.AfterFunc(term, s.end)
+	defer unregister()
 	<-s.ended
 	lock.Close()
 	return 0
@@ -118,24 +127,28 @@ func lockDir(dir string) (*os.File, bool, error) {
 }
 
 // spawn starts a supervisor process and waits until it is ready. The lock passes to it, and so does the tether unless it is nil.
-func spawn(dir, name string, i isolation, lock, tether *os.File) error {
+func spawn(dir, name string, i isolation, lock, tether *os.File) (id processID, err error) {
 	path, err := supervisorPath()
 	if err != nil {
-		return err
+		return id, err
 	}
-	stderr, err := os.OpenFile(filepath.Join(dir, stderrFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	mode := os.O_TRUNC
+	if i.Shared {
+		mode = os.O_APPEND // the file may tell why the last one crashed
+	}
+	stderr, err := os.OpenFile(filepath.Join(dir, stderrFile), os.O_WRONLY|os.O_CREATE|mode, 0o600)
 	if err != nil {
-		return err
+		return id, err
 	}
 	defer stderr.Close()
 	r, w, err := os.Pipe()
 	if err != nil {
-		return err
+		return id, err
 	}
 	defer r.Close()
 	level, err := json.Marshal(i)
 	if err != nil {
-		return err
+		return id, err
 	}
 	cmd := &exec.Cmd{
 		Path: path,
@@ -158,13 +171,12 @@ func spawn(dir, name string, i isolation, lock, tether *os.File) error {
 	if err != nil {
 		for _, refusal := range []error{syscall.EPERM, syscall.EACCES, syscall.ENOSPC, syscall.EUSERS, syscall.EINVAL, syscall.ENOSYS} {
 			if errors.Is(err, refusal) { // what clone(2) answers where namespaces are forbidden or used up
-				return fmt.Errorf("%w: start the supervisor: %w%s", errDenied, err, restriction(i))
+				return id, fmt.Errorf("%w: start the supervisor: %w%s", errDenied, err, restriction(i))
 			}
 		}
-		return fmt.Errorf("start the supervisor: %w", err)
+		return id, fmt.Errorf("start the supervisor: %w", err)
 	}
-	id := processID{PID: cmd.Process.Pid, Boot: bootID()}
-	id.Start, _ = startTime(id.PID)
+	id = identify(cmd.Process.Pid)
 	cmd.Process.Release()
 
 	var answer readiness
@@ -173,19 +185,19 @@ func spawn(dir, name string, i isolation, lock, tether *os.File) error {
 		syscall.Kill(id.PID, syscall.SIGKILL)
 		collect(id.PID)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return fmt.Errorf("%w after %s", errNotReady, readyTimeout)
+			return id, fmt.Errorf("%w after %s", errNotReady, readyTimeout)
 		}
 		said, _ := os.ReadFile(filepath.Join(dir, stderrFile))
-		return fmt.Errorf("the supervisor ended before it was ready: %s", firstLines(string(said)))
+		return id, fmt.Errorf("the supervisor ended before it was ready: %s", firstLines(string(said)))
 	}
 	if answer.Error != "" {
 		collect(id.PID)
 		if answer.Port {
-			return fmt.Errorf("%w%s", errPort, strings.TrimPrefix(answer.Error, errPort.Error()))
+			return id, fmt.Errorf("%w%s", errPort, strings.TrimPrefix(answer.Error, errPort.Error()))
 		}
-		return fmt.Errorf("%w: %s%s", errDenied, answer.Error, restriction(i))
+		return id, fmt.Errorf("%w: %s%s", errDenied, answer.Error, restriction(i))
 	}
-	return nil
+	return id, nil
 }
 
 func firstLines(s string) string {
@@ -211,6 +223,12 @@ func collect(pid int) {
 			return
 		}
 	}
+}
+
+// identify takes a PID as /proc has it.
+func identify(pid int) processID {
+	start, _ := startTime(pid)
+	return processID{PID: pid, Start: start, Boot: bootID()}
 }
 
 // alive reports whether exactly this process runs.

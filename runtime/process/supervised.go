@@ -164,6 +164,7 @@ func (c *container) launch() error {
 	c.mu.Unlock()
 	err = c.s.change(c.id, func(state *containerState) {
 		state.State, state.StartedAt, state.Process = runtimeapi.ContainerState_CONTAINER_RUNNING, time.Now().UnixNano(), p.id
+		state.Init = p.initID
 	})
 	c.s.wait.Go(func() { c.watch(p, io, log) })
 	if err != nil { // what is not on disk must not run

@@ -8,7 +8,9 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -19,7 +21,7 @@ import (
 )
 
 // supervisor owns the processes of one sandbox: it starts them, writes their logs, waits for them, and keeps the state
-// on disk and with the agent up to date. It runs in a process of its own, or in the agent's.
+// on disk and with the agent up to date. It runs in a process of its own, in a sharedSupervisor, or in the agent's.
 type supervisor struct {
 	dir    string
 	record *podRecord
@@ -40,7 +42,7 @@ type supervisor struct {
 	ending     bool // no connection is served any more
 
 	saving chan struct{} // one token: held while the state file is written
-	saved  uint64        // revision in the file; with the token
+	saved  podState      // the last that was saved; with the token
 	wait   sync.WaitGroup
 }
 
@@ -79,7 +81,8 @@ func newSupervisor(dir string, i isolation, own bool) (_ *supervisor, err error)
 			}
 		}()
 	}
-	s.state = podState{Version: recordVersion, Isolation: i, Supervisor: s.self(), Cgroups: true}
+	s.state = podState{Version: recordVersion, Isolation: i, Cgroups: true}
+	s.identifySelf()
 	if err := s.commit(func(*podState) {}); err != nil {
 		return nil, err
 	}
@@ -120,18 +123,7 @@ func (s *supervisor) commit(change func(*podState)) error {
 	state := s.state.clone()
 	s.mu.Unlock()
 
-	content, err := json.Marshal(state)
-	if err != nil {
-		return err
-	}
-	<-s.saving
-	if state.Revision > s.saved {
-		if err = writeFile(filepath.Join(s.dir, stateFile), content); err == nil {
-			s.saved = state.Revision
-		}
-	}
-	s.saving <- struct{}{}
-
+	err := s.save(state)
 	s.mu.Lock()
 	for _, wake := range s.watchers {
 		select {
@@ -141,6 +133,23 @@ func (s *supervisor) commit(change func(*podState)) error {
 	}
 	s.mu.Unlock()
 	return err
+}
+
+// save writes the state unless the file has a later one.
+func (s *supervisor) save(state *podState) error {
+	<-s.saving
+	defer func() { s.saving <- struct{}{} }()
+	if state.Revision <= s.saved.Revision {
+		return nil
+	}
+	// The file is for when the supervisor is gone. If that was shared, only the containers matter then, which saves half of a job's writes.
+	if !state.Isolation.Shared || !reflect.DeepEqual(state.Containers, s.saved.Containers) {
+		if err := writeRecord(filepath.Join(s.dir, stateFile), state); err != nil {
+			return err
+		}
+	}
+	s.saved = *state
+	return nil
 }
 
 func (s *supervisor) snapshot() *podState {
@@ -232,6 +241,18 @@ func (s *supervisor) control(c *frameConn, hello request) {
 	if c.writeJSON(frameReply, reply{Seq: hello.Seq, Protocol: protocolVersion, State: s.snapshot()}) != nil {
 		return
 	}
+	// push returns when the agent has been sent the current state. It sends each revision once.
+	sent := make(chan uint64, 1)
+	sent <- 0
+	push := func() (err error) {
+		last := <-sent
+		state := s.snapshot()
+		if state.Revision > last {
+			err = c.writeJSON(frameState, state)
+		}
+		sent <- state.Revision
+		return err
+	}
 	pushing.Go(func() {
 		for {
 			select {
@@ -239,7 +260,7 @@ func (s *supervisor) control(c *frameConn, hello request) {
 			case <-gone:
 				return
 			}
-			if c.writeJSON(frameState, s.snapshot()) != nil {
+			if push() != nil {
 				return
 			}
 		}
@@ -261,7 +282,7 @@ func (s *supervisor) control(c *frameConn, hello request) {
 			if err := s.handle(q, &answer); err != nil {
 				answer.Code, answer.Message = status.Code(err), status.Convert(err).Message()
 			}
-			answer.State = s.snapshot()
+			_ = push() // the loop notices a broken connection
 			c.writeJSON(frameReply, answer)
 			if q.Op == opEnd {
 				s.finish()
@@ -416,5 +437,13 @@ func (s *supervisor) finish() {
 	close(s.ended)
 }
 
-// self identifies the process we run in.
-func (s *supervisor) self() processID { return s.host.identify(os.Getpid()) }
+// identifySelf notes the process that we run in.
+func (s *supervisor) identifySelf() {
+	if !s.state.Isolation.Shared {
+		s.state.Supervisor = s.host.identify(os.Getpid())
+		return
+	}
+	self, _ := os.Readlink("/proc/self") // which is the agent's /proc
+	pid, _ := strconv.Atoi(self)
+	s.state.Shared = identify(pid)
+}

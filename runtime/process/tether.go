@@ -67,7 +67,7 @@ func (r *Runtime) cutTethers(ctx context.Context) error {
 	defer cancel()
 	for _, s := range sandboxes {
 		state, _ := s.snapshot()
-		for alive(state.Supervisor) {
+		for alive(state.Supervisor) || alive(state.Shared) && locked(s.dir) {
 			select {
 			case <-time.After(pollTime):
 			case <-ctx.Done():
@@ -79,10 +79,16 @@ func (r *Runtime) cutTethers(ctx context.Context) error {
 	return nil
 }
 
+func locked(dir string) bool {
+	held, _ := supervised(dir)
+	return held
+}
+
 // watchTether kills the sandbox when the agent's end of the tether is closed.
 func (s *supervisor) watchTether(tether *os.File) {
-	_, _ = tether.Read(make([]byte, 1))
-	s.abort()
+	if _, err := tether.Read(make([]byte, 1)); !errors.Is(err, os.ErrClosed) {
+		s.abort()
+	}
 }
 
 // abort is like end, without a grace period. It also cuts short that of a stop that is under way.
