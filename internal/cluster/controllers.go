@@ -83,7 +83,7 @@ func (c *Core) addSigner(t *Term) error {
 		cfg.Allowed, cfg.Hosts = c.allowed, clusterpki.ServerHosts(c.cfg.Listen, c.cfg.Hosts)
 	}
 	if len(c.cfg.Agents) > 0 {
-		cfg.Signers = c.agents.Signers()
+		cfg.Signers = c.agents.Enrollment.Signers()
 	}
 	return certificate.New(t.Manager, cfg)
 }

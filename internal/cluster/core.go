@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/backup"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
@@ -64,7 +65,7 @@ type Core struct {
 	builtin     []Controller              // those that run
 	plugins     func() []scheduler.Plugin // the scheduler's default ones; nil if there is no scheduler
 	agents      *agents.Pools
-	enrollments *agents.Enrollments
+	enrollments *enrollment.Enrollments
 	audit       *audit.Log          // nil: none
 	gatherer    prometheus.Gatherer // what /metrics serves of the other components; nil without an HTTPS API
 	delegates   delegates

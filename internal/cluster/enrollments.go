@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/adminapi"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 )
 
@@ -51,15 +52,15 @@ func (c *Core) AgentToken(ctx context.Context, k *kind.Kind, valid time.Duration
 // joinAuthenticator identifies the machines that ask for a certificate and have no valid one.
 func (c *Core) joinAuthenticator(self client.Client) authn.Authenticator {
 	tokens := bootstrap.Tokens(self)
-	return authn.Union(c.agents.ExpiredAuthenticator(tokens), tokens)
+	return authn.Union(c.agents.Enrollment.ExpiredAuthenticator(tokens), tokens)
 }
 
-func (c *Core) newEnrollments() *agents.Enrollments {
+func (c *Core) newEnrollments() *enrollment.Enrollments {
 	isNewer := func(ctx context.Context, requester, user string) (bool, error) {
 		return c.tokenIsNewer(ctx, requester, c.Credentials.RevokedAt(user))
 	}
-	return &agents.Enrollments{
-		Pools: c.agents, Log: c.log, Authority: c.Credentials, Validity: c.cfg.CertificateLifetime, TokenIsNewer: isNewer,
+	return &enrollment.Enrollments{
+		Registry: &c.agents.Enrollment, Log: c.log, Authority: c.Credentials, Validity: c.cfg.CertificateLifetime, TokenIsNewer: isNewer,
 	}
 }
 

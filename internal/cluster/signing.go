@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
-	"github.com/keelson-dev/keelson/internal/cluster/agents"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 )
 
@@ -43,7 +43,7 @@ func (c *Core) restrictSigning(ctx context.Context, req *certificatesv1.Certific
 	if cr.Revoked(requester) {
 		return "the certificate of " + requester.Name + " was revoked after it made this request", 0, nil
 	}
-	if agents.IsEnrollment(req) {
+	if enrollment.IsEnrollment(req) {
 		return c.enrollments.Restrict(ctx, req, parsed)
 	}
 	if slices.ContainsFunc(req.Status.Conditions, func(c certificatesv1.CertificateSigningRequestCondition) bool {

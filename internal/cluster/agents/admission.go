@@ -18,6 +18,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
 
 // Admission returns the plugin that keeps agents to their own objects. Like NodeRestriction, it also limits what RBAC
@@ -69,7 +71,7 @@ func (p *Pools) completeLease(r *admission.Request, lease *coordinationv1.Lease)
 	for _, pool := range p.all {
 		if _, ok := agentapi.NameOfLease(lease.Name, pool.resource); ok {
 			old, _ := r.Old.(*coordinationv1.Lease)
-			notePredecessor(lease, old, p.store.Position().Revision)
+			fleet.NotePredecessor(lease, old, p.Store.Position().Revision)
 		}
 	}
 }
@@ -77,7 +79,7 @@ func (p *Pools) completeLease(r *admission.Request, lease *coordinationv1.Lease)
 // restrict returns why a write is denied, or "".
 func (p *Pools) restrict(ctx context.Context, r *admission.Request) (denial string, err error) {
 	id, agent := agentapi.Parse(r.User.Name, r.User.Groups)
-	if csr, ok := r.Object.(*certificatesv1.CertificateSigningRequest); ok && (agent || hasToken(&r.User)) {
+	if csr, ok := r.Object.(*certificatesv1.CertificateSigningRequest); ok && (agent || enrollment.HasToken(&r.User)) {
 		if signer := csr.Spec.SignerName; signer != agentapi.ClientSigner && signer != agentapi.ServingSigner {
 			return fmt.Sprintf("agents and their tokens may use only the signers %s and %s", agentapi.ClientSigner, agentapi.ServingSigner), nil
 		}
@@ -107,7 +109,7 @@ func restrictLease(r *admission.Request, id agentapi.ID) string {
 	if r.Name != id.Lease() {
 		return "an agent may write only its own Lease, " + id.Lease()
 	}
-	if old, ok := r.Old.(*coordinationv1.Lease); ok && holder(old) != id.Instance {
+	if old, ok := r.Old.(*coordinationv1.Lease); ok && fleet.Holder(old) != id.Instance {
 		return "another agent has joined under the name " + id.Name
 	}
 	lease, ok := r.Object.(*coordinationv1.Lease)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,6 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/clusterinfo"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
@@ -32,7 +33,8 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 	id, ok := agentapi.Parse(a.User.Name, a.User.Groups)
 	pool := p.of(id.Resource)
 	if !ok || pool == nil {
-		return authz.Decision{Allowed: requestsCertificate && hasToken(&a.User) || readsMembers && a.User.In(agentapi.GatewayGroup)}, nil
+		allowed := requestsCertificate && enrollment.HasToken(&a.User) || readsMembers && a.User.In(agentapi.GatewayGroup)
+		return authz.Decision{Allowed: allowed}, nil
 	}
 	ownLease := a.Namespace == agentapi.LeaseNamespace && a.Name == id.Lease()
 	if ownLease && r.is(kind.Lease.Kind(), "", "get") { // from which a replaced agent learns that it is
@@ -93,7 +95,7 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 			continue
 		}
 		own := client.Fields(fields.OneTermEqualSelector(u.Field, id.Name))
-		page, err := client.For(p.pools.client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(namespace), own)
+		page, err := client.For(p.pools.Client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(namespace), own)
 		if err != nil {
 			return authz.Decision{}, err
 		}
@@ -103,7 +105,7 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 			if !unitstate.Holds(s) || !slices.Contains(needs.Secrets, name) {
 				continue
 			}
-			own, err := p.ownsBinding(ctx, id, s.Fence)
+			own, err := p.view.OwnsBinding(ctx, id, s.Fence)
 			if own && err == nil {
 				own, err = p.hasReserved(ctx, id.Name, needs.Selector)
 			}
@@ -118,7 +120,7 @@ func (p *pool) authorizeSecret(ctx context.Context, namespace, name string, id a
 // Rules implements authz.RuleLister. What an agent may do depends on objects, so its list is incomplete.
 func (p *Pools) Rules(_ context.Context, user authn.User, _ string) (authz.Rules, error) {
 	_, agent := agentapi.Parse(user.Name, user.Groups)
-	return authz.Rules{Incomplete: agent || hasToken(&user)}, nil
+	return authz.Rules{Incomplete: agent || enrollment.HasToken(&user)}, nil
 }
 
 type request struct{ authz.Attributes }
@@ -134,19 +136,14 @@ func decide(allowed bool, otherwise string, args ...any) authz.Decision {
 	return authz.Decision{Reason: fmt.Sprintf(otherwise, args...)}
 }
 
-// hasToken reports whether a user has authenticated with an agent token.
-func hasToken(u *authn.User) bool {
-	return slices.ContainsFunc(u.Groups, func(g string) bool { return strings.HasPrefix(g, agentapi.TokenGroupPrefix) })
-}
-
 // holdsName reports whether no other instance holds the agent's Lease.
 func (p *Pools) holdsName(ctx context.Context, id agentapi.ID) (bool, error) {
-	return confirmed(func(opts ...client.Option) (bool, error) {
-		lease, err := p.leases().Get(ctx, agentapi.LeaseNamespace, id.Lease(), opts...)
+	return fleet.Confirmed(func(opts ...client.Option) (bool, error) {
+		lease, err := p.Leases().Get(ctx, agentapi.LeaseNamespace, id.Lease(), opts...)
 		if apierrors.IsNotFound(err) {
 			return true, nil
 		}
-		return err == nil && holder(lease) == id.Instance, err
+		return err == nil && fleet.Holder(lease) == id.Instance, err
 	})
 }
 
@@ -155,16 +152,8 @@ func (u *unitKind) isBound(ctx context.Context, namespace, name, agent string) (
 	if name == "" || u.Units.Namespaced != (namespace != "") {
 		return false, nil
 	}
-	return confirmed(func(opts ...client.Option) (bool, error) {
-		unit, err := client.For(u.pools.client, kind.Untyped(u.Units)).Get(ctx, namespace, name, opts...)
+	return fleet.Confirmed(func(opts ...client.Option) (bool, error) {
+		unit, err := client.For(u.pools.Client, kind.Untyped(u.Units)).Get(ctx, namespace, name, opts...)
 		return err == nil && u.agentOf(unit) == agent, client.IgnoreNotFound(err)
 	})
-}
-
-// confirmed asks the watch cache, and repeats a negative result with a consistent read: this member may be behind.
-func confirmed(check func(...client.Option) (bool, error)) (bool, error) {
-	if ok, err := check(client.Cached()); ok || err != nil {
-		return ok, err
-	}
-	return check()
 }

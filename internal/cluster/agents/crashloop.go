@@ -5,35 +5,46 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/avoidance"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 )
 
 // maxDestinations bounds one search for a better agent, since all units of a large fleet can fail at once.
 const maxDestinations = 256
 
-// keepsFailing reports whether a unit waits for its restart after enough failures to try another agent. Each move doubles that number,
-// because it resets the back-off and discards the log.
-func (d *declared) keepsFailing(unit kind.Instance) bool {
-	s := d.status(unit)
-	if s.Phase != agent.Bound || !suggestsBrokenAgent(s) || s.Policy.OnLost == agent.Stay {
-		return false
+// trackFailures passes the changes of declared units to the pool's avoidance.Tracker.
+func (r *lifecycle) trackFailures(m *controller.Manager) error {
+	if len(r.unitControllers) == 0 {
+		return nil
 	}
-	loop := d.failures.lock(unit.GetNamespace()).loops[unit.GetUID()]
-	d.failures.unlock()
-	return loop.fence == s.Fence && loop.count >= minStreak<<min(loop.moves, 16)
+	track, err := r.failures.AddTo(m, r.view, r.Env)
+	if err != nil {
+		return err
+	}
+	for _, c := range r.unitControllers {
+		c.units.OnChange(func(old, unit kind.Instance) {
+			track(c.view, old, unit)
+			if unit != nil && r.failures.KeepsFailing(unit, c.status(unit)) { // its controller may have seen the change first
+				c.queue.Enqueue(controller.KeyOf(unit))
+			}
+		})
+	}
+	return nil
 }
 
 // shouldMove reports whether a unit keeps failing, may move, and has an agent to go to on which its family has not failed.
 func (r *unitController) shouldMove(unit kind.Instance, needs *agent.Needs) bool {
-	if needs.Busy || needs.Gang != "" || needs.Agent != "" || !r.keepsFailing(unit) {
+	if needs.Busy || needs.Gang != "" || needs.Agent != "" || !r.failures.KeepsFailing(unit, r.status(unit)) {
 		return false
 	}
-	avoided, barred := r.failures.avoidedAgents(unit), r.failures.barredAgents(unit.GetNamespace())
-	if len(avoided) >= maxAvoided {
+	avoided, barred := r.failures.Avoided(unit), r.failures.Barred(unit.GetNamespace())
+	if len(avoided) >= avoidance.MaxAvoided {
 		return false
 	}
-	agents := r.lifecycle.agents.List()
+	agents := r.lifecycle.Agents.List()
 	first := rand.IntN(len(agents) + 1)
 	for i := range min(len(agents), maxDestinations) {
 		obj := agents[(first+i)%len(agents)]
@@ -47,7 +58,7 @@ func (r *unitController) shouldMove(unit kind.Instance, needs *agent.Needs) bool
 // hasRoom reports whether an agent would take a unit now, unless a plugin of the application objects.
 func (r *unitController) hasRoom(obj kind.Instance, needs *agent.Needs) bool {
 	offer, err := r.validOffer(obj)
-	if err != nil || !agent.Ready(obj) || draining(obj) || offer.Unschedulable || offer.Evacuate {
+	if err != nil || !agent.Ready(obj) || fleet.Draining(obj) || offer.Unschedulable || offer.Evacuate {
 		return false
 	}
 	if candidate := matching.Read(obj, &offer, r.Units); !candidate.Suits(needs) {

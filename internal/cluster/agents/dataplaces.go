@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -69,7 +70,7 @@ func (p *dataPlaces) Inform(m *controller.Manager, changed func()) {
 			if now != nil {
 				p.follow(d, now)
 			} else {
-				p.release(placeOwner{d.Units, controller.KeyOf(old)}, needsLastingAgent(d.status(old)))
+				p.release(placeOwner{d.Units, controller.KeyOf(old)}, lastingdata.NeedsLastingAgent(d.status(old)))
 			}
 		})
 	}
@@ -81,7 +82,7 @@ func pinned(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Pinne
 func (p *dataPlaces) follow(d *declared, unit kind.Instance) {
 	s, owner := d.status(unit), placeOwner{d.Units, controller.KeyOf(unit)}
 	needs, _ := d.needs(unit) // the scheduler reports a panic
-	member := needsLastingAgent(s) && d.inSet(unit)
+	member := lastingdata.NeedsLastingAgent(s) && d.view.InSet(unit)
 	place := &dataPlace{agent: s.Data().Agent, resources: needs.Resources, priority: needs.Priority}
 	place.group, _ = d.spreadOf(unit, &needs)
 	p.update(owner, func(had *dataPlace) *dataPlace {

@@ -14,9 +14,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/claims"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
@@ -27,8 +29,9 @@ type declared struct {
 	*unitKind
 	declaration agent.Units[kind.Instance]
 	status      func(unit any) *agent.UnitStatus
-	sets        *unitset.Sets // nil if it has none
-	claims      *claimServer  // likewise
+	view        *fleet.Declared
+	data        *lastingdata.Keeper
+	claims      *claims.Server // nil without sets
 	wakers      wakers
 }
 
@@ -76,6 +79,8 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 		return fmt.Errorf("Kind: %s: %w", k, err)
 	}
 	d.unitKind = &unitKind{pool: p, Units: units.Kind.Kind(), Field: agentapi.UnitField, declared: d}
+	d.view = &fleet.Declared{Pool: p.view, Units: d.Units, Status: d.status, Needs: d.needs}
+	d.data = lastingdata.NewKeeper(p.records, d.view, d.needsWithoutData)
 	d.binding = func(unit kind.Instance) *string { return &d.status(unit).Agent }
 	for i, version := range kinds {
 		if version == nil || !version.Is(k) || version.Hub == nil {
@@ -172,7 +177,7 @@ func (p *pool) agentColumns() []kind.Column {
 		{Name: "Ready", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any { return agent.Ready(obj) }},
 		{Name: "Draining", Type: "boolean", Cell: func(obj kind.Instance, _ time.Time) any {
 			offer, _ := p.offer(obj)
-			return draining(obj) || offer.Unschedulable || offer.Evacuate
+			return fleet.Draining(obj) || offer.Unschedulable || offer.Evacuate
 		}},
 	}
 }
@@ -196,19 +201,19 @@ func (d *declared) gracePeriod(unit kind.Instance, requested *int64) int64 {
 func (d *declared) needs(unit kind.Instance) (agent.Needs, error) {
 	needs, err := d.needsWithoutData(unit)
 	if err == nil {
-		d.pinToData(unit, &needs)
+		d.data.Pin(unit, &needs)
 	}
 	return needs, err
 }
 
 func (d *declared) needsWithoutData(unit kind.Instance) (needs agent.Needs, err error) {
-	defer catch("Needs", &err)
+	defer fleet.Catch("Needs", &err)
 	if d.declaration.Needs != nil {
 		needs = d.declaration.Needs(unit)
 	}
-	if d.sets != nil { // any user who can write the unit can set the annotation, so the application's choice comes first
+	if d.view.Sets != nil { // any user who can write the unit can set the annotation, so the application's choice comes first
 		needs.Agent = cmp.Or(needs.Agent, unit.GetAnnotations()[agentapi.AgentAnnotation])
-		needs.Busy = needs.Busy || claimLabel(unit) != ""
+		needs.Busy = needs.Busy || claims.Label(unit) != ""
 		d.pinToPredecessor(unit, &needs)
 		unitset.FollowArray(unit, &needs)
 	}
@@ -217,41 +222,9 @@ func (d *declared) needsWithoutData(unit kind.Instance) (needs agent.Needs, err 
 
 // offer calls the application's function.
 func (p *pool) offer(obj kind.Instance) (offer agent.Offer, err error) {
-	defer catch("Offer", &err)
+	defer fleet.Catch("Offer", &err)
 	if p.Offer != nil {
 		offer = withoutReserved(p.Offer(obj))
 	}
 	return offer, nil
-}
-
-func catch(function string, err *error) {
-	switch v := recover().(type) {
-	case nil:
-	case error:
-		*err = fmt.Errorf("the application's function %s panicked: %w", function, v)
-	default:
-		*err = fmt.Errorf("the application's function %s panicked: %v", function, v)
-	}
-}
-
-// ownWrite marks the context of this package's writes. The application's controllers act as the same user.
-type ownWrite struct{}
-
-// advance applies events to a unit, and writes its status if they change that. It fails if the unit has changed meanwhile.
-func (d *declared) advance(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstate.Event) (agent.UnitStatus, error) {
-	s := d.status(unit)
-	next, err := unitstate.Apply(*s, time.Now(), events...)
-	if err != nil || unitstate.Equal(s, &next) {
-		return next, err
-	}
-	unit = kind.Shallow(unit) // a client does not modify what it sends
-	*d.status(unit) = next
-	_, err = client.For(c, kind.Untyped(d.Units)).UpdateStatus(context.WithValue(ctx, ownWrite{}, true), unit)
-	return next, err
-}
-
-// send is advance for a caller that does not need the new status.
-func (d *declared) send(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstate.Event) error {
-	_, err := d.advance(ctx, c, unit, events...)
-	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
@@ -97,16 +98,16 @@ func (s *survey) read(ctx context.Context, api client.Client, p *pool) error {
 		if units[i], err = list(u.Units); err != nil {
 			return err
 		}
-		if u.declared.sets == nil {
+		if u.declared.view.Sets == nil {
 			continue
 		}
-		sets, err := list(u.declared.sets.Kind())
+		sets, err := list(u.declared.view.Sets.Kind())
 		if err != nil {
 			return err
 		}
 		for _, set := range sets {
 			if unitset.IsPerAgent(set) && set.GetDeletionTimestamp() == nil {
-				s.perAgent = append(s.perAgent, u.declared.sets.TemplateNeeds(set))
+				s.perAgent = append(s.perAgent, u.declared.view.Sets.TemplateNeeds(set))
 			}
 		}
 	}
@@ -145,7 +146,7 @@ func (s *survey) readData(ctx context.Context, api client.Client, p *pool) error
 
 func (s *survey) addAgent(p *pool, obj kind.Instance) {
 	offer, err := p.validOffer(obj)
-	open := err == nil && agent.Ready(obj) && !draining(obj) && !offer.Unschedulable && !offer.Evacuate
+	open := err == nil && agent.Ready(obj) && !fleet.Draining(obj) && !offer.Unschedulable && !offer.Evacuate
 	a := &surveyedAgent{bin: matching.NewBin(obj, &offer, open), offer: offer}
 	s.agents[obj.GetName()], s.packing.Bins = a, append(s.packing.Bins, a.bin)
 }
@@ -158,7 +159,7 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	if a := s.agents[d.occupiedAgent(unit)]; a != nil {
 		a.held = true
 	}
-	if a := s.agents[needs.Agent]; a != nil && !status.Ended() && !d.perAgent(unit) { // it can run nowhere else
+	if a := s.agents[needs.Agent]; a != nil && !status.Ended() && !d.view.PerAgent(unit) { // it can run nowhere else
 		a.held = true
 	}
 	switch a := s.agents[status.Agent]; {

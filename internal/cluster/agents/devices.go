@@ -41,7 +41,7 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 	if offer, err := d.readOffer(ctx, agentName, &needs, client.Cached()); err != nil {
 		return err
 	} else if !matching.NeedsDevices(&offer, &needs) {
-		return d.send(ctx, c, unit, event)
+		return d.view.Send(ctx, c, unit, event)
 	}
 	if err := d.checkDeviceSupport(ctx, agentName); err != nil {
 		return err
@@ -64,14 +64,14 @@ func (d *declared) grantDevices(ctx context.Context, c client.Client, unit kind.
 	if err != nil {
 		return err
 	}
-	err = d.send(ctx, c, unit, event, unitstate.GrantDevices{IDs: devices})
+	err = d.view.Send(ctx, c, unit, event, unitstate.GrantDevices{IDs: devices})
 	grants.record(grant{kind: d, unit: unit, devices: devices}, err)
 	return err
 }
 
 // readOffer returns an agent's offer. It fails if that no longer has a resource of a unit, which would otherwise start without its devices.
 func (p *pool) readOffer(ctx context.Context, agentName string, needs *agent.Needs, options ...client.Option) (agent.Offer, error) {
-	obj, err := client.For(p.pools.client, kind.Untyped(p.Kind)).Get(ctx, "", agentName, options...)
+	obj, err := client.For(p.pools.Client, kind.Untyped(p.Kind)).Get(ctx, "", agentName, options...)
 	if err != nil { // not wrapped, because a caller would take NotFound for the unit's
 		return agent.Offer{}, fmt.Errorf("cannot read %s %s: %s", p.Kind.Name, agentName, err.Error())
 	}
@@ -101,7 +101,7 @@ func (p *pool) checkDeviceSupport(ctx context.Context, agentName string) error {
 	if err := p.pools.checkMembers(); err != nil {
 		return fmt.Errorf("%w: %w", errNoDevices, err)
 	}
-	lease, err := p.pools.leases().Get(ctx, agentapi.LeaseNamespace, p.leaseName(agentName), client.Cached())
+	lease, err := p.pools.Leases().Get(ctx, agentapi.LeaseNamespace, p.view.LeaseName(agentName), client.Cached())
 	if err != nil || !slices.Contains(agentapi.StateOf(lease).Features, agentapi.DevicesFeature) {
 		return fmt.Errorf("%w: %s %s does not report support for named devices", errNoDevices, p.Kind.Name, agentName)
 	}
@@ -116,7 +116,7 @@ func (p *pool) readHoldings(ctx context.Context, agentName string, except kind.I
 	}
 	var all []matching.Holding
 	for _, k := range p.kinds {
-		page, err := client.For(p.pools.client, kind.Untyped(k.Units)).List(ctx, client.Fields(bound))
+		page, err := client.For(p.pools.Client, kind.Untyped(k.Units)).List(ctx, client.Fields(bound))
 		if err != nil {
 			return nil, err
 		}

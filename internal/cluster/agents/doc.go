@@ -1,7 +1,14 @@
-// Package agents is the control plane's side of package agent: it authorizes the agents of custom kinds, approves their
-// certificates, follows their heartbeats, unbinds the units of those that are lost, and forwards subresources to them.
+// Package agents is the control plane's side of package agent. It authorizes agents, guards what is written to units, places units, runs
+// their controllers, and forwards their subresources. It also assembles these parts, each of which owns its state:
+//
+//   - enrollment admits machines and signs their certificates.
+//   - liveness has sessions, and decides which agents are lost.
+//   - avoidance keeps units off the agents on which they fail.
+//   - lastingdata knows where the data of units is.
+//   - claims hands out the free units of sets.
+//
+// They see a pool through package fleet, and change a unit only by sending it the events of package unitstate.
 //
 // Agents, their Leases and units are in the API, in the form that package agentapi describes. Sessions, epochs, surges, the monitor and
-// saved logs are raw keys of the store, below /keelson/agents/. The time of the last heartbeat is only in memory, so a control plane that
-// starts or takes over gives every agent a whole timeout.
+// saved logs are raw keys of the store, below /keelson/agents/.
 package agents

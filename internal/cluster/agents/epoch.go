@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
@@ -33,12 +34,12 @@ func (e *epoch) waits(cluster uint64, namespace string) bool {
 	return e.Restored != cluster || slices.Contains(e.Waiting, namespace)
 }
 
-func (p *pool) epochKey() []byte { return []byte(keyPrefix + "epochs/" + p.resource) }
+func (p *pool) epochKey() []byte { return []byte(fleet.KeyPrefix + "epochs/" + p.resource) }
 
 // readEpoch also reports whether the store was restored since the epoch was written.
 func (p *pool) readEpoch(ctx context.Context) (e epoch, restored bool, err error) {
-	kv, found, err := p.pools.store.Get(ctx, p.epochKey())
-	at := p.pools.store.Position()
+	kv, found, err := p.pools.Store.Get(ctx, p.epochKey())
+	at := p.pools.Store.Position()
 	if err != nil || !found || json.Unmarshal(kv.Value, &e) != nil {
 		return epoch{}, at.Revision >= store.RestoreBump, err
 	}
@@ -53,13 +54,14 @@ func (r *lifecycle) openEpoch(ctx context.Context) {
 		if err != nil {
 			return false
 		}
-		next := epoch{Cluster: r.pools.store.Position().ClusterID, Timeout: max(last.Timeout, r.Timeout)}
+		next := epoch{Cluster: r.pools.Store.Position().ClusterID, Timeout: max(last.Timeout, r.Timeout)}
 		if next.Cluster == last.Cluster && next.Timeout == last.Timeout {
 			return true
 		}
 		if restored {
 			if err := r.evictExclusive(ctx, &last); err != nil {
-				r.log.Warn("after a restore, no Exclusive unit starts until all were evicted", zap.String("agents", r.resource), zap.Error(err))
+				r.Log.Warn("after a restore, no Exclusive unit starts until all were evicted",
+					zap.String("agents", r.resource), zap.Error(err))
 				return false
 			}
 			if r.awaitNamespaces(ctx, last, began.Add(next.Timeout), seen) != nil {
@@ -73,15 +75,15 @@ func (r *lifecycle) openEpoch(ctx context.Context) {
 
 func (r *lifecycle) writeEpoch(ctx context.Context, e epoch) error {
 	value, _ := json.Marshal(e) // cannot fail
-	return r.put(ctx, store.PutRequest{Key: r.epochKey(), Value: value})
+	return r.pools.Put(ctx, store.PutRequest{Key: r.epochKey(), Value: value})
 }
 
 // awaitNamespaces opens each namespace when its longest grace period has passed since the earlier sessions expired, and returns when none
 // is left. Units that are created again meanwhile can prolong the wait. seen remembers the grace periods of deleted ones,
 // up to the ceiling.
 func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.Time, seen map[string]time.Duration) error {
-	cluster, earliest := r.pools.store.Position().ClusterID, expired.Add(agent.Policy{}.GracePeriod())
-	r.log.Info("after a restore, Exclusive units wait before they start", zap.String("agents", r.resource),
+	cluster, earliest := r.pools.Store.Position().ClusterID, expired.Add(agent.Policy{}.GracePeriod())
+	r.Log.Info("after a restore, Exclusive units wait before they start", zap.String("agents", r.resource),
 		zap.Duration("wait", time.Until(earliest)))
 	for {
 		var waiting []string
@@ -103,7 +105,7 @@ func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.T
 			if err := r.writeEpoch(ctx, e); err != nil {
 				return err
 			}
-			r.log.Info("after a restore, Exclusive units still wait for long grace periods", zap.Strings("namespaces", waiting))
+			r.Log.Info("after a restore, Exclusive units still wait for long grace periods", zap.Strings("namespaces", waiting))
 		}
 		if !rungroup.Sleep(ctx, pause) {
 			return ctx.Err()
@@ -113,9 +115,9 @@ func (r *lifecycle) awaitNamespaces(ctx context.Context, e epoch, expired time.T
 
 // evictExclusive ends the bindings of Exclusive units. Those from a backup have fences that later ones may have exceeded.
 func (r *lifecycle) evictExclusive(ctx context.Context, e *epoch) error {
-	cluster := r.pools.store.Position().ClusterID
+	cluster := r.pools.Store.Position().ClusterID
 	for _, c := range r.unitControllers {
-		page, err := client.For(r.client, kind.Untyped(c.Units)).List(ctx)
+		page, err := client.For(r.Client, kind.Untyped(c.Units)).List(ctx)
 		if err != nil {
 			return err
 		}
@@ -124,7 +126,7 @@ func (r *lifecycle) evictExclusive(ctx context.Context, e *epoch) error {
 				continue
 			}
 			always := func(kind.Instance) error { return nil }
-			if err := c.stop(ctx, r.client, unit, "Restored", "the control plane was restored from a backup", always); err != nil {
+			if err := c.view.Evict(ctx, r.Client, unit, "Restored", "the control plane was restored from a backup", always); err != nil {
 				return err
 			}
 		}

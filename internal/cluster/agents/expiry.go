@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/syncmap"
 )
@@ -73,8 +74,8 @@ func (r *expiry) Reconcile(ctx context.Context, key controller.Key) (controller.
 	}
 	if uid, _ := r.early.Load(key); uid == unit.GetUID() {
 		keep = 0
-	} else if r.inSet(unit) {
-		keep = max(keep, r.sets.Retention(unit))
+	} else if r.view.InSet(unit) {
+		keep = max(keep, r.view.Sets.Retention(unit))
 	}
 	if left := time.Until(s.EndedAt.Add(keep)); left > 0 {
 		return controller.Result{RequeueAfter: left}, nil
@@ -100,7 +101,7 @@ func (r *expiry) archive(ctx context.Context, unit kind.Instance) (err error) {
 		return fmt.Errorf("read the log: %w", err)
 	}
 	defer func() { _ = log.Close() }()
-	defer catch("Archive", &err)
+	defer fleet.Catch("Archive", &err)
 	return r.declaration.Archive(ctx, r.Units.Copy(unit), log)
 }
 
@@ -112,11 +113,12 @@ func (r *expiry) wholeLog(ctx context.Context, unit kind.Instance) (io.ReadClose
 		if err == nil {
 			return log, nil
 		}
-		lease, leaseErr := r.pools.leases().Get(ctx, agentapi.LeaseNamespace, r.leaseName(name))
+		lease, leaseErr := r.pools.Leases().Get(ctx, agentapi.LeaseNamespace, r.view.LeaseName(name))
 		if client.IgnoreNotFound(leaseErr) != nil {
 			return nil, leaseErr
 		}
-		if leaseErr == nil && live(lease) && slices.Contains(agentapi.StateOf(lease).Runs, r.Units.String()) && !apierrors.IsNotFound(err) {
+		if leaseErr == nil && fleet.Live(lease) && slices.Contains(agentapi.StateOf(lease).Runs, r.Units.String()) &&
+			!apierrors.IsNotFound(err) {
 			return nil, err
 		}
 	}

@@ -17,6 +17,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
@@ -30,7 +32,7 @@ import (
 func (p *Pools) checkMembers() error { return p.checkLevel(membership.UnitTermsLevel) }
 
 func (p *Pools) checkLevel(level membership.Level) error {
-	return membership.CheckLevel(p.store, level)
+	return membership.CheckLevel(p.Store, level)
 }
 
 // checkFeatures rejects needs that have gained a feature which a member would ignore. before is nil for a new object.
@@ -57,12 +59,12 @@ func (d *declared) withTemplateFeatures(s kind.Strategy) kind.Strategy {
 		}
 		var before agent.Needs
 		if old != nil {
-			if d.sets.Kind().SameSpec(set, old) {
+			if d.view.Sets.Kind().SameSpec(set, old) {
 				return nil
 			}
-			before = d.sets.TemplateNeeds(old)
+			before = d.view.Sets.TemplateNeeds(old)
 		}
-		if err := checkFeatures(new(d.sets.TemplateNeeds(set)), &before, d.pools.checkLevel); err != nil {
+		if err := checkFeatures(new(d.view.Sets.TemplateNeeds(set)), &before, d.pools.checkLevel); err != nil {
 			return field.ErrorList{field.Invalid(field.NewPath("spec", "template", "spec"), field.OmitValueType{}, err.Error())}
 		}
 		return nil
@@ -89,7 +91,7 @@ func (d *declared) checkUnitFeatures(ctx context.Context, user *authn.User, now 
 	if matching.Lacks(nil, now, &before) == "" || !unitstate.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
-	lease, err := d.pools.leases().Get(ctx, agentapi.LeaseNamespace, d.leaseName(s.Agent), client.Cached())
+	lease, err := d.pools.Leases().Get(ctx, agentapi.LeaseNamespace, d.view.LeaseName(s.Agent), client.Cached())
 	if err != nil {
 		return nil //nolint:nilerr // the unit controller decides
 	}
@@ -236,7 +238,7 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 		}
 	}
 	switch {
-	case ephemeral(t.Object) && needsLastingAgent(f.pool.declaredOf(c.Unit).status(c.Unit.Object)):
+	case fleet.Ephemeral(t.Object) && lastingdata.NeedsLastingAgent(f.pool.declaredOf(c.Unit).status(c.Unit.Object)):
 		return scheduler.RejectForGood("node(s) were ephemeral, and keep no data of a member")
 	case !needsDevices(c.Unit, t):
 		return nil
@@ -252,7 +254,7 @@ func (f *featureFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *schedul
 // Group implements scheduler.Grouper. The requests also matter, and are in the grouping of resourceFit.
 func (f *featureFilter) Group(u *scheduler.Unit) (scheduler.Grouping, bool) {
 	key := strconv.FormatUint(uint64(matching.FeatureSet(f.needs(u))), 16)
-	if needsLastingAgent(f.pool.declaredOf(u).status(u.Object)) {
+	if lastingdata.NeedsLastingAgent(f.pool.declaredOf(u).status(u.Object)) {
 		key += ", member"
 	}
 	if f.pool.devices.offered.Load() && f.watchMembers(membership.UnitTermsLevel) != nil {

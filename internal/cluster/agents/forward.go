@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
@@ -66,11 +67,11 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 		}
 		return apierrors.NewServiceUnavailable(message)
 	}
-	lease, err := u.pools.leases().Get(ctx, agentapi.LeaseNamespace, u.leaseName(name))
+	lease, err := u.pools.Leases().Get(ctx, agentapi.LeaseNamespace, u.view.LeaseName(name))
 	switch {
 	case client.IgnoreNotFound(err) != nil:
 		return nil, err
-	case err != nil || !live(lease) || agentapi.Stopped(lease):
+	case err != nil || !fleet.Live(lease) || agentapi.Stopped(lease):
 		return nil, unavailable("it is not ready")
 	}
 	address := lease.Annotations[agentapi.AddressAnnotation]
@@ -91,7 +92,7 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 	if call.Input != nil {
 		duplex.Request(req.Header)
 	}
-	id := agentapi.ID{Resource: u.resource, Name: name, Instance: holder(lease)}
+	id := agentapi.ID{Resource: u.resource, Name: name, Instance: fleet.Holder(lease)}
 	resp, err := u.transport(id, address).RoundTrip(req) // follows no redirect
 	switch {
 	case apierrors.IsTooManyRequests(err):

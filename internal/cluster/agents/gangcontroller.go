@@ -81,7 +81,7 @@ func (r gangController) Reconcile(ctx context.Context, key controller.Key) (cont
 	var errs []error
 	for batch := range slices.Chunk(planGang(members), 64) {
 		errs = append(errs, controller.SideBySide(len(batch), func(i int) error {
-			return client.IgnoreNotFound(batch[i].kind.send(ctx, r.client, batch[i].unit, batch[i].event))
+			return client.IgnoreNotFound(batch[i].kind.view.Send(ctx, r.Client, batch[i].unit, batch[i].event))
 		}))
 	}
 	if len(assignIndexes(members)) > 0 {
@@ -226,7 +226,7 @@ func (r gangController) label(ctx context.Context, key controller.Key) error {
 		if c.Units.Namespaced != (key.Namespace != "") {
 			continue
 		}
-		page, err := client.For(r.client, kind.Untyped(c.Units)).List(ctx, client.InNamespace(key.Namespace))
+		page, err := client.For(r.Client, kind.Untyped(c.Units)).List(ctx, client.InNamespace(key.Namespace))
 		if err != nil {
 			return err
 		}
@@ -239,7 +239,7 @@ func (r gangController) label(ctx context.Context, key controller.Key) error {
 	assigned := assignIndexes(members)
 	for _, index := range slices.Sorted(maps.Keys(assigned)) {
 		m := assigned[index]
-		units := client.For(r.client, kind.Untyped(m.kind.Units))
+		units := client.For(r.Client, kind.Untyped(m.kind.Units))
 		_, err := units.Mutate(ctx, key.Namespace, m.unit.GetName(), func(unit kind.Instance) error {
 			if unit.GetUID() == m.unit.GetUID() && agent.Index(unit) < 0 {
 				unit.SetLabels(labels.Merge(unit.GetLabels(), labels.Set{agent.IndexLabel: strconv.Itoa(index)}))

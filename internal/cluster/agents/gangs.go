@@ -59,7 +59,8 @@ func (r *lifecycle) checkGangSize(unit kind.Instance, needs *agent.Needs) {
 		members := c.units.ByIndex(byGang, unit.GetNamespace()+"/"+needs.Gang)
 		for _, other := range members[:min(2, len(members))] { // enough, since every member is checked
 			if its, _ := c.needs(other); its.GangSize != needs.GangSize {
-				r.recorder.Event(unit, corev1.EventTypeWarning, "GangSizeDiffers", "Its gang %s has the size %d, but %d for %s: give all the same",
+				r.Recorder.Event(unit, corev1.EventTypeWarning, "GangSizeDiffers",
+					"Its gang %s has the size %d, but %d for %s: give all the same",
 					needs.Gang, needs.GangSize, its.GangSize, other.GetName())
 				return
 			}

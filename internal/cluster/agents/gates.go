@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -36,7 +37,7 @@ func gateOf(unit kind.Instance, s *agent.UnitStatus, needs *agent.Needs) string 
 		return gateAsleep
 	case unitstate.AwaitsRetry(s):
 		return gateRetrying
-	case s.Agent == "" && awaitsData(s, needs):
+	case s.Agent == "" && lastingdata.Awaited(s, needs):
 		return gateData
 	}
 	return awaitsGroup(unit, s, needs)

@@ -43,7 +43,7 @@ func (d *declared) checkUnitGrace(user *authn.User, policy agent.Policy, unit, o
 
 // createdBySet reports whether the controller of a set is creating a unit.
 func (d *declared) createdBySet(user *authn.User, unit kind.Instance) bool {
-	return d.inSet(unit) && user.Name == authn.System("kube-controller-manager").Name && user.In(authn.GroupMasters)
+	return d.view.InSet(unit) && user.Name == authn.System("kube-controller-manager").Name && user.In(authn.GroupMasters)
 }
 
 // withTemplateGrace adds checkGrace to the validation of sets.
@@ -55,9 +55,9 @@ func (d *declared) withTemplateGrace(s kind.Strategy) kind.Strategy {
 		}
 		var before agent.Policy
 		if old != nil {
-			before = d.sets.TemplateNeeds(old).Policy
+			before = d.view.Sets.TemplateNeeds(old).Policy
 		}
-		if err := checkGrace(d.sets.TemplateNeeds(set).Policy, before); err != nil {
+		if err := checkGrace(d.view.Sets.TemplateNeeds(set).Policy, before); err != nil {
 			return field.ErrorList{field.Invalid(field.NewPath("spec", "template", "spec"), field.OmitValueType{}, err.Error())}
 		}
 		return nil

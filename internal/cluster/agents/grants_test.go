@@ -51,18 +51,18 @@ func onGrantBench(t *testing.T, ids []string, test func(*testing.T, grantBench))
 			Runs: []agent.AnyUnits{agent.Units[*gpuTask]{Kind: gpuTasks, Needs: func(u *gpuTask) agent.Needs { return u.Spec }}},
 		}}, []*kind.Kind{gpuHosts.Kind(), gpuTasks.Kind()}, scheduler.Workload{})
 		require.NoError(t, err)
-		pools.store, err = store.Open(t.Context(), store.Config{}) // only asked for its members
+		pools.Store, err = store.Open(t.Context(), store.Config{}) // only asked for its members
 		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, pools.store.Close()) })
-		pools.client = controllertest.New(t, controllertest.Kinds(kinds...)).Client
-		b := grantBench{declared: pools.declared[0], t: t, c: pools.client}
+		t.Cleanup(func() { require.NoError(t, pools.Store.Close()) })
+		pools.Client = controllertest.New(t, controllertest.Kinds(kinds...)).Client
+		b := grantBench{declared: pools.declared[0], t: t, c: pools.Client}
 		host := &gpuHost{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: agent.Offer{Devices: map[string][]string{"gpu": ids}}}
 		_, err = client.For(b.c, gpuHosts).Create(t.Context(), host)
 		require.NoError(t, err)
-		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: agentapi.LeaseNamespace, Name: b.leaseName("a")}}
+		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: agentapi.LeaseNamespace, Name: b.view.LeaseName("a")}}
 		lease.Spec.RenewTime = new(metav1.NewMicroTime(time.Now()))
 		agentapi.SetState(lease, agentapi.State{Features: []string{agentapi.DevicesFeature}})
-		_, err = pools.leases().Create(t.Context(), lease)
+		_, err = pools.Leases().Create(t.Context(), lease)
 		require.NoError(t, err)
 		test(t, b)
 	})
@@ -152,10 +152,10 @@ func TestASuccessorGetsDevicesOnceItsPredecessorHasGone(t *testing.T) {
 		old := b.create("old")
 		require.NoError(t, b.grant(b.c, old))
 		preparing := unitstate.Bind{Agent: "a", Needs: &old.Spec, Predecessor: old.UID}
-		require.NoError(t, b.send(t.Context(), b.c, b.create("new"), preparing))
+		require.NoError(t, b.view.Send(t.Context(), b.c, b.create("new"), preparing))
 		require.Empty(t, b.get("new").Status.Devices("gpu"))
 		require.ErrorIs(t, b.grant(b.c, b.get("new")), errNoDevices)
-		require.NoError(t, b.send(t.Context(), b.c, b.get("old"), unitstate.Evacuate{}, &unitstate.Observe{}))
+		require.NoError(t, b.view.Send(t.Context(), b.c, b.get("old"), unitstate.Evacuate{}, &unitstate.Observe{}))
 		require.NoError(t, b.grant(b.c, b.get("new")))
 		require.Equal(t, []string{"0"}, b.get("new").Status.Devices("gpu"))
 	})
@@ -163,7 +163,7 @@ func TestASuccessorGetsDevicesOnceItsPredecessorHasGone(t *testing.T) {
 
 func TestAGrantGoesByTheFeaturesInTheLease(t *testing.T) {
 	onGrantBench(t, []string{"0"}, func(t *testing.T, b grantBench) {
-		_, err := b.pools.leases().Mutate(t.Context(), agentapi.LeaseNamespace, b.leaseName("a"), func(l *coordinationv1.Lease) error {
+		_, err := b.pools.Leases().Mutate(t.Context(), agentapi.LeaseNamespace, b.view.LeaseName("a"), func(l *coordinationv1.Lease) error {
 			agentapi.SetState(l, agentapi.State{})
 			return nil
 		})

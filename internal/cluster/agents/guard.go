@@ -18,12 +18,14 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // guard returns why a write of a declared unit is denied, or "". It applies to every user, administrators included.
 func (d *declared) guard(ctx context.Context, r *admission.Request) (denial string, err error) {
-	if ctx.Value(ownWrite{}) != nil {
+	if ctx.Value(fleet.OwnWrite{}) != nil {
 		return "", nil
 	}
 	old, unit, err := d.change(ctx, r)
@@ -39,7 +41,10 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 	if unit == nil {
 		return "", nil
 	}
-	if denial := cmp.Or(d.guardClaim(ctx, r, unit, old), guardMember(&r.User, unit, old)); denial != "" {
+	if d.claims != nil {
+		denial = d.claims.Guard(ctx, r, unit, old)
+	}
+	if denial = cmp.Or(denial, lastingdata.GuardMember(&r.User, unit, old)); denial != "" {
 		return denial, nil
 	}
 	if old == nil {
@@ -81,7 +86,7 @@ func (d *declared) becomesBusyTooLate(unit, old kind.Instance) bool {
 func (d *declared) change(ctx context.Context, r *admission.Request) (old, unit kind.Instance, err error) {
 	scale, scales := r.Object.(*autoscalingv1.Scale)
 	if old = r.Old; old != nil && (r.Kind.Hub != nil || reflect.TypeOf(old) != d.Units.GoType()) { // a conversion may have lost fields
-		if old, err = client.For(d.pools.client, kind.Untyped(d.Units)).Get(ctx, r.Namespace, r.Old.GetName()); err != nil {
+		if old, err = client.For(d.pools.Client, kind.Untyped(d.Units)).Get(ctx, r.Namespace, r.Old.GetName()); err != nil {
 			return nil, nil, err
 		}
 		if r.Verb == client.Update && old.GetResourceVersion() != r.Old.GetResourceVersion() {
@@ -103,7 +108,7 @@ func (d *declared) change(ctx context.Context, r *admission.Request) (old, unit 
 // guardReport checks the status that a unit's agent writes.
 func (d *declared) guardReport(ctx context.Context, id agentapi.ID, unit kind.Instance, was *agent.UnitStatus, changes unitstate.Fields,
 ) (string, error) {
-	if own, err := d.ownsBinding(ctx, id, was.Fence); err != nil {
+	if own, err := d.view.OwnsBinding(ctx, id, was.Fence); err != nil {
 		return "", err
 	} else if !own {
 		return "the unit was bound to an earlier machine with the name " + id.Name, nil
@@ -141,19 +146,19 @@ func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Insta
 		if denial := outdatedStart(now, &needs); denial != "" {
 			return denial, nil
 		}
-		if denial, err := d.guardDataStart(ctx, unit, &needs); denial != "" || err != nil {
+		if denial, err := d.data.GuardStart(ctx, unit, &needs); denial != "" || err != nil {
 			return denial, err
 		}
 	}
 	if now.Policy.OnLost != agent.Exclusive {
 		return "", nil
 	}
-	if lease, err := d.leaseOf(ctx, id, now.Session); err != nil {
+	if lease, err := d.sessions.LeaseOf(ctx, id, now.Session); err != nil {
 		return "", err
 	} else if lease == 0 {
 		return "an Exclusive unit starts only under a current session", nil
 	}
-	if e, restored, err := d.readEpoch(ctx); err != nil || !restored || !e.waits(d.pools.store.Position().ClusterID, unit.GetNamespace()) {
+	if e, restored, err := d.readEpoch(ctx); err != nil || !restored || !e.waits(d.pools.Store.Position().ClusterID, unit.GetNamespace()) {
 		return "", err
 	}
 	return "after a restore, Exclusive units wait for the agents' timeout and their namespace's longest grace period", nil

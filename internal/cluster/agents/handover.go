@@ -29,7 +29,7 @@ func (d *declared) predecessor(unit kind.Instance, needs *agent.Needs) (none age
 	switch s := d.status(unit); {
 	case unitstate.Holds(s) && unitstate.HasPredecessor(s):
 		return agentapi.Predecessor{Agent: s.Agent, UID: s.Keelson.Predecessor}
-	case s.Agent == "" && s.Starts == 0 && needs.Gang == "" && d.inSet(unit):
+	case s.Agent == "" && s.Starts == 0 && needs.Gang == "" && d.view.InSet(unit):
 		return agentapi.PredecessorOf(unit.GetAnnotations())
 	}
 	return none
@@ -119,12 +119,12 @@ func (r *handovers) findPredecessor(successor *agent.UnitStatus) kind.Instance {
 
 // cancel returns a successor to the queue, where its set replaces it by an ordinary unit.
 func (r *handovers) cancel(ctx context.Context, unit kind.Instance, why string) error {
-	return r.send(ctx, r.client, unit, unitstate.Evict{Reason: "HandoverCanceled", Message: why})
+	return r.view.Send(ctx, r.client, unit, unitstate.Evict{Reason: "HandoverCanceled", Message: why})
 }
 
 // setUID returns the UID of the set that controls a unit, or "".
 func (d *declared) setUID(unit kind.Instance) types.UID {
-	if !d.inSet(unit) {
+	if !d.view.InSet(unit) {
 		return ""
 	}
 	return controller.OwnerOf(unit).UID

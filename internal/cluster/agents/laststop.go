@@ -51,7 +51,7 @@ func (r *unitController) recordStop(old, unit kind.Instance) {
 	case agentapi.PrepareFailed:
 		reason = agentapi.PrepareFailed
 	}
-	r.lifecycle.recorder.Event(unit, eventType, reason, "%s", message)
+	r.lifecycle.Recorder.Event(unit, eventType, reason, "%s", message)
 }
 
 // stopNeedsEvent reports whether a change shows a stop that has no event yet. A unit that returns to the queue gets the event Unbound.

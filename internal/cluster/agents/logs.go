@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -58,7 +59,7 @@ func unboundAfterRetry(s *agent.UnitStatus) bool {
 
 // awaitStart returns a unit once it has started or ended.
 func (d *declared) awaitStart(ctx context.Context, unit kind.Instance) (kind.Instance, error) {
-	units := client.For(d.pools.client, kind.Untyped(d.Units))
+	units := client.For(d.pools.Client, kind.Untyped(d.Units))
 	for s := d.status(unit); s.StartedAt == nil && !s.Ended(); s = d.status(unit) {
 		if !rungroup.Sleep(ctx, 200*time.Millisecond) {
 			return nil, ctx.Err()
@@ -78,7 +79,7 @@ func (d *declared) logKey(key controller.Key) []byte {
 	return []byte(d.logPrefix() + key.Namespace + "/" + key.Name)
 }
 
-func (d *declared) logPrefix() string { return keyPrefix + "logs/" + d.Units.String() + "/" }
+func (d *declared) logPrefix() string { return fleet.KeyPrefix + "logs/" + d.Units.String() + "/" }
 
 func (d *declared) bindingOf(unit kind.Instance) string {
 	return fmt.Sprint(unit.GetUID(), ".", d.status(unit).Fence)
@@ -102,7 +103,7 @@ func (d *declared) saveLog(ctx context.Context, call kind.Call) (io.ReadCloser, 
 	if !d.pools.fits(int64(len(value))) {
 		return nil, fmt.Errorf("cannot save the log: storage %w", store.ErrQuota)
 	}
-	_, err = d.pools.store.Put(ctx, store.PutRequest{Key: d.logKey(controller.KeyOf(unit)), Value: value})
+	_, err = d.pools.Store.Put(ctx, store.PutRequest{Key: d.logKey(controller.KeyOf(unit)), Value: value})
 	if err != nil && !errors.Is(err, store.ErrQuota) && !errors.Is(err, store.ErrTooLarge) {
 		err = apierrors.NewServiceUnavailable(err.Error())
 	}
@@ -123,7 +124,7 @@ func compressLog(compressors *sync.Pool, binding string, omitted uint64, text []
 
 // savedLog returns the saved log of a unit's last binding, or nil. A negative tailBytes means all of it.
 func (d *declared) savedLog(ctx context.Context, unit kind.Instance, tailBytes int64) (io.ReadCloser, error) {
-	kv, found, err := d.pools.store.Get(ctx, d.logKey(controller.KeyOf(unit)))
+	kv, found, err := d.pools.Store.Get(ctx, d.logKey(controller.KeyOf(unit)))
 	if err != nil || !found {
 		return nil, err
 	}
@@ -150,7 +151,7 @@ func (d *declared) savedLog(ctx context.Context, unit kind.Instance, tailBytes i
 // savedLogs returns the units that have a saved log, as far as this member can tell.
 func (d *declared) savedLogs(ctx context.Context) (keys []controller.Key) {
 	prefix := []byte(d.logPrefix())
-	found, _ := d.pools.store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), KeysOnly: true, Serializable: true})
+	found, _ := d.pools.Store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix), KeysOnly: true, Serializable: true})
 	for _, kv := range found.KVs {
 		namespace, name, _ := strings.Cut(string(kv.Key[len(prefix):]), "/")
 		keys = append(keys, controller.Key{Namespace: namespace, Name: name})
@@ -160,14 +161,14 @@ func (d *declared) savedLogs(ctx context.Context) (keys []controller.Key) {
 
 // deleteSavedLog deletes the log of a deleted unit, unless a new one has taken its name.
 func (d *declared) deleteSavedLog(ctx context.Context, key controller.Key) error {
-	kv, found, err := d.pools.store.Get(ctx, d.logKey(key))
+	kv, found, err := d.pools.Store.Get(ctx, d.logKey(key))
 	if err != nil || !found {
 		return err
 	}
-	if _, err := client.For(d.pools.client, kind.Untyped(d.Units)).Get(ctx, key.Namespace, key.Name); !apierrors.IsNotFound(err) {
+	if _, err := client.For(d.pools.Client, kind.Untyped(d.Units)).Get(ctx, key.Namespace, key.Name); !apierrors.IsNotFound(err) {
 		return err
 	}
-	_, err = d.pools.store.Txn(ctx, store.Txn{
+	_, err = d.pools.Store.Txn(ctx, store.Txn{
 		Compares: []store.Compare{{Key: kv.Key, Target: store.CompareMod, Number: kv.ModRevision}},
 		Then:     []store.Op{{Delete: &store.DeleteRequest{Key: kv.Key}}},
 	})

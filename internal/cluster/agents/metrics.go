@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
@@ -64,19 +65,19 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 func (m *metrics) collectAgents(r *lifecycle, out chan<- prometheus.Metric) {
 	counts := map[string]float64{"ready": 0, "draining": 0, "unhealthy": 0, "stopped": 0, "lost": 0}
 	closed := map[string]float64{}
-	for _, obj := range r.agents.List() {
-		lease, _ := r.leases.Get(agentapi.LeaseNamespace, r.leaseName(obj.GetName()))
-		for namespace := range agentapi.Closures(closuresText(obj)) {
+	for _, obj := range r.Agents.List() {
+		lease, _ := r.Leases.Get(agentapi.LeaseNamespace, r.view.LeaseName(obj.GetName()))
+		for namespace := range agentapi.Closures(obj.GetAnnotations()[agentapi.ClosedAnnotation]) {
 			closed[namespace]++
 		}
 		switch {
 		case agent.Ready(obj) && obj.GetAnnotations()[agentapi.ProblemAnnotation] != "":
 			counts["unhealthy"]++
-		case agent.Ready(obj) && draining(obj):
+		case agent.Ready(obj) && fleet.Draining(obj):
 			counts["draining"]++
 		case agent.Ready(obj):
 			counts["ready"]++
-		case lease == nil || held(lease) || agentapi.StateOf(lease).Left:
+		case lease == nil || fleet.Held(lease) || agentapi.StateOf(lease).Left:
 			counts["stopped"]++
 		default:
 			counts["lost"]++
@@ -99,7 +100,7 @@ func (m *metrics) collectUnits(c *unitController, out chan<- prometheus.Metric) 
 	for _, unit := range c.units.List() {
 		phase := cmp.Or(c.status(unit).Phase, agent.Waiting)
 		if phase == agent.Waiting {
-			if needs, _ := c.needs(unit); needs.Suspended || c.awaitsUncordon(unit) {
+			if needs, _ := c.needs(unit); needs.Suspended || c.data.AwaitsUncordon(unit) {
 				phase = "Suspended" // so that it asks no autoscaler for agents
 			} else if c.status(unit).Asleep() {
 				phase = agentapi.Asleep // likewise

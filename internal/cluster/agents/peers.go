@@ -22,7 +22,7 @@ func (d *declared) groupOf(unit kind.Instance, needs *agent.Needs) string {
 	switch {
 	case needs.Gang != "": // its name may have any length and characters
 		return fmt.Sprintf("gang-%.16x", sha256.Sum256([]byte(needs.Gang)))
-	case d.inSet(unit):
+	case d.view.InSet(unit):
 		return "set-" + string(controller.OwnerOf(unit).UID)
 	}
 	return "unit-" + string(unit.GetUID())
@@ -52,13 +52,13 @@ func (u *unitKind) selectsPeers(ctx context.Context, r *request, agentName strin
 	}
 	id, _ := agentapi.Parse(r.User.Name, r.User.Groups)
 	own := client.Fields(fields.OneTermEqualSelector(u.Field, agentName))
-	page, err := client.For(u.pools.client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(r.Namespace), own)
+	page, err := client.For(u.pools.Client, kind.Untyped(u.Units)).List(ctx, client.InNamespace(r.Namespace), own)
 	if err != nil {
 		return false, err
 	}
 	for _, unit := range page.Items {
 		if s := u.declared.status(unit); unitstate.Holds(s) && unitstate.Extended(s).Group == r.Fields[at].Value {
-			if owns, err := u.ownsBinding(ctx, id, s.Fence); owns || err != nil {
+			if owns, err := u.view.OwnsBinding(ctx, id, s.Fence); owns || err != nil {
 				return err == nil, err
 			}
 		}

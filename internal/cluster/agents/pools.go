@@ -5,7 +5,6 @@ import (
 	"compress/gzip"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -15,14 +14,18 @@ import (
 	"sync/atomic"
 	"time"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
+	"go.uber.org/zap"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
-	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/avoidance"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -48,14 +51,15 @@ type Config struct {
 
 // Pools are the agents of a control plane, one pool for each kind. They are safe for concurrent use after Connect.
 type Pools struct {
+	fleet.Member
+	Enrollment enrollment.Registry
+
 	all         []*pool
 	declared    []*declared
-	store       *store.Store
 	metrics     *metrics
 	compressors sync.Pool // of *gzip.Writer
 
 	workload scheduler.Workload
-	client   client.Client
 	tls      *tls.Config
 	fits     func(bytes int64) bool // reports whether the storage quota has room
 	tunnels  *tunnel.Hub
@@ -69,8 +73,7 @@ type Pools struct {
 type Credentials interface {
 	KubeletClientTLS() *tls.Config // for calling agents, too
 	TrustDigest() string
-	OnlyExpired(leaf *x509.Certificate) bool
-	HasValidCertificate(ctx context.Context, user string) (bool, error)
+	enrollment.Credentials
 }
 
 // pool is the agents of one kind.
@@ -79,14 +82,14 @@ type pool struct {
 	pools    *Pools
 	resource string
 	kinds    []*unitKind
-	surge    *surge
-	failures failureTracker
+	view     *fleet.Pool
+	sessions *liveness.Sessions
+	records  *lastingdata.Records
+	failures avoidance.Tracker
 	devices  deviceGrants
 	states   states
 	dialogs  atomic.Int64              // that are open on this member
 	running  atomic.Pointer[lifecycle] // nil unless this member runs the controllers
-
-	dataRecords atomic.Pointer[controller.Informer[*coordinationv1.Lease]] // see indexData
 }
 
 // New checks the configuration. It also returns the application's kinds, with a field selector and subresources added to
@@ -94,6 +97,7 @@ type pool struct {
 func New(configs []Config, kinds []*kind.Kind, workload scheduler.Workload) (*Pools, []*kind.Kind, error) {
 	p, kinds := &Pools{workload: workload}, slices.Clone(kinds)
 	p.metrics = newMetrics(p)
+	p.Enrollment = enrollment.Registry{Member: &p.Member, Pools: map[string]*enrollment.Pool{}}
 	p.compressors.New = func() any {
 		w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the other levels clear 600 kB for each log, and most logs are short
 		return w
@@ -119,7 +123,10 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	case cfg.Timeout < time.Second || cfg.Timeout%time.Second != 0:
 		return fmt.Errorf("Timeout: %s, want a whole number of seconds, or 0 for 40 s", cfg.Timeout)
 	}
-	added := &pool{Config: cfg, pools: p, resource: cfg.Kind.String(), surge: newSurge(cfg.Timeout)}
+	added := &pool{Config: cfg, pools: p, resource: cfg.Kind.String()}
+	added.view = &fleet.Pool{Member: &p.Member, Kind: cfg.Kind, Resource: added.resource, Timeout: cfg.Timeout, Offer: added.offer}
+	added.sessions, added.records = liveness.NewSessions(added.view), lastingdata.NewRecords(added.view)
+	p.Enrollment.Pools[added.resource] = &enrollment.Pool{Pool: added.view, Enroll: cfg.Enroll, EvictReserved: added.evictReserved}
 	for _, other := range p.all {
 		if a, b := "."+added.resource, "."+other.resource; strings.HasSuffix(a, b) || strings.HasSuffix(b, a) {
 			return fmt.Errorf("Kind: the Leases of %s could have the same names as those of %s: list each kind once, with its units in Runs",
@@ -129,7 +136,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	heartbeat := kind.Handler{Post: added.serveHeartbeats, ContentType: dialog.MediaType}
 	handlers := map[string]kind.Handler{agentapi.HeartbeatSubresource: heartbeat}
 	if len(cfg.Runs) > 0 {
-		handlers[agentapi.DataSubresource] = kind.Handler{Post: added.serveData}
+		handlers[agentapi.DataSubresource] = kind.Handler{Post: added.records.Serve}
 	}
 	if err := addHandlers(kinds, at, handlers); err != nil {
 		return fmt.Errorf("Kind: %w", err)
@@ -161,8 +168,8 @@ func find(kinds []*kind.Kind, k *kind.Kind) (int, error) {
 
 // Connect gives the pools a client that may do anything. Call it before the API server runs.
 func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub, credentials Credentials, fits func(bytes int64) bool) {
-	p.store, p.client, p.tunnels, p.fits = s, self, tunnels, fits
-	p.credentials, p.tls = credentials, credentials.KubeletClientTLS()
+	p.Store, p.Client, p.tunnels, p.fits = s, self, tunnels, fits
+	p.credentials, p.Enrollment.Credentials, p.tls = credentials, credentials, credentials.KubeletClientTLS()
 }
 
 // Has reports whether k is a kind of agents.
@@ -187,20 +194,31 @@ func (p *pool) kindOf(match func(*kind.Kind) bool) *unitKind {
 	return nil
 }
 
-func (p *pool) leaseName(agent string) string {
-	return agentapi.ID{Resource: p.resource, Name: agent}.Lease()
-}
-
-func (p *Pools) leases() client.Typed[*coordinationv1.Lease] { return client.For(p.client, kind.Lease) }
-
-func holder(l *coordinationv1.Lease) string {
-	if l.Spec.HolderIdentity == nil {
-		return ""
+// Run serves sessions and claims on this member, until ctx is canceled.
+func (p *Pools) Run(ctx context.Context, log *zap.Logger) error {
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	for _, pool := range p.all {
+		loops.Go(func() { pool.sessions.Run(ctx, log) })
 	}
-	return *l.Spec.HolderIdentity
+	for _, d := range p.declared {
+		if d.claims != nil {
+			loops.Go(func() { d.claims.Run(ctx, log) })
+		}
+	}
+	<-ctx.Done()
+	return nil
 }
 
-func live(l *coordinationv1.Lease) bool { return l != nil && l.Spec.RenewTime != nil }
+// Unreported returns the agents whose reports of data a restored cluster still waits for, each as KIND/NAME. It needs no quorum.
+func (p *Pools) Unreported() (agents []string) {
+	for _, each := range p.all {
+		for _, name := range each.records.Unreported() {
+			agents = append(agents, each.Kind.Singular+"/"+name)
+		}
+	}
+	return agents
+}
 
-// held reports whether a Lease is claimed or live.
-func held(l *coordinationv1.Lease) bool { return live(l) || l != nil && l.Spec.AcquireTime != nil }
+// AllowClaims provides the clients with which claims are written. Call it with Connect.
+func (p *Pools) AllowClaims(clientFor func(authn.User) client.Client) { p.clientFor = clientFor }

@@ -19,7 +19,7 @@ import (
 
 // budgetOf returns the UID of the set whose disruption budget a bound unit counts against, or "".
 func (d *declared) budgetOf(unit kind.Instance) types.UID {
-	if d.inSet(unit) && d.status(unit).Available() {
+	if d.view.InSet(unit) && d.status(unit).Available() {
 		return controller.OwnerOf(unit).UID
 	}
 	return ""
@@ -47,10 +47,10 @@ func (*preemption) BorrowsRejected() {}
 // Inform implements scheduler.Informed.
 func (p *preemption) Inform(m *controller.Manager, changed func()) {
 	for _, u := range p.pool.kinds {
-		if u.declared.sets == nil {
+		if u.declared.view.Sets == nil {
 			continue
 		}
-		sets := controller.InformerFor(m, kind.Untyped(u.declared.sets.Kind()))
+		sets := controller.InformerFor(m, kind.Untyped(u.declared.view.Sets.Kind()))
 		sets.OnChange(func(old, now kind.Instance) {
 			if disruptions(now) > disruptions(old) {
 				changed()
@@ -135,9 +135,9 @@ func (d *declared) evict(ctx context.Context, c client.Client, victim kind.Insta
 		}
 		return nil
 	}
-	stop := func() error { return d.stop(ctx, c, victim, "Preempted", why, idle) }
-	if d.inSet(victim) {
-		return d.sets.Disrupt(ctx, c, victim, stop)
+	stop := func() error { return d.view.Evict(ctx, c, victim, "Preempted", why, idle) }
+	if d.view.InSet(victim) {
+		return d.view.Sets.Disrupt(ctx, c, victim, stop)
 	}
 	return stop()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/unitquota"
 )
@@ -46,7 +47,7 @@ func (p *Pools) ChargeUnits(plugin admission.Plugin) admission.Plugin {
 	charge := plugin.Validate
 	plugin.Validate = func(ctx context.Context, r *admission.Request) error {
 		d := p.declaredAs(r.Kind)
-		if d == nil || r.Verb != client.Create && r.Verb != client.Update || ctx.Value(ownWrite{}) != nil {
+		if d == nil || r.Verb != client.Create && r.Verb != client.Update || ctx.Value(fleet.OwnWrite{}) != nil {
 			return charge(ctx, r)
 		}
 		old, unit, err := d.change(ctx, r)

@@ -14,6 +14,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/enrollment"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
@@ -25,7 +27,7 @@ func (p *Pools) conferLabels(r *admission.Request) {
 	id, ok := agentapi.Parse(r.User.Name, r.User.Groups)
 	if pool := p.of(id.Resource); ok && pool != nil && r.Kind.Is(pool.Kind) {
 		r.Object.SetLabels(labels.Merge(id.Conferred(), r.Object.GetLabels()))
-		r.Object.SetAnnotations(with(r.Object.GetAnnotations(), agentapi.InstanceAnnotation, id.Origin()))
+		r.Object.SetAnnotations(fleet.With(r.Object.GetAnnotations(), agentapi.InstanceAnnotation, id.Origin()))
 	}
 }
 
@@ -36,12 +38,13 @@ func (p *Pools) noteLabeled(ctx context.Context, r *admission.Request) error {
 		return nil
 	}
 	first := len(agentapi.Reserved(r.Object.GetLabels())) > 0 && len(agentapi.Reserved(r.Old.GetLabels())) == 0
-	if !first || !p.Has(r.Kind) || ctx.Value(ownWrite{}) != nil { // a claim changes the Lease in the same transaction
+	if !first || !p.Has(r.Kind) || ctx.Value(fleet.OwnWrite{}) != nil { // a claim changes the Lease in the same transaction
 		return nil
 	}
-	lease, err := p.leases().Get(ctx, agentapi.LeaseNamespace, p.of(r.Kind.String()).leaseName(r.Name))
+	lease, err := p.Leases().Get(ctx, agentapi.LeaseNamespace, p.of(r.Kind.String()).view.LeaseName(r.Name))
 	if err == nil {
-		r.Object.SetAnnotations(with(r.Object.GetAnnotations(), agentapi.InstanceAnnotation, agentapi.ID{Instance: holder(lease)}.Origin()))
+		id := agentapi.ID{Instance: fleet.Holder(lease)}
+		r.Object.SetAnnotations(fleet.With(r.Object.GetAnnotations(), agentapi.InstanceAnnotation, id.Origin()))
 	}
 	return client.IgnoreNotFound(err)
 }
@@ -49,12 +52,12 @@ func (p *Pools) noteLabeled(ctx context.Context, r *admission.Request) error {
 // restrictReserved denies the writes by which an agent would get reserved labels that are not its own.
 func (p *pool) restrictReserved(ctx context.Context, r *admission.Request, id agentapi.ID) (denial string, err error) {
 	if _, ok := r.Object.(*coordinationv1.Lease); ok && r.Namespace == agentapi.LeaseNamespace && r.Name == id.Lease() {
-		if old, _ := r.Old.(*coordinationv1.Lease); live(old) {
+		if old, _ := r.Old.(*coordinationv1.Lease); fleet.Live(old) {
 			return "", nil
 		}
 		// While there is no Lease, the certificate of any earlier holder of the name can create one.
-		obj, err := client.For(p.pools.client, kind.Untyped(p.Kind)).Get(ctx, "", id.Name)
-		if err == nil && belongsToAnother(obj, id) && !matchesReserved(obj.GetLabels(), id.Conferred()) {
+		obj, err := client.For(p.pools.Client, kind.Untyped(p.Kind)).Get(ctx, "", id.Name)
+		if err == nil && enrollment.BelongsToAnother(obj, id) && !enrollment.MatchesReserved(obj.GetLabels(), id.Conferred()) {
 			denial = fmt.Sprintf("the reserved labels of %s belong to another machine: remove them, or delete the object", id.Name)
 		}
 		return denial, client.IgnoreNotFound(err)
@@ -75,7 +78,7 @@ func (p *pool) restrictReserved(ctx context.Context, r *admission.Request, id ag
 
 // offeredReserved returns the labels that withoutReserved drops from the offer of an object in any version.
 func (p *pool) offeredReserved(ctx context.Context, version *kind.Kind, obj kind.Instance) labels.Set {
-	defer catch("Offer", new(error)) // the scheduler reports it
+	defer fleet.Catch("Offer", new(error)) // the scheduler reports it
 	obj, _ = storedAs(ctx, p.Kind, version, obj)
 	if obj == nil || p.Offer == nil {
 		return nil
@@ -92,24 +95,13 @@ func withoutReserved(offer agent.Offer) agent.Offer {
 	return offer
 }
 
-// belongsToAnother reports whether another instance has registered or claimed an object.
-func belongsToAnother(obj kind.Instance, id agentapi.ID) bool {
-	owner := obj.GetAnnotations()[agentapi.InstanceAnnotation]
-	return owner != "" && owner != id.Origin()
-}
-
-// matchesReserved reports whether have includes the reserved labels of want.
-func matchesReserved(want, have labels.Set) bool {
-	return labels.ValidatedSetSelector(agentapi.Reserved(want)).Matches(have)
-}
-
 // hasReserved reports whether an agent has the reserved labels of a selector. A binding does not show that, as it may be a predecessor's.
 func (p *pool) hasReserved(ctx context.Context, name string, selector map[string]string) (bool, error) {
 	if len(agentapi.Reserved(selector)) == 0 {
 		return true, nil
 	}
-	obj, err := client.For(p.pools.client, kind.Untyped(p.Kind)).Get(ctx, "", name)
-	return err == nil && matchesReserved(selector, obj.GetLabels()), client.IgnoreNotFound(err)
+	obj, err := client.For(p.pools.Client, kind.Untyped(p.Kind)).Get(ctx, "", name)
+	return err == nil && enrollment.MatchesReserved(selector, obj.GetLabels()), client.IgnoreNotFound(err)
 }
 
 // evictReserved ends the bindings that a successor lacks the reserved labels for, even if it claims to be the same machine.
@@ -120,16 +112,18 @@ func (p *pool) evictReserved(ctx context.Context, successor agentapi.ID) error {
 			continue
 		}
 		bound := client.Fields(fields.OneTermEqualSelector(u.Field, successor.Name))
-		page, err := client.For(p.pools.client, kind.Untyped(u.Units)).List(ctx, bound)
+		page, err := client.For(p.pools.Client, kind.Untyped(u.Units)).List(ctx, bound)
 		if err != nil {
 			return err
 		}
 		for _, unit := range page.Items {
-			if needs, _ := d.needs(unit); !unitstate.Holds(d.status(unit)) || matchesReserved(needs.Selector, successor.Conferred()) {
+			needs, _ := d.needs(unit)
+			if !unitstate.Holds(d.status(unit)) || enrollment.MatchesReserved(needs.Selector, successor.Conferred()) {
 				continue
 			}
 			const message = "a machine without the reserved labels of its selector has taken over the agent's name"
-			if err := d.stop(ctx, p.pools.client, unit, reasonReplaced, message, func(kind.Instance) error { return nil }); err != nil {
+			err := d.view.Evict(ctx, p.pools.Client, unit, enrollment.ReasonReplaced, message, func(kind.Instance) error { return nil })
+			if err != nil {
 				return err
 			}
 		}

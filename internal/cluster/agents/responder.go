@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/store"
@@ -90,10 +91,10 @@ func (r *responder) respond(ctx context.Context, message []byte) ([]byte, error)
 // acknowledge renews or opens the agent's session.
 func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (agentapi.Acknowledgment, error) {
 	if beat.Late {
-		r.surge.noteLate(r.id.Name, time.Now())
+		r.sessions.NoteLate(r.id.Name)
 	}
 	first := r.session == ""
-	if !first && r.pools.store.Name() != "" && r.dialogs.Load() >= batchAgents {
+	if !first && r.pools.Store.Name() != "" && r.dialogs.Load() >= batchAgents {
 		rungroup.Sleep(ctx, batchInterval-time.Duration(time.Now().Nanosecond())%batchInterval)
 	}
 	unchanged := r.leaseIsUnchanged(ctx, beat)
@@ -106,53 +107,47 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 		return agentapi.Acknowledgment{}, err
 	}
 	if lease.ID != r.lease {
-		r.session, r.lease = r.sessionID(lease.ID), lease.ID
+		r.session, r.lease = r.sessions.ID(lease.ID), lease.ID
 	}
 	v := r.pools.currentVersions(ctx)
 	return agentapi.Acknowledgment{
 		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true,
 		BackoffSeconds: min(r.dialogs.Load()/retriesPerSecond, int64(r.Timeout/time.Second/2)),
-		RenewLease:     r.session != beat.Session || !unchanged || !r.isMonitored(ctx),
-		RemoveData:     len(r.indexedData(r.removalsByAgent(), r.id.Name)) > 0, Restored: r.pools.restoredCluster(),
+		RenewLease:     r.session != beat.Session || !unchanged || !r.sessions.IsMonitored(ctx),
+		RemoveData:     r.records.HasRemovals(r.id.Name), Restored: r.pools.RestoredCluster(),
 	}, nil
 }
 
 func (r *responder) renewSession(ctx context.Context, beat *agentapi.Heartbeat) (_ store.Lease, err error) {
 	current := r.lease
 	if beat.Session != r.session {
-		if current, err = r.leaseOf(ctx, r.id, beat.Session); err != nil {
+		if current, err = r.sessions.LeaseOf(ctx, r.id, beat.Session); err != nil {
 			return store.Lease{}, err
 		}
 	}
 	if current != 0 {
-		lease, err := r.pools.store.KeepAlive(ctx, current)
+		lease, err := r.pools.Store.KeepAlive(ctx, current)
 		outdated := err == nil && lease.TTL != r.Timeout && !beat.InUse
 		if !outdated && !errors.Is(err, store.ErrLeaseNotFound) {
 			return lease, err
 		}
 	}
-	return r.openSession(ctx, r.id)
+	return r.sessions.Open(ctx, r.id)
 }
 
 // leaseIsUnchanged reports whether the agent's Lease is as it last wrote it.
 func (r *responder) leaseIsUnchanged(ctx context.Context, beat *agentapi.Heartbeat) bool {
-	lease, err := r.pools.leases().Get(ctx, agentapi.LeaseNamespace, r.ownLease, client.Cached())
+	lease, err := r.pools.Leases().Get(ctx, agentapi.LeaseNamespace, r.ownLease, client.Cached())
 	if err != nil {
 		return false
 	}
 	if lease != r.read { // cached objects are immutable
 		r.read, r.renewed = lease, 0
-		if live(lease) && holder(lease) == r.id.Instance && !agentapi.Stopped(lease) {
+		if fleet.Live(lease) && fleet.Holder(lease) == r.id.Instance && !agentapi.Stopped(lease) {
 			r.renewed = lease.Spec.RenewTime.UnixMicro()
 		}
 	}
 	return r.renewed != 0 && r.renewed == beat.Renewed
-}
-
-// isMonitored reports whether the controllers follow sessions, and so need no renewals of Leases.
-func (p *pool) isMonitored(ctx context.Context) bool {
-	monitor, err := p.pools.store.Range(ctx, store.RangeRequest{Key: p.monitorKey(), Serializable: true})
-	return err == nil && len(monitor.KVs) > 0
 }
 
 // versions are those in every agentapi.Acknowledgment.
@@ -166,7 +161,7 @@ func (p *Pools) currentVersions(ctx context.Context) *versions {
 		return v
 	}
 	v := &versions{cas: p.credentials.TrustDigest(), read: time.Now()}
-	switch e, err := client.For(p.client, kind.Endpoints).Get(ctx, metav1.NamespaceDefault, "kubernetes", client.Cached()); {
+	switch e, err := client.For(p.Client, kind.Endpoints).Get(ctx, metav1.NamespaceDefault, "kubernetes", client.Cached()); {
 	case err == nil:
 		v.servers = e.ResourceVersion
 	case apierrors.IsNotFound(err):

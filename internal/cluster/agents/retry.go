@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/avoidance"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/scheduler"
 )
@@ -34,7 +35,7 @@ func validateRetry(r agent.Retry, policy agent.Policy) error {
 	return validateDuration("back-off for retries", r.Backoff, maxBackoff, unitstate.DefaultBackoff.String())
 }
 
-// retryScore prefers any agent to the one on which a retried unit has last failed. Unlike failureScore it goes by the unit's status, so it
+// retryScore prefers any agent to the one on which a retried unit has last failed. Unlike package avoidance it goes by the status, so it
 // holds after a failover and a back-off of any length, and for any failure.
 type retryScore struct{ pool *pool }
 
@@ -55,7 +56,7 @@ func (r retryScore) Score(c *scheduler.Cycle, t *scheduler.Target) int64 {
 // Group implements scheduler.Grouper.
 func (r retryScore) Group(u *scheduler.Unit) (g scheduler.Grouping, _ bool) {
 	if failedOn := r.failedOn(u); failedOn != "" {
-		g = failureCounts{failedOn: 1}.grouping()
+		g = avoidance.Counts{failedOn: 1}.Grouping()
 	}
 	g.ScoreOnly = true
 	return g, true

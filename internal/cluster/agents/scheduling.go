@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/scheduler"
 	"github.com/keelson-dev/keelson/scheduler/plugins"
@@ -65,9 +66,10 @@ func (p *Pools) declaredFor(unit kind.Instance) (found *declared) {
 
 func (p *pool) plugins() []scheduler.Plugin {
 	places := p.newDataPlaces()
+	closed, failures := p.failures.Plugins()
 	return append([]scheduler.Plugin{
 		readyFilter{declared: true}, plugins.Taints{}, affinity{pool: p}, resourceFit{}, gangs{}, p.newPreemption(),
-		closedFilter{&p.failures}, failureScore{&p.failures}, spread{places}, places,
+		closed, failures, spread{places}, places,
 	}, slices.Concat(p.featurePlugins(), p.Stages)...)
 }
 
@@ -82,9 +84,9 @@ func (f readyFilter) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 	switch {
 	case !agent.Ready(t.Object):
 		return scheduler.RejectForGood("node(s) were not ready")
-	case draining(t.Object) && t.Object.GetAnnotations()[agentapi.ProblemAnnotation] != "":
+	case fleet.Draining(t.Object) && t.Object.GetAnnotations()[agentapi.ProblemAnnotation] != "":
 		return scheduler.RejectForGood("node(s) had a problem with their disk or container runtime")
-	case draining(t.Object):
+	case fleet.Draining(t.Object):
 		return scheduler.RejectForGood("node(s) were draining")
 	case !f.declared:
 		return nil

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/claims"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
@@ -27,21 +30,27 @@ func (d *declared) addSets(kinds []*kind.Kind) error {
 		return fmt.Errorf("%s belongs to another kind of units: call agent.DefineSet for each", k)
 	}
 	units, _ := find(kinds, d.Units) // declare has found it
-	d.sets, err = unitset.New(unitset.Config{
+	d.view.Sets, err = unitset.New(unitset.Config{
 		Kind: k, Units: kinds[units], Agents: d.Kind, Needs: d.needs, Offer: d.offer, ValidateNeeds: d.validate,
 	})
 	if err != nil {
 		return err
 	}
-	strategy := d.withTemplateFeatures(d.withTemplateGrace(d.sets.Strategy()))
+	strategy := d.withTemplateFeatures(d.withTemplateGrace(d.view.Sets.Strategy()))
 	strategy.Required = requiredInTemplate(k, kinds[units])
 	kinds[at] = k.With(strategy)
 	addColumns(kinds, at, unitset.Columns())
-	return d.addClaims(kinds, at, units)
+	d.claims = claims.NewServer(d.view, claims.Config{
+		ClientFor:    func(user authn.User) client.Client { return d.pools.clientFor(user) },
+		CheckMembers: d.pools.checkMembers, UntilLate: d.sessions.UntilLate, PrecedesRestore: d.records.PrecedesRestore,
+	})
+	kinds[units] = d.claims.WithClaimNames(kinds[units])
+	handler := kind.Handler{Post: d.claims.Serve, ContentType: "application/json"}
+	return addHandlers(kinds, at, map[string]kind.Handler{agentapi.ClaimSubresource: handler})
 }
 
 func (p *Pools) hasSets(k *kind.Kind) bool {
-	return slices.ContainsFunc(p.declared, func(d *declared) bool { return d.sets != nil && d.sets.Kind().Is(k) })
+	return slices.ContainsFunc(p.declared, func(d *declared) bool { return d.view.Sets != nil && d.view.Sets.Kind().Is(k) })
 }
 
 // checkSets rejects a set kind that no controller would serve.
@@ -56,12 +65,12 @@ func (p *Pools) checkSets(kinds []*kind.Kind) error {
 
 // addSetController registers the controllers of the kind's sets, if it has any.
 func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
-	if d.sets == nil {
+	if d.view.Sets == nil {
 		return nil
 	}
 	pool := unitset.Pool{CheckMembers: d.pools.checkMembers}
 	pool.Evict = func(ctx context.Context, unit kind.Instance) error {
-		return d.send(ctx, m.Client(), unit, unitstate.Evacuate{})
+		return d.view.Send(ctx, m.Client(), unit, unitstate.Evacuate{})
 	}
 	if d.declaration.ExpireAfter > 0 {
 		pool.Expire = e.expireEarly
@@ -70,7 +79,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 		units := controller.InformerFor(m, kind.Untyped(u.Units))
 		pool.Occupants = append(pool.Occupants, unitset.Occupants{Units: units, Agent: u.declared.occupiedAgent})
 	}
-	return errors.Join(d.sets.AddController(m, pool), d.addHandovers(m))
+	return errors.Join(d.view.Sets.AddController(m, pool), d.addHandovers(m))
 }
 
 // occupiedAgent returns the agent whose resources a unit holds, unless the unit is one of those that leave it last.
@@ -78,7 +87,7 @@ func (d *declared) occupiedAgent(unit kind.Instance) string {
 	if !unitstate.Holds(d.status(unit)) {
 		return ""
 	}
-	if d.perAgent(unit) {
+	if d.view.PerAgent(unit) {
 		if needs, _ := d.needs(unit); !needs.Busy {
 			return ""
 		}
@@ -86,15 +95,6 @@ func (d *declared) occupiedAgent(unit kind.Instance) string {
 	return d.agentOf(unit)
 }
 
-// perAgent reports whether a unit belongs to a set that has one on each agent.
-func (d *declared) perAgent(unit kind.Instance) bool {
-	return d.inSet(unit) && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
+func (d *declared) turnsToStay(unit, old kind.Instance) bool {
+	return d.claims != nil && d.claims.TurnsToStay(unit, old)
 }
-
-// replacedBySet reports whether a set moves a unit by replacing it. The unit of an array returns to the queue instead.
-func (d *declared) replacedBySet(unit kind.Instance) bool {
-	return d.inSet(unit) && !agentapi.InArray(unit.GetAnnotations())
-}
-
-// inSet reports whether a set controls a unit.
-func (d *declared) inSet(unit kind.Instance) bool { return d.sets != nil && d.sets.Controls(unit) }

@@ -2,6 +2,7 @@ package agents
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -26,4 +27,11 @@ func validateDuration(name string, d, ceiling time.Duration, zero string) error 
 		return fmt.Errorf("its %s is %s, want between %s and %.0fh, or 0 for %s", name, d, minDuration, ceiling.Hours(), zero)
 	}
 	return nil
+}
+
+func validateData(data agent.Data) error {
+	if data.GiveUpAfter != 0 && !data.Keep {
+		return errors.New("it has a time to give up its data, but no data: set Data.Keep")
+	}
+	return validateDuration("time to give up its data", data.GiveUpAfter, maxTimeout, "never")
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/syncmap"
@@ -51,21 +52,21 @@ func (d *declared) addControllers(m *controller.Manager, l *lifecycle) (_ *unitC
 	})
 	r.queue, err = controller.New(m, "unitlifecycle-"+d.Units.String(), r, controller.Config{Workers: 8, MaxDelay: d.Timeout / 4},
 		controller.For(kind.Untyped(d.Units)),
-		controller.From(l.agents, func(obj kind.Instance) []controller.Key { return r.keysOf(obj.GetName()) }, r.agentChanged),
-		controller.From(l.leases, func(lease *coordinationv1.Lease) []controller.Key {
+		controller.From(l.Agents, func(obj kind.Instance) []controller.Key { return r.keysOf(obj.GetName()) }, r.agentChanged),
+		controller.From(l.Leases, func(lease *coordinationv1.Lease) []controller.Key {
 			if name, ok := agentapi.NameOfLease(lease.Name, d.resource); ok {
 				return r.keysOf(name)
 			}
 			return nil
 		}))
-	err = errors.Join(err, d.addDataController(m, r.units, l))
+	err = errors.Join(err, d.data.AddTo(m, r.units, l.Env, l.monitor))
 	expiry, expiryErr := d.addExpiry(m, r.units, l)
 	return r, errors.Join(err, r.units.AddIndex(byGang, d.gangIndex), expiryErr, d.addSetController(m, expiry))
 }
 
 // agentChanged reports whether a change of an agent's object concerns the units that are bound to it. See examine.
 func (r *unitController) agentChanged(old, now kind.Instance) bool {
-	if controller.GenerationChanged(old, now) || agent.Ready(old) != agent.Ready(now) || ephemeral(old) != ephemeral(now) {
+	if controller.GenerationChanged(old, now) || agent.Ready(old) != agent.Ready(now) || fleet.Ephemeral(old) != fleet.Ephemeral(now) {
 		return true
 	}
 	before, _ := r.offer(old) // the scheduler reports a panic
@@ -98,14 +99,14 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	if needs.Peers {
 		c.Group = r.groupOf(unit, &needs)
 	}
-	if r.awaitsUncordon(unit) {
+	if r.data.AwaitsUncordon(unit) {
 		c.Needs.WaitTimeout = 0
 	}
 	if s.Phase == agent.Waiting && needs.Gang != "" {
 		r.lifecycle.checkGangSize(unit, &needs)
 	}
 	if needs.WholeGang {
-		c.GangFence = r.pools.store.Position().Revision
+		c.GangFence = r.pools.Store.Position().Revision
 	}
 	if unitstate.Holds(s) {
 		c.KeepsFailing = r.shouldMove(unit, &needs)
@@ -115,13 +116,13 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	evacuated := c.Evacuated
 	// A set replaces its units, within its budget. A unit that needs this agent could run nowhere else.
-	c.Evacuated = evacuated && !needs.Busy && !r.replacedBySet(unit) && needs.Agent == ""
+	c.Evacuated = evacuated && !needs.Busy && !r.view.ReplacedBySet(unit) && needs.Agent == ""
 	now := time.Now()
-	next, err := r.advance(ctx, r.lifecycle.client, unit, c)
+	next, err := r.view.Advance(ctx, r.lifecycle.Client, unit, c)
 	if due := unitstate.UntilDue(&next, c, now); due > 0 {
 		result.RequeueAfter = min(due, cmp.Or(result.RequeueAfter, due))
 	}
-	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, r.perAgent(unit), &needs))
+	result.Message = cmp.Or(result.Message, awaited(&next, evacuated, r.view.PerAgent(unit), &needs))
 	if result.Message == "" && queued(&next) && lacksIndex(unit, &needs) {
 		result.Message = awaitedIndex(&needs)
 	}
@@ -130,18 +131,18 @@ func (r *unitController) Reconcile(ctx context.Context, key controller.Key) (res
 	}
 	if !unitstate.Equal(s, &next) {
 		if err == nil && next.Asleep() && !s.Asleep() {
-			r.lifecycle.recorder.Event(unit, corev1.EventTypeNormal, agentapi.Asleep, "On %s: %s", s.Agent, next.Message)
+			r.lifecycle.Recorder.Event(unit, corev1.EventTypeNormal, agentapi.Asleep, "On %s: %s", s.Agent, next.Message)
 		} else if err == nil && next.Agent != s.Agent {
-			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, next.Message)
+			r.lifecycle.Recorder.Event(unit, corev1.EventTypeWarning, "Unbound", "From %s: %s", s.Agent, next.Message)
 		}
 		if err == nil && unitstate.CauseOf(&next) == unitstate.CauseWaitTimedOut && !s.Ended() {
-			r.lifecycle.recorder.Event(unit, corev1.EventTypeWarning, next.Reason, "%s", next.Message)
+			r.lifecycle.Recorder.Event(unit, corev1.EventTypeWarning, next.Reason, "%s", next.Message)
 		}
 	} else if grace := unit.GetDeletionGracePeriodSeconds(); grace != nil && *grace > 0 && s.Ended() {
 		if r.lifecycle.gangMustLearnOf(gangMember{r.declared, unit, s, needs}) {
 			return controller.Result{RequeueAfter: time.Second, Message: "the rest of its gang has yet to fail"}, nil
 		}
-		units := client.For(r.lifecycle.client, kind.Untyped(r.Units))
+		units := client.For(r.lifecycle.Client, kind.Untyped(r.Units))
 		err = units.Delete(ctx, key.Namespace, key.Name, client.GracePeriod(0), client.IfUID(unit.GetUID()))
 	}
 	return result, client.IgnoreNotFound(err)
@@ -181,32 +182,32 @@ func awaited(s *agent.UnitStatus, evacuated, perAgent bool, needs *agent.Needs) 
 // examine adds what concerns a bound unit's agent and session to c, and returns when that may change without an event.
 func (r *unitController) examine(ctx context.Context, key controller.Key, s *agent.UnitStatus, needs *agent.Needs, c *unitstate.Observe,
 ) (controller.Result, error) {
-	verdict, err := r.lifecycle.judge(ctx, s.Agent)
+	verdict, err := r.lifecycle.monitor.Judge(ctx, s.Agent)
 	if err != nil {
 		return controller.Result{}, err
 	}
-	lease, _ := r.lifecycle.leases.Get(agentapi.LeaseNamespace, r.leaseName(s.Agent))
-	if live(lease) && !slices.Contains(r.states.of(lease).Runs, r.Units.String()) {
-		verdict.presence, verdict.why = unitstate.Gone, "has no runner for "+r.Units.Plural
+	lease, _ := r.lifecycle.Leases.Get(agentapi.LeaseNamespace, r.view.LeaseName(s.Agent))
+	if fleet.Live(lease) && !slices.Contains(r.states.of(lease).Runs, r.Units.String()) {
+		verdict.Presence, verdict.Why = unitstate.Gone, "has no runner for "+r.Units.Plural
 	}
-	if live(lease) && boundToPredecessor(lease, s.Fence) {
-		verdict.presence, verdict.why = unitstate.Gone, "was replaced by another machine"
+	if fleet.Live(lease) && fleet.BoundToPredecessor(lease, s.Fence) {
+		verdict.Presence, verdict.Why = unitstate.Gone, "was replaced by another machine"
 	}
-	if live(lease) && (matching.FeatureSet(needs) != 0 || len(devicesOf(s)) > 0) {
+	if fleet.Live(lease) && (matching.FeatureSet(needs) != 0 || len(devicesOf(s)) > 0) {
 		c.Outdated = ignoredTerm(s, needs, r.states.of(lease))
 	}
-	if c.Agent = verdict.presence; c.Agent != unitstate.Present {
-		c.Why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.why)
+	if c.Agent = verdict.Presence; c.Agent != unitstate.Present {
+		c.Why = fmt.Sprintf("%s %s %s", r.Kind.Name, s.Agent, verdict.Why)
 	}
-	if obj, ok := r.lifecycle.agents.Get("", s.Agent); ok {
+	if obj, ok := r.lifecycle.Agents.Get("", s.Agent); ok {
 		offer, _ := r.offer(obj) // the scheduler reports a panic
 		c.Evacuated = offer.Evacuate
 	}
-	result := controller.Result{RequeueAfter: verdict.recheck, Message: c.Why}
+	result := controller.Result{RequeueAfter: verdict.Recheck, Message: c.Why}
 	if s.Session == "" {
 		return result, nil
 	}
-	if open, err := r.hasSession(ctx, r.sessionKey(s.Agent, s.Session), ""); open || err != nil {
+	if open, err := r.sessions.IsOpen(ctx, s.Agent, s.Session, ""); open || err != nil {
 		return result, err
 	}
 	stored, _ := r.expired.Load(key)

@@ -128,7 +128,7 @@ func (r *obstacleReporter) report(ctx context.Context, unit kind.Instance) error
 	if next, err := unitstate.Apply(*s, time.Now(), event); err != nil || next == *s || obstacle != "" && !r.mayReport(unit.GetNamespace()) {
 		return err
 	}
-	return r.send(ctx, r.client, unit, event)
+	return r.view.Send(ctx, r.client, unit, event)
 }
 
 // queueMoves reports whether units like this one are being placed despite an obstacle, as on agents that come and go with each job.

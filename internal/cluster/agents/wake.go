@@ -100,7 +100,7 @@ func (d *declared) dialAwake(ctx context.Context, unit kind.Instance, open func(
 
 // refreshed returns the version of a unit in the watch cache if that is later, and otherwise the argument.
 func (d *declared) refreshed(ctx context.Context, unit kind.Instance) kind.Instance {
-	cached, err := client.For(d.pools.client, kind.Untyped(d.Units)).Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())
+	cached, err := client.For(d.pools.Client, kind.Untyped(d.Units)).Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())
 	if err == nil && cached.GetUID() == unit.GetUID() && revisionOf(cached) > revisionOf(unit) {
 		return cached
 	}
@@ -166,7 +166,7 @@ func (f *follower) follow(ctx context.Context) error {
 	if f.unit = f.refreshed(ctx, f.unit); !f.becomesReady(f.unit) { // as a rule, the previous turn has done the work
 		return nil
 	}
-	view, err := client.Open(ctx, f.pools.client, &client.Request{
+	view, err := client.Open(ctx, f.pools.Client, &client.Request{
 		Verb: client.List, Kind: f.Units, Namespace: f.unit.GetNamespace(),
 		List: metav1.ListOptions{
 			FieldSelector:   fields.OneTermEqualSelector("metadata.name", f.unit.GetName()).String(),
@@ -202,7 +202,7 @@ func (f *follower) wakeIfAsleep(ctx context.Context) error {
 	if !unitstate.Is(f.status(f.unit), unitstate.Asleep) {
 		return nil
 	}
-	err := f.send(ctx, f.pools.client, f.unit, unitstate.Wake{Why: "a connection has woken the unit"})
+	err := f.view.Send(ctx, f.pools.Client, f.unit, unitstate.Wake{Why: "a connection has woken the unit"})
 	switch {
 	case apierrors.IsConflict(err): // the watch brings the later version
 		return nil

@@ -98,7 +98,30 @@ var rules = []rule{
 	},
 		"a controller like any other, which links none of those for pods"},
 	{"internal/agentapi", nil, "agents and control planes both import these names"},
+	{"internal/cluster/agents/fleet", []string{
+		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/unitset", "store",
+	}, "the parts share it, so it knows none of them"},
+	{"internal/cluster/agents/liveness", []string{
+		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet",
+		"internal/rungroup", "store",
+	}, "it knows units only through an interface"},
+	{"internal/cluster/agents/avoidance", []string{
+		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet", "scheduler",
+	}, "it only reads units, and advises the scheduler"},
+	{"internal/cluster/agents/lastingdata", []string{
+		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
+		"internal/cluster/agents/fleet", "internal/cluster/agents/liveness", "internal/conn/membody", "internal/rungroup", "store",
+	}, "it knows neither the scheduler nor claims"},
+	{"internal/cluster/agents/claims", []string{
+		"agent", "apiserver/admission", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
+		"internal/cluster/agents/fleet", "internal/cluster/agents/lastingdata", "internal/cluster/unitset", "internal/conn/membody",
+	}, "a claim is a write by its user"},
+	{"internal/cluster/agents/enrollment", []string{
+		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller/certificate", "internal/agentapi",
+		"internal/cluster/agents/fleet",
+	}, "it knows no units"},
 	{"internal/cluster/agents", []string{
+		"internal/cluster/agents/...",
 		"internal/unitquota", "internal/cluster/membership", "internal/placement", "internal/cluster/matching", "internal/ttlcache",
 		"internal/conn/shares", "apiserver/quota", "internal/conn/dialog", "internal/conn/membody", "internal/cluster/unitset", "agent",
 		"store", "scheduler/plugins", "internal/rungroup", "internal/conn/duplex", "internal/conn/tunnel", "apiserver/kind",

@@ -1,0 +1,99 @@
+package claims
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/admission"
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+// Label returns "" for nil, and for a unit that is not claimed.
+func Label(unit kind.Instance) string {
+	if unit == nil {
+		return ""
+	}
+	return unit.GetLabels()[agentapi.ClaimLabel]
+}
+
+// claimName returns the name by which the store keeps two units from holding one claim.
+func (s *Server) claimName(namespace, label string) string {
+	return "units/" + s.Units.String() + "/" + namespace + "/" + label
+}
+
+// heldClaim returns the claimName of the claim whose retry gets a unit, or "". unit may be nil.
+func (s *Server) heldClaim(unit kind.Instance) string {
+	label := Label(unit)
+	if label == "" || unit.GetLabels()[agent.SetLabel] == "" || unit.GetDeletionTimestamp() != nil || s.Status(unit).Ended() {
+		return ""
+	}
+	return s.claimName(unit.GetNamespace(), label)
+}
+
+// WithClaimNames returns the kind of units with heldClaim added to its Strategy.Claims.
+func (s *Server) WithClaimNames(k *kind.Kind) *kind.Kind {
+	return k.With(kind.Strategy{Claims: func(unit kind.Instance) (names []string) {
+		if k.Claims != nil {
+			names = k.Claims(unit)
+		}
+		if name := s.heldClaim(unit); name != "" {
+			names = append(slices.Clip(names), name)
+		}
+		return names
+	}})
+}
+
+// TurnsToStay reports whether a write claims a bound unit, and changes nothing in its policy but Move to Stay. old may be nil.
+func (s *Server) TurnsToStay(unit, old kind.Instance) bool {
+	if old == nil || Label(unit) == "" || Label(old) != "" || !unitstate.Holds(s.Status(old)) {
+		return false
+	}
+	needs, _ := s.Needs(unit) // guard reports a panic
+	policy := s.Status(old).Policy
+	moves := policy.OnLost == "" || policy.OnLost == agent.Move
+	policy.OnLost = agent.Stay
+	return moves && needs.Policy == policy
+}
+
+// Guard returns why a write of a unit is denied for what it does to a claim, or "". old may be nil.
+func (s *Server) Guard(ctx context.Context, r *admission.Request, unit, old kind.Instance) string {
+	was, now, claiming := Label(old), Label(unit), agentapi.ClaimOf(ctx)
+	switch {
+	case was != "" && now != was, claiming != "" && now != claiming:
+		return "the label " + agentapi.ClaimLabel + " cannot be changed or removed: delete the unit to release it"
+	case now == was:
+		return ""
+	case claiming == "" && !r.User.In(authn.GroupMasters): // who may import a unit that was claimed
+		return fmt.Sprintf("only the subresource %s of a set adds the label %s", agentapi.ClaimSubresource, agentapi.ClaimLabel)
+	case !s.TurnsToStay(unit, old):
+		return ""
+	}
+	name := s.Status(old).Agent
+	lease, err := s.Leases().Get(ctx, agentapi.LeaseNamespace, s.LeaseName(name), client.Cached())
+	if err == nil && !slices.Contains(agentapi.StateOf(lease).Features, agentapi.StayFeature) { // any later process reads the new policy
+		return name + " runs an earlier release, which cannot change a unit's policy to Stay: upgrade that agent"
+	}
+	return ""
+}
+
+// discardIfRestored deletes a free unit that has run or had data before a restore, so that its set replaces it. It may have been claimed
+// since the backup, and would give that claimant's memory and files to another. Its directory stays.
+func (s *Server) discardIfRestored(ctx context.Context, unit kind.Instance) (discarded bool, _ error) {
+	if restored, err := s.cfg.PrecedesRestore(ctx, s.Status(unit)); !restored {
+		return false, err
+	}
+	units := client.For(s.Client, kind.Untyped(s.Units))
+	err := units.Delete(ctx, unit.GetNamespace(), unit.GetName(), client.IfUID(unit.GetUID()), client.IfVersion(unit.GetResourceVersion()))
+	if apierrors.IsConflict(err) { // it is examined again
+		return true, nil
+	}
+	return true, client.IgnoreNotFound(err)
+}

@@ -1,0 +1,113 @@
+package claims
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+const (
+	maxClaimID = 256
+
+	// ownPrefix begins the labels and annotations by which the control plane knows a unit's set, revision and claim.
+	ownPrefix = "agent.keelson.dev/"
+)
+
+// claimRequest is a checked agentapi.ClaimRequest.
+type claimRequest struct {
+	label    string // the value of agentapi.ClaimLabel
+	wait     time.Duration
+	fields   map[string]json.RawMessage // of the patch, without its metadata
+	metadata claimMetadata
+}
+
+// claimMetadata is the metadata in the patch of a claim.
+type claimMetadata struct {
+	Labels      map[string]*string `json:"labels,omitempty"`
+	Annotations map[string]*string `json:"annotations,omitempty"`
+}
+
+func parseClaim(call *kind.Call, units *kind.Kind) (_ *claimRequest, err error) {
+	var sent agentapi.ClaimRequest
+	if err := decodeStrictly(call.Body, &sent); err != nil {
+		return nil, fmt.Errorf("want a JSON object with the optional fields id, wait and patch: %w", err)
+	}
+	if len(sent.ID) > maxClaimID {
+		return nil, fmt.Errorf("id has %d bytes, want at most %d", len(sent.ID), maxClaimID)
+	}
+	// The label differs between users, so that none gets the unit of another by guessing an ID.
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", call.Object.GetUID(), call.User.Username, cmp.Or(sent.ID, rand.Text())))
+	r := &claimRequest{label: fmt.Sprintf("%x", sum[:20])}
+	if r.wait, err = time.ParseDuration(cmp.Or(sent.Wait, "0")); err != nil || r.wait < 0 || r.wait > agentapi.MaxClaimWait {
+		return nil, fmt.Errorf("wait is %.40q, want a duration between 0s and %s", sent.Wait, agentapi.MaxClaimWait)
+	}
+	if err := r.parsePatch(sent.Patch, units); err != nil {
+		return nil, fmt.Errorf("patch: %w", err)
+	}
+	return r, nil
+}
+
+func (r *claimRequest) parsePatch(patch []byte, units *kind.Kind) error {
+	if err := decodeStrictly(patch, &r.fields); err != nil {
+		return errors.New("want a JSON merge patch, which is an object")
+	}
+	if _, ok := r.fields["status"]; ok {
+		return errors.New("a claim cannot change the status: change the spec, labels or annotations")
+	}
+	var version string
+	if err := decodeStrictly(r.fields["apiVersion"], &version); err != nil || version != "" && version != units.APIVersion() {
+		return fmt.Errorf("apiVersion is %.100s, want the storage version %s", r.fields["apiVersion"], units.APIVersion())
+	}
+	if err := decodeStrictly(r.fields["metadata"], &r.metadata); err != nil {
+		return fmt.Errorf("a claim can change only the labels and annotations in metadata: %w", err)
+	}
+	delete(r.fields, "apiVersion")
+	delete(r.fields, "metadata")
+	for _, entries := range []map[string]*string{r.metadata.Labels, r.metadata.Annotations} {
+		for key := range entries {
+			if strings.HasPrefix(key, ownPrefix) {
+				return fmt.Errorf("%.100s belongs to the control plane: use a key that does not begin with %s", key, ownPrefix)
+			}
+		}
+	}
+	if r.metadata.Labels == nil {
+		r.metadata.Labels = map[string]*string{}
+	}
+	r.metadata.Labels[agentapi.ClaimLabel] = &r.label
+	return nil
+}
+
+// decodeStrictly leaves into as it is if there is no data.
+func decodeStrictly(data []byte, into any) error {
+	if len(data) == 0 {
+		return nil
+	}
+	if !json.Valid(data) {
+		return errors.New("invalid JSON")
+	}
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.DisallowUnknownFields()
+	return decoder.Decode(into)
+}
+
+// patchFor returns the merge patch that claims a unit, unless that has changed.
+func (r *claimRequest) patchFor(unit kind.Instance) []byte {
+	patch := map[string]any{"metadata": struct {
+		claimMetadata
+		ResourceVersion string `json:"resourceVersion"`
+	}{r.metadata, unit.GetResourceVersion()}}
+	for name, value := range r.fields {
+		patch[name] = value
+	}
+	data, _ := json.Marshal(patch) // its parts were decoded from JSON
+	return data
+}

@@ -1,0 +1,2 @@
+// Package enrollment decides which machines become agents, and signs their certificates.
+package enrollment

@@ -1,0 +1,78 @@
+package fleet
+
+import (
+	"context"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+// Declared is a kind of units whose whole life the control plane manages.
+type Declared struct {
+	*Pool
+	Units  *kind.Kind
+	Status func(unit any) *agent.UnitStatus              // only for reading
+	Needs  func(unit kind.Instance) (agent.Needs, error) // fails if the application's function panics
+	Sets   *unitset.Sets                                 // nil if it has none
+}
+
+// InSet reports whether a set controls a unit.
+func (d *Declared) InSet(unit kind.Instance) bool { return d.Sets != nil && d.Sets.Controls(unit) }
+
+// PerAgent reports whether a unit belongs to a set that has one on each agent.
+func (d *Declared) PerAgent(unit kind.Instance) bool {
+	return d.InSet(unit) && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
+}
+
+// ReplacedBySet reports whether a set moves a unit by replacing it. The unit of an array returns to the queue instead.
+func (d *Declared) ReplacedBySet(unit kind.Instance) bool {
+	return d.InSet(unit) && !agentapi.InArray(unit.GetAnnotations())
+}
+
+// OwnWrite marks the context of the writes that need no guard. The application's controllers act as the same user.
+type OwnWrite struct{}
+
+// Advance applies events to a unit, and writes its status if they change that. It fails if the unit has changed meanwhile.
+func (d *Declared) Advance(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstate.Event) (agent.UnitStatus, error) {
+	s := d.Status(unit)
+	next, err := unitstate.Apply(*s, time.Now(), events...)
+	if err != nil || unitstate.Equal(s, &next) {
+		return next, err
+	}
+	unit = kind.Shallow(unit) // a client does not modify what it sends
+	*d.Status(unit) = next
+	_, err = client.For(c, kind.Untyped(d.Units)).UpdateStatus(context.WithValue(ctx, OwnWrite{}, true), unit)
+	return next, err
+}
+
+// Send is Advance for a caller that does not need the new status.
+func (d *Declared) Send(ctx context.Context, c client.Client, unit kind.Instance, events ...unitstate.Event) error {
+	_, err := d.Advance(ctx, c, unit, events...)
+	return err
+}
+
+// Evict requests the end of a unit's binding, unless it has a later one. check can object to the current unit.
+func (d *Declared) Evict(ctx context.Context, c client.Client, victim kind.Instance, reason, message string,
+	check func(kind.Instance) error,
+) error {
+	fence := d.Status(victim).Fence // 0 if the scheduler has not seen its own binding yet
+	ctx = context.WithValue(ctx, OwnWrite{}, true)
+	units := client.For(c, kind.Untyped(d.Units))
+	_, err := units.MutateStatus(ctx, victim.GetNamespace(), victim.GetName(), func(unit kind.Instance) error {
+		if s := d.Status(unit); unit.GetUID() == victim.GetUID() && (fence == 0 || s.Fence == fence) {
+			if err := check(unit); err != nil {
+				return err
+			}
+			next, err := unitstate.Apply(*s, time.Now(), unitstate.Evict{Reason: reason, Message: message})
+			*s = next
+			return err
+		}
+		return nil
+	})
+	return client.IgnoreNotFound(err)
+}

@@ -1,0 +1,320 @@
+package lastingdata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/syncmap"
+)
+
+// dataController keeps the records of one kind's lasting data, and makes the units' status follow them. Its keys are those of units,
+// whether or not they exist.
+type dataController struct {
+	*Keeper
+	env      fleet.Env
+	monitor  *liveness.Monitor
+	units    *controller.Informer[kind.Instance]
+	losses   syncmap.Map   // a lossTimer by controller.Key
+	givingUp chan struct{} // has a value while a member's set is checked and its data is given up
+}
+
+// AddTo registers the controller.
+func (d *Keeper) AddTo(m *controller.Manager, units *controller.Informer[kind.Instance], env fleet.Env, monitor *liveness.Monitor) error {
+	r := &dataController{Keeper: d, env: env, monitor: monitor, units: units, givingUp: make(chan struct{}, 1)}
+	indexErr := env.Leases.AddIndex(d.dataByUnit(), func(lease *coordinationv1.Lease) (keys []string) {
+		for _, key := range r.keyOfRecord(lease) {
+			keys = append(keys, key.String())
+		}
+		return keys
+	})
+	_, err := controller.New(m, "unitdata-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: d.Timeout / 4},
+		controller.From(units, r.keyIfData),
+		controller.From(env.Agents, func(obj kind.Instance) []controller.Key { return r.keysOn(obj.GetName()) }, r.changesAccess),
+		controller.From(env.Leases, func(lease *coordinationv1.Lease) []controller.Key {
+			if name, ok := agentapi.NameOfLease(lease.Name, d.Resource); ok {
+				return r.keysOn(name)
+			}
+			return r.keyOfRecord(lease)
+		}, changesMachine))
+	return errors.Join(indexErr, err)
+}
+
+func (r *dataController) changesAccess(old, now kind.Instance) bool {
+	return old == nil || now == nil || agent.Ready(old) != agent.Ready(now) || r.evacuates(old) != r.evacuates(now)
+}
+
+// evacuates reports whether an agent is drained by an administrator, or by its own offer.
+func (r *dataController) evacuates(obj kind.Instance) bool {
+	offer, _ := r.Offer(obj) // the scheduler reports a panic
+	return offer.Evacuate || fleet.Evacuated(obj)
+}
+
+// changesMachine omits the renewals of agents' Leases.
+func changesMachine(old, now kind.Instance) bool {
+	before, _ := old.(*coordinationv1.Lease)
+	after, _ := now.(*coordinationv1.Lease)
+	return !fleet.Live(before) || !fleet.Live(after) || fleet.MachineOf(before) != fleet.MachineOf(after)
+}
+
+func (r *dataController) keyIfData(unit kind.Instance) []controller.Key {
+	if s := r.Status(unit); s.Data() == nil {
+		if s.Ended() {
+			return nil
+		}
+		if needs, _ := r.Needs(unit); !needs.Data.Keep {
+			return nil
+		}
+	}
+	return []controller.Key{controller.KeyOf(unit)}
+}
+
+func (r *dataController) keyOfRecord(lease *coordinationv1.Lease) []controller.Key {
+	if record := agentapi.DataRecordOf(lease); record != nil && record.Owner.Resource == r.Units.String() {
+		return []controller.Key{{Namespace: record.Owner.Namespace, Name: record.Owner.Name}}
+	}
+	return nil
+}
+
+// keysOn returns the owners that have data on an agent.
+func (r *dataController) keysOn(agentName string) (keys []controller.Key) {
+	for _, lease := range r.records.indexedData(r.records.dataByAgent(), agentName) {
+		keys = append(keys, r.keyOfRecord(lease)...)
+	}
+	return keys
+}
+
+// Reconcile implements controller.Reconciler.
+func (r *dataController) Reconcile(ctx context.Context, key controller.Key) (result controller.Result, err error) {
+	unit, exists := r.units.Get(key.Namespace, key.Name)
+	for _, lease := range r.env.Leases.ByIndex(r.dataByUnit(), key.String()) {
+		record := &dataRecord{*agentapi.DataRecordOf(lease), lease}
+		again, err := r.collect(ctx, record, exists && r.dataOwner(unit) == record.Owner)
+		if err != nil {
+			return result, client.IgnoreNotFound(err)
+		}
+		result.RequeueAfter = max(result.RequeueAfter, again)
+	}
+	if !exists || r.Status(unit).Ended() || unit.GetDeletionTimestamp() != nil || r.keyIfData(unit) == nil {
+		r.losses.Delete(key)
+		return result, nil
+	}
+	needs, err := r.Needs(unit)
+	if err != nil {
+		return result, nil //nolint:nilerr // the scheduler reports it
+	}
+	message, again, err := r.follow(ctx, unit, &needs)
+	if result.Message = message; again {
+		result.RequeueAfter = r.Timeout / 4
+	}
+	return result, client.IgnoreNotFound(err)
+}
+
+// collect orders the removal of a deleted unit's own data, and deletes a record that says nothing. It returns when to look again.
+func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUnit bool) (again time.Duration, _ error) {
+	owner := record.Owner
+	if !owner.Member && record.Existed && !hasUnit {
+		// The unit existed before the record was read, so a consistent read that does not find it proves its deletion.
+		unit, err := client.For(r.Client, kind.Untyped(r.Units)).Get(ctx, owner.Namespace, owner.Name)
+		if client.IgnoreNotFound(err) != nil || err == nil && unit.GetUID() == owner.UID {
+			return 0, err
+		}
+		if err := r.orderRemoval(ctx, record); err != nil {
+			return 0, err
+		}
+	}
+	// An order is dropped with its machine. If that returns, it reports the directory, which is then listed.
+	record.drop(func(c agentapi.DataCopy) bool {
+		lease, exists := r.env.Leases.Get(agentapi.LeaseNamespace, r.LeaseName(c.Agent))
+		return c.Remove && (!exists || fleet.Live(lease) && !c.On(c.Agent, fleet.MachineOf(lease)))
+	})
+	if hasUnit || len(record.Copies) > 0 && !r.exceedsListing(record) {
+		return 0, r.records.writeData(ctx, record)
+	}
+	if owner.Member { // while the set may bring the member back, the record must tell what was given up
+		if set, err := r.setOfOwner(ctx, owner); set != nil || err != nil {
+			return time.Hour, errors.Join(err, r.records.writeData(ctx, record))
+		}
+	}
+	return 0, r.Leases().Delete(ctx, record.lease.Namespace, record.lease.Name, client.IfVersion(record.lease.ResourceVersion))
+}
+
+// orderRemoval marks the directories of a deleted unit. It spares those that an idle unit had before a restore: the unit may have been
+// claimed after the backup, and its set has then deleted it by mistake.
+func (r *dataController) orderRemoval(ctx context.Context, record *dataRecord) error {
+	e, err := r.records.readDataEpoch(ctx)
+	if err != nil {
+		return err
+	}
+	for i, c := range record.Copies {
+		if !record.Idle || !e.precedes(c.Generation) {
+			record.Copies[i].Remove = true
+		}
+	}
+	return nil
+}
+
+// exceedsListing reports whether a member's record is dropped once its set is gone. A tenant could otherwise multiply records by deleting
+// sets. The data stays, and its agent reports it again when there is room.
+func (r *dataController) exceedsListing(record *dataRecord) bool {
+	return record.Owner.Member && !slices.ContainsFunc(record.Copies, func(c agentapi.DataCopy) bool {
+		return c.Remove || len(r.records.indexedData(r.records.dataByAgent(), c.Agent)) <= agentapi.MaxReportedData
+	})
+}
+
+// follow brings the record of a unit's data up to date, and then its status. again means that time alone can change the result.
+func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *agent.Needs) (message string, again bool, _ error) {
+	s := r.Status(unit)
+	record, err := r.records.readData(ctx, r.dataOwner(unit))
+	if err != nil {
+		return "", false, err
+	}
+	record.recover(s.Data())
+	pins := r.dataPins(unit, needs)
+	record.Existed, record.Idle = true, !pins
+	current := record.Current()
+	if current != nil && s.Available() && s.Data() != nil && s.Data().Generation == current.Generation {
+		record.Recovering = false
+	}
+	var access dataAccess
+	if current != nil && r.PerAgent(unit) && !unitstate.Holds(s) {
+		access = r.drainedAccess(current) // the machine may be off for maintenance, so the time to give up does not count
+	}
+	if current != nil && pins && access.why == "" {
+		if access, err = r.access(ctx, current, needs, unitstate.Holds(s)); err != nil {
+			return "", false, err
+		}
+	}
+	if current != nil && unit.GetAnnotations()[agentapi.GiveUpDataAnnotation] == strconv.FormatInt(current.Generation, 10) {
+		return "", true, r.giveUp(ctx, unit, record, "on request")
+	}
+	if r.countLoss(controller.KeyOf(unit), record, access.lost, needs.Data.GiveUpAfter) {
+		why, err := r.giveUpIfSafe(ctx, unit, needs, record)
+		if why == "" || err != nil {
+			return "", true, err
+		}
+		access.why += "; it is not given up yet, because " + why
+		if s.Asleep() { // it is given up when the unit wakes, so a dial waits
+			access.reason = ""
+		}
+	} else if access.lost && needs.Data.GiveUpAfter > 0 {
+		access.why += fmt.Sprintf("; it is given up after %s", needs.Data.GiveUpAfter)
+	} else if access.lost {
+		access.why += `; the unit waits for it, or for "data give-up"`
+	}
+	again = access.recheck || access.lost && needs.Data.GiveUpAfter > 0
+	if current == nil && !unitstate.Holds(s) && pins {
+		if access.why, err = r.mayHaveUnknownData(ctx, unit, record); err != nil {
+			return "", false, err
+		}
+		again = access.why != ""
+	} else if access.why == "" && s.Data() != nil && s.Data().Generation > 0 && !s.Available() {
+		e, err := r.records.readDataEpoch(ctx)
+		if err != nil {
+			return "", false, err
+		}
+		why := e.holdsBack(s.Data().Generation, !s.Data().Created || r.dataMayHaveMoved(unit))
+		if again = again || why != ""; e.Settled { // the wait until then needs no attention
+			access.why = why
+		}
+	}
+	if err := r.records.writeData(ctx, record); err != nil {
+		return "", false, err
+	}
+	events := []unitstate.Event{r.followRecord(unit, record, pins, access)}
+	if s.Asleep() && current != nil && !pins {
+		// An idle unit of a pool gets new data elsewhere. A claim would otherwise pin it to an agent on which it cannot start.
+		if idle, err := r.access(ctx, current, needs, false); err != nil {
+			return "", false, err
+		} else if idle.why != "" {
+			events = append(events, unitstate.Wake{Why: idle.why})
+		}
+	}
+	err = r.Send(ctx, r.env.Client, unit, events...)
+	if apierrors.IsConflict(err) { // the unit's next event continues
+		err = nil
+	}
+	return access.why, again, err
+}
+
+// followRecord returns the event for a unit that has not ended. A binding keeps its directory, so a unit is stopped to get another.
+func (r *dataController) followRecord(unit kind.Instance, record *dataRecord, pins bool, access dataAccess) unitstate.Event {
+	s := r.Status(unit)
+	var data agent.DataStatus
+	current := record.Current()
+	switch {
+	case unitstate.Holds(s) && s.Data() == nil:
+		return unitstate.Evict{Reason: "DataChanged", Message: "the unit now needs lasting data"}
+	case unitstate.Holds(s):
+		data = *s.Data()
+		if why := record.supersedes(&data); why != "" {
+			return unitstate.Evict{Reason: "DataChanged", Message: why}
+		}
+		data.Created = current != nil && current.Generation == data.Generation
+	case current != nil:
+		data = agent.DataStatus{Generation: current.Generation, Agent: current.Agent, Created: true}
+	}
+	if record.Owner.Member {
+		data.Set = record.Owner.UID
+	}
+	data.Pinned, data.Unavailable, data.Reason = pins && data.Agent != "", access.why, access.reason
+	return unitstate.LocateData{Data: data, RestartWait: r.AwaitsUncordon(unit) && access.reason != agentapi.MachineDrained}
+}
+
+// dataAccess is why a pinned unit cannot use its directory. The zero value means that it can.
+type dataAccess struct {
+	why     string
+	reason  string // see agent.DataStatus.Reason
+	lost    bool   // the time to give up counts
+	recheck bool   // the agent may be found to be lost without an event
+}
+
+func (r *dataController) access(ctx context.Context, c *agentapi.DataCopy, needs *agent.Needs, bound bool) (dataAccess, error) {
+	v, err := r.monitor.Judge(ctx, c.Agent)
+	if err != nil {
+		return dataAccess{}, err
+	}
+	where := fmt.Sprintf("its data is on %s %s", r.Kind.Name, c.Agent)
+	lease, _ := r.env.Leases.Get(agentapi.LeaseNamespace, r.LeaseName(c.Agent))
+	obj, exists := r.env.Agents.Get("", c.Agent)
+	a := dataAccess{recheck: v.Presence == unitstate.Present && v.Recheck > 0}
+	switch drained := r.drainedAccess(c); {
+	case v.Presence != unitstate.Present:
+		a.why, a.reason, a.lost = where+", which "+v.Why, agentapi.MachineLost, true
+	case fleet.Live(lease) && fleet.MachineOf(lease) != "" && !c.On(c.Agent, fleet.MachineOf(lease)):
+		a.why, a.reason, a.lost = where+", whose name another machine has taken", agentapi.MachineReplaced, true
+	case c.Missing:
+		a.why, a.reason, a.lost = fmt.Sprintf("its data has vanished from %s %s", r.Kind.Name, c.Agent), agentapi.DataMissing, true
+	case bound: // the unit controller explains the rest
+	case needs.Agent != "" && needs.Agent != c.Agent:
+		a.why = fmt.Sprintf("%s, but it needs %s", where, needs.Agent)
+	case drained.why != "":
+		a.why, a.reason = drained.why, drained.reason
+	case !exists || !agent.Ready(obj):
+		a.why = where + ", which is not ready"
+	}
+	return a, nil
+}
+
+// drainedAccess returns the zero value unless a directory's agent is drained.
+func (r *dataController) drainedAccess(c *agentapi.DataCopy) dataAccess {
+	if obj, exists := r.env.Agents.Get("", c.Agent); !exists || !r.evacuates(obj) {
+		return dataAccess{}
+	}
+	why := fmt.Sprintf("its data is on %s %s, which is being drained", r.Kind.Name, c.Agent)
+	return dataAccess{why: why, reason: agentapi.MachineDrained}
+}

@@ -1,0 +1,236 @@
+package lastingdata
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/store"
+)
+
+const awaitingReports = "the control plane was restored, and waits until its agents have reported their data"
+
+// dataEpoch records what a restored cluster has learned about lasting data. Its records lack the directories that were created after the
+// backup, so they count only once the agents have reported.
+//
+// Any data may have been given up after the backup, and only the machine with its successor knows. No time makes that machine's silence
+// safe, so the wait for an agent ends only with its report or with the deletion of its object.
+type dataEpoch struct {
+	Cluster uint64 `json:"cluster"`
+
+	// Revision and At are when the restore was noticed. They are zero until then.
+	Revision int64     `json:"revision"`
+	At       time.Time `json:"at"`
+
+	// Settled means that agents have been heard for a whole timeout. Unheard then has those of the backup that have yet to report.
+	Settled bool     `json:"settled,omitempty"`
+	Unheard []string `json:"unheard,omitempty"`
+
+	newest int64 // the store's revision after the epoch was read
+}
+
+// precedes reports whether a generation may be from before the restore. One that the store has yet to reach is from a cluster that an
+// earlier restore has given higher revisions: see store.RestoreBump.
+func (e *dataEpoch) precedes(generation int64) bool {
+	return e.Cluster != 0 && (e.Revision == 0 || generation <= e.Revision || generation > e.newest)
+}
+
+// holdsBack returns why a unit must not start with a directory yet, or "". mayHaveMoved means that another machine can have a later one.
+func (e *dataEpoch) holdsBack(generation int64, mayHaveMoved bool) string {
+	switch {
+	case !e.precedes(generation):
+		return ""
+	case !e.Settled:
+		return awaitingReports
+	case mayHaveMoved && len(e.Unheard) > 0:
+		return awaitingAgents(e.Unheard)
+	}
+	return ""
+}
+
+func awaitingAgents(unheard []string) string {
+	return fmt.Sprintf("the control plane was restored, and the unit's latest data may be on an agent that has not reported since, "+
+		"such as %s: start those agents, or delete their objects", strings.Join(unheard[:min(len(unheard), 3)], ", "))
+}
+
+// dataMayHaveMoved reports whether a unit must run on its latest data, and can get that on any machine.
+func (d *Keeper) dataMayHaveMoved(unit kind.Instance) bool {
+	needs, _ := d.needsWithoutData(unit)
+	return needs.Agent == "" && d.dataPins(unit, &needs)
+}
+
+func (p *Records) dataEpochKey() []byte { return []byte(fleet.KeyPrefix + "data-epochs/" + p.Resource) }
+func (p *Records) dataReportsPrefix() string {
+	return fleet.KeyPrefix + "data-reports/" + p.Resource + "/"
+}
+
+// readDataEpoch reads nothing in a cluster that was never restored.
+func (p *Records) readDataEpoch(ctx context.Context) (e dataEpoch, _ error) {
+	cluster := p.RestoredCluster()
+	if cluster == 0 {
+		return dataEpoch{Settled: true}, nil
+	}
+	kv, _, err := p.Store.Get(ctx, p.dataEpochKey())
+	if json.Unmarshal(kv.Value, &e) != nil || e.Cluster != cluster {
+		e = dataEpoch{Cluster: cluster}
+	}
+	e.newest = p.Store.Position().Revision
+	return e, err
+}
+
+// Unreported returns the agents whose reports a restored cluster still waits for. It needs no quorum.
+func (p *Records) Unreported() []string {
+	view, err := p.Store.SerializableView()
+	if err != nil { // the control plane's health says why
+		return nil
+	}
+	var e dataEpoch
+	if kv, _ := view.Get(p.dataEpochKey()); json.Unmarshal(kv.Value, &e) != nil || e.Cluster != p.RestoredCluster() {
+		return nil
+	}
+	return e.Unheard
+}
+
+// PrecedesRestore reports whether a unit has its binding or its data from before a restore.
+func (p *Records) PrecedesRestore(ctx context.Context, s *agent.UnitStatus) (bool, error) {
+	e, err := p.readDataEpoch(ctx)
+	if err != nil || e.Cluster == 0 {
+		return false, err
+	}
+	if e.Revision == 0 {
+		return false, apierrors.NewTooManyRequests("the control plane has just been restored", 1)
+	}
+	return s.Fence != 0 && e.precedes(s.Fence) || s.Data() != nil && e.precedes(s.Data().Generation), nil
+}
+
+func (p *Records) noteDataReport(ctx context.Context, name string) error {
+	cluster := strconv.FormatUint(p.RestoredCluster(), 10)
+	return p.Put(ctx, store.PutRequest{Key: []byte(p.dataReportsPrefix() + name), Value: []byte(cluster)})
+}
+
+// Settle maintains the epoch until every agent has reported.
+func (p *Records) Settle(ctx context.Context, env fleet.Env, monitor *liveness.Monitor) {
+	failures := rungroup.NewFailures(env.Log)
+	for {
+		e, err := p.readDataEpoch(ctx)
+		if err == nil && e.Settled && len(e.Unheard) == 0 {
+			return
+		}
+		if err == nil {
+			err = p.advanceDataEpoch(ctx, env, monitor.Trusted(), e)
+		}
+		failures.Report("follow the reports of lasting data after a restore", err)
+		if !rungroup.Sleep(ctx, p.Timeout/4) {
+			return
+		}
+	}
+}
+
+func (p *Records) advanceDataEpoch(ctx context.Context, env fleet.Env, heard bool, e dataEpoch) error {
+	switch {
+	case e.Revision == 0:
+		e.Revision, e.At = p.Store.Position().Revision, time.Now()
+	case e.Settled || heard:
+		unheard, err := p.unheardAgents(ctx, env.Agents.List(), &e)
+		if err != nil || e.Settled && slices.Equal(unheard, e.Unheard) {
+			return err
+		}
+		if !e.Settled && len(unheard) > 0 {
+			env.Log.Warn(
+				"after a restore, units with lasting data do not start until these agents have reported, or their objects are deleted",
+				zap.String("agents", p.Resource), zap.Int("count", len(unheard)), zap.Strings("names", unheard[:min(len(unheard), 20)]))
+		}
+		e.Settled, e.Unheard = true, unheard
+	default:
+		return nil
+	}
+	value, _ := json.Marshal(e) // cannot fail
+	return p.Put(ctx, store.PutRequest{Key: p.dataEpochKey(), Value: value})
+}
+
+// unheardAgents returns the agents that may have data, and have not reported in this cluster.
+func (p *Records) unheardAgents(ctx context.Context, agents []kind.Instance, e *dataEpoch) (names []string, _ error) {
+	prefix := []byte(p.dataReportsPrefix())
+	reports, err := p.Store.Range(ctx, store.RangeRequest{Key: prefix, End: store.PrefixEnd(prefix)})
+	if err != nil {
+		return nil, err
+	}
+	reported := map[string]bool{}
+	for _, kv := range reports.KVs {
+		reported[string(kv.Key[len(prefix):])] = string(kv.Value) == strconv.FormatUint(e.Cluster, 10)
+	}
+	for _, obj := range agents {
+		name := obj.GetName()
+		_, awaited := slices.BinarySearch(e.Unheard, name)
+		mayHaveData := agentapi.HasFeature(obj.GetAnnotations(), agentapi.DataFeature) && !fleet.Ephemeral(obj) &&
+			obj.GetAnnotations()[agentapi.RunsAnnotation] != ""
+		if !reported[name] && (awaited || !e.Settled && mayHaveData) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names, nil
+}
+
+// mayHaveUnknownData returns why a unit must not get new data yet, or "".
+func (d *Keeper) mayHaveUnknownData(ctx context.Context, unit kind.Instance, record *dataRecord) (why string, _ error) {
+	e, err := d.records.readDataEpoch(ctx)
+	if err != nil {
+		return "", err
+	}
+	abandoned := record.Current() // this cluster gives it up, or has, and so does without its machine
+	if abandoned == nil && record.GivenUpIn == e.Cluster {
+		abandoned = record.Find(record.GivenUp)
+	}
+	unheard := slices.DeleteFunc(e.Unheard, func(name string) bool { return abandoned != nil && abandoned.Agent == name })
+	if e.Settled && len(unheard) == 0 {
+		return "", nil
+	}
+	created, err := d.ownerCreated(ctx, unit, record.Owner)
+	switch {
+	case err != nil || e.Revision != 0 && created.After(e.At):
+		return "", err
+	case !e.Settled:
+		return awaitingReports, nil
+	}
+	return awaitingAgents(unheard), nil
+}
+
+// ownerCreated returns when a unit, or a member's set, was created. It is the zero time if that is unknown.
+func (d *Keeper) ownerCreated(ctx context.Context, unit kind.Instance, owner agentapi.DataOwner) (time.Time, error) {
+	if !owner.Member {
+		return unit.GetCreationTimestamp().Time, nil
+	}
+	set, err := d.setOfOwner(ctx, owner)
+	if set == nil {
+		return time.Time{}, err
+	}
+	return set.GetCreationTimestamp().Time, nil
+}
+
+// setOfOwner returns the set of a member, or nil.
+func (d *Keeper) setOfOwner(ctx context.Context, owner agentapi.DataOwner) (kind.Instance, error) {
+	name := agentapi.SetOfName(owner.Name)
+	if d.Sets == nil || name == "" {
+		return nil, nil
+	}
+	set, err := client.For(d.Client, kind.Untyped(d.Sets.Kind())).Get(ctx, owner.Namespace, name)
+	if apierrors.IsNotFound(err) || err == nil && set.GetUID() != owner.UID {
+		return nil, nil
+	}
+	return set, err
+}

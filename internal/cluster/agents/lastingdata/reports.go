@@ -1,0 +1,218 @@
+package lastingdata
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+	"github.com/keelson-dev/keelson/internal/conn/membody"
+)
+
+// maxGeneration is above every revision that a restore chooses.
+const maxGeneration = 1 << 53
+
+// dataReporter is the machine that has sent an agentapi.DataRequest.
+type dataReporter struct {
+	*Records
+	id      agentapi.ID
+	machine string
+}
+
+// Serve serves agentapi.DataSubresource.
+func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
+	id, _ := agentapi.Parse(call.User.Username, call.User.Groups)
+	if name := call.Object.GetName(); id.Resource != p.Resource || id.Name != name {
+		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may report its data"))
+	}
+	var request agentapi.DataRequest
+	if json.Unmarshal(call.Body, &request) != nil || max(len(request.Found), len(request.Removed)) > agentapi.MaxDataBatch {
+		return nil, apierrors.NewBadRequest(fmt.Sprintf("want a report of at most %d directories in JSON", agentapi.MaxDataBatch))
+	}
+	lease, err := p.Leases().Get(ctx, agentapi.LeaseNamespace, id.Lease())
+	if err != nil {
+		return nil, err
+	}
+	if fleet.Holder(lease) != id.Instance || !fleet.Live(lease) || fleet.MachineOf(lease) == "" || len(fleet.MachineOf(lease)) > 64 {
+		return nil, p.tooEarly(id, "the agent has not registered its machine's ID")
+	}
+	r := &dataReporter{Records: p, id: id, machine: fleet.MachineOf(lease)}
+	var response agentapi.DataResponse
+	switch {
+	case request.Open != nil:
+		response.Missing, err = r.open(ctx, *request.Open, request.Absent)
+	case len(request.Found) > 0 || request.Complete:
+		err = r.found(ctx, request.Found, request.Complete)
+	case len(request.Removed) > 0:
+		err = r.removed(ctx, request.Removed)
+	default:
+		response.Remove = r.orders()
+	}
+	if err != nil {
+		return nil, err
+	}
+	body, err := json.Marshal(response)
+	return membody.New(body), err
+}
+
+// tooEarly is the error of a request that the agent is to repeat. After a 503, it would leave this member and end its watches.
+func (p *Records) tooEarly(id agentapi.ID, why string) error {
+	return apierrors.NewConflict(p.Kind.GroupResource(), id.Name, errors.New(why))
+}
+
+// open records the directory of a bound unit, or reports whether an absent one has existed.
+func (r *dataReporter) open(ctx context.Context, dir agentapi.DataDirectory, absent bool) (missing bool, _ error) {
+	unit, d, err := r.userOf(ctx, dir)
+	if err != nil {
+		return false, err
+	}
+	e, err := r.readDataEpoch(ctx)
+	if err != nil {
+		return false, err
+	}
+	record, err := r.readData(ctx, dir.Owner)
+	if err != nil {
+		return false, err
+	}
+	data := d.Status(unit).Data()
+	record.recover(data)
+	if why := record.supersedes(data); why != "" {
+		return false, r.tooEarly(r.id, why) // the unit is about to be stopped
+	}
+	known := record.Find(dir.Generation)
+	if known != nil && known.Stray {
+		known = nil
+	}
+	if why := e.holdsBack(dir.Generation, known == nil || d.dataMayHaveMoved(unit)); why != "" {
+		return false, r.tooEarly(r.id, why)
+	}
+	if absent && known == nil {
+		return false, nil
+	}
+	record.put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Missing: absent})
+	record.Existed, record.Idle = true, !data.Pinned
+	return absent, r.writeData(ctx, record)
+}
+
+// userOf returns the unit that is bound to this machine with a directory.
+func (r *dataReporter) userOf(ctx context.Context, dir agentapi.DataDirectory) (kind.Instance, *Keeper, error) {
+	denial := apierrors.NewForbidden(r.Kind.GroupResource(), r.id.Name, errors.New("no unit with that data is bound to it"))
+	d := r.keepers[dir.Owner.Resource]
+	if d == nil || !dir.Valid() {
+		return nil, nil, denial
+	}
+	unit, err := client.For(r.Client, kind.Untyped(d.Units)).Get(ctx, dir.Owner.Namespace, dir.Owner.Name)
+	if apierrors.IsNotFound(err) {
+		return nil, nil, denial
+	} else if err != nil {
+		return nil, nil, err
+	}
+	s := d.Status(unit)
+	if !unitstate.Holds(s) || s.Agent != r.id.Name || s.Data() == nil || s.Data().Generation != dir.Generation || d.dataOwner(unit) != dir.Owner {
+		return nil, nil, denial
+	}
+	own, err := r.OwnsBinding(ctx, r.id, s.Fence)
+	if err == nil && !own {
+		err = denial
+	}
+	return unit, d, err
+}
+
+// found records the directories that a machine has. A report makes one current only after a restore, which may have lost its record.
+func (r *dataReporter) found(ctx context.Context, dirs []agentapi.DataDirectory, complete bool) error {
+	e, err := r.readDataEpoch(ctx)
+	if err != nil {
+		return err
+	}
+	awaited := !e.Settled || slices.Contains(e.Unheard, r.id.Name)
+	room := agentapi.MaxReportedData - len(r.indexedData(r.dataByAgent(), r.id.Name))
+	limit := r.Store.Position().Revision
+	if e.Cluster != 0 { // see dataEpoch.precedes
+		limit = maxGeneration
+	}
+	for _, dir := range dirs {
+		if !dir.Valid() || r.keepers[dir.Owner.Resource] == nil || dir.Generation > limit {
+			continue
+		}
+		record, err := r.readData(ctx, dir.Owner, client.Cached()) // a write would conflict, and the agent repeats the report
+		if err != nil {
+			return err
+		}
+		current := record.Current()
+		displacesLater := current != nil && !e.precedes(current.Generation) && dir.Generation > current.Generation
+		adopts := awaited && e.precedes(dir.Generation) && !displacesLater
+		if known := record.Find(dir.Generation); known != nil {
+			err = r.confirm(ctx, known)
+		} else if room > 0 || adopts && dir.Owner.Member && room > -agentapi.MaxReportedData {
+			room--
+			record.put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Stray: !adopts})
+		}
+		if err == nil {
+			err = r.writeData(ctx, record)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if complete && awaited {
+		return r.noteDataReport(ctx, r.id.Name)
+	}
+	return nil
+}
+
+// confirm notes that this machine has a recorded directory. It follows a machine that has a new name, and a disk that was moved to the
+// name's next machine, but takes nothing from another agent that is live.
+func (r *dataReporter) confirm(ctx context.Context, c *agentapi.DataCopy) error {
+	if c.Agent != r.id.Name {
+		if c.Machine != r.machine {
+			return nil
+		}
+		before, err := r.Leases().Get(ctx, agentapi.LeaseNamespace, r.LeaseName(c.Agent))
+		if client.IgnoreNotFound(err) != nil || fleet.Live(before) && !agentapi.Stopped(before) && fleet.MachineOf(before) == r.machine {
+			return err
+		}
+	}
+	c.Agent, c.Machine, c.Missing = r.id.Name, r.machine, false
+	return nil
+}
+
+// orders returns the directories that this machine is to remove. An order is never withdrawn, so the cache may be behind.
+func (r *dataReporter) orders() (dirs []agentapi.DataDirectory) {
+	for _, lease := range r.indexedData(r.removalsByAgent(), r.id.Name) {
+		record := agentapi.DataRecordOf(lease)
+		for _, c := range record.Copies {
+			if c.Remove && c.On(r.id.Name, r.machine) {
+				dirs = append(dirs, agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation})
+			}
+		}
+		if len(dirs) >= agentapi.MaxDataBatch {
+			return dirs[:agentapi.MaxDataBatch]
+		}
+	}
+	return dirs
+}
+
+func (r *dataReporter) removed(ctx context.Context, dirs []agentapi.DataDirectory) error {
+	for _, dir := range dirs {
+		record, err := r.readData(ctx, dir.Owner)
+		if err != nil {
+			return err
+		}
+		record.drop(func(c agentapi.DataCopy) bool {
+			return c.Generation == dir.Generation && c.Remove && c.On(r.id.Name, r.machine)
+		})
+		if err := r.writeData(ctx, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
