@@ -1,7 +1,13 @@
 package unitstate
 
 import (
+	"flag"
+	"fmt"
 	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -93,4 +99,44 @@ func TestCheckRejects(t *testing.T) {
 	}
 	_, err := Apply(running, time.Time{}, Wake{})
 	require.ErrorContains(t, err, "does not apply to a unit that is Running")
+}
+
+var write = flag.Bool("write", false, "rewrite the diagram in the manual")
+
+// diagram shows the transitions between phases.
+func diagram() string {
+	phases := []struct {
+		name   agent.Phase
+		states State
+	}{
+		{agent.Waiting, Waiting}, {agent.Bound, Bound}, {agent.Running, Running}, {agent.Stopping, Stopping},
+		{agent.Stopped, Stopped | FallingAsleep}, {agent.Succeeded, Succeeded}, {agent.Failed, Failed}, {agent.Canceled, Canceled},
+	}
+	lines := []string{"stateDiagram-v2", "direction LR"}
+	for _, from := range phases {
+		for _, to := range phases {
+			var labels []string
+			for _, row := range transitions {
+				if from != to && row.from&from.states != 0 && row.to&to.states != 0 {
+					labels = append(labels, row.label)
+				}
+			}
+			if labels != nil {
+				lines = append(lines, fmt.Sprintf("%s --> %s: %s", from.name, to.name, strings.Join(slices.Compact(labels), ", ")))
+			}
+		}
+	}
+	return strings.Join(lines, "\n    ") + "\n"
+}
+
+func TestDiagram(t *testing.T) {
+	const file = "../../../docs/agents.md"
+	page, err := os.ReadFile(file)
+	require.NoError(t, err)
+	block := regexp.MustCompile("stateDiagram-v2[^`]*")
+	if *write {
+		page = block.ReplaceAllLiteral(page, []byte(diagram()))
+		require.NoError(t, os.WriteFile(file, page, 0o644))
+	}
+	require.Equal(t, diagram(), string(block.Find(page)), "run this test with -args -write")
 }
