@@ -88,6 +88,7 @@ func (r *Runtime) UpdatePodSandboxResources(ctx context.Context, q *runtimeapi.U
 // CreateContainer implements CRI.
 func (r *Runtime) CreateContainer(ctx context.Context, sandboxID string, config *runtimeapi.ContainerConfig, sandboxConfig *runtimeapi.PodSandboxConfig) (string, error) {
 	q := &runtimeapi.CreateContainerRequest{PodSandboxId: sandboxID, Config: config, SandboxConfig: sandboxConfig}
+	r.recordStopSignal(q)
 	if err := r.placeContainer(ctx, q); err != nil {
 		return "", err
 	}
@@ -101,8 +102,13 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 	return err
 }
 
-// StopContainer implements CRI.
+// StopContainer implements CRI. The usual values of ContainerConfig.StopSignal also work with a containerd that lacks that field.
 func (r *Runtime) StopContainer(ctx context.Context, id string, timeout int64) error {
+	if signaled, err := r.signalAndWait(ctx, id, time.Duration(timeout)*time.Second); err != nil {
+		return err
+	} else if signaled {
+		timeout = 0
+	}
 	limit := r.config.CallTimeout + time.Duration(timeout)*time.Second
 	_, err := call(ctx, r, "StopContainer", limit, r.rt.StopContainer, &runtimeapi.StopContainerRequest{ContainerId: id, Timeout: timeout})
 	return err
@@ -122,7 +128,12 @@ func (r *Runtime) ListContainers(ctx context.Context, filter *runtimeapi.Contain
 
 // ContainerStatus implements CRI.
 func (r *Runtime) ContainerStatus(ctx context.Context, id string, verbose bool) (*runtimeapi.ContainerStatusResponse, error) {
-	return call(ctx, r, "ContainerStatus", r.config.CallTimeout, r.rt.ContainerStatus, &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: verbose})
+	q := &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: verbose}
+	response, err := call(ctx, r, "ContainerStatus", r.config.CallTimeout, r.rt.ContainerStatus, q)
+	if signal, ok := recordedStopSignal(response.GetStatus()); ok {
+		response.Status.StopSignal = signal
+	}
+	return response, err
 }
 
 // UpdateContainerResources implements CRI.

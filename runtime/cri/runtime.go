@@ -36,7 +36,7 @@ type Config struct {
 	// asked to take on top. Zero means two minutes.
 	CallTimeout time.Duration
 
-	// PullTimeout limits PullImage; zero means nothing: runtimes give up by themselves when nothing arrives any more.
+	// PullTimeout limits PullImage; zero means no limit. containerd 1.6 waits forever for a registry that does not respond.
 	PullTimeout time.Duration
 
 	// SharedMachine says that the machine has other work than a node's pods, such as that of a developer. The node agent then removes no images, and ends
@@ -60,6 +60,7 @@ type Runtime struct {
 
 	socket     string // its path; empty with TCP
 	cgroupRoot string
+	containerd bool
 }
 
 var (
@@ -114,6 +115,7 @@ func Dial(ctx context.Context, endpoint string, config Config) (*Runtime, error)
 		r.Close(ctx)
 		return nil, fmt.Errorf("cri: %s at %s speaks CRI %s, want v1", version.RuntimeName, endpoint, version.RuntimeApiVersion)
 	}
+	r.containerd = version.RuntimeName == "containerd"
 	return r, nil
 }
 
