@@ -67,7 +67,8 @@ func (a *attempt) awaitChange(ctx context.Context, seen kind.Instance, inputChan
 }
 
 // Secret returns a copy of a Secret of the unit's Needs, and masks its values in Log as [Task.Mask] does. The error is NotFound if the
-// Secret does not exist, and Forbidden unless this unit, or another of its namespace on this agent, needs it.
+// Secret does not exist, and Forbidden unless this unit, or another of its namespace on this agent, needs it. Of values that were
+// replaced, those that the run has read first stay masked, and the latest 1,000 within 1 MiB.
 //
 // If the control plane does not respond within two seconds, or ctx is canceled, Secret returns the last result that the agent has for
 // this unit. Without one, it retries until ctx is canceled. Results survive a restart of the agent only with Runner.OfflineSecrets.
@@ -77,10 +78,20 @@ func (t *Task[U]) Secret(ctx context.Context, name string) (*corev1.Secret, erro
 		return nil, fmt.Errorf("agent: Secret %q: %w", name, err)
 	}
 	secret := obj.(*corev1.Secret).DeepCopy()
-	for _, value := range secret.Data {
-		t.Mask(string(value))
-	}
+	t.attempt.maskSecret(secret)
 	return secret, nil
+}
+
+func (a *attempt) maskSecret(secret *corev1.Secret) {
+	var values []string
+	for _, value := range secret.Data {
+		values = append(values, string(value))
+	}
+	run := ""
+	if a.binding.running.Load() == a {
+		run = a.id
+	}
+	a.output.MaskSource(secret.Name, run, values)
 }
 
 func (a *attempt) readSecret(ctx context.Context, name string) (kind.Instance, error) {

@@ -14,7 +14,11 @@ const (
 // Masker replaces secrets in a stream with ***. Those that overlap or touch are replaced together. The zero value has none. It is not safe
 // for concurrent use.
 type Masker struct {
-	secrets dictionary
+	permanent map[string]bool
+	sources   map[string]*source
+
+	secrets dictionary // of both, unless it is stale
+	stale   bool
 
 	// window is the end of the stream, from the first byte at which a secret may yet be completed. Its first done bytes have been passed
 	// on or masked. They stay so that the rest of a secret is masked even after its beginning had to be flushed.
@@ -25,6 +29,14 @@ type Masker struct {
 
 // Add masks a secret and each of its lines from now on.
 func (m *Masker) Add(secret string) {
+	if m.permanent == nil {
+		m.permanent = map[string]bool{}
+	}
+	m.permanent[secret] = true
+	m.addLines(secret)
+}
+
+func (m *Masker) addLines(secret string) {
 	for line := range strings.SplitSeq(secret, "\n") {
 		m.addText(strings.TrimSpace(line)) // indentation does not make a brace a secret
 	}
@@ -49,7 +61,7 @@ func (m *Masker) addText(text string) {
 
 // Feed returns the output that a further part of the stream has decided, which may be p itself.
 func (m *Masker) Feed(p []byte) []byte {
-	if m.secrets.index(); len(m.secrets.words) == 0 {
+	if m.index(); len(m.secrets.words) == 0 && m.window == "" {
 		return p
 	}
 	m.window += string(p)
@@ -67,13 +79,13 @@ func (m *Masker) Settled() bool { return m.window == "" }
 
 // Replace masks a text that is not part of the stream.
 func (m *Masker) Replace(text string) string {
-	m.secrets.index()
+	m.index()
 	separate := Masker{secrets: m.secrets, window: text}
 	return string(separate.Flush())
 }
 
 func (m *Masker) scan(flush bool) []byte {
-	m.secrets.index()
+	m.index()
 	out := make([]byte, 0, m.Held())
 	keep := len(m.window)
 	for i := range len(m.window) {

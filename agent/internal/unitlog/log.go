@@ -302,6 +302,13 @@ func (l *Log) Mask(secret string) {
 	l.masker.Add(secret)
 }
 
+// MaskSource hides secrets that can change, as mask.Masker.Update does.
+func (l *Log) MaskSource(name, run string, values []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.masker.Update(name, run, values)
+}
+
 // Masked returns a text without the secrets.
 func (l *Log) Masked(text string) string {
 	l.mu.Lock()
