@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/netip"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -50,7 +51,8 @@ type attempt struct {
 
 	processes *proctree.Tree
 	sockets   openSockets
-	graceEnd  atomic.Pointer[time.Time] // set if Runner.BeforeStop uses a part of the grace period
+	machineIP atomic.Pointer[netip.Addr] // set at the first use, since finding it can take a second
+	graceEnd  atomic.Pointer[time.Time]  // set if Runner.BeforeStop uses a part of the grace period
 
 	// Only a Backend sets these.
 	record    atomic.Pointer[runRecord] // is replaced, and never changed

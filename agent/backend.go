@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -103,6 +105,10 @@ func (r backendRun) BindIP() string {
 		return assigned.host.bindIP()
 	}
 	return ""
+}
+
+func (r backendRun) Dial(ctx context.Context, sandbox agentapi.Sandbox, number uint16) (net.Conn, error) {
+	return r.endpointAt(ctx, sandbox, number).dial(ctx)
 }
 
 func (r backendRun) Outlive() error {

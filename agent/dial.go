@@ -64,36 +64,13 @@ func connectTo(ctx context.Context, b *binding, name string) (net.Conn, error) {
 }
 
 func (a *attempt) connectTo(ctx context.Context, name string) (net.Conn, error) {
-	addresses, err := a.addressesOf(name)
+	e, err := a.endpointOf(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	for _, address := range addresses {
-		var conn net.Conn
-		if conn, err = a.ports.machine.network.Dial(ctx, "tcp", address); err == nil {
-			return conn, nil
-		}
-	}
-	return nil, fmt.Errorf("the unit accepts no connection at its port %s: %w", name, err)
-}
-
-// addressesOf returns where the unit may be listening on a port. All are on this machine.
-func (a *attempt) addressesOf(name string) ([]string, error) {
-	host, number, err := a.find(Port{Name: name})
+	conn, err := e.dial(ctx)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("the unit accepts no connection at its port %s: %w", name, err)
 	}
-	if a.runner.backend != nil {
-		if !a.started.isSet() {
-			return nil, errNotStarted
-		}
-		if address, own := a.engine.PortAddress(a.id, name); own {
-			return []string{address}, nil
-		}
-	}
-	local := onLoopback(number)
-	if !host.local || host.ip == loopback() {
-		return []string{local}, nil
-	}
-	return []string{host.bindAddress(number), local}, nil
+	return conn, nil
 }

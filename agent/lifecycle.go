@@ -62,6 +62,7 @@ func (w *worker) watchers(a *attempt, probes prober) []watcher {
 		{probed, probes.watch},
 		{probed, probes.reportReadiness},
 		{len(portsOf(w.status(a.unit))) > 0, w.sleeper.watch},
+		{len(portsOf(w.status(a.unit))) > 0, checkAddresses},
 		{w.runner.prepare != nil, w.preparation.watch},
 	}
 }

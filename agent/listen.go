@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Listen listens on a TCP port of the unit's Needs.Ports, at the machine's advertised IP address. It is only for Runner.Run. The listener
+// Listen listens on a TCP port of the unit's Needs.Ports, at its UnitStatus.Address. It is only for Runner.Run. The listener
 // is closed when the context of Run is canceled, and the connections that it has accepted when Run returns.
 func (t *Task[U]) Listen(name string) (net.Listener, error) {
 	a := t.attempt
@@ -42,7 +42,7 @@ func (a *attempt) bind(port Port) (io.Closer, error) {
 	if a.binding.running.Load() != a {
 		return nil, errNotRunning
 	}
-	host, number, err := a.find(port)
+	_, host, number, err := a.find(port.Name, port.UDP)
 	if err != nil {
 		return nil, err
 	}
@@ -56,24 +56,26 @@ func (a *attempt) bind(port Port) (io.Closer, error) {
 	return socket, nil
 }
 
-// find returns where a port of the attempt is.
-func (a *attempt) find(port Port) (portHost, uint16, error) {
+// find returns a port of the attempt, and where on the machine it is.
+func (a *attempt) find(name string, udp bool) (Port, portHost, uint16, error) {
 	s := a.binding.status(a.unit)
-	if !slices.Contains(portsOf(s), port) {
+	i := slices.IndexFunc(portsOf(s), func(p Port) bool { return p.Name == name && p.UDP == udp })
+	if i < 0 {
 		protocol := "TCP"
-		if port.UDP {
+		if udp {
 			protocol = "UDP"
 		}
-		return portHost{}, 0, fmt.Errorf("the unit has no %s port %q: declare it in Needs.Ports", protocol, port.Name)
+		return Port{}, portHost{}, 0, fmt.Errorf("the unit has no %s port %q: declare it in Needs.Ports", protocol, name)
 	}
-	if assigned := a.ports.assigned.Load(); assigned != nil && assigned.numbers[port.Name] != 0 {
-		return assigned.host, assigned.numbers[port.Name], nil
+	port := portsOf(s)[i]
+	if assigned := a.ports.assigned.Load(); assigned != nil && assigned.numbers[name] != 0 {
+		return port, a.ports.machine.hostFor(port, assigned.host), assigned.numbers[name], nil
 	}
-	address, err := netip.ParseAddrPort(s.Address(port.Name)) // the attempt is adopted
+	address, err := netip.ParseAddrPort(s.Address(name)) // the attempt is adopted
 	if err != nil {
-		return portHost{}, 0, fmt.Errorf("the port %s has no address: %w", port.Name, err)
+		return Port{}, portHost{}, 0, fmt.Errorf("the port %s has no address: %w", name, err)
 	}
-	return a.ports.machine.hostAt(address.Addr()), address.Port(), nil
+	return port, a.ports.machine.hostAt(address.Addr()), address.Port(), nil
 }
 
 // openSockets has the sockets of an attempt. They are closed at its end, as those of a process are when it exits.

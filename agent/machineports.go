@@ -38,6 +38,7 @@ type machinePorts struct {
 	// These are set by open.
 	network                       agentapi.Network
 	firstEphemeral, lastEphemeral int
+	loopbacks                     func() []netip.Addr // at which servers listen by default; the first is for private ports
 	warnEphemeral                 func()
 
 	picking chan struct{} // has a value while a worker picks numbers
@@ -77,8 +78,12 @@ func (p *machinePorts) open(ctx context.Context, cfg *Config) {
 	})
 	if network, ip := agentapi.NetworkOf(ctx); network != nil {
 		p.network, p.ip = network, cmp.Or(p.ip, ip)
+		b := ip.As16()
+		own := netip.AddrFrom4([4]byte{127, b[13], b[14], b[15]}) // all machines share that network
+		p.loopbacks = func() []netip.Addr { return []netip.Addr{own, loopback()} }
 		return
 	}
+	p.loopbacks = sync.OnceValue(p.findLoopbacks)
 	p.network, p.firstEphemeral, p.lastEphemeral = sockets{}, 49152, 65535 // RFC 6335, which Windows and macOS follow
 	if text, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range"); err == nil {
 		_, _ = fmt.Sscan(string(text), &p.firstEphemeral, &p.lastEphemeral) // the kernel writes two numbers
@@ -121,7 +126,24 @@ func (p *machinePorts) hostAt(ip netip.Addr) portHost {
 
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
 
-func onLoopback(number uint16) string { return netip.AddrPortFrom(loopback(), number).String() }
+// findLoopbacks returns the addresses of localhost, and the one that Debian gives the machine's name.
+func (p *machinePorts) findLoopbacks() []netip.Addr {
+	found := []netip.Addr{loopback()}
+	for _, ip := range []netip.Addr{netip.IPv6Loopback(), netip.AddrFrom4([4]byte{127, 0, 1, 1})} {
+		if p.hostAt(ip).local {
+			found = append(found, ip)
+		}
+	}
+	return found
+}
+
+// hostFor returns the IP address of a port, given the machine's.
+func (p *machinePorts) hostFor(port Port, public portHost) portHost {
+	if port.Private {
+		return portHost{ip: p.loopbacks()[0], local: true}
+	}
+	return public
+}
 
 // bindIP returns the IP address at which a unit listens, or "" for all.
 func (h portHost) bindIP() string {

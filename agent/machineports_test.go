@@ -17,6 +17,7 @@ func TestPortsOfTheKernelAreUsedLast(t *testing.T) {
 		network: &memnet.Network{}, warnEphemeral: func() { warnings++ },
 	}
 	host, used := p.hostAt(loopback()), map[uint16]bool{}
+	p.loopbacks = p.findLoopbacks
 	for range 2 {
 		used[p.free(host, Port{}, used)] = true
 	}

@@ -26,6 +26,11 @@ type Port struct {
 
 	// UDP is set for a UDP port. Otherwise it is a TCP port.
 	UDP bool `json:"udp,omitempty"`
+
+	// Private keeps a TCP port off the network, so that clients need a dial or a gateway. Its address is on the loopback interface, where a
+	// process must then listen, and a container with its own network gets no port mapping. Other processes and containers of the machine
+	// can still connect, unless the unit has container.IsolatedNetwork.
+	Private bool `json:"private,omitempty"`
 }
 
 // Address returns the IP address and number of a port of Needs.Ports, such as 10.0.0.7:20417, or "" if it has none. Task.Unit always has
@@ -49,6 +54,16 @@ func portsOf(s *UnitStatus) []Port {
 		return nil
 	}
 	return s.Keelson.Ports
+}
+
+// publicAddress returns the address of a port that is not private, or "".
+func publicAddress(s *UnitStatus) string {
+	for _, port := range portsOf(s) {
+		if !port.Private {
+			return s.Address(port.Name)
+		}
+	}
+	return ""
 }
 
 // unitPorts is the ports of a binding. It is safe for concurrent use.
@@ -95,7 +110,7 @@ func (u *unitPorts) pick(s *UnitStatus) *interruption {
 		known = append(known, u.status(prepared))
 	}
 	p := u.machine
-	next := &assignment{host: p.host(u.wanted, s.Address(ports[0].Name)), numbers: map[string]uint16{}}
+	next := &assignment{host: p.host(u.wanted, publicAddress(s)), numbers: map[string]uint16{}}
 	p.picking <- struct{}{}
 	defer func() { <-p.picking }()
 	if current := u.assigned.Load(); current != nil {
@@ -120,6 +135,17 @@ func (u *unitPorts) pick(s *UnitStatus) *interruption {
 	}
 	u.assigned.Store(next)
 	return nil
+}
+
+// ipOf returns the machine's IP address for a run that was started with a status.
+func (u *unitPorts) ipOf(ctx context.Context, s *UnitStatus) netip.Addr {
+	if assigned := u.assigned.Load(); assigned != nil {
+		return assigned.host.ip
+	}
+	if address, err := netip.ParseAddrPort(publicAddress(s)); err == nil { // the run is adopted
+		return address.Addr()
+	}
+	return u.machine.host(ctx, "").ip
 }
 
 // portsInUse returns the numbers that a binding has picked, and those of the agent's other units. TCP and UDP share them.
@@ -147,9 +173,8 @@ func (a *Agent) portsInUse(own *unitPorts) map[uint16]bool {
 func (p *machinePorts) free(host portHost, port Port, used map[uint16]bool) uint16 {
 	size := int(p.last-p.first) + 1
 	start := rand.IntN(size)
-	alsoLoopback := !port.UDP && p.hostAt(loopback()).local // a dial tries that too, and must not find another process there
-	unbound := func(number uint16) bool {
-		return p.canBind(host.bindAddress(number), port.UDP) && (!alsoLoopback || p.canBind(onLoopback(number), false))
+	unbound := func(number uint16) bool { // a dial must not find another process at any address that it tries
+		return p.canBind(host.bindAddress(number), port.UDP) && (port.UDP || len(endpoint{machine: p, number: number}.listening()) == 0)
 	}
 	for _, ephemeral := range []bool{false, true} {
 		for i := range size {
@@ -195,7 +220,7 @@ func (u *unitPorts) setAddresses(s *UnitStatus) {
 	s.Keelson.Addresses = map[string]string{}
 	for _, port := range portsOf(s) {
 		if number := assigned.numbers[port.Name]; number != 0 {
-			s.Keelson.Addresses[port.Name] = netip.AddrPortFrom(assigned.host.ip, number).String()
+			s.Keelson.Addresses[port.Name] = netip.AddrPortFrom(u.machine.hostFor(port, assigned.host).ip, number).String()
 		}
 	}
 }

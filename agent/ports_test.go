@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,7 +17,9 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // withPorts returns a unit with the TCP port web and the UDP port game.
@@ -145,6 +148,7 @@ func TestPortsAreValidated(t *testing.T) {
 			`a port with the name "Web"`:  {{Name: "Web"}},
 			`a port with the name ""`:     {{}},
 			"two ports with the name dns": {{Name: "dns"}, {Name: "dns", UDP: true}},
+			"private, which needs TCP":    {{Name: "dns", UDP: true, Private: true}},
 			"33 ports, want at most 32":   make([]agent.Port, 33),
 		} {
 			_, err := f.jobs().Create(t.Context(), newJob("bad", jobSpec{Needs: agent.Needs{Ports: ports}}))
@@ -188,7 +192,9 @@ func TestPortsOfANewReleaseApplyAtTheNextStart(t *testing.T) {
 	var upgraded atomic.Bool
 	inFarm(t, func(t *testing.T, f *farm) {
 		h := f.host("a")
-		f.submit("j", withPorts(agent.Policy{}))
+		spec := withPorts(agent.Policy{})
+		spec.Needs.Ports = append(spec.Needs.Ports, agent.Port{Name: "hides"}, agent.Port{Name: "shows", Private: true})
+		f.submit("j", spec)
 		before := f.job("j").Status
 		upgraded.Store(true)
 		require.NoError(t, h.stop())
@@ -199,10 +205,12 @@ func TestPortsOfANewReleaseApplyAtTheNextStart(t *testing.T) {
 		require.NotZero(t, after.UnitStatus.Port("metrics"))
 		require.Equal(t, before.UnitStatus.Port("web"), after.UnitStatus.Port("web"))
 		require.Zero(t, after.UnitStatus.Port("game"))
+		require.Regexp(t, `^127\.`, after.Address("hides"))
+		require.NotRegexp(t, `^127\.`, after.Address("shows"))
 	}, func(cfg *controlplane.Config) {
 		cfg.Agents[0].Runs[0] = agent.Units[*job]{Kind: jobs, Needs: func(j *job) agent.Needs {
 			if upgraded.Load() {
-				return agent.Needs{Ports: []agent.Port{{Name: "metrics"}, {Name: "web"}}}
+				return agent.Needs{Ports: []agent.Port{{Name: "metrics"}, {Name: "web"}, {Name: "hides", Private: true}, {Name: "shows"}}}
 			}
 			return j.Spec.Needs
 		}}
@@ -253,4 +261,57 @@ func TestSocketsEndWithTheRun(t *testing.T) {
 	})
 }
 
-func (bareEngine) PortAddress(string, string) (address string, own bool) { return "", false }
+func (bareEngine) Locate(_, _ string, number uint16) (agentapi.Sandbox, uint16, bool) {
+	return agentapi.Sandbox{}, number, true
+}
+
+func TestPrivatePorts(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := f.host("a", withRunner(servingWeb(shout)), func(cfg *agent.Config) { cfg.AdvertiseIP = "198.18.7.7" })
+		spec := withPorts(agent.Policy{})
+		spec.Needs.Ports[0].Private = true
+		f.submit("j", spec)
+		s := f.job("j").Status
+		require.Regexp(t, `^127\.`, s.Address("web"))
+		require.Regexp(t, `^198\.`, s.Address("game"))
+		public := fmt.Sprint("198.18.7.7:", s.UnitStatus.Port("web"))
+		_, err := f.unitNetwork.Dial(t.Context(), "tcp", public)
+		require.Error(t, err)
+		conn, err := f.jobs().Dial(t.Context(), "default", "j", "web")
+		require.NoError(t, err)
+		requireShouts(t, conn, "private")
+
+		// These are the writes of an earlier release.
+		j := jobs.Copy(f.job("j"))
+		j.Status.Keelson.Ports[0].Private = false
+		j, err = client.For(h.Client(), jobs).UpdateStatus(t.Context(), j)
+		require.NoError(t, err)
+		require.Equal(t, spec.Needs.Ports, j.Status.Keelson.Ports)
+		j.Status.Keelson.Addresses["web"] = public
+		_, err = client.For(h.Client(), jobs).UpdateStatus(t.Context(), j)
+		require.ErrorContains(t, err, "status.keelson.addresses")
+	})
+}
+
+func TestAWrongAddressIsReported(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.host("a", func(cfg *agent.Config) { cfg.AdvertiseIP = "198.18.7.7" })
+		ports := []agent.Port{{Name: "good"}, {Name: "hidden"}, {Name: "safe", Private: true}, {Name: "open", Private: true}, {Name: "unused"}}
+		f.submit("j", jobSpec{Needs: agent.Needs{Ports: ports}})
+		pass(10 * time.Second)
+		for name, ip := range map[string]string{"good": "198.18.7.7", "hidden": "127.0.0.1", "safe": "127.0.0.1", "open": "198.18.7.7"} {
+			_, err := f.unitNetwork.Listen(fmt.Sprint(ip, ":", f.job("j").Status.UnitStatus.Port(name)))
+			require.NoError(t, err)
+		}
+		pass(time.Minute)
+		events, err := client.For(f.cp.Client(), kind.Event).List(t.Context())
+		require.NoError(t, err)
+		var warnings []string
+		for _, e := range events.Items {
+			if strings.HasPrefix(e.Reason, "Port") {
+				warnings = append(warnings, fmt.Sprint(e.Reason, " ", regexp.MustCompile(`port \w+`).FindString(e.Message), " ", e.Count))
+			}
+		}
+		require.ElementsMatch(t, []string{"PortUnreachable port hidden 1", "PortExposed port open 1"}, warnings)
+	})
+}

@@ -3,19 +3,19 @@ package container
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io/fs"
+	"fmt"
 	"maps"
 	"os"
 	"os/user"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/internal/confinement"
 	"github.com/keelson-dev/keelson/internal/files"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -24,6 +24,8 @@ import (
 
 // unitPath is where a container finds Task.Dir for a relative Spec.Dir, if it cannot use the path on the machine.
 const unitPath = "/unit"
+
+const sharedMemoryPath = "/dev/shm"
 
 // create creates the container without starting it. If it is to outlive the agent, that is recorded in between: an earlier record would
 // not tell a container that never existed from one that has run and is lost.
@@ -45,7 +47,7 @@ func (r *run) create(ctx context.Context) error {
 			}
 		}
 		attempt++
-		return r.createOnce(ctx, config, attempt-1)
+		return r.createOnce(ctx, proto.CloneOf(config), attempt-1)
 	})
 	if err == nil && r.Outlives {
 		if err = r.saveState(); err == nil {
@@ -64,31 +66,37 @@ func (r *run) createOnce(ctx context.Context, config *runtimeapi.ContainerConfig
 		return err
 	}
 	defer release()
-	sandbox, err := r.sandboxConfig(ctx, attempt)
+	pod, err := r.sandboxConfig(ctx, attempt)
 	if err != nil {
 		return err
 	}
-	if err := r.mapPorts(sandbox); err != nil {
+	if err := r.mapPorts(pod); err != nil {
 		return err
 	}
-	if r.sandboxID, err = r.rt.RunPodSandbox(ctx, sandbox, r.RuntimeHandler); err != nil {
+	if r.sandboxID, err = r.rt.RunPodSandbox(ctx, pod, r.RuntimeHandler); err != nil {
 		return err
 	}
-	options := sandbox.Linux.SecurityContext.NamespaceOptions
+	options := pod.Linux.SecurityContext.NamespaceOptions
 	if options.Network == runtimeapi.NamespaceMode_POD {
-		response, err := r.rt.PodSandboxStatus(ctx, r.sandboxID, false)
-		if err != nil {
+		if r.state.Address, err = r.findNetwork(ctx); err != nil {
 			return err
 		}
-		r.state.Address = response.Status.GetNetwork().GetIp()
+	}
+	if err := r.isolate(ctx, pod); err != nil {
+		return err
+	}
+	if err := r.addHosts(config, pod.Hostname); err != nil {
+		return err
 	}
 	if err := r.checkPorts(ctx); err != nil {
 		return err
 	}
 	config.Image = &runtimeapi.ImageSpec{Image: ref, UserSpecifiedImage: r.Image}
 	config.Linux.SecurityContext.NamespaceOptions = options
-	r.containerID, err = r.rt.CreateContainer(ctx, r.sandboxID, config, sandbox)
-	return err
+	if r.containerID, err = r.rt.CreateContainer(ctx, r.sandboxID, config, pod); err != nil {
+		return err
+	}
+	return r.completeContainer(ctx)
 }
 
 func (r *run) sandboxConfig(ctx context.Context, attempt uint32) (*runtimeapi.PodSandboxConfig, error) {
@@ -107,53 +115,46 @@ func (r *run) sandboxConfig(ctx context.Context, attempt uint32) (*runtimeapi.Po
 	if !r.Outlives {
 		config.Annotations[kruntime.TetherAnnotation] = "true"
 	}
-	if !r.can.SandboxNetwork || r.Network == HostNetwork {
-		return config, nil
-	}
-	switch ready, err := r.condition(ctx, runtimeapi.NetworkReady); {
-	case err != nil:
-		return nil, err
-	case ready:
-		options.Network = runtimeapi.NamespaceMode_POD
-		config.Hostname = strings.TrimRight(r.name[:min(len(r.name), 63)], "-.")
-		config.DnsConfig = upstreamDNS(os.DirFS("/"))
-	case r.Network == OwnNetwork:
-		return nil, errors.New("the container needs a network of its own, but the runtime has none: configure its CNI plugins")
-	}
-	return config, nil
+	return config, r.chooseNetwork(ctx, config)
 }
 
-// upstreamDNS returns the name servers behind systemd-resolved if the machine uses its stub, which a container cannot reach from a
-// network of its own. With nil, the runtime copies the machine's configuration.
-func upstreamDNS(root fs.FS) *runtimeapi.DNSConfig {
-	read := func(name string) *runtimeapi.DNSConfig {
-		data, _ := fs.ReadFile(root, name) // it need not exist
-		config := &runtimeapi.DNSConfig{}
-		for line := range strings.Lines(string(data)) {
-			switch words := strings.Fields(line); {
-			case len(words) < 2:
-			case words[0] == "nameserver":
-				config.Servers = append(config.Servers, words[1])
-			case words[0] == "search":
-				config.Searches = slices.DeleteFunc(words[1:], func(domain string) bool { return domain == "." })
-			case words[0] == "options":
-				config.Options = append(config.Options, words[1:]...)
-			}
-		}
-		return config
-	}
-	upstream := read("run/systemd/resolve/resolv.conf")
-	if len(upstream.Servers) == 0 || !slices.Equal(read("etc/resolv.conf").Servers, []string{"127.0.0.53"}) {
+// completeContainer provides or verifies what a runtime may have ignored, before the container starts.
+func (r *run) completeContainer(ctx context.Context) error {
+	resize := r.SharedMemoryBytes > 0 && !r.runsProcesses() && !r.simulated(ctx)
+	if r.StopSignal == "" && !resize {
 		return nil
 	}
-	return upstream
+	response, err := r.rt.ContainerStatus(ctx, r.containerID, resize)
+	if err != nil {
+		return err
+	}
+	if r.StopSignal != "" && response.GetStatus().GetStopSignal() != stopSignals()[r.StopSignal] {
+		return fmt.Errorf("the container has the stop signal %s, which this runtime does not send", r.StopSignal)
+	}
+	if !resize {
+		return nil
+	}
+	if err := sandbox.ParseInfo(response.Info).ResizeSharedMemory(r.SharedMemoryBytes); err != nil {
+		return fmt.Errorf("cannot set the size of %s: %w", sharedMemoryPath, err)
+	}
+	return nil
+}
+
+// stopSignals returns the values of Spec.StopSignal.
+func stopSignals() map[string]runtimeapi.Signal {
+	return map[string]runtimeapi.Signal{
+		"SIGHUP": runtimeapi.Signal_SIGNAL_SIGHUP, "SIGINT": runtimeapi.Signal_SIGNAL_SIGINT,
+		"SIGQUIT": runtimeapi.Signal_SIGNAL_SIGQUIT, "SIGKILL": runtimeapi.Signal_SIGNAL_SIGKILL,
+		"SIGUSR1": runtimeapi.Signal_SIGNAL_SIGUSR1, "SIGUSR2": runtimeapi.Signal_SIGNAL_SIGUSR2,
+		"SIGTERM": runtimeapi.Signal_SIGNAL_SIGTERM, "SIGWINCH": runtimeapi.Signal_SIGNAL_SIGWINCH,
+	}
 }
 
 // containerConfig returns all but the image and the namespaces. It creates the files that the container needs.
 func (r *run) containerConfig(ctx context.Context) (*runtimeapi.ContainerConfig, error) {
 	config := &runtimeapi.ContainerConfig{
 		Metadata: &runtimeapi.ContainerMetadata{Name: "unit"}, Labels: r.labels(r.handle.ID()), LogPath: liveLog,
-		Command: r.Command, Args: r.Args,
+		Command: r.Command, Args: r.Args, StopSignal: stopSignals()[r.StopSignal],
 		Linux: &runtimeapi.LinuxContainerConfig{Resources: r.Limits.resources(), SecurityContext: r.securityContext()},
 	}
 	for _, device := range r.Devices {
@@ -206,6 +207,9 @@ func (r *run) securityContext() *runtimeapi.LinuxContainerSecurityContext {
 	}
 	if r.can.Images {
 		confinement.Apply(security)
+	}
+	if r.Network == IsolatedNetwork { // with these, root could bypass or change the rules
+		security.Capabilities = &runtimeapi.Capability{DropCapabilities: []string{"NET_RAW", "NET_ADMIN"}}
 	}
 	return security
 }

@@ -14,6 +14,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/container/internal/images"
+	"github.com/keelson-dev/keelson/container/internal/shares"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -51,6 +52,8 @@ type engine struct {
 
 	runs  sync.Map // each *run by its ID, from before it has a sandbox until that is removed
 	exits *exits
+
+	copiers *shares.Slots // for a batch of output, so that one namespace cannot take all CPUs
 
 	// prepared has a preparedImage by unit.workDir until the next start, which would otherwise ask the registry about the tag latest again.
 	prepared sync.Map
@@ -140,7 +143,7 @@ func (e *engine) open(ctx context.Context) (err error) {
 }
 
 func (e *engine) openImages(context.Context) (err error) {
-	e.images, err = images.Open(e.rt, images.Config{Dir: filepath.Join(e.Dir, "images"), Logger: e.Logger})
+	e.images, err = images.Open(e.rt, images.Config{Dir: filepath.Join(e.Dir, "images"), PullTimeout: e.host.PullTimeout, Logger: e.Logger})
 	return err
 }
 
@@ -216,6 +219,10 @@ func (e *engine) holdImage(ctx context.Context, u *unit) (ref string, release fu
 func (e *engine) ensureImage(ctx context.Context, u *unit, always bool) (ref string, release func(), err error) {
 	request := images.Request{Image: u.Image, Namespace: u.namespace, Always: always}
 	request.Pulling = func() { agentapi.RunOf(ctx).SetActivity("pulling the image " + u.Image) }
+	request.Waiting = func() (resume func()) {
+		agentapi.RunOf(ctx).SetActivity("waiting for other pulls before that of the image " + u.Image)
+		return request.Pulling
+	}
 	if u.PullSecret != "" {
 		if request.Secret, err = u.secret(ctx, u.PullSecret); err != nil {
 			return "", nil, err

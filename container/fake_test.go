@@ -347,7 +347,13 @@ func TestInvalidSpecs(t *testing.T) {
 			{"want a numeric UID", spec{Image: "i:1", User: "postgres"}},
 			{"want 10 to", spec{Image: "i:1", Limits: container.Limits{MilliCPU: 2}}},
 			{`variable "A=B"`, spec{Image: "i:1", Env: map[string]string{"A=B": ""}}},
-			{"want Host, Own or none", spec{Image: "i:1", Network: "bridge"}},
+			{"want one of [SIGHUP SIGINT", spec{Image: "i:1", StopSignal: "INT"}},
+			{"needs the network Isolated", spec{Image: "i:1", Egress: []string{"10.0.0.7"}}},
+			{`the egress "db"`, spec{Image: "i:1", Network: container.IsolatedNetwork, Egress: []string{"db"}}},
+			{`the host "10.0.0.7" at "db"`, spec{Image: "i:1", Hosts: map[string]string{"10.0.0.7": "db"}}},
+			{"a mount over /etc/hosts", spec{Image: "i:1", Hosts: map[string]string{"db": "::1"}, Mounts: []container.Mount{{Path: "/etc"}}}},
+			{"did you mean 256Mi?", spec{Image: "i:1", SharedMemoryBytes: 256}},
+			{"want Isolated, Host, Own or none", spec{Image: "i:1", Network: "bridge"}},
 			{"liveness probe has the port 0", spec{Image: "i:1", Liveness: container.Probe{Path: "/healthz"}}},
 			{"settings, but nothing to check", spec{Image: "i:1", Liveness: container.Probe{Failures: 1}}},
 			{`Secret "unlisted"`, spec{Image: "i:1", Secrets: []container.Secret{{Name: "unlisted"}}}},
@@ -370,6 +376,16 @@ func TestInvalidSpecs(t *testing.T) {
 	})
 }
 
+func TestTheFakeRunsWhatContainerdDoes(t *testing.T) {
+	onFake(t, runtimetest.Config{}, func(t *testing.T, s *site, _ *fakeMachine) {
+		s.start("")
+		spec := s.script("true")
+		spec.Container.Network, spec.Container.SharedMemoryBytes, spec.Container.StopSignal = container.IsolatedNetwork, 1<<30, "SIGINT"
+		s.submit("j", spec)
+		require.Equal(t, agent.Succeeded, s.await("j", agent.UnitStatus.Ended).Phase)
+	})
+}
+
 func TestInvalidHosts(t *testing.T) {
 	second := container.Runner(&container.Host{}, letters, func(*Letter) container.Spec { return container.Spec{} })
 	both := agentConfig(&container.Host{})
@@ -377,6 +393,7 @@ func TestInvalidHosts(t *testing.T) {
 	for want, cfg := range map[string]agent.Config{
 		"the host is nil":         agentConfig(nil),
 		"set only one of them":    agentConfig(&container.Host{Endpoint: "/run/x.sock", Open: new(fakeMachine).open}),
+		"PullTimeout is -1s":      agentConfig(&container.Host{PullTimeout: -time.Second}),
 		"a second container.Host": both,
 	} {
 		cfg.DataDir, cfg.Servers, cfg.CAHash = t.TempDir(), []string{"https://127.0.0.1:1"}, "sha256:"+strings.Repeat("0", 64)

@@ -142,3 +142,30 @@ func TestBinarySecretIsNoVariable(t *testing.T) {
 		require.Contains(t, s.await("j", agent.UnitStatus.Ended).Message, "use a file")
 	})
 }
+
+func TestMasksOfAChangingSecretAreBounded(t *testing.T) {
+	onFake(t, runtimetest.Config{}, func(t *testing.T, s *site, m *fakeMachine) {
+		tasks := make(chan *agent.Task[*job], 2)
+		m.wrap = func(ctx context.Context, t *agent.Task[*job], run runFunc) error {
+			tasks <- t
+			return run(ctx, t)
+		}
+		s.start("")
+		spec := outliving(s.script("sleep 1000"))
+		spec.Needs.Secrets, spec.Container.Secrets = []string{"login"}, []container.Secret{{Name: "login", Path: "/secret"}}
+		for i := range 6 {
+			s.setLogin(map[string]string{"password": fmt.Sprint("version-", i, "\n", strings.Repeat("x", 400<<10))})
+			if i == 0 {
+				s.submit("j", spec)
+			}
+			m.fleet.Advance(5 * time.Second)
+		}
+		fmt.Fprintln((<-tasks).Log, "started: version-0 version-1 version-4 version-5.")
+		s.awaitLog("j", "started: *** version-1 *** ***.")
+		s.stop()
+		s.start("")
+		m.fleet.Advance(5 * time.Second)
+		fmt.Fprintln((<-tasks).Log, "adopted: version-0 version-1 version-4 version-5.")
+		s.awaitLog("j", "adopted: *** version-1 *** ***.")
+	})
+}

@@ -209,8 +209,21 @@ func (o *output) copyFile(ctx context.Context, name string) {
 		o.skip(backlog - o.maxBacklog/2)
 	}
 	records := bufio.NewReaderSize(io.NewSectionReader(f, o.at.Offset, info.Size()-o.at.Offset), batchBytes)
+	for more := true; more && ctx.Err() == nil; {
+		release, err := o.run.copiers.Acquire(ctx, o.run.namespace)
+		if err != nil {
+			return
+		}
+		more = o.copyBatch(records)
+		release()
+	}
+}
+
+// copyBatch reports false when no complete record is left.
+func (o *output) copyBatch(records *bufio.Reader) (more bool) {
 	var batch []byte
-	for ctx.Err() == nil {
+	end := o.at.Offset + batchBytes
+	for o.at.Offset < end {
 		line, err := records.ReadBytes('\n')
 		if err != nil {
 			break
@@ -219,12 +232,9 @@ func (o *output) copyFile(ctx context.Context, name string) {
 		if record, err := logs.Parse(line); err == nil {
 			batch = o.appendRecord(batch, &record)
 		}
-		if len(batch) >= batchBytes {
-			_, _ = o.run.log.Write(batch) // it never fails
-			batch = batch[:0]
-		}
 	}
-	_, _ = o.run.log.Write(batch)
+	_, _ = o.run.log.Write(batch) // it never fails
+	return o.at.Offset >= end
 }
 
 func (o *output) appendRecord(batch []byte, record *logs.Record) []byte {

@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/keelson-dev/keelson/container/internal/shares"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
@@ -25,7 +27,7 @@ func (newRun) ReplayLog(int64)        {}
 
 // runWith returns a run whose runtime has written records after a gap of zero bytes.
 func runWith(t *testing.T, log io.Writer, gap int64, records ...string) *run {
-	r := &run{unit: &unit{log: log}, handle: newRun{}, dir: t.TempDir()}
+	r := &run{engine: &engine{copiers: shares.New(0)}, unit: &unit{log: log}, handle: newRun{}, dir: t.TempDir()}
 	f, err := os.Create(filepath.Join(r.dir, liveLog))
 	require.NoError(t, err)
 	const stamp = "\n2026-01-01T00:00:00Z "
@@ -85,4 +87,24 @@ func TestOnlyAStopCutsASlowCopyShort(t *testing.T) {
 			require.Regexp(t, `^\n\[output was skipped here.*\]\nlast\n$`, strings.ReplaceAll(log, line+"\n", ""), file)
 		}
 	}
+}
+
+func TestNamespacesShareTheCopyingOfOutput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, began := &engine{copiers: shares.New(1)}, time.Now()
+		finish := func(namespace string) func() {
+			r := runWith(t, &slowLog{}, 0, "stdout F line")
+			r.engine, r.namespace = e, namespace
+			return func() { (&output{run: r, maxBacklog: maxBacklog}).copyFile(t.Context(), liveLog) }
+		}
+		var busy sync.WaitGroup
+		for range 20 {
+			busy.Go(finish("busy"))
+		}
+		synctest.Wait()
+		finish("quiet")()
+		require.Equal(t, time.Second, time.Since(began))
+		busy.Wait()
+		require.Equal(t, 10*time.Second, time.Since(began), "two at a time")
+	})
 }

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"net"
+	"net/netip"
 	"slices"
-	"strconv"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 )
 
 // ports returns the ports of the unit's binding.
@@ -43,6 +43,9 @@ func (r *run) mapPorts(config *runtimeapi.PodSandboxConfig) error {
 		return nil
 	}
 	for _, port := range r.ports() {
+		if port.Private {
+			continue
+		}
 		mapping := &runtimeapi.PortMapping{
 			HostIp: r.handle.BindIP(), HostPort: int32(r.status.Port(port.Name)), ContainerPort: int32(r.ownPort(port.Name)),
 		}
@@ -54,12 +57,25 @@ func (r *run) mapPorts(config *runtimeapi.PodSandboxConfig) error {
 	return nil
 }
 
-// PortAddress implements agentapi.Engine. It needs no port mapping.
-func (e *engine) PortAddress(runID, name string) (address string, own bool) {
+// Locate implements agentapi.Engine.
+func (e *engine) Locate(runID, name string, onMachine uint16) (agentapi.Sandbox, uint16, bool) {
 	found, ok := e.runs.Load(runID)
 	if !ok {
-		return "", true // it has ended, and the number on the machine may never have been its own
+		return agentapi.Sandbox{}, 0, false
 	}
 	r := found.(*run)
-	return net.JoinHostPort(r.state.Address, strconv.Itoa(r.ownPort(name))), r.state.Address != ""
+	if r.state.Address == "" {
+		return agentapi.Sandbox{}, onMachine, true
+	}
+	return r.ownNetwork(), uint16(r.ownPort(name)), true
+}
+
+// ownNetwork returns the zero value in the machine's network.
+func (r *run) ownNetwork() agentapi.Sandbox {
+	ip, _ := netip.ParseAddr(r.state.Address) // it may be empty
+	own := agentapi.Sandbox{IP: ip, Isolated: r.state.Firewall != nil}
+	if r.namespaceFile != "" {
+		own.Enter = r.namespaceFile.Enter
+	}
+	return own
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -17,12 +18,24 @@ import (
 	"github.com/keelson-dev/keelson/runtime/runtimetest"
 )
 
-// describeWithPort gives a container the number of its port web, if it has one, in $PORT.
+// webPort in a readiness probe stands for the number of the port web.
+const webPort = -1
+
+// describeWithPort gives a container the number of its port web, if it has one, as $PORT: in its environment, and for such an argument.
 func describeWithPort(j *job) container.Spec {
-	spec := j.Spec.Container
-	if port := j.Status.Port("web"); port != 0 {
-		spec.Env = map[string]string{"PORT": strconv.Itoa(port)}
-		maps.Copy(spec.Env, j.Spec.Container.Env)
+	spec, port := j.Spec.Container, j.Status.Port("web")
+	if port == 0 {
+		return spec
+	}
+	spec.Env = map[string]string{"PORT": strconv.Itoa(port)}
+	maps.Copy(spec.Env, j.Spec.Container.Env)
+	for _, args := range []*[]string{&spec.Args, &spec.Readiness.Command} {
+		if i := slices.Index(*args, "$PORT"); i >= 0 {
+			*args = slices.Replace(slices.Clone(*args), i, i+1, strconv.Itoa(port))
+		}
+	}
+	if spec.Readiness.Port == webPort {
+		spec.Readiness.Port = port
 	}
 	return spec
 }
@@ -48,7 +61,7 @@ func TestPortMappings(t *testing.T) {
 			return mappingRuntime{sharedFake{m.rt}, &mappings}, nil
 		}}))
 		spec := s.script(ticks)
-		spec.Needs.Ports = []agent.Port{{Name: "web"}, {Name: "game", UDP: true}}
+		spec.Needs.Ports = []agent.Port{{Name: "web"}, {Name: "game", UDP: true}, {Name: "admin", Private: true}}
 		spec.Container.Ports = map[string]int{"web": 80}
 		s.submit("own", spec)
 		status := agenttest.WaitFor(m.fleet, jobs, "default", "own", func(j *job) bool { return j.Status.Available() }).Status

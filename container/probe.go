@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -14,8 +15,10 @@ import (
 	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
-// maxProbeOutput is how much of a failed command's output its error has.
-const maxProbeOutput = 512
+const (
+	maxProbeOutput  = 512      // how much of a failed command's output its error has
+	maxMaskedOutput = 64 << 10 // with more, the error has only the size
+)
 
 const loopback = "127.0.0.1"
 
@@ -36,12 +39,12 @@ func (p *Probe) check(ctx context.Context) error {
 	if len(p.Command) > 0 {
 		return r.checkCommand(ctx, p.Command)
 	}
-	target := probe.Target{Host: cmp.Or(r.state.Address, loopback), Port: p.Port}
+	target := r.target(p.Port)
 	var result probe.Result
 	if p.Path == "" {
 		result = probe.TCP(ctx, target)
 	} else {
-		result = probe.HTTP(ctx, target, probe.Request{Path: p.Path})
+		result = probe.HTTP(ctx, target, probe.Request{Path: p.Path, NoRedirects: true})
 	}
 	if !result.OK {
 		return errors.New(result.Output)
@@ -49,11 +52,20 @@ func (p *Probe) check(ctx context.Context) error {
 	return nil
 }
 
+// target returns a port wherever the container listens. Its Host is only for the header.
+func (r *run) target(port int) probe.Target {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return r.handle.Dial(ctx, r.ownNetwork(), uint16(port))
+	}
+	return probe.Target{Host: cmp.Or(r.state.Address, loopback), Port: port, Dial: dial}
+}
+
 func (r *run) checkCommand(ctx context.Context, command []string) error {
-	deadline, _ := ctx.Deadline()
-	timeout := max(time.Until(deadline).Round(time.Second), time.Second) // so that the runtime kills a command that hangs
-	stdout, stderr, err := r.rt.ExecSync(ctx, r.containerID, command, timeout)
+	stdout, stderr, err := r.execSync(ctx, command)
 	if exit, ok := errors.AsType[*kruntime.ExitError](err); ok {
+		if len(stdout)+len(stderr) > maxMaskedOutput { // a cut could leave a part of a secret unmasked
+			return &exitError{code: exit.Code, detail: fmt.Sprintf("%d bytes of output", len(stdout)+len(stderr))}
+		}
 		text := r.handle.Masked(strings.TrimSpace(string(stdout) + string(stderr)))
 		return &exitError{code: exit.Code, detail: strings.ToValidUTF8(text[:min(len(text), maxProbeOutput)], "")}
 	}
@@ -66,10 +78,10 @@ func (r *run) checkCommand(ctx context.Context, command []string) error {
 // checkPorts returns an error if another process would answer the probes of a container that has not started. A broken template would
 // otherwise be ready because of the unit that it replaces.
 func (r *run) checkPorts(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for _, port := range []int{r.Startup.Port, r.Readiness.Port, r.Liveness.Port} {
-		if port != 0 && r.state.Address == "" && probe.TCP(ctx, probe.Target{Host: loopback, Port: port}).OK {
+		if port != 0 && r.state.Address == "" && probe.TCP(ctx, r.target(port)).OK {
 			return fmt.Errorf("another process on the machine listens on port %d, which the container is to be probed at: "+
 				"use another port or agent, or maxSurge 0 in a set", port)
 		}

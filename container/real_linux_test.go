@@ -36,6 +36,8 @@ const agentVariable = "KEELSON_TEST_CONTAINER_AGENT"
 type agentOptions struct {
 	Servers                                []string
 	CAHash, Token, DataDir, Endpoint, Step string
+	AdvertiseIP                            string
+	PullTimeout                            time.Duration
 }
 
 func TestMain(m *testing.M) {
@@ -57,7 +59,7 @@ func runAgent(encoded string) error {
 	if err := json.Unmarshal([]byte(encoded), &o); err != nil {
 		return err
 	}
-	host := &container.Host{Endpoint: o.Endpoint}
+	host := &container.Host{Endpoint: o.Endpoint, PullTimeout: o.PullTimeout}
 	if o.Step != "" {
 		host = &container.Host{Open: func(ctx context.Context, dir string) (kruntime.Runtime, error) {
 			rt, err := openReal(ctx, o.Endpoint, dir)
@@ -65,7 +67,14 @@ func runAgent(encoded string) error {
 		}}
 	}
 	cfg := agentConfig(host)
+	runner := cfg.Runners[0].(agent.Runner[*job])
+	prepare := runner.Prepare
+	runner.Prepare = func(ctx context.Context, t *agent.Task[*job]) error {
+		return errors.Join(prepareNginx(t.Unit), prepare(ctx, t))
+	}
+	cfg.Runners[0] = runner
 	cfg.Servers, cfg.CAHash, cfg.Token, cfg.DataDir = o.Servers, o.CAHash, o.Token, o.DataDir
+	cfg.AdvertiseIP = o.AdvertiseIP
 	cfg.Logger, _ = zap.NewDevelopment(zap.AddStacktrace(zap.FatalLevel))
 	a, err := agent.Join(ctx, cfg)
 	if err != nil {
@@ -84,12 +93,14 @@ func openReal(ctx context.Context, endpoint, dir string) (fullRuntime, error) {
 
 func TestSuiteOnProcesses(t *testing.T) { runReal(t, "") }
 
-func TestSuiteOnContainerd(t *testing.T) {
+func TestSuiteOnContainerd(t *testing.T) { runReal(t, needContainerd(t)) }
+
+func needContainerd(t *testing.T) string {
 	endpoint := os.Getenv("CONTAINER_RUNTIME_ENDPOINT")
 	if endpoint == "" {
 		t.Skip("needs a containerd at CONTAINER_RUNTIME_ENDPOINT, and its network namespace")
 	}
-	runReal(t, endpoint)
+	return endpoint
 }
 
 func runReal(t *testing.T, endpoint string) {
@@ -228,6 +239,10 @@ var realSuite = []struct {
 	{"Terminal", testTerminal},
 	{"NetworkProbes", testNetworkProbes},
 	{"Ports", testPorts},
+	{"StopSignal", testStopSignal},
+	{"HostsAndSharedMemory", testHostsAndSharedMemory},
+	{"HungProbe", testHungProbe},
+	{"ListenAddresses", testListenAddresses},
 	{"Rotation", testRotation},
 	{"ProcessLimit", testProcessLimit},
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -35,6 +37,10 @@ type run struct {
 	sandboxID, containerID string // empty until the container is created
 	started                chan struct{}
 	output                 *output
+
+	namespaceFile sandbox.Network // of its own network, if the runtime reveals it
+	subnets       []netip.Prefix  // of the machine, when the firewall was last applied; keepIsolated takes it over
+	commands      commands
 }
 
 // run runs a unit until its container has exited, or is stopped or detached.
@@ -67,6 +73,7 @@ func (e *engine) run(ctx context.Context, u *unit) error {
 	defer helpers.Wait()
 	defer stop()
 	helpers.Go(func() { r.followSecrets(following) })
+	helpers.Go(func() { r.keepIsolated(following) })
 	ended, err := r.wait(ctx)
 	switch {
 	case ctx.Err() == nil:
@@ -112,6 +119,11 @@ func (r *run) adopt(ctx context.Context) error {
 	for _, secret := range r.state.Masks {
 		r.mask(string(secret))
 	}
+	for _, updates := range r.state.Updates {
+		for _, secret := range updates {
+			r.mask(string(secret))
+		}
+	}
 	var found []*runtimeapi.Container
 	err := r.insist(ctx, callTimeout, func(ctx context.Context) (err error) {
 		found, err = r.rt.ListContainers(ctx, &runtimeapi.ContainerFilter{LabelSelector: r.labels(r.handle.ID())})
@@ -125,7 +137,13 @@ func (r *run) adopt(ctx context.Context) error {
 		return fmt.Errorf("%w: the runtime no longer has it", agentapi.ErrLost)
 	}
 	r.sandboxID, r.containerID = found[0].PodSandboxId, found[0].Id
-	return nil
+	if r.state.Address == "" {
+		return nil
+	}
+	return r.insist(ctx, callTimeout, func(ctx context.Context) error {
+		_, err := r.findNetwork(ctx)
+		return ignoreNotFound(err)
+	})
 }
 
 // wait starts the container if that has not been done, and returns its status when it has exited.
@@ -243,7 +261,7 @@ func (r *run) finish(ctx context.Context, ended *runtimeapi.ContainerStatus, err
 	case ended.Reason == agentapi.StartError && r.handle.Adopted(): // the crash may have canceled the start
 		return fmt.Errorf("%w: %s", agentapi.ErrLost, ended.Message)
 	case ended.Reason == agentapi.StartError:
-		return startError(errors.New(ended.Message))
+		return startError(errors.New(ended.Message + r.Limits.suspicion()))
 	case r.diedWithSandbox(ctx, ended):
 		return fmt.Errorf("%w: its sandbox has stopped, as it does in a reboot", agentapi.ErrLost)
 	}
@@ -256,8 +274,8 @@ func (r *run) diedWithSandbox(ctx context.Context, ended *runtimeapi.ContainerSt
 	if !slices.Contains([]int32{sigkill, sigterm, unknown, -1}, ended.ExitCode) {
 		return false
 	}
-	sandbox, err := r.rt.PodSandboxStatus(ctx, r.sandboxID, false)
-	return status.Code(err) == codes.NotFound || err == nil && sandbox.Status.GetState() != runtimeapi.PodSandboxState_SANDBOX_READY
+	pod, err := r.rt.PodSandboxStatus(ctx, r.sandboxID, false)
+	return status.Code(err) == codes.NotFound || err == nil && pod.Status.GetState() != runtimeapi.PodSandboxState_SANDBOX_READY
 }
 
 func startError(err error) error {

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	goruntime "runtime"
+	"time"
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/container/internal/shares"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/private"
 	kruntime "github.com/keelson-dev/keelson/runtime"
@@ -31,6 +34,9 @@ type Host struct {
 	// Open returns any other runtime, such as one from driver.New. dir is for its state, and exists. The agent calls Open at each start,
 	// again after an error, and closes the runtime when it stops.
 	Open func(ctx context.Context, dir string) (kruntime.Runtime, error)
+
+	// PullTimeout limits the pull of one image, without the wait for other pulls. 0 means 30 minutes.
+	PullTimeout time.Duration
 }
 
 // Runner returns a runner that runs each unit as the container that describe returns. describe is called often and concurrently, must
@@ -38,7 +44,7 @@ type Host struct {
 //
 // A change of the unit's spec restarts it if its policy is Always and its Spec changes, once the new image is pulled. The caller may
 // replace Restarts, wrap Prepare and Run, and set the fields that Runner leaves zero. With Spec.Outlives, Run is also called to adopt a
-// container, and nothing else may write to Task.Log while it runs.
+// container, which [Adopted] reports, and nothing else may write to Task.Log while it runs.
 func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Spec) agent.Runner[U] {
 	r := agent.Runner[U]{Kind: units}
 	private.Of(&r).Backend = (*backend)(host)
@@ -71,6 +77,13 @@ func Runner[U kind.Instance](host *Host, units kind.Type[U], describe func(U) Sp
 	return r
 }
 
+// Adopted reports whether ctx is that of a call of Runner.Run for a container that an earlier agent has created. A wrapper of Run must then
+// skip what it does before a start, since the container may be using its files.
+func Adopted(ctx context.Context) bool {
+	handle := agentapi.RunOf(ctx)
+	return handle != nil && handle.Adopted()
+}
+
 // unit is an agent.Task without its type parameter.
 type unit struct {
 	Spec
@@ -98,8 +111,12 @@ func (b *backend) NewEngine(cfg agentapi.EngineConfig) (agentapi.Engine, error) 
 	if b.Endpoint != "" && b.Open != nil {
 		return nil, fmt.Errorf("container.Host: Open and Endpoint (%q) are both set: set only one of them", b.Endpoint)
 	}
+	if b.PullTimeout < 0 {
+		return nil, fmt.Errorf("container.Host: PullTimeout is %s, want a positive duration, or 0 for the default", b.PullTimeout)
+	}
 	return &engine{
 		EngineConfig: cfg, host: Host(*b), connected: make(chan struct{}), opened: make(chan struct{}), exits: newExits(),
+		copiers: shares.New(goruntime.GOMAXPROCS(0) / 4),
 	}, nil
 }
 

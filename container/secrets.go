@@ -11,10 +11,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/internal/mask"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/kubelet/volume"
 )
 
@@ -77,7 +80,7 @@ func (r *run) addSecrets(ctx context.Context, config *runtimeapi.ContainerConfig
 	for i, v := range all {
 		s := &r.Secrets[i]
 		r.state.Digests[s.key()] = v.digest()
-		r.state.addMasks(v)
+		r.state.Masks = slices.AppendSeq(r.state.Masks, maps.Values(v))
 		if s.Path == "" {
 			for name, value := range v {
 				if _, taken := env[name]; taken {
@@ -96,18 +99,12 @@ func (r *run) addSecrets(ctx context.Context, config *runtimeapi.ContainerConfig
 	return nil
 }
 
-// addMasks reports whether any of the values is new.
-func (s *state) addMasks(v values) (added bool) {
-	known := map[string]bool{}
-	for _, mask := range s.Masks {
-		known[string(mask)] = true
+// addUpdate reports whether any of the values of a Secret is new.
+func (s *state) addUpdate(key string, v values) (added bool) {
+	if s.Updates == nil {
+		s.Updates = map[string][][]byte{}
 	}
-	for _, value := range v {
-		if !known[string(value)] {
-			known[string(value)] = true
-			s.Masks, added = append(s.Masks, value), true
-		}
-	}
+	s.Updates[key], added = mask.Recent(s.Updates[key], slices.Collect(maps.Values(v)))
 	return added
 }
 
@@ -142,11 +139,13 @@ func (r *run) followSecrets(ctx context.Context) {
 		return
 	}
 	r.follow(ctx, func() {
+		began := time.Now()
 		for _, s := range followed {
 			if err := r.updateSecret(ctx, &s); err != nil && ctx.Err() == nil {
 				r.Logger.Warn("a container keeps the previous values of a Secret", zap.String("unit", r.name), zap.Error(err))
 			}
 		}
+		rungroup.Sleep(ctx, min(9*time.Since(began), time.Second)) // so that a Secret that keeps changing does not occupy a CPU
 	})
 }
 
@@ -162,7 +161,7 @@ func (r *run) updateSecret(ctx context.Context, s *Secret) error {
 	if s.Path == "" {
 		return nil
 	}
-	if r.state.addMasks(v) && r.Outlives {
+	if r.Outlives && r.state.addUpdate(s.key(), v) {
 		err = r.saveState()
 	}
 	return errors.Join(err, r.writeSecret(s, v))

@@ -3,6 +3,7 @@ package container_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"sync/atomic"
@@ -46,6 +47,13 @@ func agentConfig(host *container.Host) agent.Config {
 	m := machines.New()
 	m.Name = "m"
 	runner := container.Runner(host, jobs, describeWithPort)
+	run := runner.Run
+	runner.Run = func(ctx context.Context, t *agent.Task[*job]) error {
+		if t.Unit.Name == "wrapped" {
+			fmt.Fprintln(t.Log, "adopted:", container.Adopted(ctx))
+		}
+		return run(ctx, t)
+	}
 	return agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}, MinFreeBytes: -1}
 }
 

@@ -22,6 +22,10 @@ type Spec struct {
 	// Command replaces the image's entrypoint and its arguments, and Args only the arguments. No shell or variable is involved.
 	Command, Args []string
 
+	// StopSignal asks the container's first process to exit: SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH or SIGKILL.
+	// Empty means the image's, or else SIGTERM.
+	StopSignal string
+
 	// Env adds to the image's environment. A process otherwise gets only PATH, HOME, USER, LANG, TZ and TMPDIR from the agent.
 	Env map[string]string
 
@@ -43,6 +47,17 @@ type Spec struct {
 	// The zero values mean no limits, and the default network.
 	Limits  Limits
 	Network Network
+
+	// Egress lists what a container in an IsolatedNetwork may also connect to, as in "10.1.0.0/16", "10.0.0.7" or "10.0.0.7:443".
+	Egress []string
+
+	// Hosts maps further names in /etc/hosts to IP addresses. The file also has the container's own name, and the machine's entries
+	// unless the network is isolated. For a process it is a mount.
+	Hosts map[string]string
+
+	// SharedMemoryBytes is the size of /dev/shm, whose contents count against Limits.MemoryBytes. 0 means the runtime's, which is 64 MiB
+	// in containerd. Processes share the machine's, which must be at least as large.
+	SharedMemoryBytes int64
 
 	// Ports maps names in the unit's Needs.Ports to the numbers at which the container listens in a network of its own. For a name that is
 	// not listed, and in the machine's network, it must listen at agent.UnitStatus.Port.
@@ -99,7 +114,7 @@ type Mount struct {
 // Limits are enforced on a container's processes together. 0 means no limit. They do not affect placement: see agent.Needs.Resources.
 type Limits struct {
 	MilliCPU    int64 // thousandths of a CPU, at least 10
-	MemoryBytes int64 // including swap
+	MemoryBytes int64 // including swap; at least 1 MiB, except with a driver
 	Processes   int64 // including threads
 }
 
@@ -112,15 +127,24 @@ const (
 
 	// OwnNetwork is a network namespace of the container's own, with an address from the runtime's network, which is then required.
 	OwnNetwork Network = "Own"
+
+	// IsolatedNetwork is an OwnNetwork that reaches only public addresses, its name servers and Spec.Egress: neither other containers,
+	// nor the machine and its subnets, nor private and link-local addresses. Only dials, probes and connections to its published ports
+	// reach it. A running agent covers a new public subnet of the machine within five seconds.
+	//
+	// It needs containerd with runc, the command nft, and an agent that is root in containerd's network. The container has no raw sockets.
+	IsolatedNetwork Network = "Isolated"
 )
 
 // Probe is a health check of a container. The zero value means none.
 type Probe struct {
-	// Command runs in the container, and must exit with 0. At its timeout containerd kills only its first process, so let a shell exec
-	// what may hang.
+	// Command runs in the container, and must exit with 0. At its timeout it is killed with its descendants. With a CRI
+	// runtime, that needs containerd with runc and an agent that is root; otherwise only its first process is killed.
 	Command []string
 
-	// Port, instead, must accept a TCP connection at the container's address. With Path, an HTTP GET must return 200 to 399.
+	// Port, instead, must accept a TCP connection wherever a dial would reach it. With Path, an HTTP GET must return 200 to 399; a
+	// redirect is not followed.
+	//
 	// In the machine's network, the container does not start while another process has that port, which would answer for it.
 	Port int
 	Path string

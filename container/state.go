@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/internal/files"
 )
 
@@ -15,8 +16,11 @@ const stateFile = "state.json"
 // state is what a later process needs to adopt a run. It is saved only for a container that outlives the agent.
 type state struct {
 	Address string            `json:"address,omitempty"` // empty in the machine's network
-	Masks   [][]byte          `json:"masks,omitempty"`   // all values of Secrets that the container has been given
-	Digests map[string]string `json:"digests,omitempty"` // of the values that it was started with, by Secret.key
+	Masks   [][]byte          `json:"masks,omitempty"`   // the values of Secrets that the container was started with
+	Digests map[string]string `json:"digests,omitempty"` // of those values, by Secret.key
+
+	Updates  map[string][][]byte `json:"updates,omitempty"` // the recent values of its files, by Secret.key
+	Firewall *sandbox.Firewall   `json:"firewall,omitempty"`
 }
 
 func (r *run) saveState() error { return saveJSON(filepath.Join(r.dir, stateFile), r.state) }

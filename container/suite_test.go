@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -33,6 +34,8 @@ var suite = []struct {
 	{"Probes", testProbes},
 	{"Timeout", testTimeout},
 	{"OutOfMemory", testOutOfMemory},
+	{"TinyLimit", testTinyLimit},
+	{"Adopted", testAdopted},
 	{"Restarts", testRestarts},
 	{"EndsWhileTheAgentIsDown", testEndsWhileTheAgentIsDown},
 	{"KilledAtEveryStep", testKilledAtEveryStep},
@@ -120,6 +123,25 @@ func testOutOfMemory(t *testing.T, s *site) {
 	status := s.await("j", agent.UnitStatus.Ended)
 	require.Equal(t, "OOMKilled", status.Reason, status.Message)
 	require.InDelta(t, 32<<20, status.Keelson.Usage.PeakMemoryBytes, 8<<20)
+}
+
+func testTinyLimit(t *testing.T, s *site) {
+	s.start("")
+	for quantity, want := range map[string]string{"512m": "such as 512Mi", "512": "did you mean 512Mi?", "524288": "did you mean 524288Ki?"} {
+		spec := s.script("true")
+		spec.Container.Limits.MemoryBytes = new(resource.MustParse(quantity)).Value()
+		s.submit("j"+quantity, spec)
+		require.Contains(t, s.await("j"+quantity, agent.UnitStatus.Ended).Message, want)
+	}
+}
+
+func testAdopted(t *testing.T, s *site) {
+	s.start("")
+	s.submit("wrapped", outliving(s.script("sleep 1000")))
+	s.await("wrapped", agent.UnitStatus.Available)
+	s.stop()
+	s.start("")
+	s.awaitLog("wrapped", "adopted: false\nadopted: true\n")
 }
 
 // testRestarts stops and kills the agent under a unit that outlives it, and one that does not.

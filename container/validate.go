@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"net"
 	"os"
 	"path"
 	"path/filepath"
@@ -14,9 +16,11 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"k8s.io/apimachinery/pkg/util/validation"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/container/internal/sandbox"
 	"github.com/keelson-dev/keelson/runtime/process"
 )
 
@@ -25,6 +29,9 @@ const (
 	minMilliCPU = 10
 	maxMilliCPU = 1 << 24
 )
+
+// minMemoryBytes is about what the kernel needs to execute a small process.
+const minMemoryBytes = 1 << 20
 
 // validate reports what is wrong with a Spec on any runtime.
 func (s *Spec) validate() error {
@@ -46,7 +53,25 @@ func (s *Spec) validate() error {
 		"the CPU limit is %d thousandths, want %d to %d, or 0 for none", l.MilliCPU, minMilliCPU, maxMilliCPU)
 	check(l.MemoryBytes >= 0 && l.Processes >= 0, "the limits are %d bytes and %d processes, want positive numbers, or 0 for none",
 		l.MemoryBytes, l.Processes)
-	check(s.Network == "" || s.Network == HostNetwork || s.Network == OwnNetwork, "the network is %q, want Host, Own or none", s.Network)
+	check(s.Network == "" || s.Network == HostNetwork || s.Network.requiresOwn(),
+		"the network is %q, want Isolated, Host, Own or none", s.Network)
+	check(len(s.Egress) == 0 || s.Network == IsolatedNetwork, "the container has Egress, which needs the network Isolated")
+	for _, text := range s.Egress {
+		_, ok := sandbox.ParseDestination(text)
+		check(ok, "the container has the egress %q, want a CIDR, an IP address, or an IP address and a port", text)
+	}
+	for name, address := range s.Hosts {
+		check(len(validation.IsDNS1123Subdomain(name)) == 0 && net.ParseIP(address) != nil,
+			"the container has the host %q at %q, want a DNS name in lowercase and an IP address", name, address)
+	}
+	check(len(s.Hosts) == 0 || !s.mountsOver(hostsPath), "the container has both Hosts and a mount over %s", hostsPath)
+	if size := s.SharedMemoryBytes; size != 0 {
+		check(size >= minMemoryBytes, "the size of %s is %s", sharedMemoryPath, tooLittleMemory(size))
+		check(!s.mountsOver(sharedMemoryPath), "the container has both SharedMemoryBytes and a mount over %s", sharedMemoryPath)
+	}
+	if _, known := stopSignals()[s.StopSignal]; s.StopSignal != "" {
+		check(known, "the stop signal is %q, want one of %s", s.StopSignal, slices.Sorted(maps.Keys(stopSignals())))
+	}
 	for _, device := range s.Devices {
 		check(path.IsAbs(device) || strings.Contains(device, "="), "the device %q is neither an absolute path nor a CDI name", device)
 	}
@@ -95,6 +120,28 @@ func (p *Probe) validate(name string) error {
 	return nil
 }
 
+// tooLittleMemory describes a size below minMemoryBytes, and guesses what was meant.
+func tooLittleMemory(bytes int64) string {
+	problem := fmt.Sprintf("%d bytes, want at least 1Mi", bytes)
+	switch {
+	case bytes < 0:
+		return problem
+	case bytes < 16: // a quantity is rounded up
+		return problem + ": write a quantity such as 512Mi or 2Gi, since 512m means 0.512 bytes"
+	case bytes < 100_000:
+		return fmt.Sprintf("%s: did you mean %dMi?", problem, bytes)
+	}
+	return fmt.Sprintf("%s: did you mean %dKi?", problem, bytes)
+}
+
+// suspicion returns a suffix for the message of a failed start, whose own text is obscure if runc has run into a limit.
+func (l Limits) suspicion() string {
+	if l.MemoryBytes > 0 && l.MemoryBytes < 6<<20 || l.Processes > 0 && l.Processes < 10 {
+		return " (a runtime can need limits of 6Mi and 10 processes to start a container)"
+	}
+	return ""
+}
+
 func isVariable(name, value string) bool {
 	return name != "" && !strings.ContainsAny(name, "=\x00") && !strings.Contains(value, "\x00") && utf8.ValidString(name+value)
 }
@@ -120,7 +167,7 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 	if err := s.validate(); err != nil {
 		return err
 	}
-	_, processes := e.rt.(*process.Runtime)
+	processes := e.runsProcesses()
 	uid, gid, _ := parseUser(s.User)
 	otherUser := uid != nil && uid.Value != int64(os.Geteuid()) || gid != nil && gid.Value != int64(os.Getegid())
 	stopsWithAgent := e.can.Tethers && !s.Outlives
@@ -135,11 +182,16 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 		return errors.New("a container cannot report its readiness itself: replace Policy.ReportsReady with a Readiness probe")
 	case s.Limits != Limits{} && !e.can.EnforcesLimits:
 		return errors.New("the container has limits, which this runtime does not enforce")
+	case (processes || e.can.Images) && s.Limits.MemoryBytes > 0 && s.Limits.MemoryBytes < minMemoryBytes:
+		return errors.New("the memory limit is " + tooLittleMemory(s.Limits.MemoryBytes))
+	case processes && s.SharedMemoryBytes > 0 && s.SharedMemoryBytes > sandbox.MachineSharedMemory():
+		return fmt.Errorf("the container needs %d bytes in %s, but processes share the machine's, which has %d",
+			s.SharedMemoryBytes, sharedMemoryPath, sandbox.MachineSharedMemory())
 	case s.Outlives && !e.can.Outlives:
 		return errors.New("the container cannot outlive the agent on this runtime: processes need process.Main, and a driver needs Recover")
 	case policy.OnLost == agent.Exclusive && policy.MaxStarts != 1 && !stopsWithAgent:
 		return errors.New("nothing would stop the container if the agent crashed, so an Exclusive unit needs Policy.MaxStarts 1")
-	case s.Network == OwnNetwork && !e.can.SandboxNetwork:
+	case s.Network.requiresOwn() && !e.can.SandboxNetwork:
 		return errors.New("the container needs a network of its own, which this runtime does not have")
 	case processes && otherUser && os.Geteuid() != 0:
 		return fmt.Errorf("the user %s needs an agent that runs as root", s.User)
@@ -147,6 +199,17 @@ func (e *engine) check(ctx context.Context, s *Spec, policy agent.Policy) error 
 		return errors.New("the container has CDI devices, which need containerd 1.7 with enable_cdi, or a later runtime")
 	}
 	return nil
+}
+
+func (e *engine) runsProcesses() bool {
+	_, ok := e.rt.(*process.Runtime)
+	return ok
+}
+
+// simulated reports whether the runtime is that of package runtimetest, whose containers have neither packets nor files.
+func (e *engine) simulated(ctx context.Context) bool {
+	version, err := e.rt.Version(ctx, "v1")
+	return err == nil && version.RuntimeName == "fake"
 }
 
 func isCDI(device string) bool { return !path.IsAbs(device) }

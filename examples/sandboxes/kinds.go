@@ -12,7 +12,7 @@ import (
 type SandboxSpec struct {
 	Image string `json:"image,omitempty"` // only on machines with containerd
 
-	// Script serves HTTP at $PORT. Its working directory has the directory "files", which lasts while the sandbox sleeps.
+	// Script serves HTTP at 127.0.0.1:$PORT. Its working directory has the directory "files", which lasts while the sandbox sleeps.
 	Script string `json:"script" minLength:"1"`
 
 	// IdleSeconds is how long a claimed sandbox runs without a connection. 0 means 300.
@@ -43,7 +43,7 @@ var (
 func needs(s *Sandbox) agent.Needs {
 	n := agent.Needs{
 		Resources: agent.Resources{"slots": 1},
-		Ports:     []agent.Port{{Name: "http"}},
+		Ports:     []agent.Port{{Name: "http", Private: true}},
 		Data:      agent.Data{Keep: true},
 		Policy:    agent.Policy{Restart: agent.Always, GraceSeconds: 2},
 	}

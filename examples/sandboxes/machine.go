@@ -18,7 +18,7 @@ func agentConfig(m *Machine, host *container.Host) agent.Config {
 			Startup: container.Probe{Port: port},
 		}
 		if host.Endpoint != "" {
-			spec.Image, spec.User, spec.Network = s.Spec.Image, "1000:1000", container.OwnNetwork
+			spec.Image, spec.User, spec.Network = s.Spec.Image, "1000:1000", container.IsolatedNetwork
 			spec.Limits = container.Limits{MilliCPU: 1000, MemoryBytes: 512 << 20, Processes: 500}
 		}
 		return spec

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	process.Main()
 	switch {
 	case os.Getenv(asSandbox) != "":
-		panic(http.ListenAndServe(":"+os.Getenv("PORT"), http.HandlerFunc(serveNote)))
+		panic(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), http.HandlerFunc(serveNote)))
 	case os.Getenv(asProgram) != "":
 		main()
 	default:

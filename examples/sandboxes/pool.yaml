@@ -8,4 +8,4 @@ spec:
     spec:
       image: python:3.13-alpine
       idleSeconds: 10
-      script: date >>files/starts; exec python3 -m http.server --directory files $PORT
+      script: date >>files/starts; exec python3 -m http.server --bind 127.0.0.1 --directory files $PORT

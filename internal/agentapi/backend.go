@@ -3,6 +3,8 @@ package agentapi
 import (
 	"context"
 	"errors"
+	"net"
+	"net/netip"
 	"time"
 
 	"go.uber.org/zap"
@@ -20,8 +22,20 @@ type Engine interface {
 	// Run begins before the agent's units, and ctx is canceled after they have stopped or were detached.
 	Run(ctx context.Context) error
 
-	// PortAddress returns where the machine reaches a TCP port of a run that has started, if that has a network of its own.
-	PortAddress(runID, name string) (address string, own bool)
+	// Locate returns the network of a run that has started, and the number there of a port that has another on the machine. It reports
+	// false if the run has ended.
+	Locate(runID, name string, onMachine uint16) (sandbox Sandbox, number uint16, ok bool)
+}
+
+// Sandbox is a run's own network. The zero value stands for the machine's.
+type Sandbox struct {
+	IP netip.Addr
+
+	// Enter calls a function whose sockets are then in that network. It is nil if the runtime does not allow that.
+	Enter func(func() error) error
+
+	// Isolated means that IP must also be dialed from inside.
+	Isolated bool
 }
 
 // EngineConfig is what an agent gives its Engine.
@@ -53,6 +67,9 @@ type Run interface {
 
 	// BindIP returns the IP address at which a new run's ports are published, or "" for all.
 	BindIP() string
+
+	// Dial connects to a TCP port at any address where the run may be listening.
+	Dial(ctx context.Context, sandbox Sandbox, number uint16) (net.Conn, error)
 
 	// Started begins the timeout and the probes.
 	Started()

@@ -18,13 +18,18 @@ const (
 	PeersFeature   = "peers"
 	StayFeature    = "stay" // it follows a claim that turns Move into Stay
 
+	PrivatePortsFeature = "private-ports"
+
 	// TunnelsFeature means that it keeps tunnels to several members, and knows StaleHeader and QuorumPath.
 	TunnelsFeature = "tunnels"
 )
 
 // Features returns those that every agent of this release has.
 func Features() []string {
-	return []string{TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature}
+	return []string{
+		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,
+		PrivatePortsFeature,
+	}
 }
 
 // PrepareFeature returns the feature of an agent whose runner of a resource has a step that prepares units.

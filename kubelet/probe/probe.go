@@ -58,6 +58,9 @@ type Request struct {
 	Scheme string // http or https, in any case; empty means http
 	Path   string // may hold a query; empty means /
 	Header http.Header
+
+	// NoRedirects takes the first response. Otherwise redirects to the same host are followed.
+	NoRedirects bool
 }
 
 // maxBody is how much of an answer is read; more says nothing more.
@@ -102,7 +105,7 @@ func HTTPStatus(ctx context.Context, t Target, r Request) (Result, int) {
 	}
 	defer transport.CloseIdleConnections()
 	c := http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
-		if next.URL.Hostname() != via[0].URL.Hostname() {
+		if r.NoRedirects || next.URL.Hostname() != via[0].URL.Hostname() {
 			return http.ErrUseLastResponse
 		}
 		if len(via) >= 10 {

@@ -143,6 +143,8 @@ func (r *Route) validate() error {
 		return fmt.Errorf("Set: %q, want the name of a set", r.Set)
 	case len(validation.IsDNS1123Label(r.Port.Name)) > 0:
 		return fmt.Errorf("Port: %q, want a name in the units' Needs.Ports", r.Port.Name)
+	case r.Port.Private:
+		return fmt.Errorf("Port: %s is private: publish it, or use a gateway", r.Port.Name)
 	}
 	return nil
 }

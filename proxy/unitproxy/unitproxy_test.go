@@ -86,13 +86,14 @@ func TestTableFollowsTheAvailableUnits(t *testing.T) {
 
 func TestInvalidRoutes(t *testing.T) {
 	for want, change := range map[string]func(*unitproxy.Route){
-		"Address: 0.0.0.0:80":       func(r *unitproxy.Route) { r.Address = netip.MustParseAddrPort("0.0.0.0:80") },
-		"Units: required":           func(r *unitproxy.Route) { r.Units = nil },
-		"Units: pools.example.com":  func(r *unitproxy.Route) { r.Units = pools.Kind() },
-		`Namespace: ""`:             func(r *unitproxy.Route) { r.Namespace = "" },
-		`Set: "a,b"`:                func(r *unitproxy.Route) { r.Set = "a,b" },
-		`Port: ""`:                  func(r *unitproxy.Route) { r.Port.Name = "" },
-		"an earlier route also has": func(r *unitproxy.Route) { r.Set = "other" },
+		"Address: 0.0.0.0:80":               func(r *unitproxy.Route) { r.Address = netip.MustParseAddrPort("0.0.0.0:80") },
+		"Units: required":                   func(r *unitproxy.Route) { r.Units = nil },
+		"Units: pools.example.com":          func(r *unitproxy.Route) { r.Units = pools.Kind() },
+		`Namespace: ""`:                     func(r *unitproxy.Route) { r.Namespace = "" },
+		`Set: "a,b"`:                        func(r *unitproxy.Route) { r.Set = "a,b" },
+		`Port: ""`:                          func(r *unitproxy.Route) { r.Port.Name = "" },
+		"Port: " + web.Name + " is private": func(r *unitproxy.Route) { r.Port.Private = true },
+		"an earlier route also has":         func(r *unitproxy.Route) { r.Set = "other" },
 	} {
 		routes := []unitproxy.Route{shopRoute(web), shopRoute(web)}
 		change(&routes[1])

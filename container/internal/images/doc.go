@@ -5,7 +5,8 @@
 // [Store.Ensure] uses a present image without a pull. As in Kubernetes, an image with the tag latest, or with neither tag nor digest, is
 // pulled every time; but if the registry cannot be reached, the present image is used. Request.Always makes no such exception.
 //
-// Concurrent requests with the same image, namespace and credentials share a pull, which is canceled with the last of them.
+// Concurrent requests with the same image, namespace and credentials share a pull, which is canceled with the last of them. A namespace
+// waits for a pull only while another of its own is under way.
 //
 // # Access
 //

@@ -18,6 +18,7 @@ type pullError struct {
 	message     string
 	transient   bool
 	interrupted bool // the runtime may still store the image
+	timedOut    bool
 }
 
 func newPullError(err error, auth *runtimeapi.AuthConfig, image string) *pullError {
@@ -34,6 +35,12 @@ func (e *pullError) Error() string { return e.message }
 func isInterrupted(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
 		slices.Contains([]codes.Code{codes.Canceled, codes.DeadlineExceeded, codes.Unavailable}, status.Code(err))
+}
+
+// isWorthRepeating reports whether another attempt may succeed soon.
+func isWorthRepeating(err error) bool {
+	pull, ok := errors.AsType[*pullError](err)
+	return isTransient(err) && (!ok || !pull.timedOut)
 }
 
 // isTransient reports whether the runtime or the registry was unreachable or overloaded.

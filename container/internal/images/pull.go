@@ -13,7 +13,10 @@ import (
 	"github.com/keelson-dev/keelson/internal/image/pullsecret"
 )
 
-const parallelPulls = 5
+const (
+	parallelPulls      = 5 // of a namespace that has the agent to itself; any other can always have one
+	defaultPullTimeout = 30 * time.Minute
+)
 
 var errPruneLater = errors.New("a pull was interrupted recently")
 
@@ -25,9 +28,10 @@ type sharedPull struct {
 	cancel  context.CancelFunc
 	waiters int // guarded by Store.mu
 
-	done chan struct{} // closed once id and err are set
-	id   string
-	err  error
+	started chan struct{} // closed once it has a slot
+	done    chan struct{} // closed once id and err are set
+	id      string
+	err     error
 }
 
 // joinPull starts or joins a pull, and returns the image's ID. The last request to leave cancels the pull and waits for its goroutine.
@@ -40,11 +44,11 @@ func (s *Store) joinPull(ctx context.Context, r Request, credentials []pullsecre
 	p := s.pulls[key]
 	if p == nil {
 		detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		p = &sharedPull{cancel: cancel, done: make(chan struct{})}
+		p = &sharedPull{cancel: cancel, started: make(chan struct{}), done: make(chan struct{})}
 		s.pulls[key] = p
 		go func() {
 			defer close(p.done)
-			p.id, p.err = s.pull(detached, r, credentials)
+			p.id, p.err = s.pull(detached, r, credentials, p.started)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if s.pulls[key] == p {
@@ -56,11 +60,31 @@ func (s *Store) joinPull(ctx context.Context, r Request, credentials []pullsecre
 	s.mu.Unlock()
 
 	defer s.leavePull(key, p)
+	p.reportWait(ctx, r)
 	select {
 	case <-p.done:
 		return p.id, p.err
 	case <-ctx.Done():
 		return "", ctx.Err()
+	}
+}
+
+// reportWait tells a request if the pull has to wait for a slot, and when that is over.
+func (p *sharedPull) reportWait(ctx context.Context, r Request) {
+	if r.Waiting == nil {
+		return
+	}
+	slow, resume := time.After(time.Second), func() {}
+	for {
+		select {
+		case <-slow:
+			resume = r.Waiting()
+		case <-p.started:
+			resume()
+			return
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 
@@ -79,13 +103,13 @@ func (s *Store) leavePull(key pullKey, p *sharedPull) {
 }
 
 // pull pulls an image once, and records who may use it and whether it is new on the machine.
-func (s *Store) pull(ctx context.Context, r Request, credentials []pullsecret.Credential) (string, error) {
-	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-	case <-ctx.Done():
-		return "", ctx.Err()
+func (s *Store) pull(ctx context.Context, r Request, credentials []pullsecret.Credential, started chan<- struct{}) (string, error) {
+	release, err := s.slots.Acquire(ctx, r.Namespace)
+	if err != nil {
+		return "", err
 	}
+	defer release()
+	close(started)
 	before, err := s.list(ctx)
 	if err != nil {
 		return "", err
@@ -138,11 +162,18 @@ func (s *Store) pull(ctx context.Context, r Request, credentials []pullsecret.Cr
 
 // tryCredentials calls PullImage with each credential until one is accepted. It returns an ID or a digest, depending on the runtime.
 func (s *Store) tryCredentials(ctx context.Context, image string, credentials []pullsecret.Credential) (string, *pullError) {
+	ctx, cancel := context.WithTimeout(ctx, s.pullTimeout)
+	defer cancel()
+	deadline, _ := ctx.Deadline()
 	var failure *pullError
 	for _, c := range credentials {
 		ref, err := s.rt.PullImage(ctx, &runtimeapi.ImageSpec{Image: image, UserSpecifiedImage: image}, c.Auth, nil)
 		if err == nil {
 			return ref, nil
+		}
+		if !time.Now().Before(deadline) { // the runtime may notice that before ctx does
+			message := fmt.Sprintf("the pull has not finished within %s: check the registry, or raise Host.PullTimeout", s.pullTimeout)
+			return "", &pullError{message: message, transient: true, interrupted: true, timedOut: true}
 		}
 		failure = newPullError(err, c.Auth, image)
 		if failure.transient {

@@ -18,6 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/keelson-dev/keelson/container/internal/shares"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/image/pullrecord"
 	"github.com/keelson-dev/keelson/internal/image/pullsecret"
@@ -39,10 +40,11 @@ type Store struct {
 	logger       *zap.Logger
 	storesImages bool // without it, the fields below are unset
 
-	access    *pullrecord.Store
-	inventory *inventory
-	slots     chan struct{} // holds a token for each pull in progress
-	diskUsage func(path string) (percent float64, err error)
+	access      *pullrecord.Store
+	inventory   *inventory
+	slots       *shares.Slots // for pulls
+	pullTimeout time.Duration
+	diskUsage   func(path string) (percent float64, err error)
 
 	mu          sync.Mutex
 	pulls       map[pullKey]*sharedPull
@@ -53,6 +55,8 @@ type Store struct {
 type Config struct {
 	Dir    string      // for its records; it is created if necessary
 	Logger *zap.Logger // nil discards the log
+
+	PullTimeout time.Duration // 0 means defaultPullTimeout
 }
 
 // Open reads the records. It does not call the runtime.
@@ -78,7 +82,8 @@ func Open(rt kruntime.Runtime, cfg Config) (*Store, error) {
 	s.storesImages = true
 	s.access = pullrecord.New(root, accessDir)
 	s.inventory = inventory
-	s.slots = make(chan struct{}, parallelPulls)
+	s.slots = shares.New(parallelPulls - 1)
+	s.pullTimeout = cmp.Or(cfg.PullTimeout, defaultPullTimeout)
 	s.diskUsage = diskUsage
 	s.pulls = map[pullKey]*sharedPull{}
 	s.interrupted = time.Now() // the previous process may have crashed in a pull
@@ -92,6 +97,9 @@ type Request struct {
 	Secret    *corev1.Secret // with credentials; may be nil
 	Always    bool           // pull it even if it is present, and fail if the pull fails
 	Pulling   func()         // is called before a pull, at most once and by the goroutine of Ensure; may be nil
+
+	// Waiting is called by that goroutine if the pull must wait for others, and its result when the pull begins. It may be nil.
+	Waiting func() (resume func())
 }
 
 // Ensure makes an image present, and returns the reference with which to create a container. The image is not removed until release is
@@ -122,7 +130,7 @@ func (s *Store) Ensure(ctx context.Context, r Request) (ref string, release func
 		if err == nil {
 			return id, sync.OnceFunc(func() { s.inventory.release(id) }), nil
 		}
-		if attempt < pullAttempts && isTransient(err) {
+		if attempt < pullAttempts && isWorthRepeating(err) {
 			select {
 			case <-time.After(firstBackoff << (attempt - 1)):
 				continue
@@ -188,7 +196,7 @@ func (s *Store) allows(ctx context.Context, r Request, image *runtimeapi.Image) 
 	names := slices.Concat(image.GetRepoTags(), image.GetRepoDigests())
 	if len(names) == 0 {
 		// containerd registers the ID of an image before its names, and without a name the intent of its pull does not apply.
-		if len(s.slots) > 0 {
+		if s.slots.Busy() {
 			return false, nil
 		}
 		names = []string{r.Image}

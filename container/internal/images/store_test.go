@@ -196,3 +196,26 @@ func TestRuntimeWithoutImages(t *testing.T) {
 	_, err = os.Stat(dir)
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
+
+func TestHungPullsHoldUpOnlyTheirNamespace(t *testing.T) {
+	onMachine(t, func(t *testing.T, m *machine) {
+		s, began := m.open(), time.Now()
+		m.failCalls("PullImage", runtimetest.Fault{Delay: 100 * time.Hour})
+		var hung []<-chan error
+		for i := range parallelPulls {
+			hung = append(hung, start(t.Context(), s, Request{Image: fmt.Sprint("hung.test/app:", i), Namespace: "a"}))
+		}
+		m.failCalls("PullImage", runtimetest.Fault{})
+		var resumed []time.Duration
+		waiting := func() func() { return func() { resumed = append(resumed, time.Since(began)) } }
+		m.use(s, Request{Image: public, Namespace: "b", Waiting: waiting})
+		require.Equal(t, pullTime, time.Since(began))
+
+		m.use(s, Request{Image: public, Namespace: "a", Always: true, Waiting: waiting})
+		require.Equal(t, []time.Duration{defaultPullTimeout}, resumed)
+		for _, result := range hung {
+			require.ErrorContains(t, <-result, "has not finished within 30m0s")
+		}
+		require.False(t, s.slots.Busy())
+	})
+}

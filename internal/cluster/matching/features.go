@@ -36,6 +36,10 @@ var features = [...]Feature{
 		func(n *agent.Needs) bool { return n.Data.Keep }},
 	{"ports", membership.UnitTermsLevel, agentapi.PortsFeature, "gives a unit no ports",
 		func(n *agent.Needs) bool { return len(n.Ports) > 0 }},
+	{"private ports", membership.ServingLevel, agentapi.PrivatePortsFeature, "publishes private ports",
+		func(n *agent.Needs) bool {
+			return slices.ContainsFunc(n.Ports, func(p agent.Port) bool { return p.Private })
+		}},
 	{"sleep", membership.UnitTermsLevel, agentapi.SleepFeature, "lets no unit sleep",
 		func(n *agent.Needs) bool { return n.SleepAfter != 0 }},
 	{"its peers", membership.UnitTermsLevel, agentapi.PeersFeature, "shows a unit no peers",

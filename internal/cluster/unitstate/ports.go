@@ -24,6 +24,9 @@ func ValidatePorts(ports []agent.Port) error {
 		if len(validation.IsDNS1123Label(port.Name)) > 0 {
 			return fmt.Errorf("it has a port with the name %q, want a DNS label in lowercase, such as http", port.Name)
 		}
+		if port.Private && port.UDP {
+			return fmt.Errorf("its port %s is private, which needs TCP: no dial reaches a UDP port", port.Name)
+		}
 		if hasPort(ports[:i], port.Name) {
 			return fmt.Errorf("it has two ports with the name %s, want a name for each, also for TCP and UDP", port.Name)
 		}
@@ -48,7 +51,7 @@ func setPorts(s *agent.UnitStatus, ports []agent.Port) {
 	}
 	changeExtended(s, func(e *agent.ExtendedStatus) {
 		e.Ports, e.Addresses = slices.Clone(ports), maps.Clone(e.Addresses)
-		maps.DeleteFunc(e.Addresses, func(name, _ string) bool { return !hasPort(ports, name) })
+		maps.DeleteFunc(e.Addresses, func(name, address string) bool { return !hasPort(ports, name) || exposes(ports, name, address) })
 		if len(e.Addresses) == 0 {
 			e.Addresses = nil
 		}
@@ -63,6 +66,23 @@ func ValidAddresses(s *agent.UnitStatus) bool {
 		if err != nil || address.Port() == 0 || !agentapi.IsUnitIP(address.Addr()) || !hasPort(e.Ports, name) {
 			return false
 		}
+		if exposes(e.Ports, name, text) { // as an agent does that was rolled back
+			return false
+		}
 	}
 	return true
+}
+
+// exposes reports whether a private port has an address outside the loopback interface.
+func exposes(ports []agent.Port, name, text string) bool {
+	address, _ := netip.ParseAddrPort(text) // an invalid one is not on that interface either
+	return slices.Contains(ports, agent.Port{Name: name, Private: true}) && !address.Addr().IsLoopback()
+}
+
+// keepPrivate returns the ports of a write with Port.Private, which a client of release 2ca0ad0b drops.
+func keepPrivate(stored, sent []agent.Port) []agent.Port {
+	if slices.EqualFunc(stored, sent, func(a, b agent.Port) bool { return b == agent.Port{Name: a.Name, UDP: a.UDP} }) {
+		return stored
+	}
+	return sent
 }

@@ -70,6 +70,7 @@ func extend(was, now *agent.UnitStatus, w Write) {
 	now.Keelson = cmp.Or(now.Keelson, was.Keelson)
 	changeExtended(now, func(e *agent.ExtendedStatus) {
 		e.LastStop, e.Process, e.NoOutput = stop, process, noOutput(was, now, w)
+		e.Ports = keepPrivate(Extended(was).Ports, e.Ports)
 	})
 	for _, f := range statusFields {
 		if f.kept && f.in(now).IsZero() {

@@ -49,6 +49,7 @@ var mixedCases = []struct {
 	{"retries", "2ca0ad0b", retriesAreNeverIgnored},
 	{"devices", "2ca0ad0b", devicesAreNeverIgnored},
 	{"ports", "2ca0ad0b", portsAreNeverIgnored},
+	{"private_ports", unreleased, privatePortsAreNeverPublished},
 	{"sleep", "2ca0ad0b", sleepIsNeverIgnored},
 	{"arrays", "2ca0ad0b", arraysAreNeverIgnored},
 	{"ordered", "2ca0ad0b", orderedSetsAreNeverIgnored},

@@ -16,3 +16,14 @@ func portsAreNeverIgnored(c *mixedCluster) {
 		c.requireTaskSurvivesRewrite(running)
 	}
 }
+
+func privatePortsAreNeverPublished(c *mixedCluster) {
+	needs := agent.Needs{Ports: []agent.Port{{Name: "http", Private: true}}}
+	if c.waitsForMembers(needs) {
+		return
+	}
+	for _, running := range c.runOnEachAgent(needs, " ports") { // 81e41234 has none at all
+		require.Equal(c.t, needs.Ports, running.Status.Keelson.Ports)
+		c.requireTaskSurvivesRewrite(running)
+	}
+}

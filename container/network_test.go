@@ -16,3 +16,8 @@ func TestUpstreamDNS(t *testing.T) {
 	root["etc/resolv.conf"].Data = []byte("nameserver 192.0.2.9\n")
 	require.Nil(t, upstreamDNS(root))
 }
+
+func TestEntriesReplaceThoseOfTheMachine(t *testing.T) {
+	file := hostsFile(map[string]string{"web": "10.88.0.2", "db": "::1"}, "# note\n127.0.1.1\tWeb\n10.0.0.1 db nas # disks")
+	require.Equal(t, "10.0.0.1 nas\n::1 db\n10.88.0.2 web\n", string(file))
+}

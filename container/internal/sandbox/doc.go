@@ -1,0 +1,6 @@
+// Package sandbox does for a container what CRI has no call for: it enters and filters its network, resizes its /dev/shm, and kills a
+// command with its descendants.
+//
+// It works from the verbose status of the runtime, and needs root on the runtime's machine, which must run Linux. It keeps no state: all
+// that it changes is removed with the sandbox.
+package sandbox
