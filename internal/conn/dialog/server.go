@@ -148,5 +148,8 @@ func (s *Server) send(line []byte) {
 func newScanner(r io.Reader) *bufio.Scanner {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, 256), maxLine)
+	lines.Split(func(data []byte, _ bool) (int, []byte, error) {
+		return bufio.ScanLines(data, false) // a line that a broken connection has cut off does not count
+	})
 	return lines
 }
