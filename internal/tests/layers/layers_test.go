@@ -28,6 +28,7 @@ var rules = []rule{
 	{"internal/tests/layers", nil, "it checks the others"},
 	{"internal/tests/testenv", nil, "a probe must not use the code under test"},
 	{"internal/tests/testport", nil, "the tests of any package reserve ports"},
+	{"internal/tests/teststream", []string{"internal/conn/memnet"}, "the tests of any decoder use it"},
 	{"internal/conn/memnet", nil, "connections know nothing of what they carry"},
 	{"internal/private", nil, "it holds the fields of any struct"},
 	{"internal/ordered", nil, "a container for any values"},
