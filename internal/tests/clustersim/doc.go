@@ -28,6 +28,14 @@
 // was ordered and what was really lost (datahistory_test.go), and that no index succeeds and no unit is claimed twice
 // (grouphistory_test.go).
 //
+// TestService is the user of units. Each seed draws apps with random features (features_test.go), which clients use through a gateway in
+// each member and one over HTTPS (clients_test.go), while a planned operation or a fault happens (triggers_test.go). A broken promise
+// (verdict_test.go) fails the test, unless testdata/known-failures.txt lists it for that trigger. -v shows the pairs of features covered.
+//
+//	go test ./internal/tests/clustersim -run Service -budget 10m -v                          # all triggers in turn
+//	go test ./internal/tests/clustersim -run Service -strict -triggers drain,scale -seeds 6  # without the known failures
+//	go test ./internal/tests/clustersim -run Service -triggers rollout -features ordered,data
+//
 // TestOperations takes the flags too. It runs members that join by token, and behind their load balancer a node and remote informers
 // (operations_test.go). Its incidents are closed ports, slow disks, changed addresses and concurrent changes of membership
 // (sitemembers_test.go), and restores, recoveries and copied or reverted directories (sitedata_test.go). At the end, every member must have

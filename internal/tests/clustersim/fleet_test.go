@@ -99,11 +99,12 @@ type fleet struct {
 	victims []string // the agents to which they happen
 	atOnce  int      // the least number of faults in a round
 
-	user   func(context.Context) // changes units during the faults
-	data   *dataHistory          // nil unless units have lasting data
-	groups *groupHistory
+	user    func(context.Context) // changes units during the faults
+	data    *dataHistory          // nil unless units have lasting data
+	groups  *groupHistory
+	service *service // nil unless units serve clients
 
-	servers   [3]server
+	servers   []server
 	machines  []*machine // a name that was taken over has several
 	history   *unitHistory
 	backup    []byte // taken since the latest restore
@@ -124,6 +125,7 @@ func newFleet(s *simulation) *fleet {
 		simulation: s, history: newUnitHistory(s), decisionAge: 20 * time.Second, faults: fleetFaults, victims: agentNames, atOnce: 1,
 		timeout: pick[time.Duration](s.rand, 4, 8, 8, 20) * time.Second, reserveAfter: pick(s.rand, 0, 0, 10*time.Second),
 	}
+	f.servers = make([]server, len(memberHosts))
 	f.user, f.groups = f.changeUnits, newGroupHistory(s)
 	limits := []setLimits{{surge: 1, unavailable: 1}, {surge: 1}, {unavailable: 1}, {surge: 2, unavailable: 1}}
 	f.limits = limits[s.seed%uint64(len(limits))]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
 )
 
 const (
@@ -82,18 +84,21 @@ func (m *machine) start() {
 	object := workers.New()
 	object.Name, object.Status.Capacity = m.name, agent.Resources{"cpu": agentCPUs}
 	cfg := agent.Config{
-		Servers: serverURLs(), CAHash: f.caHash, Token: f.joinToken, DataDir: m.dir, Dial: p.sockets.dial, Logger: f.logger(p.name),
+		Servers: f.serverURLs(), CAHash: f.caHash, Token: f.joinToken, DataDir: m.dir, Dial: p.sockets.dial, Logger: f.logger(p.name),
 		Kind: workers.Kind(), Object: object, Ephemeral: m.name == ephemeralAgent, DrainTimeout: pick(f.rand, 0, 3*time.Second),
 	}
-	p.leaves = cfg.Ephemeral || cfg.DrainTimeout > 0
 	first := f.rand.IntN(len(cfg.Servers))
 	cfg.Servers[0], cfg.Servers[first] = cfg.Servers[first], cfg.Servers[0]
 	for _, k := range unitKinds {
 		run := func(ctx context.Context, t *agent.Task[*unit]) error { return f.runUnit(ctx, p, t) }
 		cfg.Runners = append(cfg.Runners, agent.Runner[*unit]{Kind: k, Run: run})
 	}
+	if f.service != nil {
+		f.service.configureAgent(p, &cfg)
+	}
+	p.leaves = cfg.Ephemeral || cfg.DrainTimeout > 0
 	f.launch(p.process, func(ctx context.Context) error {
-		ctx = m.withDefects(ctx)
+		ctx = agentapi.WithNetwork(m.withDefects(ctx), &memnet.Network{}, netip.MustParseAddr(m.host))
 		a, err := agent.Join(ctx, cfg)
 		if err == nil {
 			p.joined.Store(true)

@@ -50,7 +50,9 @@ func (s *server) start() {
 		Kinds: []*kind.Kind{workers.Kind(), jobs.Kind(), daemons.Kind(), unitSets.Kind()}, CertificateLifetime: f.lifetime,
 		Agents: []controlplane.Agents{{
 			Kind: workers.Kind(), Timeout: f.timeout, ReserveAfter: f.reserveAfter, Dial: proc.sockets.dial,
-			Offer: agent.Offers(func(w *worker) agent.Offer { return agent.Offer{Resources: w.Status.Capacity} }),
+			Offer: agent.Offers(func(w *worker) agent.Offer {
+				return agent.Offer{Resources: w.Status.Capacity, Devices: w.Status.Devices}
+			}),
 			Runs: []agent.AnyUnits{
 				agent.Units[*unit]{Kind: jobs, Needs: needs}, agent.Units[*unit]{Kind: daemons, Needs: needs, Sets: unitSets.Kind()},
 			},
@@ -65,7 +67,7 @@ func (s *server) start() {
 			Name: s.name, Listener: proc.sockets.listen(peerPort),
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) { return proc.sockets.dial(ctx, "tcp", addr) },
 		}
-		for i, host := range memberHosts {
+		for i, host := range memberHosts[:len(f.servers)] {
 			cfg.Member.Peers = append(cfg.Member.Peers, store.Peer{Name: f.servers[i].name, Addr: net.JoinHostPort(host, peerPort)})
 		}
 	}
@@ -81,6 +83,9 @@ func (s *server) start() {
 		defer cancel()
 		for _, k := range unitKinds {
 			observers.Go(func() { f.observeUnits(observing, proc, k) })
+		}
+		if f.service != nil {
+			observers.Go(func() { f.service.serveInMember(observing, proc) })
 		}
 		return proc.plane.Run(ctx)
 	})
@@ -119,6 +124,9 @@ func (f *fleet) observeUnits(ctx context.Context, proc *serverProcess, k kind.Ty
 			previous[u.UID] = u
 			f.history.observe(old, u, event.Type == client.Deleted)
 			f.groups.observe(u)
+			if u.Spec.Program != nil {
+				f.service.record.observe(u, event.Type == client.Deleted)
+			}
 			bounds.observe(u, event.Type == client.Deleted)
 			if old != nil && u.Status.Starts > old.Status.Starts {
 				f.startRecorded(u)
@@ -148,7 +156,7 @@ func (f *fleet) addMembers() {
 	for i := 1; i < len(f.servers) && f.ctx.Err() == nil; i++ {
 		s := &f.servers[i]
 		s.dir = f.newDir()
-		s.join = &controlplane.JoinConfig{Servers: serverURLs()[:1], CAHash: f.caHash, Token: token, Name: fmt.Sprint(s.name, "-", f.dirs)}
+		s.join = &controlplane.JoinConfig{Servers: f.serverURLs()[:1], CAHash: f.caHash, Token: token, Name: fmt.Sprint(s.name, "-", f.dirs)}
 		s.start()
 		f.awaitServers()
 	}
@@ -197,8 +205,8 @@ func (f *fleet) restore() {
 	}
 }
 
-func serverURLs() (urls []string) {
-	for _, host := range memberHosts {
+func (f *fleet) serverURLs() (urls []string) {
+	for _, host := range memberHosts[:len(f.servers)] {
 		urls = append(urls, "https://"+host+":"+apiPort)
 	}
 	return urls

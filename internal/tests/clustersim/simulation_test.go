@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -25,9 +26,10 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "first seed")
-	seeds     = flag.Uint64("seeds", 0, "number of seeds; 0 is 3 with agents, and otherwise 1, or 6 with KEELSON_LONG_TESTS=1")
-	showLogs  = flag.Bool("logs", false, "print the timeline and the logs of all components")
+	firstSeed  = flag.Uint64("seed", 1, "first seed")
+	seeds      = flag.Uint64("seeds", 0, "number of seeds; 0 is 3 with agents, and otherwise 1, or 6 with KEELSON_LONG_TESTS=1")
+	timeBudget = flag.Duration("budget", 0, "begin further seeds for this long, instead of -seeds")
+	showLogs   = flag.Bool("logs", false, "print the timeline and the logs of all components")
 )
 
 const (
@@ -62,8 +64,12 @@ func runSeeds(t *testing.T, count uint64, scenario func(*simulation)) (map[strin
 		done   uint64
 		start  = time.Now()
 	)
-	t.Run("seed", func(t *testing.T) {
-		for seed := *firstSeed; seed < *firstSeed+count; seed++ {
+	if *timeBudget > 0 {
+		count = uint64(runtime.GOMAXPROCS(0))
+	}
+	first := *firstSeed
+	runBatch := func(t *testing.T) {
+		for seed := first; seed < first+count; seed++ {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				s := simulate(t, seed, scenario)
@@ -76,11 +82,14 @@ func runSeeds(t *testing.T, count uint64, scenario func(*simulation)) (map[strin
 					totals[name] += n
 				}
 				if done++; done%100 == 0 {
-					fmt.Printf("%d of %d seeds in %v\n", done, count, time.Since(start).Round(time.Second))
+					fmt.Printf("%d seeds in %v\n", done, time.Since(start).Round(time.Second))
 				}
 			})
 		}
-	})
+	}
+	for ; first == *firstSeed || time.Since(start) < *timeBudget; first += count {
+		t.Run("seed", runBatch)
+	}
 	if t.Failed() {
 		t.FailNow() // the totals would bury the report
 	}
@@ -154,7 +163,7 @@ const steps = "steps"
 
 // simulation is the world of one seed. Its main goroutine injects the faults and makes the checks.
 type simulation struct {
-	test  string
+	test  string // with the flags that a replay needs
 	seed  uint64
 	dir   string
 	rand  *rand.Rand      // main goroutine only

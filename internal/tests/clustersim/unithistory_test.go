@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/store"
 )
 
@@ -121,6 +122,9 @@ func (h *unitHistory) observe(old, u *unit, deleted bool) {
 	revision := revisionOf(u)
 	if old != nil {
 		h.hold(old, revision-1)
+		if err := unitstate.Check(&old.Status, &u.Status); err != nil {
+			h.sim.failf("the table of transitions forbids the change from %s to %s: %v", describe(old), describe(u), err)
+		}
 	}
 	h.checkRelease(u, deleted)
 	if deleted || h.versions[u.UID][revision] != nil {

@@ -16,7 +16,8 @@ import (
 
 type (
 	workerStatus struct {
-		Capacity agent.Resources `json:"capacity,omitempty"`
+		Capacity agent.Resources     `json:"capacity,omitempty"`
+		Devices  map[string][]string `json:"devices,omitempty"`
 	}
 	unitSpec struct {
 		Needs   agent.Needs `json:"needs"`
@@ -24,6 +25,7 @@ type (
 		Fails   bool        `json:"fails,omitempty"`
 		Lingers bool        `json:"lingers,omitempty"` // it takes its whole grace period to stop
 		Version int         `json:"version,omitempty"`
+		Program *program    `json:"program,omitempty"` // in TestService
 	}
 	worker = kind.Object[struct{}, workerStatus]
 	unit   = kind.Object[unitSpec, agent.UnitStatus]
@@ -85,6 +87,9 @@ func (f *fleet) runUnit(ctx context.Context, p *agentProcess, t *agent.Task[*uni
 	f.history.begin(r)
 	defer func() { f.history.end(r, err) }()
 	f.groups.begin(r)
+	if t.Unit.Spec.Program != nil {
+		return f.service.runProgram(r, t)
+	}
 	if t.Unit.Spec.Needs.Data.Keep {
 		defer f.data.use(r, t)()
 	}

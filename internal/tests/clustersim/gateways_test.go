@@ -1,0 +1,129 @@
+package clustersim_test
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/apiserver/authn"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/client/https"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/memnet"
+)
+
+const gatewayHost = "10.0.4.1"
+
+// entrance is one run of a gateway. No fault comes between it and its clients.
+type entrance struct {
+	process   *process
+	transport *http.Transport
+	closedAt  atomic.Pointer[time.Time] // when its process was told to stop, or has crashed
+}
+
+func (e *entrance) remote() bool { return e.process.sockets.host == gatewayHost }
+
+type entrances struct {
+	mu  sync.Mutex
+	all []*entrance
+}
+
+func (l *entrances) add(e *entrance) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.all = append(l.all, e)
+}
+
+func (l *entrances) open() []*entrance {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(l.all), func(e *entrance) bool { return e.closedAt.Load() != nil })
+}
+
+func (s *service) serveInMember(ctx context.Context, proc *serverProcess) {
+	if proc.plane.Ready(ctx) == nil {
+		s.serveGateway(ctx, proc.process, proc.plane.Client())
+	}
+}
+
+// startRemoteGateway starts a gateway in its own process, which reaches the members over HTTPS.
+func (s *service) startRemoteGateway() (stop func()) {
+	user := authn.User{Name: "gateway", Groups: []string{agentapi.GatewayGroup}}
+	s.authorizeGateway(user.Name)
+	k, err := s.servers[0].running.Load().plane.KubeconfigFor(s.ctx, user)
+	s.must("create a kubeconfig", err)
+	p, urls := s.newProcess("the remote gateway", gatewayHost), s.serverURLs()
+	s.rand.Shuffle(len(urls), func(i, j int) { urls[i], urls[j] = urls[j], urls[i] })
+	s.launch(p, func(ctx context.Context) error {
+		c, err := https.New(https.Config{
+			Server: urls[0], Servers: urls[1:], CAData: k.CAData, CertData: k.CertData, KeyData: k.KeyData, Dial: p.sockets.dial,
+		})
+		if err != nil {
+			return err
+		}
+		s.serveGateway(ctx, p, c)
+		return c.Close()
+	})
+	return p.cancel
+}
+
+func (s *service) authorizeGateway(user string) {
+	verbs, groups := []string{"get", "list"}, []string{daemons.Kind().Group}
+	if s.rand.IntN(3) > 0 { // older roles lack it
+		verbs = append(verbs, "watch")
+	}
+	s.verdict.tellf(nil, "the remote gateway may %v", verbs)
+	role := &rbacv1.ClusterRole{Rules: []rbacv1.PolicyRule{
+		{APIGroups: groups, Resources: []string{"daemons"}, Verbs: verbs},
+		{APIGroups: groups, Resources: []string{"pools"}, Verbs: []string{"get"}},
+		{APIGroups: groups, Resources: []string{"daemons/" + duplex.DialSubresource}, Verbs: []string{"create"}},
+	}}
+	grant := &rbacv1.ClusterRoleBinding{
+		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: user},
+		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.UserKind, Name: user}},
+	}
+	role.Name, grant.Name = user, user
+	_, err := client.For(s.client(), kind.ClusterRole).Create(s.ctx, role)
+	s.must("create a role", err)
+	_, err = client.For(s.client(), kind.ClusterRoleBinding).Create(s.ctx, grant)
+	s.must("bind a role", err)
+}
+
+// serveGateway runs a gateway with the default settings until ctx is canceled.
+func (s *service) serveGateway(ctx context.Context, p *process, c client.Client) {
+	l := memnet.Listen(p.name)
+	e := &entrance{process: p, transport: &http.Transport{DialContext: l.DialContext, DisableKeepAlives: true}} // it repeats no request
+	route := func(r *http.Request) (t gateway.Target, err error) {
+		query := r.URL.Query()
+		t = gateway.Target{Namespace: "default", Port: query.Get("port"), HTTP2: query.Has("http2")}
+		switch {
+		case !query.Has("uid"):
+			t.Set = r.Host
+		case e.remote(): // as from an informer
+			t.Unit = s.record.latest(types.UID(query.Get("uid")))
+		default:
+			t.Unit, err = client.For(c, daemons).Get(r.Context(), "default", r.Host, client.Cached())
+		}
+		return t, err
+	}
+	g, err := gateway.New(c, daemons.Kind(), route, gateway.Config{Sets: unitSets.Kind(), Logger: s.logger("gateway of " + p.name)})
+	if !s.must("create a gateway", err) {
+		return
+	}
+	server := &http.Server{Handler: g}
+	go func() { _ = server.Serve(l) }()
+	s.entrances.add(e)
+	<-ctx.Done()
+	e.closedAt.Store(new(time.Now()))
+	_ = server.Close()
+	s.must("close a gateway", g.Close())
+}
