@@ -37,8 +37,11 @@ var (
 	databases = kind.Must(agent.DefineSet[MemberSpec](members.Kind(), "Database"))
 )
 
-// isPrimary reports whether clients should write to a member. The status of one that is lost is out of date.
-func isPrimary(m *Member) bool { return m.Status.Primary && m.Status.Available() }
+// isPrimary reports whether clients can try to write to a member. Redis may keep running while its agent is lost, so that member counts
+// too. If another has taken over, it rejects writes, and clients prefer the one that is ready.
+func isPrimary(m *Member) bool {
+	return m.Status.Primary && m.Status.Phase == agent.Running && m.Status.Ready
+}
 
 func needs(m *Member) agent.Needs {
 	n := agent.Needs{

@@ -66,6 +66,14 @@ func TestWritesSurviveUpgradesARolloutAndALostMachine(t *testing.T) {
 	require.Equal(t, "shop-0", s.awaitHealth().Name)
 	require.Equal(t, before, s.info("run_id"))
 
+	t.Log("clients still find the primary while only its agent is lost")
+	machine := s.members()[0].Status.Agent
+	s.stopAgent(machine, syscall.SIGKILL)
+	require.Eventually(t, func() bool { return s.members()[0].Status.AgentLost }, patience, 50*time.Millisecond)
+	require.True(t, isPrimary(s.members()[0]))
+	w.awaitWrites()
+	s.startAgent(machine)
+
 	// The primary has the lowest index at first, and would go last anyway. After its handover, it has another.
 	for _, megabytes := range []int{200, 300} {
 		primary := s.awaitHealth()
@@ -196,6 +204,7 @@ func (s *site) removeContainers() {
 func (s *site) change(change func(*MemberSpec)) {
 	_, err := client.For(s.client, databases).Mutate(s.t.Context(), "default", "shop", func(db *agent.Set[MemberSpec]) error {
 		change(&db.Spec.Template.Spec)
+		db.Spec.MinReadySeconds = 1 // which shortens the proof
 		return nil
 	})
 	require.NoError(s.t, err)
@@ -264,9 +273,9 @@ func (s *site) startWriter() *writer {
 		var primary redis
 		for n, tick := 0, time.Tick(10*time.Millisecond); s.t.Context().Err() == nil; n++ {
 			if primary.address == "" || !w.write(primary, n) {
-				all := s.members()
-				if at := slices.IndexFunc(all, isPrimary); at >= 0 {
-					primary = clientOf(all[at])
+				if all := slices.DeleteFunc(s.members(), func(m *Member) bool { return !isPrimary(m) }); len(all) > 0 {
+					ready := slices.IndexFunc(all, func(m *Member) bool { return m.Status.Available() })
+					primary = clientOf(all[max(0, ready)])
 				}
 				time.Sleep(100 * time.Millisecond)
 			}

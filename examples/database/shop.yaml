@@ -12,7 +12,6 @@ metadata:
 spec:
   ordered: true
   replicas: 3
-  minReadySeconds: 1
   template:
     spec:
       secret: shop

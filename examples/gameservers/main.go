@@ -43,11 +43,15 @@ func offer(h *Host) agent.Offer {
 }
 
 func needs(s *Server) agent.Needs {
-	return agent.Needs{
+	n := agent.Needs{
 		Resources: agent.Resources{"slots": 1},
-		Policy:    agent.Policy{MaxStarts: 1, ReportsReady: true}, // a server whose host is lost fails, and its fleet replaces it
+		Policy:    agent.Policy{MaxStarts: 1, ReportsReady: true}, // an idle server whose host is lost fails, and its fleet replaces it
 		Busy:      s.Status.Match != "",                           // a claimed server is busy anyway
 	}
+	if s.Labels[agent.ClaimLabel] != "" {
+		n.Policy.OnLost = agent.Stay // players may still reach a host that the control plane has lost
+	}
+	return n
 }
 
 func main() {

@@ -140,6 +140,7 @@ func (l *ledger) follow(ctx context.Context, t *testing.T, watcher client.Watche
 		l.mu.Lock()
 		if old := l.servers[now.Name]; old != nil && old.Spec.Match != "" {
 			assert.Equal(t, old.Spec.Match, now.Spec.Match, "%s was allocated twice", now.Name)
+			assert.Equal(t, agent.Stay, now.Status.Policy.OnLost, now.Name)
 			deleted := now.DeletionTimestamp != nil || event.Type == client.Deleted
 			assert.False(t, deleted && !old.Status.Ended(), "%s was deleted during the match %s", now.Name, now.Spec.Match)
 		}
@@ -194,12 +195,16 @@ func TestMatchesSurviveARolloutAndTheLossOfAHost(t *testing.T) {
 		return nil
 	})
 	require.NoError(t, err)
-	crowd.awaitMatches(3)
+	require.Eventually(t, func() bool { // an earlier loss of the host would count against the new version
+		f, err := client.For(s.client, fleets).Get(ctx, "default", "duel")
+		return err == nil && f.Status.Revision == 2 && (f.Status.Progress == nil || f.Status.Progress.AvailableReplicas > 0)
+	}, patience, 50*time.Millisecond)
 	require.NoError(t, doomed.Kill())
 	require.Eventually(t, func() bool {
 		b, err := client.For(s.client, hosts).Get(ctx, "", "b")
 		return err == nil && !agent.Ready(b)
 	}, patience, 50*time.Millisecond)
+	require.NoError(t, client.For(s.client, hosts).Delete(ctx, "", "b")) // its matches would wait for it
 	crowd.awaitMatches(3)
 	stop()
 	s.await("WaitingForBusyUnits")
@@ -233,13 +238,18 @@ func TestMatchesSurviveARolloutAndTheLossOfAHost(t *testing.T) {
 	require.Contains(t, s.run("rollout", "undo", "duel"), "has the template of revision 1")
 	s.await("Paused")
 	require.Regexp(t, `\n2 +\w+ +stable +<none>\n3 +\w+ +current +<none>\n$`, s.run("rollout", "history", "duel"))
+	_, err = client.For(s.client, fleets).Mutate(ctx, "default", "duel", func(f *agent.Set[ServerSpec]) error {
+		f.Spec.MinReadySeconds = 1 // which shortens the proof
+		return nil
+	})
+	require.NoError(t, err)
 	s.run("rollout", "resume", "duel")
 	s.run("rollout", "status", "duel")
 	require.Equal(t, "v1", crowd.versionOfNextMatch())
 
 	t.Log("a version that cannot be started exceeds the deadline")
 	_, err = client.For(s.client, fleets).Mutate(ctx, "default", "duel", func(f *agent.Set[ServerSpec]) error {
-		f.Spec.Template.Spec.Version, f.Spec.ProgressDeadlineSeconds = "\x00", 1
+		f.Spec.Template.Spec.Version, f.Spec.MinReadySeconds, f.Spec.ProgressDeadlineSeconds = "\x00", 0, 1
 		return nil
 	})
 	require.NoError(t, err)
