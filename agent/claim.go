@@ -47,7 +47,8 @@ type ClaimRequest struct {
 // unit, so only a pointer field can be set to zero. Nil means no change. The caller needs the verb create on the set's subresource
 // keelson-claim, and patch on the units.
 //
-// Claim takes updated units first, then old ones, then sleeping ones. Last come those on agents that have missed a heartbeat, are draining
+// Claim takes updated units first, then old ones, then sleeping ones, then those that have yet to prove a new template.
+// Last come those on agents that have missed a heartbeat, are draining
 // or have not been upgraded. SetSpec.MinReadySeconds does not apply. Each member of the control plane serves its waiting claims in order
 // of arrival.
 //

@@ -69,6 +69,9 @@ type ExtendedStatus struct {
 
 	// Cause decides what follows a stop, whatever UnitStatus.Reason says. It stays until the unit is placed again.
 	Cause StopCause `json:"cause,omitempty"`
+
+	// Proven is set by the agent once a unit with which a set tries a new template has stayed ready for SetSpec.MinReadySeconds.
+	Proven bool `json:"proven,omitempty"`
 }
 
 // StopCause is why the control plane has stopped a unit or keeps it waiting, such as Evicted, Suspended or Canceled. No client can set it.

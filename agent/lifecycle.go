@@ -59,6 +59,7 @@ func (w *worker) watchers(a *attempt, probes prober) []watcher {
 		{w.policy.OnLost == Exclusive, sessionGuard{w.binding}.watch},
 		{true, follower{w.binding, w.preparation, w.starter.claim}.watch},
 		{true, timeLimit{w.binding}.watch},
+		{agentapi.ProofOf(a.unit) > 0, prover{w.binding}.watch},
 		{probed, probes.watch},
 		{probed, probes.reportReadiness},
 		{len(portsOf(w.status(a.unit))) > 0, w.sleeper.watch},

@@ -72,7 +72,8 @@ type Needs struct {
 	GangSize int
 
 	// WholeGang stops the other members when this one stops without succeeding. If it returns to the queue, after an interruption or by
-	// Retry, all start again together. Otherwise they fail with the reason GangFailed. It cannot be combined with Policy.Restart.
+	// Retry, all start again together, unless one has succeeded. Otherwise they fail with the reason GangFailed.
+	// It cannot be combined with Policy.Restart.
 	//
 	// No member starts again before all of the previous round have stopped, or have lost their agents. A Stay unit keeps its lost agent, so
 	// its gang restarts only if that agent has interrupted it. Units that are created after a failure are a new gang, even under the same

@@ -14,6 +14,7 @@ func TestDrainWithPinnedUnitsAndWithoutAnObject(t *testing.T) {
 	s.until("logs db", "three\n")
 
 	drain := s.run("drain a")
+	drain.await(t, `without a successor: (task default/db)\n`)
 	drain.await(t, `waiting for task default/db \((pinned to a)\)`)
 	s.run("drain a --force --yes").fails(t, 1, "can run nowhere else: task default/db")
 	require.Empty(t, drain.stdout.String())

@@ -16,7 +16,8 @@ const (
 	PortsFeature   = "ports"
 	SleepFeature   = "sleep"
 	PeersFeature   = "peers"
-	StayFeature    = "stay" // it follows a claim that turns Move into Stay
+	StayFeature    = "stay"  // it follows a claim that turns Move into Stay
+	ProofFeature   = "proof" // it sets ExtendedStatus.Proven
 
 	PrivatePortsFeature = "private-ports"
 
@@ -28,7 +29,7 @@ const (
 func Features() []string {
 	return []string{
 		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,
-		PrivatePortsFeature,
+		PrivatePortsFeature, ProofFeature,
 	}
 }
 

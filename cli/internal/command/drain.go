@@ -31,7 +31,7 @@ func (p *Program) drainCommand() *cobra.Command {
 		Short: "Move all work off an agent, and keep new work off it",
 		Long: `Move all work off an agent, and wait until none is left. It gets no new work until "uncordon", also after a restart.
 Work that is busy, or that a disruption budget protects, moves when that allows it.
-Work that can run only on this agent holds up the drain.`,
+Work that can run only on this agent holds up the drain. Work that no other agent can take is listed first.`,
 		Example: p.example("$0 drain rack-1 --timeout 10m"),
 		Args:    arguments(1, 1),
 	}
@@ -39,20 +39,25 @@ Work that can run only on this agent holds up the drain.`,
 	var yes bool
 	LaterFlags(cmd, func(f *pflag.FlagSet) { f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --force") })
 	return p.remoteCommand(p.completeObjects(withTimeout(cmd, 0), kinds), func(ctx context.Context, r *remote, args []string) error {
+		k, name, err := findObject(r.agentKinds(), args[0])
+		if err != nil {
+			return err
+		}
+		pool := (*p.Config.Agents)[slices.IndexFunc(*p.Config.Agents, func(a controlplane.Agents) bool { return a.Kind == k })]
+		r.noteMissingSuccessors(ctx, pool, name, *force)
 		// Scripts that were written for earlier releases pass --force alone.
 		if in, ok := cmd.InOrStdin().(*os.File); ok && *force && !yes && term.IsTerminal(int(in.Fd())) {
 			if err := r.confirm(ctx, "This stops all work on "+args[0]+", even if it is busy."); err != nil {
 				return err
 			}
 		}
-		k, name, err := r.markAgent(ctx, args[0], `"true"`)
+		_, _, err = r.markAgent(ctx, args[0], `"true"`)
 		if apierrors.IsNotFound(err) && slices.Contains(r.drainedNames(ctx, k), name) {
 			err = nil
 		}
 		if err != nil {
 			return err
 		}
-		pool := (*p.Config.Agents)[slices.IndexFunc(*p.Config.Agents, func(a controlplane.Agents) bool { return a.Kind == k })]
 		err = r.await(ctx, func() (string, error) {
 			var left []string
 			var err error

@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"slices"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents"
 )
 
 // declaredUnit is an object of a kind in Agents.Runs.
@@ -17,6 +20,24 @@ type declaredUnit struct {
 	declared agent.Units[kind.Instance]
 	object   kind.Instance
 	status   *agent.UnitStatus // in object
+}
+
+// noteMissingSuccessors warns of the units of an agent that no other can take.
+func (r *remote) noteMissingSuccessors(ctx context.Context, pool controlplane.Agents, agentName string, force bool) {
+	if len(pool.Runs) == 0 {
+		return
+	}
+	left, err := agents.Config(pool).WithoutSuccessor(ctx, r.client, agentName, force)
+	if apierrors.IsForbidden(err) { // the drain needs fewer permissions, and reports other errors itself
+		r.note("Warning: cannot tell whether other agents can take the work of %s: %v", agentName, err)
+	}
+	var names []string
+	for _, e := range left {
+		names = append(names, describe(e.Kind, e.Unit))
+	}
+	if len(names) > 0 {
+		r.note("Warning: no other agent can take these now, so they would be without a successor: %s", abbreviate(names))
+	}
 }
 
 // remainingUnits describes the units of Agents.Runs that hold up an agent's drain. With force, it also asks them to stop.

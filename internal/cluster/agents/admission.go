@@ -45,6 +45,8 @@ func (p *Pools) guardDeclared(ctx context.Context, r *admission.Request) (denial
 			return d.guard(ctx, r)
 		case r.Kind.Is(d.Kind):
 			return "", d.checkOffer(ctx, r)
+		case d.view.Sets != nil && r.Kind.Is(d.view.Sets.Kind()) && r.Subresource == "":
+			d.reviewSet(ctx, r)
 		}
 	}
 	return "", nil

@@ -216,6 +216,7 @@ func (d *declared) needsWithoutData(unit kind.Instance) (needs agent.Needs, err 
 		needs.Busy = needs.Busy || claims.Label(unit) != ""
 		d.pinToPredecessor(unit, &needs)
 		unitset.FollowArray(unit, &needs)
+		d.stayAwakeForProof(unit, &needs)
 	}
 	return needs, nil
 }

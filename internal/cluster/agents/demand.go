@@ -31,6 +31,15 @@ type survey struct {
 	packing  matching.Packing
 	agents   map[string]*surveyedAgent
 	perAgent []agent.Needs // of the templates of the sets that have a unit on each agent
+
+	// Only for WithoutSuccessor.
+	drained  string
+	forced   bool
+	evacuees []Evacuee
+}
+
+func newSurvey() *survey {
+	return &survey{agents: map[string]*surveyedAgent{}, packing: matching.Packing{Placed: map[string]int{}}}
 }
 
 type surveyedAgent struct {
@@ -53,8 +62,11 @@ func (c Config) Demand(ctx context.Context, api client.Client, offer agent.Offer
 	if err != nil {
 		return Demand{}, err
 	}
-	s := &survey{agents: map[string]*surveyedAgent{}, packing: matching.Packing{Placed: map[string]int{}}}
+	s := newSurvey()
 	if err := s.read(ctx, api, p); err != nil {
+		return Demand{}, err
+	}
+	if err := s.readData(ctx, api, p); err != nil {
 		return Demand{}, err
 	}
 	s.packing.Future = matching.NewFutureBin(&offer, s.perAgent)
@@ -123,7 +135,7 @@ func (s *survey) read(ctx context.Context, api client.Client, p *pool) error {
 			s.addUnit(u.declared, unit)
 		}
 	}
-	return s.readData(ctx, api, p)
+	return nil
 }
 
 // readData marks the agents that have lasting data, which can outlast its unit.
@@ -146,7 +158,7 @@ func (s *survey) readData(ctx context.Context, api client.Client, p *pool) error
 
 func (s *survey) addAgent(p *pool, obj kind.Instance) {
 	offer, err := p.validOffer(obj)
-	open := err == nil && agent.Ready(obj) && !fleet.Draining(obj) && !offer.Unschedulable && !offer.Evacuate
+	open := err == nil && agent.Ready(obj) && !fleet.Draining(obj) && !offer.Unschedulable && !offer.Evacuate && obj.GetName() != s.drained
 	a := &surveyedAgent{bin: matching.NewBin(obj, &offer, open), offer: offer}
 	s.agents[obj.GetName()], s.packing.Bins = a, append(s.packing.Bins, a.bin)
 }
@@ -164,6 +176,11 @@ func (s *survey) addUnit(d *declared, unit kind.Instance) {
 	}
 	switch a := s.agents[status.Agent]; {
 	case err != nil || pod.DeletionTimestamp != nil: // it never runs, or is about to free its resources
+	case unitstate.Holds(status) && status.Agent == s.drained && !d.view.PerAgent(unit) && (s.forced || !needs.Busy):
+		s.evacuees = append(s.evacuees, Evacuee{Kind: d.Units, Unit: unit, item: item})
+		if needs.Agent == "" && (!unitstate.Exhausted(status) || d.view.ReplacedBySet(unit)) {
+			s.packing.Waiting = append(s.packing.Waiting, item)
+		}
 	case status.Agent != "":
 		s.packing.Placed[item.Gang]++
 		if a != nil && unitstate.Holds(status) {

@@ -99,7 +99,14 @@ type gangChange struct {
 func planGang(members []gangMember) (changed []gangChange) {
 	var failed, restarted *gangMember // the latest of each
 	var oldest int64                  // the lowest fence of a bound member
+	var succeeded *gangMember
+	var unfinished int
 	for i, m := range members {
+		if !m.status.Ended() {
+			unfinished++
+		} else if unitstate.Is(m.status, unitstate.Succeeded) && (succeeded == nil || m.status.Fence > succeeded.status.Fence) {
+			succeeded = &members[i]
+		}
 		if m.failsGang() && (failed == nil || m.endedAfter(failed)) {
 			failed = &members[i]
 		}
@@ -123,6 +130,11 @@ func planGang(members []gangMember) (changed []gangChange) {
 			event = unitstate.Evict{Reason: unitstate.ReasonGangRestarts, Message: why}
 		case m.gangFence() != 0 && (oldest == 0 || oldest > m.gangFence()):
 			event = unitstate.ReleaseGang{}
+			if succeeded != nil && unfinished < m.needs.GangSize { // the scheduler would count that member, and place the rest
+				why := fmt.Sprintf("its gang cannot start again as a whole, since %s has succeeded; it stopped with: %s",
+					succeeded.unit.GetName(), s.Message)
+				event = unitstate.FailGang{Why: why}
+			}
 		default:
 			continue
 		}

@@ -210,6 +210,9 @@ func (d *declared) checkNeeds(ctx context.Context, r *admission.Request, unit, o
 
 // deferredChanges returns warnings about the parts of a changed spec that do not apply at once.
 func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []string) {
+	if unitstate.Is(s, unitstate.Running) && unitstate.Exhausted(s) && mustLeave(now, s.Agent) && !now.Canceled {
+		return []string{"the unit has no start left, so it fails when it leaves " + s.Agent}
+	}
 	if !unitstate.Holds(s) || mustLeave(now, s.Agent) {
 		return nil
 	}
@@ -218,6 +221,8 @@ func deferredChanges(s *agent.UnitStatus, before, now *agent.Needs) (warnings []
 	}
 	if s.Phase == agent.Running && s.Policy.Restart != agent.Always {
 		warnings = append(warnings, "the unit keeps running with the spec that it was started with")
+	} else if s.Phase == agent.Running && unitstate.Exhausted(s) {
+		warnings = append(warnings, "the unit has no start left, so it cannot restart with this spec: replace it")
 	}
 	return warnings
 }

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-dev/keelson/apiserver/admission"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/claims"
+	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
@@ -69,6 +71,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 		return nil
 	}
 	pool := unitset.Pool{CheckMembers: d.pools.checkMembers}
+	pool.StoresProofs = func() bool { return d.pools.checkLevel(membership.ServingLevel) == nil }
 	pool.Evict = func(ctx context.Context, unit kind.Instance) error {
 		return d.view.Send(ctx, m.Client(), unit, unitstate.Evacuate{})
 	}
@@ -97,4 +100,14 @@ func (d *declared) occupiedAgent(unit kind.Instance) string {
 
 func (d *declared) turnsToStay(unit, old kind.Instance) bool {
 	return d.claims != nil && d.claims.TurnsToStay(unit, old)
+}
+
+// reviewSet adds the warnings about a write of a set.
+func (d *declared) reviewSet(ctx context.Context, r *admission.Request) {
+	sets := d.view.Sets
+	obj, _ := storedAs(ctx, sets.Kind(), r.Kind, r.Object) // the write reports a failed conversion
+	old, _ := storedAs(ctx, sets.Kind(), r.Kind, r.Old)
+	if obj != nil {
+		r.Warnings = append(r.Warnings, sets.Review(ctx, d.pools.Client, obj, old)...)
+	}
 }

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 )
 
 // minSleepAfter leaves the connection that has woken a unit the time to arrive.
@@ -24,4 +27,12 @@ func validateSleep(n *agent.Needs) error {
 		return errors.New("it has both SleepAfter and a gang, whose members run together: remove one of them")
 	}
 	return nil
+}
+
+// stayAwakeForProof keeps a unit from falling asleep before it has proved its template. An agent of any release counts the idle time only
+// while the unit is ready, so a unit that sleeps is known to work.
+func (d *declared) stayAwakeForProof(unit kind.Instance, needs *agent.Needs) {
+	if needs.SleepAfter >= minSleepAfter && unitstate.Unproven(unit, d.status(unit)) {
+		needs.SleepAfter = max(needs.SleepAfter, min(agentapi.ProofOf(unit), maxTimeout))
+	}
 }

@@ -20,8 +20,12 @@ type Item struct {
 	Gang  string // unique among namespaces; "" for none
 	Group string // of the units that Needs.Spread keeps apart; "" for none
 
-	shape string // equal for items that fit the same bins
+	shape  string // equal for items that fit the same bins
+	packed bool
 }
+
+// Packed reports whether Pack has found a bin for the item.
+func (i *Item) Packed() bool { return i.packed }
 
 // Bin is an agent in a Packing.
 type Bin struct {
@@ -219,6 +223,7 @@ func (p *Packing) put(at placement, n int) {
 	b := p.Bins[at.bin]
 	b.add(at.item, n)
 	b.packed += n
+	at.item.packed = n > 0
 	if at.item.Group == "" {
 		return
 	}

@@ -114,7 +114,7 @@ func (a *array) withdrawn(m *member) bool {
 		return true
 	}
 	stopped := m.is(unitstate.Canceled | unitstate.Waiting)
-	exhausted := agentapi.StartsExhausted(s.Policy.MaxStarts, s.Starts, m.extended().Sleeps)
+	exhausted := unitstate.Exhausted(s)
 	return m.deleted && stopped && !m.canceled && !m.ganged && !exhausted
 }
 

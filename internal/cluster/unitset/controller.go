@@ -36,6 +36,9 @@ type Pool struct {
 
 	// CheckMembers returns an error unless every member of the control plane holds back a successor until its predecessor has stopped.
 	CheckMembers func() error
+
+	// StoresProofs reports whether every member keeps ExtendedStatus.Proven. Nil means false.
+	StoresProofs func() bool
 }
 
 // Occupants are the units of one kind that must have left an evacuated agent before the idle units of sets with PerAgent do.

@@ -1,9 +1,12 @@
 package unitset
 
 import (
+	"context"
+	"fmt"
 	"slices"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/matching"
@@ -96,6 +99,25 @@ func (h *host) machine(needs *agent.Needs) machine {
 }
 
 func (m machine) usable() bool { return m.online && !m.evacuated }
+
+// Review returns warnings about a write of a set. old may be nil.
+func (s *Sets) Review(ctx context.Context, c client.Client, obj, old kind.Instance) []string {
+	now, err := decode(obj)
+	if err != nil { // validation reports it
+		return nil
+	}
+	if old != nil {
+		if before, err := decode(old); err == nil && sameTemplate(&before.Spec.Template, &now.Spec.Template) {
+			return nil
+		}
+	}
+	agents, err := client.For(c, kind.Untyped(s.cfg.Agents)).List(ctx, client.Cached())
+	if err != nil || s.anySuits(agents.Items, new(s.TemplateNeeds(obj))) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the template matches no %s, so none of its units will run until one does: "+
+		"check its selector, tolerations and agent", s.cfg.Agents.Singular)}
+}
 
 // anySuits reports whether one of some agents could run a unit, if it were online and had the capacity.
 func (s *Sets) anySuits(agents []kind.Instance, needs *agent.Needs) bool {

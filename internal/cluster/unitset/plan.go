@@ -140,12 +140,12 @@ func (p *plan) resting(m *member) bool {
 func (p *plan) serves(m *member) bool { return p.available(m) || p.resting(m) }
 
 // fallback returns the revision of the units that keep a set at its size while its rollout does not. The stable one is not brought back
-// once all its units are gone, unless the set is paused.
+// once all its units are gone, unless the set is paused or the current one has harmed an agent.
 func (p *plan) fallback() *revision {
 	left := func(m *member) bool { // an ended unit counts until it has been replaced, but not for as long as it is kept
 		return m.hash == p.stable.Hash && !m.deleted && (m.active() || remaining(m.status.EndedAt, m.backoff()+time.Minute, p.now) > 0)
 	}
-	if p.set.Spec.Paused || slices.ContainsFunc(p.members, left) {
+	if p.set.Spec.Paused || p.failedAgent() != "" || slices.ContainsFunc(p.members, left) {
 		return p.stable
 	}
 	return p.current

@@ -53,6 +53,7 @@ type member struct {
 	wasBusy                  bool // known only for a unit that has succeeded
 	departure                departure
 	cost                     int32
+	gangSize                 int
 	wholeGang                bool
 
 	replaces agentapi.Predecessor // for which it was created
@@ -144,7 +145,8 @@ func (s *Sets) memberOf(unit kind.Instance) member {
 		busy: needs.Busy || err != nil, cost: needs.DeletionCost, wholeGang: needs.WholeGang, // the scheduler reports the error
 		suspended: needs.Suspended || sleeps(s.unitStatus(unit)), spread: len(needs.Spread) > 0,
 		replaces: agentapi.PredecessorOf(unit.GetAnnotations()), canceled: needs.Canceled, ganged: needs.Gang != "",
-		proof: agentapi.ProofOf(unit),
+		gangSize: needs.GangSize,
+		proof:    agentapi.ProofOf(unit), confirmed: agentapi.ProofOf(unit) > 0 && !unitstate.Unproven(unit, s.unitStatus(unit)),
 	}
 }
 
@@ -208,6 +210,7 @@ func (r *reconciler) observeRollout(snap *snapshot) {
 	}
 	snap.matchesNoAgent = err == nil && len(snap.members) > 0 && !r.anySuits(r.agents.List(), &needs)
 	snap.health = map[string]health{"": healthy}
+	stored, confirms := r.pool.StoresProofs != nil && r.pool.StoresProofs(), map[string]bool{}
 	observe := func(name string) {
 		if _, known := snap.health[name]; known {
 			return
@@ -215,6 +218,7 @@ func (r *reconciler) observeRollout(snap *snapshot) {
 		snap.health[name] = absent
 		if obj, exists := r.agents.Get("", name); exists {
 			snap.health[name] = healthOf(obj)
+			confirms[name] = stored && agentapi.HasFeature(obj.GetAnnotations(), agentapi.ProofFeature)
 		}
 	}
 	if set.Status.Progress != nil {
@@ -225,6 +229,7 @@ func (r *reconciler) observeRollout(snap *snapshot) {
 		if stop := m.status.LastStop(); stop != nil {
 			observe(stop.Agent)
 		}
+		m.confirms = confirms[cmp.Or(m.status.Agent, m.agent)]
 	}
 }
 

@@ -15,8 +15,25 @@ func (p *plan) isWholeGang() bool {
 // updated units too, and the set refills with the stable template.
 func (p *plan) planWholeGang() {
 	p.planWithoutSurge()
+	p.dissolveRemnant()
 	if slices.ContainsFunc(p.members, func(m *member) bool { return m.terminating() || m.removed && m.active() }) {
 		p.create = nil // the end of that unit would fail them
+	}
+}
+
+// dissolveRemnant stops what is left of a gang that has lost a member without failing, as by a success. The replacement of that member
+// would otherwise start alone.
+func (p *plan) dissolveRemnant() {
+	active := filter(p.members, (*member).active)
+	remnant := filter(active, func(m *member) bool { return m.wholeGang && m.inService() && !m.removed && len(active) < m.gangSize })
+	if len(p.create) == 0 || len(remnant) == 0 {
+		return
+	}
+	p.create = nil
+	if !slices.ContainsFunc(remnant, func(m *member) bool { return m.busy }) {
+		for _, m := range remnant {
+			p.discard(m)
+		}
 	}
 }
 

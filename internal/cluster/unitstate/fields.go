@@ -58,6 +58,7 @@ var rules = map[string]rule{
 	"Process":     {by: Agent},
 	"Usage":       {by: Agent},
 	"NoOutput":    {by: Agent},
+	"Proven":      {by: Agent, kept: true},
 	"Prepared":    {by: Agent, untilUnbound: true, untilEnded: true},
 	"Addresses":   {by: Agent, untilUnbound: true, untilEnded: true},
 	"Timeout":     {by: ControlPlane, untilUnbound: true, untilEnded: true},

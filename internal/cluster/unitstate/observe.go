@@ -53,7 +53,7 @@ func (c *Observe) apply(s *agent.UnitStatus, now time.Time) {
 			evict(s, ReasonLost, cmp.Or(c.Why, "the session of "+s.Agent+" has expired"))
 			s.Phase = agent.Stopped
 		}
-		if s.Phase == agent.Stopped || s.Phase == agent.Bound && exhausted(s) {
+		if s.Phase == agent.Stopped || s.Phase == agent.Bound && Exhausted(s) {
 			release(s, c, now)
 		}
 	case c.Needs.Canceled || c.Deleted:
@@ -100,7 +100,7 @@ func stopIfDue(s *agent.UnitStatus, c *Observe) {
 		evict(s, "AgentOutdated", c.Outdated)
 	case c.GangFence != 0 && restartsAlone(s):
 		evict(s, ReasonGangRestarts, "the unit was interrupted, so its whole gang starts again")
-	case c.KeepsFailing && !exhausted(s):
+	case c.KeepsFailing && !Exhausted(s):
 		evict(s, "KeepsFailing", "the unit keeps failing on "+s.Agent+": "+s.Message)
 	}
 }
@@ -146,7 +146,7 @@ func release(s *agent.UnitStatus, c *Observe, now time.Time) {
 		s.Phase = agent.Canceled
 	case CauseOf(s) == CauseGangFailed:
 		s.Phase = agent.Failed
-	case exhausted(s):
+	case Exhausted(s):
 		s.Phase = agent.Failed
 		s.Message = fmt.Sprintf("%s, and no start is left (the limit is %d)", s.Message, s.Policy.MaxStarts)
 	default:

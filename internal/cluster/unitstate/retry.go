@@ -40,7 +40,7 @@ func retryIfDue(was, now *agent.UnitStatus, r agent.Retry, w Write) {
 // retryDue reports whether a bound unit is to be retried after the failure that now describes.
 func retryDue(was, now *agent.UnitStatus, r agent.Retry) bool {
 	switch {
-	case Extended(was).Retries >= r.Limit, exhausted(now), CauseOf(now) == CauseWaitTimedOut, CauseOf(now) == CauseGangFailed:
+	case Extended(was).Retries >= r.Limit, Exhausted(now), CauseOf(now) == CauseWaitTimedOut, CauseOf(now) == CauseGangFailed:
 		return false
 	case len(r.ExitCodes) == 0:
 		return true

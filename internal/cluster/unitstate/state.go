@@ -109,7 +109,8 @@ func Is(s *agent.UnitStatus, states State) bool { return Of(s)&states != 0 }
 // Holds reports whether a unit holds resources of an agent.
 func Holds(s *agent.UnitStatus) bool { return s.Agent != "" && !s.Ended() }
 
-func exhausted(s *agent.UnitStatus) bool {
+// Exhausted reports whether a unit may not start again.
+func Exhausted(s *agent.UnitStatus) bool {
 	return agentapi.StartsExhausted(s.Policy.MaxStarts, s.Starts, Extended(s).Sleeps)
 }
 

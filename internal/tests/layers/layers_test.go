@@ -167,7 +167,7 @@ var rules = []rule{
 	{"cli", []string{
 		"internal/conn/duplex", "internal/node/nodebootstrap", "internal/rungroup", "cli/internal/...", "agent", "controlplane",
 		"dashboard", "store", "apiserver/...", "controller", "scheduler", "internal/agentapi", "internal/adminapi", "internal/yamlfile",
-		"internal/kubernetes/jsonpath",
+		"internal/kubernetes/jsonpath", "internal/cluster/agents",
 	}, "a command line for orchestrators without pods"},
 	{"cli/clustercli", []string{"", "cli/...", "agent", "apiserver/builtin", "dashboard", "kubelet/...", "proxy/...", "runtime/..."}, "it adds what needs the kubelet, which cli must not link"},
 	{"internal/adminapi", []string{"internal/agentapi"}, "control planes and their command line both import these types"},

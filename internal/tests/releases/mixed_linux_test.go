@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -158,7 +159,8 @@ func unitsRunOnEachAgent(c *mixedCluster) {
 
 // setsRollOut has an old client start a rollout, and a new one undo it.
 func setsRollOut(c *mixedCluster) {
-	replicas := agent.SetSpec[api.TaskSpec]{Replicas: new(int32(api.Slots + 1))} // more than fit on one agent
+	replicas := agent.SetSpec[api.TaskSpec]{Replicas: new(int32(api.Slots + 1))}    // more than fit on one agent
+	replicas.MinReadySeconds, replicas.MaxSurge = 1, new(intstr.FromString("100%")) // a short proof, on both agents
 	c.createSet("web", replicas, agent.Needs{Resources: agent.Resources{"slots": 1}})
 	c.awaitSet("web", 1, "v1")
 

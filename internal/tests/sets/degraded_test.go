@@ -2,15 +2,18 @@ package sets_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/internal/cluster/agents"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
@@ -72,6 +75,43 @@ func TestMistypedSelector(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWarningForATemplateThatMatchesNoAgent(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 1)
+		f.create(setSpec{})
+		warnings := func(spec string) []string {
+			response, err := f.Client().Do(t.Context(), &client.Request{
+				Verb: client.Patch, Kind: sets.Kind(), Namespace: "default", Name: "web",
+				PatchType: types.MergePatchType, PatchData: []byte(`{"spec":` + spec + `}`),
+			})
+			require.NoError(t, err)
+			return response.Warnings
+		}
+		require.Empty(t, warnings(`{"template":{"spec":{"version":"2"}}}`))
+		require.Contains(t, fmt.Sprint(warnings(`{"template":{"spec":{"needs":{"Agent":"typo"}}}}`)), "the template matches no host")
+		require.Empty(t, warnings(`{"paused":true}`))
+	})
+}
+
+func TestForecastOfADrain(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHost("a", 9)
+		f.create(setSpec{Replicas: new(int32(3))})
+		f.setBusy(true, f.servers()[0])
+		left := func(forced bool) int {
+			f.Advance(time.Second)
+			units, err := agents.Config(config().Agents[0]).WithoutSuccessor(t.Context(), f.Client(), "a", forced)
+			require.NoError(t, err)
+			return len(units)
+		}
+		require.Equal(t, 2, left(false))
+		f.queueAlone("once", agent.Needs{Policy: agent.Policy{MaxStarts: 1}})
+		f.addHost("b", 2)
+		require.Equal(t, 1, left(false))
+		require.Equal(t, 2, left(true))
+	})
 }
 
 func TestEvacuationKeepsTheBudgetPerAgent(t *testing.T) {

@@ -76,7 +76,9 @@ func TestWhichTemplatesNeedAProof(t *testing.T) {
 
 func TestTemplateThatTakesItsAgentDown(t *testing.T) {
 	testenv.Long(t)
-	for name, spec := range kindsOfSets() {
+	all := kindsOfSets()
+	all["minReadySeconds"] = setSpec{PerAgent: true, MinReadySeconds: 60}
+	for name, spec := range all {
 		t.Run(name, func(t *testing.T) {
 			inFarm(t, func(t *testing.T, f *farm) {
 				victims := make(chan string, 100)
@@ -87,7 +89,6 @@ func TestTemplateThatTakesItsAgentDown(t *testing.T) {
 					return runUntilCrash(ctx, task)
 				})
 				spec.ProgressDeadlineSeconds = 120
-				spec.MinReadySeconds = 60
 				f.create(spec)
 				f.roll("harms")
 				victim := <-victims
@@ -176,6 +177,53 @@ func TestBadTemplateDuringAShortOutage(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAgentThatFailsLateInARollout(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		agents := f.addThreeHosts(runUntilCrash)
+		f.create(setSpec{PerAgent: true, MinReadySeconds: 20, ProgressDeadlineSeconds: 120})
+		f.roll("2")
+		f.Advance(25 * time.Second)
+		agents["b"].Cut()
+		require.Contains(t, message(f.await("ProgressDeadlineExceeded"), "Stalled"), "the agent b has failed")
+		require.Equal(t, 1, f.serving("1"))
+	})
+}
+
+func TestUnitsStayAwakeForTheirProof(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range kindsOfSets() {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addThreeHosts(runUntilCrash)
+				spec.ProgressDeadlineSeconds = 30
+				f.createWithNeeds(spec, agent.Needs{Ports: []agent.Port{{Name: "web"}}, SleepAfter: time.Second})
+				f.Advance(5 * time.Second)
+				f.roll("5s")
+				f.await("ProgressDeadlineExceeded")
+				require.GreaterOrEqual(t, f.tally(version)["1"], 2)
+				f.roll("2")
+				f.await("RolloutComplete")
+				f.Advance(5 * time.Second)
+				require.Empty(t, f.running())
+			})
+		})
+	}
+}
+
+func TestClaimsPreferProvenUnits(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHostThatRuns("a", 9, runUntilCrash)
+		f.create(setSpec{Replicas: new(int32(2))})
+		f.roll("2")
+		f.Advance(5 * time.Second)
+		f.change(func(s *setSpec) { s.Paused = true })
+		require.Equal(t, "1", version(f.claim("", nil)))
+		f.Advance(10 * time.Second)
+		require.Equal(t, "2", version(f.claim("", nil)))
+	})
 }
 
 func TestPoolUnderLoadProvesATemplate(t *testing.T) {

@@ -49,6 +49,7 @@ type position struct {
 type class struct {
 	revision string
 	asleep   bool
+	unproven bool
 }
 
 // stock is what one set has.
@@ -143,10 +144,10 @@ func (f *freeUnits) take(w *waiter, held *freeUnit, avoided func(agentName strin
 	return f.pick(w, avoided)
 }
 
-// pick prefers a unit whose agent is not avoided, then one that is awake, then an updated one. Among equals it picks at random, so that
-// members rarely pick the same.
+// pick prefers a unit whose agent is not avoided, then one that is not in its proof, then one that is awake, then an updated one.
+// Among equals it picks at random, so that members rarely pick the same.
 func (f *freeUnits) pick(w *waiter, avoided func(string) bool) *freeUnit {
-	const outdated, asleep, onAvoidedAgent = 1, 2, 4
+	const outdated, asleep, unproven, onAvoidedAgent = 1, 2, 4, 8
 	s := f.sets[w.set]
 	if s == nil {
 		return nil
@@ -161,6 +162,9 @@ func (f *freeUnits) pick(w *waiter, avoided func(string) bool) *freeUnit {
 				rank, choice = 0, next
 				break
 			}
+		}
+		if c.unproven {
+			rank += unproven
 		}
 		if c.asleep {
 			rank += asleep

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
 )
 
@@ -100,7 +101,8 @@ func (s *Server) positionOf(unit kind.Instance) (_ position, free bool) {
 		return position{}, false
 	}
 	needs, err := s.Needs(unit)
-	p := position{set: controller.OwnerOf(unit).UID, class: class{unit.GetLabels()[agentapi.RevisionLabel], asleep}, agent: status.Agent}
+	c := class{revision: unit.GetLabels()[agentapi.RevisionLabel], asleep: asleep, unproven: unitstate.Unproven(unit, status)}
+	p := position{set: controller.OwnerOf(unit).UID, class: c, agent: status.Agent}
 	if data := status.Data(); asleep && data != nil { // a claim pins it there
 		p.agent = data.Agent
 	}

@@ -1,0 +1,40 @@
+package agents
+
+import (
+	"context"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
+)
+
+// Evacuee is a unit on an agent that is about to be drained.
+type Evacuee struct {
+	Kind *kind.Kind
+	Unit kind.Instance
+
+	item *matching.Item
+}
+
+// WithoutSuccessor returns the units of an agent that could not start again on any other now, by the rules of Demand. It omits those of
+// sets with PerAgent, and the busy ones unless the drain is forced.
+func (c Config) WithoutSuccessor(ctx context.Context, api client.Client, agentName string, forced bool) (left []Evacuee, _ error) {
+	p, err := c.detachedPool()
+	if err != nil {
+		return nil, err
+	}
+	s := newSurvey()
+	s.drained, s.forced = agentName, forced
+	if err := s.read(ctx, api, p); err != nil {
+		return nil, err
+	}
+	s.packing.Future = matching.NewBin(p.Kind.New(), &agent.Offer{}, false)
+	s.packing.Pack()
+	for _, e := range s.evacuees {
+		if !e.item.Packed() {
+			left = append(left, e)
+		}
+	}
+	return left, nil
+}
