@@ -106,7 +106,8 @@ func (b *binding) superseded() bool { return b.unbound.isSet() || !active(b.stat
 // warn records an event about the unit.
 func (b *binding) warn(reason, message string) { b.link.warn(b.kind, b.unit(), reason, message) }
 
-func (b *binding) units() client.Typed[kind.Instance] {
+// unitsOf is no method, or each importer of this package would compile client.Typed again.
+func unitsOf(b *binding) client.Typed[kind.Instance] {
 	return client.For(b.link.client(), kind.Untyped(b.kind))
 }
 
@@ -120,7 +121,7 @@ type statusChange func(kind.Instance, *UnitStatus) error
 func (b *binding) write(ctx context.Context, again func(error) bool, change statusChange) (kind.Instance, error) {
 	var written kind.Instance
 	err := b.retry(ctx, again, func(ctx context.Context) (err error) {
-		written, err = b.units().MutateStatus(ctx, b.key.Namespace, b.key.Name, func(unit kind.Instance) error {
+		written, err = unitsOf(b).MutateStatus(ctx, b.key.Namespace, b.key.Name, func(unit kind.Instance) error {
 			if !b.owns(unit) {
 				return ErrUnbound
 			}
@@ -151,7 +152,7 @@ func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.In
 	unit.SetManagedFields(nil) // they are half of the JSON, and a write of the status ignores them
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	written, err := b.units().UpdateStatus(ctx, unit)
+	written, err := unitsOf(b).UpdateStatus(ctx, unit)
 	if err == nil {
 		b.noteWritten(written)
 	}
@@ -225,7 +226,7 @@ func (b *binding) isUnbound(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	selector := fields.SelectorFromSet(fields.Set{agentapi.UnitField: b.link.id.Name, "metadata.name": b.key.Name})
-	page, err := b.units().List(ctx, client.InNamespace(b.key.Namespace), client.Fields(selector))
+	page, err := unitsOf(b).List(ctx, client.InNamespace(b.key.Namespace), client.Fields(selector))
 	return err == nil && (len(page.Items) == 0 || b.bindingOf(page.Items[0]) != b.id)
 }
 

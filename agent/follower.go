@@ -86,7 +86,7 @@ func (f follower) specChanged(a *attempt, unit kind.Instance, since time.Time) e
 	s.Phase, s.Starts, s.Session = Running, s.Starts+1, f.status(a.unit).Session
 	ctx, cancel := context.WithTimeout(a.ctx, writeTimeout)
 	defer cancel()
-	_, err := f.units().UpdateStatus(ctx, unit, client.DryRun())
+	_, err := unitsOf(f.binding).UpdateStatus(ctx, unit, client.DryRun())
 	invalid := apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) // by the application's own validation
 	if awaitsData(err) || err != nil && !invalid && !late {
 		return err

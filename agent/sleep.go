@@ -110,7 +110,7 @@ func (s *sleeper) tryToSleep(a *attempt, limit time.Duration) {
 	agentapi.WaitWhileFrozen(a.ctx)
 	ctx, cancel := context.WithTimeout(a.ctx, minPatience)
 	defer cancel()
-	unit, err := s.units().Get(ctx, s.key.Namespace, s.key.Name)
+	unit, err := unitsOf(s.binding).Get(ctx, s.key.Namespace, s.key.Name)
 	if err != nil || !s.owns(unit) || !s.status(unit).Available() || sleepAfter(s.status(unit)) != limit {
 		s.idle.reset()
 		return
