@@ -1,8 +1,8 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,15 +24,14 @@ type displacement struct {
 func (d *displacement) observe(result error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	message := fmt.Sprint(result)
-	switch timeout, copied := agentapi.ParseCopyDenial(message); {
-	case strings.Contains(message, agentapi.ReplacedDenial):
+	switch denial, displaced := errors.AsType[*agentapi.Displacement](result); {
+	case displaced && denial.Replaced:
 		d.cause = errReplaced
-	case !copied:
+	case !displaced:
 		d.deniedSince, d.cause = time.Time{}, nil
 	case d.deniedSince.IsZero():
 		d.deniedSince = time.Now()
-	case time.Since(d.deniedSince) > 2*timeout: // until then, the live agent may be this machine before its disk was reverted
+	case time.Since(d.deniedSince) > 2*denial.Timeout: // until then, the live agent may be this machine before its disk was reverted
 		d.cause = ErrCloned
 	}
 }

@@ -1,23 +1,42 @@
 package agentapi
 
 import (
+	"encoding/json"
+	"errors"
 	"strings"
 	"time"
 )
 
-// An agent whose certificate has expired can read only its own certificate requests. So it recognizes these parts of their denials, which
-// must not change.
-const (
-	// ReplacedDenial means that its name belongs to another machine.
-	ReplacedDenial = "another agent has joined under the name"
+// DisplacedCondition is on a certificate request that is denied for a Displacement, and has that as its message, in JSON.
+const DisplacedCondition = "Displaced"
 
-	// CopyDenial means that a live agent has renewed the same certificate. The agents' timeout follows, and ends the message.
-	CopyDenial = "belongs to a live agent with a newer copy of this data directory: stop that one and wait "
+// Displacement is the denial of an agent whose name another machine has. With an expired certificate, the agent can read nothing else.
+type Displacement struct {
+	Message string `json:"-"`
+
+	// Replaced means that the other machine has enrolled under the name. Otherwise it is live, and has renewed a copy of the certificate.
+	Replaced bool          `json:"replaced,omitempty"`
+	Timeout  time.Duration `json:"timeout,omitempty"` // of the agents, unless Replaced
+}
+
+func (d *Displacement) Error() string { return d.Message }
+
+// Release 2ca0ad0b knows a Displacement only by these parts of its message, which must not change.
+const (
+	ReplacedDenial = "another agent has joined under the name"
+	CopyDenial     = "belongs to a live agent with a newer copy of this data directory: stop that one and wait " // and the timeout
 )
 
-// ParseCopyDenial returns the timeout in a message that contains CopyDenial.
-func ParseCopyDenial(message string) (timeout time.Duration, ok bool) {
-	_, rest, _ := strings.Cut(message, CopyDenial)
+// ReadDenial returns the error with a denial's message. displaced is the message of its DisplacedCondition, or "".
+func ReadDenial(message, displaced string) error {
+	d := &Displacement{Message: message}
+	if json.Unmarshal([]byte(displaced), d) == nil {
+		return d
+	}
+	_, rest, _ := strings.Cut(message, CopyDenial) // the member may be of release 2ca0ad0b
 	timeout, err := time.ParseDuration(rest)
-	return timeout, err == nil
+	if d.Replaced, d.Timeout = strings.Contains(message, ReplacedDenial), timeout; d.Replaced || err == nil {
+		return d
+	}
+	return errors.New(message)
 }

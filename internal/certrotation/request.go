@@ -144,6 +144,8 @@ func (c *Certificate) request(ctx context.Context, cl client.Client, meta metav1
 // deniedError means that a request will never get a certificate.
 type deniedError struct{ error }
 
+func (e deniedError) Unwrap() error { return e.error }
+
 // wait looks at a request until it is answered.
 func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (*certificatesv1.CertificateSigningRequestStatus, error) {
 	began, told := time.Now(), false
@@ -175,10 +177,14 @@ func (c *Certificate) wait(ctx context.Context, cl client.Client, name string) (
 			continue
 		}
 		last = nil
+		var displaced string
 		for _, cond := range req.Status.Conditions {
+			if cond.Type == agentapi.DisplacedCondition { // it precedes the denial
+				displaced = cond.Message
+			}
 			if cond.Type == certificatesv1.CertificateDenied || cond.Type == certificatesv1.CertificateFailed {
-				return nil, deniedError{fmt.Errorf("identity: the certificate request %s is %s: %s %s", name, cond.Type, cond.Reason,
-					cond.Message)}
+				message := fmt.Sprintf("identity: the certificate request %s is %s: %s %s", name, cond.Type, cond.Reason, cond.Message)
+				return nil, deniedError{agentapi.ReadDenial(message, displaced)}
 			}
 			if cond.Type == agentapi.HeldCondition && (held == nil || cond.Message != reason) {
 				told, reason = true, cond.Message

@@ -91,7 +91,8 @@ func (e *Enrollments) identify(ctx context.Context, req *csr, opts ...client.Opt
 			c.id.Instance = fleet.Holder(c.lease) // an earlier attempt may have added labels
 		}
 	case proven.Instance != "" && !c.nameBelongsTo(id): // a machine that was replaced must not take the name back by itself
-		return nil, denyf("%s %s: to replace it, remove the subdirectory pki and use a token", agentapi.ReplacedDenial, id.Name)
+		return nil, displaced(agentapi.Displacement{Replaced: true},
+			"%s %s: to replace it, remove the subdirectory pki and use a token", agentapi.ReplacedDenial, id.Name)
 	case c.tokenID == "":
 		return nil, denyf("the expired certificate is revoked, or is not that of the agent %s: use a token", id.Name)
 	}
@@ -169,7 +170,8 @@ func (c *candidate) checkName(ctx context.Context, credentials Credentials) (err
 
 func (c *candidate) nameTaken() error {
 	if c.returning {
-		return denyf("the name %s %s%s", c.id.Name, agentapi.CopyDenial, c.pool.Timeout)
+		return displaced(agentapi.Displacement{Timeout: c.pool.Timeout},
+			"the name %s %s%s", c.id.Name, agentapi.CopyDenial, c.pool.Timeout)
 	}
 	return denyf("the name %s belongs to a live agent: choose another name, use that agent's DataDir, or stop it and wait %s",
 		c.id.Name, c.pool.Timeout)

@@ -3,6 +3,7 @@ package enrollment
 import (
 	"context"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -57,6 +58,11 @@ func (e deniedError) Error() string { return string(e) }
 
 func denyf(format string, args ...any) error { return deniedError(fmt.Sprintf(format, args...)) }
 
+// displaced returns a deniedError that tells a machine to stop its units.
+func displaced(d agentapi.Displacement, format string, args ...any) error {
+	return fmt.Errorf("%w%w", denyf(format, args...), &d) // d has no text of its own
+}
+
 // IsEnrollment reports whether a request is one for Enrollments.
 func IsEnrollment(req *csr) bool {
 	return req.Spec.SignerName == agentapi.ClientSigner && HasToken(&authn.User{Groups: req.Spec.Groups})
@@ -78,9 +84,24 @@ func (e *Enrollments) Restrict(ctx context.Context, req *csr, parsed *x509.Certi
 	}
 	if denied, ok := errors.AsType[deniedError](err); ok {
 		e.Log.Info("denied an enrollment", zap.String("user", asked.User()), zap.String("request", req.Name), zap.Error(denied))
+		if d, ok := errors.AsType[*agentapi.Displacement](err); ok {
+			return "", delay, e.denyDisplaced(ctx, req, d, denied.Error())
+		}
 		return denied.Error(), 0, nil
 	}
 	return "", delay, err
+}
+
+// denyDisplaced denies a request as the controller would, and adds agentapi.DisplacedCondition in the same write.
+func (e *Enrollments) denyDisplaced(ctx context.Context, req *csr, d *agentapi.Displacement, message string) error {
+	verdict := certificatesv1.CertificateDenied
+	if conditionOf(req, certificatesv1.CertificateApproved) != nil {
+		verdict = certificatesv1.CertificateFailed
+	}
+	details, _ := json.Marshal(d) // cannot fail
+	req = withCondition(req, agentapi.DisplacedCondition, "NameTaken", string(details))
+	_, err := e.Client.Do(ctx, conditionsUpdate(withCondition(req, verdict, "AutoDenied", message)))
+	return err
 }
 
 func (e *Enrollments) checkRevocation(ctx context.Context, req *csr, id agentapi.ID) error {
