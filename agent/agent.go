@@ -196,7 +196,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	stop := &a.shutdown
 	defer stop.advance(returnedFromRun)
 	defer a.unlock()
-	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.skipDrain, Kill: a.processes.Kill})()
+	defer agentapi.PublishControls(ctx, &agentapi.Controls{Units: a.runningUnits, Stop: a.hurry, Kill: a.processes.Kill})()
 	a.openDisk(ctx)
 	a.ports.open(ctx, &a.cfg)
 	h := a.newHeartbeat()

@@ -40,6 +40,11 @@ type attempt struct {
 	newData  bool          // see Task.NewData
 	reported chan struct{} // closed when the control plane knows that it has started, or never will
 
+	// A request to stop cancels wanted. ctx follows at once, or after the drainer if the unit has ports.
+	wanted      context.Context
+	requestStop context.CancelCauseFunc
+	connections connections
+
 	ctx     context.Context // canceled when the application's function has to stop
 	cancel  context.CancelCauseFunc
 	calling atomic.Bool // that function has not returned
@@ -76,14 +81,37 @@ type taskEnv struct {
 func (e *taskEnv) newAttempt(unit kind.Instance) *attempt {
 	b := e.binding
 	return &attempt{
-		taskEnv: e, id: b.id + runSeparator + rand.Text()[:8], unit: unit, before: b.unit(), cancel: func(error) {},
+		taskEnv: e, id: b.id + runSeparator + rand.Text()[:8], unit: unit, before: b.unit(),
+		cancel: func(error) {}, requestStop: func(error) {}, connections: connections{ended: make(chan struct{}, 1)},
 		reported: make(chan struct{}), started: newLatch(), changed: make(chan struct{}, 1), recording: make(chan struct{}, 1),
 		newData: e.data.isNew.Load() && b.running.Load() == nil, cluster: b.link.restored.Load(),
 	}
 }
 
+// begin creates the attempt's contexts. The caller must call end.
+func (a *attempt) begin(parent context.Context, drains bool) {
+	a.wanted, a.requestStop = context.WithCancelCause(parent)
+	a.ctx, a.cancel = a.wanted, a.requestStop
+	if drains {
+		a.ctx, a.cancel = context.WithCancelCause(context.WithoutCancel(parent))
+	}
+}
+
+func (a *attempt) end() {
+	a.cancel(nil)
+	a.requestStop(nil)
+}
+
+// skipDrain carries out a request to stop, if there is one, while the application's function does not run.
+func (a *attempt) skipDrain() {
+	if a.wanted.Err() != nil {
+		a.cancel(context.Cause(a.wanted))
+	}
+}
+
 // call calls the application's function. If that is slow to stop, the unit is reported as not ready meanwhile.
 func (a *attempt) call() outcome {
+	a.skipDrain()
 	if a.ctx.Err() != nil && !a.adopted {
 		return interrupted(context.Cause(a.ctx))
 	}
@@ -100,6 +128,7 @@ func (a *attempt) call() outcome {
 	var err error
 	select {
 	case err = <-result:
+		a.skipDrain()
 		if a.ctx.Err() == nil && !errors.Is(err, agentapi.ErrAbandoned) {
 			return returned(err)
 		}

@@ -50,7 +50,11 @@ func (c classified) Unwrap() []error { return []error{c.interruption, c.class} }
 // stopRequest returns why the control plane does not want a unit to run, or nil.
 func stopRequest(unit kind.Instance, s *UnitStatus) error {
 	if unit.GetDeletionTimestamp() != nil {
-		return classified{&interruption{"Deleted", "the unit was deleted"}, ErrDeleted}
+		deleted := classified{&interruption{"Deleted", "the unit was deleted"}, ErrDeleted}
+		if agentapi.PlannedDeletion(unit) && active(s) {
+			return planned{deleted}
+		}
+		return deleted
 	}
 	if s.Phase == Bound || s.Phase == Running {
 		return nil
@@ -60,11 +64,15 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 	if s.Keelson != nil {
 		cause = cmp.Or(s.Keelson.Cause, cause)
 	}
+	class := ErrEvicted
 	switch {
 	case cause == StopCause(Canceled) || s.Phase == Canceled:
 		return classified{why, ErrCanceled}
 	case cause == agentapi.Suspended:
-		return classified{why, ErrSuspended}
+		class = ErrSuspended
 	}
-	return classified{why, ErrEvicted}
+	if s.Phase == Stopping && cause != agentapi.GangFailed {
+		return planned{classified{why, class}}
+	}
+	return classified{why, class}
 }

@@ -10,7 +10,7 @@ import (
 // Applications read Usage, Retries, RetryAt and Sleeps, and through the methods of UnitStatus also LastStop, Devices, Addresses, Data and
 // Asleep. The other fields are the protocol between the control plane and its agents:
 //
-//   - Needs that the agent enforces: Timeout, Ports and SleepAfter.
+//   - Needs that the agent enforces: Timeout, Ports, SleepAfter and DrainPeriod.
 //   - The run: Process, NoOutput and Cause.
 //   - Sets and gangs: Group, GangStarts, GangFence, Predecessor and Prepared.
 type ExtendedStatus struct {
@@ -72,6 +72,9 @@ type ExtendedStatus struct {
 
 	// Proven is set by the agent once a unit with which a set tries a new template has stayed ready for SetSpec.MinReadySeconds.
 	Proven bool `json:"proven,omitempty"`
+
+	// DrainPeriod is Needs.DrainPeriod while the unit is bound. Nil means the grace period, and 0 no delay.
+	DrainPeriod *metav1.Duration `json:"drainPeriod,omitempty"`
 }
 
 // StopCause is why the control plane has stopped a unit or keeps it waiting, such as Evicted, Suspended or Canceled. No client can set it.

@@ -18,7 +18,7 @@ type follower struct {
 	claim       func(a *attempt, running bool) statusChange
 }
 
-func (f follower) watch(a *attempt) { a.cancel(f.follow(a)) }
+func (f follower) watch(a *attempt) { a.requestStop(f.follow(a)) }
 
 // follow keeps a running attempt and the control plane in agreement, and returns why the attempt must stop. A restore can take the
 // unit back to an earlier spec, phase or readiness, which the informer does not tell from a late event, so a read confirms a difference.

@@ -45,7 +45,7 @@ func (w *worker) steps(s *start) []step {
 	}
 }
 
-// watcher accompanies a run, and may cancel it. It returns when the attempt's context is canceled, or before.
+// watcher accompanies a run, and may cancel it or request its stop. It returns when the attempt's context is canceled, or before.
 type watcher struct {
 	applies bool
 	watch   func(*attempt)
@@ -62,8 +62,9 @@ func (w *worker) watchers(a *attempt, probes prober) []watcher {
 		{agentapi.ProofOf(a.unit) > 0, prover{w.binding}.watch},
 		{probed, probes.watch},
 		{probed, probes.reportReadiness},
-		{len(portsOf(w.status(a.unit))) > 0, w.sleeper.watch},
-		{len(portsOf(w.status(a.unit))) > 0, checkAddresses},
+		{a.hasPorts(), w.sleeper.watch},
+		{a.hasPorts(), drainer{w.binding}.watch},
+		{a.hasPorts(), checkAddresses},
 		{w.runner.prepare != nil, w.preparation.watch},
 	}
 }
@@ -147,10 +148,10 @@ func (w *worker) runAttempt(a *attempt) outcome {
 
 // oversee calls the application's function beside the watchers.
 func (w *worker) oversee(a *attempt) outcome {
-	a.ctx, a.cancel = context.WithCancelCause(w.wanted)
+	a.begin(w.wanted, a.hasPorts())
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	defer a.cancel(nil)
+	defer a.end()
 	w.saved.begin(a.unit)
 	agentapi.WaitWhileFrozen(a.ctx)
 	probes, err := a.probesOf(a.unit)

@@ -56,6 +56,8 @@ func (a *attempt) bind(port Port) (io.Closer, error) {
 	return socket, nil
 }
 
+func (a *attempt) hasPorts() bool { return len(portsOf(a.binding.status(a.unit))) > 0 }
+
 // find returns a port of the attempt, and where on the machine it is.
 func (a *attempt) find(name string, udp bool) (Port, portHost, uint16, error) {
 	s := a.binding.status(a.unit)

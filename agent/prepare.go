@@ -129,8 +129,8 @@ func (p *preparation) prepareVersion(ctx context.Context, unit kind.Instance) er
 	close(a.reported)
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
-	a.ctx, a.cancel = context.WithCancelCause(ctx)
-	defer a.cancel(nil)
+	a.begin(ctx, false)
+	defer a.end()
 	helpers.Go(func() { p.reportPreparing(a) })
 	helpers.Go(func() {
 		if p.awaitUnit(a.ctx, func(now kind.Instance) bool { return !p.kind.SameSpec(now, unit) }) {

@@ -37,7 +37,8 @@ type Runner[U kind.Instance] struct {
 	// as an event, and does not prevent the stop. It is not called when Run returns by itself, a container outlives the agent, or the
 	// session of an Exclusive unit has expired. Nil means none.
 	//
-	// Probes have ended by the time of the call, and the unit is reported as not ready. The event for an error is BeforeStopFailed.
+	// Needs.DrainPeriod and the probes have ended by the time of the call, and the unit is reported as not ready. The event for an error
+	// is BeforeStopFailed.
 	BeforeStop func(ctx context.Context, t *Task[U]) error
 
 	// Probes returns the health checks of a run. It is called repeatedly, also before the run begins. Nil means none.

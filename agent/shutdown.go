@@ -17,6 +17,7 @@ import (
 type shutdown struct {
 	mode      atomic.Int32 // a stopMode
 	stages    [returnedFromRun + 1]*latch
+	abrupt    *latch                // the stop is not orderly, so no unit waits for its connections
 	abandoned atomic.Pointer[error] // why a unit may still be running, although the agent has stopped waiting for it
 	err       error                 // why the stop was not reported; Run owns it until it has returned
 }
@@ -46,6 +47,7 @@ func (s *shutdown) init(ephemeral bool) {
 	for i := range s.stages {
 		s.stages[i] = newLatch()
 	}
+	s.abrupt = newLatch()
 	if ephemeral {
 		s.escalate(leaving)
 	}
@@ -83,6 +85,12 @@ func (a *Agent) beginDrain() {
 func (a *Agent) skipDrain() {
 	a.beginDrain()
 	a.shutdown.advance(drainOver)
+}
+
+// hurry implements agentapi.Controls.Stop.
+func (a *Agent) hurry() {
+	a.shutdown.abrupt.set()
+	a.skipDrain()
 }
 
 // Drain makes the agent take no new units until it is restarted, and waits until none of its Runners' units runs or ctx is canceled.
@@ -164,7 +172,10 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 		}
 		a.shutdown.advance(drainOver)
 	})
-	await(alive, a.shutdown.at(drainOver).done)
+	defer context.AfterFunc(alive, a.shutdown.abrupt.set)()
+	if !await(alive, a.shutdown.at(drainOver).done) || agentapi.Crashed(ctx) != nil {
+		a.shutdown.abrupt.set()
+	}
 	stop(cmp.Or(agentapi.Crashed(ctx), a.shutdown.cause()))
 	a.shutdown.advance(stoppingUnits)
 	if agentapi.Crashed(ctx) == nil { // the others may need the per-agent units while they stop, as they need a proxy or a log shipper
@@ -176,11 +187,11 @@ func (a *Agent) runUnits(ctx, alive context.Context) {
 	running.Wait()
 }
 
-// longestGrace returns the longest grace period among the running units of sets with PerAgent, or among the others.
+// longestGrace returns the longest time to stop among the running units of sets with PerAgent, or among the others.
 func (a *Agent) longestGrace(perAgent bool) (grace time.Duration) {
 	for w := range a.workers {
 		if w.perAgent == perAgent && w.started.Load() && !w.finished.isSet() {
-			grace = max(grace, w.policy.GracePeriod())
+			grace = max(grace, w.timeToStop())
 		}
 	}
 	return grace

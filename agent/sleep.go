@@ -25,11 +25,11 @@ func sleepAfter(s *UnitStatus) time.Duration {
 }
 
 // idleGate counts the connections and commands that keep a binding awake. It closes only while there is none, and then admits no more.
-// So each connection either keeps the unit awake, or is rejected before it has reached the unit. The zero value is open.
+// So each connection either keeps the unit awake, or is rejected before it has reached the unit.
 type idleGate struct {
 	mu     sync.Mutex
 	users  int
-	since  time.Time // when the last user left
+	since  time.Time // when the last user left, or the binding began
 	closed bool
 }
 
@@ -50,11 +50,10 @@ func (g *idleGate) leave() {
 	g.since = time.Now()
 }
 
-// reset makes the idle time count from now.
-func (g *idleGate) reset() {
+func (g *idleGate) count() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.since = time.Now()
+	return g.users
 }
 
 func (g *idleGate) idleFor() time.Duration {
@@ -82,43 +81,55 @@ type sleeper struct {
 // watch stops the unit once it has been idle for ExtendedStatus.SleepAfter, which can change meanwhile. The time counts only
 // while the status shows the unit as ready, since the connection that has woken it waits for that.
 func (s *sleeper) watch(a *attempt) {
+	var since time.Time
 	for counting := false; a.ctx.Err() == nil; {
 		unit, changed := s.watchUnit()
 		status := s.status(unit)
 		limit := sleepAfter(status)
 		if !counting {
-			s.idle.reset()
+			since = time.Now()
 		}
 		var due <-chan time.Time
 		if counting = limit > 0 && status.Available(); counting {
-			due = time.After(limit - s.idle.idleFor())
+			due = time.After(limit - min(time.Since(since), s.idle.idleFor()))
 		}
 		select {
 		case <-due:
-			s.tryToSleep(a, limit)
+			if s.idle.idleFor() < limit {
+				continue
+			}
+			if counting = s.mayStop(a.ctx, limit, UnitStatus.Available); counting && s.idle.closeIfIdleFor(limit) {
+				a.updateRecord(func(r *runRecord) { r.IdleFor = limit })
+				s.fallAsleep(limit)
+				return
+			}
 		case <-changed:
 		case <-a.ctx.Done():
 		}
 	}
 }
 
-// tryToSleep stops an idle unit, but only after a consistent read has shown that the control plane is there to wake it.
-func (s *sleeper) tryToSleep(a *attempt, limit time.Duration) {
-	if s.idle.idleFor() < limit {
+// afterBackOff stops a unit that was woken and keeps exiting, once it is idle. A dial that still waits wakes it again, which resets its
+// back-off, so that takes at least the longest one. A unit that has never slept stays awake, since sleep would make it pass for working.
+func (s *sleeper) afterBackOff() {
+	status := s.status(s.unit())
+	limit := sleepAfter(status)
+	if limit == 0 || status.Keelson.Sleeps == 0 || s.idle.idleFor() < max(limit, maxRestartDelay) {
 		return
 	}
-	agentapi.WaitWhileFrozen(a.ctx)
-	ctx, cancel := context.WithTimeout(a.ctx, minPatience)
-	defer cancel()
-	unit, err := unitsOf(s.binding).Get(ctx, s.key.Namespace, s.key.Name)
-	if err != nil || !s.owns(unit) || !s.status(unit).Available() || sleepAfter(s.status(unit)) != limit {
-		s.idle.reset()
-		return
-	}
-	if s.idle.closeIfIdleFor(limit) {
-		a.updateRecord(func(r *runRecord) { r.IdleFor = limit })
+	restarting := func(now UnitStatus) bool { return now.Phase == Bound && now.StartedAt != nil }
+	if s.mayStop(s.wanted, limit, restarting) && s.idle.closeIfIdleFor(limit) {
 		s.fallAsleep(limit)
 	}
+}
+
+// mayStop reports whether a consistent read confirms the unit's state, and so shows that the control plane is there to wake it.
+func (s *sleeper) mayStop(ctx context.Context, limit time.Duration, expected func(UnitStatus) bool) bool {
+	agentapi.WaitWhileFrozen(ctx)
+	ctx, cancel := context.WithTimeout(ctx, minPatience)
+	defer cancel()
+	unit, err := unitsOf(s.binding).Get(ctx, s.key.Namespace, s.key.Name)
+	return err == nil && s.owns(unit) && expected(*s.status(unit)) && sleepAfter(s.status(unit)) == limit
 }
 
 func (s *sleeper) fallAsleep(idleFor time.Duration) {

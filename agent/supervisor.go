@@ -100,7 +100,9 @@ func (s *supervisor) connect() error {
 // supervise runs the units until ctx is canceled, and waits until they have stopped. The cause of ctx is why they stop.
 func (s *supervisor) supervise(ctx context.Context) {
 	defer s.group.Wait()
-	s.group.Go(func() { _ = s.units.Run(ctx) }) // fails only if it runs twice
+	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopWatching()
+	s.group.Go(func() { _ = s.units.Run(watching) }) // fails only if it runs twice
 	s.sync(ctx, s.byBinding(s.savedUnits()))
 	if s.units.Wait(ctx) != nil {
 		return
@@ -115,6 +117,7 @@ func (s *supervisor) supervise(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
+			s.followDrains()
 			return
 		case <-s.wake:
 		case <-s.edit:
@@ -136,6 +139,33 @@ func (s *supervisor) supervise(ctx context.Context) {
 		for binding := range s.obsolete.Range {
 			s.obsolete.Delete(binding)
 			s.removeUnlessUsed(binding.(string))
+		}
+	}
+}
+
+// followDrains keeps the units that still serve up to date while the agent stops, so that a deletion or a claim takes effect.
+func (s *supervisor) followDrains() {
+	for {
+		var serving *attempt
+		for _, w := range *s.workers.Load() {
+			a := w.running.Load()
+			if a == nil || !a.hasPorts() || a.ctx.Err() != nil {
+				continue
+			}
+			serving = a
+			if unit, ok := s.units.Get(w.key.Namespace, w.key.Name); ok && s.bindingOf(unit) == w.id {
+				w.update(unit)
+			} else {
+				w.unbind()
+			}
+		}
+		if serving == nil {
+			return
+		}
+		select {
+		case <-s.wake:
+		case <-s.edit:
+		case <-serving.ctx.Done():
 		}
 	}
 }

@@ -81,9 +81,10 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 
 // Restart cancels the context of Runner.Run with ErrSpecChanged, and has the unit started again on this agent, whatever its
 // Policy.Restart is. Call it for a change that the unit cannot follow, such as of a Secret. why becomes the message of its last stop.
-// The start counts against Policy.MaxStarts. A call by Runner.Prepare fails the preparation.
+// Open connections get Needs.DrainPeriod first. The start counts against Policy.MaxStarts. A call by Runner.Prepare fails the
+// preparation.
 func (t *Task[U]) Restart(why string) {
-	t.attempt.cancel(classified{&interruption{errSpecChanged.reason, shorten(why)}, ErrSpecChanged})
+	t.attempt.requestStop(classified{&interruption{errSpecChanged.reason, shorten(why)}, ErrSpecChanged})
 }
 
 // Mask makes Log replace a secret with *** from now on, also in later runs while the unit stays bound to this process. It applies to the

@@ -24,6 +24,10 @@ func (a *Agent) serveUnits(w http.ResponseWriter, r *http.Request) {
 		s.serveDial(w, r)
 		return
 	}
+	if s != nil && subresource == agentapi.ConnectionsPath {
+		s.serveConnections(w)
+		return
+	}
 	if s == nil || subresource != "log" && (subresource != "exec" || s.exec == nil || !isExec(r) && a.cfg.Handler != nil) {
 		if a.cfg.Handler == nil {
 			http.Error(w, fmt.Sprintf("the agent does not serve %s: see Runner.Exec and Config.Handler", subresource), http.StatusNotFound)
@@ -80,7 +84,11 @@ func serveLog(out http.ResponseWriter, r *http.Request, log *unitlog.Log) {
 // serveExec runs a command for the unit of w, which may be nil.
 func serveExec(out http.ResponseWriter, r *http.Request, w *worker) {
 	var a *attempt
-	if w != nil && w.sleeper.idle.enter() {
+	if w != nil {
+		if !w.sleeper.idle.enter() { // the control plane wakes it, and repeats the request
+			http.Error(out, ErrAsleep.Error(), http.StatusConflict)
+			return
+		}
 		defer w.sleeper.idle.leave()
 		a = awaitAttempt(r.Context(), w.binding)
 	}

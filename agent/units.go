@@ -96,8 +96,8 @@ type Needs struct {
 	// API rejects a change of them while the unit is bound.
 	Ports []Port
 
-	// SleepAfter stops a ready unit that has had neither a dialed connection nor an exec for that long: see [ErrAsleep]. The next dial
-	// wakes it. It is at least a second, needs a TCP port, and may change at any time. 0 means never.
+	// SleepAfter stops a ready unit that has had neither a dialed connection nor an exec for that long: see [ErrAsleep]. The next dial or
+	// exec wakes it. It is at least a second, needs a TCP port, and may change at any time. 0 means never.
 	//
 	// An open connection keeps the unit awake, including one that a gateway keeps for reuse. An agent that cannot reach the control plane
 	// keeps its units awake, and one that restarts counts again. A change to 0 wakes the unit, but a suspended one starts only when it is
@@ -121,8 +121,8 @@ type Needs struct {
 
 	// DeletionCost orders units that are otherwise equal when some must stop. The lowest cost goes first.
 	//
-	// A set removes its unavailable units first, then goes by the cost, then takes those that are least spread, and then the newest.
-	// Preemption takes the lowest priority first, then the lowest cost, and then the latest start.
+	// A set removes its unavailable units first, then goes by the cost, then takes those that are least spread, then those with the
+	// fewest connections, and then the newest. Preemption takes the lowest priority first, then the lowest cost, and then the latest start.
 	DeletionCost int32
 
 	// Timeout limits each run. The agent stops a unit that exceeds it, which then fails with the reason TimedOut. A change applies to a
@@ -135,6 +135,12 @@ type Needs struct {
 
 	// Retry returns a failed unit to the queue. It cannot be combined with Policy.Restart, which restarts a unit on its agent.
 	Retry Retry
+
+	// DrainPeriod is how long dialed connections may delay a planned stop: a removal by the unit's set, an eviction, a suspension, a
+	// restart on its agent, or that agent's orderly stop. The unit gets no new ones meanwhile. Runner.BeforeStop and the whole grace
+	// period follow. It needs a TCP port, is at most an hour, and may change at any time. 0 means the grace period, and a negative value
+	// no delay.
+	DrainPeriod time.Duration
 }
 
 // Retry specifies when a unit that has failed is placed again. It prefers an agent on which the unit has not failed. The zero value

@@ -30,6 +30,7 @@ type worker struct {
 	preparation *preparation
 	starter     *starter
 	sleeper     *sleeper
+	dials       dials
 
 	// The worker's goroutine owns these.
 	previous *outcome   // of the last attempt
@@ -57,11 +58,15 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	w.admission = admission{b, a.supervisors}
 	w.devices = unitDevices{b, a.devices, a.leftovers, &a.engine}
 	w.saved = &savedUnit{binding: b, inputs: w.inputs, saving: make(chan struct{}, 1)}
-	w.onWritten = w.saved.noteVersion
+	w.dials = newDials(b)
+	w.onWritten = func(unit kind.Instance) {
+		w.dials.noteVersion(unit)
+		w.saved.noteVersion(unit)
+	}
 	w.preparation = &preparation{binding: b, env: env, saved: w.saved, synced: s.synced}
 	w.ports = &unitPorts{binding: b, machine: a.ports, inUse: a.portsInUse, prepared: w.preparation.version}
 	w.starter = &starter{b, env, w.saved, w.preparation.isPrepared, !synced && status.Phase == Running}
-	w.sleeper = &sleeper{binding: b}
+	w.sleeper = &sleeper{binding: b, idle: idleGate{since: time.Now()}}
 	return w
 }
 
@@ -70,6 +75,7 @@ func (w *worker) update(unit kind.Instance) {
 	if known := w.latest.Load(); known != nil && *known == unit {
 		return
 	}
+	w.dials.noteVersion(unit)
 	w.latest.Store(&unit)
 	if cause := stopRequest(unit, w.status(unit)); cause != nil {
 		w.stop(cause)
@@ -150,6 +156,7 @@ func (w *worker) execute() outcome {
 			delay = minRestartDelay
 		}
 		w.backOff(&result, delay, unit.GetGeneration())
+		w.sleeper.afterBackOff()
 		delay = min(2*delay, maxRestartDelay)
 	}
 }

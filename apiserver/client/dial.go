@@ -19,7 +19,7 @@ import (
 // keelson-dial. ctx limits only the call. The error is a Conflict if the unit is not running, and matches syscall.ECONNREFUSED if the unit
 // accepts no connection.
 //
-// Dial wakes a unit that has Needs.SleepAfter, and waits up to five minutes until it is ready.
+// Dial wakes a unit that sleeps. It waits up to five minutes until such a unit, or one that restarts or moves, is ready.
 //
 // The connection has deadlines, and a method CloseWrite() error. Read returns io.EOF only if the unit has closed its side. Close delivers
 // what was written in the background, so a process that is about to exit should call CloseWrite and read to the end.

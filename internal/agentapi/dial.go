@@ -28,6 +28,10 @@ const (
 	NoQuorumCause metav1.CauseType = "NoQuorum"
 )
 
+// ConnectionsPath is called like a subresource of any unit on an agent, but is none in the API. The response is a JSON object with the
+// number of open dials and commands by UID, for those of the agent's units of that kind that have any.
+const ConnectionsPath = "keelson-connections"
+
 const refusalHeader = "Keelson-Refusal"
 
 // RefuseDial is an agent's response to a dial, with DrainingCause or ClaimedCause. Release 2ca0ad0b takes it for a unit that has stopped.

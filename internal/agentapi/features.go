@@ -23,6 +23,9 @@ const (
 
 	// TunnelsFeature means that it keeps tunnels to several members, and knows StaleHeader and QuorumPath.
 	TunnelsFeature = "tunnels"
+
+	// DrainFeature means that it drains a unit before a planned stop, and knows DialSetParameter and ConnectionsPath.
+	DrainFeature = "drain"
 )
 
 // Features returns those that every agent of this release has.
@@ -30,6 +33,7 @@ func Features() []string {
 	return []string{
 		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,
 		PrivatePortsFeature, ProofFeature,
+		DrainFeature,
 	}
 }
 

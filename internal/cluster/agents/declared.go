@@ -99,7 +99,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 	p.pools.declared = append(p.pools.declared, d)
 	return d.register(kinds, at, map[string]kind.Handler{
 		"log":                        {Get: d.serveLog},
-		"exec":                       d.forwarder("exec"),
+		"exec":                       d.execHandler(),
 		duplex.DialSubresource:       {Post: d.serveDial, Upgrade: d.serveDial},
 		agentapi.SavedLogSubresource: {Post: d.saveLog},
 	})

@@ -28,7 +28,7 @@ func (d *declared) serveDial(ctx context.Context, call kind.Call) (io.ReadCloser
 	if call.Query.Get("fence") != "" { // that binding ends with a sleep
 		return d.dialRunning(ctx, call)
 	}
-	return d.dialAwake(ctx, call.Object, func(unit kind.Instance) (io.ReadCloser, error) {
+	return d.whenReady(ctx, call.Object, d.patienceOf(&call), func(unit kind.Instance) (io.ReadCloser, error) {
 		call.Object = unit
 		if err := d.checkDial(&call); err != nil { // its ports may have changed
 			return nil, err
@@ -44,10 +44,16 @@ func (d *declared) dialRunning(ctx context.Context, call kind.Call) (io.ReadClos
 		conflict.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: agentapi.DataUnavailableCause, Message: s.Data().Reason}}
 		return nil, conflict
 	}
+	if drains(call.Object, s) {
+		return nil, d.dialRefusal(call.Object, agentapi.DrainingCause, "the unit is stopping, and takes no new connections")
+	}
 	if s.Phase != agent.Running {
 		return nil, d.dialConflict(call.Object, fmt.Sprintf("the unit is %s, and can be dialed only while it is Running", s.Phase))
 	}
-	call.Query = url.Values{"port": {call.Query.Get("port")}, "fence": {strconv.FormatInt(s.Fence, 10)}}
+	call.Query = url.Values{
+		"port": {call.Query.Get("port")}, "fence": {strconv.FormatInt(s.Fence, 10)},
+		agentapi.DialSetParameter: call.Query[agentapi.DialSetParameter], // nil omits it
+	}
 	stream, err := d.forward(ctx, http.MethodPost, duplex.DialSubresource, &call)
 	if failure, ok := errors.AsType[*apierrors.StatusError](err); ok && failure.ErrStatus.Code == agentapi.StatusRefused {
 		failure.ErrStatus.Code, failure.ErrStatus.Reason = http.StatusBadGateway, duplex.ReasonRefused
@@ -63,6 +69,9 @@ func (d *declared) checkDial(call *kind.Call) error {
 	unit, s := call.Object, d.status(call.Object)
 	if uid := call.Query.Get("uid"); uid != "" && uid != string(unit.GetUID()) {
 		return d.dialConflict(unit, fmt.Sprintf("the unit's UID is %s, not %s", unit.GetUID(), uid))
+	}
+	if call.Query.Has(agentapi.DialSetParameter) && unit.GetLabels()[agent.ClaimLabel] != "" {
+		return d.dialRefusal(unit, agentapi.ClaimedCause, "the unit is claimed, and no longer serves its set")
 	}
 	ports := unitstate.Extended(s).Ports
 	if !unitstate.Holds(s) {
@@ -91,6 +100,12 @@ func (d *declared) checkDial(call *kind.Call) error {
 func (d *declared) dialConflict(unit kind.Instance, why string) *apierrors.StatusError {
 	conflict := apierrors.NewConflict(d.Units.GroupResource(), unit.GetName(), errors.New(why))
 	conflict.ErrStatus.Message = fmt.Sprintf("cannot dial %s %s: %s", d.Units.Name, unit.GetName(), why)
+	return conflict
+}
+
+func (d *declared) dialRefusal(unit kind.Instance, cause metav1.CauseType, why string) error {
+	conflict := d.dialConflict(unit, why)
+	conflict.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: cause}}
 	return conflict
 }
 

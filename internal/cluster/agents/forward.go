@@ -118,7 +118,7 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 		code = http.StatusBadGateway
 	}
 	return nil, &apierrors.StatusError{ErrStatus: metav1.Status{
-		Status: metav1.StatusFailure, Code: int32(code),
+		Status: metav1.StatusFailure, Code: int32(code), Details: agentapi.RefusalDetails(resp.Header),
 		Message: fmt.Sprintf("%s %s responded %s: %s", u.Kind.Name, name, resp.Status, bytes.TrimSpace(text)),
 	}}
 }

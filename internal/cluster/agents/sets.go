@@ -72,6 +72,7 @@ func (d *declared) addSetController(m *controller.Manager, e *expiry) error {
 	}
 	pool := unitset.Pool{CheckMembers: d.pools.checkMembers}
 	pool.StoresProofs = func() bool { return d.pools.checkLevel(membership.ServingLevel) == nil }
+	pool.Connections = d.countConnections
 	pool.Evict = func(ctx context.Context, unit kind.Instance) error {
 		return d.view.Send(ctx, m.Client(), unit, unitstate.Evacuate{})
 	}

@@ -19,6 +19,7 @@ func validateTimeouts(n *agent.Needs) error {
 	return cmp.Or(
 		validateDuration("timeout", n.Timeout, maxTimeout, "none"),
 		validateDuration("timeout for waiting", n.WaitTimeout, maxTimeout, "none"),
+		validateDrainPeriod(n),
 	)
 }
 

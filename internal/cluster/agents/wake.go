@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"strconv"
 	"sync"
 	"time"
@@ -27,13 +26,7 @@ const (
 	maxWaitingPerUnit = 500
 )
 
-const (
-	wakeRetryDelay = 250 * time.Millisecond
-
-	// A dial that meets a unit as it falls asleep is repeated after a pause that doubles.
-	minStopPause = 10 * time.Millisecond
-	maxStopPause = 3 * time.Second
-)
+const wakeRetryDelay = 250 * time.Millisecond
 
 // wakers has the dials that wait for units to become ready. Those for one unit take turns, so that one at a time writes and watches, and
 // the others find the result. Among members, the unit's resourceVersion lets one write succeed. Only that write is state: a dial that is
@@ -76,28 +69,6 @@ func (ws *wakers) leave(unit kind.Instance, w *waker) {
 	}
 }
 
-// dialAwake calls open for a version of a unit that is worth dialing, after waking it if necessary. The caller has checked the port.
-func (d *declared) dialAwake(ctx context.Context, unit kind.Instance, open func(kind.Instance) (io.ReadCloser, error),
-) (io.ReadCloser, error) {
-	deadline := time.Now().Add(maxWakeWait)
-	for pause := minStopPause; ; pause *= 2 {
-		if d.becomesReady(unit) {
-			var err error
-			if unit, err = d.awaitReady(ctx, deadline, unit); err != nil {
-				return nil, err
-			}
-		}
-		// A conflict for a ready unit comes from its agent, which has most likely stopped it and is about to report that.
-		output, err := open(unit)
-		s := d.status(unit)
-		sleeps := unitstate.Extended(s).SleepAfter != nil
-		if !apierrors.IsConflict(err) || !s.Available() || !sleeps || pause > maxStopPause || !rungroup.Sleep(ctx, pause) {
-			return output, err
-		}
-		unit = d.refreshed(ctx, unit)
-	}
-}
-
 // refreshed returns the version of a unit in the watch cache if that is later, and otherwise the argument.
 func (d *declared) refreshed(ctx context.Context, unit kind.Instance) kind.Instance {
 	cached, err := client.For(d.pools.Client, kind.Untyped(d.Units)).Get(ctx, unit.GetNamespace(), unit.GetName(), client.Cached())
@@ -107,7 +78,7 @@ func (d *declared) refreshed(ctx context.Context, unit kind.Instance) kind.Insta
 	return unit
 }
 
-// becomesReady reports whether a dial waits for a unit, rather than being served or rejected at once.
+// becomesReady reports whether a unit is on its way to being ready, or would be if it were woken.
 func (d *declared) becomesReady(unit kind.Instance) bool {
 	s := d.status(unit)
 	if s.Available() || s.Ended() || s.AgentLost || unit.GetDeletionTimestamp() != nil {
@@ -117,7 +88,7 @@ func (d *declared) becomesReady(unit kind.Instance) bool {
 		return false
 	}
 	needs, _ := d.needs(unit)
-	return (needs.SleepAfter > 0 || s.Asleep() || unitstate.CauseOf(s) == unitstate.CauseWaking) && !needs.Suspended && !needs.Canceled
+	return !needs.Suspended && !needs.Canceled
 }
 
 // awaitReady returns a version of a unit for which a dial need not wait.

@@ -46,6 +46,8 @@ var features = [...]Feature{
 		func(n *agent.Needs) bool { return n.Peers }},
 	{"spreading", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return len(n.Spread) > 0 }},
 	{"its whole gang", membership.UnitTermsLevel, "", "", func(n *agent.Needs) bool { return n.WholeGang }},
+	{"a period for draining", membership.ServingLevel, agentapi.DrainFeature, "drains no connections",
+		func(n *agent.Needs) bool { return n.DrainPeriod != 0 }},
 }
 
 // setFields has the fields of agent.SetSpec that an earlier release ignores. A dot leads into a nested struct.

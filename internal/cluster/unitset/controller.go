@@ -14,6 +14,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -33,6 +34,9 @@ type Pool struct {
 
 	// Evict stops a unit on an evacuated agent, so that it waits to be placed again. It returns a conflict if the unit has changed.
 	Evict func(ctx context.Context, unit kind.Instance) error
+
+	// Connections asks the agent of a unit how many connections each of its units of that kind has. It returns nil if that fails.
+	Connections func(ctx context.Context, unit kind.Instance) map[types.UID]int
 
 	// CheckMembers returns an error unless every member of the control plane holds back a successor until its predecessor has stopped.
 	CheckMembers func() error
@@ -112,13 +116,14 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 		return controller.Result{}, nil
 	}
 	cached := r.owned.By(obj)
-	p, err := r.plan(ctx, obj, cached)
+	p, err := r.plan(ctx, obj, cached, nil)
 	if err != nil {
 		return controller.Result{}, err
 	}
 	if p.onlyCounts() {
 		return r.carryOut(ctx, obj, p)
 	}
+	connections := r.countConnections(ctx, p) // before the read, which must be recent
 	unlock, err := r.lock(ctx, key)
 	if err != nil {
 		return controller.Result{}, err
@@ -128,18 +133,19 @@ func (r *reconciler) Reconcile(ctx context.Context, key controller.Key) (control
 	if err != nil || obj.GetDeletionTimestamp() != nil {
 		return controller.Result{}, client.IgnoreNotFound(err)
 	}
-	if p, err = r.plan(ctx, obj, units); err != nil {
+	if p, err = r.plan(ctx, obj, units, connections); err != nil {
 		return controller.Result{}, err
 	}
 	return r.carryOut(ctx, obj, p)
 }
 
-func (r *reconciler) plan(ctx context.Context, obj kind.Instance, units []kind.Instance) (*plan, error) {
+func (r *reconciler) plan(ctx context.Context, obj kind.Instance, units []kind.Instance, connections map[types.UID]int) (*plan, error) {
 	snap, err := r.observe(obj, units)
 	if err != nil {
 		return nil, err
 	}
 	snap.atCountQuota = r.atCountQuota(ctx, snap.set)
+	snap.connections = connections
 	return decide(snap), nil
 }
 

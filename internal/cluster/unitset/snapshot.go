@@ -6,6 +6,7 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/kind"
@@ -30,6 +31,8 @@ type snapshot struct {
 	mixedVersions bool // a member of the control plane would start a successor beside its predecessor
 
 	domains []map[string]string // for each rule of Needs.Spread, such as zones by agent; only if the set chooses which units to remove
+
+	connections map[types.UID]int // see reconciler.countConnections
 
 	// Only with Ordered.
 	taken   map[int]string // why a member's name is not free, by index
@@ -122,12 +125,13 @@ func (s *snapshot) idle(m *member) bool { return s.available(m) && !m.busy }
 func (s *snapshot) removalOrder(a, b *member) int {
 	return cmp.Or(
 		s.byLoss(a, b),
+		cmp.Compare(s.connections[a.unit.GetUID()], s.connections[b.unit.GetUID()]),
 		b.unit.GetCreationTimestamp().Compare(a.unit.GetCreationTimestamp().Time),
 		cmp.Compare(a.unit.GetName(), b.unit.GetName()),
 	)
 }
 
-// byLoss is removalOrder without the age and the name, which only break ties.
+// byLoss is removalOrder without the connections, the age and the name, which only break ties.
 func (s *snapshot) byLoss(a, b *member) int {
 	rank := func(m *member) int {
 		awake := !m.onCall() // one that sleeps is known to work

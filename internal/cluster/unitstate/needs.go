@@ -35,6 +35,18 @@ func setDurations(s *agent.UnitStatus, needs *agent.Needs) {
 			e.Timeout, e.SleepAfter = optionalDuration(needs.Timeout), optionalDuration(needs.SleepAfter)
 		})
 	}
+	want, have := drainPeriod(s, needs), Extended(s).DrainPeriod
+	if (want == nil) != (have == nil) || durationOf(want) != durationOf(have) {
+		changeExtended(s, func(e *agent.ExtendedStatus) { e.DrainPeriod = want })
+	}
+}
+
+// drainPeriod returns ExtendedStatus.DrainPeriod. A unit that is stopping keeps its cause, so this is how a cancellation ends its drain.
+func drainPeriod(s *agent.UnitStatus, needs *agent.Needs) *metav1.Duration {
+	if needs.DrainPeriod < 0 || needs.Canceled && len(needs.Ports) > 0 && Is(s, Stopping) {
+		return &metav1.Duration{}
+	}
+	return optionalDuration(needs.DrainPeriod)
 }
 
 func hasDurations(s *agent.UnitStatus, timeout, sleepAfter time.Duration) bool {

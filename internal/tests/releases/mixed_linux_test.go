@@ -52,6 +52,7 @@ var mixedCases = []struct {
 	{"ports", "2ca0ad0b", portsAreNeverIgnored},
 	{"private_ports", unreleased, privatePortsAreNeverPublished},
 	{"sleep", "2ca0ad0b", sleepIsNeverIgnored},
+	{"drain_period", unreleased, drainPeriodIsNeverIgnored},
 	{"arrays", "2ca0ad0b", arraysAreNeverIgnored},
 	{"ordered", "2ca0ad0b", orderedSetsAreNeverIgnored},
 	{"claims", "2ca0ad0b", claimsAreNeverIgnored},

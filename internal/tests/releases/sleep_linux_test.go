@@ -28,3 +28,14 @@ func sleepIsNeverIgnored(c *mixedCluster) {
 		c.requireTaskSurvivesRewrite(asleep)
 	}
 }
+
+func drainPeriodIsNeverIgnored(c *mixedCluster) {
+	needs := agent.Needs{Ports: []agent.Port{{Name: "http"}}, DrainPeriod: time.Minute}
+	if c.waitsForMembers(needs) {
+		return
+	}
+	for _, running := range c.runOnEachAgent(needs, "ran an earlier release") { // release 81e41234 lacks the ports, and 2ca0ad0b the drain
+		require.Equal(c.t, time.Minute, running.Status.Keelson.DrainPeriod.Duration)
+		c.requireTaskSurvivesRewrite(running)
+	}
+}

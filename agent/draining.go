@@ -1,0 +1,102 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// planned is the cause of a stop that the control plane has planned.
+type planned struct{ error }
+
+func (p planned) Unwrap() error { return p.error }
+
+// isPlanned reports whether a stop lets the unit's connections finish first. For the agent's own stop, see also shutdown.abrupt.
+func isPlanned(cause error) bool {
+	return errors.As(cause, new(planned)) || errors.Is(cause, ErrSpecChanged) ||
+		errors.Is(cause, errAgentStopped) || errors.Is(cause, errAgentLeft)
+}
+
+// drainPeriod returns how long a planned stop waits for a unit's connections.
+func drainPeriod(s *UnitStatus) time.Duration {
+	if s.Keelson == nil || s.Keelson.DrainPeriod == nil {
+		return s.Policy.GracePeriod()
+	}
+	return s.Keelson.DrainPeriod.Duration
+}
+
+// drainer is the watcher that turns the request to stop a unit with ports into the cancellation of its attempt. In between, the other
+// watchers keep running. It never closes a connection, since only the client knows whether a request is on its way.
+type drainer struct{ *binding }
+
+func (d drainer) watch(a *attempt) {
+	if !await(a.ctx, a.wanted.Done()) {
+		return
+	}
+	cause := context.Cause(a.wanted)
+	if isPlanned(cause) && a.connections.count() > 0 {
+		cause = d.drain(a)
+	}
+	a.cancel(cause)
+}
+
+// drain waits until the connections have ended, their time is up, or a stop follows that is not planned. It returns the cause that
+// applies by then: a unit that was to restart or to outlive the agent may have been evicted.
+func (d drainer) drain(a *attempt) error {
+	for began := time.Now(); ; {
+		unit, changed := a.newestUnit()
+		s := d.status(unit)
+		cause := cmp.Or(stopRequest(unit, s), context.Cause(d.wanted), context.Cause(a.wanted))
+		left := drainPeriod(s) - time.Since(began)
+		switch {
+		case d.unbound.isSet():
+			return ErrUnbound
+		case !isPlanned(cause), d.link.shutdown.abrupt.isSet(), a.ctx.Err() != nil, a.connections.count() == 0:
+			return cause
+		case left <= 0:
+			if period := drainPeriod(s); period > 0 {
+				d.warn("DrainTimedOut", fmt.Sprintf("The unit is stopped although connections are still open after %s", period))
+			}
+			return cause
+		}
+		select {
+		case <-a.connections.ended:
+		case <-time.After(left):
+		case <-changed:
+		case <-d.unbound.done:
+		case <-d.link.shutdown.abrupt.done:
+		case <-a.ctx.Done():
+		}
+	}
+}
+
+// connections counts the dialed connections of an attempt that delay a planned stop. A dial is added before it checks that the attempt is
+// wanted, and the drainer counts after that has changed. So each dial is either awaited or refused.
+type connections struct {
+	open  atomic.Int64
+	ended chan struct{} // has a value after the count has fallen to 0
+}
+
+// add counts a connection until the first call of release.
+func (c *connections) add() (release func()) {
+	c.open.Add(1)
+	return sync.OnceFunc(func() {
+		if c.open.Add(-1) == 0 {
+			notify(c.ended)
+		}
+	})
+}
+
+func (c *connections) count() int { return int(c.open.Load()) }
+
+// timeToStop returns how long a planned stop of the unit could take now.
+func (b *binding) timeToStop() time.Duration {
+	if a := b.running.Load(); a != nil && a.connections.count() > 0 {
+		return b.policy.GracePeriod() + drainPeriod(b.status(b.unit()))
+	}
+	return b.policy.GracePeriod()
+}
