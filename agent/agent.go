@@ -48,11 +48,11 @@ type Agent struct {
 	cfg          Config
 	machine      string // see machineFile
 	displacement displacement
-	handler      http.Handler  // nil if the agent serves nothing
-	listener     net.Listener  // nil without a Handler
-	address      string        // of listener, as control planes reach it
-	tunnelWanted chan struct{} // the control plane has a request for handler
-	unlock       func()        // releases DataDir; it may be called repeatedly
+	handler      http.Handler // nil if the agent serves nothing
+	listener     net.Listener // nil without a Handler
+	address      string       // of listener, as control planes reach it
+	access       *access
+	unlock       func() // releases DataDir; it may be called repeatedly
 	ran          atomic.Bool
 	supervisors  []*supervisor
 
@@ -74,7 +74,7 @@ type Agent struct {
 //
 // A first Join fails if no server responds at all. The command agent of package cli waits for one, and for a name that is in use.
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
-	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}, tunnelWanted: make(chan struct{}, 1)}
+	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}}
 	a.link = link{kind: cfg.Kind, announced: newLatch(), drainReported: newLatch(), stateChanged: make(chan struct{}, 1)}
 	a.shutdown.init(cfg.Ephemeral)
 	if err := a.join(ctx); err != nil {
@@ -126,6 +126,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 	if a.identity, err = nodebootstrap.Open(ctx, bootstrap); err != nil {
 		return err
 	}
+	a.access = newAccess(a.identity, func() { notify(a.stateChanged) })
 	a.events = controller.NewRecorder(a.Client(), "agent", a.id.Name)
 	a.inputs = inputs.NewCache(a.Client(), cfg.Kind, a.id.Name, a.disconnected, cfg.Logger)
 	for _, s := range a.supervisors {

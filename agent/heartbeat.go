@@ -46,7 +46,7 @@ type heartbeat struct {
 
 func (a *Agent) newHeartbeat() *heartbeat {
 	h := &heartbeat{Agent: a, interval: retryDelay}
-	h.dialog.OnSignal = func() { notify(a.tunnelWanted) }
+	h.dialog.OnSignal, h.dialog.OnNotice = a.access.tunnels.Signal, a.access.tunnels.Notify
 	h.dialog.Post = func(ctx context.Context, input *dialog.Input) (io.ReadCloser, error) {
 		response, err := a.Client().Do(ctx, &client.Request{
 			Verb: client.Create, Kind: a.cfg.Kind, Name: a.id.Name, Subresource: agentapi.HeartbeatSubresource, Call: &kind.Call{Input: input},
@@ -129,10 +129,12 @@ func (h *heartbeat) send(ctx context.Context) error {
 	first := h.renewed == 0
 	if first {
 		if err := h.renewLease(ctx); err != nil {
+			h.access.noteHeartbeat(false, err)
 			return err
 		}
 	}
 	ack, err := h.renewSession(ctx)
+	h.access.noteHeartbeat(ack.Pulses, err)
 	var leaseErr error
 	state := h.state()
 	changed := state.Reason != h.reported.Reason || state.Problem != h.reported.Problem
@@ -165,7 +167,7 @@ func (h *heartbeat) updateIdentity(ack *agentapi.Acknowledgment) {
 }
 
 func (h *heartbeat) renewSession(ctx context.Context) (ack agentapi.Acknowledgment, err error) {
-	request := agentapi.Heartbeat{InUse: h.exclusive.Load() > 0, Renewed: h.renewed}
+	request := agentapi.Heartbeat{InUse: h.exclusive.Load() > 0, Renewed: h.renewed, Notices: true, Serving: h.access.reportServing()}
 	if s := h.session.Load(); s != nil {
 		request.Session, request.Late = s.id, time.Since(s.sent) >= s.timeout/2
 	}

@@ -34,10 +34,10 @@ func CallOf(r *http.Request) Call { return Call(agentapi.CallOf(r.Header)) }
 
 // serve serves a.handler through a tunnel, and on a.listener if there is one, until ctx is canceled.
 func (a *Agent) serve(ctx context.Context) error {
-	s := &server{handler: a.handler}
+	s := &server{handler: a.handler, quorum: &a.access.quorum}
 	defer s.awaitHandlers()
 	g := rungroup.New(ctx)
-	g.Go("tunnel", func(ctx context.Context) error { return a.identity.ServeTunnel(ctx, s, a.tunnelWanted) })
+	g.Go("tunnel", func(ctx context.Context) error { return a.identity.ServeTunnel(ctx, s, a.access.tunnels) })
 	if a.listener != nil {
 		g.Go("listener", func(ctx context.Context) error { return a.identity.Serve(ctx, a.listener, s) })
 	}
@@ -47,12 +47,20 @@ func (a *Agent) serve(ctx context.Context) error {
 // server passes the control plane's requests to a handler.
 type server struct {
 	handler http.Handler
+	quorum  *quorumCheck
 	active  atomic.Int64
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if trust.RequireAPIServer(r) != nil {
 		http.Error(w, "only the control plane may call an agent", http.StatusForbidden)
+		return
+	}
+	if s.quorum.rejects(r) {
+		http.Error(w, "the agent has a quorum", agentapi.StatusHasQuorum)
+		return
+	}
+	if r.URL.Path == agentapi.QuorumPath { // it was canceled
 		return
 	}
 	s.active.Add(1)

@@ -233,6 +233,9 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 	s.workers.Store(&workers)
 	for _, w := range added {
 		s.group.Go(func() {
+			if len(portsOf(s.status(w.unit()))) > 0 {
+				defer s.agent.access.addServer()()
+			}
 			w.work()
 			if w.unbound.isSet() {
 				notify(s.wake)

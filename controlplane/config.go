@@ -175,6 +175,10 @@ type Agents struct {
 	// with a token. It may be called repeatedly for one machine, and about once a minute while that is held. An error holds the machine.
 	// No certificate is signed during a call, so it must return when ctx ends, after 5 s.
 	Enroll func(ctx context.Context, e agent.Enrollment) (agent.Decision, error)
+
+	// ServeWithoutQuorum is how long a member that has lost its quorum keeps connecting gateways with running units. It authorizes them by
+	// its last state, and uses only agents that cannot reach a quorum either. 0 means no limit, and a negative value turns that off.
+	ServeWithoutQuorum time.Duration
 }
 
 // coreConfig returns the configuration of the shared implementation, which validates it.

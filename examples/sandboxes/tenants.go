@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -53,7 +54,11 @@ func (s *service) owned(r *http.Request, name string) (*Sandbox, error) {
 	all := client.For(s.client, sandboxes)
 	sandbox, err := all.Get(r.Context(), namespace, name, client.Cached())
 	if err != nil || sandbox.Labels[tenantLabel] != tenant { // this member may not have seen the claim yet
-		sandbox, err = all.Get(r.Context(), namespace, name)
+		ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
+		defer cancel()
+		if sandbox, err = all.Get(ctx, namespace, name); ctx.Err() != nil {
+			return nil, &gateway.Error{Code: http.StatusServiceUnavailable, Message: "no quorum of the control plane has responded"}
+		}
 	}
 	if apierrors.IsNotFound(err) || err == nil && sandbox.Labels[tenantLabel] != tenant {
 		return nil, &gateway.Error{Code: http.StatusNotFound}

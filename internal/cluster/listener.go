@@ -7,17 +7,22 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"time"
 
 	"github.com/keelson-dev/keelson/apiserver/flow"
 	"github.com/keelson-dev/keelson/internal/cluster/clusterpki"
 	"github.com/keelson-dev/keelson/internal/cluster/membership"
 	"github.com/keelson-dev/keelson/internal/cluster/systemobjects"
+	"github.com/keelson-dev/keelson/internal/conn/deadpeer"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/hostnet"
 )
 
 // minSharedMemory is the least memory limit that the shares of clients follow from. With less, one operator could not start its informers.
 const minSharedMemory = 256 << 20
+
+// vanishedAfter is how long a client may acknowledge no packet. It lets exec outlast a short loss of the network.
+const vanishedAfter = time.Minute
 
 func (c *Core) newBudget() *shares.Budget {
 	memory := max(c.offer.Memory, minSharedMemory)
@@ -75,6 +80,7 @@ func (c *Core) openListener(ctx context.Context) (err error) {
 			return fmt.Errorf("listen on %s: %w", c.cfg.Listen, hostnet.ExplainListen(err))
 		}
 	}
+	c.listener = deadpeer.Watch(c.listener, vanishedAfter)
 	if c.checkGrowth() == nil {
 		c.splitter = membership.Split(c.listener)
 	}

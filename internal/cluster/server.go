@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/wire"
 	"github.com/keelson-dev/keelson/internal/cluster/admissionchain"
 	"github.com/keelson-dev/keelson/internal/hostnet"
+	"github.com/keelson-dev/keelson/internal/private"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -64,6 +65,8 @@ func (c *Core) NewServer(cfg apiserver.Config) (err error) {
 	c.enrollments = c.newEnrollments()
 	if len(c.cfg.Agents) > 0 {
 		c.agents.Connect(c.Store, c.As("apiserver"), c.Tunnels, c.Credentials, c.quotaFits)
+		c.agents.SetQuorum(private.Of(c.Server).Quorum)
+		private.Of(c.Server).CachedDials = true
 		c.agents.AllowClaims(c.Server.Client)
 	}
 	if c.Store.Name() != "" {

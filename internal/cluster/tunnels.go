@@ -14,7 +14,9 @@ import (
 
 // newHub leaves half of the connections to the API, so that tunnels cannot lock its clients out.
 func (c *Core) newHub() *tunnel.Hub {
-	members := tunnel.Members{Others: c.otherMembers, HasLeader: c.Store.HasLeader, Dial: c.Store.DialMember, Accept: c.Store.AcceptMember}
+	members := tunnel.Members{
+		Self: c.Store.Name, Others: c.otherMembers, HasLeader: c.Store.HasLeader, Dial: c.Store.DialMember, Accept: c.Store.AcceptMember,
+	}
 	return tunnel.NewHub(members, c.maxConnections()/2)
 }
 
@@ -36,7 +38,7 @@ func (c *Core) otherMembers() (names []string) {
 // result with withCertificates, which closes a tunnel when that certificate is revoked.
 func (c *Core) withTunnels(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != tunnel.Path {
+		if r.URL.Path != tunnel.Path && r.URL.Path != tunnel.AgentPath {
 			api.ServeHTTP(w, r)
 			return
 		}

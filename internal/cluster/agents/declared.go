@@ -100,7 +100,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 	return d.register(kinds, at, map[string]kind.Handler{
 		"log":                        {Get: d.serveLog},
 		"exec":                       d.execHandler(),
-		duplex.DialSubresource:       {Post: d.serveDial, Upgrade: d.serveDial},
+		duplex.DialSubresource:       {Post: d.routeDial, Upgrade: d.routeDial},
 		agentapi.SavedLogSubresource: {Post: d.saveLog},
 	})
 }

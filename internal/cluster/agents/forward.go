@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -60,31 +61,102 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 	if name == "" {
 		return nil, apierrors.NewBadRequest(u.whyUnbound(unit))
 	}
-	unavailable := func(why any) error {
-		message := fmt.Sprintf("cannot reach %s %s: %v", u.Kind.Name, name, why)
-		if subresource == duplex.DialSubresource {
-			return dialUnavailable(message)
-		}
-		return apierrors.NewServiceUnavailable(message)
-	}
-	lease, err := u.pools.Leases().Get(ctx, agentapi.LeaseNamespace, u.view.LeaseName(name))
-	switch {
-	case client.IgnoreNotFound(err) != nil:
-		return nil, err
-	case err != nil || !fleet.Live(lease) || agentapi.Stopped(lease):
-		return nil, unavailable("it is not ready")
-	}
-	address := lease.Annotations[agentapi.AddressAnnotation]
-	target := url.URL{
-		Scheme: "https", Host: cmp.Or(address, agentapi.ServerName),
-		Path: path.Join("/", subresource, unit.GetNamespace(), unit.GetName()), RawQuery: call.Query.Encode(),
-	}
 	user := authn.User{Name: call.User.Username, Groups: call.User.Groups}
+	f := &forwarding{
+		kind: u, method: method, subresource: subresource, call: call,
+		gateway: subresource == duplex.DialSubresource && isGateway(user), stale: u.pools.quorum().Err() != nil,
+	}
+	if err := f.findAgent(ctx, name); err != nil {
+		return nil, err
+	}
 	ctx = shares.WithStream(ctx, user, u.Units.String(), unit.GetNamespace(), unit.GetName())
-	if subresource == duplex.DialSubresource && (user.In(agentapi.GatewayGroup) || user.In(authn.GroupMasters)) {
+	if f.gateway {
 		ctx = shares.AsGateway(ctx)
 	}
-	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(call.Body))
+	if f.stale {
+		if why := f.whyNotStale(ctx, u.pools.streams.outageAge()); why != "" {
+			return nil, u.pools.noQuorum(why)
+		}
+	}
+	if !f.to.hasOpener { // its tunnel closes without a quorum
+		return f.send(ctx)
+	}
+	stream := &openStream{to: f.to, whyNot: func(outage time.Duration) string { return f.whyNotStale(ctx, outage) }}
+	open := u.pools.streams.add(ctx, stream)
+	body, err := f.send(open)
+	if err != nil {
+		stream.end(err)
+		return nil, context.Cause(open)
+	}
+	return causedBody{body, open}, nil
+}
+
+// forwarding is one request on its way to an agent.
+type forwarding struct {
+	kind                *unitKind
+	method, subresource string
+	call                *kind.Call
+	gateway             bool // it is a gateway's dial
+	stale               bool // this member has no quorum
+	to                  endpoint
+}
+
+// endpoint is an agent as its Lease describes it.
+type endpoint struct {
+	pool      *pool
+	id        agentapi.ID
+	address   string // may be empty
+	hasOpener bool   // it has agentapi.TunnelsFeature
+}
+
+// findAgent sets f.to. It needs the store only if the cache has no ready agent.
+func (f *forwarding) findAgent(ctx context.Context, name string) error {
+	p := f.kind.pool
+	f.to = endpoint{pool: p, id: agentapi.ID{Resource: p.resource, Name: name}}
+	ready, err := fleet.Confirmed(func(opts ...client.Option) (bool, error) {
+		if f.stale {
+			opts = []client.Option{client.Cached()}
+		}
+		lease, err := p.pools.Leases().Get(ctx, agentapi.LeaseNamespace, p.view.LeaseName(name), opts...)
+		if err != nil || !fleet.Live(lease) || agentapi.Stopped(lease) {
+			return false, client.IgnoreNotFound(err)
+		}
+		f.to.id.Instance, f.to.address = fleet.Holder(lease), lease.Annotations[agentapi.AddressAnnotation]
+		f.to.hasOpener = slices.Contains(agentapi.StateOf(lease).Features, agentapi.TunnelsFeature)
+		return true, nil
+	})
+	if err == nil && !ready {
+		return f.unavailable("it is not ready")
+	}
+	return err
+}
+
+// whyNotStale returns why the request is not served after some time without a quorum, or "" if it is.
+func (f *forwarding) whyNotStale(ctx context.Context, outage time.Duration) string {
+	switch {
+	case !f.gateway || f.kind.declared == nil:
+		return "serves only the dials of gateways, whose users are in the group " + agentapi.GatewayGroup
+	case !f.to.hasOpener:
+		return fmt.Sprintf("%s %s runs an earlier release, which needs one", f.kind.Kind.Name, f.to.id.Name)
+	}
+	return f.kind.declared.whyNotStale(ctx, f.call, outage)
+}
+
+func (f *forwarding) unavailable(why any) error {
+	message := fmt.Sprintf("cannot reach %s %s: %v", f.kind.Kind.Name, f.to.id.Name, why)
+	if f.subresource == duplex.DialSubresource {
+		return dialUnavailable(message)
+	}
+	return apierrors.NewServiceUnavailable(message)
+}
+
+func (f *forwarding) send(ctx context.Context) (io.ReadCloser, error) {
+	u, call, unit, name := f.kind, f.call, f.call.Object, f.to.id.Name
+	target := url.URL{
+		Scheme: "https", Host: cmp.Or(f.to.address, agentapi.ServerName),
+		Path: path.Join("/", f.subresource, unit.GetNamespace(), unit.GetName()), RawQuery: call.Query.Encode(),
+	}
+	req, err := http.NewRequestWithContext(ctx, f.method, target.String(), bytes.NewReader(call.Body))
 	if err != nil {
 		return nil, err
 	}
@@ -92,15 +164,20 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 	if call.Input != nil {
 		duplex.Request(req.Header)
 	}
-	id := agentapi.ID{Resource: u.resource, Name: name, Instance: fleet.Holder(lease)}
-	resp, err := u.transport(id, address).RoundTrip(req) // follows no redirect
+	if f.stale {
+		req.Header.Set(agentapi.StaleHeader, "true")
+	}
+	resp, err := f.to.transport(f.gateway).RoundTrip(req) // follows no redirect
 	switch {
 	case apierrors.IsTooManyRequests(err):
 		return nil, err
-	case err != nil && address == "" && u.declared == nil:
-		return nil, unavailable(fmt.Sprintf("%v (it is disconnected, or its agent.Config has no Handler)", err))
+	case err != nil && f.to.address == "" && u.declared == nil:
+		return nil, f.unavailable(fmt.Sprintf("%v (it is disconnected, or its agent.Config has no Handler)", err))
 	case err != nil:
-		return nil, unavailable(err)
+		return nil, f.unavailable(err)
+	case f.stale && resp.StatusCode == agentapi.StatusHasQuorum:
+		_ = resp.Body.Close()
+		return nil, f.to.hasQuorumError()
 	case call.Input != nil && resp.StatusCode < http.StatusMultipleChoices:
 		output, err := duplex.Open(ctx, resp, call.Input)
 		if err != nil {
@@ -124,8 +201,9 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 }
 
 // transport returns a transport for one request, which accepts no other server than the agent. An address is only what
-// an agent has claimed.
-func (p *pool) transport(want agentapi.ID, address string) *http.Transport {
+// an agent has claimed. pooled is tunnel.Route.Pooled.
+func (e endpoint) transport(pooled bool) *http.Transport {
+	p, want, address := e.pool, e.id, e.address
 	cfg := p.pools.tls.Clone()
 	cfg.ServerName = agentapi.ServerName
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
@@ -139,6 +217,7 @@ func (p *pool) transport(want agentapi.ID, address string) *http.Transport {
 		return nil
 	}
 	route := tunnel.Route{Key: tunnelKey(want), PreferDirect: p.Dial != nil, ExpectTunnel: true}
+	route.HasOpener, route.Pooled = e.hasOpener, e.hasOpener && pooled
 	if address != "" {
 		dial := p.Dial
 		if dial == nil {

@@ -47,6 +47,8 @@ type Config struct {
 	ReserveAfter time.Duration
 
 	Enroll func(context.Context, agent.Enrollment) (agent.Decision, error)
+
+	ServeWithoutQuorum time.Duration
 }
 
 // Pools are the agents of a control plane, one pool for each kind. They are safe for concurrent use after Connect.
@@ -63,6 +65,8 @@ type Pools struct {
 	tls      *tls.Config
 	fits     func(bytes int64) bool // reports whether the storage quota has room
 	tunnels  *tunnel.Hub
+	quorum   func() context.Context // see SetQuorum
+	streams  openStreams
 
 	clientFor   func(authn.User) client.Client
 	credentials Credentials
@@ -172,6 +176,9 @@ func (p *Pools) Connect(s *store.Store, self client.Client, tunnels *tunnel.Hub,
 	p.credentials, p.Enrollment.Credentials, p.tls = credentials, credentials, credentials.KubeletClientTLS()
 }
 
+// SetQuorum follows Connect. quorum returns a context that is canceled when this member loses its quorum, or already is.
+func (p *Pools) SetQuorum(quorum func() context.Context) { p.quorum = quorum }
+
 // Has reports whether k is a kind of agents.
 func (p *Pools) Has(k *kind.Kind) bool { return k != nil && p.of(k.String()) != nil }
 
@@ -198,6 +205,7 @@ func (p *pool) kindOf(match func(*kind.Kind) bool) *unitKind {
 func (p *Pools) Run(ctx context.Context, log *zap.Logger) error {
 	var loops sync.WaitGroup
 	defer loops.Wait()
+	loops.Go(func() { p.followQuorum(ctx) })
 	for _, pool := range p.all {
 		loops.Go(func() { pool.sessions.Run(ctx, log) })
 	}

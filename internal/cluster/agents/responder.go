@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"sync/atomic"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -51,7 +52,17 @@ type responder struct {
 	beat     agentapi.Heartbeat
 	response []byte
 	ack      agentapi.Acknowledgment
+
+	standby standby
 }
+
+// standby is an agent's dialog as a tunnel.Standby.
+type standby struct {
+	*dialog.Server
+	notices, pulses atomic.Bool
+}
+
+func (s *standby) Wants() (notices, pulses bool) { return s.notices.Load(), s.pulses.Load() }
 
 // serveHeartbeats begins the caller's dialog.
 func (p *pool) serveHeartbeats(_ context.Context, call kind.Call) (io.ReadCloser, error) {
@@ -61,9 +72,10 @@ func (p *pool) serveHeartbeats(_ context.Context, call kind.Call) (io.ReadCloser
 	}
 	r := &responder{pool: p, id: id, ownLease: id.Lease()}
 	server := &dialog.Server{Respond: r.respond, Timeout: max(p.Timeout, minSilence)}
+	r.standby.Server = server
 	server.Opened = func() func() {
 		p.dialogs.Add(1)
-		remove := p.pools.tunnels.AddStandby(tunnelKey(id), server)
+		remove := p.pools.tunnels.AddStandby(tunnelKey(id), &r.standby)
 		return func() {
 			remove()
 			p.dialogs.Add(-1)
@@ -109,9 +121,12 @@ func (r *responder) acknowledge(ctx context.Context, beat *agentapi.Heartbeat) (
 	if lease.ID != r.lease {
 		r.session, r.lease = r.sessions.ID(lease.ID), lease.ID
 	}
+	pulses := beat.Notices && beat.Serving && r.pools.Store.Name() != "" // without other members, the agent has no alternative
+	r.standby.notices.Store(beat.Notices)
+	r.standby.pulses.Store(pulses)
 	v := r.pools.currentVersions(ctx)
 	return agentapi.Acknowledgment{
-		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true,
+		Session: r.session, TimeoutSeconds: int64(lease.TTL / time.Second), CAs: v.cas, Servers: v.servers, Reasons: true, Pulses: pulses,
 		BackoffSeconds: min(r.dialogs.Load()/retriesPerSecond, int64(r.Timeout/time.Second/2)),
 		RenewLease:     r.session != beat.Session || !unchanged || !r.sessions.IsMonitored(ctx),
 		RemoveData:     r.records.HasRemovals(r.id.Name), Restored: r.pools.RestoredCluster(),

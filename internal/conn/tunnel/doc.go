@@ -5,12 +5,17 @@
 // connection and has its own flow control. Callers run the same mutual TLS over it as over TCP, so neither a tunnel nor a relaying
 // member is trusted with the identity of either end.
 //
-// A node keeps its tunnel open. Agents are more numerous, so an agent opens one only when a member signals its [Standby].
+// A node keeps its tunnel open. Agents are more numerous, so an agent's [Opener] opens one when it is asked over its [Standby]. A member
+// with streams for an agent invites it to open a tunnel to that member, so that they depend on no other. Other members relay them if none
+// arrives, as behind a load balancer, or if half of this member's capacity is in use.
+//
+// An agent cannot be asked while the member with its Standby is silent or isolated. So an agent that serves gateways gets a pulse from that
+// member each second. While pulses or heartbeats fail, it keeps a spare tunnel to every member that it can reach, even without a quorum.
 //
 // Nothing records where a tunnel is. A member asks all others, over HTTP/2 on the store's peer connections, and they try only their
 // own tunnels. A stream counts as open once the machine has responded, so a tunnel that it has abandoned never wins over its newest.
 //
-// Both ends notice a silently dropped connection within 35 s. A tunnel that was opened on demand closes after about a minute without
-// streams, and the request that opens the next pays for a TLS handshake. If a machine has no tunnel, or none responds within a second,
-// the member also dials its address; see [Route].
+// Both ends notice a silently dropped connection within 35 s, but new streams avoid it after a second.
+// A tunnel that was opened on demand closes after about a minute without streams, and the request that opens the next pays for a TLS
+// handshake. If a machine has no tunnel, or none responds within a second, the member also dials its address; see [Route].
 package tunnel

@@ -2,11 +2,8 @@ package tunnel
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"net"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,12 +13,13 @@ import (
 )
 
 const (
-	leaderInterval = 5 * time.Second  // a member that has no leader twice in a row closes its tunnels
+	leaderInterval = 5 * time.Second  // a member that has no leader twice in a row closes its sole tunnels
 	ownerInterval  = 15 * time.Second // between checks for tunnels that are idle, or whose owners were replaced
 )
 
 // Members is a Hub's view of its cluster.
 type Members struct {
+	Self      func() string
 	Others    func() []string
 	HasLeader func() bool
 	Dial      func(ctx context.Context, name string) (net.Conn, error)
@@ -37,62 +35,58 @@ type Owner struct {
 
 // Hub holds one member's tunnels. It is safe for concurrent use.
 type Hub struct {
-	members Members
-	limit   int
-	relays  *http.Transport // to other members
-	running context.Context // canceled when Run returns
-	stop    context.CancelFunc
-	streams streamlimit.Table
+	members      Members
+	tunnels      table
+	relays       *http.Transport // to other members
+	pooledRelays *http.Transport // likewise, for Route.Pooled
+	running      context.Context // canceled when Run returns
+	stop         context.CancelFunc
+	streams      streamlimit.Table
 
-	mu       sync.Mutex
-	tunnels  map[string]*tunnel  // by key
-	standbys map[string]*standby // by key
-}
-
-type tunnel struct {
-	Owner
-	client *http.ClientConn
-	close  context.CancelFunc
-
-	// Guarded by Hub.mu.
-	streams int
-	used    time.Time // when it was opened, or a stream last ended
+	mu          sync.Mutex             // before that of tunnels
+	invitations map[string]*invitation // by key
+	standbys    map[string]*standby    // by key
 }
 
 // NewHub returns a Hub for about limit tunnels.
 func NewHub(members Members, limit int) *Hub {
-	h := &Hub{members: members, limit: limit, tunnels: map[string]*tunnel{}, standbys: map[string]*standby{}}
+	h := &Hub{members: members, invitations: map[string]*invitation{}, standbys: map[string]*standby{}}
+	h.tunnels.limit, h.tunnels.byKey = limit, map[string][]*tunnel{}
 	h.running, h.stop = context.WithCancel(context.Background())
-	h.relays = newTransport(h.dialMember)
+	h.relays, h.pooledRelays = newTransport(h.dialMember), h.newPooledRelays()
 	return h
 }
 
 // Run serves the other members and supervises the tunnels. When ctx is canceled, it closes them.
 func (h *Hub) Run(ctx context.Context) error {
 	defer h.relays.CloseIdleConnections()
+	defer h.pooledRelays.CloseIdleConnections()
 	defer h.stop()
 	defer h.endStandbys()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.closeWhenIsolated(ctx) })
 	wg.Go(func() { h.closeUnused(ctx) })
+	wg.Go(func() { h.sendPulses(ctx) })
 	for {
 		conn, err := h.members.Accept(ctx)
 		if err != nil { // the tunnels work without other members
 			return nil
 		}
-		wg.Go(func() { serveStreams(ctx, conn, h.relay) })
+		wg.Go(func() { serveStreams(ctx, conn, h.serveMember) })
 	}
 }
 
-// closeWhenIsolated makes machines move their tunnels to a member that the others can reach.
+// closeWhenIsolated makes machines move their Standby and their sole tunnel to a member that the others can reach.
 func (h *Hub) closeWhenIsolated(ctx context.Context) {
 	for hadLeader := true; rungroup.Sleep(ctx, leaderInterval); {
 		hasLeader := h.members.HasLeader()
 		if !hasLeader && !hadLeader {
 			h.endStandbys()
-			for _, t := range h.all() {
-				t.close()
+			for _, t := range h.tunnels.all() {
+				if t.offer.sole() {
+					t.close()
+				}
 			}
 		}
 		hadLeader = hasLeader
@@ -101,82 +95,58 @@ func (h *Hub) closeWhenIsolated(ctx context.Context) {
 
 func (h *Hub) closeUnused(ctx context.Context) {
 	for rungroup.Sleep(ctx, ownerInterval) {
-		for _, t := range h.all() {
-			if h.removeIfIdle(t) || t.Replaced(ctx) {
+		h.forgetInvitations()
+		if !h.members.HasLeader() { // it could not ask for a tunnel again
+			continue
+		}
+		for _, t := range h.tunnels.all() {
+			h.tunnels.closeIfIdle(t)
+			if t.Replaced(ctx) {
 				t.close()
 			}
 		}
 	}
 }
 
-// Serve turns an authenticated request into its owner's tunnel, in place of an earlier one. It returns when the tunnel is closed,
-// which canceling the request's context also does.
+// Serve turns an authenticated request into its owner's newest tunnel. It returns when the tunnel is closed, which canceling the request's
+// context also does.
 func (h *Hub) Serve(w http.ResponseWriter, r *http.Request, owner Owner) {
-	switch {
+	switch o := offerOf(r.URL); {
 	case !duplex.Requested(r) || r.ContentLength != 0:
 		http.Error(w, "want a POST without a body, and with Upgrade: "+duplex.Protocol, http.StatusBadRequest)
-	case !h.members.HasLeader():
+	case o.member != "" && o.member != h.members.Self():
+		http.Error(w, "this is another member", http.StatusMisdirectedRequest)
+	case o.sole() && !h.members.HasLeader():
 		http.Error(w, "this member has no leader", http.StatusServiceUnavailable)
 	case owner.Replaced(r.Context()):
 		http.Error(w, "another agent has joined under this name", http.StatusForbidden)
-	case !h.hasCapacity(owner.Key):
-		http.Error(w, fmt.Sprintf("this member has its maximum of %d tunnels: raise MaxConnections", h.limit), http.StatusTooManyRequests)
 	default:
-		conn, err := duplex.Accept(w)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusInternalServerError)
-			return
-		}
-		h.hold(r.Context(), conn, owner)
+		h.hold(r.Context(), w, &tunnel{Owner: owner, offer: o, used: time.Now()})
 	}
 }
 
-func (h *Hub) hold(ctx context.Context, conn net.Conn, owner Owner) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(h.running, cancel)()
+func (h *Hub) hold(ctx context.Context, w http.ResponseWriter, t *tunnel) {
+	ctx, t.close = context.WithCancel(ctx)
+	defer h.tunnels.close(t)
+	defer context.AfterFunc(h.running, t.close)()
+	if r := h.tunnels.reserve(t); r != nil {
+		http.Error(w, r.message, r.code)
+		return
+	}
+	conn, err := duplex.Accept(w)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
 	defer duplex.CloseOnCancel(ctx, conn)()
-	transport := newTransport(func(context.Context, string, string) (net.Conn, error) { return &cancelConn{conn, cancel}, nil })
+	conn = &cancelConn{heardConn{conn, t}, t.close}
+	transport := newTransport(func(context.Context, string, string) (net.Conn, error) { return conn, nil })
 	client, err := transport.NewClientConn(ctx, "http", "tunnel:80")
 	if err != nil { // the machine connects again
 		return
 	}
-	t := &tunnel{Owner: owner, client: client, close: cancel, used: time.Now()}
-	if older := h.add(t); older != nil {
-		older.close()
-	}
+	h.tunnels.open(t, client)
+	h.endDemand(t.Key)
+	h.endInvitation(t.Key)
 	<-ctx.Done()
-	h.remove(t)
-}
-
-func (h *Hub) hasCapacity(key string) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.tunnels) < h.limit || h.tunnels[key] != nil
-}
-
-func (h *Hub) add(t *tunnel) (older *tunnel) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	older = h.tunnels[t.Key]
-	h.tunnels[t.Key] = t
-	if s := h.standbys[t.Key]; s != nil && s.opened != nil {
-		close(s.opened)
-		s.opened = nil
-	}
-	return older
-}
-
-func (h *Hub) remove(t *tunnel) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.tunnels[t.Key] == t {
-		delete(h.tunnels, t.Key)
-	}
-}
-
-func (h *Hub) all() []*tunnel {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.Collect(maps.Values(h.tunnels))
 }

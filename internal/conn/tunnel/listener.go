@@ -13,10 +13,8 @@ import (
 	"sync"
 
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 )
-
-// Path is where a control plane accepts tunnels.
-const Path = "/keelson/v1/tunnel"
 
 // prefaceLength is the length of an HTTP/2 client's preface (RFC 9113, section 3.4).
 const prefaceLength = 24
@@ -24,15 +22,19 @@ const prefaceLength = 24
 // ErrRejected means that a control plane accepts no tunnel from this machine, or none at all because it is an earlier release.
 var ErrRejected = errors.New("the control plane rejects the tunnel")
 
-// Open upgrades a TLS connection to a control plane to a tunnel, for Listener.Serve. If it fails, it closes conn.
-func Open(ctx context.Context, conn net.Conn, server *url.URL) (_ net.Conn, err error) {
+// Open upgrades a TLS connection to a control plane to a sole tunnel, for Listener.Serve. If it fails, it closes conn.
+func Open(ctx context.Context, conn net.Conn, server *url.URL) (net.Conn, error) {
+	return upgrade(ctx, conn, offer{}.url(server))
+}
+
+func upgrade(ctx context.Context, conn net.Conn, target string) (_ net.Conn, err error) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer func() {
 		if err != nil {
 			_ = conn.Close()
 		}
 	}()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, server.JoinPath(Path).String(), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +49,7 @@ func Open(ctx context.Context, conn net.Conn, server *url.URL) (_ net.Conn, err 
 	}
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1024)) // the status is enough
-		err := fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(text))
+		err = &rejection{resp.StatusCode, string(bytes.TrimSpace(text))}
 		if resp.StatusCode < http.StatusInternalServerError && resp.StatusCode != http.StatusUnauthorized {
 			err = fmt.Errorf("%w: %w", ErrRejected, err)
 		}
@@ -65,6 +67,7 @@ type Listener struct {
 	closed  chan struct{}
 	closing sync.Once
 	backlog backlog
+	streams streamlimit.Table // of all tunnels, since each member sees only its own
 }
 
 // NewListener returns a Listener that has no tunnel yet.
@@ -74,18 +77,29 @@ func NewListener() *Listener {
 
 // Serve passes the connections in a tunnel to Accept, until the tunnel breaks or ctx is canceled. It closes the tunnel.
 func (l *Listener) Serve(ctx context.Context, tunnel net.Conn) {
-	serveStreams(ctx, tunnel, func(w http.ResponseWriter, r *http.Request) {
-		if acceptStream(w) != nil {
+	serveStreams(ctx, tunnel, l.serveStream)
+}
+
+func (l *Listener) serveStream(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get(ticketHeader) != "" {
+		t := ticketOf(r.Header)
+		release, err := l.streams.Take("", t.ID, t.Claim)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusTooManyRequests)
 			return
 		}
-		body := bufio.NewReader(r.Body)
-		if _, err := body.Peek(1); err != nil { // it has lost a race, and would be logged as a failed handshake
-			return
-		}
-		near, far := net.Pipe()
-		l.deliver(&trackedConn{near, &l.backlog})
-		relayStream(w, r, body, far)
-	})
+		defer release()
+	}
+	if acceptStream(w) != nil {
+		return
+	}
+	body := bufio.NewReader(r.Body)
+	if _, err := body.Peek(1); err != nil { // it has lost a race, and would be logged as a failed handshake
+		return
+	}
+	near, far := net.Pipe()
+	l.deliver(&trackedConn{near, &l.backlog})
+	relayStream(w, r, body, far)
 }
 
 func (l *Listener) deliver(conn net.Conn) {

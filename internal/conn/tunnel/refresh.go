@@ -2,8 +2,6 @@ package tunnel
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -14,10 +12,7 @@ const refreshInterval = 2 * time.Millisecond
 
 // RefreshStandbys makes the machines with a Standby connect again, one after the other. Their tunnels stay open.
 func (h *Hub) RefreshStandbys(ctx context.Context) {
-	h.mu.Lock()
-	all := slices.Collect(maps.Values(h.standbys))
-	h.mu.Unlock()
-	for _, s := range all {
+	for _, s := range h.allStandbys() {
 		if !rungroup.Sleep(ctx, refreshInterval) {
 			return
 		}

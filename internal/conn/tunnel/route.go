@@ -3,12 +3,10 @@ package tunnel
 import (
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -36,6 +34,11 @@ type Route struct {
 	Direct       hostnet.Attempt // dials its address; nil if it has none
 	PreferDirect bool
 	ExpectTunnel bool // keep searching after Direct has failed, in case the machine is reconnecting
+	HasOpener    bool // the machine can open a tunnel to this member, in addition to others
+
+	// Pooled means that the client keeps the connection for later requests. So that those do not hang, it is closed within seconds if a
+	// member that relays it is silent.
+	Pooled bool
 }
 
 // Dial opens a connection to a machine, through its tunnel on any member or directly. The caller must authenticate the other end.
@@ -48,7 +51,7 @@ func (h *Hub) Dial(ctx context.Context, route Route) (net.Conn, error) {
 	}
 	ctx, reject := context.WithCancelCause(ctx)
 	defer reject(nil)
-	conn, err := h.race(ctx, route, h.search(route.Key, t, reject))
+	conn, err := h.race(ctx, route, h.search(route, t, reject))
 	if err == nil {
 		return &cancelConn{conn, release}, nil
 	}
@@ -96,69 +99,66 @@ func (h *Hub) race(ctx context.Context, route Route, search hostnet.Attempt) (ne
 	return nil, errNoTunnel
 }
 
-// search tries this member's tunnel, and then all other members at once. It calls reject if one of them reports a limit.
-func (h *Hub) search(key string, t ticket, reject func(error)) hostnet.Attempt {
-	local := func(ctx context.Context) (net.Conn, error) { return h.dialLocal(ctx, key, t) }
-	var others []hostnet.Attempt
-	for _, name := range h.members.Others() {
-		host := hex.EncodeToString([]byte(name)) // a member's name need not be a host name
-		others = append(others, func(ctx context.Context) (net.Conn, error) {
-			conn, err := openStream(ctx, h.relays, host, key, t.header())
-			if apierrors.IsTooManyRequests(err) {
-				reject(err)
+// search tries this member's tunnel, and then all other members at once. It calls reject if any of them reports a limit.
+func (h *Hub) search(route Route, stream ticket, reject func(error)) hostnet.Attempt {
+	began, members, relays := time.Now(), h.members.Others(), h.relays
+	if route.Pooled {
+		relays = h.pooledRelays
+	}
+	checked := func(conn net.Conn, err error) (net.Conn, error) {
+		if apierrors.IsTooManyRequests(err) {
+			reject(err)
+		}
+		return conn, err
+	}
+	return func(ctx context.Context) (net.Conn, error) {
+		t := stream
+		t.Early = time.Since(began) < lateAfter
+		local := func(ctx context.Context) (net.Conn, error) { return checked(h.dialLocal(ctx, route.Key, t)) }
+		if len(members) == 0 {
+			return local(ctx)
+		}
+		var others []hostnet.Attempt
+		for _, name := range members {
+			others = append(others, func(ctx context.Context) (net.Conn, error) {
+				return checked(openStream(ctx, relays, hostOf(name), route.Key, t.header()))
+			})
+		}
+		headStart := localHeadStart
+		if route.HasOpener {
+			h.invite(ctx, route.Key)
+			if h.tunnels.works(route.Key) { // a relayed stream would depend on another member for all its life
+				headStart = lateAfter
 			}
-			return conn, err
-		})
+		}
+		return hostnet.Race(headStart, local, hostnet.Race(0, others...))(ctx)
 	}
-	if len(others) == 0 {
-		return local
-	}
-	return hostnet.Race(localHeadStart, local, hostnet.Race(0, others...))
 }
 
 func (h *Hub) dialLocal(ctx context.Context, key string, stream ticket) (net.Conn, error) {
-	h.demand(ctx, key)
-	t := h.acquire(key)
+	h.demand(ctx, key, !stream.Early)
+	t := h.tunnels.acquire(key)
 	if t == nil {
 		return nil, errNoTunnel
 	}
 	releaseShare, err := h.streams.Take(key, stream.ID, stream.Claim)
 	if err != nil {
-		h.release(t)
+		h.tunnels.release(t)
 		return nil, err
 	}
 	release := sync.OnceFunc(func() {
 		releaseShare()
-		h.release(t)
+		h.tunnels.release(t)
 	})
-	conn, err := openStream(ctx, t.client, "tunnel", "", http.Header{})
+	header := http.Header{}
+	if !t.offer.sole() {
+		header = stream.header()
+	}
+	t.awaited.CompareAndSwap(nil, new(time.Now()))
+	conn, err := openStream(ctx, t.client, "tunnel", "", header)
 	if err != nil {
 		release()
-		return nil, errNoTunnel
-	}
-	return &cancelConn{conn, release}, nil
-}
-
-func (h *Hub) dialMember(_ context.Context, _, address string) (net.Conn, error) {
-	host, _, _ := strings.Cut(address, ":")
-	name, err := hex.DecodeString(host)
-	if err != nil {
 		return nil, err
 	}
-	return h.members.Dial(h.running, string(name))
-}
-
-// relay connects another member's stream with a tunnel of this one. It never asks a third member.
-func (h *Hub) relay(w http.ResponseWriter, r *http.Request) {
-	conn, err := h.dialLocal(r.Context(), strings.TrimPrefix(r.URL.Path, "/"), ticketOf(r.Header))
-	if apierrors.IsTooManyRequests(err) {
-		http.Error(w, err.Error(), http.StatusTooManyRequests)
-		return
-	}
-	if err != nil {
-		w.WriteHeader(http.StatusNotFound)
-		return
-	}
-	_ = acceptStream(w) // if it fails, the request is canceled
-	relayStream(w, r, r.Body, conn)
+	return &cancelConn{conn, release}, nil
 }

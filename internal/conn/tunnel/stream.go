@@ -80,6 +80,18 @@ func openStream(ctx context.Context, over http.RoundTripper, host, key string, h
 	return &cancelConn{near, cancel}, nil
 }
 
+// ask sends a query, which opens no stream. It returns the status code of the response, or 0 without one.
+func ask(ctx context.Context, over http.RoundTripper, host string, query url.Values) int {
+	target := &url.URL{Scheme: "http", Host: host, Path: "/", RawQuery: query.Encode()}
+	req := &http.Request{Method: http.MethodGet, URL: target, Header: http.Header{}}
+	resp, err := over.RoundTrip(req.WithContext(ctx))
+	if err != nil {
+		return 0
+	}
+	_ = resp.Body.Close() // it is empty
+	return resp.StatusCode
+}
+
 // acceptStream tells openStream that the stream is open.
 func acceptStream(w http.ResponseWriter) error { return http.NewResponseController(w).Flush() }
 

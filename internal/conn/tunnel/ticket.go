@@ -12,10 +12,11 @@ import (
 // ticketHeader holds a ticket, as JSON in base64. Members of earlier releases neither send nor read it.
 const ticketHeader = "Keelson-Stream"
 
-// ticket tells a relaying member how to count a stream.
+// ticket tells a relaying member, and an agent with several tunnels, how to count a stream.
 type ticket struct {
 	ID    string            `json:"id"`
 	Claim streamlimit.Claim `json:"claim"`
+	Early bool              `json:"early,omitempty"` // the search has just begun, so another member may yet find a tunnel
 }
 
 func (t ticket) header() http.Header {
@@ -25,7 +26,7 @@ func (t ticket) header() http.Header {
 
 func ticketOf(h http.Header) (t ticket) {
 	data, err := base64.StdEncoding.DecodeString(h.Get(ticketHeader))
-	if err != nil || json.Unmarshal(data, &t) != nil {
+	if err != nil || json.Unmarshal(data, &t) != nil || t.ID == "" {
 		return ticket{ID: rand.Text()}
 	}
 	return t

@@ -15,6 +15,7 @@ func FuzzTicket(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, value := range []string{text, base64.StdEncoding.EncodeToString([]byte(text))} {
 			got := ticketOf(http.Header{ticketHeader: {value}})
+			require.NotEmpty(t, got.ID)
 			require.Equal(t, got, ticketOf(got.header()))
 		}
 	})

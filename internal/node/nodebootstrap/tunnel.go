@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,7 +19,6 @@ import (
 )
 
 const (
-	tunnelTimeout = 10 * time.Second // for opening one
 	readerTimeout = 10 * time.Second // for slow clients to read what a stopping machine has left to send
 
 	// The delay between attempts doubles from minTunnelDelay to maxTunnelDelay. Each machine waits between half and all of it.
@@ -33,18 +33,18 @@ func (id *Identity) Serve(ctx context.Context, l net.Listener, handler http.Hand
 	return rungroup.Serve(ctx, server, tls.NewListener(l, id.ServerTLS()), time.Second)
 }
 
-// ServeTunnel is like Serve, through a tunnel to a control plane. It opens one when it receives from wanted, or keeps one open if that is
-// nil. When ctx is canceled, it first lets slow clients catch up, since a log may be gone with its machine.
-func (id *Identity) ServeTunnel(ctx context.Context, handler http.Handler, wanted <-chan struct{}) error {
+// ServeTunnel is like Serve, through the tunnels of opener. If that is nil, it keeps one tunnel open.
+// When ctx is canceled, it first lets slow clients catch up, since a log may be gone with its machine.
+func (id *Identity) ServeTunnel(ctx context.Context, handler http.Handler, opener *tunnel.Opener) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx)) // requests in flight need the tunnel to finish
 	defer cancel()
 	listener := tunnel.NewListener()
-	if wanted == nil {
+	if opener == nil {
 		wg.Go(func() { id.keepTunnel(serving, listener) })
 	} else {
-		wg.Go(func() { id.tunnelOnDemand(serving, listener, wanted) })
+		wg.Go(func() { opener.Run(serving, listener) })
 	}
 	accepting, stop := context.WithCancel(serving)
 	defer stop()
@@ -87,38 +87,43 @@ func (id *Identity) keepTunnel(ctx context.Context, listener *tunnel.Listener) {
 	}
 }
 
-// tunnelOnDemand does not retry, because a member keeps asking for as long as a request waits.
-func (id *Identity) tunnelOnDemand(ctx context.Context, listener *tunnel.Listener, wanted <-chan struct{}) {
+// NewOpener returns what opens an agent's tunnels. serving is tunnel.Agent.Serving.
+func (id *Identity) NewOpener(serving func() bool) *tunnel.Opener {
 	failures := rungroup.NewFailures(id.cfg.Logger)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-wanted:
-		}
-		conn, err := id.openTunnel(ctx)
-		if ctx.Err() == nil {
-			failures.Report("tunnel", err)
-		}
-		if err == nil {
-			listener.Serve(ctx, conn)
-		}
-		select {
-		case <-wanted: // it asked for the tunnel that has just ended
-		default:
+	return tunnel.NewOpener(tunnel.Agent{
+		Current: id.Client.Server, Servers: id.knownServers, Connect: id.connectTunnel, Serving: serving,
+		Spread: func(d time.Duration) time.Duration { return d * time.Duration(id.spread(1000)) / 1000 },
+		Report: func(err error) { failures.Report("tunnel", err) },
+	})
+}
+
+// knownServers returns each configured and discovered server once.
+func (id *Identity) knownServers() (all []string) {
+	for _, server := range id.ordered(id.savedServers()) {
+		if !slices.Contains(all, server) {
+			all = append(all, server)
 		}
 	}
+	return all
 }
 
 // openTunnel connects to the control plane that the client uses. The tunnel has its own connection, so that its traffic never
 // queues in front of a heartbeat.
 func (id *Identity) openTunnel(ctx context.Context) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, tunnelTimeout)
+	ctx, cancel := context.WithTimeout(ctx, tunnel.OpenTimeout)
 	defer cancel()
 	server, err := url.Parse(id.Client.Server())
 	if err != nil {
 		return nil, err
 	}
+	conn, err := id.connectTunnel(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	return tunnel.Open(ctx, conn, server)
+}
+
+func (id *Identity) connectTunnel(ctx context.Context, server *url.URL) (net.Conn, error) {
 	conn, err := id.Dial(ctx, "tcp", addressOf(server))
 	if err != nil {
 		return nil, err
@@ -127,12 +132,12 @@ func (id *Identity) openTunnel(ctx context.Context) (net.Conn, error) {
 		ServerName: trust.ServerName, InsecureSkipVerify: true, VerifyConnection: id.verifyServer, NextProtos: []string{"http/1.1"},
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.own.Certificate() },
 	}
-	return tunnel.Open(ctx, tls.Client(conn, cfg), server)
+	return tls.Client(conn, cfg), nil
 }
 
 // checkServer sends a request, which moves the client to another control plane if its current one has failed.
 func (id *Identity) checkServer(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, tunnelTimeout)
+	ctx, cancel := context.WithTimeout(ctx, tunnel.OpenTimeout)
 	defer cancel()
 	_, _ = Servers(ctx, id.Client)
 }

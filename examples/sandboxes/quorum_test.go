@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/gateway"
+	"github.com/keelson-dev/keelson/internal/tests/outages"
+)
+
+func serveName(_ context.Context, t *agent.Task[*Sandbox]) error {
+	listener, err := t.Listen("http")
+	if err != nil {
+		return err
+	}
+	return http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, t.Unit.Name) }))
+}
+
+func TestSandboxesAreServedWithoutAQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := outages.NewSite(t, controlplane.Config{
+			Kinds:  []*kind.Kind{sandboxes.Kind(), pools.Kind(), machines.Kind()},
+			Agents: []controlplane.Agents{{Kind: machines.Kind(), Offer: agent.Offers(offer), Runs: []agent.AnyUnits{units}}},
+		})
+		m, runner := machines.New(), agent.Runner[*Sandbox]{Kind: sandboxes, Run: serveName}
+		m.Name, m.Status.Slots = "a", 1
+		site.AddAgent(agent.Config{Kind: machines.Kind(), Object: m, Runners: []agent.AnyRunner{runner}})
+		s := &service{client: site.Z.Client(), domain: "example.com"}
+		for _, tenant := range []string{"alice", "bob"} {
+			secret := kind.Secret.New()
+			secret.Namespace, secret.Name, secret.Labels = namespace, secretOf(tenant), map[string]string{tenantLabel: tenant}
+			_, err := client.For(s.client, kind.Secret).Create(t.Context(), secret)
+			require.NoError(t, err)
+		}
+		pool := pools.New()
+		pool.Namespace, pool.Name, pool.Spec.Replicas = namespace, "warm", new(int32(1))
+		pool.Spec.Template.Spec = SandboxSpec{Script: "unused", IdleSeconds: 10}
+		_, err := client.For(s.client, pools).Create(t.Context(), pool)
+		require.NoError(t, err)
+		handler, err := s.handler(gateway.Config{})
+		require.NoError(t, err)
+		send := func(method, url, token string, code int) string {
+			t.Helper()
+			request, response, began := httptest.NewRequestWithContext(t.Context(), method, url, nil), httptest.NewRecorder(), time.Now()
+			request.Header.Set("Authorization", "Bearer "+token)
+			handler.ServeHTTP(response, request)
+			require.Equal(t, code, response.Code, response.Body.String())
+			require.LessOrEqual(t, time.Since(began), 5*time.Second)
+			return strings.TrimSpace(response.Body.String())
+		}
+		url := send(http.MethodPut, "http://example.com/pools/warm/claims/1", "alice", http.StatusOK)
+
+		site.Freeze("x", "y")
+		for _, pause := range []time.Duration{0, 10 * time.Second, 2 * time.Minute} {
+			time.Sleep(pause)
+			require.Equal(t, url, "http://"+send(http.MethodGet, url, "alice", http.StatusOK)+".example.com/")
+		}
+		send(http.MethodGet, url, "wrong", http.StatusUnauthorized)
+		require.Contains(t, send(http.MethodGet, url, "bob", http.StatusServiceUnavailable), "no quorum")
+	})
+}

@@ -1,0 +1,46 @@
+package tunnel
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+const (
+	minPulseInterval = time.Second
+	timePerAgent     = time.Millisecond // limits the rate of a member's pulses, and of the tunnels that follow when they stop
+)
+
+func pulseInterval(agents int) time.Duration {
+	return max(minPulseInterval, time.Duration(agents)*timePerAgent)
+}
+
+// sendPulses keeps telling the agents that want it that their Standby works. Heartbeats would reveal a silent member ten times later.
+func (h *Hub) sendPulses(ctx context.Context) {
+	for agents := 0; rungroup.Sleep(ctx, pulseInterval(agents)); {
+		all := slices.DeleteFunc(h.allStandbys(), func(s *standby) bool {
+			_, pulses := s.Wants()
+			return !pulses
+		})
+		if agents = len(all); agents == 0 {
+			continue
+		}
+		pulse := notice{Pulse: agents, Isolated: h.isolated(ctx)}.String()
+		for _, s := range all {
+			s.Notify(pulse)
+		}
+	}
+}
+
+// isolated reports whether this member is in a minority. During an ordinary election it is not.
+func (h *Hub) isolated(ctx context.Context) bool {
+	if h.members.HasLeader() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, minPulseInterval/2)
+	defer cancel()
+	return 2*h.askOthers(ctx, nil)[http.StatusNotFound] < len(h.members.Others())
+}

@@ -1,0 +1,73 @@
+package tunnel
+
+import (
+	"context"
+	"encoding/hex"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+)
+
+// newPooledRelays returns the transport for Route.Pooled. Unlike the uplinks of machines, the links between members are fast.
+func (h *Hub) newPooledRelays() *http.Transport {
+	t := newTransport(h.dialMember)
+	t.HTTP2.SendPingTimeout, t.HTTP2.PingTimeout, t.IdleConnTimeout = time.Second, 3*time.Second, idleTimeout
+	return t
+}
+
+// hostOf encodes a member's name, which need not be a host name.
+func hostOf(member string) string { return hex.EncodeToString([]byte(member)) }
+
+func (h *Hub) dialMember(_ context.Context, _, address string) (net.Conn, error) {
+	host, _, _ := strings.Cut(address, ":")
+	name, err := hex.DecodeString(host)
+	if err != nil {
+		return nil, err
+	}
+	return h.members.Dial(h.running, string(name))
+}
+
+// askOthers sends a query to all other members, and counts their responses by status code. One that does not know it responds with 404.
+func (h *Hub) askOthers(ctx context.Context, query url.Values) map[int]int {
+	others, codes := h.members.Others(), make(chan int)
+	for _, name := range others {
+		go func() { codes <- ask(ctx, h.pooledRelays, hostOf(name), query) }()
+	}
+	counts := map[int]int{}
+	for range others {
+		counts[<-codes]++
+	}
+	return counts
+}
+
+// serveMember serves a request of another member.
+func (h *Hub) serveMember(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	switch key, member := query.Get("invite"), query.Get("member"); {
+	case r.Method == http.MethodPost:
+		h.relay(w, r)
+	case h.inviteOverStandby(key, member) || h.inviteOverTunnel(r.Context(), key, member):
+		w.WriteHeader(http.StatusAccepted)
+	default:
+		w.WriteHeader(http.StatusNotFound)
+	}
+}
+
+// relay connects another member's stream with a tunnel of this one. It never asks a third member.
+func (h *Hub) relay(w http.ResponseWriter, r *http.Request) {
+	conn, err := h.dialLocal(r.Context(), strings.TrimPrefix(r.URL.Path, "/"), ticketOf(r.Header))
+	if apierrors.IsTooManyRequests(err) {
+		http.Error(w, err.Error(), http.StatusTooManyRequests)
+		return
+	}
+	if err != nil {
+		w.WriteHeader(http.StatusNotFound)
+		return
+	}
+	_ = acceptStream(w) // if it fails, the request is canceled
+	relayStream(w, r, r.Body, conn)
+}
