@@ -171,10 +171,17 @@ func (o *output) isRotated() bool {
 	return err == nil
 }
 
+// isReopened reports whether the runtime writes to the new file already, as after a crash of the agent. A second request would give that
+// file two writers for a moment, which can reorder lines.
+func (o *output) isReopened() bool {
+	info, err := os.Stat(o.path(liveLog))
+	return err == nil && info.Size() > 0
+}
+
 // completeRotation makes the runtime write to a new file. If that fails, it keeps writing to the renamed one.
 func (o *output) completeRotation(ctx context.Context) {
 	err := createLog(o.run.dir)
-	if err == nil {
+	if err == nil && !o.isReopened() {
 		err = o.run.rt.ReopenContainerLog(ctx, o.run.containerID)
 	}
 	o.copyFile(ctx, o.rotatedLog())

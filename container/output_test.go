@@ -108,3 +108,15 @@ func TestNamespacesShareTheCopyingOfOutput(t *testing.T) {
 		require.Equal(t, 10*time.Second, time.Since(began), "two at a time")
 	})
 }
+
+func TestALogIsReopenedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		r := runWith(t, &log, 0, "stdout F new") // any call of its runtime panics
+		require.NoError(t, os.WriteFile(filepath.Join(r.dir, liveLog+".0"), []byte("2026-01-01T00:00:00Z stdout F old\n"), 0o600))
+		o := r.followOutput(t.Context())
+		time.Sleep(time.Minute)
+		o.stop()
+		require.Equal(t, "old\nnew\n", log.String())
+	})
+}

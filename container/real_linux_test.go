@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -346,6 +347,11 @@ func testRotation(t *testing.T, s *site) {
 		s.cancel(name)
 		s.await(name, agent.UnitStatus.Ended)
 		log := s.awaitLog(name, "")
+		for i, line := range strings.Fields(log) {
+			if line != strconv.Itoa(i+1) {
+				t.Fatalf("killed %s: line %d is %q", step, i+1, line)
+			}
+		}
 		require.True(t, want.String() == log, "killed %s: the log has %d bytes, want %d", step, len(log), want.Len())
 		s.stop()
 	}
