@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -19,22 +20,23 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/gateway"
 	"github.com/keelson-dev/keelson/internal/agentapi"
-	"github.com/keelson-dev/keelson/internal/trust"
 )
 
 // remote returns an HTTPS client. All its servers lead to the one control plane, except those named "silent".
 func (s *service) remote(user authn.User, servers ...string) *https.Client {
 	k, err := s.ControlPlane().KubeconfigFor(s.t.Context(), user)
 	require.NoError(s.t, err)
+	server, err := url.Parse(k.Server)
+	require.NoError(s.t, err)
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		if strings.HasPrefix(address, "silent") {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		return s.Dial(ctx, network, strings.TrimPrefix(k.Server, "https://"))
+		return s.Dial(ctx, network, server.Host)
 	}
 	c, err := https.New(https.Config{
-		Server: k.Server, Servers: servers, ServerName: trust.ServerName,
+		Server: k.Server, Servers: servers, ServerName: server.Hostname(),
 		CAData: k.CAData, CertData: k.CertData, KeyData: k.KeyData, Dial: dial,
 	})
 	require.NoError(s.t, err)

@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	apiAddress = "192.0.2.1:6443" // exists only in memory
-	waitLimit  = time.Hour        // of virtual time
+	apiHost    = "192.0.2.1" // exists only in memory
+	apiAddress = apiHost + ":6443"
+	waitLimit  = time.Hour // of virtual time
 )
 
 // Fleet is a control plane and its agents.
@@ -50,6 +51,7 @@ func New(t testing.TB, cfg controlplane.Config) *Fleet {
 	}
 	f := &Fleet{t: t}
 	cfg.DataDir, cfg.Listen, cfg.Join.Dial = t.TempDir(), "", f.dial
+	cfg.Hosts = append([]string{apiHost}, cfg.Hosts...) // so that its kubeconfigs work with Dial
 	cfg.Agents = slices.Clone(cfg.Agents)
 	for i := range cfg.Agents {
 		cfg.Agents[i].Dial = f.dial
