@@ -218,7 +218,7 @@ func (r *reconciler) createUnits(ctx context.Context, obj kind.Instance, p *plan
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("create a %s: %w", r.cfg.Units.Name, err)
+			return fmt.Errorf("create %s: %w", r.cfg.Units.Name, err)
 		}
 	}
 	return nil

@@ -379,7 +379,7 @@ func TestDeletedArrayLeavesNoFinalizers(t *testing.T) {
 				agenttest.WaitGone(b.Fleet, sets, "default", "web")
 				b.start(2, 2)
 				if policy == metav1.DeletePropagationOrphan {
-					b.awaitText(`create a Server: servers.example.com "web-0" already exists`)
+					b.awaitText(`create Server: servers.example.com "web-0" already exists`)
 					b.deleteUnit(0)
 					b.deleteUnit(1)
 				}
