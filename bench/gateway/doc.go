@@ -8,4 +8,7 @@
 //
 // Requests go from 32 callers over kept HTTP/1.1 connections to one unit that is awake. The gateway's route reads the unit from the watch
 // cache, and the ReverseProxy dials the unit's address. The two take turns, and the ratio is the median of the rounds.
+// Further requests go to a set of four units, also as POSTs of 100 bytes with HTTP/2 on both sides.
+//
+// With -against, the same source is also built with the library of another commit, so it may use only what release 2ca0ad0b has.
 package main

@@ -36,15 +36,24 @@ func measureRequests(ctx context.Context, s *service, o options, r *results) err
 	if err != nil {
 		return err
 	}
+	if err := s.startSet(ctx); err != nil {
+		return err
+	}
+	requests := map[string]func(context.Context) error{
+		toUnit:       func(ctx context.Context) error { return s.get(ctx, s.gateway, name) },
+		toSet:        func(ctx context.Context) error { return s.get(ctx, s.gateway, setName) },
+		toSetHTTP2:   s.postToSet,
+		reverseProxy: func(ctx context.Context) error { return s.get(ctx, reverse, name) },
+	}
 	for round := range o.rounds + 1 {
-		for address, samples := range map[string]*[]measure.Sample{s.gateway: &r.tunnel, reverse: &r.reverse} {
-			get := func(ctx context.Context, _ int, _ *rand.Rand) error { return s.get(ctx, address, name) }
+		for figure, request := range requests {
+			get := func(ctx context.Context, _ int, _ *rand.Rand) error { return request(ctx) }
 			sample, err := measure.Drive(ctx, requestCallers, o.duration, 100, get)
 			if err != nil {
 				return err
 			}
 			if round > 0 { // the first opens the connections
-				*samples = append(*samples, sample)
+				r.samples[figure] = append(r.samples[figure], sample)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,11 @@ import (
 	"github.com/keelson-dev/keelson/gateway"
 )
 
+const (
+	setName = "set"
+	setSize = 4
+)
+
 type (
 	appSpec struct {
 		Sleeps bool `json:"sleeps,omitempty"`
@@ -29,6 +35,8 @@ type (
 var (
 	machines = kind.Must(kind.Define[struct{}, struct{}]("example.com/v1", "Machine")).ClusterScoped()
 	apps     = kind.Must(kind.Define[appSpec, agent.UnitStatus]("example.com/v1", "App"))
+	appSets  = kind.Must(agent.DefineSet[appSpec](apps.Kind(), "AppSet"))
+	units    = agent.Units[*app]{Kind: apps, Sets: appSets.Kind(), Needs: needs}
 
 	page = make([]byte, 100)
 )
@@ -46,15 +54,26 @@ func run(_ context.Context, t *agent.Task[*app]) error {
 	if err != nil {
 		return err
 	}
-	return http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(page) }))
+	return newServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, _ = w.Write(page)
+	})).Serve(listener)
+}
+
+func newServer(handler http.Handler) *http.Server {
+	server := &http.Server{Handler: handler, Protocols: new(http.Protocols)}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
+	return server
 }
 
 // service is a control plane with agents and a gateway.
 type service struct {
-	apps    client.Typed[*app]
-	gateway string // its address
-	callers http.Transport
-	stops   []func() error
+	apps                  client.Typed[*app]
+	sets                  client.Typed[*agent.Set[appSpec]]
+	gateway               string // its address
+	callers, http2Callers http.Transport
+	stops                 []func() error
 }
 
 func (s *service) start(ctx context.Context) error {
@@ -64,8 +83,8 @@ func (s *service) start(ctx context.Context) error {
 	}
 	s.stops = append(s.stops, func() error { return os.RemoveAll(dir) })
 	cp, err := controlplane.New(controlplane.Config{
-		DataDir: filepath.Join(dir, "server"), Listen: "127.0.0.1:0", Kinds: []*kind.Kind{machines.Kind(), apps.Kind()},
-		Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{agent.Units[*app]{Kind: apps, Needs: needs}}}},
+		DataDir: filepath.Join(dir, "server"), Listen: "127.0.0.1:0", Kinds: []*kind.Kind{machines.Kind(), apps.Kind(), appSets.Kind()},
+		Agents: []controlplane.Agents{{Kind: machines.Kind(), Runs: []agent.AnyUnits{units}}},
 	})
 	if err != nil {
 		return err
@@ -77,7 +96,12 @@ func (s *service) start(ctx context.Context) error {
 		}
 	}
 	s.apps, s.callers.MaxIdleConnsPerHost = client.For(cp.Client(), apps), wakeCallers
+	s.sets, s.http2Callers.Protocols = client.For(cp.Client(), appSets), new(http.Protocols)
+	s.http2Callers.Protocols.SetUnencryptedHTTP2(true)
 	route := func(r *http.Request) (gateway.Target, error) {
+		if r.Host == setName {
+			return gateway.Target{Namespace: "default", Set: setName, Port: "http", HTTP2: r.ProtoMajor == 2}, nil
+		}
 		unit, err := s.apps.Get(r.Context(), "default", r.Host, client.Cached())
 		return gateway.Target{Unit: unit, Port: "http"}, err
 	}
@@ -129,7 +153,7 @@ func (s *service) serve(handler http.Handler) (address string, err error) {
 	if err != nil {
 		return "", err
 	}
-	server := &http.Server{Handler: handler}
+	server := newServer(handler)
 	go func() { _ = server.Serve(listener) }() // requests report a failure
 	s.stops = append(s.stops, server.Close)
 	return listener.Addr().String(), nil
@@ -146,6 +170,18 @@ func (s *service) create(ctx context.Context, name string, sleeps bool) error {
 	a := &app{Spec: appSpec{Sleeps: sleeps}}
 	a.Namespace, a.Name = "default", name
 	_, err := s.apps.Create(ctx, a)
+	return err
+}
+
+// startSet creates the set, and waits until its units are ready.
+func (s *service) startSet(ctx context.Context) error {
+	set := appSets.New()
+	set.Namespace, set.Name, set.Spec.Replicas = "default", setName, new(int32(setSize))
+	set, err := s.sets.Create(ctx, set)
+	for err == nil && set.Status.ReadyReplicas < setSize {
+		time.Sleep(10 * time.Millisecond)
+		set, err = s.sets.Get(ctx, "default", setName)
+	}
 	return err
 }
 
@@ -176,8 +212,20 @@ func (s *service) get(ctx context.Context, address, name string) error {
 	if err != nil {
 		return err
 	}
+	return fetchPage(&s.callers, r, name)
+}
+
+func (s *service) postToSet(ctx context.Context) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+s.gateway, bytes.NewReader(page))
+	if err != nil {
+		return err
+	}
+	return fetchPage(&s.http2Callers, r, setName)
+}
+
+func fetchPage(callers *http.Transport, r *http.Request, name string) error {
 	r.Host = name
-	response, err := s.callers.RoundTrip(r)
+	response, err := callers.RoundTrip(r)
 	if err != nil {
 		return err
 	}
