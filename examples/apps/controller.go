@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/controller"
+)
+
+// The suffixes in the names of an app's sets.
+const (
+	stable = "-stable"
+	canary = "-canary"
+)
+
+// addController registers the controller that keeps a set for each version of an app.
+func addController(m *controller.Manager) error {
+	cache := controller.InformerFor(m, apps)
+	reconcile := func(ctx context.Context, key controller.Key) (controller.Result, error) {
+		app, ok := cache.Get(key.Namespace, key.Name)
+		if !ok || app.DeletionTimestamp != nil {
+			return controller.Result{}, nil // the garbage collector deletes its sets
+		}
+		status, err := deploy(ctx, m.Client(), app)
+		if err != nil {
+			return controller.Result{}, err
+		}
+		return controller.Result{}, controller.WriteStatus(ctx, m.Client(), apps, app, func(a *App) { a.Status = status })
+	}
+	_, err := controller.New(m, "apps", controller.ReconcilerFunc(reconcile), controller.Config{},
+		controller.For(apps), controller.Owns(tracks, apps))
+	return err
+}
+
+func deploy(ctx context.Context, c client.Client, app *App) (status AppStatus, _ error) {
+	scripts := map[string]string{stable: app.Spec.Script, canary: ""}
+	if app.Spec.Canary != nil {
+		scripts[canary] = app.Spec.Canary.Script
+	}
+	for suffix, script := range scripts {
+		track, err := client.For(c, tracks).CreateOrUpdate(ctx, app.Namespace, app.Name+suffix, func(t *Track) error {
+			t.Spec.Replicas = new(int32(0)) // unlike deleting the set, this lets requests finish
+			if script != "" {
+				t.Spec.Replicas = new(app.Spec.MaxInstances) // they sleep until requests wake them
+				t.Spec.Template.Spec = InstanceSpec{Script: script, IdleSeconds: app.Spec.IdleSeconds}
+			}
+			t.Spec.MaxUnavailable = new(intstr.FromInt32(0))
+			return controller.Own(app, t, apps.Kind())
+		})
+		if err != nil {
+			return status, err
+		}
+		status.Awake += track.Status.ReadyReplicas
+		if suffix == canary && rolledOut(track) {
+			status.Canary = script
+		}
+	}
+	return status, nil
+}
+
+func rolledOut(t *Track) bool {
+	return t.Status.ObservedGeneration == t.Generation && meta.IsStatusConditionTrue(t.Status.Conditions, "Updated")
+}
