@@ -36,7 +36,8 @@ type Data struct {
 
 // DataStatus is where a unit's lasting data is. Only the control plane writes it.
 type DataStatus struct {
-	// Set is the UID of the ordered set whose member owns the data. Empty means that the unit itself does.
+	// Set is the UID of the ordered or perAgent set that owns the data. It is empty for a unit's own data, and for that of a perAgent
+	// set on an ephemeral agent or from an earlier release.
 	Set types.UID `json:"set,omitempty"`
 
 	// Generation identifies the directory, and is greater each time that the owner gets a new one. It is 0 while there is none.
@@ -65,9 +66,9 @@ func (s UnitStatus) Data() *DataStatus {
 	return s.Keelson.Data
 }
 
-// GiveUpData makes a unit stop, and start on any agent with an empty directory. The old one stays on its machine, and is never used
-// again. It applies only to the directory in the status of unit, so a repeated call does not give up the next one. It needs the
-// permission to update the unit, and does not wait.
+// GiveUpData makes a unit stop, and start on any agent with an empty directory. The old one stays on its machine, and is not used again
+// unless it is adopted. It applies only to the directory in the status of unit, so a repeated call does not give up the next one.
+// It needs the permission to update the unit, and does not wait.
 func GiveUpData[U kind.Instance](ctx context.Context, c client.Client, units kind.Type[U], unit U) error {
 	status, err := agentapi.LocateStatus[UnitStatus](units.Kind().GoType())
 	if err != nil {

@@ -26,6 +26,9 @@ const (
 	dataOwnerFile = "owner.json" // the agentapi.DataDirectory
 	dataNewFile   = "new"        // exists until the unit has been ready; a full disk does not prevent its removal
 	dataFilesDir  = "files"      // Task.DataDir
+
+	dataClaimedFile = "claimed"   // a claimed unit of a perAgent set has used it
+	dataHeirFile    = "heir.json" // replaces dataOwnerFile once the directory has its name
 )
 
 // unitData is the lasting data of a binding.
@@ -35,6 +38,7 @@ type unitData struct {
 	directory agentapi.DataDirectory
 	root      string      // empty if the unit has no data
 	recorded  bool        // the control plane has it; the worker's goroutine owns this field
+	declined  bool        // a transfer has left the earlier directory, which has yet to be reported; the worker's too
 	isNew     atomic.Bool // see Task.NewData
 }
 
@@ -62,16 +66,20 @@ func (d *unitData) open(*start) error {
 	if d.root == "" {
 		return nil
 	}
-	d.store.awaitEarlierUsers(d)
+	if d.directory.Owner.Member { // other rules hold back a unit for its own earlier bindings
+		d.store.awaitEarlierUsers(d, d.directory)
+	}
 	if d.wanted.Err() != nil {
 		return context.Cause(d.wanted)
 	}
 	empty, err := isEmptyDir(d.path())
 	if errors.Is(err, fs.ErrNotExist) {
-		empty, err = true, d.create()
+		if err = d.obtain(); err == nil {
+			empty, err = isEmptyDir(d.path())
+		}
 	}
 	if err == nil && !d.recorded {
-		_, err = d.reportOpen(false)
+		_, err = d.reportOpen(agentapi.DataRequest{})
 	}
 	if err != nil && !final(err) {
 		d.log.Warn("cannot open the unit's lasting data; returning it to the queue", zap.Error(err))
@@ -84,7 +92,19 @@ func (d *unitData) open(*start) error {
 	_, err = os.Lstat(filepath.Join(d.root, dataNewFile))
 	d.recorded = true
 	d.isNew.Store(empty || err == nil)
+	d.noteClaim(d.unit())
+	if d.declined {
+		d.declined = false
+		d.store.reported.Store(nil)
+	}
 	return nil
+}
+
+// close follows the end of the worker.
+func (d *unitData) close() {
+	if d.root != "" {
+		d.store.maybeEmpty.Store(d.directory, true)
+	}
 }
 
 // isEmptyDir reports false for a directory that a container has made unreadable for the agent.
@@ -101,9 +121,15 @@ func isEmptyDir(path string) (bool, error) {
 	return errors.Is(err, io.EOF), nil
 }
 
-// create creates the directory, unless it has existed before.
-func (d *unitData) create() error {
-	response, err := d.reportOpen(true)
+// obtain takes the absent directory from its earlier owner, or creates it unless it has existed before.
+func (d *unitData) obtain() error {
+	response, err := d.reportOpen(agentapi.DataRequest{Absent: true, Transfers: true})
+	if err == nil && response.Transfer != nil {
+		if err := d.transfer(response.Transfer); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		response, err = d.reportOpen(agentapi.DataRequest{Absent: true})
+	}
 	if err != nil {
 		return err
 	}
@@ -111,6 +137,10 @@ func (d *unitData) create() error {
 		d.log.Error("the unit's lasting data has vanished", zap.String("dir", d.path()))
 		return &interruption{agentapi.DataMissing, d.path() + " has vanished"}
 	}
+	return d.create()
+}
+
+func (d *unitData) create() error {
 	owner, _ := json.Marshal(d.directory) // cannot fail
 	return d.dir.disk.Write(func() error {
 		if err := files.MkdirAll(d.root, 0o700); err != nil {
@@ -126,9 +156,10 @@ func (d *unitData) create() error {
 	})
 }
 
-func (d *unitData) reportOpen(absent bool) (response agentapi.DataResponse, err error) {
+func (d *unitData) reportOpen(request agentapi.DataRequest) (response agentapi.DataResponse, err error) {
+	request.Open = &d.directory
 	err = d.retry(d.wanted, always, func(ctx context.Context) (err error) {
-		response, err = d.store.call(ctx, agentapi.DataRequest{Open: &d.directory, Absent: absent})
+		response, err = d.store.call(ctx, request)
 		return err
 	})
 	if err != nil && !final(err) { // it was canceled

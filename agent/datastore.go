@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/files"
 	"github.com/keelson-dev/keelson/internal/rungroup"
+	"github.com/keelson-dev/keelson/internal/syncmap"
 )
 
 // dataStore reports the machine's lasting data once in each session, and removes what the control plane orders it to. Nothing else
@@ -30,17 +31,25 @@ type dataStore struct {
 	ack   atomic.Pointer[agentapi.Acknowledgment] // the latest that has asked for something
 
 	reported atomic.Pointer[agentapi.Acknowledgment] // the one after which the last report was sent
+
+	naming     chan struct{} // see lockNames
+	maybeEmpty syncmap.Map   // the directories that reportEmpty has yet to look at
 }
 
 func (a *Agent) addDataStore() (err error) {
-	a.data = &dataStore{agent: a, wake: make(chan struct{}, 1)}
+	a.data = &dataStore{agent: a, wake: make(chan struct{}, 1), naming: make(chan struct{}, 1)}
 	a.data.root, err = filepath.Abs(filepath.Join(a.cfg.DataDir, "data"))
 	return err
 }
 
 // acknowledged follows each heartbeat, which thus also paces the retries.
 func (d *dataStore) acknowledged(ack agentapi.Acknowledgment) {
-	if ack.RemoveData || d.reportDue(&ack) {
+	due := ack.RemoveData || d.reportDue(&ack)
+	for range d.maybeEmpty.Range {
+		due = true
+		break
+	}
+	if due {
 		d.ack.Store(new(ack))
 		notify(d.wake)
 	}
@@ -61,11 +70,15 @@ func (d *dataStore) run(ctx context.Context) error {
 		if ack.RemoveData {
 			failures.Report("remove lasting data", d.removeOrdered(ctx))
 		}
+		if !d.reportDue(ack) { // a restored control plane first learns which directories are owned
+			failures.Report("report empty directories of lasting data", d.reportEmpty(ctx))
+		}
 	}
 	return nil
 }
 
 func (d *dataStore) report(ctx context.Context, ack *agentapi.Acknowledgment) error {
+	defer d.lockNames()()
 	found, err := d.scan()
 	for more := len(found) > 0 || ack.Restored != 0; more && err == nil; {
 		n := min(len(found), agentapi.MaxDataBatch)
@@ -86,11 +99,11 @@ func (d *dataStore) scan() (found []agentapi.DataDirectory, _ error) {
 		return nil, err
 	}
 	for _, e := range entries {
-		var dir agentapi.DataDirectory
-		owner, err := os.ReadFile(filepath.Join(d.root, e.Name(), dataOwnerFile))
-		if err != nil || json.Unmarshal(owner, &dir) != nil || !dir.Valid() || dir.Name() != e.Name() {
-			continue // it is not the agent's, such as lost+found
+		dir, ok := d.identify(e.Name())
+		if !ok {
+			continue
 		}
+		d.maybeEmpty.Store(dir, true)
 		if _, err := os.Stat(filepath.Join(d.root, e.Name(), dataFilesDir)); err == nil {
 			found = append(found, dir)
 		}
@@ -103,6 +116,46 @@ func (d *dataStore) scan() (found []agentapi.DataDirectory, _ error) {
 		d.agent.cfg.Logger.Warn("reporting only a part of the lasting data", zap.Int("directories", len(found)))
 	}
 	return found[:min(len(found), agentapi.MaxReportedData)], nil
+}
+
+// reportEmpty reports a batch of the directories that units have left without a file.
+func (d *dataStore) reportEmpty(ctx context.Context) error {
+	defer d.lockNames()()
+	var empty []agentapi.DataDirectory
+	for key := range d.maybeEmpty.Range {
+		dir := key.(agentapi.DataDirectory)
+		d.maybeEmpty.Delete(dir)
+		switch {
+		case !d.isEmpty(dir) || d.hasWorker(dir): // which adds it again when it ends
+		case len(empty) == agentapi.MaxDataBatch || d.inUse(dir):
+			defer d.maybeEmpty.Store(dir, true) // after the iteration
+		default:
+			empty = append(empty, dir)
+		}
+	}
+	if len(empty) == 0 {
+		return nil
+	}
+	_, err := d.call(ctx, agentapi.DataRequest{Empty: empty})
+	if err != nil {
+		for _, dir := range empty {
+			d.maybeEmpty.Store(dir, true)
+		}
+	}
+	return err
+}
+
+// isEmpty reports whether a directory exists, and has only what the agent has created.
+func (d *dataStore) isEmpty(dir agentapi.DataDirectory) bool {
+	path := filepath.Join(d.root, dir.Name())
+	entries, err := os.ReadDir(path)
+	return err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		if e.Name() == dataFilesDir {
+			empty, _ := isEmptyDir(filepath.Join(path, dataFilesDir)) // false after an error
+			return !empty
+		}
+		return e.Name() != dataOwnerFile && e.Name() != dataNewFile
+	})
 }
 
 // removeOrdered carries out the orders whose directories are not in use. The others are repeated.
@@ -140,25 +193,31 @@ func (d *dataStore) inUse(dir agentapi.DataDirectory) bool {
 	if s == nil {
 		return false
 	}
-	name := s.kind.Singular + " " + controller.Key{Namespace: dir.Owner.Namespace, Name: dir.Owner.Name}.String()
-	return !s.synced.isSet() || s.find(func(w *worker) bool { return w.data.directory == dir && !w.finished.isSet() }) != nil ||
-		slices.ContainsFunc(a.leftovers, func(l *leftover) bool { return l.unit.Name == name && !l.closed.isSet() })
+	return !s.synced.isSet() || d.hasWorker(dir) ||
+		slices.ContainsFunc(a.leftovers, func(l *leftover) bool { return l.unit.Name == ownerName(s.kind, dir) && !l.closed.isSet() })
 }
 
-// awaitEarlierUsers waits for the earlier units of a member, however long they take. One that was deleted by force may still be
+func (d *dataStore) hasWorker(dir agentapi.DataDirectory) bool {
+	s := d.agent.supervisorOf(dir.Owner.Resource)
+	return s != nil && s.find(func(w *worker) bool { return w.data.directory == dir && !w.finished.isSet() }) != nil
+}
+
+// ownerName returns the name that the processes of a directory's unit are recorded with.
+func ownerName(k *kind.Kind, dir agentapi.DataDirectory) string {
+	return k.Singular + " " + controller.Key{Namespace: dir.Owner.Namespace, Name: dir.Owner.Name}.String()
+}
+
+// awaitEarlierUsers waits for the other units that have a directory, however long they take. One that was deleted by force may still be
 // stopping, and the processes or containers of one may have outlived a crash of the agent.
-func (d *dataStore) awaitEarlierUsers(own *unitData) {
-	if !own.directory.Owner.Member {
-		return // other rules hold back a unit for its own earlier bindings
-	}
+func (d *dataStore) awaitEarlierUsers(own *unitData, dir agentapi.DataDirectory) {
 	s := d.agent.supervisorOf(own.kind.String())
 	for _, other := range *s.workers.Load() {
-		if other.data != own && other.data.root == own.root { // after a restore, an earlier user can have the greater fence
+		if other.data != own && other.data.directory == dir { // after a restore, an earlier user can have the greater fence
 			await(own.wanted, other.finished.done)
 		}
 	}
 	for _, l := range d.agent.leftovers {
-		if l.unit.Name == own.name() {
+		if l.unit.Name == ownerName(s.kind, dir) {
 			await(own.wanted, l.closed.done)
 		}
 	}

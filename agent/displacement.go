@@ -10,7 +10,9 @@ import (
 )
 
 var errReplaced = fmt.Errorf("%w: another agent has joined under its name; "+
-	"to join again, remove only the subdirectory pki of its data directory, and use a token and a free name", ErrRemoved)
+	"to join again, remove only the subdirectory pki of its data directory, and use a token; "+
+	"if this machine has only started without its disk before, keep the name, and its units get their data back; "+
+	"otherwise choose a free name", ErrRemoved)
 
 // displacement finds out whether another machine has the agent's name, while an expired certificate keeps it from reading its Lease.
 // Otherwise it would keep running units that belong to that machine.

@@ -39,7 +39,7 @@ type worker struct {
 
 func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker {
 	a, status, synced := s.agent, s.status(unit), s.synced.isSet()
-	perAgent := unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
+	perAgent := isPerAgent(unit)
 	if perAgent {
 		ctx = s.lastToStop
 	}
@@ -70,6 +70,10 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	return w
 }
 
+func isPerAgent(unit kind.Instance) bool {
+	return unit.GetLabels()[SetLabel] != "" && unit.GetAnnotations()[agentapi.AgentAnnotation] != ""
+}
+
 // update gives the worker the control plane's current version of its unit.
 func (w *worker) update(unit kind.Instance) {
 	if known := w.latest.Load(); known != nil && *known == unit {
@@ -81,6 +85,7 @@ func (w *worker) update(unit kind.Instance) {
 		w.stop(cause)
 		w.saved.forget()
 	}
+	w.data.noteClaim(unit)
 	w.saved.followClaim(unit, w.preparation.save)
 	w.saved.noteVersion(unit)
 	w.announceChange()
@@ -94,6 +99,7 @@ func (w *worker) unbind() {
 
 // work runs the unit and reports its outcome.
 func (w *worker) work() {
+	defer w.data.close()
 	defer w.finished.set()
 	defer w.output.Close()
 	defer w.inputs.Close()

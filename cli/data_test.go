@@ -2,12 +2,14 @@ package cli_test
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -55,12 +57,16 @@ func TestDataHoldsUpADrainUntilItIsGivenUp(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(dir, "data", id))
 }
 
+func tasksWithData() agent.Units[*task] {
+	return agent.Units[*task]{Kind: tasks, Sets: pools.Kind(), Needs: func(*task) agent.Needs {
+		return agent.Needs{Data: agent.Data{Keep: true}}
+	}}
+}
+
 // startPoolsWithData starts a server whose tasks have sets and lasting data, and returns its administrator.
 func startPoolsWithData(t *testing.T) user {
 	app := withPools()
-	app.Config.Agents[0].Runs[0] = agent.Units[*task]{Kind: tasks, Sets: pools.Kind(), Needs: func(*task) agent.Needs {
-		return agent.Needs{Data: agent.Data{Keep: true}}
-	}}
+	app.Config.Agents[0].Runs[0] = tasksWithData()
 	server := start(t, app, "", "server", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
 	return user{t, server.await(t, `kubectl --kubeconfig (\S+) get boxes\n`)}
 }
@@ -150,4 +156,74 @@ func TestDrainKeepsTheDataOfAPerAgentUnit(t *testing.T) {
 		require.Equal(t, []string{id}, regexp.MustCompile(`(?m)^\S+`).FindAllString(admin.do("data list"), -1)[1:])
 		require.DirExists(t, filepath.Join(dir, "data", id, "files"))
 	}
+}
+
+func TestAdoptData(t *testing.T) {
+	t.Parallel()
+	admin, dir := startPoolsWithData(t), t.TempDir()
+	run(t, "agent --name a --data-dir "+dir+" "+admin.do("token create agent"))
+	app := withPools()
+	app.Config.Agents[0].Runs[0] = tasksWithData()
+	command := func(line string) *process {
+		return start(t, app, "", strings.Fields(line+" --kubeconfig "+admin.kubeconfig)...)
+	}
+	awaitID := func(owner, state string) string {
+		var match []string
+		require.Eventually(t, func() bool {
+			match = regexp.MustCompile(`(\S+) +a +tasks default/` + owner + ` +` + state).FindStringSubmatch(command("data list").succeeds(t))
+			return match != nil
+		}, patience, patience/600)
+		return match[1]
+	}
+	file := func(owner, name string) string {
+		return filepath.Join(dir, "data", awaitID(owner, "Owned"), "files", name)
+	}
+	awaitFile := func(owner, name string) {
+		path := file(owner, name)
+		require.EventuallyWithT(t, func(t *assert.CollectT) { require.FileExists(t, path) }, patience, patience/600)
+	}
+	const manifest = `{apiVersion: farm.example.com/v1, kind: Pool, metadata: {name: %s}, spec: {%s, template: {spec: {cpus: 1}}}}`
+	apply := func(name, spec string) string {
+		p := admin.pipe(fmt.Sprintf(manifest, name, spec), "apply")
+		p.succeeds(t)
+		return p.stderr.String()
+	}
+	require.Empty(t, apply("db", "ordered: true, replicas: 2"))
+	for _, name := range []string{"db-0", "db-1"} {
+		require.NoError(t, os.WriteFile(file(name, name), nil, 0o600))
+	}
+	adopt := "data adopt " + awaitID("db-0", "Owned") + " " + awaitID("db-1", "Owned")
+	command(adopt).fails(t, 1, "belongs to tasks default/db-0")
+	deletion := command("delete pool db --cascade foreground")
+	deletion.succeeds(t)
+	require.Contains(t, deletion.stderr.String(), adopt)
+	command(adopt).fails(t, 1, "create it or its set first")
+	command(adopt+" --to other").fails(t, 2, "--to takes one ID")
+
+	require.Contains(t, apply("db", "ordered: true, replicas: 1"), adopt)
+	awaitID("db-0", "Owned")
+	command(adopt+" "+awaitID("db-0", "Unowned")).fails(t, 1, "would get two directories")
+	command(adopt + " --yes").succeeds(t) // one member runs on new data, and the other has no unit
+	awaitFile("db-0", "db-0")
+	apply("db", "ordered: true, replicas: 2")
+	awaitFile("db-1", "db-1")
+
+	apply("db", "ordered: true, replicas: 0")
+	admin.apply("{apiVersion: farm.example.com/v1, kind: Task, metadata: {name: check, namespace: default}, spec: {cpus: 1}}")
+	command("data adopt --yes --to check " + awaitID("db-1", "Retained")).succeeds(t)
+	awaitFile("check", "db-1")
+
+	const logs = `logs-\w+`
+	apply("logs", "perAgent: true")
+	require.NoError(t, os.WriteFile(file(logs, "position"), nil, 0o600))
+	unit := func() string { return regexp.MustCompile(logs).FindString(admin.do("get tasks")) }
+	first := unit()
+	admin.until("get task -o yaml "+first, "created: true")
+	admin.do("data give-up --yes %s", first)
+	id := awaitID(logs, "GivenUp")
+	admin.do("delete task %s", first)
+	awaitID(logs, "Owned")
+	admin.until("get task -o yaml "+unit(), "created: true")
+	command("data adopt --yes " + id).succeeds(t)
+	awaitFile(logs, "position")
 }

@@ -34,12 +34,19 @@ const (
 	MachineDrained  = "MachineDrained"
 )
 
+// ReturnAdvice tells how a machine gets its name and data back after MachineReplaced.
+const ReturnAdvice = "if the machine has only started without its disk, stop its agent, mount the disk, " +
+	"remove only the subdirectory pki of the data directory, and join with a token under the same name"
+
 // DataUnavailableCause is in the error of a dial to a unit that waits for its data. Its message is agent.DataStatus.Reason.
 // It is also in the denial of a start that must wait for the reports of agents after a restore.
 const DataUnavailableCause metav1.CauseType = "DataUnavailable"
 
 // DataOwner is a unit, or a member of an ordered set. A member goes by its unit's name, which ends with the index. So no two units have
 // the same owner at once, and no annotation gives a unit the data of another name or namespace.
+//
+// The unit of a perAgent set is a member too, since release 2ca0ad0b keeps the data of those. It gets that of its predecessor by a
+// DataTransfer.
 type DataOwner struct {
 	Resource  string    `json:"resource"` // of the unit
 	Namespace string    `json:"namespace,omitempty"`
@@ -86,6 +93,12 @@ type DataRequest struct {
 	Open   *DataDirectory `json:"open,omitempty"`
 	Absent bool           `json:"absent,omitempty"`
 
+	// Transfers means that the agent would follow DataResponse.Transfer for the absent directory.
+	Transfers bool `json:"transfers,omitempty"`
+
+	// Empty has directories without a file or a running unit. The control plane orders the removal of those that nothing owns.
+	Empty []DataDirectory `json:"empty,omitempty"`
+
 	// Found is a part of the directories on the machine, and the last one if Complete is set.
 	Found    []DataDirectory `json:"found,omitempty"`
 	Complete bool            `json:"complete,omitempty"`
@@ -98,6 +111,9 @@ type DataRequest struct {
 type DataResponse struct {
 	// Missing means that the absent directory has existed, and must not be created again.
 	Missing bool `json:"missing,omitempty"`
+
+	// Transfer means that the absent directory still has an earlier name. The agent renames it, and opens it again.
+	Transfer *DataTransfer `json:"transfer,omitempty"`
 
 	// Remove has the only orders on which an agent removes lasting data.
 	Remove []DataDirectory `json:"remove,omitempty"`

@@ -1,19 +1,28 @@
 package agentapi
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 )
 
 const (
 	// DataLabel is "true" on each Lease that holds a DataRecord.
 	DataLabel = "agent.keelson.dev/data"
 
-	dataAnnotation = "agent.keelson.dev/data"
+	// DataSiteLabel has the DataSite of a record's current directory, if a set owns that.
+	DataSiteLabel = "agent.keelson.dev/data-site"
+
+	dataAnnotation  = "agent.keelson.dev/data"
+	dataLeasePrefix = "data."
 )
 
 // DataRecord is what the control plane knows about the directories of one owner. It is a Lease of its own, so that it outlasts the unit.
@@ -24,6 +33,12 @@ type DataRecord struct {
 
 	// Existed means that this store has had the owner's unit. Only then does the unit's absence mean that it was deleted.
 	Existed bool `json:"existed,omitempty"`
+
+	// PerAgent is the perAgent set that keeps the data when the unit is deleted. This store has had that set.
+	PerAgent *DataSet `json:"perAgent,omitempty"`
+
+	// Claimed means that the unit of a perAgent set was claimed. The data is then a tenant's, and is removed with the unit.
+	Claimed bool `json:"claimed,omitempty"`
 
 	// Idle means that the owner is a unit of a pool that is neither claimed nor busy. A restore can bring that back after a claim.
 	Idle bool `json:"idle,omitempty"`
@@ -41,6 +56,32 @@ type DataRecord struct {
 	Recovering bool `json:"recovering,omitempty"`
 }
 
+// DataSet is a set in the namespace of a DataOwner.
+type DataSet struct {
+	Name string    `json:"name"`
+	UID  types.UID `json:"uid"`
+
+	// Ephemeral means that the machine does not return once its agent is gone.
+	Ephemeral bool `json:"ephemeral,omitempty"`
+}
+
+// Set returns the set that owns the data. It is zero if the unit does.
+func (r *DataRecord) Set() DataSet {
+	switch {
+	case r.PerAgent != nil:
+		return *r.PerAgent
+	case r.Owner.Member && !r.Claimed:
+		return DataSet{Name: SetOfName(r.Owner.Name), UID: r.Owner.UID}
+	}
+	return DataSet{}
+}
+
+// DataSite identifies a set on a machine, which goes by its agent's name if its ID is unknown.
+func DataSite(set types.UID, machine string) string {
+	sum := sha256.Sum256([]byte(string(set) + "/" + machine))
+	return hex.EncodeToString(sum[:12])
+}
+
 // DataCopy is one directory in a DataRecord.
 type DataCopy struct {
 	Generation int64  `json:"generation"`
@@ -50,6 +91,8 @@ type DataCopy struct {
 	Stray   bool `json:"stray,omitempty"`   // only the agent's report vouches for it
 	Missing bool `json:"missing,omitempty"` // it has vanished from the machine
 	Remove  bool `json:"remove,omitempty"`  // the agent is to remove it
+
+	Transfer *DataTransfer `json:"transfer,omitempty"` // until the agent has renamed it
 }
 
 // On reports whether the directory is on the machine of an agent.
@@ -58,7 +101,13 @@ func (c *DataCopy) On(agent, machine string) bool {
 }
 
 // Lease returns the name of the Lease that holds the owner's DataRecord.
-func (o DataOwner) Lease() string { return "data." + o.ID() }
+func (o DataOwner) Lease() string { return dataLeasePrefix + o.ID() }
+
+// IsDataLease reports whether a Lease with a name could hold a DataRecord.
+func IsDataLease(name string) bool {
+	id, ok := strings.CutPrefix(name, dataLeasePrefix)
+	return ok && len(id) == len(DataOwner{}.ID()) && strings.Trim(id, "0123456789abcdef") == ""
+}
 
 // DataRecordOf returns the record in a Lease, or nil.
 func DataRecordOf(l *coordinationv1.Lease) *DataRecord {
@@ -80,6 +129,10 @@ func (r *DataRecord) InLease(l *coordinationv1.Lease) *coordinationv1.Lease {
 	data, _ := json.Marshal(r) // cannot fail
 	metav1.SetMetaDataLabel(&l.ObjectMeta, DataLabel, "true")
 	metav1.SetMetaDataAnnotation(&l.ObjectMeta, dataAnnotation, string(data))
+	delete(l.Labels, DataSiteLabel)
+	if set, c := r.Set().UID, r.Current(); set != "" && c != nil {
+		l.Labels[DataSiteLabel] = DataSite(set, cmp.Or(c.Machine, c.Agent))
+	}
 	return l
 }
 
@@ -105,5 +158,29 @@ func (r *DataRecord) Find(generation int64) *DataCopy {
 func (r *DataRecord) GiveUp() {
 	if c := r.Current(); c != nil {
 		r.GivenUp, r.LostFor, r.Recovering = c.Generation, 0, r.Owner.Member
+	}
+}
+
+// maxCopies limits the directories in one record. An agent reports one that was dropped again.
+const maxCopies = 32
+
+// Put adds or replaces a directory. One that becomes current makes all earlier ones outdated.
+func (r *DataRecord) Put(added DataCopy) {
+	if current := r.Current(); current != nil && !added.Stray && added.Generation > current.Generation {
+		r.GivenUp, r.LostFor = current.Generation, 0
+	}
+	r.Drop(func(c DataCopy) bool { return c.Generation == added.Generation })
+	r.Copies = append(r.Copies, added)
+	slices.SortFunc(r.Copies, func(a, b DataCopy) int { return cmp.Compare(a.Generation, b.Generation) })
+	if len(r.Copies) > maxCopies {
+		at := slices.IndexFunc(r.Copies, func(c DataCopy) bool { return c.Stray || c.Generation <= r.GivenUp })
+		r.Copies = slices.Delete(r.Copies, max(at, 0), max(at, 0)+1)
+	}
+}
+
+// Drop takes directories off the record.
+func (r *DataRecord) Drop(match func(DataCopy) bool) {
+	if r.Copies = slices.DeleteFunc(r.Copies, match); len(r.Copies) == 0 {
+		r.Copies = nil
 	}
 }

@@ -26,6 +26,9 @@ const (
 
 	// DrainFeature means that it drains a unit before a planned stop, and knows DialSetParameter and ConnectionsPath.
 	DrainFeature = "drain"
+
+	// DataTransferFeature means that it follows DataResponse.Transfer.
+	DataTransferFeature = "data-transfer"
 )
 
 // Features returns those that every agent of this release has.
@@ -34,6 +37,7 @@ func Features() []string {
 		TimeoutFeature, DevicesFeature, DataFeature, PortsFeature, SleepFeature, PeersFeature, StayFeature, TunnelsFeature,
 		PrivatePortsFeature, ProofFeature,
 		DrainFeature,
+		DataTransferFeature,
 	}
 }
 

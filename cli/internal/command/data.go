@@ -33,8 +33,8 @@ func (p *Program) dataCommands() []*cobra.Command {
 	if len(p.declaredKinds()) == 0 {
 		return nil
 	}
-	const short = "List, give up and remove the lasting data of units"
-	return []*cobra.Command{group("data", short, p.dataList(), p.dataGiveUp(), p.dataRemove())}
+	const short = "List, adopt, give up and remove the lasting data of units"
+	return []*cobra.Command{group("data", short, p.dataList(), p.dataAdopt(), p.dataGiveUp(), p.dataRemove())}
 }
 
 func (p *Program) dataList() *cobra.Command {
@@ -62,7 +62,7 @@ func (p *Program) dataGiveUp() *cobra.Command {
 		Use:   "give-up [KIND/]NAME",
 		Short: "Let a unit start on any agent with an empty directory",
 		Long: `Stop a unit, and let it start on any agent with an empty directory.
-The old one stays on its machine, and is never used again.
+The old one stays on its machine, and is not used again unless you adopt it.
 Unlike the unit's own time to give up, this does not check the other members of its set.`,
 		Example: p.example("$0 data give-up " + singular(kinds[0]) + "/db-1"),
 		Args:    arguments(1, 1),
@@ -85,7 +85,7 @@ Unlike the unit's own time to give up, this does not check the other members of 
 		if data == nil || !data.Created {
 			return fmt.Errorf("%s has no lasting data", describe(k, unit))
 		}
-		consequence := fmt.Sprintf("%s will start empty, and never use its data on %s again.", describe(k, unit), data.Agent)
+		consequence := fmt.Sprintf("%s will start empty, without its data on %s.", describe(k, unit), data.Agent)
 		if err := r.confirm(ctx, consequence); err != nil {
 			return err
 		}
@@ -107,7 +107,7 @@ If the machine's object was deleted, or another machine has its name, the direct
 	}
 	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 	return p.quick(cmd, func(ctx context.Context, r *remote, args []string) error {
-		d, err := r.removableData(ctx, args[0])
+		d, err := r.unusedData(ctx, args[0])
 		if err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ If the machine's object was deleted, or another machine has its name, the direct
 		if err := r.confirm(ctx, consequence); err != nil {
 			return err
 		}
-		if d, err = r.removableData(ctx, args[0]); err != nil { // its owner may have returned while the user was asked
+		if d, err = r.unusedData(ctx, args[0]); err != nil { // its owner may have returned while the user was asked
 			return err
 		}
 		record := agentapi.DataRecordOf(d.lease)
@@ -156,11 +156,16 @@ func (r *remote) machineIsGone(ctx context.Context, d dataDirectory) (bool, erro
 	return false, nil
 }
 
-func (r *remote) removableData(ctx context.Context, id string) (dataDirectory, error) {
+func (r *remote) unusedData(ctx context.Context, id string) (dataDirectory, error) {
 	dirs, err := r.dataDirectories(ctx)
 	if err != nil {
 		return dataDirectory{}, err
 	}
+	return findUnused(dirs, id)
+}
+
+// findUnused returns the directory with an ID, unless a unit has it.
+func findUnused(dirs []dataDirectory, id string) (dataDirectory, error) {
 	at := slices.IndexFunc(dirs, func(d dataDirectory) bool { return d.ID == id })
 	switch {
 	case at < 0:
@@ -169,7 +174,9 @@ func (r *remote) removableData(ctx context.Context, id string) (dataDirectory, e
 		return dirs[at], nil
 	}
 	remedy := "delete that"
-	if dirs[at].Owner.Member {
+	if dirs[at].perAgent {
+		remedy = "delete its set"
+	} else if dirs[at].Owner.Member {
 		remedy = "scale down or delete its set"
 	}
 	return dataDirectory{}, fmt.Errorf(`%s belongs to %s: %s, or run "data give-up" first`, id, dirs[at].describeOwner(), remedy)
@@ -187,6 +194,7 @@ func (s *report) noteData(dirs []dataDirectory) {
 		why, _, _ := strings.Cut(d.Unavailable, ";")
 		unit := fmt.Sprintf("%s (%s)", d.describeOwner(), printable(why))
 		s.UnavailableData = append(s.UnavailableData, unit)
+		s.replacedMachine = s.replacedMachine || d.Reason == agentapi.MachineReplaced
 		if d.Reason != "" {
 			s.strandedData = append(s.strandedData, unit)
 		} else {
@@ -202,12 +210,16 @@ func (s *report) diagnoseData() {
 			"start those agents, or delete the objects of those that are permanently gone")
 	}
 	if len(s.strandedData) > 0 {
-		s.warn("units that wait for their data: "+abbreviate(s.strandedData), `start or uncordon their machines, or run "data give-up"`)
+		advice := `start or uncordon their machines, or run "data give-up"`
+		if s.replacedMachine {
+			advice = agentapi.ReturnAdvice + "; otherwise " + advice
+		}
+		s.warn("units that wait for their data: "+abbreviate(s.strandedData), advice)
 	}
 	if len(s.delayedData) > 0 { // giving up would abandon data that is intact
 		s.warn("units that wait, although their data is not lost: "+abbreviate(s.delayedData), `run "explain" for each`)
 	}
 	if len(s.UnownedData) > 0 {
-		s.warn("data that nothing owns: "+abbreviate(s.UnownedData), `see "data list", and "data remove" what is no longer needed`)
+		s.warn("data that nothing owns: "+abbreviate(s.UnownedData), `see "data list"; "data adopt" what you need, and "data remove" the rest`)
 	}
 }

@@ -21,7 +21,7 @@ import (
 const (
 	dataOwned    = "Owned"
 	dataMissing  = "Missing"  // it is owned, and has vanished
-	dataRetained = "Retained" // its member is scaled down, and gets it again when the set is scaled up
+	dataRetained = "Retained" // its set has no unit for it now, and gives it to the next
 	dataGivenUp  = "GivenUp"
 	dataUnowned  = "Unowned"
 	dataRemoving = "Removing"
@@ -38,6 +38,7 @@ type dataDirectory struct {
 
 	generation int64
 	machine    string
+	perAgent   bool
 	lease      *coordinationv1.Lease
 }
 
@@ -57,6 +58,7 @@ func (d dataDirectory) describeState() string {
 type dataOwners struct {
 	units    map[agentapi.DataOwner]agent.DataStatus
 	replicas map[types.UID]int // of each set
+	perAgent map[types.UID]bool
 }
 
 // has also counts a member that its set is about to create again.
@@ -66,10 +68,10 @@ func (o *dataOwners) has(owner agentapi.DataOwner) bool {
 	return exists || owner.Member && err == nil && index < o.replicas[owner.UID]
 }
 
-// retains reports whether an owner is a member of a set that still exists.
-func (o *dataOwners) retains(owner agentapi.DataOwner) bool {
-	_, exists := o.replicas[owner.UID]
-	return exists && owner.Member
+// retains reports whether the data belongs to a set that still exists.
+func (o *dataOwners) retains(record *agentapi.DataRecord) bool {
+	_, exists := o.replicas[record.Set().UID]
+	return exists
 }
 
 // dataDirectories returns the data of the application's kinds. It fails unless it knows about each whether it is owned.
@@ -106,19 +108,19 @@ func directoriesOf(record *agentapi.DataRecord, lease *coordinationv1.Lease, own
 	for _, c := range record.Copies {
 		id := agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation}.Name()
 		d := dataDirectory{ID: id, Agent: c.Agent, Owner: record.Owner, State: dataUnowned, generation: c.Generation, lease: lease}
-		d.machine = c.Machine
+		d.machine, d.perAgent = c.Machine, record.PerAgent != nil || record.Claimed || owners.perAgent[record.Owner.UID]
 		switch {
 		case c.Remove:
 			d.State = dataRemoving
 		case c.Generation <= record.GivenUp:
 			d.State = dataGivenUp
-		case current == nil || c != *current:
+		case current == nil || c.Generation != current.Generation:
 		case owners.has(record.Owner):
 			data := owners.units[record.Owner]
 			if d.State, d.Unavailable, d.Reason = dataOwned, data.Unavailable, data.Reason; c.Missing {
 				d.State = dataMissing
 			}
-		case owners.retains(record.Owner):
+		case owners.retains(record):
 			d.State = dataRetained
 		}
 		dirs = append(dirs, d)
@@ -136,9 +138,9 @@ func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Insta
 	if err != nil {
 		return nil, err
 	}
-	o := &dataOwners{units: map[agentapi.DataOwner]agent.DataStatus{}, replicas: map[types.UID]int{}}
+	o := &dataOwners{units: map[agentapi.DataOwner]agent.DataStatus{}, replicas: map[types.UID]int{}, perAgent: map[types.UID]bool{}}
 	for _, unit := range units.Items {
-		data := cmp.Or(statusOf(unit).Data(), &agent.DataStatus{Set: types.UID(unit.GetAnnotations()[agentapi.MemberAnnotation])})
+		data := dataOf(unit, statusOf(unit))
 		o.units[agentapi.DataOwnerOf(k.String(), unit, data.Set)] = *data
 	}
 	if declared.Sets == nil {
@@ -151,6 +153,12 @@ func (r *remote) dataOwners(ctx context.Context, declared agent.Units[kind.Insta
 			return nil, err
 		}
 		o.replicas[obj.GetUID()] = int(*cmp.Or(set.Spec.Replicas, new(int32(1))))
+		o.perAgent[obj.GetUID()] = set.Spec.PerAgent
 	}
 	return o, err
+}
+
+// dataOf returns the data in a unit's status, or what that will first show.
+func dataOf(unit kind.Instance, s *agent.UnitStatus) *agent.DataStatus {
+	return cmp.Or(s.Data(), &agent.DataStatus{Set: types.UID(unit.GetAnnotations()[agentapi.MemberAnnotation])})
 }

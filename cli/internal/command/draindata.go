@@ -34,7 +34,7 @@ func (d dataDirectory) isIn(pool controlplane.Agents) bool {
 func (r *remote) returningMembers(ctx context.Context, pool controlplane.Agents, agentName string) (members []string, _ error) {
 	dirs, err := r.dataOn(ctx, pool, agentName)
 	for _, d := range dirs {
-		if d.Owner.Member && d.State == dataOwned {
+		if d.Owner.Member && !d.perAgent && d.State == dataOwned {
 			members = append(members, fmt.Sprintf("%s (its data is on %s)", d.describeOwner(), agentName))
 		}
 	}

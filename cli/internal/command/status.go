@@ -32,6 +32,8 @@ type report struct {
 	UnownedData     []string `json:"unownedData,omitempty"`
 	UnavailableData []string `json:"unavailableData,omitempty"`
 
+	replacedMachine bool // some data is on a machine that has lost its name
+
 	strandedData  []string // those of UnavailableData that have an agent.DataStatus.Reason
 	delayedData   []string // the others
 	mayBeElecting bool     // there was no time to wait for a quorum

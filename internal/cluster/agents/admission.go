@@ -30,6 +30,9 @@ func (p *Pools) Admission() admission.Plugin {
 		if denial == "" && err == nil {
 			denial, err = p.guardDeclared(ctx, r)
 		}
+		if denial == "" && err == nil && r.Namespace == agentapi.LeaseNamespace && r.Kind.Is(kind.Lease.Kind()) {
+			denial, err = p.guardLease(ctx, r)
+		}
 		if denial != "" {
 			return admission.Forbidden(r, denial)
 		}

@@ -70,7 +70,7 @@ func (p *dataPlaces) Inform(m *controller.Manager, changed func()) {
 			if now != nil {
 				p.follow(d, now)
 			} else {
-				p.release(placeOwner{d.Units, controller.KeyOf(old)}, lastingdata.NeedsLastingAgent(d.status(old)))
+				p.release(placeOwner{d.Units, controller.KeyOf(old)}, lastingdata.InOrderedSet(old, d.status(old)))
 			}
 		})
 	}
@@ -82,7 +82,7 @@ func pinned(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Pinne
 func (p *dataPlaces) follow(d *declared, unit kind.Instance) {
 	s, owner := d.status(unit), placeOwner{d.Units, controller.KeyOf(unit)}
 	needs, _ := d.needs(unit) // the scheduler reports a panic
-	member := lastingdata.NeedsLastingAgent(s) && d.view.InSet(unit)
+	member := lastingdata.InOrderedSet(unit, s) && d.view.InSet(unit)
 	place := &dataPlace{agent: s.Data().Agent, resources: needs.Resources, priority: needs.Priority}
 	place.group, _ = d.spreadOf(unit, &needs)
 	p.update(owner, func(had *dataPlace) *dataPlace {

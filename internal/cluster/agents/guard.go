@@ -37,6 +37,9 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 		if forced && d.status(old).Session != "" {
 			return "an Exclusive unit is removed only when it has stopped, or its session and grace period have expired", nil
 		}
+		if !r.DryRun {
+			return "", d.data.BeforeDeletion(ctx, old)
+		}
 	}
 	if unit == nil {
 		return "", nil
@@ -44,10 +47,11 @@ func (d *declared) guard(ctx context.Context, r *admission.Request) (denial stri
 	if d.claims != nil {
 		denial = d.claims.Guard(ctx, r, unit, old)
 	}
-	if denial = cmp.Or(denial, lastingdata.GuardMember(&r.User, unit, old)); denial != "" {
+	if denial = cmp.Or(denial, lastingdata.GuardMember(&r.User, unit, old), d.data.GuardPerAgent(&r.User, unit, old)); denial != "" {
 		return denial, nil
 	}
 	if old == nil {
+		r.Warnings = append(r.Warnings, d.data.CreationWarnings(unit, false)...)
 		return "", d.checkNeeds(ctx, r, unit, nil)
 	}
 	was, now := d.status(old), d.status(unit)

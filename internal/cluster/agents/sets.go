@@ -111,4 +111,10 @@ func (d *declared) reviewSet(ctx context.Context, r *admission.Request) {
 	if obj != nil {
 		r.Warnings = append(r.Warnings, sets.Review(ctx, d.pools.Client, obj, old)...)
 	}
+	switch {
+	case obj != nil && r.Old == nil:
+		r.Warnings = append(r.Warnings, d.data.CreationWarnings(obj, true)...)
+	case old != nil && r.Verb == client.Delete:
+		r.Warnings = append(r.Warnings, d.data.DeletionWarnings(old)...)
+	}
 }

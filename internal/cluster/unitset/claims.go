@@ -33,7 +33,7 @@ func (s *Sets) WhyNeverFree(obj kind.Instance) string {
 		return "it is being deleted"
 	case isArray(obj):
 		return "it is an array, whose units have their work already"
-	case isOrdered(obj) && needs.Data.Keep:
+	case IsOrdered(obj) && needs.Data.Keep:
 		return "its members keep their data, which the next claim would get: use a set that is not ordered"
 	case replicas != nil && *replicas == 0:
 		return "it is scaled to 0"

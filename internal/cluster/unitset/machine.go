@@ -102,6 +102,10 @@ func (m machine) usable() bool { return m.online && !m.evacuated }
 
 // Review returns warnings about a write of a set. old may be nil.
 func (s *Sets) Review(ctx context.Context, c client.Client, obj, old kind.Instance) []string {
+	return append(s.reviewMatching(ctx, c, obj, old), s.reviewSurge(obj, old)...)
+}
+
+func (s *Sets) reviewMatching(ctx context.Context, c client.Client, obj, old kind.Instance) []string {
 	now, err := decode(obj)
 	if err != nil { // validation reports it
 		return nil

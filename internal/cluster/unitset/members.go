@@ -25,11 +25,12 @@ func nameMember(unit kind.Instance, owner *set, index int) {
 	unit.GetAnnotations()[agentapi.MemberAnnotation] = string(owner.UID)
 }
 
-func isOrdered(obj kind.Instance) bool { return *fieldOf[bool](obj, "Spec", "Ordered") }
+// IsOrdered reports whether the units of a set are members with an index.
+func IsOrdered(obj kind.Instance) bool { return *fieldOf[bool](obj, "Spec", "Ordered") }
 
 // keptAvailable returns how many available units preemption must leave to a set. An ordered one loses only one member at a time.
 func keptAvailable(obj kind.Instance, budget int32) int32 {
-	if isOrdered(obj) {
+	if IsOrdered(obj) {
 		return max(budget, desiredOf(obj)-1)
 	}
 	return budget
@@ -107,7 +108,7 @@ func (r *reconciler) nameChanged(old, now kind.Instance) {
 		return
 	}
 	name := agentapi.SetOfName(unit.GetName())
-	if obj, ok := r.sets.Get(unit.GetNamespace(), name); ok && isOrdered(obj) && !controller.OwnedBy(unit, obj) {
+	if obj, ok := r.sets.Get(unit.GetNamespace(), name); ok && IsOrdered(obj) && !controller.OwnedBy(unit, obj) {
 		r.queue.Enqueue(controller.KeyOf(obj))
 	}
 }

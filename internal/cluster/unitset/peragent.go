@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rollout"
 )
@@ -11,7 +14,11 @@ import (
 // planPerAgent plans a set that has one unit on each matching agent. It leaves alone the agents on which no new unit would start.
 func (p *plan) planPerAgent() {
 	desired := int(p.status.DesiredReplicas)
-	surge, unavailable := rollout.Share(p.set.Spec.MaxSurge, desired), rollout.Share(p.set.Spec.MaxUnavailable, desired)
+	surge, maxUnavailable := rollout.Share(p.set.Spec.MaxSurge, desired), p.set.Spec.MaxUnavailable
+	if surge > 0 && p.sharesData {
+		surge, maxUnavailable = 0, p.set.Spec.MaxSurge
+	}
+	unavailable := rollout.Share(maxUnavailable, desired)
 	if surge == 0 {
 		unavailable = max(unavailable, 1)
 	}
@@ -57,8 +64,21 @@ func (p *plan) planPerAgent() {
 	}
 	p.target, p.tolerated = int32(len(places)), int32(unavailable)
 	if !p.halted {
-		p.rollOver(places, surge, rollout.Share(p.set.Spec.MaxUnavailable, desired-int(p.status.OfflineReplicas)))
+		p.rollOver(places, surge, rollout.Share(maxUnavailable, desired-int(p.status.OfflineReplicas)))
 	}
+}
+
+func (s *Sets) reviewSurge(obj, old kind.Instance) []string {
+	surge, _ := parseAmount(*fieldOf[*intstr.IntOrString](obj, "Spec", "MaxSurge"))
+	if surge <= 0 || !s.sharesData(obj) || old != nil && s.cfg.Kind.SameSpec(obj, old) {
+		return nil
+	}
+	return []string{"spec.maxSurge: two units cannot share the lasting data of a machine, so this acts as maxUnavailable"}
+}
+
+// sharesData reports whether the successor of a unit on its agent needs the same directory, and so cannot exist beside it.
+func (s *Sets) sharesData(obj kind.Instance) bool {
+	return IsPerAgent(obj) && s.TemplateNeeds(obj).Data.Keep
 }
 
 // rollOver takes the next steps of the rollout on the agents.

@@ -22,6 +22,7 @@ type snapshot struct {
 	unitsExpire bool      // see Pool.Expire
 
 	exclusive    bool // the template has the policy Exclusive
+	sharesData   bool // see Sets.sharesData
 	atCountQuota bool // see reconciler.atCountQuota
 
 	// Only during a rollout.
@@ -193,6 +194,7 @@ func (r *reconciler) observe(obj kind.Instance, units []kind.Instance) (*snapsho
 		r.observeMembers(obj, snap)
 	}
 	if set.Spec.PerAgent {
+		snap.sharesData = r.sharesData(obj)
 		snap.machines, err = r.machines(set)
 	}
 	return snap, err

@@ -70,7 +70,7 @@ func (p *plan) pairSuccessors() {
 
 // canPrepareBeside reports whether the agent of an old unit could prepare its successor, now or when it takes units again.
 func (p *plan) canPrepareBeside(m *member) bool {
-	return m.site.matches && m.departure == stays && m.inService() && !p.updated(m)
+	return m.site.matches && m.departure == stays && m.inService() && !p.updated(m) && !p.sharesData
 }
 
 // replace is stop for a unit that has to make room for its successor. It also returns true if the unit is to stop once its successor is

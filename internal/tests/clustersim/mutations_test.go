@@ -169,7 +169,7 @@ var mutations = []mutation{
 		name:    "a restore removes the data of units that the backup lacks",
 		test:    "TestData",
 		failure: dataVanished,
-		edits:   []edit{{"internal/cluster/agents/lastingdata/controller.go", "record.Existed && !hasUnit", "!hasUnit"}},
+		edits:   []edit{{"internal/cluster/agents/lastingdata/collection.go", " && record.Existed {", " {"}},
 	},
 	{
 		name:    "a restore revives data that was given up",
@@ -181,7 +181,7 @@ var mutations = []mutation{
 		name:    "a member starts while its earlier unit is stopping",
 		test:    "TestData",
 		failure: sharedData,
-		edits:   []edit{{"agent/datadir.go", "\td.store.awaitEarlierUsers(d)", ""}},
+		edits:   []edit{{"agent/datadir.go", "\td.store.awaitEarlierUsers(d, d.directory)", ""}},
 	},
 	{
 		name:    "a leader behind a firewall keeps leading",

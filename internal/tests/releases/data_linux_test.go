@@ -1,6 +1,7 @@
 package releases_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 )
@@ -40,10 +42,7 @@ func dataOutlastsARollback(c *mixedCluster) {
 	before, files := map[string]*api.Task{}, map[string]string{}
 	for _, name := range append(kept, "deleted") {
 		before[name] = c.awaitData(name, newBuild)
-		data := before[name].Status.Data()
-		owner := agentapi.DataOwnerOf(api.Tasks.Kind().String(), before[name], data.Set)
-		dir := agentapi.DataDirectory{Owner: owner, Generation: data.Generation}
-		files[name] = filepath.Join(machine.dataDir(), "data", dir.Name(), "files", name)
+		files[name] = machine.dataFile(before[name], name)
 		require.NoError(c.t, os.WriteFile(files[name], nil, 0o600))
 	}
 
@@ -72,6 +71,75 @@ func dataOutlastsARollback(c *mixedCluster) {
 		require.Equal(c.t, before[name].Status.Data(), c.awaitData(name, newBuild).Status.Data())
 		require.FileExists(c.t, files[name])
 	}
+}
+
+// dataFile returns the path of a file in the lasting data of a task.
+func (d *daemon) dataFile(task *api.Task, name string) string {
+	data := task.Status.Data()
+	dir := agentapi.DataDirectory{Owner: agentapi.DataOwnerOf(api.Tasks.Kind().String(), task, data.Set), Generation: data.Generation}
+	return filepath.Join(d.dataDir(), "data", dir.Name(), "files", name)
+}
+
+// perAgentDataLasts takes a directory that an old leader and an old agent have created through an upgrade, a rollout and a rollback.
+func perAgentDataLasts(c *mixedCluster) {
+	if c.release == "81e41234" || c.member(oldBuild) != nil { // that release has no data, and the case chooses the builds itself
+		return
+	}
+	machine, leader, version := c.agents[oldBuild], c.members[0], 1
+	switchTo := func(b build) {
+		c.restartMember(leader, b)
+		c.lead(leader)
+		machine.stop(c.t)
+		machine.start(c.t, b)
+	}
+	file := func() string {
+		var name string
+		eventually(c.t, func(t *assert.CollectT) {
+			page, err := client.For(c.client(), api.Tasks).List(c.t.Context(), client.InNamespace(c.namespace))
+			require.NoError(t, err)
+			require.Len(t, page.Items, 1)
+			require.Equal(t, fmt.Sprint("v", version), page.Items[0].Spec.Version)
+			name = page.Items[0].Name
+		})
+		return machine.dataFile(c.awaitData(name, machine.build), "position")
+	}
+	roll := func() {
+		version++
+		c.run(oldBuild, leader, "rewrite", "taskset", "logs", "--namespace", c.namespace, "--version", fmt.Sprint("v", version))
+	}
+	switchTo(oldBuild)
+	needs := agent.Needs{Agent: string(oldBuild), Data: agent.Data{Keep: true}}
+	c.createSet("logs", agent.SetSpec[api.TaskSpec]{PerAgent: true, MinReadySeconds: 1}, needs)
+	require.NoError(c.t, os.WriteFile(file(), nil, 0o600))
+
+	switchTo(newBuild)
+	require.FileExists(c.t, file())
+	roll()
+	require.FileExists(c.t, file())
+
+	switchTo(oldBuild)
+	kept := file()
+	require.FileExists(c.t, kept)
+	roll() // the old build starts the successor empty, but keeps the directory
+	require.NoFileExists(c.t, file())
+	adopt := []string{"data", "adopt", "--yes", filepath.Base(filepath.Dir(filepath.Dir(kept)))}
+	requireRejection := func(advice string) {
+		eventually(c.t, func(t *assert.CollectT) {
+			_, err := c.try(newBuild, c.member(newBuild), "", adopt...)
+			require.ErrorContains(t, err, advice)
+		})
+	}
+	requireRejection("upgrade that agent")
+	machine.stop(c.t)
+	machine.start(c.t, newBuild)
+	requireRejection("upgrade or remove that member")
+
+	switchTo(newBuild)
+	c.run(newBuild, leader, adopt...)
+	roll()
+	require.FileExists(c.t, file())
+	machine.stop(c.t)
+	machine.start(c.t, oldBuild)
 }
 
 // awaitData returns a task once a build runs it, and its status shows its directory.

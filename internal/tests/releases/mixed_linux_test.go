@@ -62,6 +62,7 @@ var mixedCases = []struct {
 	{"whole_gang", "2ca0ad0b", wholeGangsAreNeverIgnored},
 	{"data", "2ca0ad0b", dataIsNeverIgnored},
 	{"data_rollback", "2ca0ad0b", dataOutlastsARollback},
+	{"per_agent_data", unreleased, perAgentDataLasts},
 	{"clone", "2ca0ad0b", aCloneExits},
 	{"agent_upgrade", "81e41234", agentIsUpgradedAndRolledBack},
 	{"adoption", "2ca0ad0b", containersAreAdopted},

@@ -106,7 +106,7 @@ func (s *Server) positionOf(unit kind.Instance) (_ position, free bool) {
 	if data := status.Data(); asleep && data != nil { // a claim pins it there
 		p.agent = data.Agent
 	}
-	return p, err == nil && !needs.Busy && !needs.Canceled && !needs.Suspended && !lastingdata.NeedsLastingAgent(status)
+	return p, err == nil && !needs.Busy && !needs.Canceled && !needs.Suspended && !lastingdata.InOrderedSet(unit, status)
 }
 
 // catchUp waits until free has every write that this member has seen.

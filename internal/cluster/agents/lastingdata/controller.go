@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
-	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -42,7 +40,7 @@ func (d *Keeper) AddTo(m *controller.Manager, units *controller.Informer[kind.In
 		}
 		return keys
 	})
-	_, err := controller.New(m, "unitdata-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: d.Timeout / 4},
+	sources := []controller.Source{
 		controller.From(units, r.keyIfData),
 		controller.From(env.Agents, func(obj kind.Instance) []controller.Key { return r.keysOn(obj.GetName()) }, r.changesAccess),
 		controller.From(env.Leases, func(lease *coordinationv1.Lease) []controller.Key {
@@ -50,7 +48,13 @@ func (d *Keeper) AddTo(m *controller.Manager, units *controller.Informer[kind.In
 				return r.keysOn(name)
 			}
 			return r.keyOfRecord(lease)
-		}, changesMachine))
+		}, changesMachine),
+	}
+	if d.Sets != nil {
+		deleted := func(old, now kind.Instance) bool { return now == nil || old != nil && old.GetUID() != now.GetUID() }
+		sources = append(sources, controller.From(controller.InformerFor(m, kind.Untyped(d.Sets.Kind())), r.keysOfSet, deleted))
+	}
+	_, err := controller.New(m, "unitdata-"+d.Units.String(), r, controller.Config{Workers: 4, MaxDelay: d.Timeout / 4}, sources...)
 	return errors.Join(indexErr, err)
 }
 
@@ -98,16 +102,29 @@ func (r *dataController) keysOn(agentName string) (keys []controller.Key) {
 	return keys
 }
 
+func (r *dataController) keysOfSet(set kind.Instance) (keys []controller.Key) {
+	for _, lease := range r.recordsNamed(set) {
+		keys = append(keys, r.keyOfRecord(lease)...)
+	}
+	return keys
+}
+
 // Reconcile implements controller.Reconciler.
 func (r *dataController) Reconcile(ctx context.Context, key controller.Key) (result controller.Result, err error) {
 	unit, exists := r.units.Get(key.Namespace, key.Name)
 	for _, lease := range r.env.Leases.ByIndex(r.dataByUnit(), key.String()) {
 		record := &dataRecord{*agentapi.DataRecordOf(lease), lease}
-		again, err := r.collect(ctx, record, exists && r.dataOwner(unit) == record.Owner)
-		if err != nil {
+		hasUnit := exists && r.dataOwner(unit) == record.Owner
+		if hasUnit {
+			if pending, err := r.noteOwner(ctx, unit, record); err != nil {
+				return result, err
+			} else if pending {
+				result.RequeueAfter = r.Timeout
+			}
+		}
+		if err := r.collect(ctx, record, hasUnit); err != nil {
 			return result, client.IgnoreNotFound(err)
 		}
-		result.RequeueAfter = max(result.RequeueAfter, again)
 	}
 	if !exists || r.Status(unit).Ended() || unit.GetDeletionTimestamp() != nil || r.keyIfData(unit) == nil {
 		r.losses.Delete(key)
@@ -122,58 +139,6 @@ func (r *dataController) Reconcile(ctx context.Context, key controller.Key) (res
 		result.RequeueAfter = r.Timeout / 4
 	}
 	return result, client.IgnoreNotFound(err)
-}
-
-// collect orders the removal of a deleted unit's own data, and deletes a record that says nothing. It returns when to look again.
-func (r *dataController) collect(ctx context.Context, record *dataRecord, hasUnit bool) (again time.Duration, _ error) {
-	owner := record.Owner
-	if !owner.Member && record.Existed && !hasUnit {
-		// The unit existed before the record was read, so a consistent read that does not find it proves its deletion.
-		unit, err := client.For(r.Client, kind.Untyped(r.Units)).Get(ctx, owner.Namespace, owner.Name)
-		if client.IgnoreNotFound(err) != nil || err == nil && unit.GetUID() == owner.UID {
-			return 0, err
-		}
-		if err := r.orderRemoval(ctx, record); err != nil {
-			return 0, err
-		}
-	}
-	// An order is dropped with its machine. If that returns, it reports the directory, which is then listed.
-	record.drop(func(c agentapi.DataCopy) bool {
-		lease, exists := r.env.Leases.Get(agentapi.LeaseNamespace, r.LeaseName(c.Agent))
-		return c.Remove && (!exists || fleet.Live(lease) && !c.On(c.Agent, fleet.MachineOf(lease)))
-	})
-	if hasUnit || len(record.Copies) > 0 && !r.exceedsListing(record) {
-		return 0, r.records.writeData(ctx, record)
-	}
-	if owner.Member { // while the set may bring the member back, the record must tell what was given up
-		if set, err := r.setOfOwner(ctx, owner); set != nil || err != nil {
-			return time.Hour, errors.Join(err, r.records.writeData(ctx, record))
-		}
-	}
-	return 0, r.Leases().Delete(ctx, record.lease.Namespace, record.lease.Name, client.IfVersion(record.lease.ResourceVersion))
-}
-
-// orderRemoval marks the directories of a deleted unit. It spares those that an idle unit had before a restore: the unit may have been
-// claimed after the backup, and its set has then deleted it by mistake.
-func (r *dataController) orderRemoval(ctx context.Context, record *dataRecord) error {
-	e, err := r.records.readDataEpoch(ctx)
-	if err != nil {
-		return err
-	}
-	for i, c := range record.Copies {
-		if !record.Idle || !e.precedes(c.Generation) {
-			record.Copies[i].Remove = true
-		}
-	}
-	return nil
-}
-
-// exceedsListing reports whether a member's record is dropped once its set is gone. A tenant could otherwise multiply records by deleting
-// sets. The data stays, and its agent reports it again when there is room.
-func (r *dataController) exceedsListing(record *dataRecord) bool {
-	return record.Owner.Member && !slices.ContainsFunc(record.Copies, func(c agentapi.DataCopy) bool {
-		return c.Remove || len(r.records.indexedData(r.records.dataByAgent(), c.Agent)) <= agentapi.MaxReportedData
-	})
 }
 
 // follow brings the record of a unit's data up to date, and then its status. again means that time alone can change the result.
@@ -215,6 +180,9 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		access.why += fmt.Sprintf("; it is given up after %s", needs.Data.GiveUpAfter)
 	} else if access.lost {
 		access.why += `; the unit waits for it, or for "data give-up"`
+	}
+	if access.reason == agentapi.MachineReplaced {
+		access.why += "; " + agentapi.ReturnAdvice
 	}
 	again = access.recheck || access.lost && needs.Data.GiveUpAfter > 0
 	if current == nil && !unitstate.Holds(s) && pins {

@@ -6,4 +6,6 @@
 //  1. The data controller gives a new unit its agent.DataStatus. Until then the scheduler does not see the unit.
 //  2. A binding keeps the current generation, or names a new one.
 //  3. The agent creates the directory of a new generation, and has it recorded. Only then does it prepare and start the unit.
+//
+// In the last step, the unit of a perAgent set inherits the directory that its set has on the machine: see agentapi.DataTransfer.
 package lastingdata

@@ -91,6 +91,11 @@ func (d *Keeper) AwaitsUncordon(unit kind.Instance) bool {
 // NeedsLastingAgent reports whether a unit is a member with data, which no ephemeral agent gets.
 func NeedsLastingAgent(s *agent.UnitStatus) bool { return s.Data() != nil && s.Data().Set != "" }
 
+// InOrderedSet reports whether a unit has data that the next one with its name gets.
+func InOrderedSet(unit kind.Instance, s *agent.UnitStatus) bool {
+	return NeedsLastingAgent(s) && unit.GetAnnotations()[agentapi.MemberAnnotation] != ""
+}
+
 // Bind returns the data of a new binding to the agent of a Lease.
 func (d *Keeper) Bind(ctx context.Context, unit kind.Instance, b *unitstate.Bind, lease *coordinationv1.Lease,
 ) (*agent.DataStatus, error) {
@@ -109,6 +114,11 @@ func (d *Keeper) Bind(ctx context.Context, unit kind.Instance, b *unitstate.Bind
 	}
 	record.recover(s.Data())
 	next := agent.DataStatus{Set: s.Data().Set, Agent: b.Agent, Pinned: d.dataPins(unit, needs)}
+	if len(record.Copies) == 0 && d.PerAgent(unit) {
+		if next.Set, err = d.setOfNewData(ctx, unit, b.Agent, lease); err != nil {
+			return nil, err
+		}
+	}
 	switch current := record.Current(); {
 	case current != nil && current.On(b.Agent, fleet.MachineOf(lease)) && !current.Missing:
 		next.Generation, next.Created = current.Generation, true

@@ -61,7 +61,7 @@ func (r *dataController) giveUpIfSafe(ctx context.Context, unit kind.Instance, n
 	if why, err := r.mayHaveUnknownData(ctx, unit, record); why != "" || err != nil {
 		return why, err
 	}
-	if record.Owner.Member {
+	if record.Owner.Member && !r.PerAgent(unit) {
 		r.givingUp <- struct{}{}
 		defer func() { <-r.givingUp }()
 		if why, err := r.whySetNeedsData(ctx, unit, record); why != "" || err != nil {

@@ -12,13 +12,11 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 )
-
-// maxCopies limits the directories in one record. An agent reports one that was dropped again.
-const maxCopies = 32
 
 // Records are those of one pool.
 type Records struct {
@@ -71,24 +69,12 @@ func (p *Records) writeData(ctx context.Context, r *dataRecord) (err error) {
 	return err
 }
 
-// put adds or replaces a directory. One that becomes current makes all earlier ones outdated.
-func (r *dataRecord) put(added agentapi.DataCopy) {
-	if current := r.Current(); current != nil && !added.Stray && added.Generation > current.Generation {
-		r.GivenUp, r.LostFor = current.Generation, 0
+// writeRequest is writeData as a part of a transaction.
+func (p *Records) writeRequest(r *dataRecord) *client.Request {
+	if r.lease == nil {
+		return p.Leases().CreateRequest(r.InLease(nil))
 	}
-	r.drop(func(c agentapi.DataCopy) bool { return c.Generation == added.Generation })
-	r.Copies = append(r.Copies, added)
-	slices.SortFunc(r.Copies, func(a, b agentapi.DataCopy) int { return cmp.Compare(a.Generation, b.Generation) })
-	if len(r.Copies) > maxCopies {
-		at := slices.IndexFunc(r.Copies, func(c agentapi.DataCopy) bool { return c.Stray || c.Generation <= r.GivenUp })
-		r.Copies = slices.Delete(r.Copies, max(at, 0), max(at, 0)+1)
-	}
-}
-
-func (r *dataRecord) drop(match func(agentapi.DataCopy) bool) {
-	if r.Copies = slices.DeleteFunc(r.Copies, match); len(r.Copies) == 0 {
-		r.Copies = nil
-	}
+	return p.Leases().UpdateRequest(r.InLease(r.lease))
 }
 
 // recover adds the directory in a unit's status if the record has lost it, as when an administrator has deleted the Lease.
@@ -97,13 +83,15 @@ func (r *dataRecord) recover(data *agent.DataStatus) {
 		return
 	}
 	if c := r.Find(data.Generation); r.Current() == nil && (c == nil || c.Stray && !c.Remove) {
-		r.put(agentapi.DataCopy{Generation: data.Generation, Agent: data.Agent})
+		r.Put(agentapi.DataCopy{Generation: data.Generation, Agent: data.Agent})
 	}
 }
 
 // supersedes returns why a bound unit must stop using its directory, or "".
 func (r *dataRecord) supersedes(data *agent.DataStatus) string {
 	switch current := r.Current(); {
+	case current != nil && current.Transfer != nil && current.Generation != data.Generation:
+		return "the unit has adopted data on " + current.Agent
 	case current != nil && current.Generation > data.Generation:
 		return "the unit has later data on " + current.Agent
 	case current != nil && current.Generation == data.Generation && current.Agent != data.Agent:
@@ -114,10 +102,27 @@ func (r *dataRecord) supersedes(data *agent.DataStatus) string {
 	return ""
 }
 
-// The indexes of a pool's records are by the names of agents, and by the key of the owner's unit.
+// The indexes of a pool's records are by the names of agents, by the key of the owner's unit, and by ownerKey.
 func (p *Records) dataByAgent() string     { return "data." + p.Resource }
 func (p *Records) removalsByAgent() string { return "removals." + p.Resource }
+func (p *Records) dataByName() string      { return "names." + p.Resource }
 func (d *Keeper) dataByUnit() string       { return "owners." + d.Units.String() }
+
+// ownerKey identifies the set of a record, or else its unit, and whatever is created again under that name.
+func ownerKey(units, namespace, name string) string { return units + "/" + namespace + "/" + name }
+
+func ownerKeys(l *coordinationv1.Lease) []string {
+	r := agentapi.DataRecordOf(l)
+	if r == nil {
+		return nil
+	}
+	return []string{ownerKey(r.Owner.Resource, r.Owner.Namespace, cmp.Or(r.Set().Name, r.Owner.Name))}
+}
+
+// recordsNamed returns the cached records whose set or unit has the name of an object.
+func (d *Keeper) recordsNamed(obj kind.Instance) []*coordinationv1.Lease {
+	return d.records.indexedData(d.records.dataByName(), ownerKey(d.Units.String(), obj.GetNamespace(), obj.GetName()))
+}
 
 // Index adds the indexes of the pool's records.
 func (p *Records) Index(leases *controller.Informer[*coordinationv1.Lease]) error {
@@ -136,13 +141,14 @@ func (p *Records) Index(leases *controller.Informer[*coordinationv1.Lease]) erro
 		}
 	}
 	defer p.cache.Store(leases)
-	return errors.Join(leases.AddIndex(p.dataByAgent(), agentsOf(false)), leases.AddIndex(p.removalsByAgent(), agentsOf(true)))
+	return errors.Join(leases.AddIndex(p.dataByAgent(), agentsOf(false)), leases.AddIndex(p.removalsByAgent(), agentsOf(true)),
+		leases.AddIndex(p.dataByName(), ownerKeys))
 }
 
 // indexedData returns records from this member's cache, which may be behind.
-func (p *Records) indexedData(index, agentName string) []*coordinationv1.Lease {
+func (p *Records) indexedData(index, key string) []*coordinationv1.Lease {
 	if leases := p.cache.Load(); leases != nil {
-		return leases.ByIndex(index, agentName)
+		return leases.ByIndex(index, key)
 	}
 	return nil
 }

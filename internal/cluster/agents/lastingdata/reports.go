@@ -1,12 +1,14 @@
 package lastingdata
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -35,7 +37,8 @@ func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, err
 		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may report its data"))
 	}
 	var request agentapi.DataRequest
-	if json.Unmarshal(call.Body, &request) != nil || max(len(request.Found), len(request.Removed)) > agentapi.MaxDataBatch {
+	err := json.Unmarshal(call.Body, &request)
+	if err != nil || max(len(request.Found), len(request.Removed), len(request.Empty)) > agentapi.MaxDataBatch {
 		return nil, apierrors.NewBadRequest(fmt.Sprintf("want a report of at most %d directories in JSON", agentapi.MaxDataBatch))
 	}
 	lease, err := p.Leases().Get(ctx, agentapi.LeaseNamespace, id.Lease())
@@ -49,11 +52,13 @@ func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, err
 	var response agentapi.DataResponse
 	switch {
 	case request.Open != nil:
-		response.Missing, err = r.open(ctx, *request.Open, request.Absent)
+		response, err = r.open(ctx, &request)
 	case len(request.Found) > 0 || request.Complete:
 		err = r.found(ctx, request.Found, request.Complete)
 	case len(request.Removed) > 0:
 		err = r.removed(ctx, request.Removed)
+	case len(request.Empty) > 0:
+		err = r.empty(ctx, request.Empty)
 	default:
 		response.Remove = r.orders()
 	}
@@ -70,37 +75,85 @@ func (p *Records) tooEarly(id agentapi.ID, why string) error {
 }
 
 // open records the directory of a bound unit, or reports whether an absent one has existed.
-func (r *dataReporter) open(ctx context.Context, dir agentapi.DataDirectory, absent bool) (missing bool, _ error) {
+func (r *dataReporter) open(ctx context.Context, request *agentapi.DataRequest) (response agentapi.DataResponse, _ error) {
+	dir, absent := *request.Open, request.Absent
 	unit, d, err := r.userOf(ctx, dir)
 	if err != nil {
-		return false, err
+		return response, err
 	}
 	e, err := r.readDataEpoch(ctx)
 	if err != nil {
-		return false, err
+		return response, err
 	}
 	record, err := r.readData(ctx, dir.Owner)
 	if err != nil {
-		return false, err
+		return response, err
 	}
 	data := d.Status(unit).Data()
 	record.recover(data)
 	if why := record.supersedes(data); why != "" {
-		return false, r.tooEarly(r.id, why) // the unit is about to be stopped
+		return response, r.tooEarly(r.id, why) // the unit is about to be stopped
 	}
 	known := record.Find(dir.Generation)
 	if known != nil && known.Stray {
 		known = nil
 	}
 	if why := e.holdsBack(dir.Generation, known == nil || d.dataMayHaveMoved(unit)); why != "" {
-		return false, r.tooEarly(r.id, why)
+		return response, r.tooEarly(r.id, why)
 	}
-	if absent && known == nil {
-		return false, nil
-	}
-	record.put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Missing: absent})
 	record.Existed, record.Idle = true, !data.Pinned
-	return absent, r.writeData(ctx, record)
+	if _, err := d.noteOwner(ctx, unit, record); err != nil {
+		return response, err
+	}
+	opened := agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Missing: absent}
+	switch transferred := known != nil && known.Transfer != nil; {
+	case transferred && !absent:
+		err = r.forgetNames(ctx, record, known.EarlierNames())
+	case transferred && request.Transfers:
+		response.Transfer = known.Transfer
+	case transferred: // the directory may still return under an earlier name
+		opened.Transfer = known.Transfer
+	case absent && request.Transfers && record.PerAgent != nil && d.PerAgent(unit):
+		if err = r.requireReport(ctx, &e); err == nil {
+			response.Transfer, err = r.inherit(ctx, d, unit, record)
+		}
+	}
+	if err != nil || response.Transfer != nil || absent && known == nil {
+		return response, err
+	}
+	record.Put(opened)
+	return agentapi.DataResponse{Missing: absent}, r.writeData(ctx, record)
+}
+
+// forgetNames drops the earlier names of a directory, which a member with a stale cache may have taken from a report.
+func (r *dataReporter) forgetNames(ctx context.Context, own *dataRecord, names []agentapi.DataDirectory) (err error) {
+	for _, dir := range names {
+		record := own
+		if dir.Owner != own.Owner {
+			if record, err = r.readData(ctx, dir.Owner); err != nil {
+				return err
+			}
+		}
+		record.Drop(func(c agentapi.DataCopy) bool { return c.Generation == dir.Generation && c.Stray })
+		if err := r.writeData(ctx, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// newNames returns the directories that this machine has yet to rename, by their earlier names.
+func (r *dataReporter) newNames(index string) map[agentapi.DataDirectory]agentapi.DataDirectory {
+	names := map[agentapi.DataDirectory]agentapi.DataDirectory{}
+	for _, lease := range r.indexedData(index, r.id.Name) {
+		record := agentapi.DataRecordOf(lease)
+		for _, c := range record.Copies {
+			for _, earlier := range c.EarlierNames() {
+				names[earlier] = agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation}
+			}
+		}
+	}
+	return names
 }
 
 // userOf returns the unit that is bound to this machine with a directory.
@@ -139,7 +192,9 @@ func (r *dataReporter) found(ctx context.Context, dirs []agentapi.DataDirectory,
 	if e.Cluster != 0 { // see dataEpoch.precedes
 		limit = maxGeneration
 	}
+	renamed := r.newNames(r.dataByAgent())
 	for _, dir := range dirs {
+		dir = cmp.Or(renamed[dir], dir)
 		if !dir.Valid() || r.keepers[dir.Owner.Resource] == nil || dir.Generation > limit {
 			continue
 		}
@@ -154,7 +209,7 @@ func (r *dataReporter) found(ctx context.Context, dirs []agentapi.DataDirectory,
 			err = r.confirm(ctx, known)
 		} else if room > 0 || adopts && dir.Owner.Member && room > -agentapi.MaxReportedData {
 			room--
-			record.put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Stray: !adopts})
+			record.Put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Stray: !adopts})
 		}
 		if err == nil {
 			err = r.writeData(ctx, record)
@@ -185,12 +240,58 @@ func (r *dataReporter) confirm(ctx context.Context, c *agentapi.DataCopy) error 
 	return nil
 }
 
+// empty orders the removal of the empty directories that nothing owns, such as that of a unit which was deleted before it could open it.
+// The agent does not remove them by itself, since it cannot know whether an interrupted request has recorded one.
+func (r *dataReporter) empty(ctx context.Context, dirs []agentapi.DataDirectory) error {
+	room := agentapi.MaxReportedData - len(r.indexedData(r.dataByAgent(), r.id.Name))
+	renamed := sync.OnceValue(func() map[agentapi.DataDirectory]agentapi.DataDirectory { return r.newNames(r.dataByAgent()) })
+	for _, dir := range dirs {
+		d := r.keepers[dir.Owner.Resource]
+		if d == nil || !dir.Valid() {
+			continue
+		}
+		record, err := r.readData(ctx, dir.Owner)
+		if err != nil {
+			return err
+		}
+		switch c := record.Find(dir.Generation); {
+		case c != nil && (!c.Stray || !c.On(r.id.Name, r.machine)), c == nil && room <= 0, renamed()[dir].Valid():
+			continue
+		case c == nil && dir.Generation <= record.GivenUp: // it has just been transferred, and the cache is behind
+			continue
+		}
+		unit, err := d.unitOf(ctx, dir.Owner)
+		if err != nil {
+			return err
+		}
+		if unit != nil && d.mayOpen(unit, dir.Generation) && dir.Generation > record.GivenUp {
+			continue
+		}
+		room--
+		record.Put(agentapi.DataCopy{Generation: dir.Generation, Agent: r.id.Name, Machine: r.machine, Stray: true, Remove: true})
+		if err := r.writeData(ctx, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayOpen reports whether a unit can still use the directory with a generation.
+func (d *Keeper) mayOpen(unit kind.Instance, generation int64) bool {
+	s := d.Status(unit)
+	return s.Data() != nil && s.Data().Generation == generation && (s.Data().Created || unitstate.Holds(s))
+}
+
 // orders returns the directories that this machine is to remove. An order is never withdrawn, so the cache may be behind.
 func (r *dataReporter) orders() (dirs []agentapi.DataDirectory) {
 	for _, lease := range r.indexedData(r.removalsByAgent(), r.id.Name) {
 		record := agentapi.DataRecordOf(lease)
 		for _, c := range record.Copies {
-			if c.Remove && c.On(r.id.Name, r.machine) {
+			switch {
+			case !c.Remove || !c.On(r.id.Name, r.machine):
+			case len(c.EarlierNames()) > 0: // first, since the record forgets them with the directory
+				dirs = append(dirs, c.EarlierNames()...)
+			default:
 				dirs = append(dirs, agentapi.DataDirectory{Owner: record.Owner, Generation: c.Generation})
 			}
 		}
@@ -202,14 +303,20 @@ func (r *dataReporter) orders() (dirs []agentapi.DataDirectory) {
 }
 
 func (r *dataReporter) removed(ctx context.Context, dirs []agentapi.DataDirectory) error {
-	for _, dir := range dirs {
+	renamed := r.newNames(r.removalsByAgent())
+	for _, name := range dirs {
+		dir := cmp.Or(renamed[name], name)
 		record, err := r.readData(ctx, dir.Owner)
 		if err != nil {
 			return err
 		}
-		record.drop(func(c agentapi.DataCopy) bool {
-			return c.Generation == dir.Generation && c.Remove && c.On(r.id.Name, r.machine)
-		})
+		switch c := record.Find(dir.Generation); {
+		case c == nil || !c.Remove || !c.On(r.id.Name, r.machine):
+		case name == dir:
+			record.Drop(func(c agentapi.DataCopy) bool { return c.Generation == dir.Generation })
+		case c.Transfer != nil:
+			c.Transfer.From = slices.DeleteFunc(c.Transfer.From, func(earlier agentapi.DataDirectory) bool { return earlier == name })
+		}
 		if err := r.writeData(ctx, record); err != nil {
 			return err
 		}

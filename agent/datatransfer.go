@@ -1,0 +1,107 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"go.uber.org/zap"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/files"
+)
+
+// transfer gives the unit the directory of an earlier owner, once nothing uses that. It returns fs.ErrNotExist if that has vanished.
+func (d *unitData) transfer(t *agentapi.DataTransfer) error {
+	d.recorded = false
+	for _, from := range t.From {
+		d.store.awaitEarlierUsers(d, from)
+	}
+	defer d.store.lockNames()()
+	if d.wanted.Err() != nil {
+		return interruptionOf(context.Cause(d.wanted))
+	}
+	for _, from := range t.From {
+		path := filepath.Join(d.store.root, from.Name())
+		if _, err := os.Stat(filepath.Join(path, dataFilesDir)); errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if _, err := os.Lstat(filepath.Join(path, dataClaimedFile)); !errors.Is(err, fs.ErrNotExist) && !t.Requested {
+			d.log.Warn("starting with new data, because a claimed unit has used the set's", zap.String("id", from.Name()))
+			d.declined = true
+			return d.create()
+		}
+		d.log.Info("taking over lasting data", zap.String("from", from.Name()), zap.String("id", d.directory.Name()))
+		return d.dir.disk.Write(func() error { return d.store.rename(from, d.directory) })
+	}
+	return fs.ErrNotExist
+}
+
+// noteClaim keeps a tenant's data from the next unit of a perAgent set, even if a restore makes the control plane forget the claim.
+func (d *unitData) noteClaim(unit kind.Instance) {
+	if d.root == "" || unit.GetLabels()[ClaimLabel] == "" || !isPerAgent(unit) {
+		return
+	}
+	path := filepath.Join(d.root, dataClaimedFile)
+	if _, err := os.Lstat(path); err == nil {
+		return
+	}
+	if err := files.ReplacePath(path, nil, 0o600); err != nil && !errors.Is(err, fs.ErrNotExist) { // open repeats it then
+		d.log.Warn("cannot mark the unit's lasting data as claimed", zap.Error(err))
+	}
+}
+
+// lockNames keeps a report from naming a directory that is renamed before the report arrives.
+func (d *dataStore) lockNames() (unlock func()) {
+	d.naming <- struct{}{}
+	return func() { <-d.naming }
+}
+
+// rename changes the owner of a directory. After a crash at any point, identify finds it under one of the two names.
+func (d *dataStore) rename(from, to agentapi.DataDirectory) error {
+	root, err := os.OpenRoot(d.root)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }()
+	d.identify(from.Name())     // completes an interrupted rename
+	heir, _ := json.Marshal(to) // cannot fail
+	if err := files.ReplacePath(filepath.Join(d.root, from.Name(), dataHeirFile), heir, 0o600); err != nil {
+		return err
+	}
+	if err := removeDurably(filepath.Join(d.root, from.Name()), dataClaimedFile); err != nil {
+		return err
+	}
+	for _, left := range []string{dataOwnerFile, dataNewFile, ""} { // of an interrupted creation
+		_ = root.Remove(filepath.Join(to.Name(), left)) // Rename fails if anything remains
+	}
+	if err := root.Rename(from.Name(), to.Name()); err != nil {
+		return err
+	}
+	if err := files.SyncDir(root, "."); err != nil {
+		return err
+	}
+	d.identify(to.Name())
+	return nil
+}
+
+// identify returns the directory with a name, and completes its renaming. It reports false if that is not the agent's, as lost+found is.
+func (d *dataStore) identify(name string) (agentapi.DataDirectory, bool) {
+	owner, heir := filepath.Join(d.root, name, dataOwnerFile), filepath.Join(d.root, name, dataHeirFile)
+	for _, path := range []string{owner, heir} {
+		var dir agentapi.DataDirectory
+		text, err := os.ReadFile(path)
+		if err != nil || json.Unmarshal(text, &dir) != nil || !dir.Valid() || dir.Name() != name {
+			continue
+		}
+		if path == heir {
+			_ = os.Rename(heir, owner) // the next call repeats it
+		}
+		return dir, true
+	}
+	return agentapi.DataDirectory{}, false
+}

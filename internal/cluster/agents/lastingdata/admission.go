@@ -1,0 +1,83 @@
+package lastingdata
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/unitset"
+)
+
+// maxNamedIDs limits the directories in a warning.
+const maxNamedIDs = 7
+
+// GuardRecord returns why the Lease of a record may not be written, or "".
+func (p *Records) GuardRecord(lease, old *coordinationv1.Lease) string {
+	adopts := func(l *coordinationv1.Lease) bool {
+		r := agentapi.DataRecordOf(l)
+		return r != nil && r.Current() != nil && r.Current().Transfer != nil && r.Current().Transfer.Requested
+	}
+	if adopts(lease) && !adopts(old) {
+		if err := p.checkMembers(); err != nil {
+			return fmt.Sprintf("data cannot be adopted, because %v: upgrade or remove that member first", err)
+		}
+	}
+	return ""
+}
+
+// DeletionWarnings tells what becomes of the data of a set that is being deleted.
+func (d *Keeper) DeletionWarnings(set kind.Instance) []string {
+	command := d.adoptCommand(set, func(r *agentapi.DataRecord) bool { return r.Set().UID == set.GetUID() })
+	switch ordered := unitset.IsOrdered(set); {
+	case ordered && command != "":
+		const text = `the set's lasting data stays, but a new set with its name starts empty until you run %q; "data remove" frees the space`
+		return []string{fmt.Sprintf(text, command)}
+	case !ordered && (command != "" || d.Sets.TemplateNeeds(set).Data.Keep):
+		return []string{`the lasting data of the set is removed with its units, so "data adopt" cannot give it to a new set`}
+	}
+	return nil
+}
+
+// CreationWarnings tells about the data that earlier sets or units with the name of a new one have left.
+func (d *Keeper) CreationWarnings(obj kind.Instance, isSet bool) []string {
+	command := d.adoptCommand(obj, func(r *agentapi.DataRecord) bool {
+		if isSet {
+			return r.Set().UID != "" && r.PerAgent == nil
+		}
+		return r.Set().UID == "" && !r.Existed // the others are about to be removed
+	})
+	if command == "" {
+		return nil
+	}
+	const text = `%s starts empty, although an earlier one with its name has left lasting data: to use that, run %q`
+	return []string{fmt.Sprintf(text, obj.GetName(), command)}
+}
+
+// adoptCommand returns the command that adopts the latest directory of each unit among the matching records of a name, or "".
+func (d *Keeper) adoptCommand(obj kind.Instance, match func(*agentapi.DataRecord) bool) string {
+	latest := map[string]agentapi.DataDirectory{}
+	for _, lease := range d.recordsNamed(obj) {
+		r := agentapi.DataRecordOf(lease)
+		for _, c := range r.Copies {
+			if match(r) && !c.Remove && !c.Missing && c.Generation > max(r.GivenUp, latest[r.Owner.Name].Generation) {
+				latest[r.Owner.Name] = agentapi.DataDirectory{Owner: r.Owner, Generation: c.Generation}
+			}
+		}
+	}
+	switch {
+	case len(latest) == 0:
+		return ""
+	case len(latest) > maxNamedIDs:
+		return "data adopt ID..."
+	}
+	words := []string{"data adopt"}
+	for _, name := range slices.Sorted(maps.Keys(latest)) {
+		words = append(words, latest[name].Name())
+	}
+	return strings.Join(words, " ")
+}
