@@ -224,7 +224,7 @@ func (p *plan) state(m *member) rollout.State {
 	switch {
 	case m == nil:
 		return rollout.Absent
-	case p.serves(m), m.onCall() && p.untried:
+	case p.serves(m), m.onCall():
 		return rollout.Available
 	}
 	return rollout.Unavailable
