@@ -2,6 +2,7 @@ package files
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,7 +31,7 @@ func RemoveAll(path string) error {
 		return unlessMissing(err)
 	}
 	defer func() { _ = dir.Close() }()
-	return remove(dir, name, filepath.Clean(path))
+	return new(removal).remove(dir, name, filepath.Clean(path))
 }
 
 // RemoveAllIn is [RemoveAll] for name in dir.
@@ -44,7 +45,7 @@ func RemoveAllIn(dir *os.Root, name string) error {
 		return unlessMissing(err)
 	}
 	defer func() { _ = inside.Close() }()
-	return remove(inside, base, filepath.Join(dir.Name(), name))
+	return new(removal).remove(inside, base, filepath.Join(dir.Name(), name))
 }
 
 func splitForRemoval(path string) (parent, name string, err error) {
@@ -55,12 +56,23 @@ func splitForRemoval(path string) (parent, name string, err error) {
 	return filepath.Dir(clean), filepath.Base(clean), nil
 }
 
+// maxRemovalDepth bounds the open directories and the length of paths. A tenant can nest directories without limit, which would otherwise
+// use up the file descriptors, and memory by the square of the depth.
+const maxRemovalDepth = 64
+
+// removal is the state of one call of RemoveAll.
+type removal struct {
+	top   *os.Root // the directory that it removes
+	below []string // the names that lead from there to the current entry
+	moved []string // the directories that were too deep, by their new names in top
+}
+
 // remove removes the entry name of dir; path is its full path, for errors.
 //
 // The kernel refuses to remove a mount point with EBUSY before it checks whether the directory is empty. So a directory is
 // entered only after the answer "not empty". This needs no mount table, which may be stale or absent, and no device numbers,
 // which bind mounts share.
-func remove(dir *os.Root, name, path string) error {
+func (r *removal) remove(dir *os.Root, name, path string) error {
 	if err := dir.Remove(name); !errors.Is(err, fs.ErrExist) {
 		return removalError(path, err)
 	}
@@ -71,6 +83,9 @@ func remove(dir *os.Root, name, path string) error {
 	if info.IsDir() && info.Mode().Perm()&0o700 != 0o700 {
 		_ = dir.Chmod(name, info.Mode()|0o700) // if this fails and matters, the next steps fail too
 	}
+	if len(r.below) >= maxRemovalDepth {
+		return removalError(path, r.moveToTop())
+	}
 	inside, err := dir.OpenRoot(name)
 	if err != nil {
 		return removalError(path, err)
@@ -80,7 +95,7 @@ func remove(dir *os.Root, name, path string) error {
 		_ = inside.Close()
 		return removalError(path, err)
 	}
-	err = removeEntries(inside, info, path)
+	err = r.removeEntries(inside, info, path)
 	_ = inside.Close() // Windows does not remove an open directory
 	if err != nil {
 		return err
@@ -89,7 +104,7 @@ func remove(dir *os.Root, name, path string) error {
 }
 
 // removeEntries empties dir as far as it can, provided that it is the directory want, and returns the first error.
-func removeEntries(dir *os.Root, want fs.FileInfo, path string) error {
+func (r *removal) removeEntries(dir *os.Root, want fs.FileInfo, path string) error {
 	opened, err := dir.Stat(".")
 	if err != nil {
 		return removalError(path, err)
@@ -99,10 +114,23 @@ func removeEntries(dir *os.Root, want fs.FileInfo, path string) error {
 	}
 	names, err := readNames(dir, ".")
 	first := removalError(path, err)
-	for _, name := range names {
-		first = cmp.Or(first, remove(dir, name, filepath.Join(path, name)))
+	r.top = cmp.Or(r.top, dir)
+	for i := 0; i < len(names); i++ {
+		r.below = append(r.below, names[i])
+		first = cmp.Or(first, r.remove(dir, names[i], filepath.Join(path, names[i])))
+		r.below = r.below[:len(r.below)-1]
+		if dir == r.top {
+			names, r.moved = append(names, r.moved...), nil
+		}
 	}
 	return first
+}
+
+// moveToTop postpones the current entry. A rename never crosses a mount point.
+func (r *removal) moveToTop() error {
+	name := "deep-" + rand.Text()
+	r.moved = append(r.moved, name)
+	return r.top.Rename(filepath.Join(r.below...), name)
 }
 
 func removalError(path string, err error) error {

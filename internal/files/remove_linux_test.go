@@ -3,6 +3,7 @@ package files_test
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -70,4 +71,16 @@ func TestRemoveAllStopsAtMountPoints(t *testing.T) {
 			require.Equal(t, []string{"volume"}, names(t, dir))
 		})
 	}
+}
+
+func TestRemoveAllNeedsFewDescriptorsAtAnyDepth(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "tree")
+	create(t, dir, strings.Repeat("a/", 500)+"file", strings.Repeat("a/", 63)+strings.Repeat("b/", 200)+"file")
+	var limit syscall.Rlimit
+	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
+	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 150, Max: limit.Max}))
+	err := files.RemoveAll(dir)
+	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+	require.NoError(t, err)
+	require.NoDirExists(t, dir)
 }
