@@ -2,11 +2,13 @@ package apiserver
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"reflect"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -22,6 +24,41 @@ func charge(ctx context.Context, paid *int64, cost int64) error {
 	more := cost - *paid
 	*paid = max(*paid, cost)
 	return budget.From(ctx).Charge(ctx, more)
+}
+
+// chargeCaller opens the hold for a write or transaction that a kind.Handler makes for a caller on the network, and admits its patches as
+// if that caller had sent them. For any other write, the hold is nil.
+func (s *Server) chargeCaller(ctx context.Context, reqs ...*client.Request) (context.Context, *budget.Hold, error) {
+	caller := budget.CallerOf(ctx)
+	if caller == nil {
+		return ctx, nil, nil
+	}
+	ctx, hold := caller.Write(ctx)
+	for _, req := range reqs {
+		if err := s.admitPatch(ctx, req); err != nil {
+			hold.Close()
+			return ctx, nil, err
+		}
+	}
+	return ctx, hold, nil
+}
+
+func (s *Server) admitPatch(ctx context.Context, req *client.Request) error {
+	if req == nil || len(req.PatchData) == 0 {
+		return nil
+	}
+	if req.PatchType == types.ApplyYAMLPatchType && !json.Valid(req.PatchData) {
+		cost := footprint.YAML(req.PatchData).Cost()
+		if cost > footprint.MaxCost {
+			return badRequest("patch: %v", footprint.TooCostly(cost))
+		}
+		return budget.From(ctx).Charge(ctx, cost)
+	}
+	size := s.sizes.JSON(req.PatchData, nil)
+	if err := size.Check(); err != nil {
+		return badRequest("patch: %v", err)
+	}
+	return budget.From(ctx).Charge(ctx, size.Cost())
 }
 
 // charges are what the steps of a call have been charged.

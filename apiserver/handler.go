@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/audit"
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/internal/budget"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
@@ -81,7 +82,7 @@ func (c *call) handle(ctx context.Context) (*client.Response, error) {
 		}
 	}
 	// The handler does not get ctx itself: its own requests would be taken for this one in the audit log.
-	own, cancel := context.WithCancelCause(context.Background())
+	own, cancel := context.WithCancelCause(budget.WithCaller(context.Background(), budget.CallerOf(ctx)))
 	if f, ok := client.FenceOf(ctx); ok {
 		own = client.WithFence(own, f)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/authz"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/internal/budget"
 	"github.com/keelson-dev/keelson/apiserver/internal/objectmeta"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -92,6 +93,13 @@ func (s *Server) doWith(ctx context.Context, user authn.User, req *client.Reques
 		var record *audit.Record
 		ctx, record = s.record(ctx, user, req)
 		defer func() { finish(record, err) }()
+	}
+	if writes(req.Verb) {
+		var hold *budget.Hold
+		if ctx, hold, err = s.chargeCaller(ctx, req); err != nil {
+			return nil, err
+		}
+		defer hold.Close()
 	}
 	for {
 		c, err := s.enter(ctx, user, req, req.Verb)

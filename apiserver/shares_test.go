@@ -33,6 +33,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/apiserver/wire"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/memnet"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -77,7 +79,7 @@ func startBudgeted(t *testing.T, protocol string, cfg shares.Config) *budgeted {
 		}}}
 		cfg.Authenticator = authn.Func(func(r *http.Request) (authn.User, bool, error) {
 			name, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-			groups := map[string][]string{"admin": {authn.GroupMasters}, "system:node:a": {authn.GroupNodes}}
+			groups := map[string][]string{"admin": {authn.GroupMasters}, "system:node:a": {authn.GroupNodes}, "gateway": {agentapi.GatewayGroup}}
 			return authn.User{Name: name, Groups: groups[name]}, ok, nil
 		})
 	})
@@ -416,11 +418,29 @@ func TestRelayedStreamsAreShared(t *testing.T) {
 	})
 }
 
+func TestGatewaysDoNotCompeteWithWatches(t *testing.T) {
+	eachProtocol(t, "HTTP1", shares.Config{Memory: 32 << 20, Connections: 1000}, func(t *testing.T, b *budgeted) {
+		_, err := client.For(b.local, consoles()).Create(t.Context(), &machine{ObjectMeta: metav1.ObjectMeta{Name: "m"}})
+		require.NoError(t, err)
+		c := b.client(0)
+		b.fill(c, named("gateway"))
+		watches := b.metric("usage_ratio", "watches")
+		code, body := http.StatusOK, io.ReadCloser(nil)
+		for code == http.StatusOK {
+			code, body = b.open(c, "gateway", "/apis/vms.example.com/v1/machines/m/"+duplex.DialSubresource)
+		}
+		var status metav1.Status
+		require.NoError(t, json.NewDecoder(body).Decode(&status))
+		require.Contains(t, status.Message, `too many connections to units for user "gateway" (25 open`)
+		require.Equal(t, watches, b.metric("usage_ratio", "watches"))
+	})
+}
+
 func consoles() kind.Type[*machine] {
 	silent := kind.Handler{Get: func(context.Context, kind.Call) (io.ReadCloser, error) {
 		r, _ := io.Pipe()
 		return r, nil
 	}}
 	machines := kind.Must(kind.Define[machineSpec, struct{}]("vms.example.com/v1", "Machine")).ClusterScoped()
-	return machines.With(kind.Strategy{Handlers: map[string]kind.Handler{"console": silent}})
+	return machines.With(kind.Strategy{Handlers: map[string]kind.Handler{"console": silent, duplex.DialSubresource: silent}})
 }

@@ -34,6 +34,11 @@ func (s *Server) transact(ctx context.Context, user authn.User, reqs []*client.R
 	if len(reqs) == 0 {
 		return nil, nil
 	}
+	ctx, hold, err := s.chargeCaller(ctx, reqs...) // one hold, since the requests wait for each other
+	if err != nil {
+		return nil, err
+	}
+	defer hold.Close()
 	j := &joint{server: s, dryRun: dryRun(reqs[0]), open: len(reqs), work: make(chan struct{}, atWork), sizes: make([]int, len(reqs)), failed: make(chan struct{})}
 	ctxs := make([]context.Context, len(reqs))
 	for i := range reqs {

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"io"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/flow"
+	"github.com/keelson-dev/keelson/apiserver/internal/budget"
+	"github.com/keelson-dev/keelson/apiserver/internal/footprint"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/membody"
@@ -46,7 +49,7 @@ func (c *call) handle(h kind.Handler) error {
 		return methodNotAllowed()
 	}
 	c.w.ticket.Release() // a handler may wait for a long time
-	resp, err := c.client().Do(c.r.Context(), c.req)
+	resp, err := c.invokeHandler()
 	c.w.hold.Close() // the response may last as long as the client wants
 	if err != nil {
 		return err
@@ -82,6 +85,24 @@ func (c *call) handle(h kind.Handler) error {
 	}
 }
 
+// invokeHandler charges the user for the handler's writes, and for decoding a body that looks like JSON. It rejects no body for its
+// content, which only the handler understands.
+func (c *call) invokeHandler() (*client.Response, error) {
+	ctx, caller := c.r.Context(), c.h.budget.Caller(budgetUser(c.user))
+	if body := bytes.TrimSpace(c.req.Call.Body); len(body) > 0 && (body[0] == '{' || body[0] == '[') {
+		size, cost := c.h.goTypes.sizes.JSON(body, nil), int64(footprint.MaxCost)
+		if size.Check() == nil {
+			cost = size.Cost()
+		}
+		release, err := caller.Decode(ctx, cost)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
+	return c.client().Do(budget.WithCaller(ctx, caller), c.req)
+}
+
 // upgrade serves a request for kind.Handler.Upgrade.
 func (c *call) upgrade() error {
 	c.req.Verb, c.w.stream = client.Create, true
@@ -92,7 +113,7 @@ func (c *call) upgrade() error {
 	received, input := io.Pipe()
 	defer duplex.CloseOnCancel(c.r.Context(), input)()
 	c.req.Call.Input = received
-	resp, err := c.client().Do(c.r.Context(), c.req)
+	resp, err := c.invokeHandler()
 	if err != nil {
 		return err
 	}

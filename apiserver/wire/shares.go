@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/shares"
 )
 
@@ -29,7 +30,7 @@ func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) e
 	if sender.In(authn.GroupMasters) {
 		sender = user
 	}
-	account, as := shares.AccountOf(sender), h.kindOfRequest(r, w.segments)
+	account, as := shares.AccountOf(sender), h.kindOfRequest(r, w.segments, sender)
 	err := w.claim.Admit(account, as)
 	if w.brief = err != nil && as == shares.Dialog; w.brief { // an agent must not be lost because watches have used up the budget
 		err = w.claim.Admit(account, shares.Request)
@@ -38,13 +39,16 @@ func (h *Handler) admit(w *response, r *http.Request, sender, user authn.User) e
 }
 
 // kindOfRequest tells streams from other requests.
-func (h *Handler) kindOfRequest(r *http.Request, segments []string) shares.Kind {
+func (h *Handler) kindOfRequest(r *http.Request, segments []string, sender authn.User) shares.Kind {
 	p, ok := parseResource(segments)
 	if !ok {
 		return shares.Request
 	}
 	if p.watch || p.name == "" && r.URL.RawQuery != "" && verbOf(r.Method, r.URL.Query(), true) == "watch" {
 		return shares.Watch
+	}
+	if p.subresource == duplex.DialSubresource && shares.IsGateway(sender) {
+		return shares.GatewayDial
 	}
 	if streams(p.subresource) {
 		return shares.Relay

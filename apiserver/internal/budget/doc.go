@@ -9,5 +9,6 @@
 //
 // Requests wait in rounds, one for each user, and privileged users go first. A user gets at most a quarter of either half. The last
 // quarter is reserved for small requests, such as heartbeats, and for privileged users. Privileged users are system:masters, the
-// scheduler, the controller manager and the ServiceAccounts of kube-system. Clients in the process are not charged.
+// scheduler, the controller manager and the ServiceAccounts of kube-system. Clients in the process are not charged,
+// except for a handler that works for a [Caller].
 package budget

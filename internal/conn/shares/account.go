@@ -56,6 +56,12 @@ func WithStream(ctx context.Context, user authn.User, resource, namespace, name 
 	return streamlimit.WithClaim(ctx, claim)
 }
 
+// gatewayGroup is agentapi.GatewayGroup.
+const gatewayGroup = "keelson:gateways"
+
+// IsGateway reports whether a user's dials are those of a gateway.
+func IsGateway(user authn.User) bool { return user.In(gatewayGroup) || user.In(authn.GroupMasters) }
+
 // AsGateway raises the share in a context from WithStream to that of a user who dials for many clients.
 func AsGateway(ctx context.Context) context.Context {
 	claim := streamlimit.ClaimOf(ctx)
@@ -69,6 +75,8 @@ func (b *Budget) limitError(p *pool, a Account) error {
 	switch p {
 	case b.requests:
 		what, remedy = "requests in flight", "send fewer at once, or give the control plane more memory"
+	case b.gatewayDials:
+		what, remedy = "connections to units", "give the control plane more memory"
 	case b.connections:
 		what, remedy = "connections", "close some, use HTTP/2, or raise the control plane's MaxConnections and its limit on open files"
 	}

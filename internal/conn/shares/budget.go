@@ -44,6 +44,7 @@ type Budget struct {
 
 	mu                      sync.Mutex
 	streams, machineStreams *pool
+	gatewayDials            *pool
 	requests, rejections    *pool
 	responses               *pool
 	connections             *pool
@@ -52,7 +53,7 @@ type Budget struct {
 }
 
 // New returns a Budget of an eighth of the memory. The streams of nodes and agents, whose number an administrator decides, may have another
-// quarter.
+// quarter. The dials of gateways are part of the quarter for streams to machines, and this pool also covers those that wait for a unit.
 func New(cfg Config) *Budget {
 	if cfg.LiveHeap == nil {
 		cfg.LiveHeap = liveHeap
@@ -66,6 +67,7 @@ func New(cfg Config) *Budget {
 		cfg:            cfg,
 		streams:        newPool("watches", 6*unit),
 		machineStreams: newPool("node_watches", cfg.Memory/4),
+		gatewayDials:   newPool("gateway_dials", cfg.Memory/4),
 		requests:       newPool("requests", 2*unit),
 		responses:      newPool("responses", 2*unit),
 		rejections:     newPool("rejections", 3*unit),
@@ -147,7 +149,7 @@ func (b *Budget) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (b *Budget) Collect(ch chan<- prometheus.Metric) {
-	for _, p := range []*pool{b.streams, b.machineStreams, b.requests, b.responses, b.rejections, b.connections} {
+	for _, p := range []*pool{b.streams, b.machineStreams, b.gatewayDials, b.requests, b.responses, b.rejections, b.connections} {
 		b.mu.Lock()
 		ratio := float64(p.used) / float64(p.limit)
 		b.mu.Unlock()

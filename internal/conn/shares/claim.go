@@ -21,6 +21,8 @@ const (
 	Relay
 	// Dialog is a stream that reads its body as it arrives. A machine has one, so it is not charged for a buffer of the body.
 	Dialog
+	// GatewayDial is a Relay for a gateway's clients. Those have a pool of their own, so they neither displace watches nor give way to them.
+	GatewayDial
 )
 
 // flushTimeout is how long a client may take to read the last bytes of a response.
@@ -157,12 +159,14 @@ func (c *Claim) charge(kind Kind, evicted *[]eviction) *pool {
 	switch {
 	case kind == Request: // a user whose watches have all that they may can still write
 		memory, connections = b.requests, connections+b.connections.limit/8
+	case kind == GatewayDial:
+		memory = b.gatewayDials
 	case a.Class == Machine && kind == Dialog:
 		memory, cost = b.machineStreams, cost-c.window
 	case a.Class == Machine:
 		memory = b.machineStreams
 	}
-	if kind == Relay {
+	if kind == Relay || kind == GatewayDial {
 		cost += relayCost
 		if !b.connections.take(&c.relay, a, 1, connections, evicted) {
 			return b.connections

@@ -1,11 +1,10 @@
 package streamlimit
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
-
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
 // Limits on the streams to one machine.
@@ -17,6 +16,8 @@ const (
 	PerUnit          = 500
 	PerUser          = 250
 )
+
+const remedy = "close some logs, exec sessions or other streams"
 
 // Claim specifies whose shares a stream counts against. The zero value is for the control plane itself, and for streams that come from
 // members of earlier releases. Members send it to each other as JSON.
@@ -41,8 +42,13 @@ func ClaimOf(ctx context.Context) Claim {
 
 // Table counts open streams. The zero value is ready for concurrent use.
 type Table struct {
+	Capacity int   // of streams to all machines together; 0 means no limit
+	Scope    Scope // of Capacity
+
 	mu       sync.Mutex
 	machines map[string]map[string]*stream // by machine and ID; without empty maps
+	open     int                           // the streams in machines
+	byUser   map[string]int                // likewise; without zeros
 }
 
 type stream struct {
@@ -56,16 +62,17 @@ func (t *Table) Take(machine, id string, c Claim) (release func(), err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.machines[machine][id] == nil {
-		if err := check(t.machines[machine], c); err != nil {
+		if err := cmp.Or(check(t.machines[machine], c), t.checkCapacity(c)); err != nil {
 			return nil, err
 		}
 		if t.machines == nil {
-			t.machines = map[string]map[string]*stream{}
+			t.machines, t.byUser = map[string]map[string]*stream{}, map[string]int{}
 		}
 		if t.machines[machine] == nil {
 			t.machines[machine] = map[string]*stream{}
 		}
 		t.machines[machine][id] = &stream{Claim: c}
+		t.count(c.User, 1)
 	}
 	t.machines[machine][id].attempts++
 	return sync.OnceFunc(func() { t.release(machine, id) }), nil
@@ -77,6 +84,7 @@ func (t *Table) release(machine, id string) {
 	open := t.machines[machine]
 	open[id].attempts--
 	if open[id].attempts == 0 {
+		t.count(open[id].User, -1)
 		delete(open, id)
 	}
 	if len(open) == 0 {
@@ -84,9 +92,17 @@ func (t *Table) release(machine, id string) {
 	}
 }
 
+func (t *Table) count(user string, change int) {
+	t.open += change
+	t.byUser[user] += change
+	if t.byUser[user] == 0 {
+		delete(t.byUser, user)
+	}
+}
+
 func check(open map[string]*stream, c Claim) error {
 	if c.User == "" {
-		return within(len(open), Total, "all users and the control plane")
+		return within(Machine, len(open), Total, "all users and the control plane")
 	}
 	var ofUser, ofUnit int
 	for _, s := range open {
@@ -97,22 +113,34 @@ func check(open map[string]*stream, c Claim) error {
 			ofUnit++
 		}
 	}
-	if err := within(ofUser, c.Share, c.User); err != nil {
+	if err := within(User, ofUser, c.Share, c.User); err != nil {
 		return err
 	}
-	if err := within(ofUnit, PerUnit, c.Unit); err != nil {
+	if err := within(Unit, ofUnit, PerUnit, c.Unit); err != nil {
 		return err
 	}
-	return within(len(open), AllUsers, "all users together")
+	return within(Machine, len(open), AllUsers, "all users together")
 }
 
-func within(open, limit int, whose string) error {
+func within(scope Scope, open, limit int, whose string) error {
 	if open < limit {
 		return nil
 	}
-	return Exceeded(fmt.Sprintf("too many streams to one machine for %s: the limit is %d; close some logs, exec sessions or other streams",
-		whose, limit))
+	return scope.Exceeded(fmt.Sprintf("too many streams to one machine for %s: the limit is %d; %s", whose, limit, remedy))
 }
 
-// Exceeded returns the error of Take with a message. It has no Retry-After, because streams last long and clients would hide it meanwhile.
-func Exceeded(message string) error { return apierrors.NewTooManyRequests(message, 0) }
+// checkCapacity divides the Capacity in the proportions of one machine's streams, except that any user may have half. The caller holds mu.
+func (t *Table) checkCapacity(c Claim) error {
+	open, limit, whose := t.open, t.Capacity, "all users and the control plane"
+	switch share := t.Capacity * max(c.Share, Total/2) / Total; {
+	case c.User == "":
+	case t.byUser[c.User] >= share:
+		open, limit, whose = t.byUser[c.User], share, c.User
+	default:
+		limit, whose = t.Capacity*AllUsers/Total, "all users together"
+	}
+	if t.Capacity == 0 || open < limit {
+		return nil
+	}
+	return t.Scope.Exceeded(fmt.Sprintf("too many streams for %s: the %s allows %d; raise its limit, or %s", whose, t.Scope, limit, remedy))
+}

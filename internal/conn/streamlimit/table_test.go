@@ -43,3 +43,31 @@ func TestShares(t *testing.T) {
 	}
 	require.Empty(t, table.machines)
 }
+
+func TestCapacityIsSharedAcrossMachines(t *testing.T) {
+	table := Table{Capacity: 100, Scope: MemberMemory}
+	var releases []func()
+	for _, tc := range []struct {
+		claim   Claim
+		gets    int
+		message string
+	}{
+		{Claim{"alice", PerUser, "web"}, 50, "for alice: the control plane's memory allows 50"},
+		{Claim{"gateway", PerGateway, "web"}, 45, "for all users together: the control plane's memory allows 95"},
+		{Claim{}, 5, "allows 100"},
+	} {
+		for i := range tc.gets {
+			release, err := table.Take(fmt.Sprint(i), tc.claim.User, tc.claim)
+			require.NoError(t, err)
+			releases = append(releases, release)
+		}
+		_, err := table.Take("other", "more", tc.claim)
+		require.ErrorContains(t, err, tc.message)
+		require.Equal(t, MemberMemory, ScopeOf(err))
+	}
+	for _, release := range releases {
+		release()
+	}
+	require.Zero(t, table.open)
+	require.Empty(t, table.byUser)
+}

@@ -65,7 +65,7 @@ func openStream(ctx context.Context, over http.RoundTripper, host, key string, h
 	if err == nil && resp.StatusCode == http.StatusTooManyRequests {
 		message, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // the status is enough
 		_ = resp.Body.Close()
-		err = streamlimit.Exceeded(strings.TrimSpace(string(message)))
+		err = streamlimit.Machine.Exceeded(strings.TrimSpace(string(message)))
 	}
 	if canceled := !detach(); err == nil && (canceled || resp.StatusCode != http.StatusOK) {
 		_ = resp.Body.Close()

@@ -75,7 +75,7 @@ func TestPodsAndUnitsShareAResourceQuota(t *testing.T) {
 
 func TestStreamsToNodesHaveShares(t *testing.T) {
 	full := func(ctx context.Context, _ *corev1.Node) (net.Conn, error) {
-		return nil, streamlimit.Exceeded(fmt.Sprint(streamlimit.ClaimOf(ctx)))
+		return nil, streamlimit.User.Exceeded(fmt.Sprint(streamlimit.ClaimOf(ctx)))
 	}
 	withBoundPod(t, keelson.Config{DialNode: full}, func(t *testing.T, cluster *keelson.Cluster) {
 		units := map[string]string{"namespaces/default/pods/web/log": `pods \"default/web\"`, "nodes/n/proxy/": `nodes \"n\"`}
