@@ -41,9 +41,10 @@ type attempt struct {
 	reported chan struct{} // closed when the control plane knows that it has started, or never will
 
 	// A request to stop cancels wanted. ctx follows at once, or after the drainer if the unit has ports.
-	wanted      context.Context
-	requestStop context.CancelCauseFunc
-	connections connections
+	wanted         context.Context
+	requestStop    context.CancelCauseFunc
+	connections    connections
+	askedToRestart atomic.Bool // with Task.Restart
 
 	ctx     context.Context // canceled when the application's function has to stop
 	cancel  context.CancelCauseFunc
@@ -128,7 +129,9 @@ func (a *attempt) call() outcome {
 	var err error
 	select {
 	case err = <-result:
-		a.skipDrain()
+		if a.askedToRestart.Load() || !isPlanned(context.Cause(a.wanted)) { // a run that ends by itself in a drain keeps its result
+			a.skipDrain()
+		}
 		if a.ctx.Err() == nil && !errors.Is(err, agentapi.ErrAbandoned) {
 			return returned(err)
 		}

@@ -71,7 +71,7 @@ func stopRequest(unit kind.Instance, s *UnitStatus) error {
 	case cause == agentapi.Suspended:
 		class = ErrSuspended
 	}
-	if s.Phase == Stopping && cause != agentapi.GangFailed {
+	if s.Phase == Stopping { // also for a failed gang, whose other member a set may have removed
 		return planned{classified{why, class}}
 	}
 	return classified{why, class}

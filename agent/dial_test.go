@@ -173,3 +173,31 @@ func TestDialReachesNoOtherProcessOnLoopback(t *testing.T) {
 		require.NoError(t, other.Close())
 	})
 }
+
+func TestARunThatReturnsDuringADrain(t *testing.T) {
+	for restarts, want := range map[bool]agent.Phase{false: agent.Succeeded, true: agent.Running} {
+		inFarm(t, func(t *testing.T, f *farm) {
+			finish := make(chan struct{})
+			f.host("a", withRunner(agent.Runner[*job]{Run: func(ctx context.Context, t *task) error {
+				go func() { _ = servingWeb(shout).Run(ctx, t) }()
+				select {
+				case <-finish:
+				case <-ctx.Done():
+				}
+				if restarts {
+					t.Restart("its work is not done")
+				}
+				return nil
+			}}))
+			f.submit("j", withPorts(agent.Policy{}))
+			conn := f.dialWeb()
+			require.NoError(t, f.writeUnitStatus(f.cp.Client(), func(s *agent.UnitStatus) { s.Phase = agent.Stopping }))
+			pass(time.Second)
+			require.Equal(t, agent.Stopping, f.job("j").Status.Phase)
+			finish <- struct{}{}
+			pass(5 * time.Second)
+			require.Equal(t, want, f.job("j").Status.Phase)
+			require.NoError(t, conn.Close())
+		})
+	}
+}

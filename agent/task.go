@@ -84,6 +84,7 @@ func (t *Task[U]) UpdateStatus(ctx context.Context, change func(U)) error {
 // Open connections get Needs.DrainPeriod first. The start counts against Policy.MaxStarts. A call by Runner.Prepare fails the
 // preparation.
 func (t *Task[U]) Restart(why string) {
+	t.attempt.askedToRestart.Store(true)
 	t.attempt.requestStop(classified{&interruption{errSpecChanged.reason, shorten(why)}, ErrSpecChanged})
 }
 
