@@ -44,6 +44,9 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 
 // open is client.Typed.Dial with the unit's UID as a precondition. Its error is a failure. draining may be nil.
 func (g *Gateway) open(ctx context.Context, unit kind.Instance, t *Target, draining func()) (*duplex.Conn, error) {
+	if err := g.backoffs.admit(unit.GetUID()); err != nil {
+		return nil, err
+	}
 	query := url.Values{"port": {t.Port}, "uid": {string(unit.GetUID())}, agentapi.DialRepeatsParameter: {"true"}}
 	if t.Set != "" {
 		query.Set(agentapi.DialSetParameter, t.Set)
@@ -63,12 +66,15 @@ func (g *Gateway) open(ctx context.Context, unit kind.Instance, t *Target, drain
 		return response.Body, nil
 	})
 	if err == nil {
+		g.backoffs.record(unit.GetUID(), nil)
 		return stream, nil
 	}
 	stage := stageOf(g.status(unit))
 	switch {
 	case ctx.Err() == nil:
-		return nil, dialFailure(err, stage, t.Set != "")
+		err = dialFailure(err, stage, t.Set != "")
+		g.backoffs.record(unit.GetUID(), err)
+		return nil, err
 	case stage == ready:
 		return nil, transient(errSlowDial, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/keelson-dev/keelson/agent"
@@ -32,6 +33,7 @@ type Gateway struct {
 	requests, waiting *limit
 	views             *views
 	endpoints         *endpoints
+	backoffs          *backoffs
 	heldBytes         atomic.Int64 // see grpcBody
 }
 
@@ -141,6 +143,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 		cfg: cfg, route: route, kind: units, client: c, units: client.For(c, kind.Untyped(units)), status: status,
 		requests:  newLimit("requests", cfg.MaxRequests, cfg.MaxRequestsPerUnit),
 		waiting:   newLimit("waiting requests", cfg.MaxWaiting, cfg.MaxWaitingPerUnit),
+		backoffs:  &backoffs{byUnit: map[types.UID]*backoff{}},
 		endpoints: &endpoints{current: map[endpointKey]*endpoint{}},
 	}
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}

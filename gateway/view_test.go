@@ -112,3 +112,18 @@ func TestAnUnguardedConnectionGetsNoRequestAfterAClaim(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingRequestsShareTheirDials(t *testing.T) {
+	inService(t, func(t *testing.T, s *service) {
+		s.start("web", serving(0))
+		c := &observedClient{Client: s.self.Client()}
+		c.failure.Store(apierrors.NewServiceUnavailable("away"))
+		results := s.frontWith(c, s.route, gateway.Config{}).getMany(20, "web")
+		s.Advance(5 * time.Second)
+		c.requests.Store(0)
+		s.Advance(10 * time.Second)
+		require.EqualValues(t, 10, c.requests.Load())
+		c.failure.Store(nil)
+		requireAll(t, 20, results, "200 web")
+	})
+}
