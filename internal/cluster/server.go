@@ -103,6 +103,14 @@ func (c *Core) ServeAPI(ctx context.Context, components map[string]func(context.
 	if c.Listener != nil { // in a group of its own, so that it stops first and the API server finishes the requests in flight
 		c.newGroup(ctx).Go("HTTPS", func(ctx context.Context) error { return c.serveHTTPS(ctx, configure) })
 	}
+	if len(c.cfg.Agents) > 0 { // before the HTTPS server stops, which closes the tunnels
+		c.Defer(func() error {
+			draining, cancel := context.WithTimeout(api.Context(), drainTime)
+			defer cancel()
+			c.agents.DrainGateways(draining)
+			return nil
+		})
+	}
 	if err := c.Server.Ready(ctx); err != nil {
 		return err
 	}

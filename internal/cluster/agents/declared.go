@@ -100,7 +100,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 	return d.register(kinds, at, map[string]kind.Handler{
 		"log":                        {Get: d.serveLog},
 		"exec":                       d.execHandler(),
-		duplex.DialSubresource:       {Post: d.routeDial, Upgrade: d.routeDial},
+		duplex.DialSubresource:       {Post: d.acceptDial, Upgrade: d.acceptDial},
 		agentapi.SavedLogSubresource: {Post: d.saveLog},
 	})
 }

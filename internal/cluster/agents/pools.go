@@ -67,6 +67,7 @@ type Pools struct {
 	tunnels  *tunnel.Hub
 	quorum   func() context.Context // see SetQuorum
 	streams  openStreams
+	gateways gatewayConns
 
 	clientFor   func(authn.User) client.Client
 	credentials Credentials

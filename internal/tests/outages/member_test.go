@@ -1,7 +1,9 @@
 package outages
 
 import (
+	"net/url"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/controlplane"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 )
@@ -119,5 +122,29 @@ func TestTheLimitsOnStreamsHoldAcrossTunnels(t *testing.T) {
 		_, err := s.tryDial(s.Z.ClientFor(plainUser), "web")
 		require.True(t, apierrors.IsTooManyRequests(err), "%v", err)
 		s.connect(s.Z.Client(), "web")
+	})
+}
+
+func TestAStoppingMemberDrainsItsGateways(t *testing.T) {
+	inService(t, direct, func(t *testing.T, s *service) {
+		gateway, query := s.remote(s.Z, gatewayUser), url.Values{"port": {"echo"}, agentapi.DialRepeatsParameter: {"true"}}
+		var told atomic.Int32
+		busy, err := s.dialWith(duplex.Dialer{Draining: func() { told.Add(1) }}, gateway, "web", query)
+		require.NoError(t, err)
+		require.NoError(t, echo(busy))
+		upgraded, err := s.dialWith(duplex.Dialer{}, gateway, "web", query)
+		require.NoError(t, err)
+		upgraded.MarkLongLived()
+
+		go s.Z.Stop()
+		time.Sleep(5 * time.Second)
+		require.EqualValues(t, 1, told.Load())
+		require.NoError(t, echo(busy))
+		_, err = s.dialWith(duplex.Dialer{}, gateway, "web", query)
+		require.ErrorContains(t, err, "is stopping")
+		require.NoError(t, busy.Close())
+		time.Sleep(time.Second)
+		require.ErrorContains(t, echo(upgraded), "broke")
+		time.Sleep(15 * time.Second) // for Stop to return
 	})
 }

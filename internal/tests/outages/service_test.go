@@ -150,13 +150,17 @@ func (s *service) remote(m *Member, user authn.User) client.Client {
 
 // tryDial dials a unit once, for a set if one is given.
 func (s *service) tryDial(c client.Client, unit string, set ...string) (*duplex.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
-	defer cancel()
 	query := url.Values{"port": {"echo"}}
 	if len(set) > 0 {
 		query[agentapi.DialSetParameter] = set
 	}
-	conn, err := duplex.Dial(ctx, unit, func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
+	return s.dialWith(duplex.Dialer{}, c, unit, query)
+}
+
+func (s *service) dialWith(dialer duplex.Dialer, c client.Client, unit string, query url.Values) (*duplex.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
+	conn, err := dialer.Dial(ctx, unit, func(ctx context.Context, input io.Reader) (io.ReadCloser, error) {
 		response, err := c.Do(ctx, &client.Request{
 			Verb: client.Create, Kind: apps.Kind(), Namespace: "default", Name: unit, Subresource: duplex.DialSubresource,
 			Call: &kind.Call{Query: query, Input: input},
