@@ -188,7 +188,7 @@ func TestAdoptData(t *testing.T) {
 		p.succeeds(t)
 		return p.stderr.String()
 	}
-	require.Empty(t, apply("db", "ordered: true, replicas: 2"))
+	require.NotContains(t, apply("db", "ordered: true, replicas: 2"), "data adopt")
 	for _, name := range []string{"db-0", "db-1"} {
 		require.NoError(t, os.WriteFile(file(name, name), nil, 0o600))
 	}

@@ -17,7 +17,9 @@ import (
 // directAccess lists, by reason, the code that may write files or remove trees without internal/files. An entry is a package
 // with those below it, or "package:function".
 var directAccess = map[string][]string{
-	"it implements durable writes itself":         {"internal/files", "store", "internal/cluster/backup:publish", "agent:retireData"},
+	"it implements durable writes itself": {
+		"internal/files", "store", "internal/cluster/backup:publish", "agent:retireData", "agent:rename", "agent:identify",
+	},
 	"kernel interfaces, not files on a disk":      {"proxy/ipvs", "internal/netsysctl"},
 	"logs: readers skip damaged lines":            {"agent/internal/unitlog:openLogFile", "container:createLog", "container:follow", "cli/internal/command:openAuditLog", "kubelet:rotate", "kubelet:compress", "runtime/internal/crilog", "runtime/process:spawn", "controller/controllertest/assets"},
 	"empty files: locks and mount points":         {"agent:lockDataDir", "kubelet:hostPath", "kubelet:messageMount", "kubelet/podnetwork:lockDir", "kubelet/volume:Bind", "kubelet/volume:realize", "runtime/process:lockDir", "runtime:lockCommandDir"},

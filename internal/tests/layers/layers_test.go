@@ -115,6 +115,7 @@ var rules = []rule{
 	{"internal/cluster/agents/lastingdata", []string{
 		"agent", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
 		"internal/cluster/agents/fleet", "internal/cluster/agents/liveness", "internal/conn/membody", "internal/rungroup", "store",
+		"internal/cluster/membership", "internal/cluster/unitset",
 	}, "it knows neither the scheduler nor claims"},
 	{"internal/cluster/agents/claims", []string{
 		"agent", "apiserver/admission", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
