@@ -38,6 +38,13 @@ func (a admission) awaitPredecessors(*start) error {
 		if s.kind != a.kind && !ranHere {
 			_ = a.retry(a.wanted, always, s.unbindSuperseded) // fails only if the unit is not to start
 		}
+	}
+	a.awaitSuperseded()
+	return nil
+}
+
+func (a admission) awaitSuperseded() {
+	for _, s := range a.supervisors {
 		for _, other := range *s.workers.Load() {
 			if other.binding == a.binding || other.finished.isSet() || !other.superseded() {
 				continue
@@ -53,7 +60,6 @@ func (a admission) awaitPredecessors(*start) error {
 			}
 		}
 	}
-	return nil
 }
 
 // requireWorkDir returns the unit to the queue if the disk cannot take it. The machine's fault must not fail one unit after the other.
@@ -78,7 +84,7 @@ func (a admission) createWorkDir() error {
 	return a.dir.disk.Write(create)
 }
 
-// unbindSuperseded stops the started units that hold no resources according to a consistent read.
+// unbindSuperseded stops or holds the started units that hold no resources according to a consistent read.
 func (s *supervisor) unbindSuperseded(ctx context.Context) error {
 	started := map[string]*worker{}
 	for binding, w := range *s.workers.Load() {
@@ -98,12 +104,13 @@ func (s *supervisor) unbindSuperseded(ctx context.Context) error {
 		return err
 	}
 	for _, unit := range page.Items {
-		if active(s.status(unit)) {
-			delete(started, s.bindingOf(unit))
+		if w := started[s.bindingOf(unit)]; w != nil && !active(s.status(unit)) {
+			w.unbind(ErrUnbound)
 		}
+		delete(started, s.bindingOf(unit))
 	}
 	for _, w := range started {
-		w.unbind()
+		w.vanish()
 	}
 	return nil
 }

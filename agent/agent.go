@@ -76,6 +76,7 @@ type Agent struct {
 func Join(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{cfg: cfg, listener: cfg.Listener, unlock: func() {}}
 	a.link = link{kind: cfg.Kind, announced: newLatch(), drainReported: newLatch(), stateChanged: make(chan struct{}, 1)}
+	a.runsChanged = make(chan struct{}, 1)
 	a.shutdown.init(cfg.Ephemeral)
 	if err := a.join(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: Join: %w", err), a.Close())
@@ -218,6 +219,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if len(a.supervisors) > 0 {
 		g.Go("data", a.data.run)
+		g.Go("restores", arbiter{&a.link, a.workers, a.cfg.Logger}.run)
 	}
 	heartbeats := rungroup.New(g.Context())
 	heartbeats.Go(a.cfg.Kind.Name+" "+a.id.Name, h.run)

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -24,6 +23,7 @@ import (
 // directory, and the writes of its status. It knows no feature, and is safe for concurrent use.
 type binding struct {
 	unitKind
+	standing
 	link      *link
 	key       controller.Key
 	id        string
@@ -71,7 +71,7 @@ type unitKind struct {
 
 // bindingOf returns the ID of a unit's current binding.
 func (k unitKind) bindingOf(unit kind.Instance) string {
-	return filepath.Base(string(unit.GetUID())) + "." + strconv.FormatInt(k.status(unit).Fence, 10)
+	return agentapi.BindingID(unit.GetUID(), k.status(unit).Fence)
 }
 
 // name names the unit for people.
@@ -117,11 +117,16 @@ const writeTimeout = 15 * time.Second
 // statusChange changes the status of a version of the unit. It may be called repeatedly.
 type statusChange func(kind.Instance, *UnitStatus) error
 
-// write changes the unit's status if the binding is still current, and returns the result.
+// write changes the unit's status if the binding is still current, and returns the result. It waits while the run is held.
 func (b *binding) write(ctx context.Context, again func(error) bool, change statusChange) (kind.Instance, error) {
 	var written kind.Instance
+	var cluster uint64
 	err := b.retry(ctx, again, func(ctx context.Context) (err error) {
+		cluster = b.link.restored.Load()
 		written, err = unitsOf(b).MutateStatus(ctx, b.key.Namespace, b.key.Name, func(unit kind.Instance) error {
+			if b.bindingOf(unit) != b.id {
+				return errVanished
+			}
 			if !b.owns(unit) {
 				return ErrUnbound
 			}
@@ -130,7 +135,7 @@ func (b *binding) write(ctx context.Context, again func(error) bool, change stat
 		return err
 	})
 	if err == nil {
-		b.noteWritten(written)
+		b.noteWritten(written, cluster)
 	}
 	return written, err
 }
@@ -152,14 +157,16 @@ func (b *binding) writeUnread(ctx context.Context, change statusChange) (kind.In
 	unit.SetManagedFields(nil) // they are half of the JSON, and a write of the status ignores them
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
+	cluster := b.link.restored.Load()
 	written, err := unitsOf(b).UpdateStatus(ctx, unit)
 	if err == nil {
-		b.noteWritten(written)
+		b.noteWritten(written, cluster)
 	}
 	return written, err
 }
 
-func (b *binding) noteWritten(unit kind.Instance) {
+func (b *binding) noteWritten(unit kind.Instance, cluster uint64) {
+	b.confirmedIn.Store(cluster)
 	b.written.Store(&unit)
 	b.onWritten(unit)
 }
@@ -204,8 +211,11 @@ func (b *binding) retry(ctx context.Context, again func(error) bool, request fun
 		one, cancel := context.WithTimeout(ctx, writeTimeout)
 		err := request(one)
 		cancel()
-		if apierrors.IsForbidden(err) && b.isUnbound(ctx) {
-			err = ErrUnbound
+		if errors.Is(err, errVanished) || apierrors.IsForbidden(err) && b.isUnbound(ctx) {
+			if err = b.awaitBinding(ctx); err != nil {
+				return err
+			}
+			continue
 		}
 		if err == nil || final(err) || !again(err) {
 			return err

@@ -160,6 +160,7 @@ func (d *unitData) reportOpen(request agentapi.DataRequest) (response agentapi.D
 	request.Open = &d.directory
 	err = d.retry(d.wanted, always, func(ctx context.Context) (err error) {
 		response, err = d.store.call(ctx, request)
+		d.reportDenial(err, nil)
 		return err
 	})
 	if err != nil && !final(err) { // it was canceled

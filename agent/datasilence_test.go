@@ -82,9 +82,9 @@ func TestDeletingASilentAgentEndsTheWaitAfterARestore(t *testing.T) {
 		require.NoError(t, f.edit(func(s *jobSpec) { s.Lingers = 1 }))
 		pass(3 * timeout)
 		f.submit("fresh", keeping(agent.Move, 0))
-		f.expect("bound@a 1", "fresh@a new")
+		require.ElementsMatch(t, []string{"j@a 1", "bound@a 1", "fresh@a new"}, f.takeHistory())
 		f.requireHeldBack("exclusive")
-		require.True(t, f.job("j").Status.Available(), "it is not stopped for a spec with which it could not start")
+		require.True(t, f.job("j").Status.Available(), "its data was in use")
 
 		require.NoError(t, client.For(f.cp.Client(), machines).Delete(t.Context(), "", "b"))
 		pass(timeout)

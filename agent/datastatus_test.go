@@ -15,8 +15,8 @@ import (
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
 
-// unreportedAgents returns those that the cluster's status names.
-func (f *farm) unreportedAgents() []string {
+// adminStatus returns those that the cluster's status names.
+func (f *farm) adminStatus() (status adminapi.Status) {
 	admin, err := f.cp.Kubeconfig(f.t.Context())
 	require.NoError(f.t, err)
 	cert, err := tls.X509KeyPair(admin.CertData, admin.KeyData)
@@ -33,9 +33,8 @@ func (f *farm) unreportedAgents() []string {
 	require.NoError(f.t, err)
 	defer func() { _ = response.Body.Close() }()
 	require.Equal(f.t, http.StatusOK, response.StatusCode)
-	var status struct{ UnreportedAgents []string }
 	require.NoError(f.t, json.NewDecoder(response.Body).Decode(&status))
-	return status.UnreportedAgents
+	return status
 }
 
 func TestStatusNamesTheAgentsThatARestoreWaitsFor(t *testing.T) {
@@ -46,18 +45,18 @@ func TestStatusNamesTheAgentsThatARestoreWaitsFor(t *testing.T) {
 		b := f.dataHost("b")
 		restore := f.backupForData()
 		f.crash(b)
-		require.Empty(t, f.unreportedAgents())
+		require.Empty(t, f.adminStatus().UnreportedAgents)
 
 		restore()
 		require.NoError(t, f.edit(func(s *jobSpec) { s.Lingers = 1 }))
 		pass(3 * timeout)
-		require.EqualValues(t, 1, f.job("j").Status.Starts, "it keeps its earlier spec, which its own status does not explain")
+		require.EqualValues(t, 2, f.job("j").Status.Starts, "its data was in use, so it waits for no other machine")
 		f.stop()
 		f.start()
-		require.Equal(t, []string{"machine/b"}, f.unreportedAgents())
+		require.Equal(t, []string{"machine/b"}, f.adminStatus().UnreportedAgents)
 
 		require.NoError(t, client.For(f.cp.Client(), machines).Delete(t.Context(), "", "b"))
 		pass(timeout)
-		require.Empty(t, f.unreportedAgents())
+		require.Empty(t, f.adminStatus().UnreportedAgents)
 	})
 }

@@ -31,7 +31,7 @@ func (f follower) follow(a *attempt) (err error) {
 	outdated := func(unit kind.Instance) bool {
 		return f.preparation.mustRestart(a.unit, unit) && f.preparation.isPrepared(unit)
 	}
-	shownReady, cluster := f.status(a.unit).Ready, a.cluster
+	shownReady, cluster := f.status(a.unit).Ready, f.confirmedIn.Load()
 	for err == nil {
 		_, changed := f.watchUnit()
 		checked := cluster

@@ -7,7 +7,8 @@ import (
 // Stop describes the end of one run of a unit.
 type Stop struct {
 	// Reason, Message and ExitCode are as in UnitStatus. Further reasons are Completed for a function that has returned nil,
-	// SpecChanged, AgentRestarted for an agent that exited without a report, and Unknown for one that does not report why it restarts units.
+	// SpecChanged, AgentRestarted for an agent that exited without a report, Restored for a run whose end a backup lacks, and
+	// Unknown for one that does not report why it restarts units.
 	Reason   string `json:"reason,omitempty"`
 	Message  string `json:"message,omitempty"`
 	ExitCode int32  `json:"exitCode,omitempty"`

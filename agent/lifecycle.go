@@ -32,13 +32,16 @@ func (w *worker) steps(s *start) []step {
 	return []step{
 		{admits, w.admission.awaitAnnouncement},    // before the directory exists, which shows that the binding is this machine's
 		{admits, w.admission.awaitPredecessors},    // before anything uses their resources
-		{admits, w.admission.requireWorkDir},       // after they have freed their space
+		{true, w.tenancy.awaitClaim},               // before a run is stopped for this one
+		{true, w.gate.awaitPreparation},            // before the directory exists, or a restart would not find the binding revived
+		{admits, w.admission.requireWorkDir},       // after other runs have freed their space
 		{w.record != nil, w.removeRecord},          // before the claim, or a crash would give the new run the old result
 		{!s.repeated, w.preparation.chooseVersion}, // decides whether anything is prepared
 		{true, w.data.open},                        // Runner.Prepare gets the directory
 		{true, w.ports.assign},                     // and the addresses
 		{true, w.preparation.prepareLatest},        // while the unit that this one replaces still serves
 		{true, handover.await},                     // stops that unit, so it follows all that can fail or be slow
+		{true, w.gate.awaitRun},                    // likewise stops the runs that a restored backup lacks
 		{true, w.earlier.awaitContainers},          // they hold back only the run
 		{true, w.devices.acquire},                  // after the handover, since the replaced unit may have them
 		{true, w.starter.begin},                    // uses up a start and shows the unit as Running, so nothing waits afterwards
@@ -58,6 +61,7 @@ func (w *worker) watchers(a *attempt, probes prober) []watcher {
 	return []watcher{
 		{w.policy.OnLost == Exclusive, sessionGuard{w.binding}.watch},
 		{true, follower{w.binding, w.preparation, w.starter.claim}.watch},
+		{inSet(a.unit), w.tenancy.watch},
 		{true, timeLimit{w.binding}.watch},
 		{agentapi.ProofOf(a.unit) > 0, prover{w.binding}.watch},
 		{probed, probes.watch},

@@ -33,6 +33,8 @@ type link struct {
 	exclusive    atomic.Int64          // how many Exclusive units are running
 	leaseWanted  atomic.Pointer[latch] // see confirmLease
 	stateChanged chan struct{}         // asks for a heartbeat
+
+	runsChanged chan struct{} // wakes the arbiter
 }
 
 func (l *link) client() client.Client { return l.identity.Client }
@@ -66,6 +68,7 @@ func (a *Agent) noteRestored(cluster uint64) {
 	if a.restored.Swap(cluster) == cluster {
 		return
 	}
+	notify(a.runsChanged)
 	for w := range a.workers {
 		w.announceChange()
 	}

@@ -13,10 +13,10 @@ import (
 // starter records the starts of a binding in the unit's status.
 type starter struct {
 	*binding
-	env        *taskEnv
-	saved      *savedUnit
-	isPrepared func(kind.Instance) bool
-	inherited  bool // the unit was running before this process started
+	env       *taskEnv
+	saved     *savedUnit
+	mayStart  func(kind.Instance) bool
+	inherited bool // the unit was running before this process started
 }
 
 // begin records a start with the control plane, which makes sure that the binding is still current. Where the policy allows it, the
@@ -66,11 +66,12 @@ func (r *starter) claimStart(a *attempt, first, restart bool, known *UnitStatus)
 			claim = r.claim(a, false)
 		}
 	}
-	return r.write(r.wanted, r.retriesStart, claim)
+	return r.write(r.wanted, func(err error) bool { return r.retriesStart(err, a.previous) }, claim)
 }
 
 // retriesStart accepts every error of a start. The wait for data can be long, so the unit must not seem to serve meanwhile.
-func (r *starter) retriesStart(err error) bool {
+func (r *starter) retriesStart(err error, previous *outcome) bool {
+	r.reportDenial(err, previous)
 	if awaitsData(err) && r.status(r.unit()).Ready {
 		r.reportNotReady(r.wanted)
 	}
@@ -86,7 +87,7 @@ func (r *starter) claim(a *attempt, running bool) statusChange {
 		}
 		started := a.unit
 		if started == nil {
-			if started = unit; !r.isPrepared(unit) || hasPredecessor(s) {
+			if started = unit; !r.mayStart(unit) || hasPredecessor(s) {
 				return errUnprepared
 			}
 		}

@@ -156,7 +156,7 @@ func (s *supervisor) followDrains() {
 			if unit, ok := s.units.Get(w.key.Namespace, w.key.Name); ok && s.bindingOf(unit) == w.id {
 				w.update(unit)
 			} else {
-				w.unbind()
+				w.unbind(ErrUnbound)
 			}
 		}
 		if serving == nil {
@@ -209,7 +209,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 		if bound[binding] != nil {
 			continue
 		}
-		w.unbind()
+		w.vanish()
 		if w.finished.isSet() {
 			delete(workers, binding)
 			s.remove(w.dir)
@@ -237,7 +237,7 @@ func (s *supervisor) sync(ctx context.Context, bound map[string]kind.Instance) {
 				defer s.agent.access.addServer()()
 			}
 			w.work()
-			if w.unbound.isSet() {
+			if w.unbound.isSet() || w.held.Load() != nil {
 				notify(s.wake)
 			}
 		})

@@ -14,7 +14,7 @@ import (
 // worker runs one binding of a unit, one attempt at a time, and reports how it ended. It only connects the features, and calls them in the
 // order of lifecycle.go. No feature refers to it.
 //
-// The supervisor's goroutine calls update and unbind. The worker's own goroutine runs work, and so every step. Each watcher has a
+// The supervisor's goroutine calls update and vanish. The worker's own goroutine runs work, and so every step. Each watcher has a
 // goroutine, which returns before the next step begins. Requests and other workers use only what is constant or synchronized.
 type worker struct {
 	*binding
@@ -25,6 +25,8 @@ type worker struct {
 
 	earlier     earlierRuns
 	admission   admission
+	gate        *restoreGate
+	tenancy     *tenancy
 	devices     unitDevices
 	saved       *savedUnit
 	preparation *preparation
@@ -47,6 +49,8 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	env := &taskEnv{binding: b, runner: s.runner, data: a.data.locate(b, unit), host: a.processes, engine: a.engine.Engine}
 	w := &worker{binding: b, taskEnv: env, lifetime: ctx, background: &s.group, perAgent: perAgent, record: s.loadRecord(b.id)}
 	w.started.Store(w.record != nil)
+	w.admission = admission{b, a.supervisors}
+	w.gate, w.tenancy = newRestoreGate(w.admission, status), newTenancy(b, unit, w.data)
 	w.output = a.logs.Open(b.dir.path, s.maxLogBytes, b.log)
 	w.inputs = a.inputs.NewReader(inputs.Unit{
 		Kind: s.kind, Key: b.key, Dir: b.dir, Stays: b.policy.OnLost == Stay, OfflineSecrets: s.offlineSecrets, Log: b.log,
@@ -55,17 +59,20 @@ func (s *supervisor) newWorker(ctx context.Context, unit kind.Instance) *worker 
 	if s.backend != nil {
 		w.earlier.engine, w.earlier.mayHaveRun = &a.engine, !synced && active(status) && status.StartedAt != nil && w.record == nil
 	}
-	w.admission = admission{b, a.supervisors}
 	w.devices = unitDevices{b, a.devices, a.leftovers, &a.engine}
 	w.saved = &savedUnit{binding: b, inputs: w.inputs, saving: make(chan struct{}, 1)}
 	w.dials = newDials(b)
+	if w.tenancy.claimed.Load() {
+		w.dials.claim()
+	}
 	w.onWritten = func(unit kind.Instance) {
 		w.dials.noteVersion(unit)
 		w.saved.noteVersion(unit)
 	}
 	w.preparation = &preparation{binding: b, env: env, saved: w.saved, synced: s.synced}
 	w.ports = &unitPorts{binding: b, machine: a.ports, inUse: a.portsInUse, prepared: w.preparation.version}
-	w.starter = &starter{b, env, w.saved, w.preparation.isPrepared, !synced && status.Phase == Running}
+	mayStart := func(unit kind.Instance) bool { return w.preparation.isPrepared(unit) && !w.tenancy.forgotten(unit) }
+	w.starter = &starter{b, env, w.saved, mayStart, !synced && status.Phase == Running}
 	w.sleeper = &sleeper{binding: b, idle: idleGate{since: time.Now()}}
 	return w
 }
@@ -91,9 +98,16 @@ func (w *worker) update(unit kind.Instance) {
 	w.announceChange()
 }
 
-func (w *worker) unbind() {
+// vanish tells the worker that the control plane does not show its binding. The arbiter decides about a run.
+func (w *worker) vanish() {
+	if w.holdRun() == nil {
+		w.unbind(ErrUnbound)
+	}
+}
+
+func (w *worker) unbind(cause error) {
 	w.unbound.set()
-	w.stop(ErrUnbound)
+	w.stop(cause)
 	w.saved.forget()
 }
 

@@ -41,6 +41,11 @@ type Status struct {
 
 	// UnreportedAgents, each as KIND/NAME, hold back the units with lasting data after a restore.
 	UnreportedAgents []string `json:"unreportedAgents,omitempty"`
+
+	// HeldRuns continue although a restored backup lacks them, and HeldStarts are the units that a restore keeps from starting. Each has
+	// its reason.
+	HeldRuns   []string `json:"heldRuns,omitempty"`
+	HeldStarts []string `json:"heldStarts,omitempty"`
 }
 
 // Member has the fields of controlplane.Member.

@@ -30,6 +30,7 @@ func (c *Core) serveStatus(_ http.ResponseWriter, r *http.Request, user authn.Us
 		Member: c.memberName(), Storage: &adminapi.Storage{UsedBytes: c.Server.StorageUsed()},
 		Backups: c.backupStatus(r.Context()), Problems: []string{}, UnreportedAgents: c.agents.Unreported(),
 	}
+	status.HeldRuns, status.HeldStarts = c.agents.RestoreHolds(r.Context())
 	for _, m := range members {
 		status.Members = append(status.Members, adminapi.Member(m))
 	}

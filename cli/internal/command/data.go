@@ -206,7 +206,7 @@ func (s *report) noteData(dirs []dataDirectory) {
 // diagnoseData only warns, since a tenant can cause most of it, and a silent agent is reported as not ready too.
 func (s *report) diagnoseData() {
 	if len(s.UnreportedAgents) > 0 {
-		s.warn("after a restore, units with lasting data neither start nor restart until these report: "+abbreviate(s.UnreportedAgents),
+		s.warn("after a restore, units whose lasting data was not in use do not start until these report: "+abbreviate(s.UnreportedAgents),
 			"start those agents, or delete the objects of those that are permanently gone")
 	}
 	if len(s.strandedData) > 0 {

@@ -176,6 +176,7 @@ func (s *report) diagnose(now time.Time) {
 	if len(s.UnreadySets) > 0 { // only a warning, since a tenant can cause it
 		s.warn("sets that are not ready: "+abbreviate(s.UnreadySets), `run "rollout status" for each`)
 	}
+	s.diagnoseRestore()
 	s.diagnoseData()
 	if len(s.HeldEnrollments) > 0 {
 		s.warn("enrollments that are held: "+abbreviate(s.HeldEnrollments), `see "enrollment list", and approve or deny them`)

@@ -54,7 +54,8 @@ func (p *Pools) Authorize(ctx context.Context, a authz.Attributes) (authz.Decisi
 		r.is(pool.Kind, "", "create"):
 		return authz.Decision{Allowed: true}, nil
 	case r.is(pool.Kind, "", "get", "list", "watch"), r.is(pool.Kind, "status", "get", "update", "patch"),
-		r.is(pool.Kind, agentapi.HeartbeatSubresource, "create"), r.is(pool.Kind, agentapi.DataSubresource, "create"):
+		r.is(pool.Kind, agentapi.HeartbeatSubresource, "create"), r.is(pool.Kind, agentapi.DataSubresource, "create"),
+		r.is(pool.Kind, agentapi.RunsSubresource, "create"):
 		return decide(a.Name == id.Name, "an agent may access only its own object, %s", id.Name), nil
 	case r.is(kind.Secret.Kind(), "", "get", "list", "watch") && a.Name != "":
 		return pool.authorizeSecret(ctx, a.Namespace, a.Name, id)

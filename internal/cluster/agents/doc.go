@@ -5,6 +5,7 @@
 //   - liveness has sessions, and decides which agents are lost.
 //   - avoidance keeps units off the agents on which they fail.
 //   - lastingdata knows where the data of units is.
+//   - restores decides about the runs that a restored backup lacks.
 //   - claims hands out the free units of sets.
 //
 // They see a pool through package fleet, and change a unit only by sending it the events of package unitstate.

@@ -3,15 +3,19 @@ package agents
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/rungroup"
@@ -44,6 +48,37 @@ func (p *pool) readEpoch(ctx context.Context) (e epoch, restored bool, err error
 		return epoch{}, at.Revision >= store.RestoreBump, err
 	}
 	return e, e.Cluster != at.ClusterID, nil
+}
+
+// exclusiveWait returns why the Exclusive units of a namespace may not start, or "".
+func (p *pool) exclusiveWait(ctx context.Context, namespace string) (string, error) {
+	if e, restored, err := p.readEpoch(ctx); err != nil || !restored || !e.waits(p.pools.Store.Position().ClusterID, namespace) {
+		return "", err
+	}
+	return "after a restore, Exclusive units wait for the agents' timeout and their namespace's longest grace period", nil
+}
+
+// RestoreHolds describes the runs that a restore keeps, and the units that it keeps from starting. It needs no quorum.
+func (p *Pools) RestoreHolds(ctx context.Context) (runs, starts []string) {
+	if p.Store == nil || p.RestoredCluster() == 0 {
+		return nil, nil
+	}
+	for _, each := range p.all {
+		runs = append(runs, each.restores.HeldRuns(ctx)...)
+	}
+	bound := client.Fields(fields.OneTermEqualSelector(agentapi.PhaseField, string(agent.Bound)))
+	for _, d := range p.declared {
+		page, err := client.For(p.Client, kind.Untyped(d.Units)).List(ctx, bound, client.Cached())
+		if err != nil { // the control plane's health says why
+			continue
+		}
+		for _, unit := range page.Items {
+			if s := d.status(unit); s.Reason == agentapi.Restored {
+				starts = append(starts, fmt.Sprintf("%s %s (%s)", d.Units.Singular, controller.KeyOf(unit), s.Message))
+			}
+		}
+	}
+	return runs, starts
 }
 
 // openEpoch writes the current epoch, after waiting out an earlier one.

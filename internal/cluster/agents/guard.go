@@ -162,10 +162,11 @@ func (d *declared) guardRun(ctx context.Context, id agentapi.ID, unit kind.Insta
 	} else if lease == 0 {
 		return "an Exclusive unit starts only under a current session", nil
 	}
-	if e, restored, err := d.readEpoch(ctx); err != nil || !restored || !e.waits(d.pools.Store.Position().ClusterID, unit.GetNamespace()) {
+	why, err := d.exclusiveWait(ctx, unit.GetNamespace())
+	if why == "" {
 		return "", err
 	}
-	return "after a restore, Exclusive units wait for the agents' timeout and their namespace's longest grace period", nil
+	return "", fleet.HeldBack(apierrors.NewForbidden(d.Units.GroupResource(), unit.GetName(), errors.New(why)), why)
 }
 
 // adoptsExclusive reports whether a new process of an agent takes over a run, and moves it to its own session. That is no start, so it is

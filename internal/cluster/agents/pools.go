@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
 	"github.com/keelson-dev/keelson/internal/cluster/agents/liveness"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/restores"
 	"github.com/keelson-dev/keelson/internal/conn/dialog"
 	"github.com/keelson-dev/keelson/internal/conn/tunnel"
 	"github.com/keelson-dev/keelson/scheduler"
@@ -90,6 +91,7 @@ type pool struct {
 	view     *fleet.Pool
 	sessions *liveness.Sessions
 	records  *lastingdata.Records
+	restores *restores.Server
 	failures avoidance.Tracker
 	devices  deviceGrants
 	states   states
@@ -131,6 +133,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	added := &pool{Config: cfg, pools: p, resource: cfg.Kind.String()}
 	added.view = &fleet.Pool{Member: &p.Member, Kind: cfg.Kind, Resource: added.resource, Timeout: cfg.Timeout, Offer: added.offer}
 	added.sessions, added.records = liveness.NewSessions(added.view), lastingdata.NewRecords(added.view)
+	added.restores = restores.NewServer(added.records, added.exclusiveWait)
 	p.Enrollment.Pools[added.resource] = &enrollment.Pool{Pool: added.view, Enroll: cfg.Enroll, EvictReserved: added.evictReserved}
 	for _, other := range p.all {
 		if a, b := "."+added.resource, "."+other.resource; strings.HasSuffix(a, b) || strings.HasSuffix(b, a) {
@@ -142,6 +145,7 @@ func (p *Pools) add(cfg Config, kinds []*kind.Kind) error {
 	handlers := map[string]kind.Handler{agentapi.HeartbeatSubresource: heartbeat}
 	if len(cfg.Runs) > 0 {
 		handlers[agentapi.DataSubresource] = kind.Handler{Post: added.records.Serve}
+		handlers[agentapi.RunsSubresource] = kind.Handler{Post: added.restores.Serve}
 	}
 	if err := addHandlers(kinds, at, handlers); err != nil {
 		return fmt.Errorf("Kind: %w", err)

@@ -112,3 +112,6 @@ func (r *reconciler) nameChanged(old, now kind.Instance) {
 		r.queue.Enqueue(controller.KeyOf(obj))
 	}
 }
+
+// Size returns how many units a set wants.
+func Size(set kind.Instance) int { return int(desiredOf(set)) }

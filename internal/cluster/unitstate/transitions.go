@@ -22,6 +22,7 @@ var transitions = [...]struct {
 	{AwaitingGang, Queued, ControlPlane, "gang stopped"},
 
 	{Bound, Running, Agent, "started"},
+	{Bound, Running, ControlPlane, "adopted"},
 	{Active, Bound, Agent, "interrupted"},
 	{Active, Stopping, ControlPlane | Client, "evicted"},
 	{Bound, Stopped, ControlPlane, "evicted"},
@@ -52,7 +53,7 @@ func Check(was, now *agent.UnitStatus) error {
 		return fmt.Errorf("a unit that is %s cannot become %s", from, to)
 	case to&Ended == 0 && (to&Waiting != 0) != (now.Agent == ""):
 		return fmt.Errorf("a unit that is %s has the agent %q", to, now.Agent)
-	case was.Agent != "" && to&Waiting == 0 && (now.Agent != was.Agent || now.Fence != was.Fence):
+	case was.Agent != "" && to&Waiting == 0 && (now.Agent != was.Agent || now.Fence != was.Fence && !adopts(was, now)):
 		return fmt.Errorf("the binding %d to %s became %d to %q without a wait", was.Fence, was.Agent, now.Fence, now.Agent)
 	case now.Starts < was.Starts:
 		return fmt.Errorf("the starts fell from %d to %d", was.Starts, now.Starts)

@@ -43,6 +43,9 @@ func randomWrite(r *rand.Rand, s agent.UnitStatus, needs agent.Needs, now time.T
 	c.Needs.Suspended, c.Needs.Canceled = r.IntN(8) == 0, r.IntN(40) == 0
 	bind, data := Bind{Agent: "a", Fence: now.Unix(), Needs: &needs}, agent.DataStatus{Unavailable: oneOf(r, "", "", "lost")}
 	events := []Event{c, c, c, bind, bind, Evacuate{}, Wake{}, TakeOver{}, LocateData{Data: data}, Obstruct{Why: "full"}}
+	run := s
+	run.Phase, run.Fence, run.Starts, run.StartedAt = agent.Running, s.Fence+1, s.Starts+1, atSecond(0)
+	events = append(events, Adopt{Run: &run})
 	if needs.WholeGang {
 		c.GangFence, events = now.Unix(), append(events, FailGang{}, ReleaseGang{})
 	}

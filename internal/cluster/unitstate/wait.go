@@ -43,6 +43,8 @@ func AwaitedStart(s *agent.UnitStatus) string {
 	switch e := Extended(s); {
 	case e.Prepared && e.Predecessor != "":
 		return "it is prepared, and waits until its predecessor on " + s.Agent + " has stopped"
+	case s.Reason == agentapi.Restored:
+		return s.Message
 	case s.Reason == agentapi.Preparing:
 		return strings.TrimSuffix(s.Agent+" is preparing it: "+s.Message, ": ")
 	case s.Reason == agentapi.PrepareFailed:

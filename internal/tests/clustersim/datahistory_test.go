@@ -72,6 +72,7 @@ type directory struct {
 	lostFor, lostAtBackup time.Duration // in the current loss, while the control plane could have known
 	lost                  bool          // that has once reached giveUpAfter
 	revoked               bool          // its removal was ordered before a restore, which may bring back its owner
+	continued             bool          // it was in use when its agent could learn of a restore
 	unrecorded            bool          // a backup that was restored may have lacked it
 	forgotten             bool          // and its machine could not report it in time
 }
@@ -234,6 +235,11 @@ func (h *dataHistory) checkCurrent(d *directory, r *unitRun) {
 	if later == nil {
 		return
 	}
+	d.continued = d.continued || r.offline && later.unrecorded
+	if d.continued && later.unrecorded && !r.offline && r.unit.Spec.Needs.Policy.OnLost != agent.Exclusive &&
+		h.fleet.history.faultySince(time.Now().Add(-reconnectBound)) {
+		return // it continues a run while the machine with the later data is silent
+	}
 	unaware := h.fleet.history.faultySince(time.Now().Add(-offlineDelay)) && (r.offline || revisionOf(r.unit) < revisionOf(later.first.unit))
 	if !unaware || d.endedFence == r.unit.Status.Fence || r.unit.Spec.Needs.Policy.OnLost == agent.Exclusive {
 		h.fleet.failf("%s: %s starts with %s, after %s", outdatedData, describe(r.unit), d, later)
@@ -319,6 +325,7 @@ func (h *dataHistory) restored() {
 	h.unsettled = h.fleet.timeout + reconnectBound
 	for _, d := range h.dirs {
 		d.revoked, d.lostFor = h.mayBeRemoved(d), max(d.lostFor, d.lostAtBackup)
+		d.continued = d.inUse()
 		d.unrecorded = d.unrecorded || !d.first.began.Before(h.backupAt)
 	}
 }

@@ -117,6 +117,10 @@ var rules = []rule{
 		"internal/cluster/agents/fleet", "internal/cluster/agents/liveness", "internal/conn/membody", "internal/rungroup", "store",
 		"internal/cluster/membership", "internal/cluster/unitset",
 	}, "it knows neither the scheduler nor claims"},
+	{"internal/cluster/agents/restores", []string{
+		"agent", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi", "internal/cluster/agents/fleet",
+		"internal/cluster/agents/lastingdata", "internal/cluster/matching", "internal/cluster/unitset", "internal/conn/membody", "store",
+	}, "it places nothing, and only responds to agents"},
 	{"internal/cluster/agents/claims", []string{
 		"agent", "apiserver/admission", "apiserver/authn", "apiserver/client", "apiserver/kind", "controller", "internal/agentapi",
 		"internal/cluster/agents/fleet", "internal/cluster/agents/lastingdata", "internal/cluster/unitset", "internal/conn/membody",

@@ -7,6 +7,8 @@ import (
 
 	"go.uber.org/zap"
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
@@ -42,6 +44,13 @@ func (m *Member) RestoredCluster() uint64 {
 		return at.ClusterID
 	}
 	return 0
+}
+
+// HeldBack adds to the denial of a start that a restore is the cause. The agent shows why in the unit's status.
+func HeldBack(denial *apierrors.StatusError, why string) error {
+	details := denial.ErrStatus.Details
+	details.Causes = append(details.Causes, metav1.StatusCause{Type: agentapi.RestoredCause, Message: why})
+	return denial
 }
 
 // Pool is the agents of one kind.

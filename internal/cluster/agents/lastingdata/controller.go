@@ -195,7 +195,7 @@ func (r *dataController) follow(ctx context.Context, unit kind.Instance, needs *
 		if err != nil {
 			return "", false, err
 		}
-		why := e.holdsBack(s.Data().Generation, !s.Data().Created || r.dataMayHaveMoved(unit))
+		why := r.holdsBack(&e, unit, s.Data().Created)
 		if again = again || why != ""; e.Settled { // the wait until then needs no attention
 			access.why = why
 		}

@@ -28,7 +28,7 @@ const awaitingReports = "the control plane was restored, and waits until its age
 // backup, so they count only once the agents have reported.
 //
 // Any data may have been given up after the backup, and only the machine with its successor knows. No time makes that machine's silence
-// safe, so the wait for an agent ends only with its report or with the deletion of its object.
+// safe, so the wait for an agent ends only with its report or with the deletion of its object. See dataInUse for the exception.
 type dataEpoch struct {
 	Cluster uint64 `json:"cluster"`
 
@@ -47,19 +47,6 @@ type dataEpoch struct {
 // earlier restore has given higher revisions: see store.RestoreBump.
 func (e *dataEpoch) precedes(generation int64) bool {
 	return e.Cluster != 0 && (e.Revision == 0 || generation <= e.Revision || generation > e.newest)
-}
-
-// holdsBack returns why a unit must not start with a directory yet, or "". mayHaveMoved means that another machine can have a later one.
-func (e *dataEpoch) holdsBack(generation int64, mayHaveMoved bool) string {
-	switch {
-	case !e.precedes(generation):
-		return ""
-	case !e.Settled:
-		return awaitingReports
-	case mayHaveMoved && len(e.Unheard) > 0:
-		return awaitingAgents(e.Unheard)
-	}
-	return ""
 }
 
 func awaitingAgents(unheard []string) string {

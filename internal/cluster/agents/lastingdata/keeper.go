@@ -151,10 +151,10 @@ func (d *Keeper) GuardStart(ctx context.Context, unit kind.Instance, needs *agen
 	if err != nil {
 		return "", err
 	}
-	if why := e.holdsBack(data.Generation, d.dataMayHaveMoved(unit)); why != "" {
+	if why := d.holdsBack(&e, unit, true); why != "" {
 		held := apierrors.NewForbidden(d.Units.GroupResource(), unit.GetName(), errors.New(why)) // after a 503, it could start offline
 		held.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: agentapi.DataUnavailableCause}}
-		return "", held
+		return "", fleet.HeldBack(held, why)
 	}
 	record, err := d.records.readData(ctx, d.dataOwner(unit))
 	if err != nil {

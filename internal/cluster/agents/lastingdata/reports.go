@@ -98,8 +98,8 @@ func (r *dataReporter) open(ctx context.Context, request *agentapi.DataRequest) 
 	if known != nil && known.Stray {
 		known = nil
 	}
-	if why := e.holdsBack(dir.Generation, known == nil || d.dataMayHaveMoved(unit)); why != "" {
-		return response, r.tooEarly(r.id, why)
+	if why := d.holdsBack(&e, unit, known != nil); why != "" {
+		return response, fleet.HeldBack(apierrors.NewConflict(r.Kind.GroupResource(), r.id.Name, errors.New(why)), why)
 	}
 	record.Existed, record.Idle = true, !data.Pinned
 	if _, err := d.noteOwner(ctx, unit, record); err != nil {

@@ -1,0 +1,170 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"iter"
+	"time"
+
+	"go.uber.org/zap"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/rungroup"
+)
+
+// arbiterInterval is how often the control plane is asked again.
+const arbiterInterval = time.Second
+
+// arbiter asks the control plane about held runs, starts at a restoreGate and forgotten claims, and carries out its decisions. All go
+// into one request, since they compete for the machine.
+type arbiter struct {
+	link    *link
+	workers iter.Seq[*worker]
+	log     *zap.Logger
+}
+
+// inquiry is one request, and whom it concerns.
+type inquiry struct {
+	agentapi.RunsRequest
+	held      []*worker
+	heldBytes int
+	questions map[string]*question // by binding
+}
+
+func (r arbiter) run(ctx context.Context) error {
+	failures := rungroup.NewFailures(r.log)
+	var reportedTo uint64 // the restored cluster which knows that nothing is held
+	var again <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.link.runsChanged:
+		case <-again:
+		}
+		agentapi.WaitWhileFrozen(ctx)
+		cluster, q := r.link.restored.Load(), r.collect()
+		if again = nil; len(q.Held)+len(q.Waiting)+len(q.Claimed) == 0 && reportedTo == cluster {
+			continue
+		}
+		response, err := r.ask(ctx, q)
+		failures.Report("ask whether the control plane was restored", err)
+		if reportedTo = 0; err == nil && len(q.Held) == 0 {
+			reportedTo = cluster
+		}
+		q.carryOut(response)
+		again = time.After(arbiterInterval)
+	}
+}
+
+func (r arbiter) collect() *inquiry {
+	q := &inquiry{questions: map[string]*question{}}
+	for w := range r.workers {
+		if w.finished.isSet() {
+			continue
+		}
+		serves := w.running.Load() != nil && w.wanted.Err() == nil && w.policy.OnLost != Exclusive
+		if serves && w.data.root != "" && len(q.InUse) < agentapi.MaxReportedData {
+			q.InUse = append(q.InUse, w.data.directory.Name())
+		}
+		if w.wanted.Err() == nil && w.tenancy.forgotten(w.unit()) {
+			q.Claimed = append(q.Claimed, w.id)
+		}
+		switch h, asked := w.held.Load(), w.gate.question.Load(); {
+		case h != nil:
+			q.addHeld(w, h)
+		case w.gate.admitted.Load():
+			q.Admitted = append(q.Admitted, w.id)
+		case asked != nil && !asked.granted:
+			q.questions[w.id] = asked
+			q.Waiting = append(q.Waiting, agentapi.WaitingStart{
+				Binding: w.id, Prepares: asked.prepares, Revived: w.gate.revived, Waited: time.Since(asked.since),
+			})
+		case asked != nil && !asked.prepares: // it has yet to act on its verdict
+			q.Admitted = append(q.Admitted, w.id)
+		}
+	}
+	return q
+}
+
+func (q *inquiry) addHeld(w *worker, h *hold) {
+	unit, _ := h.attempt.newestUnit()
+	unit = stamped(w.kind, unit)
+	unit.SetManagedFields(nil)
+	w.status(unit).Ready = h.attempt.ready.Load()
+	data, err := json.Marshal(unit)
+	if err != nil || len(q.Held) == agentapi.MaxHeldRuns || q.heldBytes+len(data) > agentapi.MaxHeldBytes {
+		w.unbind(ErrUnbound)
+		return
+	}
+	if h.attempt.wanted.Err() != nil { // it has exited, and cannot start again without a binding
+		w.unbind(ErrUnbound)
+	}
+	q.held, q.heldBytes = append(q.held, w), q.heldBytes+len(data)
+	q.Held = append(q.Held, agentapi.HeldRun{
+		Resource: w.kind.String(), Unit: data, Cluster: w.confirmedIn.Load(), Unneeded: time.Since(h.needed), Stopping: w.unbound.isSet(),
+	})
+}
+
+// ask returns an empty response with an error, so that nothing changes while the control plane is unreachable.
+func (r arbiter) ask(ctx context.Context, q *inquiry) (response agentapi.RunsResponse, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	body, _ := json.Marshal(q.RunsRequest) // cannot fail
+	result, err := r.link.client().Do(ctx, &client.Request{
+		Verb: client.Create, Kind: r.link.kind, Name: r.link.id.Name, Subresource: agentapi.RunsSubresource, Call: &kind.Call{Body: body},
+	})
+	if err != nil && !unreachable(err) && !apierrors.IsUnauthorized(err) {
+		r.log.Debug("the control plane keeps no runs that lack a binding", zap.Error(err))
+		return q.withoutHolding(), nil
+	}
+	if err != nil {
+		return response, err
+	}
+	defer func() { _ = result.Body.Close() }()
+	if err := json.NewDecoder(result.Body).Decode(&response); err != nil {
+		return agentapi.RunsResponse{}, err
+	}
+	return response, nil
+}
+
+// withoutHolding stands for the response of a control plane that denies the request, as release 2ca0ad0b does.
+func (q *inquiry) withoutHolding() agentapi.RunsResponse {
+	response := agentapi.RunsResponse{Runs: map[string]agentapi.RunVerdict{}, Starts: map[string]agentapi.StartVerdict{}}
+	for _, w := range q.held {
+		response.Runs[w.id] = agentapi.RunUnbound
+	}
+	for binding := range q.questions {
+		response.Starts[binding] = agentapi.StartVerdict{}
+	}
+	return response
+}
+
+// carryOut stops runs first, so that the starts see whom they must wait for.
+func (q *inquiry) carryOut(response agentapi.RunsResponse) {
+	for _, w := range q.held {
+		switch response.Runs[w.id] {
+		case agentapi.RunUnbound:
+			w.unbind(ErrUnbound)
+		case agentapi.RunReleased:
+			w.unbind(errReleased)
+		case agentapi.RunAwaited:
+			w.held.Load().needed = time.Now()
+		case agentapi.RunBound:
+			w.held.Swap(nil).bound.set()
+		}
+	}
+	for binding, asked := range q.questions {
+		if v, decided := response.Starts[binding]; decided {
+			select {
+			case <-asked.verdicts:
+			default:
+			}
+			asked.granted = v.Wait == ""
+			asked.verdicts <- v
+		}
+	}
+}

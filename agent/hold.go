@@ -1,0 +1,62 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+var (
+	// errVanished means that the control plane does not have a binding at all, which a restore can cause.
+	errVanished = fmt.Errorf("%w", ErrUnbound)
+
+	errReleased = classified{&interruption{agentapi.Restored, "the restored backup does not have this run"}, ErrUnbound}
+)
+
+// hold is the time for which a run continues although its binding has vanished. To the run, it looks like an outage of the control plane.
+// The arbiter ends it, by stopping the run or by setting bound.
+type hold struct {
+	attempt *attempt
+	bound   *latch    // the control plane has the binding again
+	needed  time.Time // see agentapi.HeldRun.Unneeded; the arbiter's goroutine owns it
+}
+
+// standing is whether the control plane has a binding.
+type standing struct {
+	confirmedIn atomic.Uint64        // link.restored before the latest write that succeeded
+	held        atomic.Pointer[hold] // stays set if the run is stopped
+}
+
+// holdRun notes that the binding has vanished. It returns nil unless a run continues, which an Exclusive one never does.
+func (b *binding) holdRun() *hold {
+	a := b.running.Load()
+	if a == nil || a.wanted.Err() != nil || b.wanted.Err() != nil || b.policy.OnLost == Exclusive {
+		return nil
+	}
+	for {
+		if h := b.held.Load(); h != nil {
+			return h
+		}
+		b.held.CompareAndSwap(nil, &hold{a, newLatch(), time.Now()})
+		notify(b.link.runsChanged)
+	}
+}
+
+// awaitBinding follows a write that has not found the binding. It returns nil if that is back.
+func (b *binding) awaitBinding(ctx context.Context) error {
+	h := b.holdRun()
+	if h == nil {
+		return ErrUnbound
+	}
+	select {
+	case <-h.bound.done:
+		return nil
+	case <-h.attempt.wanted.Done():
+		return ErrUnbound
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

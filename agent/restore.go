@@ -1,0 +1,122 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+)
+
+// restoreGate has the steps that keep a binding from taking anything from a held run, until the control plane releases that. It also
+// corrects the status of a unit that only the backup shows as running. Without either, it sends no request.
+type restoreGate struct {
+	admission
+	revived  bool // see agentapi.WaitingStart
+	hasData  bool
+	admitted atomic.Bool              // it has passed both steps
+	question atomic.Pointer[question] // for the arbiter; nil unless it waits
+}
+
+// question is one wait at a restoreGate.
+type question struct {
+	prepares bool
+	since    time.Time
+	verdicts chan agentapi.StartVerdict // has room for the latest
+	granted  bool                       // the arbiter's goroutine owns it
+}
+
+func newRestoreGate(a admission, s *UnitStatus) *restoreGate {
+	g := &restoreGate{admission: a, revived: s.StartedAt != nil && !a.dir.has(""), hasData: s.Data() != nil}
+	g.admitted.Store(a.dir.has(unitFile) || a.dir.has(runFile)) // it must be able to start offline
+	return g
+}
+
+// awaitPreparation lets a unit without data be prepared beside the run that it replaces.
+func (g *restoreGate) awaitPreparation(*start) error { return g.await(!g.hasData) }
+func (g *restoreGate) awaitRun(*start) error         { return g.await(false) }
+
+func (g *restoreGate) await(prepares bool) error {
+	if g.admitted.Load() {
+		return nil
+	}
+	if g.revived || g.hasRival() {
+		defer g.question.Store(nil)
+		if err := g.ask(prepares); err != nil {
+			return err
+		}
+		defer g.awaitSuperseded()
+	}
+	g.admitted.Store(!prepares)
+	return nil
+}
+
+// hasRival reports whether a run is held, or has just been adopted in the place of this binding.
+func (g *restoreGate) hasRival() bool {
+	rival := func(w *worker) bool {
+		adopted := w.binding != g.binding && w.key == g.key && w.kind == g.kind && !w.superseded()
+		return !w.finished.isSet() && (w.held.Load() != nil || adopted)
+	}
+	for _, s := range g.supervisors {
+		if s.find(rival) != nil {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *restoreGate) ask(prepares bool) error {
+	q := &question{prepares: prepares, since: time.Now(), verdicts: make(chan agentapi.StartVerdict, 1)}
+	g.question.Store(q)
+	notify(g.link.runsChanged)
+	for {
+		select {
+		case <-g.wanted.Done():
+			return context.Cause(g.wanted)
+		case v := <-q.verdicts:
+			if g.revived && v.Restored {
+				g.reportHeldBack(v, &outcome{Reason: agentapi.Restored, Message: agentapi.EndedAfterBackup})
+			} else if v.Wait != "" {
+				g.reportHeldBack(v, nil)
+			}
+			if v.Wait == "" {
+				return nil
+			}
+		}
+	}
+}
+
+// reportDenial shows in the status if a restore is why a request for a start has failed. previous may be nil.
+func (b *binding) reportDenial(err error, previous *outcome) {
+	if cause, ok := apierrors.StatusCause(err, agentapi.RestoredCause); ok {
+		b.reportHeldBack(agentapi.StartVerdict{Wait: cause.Message}, previous)
+	}
+}
+
+// reportHeldBack shows that a unit does not run, and why. previous is how its last run has ended, if that is known.
+func (b *binding) reportHeldBack(v agentapi.StartVerdict, previous *outcome) {
+	message := cmp.Or(v.Wait, "the control plane was restored, and the unit starts again")
+	s := b.status(b.unit())
+	published := len(v.Addresses) == 0 || s.Keelson != nil && maps.Equal(s.Keelson.Addresses, v.Addresses)
+	if s.Phase == Bound && s.Message == message && published {
+		return
+	}
+	_, _ = b.write(b.wanted, b.link.disconnected, func(unit kind.Instance, s *UnitStatus) error { // the start replaces it
+		if cause := stopRequest(unit, s); cause != nil {
+			return cause
+		}
+		if s.Phase == Running {
+			noteUnreportedStop(s, previous)
+		}
+		if len(v.Addresses) > 0 {
+			s.extended().Addresses = v.Addresses
+		}
+		s.Phase, s.Ready, s.Session, s.Reason, s.Message = Bound, false, "", agentapi.Restored, message
+		return nil
+	})
+}

@@ -1,0 +1,91 @@
+package agentapi
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+const (
+	// RunsSubresource of an agent's object takes a RunsRequest and returns a RunsResponse, in JSON.
+	RunsSubresource = "keelson-runs"
+
+	// Restored is the reason of a unit that a restore has stopped or holds back.
+	Restored = "Restored"
+
+	// EndedAfterBackup is the message of the last stop of a unit that only the backup shows as running.
+	EndedAfterBackup = "the run had ended after the backup from which the control plane was restored"
+
+	// RestoredCause is in the denial of a start that a restore holds back. Its message is for the unit's status.
+	RestoredCause metav1.CauseType = Restored
+
+	// MaxHeldRuns and MaxHeldBytes keep a RunsRequest within the limit of a request's body. An agent stops the runs beyond them.
+	MaxHeldRuns  = 1024
+	MaxHeldBytes = 2 << 20
+)
+
+// BindingID identifies one placement of a unit. It is a valid name of a file.
+func BindingID(uid types.UID, fence int64) string {
+	return filepath.Base(string(uid)) + "." + strconv.FormatInt(fence, 10)
+}
+
+// RunsRequest has all that an agent cannot reconcile with its units. The agent repeats it while there is any, and sends one after each
+// restore.
+type RunsRequest struct {
+	Held    []HeldRun      `json:"held,omitempty"`
+	Waiting []WaitingStart `json:"waiting,omitempty"`
+
+	// Claimed has the bindings whose units the machine knows as claimed, although they lack the label.
+	Claimed []string `json:"claimed,omitempty"`
+
+	// Admitted has the other bindings that use resources of the machine, and InUse the names of the directories of all runs.
+	Admitted []string `json:"admitted,omitempty"`
+	InUse    []string `json:"inUse,omitempty"`
+}
+
+// HeldRun is a run whose binding has vanished.
+type HeldRun struct {
+	Resource string          `json:"resource"`
+	Unit     json.RawMessage `json:"unit"`               // as the agent last knew it
+	Cluster  uint64          `json:"cluster,omitempty"`  // Acknowledgment.Restored when the binding was last confirmed
+	Unneeded time.Duration   `json:"unneeded,omitempty"` // since it vanished, or last got the verdict RunAwaited
+	Stopping bool            `json:"stopping,omitempty"`
+}
+
+// WaitingStart is a binding that asks whether it may continue towards its first start.
+type WaitingStart struct {
+	Binding  string        `json:"binding"`
+	Prepares bool          `json:"prepares,omitempty"` // it takes nothing from a run yet, and asks again before it does
+	Revived  bool          `json:"revived,omitempty"`  // it has started before, but the machine has no trace of that
+	Waited   time.Duration `json:"waited,omitempty"`
+}
+
+// RunsResponse has the control plane's decisions, by binding. Whatever it omits stays as it is.
+type RunsResponse struct {
+	Runs   map[string]RunVerdict   `json:"runs,omitempty"`
+	Starts map[string]StartVerdict `json:"starts,omitempty"`
+}
+
+// RunVerdict is what becomes of a HeldRun.
+type RunVerdict string
+
+// The values of RunVerdict.
+const (
+	RunUnbound  RunVerdict = "Unbound"  // it stops, and no restore is the cause
+	RunReleased RunVerdict = "Released" // it stops
+	RunAwaited  RunVerdict = "Awaited"  // it continues until its replacement may start
+	RunBound    RunVerdict = "Bound"    // the control plane has its binding
+)
+
+// StartVerdict is the response to a WaitingStart.
+type StartVerdict struct {
+	Wait     string `json:"wait,omitempty"`     // why it may not continue
+	Restored bool   `json:"restored,omitempty"` // the binding is from a backup
+
+	// Addresses are those of the held run that still is this member of an ordered set. Its peers need them to become ready.
+	Addresses map[string]string `json:"addresses,omitempty"`
+}

@@ -1,0 +1,104 @@
+package lastingdata
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/store"
+)
+
+// Restore is what a cluster knows about its latest restore at one moment.
+type Restore struct{ epoch dataEpoch }
+
+// ReadRestore reads nothing in a cluster that was never restored.
+func (p *Records) ReadRestore(ctx context.Context) (*Restore, error) {
+	e, err := p.readDataEpoch(ctx)
+	return &Restore{e}, err
+}
+
+// Cluster is 0 if there was no restore.
+func (r *Restore) Cluster() uint64 { return r.epoch.Cluster }
+
+// Follows reports whether a revision, such as a fence, may be from before the restore.
+func (r *Restore) Follows(revision int64) bool { return r.epoch.precedes(revision) }
+
+// Settled reports whether agents have been heard for a whole timeout.
+func (r *Restore) Settled() bool { return r.epoch.Settled }
+
+// Awaits reports whether an agent may have yet to learn of the restore.
+func (r *Restore) Awaits(agentName string) bool {
+	return !r.epoch.Settled || slices.Contains(r.epoch.Unheard, agentName)
+}
+
+// HoldsBack returns why a bound unit may not use its data yet, or "".
+func (d *Keeper) HoldsBack(ctx context.Context, r *Restore, unit kind.Instance) (string, error) {
+	data := d.Status(unit).Data()
+	if data == nil {
+		return "", nil
+	}
+	if why := d.holdsBack(&r.epoch, unit, data.Created); why != "" {
+		return why, nil
+	}
+	record, err := d.records.readData(ctx, d.dataOwner(unit))
+	if err != nil {
+		return "", err
+	}
+	return record.supersedes(data), nil
+}
+
+// holdsBack returns why a unit must not start with the directory in its status yet, or "". known means that its record has that.
+func (d *Keeper) holdsBack(e *dataEpoch, unit kind.Instance, known bool) string {
+	switch {
+	case !e.precedes(d.Status(unit).Data().Generation):
+		return ""
+	case !e.Settled:
+		return awaitingReports
+	case len(e.Unheard) > 0 && (!known || d.dataMayHaveMoved(unit)) && !d.wasInUse(e, unit):
+		return awaitingAgents(e.Unheard)
+	}
+	return ""
+}
+
+// dataInUse has the directories on which a machine ran units when it learned of a restore. They wait for no silent agent. One of them is
+// outdated only if its machine was cut off when it was given up, and then holding back a restart protects nothing: the run is using it.
+type dataInUse struct {
+	Cluster     uint64   `json:"cluster"`
+	Directories []string `json:"directories"`
+}
+
+func (p *Records) inUseKey(agentName string) []byte {
+	return []byte(fleet.KeyPrefix + "data-in-use/" + p.Resource + "/" + agentName)
+}
+
+// NoteInUse records the first report of an agent's dataInUse.
+func (p *Records) NoteInUse(ctx context.Context, r *Restore, agentName string, directories []string) error {
+	e := &r.epoch
+	if len(directories) == 0 || e.Settled && len(e.Unheard) == 0 || len(p.inUse(e, agentName)) > 0 {
+		return nil
+	}
+	value, _ := json.Marshal(dataInUse{e.Cluster, directories}) // cannot fail
+	return p.Put(ctx, store.PutRequest{Key: p.inUseKey(agentName), Value: value})
+}
+
+// inUse may be behind, which only delays a start.
+func (p *Records) inUse(e *dataEpoch, agentName string) []string {
+	view, err := p.Store.SerializableView()
+	if err != nil {
+		return nil
+	}
+	var used dataInUse
+	if kv, _ := view.Get(p.inUseKey(agentName)); json.Unmarshal(kv.Value, &used) != nil || used.Cluster != e.Cluster {
+		return nil
+	}
+	return used.Directories
+}
+
+func (d *Keeper) wasInUse(e *dataEpoch, unit kind.Instance) bool {
+	data := d.Status(unit).Data()
+	dir := agentapi.DataDirectory{Owner: d.dataOwner(unit), Generation: data.Generation}
+	return slices.Contains(d.records.inUse(e, data.Agent), dir.Name())
+}

@@ -1,0 +1,167 @@
+package restores
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/fleet"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
+	"github.com/keelson-dev/keelson/internal/conn/membody"
+)
+
+// Server decides for the agents of one pool. It is safe for concurrent use once its kinds are added.
+type Server struct {
+	*fleet.Pool
+	records       *lastingdata.Records
+	exclusiveWait func(ctx context.Context, namespace string) (string, error)
+	kinds         map[string]*unitKind // by resource
+}
+
+// NewServer returns the server of a pool. exclusiveWait returns why the Exclusive units of a namespace may not start, or "".
+func NewServer(records *lastingdata.Records, exclusiveWait func(ctx context.Context, namespace string) (string, error)) *Server {
+	return &Server{records.Pool, records, exclusiveWait, map[string]*unitKind{}}
+}
+
+// Add adds a kind of units.
+func (s *Server) Add(k *lastingdata.Keeper) { s.kinds[k.Units.String()] = &unitKind{k} }
+
+// Serve serves agentapi.RunsSubresource.
+func (s *Server) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
+	id, _ := agentapi.Parse(call.User.Username, call.User.Groups)
+	if name := call.Object.GetName(); id.Resource != s.Resource || id.Name != name {
+		return nil, apierrors.NewForbidden(s.Kind.GroupResource(), name, errors.New("only its own agent may report its runs"))
+	}
+	r := &review{Server: s, id: id, bound: map[string]*unit{}}
+	if err := r.decode(call.Body); err != nil {
+		return nil, apierrors.NewBadRequest("want a report of runs in JSON: " + err.Error())
+	}
+	r.offer, _ = s.Offer(call.Object) // the scheduler reports a panic
+	if err := r.decide(ctx); err != nil {
+		// The agent repeats this. It takes a denial for that of an earlier release, and leaves the member after a 503.
+		return nil, apierrors.NewConflict(s.Kind.GroupResource(), id.Name, err)
+	}
+	body, err := json.Marshal(r.response)
+	return membody.New(body), err
+}
+
+// review is the work on one request.
+type review struct {
+	*Server
+	id       agentapi.ID
+	offer    agent.Offer
+	request  agentapi.RunsRequest
+	response agentapi.RunsResponse
+	restore  *lastingdata.Restore
+	runs     []*run
+	bound    map[string]*unit // the stored units of this machine, by binding
+}
+
+func (r *review) decode(body []byte) error {
+	if err := json.Unmarshal(body, &r.request); err != nil {
+		return err
+	}
+	tooLong := func(directory string) bool { return len(directory) > 64 }
+	q := &r.request
+	if len(q.Held) > agentapi.MaxHeldRuns || len(q.InUse) > agentapi.MaxReportedData || slices.ContainsFunc(q.InUse, tooLong) {
+		return fmt.Errorf("it may have %d runs, and the names of %d directories", agentapi.MaxHeldRuns, agentapi.MaxReportedData)
+	}
+	for _, held := range r.request.Held {
+		k := r.kinds[held.Resource]
+		if k == nil {
+			return fmt.Errorf("%s do not run %.100q", r.Kind.Plural, held.Resource)
+		}
+		obj := k.Units.New()
+		if err := json.Unmarshal(held.Unit, obj); err != nil {
+			return err
+		}
+		if name := obj.GetName(); name == "" || len(name) > 253 || len(obj.GetNamespace()) > 63 {
+			return fmt.Errorf("%.100q is not the name of a unit", obj.GetNamespace()+"/"+name)
+		}
+		r.runs = append(r.runs, &run{unit: k.wrap(obj), report: held})
+	}
+	return nil
+}
+
+func (r *review) decide(ctx context.Context) (err error) {
+	r.response = agentapi.RunsResponse{Runs: map[string]agentapi.RunVerdict{}, Starts: map[string]agentapi.StartVerdict{}}
+	if r.restore, err = r.records.ReadRestore(ctx); err != nil {
+		return err
+	}
+	if err := r.records.NoteInUse(ctx, r.restore, r.id.Name, r.request.InUse); err != nil {
+		return err
+	}
+	if err := r.listBound(ctx); err != nil {
+		return err
+	}
+	for _, binding := range r.request.Claimed {
+		if err := r.discard(ctx, r.bound[binding]); err != nil {
+			return err
+		}
+	}
+	for _, h := range r.runs {
+		if h.verdict, err = r.judgeRun(ctx, h); err != nil {
+			return err
+		}
+	}
+	for _, w := range r.request.Waiting {
+		if u := r.bound[w.Binding]; u != nil && u.active() { // otherwise the agent is about to see that
+			if r.response.Starts[w.Binding], err = r.judgeStart(ctx, u, w); err != nil {
+				return err
+			}
+		}
+	}
+	for _, h := range r.runs {
+		r.response.Runs[h.binding()] = h.verdict
+	}
+	return r.writeHoldings(ctx)
+}
+
+func (r *review) listBound(ctx context.Context) error {
+	if len(r.runs)+len(r.request.Waiting)+len(r.request.Claimed) == 0 {
+		return nil
+	}
+	selector := fields.OneTermEqualSelector(agentapi.UnitField, r.id.Name)
+	for _, ended := range []agent.Phase{agent.Succeeded, agent.Failed, agent.Canceled} {
+		selector = fields.AndSelectors(selector, fields.OneTermNotEqualSelector(agentapi.PhaseField, string(ended)))
+	}
+	for _, k := range r.kinds {
+		page, err := client.For(r.Client, kind.Untyped(k.Units)).List(ctx, client.Fields(selector))
+		if err != nil {
+			return err
+		}
+		for _, obj := range page.Items {
+			u := k.wrap(obj)
+			if own, err := r.OwnsBinding(ctx, r.id, u.status.Fence); err != nil {
+				return err
+			} else if own {
+				r.bound[u.binding()] = u
+			}
+		}
+	}
+	return nil
+}
+
+// discard deletes an idle unit whose claim the backup lacks, so that its set replaces it. Its data stays, as that of any idle unit from
+// before a restore does. u may be nil.
+func (r *review) discard(ctx context.Context, u *unit) error {
+	if u == nil || u.claim() != "" || u.needs.Busy || u.setUID() == "" || u.GetDeletionTimestamp() != nil {
+		return nil
+	}
+	if data := u.status.Data(); !r.restore.Follows(u.status.Fence) && (data == nil || !r.restore.Follows(data.Generation)) {
+		return nil
+	}
+	delete(r.bound, u.binding())
+	units := client.For(r.Client, kind.Untyped(u.kind.Units))
+	return units.Delete(ctx, u.GetNamespace(), u.GetName(), client.IfVersion(u.GetResourceVersion()))
+}

@@ -1,0 +1,159 @@
+package restores
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+// judgeStart lets a binding continue and releases the runs in its way, or does neither.
+func (r *review) judgeStart(ctx context.Context, u *unit, w agentapi.WaitingStart) (v agentapi.StartVerdict, err error) {
+	v.Restored = r.restore.Follows(u.status.Fence)
+	if w.Prepares || r.restore.Cluster() == 0 {
+		return v, nil
+	}
+	obstacles := r.obstacles(u)
+	if v.Wait, err = r.whyWait(ctx, u, w, obstacles); err != nil {
+		return v, err
+	}
+	for _, h := range obstacles {
+		if v.Wait == "" {
+			h.verdict = agentapi.RunReleased
+		} else if u.ordered() && u.replaces(h.unit) && u.claim() == h.claim() {
+			v.Addresses = sharedAddresses(u, h.unit)
+		}
+	}
+	if v.Wait == "" {
+		r.request.Admitted = append(r.request.Admitted, w.Binding)
+	}
+	return v, nil
+}
+
+// sharedAddresses returns the addresses of a run for the ports that a unit has too.
+func sharedAddresses(u, run *unit) map[string]string {
+	addresses := map[string]string{}
+	for _, port := range unitstate.Extended(u.status).Ports {
+		if address := run.status.Address(port.Name); address != "" && slices.Contains(unitstate.Extended(run.status).Ports, port) {
+			addresses[port.Name] = address
+		}
+	}
+	return addresses
+}
+
+// obstacles returns the runs that must stop before a unit starts.
+func (r *review) obstacles(u *unit) (obstacles []*run) {
+	var staying []matching.Holding
+	for _, binding := range r.request.Admitted {
+		if other := r.bound[binding]; other != nil && other != u {
+			staying = append(staying, other.holding())
+		}
+	}
+	var others []*run
+	for _, h := range r.runs {
+		switch {
+		case h.verdict == agentapi.RunBound:
+			staying = append(staying, h.holding())
+		case !h.kept(): // the agent waits until it has stopped
+		case u.replaces(h.unit) || u.sharesDevice(h.unit):
+			obstacles = append(obstacles, h)
+		default:
+			others = append(others, h)
+		}
+	}
+	slices.SortStableFunc(others, func(a, b *run) int { return cmp.Compare(b.cost(u), a.cost(u)) })
+	capacity := matching.Capacity(&r.offer)
+	for _, h := range others {
+		contested := maps.Clone(u.needs.Resources)
+		maps.DeleteFunc(contested, func(name string, _ int64) bool { return h.needs.Resources[name] <= 0 || capacity[name] == 0 })
+		if with := append(staying, h.holding()); matching.Fits(&r.offer, contested, with) {
+			staying = with
+		} else {
+			obstacles = append(obstacles, h)
+		}
+	}
+	return obstacles
+}
+
+// What it costs to stop a run for a unit that does not replace it.
+const (
+	sameSet   = iota // the unit does its work
+	otherSet         // other units may start to do its work
+	protected        // it has its timeout, or waits for its successor
+)
+
+func (h *run) cost(u *unit) int {
+	switch {
+	case h.set == nil || h.ordered() || h.claim() != "" || h.verdict == agentapi.RunAwaited:
+		return protected
+	case u.inSetOf(h.unit):
+		return sameSet
+	}
+	return otherSet
+}
+
+// holdsBack returns why the API would deny a unit's start, or "".
+func (r *review) holdsBack(ctx context.Context, u *unit) (string, error) {
+	why, err := u.kind.HoldsBack(ctx, r.restore, u.Instance)
+	if why != "" || err != nil || u.status.Policy.OnLost != agent.Exclusive {
+		return why, err
+	}
+	return r.exclusiveWait(ctx, u.GetNamespace())
+}
+
+// whyWait returns "" if a unit may start now. It has then taken the turns that this needs.
+func (r *review) whyWait(ctx context.Context, u *unit, w agentapi.WaitingStart, obstacles []*run) (string, error) {
+	if why, err := r.holdsBack(ctx, u); why != "" || err != nil {
+		return why, err
+	}
+	replacesHere := false
+	for _, h := range obstacles {
+		if u.replaces(h.unit) {
+			replacesHere = true
+		} else if yields, err := r.yields(ctx, h, u, w.Waited); !yields {
+			return "the control plane was restored, and a run that the backup lacks still has the resources that the unit needs", err
+		}
+	}
+	if !u.ordered() {
+		return "", nil
+	}
+	if !replacesHere && w.Revived && r.restore.Follows(u.status.Fence) && !r.restore.Settled() {
+		return "the control plane was restored, and waits until its agents have reported whether they run this member", nil
+	}
+	elsewhere := r.holderOf(ctx, u.name(), r.id.Name)
+	if elsewhere == "" && !slices.ContainsFunc(obstacles, func(h *run) bool { return u.inSetOf(h.unit) }) {
+		return "", nil
+	}
+	if why, err := r.takeTurn(ctx, u); why != "" || err != nil || elsewhere == "" {
+		return why, err
+	}
+	if t, err := r.readTurn(ctx, u); err != nil || time.Since(t.Since) > r.Timeout+u.status.Policy.GracePeriod() {
+		return "", err
+	}
+	return "the control plane was restored, and this member's later run has yet to stop on " + elsewhere, nil
+}
+
+// yields reports whether a run stops for a unit that does not replace it. Units that have swapped machines or devices since the backup
+// would wait for each other forever, so after two timeouts it suffices that the run's own successor lacks nothing but room.
+func (r *review) yields(ctx context.Context, h *run, u *unit, waited time.Duration) (bool, error) {
+	if h.cost(u) != protected {
+		return true, nil
+	}
+	if waited < 2*r.Timeout || h.verdict != agentapi.RunAwaited || h.successor == nil {
+		return false, nil
+	}
+	if !h.successor.active() { // the scheduler has given its room to this unit
+		return unitstate.DataObstacle(h.successor.status) == "" && !h.ordered(), nil
+	}
+	why, err := r.holdsBack(ctx, h.successor)
+	if why == "" && err == nil && !u.inSetOf(h.unit) {
+		why, err = r.takeTurn(ctx, h.successor)
+	}
+	return why == "" && err == nil, err
+}

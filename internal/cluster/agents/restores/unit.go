@@ -1,0 +1,107 @@
+package restores
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controller"
+	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/cluster/agents/lastingdata"
+	"github.com/keelson-dev/keelson/internal/cluster/matching"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
+)
+
+// unit is a version of a unit, from the store or from an agent. It is read-only.
+type unit struct {
+	kind.Instance
+	kind   *unitKind
+	status *agent.UnitStatus
+	needs  agent.Needs
+}
+
+type unitKind struct{ *lastingdata.Keeper }
+
+func (k *unitKind) wrap(obj kind.Instance) *unit {
+	needs, _ := k.Needs(obj) // the scheduler reports a panic
+	return &unit{obj, k, k.Status(obj), needs}
+}
+
+// get returns nil if there is no such unit.
+func (k *unitKind) get(ctx context.Context, namespace, name string) (*unit, error) {
+	obj, err := client.For(k.Client, kind.Untyped(k.Units)).Get(ctx, namespace, name)
+	if err != nil {
+		return nil, client.IgnoreNotFound(err)
+	}
+	return k.wrap(obj), nil
+}
+
+func (u *unit) name() string {
+	return u.kind.Units.Singular + " " + controller.KeyOf(u.Instance).String()
+}
+func (u *unit) binding() string { return agentapi.BindingID(u.GetUID(), u.status.Fence) }
+func (u *unit) claim() string   { return u.GetLabels()[agentapi.ClaimLabel] }
+func (u *unit) ordered() bool {
+	return u.setUID() != "" && u.GetAnnotations()[agentapi.MemberAnnotation] != ""
+}
+func (u *unit) active() bool { return !u.unwanted() && unitstate.Is(u.status, unitstate.Active) }
+
+func (u *unit) unwanted() bool {
+	return u.GetDeletionTimestamp() != nil || u.needs.Canceled || u.needs.Suspended || u.status.Ended()
+}
+
+func (u *unit) revision() int64 {
+	revision, _ := strconv.ParseInt(u.GetResourceVersion(), 10, 64) // without one, it is the oldest
+	return revision
+}
+
+// pinnedTo ignores a pin that only the machine's report of its data has caused: the store must know that the unit has last run there.
+func (u *unit) pinnedTo(agentName string) bool {
+	data, stop := u.status.Data(), u.status.LastStop()
+	return data != nil && data.Pinned && data.Agent == agentName && stop != nil && stop.Agent == agentName
+}
+
+func (u *unit) setUID() types.UID {
+	if !u.kind.InSet(u.Instance) {
+		return ""
+	}
+	return controller.OwnerOf(u.Instance).UID
+}
+
+// readSet returns nil unless the unit has a set that exists.
+func (u *unit) readSet(ctx context.Context) (kind.Instance, error) {
+	if u.setUID() == "" {
+		return nil, nil
+	}
+	sets := client.For(u.kind.Client, kind.Untyped(u.kind.Sets.Kind()))
+	set, err := sets.Get(ctx, u.GetNamespace(), controller.OwnerOf(u.Instance).Name)
+	if err != nil || set.GetUID() != u.setUID() {
+		return nil, client.IgnoreNotFound(err)
+	}
+	return set, nil
+}
+
+func (u *unit) inSetOf(other *unit) bool { return u.setUID() != "" && u.setUID() == other.setUID() }
+
+// replaces reports whether two units of a machine have the same name, or the same place in a perAgent set. Only those can share data.
+func (u *unit) replaces(other *unit) bool {
+	return u.kind == other.kind && u.name() == other.name() || u.inSetOf(other) && u.kind.PerAgent(u.Instance)
+}
+
+func (u *unit) holding() matching.Holding {
+	return matching.Holding{Resources: u.needs.Resources, Devices: unitstate.Extended(u.status).Devices}
+}
+
+func (u *unit) sharesDevice(other *unit) bool {
+	for resource, ids := range u.holding().Devices {
+		if slices.ContainsFunc(other.status.Devices(resource), func(id string) bool { return slices.Contains(ids, id) }) {
+			return true
+		}
+	}
+	return false
+}
