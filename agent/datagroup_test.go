@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
@@ -236,4 +237,22 @@ func TestAMemberWithDataCannotBeClaimed(t *testing.T) {
 		_, err := agent.Claim(t.Context(), f.cp.Client(), units, agent.ClaimRequest{Namespace: "default", Set: "crew", ID: "x"}, nil)
 		require.ErrorContains(t, err, "the next claim would get")
 	}, withGroupSets)
+}
+
+func TestAKeptPlaceLeavesTheRestOfAnAgentWithDevicesUsable(t *testing.T) {
+	testenv.Long(t)
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.dataHost("a")
+		f.startSpreadCrew()
+		_, err := client.For(f.cp.Client(), groupSets).Mutate(t.Context(), "default", "crew", func(set *agent.Set[jobSpec]) error {
+			set.Spec.Replicas = new(int32(0))
+			return nil
+		})
+		require.NoError(t, err)
+		pass(time.Second)
+		f.submit("j", keeping(agent.Move, 0))
+		f.requireState("j", agent.Running, "a")
+	}, withGroupSets, func(cfg *controlplane.Config) {
+		cfg.Agents[0].Offer = func(kind.Instance) agent.Offer { return agent.Offer{Devices: map[string][]string{"gpu": {"0"}}} }
+	})
 }

@@ -27,6 +27,9 @@ func (f resourceFit) Filter(c *scheduler.Cycle, t *scheduler.Target) *scheduler.
 	for name, ids := range offered {
 		var correction int64
 		for _, u := range t.Units {
+			if u.Pod == nil { // it only keeps capacity, as for dataPlaces
+				continue
+			}
 			amount := requestOf(u, name)
 			if taken := matching.Taken(ids, private.Of(u).Devices[name], amount); taken != amount {
 				next := successorRequest(t, u, name) // the two count as the larger
