@@ -77,7 +77,7 @@
 // # Units
 //
 // In a sandbox with [UnitAnnotation], the stop signal goes to the main process alone. The processes that are left when it exits get
-// SIGTERM and the rest of the grace period.
+// SIGTERM and the rest of the grace period. When a command of ExecSync exits, the rest of its session is killed.
 //
 // With PID namespaces and Linux 5.8, up to 64 such sandboxes share a supervisor process; otherwise each has its own, like a pod. Each
 // container then has a PID namespace of its own, whose process 1 is keelson-init: this program again, stopped before most of its packages

@@ -38,12 +38,16 @@ func (r *Runtime) ExecSync(ctx context.Context, id string, cmd []string, timeout
 		defer cancel()
 	}
 	var out, errs capped
-	err = r.StreamExec(ctx, id, cmd, kruntime.Streams{Stdout: &out, Stderr: &errs})
+	err = r.exec(ctx, id, cmd, kruntime.Streams{Stdout: &out, Stderr: &errs}, true)
 	return out.Bytes(), errs.Bytes(), err
 }
 
 // StreamExec implements runtime.Streamer.
 func (r *Runtime) StreamExec(ctx context.Context, id string, cmd []string, streams kruntime.Streams) error {
+	return r.exec(ctx, id, cmd, streams, false)
+}
+
+func (r *Runtime) exec(ctx context.Context, id string, cmd []string, streams kruntime.Streams, sync bool) error {
 	s, c, err := r.owner(id)
 	if err != nil {
 		return err
@@ -63,7 +67,7 @@ func (r *Runtime) StreamExec(ctx context.Context, id string, cmd []string, strea
 		defer done()
 		r.ask(killCtx, s, request{Op: opKillExec, Container: id, Exec: exec})
 	}
-	code, err := stream(ctx, s.dir, request{Op: opExec, Container: id, Exec: exec, Command: cmd, TTY: streams.TTY}, streams, cancel)
+	code, err := stream(ctx, s.dir, request{Op: opExec, Container: id, Exec: exec, Command: cmd, TTY: streams.TTY, Sync: sync}, streams, cancel)
 	if err != nil {
 		return err
 	}

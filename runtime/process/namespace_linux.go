@@ -25,12 +25,17 @@ type namespace struct {
 	procs *os.Root // its /proc
 }
 
-// startShared starts a process of a shared supervisor. It needs no parent-death signal, and so keeps no thread: the supervisor is process 1
-// of a PID namespace around those of the containers.
+// startShared starts a process of a shared supervisor. It needs no parent-death signal: the supervisor is process 1 of a PID namespace
+// around those of the containers. Its thread stays nevertheless, because it may ask for one itself, as bwrap --die-with-parent does.
 func (h *host) startShared(l *launch, onThread func(*launch, *launched) error) (*launched, error) {
 	p := &launched{done: make(chan struct{})}
 	started := make(chan error)
-	go onOwnThread(false, func() { started <- onThread(l, p) })
+	go onOwnThread(false, func() {
+		started <- onThread(l, p)
+		if p.pidfd != nil {
+			<-p.done
+		}
+	})
 	err := <-started
 	if ns := p.namespace; ns != nil && l.Join == nil {
 		ns.init.follow(ns.close)

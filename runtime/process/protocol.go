@@ -61,6 +61,7 @@ type request struct {
 	Command   []string `json:"command,omitempty"`
 	TTY       bool     `json:"tty,omitempty"`
 	Stdin     bool     `json:"stdin,omitempty"`
+	Sync      bool     `json:"sync,omitempty"` // the command is from ExecSync; earlier releases ignore that
 }
 
 type reply struct {

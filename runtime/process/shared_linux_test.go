@@ -204,3 +204,18 @@ func TestLimitsSpareOtherUnits(t *testing.T) {
 		p.exec(kept, "true")
 	}
 }
+
+func TestUnitStartsWithoutASharedSupervisor(t *testing.T) {
+	root := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(root, "supervisor.log"), 0o700))
+	p, id := unit{Script: "exit 7"}.start(t, open(t, process.Config{Root: root}))
+	require.EqualValues(t, 7, p.exit(id).ExitCode)
+}
+
+func TestUnitMayAskForAParentDeathSignal(t *testing.T) {
+	testenv.Need(t, "setpriv", "setpriv", "--pdeathsig", "KILL", "true")
+	p, id := unit{Script: "exec sleep 1000"}.start(t, open(t, process.Config{}))
+	for range 50 {
+		p.exec(id, "setpriv", "--pdeathsig", "KILL", "sleep", "0.02")
+	}
+}

@@ -42,12 +42,14 @@ func (s *sharing) add(id string, level isolation, lock, tether *os.File) (bool, 
 	for {
 		fresh := s.conn == nil
 		if fresh {
-			if err := s.start(level); errors.Is(err, errDenied) {
-				s.log.Warn("units cannot share a supervisor, so each costs more CPU time and memory", zap.Error(err))
-				s.denied = level
-				return false, nil
-			} else if err != nil {
+			if err := s.start(level); errors.Is(err, errNotReady) {
 				return false, err
+			} else if err != nil { // a seccomp filter may have killed it, and allow a supervisor with less isolation
+				s.log.Warn("units cannot share a supervisor, so each costs more CPU time and memory", zap.Error(err))
+				if errors.Is(err, errDenied) {
+					s.denied = level
+				}
+				return false, nil
 			}
 		}
 		answer, err := s.send(id, lock, tether)

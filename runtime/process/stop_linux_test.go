@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	kruntime "github.com/keelson-dev/keelson/runtime"
 )
 
 func TestUnitStopsFirstProcessThenTheRest(t *testing.T) {
@@ -45,4 +47,19 @@ func TestPodStopsWithItsFirstProcess(t *testing.T) {
 	p.awaitReady()
 	require.NoError(t, p.r.StopContainer(t.Context(), id, 3600))
 	require.Zero(t, processesOf(id))
+}
+
+func TestProbeOfAUnitLeavesNoChildren(t *testing.T) {
+	command := []string{"sh", "-c", "sleep 1000 >/dev/null 2>&1 & echo $!"}
+	for name, config := range modes {
+		t.Run(name, func(t *testing.T) {
+			p, id := unit{Script: "exec sleep 1000"}.start(t, open(t, config))
+			require.NotEmpty(t, p.exec(id, command...))
+			require.LessOrEqual(t, processesOf(id), 1)
+
+			require.NoError(t, p.r.StreamExec(t.Context(), id, command, kruntime.Streams{}))
+			p.exec(id, "true")
+			eventually(t, "the child of a client's command", func() bool { return processesOf(id) == 2 })
+		})
+	}
 }

@@ -63,6 +63,9 @@ func (s *supervisor) runExec(conn *frameConn, q request, c *container) (int, err
 		s.killExec(c.id, p) // the other side is gone
 	}()
 	<-p.done
+	if q.Sync && isUnit(s.config) { // a probe repeats, so its children would pile up; they keep its PID from being reused
+		s.host.killAll(c.id, p, true)
+	}
 	for _, f := range stdio.opened {
 		_ = f.SetReadDeadline(time.Now().Add(drainTime)) // for a read that waits already; see tail
 	}
