@@ -86,6 +86,9 @@ func testHostsAndSharedMemory(t *testing.T, s *site) {
 	if s.image != "" {
 		require.Regexp(t, `^10\.88\.0\.\d+$`, s.inside("j", "hostname -i"))
 		require.Regexp(t, `noexec.*size=2048k`, s.inside("j", "touch /dev/shm/file && grep /dev/shm /proc/mounts"))
+		s.submit("localhost", spec)
+		s.await("localhost", agent.UnitStatus.Available)
+		require.NotRegexp(t, `10\.88\.0\.\d+ localhost`, s.inside("localhost", "cat /etc/hosts"))
 		return
 	}
 	spec.Container.SharedMemoryBytes = 1 << 60

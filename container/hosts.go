@@ -21,7 +21,7 @@ const hostsPath = "/etc/hosts"
 // addHosts mounts a hosts file, unless the machine's will do or the Spec has its own. hostname is empty in the machine's network.
 func (r *run) addHosts(config *runtimeapi.ContainerConfig, hostname string) error {
 	entries := map[string]string{}
-	if hostname != "" && r.state.Address != "" {
+	if hostname != "" && hostname != "localhost" && r.state.Address != "" {
 		entries[hostname] = r.state.Address
 	}
 	maps.Copy(entries, r.Hosts)

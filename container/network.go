@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -57,14 +58,19 @@ func networkSysctls() map[string]string {
 	return sysctls
 }
 
-// upstreamDNS returns the name servers behind systemd-resolved if the machine uses its stub, which a container cannot reach from a
-// network of its own. With nil, the runtime copies the machine's configuration.
+// upstreamDNS returns the name servers behind the machine's if those are all on its loopback interface, which a container cannot reach
+// from a network of its own. With nil, the runtime copies the machine's configuration.
 func upstreamDNS(root fs.FS) *runtimeapi.DNSConfig {
-	upstream := readDNS(root, "run/systemd/resolve/resolv.conf")
-	if len(upstream.Servers) == 0 || !slices.Equal(readDNS(root, machineDNS).Servers, []string{"127.0.0.53"}) {
+	reachable := func(server string) bool { return !net.ParseIP(server).IsLoopback() }
+	if slices.ContainsFunc(readDNS(root, machineDNS).Servers, reachable) {
 		return nil
 	}
-	return upstream
+	for _, name := range []string{"run/systemd/resolve/resolv.conf", "run/NetworkManager/no-stub-resolv.conf", "run/dnsmasq/resolv.conf"} {
+		if upstream := readDNS(root, name); slices.ContainsFunc(upstream.Servers, reachable) {
+			return upstream
+		}
+	}
+	return nil
 }
 
 func readDNS(root fs.FS, name string) *runtimeapi.DNSConfig {

@@ -17,6 +17,15 @@ func TestUpstreamDNS(t *testing.T) {
 	require.Nil(t, upstreamDNS(root))
 }
 
+func TestUpstreamDNSOfOtherLocalResolvers(t *testing.T) {
+	root := fstest.MapFS{
+		"etc/resolv.conf":                        {Data: []byte("nameserver 127.0.0.1\nnameserver ::1\n")},
+		"run/systemd/resolve/resolv.conf":        {Data: []byte("nameserver 127.0.0.1\n")},
+		"run/NetworkManager/no-stub-resolv.conf": {Data: []byte("nameserver 192.0.2.1\n")},
+	}
+	require.Equal(t, []string{"192.0.2.1"}, upstreamDNS(root).GetServers())
+}
+
 func TestEntriesReplaceThoseOfTheMachine(t *testing.T) {
 	file := hostsFile(map[string]string{"web": "10.88.0.2", "db": "::1"}, "# note\n127.0.1.1\tWeb\n10.0.0.1 db nas # disks")
 	require.Equal(t, "10.0.0.1 nas\n::1 db\n10.88.0.2 web\n", string(file))

@@ -20,11 +20,17 @@ const (
 	maxMaskedOutput = 64 << 10 // with more, the error has only the size
 )
 
+// minProbePeriod limits the work of the agent and the runtime, which does not count against the container's limits.
+const minProbePeriod = 100 * time.Millisecond
+
 const loopback = "127.0.0.1"
 
 // forAgent returns the probe as the agent performs it.
 func (p *Probe) forAgent() agent.Probe {
 	out := agent.Probe{Period: p.Period, Timeout: p.Timeout, Failures: p.Failures}
+	if p.Period > 0 {
+		out.Period = max(p.Period, minProbePeriod)
+	}
 	if len(p.Command) > 0 || p.Port != 0 {
 		out.Check = p.check
 	}

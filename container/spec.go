@@ -149,7 +149,7 @@ type Probe struct {
 	Port int
 	Path string
 
-	// These are as in agent.Probe.
+	// These are as in agent.Probe, but a Period below 100 ms counts as 100 ms.
 	Period, Timeout time.Duration
 	Failures        int
 }

@@ -2,8 +2,10 @@ package container
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -23,14 +25,28 @@ type state struct {
 	Firewall *sandbox.Firewall   `json:"firewall,omitempty"`
 }
 
-func (r *run) saveState() error { return saveJSON(filepath.Join(r.dir, stateFile), r.state) }
+// savedState repeats the values of Updates at the end of Masks, since an earlier release reads only those after a rollback.
+type savedState struct {
+	state
+	Repeated int `json:"repeated,omitempty"`
+}
+
+func (r *run) saveState() error {
+	updates := slices.Concat(slices.Collect(maps.Values(r.state.Updates))...)
+	s := savedState{state: *r.state, Repeated: len(updates)}
+	s.Masks = slices.Concat(s.Masks, updates)
+	return saveJSON(filepath.Join(r.dir, stateFile), s)
+}
 
 func (r *run) loadState() *state {
-	s := &state{}
+	s := &savedState{}
 	if err := loadJSON(filepath.Join(r.dir, stateFile), s); err != nil {
 		r.Logger.Warn("cannot read the state of an adopted container", zap.String("unit", r.name), zap.Error(err))
 	}
-	return s
+	if s.Repeated > 0 && s.Repeated <= len(s.Masks) {
+		s.Masks = s.Masks[:len(s.Masks)-s.Repeated]
+	}
+	return &s.state
 }
 
 func saveJSON(name string, value any) error {

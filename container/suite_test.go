@@ -96,6 +96,7 @@ func testProbes(t *testing.T, s *site) {
 	healthy, hung, slow := s.script("sleep 1000"), s.script("sleep 1000"), s.script("sleep 1000")
 	healthy.Container.Startup, healthy.Container.Readiness, healthy.Container.Liveness = probe("true"), probe("true"), probe("true")
 	hung.Container.Liveness, slow.Container.Startup = probe("echo stuck; false"), probe("false")
+	slow.Container.Startup.Period = time.Nanosecond // which is below the minimum
 	s.submit("healthy", healthy)
 	s.submit("hung", hung)
 	s.submit("slow", slow)

@@ -76,7 +76,8 @@ func (f *Firewall) Apply(ctx context.Context, n Network, machine []netip.Prefix)
 	})
 }
 
-// The ranges are those of RFC 6890 that are private, shared or link-local, as metadata services are, and multicast.
+// The ranges are those of RFC 6890 that are private, shared or link-local, as metadata services are, and multicast. Azure serves a
+// machine's configuration at the public address 168.63.129.16, and 64:ff9b:1::/48 can be translated to private addresses (RFC 8215).
 const ruleset = `add table inet keelson
 delete table inet keelson
 table inet keelson {
@@ -101,8 +102,8 @@ table inet keelson {
 		jump always
 		%s
 		ip daddr { 10.0.0.0/8, 100.64.0.0/10, 169.254.0.0/16, 172.16.0.0/12, 192.0.0.0/24, 192.168.0.0/16, 198.18.0.0/15 } goto deny
-		ip daddr 224.0.0.0/3 goto deny
-		ip6 daddr fc00::/6 goto deny
+		ip daddr { 168.63.129.16/32, 224.0.0.0/3 } goto deny
+		ip6 daddr { 64:ff9b:1::/48, fc00::/6 } goto deny
 	}
 }
 `

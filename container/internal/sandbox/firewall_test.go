@@ -30,3 +30,9 @@ func TestOtherKernelsCannotBeIsolated(t *testing.T) {
 		require.ErrorContains(t, new(Firewall).Apply(t.Context(), network(runtime), nil), "needs containerd with runc")
 	}
 }
+
+func TestRulesAllowOnlyDNSAtThePlatformAddressOfAzure(t *testing.T) {
+	dns, _ := ParseDestination("168.63.129.16:53")
+	f := &Firewall{Allowed: []Destination{dns}}
+	require.Regexp(t, `168.63.129.16/32.* dport 53 accept(?s:.*)168.63.129.16/32.* goto deny`, f.rules(nil))
+}
