@@ -1,12 +1,15 @@
 package agent
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -124,6 +127,42 @@ func (e endpoint) listening() (taken []netip.AddrPort) {
 	return taken
 }
 
+// unused reports whether Linux lists no listener with the number. Unlike listening, it does not bind the number for a moment, in which a
+// server that is still starting would fail to.
+func (e endpoint) unused() (unused bool) {
+	if _, onMachine := e.machine.network.(sockets); !onMachine {
+		return false
+	}
+	_ = e.inside(func() error { // if that fails, nothing is known
+		v4, err := hasListener("/proc/thread-self/net/tcp", e.number)
+		v6, _ := hasListener("/proc/thread-self/net/tcp6", e.number) // IPv6 may be disabled
+		unused = err == nil && !v4 && !v6
+		return nil
+	})
+	return unused
+}
+
+// hasListener searches a table of proc_pid_net(5). Listeners come first, so it does not read the connections.
+func hasListener(table string, number uint16) (bool, error) {
+	const local, state, listen = 1, 3, "0A"
+	f, err := os.Open(table)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = f.Close() }()
+	lines, suffix := bufio.NewScanner(f), fmt.Sprintf(":%04X", number)
+	lines.Scan() // the heading
+	for lines.Scan() {
+		switch fields := strings.Fields(lines.Text()); {
+		case len(fields) <= state || fields[state] != listen:
+			return false, nil
+		case strings.HasSuffix(fields[local], suffix):
+			return true, nil
+		}
+	}
+	return false, lines.Err()
+}
+
 // checkAddresses warns once of each port at which a ready unit listens elsewhere than its status says.
 func checkAddresses(a *attempt) {
 	ports := slices.DeleteFunc(slices.Clone(portsOf(a.binding.status(a.unit))), func(p Port) bool { return p.UDP })
@@ -137,7 +176,7 @@ func checkAddresses(a *attempt) {
 // checkAddress reports false if the unit does not listen yet.
 func checkAddress(a *attempt, name string) bool {
 	e, err := a.endpointOf(a.ctx, name)
-	if err != nil || len(e.listening()) == 0 {
+	if err != nil || e.unused() || len(e.listening()) == 0 {
 		return false
 	}
 	taken := e.listening() // again, since it may have begun in the middle of the first pass
