@@ -35,11 +35,12 @@ type member struct {
 
 // startMember also returns the flags with which agents join.
 func startMember(t *testing.T, index int, join []string) (*member, []string) {
+	return startMemberAt(t, fmt.Sprint(serverIP, ":", 6443+index), fmt.Sprint(serverIP, ":", 8080+index), join)
+}
+
+func startMemberAt(t *testing.T, api, gateway string, join []string) (*member, []string) {
 	dir := t.TempDir()
-	m := &member{
-		t: t, api: fmt.Sprint(serverIP, ":", 6443+index), gateway: fmt.Sprint(serverIP, ":", 8080+index),
-		kubeconfig: filepath.Join(dir, "kubeconfig"),
-	}
+	m := &member{t: t, api: api, gateway: gateway, kubeconfig: filepath.Join(dir, "kubeconfig")}
 	args := []string{"server", "--listen", m.api, "--gateway", m.gateway, "--domain", domain}
 	args = append(args, "--data-dir", dir, "--kubeconfig", m.kubeconfig)
 	m.process = here().program(t, append(args, join...)...)
