@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-dev/keelson/agent"
 	"github.com/keelson-dev/keelson/apiserver/client"
+	"github.com/keelson-dev/keelson/internal/cluster/unitstate"
 	"github.com/keelson-dev/keelson/internal/tests/releases/testdata/app/api"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
@@ -222,6 +223,11 @@ func (c *mixedCluster) requireTaskSurvivesRewrite(before *api.Task) {
 		after := await(c, api.Tasks, before.Name, func(require.TestingT, *api.Task) {})
 		want := before.Status
 		want.Note = m.name
+		require.Equal(c.t, unitstate.CauseOf(&want.UnitStatus), unitstate.CauseOf(&after.Status.UnitStatus), "through %s", m.name)
+		if c.member(oldBuild) != nil && want.Keelson != nil { // it drops the stored cause, which then follows from the reason
+			want.Keelson = new(*want.Keelson)
+			want.Keelson.Cause = unitstate.Extended(&after.Status.UnitStatus).Cause
+		}
 		require.Equal(c.t, before.Spec, after.Spec, "through %s", m.name)
 		require.Equal(c.t, want, after.Status, "through %s", m.name)
 		c.requireOnlyNoted(before.ObjectMeta, after.ObjectMeta, m.name)
