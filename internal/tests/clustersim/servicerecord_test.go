@@ -27,7 +27,6 @@ type instance struct {
 
 	stopped atomic.Pointer[ending] // nil while it serves
 	exited  atomic.Bool
-	warned  atomic.Bool // BeforeStop was called
 	private atomic.Bool // it has a tenant's data, in memory or on the disk
 }
 

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -35,6 +36,8 @@ type unitRun struct {
 	ctx       context.Context
 	began     time.Time
 	foundData bool // of an earlier run, in its directory
+
+	warned atomic.Bool // BeforeStop was called, which may be why it returns
 
 	// Guarded by the history's mutex.
 	era     int64 // of the history when it began
@@ -234,7 +237,7 @@ func (h *unitHistory) end(r *unitRun, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	cause, restart := context.Cause(r.ctx), r.unit.Status.Policy.Restart
-	r.ended, r.final = true, cause == nil && (restart == "" || restart == agent.OnFailure && err == nil)
+	r.ended, r.final = true, cause == nil && !r.warned.Load() && (restart == "" || restart == agent.OnFailure && err == nil)
 	r.unsaved = r.process.machine.fullSince.Load() != nil
 	h.sim.notef("%s has run %s: error: %v, interruption: %v", r.process.name, r.unit.Name, err, cause)
 	if cause != nil {
