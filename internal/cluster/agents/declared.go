@@ -81,7 +81,7 @@ func (p *pool) declare(units agent.Units[kind.Instance], kinds []*kind.Kind) err
 	d.unitKind = &unitKind{pool: p, Units: units.Kind.Kind(), Field: agentapi.UnitField, declared: d}
 	d.view = &fleet.Declared{Pool: p.view, Units: d.Units, Status: d.status, Needs: d.needs}
 	d.data = lastingdata.NewKeeper(p.records, d.view, d.needsWithoutData)
-	p.restores.Add(d.data)
+	p.restores.Add(d.data, kinds)
 	d.binding = func(unit kind.Instance) *string { return &d.status(unit).Agent }
 	for i, version := range kinds {
 		if version == nil || !version.Is(k) || version.Hub == nil {

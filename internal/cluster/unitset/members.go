@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -115,3 +116,8 @@ func (r *reconciler) nameChanged(old, now kind.Instance) {
 
 // Size returns how many units a set wants.
 func Size(set kind.Instance) int { return int(desiredOf(set)) }
+
+// MinReady returns the MinReadySeconds of a set.
+func MinReady(set kind.Instance) time.Duration {
+	return time.Duration(*fieldOf[int32](set, "Spec", "MinReadySeconds")) * time.Second
+}

@@ -30,5 +30,10 @@ func TestAdoptionGivesARunNothingThatItsUnitLacks(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, Check(&stored, &got))
 		require.Equal(t, []int64{9, 3}, []int64{got.Fence, int64(got.Starts)})
+
+		evicted := got
+		evicted.Phase = agent.Stopping
+		Complete(&got, &evicted, writeWith(agent.Needs{}))
+		require.Empty(t, evicted.Reason)
 	}
 }

@@ -33,8 +33,16 @@ func NewServer(records *lastingdata.Records, exclusiveWait func(ctx context.Cont
 	return &Server{records.Pool, records, exclusiveWait, map[string]*unitKind{}}
 }
 
-// Add adds a kind of units.
-func (s *Server) Add(k *lastingdata.Keeper) { s.kinds[k.Units.String()] = &unitKind{k} }
+// Add adds a kind of units. served includes its versions.
+func (s *Server) Add(k *lastingdata.Keeper, served []*kind.Kind) {
+	versions := map[string]*kind.Kind{}
+	for _, version := range served {
+		if version != nil && version.Is(k.Units) {
+			versions[version.APIVersion()] = version
+		}
+	}
+	s.kinds[k.Units.String()] = &unitKind{k, versions}
+}
 
 // Serve serves agentapi.RunsSubresource.
 func (s *Server) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, error) {
@@ -43,7 +51,7 @@ func (s *Server) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, erro
 		return nil, apierrors.NewForbidden(s.Kind.GroupResource(), name, errors.New("only its own agent may report its runs"))
 	}
 	r := &review{Server: s, id: id, bound: map[string]*unit{}}
-	if err := r.decode(call.Body); err != nil {
+	if err := r.decode(ctx, call.Body); err != nil {
 		return nil, apierrors.NewBadRequest("want a report of runs in JSON: " + err.Error())
 	}
 	r.offer, _ = s.Offer(call.Object) // the scheduler reports a panic
@@ -67,7 +75,7 @@ type review struct {
 	bound    map[string]*unit // the stored units of this machine, by binding
 }
 
-func (r *review) decode(body []byte) error {
+func (r *review) decode(ctx context.Context, body []byte) error {
 	if err := json.Unmarshal(body, &r.request); err != nil {
 		return err
 	}
@@ -81,8 +89,8 @@ func (r *review) decode(body []byte) error {
 		if k == nil {
 			return fmt.Errorf("%s do not run %.100q", r.Kind.Plural, held.Resource)
 		}
-		obj := k.Units.New()
-		if err := json.Unmarshal(held.Unit, obj); err != nil {
+		obj, err := k.decode(ctx, held.Unit)
+		if err != nil {
 			return err
 		}
 		if name := obj.GetName(); name == "" || len(name) > 253 || len(obj.GetNamespace()) > 63 {

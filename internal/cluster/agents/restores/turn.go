@@ -29,7 +29,7 @@ type turn struct {
 	version int64 // of its key
 }
 
-// steadyTime is how long a member must have been available before the next one stops.
+// steadyTime is how long a member must have been available before the next one stops, unless its set asks for more.
 const steadyTime = 10 * time.Second
 
 func turnKey(member *unit) []byte {
@@ -90,5 +90,6 @@ func (r *review) isOver(ctx context.Context, t *turn, k *unitKind, set kind.Inst
 	}
 	s := member.status
 	started := s.Fence != t.Fence || s.Starts != t.Starts || time.Since(t.Since) > r.Timeout
-	return started && member.active() && s.Available() && s.AvailableAt != nil && time.Since(s.AvailableAt.Time) >= steadyTime, nil
+	steady := max(steadyTime, unitset.MinReady(set))
+	return started && member.active() && s.Available() && s.AvailableAt != nil && time.Since(s.AvailableAt.Time) >= steady, nil
 }

@@ -2,6 +2,8 @@ package restores
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -25,7 +27,27 @@ type unit struct {
 	needs  agent.Needs
 }
 
-type unitKind struct{ *lastingdata.Keeper }
+type unitKind struct {
+	*lastingdata.Keeper
+	versions map[string]*kind.Kind // by apiVersion
+}
+
+// decode converts a unit from the version of an agent's runner to the storage version.
+func (k *unitKind) decode(ctx context.Context, data []byte) (kind.Instance, error) {
+	var head struct{ APIVersion string }
+	if err := json.Unmarshal(data, &head); err != nil {
+		return nil, err
+	}
+	version := k.versions[head.APIVersion]
+	if version == nil {
+		return nil, fmt.Errorf("%s have no version %.100q", k.Units.Plural, head.APIVersion)
+	}
+	obj := version.New()
+	if err := json.Unmarshal(data, obj); err != nil {
+		return nil, err
+	}
+	return version.ToStored(ctx, obj)
+}
 
 func (k *unitKind) wrap(obj kind.Instance) *unit {
 	needs, _ := k.Needs(obj) // the scheduler reports a panic
