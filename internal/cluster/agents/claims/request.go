@@ -24,10 +24,11 @@ const (
 
 // claimRequest is a checked agentapi.ClaimRequest.
 type claimRequest struct {
-	label    string // the value of agentapi.ClaimLabel
-	wait     time.Duration
-	fields   map[string]json.RawMessage // of the patch, without its metadata
-	metadata claimMetadata
+	label string // the value of agentapi.ClaimLabel
+	wait  time.Duration
+
+	// The patch stays encoded, so that a claim that waits holds little more than its body. Each part continues an open JSON object to its end.
+	metadata, fields []byte
 }
 
 // claimMetadata is the metadata in the patch of a claim.
@@ -57,33 +58,49 @@ func parseClaim(call *kind.Call, units *kind.Kind) (_ *claimRequest, err error) 
 }
 
 func (r *claimRequest) parsePatch(patch []byte, units *kind.Kind) error {
-	if err := decodeStrictly(patch, &r.fields); err != nil {
+	var fields map[string]json.RawMessage
+	var metadata claimMetadata
+	if err := decodeStrictly(patch, &fields); err != nil {
 		return errors.New("want a JSON merge patch, which is an object")
 	}
-	if _, ok := r.fields["status"]; ok {
+	if _, ok := fields["status"]; ok {
 		return errors.New("a claim cannot change the status: change the spec, labels or annotations")
 	}
 	var version string
-	if err := decodeStrictly(r.fields["apiVersion"], &version); err != nil || version != "" && version != units.APIVersion() {
-		return fmt.Errorf("apiVersion is %.100s, want the storage version %s", r.fields["apiVersion"], units.APIVersion())
+	if err := decodeStrictly(fields["apiVersion"], &version); err != nil || version != "" && version != units.APIVersion() {
+		return fmt.Errorf("apiVersion is %.100s, want the storage version %s", fields["apiVersion"], units.APIVersion())
 	}
-	if err := decodeStrictly(r.fields["metadata"], &r.metadata); err != nil {
+	if err := decodeStrictly(fields["metadata"], &metadata); err != nil {
 		return fmt.Errorf("a claim can change only the labels and annotations in metadata: %w", err)
 	}
-	delete(r.fields, "apiVersion")
-	delete(r.fields, "metadata")
-	for _, entries := range []map[string]*string{r.metadata.Labels, r.metadata.Annotations} {
+	delete(fields, "apiVersion")
+	delete(fields, "metadata")
+	for _, entries := range []map[string]*string{metadata.Labels, metadata.Annotations} {
 		for key := range entries {
 			if strings.HasPrefix(key, ownPrefix) {
 				return fmt.Errorf("%.100s belongs to the control plane: use a key that does not begin with %s", key, ownPrefix)
 			}
 		}
 	}
-	if r.metadata.Labels == nil {
-		r.metadata.Labels = map[string]*string{}
+	if metadata.Labels == nil {
+		metadata.Labels = map[string]*string{}
 	}
-	r.metadata.Labels[agentapi.ClaimLabel] = &r.label
+	metadata.Labels[agentapi.ClaimLabel] = &r.label
+	r.metadata, r.fields = continuation(metadata), []byte("}")
+	if len(fields) > 0 {
+		r.fields = continuation(fields)
+	}
 	return nil
+}
+
+// continuation encodes an object that is not empty, with a comma for its opening brace.
+func continuation(object any) []byte {
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false) // which can make text six times as long
+	_ = encoder.Encode(object)   // its parts were decoded from JSON
+	out.Bytes()[0] = ','
+	return bytes.TrimSpace(out.Bytes())
 }
 
 // decodeStrictly leaves into as it is if there is no data.
@@ -101,13 +118,5 @@ func decodeStrictly(data []byte, into any) error {
 
 // patchFor returns the merge patch that claims a unit, unless that has changed.
 func (r *claimRequest) patchFor(unit kind.Instance) []byte {
-	patch := map[string]any{"metadata": struct {
-		claimMetadata
-		ResourceVersion string `json:"resourceVersion"`
-	}{r.metadata, unit.GetResourceVersion()}}
-	for name, value := range r.fields {
-		patch[name] = value
-	}
-	data, _ := json.Marshal(patch) // its parts were decoded from JSON
-	return data
+	return fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q%s%s`, unit.GetResourceVersion(), r.metadata, r.fields)
 }

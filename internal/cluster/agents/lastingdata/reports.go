@@ -1,6 +1,7 @@
 package lastingdata
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -37,8 +38,9 @@ func (p *Records) Serve(ctx context.Context, call kind.Call) (io.ReadCloser, err
 		return nil, apierrors.NewForbidden(p.Kind.GroupResource(), name, errors.New("only its own agent may report its data"))
 	}
 	var request agentapi.DataRequest
-	err := json.Unmarshal(call.Body, &request)
-	if err != nil || max(len(request.Found), len(request.Removed), len(request.Empty)) > agentapi.MaxDataBatch {
+	short := bytes.Count(call.Body, []byte(",")) <= 64*agentapi.MaxDataBatch // an empty item takes far more memory than text
+	decoded := short && json.Unmarshal(call.Body, &request) == nil
+	if !decoded || max(len(request.Found), len(request.Removed), len(request.Empty)) > agentapi.MaxDataBatch {
 		return nil, apierrors.NewBadRequest(fmt.Sprintf("want a report of at most %d directories in JSON", agentapi.MaxDataBatch))
 	}
 	lease, err := p.Leases().Get(ctx, agentapi.LeaseNamespace, id.Lease())
