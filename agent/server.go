@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/streammemory"
 	"github.com/keelson-dev/keelson/internal/node/nodebootstrap"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/trust"
@@ -34,7 +35,7 @@ func CallOf(r *http.Request) Call { return Call(agentapi.CallOf(r.Header)) }
 
 // serve serves a.handler through a tunnel, and on a.listener if there is one, until ctx is canceled.
 func (a *Agent) serve(ctx context.Context) error {
-	s := &server{handler: a.handler, quorum: &a.access.quorum}
+	s := &server{handler: a.handler, quorum: &a.access.quorum, limit: int64(streammemory.Current().Machine)}
 	defer s.awaitHandlers()
 	g := rungroup.New(ctx)
 	g.Go("tunnel", func(ctx context.Context) error { return a.identity.ServeTunnel(ctx, s, a.access.tunnels) })
@@ -49,6 +50,7 @@ type server struct {
 	handler http.Handler
 	quorum  *quorumCheck
 	active  atomic.Int64
+	limit   int64 // of active; tunnels have the same, but do not see direct connections
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -63,8 +65,11 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == agentapi.QuorumPath { // it was canceled
 		return
 	}
-	s.active.Add(1)
 	defer s.active.Add(-1)
+	if s.active.Add(1) > s.limit {
+		http.Error(w, fmt.Sprintf("too many streams: the machine's memory allows %d", s.limit), http.StatusTooManyRequests)
+		return
+	}
 	s.handler.ServeHTTP(w, r)
 	if r.Context().Err() != nil {
 		panic(http.ErrAbortHandler) // the client must not take an interrupted response for a complete one

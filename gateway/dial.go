@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -15,6 +16,8 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
+	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
 // dial opens a connection for the attempt in ctx, which it may outlast.
@@ -30,6 +33,9 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		}()
 	}
 	stream, err := g.open(ctx, a.unit, &a.target, a.endpoint.retire)
+	if streamlimit.ScopeOf(err) == streamlimit.MemberMemory && g.reclaim(ctx) {
+		stream, err = g.open(ctx, a.unit, &a.target, a.endpoint.retire)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -40,6 +46,17 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		}
 	}
 	return newConn(stream, a.endpoint, a.http2), nil
+}
+
+// reclaim closes the idle connections, which count at the member but in no tenant's share. It reports whether to dial again. So that an
+// overloaded gateway still reuses connections, it closes them at most twice in an IdleTimeout.
+func (g *Gateway) reclaim(ctx context.Context) bool {
+	last := g.reclaimedAt.Load()
+	if due := last == nil || time.Since(*last) > g.cfg.IdleTimeout/2; due && g.reclaimedAt.CompareAndSwap(last, new(time.Now())) {
+		g.closeIdleConnections()
+	}
+	closing := maxPause - time.Since(*g.reclaimedAt.Load())
+	return closing > 0 && rungroup.Sleep(ctx, closing)
 }
 
 // open is client.Typed.Dial with the unit's UID as a precondition. Its error is a failure. draining may be nil.
@@ -95,7 +112,7 @@ func dialFailure(err error, stage stage, ofSet bool) error {
 	case apierrors.ReasonForError(err) == duplex.ReasonRefused:
 		return final(errRefused, err)
 	case apierrors.IsTooManyRequests(err):
-		return final(errStreams, err)
+		return final(limitError(err), err)
 	case apierrors.IsBadRequest(err):
 		return final(errNoPort, err)
 	case isDenied(err):

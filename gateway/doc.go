@@ -21,7 +21,7 @@
 // [Config] has the limits that these refer to, and its Logger gets the details.
 //
 //   - 404: the unit or its port does not exist, or the set, if Config.Sets has its kind.
-//   - 429: the unit has too many requests in flight or waiting, or its machine has too many streams.
+//   - 429: the unit or its tenant has too many requests in flight or waiting, or its machine or the control plane too many streams.
 //   - 500: the gateway's user lacks a permission, or the route has returned an invalid target.
 //   - 502: the unit does not listen, or the connection broke.
 //   - 503: the gateway has too many requests in flight or waiting, or the unit is suspended or not running. After

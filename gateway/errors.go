@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/agentapi"
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
+	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
 )
 
 // Error is a response with which a [Route] rejects or redirects a request.
@@ -58,7 +59,6 @@ var (
 	errEmptySet      = temporary(http.StatusServiceUnavailable, "the set has no ready unit")
 	errNoUnits       = temporary(http.StatusServiceUnavailable, "the set has no units, or does not exist")
 	errNoSet         = &Error{Code: http.StatusNotFound, Message: "the set does not exist"}
-	errStreams       = temporary(http.StatusTooManyRequests, "too many connections to the unit or its machine")
 	errCut           = &Error{Code: http.StatusBadGateway, Message: "the connection to the unit's machine has broken"}
 	errDraining      = temporary(http.StatusServiceUnavailable, "the unit is stopping")
 	errNoAPI         = temporary(http.StatusServiceUnavailable, "the gateway cannot reach the control plane")
@@ -79,6 +79,26 @@ var (
 
 func temporary(code int, message string) *Error {
 	return &Error{Code: code, Message: message, Header: http.Header{"Retry-After": {"1"}}}
+}
+
+// limitError is the response for a dial that has got 429.
+func limitError(err error) *Error {
+	message := "too many connections to the unit or its machine"
+	switch scope := streamlimit.ScopeOf(err); scope {
+	case streamlimit.User:
+		message = "too many connections from this gateway to the unit's machine"
+	case streamlimit.Unit:
+		message = "too many connections to the unit"
+	case streamlimit.Machine:
+		message = "too many connections to the unit's machine"
+	case streamlimit.MachineMemory, streamlimit.MemberMemory:
+		message = "too many connections for the " + string(scope)
+	default:
+		if _, ofAPI := apierrors.SuggestsClientDelay(err); ofAPI { // the limits on streams suggest none
+			message = "too many connections or requests from this gateway to the control plane"
+		}
+	}
+	return temporary(http.StatusTooManyRequests, message)
 }
 
 // dataError is the response for a unit that has an agent.DataStatus.Reason.

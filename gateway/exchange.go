@@ -40,13 +40,13 @@ func (g *Gateway) serveUnit(e *exchange) (err error) {
 	if stage == ended || stage == suspended || stage == lost {
 		return unavailability(stage, status)
 	}
-	if err := g.requests.takeFor(unit.GetUID()); err != nil {
+	if err := g.requests.units.take(unit.GetUID()); err != nil {
 		return err
 	}
-	defer g.requests.releaseFor(unit.GetUID())
+	defer g.requests.units.release(unit.GetUID())
 	var stopWaiting func()
 	if stage != ready {
-		if stopWaiting, err = g.waiting.takeBoth(unit.GetUID()); err != nil {
+		if stopWaiting, err = g.waiting.takeAll(e.target.tenant(), unit.GetUID()); err != nil {
 			return err
 		}
 		defer stopWaiting()

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
+	"github.com/keelson-dev/keelson/internal/conn/streammemory"
 )
 
 // Gateway is an http.Handler that passes requests on to units of one kind. It is safe for concurrent use.
@@ -34,7 +35,8 @@ type Gateway struct {
 	views             *views
 	endpoints         *endpoints
 	backoffs          *backoffs
-	heldBytes         atomic.Int64 // see grpcBody
+	heldBytes         atomic.Int64              // see grpcBody
+	reclaimedAt       atomic.Pointer[time.Time] // see reclaim
 }
 
 // Route decides where a request goes, and whether its sender may make it. It is called for each request, also on a kept connection, and
@@ -65,6 +67,16 @@ type Target struct {
 	// that wakes further ones, so a surplus falls asleep again. It is not a limit: while all ready units are full, the least busy one gets
 	// the request. 0 spreads requests over the ready units, and wakes another only at Config.MaxRequestsPerUnit.
 	Concurrency int
+
+	// Tenant is whose share of the gateway the request counts against: see Config.MaxRequestsPerTenant. Empty means the namespace.
+	Tenant string
+}
+
+func (t *Target) tenant() string {
+	if t.Unit != nil {
+		return cmp.Or(t.Tenant, t.Unit.GetNamespace())
+	}
+	return cmp.Or(t.Tenant, t.Namespace)
 }
 
 // Config has the settings of a Gateway. The zero value works.
@@ -73,8 +85,8 @@ type Config struct {
 	// gets 503, as for a set that has no units.
 	Sets *kind.Kind
 
-	// MaxRequests limits the requests in flight, which include streams and WebSockets. Each holds up to about 200 KiB. Further ones get
-	// 503. 0 means 4096.
+	// MaxRequests limits the requests in flight, which include streams and WebSockets. Further ones get 503. One that has stalled
+	// holds about 500 KiB. 0 means 448 for each GiB of the process's memory limit.
 	MaxRequests int
 
 	// MaxRequestsPerUnit is that limit for one unit. Further ones get 429. 0 means 128.
@@ -94,15 +106,21 @@ type Config struct {
 
 	// Logger gets the causes of failed requests, of which clients learn no details. Nil discards them.
 	Logger *zap.Logger
+
+	// MaxRequestsPerTenant limits the requests in flight for one Target.Tenant, which gets the same fraction of MaxWaiting. Further ones get
+	// 429. 0 means three quarters of the default MaxRequests, and all of a MaxRequests or MaxWaiting that is set.
+	MaxRequestsPerTenant int
 }
 
 func (c *Config) complete() error {
+	requests := streammemory.Current().Member * 7 / 8 // a little less than a member in this process allows it
 	for _, field := range []struct {
 		name     string
 		value    *int
 		fallback int
 	}{
-		{"MaxRequests", &c.MaxRequests, 4096}, {"MaxRequestsPerUnit", &c.MaxRequestsPerUnit, 128},
+		{"MaxRequests", &c.MaxRequests, requests}, {"MaxRequestsPerUnit", &c.MaxRequestsPerUnit, 128},
+		{"MaxRequestsPerTenant", &c.MaxRequestsPerTenant, cmp.Or(c.MaxRequests, requests*3/4)},
 		{"MaxWaiting", &c.MaxWaiting, 1024}, {"MaxWaitingPerUnit", &c.MaxWaitingPerUnit, 64},
 	} {
 		if *field.value < 0 {
@@ -129,6 +147,7 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	if c == nil || units == nil || route == nil {
 		return nil, errors.New("gateway: a client, a kind and a route are required")
 	}
+	dividesWaiting := cfg.MaxWaiting == 0 || cfg.MaxRequestsPerTenant != 0
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
@@ -139,11 +158,15 @@ func New(c client.Client, units *kind.Kind, route Route, cfg Config) (*Gateway, 
 	if s := cfg.Sets; s != nil && (s.Is(units) || s.Group != units.Group || s.Namespaced != units.Namespaced) {
 		return nil, fmt.Errorf("gateway: Sets: %s, want the kind that agent.DefineSet has returned for %s", s, units)
 	}
+	waitingPerTenant := cfg.MaxWaiting
+	if share := float64(cfg.MaxRequestsPerTenant) / float64(cfg.MaxRequests); dividesWaiting && share < 1 {
+		waitingPerTenant = max(1, int(share*float64(cfg.MaxWaiting)))
+	}
 	g := &Gateway{
 		cfg: cfg, route: route, kind: units, client: c, units: client.For(c, kind.Untyped(units)), status: status,
-		requests:  newLimit("requests", cfg.MaxRequests, cfg.MaxRequestsPerUnit),
-		waiting:   newLimit("waiting requests", cfg.MaxWaiting, cfg.MaxWaitingPerUnit),
 		backoffs:  &backoffs{byUnit: map[types.UID]*backoff{}},
+		requests:  newLimit("requests", cfg.MaxRequests, cfg.MaxRequestsPerTenant, cfg.MaxRequestsPerUnit),
+		waiting:   newLimit("waiting requests", cfg.MaxWaiting, waitingPerTenant, cfg.MaxWaitingPerUnit),
 		endpoints: &endpoints{current: map[endpointKey]*endpoint{}},
 	}
 	g.views = &views{client: c, units: units, sets: cfg.Sets, status: status, log: cfg.Logger, watches: make(chan struct{}, maxWatches)}
@@ -163,10 +186,14 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // Close closes the connections and watches that are not in use, which otherwise expire. Requests are not interrupted.
 func (g *Gateway) Close() error {
 	g.views.close()
+	g.closeIdleConnections()
+	return nil
+}
+
+func (g *Gateway) closeIdleConnections() {
 	for _, proxy := range []*httputil.ReverseProxy{g.http1, g.http2} {
 		proxy.Transport.(*http.Transport).CloseIdleConnections()
 	}
-	return nil
 }
 
 // serve returns an error only if the response has not begun.
@@ -174,16 +201,21 @@ func (g *Gateway) serve(e *exchange) (err error) {
 	if e.request.Method == http.MethodConnect {
 		return &Error{Code: http.StatusMethodNotAllowed, Message: "the gateway does not support CONNECT"}
 	}
-	if err := g.requests.take(); err != nil {
+	if err := g.requests.total.take(struct{}{}); err != nil {
 		return err
 	}
-	defer g.requests.release()
+	defer g.requests.total.release(struct{}{})
 	if e.target, err = g.route(e.request); err != nil {
 		return routeError(err)
 	}
 	if err := g.check(&e.target); err != nil {
 		return err
 	}
+	tenant := e.target.tenant()
+	if err := g.requests.tenants.take(tenant); err != nil {
+		return err
+	}
+	defer g.requests.tenants.release(tenant)
 	e.http2 = e.target.HTTP2 && !upgrades(e.request.Header)
 	e.deadline = time.Now().Add(g.cfg.WaitTimeout)
 	if e.target.Set != "" {

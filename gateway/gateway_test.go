@@ -345,7 +345,7 @@ func TestAGatewayHasMoreThanAUsersShareOfAMachine(t *testing.T) {
 			results, rejected := s.frontWith(user, s.route, gateway.Config{MaxRequestsPerUnit: requests}).getMany(requests, "web"), 0
 			for range requests {
 				if result := <-results; result != "200 " {
-					require.Equal(t, "429 too many connections to the unit or its machine", result)
+					require.Equal(t, "429 too many connections from this gateway to the unit's machine", result)
 					rejected++
 				}
 			}

@@ -8,75 +8,86 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// limit counts something in total and for each unit. Each successful take needs its release.
+// limit counts something in total, for each tenant and for each unit.
 type limit struct {
-	maxTotal, maxPerUnit   int
-	totalError, unitsError *Error
-
-	mu     sync.Mutex
-	total  int
-	byUnit map[types.UID]int // without zeros
+	total   *counter[struct{}]
+	tenants *counter[string]
+	units   *counter[types.UID]
 }
 
-func newLimit(what string, maxTotal, maxPerUnit int) *limit {
+func newLimit(what string, total, perTenant, perUnit int) *limit {
 	return &limit{
-		maxTotal: maxTotal, maxPerUnit: maxPerUnit, byUnit: map[types.UID]int{},
-		totalError: temporary(http.StatusServiceUnavailable, fmt.Sprintf("too many %s at this gateway: the limit is %d", what, maxTotal)),
-		unitsError: temporary(http.StatusTooManyRequests, fmt.Sprintf("too many %s for this unit: the limit is %d", what, maxPerUnit)),
+		total:   newCounter[struct{}](total, http.StatusServiceUnavailable, what+" at this gateway"),
+		tenants: newCounter[string](perTenant, http.StatusTooManyRequests, what+" for this tenant"),
+		units:   newCounter[types.UID](perUnit, http.StatusTooManyRequests, what+" for this unit"),
 	}
 }
 
-func (l *limit) take() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.total >= l.maxTotal {
-		return l.totalError
+// take counts in total and for a tenant.
+func (l *limit) take(tenant string) error {
+	if err := l.total.take(struct{}{}); err != nil {
+		return err
 	}
-	l.total++
-	return nil
-}
-
-func (l *limit) release() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.total--
-}
-
-func (l *limit) takeFor(unit types.UID) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.byUnit[unit] >= l.maxPerUnit {
-		return l.unitsError
+	err := l.tenants.take(tenant)
+	if err != nil {
+		l.total.release(struct{}{})
 	}
-	l.byUnit[unit]++
-	return nil
+	return err
 }
 
-func (l *limit) releaseFor(unit types.UID) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.byUnit[unit]--; l.byUnit[unit] == 0 {
-		delete(l.byUnit, unit)
-	}
+func (l *limit) release(tenant string) {
+	l.tenants.release(tenant)
+	l.total.release(struct{}{})
 }
 
-func (l *limit) takenFor(unit types.UID) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.byUnit[unit]
-}
-
-// takeBoth is take and takeFor. release may be called more than once.
-func (l *limit) takeBoth(unit types.UID) (release func(), err error) {
-	if err := l.takeFor(unit); err != nil {
+// takeAll also counts for a unit. release may be called more than once.
+func (l *limit) takeAll(tenant string, unit types.UID) (release func(), err error) {
+	if err := l.units.take(unit); err != nil {
 		return nil, err
 	}
-	if err := l.take(); err != nil {
-		l.releaseFor(unit)
+	if err := l.take(tenant); err != nil {
+		l.units.release(unit)
 		return nil, err
 	}
 	return sync.OnceFunc(func() {
-		l.release()
-		l.releaseFor(unit)
+		l.release(tenant)
+		l.units.release(unit)
 	}), nil
+}
+
+// counter has the same limit for each key. Each successful take needs its release.
+type counter[K comparable] struct {
+	limit int
+	full  *Error
+
+	mu    sync.Mutex
+	byKey map[K]int // without zeros
+}
+
+func newCounter[K comparable](limit, code int, what string) *counter[K] {
+	return &counter[K]{limit: limit, full: temporary(code, fmt.Sprintf("too many %s: the limit is %d", what, limit)), byKey: map[K]int{}}
+}
+
+func (c *counter[K]) take(key K) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byKey[key] >= c.limit {
+		return c.full
+	}
+	c.byKey[key]++
+	return nil
+}
+
+func (c *counter[K]) release(key K) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byKey[key]--; c.byKey[key] == 0 {
+		delete(c.byKey, key)
+	}
+}
+
+func (c *counter[K]) taken(key K) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byKey[key]
 }

@@ -122,7 +122,7 @@ func (rs *replicas) pick(d *demand, requests *limit, now time.Time) (best *repli
 		if r.failure(d, now) != nil { // it is the last resort, since its kept connections may still work
 			return math.MaxInt
 		}
-		return requests.takenFor(r.unit.GetUID())
+		return requests.units.taken(r.unit.GetUID())
 	}
 	n, first := len(rs.ready), 0
 	if n > 1 && !d.fills { // the less busy of two also avoids a machine that has gone silent, long before that counts as lost

@@ -26,6 +26,7 @@ type search struct {
 	demand
 	gateway  *Gateway
 	view     *view
+	tenant   string
 	attempts int
 	waiting  bool // it counts against the limits on waiting requests
 }
@@ -44,7 +45,7 @@ func (g *Gateway) serveSet(e *exchange) error {
 	if len(validation.IsValidLabelValue(t.Set)) > 0 { // it may come from the client
 		return errNoSet
 	}
-	s := &search{gateway: g, view: g.views.enter(types.NamespacedName{Namespace: t.Namespace, Name: t.Set})}
+	s := &search{gateway: g, tenant: t.tenant(), view: g.views.enter(types.NamespacedName{Namespace: t.Namespace, Name: t.Set})}
 	defer s.view.leave()
 	defer s.stopWaiting()
 	s.demand = demand{
@@ -88,7 +89,7 @@ func (s *search) choose(now time.Time) choice {
 	}
 	var full error
 	if r != nil {
-		if full = g.requests.takeFor(r.unit.GetUID()); full == nil {
+		if full = g.requests.units.take(r.unit.GetUID()); full == nil {
 			return choice{replica: r, unit: r.unit}
 		}
 	}
@@ -122,10 +123,10 @@ func (s *search) startWaitingLocked() error {
 	switch {
 	case s.waiting:
 		return nil
-	case v.waiting/max(1, len(v.replicas.all)) >= limit.maxPerUnit:
-		return limit.unitsError
+	case v.waiting/max(1, len(v.replicas.all)) >= limit.units.limit:
+		return limit.units.full
 	}
-	if err := limit.take(); err != nil {
+	if err := limit.take(s.tenant); err != nil {
 		return err
 	}
 	s.waiting = true
@@ -138,14 +139,14 @@ func (s *search) stopWaiting() {
 		return
 	}
 	s.waiting = false
-	s.gateway.waiting.release()
+	s.gateway.waiting.release(s.tenant)
 	s.view.mu.Lock()
 	defer s.view.mu.Unlock()
 	s.view.waiting--
 }
 
 func (s *search) try(e *exchange, c choice) error {
-	defer s.gateway.requests.releaseFor(c.unit.GetUID())
+	defer s.gateway.requests.units.release(c.unit.GetUID())
 	s.stopWaiting()
 	s.attempts++
 	first, began := s.attempts == 1, time.Now()

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// maxWatches leaves most of what a user may have to dials. Further sets are listed.
+	// maxWatches leaves most of what a user may have to the route's informers. Further sets are listed.
 	maxWatches = 256
 
 	// A view without a watch is listed again after refreshAfter, or after urgentRefreshAfter for a request that has found no unit.

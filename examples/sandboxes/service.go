@@ -40,7 +40,10 @@ func (s *service) route(r *http.Request) (gateway.Target, error) {
 		return gateway.Target{}, &gateway.Error{Code: http.StatusMisdirectedRequest}
 	}
 	sandbox, err := s.owned(r, name)
-	return gateway.Target{Unit: sandbox, Port: "http"}, err
+	if err != nil {
+		return gateway.Target{}, err
+	}
+	return gateway.Target{Unit: sandbox, Port: "http", Tenant: sandbox.Labels[tenantLabel]}, nil
 }
 
 // claim gives a tenant a warm sandbox, and returns its URL. The same ID gets the same sandbox again.

@@ -9,7 +9,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/keelson-dev/keelson/agent"
-	"github.com/keelson-dev/keelson/apiserver/authn"
 	"github.com/keelson-dev/keelson/apiserver/client"
 	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/internal/agentapi"
@@ -70,11 +69,6 @@ func (d *declared) dialWithoutQuorum(ctx context.Context, call kind.Call) (io.Re
 		return nil, d.pools.noQuorum("the dial has failed: " + err.Error())
 	}
 	return stream, err
-}
-
-// isGateway reports whether a user dials for many clients. A gateway in the control plane's process is an administrator.
-func isGateway(user authn.User) bool {
-	return user.In(agentapi.GatewayGroup) || user.In(authn.GroupMasters)
 }
 
 // whyNotStale returns why a gateway is not served after some time without a quorum, or "" if it is.

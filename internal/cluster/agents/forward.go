@@ -64,7 +64,7 @@ func (u *unitKind) forward(ctx context.Context, method, subresource string, call
 	user := authn.User{Name: call.User.Username, Groups: call.User.Groups}
 	f := &forwarding{
 		kind: u, method: method, subresource: subresource, call: call,
-		gateway: subresource == duplex.DialSubresource && isGateway(user), stale: u.pools.quorum().Err() != nil,
+		gateway: subresource == duplex.DialSubresource && shares.IsGateway(user), stale: u.pools.quorum().Err() != nil,
 	}
 	if err := f.findAgent(ctx, name); err != nil {
 		return nil, err

@@ -5,6 +5,8 @@
 // connection and has its own flow control. Callers run the same mutual TLS over it as over TCP, so neither a tunnel nor a relaying
 // member is trusted with the identity of either end.
 //
+// Each end limits its streams by its memory. A stream's window is small until it is busy, and then grows from a pool that all share.
+//
 // A node keeps its tunnel open. Agents are more numerous, so an agent's [Opener] opens one when it is asked over its [Standby]. A member
 // with streams for an agent invites it to open a tunnel to that member, so that they depend on no other. Other members relay them if none
 // arrives, as behind a load balancer, or if half of this member's capacity is in use.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
+	"github.com/keelson-dev/keelson/internal/conn/streammemory"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 )
 
@@ -42,6 +43,7 @@ type Hub struct {
 	running      context.Context // canceled when Run returns
 	stop         context.CancelFunc
 	streams      streamlimit.Table
+	windows      windowPool
 
 	mu          sync.Mutex             // before that of tunnels
 	invitations map[string]*invitation // by key
@@ -52,6 +54,9 @@ type Hub struct {
 func NewHub(members Members, limit int) *Hub {
 	h := &Hub{members: members, invitations: map[string]*invitation{}, standbys: map[string]*standby{}}
 	h.tunnels.limit, h.tunnels.byKey = limit, map[string][]*tunnel{}
+	limits := streammemory.Current()
+	h.streams.Capacity, h.streams.Scope = limits.Member, streamlimit.MemberMemory
+	h.windows.free = limits.Windows
 	h.running, h.stop = context.WithCancel(context.Background())
 	h.relays, h.pooledRelays = newTransport(h.dialMember), h.newPooledRelays()
 	return h
@@ -73,7 +78,7 @@ func (h *Hub) Run(ctx context.Context) error {
 		if err != nil { // the tunnels work without other members
 			return nil
 		}
-		wg.Go(func() { serveStreams(ctx, conn, h.serveMember) })
+		wg.Go(func() { serveStreams(ctx, h.windows.server(conn), h.serveMember) })
 	}
 }
 
@@ -139,8 +144,8 @@ func (h *Hub) hold(ctx context.Context, w http.ResponseWriter, t *tunnel) {
 		return
 	}
 	defer duplex.CloseOnCancel(ctx, conn)()
-	conn = &cancelConn{heardConn{conn, t}, t.close}
-	transport := newTransport(func(context.Context, string, string) (net.Conn, error) { return conn, nil })
+	t.conn = h.windows.client(&cancelConn{heardConn{conn, t}, t.close})
+	transport := newTransport(func(context.Context, string, string) (net.Conn, error) { return t.conn, nil })
 	client, err := transport.NewClientConn(ctx, "http", "tunnel:80")
 	if err != nil { // the machine connects again
 		return

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-dev/keelson/internal/conn/duplex"
 	"github.com/keelson-dev/keelson/internal/conn/streamlimit"
+	"github.com/keelson-dev/keelson/internal/conn/streammemory"
 )
 
 // prefaceLength is the length of an HTTP/2 client's preface (RFC 9113, section 3.4).
@@ -68,28 +69,34 @@ type Listener struct {
 	closing sync.Once
 	backlog backlog
 	streams streamlimit.Table // of all tunnels, since each member sees only its own
+	windows windowPool
 }
 
 // NewListener returns a Listener that has no tunnel yet.
 func NewListener() *Listener {
+	l, limits := newListener(), streammemory.Current()
+	l.streams.Capacity, l.streams.Scope = limits.Machine, streamlimit.MachineMemory
+	l.windows.free = limits.Windows
+	return l
+}
+
+func newListener() *Listener {
 	return &Listener{conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
 // Serve passes the connections in a tunnel to Accept, until the tunnel breaks or ctx is canceled. It closes the tunnel.
 func (l *Listener) Serve(ctx context.Context, tunnel net.Conn) {
-	serveStreams(ctx, tunnel, l.serveStream)
+	serveStreams(ctx, l.windows.server(tunnel), l.serveStream)
 }
 
 func (l *Listener) serveStream(w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get(ticketHeader) != "" {
-		t := ticketOf(r.Header)
-		release, err := l.streams.Take("", t.ID, t.Claim)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusTooManyRequests)
-			return
-		}
-		defer release()
+	t := ticketOf(r.Header)
+	release, err := l.streams.Take("", t.ID, t.Claim)
+	if err != nil {
+		rejectStream(w, err)
+		return
 	}
+	defer release()
 	if acceptStream(w) != nil {
 		return
 	}

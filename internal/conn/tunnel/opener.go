@@ -244,7 +244,7 @@ func (r *openerRun) open(o offer, servers []string, opened func(server string, e
 			return
 		}
 		r.do(func() { e.open[server]++ })
-		serveStreams(r.ctx, conn, r.serveRequest)
+		serveStreams(r.ctx, r.listener.windows.server(conn), r.serveRequest)
 		r.do(func() {
 			if e.open[server]--; e.open[server] == 0 {
 				delete(e.open, server)

@@ -28,7 +28,11 @@ func (h *Hub) dialMember(_ context.Context, _, address string) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
-	return h.members.Dial(h.running, string(name))
+	conn, err := h.members.Dial(h.running, string(name))
+	if err != nil {
+		return nil, err
+	}
+	return h.windows.client(conn), nil
 }
 
 // askOthers sends a query to all other members, and counts their responses by status code. One that does not know it responds with 404.
@@ -61,7 +65,7 @@ func (h *Hub) serveMember(w http.ResponseWriter, r *http.Request) {
 func (h *Hub) relay(w http.ResponseWriter, r *http.Request) {
 	conn, err := h.dialLocal(r.Context(), strings.TrimPrefix(r.URL.Path, "/"), ticketOf(r.Header))
 	if apierrors.IsTooManyRequests(err) {
-		http.Error(w, err.Error(), http.StatusTooManyRequests)
+		rejectStream(w, err)
 		return
 	}
 	if err != nil {

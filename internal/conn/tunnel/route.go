@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"sync"
 	"time"
 
@@ -121,7 +120,7 @@ func (h *Hub) search(route Route, stream ticket, reject func(error)) hostnet.Att
 		var others []hostnet.Attempt
 		for _, name := range members {
 			others = append(others, func(ctx context.Context) (net.Conn, error) {
-				return checked(openStream(ctx, relays, hostOf(name), route.Key, t.header()))
+				return checked(openStream(ctx, windowClient{next: relays}, hostOf(name), route.Key, t.header()))
 			})
 		}
 		headStart := localHeadStart
@@ -150,12 +149,8 @@ func (h *Hub) dialLocal(ctx context.Context, key string, stream ticket) (net.Con
 		releaseShare()
 		h.tunnels.release(t)
 	})
-	header := http.Header{}
-	if !t.offer.sole() {
-		header = stream.header()
-	}
 	t.awaited.CompareAndSwap(nil, new(time.Now()))
-	conn, err := openStream(ctx, t.client, "tunnel", "", header)
+	conn, err := openStream(ctx, windowClient{t.client, t.conn}, "tunnel", "", stream.header())
 	if err != nil {
 		release()
 		return nil, err

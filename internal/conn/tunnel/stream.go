@@ -15,8 +15,10 @@ import (
 )
 
 const (
-	maxStreams   = streamlimit.Total
-	streamWindow = 512 << 10
+	maxStreams = streamlimit.Total
+
+	// scopeHeader has the streamlimit.Scope of a 429.
+	scopeHeader = "Keelson-Limit"
 
 	// The client pings first, so that an idle connection has one ping in each interval and not two.
 	clientPingAfter = 20 * time.Second
@@ -29,8 +31,8 @@ func http2Config(pingAfter time.Duration) (*http.Protocols, *http.HTTP2Config) {
 	protocols.SetUnencryptedHTTP2(true) // the connections have TLS already
 	return &protocols, &http.HTTP2Config{
 		MaxConcurrentStreams: maxStreams, MaxReadFrameSize: 32 << 10, SendPingTimeout: pingAfter, PingTimeout: pingTimeout,
-		MaxReceiveBufferPerStream:     streamWindow,
-		MaxReceiveBufferPerConnection: streamWindow * maxStreams, // stalled streams can never use it up
+		MaxReceiveBufferPerStream:     maxWindow,
+		MaxReceiveBufferPerConnection: maxWindow * maxStreams, // stalled streams can never use it up
 	}
 }
 
@@ -41,11 +43,11 @@ func newTransport(dial func(ctx context.Context, network, address string) (net.C
 }
 
 // serveStreams is the HTTP/2 server of one connection, until that breaks or ctx is canceled.
-func serveStreams(ctx context.Context, conn net.Conn, handler http.HandlerFunc) {
+func serveStreams(ctx context.Context, conn *windowConn, handler http.HandlerFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer func() { _ = conn.Close() }()
-	single := NewListener()
+	single := newListener()
 	defer duplex.CloseOnCancel(ctx, single)()
 	go single.deliver(&cancelConn{conn, cancel})
 	server := &http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)}
@@ -54,7 +56,7 @@ func serveStreams(ctx context.Context, conn net.Conn, handler http.HandlerFunc) 
 }
 
 // openStream opens a stream and returns it as a connection. ctx bounds only the opening. Closing the connection resets the stream.
-func openStream(ctx context.Context, over http.RoundTripper, host, key string, header http.Header) (net.Conn, error) {
+func openStream(ctx context.Context, over windowClient, host, key string, header http.Header) (net.Conn, error) {
 	lifetime, cancel := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, cancel)
 	body, input := io.Pipe()
@@ -65,7 +67,7 @@ func openStream(ctx context.Context, over http.RoundTripper, host, key string, h
 	if err == nil && resp.StatusCode == http.StatusTooManyRequests {
 		message, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // the status is enough
 		_ = resp.Body.Close()
-		err = streamlimit.Machine.Exceeded(strings.TrimSpace(string(message)))
+		err = streamlimit.Scope(resp.Header.Get(scopeHeader)).Exceeded(strings.TrimSpace(string(message)))
 	}
 	if canceled := !detach(); err == nil && (canceled || resp.StatusCode != http.StatusOK) {
 		_ = resp.Body.Close()
@@ -90,6 +92,12 @@ func ask(ctx context.Context, over http.RoundTripper, host string, query url.Val
 	}
 	_ = resp.Body.Close() // it is empty
 	return resp.StatusCode
+}
+
+// rejectStream passes the error of a limit to openStream.
+func rejectStream(w http.ResponseWriter, err error) {
+	w.Header().Set(scopeHeader, string(streamlimit.ScopeOf(err)))
+	http.Error(w, err.Error(), http.StatusTooManyRequests)
 }
 
 // acceptStream tells openStream that the stream is open.

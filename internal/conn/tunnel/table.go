@@ -30,6 +30,7 @@ type tunnel struct {
 	Owner
 	offer   offer
 	close   context.CancelFunc
+	conn    *windowConn               // is set before client
 	awaited atomic.Pointer[time.Time] // since when a response is due; nil once anything has arrived
 
 	// Guarded by table.mu.

@@ -12,7 +12,7 @@ import (
 // ticketHeader holds a ticket, as JSON in base64. Members of earlier releases neither send nor read it.
 const ticketHeader = "Keelson-Stream"
 
-// ticket tells a relaying member, and an agent with several tunnels, how to count a stream.
+// ticket tells a relaying member and the machine how to count a stream.
 type ticket struct {
 	ID    string            `json:"id"`
 	Claim streamlimit.Claim `json:"claim"`

@@ -68,8 +68,10 @@ var rules = []rule{
 	{"internal/conn/linger", []string{"internal/conn/duplex"}, "it closes connections, whatever they carry"},
 	{"internal/conn/deadpeer", nil, "it sees only sockets"},
 	{"internal/conn/streamlimit", nil, "it is told whose streams it counts"},
-	{"internal/conn/tunnel", []string{"internal/conn/streamlimit", "internal/conn/duplex", "internal/hostnet", "internal/rungroup"},
-		"agents import it, and link no store"},
+	{"internal/conn/streammemory", []string{"internal/memlimit"}, "members, gateways and machines all import it"},
+	{"internal/conn/tunnel", []string{
+		"internal/conn/streamlimit", "internal/conn/streammemory", "internal/conn/duplex", "internal/hostnet", "internal/rungroup",
+	}, "agents import it, and link no store"},
 	{"internal/files", nil, "a way to write files knows nothing of what is in them"},
 	{"internal/yamlfile", nil, "a way to read files knows none of their formats"},
 	{"internal/netsysctl", nil, "a setting of the kernel knows no cluster"},
@@ -152,7 +154,7 @@ var rules = []rule{
 	{"agent/internal/unitlog", []string{"internal/agentapi", "internal/mask"}, "a log knows only its directory"},
 	{"agent/internal/inputs", []string{"apiserver/kind", "apiserver/client", "controller", "internal/agentapi", "internal/rungroup"},
 		"what a unit reads does not depend on how it is run"},
-	{"agent", []string{"internal/conn/tunnel", "agent/internal/...", "internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
+	{"agent", []string{"internal/conn/streammemory", "internal/conn/tunnel", "agent/internal/...", "internal/proctree", "internal/conn/dialog", "controller", "internal/conn/duplex", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/certrotation", "internal/trust", "internal/hostnet", "internal/node/nodebootstrap", "internal/rungroup"}, "an agent knows the control plane only through HTTPS"},
 	{"container", []string{
 		"container/internal/...", "agent", "apiserver/kind", "apiserver/client", "runtime/...", "kubelet/probe", "kubelet/logs",
 		"internal/confinement", "internal/mask",
@@ -259,6 +261,7 @@ var rules = []rule{
 		"agent", "internal/agentapi", "apiserver/kind", "apiserver/client", "apiserver/authn", "controller", "scheduler",
 	}, "it reads through any API handler, as the viewer"},
 	{"gateway", []string{
+		"internal/conn/streamlimit", "internal/conn/streammemory",
 		"agent", "apiserver/kind", "apiserver/client", "internal/agentapi", "internal/conn/duplex", "internal/rungroup",
 		"internal/cluster/unitstate", "internal/syncmap",
 	}, "it runs on any machine, over any client"},
