@@ -91,7 +91,9 @@ func (p *plan) rollOver(places []place, surge, unavailable int) {
 			Old: p.state(pl.old), New: p.state(pl.new), Pinned: pl.held || pl.old != nil && pl.old.busy,
 			Wanted: surge > 0 || !pl.broken, // which keeps a broken place from taking up maxUnavailable
 		})
-		if pl.harmed || pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
+		// A place that has lost its old unit to an untried template keeps its part of the surge, or each short outage would cost another.
+		lost := p.untried && !p.trusts(p.current.Hash) && pl.old == nil && !pl.broken && !pl.held
+		if pl.harmed || lost || pl.new != nil && (pl.terminating || pl.old != nil && !pl.old.busy) {
 			room--
 		}
 	}

@@ -25,6 +25,9 @@ const (
 
 	// agentPoll is how often a set that waits for an agent on which it has no unit looks for it.
 	agentPoll = 5 * time.Second
+
+	// reasonAgentLeft is how an agent of any release reports a stop for Agent.Leave.
+	reasonAgentLeft = "AgentLeft"
 )
 
 func proofPeriod(set *set) time.Duration {
@@ -141,10 +144,15 @@ func (p *plan) blame(m *member) string {
 	if m.departure >= leaves && !p.set.Spec.PerAgent { // the set replaces it, as it does in any drain
 		return ""
 	}
-	if m.status.StartedAt != nil && p.health[m.status.Agent] == absent {
+	stop := m.status.LastStop()
+	failed := func(name string) bool { // an agent can have left before any plan has seen it drain
+		left := stop != nil && stop.Agent == name && stop.Reason == reasonAgentLeft && !p.set.Spec.PerAgent
+		return p.health[name] == absent && !left
+	}
+	if m.status.StartedAt != nil && failed(m.status.Agent) {
 		return m.status.Agent
 	}
-	if stop := m.status.LastStop(); stop != nil && stop.Start > 0 && !replaceable && p.health[stop.Agent] == absent {
+	if stop != nil && stop.Start > 0 && !replaceable && failed(stop.Agent) {
 		return stop.Agent
 	}
 	return ""
@@ -213,7 +221,11 @@ func (p *plan) describeProof() string {
 	}
 	m := p.scope[at]
 	if p.untilAvailable(m) > 0 {
-		return fmt.Sprintf("; %s has to stay ready for %s", m.name(), proofPeriod(p.set))
+		text := fmt.Sprintf("; %s has to stay ready for %s", m.name(), proofPeriod(p.set))
+		if stop := m.status.LastStop(); stop != nil && stop.Start > 0 {
+			text += fmt.Sprintf(", and its start %d ended with: %s", stop.Start, abbreviate(stop.Message))
+		}
+		return text
 	}
 	return fmt.Sprintf("; the agent %s has yet to confirm that %s works", m.status.Agent, m.name())
 }

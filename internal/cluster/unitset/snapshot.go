@@ -235,7 +235,8 @@ func (r *reconciler) observeRollout(snap *snapshot) {
 		if stop := m.status.LastStop(); stop != nil {
 			observe(stop.Agent)
 		}
-		m.confirms = confirms[cmp.Or(m.status.Agent, m.agent)]
+		dropped := m.is(unitstate.Running) && m.extended().Process == "" // by a conversion that predates status.keelson
+		m.confirms = confirms[cmp.Or(m.status.Agent, m.agent)] && !dropped
 	}
 }
 

@@ -12,7 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/keelson-dev/keelson/agent"
+	"github.com/keelson-dev/keelson/apiserver/kind"
 	"github.com/keelson-dev/keelson/controller/controllertest/agenttest"
+	"github.com/keelson-dev/keelson/controlplane"
 	"github.com/keelson-dev/keelson/internal/rungroup"
 	"github.com/keelson-dev/keelson/internal/tests/testenv"
 )
@@ -118,6 +120,110 @@ func TestRolloutContinuesWhenTheFailedAgentReturns(t *testing.T) {
 		f.await("RolloutComplete")
 		require.Equal(t, 3, f.serving("2"))
 	})
+}
+
+func TestAgentThatLeavesHaltsNoRollout(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range kindsOfSets() {
+		if spec.PerAgent { // its unit cannot try the template elsewhere
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				canaries := make(chan string, 100)
+				agents := f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+					if version(task.Unit) == "2" {
+						canaries <- hostOf(task.Unit)
+					}
+					return runUntilCrash(ctx, task)
+				})
+				spec.ProgressDeadlineSeconds = 30
+				f.create(spec)
+				f.roll("2")
+				leaving := agents[<-canaries].Agent()
+				f.Advance(2 * time.Second)
+				require.NoError(t, leaving.Leave(t.Context()))
+				f.Advance(time.Minute)
+				require.EqualValues(t, 2, f.set().Status.StableRevision, message(f.set(), "Progressing"))
+			})
+		})
+	}
+}
+
+func TestProofTellsWhyItBeganAgain(t *testing.T) {
+	inFarm(t, func(t *testing.T, f *farm) {
+		f.addHostThatRuns("a", 2, runUntilCrash)
+		f.createWithNeeds(setSpec{}, agent.Needs{Policy: agent.Policy{Restart: agent.Always}})
+		f.roll("5s")
+		f.Advance(8 * time.Second)
+		require.Contains(t, message(f.set(), "Progressing"), "its start 1 ended with: crashed")
+	})
+}
+
+func TestRolloutThroughAConversionThatDropsTheProof(t *testing.T) {
+	lossy := func(s *server) (*server, error) {
+		s = servers.Copy(s)
+		s.Status.Keelson = nil
+		return s, nil
+	}
+	alpha := kind.Must(kind.Define[serverSpec, serverStatus]("example.com/v1alpha1", "Server"))
+	alpha = alpha.Version(kind.Conversions(servers, lossy, lossy))
+	inFarm(t, func(t *testing.T, f *farm) {
+		h := hosts.New()
+		h.Name, h.Spec.Offer.Resources = "a", agent.Resources{"slots": 3}
+		runner := agent.Runner[*server]{Kind: alpha, Run: runUntilCrash}
+		f.AddAgent(agent.Config{Kind: hosts.Kind(), Object: h, Runners: []agent.AnyRunner{runner}})
+		f.create(setSpec{Replicas: new(int32(2))})
+		f.roll("2")
+		f.Advance(30 * time.Second)
+		require.EqualValues(t, 2, f.set().Status.StableRevision, message(f.set(), "Progressing"))
+	}, func(cfg *controlplane.Config) { cfg.Kinds = append(cfg.Kinds, alpha.Kind()) })
+}
+
+func TestChangesDuringAProof(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range kindsOfSets() {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addThreeHosts(runUntilCrash)
+				spec.Template.Spec.Needs.Policy.Restart = agent.Always
+				f.create(spec)
+				for _, next := range []string{"9s", "8s", "9s", "1", "8s"} {
+					f.roll(next)
+					for _, paused := range []bool{true, false} {
+						f.Advance(7 * time.Second)
+						f.change(func(s *setSpec) { s.Paused = paused })
+						require.GreaterOrEqual(t, f.serving("1"), 2, next)
+					}
+				}
+				f.roll("2")
+				f.await("RolloutComplete")
+				require.Equal(t, 3, f.serving("2"))
+			})
+		})
+	}
+}
+
+func TestBadTemplateDuringRepeatedOutages(t *testing.T) {
+	testenv.Long(t)
+	for name, spec := range kindsOfSets() {
+		t.Run(name, func(t *testing.T) {
+			inFarm(t, func(t *testing.T, f *farm) {
+				f.addThreeHosts(func(ctx context.Context, task *agent.Task[*server]) error {
+					for ready := true; ctx.Err() == nil; ready = !ready {
+						report := func(s *server) { s.Status.Ready = ready && version(s) == "1" }
+						_ = task.UpdateStatus(ctx, report) // fails only if the unit is stopped
+						rungroup.Sleep(ctx, 4*time.Second)
+					}
+					return nil
+				})
+				f.create(spec)
+				f.roll("hangs")
+				f.Advance(34 * time.Second)
+				require.GreaterOrEqual(t, f.tally(version)["1"], 2)
+			})
+		})
+	}
 }
 
 func TestBrokenDeviceStallsNoRollout(t *testing.T) {
